@@ -136,8 +136,8 @@ type Config struct {
 	// Share is what the node may take of what its process has.
 	Share Share
 
-	// Abort ends the process when the disk has hung for 10 s: what waits for it cannot
-	// be waited for, and the others must see this node gone. Default: exit with code 70, or 72 for want of file descriptors.
+	// Abort ends the process when the disk has hung for 10 s, or the state's store cannot go on: what waits for them cannot
+	// be waited for, and the others must see this node gone. Default: exit with AbortCode.
 	Abort func(error)
 	// Log gets what an operator should know. Default: slog.Default.
 	Log *slog.Logger

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/cluster/state"
+	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
 // diskGate keeps a node that cannot write from acting as one that can, and ends it when its disk hangs for long.
@@ -46,22 +47,50 @@ func outOfFiles(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// Exit codes of a process that ends itself.
+// Exit codes of a process that ends itself. A cause that Run can answer too has the same code either way.
 const (
+	exitFailed     = 1
+	exitOnly       = 4
 	exitHung       = 70
+	exitTaken      = 71
 	exitOutOfFiles = 72
 )
 
 // AbortCode is the exit code of a process that ends for what Config.Abort is told.
 func AbortCode(err error) int {
-	if outOfFiles(err) {
+	switch {
+	case errors.Is(err, ErrOnly):
+		return exitOnly
+	case errors.Is(err, ErrTaken):
+		return exitTaken
+	case outOfFiles(err):
 		return exitOutOfFiles
+	case kv.IsError(err):
+		return exitFailed
 	}
 	return exitHung
 }
 
-// lastWords is how long the line may take with which a node ends itself: its log may lie on the disk that hangs.
+// lastWords is how long each step may take with which a node ends itself: even its log may lie on a disk that hangs.
 const lastWords = time.Second
+
+// briefly answers what do answers, or nil after lastWords.
+func briefly(do func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- do() }() // nobody can wait for it longer than this
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(lastWords):
+		return nil
+	}
+}
+
+// abort says why the process ends, and ends it.
+func abort(cfg *Config, log *slog.Logger, err error) {
+	_ = briefly(func() error { log.Error("the process ends", "error", err); return nil })
+	cfg.Abort(err)
+}
 
 // watch ends the process when the disk hangs.
 func (g *diskGate) watch(ctx context.Context) error {
@@ -70,16 +99,7 @@ func (g *diskGate) watch(ctx context.Context) error {
 		if what, took := g.disk.Stuck(); took > abortAfter {
 			err := fmt.Errorf("%w; the process ends, so that the others know this node as gone; "+
 				"start it again once that is mended", hangs(g.cfg.DataDir, what, took.Round(time.Second), g.stores.Trouble()))
-			told := make(chan struct{})
-			go func() { // nobody can wait for it longer than this
-				defer close(told)
-				g.log.Error("the process ends", "error", err)
-			}()
-			select {
-			case <-told:
-			case <-time.After(lastWords):
-			}
-			g.cfg.Abort(err)
+			abort(g.cfg, g.log, err)
 			return err
 		}
 		return nil

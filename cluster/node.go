@@ -124,7 +124,8 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.dir.watch = n.disk
 	n.id = n.dir.who().NodeID
 	n.log = cfg.Log.With("node", n.id)
-	if err := n.openStorage(&n.cfg, n.log, n.disk, n.fatal.fail); err != nil {
+	end := &storeEnd{cfg: &n.cfg, log: n.log}
+	if err := n.openStorage(&n.cfg, n.log, n.disk, n.fatal.fail, end.fatal); err != nil {
 		return nil, err
 	}
 	n.roster = &roster{log: n.log, raft: n.raft, state: n.state}
@@ -134,6 +135,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.assemble()
+	end.taken.Store(n.taken)
 	if err := n.twins.refuse(ctx); err != nil {
 		return nil, err
 	}

@@ -61,7 +61,7 @@ func OpenRecovery(dataDir string) (_ *Recovery, err error) {
 	if who := r.dir.who(); who.ClusterID == "" {
 		return nil, fmt.Errorf("node %s belongs to no cluster yet: there is nothing to recover in %s", who.NodeID, dataDir)
 	}
-	if err := r.openStorage(&cfg, log, nil, func(error) {}); err != nil { // each write answers its own error
+	if err := r.openStorage(&cfg, log, nil, func(error) {}, nil); err != nil { // each write answers its own error
 		return nil, err
 	}
 	r.roster = &roster{log: log, state: r.state}

@@ -28,7 +28,7 @@ type Share struct {
 const stateCacheSize = 32 << 20
 
 // stateOptions are those of every store that a node works on.
-func stateOptions(cfg *Config, log *slog.Logger, watch *disk.Watch) kv.Options {
+func stateOptions(cfg *Config, log *slog.Logger, watch *disk.Watch, fatal func(error)) kv.Options {
 	share := cfg.Share
 	watched := func(what string) func() {
 		done := watch.Begin(what)
@@ -37,6 +37,6 @@ func stateOptions(cfg *Config, log *slog.Logger, watch *disk.Watch) kv.Options {
 	}
 	return kv.Options{
 		Cache: cmp.Or(share.Cache, stateCacheSize), Memtable: share.WriteBuffer, Files: share.StateFiles,
-		Watch: watched, Memory: cfg.stateMemory, Logger: state.NewLogger(log),
+		Watch: watched, Memory: cfg.stateMemory, Logger: state.NewLogger(log), Fatal: fatal,
 	}
 }

@@ -25,9 +25,10 @@ type storage struct {
 	outgoing *state.Checkpoints
 }
 
-// openStorage opens state and log in the directory, and mends or refuses the seam between them.
-func (s *storage) openStorage(cfg *Config, log *slog.Logger, watch *disk.Watch, fail func(error)) (err error) {
-	if s.stores, err = state.Open(cfg.DataDir, stateOptions(cfg, log, watch)); err != nil {
+// openStorage opens state and log in the directory, and mends or refuses the seam between them. Fail is told when the log
+// fails; fatal is kv.Options.Fatal of every store.
+func (s *storage) openStorage(cfg *Config, log *slog.Logger, watch *disk.Watch, fail, fatal func(error)) (err error) {
+	if s.stores, err = state.Open(cfg.DataDir, stateOptions(cfg, log, watch, fatal)); err != nil {
 		return err
 	}
 	if s.state, err = meta.Open(s.stores.Now()); err != nil {
@@ -42,7 +43,7 @@ func (s *storage) openStorage(cfg *Config, log *slog.Logger, watch *disk.Watch, 
 	}
 	s.outgoing = state.NewCheckpoints(cfg.DataDir, s.state, s.logs.Holds, func(archive io.Reader) io.Reader {
 		return cfg.Stream("give", archive)
-	})
+	}, fatal)
 	if err := mendBootstrap(s.logs, s.dir.who()); err != nil {
 		return err
 	}

@@ -37,6 +37,8 @@ type Checkpoints struct {
 	held func(index uint64) bool
 	// stream answers what an archive is read through.
 	stream func(io.Reader) io.Reader
+	// fatal is kv.Options.Fatal of a checkpoint while it is sealed.
+	fatal func(error)
 
 	// mu guards what follows, and is held while one is made.
 	mu  sync.Mutex
@@ -53,9 +55,10 @@ type checkpoint struct {
 }
 
 // NewCheckpoints makes checkpoints of a state in its data directory. Held says whether the log has an entry, and stream
-// answers what the archive of one is read through on its way.
-func NewCheckpoints(dataDir string, state *meta.State, held func(index uint64) bool, stream func(io.Reader) io.Reader) *Checkpoints {
-	return &Checkpoints{dir: filepath.Join(dataDir, outgoingName), state: state, held: held, stream: stream}
+// answers what the archive of one is read through on its way. Fatal is as in kv.Options.
+func NewCheckpoints(dataDir string, state *meta.State, held func(index uint64) bool, stream func(io.Reader) io.Reader,
+	fatal func(error)) *Checkpoints {
+	return &Checkpoints{dir: filepath.Join(dataDir, outgoingName), state: state, held: held, stream: stream, fatal: fatal}
 }
 
 // Open answers the archive of a checkpoint that a follower of this log can go on from.
@@ -116,7 +119,7 @@ func (c *Checkpoints) make(path string) (*checkpoint, error) {
 	if err := c.state.Checkpoint(path); err != nil {
 		return nil, err
 	}
-	store, err := kv.Open(path, kv.Options{Still: true}) // compacting it would take longer than sending it
+	store, err := kv.Open(path, kv.Options{Still: true, Fatal: c.fatal}) // compacting it would take longer than sending it
 	if err != nil {
 		return nil, err
 	}

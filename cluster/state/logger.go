@@ -45,6 +45,5 @@ func (l *storeLog) Errorf(format string, args ...any) {
 	l.log.Warn("the state's store complains", "error", fmt.Sprintf(format, args...), "untold", untold)
 }
 
-// Fatalf is called when the store cannot go on, and must not return: in a caller's goroutine the panic is an error of
-// the store, in the store's own it ends the process (M2).
+// Fatalf is called when the store cannot go on, and must not return (M2). A node has ended by then, in kv.Options.Fatal.
 func (l *storeLog) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }

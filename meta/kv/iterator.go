@@ -48,7 +48,9 @@ func (i *Iterator) step(move func() bool) (ok bool) {
 		guard("iterate", &i.err)
 		ok = ok && i.err == nil
 	}()
-	ok = move()
+	if ok = move(); !ok {
+		i.err = i.it.Error() // Pebble forgets it at the next seek
+	}
 	return ok
 }
 

@@ -29,6 +29,10 @@ type Options struct {
 	// Room is asked before every commit of a batch, and by a Filling now and then; its error is theirs, and nothing was written. For who must not
 	// meet the end of the disk within Pebble, which does not survive it. Nil: nobody.
 	Room func() error
+	// Fatal is told, with an *Error, of a failure that the store does not survive: its log cannot be synced, closed or begun, its
+	// MANIFEST or folder cannot be written, or background work finds a table damaged or missing. It is called from any goroutine,
+	// under Pebble's locks: it must end the process, and not use the store. Nil: Pebble panics, mostly beyond recovery.
+	Fatal func(error)
 }
 
 // Logger receives Pebble's messages. Fatalf is called when the store cannot go

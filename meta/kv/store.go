@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"path/filepath"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -29,28 +30,36 @@ type Store struct {
 	room    func() error
 	disk    *descriptors
 	trouble *trouble
+	vital   *vital
 	// broken is what a panic in a write said.
 	broken atomic.Pointer[error]
 }
 
 // Open opens or creates the store in dir.
 func Open(dir string, o Options) (s *Store, err error) {
-	defer guard("open "+dir, &err)
-	s = &Store{dir: dir, trouble: &trouble{}, watch: o.Watch, room: o.Room}
-	s.opts = o.pebble(s.trouble)
 	if o.Memory != nil {
-		s.disk = &descriptors{FS: o.Memory, trouble: s.trouble}
-		s.opts.FS = s.disk
-	} else {
-		// Without Pebble's own watch over slow disks, which ticks for each file that is written: Options.Watch sees them.
-		s.disk = &descriptors{FS: vfs.Default, dir: dir, trouble: s.trouble}
-		s.opts.FS = s.disk
+		return openOn(&descriptors{FS: o.Memory}, dir, o)
 	}
+	// Without Pebble's own watch over slow disks, which ticks for each file that is written: Options.Watch sees them.
+	return openOn(&descriptors{FS: vfs.Default, dir: dir}, dir, o)
+}
+
+func openOn(disk *descriptors, dir string, o Options) (s *Store, err error) {
+	defer guard("open "+dir, &err)
+	disk.trouble = &trouble{}
+	s = &Store{dir: dir, disk: disk, trouble: disk.trouble, watch: o.Watch, room: o.Room,
+		vital: &vital{dir: filepath.Clean(dir), fatal: o.Fatal}}
+	s.opts = o.pebble(s.trouble)
+	s.opts.FS = disk
 	s.opts.EnsureDefaults()
+	if o.Fatal != nil {
+		s.vital.install(s.opts)
+	}
 	if s.db, err = pebble.Open(dir, s.opts); err != nil {
 		s.disk.release()
 		return nil, err
 	}
+	s.vital.running.Store(true)
 	if s.watch == nil {
 		s.watch = func(string) func() { return func() {} }
 	}
@@ -75,6 +84,7 @@ func OpenMemory() (*Store, error) {
 func (s *Store) Close() error {
 	return s.write("close", func() error {
 		defer s.disk.release()
+		s.vital.running.Store(false)
 		return s.db.Close()
 	})
 }
