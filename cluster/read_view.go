@@ -66,7 +66,7 @@ func (r *reading) view(ctx context.Context, read meta.Read, fn func(*meta.View) 
 	if read.Content {
 		allowed = max(allowed, r.cfg.ReadsOffline)
 	}
-	if read.Recent && r.mayFallBack(2*freshEvery, read.MinIndex) {
+	if read.Local || read.Recent && r.mayFallBack(2*freshEvery, read.MinIndex) {
 		return r.show(fn, false)
 	}
 	// Only a node that has something to fall back to gives up early; one that has

@@ -36,7 +36,7 @@ const maxDepth = 2
 var floors = map[string][]string{
 	"proto/*":           {"proto/*"},
 	"meta/kv":           {},
-	"meta/policy":       {},
+	"meta/policy":       {"proto/*"},
 	"blobs":             {},
 	"meta":              {"meta/kv", "meta/policy", "proto/*"},
 	"blobs/*":           {"blobs"},

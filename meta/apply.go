@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -18,7 +19,7 @@ const (
 	// entryFormat is the newest encoding of Entry that this code knows.
 	entryFormat = 1
 	// NewestVersion is the newest cluster version (M7) that this code knows; version.go says what came with which.
-	NewestVersion = 4
+	NewestVersion = 5
 )
 
 // LogEntry is one entry of the log as it is delivered to the state.
@@ -40,6 +41,7 @@ type group struct {
 	head   link
 	clock  *metav1.Clock
 	system *metav1.System
+	rules  *policy.Rules
 	// events of the current log entry.
 	events uint32
 	panics uint64
@@ -60,7 +62,7 @@ func (s *State) Apply(entries []LogEntry) ([][]*metav1.Result, error) {
 	at := s.now.Load()
 	g := &group{
 		state: s, batch: s.home.store.Batch(), index: at.index, term: at.term, head: at.head,
-		clock: proto.CloneOf(at.clock), system: at.system,
+		clock: proto.CloneOf(at.clock), system: at.system, rules: at.rules,
 	}
 	g.txn.buf = overlay{base: g.batch, writes: make(map[string]write)}
 	g.txn.src = &g.txn.buf
@@ -209,7 +211,7 @@ func (g *group) judge(index uint64, n uint32, c *metav1.Command) (*metav1.Result
 // keep moves the command's writes from the buffer into the batch and the chain.
 func (g *group) keep() error {
 	t := &g.txn
-	g.events, g.system = t.events, t.system
+	g.events, g.system, g.rules = t.events, t.system, t.rules
 	if len(t.buf.writes) == 0 {
 		return nil
 	}
@@ -273,6 +275,6 @@ func (g *group) commit() error {
 	g.state.mu.Unlock()
 	g.state.panics.Add(g.panics)
 	return g.state.publish(&moment{
-		snap: snap, home: home, refs: 1, index: g.index, term: g.term, head: g.head, clock: g.clock, system: g.system,
+		snap: snap, home: home, refs: 1, index: g.index, term: g.term, head: g.head, clock: g.clock, system: g.system, rules: g.rules,
 	})
 }

@@ -21,7 +21,11 @@
 //	M6  A tag write or delete may carry a precondition.
 //	M7  Keys, rows, entries and exports are versioned; testdata holds an old log
 //	    that must replay to the same hash.
+//	M8  Rights are judged where the truth is: by the View that reads, and by Apply, after M5 and before any other refusal.
+//	    Both ask Access. A change of rules or secrets counts from the next command on.
 //	M9  The hash of the state is the same on all nodes at the same index.
+//	M10 No command changes what a protected tag serves against its protection: not by moving or deleting it, by pushing it
+//	    anew, by another media type, or by deleting what it needs or where it is (Guard).
 //	G1  An upload is known before its bytes exist.
 //	G2  A commit needs its upload open at the revision that the caller saw.
 //	G3  What a view found to be unneeded or untagged is decided again when it is to go.
@@ -45,8 +49,8 @@
 //	    door (ParseRepository, ParseManifest); Apply checks bounds and what safety needs.
 //	N3  That bytes are where a row says. It never sees the store of layers: G7 and G9 are kept by
 //	    who does (cluster/gc), from what Objects, Condemned and System say.
-//	N4  Who may do what: that is judged at the door too.
+//	N4  Who somebody is: the door proves passwords and signatures, and Apply believes the envelope.
 //	N5  A bound on one command's cost by the number of manifests that name one
 //	    absent blob, of tags that name one deleted manifest, or of repositories that one
-//	    unneeded blob was pushed to: all are changed in one step.
+//	    unneeded blob was pushed to: all are changed in one step. Nor by the tags and indexes above what is deleted: all are judged.
 package meta

@@ -13,7 +13,7 @@ type Error struct {
 	Kind    metav1.Kind
 	Noun    metav1.Noun
 	Message string
-	// Names are up to ten missing digests, or users of what is in use.
+	// Names are up to ten missing digests, or users of what is in use; for KIND_IMMUTABLE the protection and the tag.
 	Names []string
 	// Current is the digest that the tag has now; only for KIND_PRECONDITION.
 	Current string

@@ -9,6 +9,9 @@ import (
 // judge applies one command: it answers the result, or a refusal (*Error).
 // Every rule is a method of the noun's file.
 func (t *txn) judge(c *metav1.Command) (*metav1.Result, error) {
+	if err := (accounts{&t.change}).permit(c); err != nil {
+		return nil, err
+	}
 	switch k := c.GetKind().(type) {
 	case *metav1.Command_InitCluster:
 		return cluster{&t.change}.initCluster(k.InitCluster)
@@ -100,6 +103,19 @@ func (t *txn) judge(c *metav1.Command) (*metav1.Result, error) {
 		return backups{&t.change}.retireBackup(k.RetireBackup)
 	case *metav1.Command_ForgetBackup:
 		return backups{&t.change}.forgetBackup(k.ForgetBackup)
+
+	case *metav1.Command_ApplyPolicy:
+		return accounts{&t.change}.applyPolicy(k.ApplyPolicy)
+	case *metav1.Command_IssueSecret:
+		return accounts{&t.change}.issueSecret(k.IssueSecret)
+	case *metav1.Command_RevokeSecret:
+		return accounts{&t.change}.revokeSecret(k.RevokeSecret)
+	case *metav1.Command_DisableSubject:
+		return accounts{&t.change}.disableSubject(k.DisableSubject)
+	case *metav1.Command_NotePassword:
+		return accounts{&t.change}.notePassword(k.NotePassword)
+	case *metav1.Command_NoteUses:
+		return accounts{&t.change}.noteUses(k.NoteUses)
 	}
 	return nil, fmt.Errorf("kind of command %T: %w", c.GetKind(), ErrFormat)
 }

@@ -50,6 +50,11 @@ import (
 //	0x25  backup            name id                           Backup
 //	0x26  departed          name repository, digest subject   Departed
 //	0x27  restoring         -                                 nothing: a Restore has begun and not ended; opens nowhere
+//	0x30  policy history    -                                 PolicyHistory
+//	0x31  policy            u64 revision                      Policy
+//	0x32  disabled          name subject                      Disabled
+//	0x33  secret            name subject, name id             Secret
+//	0x34  tombstone         name repository, name tag         Tombstone
 const (
 	rangeSystem       byte = 0x01
 	rangeClock        byte = 0x02
@@ -84,6 +89,12 @@ const (
 	rangeBackup       byte = 0x25
 	rangeDeparted     byte = 0x26
 	rangeRestoring    byte = 0x27
+
+	rangePolicyHistory byte = 0x30
+	rangePolicy        byte = 0x31
+	rangeDisabled      byte = 0x32
+	rangeSecret        byte = 0x33
+	rangeTombstone     byte = 0x34
 )
 
 // part is what a key is made of.
@@ -208,6 +219,7 @@ func rangeName(r byte) string {
 		rangeTagged: "tagged", rangeReference: "reference", rangeAbsent: "absent", rangeGrace: "grace", rangeGraced: "graced", rangeBlob: "blob",
 		rangeObject: "object", rangeChild: "child", rangeReferrer: "referrer", rangePulls: "pulls", rangeUpload: "upload", rangeEvent: "event",
 		rangeLock: "lock", rangeCollection: "collection", rangeCycle: "cycle", rangeBackup: "backup", rangeDeparted: "departed",
+		rangePolicyHistory: "policy history", rangePolicy: "policy", rangeDisabled: "disabled", rangeSecret: "secret", rangeTombstone: "tombstone",
 	}
 	if name := names[r]; name != "" {
 		return name

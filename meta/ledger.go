@@ -38,4 +38,6 @@ type Read struct {
 	// Recent lets the state be one that contains everything acknowledged until a moment ago: for looks that come every second and
 	// find nothing to do. Whoever decides on what it sees looks again without.
 	Recent bool
+	// Local takes this node's state as it is, however old, and asks nobody: for a yes that a fresh View or Apply judges again.
+	Local bool
 }

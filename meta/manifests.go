@@ -53,12 +53,20 @@ func (t *txn) putManifest(c *metav1.PutManifest) (*metav1.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.ensureRepository(repository)
-	created := t.writeManifest(c, m, absent)
-	for _, tag := range c.GetTags() {
-		t.setTag(repository, tag, m.digest)
+	old := t.manifest(repository, m.digest)
+	if old != nil && old.GetMediaType() != c.GetMediaType() {
+		if err := t.guard(repository).retype(m.digest); err != nil {
+			return nil, err
+		}
 	}
-	return &metav1.Result{Value: &metav1.Result_Manifest{Manifest: &metav1.ManifestResult{Created: created}}}, nil
+	t.ensureRepository(repository)
+	t.writeManifest(c, m, old, absent)
+	for _, tag := range c.GetTags() {
+		if err := t.setTag(repository, tag, m.digest); err != nil {
+			return nil, err
+		}
+	}
+	return &metav1.Result{Value: &metav1.Result_Manifest{Manifest: &metav1.ManifestResult{Created: old == nil}}}, nil
 }
 
 // commitBody makes a large body the blob of the manifest's digest (G2).
@@ -121,7 +129,7 @@ func refuseMissing(noun metav1.Noun, repository string, missing []Digest) error 
 
 // writeManifest writes the rows of a manifest that was judged. One that is there
 // already is confirmed; if the push says other facts of the same bytes, these count from now on.
-func (t *txn) writeManifest(c *metav1.PutManifest, m named, absent map[Digest]bool) (created bool) {
+func (t *txn) writeManifest(c *metav1.PutManifest, m named, old *metav1.Manifest, absent map[Digest]bool) {
 	repository := c.GetRepository()
 	row := &metav1.Manifest{
 		Pushed: t.stamp(), Confirmed: t.clock, MediaType: c.GetMediaType(), Size: c.GetSize(),
@@ -129,7 +137,6 @@ func (t *txn) writeManifest(c *metav1.PutManifest, m named, absent map[Digest]bo
 		Blobs: packAll(m.blobs), Children: packAll(m.children), Large: c.GetUpload() != nil,
 		OptionalBlobs: packAll(m.optional),
 	}
-	old := t.manifest(repository, m.digest)
 	if old == nil {
 		t.holdBody(m.digest, c)
 		t.count(repository, tally{manifests: 1})
@@ -146,7 +153,6 @@ func (t *txn) writeManifest(c *metav1.PutManifest, m named, absent map[Digest]bo
 	if old != nil {
 		t.unfollowed(repository, Digest(old.GetSubject()))
 	}
-	return old == nil
 }
 
 // drawLinks writes the rows that say what a manifest names.
@@ -231,6 +237,9 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 	if row == nil {
 		return nil, noManifest(repository, d)
 	}
+	if err := t.guard(repository).DropManifest(d); err != nil {
+		return nil, err
+	}
 	if parents := t.parents(repository, d, namesBound); len(parents) > 0 && !t.settings().GetSparseIndexes() {
 		refusal := Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_MANIFEST,
 			"manifest %s: indexes of repository %s name it; delete them first", d, repository)
@@ -238,7 +247,9 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 		return nil, refusal
 	}
 	for _, tag := range t.tagsOf(repository, d, -1) {
-		t.dropTag(repository, tag, d)
+		if err := t.dropTag(repository, tag, d); err != nil {
+			return nil, err
+		}
 	}
 	t.dropManifest(repository, d, row, true)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -97,11 +98,17 @@ func (t *txn) deleteRepository(c *metav1.DeleteRepository) (*metav1.Result, erro
 		return nil, unknown(metav1.Noun_NOUN_REPOSITORY, "repository %s: is not there", name)
 	}
 	if !row.GetDeleting() {
+		if err := t.guard(name).judgedAt(c.GetJudged(), row); err != nil {
+			return nil, err
+		}
 		row.Deleting = true
 		t.put(nameKey(nil, rangeRepository, name), row)
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_REPOSITORY, Repository: name})
 	}
-	done := t.dropTags(name, limit)
+	done, err := t.dropTags(name, limit)
+	if err != nil {
+		return nil, err
+	}
 	if done < limit {
 		done += t.dropManifests(name, limit-done)
 	}
@@ -115,7 +122,7 @@ func (t *txn) deleteRepository(c *metav1.DeleteRepository) (*metav1.Result, erro
 	return counted(int64(done)+1, false), nil
 }
 
-func (t *txn) dropTags(repository string, limit int) int {
+func (t *txn) dropTags(repository string, limit int) (int, error) {
 	type tagRow struct {
 		name   string
 		digest Digest
@@ -131,11 +138,11 @@ func (t *txn) dropTags(repository string, limit int) int {
 		return len(tags) < limit
 	})
 	for _, tag := range tags {
-		t.del(tagKey(nil, repository, tag.name))
-		t.del(taggedKey(nil, repository, tag.digest, tag.name))
+		if err := t.dropTag(repository, tag.name, tag.digest); err != nil {
+			return 0, err
+		}
 	}
-	t.count(repository, tally{tags: -int64(len(tags))})
-	return len(tags)
+	return len(tags), nil
 }
 
 func (t *txn) dropManifests(repository string, limit int) (done int) {
@@ -191,12 +198,7 @@ func (v *View) Repository(name string) (*metav1.Repository, error) {
 
 // Repositories lists names above after, in byte order, at most n, with a flag whether there are more.
 func (v *View) Repositories(after string, n int) (names []string, more bool, err error) {
-	prefix := oneRow(nil, rangeRepository)
-	return list(&v.rows, prefix, afterName(prefix, after), n, func(rest, value []byte) (string, bool) {
-		var row metav1.Repository
-		name, _ := cutName(rest)
-		return name, v.decode(rest, value, &row) && !row.GetDeleting()
-	})
+	return v.Access().Repositories(v.rules.For(policy.Identity{}, nil), after, n)
 }
 
 // Project is one project's usage.

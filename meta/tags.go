@@ -50,12 +50,16 @@ func orNothing(d Digest) string {
 	return d.String()
 }
 
-// setTag points a tag at a manifest of the repository.
-func (t *txn) setTag(repository, tag string, d Digest) {
+// setTag points a tag at a manifest of the repository, if the actor may. Nothing else does (M10).
+func (t *txn) setTag(repository, tag string, d Digest) error {
+	if err := t.guard(repository).SetTag(tag, d); err != nil {
+		return err
+	}
 	old := t.tag(repository, tag)
 	before := Digest(old.GetDigest())
 	if old == nil {
 		t.count(repository, tally{tags: 1})
+		t.noteTag(repository, tag)
 	} else if before != d {
 		t.del(taggedKey(nil, repository, before, tag))
 		t.letGo(repository, before)
@@ -63,6 +67,7 @@ func (t *txn) setTag(repository, tag string, d Digest) {
 	t.put(tagKey(nil, repository, tag), &metav1.Tag{Digest: d.Bytes(), Revision: t.index, Pushed: t.stamp()})
 	t.mark(taggedKey(nil, repository, d, tag))
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_PUT_TAG, Repository: repository, Tag: tag, Before: before.Bytes(), After: d.Bytes()})
+	return nil
 }
 
 func (t *txn) deleteTag(c *metav1.DeleteTag) (*metav1.Result, error) {
@@ -80,17 +85,29 @@ func (t *txn) deleteTag(c *metav1.DeleteTag) (*metav1.Result, error) {
 	if err := t.holds(repository, tag, c.GetCondition()); err != nil {
 		return nil, err
 	}
-	t.dropTag(repository, tag, Digest(row.GetDigest()))
+	if err := t.dropTag(repository, tag, Digest(row.GetDigest())); err != nil {
+		return nil, err
+	}
 	t.letGo(repository, Digest(row.GetDigest()))
 	return nil, nil
 }
 
-// dropTag removes a tag that is there.
-func (t *txn) dropTag(repository, tag string, d Digest) {
+// dropTag removes a tag that is there, if the actor may. Nothing else does (M10).
+func (t *txn) dropTag(repository, tag string, d Digest) error {
+	withRepository := t.repository(repository).GetDeleting() // its tags were judged when that began
+	if !withRepository {
+		if err := t.guard(repository).DropTag(tag); err != nil {
+			return err
+		}
+	}
+	t.bury(repository, tag, d)
 	t.del(tagKey(nil, repository, tag))
 	t.del(taggedKey(nil, repository, d, tag))
 	t.count(repository, tally{tags: -1})
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_TAG, Repository: repository, Tag: tag, Before: d.Bytes()})
+	if !withRepository || t.system.GetVersion() >= versionOfAccess {
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_TAG, Repository: repository, Tag: tag, Before: d.Bytes()})
+	}
+	return nil
 }
 
 func noTag(repository, tag string) *Error {

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -14,8 +15,8 @@ import (
 //	contents   what repositories hold: counters, links to blobs, storage keys, which must agree with each other
 //	txn        the rules of blobs, manifests, tags and repositories, which change all of that together
 //
-// The rules of other nouns are types of their own, on the layer that they need: locks, backups, origins and the cluster
-// itself on change; uploads and the cycles of garbage collection on contents.
+// The rules of other nouns are types of their own, on the layer that they need: locks, backups, origins, accounts and the
+// cluster itself on change; uploads and the cycles of garbage collection on contents.
 
 // change is what one command reads and writes: it reads through its own writes, which are
 // kept or dropped as a whole (M3).
@@ -28,6 +29,9 @@ type change struct {
 	env         *metav1.Envelope
 	// system is the row about the cluster as this command sees it; never changed in place.
 	system *metav1.System
+	// rules are the policy as this command sees it, rights what they allow its actor.
+	rules  *policy.Rules
+	rights policy.Rights
 	// events is how many events the log entry has written so far.
 	events uint32
 }
@@ -66,7 +70,7 @@ func (t *change) del(key []byte) {
 func (t *change) reset(g *group) {
 	clear(t.buf.writes)
 	t.events = g.events
-	t.system = g.system
+	t.system, t.rules = g.system, g.rules
 }
 
 func (t *change) settings() *metav1.Settings { return t.system.GetSettings() }

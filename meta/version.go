@@ -14,10 +14,12 @@ import (
 //	3  cycles of garbage collection, backups; RaiseIncarnation.life counts; the departure of a subject is noted (untagged.go)
 //	4  what a manifest names and may be absent is needed where it is there: non-distributable layers (linking.go), the
 //	   subjects of tagged manifests (untagged.go)
+//	5  rules, secrets and protected tags (access.go); the tags of a deleted repository have their events
 const (
 	versionOfRaises = 2
 	versionOfGC     = 3
 	versionOfLinks  = 4
+	versionOfAccess = 5
 )
 
 // NeededVersion is the version from which on a cluster may log a command of this
@@ -36,6 +38,9 @@ func NeededVersion(c *metav1.Command) uint32 {
 		return versionOfGC
 	case *metav1.Command_LinkManifests:
 		return versionOfLinks
+	case *metav1.Command_ApplyPolicy, *metav1.Command_IssueSecret, *metav1.Command_RevokeSecret, *metav1.Command_DisableSubject,
+		*metav1.Command_NotePassword, *metav1.Command_NoteUses:
+		return versionOfAccess
 	}
 	return 1
 }

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -15,6 +16,7 @@ type moment struct {
 	head   link
 	clock  *metav1.Clock
 	system *metav1.System
+	rules  *policy.Rules
 }
 
 // Index is the log index of the state (Pontoon-Revision).

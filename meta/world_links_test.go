@@ -20,7 +20,7 @@ func (w *world) link() {
 	defer v.Close()
 	if v.system.GetVersion() < versionOfLinks {
 		if w.rng.IntN(4) == 0 {
-			w.one(&metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: versionOfLinks}}})
+			w.one(&metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: NewestVersion}}})
 		}
 		return
 	}

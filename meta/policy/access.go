@@ -1,31 +1,104 @@
-// Package policy judges: pure functions of small structs, without state, clock
-// or network. What may be asked of it now is access; immutability, quota and
-// retention join it in their own files.
+// Package policy judges who may do what: pure functions of a metav1.Policy, without state, clock or network.
+//
+// Rules grant roles on patterns of repositories, and only add to each other. Protections take from that: each one that
+// matches a tag must agree before the tag is moved or deleted. Compile makes a policy quick to ask, Rules.For answers one
+// caller's Rights, and Rights.Apply computes the next revision.
+//
+// The replicated state is changed by these answers, so giving another one needs a new command version. Their words may change.
+//
+// It does not find out who somebody is, and it knows no tags or manifests: package meta says whether a push is a move.
 package policy
+
+import (
+	"net/netip"
+	"slices"
+)
 
 // Identity is who asks, as the door found out.
 type Identity struct {
-	// Name is empty for anonymous.
+	// Name is what logs and events call them; empty for anonymous.
 	Name string
-	// Method is how: anonymous, htpasswd, socket.
+	// Method is how: anonymous, htpasswd, personal, robot, socket.
 	Method string
+	// Groups are those that the way in knows of, beside the policy's own.
 	Groups []string
+
+	// Subject is who rules are asked about: user:ann, robot:ci or Anonymous. Empty: no rule limits the caller, as on the
+	// operators' socket and without a login. Protections hold all the same.
+	Subject string
+	// Secret is the id of the row that the login rests on, and Issued the log index at which that was made. Empty: none.
+	Secret string
+	Issued uint64
+	// Address is the client's own; zero where only a balancer's is known.
+	Address netip.Addr
+	// Time is when the request began, in Unix nanoseconds.
+	Time int64
+	// Scopes are what a registry token was asked for. Nil: the caller brought none.
+	Scopes []Access
+	// Warning is what the caller should be told with each answer: that their secret expires soon.
+	Warning string
 }
+
+// InScope says whether the caller's token, if there is one, was asked for this.
+func (id Identity) InScope(a Access) bool { return id.Scopes == nil || slices.Contains(id.Scopes, a) }
 
 // Verb is what somebody wants to do with a repository.
 type Verb string
 
-// The verbs of the distribution token specification.
+// The verbs of the distribution token specification, and those of the operators' API.
 const (
 	Pull   Verb = "pull"
 	Push   Verb = "push"
 	Delete Verb = "delete"
-	// List is reading the catalog; Access.Repository is then empty.
+	// List is seeing a repository in the catalog.
 	List Verb = "list"
+	// Review is reading rules and who has which secrets; on Everything, also how the cluster is.
+	Review Verb = "review"
+	// Administer is changing rules and robots and removing repositories; on Everything, also running the cluster.
+	Administer Verb = "administer"
 )
 
 // Access is one thing that is asked for.
 type Access struct {
+	// Repository is a name, a pattern (all that it matches), or empty (any repository at all).
 	Repository string
 	Verb       Verb
 }
+
+// Role is a name for verbs.
+type Role struct {
+	Name  string
+	Verbs []Verb
+}
+
+var roles = []Role{
+	{"viewer", []Verb{List, Pull}},
+	{"developer", []Verb{List, Pull, Push}},
+	{"maintainer", []Verb{List, Pull, Push, Delete}},
+	{"admin", []Verb{List, Pull, Push, Delete, Review, Administer}},
+	{"auditor", []Verb{List, Review}},
+}
+
+// Roles is the table of all roles. It must not be changed.
+func Roles() []Role { return roles }
+
+// RoleHas says whether a role has a verb; one that does not exist has none.
+func RoleHas(role string, verb Verb) bool {
+	i := slices.IndexFunc(roles, func(r Role) bool { return r.Name == role })
+	return i >= 0 && slices.Contains(roles[i].Verbs, verb)
+}
+
+// The words of who. A kind is followed by a name.
+const (
+	KindUser  = "user:"
+	KindRobot = "robot:"
+	KindGroup = "group:"
+	// Everybody is whoever has logged in.
+	Everybody = "everybody"
+	// Anonymous is whoever has not. What a rule grants them it grants all: logging in takes nothing away.
+	Anonymous = "anonymous"
+	// Htpasswd is every user of the htpasswd file.
+	Htpasswd = "login:htpasswd"
+	// Nobody stands alone, in a protection.
+	Nobody = "nobody"
+)

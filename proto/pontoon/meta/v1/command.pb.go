@@ -138,6 +138,12 @@ type Command struct {
 	//	*Command_RetireBackup
 	//	*Command_ForgetBackup
 	//	*Command_LinkManifests
+	//	*Command_ApplyPolicy
+	//	*Command_IssueSecret
+	//	*Command_RevokeSecret
+	//	*Command_DisableSubject
+	//	*Command_NotePassword
+	//	*Command_NoteUses
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -529,6 +535,60 @@ func (x *Command) GetLinkManifests() *LinkManifests {
 	return nil
 }
 
+func (x *Command) GetApplyPolicy() *ApplyPolicy {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ApplyPolicy); ok {
+			return x.ApplyPolicy
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetIssueSecret() *IssueSecret {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_IssueSecret); ok {
+			return x.IssueSecret
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRevokeSecret() *RevokeSecret {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RevokeSecret); ok {
+			return x.RevokeSecret
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDisableSubject() *DisableSubject {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DisableSubject); ok {
+			return x.DisableSubject
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNotePassword() *NotePassword {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_NotePassword); ok {
+			return x.NotePassword
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteUses() *NoteUses {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_NoteUses); ok {
+			return x.NoteUses
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -688,6 +748,31 @@ type Command_LinkManifests struct {
 	LinkManifests *LinkManifests `protobuf:"bytes,90,opt,name=link_manifests,json=linkManifests,proto3,oneof"`
 }
 
+type Command_ApplyPolicy struct {
+	// From version 5 on.
+	ApplyPolicy *ApplyPolicy `protobuf:"bytes,100,opt,name=apply_policy,json=applyPolicy,proto3,oneof"`
+}
+
+type Command_IssueSecret struct {
+	IssueSecret *IssueSecret `protobuf:"bytes,101,opt,name=issue_secret,json=issueSecret,proto3,oneof"`
+}
+
+type Command_RevokeSecret struct {
+	RevokeSecret *RevokeSecret `protobuf:"bytes,102,opt,name=revoke_secret,json=revokeSecret,proto3,oneof"`
+}
+
+type Command_DisableSubject struct {
+	DisableSubject *DisableSubject `protobuf:"bytes,103,opt,name=disable_subject,json=disableSubject,proto3,oneof"`
+}
+
+type Command_NotePassword struct {
+	NotePassword *NotePassword `protobuf:"bytes,104,opt,name=note_password,json=notePassword,proto3,oneof"`
+}
+
+type Command_NoteUses struct {
+	NoteUses *NoteUses `protobuf:"bytes,105,opt,name=note_uses,json=noteUses,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_OpenTerm) isCommand_Kind() {}
@@ -763,6 +848,18 @@ func (*Command_RetireBackup) isCommand_Kind() {}
 func (*Command_ForgetBackup) isCommand_Kind() {}
 
 func (*Command_LinkManifests) isCommand_Kind() {}
+
+func (*Command_ApplyPolicy) isCommand_Kind() {}
+
+func (*Command_IssueSecret) isCommand_Kind() {}
+
+func (*Command_RevokeSecret) isCommand_Kind() {}
+
+func (*Command_DisableSubject) isCommand_Kind() {}
+
+func (*Command_NotePassword) isCommand_Kind() {}
+
+func (*Command_NoteUses) isCommand_Kind() {}
 
 // Envelope says who asks. Every command has one from the first log entry, for events name who did it.
 type Envelope struct {
@@ -849,8 +946,15 @@ type Actor struct {
 	// Empty is anonymous; a duty is "system:<duty>".
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// How it was identified: anonymous, htpasswd, socket, system, ...
-	Method        string   `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
-	Groups        []string `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
+	Method string   `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
+	Groups []string `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Who rules are asked about, from version 5 on. Empty: no rule limits the actor. This and the rest are policy.Identity's.
+	Subject string `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"`
+	Secret  string `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
+	Issued  uint64 `protobuf:"varint,6,opt,name=issued,proto3" json:"issued,omitempty"`
+	// 4 or 16 bytes; empty if the client's own is not known.
+	Address       []byte `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
+	Time          int64  `protobuf:"varint,8,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -904,6 +1008,41 @@ func (x *Actor) GetGroups() []string {
 		return x.Groups
 	}
 	return nil
+}
+
+func (x *Actor) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Actor) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
+func (x *Actor) GetIssued() uint64 {
+	if x != nil {
+		return x.Issued
+	}
+	return 0
+}
+
+func (x *Actor) GetAddress() []byte {
+	if x != nil {
+		return x.Address
+	}
+	return nil
+}
+
+func (x *Actor) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
 }
 
 // Origin makes a retried command take effect once (M5).
@@ -2810,9 +2949,12 @@ func (x *DeleteTag) GetCondition() *TagCondition {
 // DeleteRepository removes at most limit rows of a repository; repeat while Result.count.more.
 // The first one hides the repository and refuses further pushes until it is gone.
 type DeleteRepository struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	Limit         int32                  `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Limit      int32                  `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The index of the view that judged all tags for this actor. Where tags are protected, the first step is refused (conflict)
+	// if a tag was made or the rules changed since.
+	Judged        uint64 `protobuf:"varint,3,opt,name=judged,proto3" json:"judged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2857,6 +2999,13 @@ func (x *DeleteRepository) GetRepository() string {
 func (x *DeleteRepository) GetLimit() int32 {
 	if x != nil {
 		return x.Limit
+	}
+	return 0
+}
+
+func (x *DeleteRepository) GetJudged() uint64 {
+	if x != nil {
+		return x.Judged
 	}
 	return 0
 }
@@ -4044,12 +4193,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1bpontoon/meta/v1/state.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1bpontoon/meta/v1/state.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xd5\x14\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xed\x17\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -4102,7 +4251,13 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x0fcomplete_backup\x18Q \x01(\v2\x1f.pontoon.meta.v1.CompleteBackupH\x00R\x0ecompleteBackup\x12D\n" +
 	"\rretire_backup\x18R \x01(\v2\x1d.pontoon.meta.v1.RetireBackupH\x00R\fretireBackup\x12D\n" +
 	"\rforget_backup\x18S \x01(\v2\x1d.pontoon.meta.v1.ForgetBackupH\x00R\fforgetBackup\x12G\n" +
-	"\x0elink_manifests\x18Z \x01(\v2\x1e.pontoon.meta.v1.LinkManifestsH\x00R\rlinkManifestsB\x06\n" +
+	"\x0elink_manifests\x18Z \x01(\v2\x1e.pontoon.meta.v1.LinkManifestsH\x00R\rlinkManifests\x12A\n" +
+	"\fapply_policy\x18d \x01(\v2\x1c.pontoon.meta.v1.ApplyPolicyH\x00R\vapplyPolicy\x12A\n" +
+	"\fissue_secret\x18e \x01(\v2\x1c.pontoon.meta.v1.IssueSecretH\x00R\vissueSecret\x12D\n" +
+	"\rrevoke_secret\x18f \x01(\v2\x1d.pontoon.meta.v1.RevokeSecretH\x00R\frevokeSecret\x12J\n" +
+	"\x0fdisable_subject\x18g \x01(\v2\x1f.pontoon.meta.v1.DisableSubjectH\x00R\x0edisableSubject\x12D\n" +
+	"\rnote_password\x18h \x01(\v2\x1d.pontoon.meta.v1.NotePasswordH\x00R\fnotePassword\x128\n" +
+	"\tnote_uses\x18i \x01(\v2\x19.pontoon.meta.v1.NoteUsesH\x00R\bnoteUsesB\x06\n" +
 	"\x04kind\"\xc8\x01\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
@@ -4110,11 +4265,16 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x17\n" +
 	"\anode_id\x18\x04 \x01(\tR\x06nodeId\x12/\n" +
-	"\x06origin\x18\x05 \x01(\v2\x17.pontoon.meta.v1.OriginR\x06origin\"K\n" +
+	"\x06origin\x18\x05 \x01(\v2\x17.pontoon.meta.v1.OriginR\x06origin\"\xc3\x01\n" +
 	"\x05Actor\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x16\n" +
-	"\x06groups\x18\x03 \x03(\tR\x06groups\"\x85\x01\n" +
+	"\x06groups\x18\x03 \x03(\tR\x06groups\x12\x18\n" +
+	"\asubject\x18\x04 \x01(\tR\asubject\x12\x16\n" +
+	"\x06secret\x18\x05 \x01(\tR\x06secret\x12\x16\n" +
+	"\x06issued\x18\x06 \x01(\x04R\x06issued\x12\x18\n" +
+	"\aaddress\x18\a \x01(\fR\aaddress\x12\x12\n" +
+	"\x04time\x18\b \x01(\x03R\x04time\"\x85\x01\n" +
 	"\x06Origin\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x1a\n" +
@@ -4275,12 +4435,13 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12;\n" +
-	"\tcondition\x18\x03 \x01(\v2\x1d.pontoon.meta.v1.TagConditionR\tcondition\"H\n" +
+	"\tcondition\x18\x03 \x01(\v2\x1d.pontoon.meta.v1.TagConditionR\tcondition\"`\n" +
 	"\x10DeleteRepository\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\x05R\x05limit\"<\n" +
+	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x16\n" +
+	"\x06judged\x18\x03 \x01(\x04R\x06judged\"<\n" +
 	"\bAddPulls\x120\n" +
 	"\x05pulls\x18\x01 \x03(\v2\x1a.pontoon.meta.v1.PullCountR\x05pulls\"Y\n" +
 	"\tPullCount\x12\x1e\n" +
@@ -4433,17 +4594,23 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*ForgetBackup)(nil),     // 49: pontoon.meta.v1.ForgetBackup
 	(*LinkManifests)(nil),    // 50: pontoon.meta.v1.LinkManifests
 	(*OptionalBlobs)(nil),    // 51: pontoon.meta.v1.OptionalBlobs
-	(*Refusal)(nil),          // 52: pontoon.meta.v1.Refusal
-	(*Settings)(nil),         // 53: pontoon.meta.v1.Settings
-	(*Node)(nil),             // 54: pontoon.meta.v1.Node
-	(*Part)(nil),             // 55: pontoon.meta.v1.Part
-	(*Piece)(nil),            // 56: pontoon.meta.v1.Piece
-	(*Annotation)(nil),       // 57: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),        // 58: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),          // 59: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),       // 60: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),        // 61: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),        // 62: pontoon.meta.v1.CycleOutcome
+	(*ApplyPolicy)(nil),      // 52: pontoon.meta.v1.ApplyPolicy
+	(*IssueSecret)(nil),      // 53: pontoon.meta.v1.IssueSecret
+	(*RevokeSecret)(nil),     // 54: pontoon.meta.v1.RevokeSecret
+	(*DisableSubject)(nil),   // 55: pontoon.meta.v1.DisableSubject
+	(*NotePassword)(nil),     // 56: pontoon.meta.v1.NotePassword
+	(*NoteUses)(nil),         // 57: pontoon.meta.v1.NoteUses
+	(*Refusal)(nil),          // 58: pontoon.meta.v1.Refusal
+	(*Settings)(nil),         // 59: pontoon.meta.v1.Settings
+	(*Node)(nil),             // 60: pontoon.meta.v1.Node
+	(*Part)(nil),             // 61: pontoon.meta.v1.Part
+	(*Piece)(nil),            // 62: pontoon.meta.v1.Piece
+	(*Annotation)(nil),       // 63: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),        // 64: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),          // 65: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),       // 66: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),        // 67: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),        // 68: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,  // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -4486,34 +4653,40 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	48, // 37: pontoon.meta.v1.Command.retire_backup:type_name -> pontoon.meta.v1.RetireBackup
 	49, // 38: pontoon.meta.v1.Command.forget_backup:type_name -> pontoon.meta.v1.ForgetBackup
 	50, // 39: pontoon.meta.v1.Command.link_manifests:type_name -> pontoon.meta.v1.LinkManifests
-	3,  // 40: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	4,  // 41: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	52, // 42: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	6,  // 43: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	7,  // 44: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	8,  // 45: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	9,  // 46: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	10, // 47: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	53, // 48: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	54, // 49: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	55, // 50: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	56, // 51: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	21, // 52: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	57, // 53: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	29, // 54: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	29, // 55: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	34, // 56: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	58, // 57: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	59, // 58: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	60, // 59: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	61, // 60: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	62, // 61: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	51, // 62: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	52, // 40: pontoon.meta.v1.Command.apply_policy:type_name -> pontoon.meta.v1.ApplyPolicy
+	53, // 41: pontoon.meta.v1.Command.issue_secret:type_name -> pontoon.meta.v1.IssueSecret
+	54, // 42: pontoon.meta.v1.Command.revoke_secret:type_name -> pontoon.meta.v1.RevokeSecret
+	55, // 43: pontoon.meta.v1.Command.disable_subject:type_name -> pontoon.meta.v1.DisableSubject
+	56, // 44: pontoon.meta.v1.Command.note_password:type_name -> pontoon.meta.v1.NotePassword
+	57, // 45: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
+	3,  // 46: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	4,  // 47: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	58, // 48: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	6,  // 49: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	7,  // 50: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	8,  // 51: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	9,  // 52: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	10, // 53: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	59, // 54: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	60, // 55: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	61, // 56: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	62, // 57: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	21, // 58: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	63, // 59: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	29, // 60: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	29, // 61: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	34, // 62: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	64, // 63: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	65, // 64: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	66, // 65: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	67, // 66: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	68, // 67: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	51, // 68: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	69, // [69:69] is the sub-list for method output_type
+	69, // [69:69] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -4521,6 +4694,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	if File_pontoon_meta_v1_command_proto != nil {
 		return
 	}
+	file_pontoon_meta_v1_access_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
 	file_pontoon_meta_v1_command_proto_msgTypes[1].OneofWrappers = []any{
@@ -4562,6 +4736,12 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_RetireBackup)(nil),
 		(*Command_ForgetBackup)(nil),
 		(*Command_LinkManifests)(nil),
+		(*Command_ApplyPolicy)(nil),
+		(*Command_IssueSecret)(nil),
+		(*Command_RevokeSecret)(nil),
+		(*Command_DisableSubject)(nil),
+		(*Command_NotePassword)(nil),
+		(*Command_NoteUses)(nil),
 	}
 	file_pontoon_meta_v1_command_proto_msgTypes[5].OneofWrappers = []any{
 		(*Result_Upload)(nil),

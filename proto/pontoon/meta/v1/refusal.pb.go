@@ -144,6 +144,8 @@ const (
 	Noun_NOUN_STORE       Noun = 15
 	Noun_NOUN_CYCLE       Noun = 16
 	Noun_NOUN_BACKUP      Noun = 17
+	Noun_NOUN_POLICY      Noun = 18
+	Noun_NOUN_SECRET      Noun = 19
 )
 
 // Enum value maps for Noun.
@@ -167,6 +169,8 @@ var (
 		15: "NOUN_STORE",
 		16: "NOUN_CYCLE",
 		17: "NOUN_BACKUP",
+		18: "NOUN_POLICY",
+		19: "NOUN_SECRET",
 	}
 	Noun_value = map[string]int32{
 		"NOUN_UNSPECIFIED": 0,
@@ -187,6 +191,8 @@ var (
 		"NOUN_STORE":       15,
 		"NOUN_CYCLE":       16,
 		"NOUN_BACKUP":      17,
+		"NOUN_POLICY":      18,
+		"NOUN_SECRET":      19,
 	}
 )
 
@@ -224,7 +230,7 @@ type Refusal struct {
 	Noun  Noun                   `protobuf:"varint,2,opt,name=noun,proto3,enum=pontoon.meta.v1.Noun" json:"noun,omitempty"`
 	// One sentence for a person: the field, the bound, what was expected and what came.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
-	// Up to ten names: missing digests, users of what is in use.
+	// Up to ten names: missing digests, users of what is in use; a protection and its tag.
 	Names []string `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`
 	// KIND_PRECONDITION: the digest that the tag has now, empty if there is no such tag.
 	Current       string `protobuf:"bytes,5,opt,name=current,proto3" json:"current,omitempty"`
@@ -325,7 +331,7 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"\rKIND_INTERNAL\x10\v\x12\x14\n" +
 	"\x10KIND_UNAVAILABLE\x10\f\x12\x18\n" +
 	"\x14KIND_OUTCOME_UNKNOWN\x10\r\x12\x18\n" +
-	"\x14KIND_UNAUTHENTICATED\x10\x0e*\xb4\x02\n" +
+	"\x14KIND_UNAUTHENTICATED\x10\x0e*\xd6\x02\n" +
 	"\x04Noun\x12\x14\n" +
 	"\x10NOUN_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fNOUN_REPOSITORY\x10\x01\x12\x11\n" +
@@ -348,7 +354,9 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"NOUN_STORE\x10\x0f\x12\x0e\n" +
 	"\n" +
 	"NOUN_CYCLE\x10\x10\x12\x0f\n" +
-	"\vNOUN_BACKUP\x10\x11BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\vNOUN_BACKUP\x10\x11\x12\x0f\n" +
+	"\vNOUN_POLICY\x10\x12\x12\x0f\n" +
+	"\vNOUN_SECRET\x10\x13BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_refusal_proto_rawDescOnce sync.Once

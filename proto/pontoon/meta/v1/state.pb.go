@@ -146,6 +146,11 @@ const (
 	Action_ACTION_COMPLETE_BACKUP   Action = 21
 	Action_ACTION_RETIRE_BACKUP     Action = 22
 	Action_ACTION_RESTORE_CLUSTER   Action = 23
+	Action_ACTION_APPLY_POLICY      Action = 24
+	Action_ACTION_ISSUE_SECRET      Action = 25
+	Action_ACTION_REVOKE_SECRET     Action = 26
+	Action_ACTION_DISABLE_SUBJECT   Action = 27
+	Action_ACTION_ENABLE_SUBJECT    Action = 28
 )
 
 // Enum value maps for Action.
@@ -175,6 +180,11 @@ var (
 		21: "ACTION_COMPLETE_BACKUP",
 		22: "ACTION_RETIRE_BACKUP",
 		23: "ACTION_RESTORE_CLUSTER",
+		24: "ACTION_APPLY_POLICY",
+		25: "ACTION_ISSUE_SECRET",
+		26: "ACTION_REVOKE_SECRET",
+		27: "ACTION_DISABLE_SUBJECT",
+		28: "ACTION_ENABLE_SUBJECT",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":       0,
@@ -201,6 +211,11 @@ var (
 		"ACTION_COMPLETE_BACKUP":   21,
 		"ACTION_RETIRE_BACKUP":     22,
 		"ACTION_RESTORE_CLUSTER":   23,
+		"ACTION_APPLY_POLICY":      24,
+		"ACTION_ISSUE_SECRET":      25,
+		"ACTION_REVOKE_SECRET":     26,
+		"ACTION_DISABLE_SUBJECT":   27,
+		"ACTION_ENABLE_SUBJECT":    28,
 	}
 )
 
@@ -888,7 +903,9 @@ type Repository struct {
 	Manifests int64 `protobuf:"varint,4,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	Tags      int64 `protobuf:"varint,5,opt,name=tags,proto3" json:"tags,omitempty"`
 	// A DeleteRepository is under way.
-	Deleting      bool `protobuf:"varint,6,opt,name=deleting,proto3" json:"deleting,omitempty"`
+	Deleting bool `protobuf:"varint,6,opt,name=deleting,proto3" json:"deleting,omitempty"`
+	// The log index at which the last tag was made while a protection matched the repository.
+	Tagged        uint64 `protobuf:"varint,7,opt,name=tagged,proto3" json:"tagged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -963,6 +980,13 @@ func (x *Repository) GetDeleting() bool {
 		return x.Deleting
 	}
 	return false
+}
+
+func (x *Repository) GetTagged() uint64 {
+	if x != nil {
+		return x.Tagged
+	}
+	return 0
 }
 
 // Usage sums a project.
@@ -2197,8 +2221,10 @@ type Event struct {
 	Tag           string                 `protobuf:"bytes,10,opt,name=tag,proto3" json:"tag,omitempty"`
 	Before        []byte                 `protobuf:"bytes,11,opt,name=before,proto3" json:"before,omitempty"`
 	After         []byte                 `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
-	// A lock, a node, a mount's source.
-	Subject       string `protobuf:"bytes,13,opt,name=subject,proto3" json:"subject,omitempty"`
+	// A lock, a node, a mount's source, a user or robot, a revision of the policy.
+	Subject string `protobuf:"bytes,13,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The id of the secret that was issued or revoked.
+	Secret        string `protobuf:"bytes,14,opt,name=secret,proto3" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2320,6 +2346,13 @@ func (x *Event) GetAfter() []byte {
 func (x *Event) GetSubject() string {
 	if x != nil {
 		return x.Subject
+	}
+	return ""
+}
+
+func (x *Event) GetSecret() string {
+	if x != nil {
+		return x.Secret
 	}
 	return ""
 }
@@ -3602,7 +3635,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\tevent_age\x18\a \x01(\x03R\beventAge\"G\n" +
 	"\x05Clock\x12!\n" +
 	"\fcluster_time\x18\x01 \x01(\x03R\vclusterTime\x12\x1b\n" +
-	"\twall_time\x18\x02 \x01(\x03R\bwallTime\"\xd7\x01\n" +
+	"\twall_time\x18\x02 \x01(\x03R\bwallTime\"\xef\x01\n" +
 	"\n" +
 	"Repository\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x123\n" +
@@ -3610,7 +3643,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x1c\n" +
 	"\tmanifests\x18\x04 \x01(\x03R\tmanifests\x12\x12\n" +
 	"\x04tags\x18\x05 \x01(\x03R\x04tags\x12\x1a\n" +
-	"\bdeleting\x18\x06 \x01(\bR\bdeleting\"\xa5\x01\n" +
+	"\bdeleting\x18\x06 \x01(\bR\bdeleting\x12\x16\n" +
+	"\x06tagged\x18\a \x01(\x04R\x06tagged\"\xa5\x01\n" +
 	"\x05Usage\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\x03R\frepositories\x12\x14\n" +
@@ -3709,7 +3743,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x18\n" +
 	"\aexpires\x18\x03 \x01(\x03R\aexpires\x12\x10\n" +
 	"\x03ttl\x18\x04 \x01(\x03R\x03ttl\x122\n" +
-	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\xff\x02\n" +
+	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\x97\x03\n" +
 	"\x05Event\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.pontoon.meta.v1.ActionR\x06action\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
@@ -3727,7 +3761,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	" \x01(\tR\x03tag\x12\x16\n" +
 	"\x06before\x18\v \x01(\fR\x06before\x12\x14\n" +
 	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
-	"\asubject\x18\r \x01(\tR\asubject\"\x8b\x02\n" +
+	"\asubject\x18\r \x01(\tR\asubject\x12\x16\n" +
+	"\x06secret\x18\x0e \x01(\tR\x06secret\"\x8b\x02\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -3843,7 +3878,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xe0\x04\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xe3\x05\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -3869,7 +3904,12 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x12ACTION_OPEN_BACKUP\x10\x14\x12\x1a\n" +
 	"\x16ACTION_COMPLETE_BACKUP\x10\x15\x12\x18\n" +
 	"\x14ACTION_RETIRE_BACKUP\x10\x16\x12\x1a\n" +
-	"\x16ACTION_RESTORE_CLUSTER\x10\x17*d\n" +
+	"\x16ACTION_RESTORE_CLUSTER\x10\x17\x12\x17\n" +
+	"\x13ACTION_APPLY_POLICY\x10\x18\x12\x17\n" +
+	"\x13ACTION_ISSUE_SECRET\x10\x19\x12\x18\n" +
+	"\x14ACTION_REVOKE_SECRET\x10\x1a\x12\x1a\n" +
+	"\x16ACTION_DISABLE_SUBJECT\x10\x1b\x12\x19\n" +
+	"\x15ACTION_ENABLE_SUBJECT\x10\x1c*d\n" +
 	"\fCycleTrigger\x12\x1d\n" +
 	"\x19CYCLE_TRIGGER_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CYCLE_TRIGGER_SCHEDULE\x10\x01\x12\x19\n" +

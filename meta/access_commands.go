@@ -1,0 +1,130 @@
+package meta
+
+import (
+	"cmp"
+	"net/netip"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// ActorOf is an identity as a command carries it to Apply, which judges it again.
+func ActorOf(id policy.Identity) *metav1.Actor {
+	return &metav1.Actor{
+		Name: id.Name, Method: id.Method, Groups: id.Groups,
+		Subject: id.Subject, Secret: id.Secret, Issued: id.Issued, Address: id.Address.AsSlice(), Time: id.Time,
+	}
+}
+
+func identityOf(a *metav1.Actor) policy.Identity {
+	address, _ := netip.AddrFromSlice(a.GetAddress())
+	return policy.Identity{
+		Name: a.GetName(), Method: a.GetMethod(), Groups: a.GetGroups(),
+		Subject: a.GetSubject(), Secret: a.GetSecret(), Issued: a.GetIssued(), Address: address, Time: a.GetTime(),
+	}
+}
+
+// permit judges the actor's right to a command, before any refusal that would tell what exists (M8).
+func (t accounts) permit(c *metav1.Command) (err error) {
+	var id policy.Identity
+	if t.system.GetVersion() >= versionOfAccess { // below it, nodes that know no subjects apply the same log
+		id = identityOf(t.env.GetActor())
+	}
+	if t.rights, err = t.access().Rights(id); err != nil || id.Subject == "" {
+		return err
+	}
+	return refused(t.rights, t.needs(c))
+}
+
+// needs is the table of who may cause which command. One without a line is for the nodes themselves.
+func (t accounts) needs(c *metav1.Command) error {
+	switch k := c.GetKind().(type) {
+	case *metav1.Command_OpenUpload:
+		return t.may(policy.Push, k.OpenUpload.GetRepository())
+	case *metav1.Command_TakeUpload:
+		return t.may(policy.Push, k.TakeUpload.GetRepository())
+	case *metav1.Command_SaveUpload:
+		return t.may(policy.Push, k.SaveUpload.GetRepository())
+	case *metav1.Command_CommitUpload:
+		return t.may(policy.Push, k.CommitUpload.GetRepository())
+	case *metav1.Command_CancelUpload:
+		return t.may(policy.Push, k.CancelUpload.GetRepository())
+	case *metav1.Command_ConfirmContent:
+		return t.may(policy.Push, k.ConfirmContent.GetRepository())
+	case *metav1.Command_MountBlob:
+		return cmp.Or(t.may(policy.Push, k.MountBlob.GetRepository()), t.may(policy.Pull, k.MountBlob.GetFrom()))
+	case *metav1.Command_PutManifest:
+		return t.may(policy.Push, k.PutManifest.GetRepository(), k.PutManifest.GetTags()...)
+
+	case *metav1.Command_DeleteBlob:
+		return t.may(policy.Delete, k.DeleteBlob.GetRepository())
+	case *metav1.Command_DeleteManifest:
+		return t.may(policy.Delete, k.DeleteManifest.GetRepository())
+	case *metav1.Command_DeleteTag:
+		return t.may(policy.Delete, k.DeleteTag.GetRepository(), k.DeleteTag.GetTag())
+	case *metav1.Command_DeleteRepository:
+		return t.may(policy.Administer, k.DeleteRepository.GetRepository())
+
+	case *metav1.Command_ApplyPolicy:
+		return t.may(policy.Administer, "") // and each entry by itself
+	case *metav1.Command_IssueSecret:
+		return t.mayIssue(k.IssueSecret.GetSubject())
+	case *metav1.Command_RevokeSecret:
+		return t.mayRevoke(k.RevokeSecret)
+	case *metav1.Command_DisableSubject:
+		return t.manages(k.DisableSubject.GetSubject())
+
+	case *metav1.Command_RemoveNode, *metav1.Command_RaiseVersion, *metav1.Command_RequestCycle, *metav1.Command_MarkLost,
+		*metav1.Command_AcquireLock, *metav1.Command_RenewLock, *metav1.Command_ReleaseLock,
+		*metav1.Command_OpenBackup, *metav1.Command_CompleteBackup, *metav1.Command_RetireBackup, *metav1.Command_ForgetBackup:
+		return t.may(policy.Administer, policy.Everything)
+	}
+	return &policy.DeniedError{Message: "only a node causes this command"}
+}
+
+// may judges a verb on a repository and on tags of it. Fallback tags go by their subject's, which Guard looks up.
+func (t accounts) may(verb policy.Verb, repository string, tags ...string) error {
+	access := policy.Access{Repository: repository, Verb: verb}
+	err := t.rights.Judge(access, "")
+	for _, tag := range tags {
+		if err == nil && subjectOfTag(tag) == "" {
+			err = t.rights.Judge(access, tag)
+		}
+	}
+	return err
+}
+
+// manages says the same whether or not the subject exists.
+func (t accounts) manages(subject string) error {
+	if t.rights.Allows(policy.Administer, t.rules.Reach(subject)...) {
+		return nil
+	}
+	return &policy.DeniedError{Message: t.rights.Subject() + " may not manage " + clip(subject) +
+		": that takes an admin of **, or for a robot an admin of all that it has rights on"}
+}
+
+// inPerson says whether the actor is this user, with their password. A token that could make tokens would never expire.
+func (t accounts) inPerson(subject string) bool {
+	return t.rights.Subject() == subject && t.env.GetActor().GetMethod() == "htpasswd"
+}
+
+// mayIssue lets no admin make a user's token, with which they would act under that name.
+func (t accounts) mayIssue(subject string) error {
+	if !strings.HasPrefix(subject, policy.KindUser) {
+		return t.manages(subject)
+	}
+	if t.inPerson(subject) {
+		return nil
+	}
+	return &policy.DeniedError{Message: "a personal token is made by its user, logged in with their password, or on a node's socket"}
+}
+
+// mayRevoke lets any secret end itself.
+func (t accounts) mayRevoke(c *metav1.RevokeSecret) error {
+	itself := t.rights.Subject() == c.GetSubject() && c.GetId() != "" && c.GetId() == t.env.GetActor().GetSecret()
+	if itself || t.inPerson(c.GetSubject()) {
+		return nil
+	}
+	return t.manages(c.GetSubject())
+}

@@ -1,0 +1,287 @@
+package meta
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// A random secret that was revoked or has expired keeps its row until its place is needed, so that whoever brings it is told
+// what happened. The row of an htpasswd line goes when it ends; noted again it has another index, which no older token names.
+
+const (
+	// MaxSecrets bounds the random secrets of one subject.
+	MaxSecrets = 100
+	// maxLines bounds the htpasswd lines of one user, which differ from node to node at most, and the nodes of one line.
+	maxLines = 64
+)
+
+// SecretID is what a secret with this SHA-256 is called. It tells nothing of the secret.
+func SecretID(sum [sha256.Size]byte) string { return hex.EncodeToString(sum[:8]) }
+
+// SecretItem is a secret with its name.
+type SecretItem struct {
+	Subject, ID string
+	*metav1.Secret
+}
+
+// Password says whether it stands for a line of an htpasswd file.
+func (s SecretItem) Password() bool { return len(s.GetSha256()) == 0 }
+
+// Ended says whether it is revoked, or has expired at a time in Unix nanoseconds.
+func (s SecretItem) Ended(at int64) bool {
+	return s.GetRevoked() != nil || s.GetExpires() != 0 && at >= s.GetExpires()
+}
+
+func secretKey(k []byte, subject, id string) []byte {
+	return addName(nameKey(k, rangeSecret, subject), id)
+}
+
+// Secret looks a secret up; nil if there is none.
+func (a Access) Secret(subject, id string) (*metav1.Secret, error) {
+	row := &metav1.Secret{}
+	if !a.r.read(secretKey(a.r.key[:0], subject, id), row) {
+		return nil, a.r.err
+	}
+	return row, nil
+}
+
+// EachSecret calls fn with the secrets of a subject, or of all for an empty one, in the order of subjects, until it answers false.
+func (a Access) EachSecret(subject string, fn func(SecretItem) bool) error {
+	prefix := oneRow(nil, rangeSecret)
+	if subject != "" {
+		prefix = addName(prefix, subject)
+	}
+	a.r.scan(prefix, nil, func(k, value []byte) bool {
+		subject, rest := cutName(k[1:])
+		id, _ := cutName(rest)
+		it := SecretItem{subject, id, &metav1.Secret{}}
+		return a.r.decode(k, value, it.Secret) && fn(it)
+	})
+	return a.r.err
+}
+
+// Disabled answers since when each subject is disabled that is.
+func (a Access) Disabled() (map[string]*metav1.Stamp, error) {
+	out := map[string]*metav1.Stamp{}
+	a.r.scan(oneRow(nil, rangeDisabled), nil, func(k, value []byte) bool {
+		var row metav1.Disabled
+		subject, _ := cutName(k[1:])
+		ok := a.r.decode(k, value, &row)
+		out[subject] = row.GetSince()
+		return ok
+	})
+	return out, a.r.err
+}
+
+// Rights answers what an identity may do. The door has proven who it is; here the login must still count: the subject is not
+// disabled, its secret lives, and a robot comes from where it may. Else the refusal is KIND_UNAUTHENTICATED, for the address
+// KIND_DENIED.
+func (a Access) Rights(id policy.Identity) (policy.Rights, error) {
+	if id.Subject == "" || id.Subject == policy.Anonymous {
+		return a.rules.For(id, nil), a.r.err
+	}
+	var secret SecretItem
+	if id.Secret != "" {
+		secret.Secret, _ = a.Secret(id.Subject, id.Secret) // its error sticks
+	}
+	disabled, robot := a.r.has(nameKey(a.r.key[:0], rangeDisabled, id.Subject)), a.rules.Robot(id.Subject)
+	var err error
+	switch {
+	case a.r.err != nil:
+		err = a.r.err
+	case disabled:
+		err = loginEnded("%s is disabled", id.Subject)
+	case strings.HasPrefix(id.Subject, policy.KindRobot) && (robot == nil || robot.GetRetired()):
+		err = loginEnded("%s is disabled: the rules do not name it", id.Subject)
+	case id.Secret != "" && (secret.Secret == nil || secret.GetCreated().GetIndex() != id.Issued):
+		err = loginEnded("the login of %s that this token was given for has ended", id.Subject)
+	case secret.GetRevoked() != nil:
+		err = loginEnded("secret %s of %s was revoked", id.Secret, id.Subject)
+	case secret.Ended(id.Time):
+		err = loginEnded("secret %s of %s has expired", id.Secret, id.Subject)
+	case !policy.Admits(robot, id.Address):
+		err = wrongAddress(id)
+	default:
+		return a.rules.For(id, secret.GetLimit()), nil
+	}
+	return a.rules.For(policy.Identity{Subject: policy.Anonymous}, nil), err
+}
+
+func loginEnded(format string, args ...any) error {
+	return Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_SECRET, "authentication required: "+format, args...)
+}
+
+func wrongAddress(id policy.Identity) error {
+	if !id.Address.IsValid() {
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET,
+			"%s may come from listed addresses only, and the balancer did not tell the client's: it must send the PROXY protocol", id.Subject)
+	}
+	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET, "%s may not come from %s: the address is not in its list", id.Subject, id.Address)
+}
+
+// accounts are the rules of the policy, of subjects and of their secrets.
+type accounts struct{ *change }
+
+// secretsOf answers those of a subject, oldest first.
+func (t accounts) secretsOf(subject string) (out []SecretItem) {
+	_ = t.access().EachSecret(subject, func(s SecretItem) bool { out = append(out, s); return true }) // its error sticks
+	slices.SortStableFunc(out, func(a, b SecretItem) int { return cmp.Compare(a.GetCreated().GetIndex(), b.GetCreated().GetIndex()) })
+	return out
+}
+
+// known refuses what is no subject, and a robot that the policy does not have. Users are in the nodes' files.
+func (t accounts) known(subject string) error {
+	if err := policy.CheckSubject(subject); err != nil {
+		return invalid(metav1.Noun_NOUN_SECRET, "%v", err)
+	}
+	if strings.HasPrefix(subject, policy.KindRobot) && t.rules.Robot(subject) == nil {
+		return unknown(metav1.Noun_NOUN_SECRET, "%s: is not there", subject)
+	}
+	return nil
+}
+
+// enabled refuses a user who is disabled, and a robot that is retired. A disabled robot may get a new secret before it is let in.
+func (t accounts) enabled(subject string) error {
+	if robot := t.rules.Robot(subject); robot.GetRetired() || robot == nil && t.has(nameKey(nil, rangeDisabled, subject)) {
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET, "%s: is disabled", subject)
+	}
+	return nil
+}
+
+func checkSecret(s *metav1.Secret) error {
+	if len(s.GetSha256()) != sha256.Size || s.GetExpires() < 0 {
+		return invalid(metav1.Noun_NOUN_SECRET, "secret: expected a SHA-256, and no expiry before 1970")
+	}
+	err := policy.CheckDescription(s.GetDescription())
+	if err == nil && s.GetLimit() != nil {
+		err = policy.CheckLimit(s.GetLimit())
+	}
+	if err != nil {
+		return invalid(metav1.Noun_NOUN_SECRET, "%v", err)
+	}
+	return nil
+}
+
+func (t accounts) issueSecret(c *metav1.IssueSecret) (*metav1.Result, error) {
+	subject, s := c.GetSubject(), c.GetSecret()
+	if err := cmp.Or(t.known(subject), t.enabled(subject), checkSecret(s)); err != nil {
+		return nil, err
+	}
+	id := SecretID([sha256.Size]byte(s.GetSha256()))
+	if t.has(secretKey(nil, subject, id)) {
+		return nil, conflict(metav1.Noun_NOUN_SECRET, "secret %s: was issued before", id)
+	}
+	others := slices.DeleteFunc(t.secretsOf(subject), SecretItem.Password)
+	for _, other := range others {
+		if c.GetRevokeOthers() {
+			t.revoke(other)
+		} else if until := c.GetOthersExpire(); until > 0 && !other.Ended(until) {
+			other.Expires = until
+			t.put(secretKey(nil, subject, other.ID), other.Secret)
+		}
+	}
+	if len(others) >= MaxSecrets {
+		i := slices.IndexFunc(others, func(s SecretItem) bool { return s.Ended(t.wall) })
+		if i < 0 {
+			return nil, tooLarge(metav1.Noun_NOUN_SECRET, "%s: has %d secrets, which is the most: revoke one", subject, MaxSecrets)
+		}
+		t.del(secretKey(nil, subject, others[i].ID))
+	}
+	t.put(secretKey(nil, subject, id), &metav1.Secret{
+		Sha256: s.GetSha256(), Description: s.GetDescription(), Expires: s.GetExpires(), Limit: s.GetLimit(), Created: t.stamp(),
+	})
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_ISSUE_SECRET, Subject: subject, Secret: id})
+	return nil, nil
+}
+
+// revokeSecret counts the secrets that it ended.
+func (t accounts) revokeSecret(c *metav1.RevokeSecret) (*metav1.Result, error) {
+	if err := t.known(c.GetSubject()); err != nil {
+		return nil, err
+	}
+	secrets := slices.DeleteFunc(t.secretsOf(c.GetSubject()), func(s SecretItem) bool { return c.GetId() != "" && s.ID != c.GetId() })
+	if len(secrets) == 0 && c.GetId() != "" {
+		return nil, unknown(metav1.Noun_NOUN_SECRET, "%s: has no secret of that id", c.GetSubject())
+	}
+	return counted(t.revoke(secrets...), false), nil
+}
+
+func (t accounts) revoke(secrets ...SecretItem) (n int64) {
+	for _, s := range secrets {
+		switch key := secretKey(nil, s.Subject, s.ID); {
+		case s.GetRevoked() != nil:
+			continue
+		case s.Password():
+			t.del(key)
+		default:
+			s.Revoked = t.stamp()
+			t.put(key, s.Secret)
+		}
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SECRET, Subject: s.Subject, Secret: s.ID})
+		n++
+	}
+	return n
+}
+
+func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, error) {
+	subject := c.GetSubject()
+	if err := t.known(subject); err != nil || t.has(nameKey(nil, rangeDisabled, subject)) == c.GetDisabled() {
+		return nil, err
+	}
+	if !c.GetDisabled() {
+		t.del(nameKey(nil, rangeDisabled, subject))
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_ENABLE_SUBJECT, Subject: subject})
+		return nil, nil
+	}
+	t.put(nameKey(nil, rangeDisabled, subject), &metav1.Disabled{Since: t.stamp()})
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_DISABLE_SUBJECT, Subject: subject})
+	if t.rules.Robot(subject) == nil {
+		t.revoke(t.secretsOf(subject)...)
+	}
+	return nil, nil
+}
+
+// forget removes all rows of a subject: whoever gets its name later inherits nothing.
+func (t accounts) forget(subject string) {
+	for _, s := range t.secretsOf(subject) {
+		t.del(secretKey(nil, subject, s.ID))
+	}
+	t.del(nameKey(nil, rangeDisabled, subject))
+}
+
+func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
+	subject, node := c.GetSubject(), t.env.GetNodeId()
+	if err := cmp.Or(t.known(subject), t.enabled(subject), checkName(metav1.Noun_NOUN_SECRET, "secret", c.GetId())); err != nil {
+		return nil, err
+	}
+	row := &metav1.Secret{Created: t.stamp(), LastUsed: t.wall}
+	if !t.read(secretKey(nil, subject, c.GetId()), row) {
+		if lines := slices.DeleteFunc(t.secretsOf(subject), func(s SecretItem) bool { return !s.Password() }); len(lines) >= maxLines {
+			t.revoke(lines[0])
+		}
+	}
+	if !slices.Contains(row.Nodes, node) {
+		row.Nodes = append(row.Nodes[max(len(row.Nodes)+1-maxLines, 0):], node)
+		t.put(secretKey(nil, subject, c.GetId()), row)
+	}
+	return nil, nil
+}
+
+func (t accounts) noteUses(c *metav1.NoteUses) (*metav1.Result, error) {
+	if err := bounded("secrets", len(c.GetSecrets())); err != nil {
+		return nil, err
+	}
+	for _, s := range c.GetSecrets() {
+		if row := (&metav1.Secret{}); t.read(secretKey(nil, s.GetSubject(), s.GetId()), row) {
+			row.LastUsed = t.wall
+			t.put(secretKey(nil, s.GetSubject(), s.GetId()), row)
+		}
+	}
+	return nil, nil
+}

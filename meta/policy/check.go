@@ -1,0 +1,189 @@
+package policy
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// The sections of a policy, as files and ApplyPolicy call them.
+const (
+	SectionGroups  = "groups"
+	SectionRules   = "rules"
+	SectionProtect = "protect"
+	SectionRobots  = "robots"
+)
+
+const (
+	// MaxPolicy bounds an encoded policy, in bytes: some 15,000 rules.
+	MaxPolicy = 1 << 20
+	// maxPatterns bounds each list of patterns or ranges: requests walk them.
+	maxPatterns = 1000
+)
+
+var (
+	// robotName has only what survives shells, URLs and Basic authentication.
+	robotName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,127}$`)
+	// text has no control character, by a list that no release of Unicode changes.
+	text = regexp.MustCompile(`^[^\x00-\x1f\x7f-\x{9f}\x{fffd}]*$`)
+)
+
+// InvalidError is an entry of a policy that cannot stand.
+type InvalidError struct {
+	// Section and Name say which entry; Index is its place in the list that Check was given, else -1.
+	Section, Name string
+	Index         int
+	Err           error
+}
+
+func (e *InvalidError) Error() string { return fmt.Sprintf("%s: %.80q: %v", e.Section, e.Name, e.Err) }
+
+// Check answers the first fault of each entry that has one. What entries say of each other is judged by Rights.Apply.
+func Check(p *metav1.Policy) []*InvalidError {
+	return slices.Concat(
+		checkSection(SectionGroups, p.GetGroups(), func(g *metav1.Group) error { return each("members", g.GetMembers(), CheckSubject) }),
+		checkSection(SectionRules, p.GetRules(), checkRule),
+		checkSection(SectionProtect, p.GetProtections(), checkProtection),
+		checkSection(SectionRobots, p.GetRobots(), checkRobot))
+}
+
+func checkSection[T entry](section string, entries []T, check func(T) error) (faults []*InvalidError) {
+	seen := map[string]bool{}
+	for i, e := range entries {
+		err := cmp.Or(checkName(e.GetName()), check(e))
+		if err == nil && seen[e.GetName()] {
+			err = errors.New("the name is there twice")
+		}
+		seen[e.GetName()] = true
+		if err != nil {
+			faults = append(faults, &InvalidError{section, e.GetName(), i, err})
+		}
+	}
+	return faults
+}
+
+func checkRule(r *metav1.Rule) error {
+	if r.GetName() == InitialName && !proto.Equal(r, Initial().GetRules()[0]) {
+		return errors.New("the name belongs to the rule that a cluster begins with, which can only be ended: choose another")
+	}
+	if len(r.GetWho()) == 0 || slices.Contains(r.GetWho(), Nobody) {
+		return errors.New("who: the rule matches nobody; name somebody, or remove the rule")
+	}
+	err := cmp.Or(each("who", r.GetWho(), checkWho), CheckLimit(&metav1.Limit{Role: r.GetRole(), Repositories: r.GetRepositories()}))
+	switch {
+	case err != nil:
+		return err
+	case slices.Contains(r.GetWho(), Anonymous) && RoleHas(r.GetRole(), Review):
+		return fmt.Errorf("who: the role %s needs a login, so anonymous cannot have it", r.GetRole())
+	case len(r.GetTags()) == 0:
+		return nil
+	case !RoleHas(r.GetRole(), Push) || RoleHas(r.GetRole(), Administer):
+		return fmt.Errorf("tags: they limit what a developer or maintainer pushes and deletes, and would not limit the role %s", r.GetRole())
+	}
+	return patterns("tags", r.GetTags(), checkTagPattern)
+}
+
+// CheckLimit refuses a role that does not exist, and patterns that are missing or match nothing.
+func CheckLimit(l *metav1.Limit) error {
+	var names []string
+	for _, r := range roles {
+		names = append(names, r.Name)
+	}
+	if !slices.Contains(names, l.GetRole()) {
+		return fmt.Errorf("role: got %.80q, expected one of %s", l.GetRole(), some(names))
+	}
+	return patterns("repositories", l.GetRepositories(), CheckPattern)
+}
+
+func checkProtection(p *metav1.Protection) error {
+	if len(p.GetMove())+len(p.GetDelete()) == 0 {
+		return errors.New("it protects nothing: expected move, delete or both")
+	}
+	exempt := func(field string, who []string) error {
+		if slices.Equal(who, []string{Nobody}) {
+			return nil
+		}
+		return each(field, who, checkWho)
+	}
+	return cmp.Or(patterns("repositories", p.GetRepositories(), CheckPattern), patterns("tags", p.GetTags(), checkTagPattern),
+		exempt("move", p.GetMove()), exempt("delete", p.GetDelete()))
+}
+
+func checkRobot(r *metav1.Robot) error {
+	if err := cmp.Or(CheckSubject(KindRobot+r.GetName()), CheckDescription(r.GetDescription())); err != nil || len(r.GetFrom()) == 0 {
+		return err
+	}
+	return patterns("from", r.GetFrom(), func(s string) error {
+		if p, err := parseRange(s); err != nil || p.Addr().Is4In6() {
+			return fmt.Errorf("got %.80q, expected an address or a range such as 192.0.2.0/24", s)
+		}
+		return nil
+	})
+}
+
+// CheckDescription refuses what is not one short line of text.
+func CheckDescription(s string) error {
+	if len(s) > maxName || !text.MatchString(s) {
+		return fmt.Errorf("description: expected one line of at most %d bytes", maxName)
+	}
+	return nil
+}
+
+// CheckSubject refuses what is neither user:NAME nor robot:NAME.
+func CheckSubject(subject string) error {
+	if name, ok := strings.CutPrefix(subject, KindUser); ok && !strings.Contains(name, ":") {
+		return checkName(name)
+	}
+	name, ok := strings.CutPrefix(subject, KindRobot)
+	if !ok {
+		return fmt.Errorf("got %.80q, expected user:NAME or robot:NAME", subject)
+	}
+	if !robotName.MatchString(name) || strings.Contains(name, "..") {
+		return fmt.Errorf("robot %.80q: expected a name of up to 128 lowercase letters and digits, with . _ or - between them", name)
+	}
+	return nil
+}
+
+func checkWho(who string) error {
+	switch name, isGroup := strings.CutPrefix(who, KindGroup); {
+	case who == Everybody, who == Anonymous, who == Htpasswd:
+		return nil
+	case isGroup:
+		return checkName(name)
+	case strings.HasPrefix(who, KindUser), strings.HasPrefix(who, KindRobot):
+		return CheckSubject(who)
+	case who == Nobody:
+		return errors.New("nobody stands alone")
+	}
+	return fmt.Errorf("got %.80q, expected user:NAME, robot:NAME, group:NAME, everybody or anonymous", who)
+}
+
+func checkName(name string) error {
+	if name == "" || len(name) > maxName || !text.MatchString(name) || strings.Trim(name, " \u00a0") != name {
+		return fmt.Errorf("name: got %.80q, expected 1 to %d bytes without control characters or spaces around them", name, maxName)
+	}
+	return nil
+}
+
+func patterns(field string, list []string, check func(string) error) error {
+	if len(list) == 0 || len(list) > maxPatterns {
+		return fmt.Errorf("%s: got %d, expected 1 to %d", field, len(list), maxPatterns)
+	}
+	return each(field, list, check)
+}
+
+func each(field string, list []string, check func(string) error) error {
+	for _, s := range list {
+		if err := check(s); err != nil {
+			return fmt.Errorf("%s: %w", field, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,190 @@
+package meta
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Guard judges what a change in one repository would do to its tags (M10): rules must allow the caller each tag that is
+// touched, and no protection may be against it. Apply asks it, and so do previews. Each method answers nil, KIND_DENIED, or
+// KIND_IMMUTABLE with the protection and the tag as Names. It is valid as long as its View.
+type Guard struct {
+	access     Access
+	rights     policy.Rights
+	repository string
+}
+
+// Guard answers the guard of a repository for one caller.
+func (a Access) Guard(rights policy.Rights, repository string) Guard {
+	return Guard{a, rights, repository}
+}
+
+func (t *change) guard(repository string) Guard { return t.access().Guard(t.rights, repository) }
+
+// protected says whether any protection matches the repository.
+func (g Guard) protected() bool { return len(g.access.rules.Protections(g.repository, "")) > 0 }
+
+// free says whether no tag could stand in the way of an act: then none is looked up.
+func (g Guard) free(act policy.Act) bool {
+	_, all := g.rights.Grant(policy.Access{Repository: g.repository, Verb: act.Verb()}, policy.AllTags)
+	return all && !g.protected()
+}
+
+// SetTag judges pointing a tag at a manifest of the repository; an empty digest stands for any other content than it has had.
+func (g Guard) SetTag(tag string, d Digest) error {
+	if g.free(policy.Move) {
+		return nil
+	}
+	r, was := g.access.r, &metav1.Tombstone{}
+	switch row := r.tag(g.repository, tag); {
+	case row != nil && Digest(row.GetDigest()) == d:
+		return g.walk(policy.Create, tag, nil, "")
+	case row != nil:
+		return g.walk(policy.Move, tag, nil, "")
+	case r.read(tombstoneKey(g.repository, tag), was) &&
+		(Digest(was.GetDigest()) != d || was.GetMediaType() != r.manifest(g.repository, d).GetMediaType()):
+		return g.walk(policy.Move, tag, nil, fmt.Sprintf("it was %s until it was deleted", Digest(was.GetDigest())))
+	case subjectOfTag(tag) != "":
+		return g.walk(policy.Sign, "", []Digest{subjectOfTag(tag)}, signs(tag))
+	}
+	return g.walk(policy.Create, tag, nil, "")
+}
+
+// DropTag judges deleting a tag.
+func (g Guard) DropTag(tag string) error { return g.walk(policy.Drop, tag, nil, "") }
+
+// DropManifest judges deleting a manifest, by its tags and by those of all indexes above it.
+func (g Guard) DropManifest(d Digest) error {
+	return g.walk(policy.Drop, "", []Digest{d}, "it needs manifest "+d.String())
+}
+
+// retype judges serving the bytes of a manifest under another media type, which makes them another image.
+func (g Guard) retype(d Digest) error {
+	return g.walk(policy.Move, "", []Digest{d}, "it needs manifest "+d.String()+" with the media type that this has now")
+}
+
+// dropBlob judges deleting a blob, by the tags of all manifests that name it.
+func (g Guard) dropBlob(d Digest) error {
+	if g.free(policy.Drop) {
+		return nil
+	}
+	return g.walk(policy.Drop, "", g.digests(ofBlob(nil, rangeReference, d, g.repository)), "it needs blob "+d.String())
+}
+
+// DropRepository judges deleting all tags. That is too much work for Apply: DeleteRepository names the index of this View.
+func (g Guard) DropRepository() error {
+	err := g.rights.Judge(policy.Access{Repository: g.repository, Verb: policy.Administer}, "")
+	if prefix := nameKey(nil, rangeTag, g.repository); err == nil && g.protected() {
+		g.access.r.scan(prefix, nil, func(k, _ []byte) bool {
+			tag, _ := cutName(k[len(prefix):])
+			err = g.rights.Unprotected(g.repository, tag, policy.Drop)
+			return err == nil
+		})
+	}
+	return cmp.Or(g.access.r.err, refused(g.rights, err))
+}
+
+// judgedAt refuses if what DropRepository saw at an index may have changed since.
+func (g Guard) judgedAt(index uint64, row *metav1.Repository) error {
+	if g.protected() && index < max(row.GetTagged(), g.access.rules.Policy().GetApplied().GetIndex()) {
+		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: its tags or the rules have changed since they were judged: try again", g.repository)
+	}
+	return nil
+}
+
+// walk judges an act on a tag, if one is given, and on all tags that need one of the manifests. A fallback tag leads on to the
+// tags of its subject. why is added to a refusal.
+func (g Guard) walk(act policy.Act, tag string, manifests []Digest, why string) error {
+	if g.free(act) {
+		return nil
+	}
+	access := policy.Access{Repository: g.repository, Verb: act.Verb()}
+	judge := func(tag string) error {
+		if subject := subjectOfTag(tag); subject != "" {
+			manifests, why = append(manifests, subject), signs(tag)
+			return g.rights.Unprotected(g.repository, tag, act)
+		}
+		return cmp.Or(g.rights.Judge(access, tag), g.rights.Unprotected(g.repository, tag, act))
+	}
+	err := g.rights.Judge(access, "")
+	if err != nil {
+		return refused(g.rights, err)
+	}
+	if tag != "" {
+		err = judge(tag)
+	}
+	for i, seen := 0, map[Digest]bool{}; i < len(manifests) && err == nil; i++ {
+		d := manifests[i]
+		if seen[d] {
+			continue
+		}
+		seen[d] = true
+		for _, tag := range g.access.r.tagsOf(g.repository, d, -1) {
+			if err = judge(tag); err != nil {
+				break
+			}
+		}
+		manifests = append(manifests, g.digests(inRepository(nil, rangeChild, g.repository, d))...)
+	}
+	if err != nil && why != "" {
+		err = fmt.Errorf("%w (%s)", err, why)
+	}
+	return cmp.Or(g.access.r.err, refused(g.rights, err))
+}
+
+// digests are those that follow a prefix in the keys under it.
+func (g Guard) digests(prefix []byte) (out []Digest) {
+	g.access.r.scan(prefix, nil, func(k, _ []byte) bool {
+		d, _ := cutDigest(k[len(prefix):])
+		out = append(out, d)
+		return true
+	})
+	return out
+}
+
+func signs(tag string) string {
+	return tag + " holds signatures or attachments of an image, and goes by the tags of that image"
+}
+
+// subjectOfTag answers the manifest that a fallback tag belongs to: cosign's sha256-<hex>.sig, .att and .sbom, and the
+// specification's sha256-<hex> for referrers. Empty for any other tag.
+func subjectOfTag(tag string) Digest {
+	const digits = 64
+	rest, ok := strings.CutPrefix(tag, "sha256-")
+	if !ok || len(rest) < digits || !slices.Contains([]string{"", ".sig", ".att", ".sbom"}, rest[digits:]) {
+		return ""
+	}
+	d, err := ParseDigest("sha256:" + rest[:digits])
+	if err != nil {
+		return ""
+	}
+	return d
+}
+
+func tombstoneKey(repository, tag string) []byte {
+	return addName(nameKey(nil, rangeTombstone, repository), tag)
+}
+
+// bury remembers what a deleted tag named, if moving it is protected. The row outlives the repository.
+func (t *change) bury(repository, tag string, d Digest) {
+	if slices.ContainsFunc(t.rules.Protections(repository, tag), func(p *metav1.Protection) bool { return len(p.GetMove()) > 0 }) {
+		t.put(tombstoneKey(repository, tag), &metav1.Tombstone{Digest: d.Bytes(), MediaType: t.manifest(repository, d).GetMediaType()})
+	}
+}
+
+// noteTag tells later guards that a tag was made.
+func (t *change) noteTag(repository, tag string) {
+	if t.rules.Policy().GetRevision() > 0 && t.has(tombstoneKey(repository, tag)) {
+		t.del(tombstoneKey(repository, tag))
+	}
+	if t.guard(repository).protected() {
+		row := t.repository(repository)
+		row.Tagged = t.index
+		t.put(nameKey(nil, rangeRepository, repository), row)
+	}
+}
