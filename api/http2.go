@@ -100,3 +100,6 @@ func (c *http2Conn) Close() error {
 	}
 	return c.Conn.Close()
 }
+
+// NetConn answers the connection below, as tls.Conn does.
+func (c *http2Conn) NetConn() net.Conn { return c.Conn }

@@ -179,3 +179,6 @@ func (c *placed) CloseWrite() error {
 	}
 	return nil
 }
+
+// NetConn answers the connection below, as tls.Conn does.
+func (c *placed) NetConn() net.Conn { return c.Conn }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -133,27 +132,4 @@ func (w *response) code() int {
 		return http.StatusOK
 	}
 	return w.status
-}
-
-// AllowFrom answers 404 to every client that is not in one of ranges: who may
-// not come in need not know of the door. Clients of a unix socket are not addresses and are refused too.
-func AllowFrom(ranges []netip.Prefix, h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		peer, err := netip.ParseAddrPort(r.RemoteAddr)
-		if err != nil || !contains(ranges, peer.Addr()) {
-			http.NotFound(w, r)
-			return
-		}
-		h.ServeHTTP(w, r)
-	})
-}
-
-func contains(ranges []netip.Prefix, a netip.Addr) bool {
-	a = a.Unmap().WithZone("")
-	for _, p := range ranges {
-		if p.Contains(a) {
-			return true
-		}
-	}
-	return false
 }

@@ -143,3 +143,6 @@ func (c *plainConn) refuse() error {
 	_, _ = io.CopyN(io.Discard, c.Conn, plainRest)
 	return errPlain
 }
+
+// NetConn answers the connection below, as tls.Conn does.
+func (c *plainConn) NetConn() net.Conn { return c.Conn }

@@ -1,6 +1,10 @@
 package api
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/api/auth"
+)
 
 // route is what metrics, logs and deadlines need to know of a path: nothing is
 // judged here, api/oci does that. Handler names are distribution's.
@@ -21,12 +25,13 @@ const (
 	handlerChunk     = "blob_upload_chunk"
 	handlerHealth    = "health"
 	handlerMount     = "mount"
+	handlerToken     = "token"
 	handlerOther     = "other"
 )
 
 func handlers() []string {
 	return []string{handlerBase, handlerCatalog, handlerTags, handlerManifest, handlerReferrers, handlerBlob,
-		handlerUpload, handlerChunk, handlerHealth, handlerMount, handlerOther}
+		handlerUpload, handlerChunk, handlerHealth, handlerMount, handlerToken, handlerOther}
 }
 
 // classify reads a path from its end, since a repository may be called "blobs" or "manifests/tags".
@@ -35,6 +40,8 @@ func classify(path string) route {
 	switch {
 	case path == "/" || path == "/livez" || path == "/readyz" || path == "/startupz":
 		return route{handler: handlerHealth}
+	case path == auth.TokenPath:
+		return route{handler: handlerToken}
 	case !ok || (rest != "" && rest[0] != '/'):
 		return route{handler: handlerOther}
 	}

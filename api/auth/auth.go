@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
+	"net/netip"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -13,7 +16,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
-	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // The modes of Config.Mode, which are also the values of policy.Identity.Method, but for ModeNone.
@@ -24,6 +26,8 @@ const (
 	ModeHtpasswd = "htpasswd"
 
 	methodAnonymous = "anonymous"
+	methodPersonal  = "personal"
+	methodRobot     = "robot"
 )
 
 // Bounds on what a client may send as credentials, in bytes. bcrypt reads 72 bytes of a password.
@@ -41,6 +45,18 @@ type Config struct {
 	Realm string
 	// Path is the htpasswd file (auth.htpasswd.path), bcrypt hashes only. Required with ModeHtpasswd.
 	Path string
+
+	// Ledger has the rules and secrets. Nil: there are none, and no tokens; each user of the file may do everything.
+	Ledger meta.Ledger
+	// NodeID, Keys and ClientAddress are required with a Ledger. Keys answers those of now: the first signs tokens, all
+	// verify them. ClientAddress answers the client's own address, zero where only a balancer's is known.
+	NodeID        string
+	Keys          func() []Key
+	ClientAddress func(*http.Request) netip.Addr
+	// Host is the URL at which clients reach the registry (http.host), for the realm. Default: the one that a request names.
+	Host string
+	// TokenLifetime is how long a registry token lasts (access.tokenlifetime). Default 15 min; 1 min to 24 h.
+	TokenLifetime time.Duration
 
 	// Remember is how long a login that succeeded is not computed again. Default 1 min; at most 1 h. A change of
 	// the file ends it at once.
@@ -79,6 +95,12 @@ func (c Config) Validate() error {
 	if c.Wait < 0 || c.Wait > time.Minute {
 		return fmt.Errorf("auth: Wait %v is not between 0 and 1m", c.Wait)
 	}
+	if c.TokenLifetime != 0 && (c.TokenLifetime < time.Minute || c.TokenLifetime > 24*time.Hour) {
+		return fmt.Errorf("auth: TokenLifetime %v is not between 1m and 24h", c.TokenLifetime)
+	}
+	if c.Ledger != nil && (c.NodeID == "" || c.Keys == nil || c.ClientAddress == nil) {
+		return errors.New("auth: NodeID, Keys and ClientAddress are required with a Ledger")
+	}
 	return nil
 }
 
@@ -87,6 +109,8 @@ type Authenticator struct {
 	cfg       Config
 	challenge string
 	users     *passwords // nil with ModeNone
+	tokens    tokens
+	uses      uses
 }
 
 // New checks the config and, with ModeHtpasswd, reads the file: it must be there and have a user (U5).
@@ -103,7 +127,13 @@ func New(c Config) (*Authenticator, error) {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
-	a := &Authenticator{cfg: c}
+	if c.TokenLifetime == 0 {
+		c.TokenLifetime = 15 * time.Minute
+	}
+	a := &Authenticator{
+		cfg: c, uses: uses{pending: map[[2]string]bool{}},
+		tokens: tokens{keys: c.Keys, seen: newMemory[*verified](c.TokenLifetime), signed: map[string]time.Time{}},
+	}
 	if c.Mode == ModeNone {
 		return a, nil
 	}
@@ -125,53 +155,10 @@ func (a *Authenticator) Unusable() []string {
 	return a.users.seen.passed
 }
 
-// Authorize answers who sends r, if they may do all that is asked; nothing asked means "who has logged in, if
-// login is required". A refusal is a *meta.Error in the chain, of KIND_UNAUTHENTICATED (with *ChallengeError around
-// it), KIND_DENIED, or KIND_UNAVAILABLE when too many logins wait.
-func (a *Authenticator) Authorize(r *http.Request, asked ...policy.Access) (policy.Identity, error) {
-	begin := time.Now()
-	id, err := a.identify(r)
-	if a.cfg.Timing != nil {
-		a.cfg.Timing(r.Context(), "auth", time.Since(begin))
-	}
-	if err != nil {
-		return policy.Identity{}, err
-	}
-	if a.cfg.OnIdentity != nil {
-		a.cfg.OnIdentity(r.Context(), id)
-	}
-	for _, access := range asked {
-		if !a.Allows(id, access) {
-			return policy.Identity{}, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY,
-				"%s may not %s %s", id.Name, access.Verb, access.Repository)
-		}
-	}
-	return id, nil
-}
-
-// Allows says whether id, as Authorize answered it, may do one thing. All may do everything for now: this is
-// the seam where roles are asked.
-func (a *Authenticator) Allows(id policy.Identity, _ policy.Access) bool {
-	return a.cfg.Mode == ModeNone || id.Method == ModeHtpasswd
-}
-
-func (a *Authenticator) identify(r *http.Request) (policy.Identity, error) {
+// Users are the names in this node's htpasswd file, sorted; nil with ModeNone.
+func (a *Authenticator) Users() []string {
 	if a.users == nil {
-		return policy.Identity{Method: methodAnonymous}, nil
+		return nil
 	}
-	name, password, err := basicCredentials(r.Header.Values("Authorization"))
-	if err != nil {
-		return policy.Identity{}, a.unauthenticated(err.Error())
-	}
-	result, err := a.users.verify(name, password)
-	if a.cfg.OnLogin != nil && result != "" {
-		a.cfg.OnLogin(result)
-	}
-	switch {
-	case err != nil:
-		return policy.Identity{}, err
-	case result == loginFailed:
-		return policy.Identity{}, a.unauthenticated("user or password is wrong")
-	}
-	return policy.Identity{Name: name, Method: ModeHtpasswd}, nil
+	return slices.Sorted(maps.Keys(a.users.set().hashes))
 }

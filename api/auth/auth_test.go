@@ -77,7 +77,7 @@ func basic(user, password string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))
 }
 
-func login(a *Authenticator, user, password string) error {
+func logIn(a *Authenticator, user, password string) error {
 	_, err := a.Authorize(request(basic(user, password)))
 	return err
 }
@@ -213,10 +213,10 @@ func TestOneLineLocksNobodyElseOut(t *testing.T) {
 	} {
 		log := &warnings{}
 		a := open(t, file(t, c.body), func(c *Config) { c.Log = log.logger() })
-		if err := login(a, "alice", "pw"); err != nil {
+		if err := logIn(a, "alice", "pw"); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if login(a, "alice", "old") == nil || login(a, "old", "") == nil {
+		if logIn(a, "alice", "old") == nil || logIn(a, "old", "") == nil {
 			t.Errorf("%s: somebody came in by a line that does not count", name)
 		}
 		if got := strings.Join(a.Unusable(), "\n"); (c.fault == "") != (got == "") || !strings.HasPrefix(got, c.fault) || log.count("cannot be used") != len(a.Unusable()) {
@@ -228,7 +228,7 @@ func TestOneLineLocksNobodyElseOut(t *testing.T) {
 // Whoever changed a password with a tool that writes MD5 does not want the old one to go on.
 func TestALastLineThatCannotBeUsedEndsTheOneBefore(t *testing.T) {
 	a := open(t, file(t, entry(t, "alice", "old")+entry(t, "bob", "pw")+"alice:$apr1$x$y\n"), nil)
-	if login(a, "bob", "pw") != nil || login(a, "alice", "old") == nil {
+	if logIn(a, "bob", "pw") != nil || logIn(a, "alice", "old") == nil {
 		t.Error("bob is locked out, or alice comes in with what she had before")
 	}
 }
@@ -238,7 +238,7 @@ func TestAUserThatWasRemovedIsOutWhateverElseIsInTheFile(t *testing.T) {
 	a := open(t, path, nil)
 	rewrite(t, path, entry(t, "bob", "pw")+"old:$apr1$x$y\n")
 	a.users.look()
-	if login(a, "bob", "pw") != nil || login(a, "alice", "pw") == nil {
+	if logIn(a, "bob", "pw") != nil || logIn(a, "alice", "pw") == nil {
 		t.Error("the new file does not count")
 	}
 }
@@ -267,18 +267,18 @@ func TestChangedFileIsReadAgainAndABrokenOneIsNot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := &warnings{}
 		a := open(t, path, func(c *Config) { c.Log = log.logger() })
-		if err := login(a, "alice", "old"); err != nil {
+		if err := logIn(a, "alice", "old"); err != nil {
 			t.Fatal(err)
 		}
 		rewrite(t, path, entry(t, "alice", "new"))
-		if err := login(a, "alice", "old"); err != nil {
+		if err := logIn(a, "alice", "old"); err != nil {
 			t.Errorf("the file was looked at within a second: %v", err)
 		}
 		time.Sleep(time.Second)
-		if login(a, "alice", "old") == nil {
+		if logIn(a, "alice", "old") == nil {
 			t.Error("the old password still works: what was remembered outlived the file")
 		}
-		if err := login(a, "alice", "new"); err != nil {
+		if err := logIn(a, "alice", "new"); err != nil {
 			t.Error(err)
 		}
 
@@ -286,7 +286,7 @@ func TestChangedFileIsReadAgainAndABrokenOneIsNot(t *testing.T) {
 			rewrite(t, path, broken)
 			for range 3 {
 				time.Sleep(time.Second)
-				if err := login(a, "alice", "new"); err != nil {
+				if err := logIn(a, "alice", "new"); err != nil {
 					t.Errorf("a broken file took the users away: %v", err)
 				}
 			}
@@ -298,15 +298,15 @@ func TestChangedFileIsReadAgainAndABrokenOneIsNot(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		if err := login(a, "alice", "new"); err != nil {
+		if err := logIn(a, "alice", "new"); err != nil {
 			t.Error(err)
 		}
 		rewrite(t, path, entry(t, "bob", "pw"))
 		time.Sleep(time.Second)
-		if err := login(a, "bob", "pw"); err != nil {
+		if err := logIn(a, "bob", "pw"); err != nil {
 			t.Error(err)
 		}
-		if login(a, "alice", "new") == nil {
+		if logIn(a, "alice", "new") == nil {
 			t.Error("a removed user came in")
 		}
 	})
@@ -325,7 +325,7 @@ func TestChangeWithoutATraceInTimeAndSizeIsSeen(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.users.look()
-	if login(a, "alice", "old") == nil || login(a, "alice", "new") != nil {
+	if logIn(a, "alice", "old") == nil || logIn(a, "alice", "new") != nil {
 		t.Error("not seen")
 	}
 }
@@ -338,28 +338,28 @@ func TestLoginsAreComputedOnceAndForgottenInTime(t *testing.T) {
 		if set.ok.has(c) {
 			t.Error("remembered before")
 		}
-		if err := login(a, "alice", "pw"); err != nil || !set.ok.has(c) {
+		if err := logIn(a, "alice", "pw"); err != nil || !set.ok.has(c) {
 			t.Errorf("not remembered: %v", err)
 		}
 		// While the cores are taken, only what is remembered is answered.
 		for range cap(a.users.judge.cores) {
 			a.users.judge.cores <- struct{}{}
 		}
-		if err := login(a, "alice", "pw"); err != nil {
+		if err := logIn(a, "alice", "pw"); err != nil {
 			t.Error(err)
 		}
 		begin := time.Now()
-		if err := login(a, "alice", "wrong"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE || time.Since(begin) != 3*time.Second {
+		if err := logIn(a, "alice", "wrong"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE || time.Since(begin) != 3*time.Second {
 			t.Errorf("after %v: %v", time.Since(begin), err)
 		}
 		time.Sleep(time.Minute)
-		if err := login(a, "alice", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
+		if err := logIn(a, "alice", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
 			t.Errorf("remembered beyond its time: %v", err)
 		}
 		for range cap(a.users.judge.cores) {
 			<-a.users.judge.cores
 		}
-		if err := login(a, "alice", "pw"); err != nil {
+		if err := logIn(a, "alice", "pw"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -372,13 +372,13 @@ func TestWaitingLoginsAreBounded(t *testing.T) {
 	}
 	var results []string
 	a.cfg.OnLogin = func(result string) { results = append(results, result) }
-	if err := login(a, "alice", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
+	if err := logIn(a, "alice", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
 		t.Error(err)
 	}
 	<-a.users.judge.waiting
-	_ = login(a, "alice", "pw")
-	_ = login(a, "alice", "no")
-	_ = login(a, "alice", "no")
+	_ = logIn(a, "alice", "pw")
+	_ = logIn(a, "alice", "no")
+	_ = logIn(a, "alice", "no")
 	if want := []string{"busy", "ok", "failed", "failed"}; !slices.Equal(results, want) {
 		t.Errorf("results %q, want %q", results, want)
 	}
@@ -394,7 +394,7 @@ func TestConnectionsOfOneClientShareOneComputation(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 20 {
 			wg.Go(func() {
-				if err := login(a, "alice", "pw"); err != nil {
+				if err := logIn(a, "alice", "pw"); err != nil {
 					t.Error(err)
 				}
 			})
@@ -417,7 +417,7 @@ func TestUnknownUserCostsAComparison(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	u := newUserSet(map[string][]byte{"alice": []byte(strings.TrimSpace(cheap)[len("alice:"):]), "bob": dear}, time.Minute)
+	u := newUserSet(map[string][]byte{"alice": []byte(strings.TrimSpace(cheap)[len("alice:"):]), "bob": dear}, time.Minute, nil)
 	if string(u.decoy) != string(dear) {
 		t.Error("the decoy is not the dearest hash")
 	}
@@ -426,7 +426,7 @@ func TestUnknownUserCostsAComparison(t *testing.T) {
 		a.users.judge.cores <- struct{}{}
 	}
 	a.users.judge.wait = time.Millisecond
-	if err := login(a, "nobody", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
+	if err := logIn(a, "nobody", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
 		t.Errorf("an unknown user was refused without computing: %v", err)
 	}
 }
@@ -435,19 +435,19 @@ func TestUnknownUserCostsAComparison(t *testing.T) {
 func TestDecoyOpensNothing(t *testing.T) {
 	a := open(t, file(t, entry(t, "alice", "pw")), nil)
 	for range 2 { // computed, then remembered
-		if login(a, "nobody", "pw") == nil {
+		if logIn(a, "nobody", "pw") == nil {
 			t.Error("an unknown user came in with another's password")
 		}
 	}
 }
 
 func TestMemoryIsBounded(t *testing.T) {
-	m := newMemory(time.Minute)
+	m := newMemory[struct{}](time.Minute)
 	for i := range maxRemembered * 2 {
-		m.add(credential{byte(i), byte(i >> 8), byte(i >> 16)})
+		m.add(credential{byte(i), byte(i >> 8), byte(i >> 16)}, struct{}{})
 	}
-	if len(m.until) > maxRemembered {
-		t.Errorf("%d remembered", len(m.until))
+	if len(m.members) > maxRemembered {
+		t.Errorf("%d remembered", len(m.members))
 	}
 }
 

@@ -1,11 +1,14 @@
 package auth
 
 import (
-	"encoding/base64"
 	"errors"
+	"net/http"
+	"net/netip"
+	"net/url"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -23,55 +26,87 @@ func (e *ChallengeError) Unwrap() error { return e.refusal }
 // Challenge answers the values of WWW-Authenticate (RFC 9110, section 11.6.1), one for each header line.
 func (e *ChallengeError) Challenge() []string { return e.challenges }
 
-func (a *Authenticator) unauthenticated(why string) error {
-	return &ChallengeError{
-		refusal:    meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, "authentication required: %s", why),
-		challenges: []string{a.challenge},
-	}
+func unauthenticated(format string, args ...any) error {
+	return meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, "authentication required: "+format, args...)
 }
 
-// basicChallenge is RFC 7617, section 2. The realm is a quoted-string (RFC 9110, section 5.6.4).
-func basicChallenge(realm string) string {
-	return `Basic realm="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(realm) + `"`
+func wrongLogin() error { return unauthenticated("user or password is wrong") }
+
+// Challenge makes a *ChallengeError of a refusal of KIND_UNAUTHENTICATED, whoever found it, and answers any other error as
+// it is. With rules it offers Bearer alone: beside Basic, most clients would not pull anonymously.
+func (a *Authenticator) Challenge(r *http.Request, err error, asked ...policy.Access) error {
+	var refusal *meta.Error
+	if !errors.As(err, &refusal) || refusal.Kind != metav1.Kind_KIND_UNAUTHENTICATED {
+		return err
+	}
+	realm := a.realm(r)
+	if realm == "" || !a.hasRules() {
+		return &ChallengeError{refusal, []string{a.challenge}}
+	}
+	challenge := "Bearer realm=" + quoted(realm) + ",service=" + quoted(service)
+	if len(asked) > 0 {
+		challenge += ",scope=" + quoted(formatScopes(needed(r, asked)))
+	}
+	// Without an error containerd would send the same token again.
+	if _, brought := bearerToken(r.Header); brought && refusal.Noun == metav1.Noun_NOUN_POLICY {
+		challenge += `,error="insufficient_scope"`
+	} else if brought {
+		challenge += `,error="invalid_token"`
+	}
+	return &ChallengeError{refusal, []string{challenge}}
 }
 
-var (
-	errNoCredentials = errors.New("no credentials were sent")
-	errManyHeaders   = errors.New("expected one Authorization header")
-	errNotBasic      = errors.New("expected an Authorization header of the scheme Basic")
-	errBadBasic      = errors.New("expected Basic followed by the base64 of user:password")
-	errLongBasic     = errors.New("user is longer than 255 bytes or password than 1024")
-)
+func (a *Authenticator) hasRules() (has bool) {
+	if a.cfg.Ledger != nil {
+		_ = a.local(func(v *meta.View) error { // without a state Basic is offered, which is always accepted
+			has = !v.Access().Rules().OnlyInitial()
+			return nil
+		})
+	}
+	return has
+}
 
-// basicCredentials reads the values of Authorization. Its errors are fit for clients: they repeat nothing of what was sent.
-func basicCredentials(values []string) (user, password string, err error) {
-	if len(values) == 0 {
-		return "", "", errNoCredentials
+// needed are the scopes that a client should ask for: a push also looks what is there, and a mount reads its source.
+func needed(r *http.Request, asked []policy.Access) (scopes []policy.Access) {
+	for _, access := range asked {
+		if access.Verb == policy.Push {
+			scopes = append(scopes, policy.Access{Repository: access.Repository, Verb: policy.Pull})
+		}
+		scopes = append(scopes, access)
 	}
-	if len(values) > 1 {
-		return "", "", errManyHeaders
+	if from := r.URL.Query().Get("from"); r.Method == http.MethodPost && meta.ParseRepository(from) == nil && from != asked[0].Repository {
+		scopes = append(scopes, policy.Access{Repository: from, Verb: policy.Pull})
 	}
-	scheme, encoded, _ := strings.Cut(values[0], " ")
-	if !strings.EqualFold(scheme, "Basic") {
-		return "", "", errNotBasic
+	return scopes
+}
+
+// realm is the absolute URL of the token endpoint; empty where none is known that keeps passwords off the network (U7).
+func (a *Authenticator) realm(r *http.Request) string {
+	u := &url.URL{Scheme: "https", Host: r.Host, Path: TokenPath}
+	if host, err := url.Parse(a.cfg.Host); err == nil && host.Host != "" {
+		u.Scheme, u.Host = host.Scheme, host.Host
+	} else if r.TLS == nil {
+		if Forwarded(r.Header) {
+			return ""
+		}
+		u.Scheme = "http"
 	}
-	encoded = strings.Trim(encoded, " ")
-	if len(encoded) > base64.StdEncoding.EncodedLen(maxUser+1+maxPassword) {
-		return "", "", errLongBasic
+	address, _ := netip.ParseAddr(u.Hostname())
+	if u.Host == "" || u.Scheme != "https" && u.Hostname() != "localhost" && !address.IsLoopback() {
+		return ""
 	}
-	plain, err := base64.StdEncoding.DecodeString(encoded)
-	if err != nil {
-		return "", "", errBadBasic
-	}
-	user, password, ok := strings.Cut(string(plain), ":")
-	if string(plain) == ":" {
-		return "", "", errNoCredentials
-	}
-	if !ok || user == "" {
-		return "", "", errBadBasic
-	}
-	if len(user) > maxUser || len(password) > maxPassword {
-		return "", "", errLongBasic
-	}
-	return user, password, nil
+	return u.String()
+}
+
+// Forwarded says whether an HTTP proxy has passed a request on. Its peer and its Host are then not the client's.
+func Forwarded(h http.Header) bool {
+	return h["X-Forwarded-For"] != nil || h["X-Forwarded-Proto"] != nil || h["X-Real-Ip"] != nil || h["Forwarded"] != nil
+}
+
+// basicChallenge is RFC 7617, section 2.
+func basicChallenge(realm string) string { return "Basic realm=" + quoted(realm) }
+
+// quoted makes a quoted-string (RFC 9110, section 5.6.4).
+func quoted(s string) string {
+	return `"` + strings.ReplaceAll(strings.ReplaceAll(s, `\`, `\\`), `"`, `\"`) + `"`
 }

@@ -13,9 +13,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// checkEvery is how often the file is looked at, at most: with requests, never without.
+// checkEvery is how often the file is looked at, at most: with requests, and when Run looks.
 const checkEvery = time.Second
 
 // racy is the age below which a file's time does not prove that it has not changed since: file systems
@@ -33,9 +35,24 @@ type passwords struct {
 	current atomic.Pointer[userSet]
 	next    atomic.Int64 // when the file is looked at again, in nanoseconds since start
 	start   time.Time
+	// changed has a word once the file was read again.
+	changed chan struct{}
 
 	mu   sync.Mutex // guards seen, and that one goroutine reads the file at a time
 	seen sighting
+}
+
+func (a *Authenticator) byPassword(user, password string) (*login, error) {
+	set := a.users.set()
+	result, err := a.users.verify(set, user, password)
+	a.counted(result)
+	switch {
+	case err != nil:
+		return nil, err
+	case result == loginFailed:
+		return nil, wrongLogin()
+	}
+	return &login{line: set.lines[user], Identity: policy.Identity{Name: user, Subject: policy.KindUser + user, Method: ModeHtpasswd}}, nil
 }
 
 // sighting is what the file looked like when it was last read.
@@ -50,7 +67,7 @@ type sighting struct {
 }
 
 func openPasswords(c Config) (*passwords, error) {
-	p := &passwords{path: c.Path, log: c.Log, judge: newJudge(c.Wait), ttl: c.Remember, start: time.Now()}
+	p := &passwords{path: c.Path, log: c.Log, judge: newJudge(c.Wait), ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1)}
 	_, _ = rand.Read(p.key[:]) // never fails (crypto/rand)
 	p.next.Store(int64(checkEvery))
 	users, seen, err := p.read()
@@ -63,7 +80,7 @@ func openPasswords(c Config) (*passwords, error) {
 
 // use takes the users of a file and names the lines that it has besides.
 func (p *passwords) use(users map[string][]byte, seen sighting) {
-	p.current.Store(newUserSet(users, p.ttl))
+	p.current.Store(newUserSet(users, p.ttl, p.current.Load()))
 	p.seen = seen
 	for _, fault := range seen.passed {
 		p.log.Warn("htpasswd: a line cannot be used, and nobody logs in by it", "path", p.path, "fault", fault)
@@ -140,4 +157,8 @@ func (p *passwords) look() {
 	}
 	p.use(users, seen)
 	p.log.Info("htpasswd file read again", "path", p.path, "users", len(users))
+	select {
+	case p.changed <- struct{}{}:
+	default:
+	}
 }

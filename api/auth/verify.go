@@ -4,8 +4,9 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
+	"maps"
 	"runtime"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
@@ -23,13 +24,13 @@ const (
 )
 
 const (
-	// maxRemembered bounds the logins remembered of each outcome.
-	maxRemembered = 4096
 	// failedTTL is how long a failed login is remembered: a farm of machines with one old password must not
 	// keep all cores busy.
 	failedTTL = 5 * time.Second
 	// maxWaiting bounds the logins that wait for each core.
 	maxWaiting = 64
+	// maxFormer bounds the ended lines that wait for a quorum.
+	maxFormer = 100_000
 )
 
 // userSet is one reading of the file with what is remembered of logins against it: a new reading starts with nothing.
@@ -37,17 +38,36 @@ type userSet struct {
 	hashes map[string][]byte
 	// decoy is compared against for unknown users (U2): a hash of the highest cost in the file, whose outcome is ignored.
 	decoy  []byte
-	ok     *memory
-	failed *memory
+	ok     *memory[struct{}]
+	failed *memory[struct{}]
 	flight singleflight.Group
+	// lines are fingerprints by user; former are those that went with this reading, or with earlier ones that the ledger
+	// was not told of.
+	lines  map[string]string
+	former map[string]bool
+	told   atomic.Bool
 }
 
-func newUserSet(hashes map[string][]byte, ttl time.Duration) *userSet {
-	u := &userSet{hashes: hashes, ok: newMemory(ttl), failed: newMemory(failedTTL)}
+// newUserSet follows the reading before; nil: it is the first.
+func newUserSet(hashes map[string][]byte, ttl time.Duration, before *userSet) *userSet {
+	u := &userSet{hashes: hashes, ok: newMemory[struct{}](ttl), failed: newMemory[struct{}](failedTTL),
+		lines: map[string]string{}, former: map[string]bool{}}
 	highest := 0
-	for _, hash := range hashes {
+	for user, hash := range hashes {
+		u.lines[user] = fingerprint(user, hash)
 		if cost, _ := bcrypt.Cost(hash); cost > highest {
 			u.decoy, highest = hash, cost
+		}
+	}
+	if before == nil {
+		return u
+	}
+	if !before.told.Load() && len(before.former) < maxFormer {
+		maps.Copy(u.former, before.former)
+	}
+	for user, line := range before.lines {
+		if u.lines[user] != line {
+			u.former[line] = true
 		}
 	}
 	return u
@@ -67,8 +87,8 @@ func (p *passwords) credential(user, password string) credential {
 }
 
 // verify judges one login. The error is a refusal of KIND_UNAVAILABLE.
-func (p *passwords) verify(user, password string) (result string, err error) {
-	set, c := p.set(), p.credential(user, password)
+func (p *passwords) verify(set *userSet, user, password string) (result string, err error) {
+	c := p.credential(user, password)
 	switch {
 	case set.ok.has(c):
 		return loginOK, nil
@@ -95,10 +115,10 @@ func (u *userSet) compute(j *judge, c credential, user, password string) (string
 	case err != nil:
 		return "", err
 	case match && known:
-		u.ok.add(c)
+		u.ok.add(c, struct{}{})
 		return loginOK, nil
 	}
-	u.failed.add(c)
+	u.failed.add(c, struct{}{})
 	return loginFailed, nil
 }
 
@@ -134,44 +154,4 @@ func (j *judge) compare(hash []byte, password string) (bool, error) {
 
 func busy() error {
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_UNSPECIFIED, "too many logins at once, try again")
-}
-
-// memory is a bounded set whose members are forgotten after ttl. Safe for concurrent use.
-type memory struct {
-	ttl   time.Duration
-	mu    sync.RWMutex // guards until
-	until map[credential]time.Time
-}
-
-func newMemory(ttl time.Duration) *memory {
-	return &memory{ttl: ttl, until: map[credential]time.Time{}}
-}
-
-func (m *memory) has(c credential) bool {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	until, ok := m.until[c]
-	return ok && time.Now().Before(until)
-}
-
-// add remembers c. A full memory drops what is over, and if nothing is, some member: which one matters to nobody,
-// it is computed again.
-func (m *memory) add(c credential) {
-	now := time.Now()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if len(m.until) >= maxRemembered {
-		for k, until := range m.until {
-			if !now.Before(until) {
-				delete(m.until, k)
-			}
-		}
-	}
-	if len(m.until) >= maxRemembered {
-		for k := range m.until {
-			delete(m.until, k)
-			break
-		}
-	}
-	m.until[c] = now.Add(m.ttl)
 }

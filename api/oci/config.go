@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
 // maxWarnings bounds the texts of all Warning headers together, in bytes
@@ -20,17 +18,6 @@ const maxWarnings = 4096
 // Silence is how long a client may be silent within a layer unless it is configured: as long as deploy/haproxy.cfg allows. Builders
 // begin several pushes at once and leave some of them waiting for minutes.
 const Silence = 15 * time.Minute
-
-// Access judges requests. Safe for concurrent use.
-type Access interface {
-	// Authorize answers who sends r, if they may do all that is asked; nothing
-	// asked means "who has logged in, if login is required". A refusal is a *meta.Error of
-	// KIND_UNAUTHENTICATED or KIND_DENIED; an error in the chain that has
-	// the method Challenge() []string gives the values of WWW-Authenticate.
-	Authorize(r *http.Request, asked ...policy.Access) (policy.Identity, error)
-	// Allows says the same of one thing quietly, without a challenge.
-	Allows(id policy.Identity, a policy.Access) bool
-}
 
 // Metrics counts. Safe for concurrent use; called on the request's path, so it must not block.
 type Metrics interface {

@@ -19,7 +19,7 @@
 // It needs a ResponseWriter whose read and write deadlines can be set through
 // http.ResponseController; a middleware's wrapper must have Unwrap.
 //
-// It does not decide who may do what (Access does), does not listen, log requests or
+// It does not decide who may do what (Access and the ledger do), does not listen, log requests or
 // speak TLS (package api does), and keeps no state that another node would need: only who
 // writes an upload here, and the pulls counted since the last minute.
 //

@@ -92,6 +92,8 @@ func errorItems(a answer, err error) []errorItem {
 		return items
 	case e.Kind == metav1.Kind_KIND_PRECONDITION:
 		return []errorItem{{a.code, message, map[string]string{"current": e.Current}}}
+	case e.Kind == metav1.Kind_KIND_IMMUTABLE && len(e.Names) == 2:
+		return []errorItem{{a.code, message, map[string]string{"rule": e.Names[0], "tag": e.Names[1]}}}
 	case e.Kind == metav1.Kind_KIND_UNSUPPORTED && len(e.Names) > 0:
 		return []errorItem{{a.code, message, map[string][]string{"users": e.Names}}}
 	}

@@ -47,6 +47,8 @@ type call struct {
 	r     *http.Request
 	query url.Values
 	who   policy.Identity
+	// asked is what the endpoint needs the caller to be allowed.
+	asked []policy.Access
 	// min is Pontoon-Min-Revision.
 	min uint64
 	// sent is true once the header of the answer is out; stale once a View was.
@@ -99,7 +101,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	err := c.unproven(c.serve())
 	c.countPull(err)
 	if err != nil {
-		c.writeError(err)
+		c.writeError(c.challenged(err))
 	}
 }
 
@@ -133,15 +135,6 @@ func (c *call) serve() error {
 	return e.do(c)
 }
 
-func (c *call) authorize(verb policy.Verb) (err error) {
-	if verb == "" {
-		c.who, err = c.Access.Authorize(c.r)
-		return err
-	}
-	c.who, err = c.Access.Authorize(c.r, policy.Access{Repository: c.name, Verb: verb})
-	return err
-}
-
 func (c *call) wrongMethod() error {
 	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED,
 		"method: got %s, expected one of %s", clip(c.r.Method), c.allow(c.r.Method))
@@ -173,15 +166,7 @@ func (c *call) ping() error {
 	return c.writeJSON(http.StatusOK, "application/json", []byte("{}"))
 }
 
-// may asks quietly.
-func (c *call) may(repository string, verb policy.Verb) bool {
-	return c.Access.Allows(c.who, policy.Access{Repository: repository, Verb: verb})
-}
-
-// mayPush says whether the caller may push here.
-func (c *call) mayPush() bool { return c.may(c.name, policy.Push) }
-
-// view reads the ledger. content allows the fallback of meta.Read, and is only
+// view reads the ledger, if the state that it reads lets the caller. content allows the fallback of meta.Read, and is only
 // for reads by digest. A HEAD never falls back for a caller who may push: it would
 // leave out what it says is there (G8).
 func (c *call) view(content bool, fn func(*meta.View) error) error {
@@ -202,6 +187,9 @@ func (c *call) view(content bool, fn func(*meta.View) error) error {
 			c.stale = true
 			c.w.Header().Add("Warning", staleWarning)
 		}
+		if err := v.Access().Judge(c.who, c.asked...); err != nil { // M8
+			return err
+		}
 		return fn(v)
 	})
 }
@@ -220,12 +208,17 @@ func (c *call) unproven(err error) error {
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node knew nothing of it before: %v", err)
 }
 
-// propose commits one command: each gets an envelope and a deadline of its own.
+// propose commits one command as the caller's act, which Apply judges.
 func (c *call) propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
+	return c.proposeAs(ctx, meta.ActorOf(c.who), cmd)
+}
+
+// proposeAs gives each command an envelope and a deadline of its own.
+func (c *call) proposeAs(ctx context.Context, actor *metav1.Actor, cmd *metav1.Command) (*metav1.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.ProposeTimeout)
 	defer cancel()
 	cmd.Envelope = &metav1.Envelope{
-		Actor:         &metav1.Actor{Name: c.who.Name, Method: c.who.Method, Groups: c.who.Groups},
+		Actor:         actor,
 		ClientAddress: c.r.RemoteAddr,
 		RequestId:     c.RequestID(c.r.Context()),
 	}

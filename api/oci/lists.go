@@ -108,17 +108,18 @@ func (l *nameList) streamTags() error {
 	}
 }
 
-// listRepositories is the Docker API's catalog, with the same paging.
+// listRepositories is the Docker API's catalog, with the same paging. It has what the caller may list.
 func (c *call) listRepositories() error {
 	l, err := newNameList(c, c.CatalogMax)
 	if err != nil {
 		return err
 	}
 	err = c.view(false, func(v *meta.View) error {
-		if l.n == 0 {
-			return nil
+		rights, err := v.Access().Rights(c.who)
+		if err != nil || l.n == 0 {
+			return err
 		}
-		rows, more, err := v.Repositories(l.last, l.n)
+		rows, more, err := v.Access().Repositories(rights, l.last, l.n)
 		l.names, l.more = append(l.names, rows...), more
 		return err
 	})

@@ -32,7 +32,7 @@ func (b stored) markLost(why string) error {
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "blob %s: the store is not the one that it was pushed to", b.digest)
 	}
 	repositories := b.repositoriesOf(ctx)
-	_, err := b.propose(ctx, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{
+	_, err := b.proposeAs(ctx, bookkeeper(), &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{
 		Digest: b.digest.Bytes(), Store: b.row.GetStore(), Key: b.row.GetKey(),
 	}}})
 	b.Log.ErrorContext(ctx, "blob is lost: push it again, to any repository", "why", why, "digest", b.digest.String(), "size", b.row.GetSize(),

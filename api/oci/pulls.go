@@ -86,7 +86,7 @@ func (h *Handler) proposeBatch(ctx context.Context, batch []*metav1.PullCount) e
 	ctx, cancel := context.WithTimeout(ctx, h.ProposeTimeout)
 	defer cancel()
 	_, err := h.Ledger.Propose(ctx, &metav1.Command{
-		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:pulls", Method: "system"}},
+		Envelope: &metav1.Envelope{Actor: bookkeeper()},
 		Kind:     &metav1.Command_AddPulls{AddPulls: &metav1.AddPulls{Pulls: batch}},
 	})
 	return err

@@ -96,7 +96,10 @@ func (c uploader) mount() (done bool, err error) {
 // mountSource answers a repository that has the blob and that the caller may
 // pull from: the one that was named, else any.
 func (c uploader) mountSource(d meta.Digest, from string) (source string, err error) {
-	readable := func(repository string) bool { return c.may(repository, policy.Pull) }
+	readable := func(repository string) bool {
+		pull := policy.Access{Repository: repository, Verb: policy.Pull}
+		return c.who.InScope(pull) && c.Access.Allows(c.who, pull)
+	}
 	err = c.view(false, func(v *meta.View) error {
 		if from != "" && readable(from) {
 			if _, err := v.Layer(from, d); err == nil {

@@ -25,7 +25,8 @@ import (
 //	secret ─┬─ gossip key       32 bytes, AES-256 of memberlist
 //	        ├─ cluster CA seed  Ed25519: certificates between nodes
 //	        ├─ public CA key    P-256: certificates of the registry listener
-//	        └─ sealing key      32 bytes, for secrets in the state (M8)
+//	        ├─ token key        32 bytes, HMAC of the registry's tokens
+//	        └─ sealing key      32 bytes, for secrets in the state
 //
 // HKDF does not slow a guesser down, so the secret must be a random one, as
 // GenerateSecret makes them. A label is never given another meaning: a new
@@ -36,6 +37,7 @@ const (
 	labelGossip   = "pontoon gossip key v1"
 	labelNodeCA   = "pontoon cluster ca ed25519 v1"
 	labelPublicCA = "pontoon public ca p256 v1"
+	labelToken    = "pontoon token key v1"
 	labelSealing  = "pontoon sealing key v1"
 	labelSealID   = "pontoon sealing key id v1"
 
@@ -63,12 +65,19 @@ type derived struct {
 	public  []*authority
 	gossip  [][]byte
 	sealing []SealingKey
+	tokens  []TokenKey
 	leaf    *renewed
 }
 
-// SealingKey seals secrets in the state (M8). The ID, which is stored beside
+// SealingKey seals secrets in the state. The ID, which is stored beside
 // what was sealed, tells nothing of the key.
 type SealingKey struct {
+	ID  string
+	Key []byte // 32 bytes
+}
+
+// TokenKey signs the registry's tokens. Its ID is that of its secret, as SecretIDs has it.
+type TokenKey = struct {
 	ID  string
 	Key []byte // 32 bytes
 }
@@ -137,6 +146,11 @@ func (s *derived) derive(secret string) error {
 	if err != nil {
 		return err
 	}
+	token, err := expand(secret, labelToken, 32)
+	if err != nil {
+		return err
+	}
+	s.tokens = append(s.tokens, TokenKey{ID: node.id, Key: token})
 	s.nodes, s.public = append(s.nodes, node), append(s.public, public)
 	s.gossip = append(s.gossip, gossip)
 	s.sealing = append(s.sealing, SealingKey{ID: hex.EncodeToString(sealID), Key: seal})
@@ -153,6 +167,9 @@ func expand(secret, label string, n int) ([]byte, error) {
 
 // GossipKeys are the keys of the gossip, 32 bytes each; the first encrypts.
 func (t *Trust) GossipKeys() [][]byte { return t.state.Load().gossip }
+
+// TokenKeys are the keys of the registry's tokens; the first signs.
+func (t *Trust) TokenKeys() []TokenKey { return t.state.Load().tokens }
 
 // SealingKeys are the keys of sealed values; the first seals.
 func (t *Trust) SealingKeys() []SealingKey { return t.state.Load().sealing }

@@ -34,6 +34,7 @@ type Config struct {
 	Storage    StorageConfig
 	HTTP       HTTPConfig
 	Auth       AuthConfig
+	Access     AccessConfig
 	Validation ValidationConfig
 	Catalog    int64 // catalog.maxentries
 	Tags       int64 // tags.maxtags
@@ -107,6 +108,11 @@ type TLSConfig struct {
 	MinimumTLS       string
 	CipherSuites     []string
 	Names            []string
+}
+
+// AccessConfig is section access. The rules themselves are in the ledger.
+type AccessConfig struct {
+	TokenLifetime time.Duration
 }
 
 // AuthConfig is section auth. Kind is none or htpasswd.

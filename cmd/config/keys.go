@@ -43,10 +43,12 @@ func generalKeys(c *Config) []key {
 		{path: "log.slowrequest", into: span{&c.Log.SlowRequest, time.Millisecond, time.Hour}, def: "2s",
 			doc: "requests that take longer in the node are logged with their phases"},
 
-		{path: "auth", into: text{&c.Auth.Kind, oneOf("none", "htpasswd")}, doc: "who may do anything; none must be said beyond loopback"},
+		{path: "auth", into: text{&c.Auth.Kind, oneOf("none", "htpasswd")}, doc: "how people log in; none must be said beyond loopback"},
 		{path: "auth.none", into: mention{}},
 		{path: "auth.htpasswd.realm", into: text{&c.Auth.Realm, nil}, def: "Pontoon"},
 		{path: "auth.htpasswd.path", into: text{&c.Auth.Path, nil}, file: "make it with `htpasswd -Bc FILE USER`", doc: "bcrypt entries; read again when it changes"},
+		{path: "access.tokenlifetime", into: span{&c.Access.TokenLifetime, time.Minute, day}, def: "15m",
+			doc: "how long clients use a token before they log in again; revoking does not wait for it"},
 
 		{path: "validation.disabled", into: flag{&c.Validation.Disabled}, def: "false", doc: "true: indexes may name manifests that are absent"},
 		{path: "validation.enabled", into: flag{&c.Validation.Enabled}, def: "false", doc: "true overrules validation.disabled"},

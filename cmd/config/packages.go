@@ -53,10 +53,11 @@ func (c *Config) ForCluster(secrets []string, m *api.Metrics, log *slog.Logger) 
 	return cfg
 }
 
-// ForAuth is what package auth is told.
+// ForAuth is what package auth is told. Who calls it adds the ledger, the node's id and the keys of tokens.
 func (c *Config) ForAuth(m *api.Metrics, log *slog.Logger) auth.Config {
 	return auth.Config{
 		Mode: cmp.Or(c.Auth.Kind, auth.ModeNone), Realm: c.Auth.Realm, Path: c.Auth.Path,
+		Host: c.HTTP.Host, TokenLifetime: c.Access.TokenLifetime, ClientAddress: api.ClientAddress,
 		OnLogin:    m.Login,
 		OnIdentity: func(ctx context.Context, id policy.Identity) { api.NoteUser(ctx, id.Name) },
 		Timing:     api.Spent,

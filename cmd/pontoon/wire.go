@@ -41,6 +41,7 @@ type registry struct {
 	// gc forgets: the collector, the owner mark, and what was seen of both.
 	gc     *collection
 	backup *backups
+	auth   *auth.Authenticator
 	oci    *oci.Handler
 	server *api.Server
 	health *api.Health
@@ -170,13 +171,14 @@ func (r *registry) tryStore(ctx context.Context) error {
 }
 
 // openDoors builds what the world sees: login, registry, health, server, and the operators' socket.
-func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger, f *faults.Faults, metrics *api.Metrics) error {
-	access, err := auth.New(r.cfg.ForAuth(metrics, r.log))
-	if err != nil {
+func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger, f *faults.Faults, metrics *api.Metrics) (err error) {
+	login := r.cfg.ForAuth(metrics, r.log)
+	login.Ledger, login.NodeID, login.Keys = ledger, r.node.ID(), r.trust.TokenKeys
+	if r.auth, err = auth.New(login); err != nil {
 		return err
 	}
 	registry := r.cfg.ForOCI(metrics, r.log)
-	registry.Ledger, registry.StoreName, registry.Access = ledger, r.store.name, access
+	registry.Ledger, registry.StoreName, registry.Access = ledger, r.store.name, r.auth
 	registry.Store = &storeFront{f.Store("store", r.store.blobs), r.same.Admit, r.store.explain}
 	registry.Owned, registry.Admit, registry.Elsewhere = r.gc.owned, r.same.Admit, r.same.Elsewhere
 	if r.oci, err = oci.New(registry); err != nil {
@@ -212,6 +214,7 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 		return err
 	}
 	serverConfig.Handler, serverConfig.Health, serverConfig.OnListen = r.oci, r.health, r.listening
+	serverConfig.Mounts = map[string]http.Handler{auth.TokenPath: r.auth}
 	if r.server, err = api.New(serverConfig); err != nil {
 		return err
 	}
@@ -268,6 +271,7 @@ func (r *registry) run(ctx context.Context) error {
 	sides.Go(func() error { return admin.Keep(serving, r.door) })
 	sides.Go(func() error { return r.departure.await(serving, fail) })
 	sides.Go(func() error { return r.reloadOn(serving) })
+	sides.Go(func() error { return r.auth.Run(serving) })
 	sides.Go(func() error { return r.same.Run(serving) })
 	sides.Go(func() error { return r.store.health.run(serving) })
 	sides.Go(func() error { return r.gc.watch(serving) })

@@ -1,0 +1,143 @@
+package auth
+
+import (
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// TokenPath is where clients trade their credentials for a token.
+const TokenPath = "/auth/token"
+
+// maxForm bounds the body of a POST, in bytes.
+const maxForm = 32 << 10
+
+// grant is the answer of the token endpoint. It has no refresh token: docker would keep that in place of the password, and a
+// pull secret of Kubernetes made from docker's file would be anonymous.
+type grant struct {
+	Token       string `json:"token"`
+	AccessToken string `json:"access_token"`
+	TokenType   string `json:"token_type"`
+	Scope       string `json:"scope"`
+	ExpiresIn   int64  `json:"expires_in"`
+	IssuedAt    string `json:"issued_at"`
+}
+
+// ServeHTTP answers TokenPath: GET with Basic credentials or none, and POST with OAuth's grant "password".
+func (a *Authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path != TokenPath || a.users == nil || a.cfg.Ledger == nil {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Allow", "GET, OPTIONS, POST")
+	if r.Method == http.MethodOptions { // a browser's preflight
+		return
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("Content-Type", "application/json")
+	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+	g, err := a.grant(r)
+	if err != nil {
+		a.writeRefusal(w, r, err)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(g) // the client may have gone
+}
+
+func (a *Authenticator) grant(r *http.Request) (*grant, error) {
+	if r.Method != http.MethodGet && r.Method != http.MethodPost {
+		return nil, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "method: expected GET or POST")
+	}
+	if r.ParseForm() != nil { // its words may quote a password
+		return nil, badRequest("expected a query, or a form of at most %d bytes, in URL encoding", maxForm)
+	}
+	scopes, err := parseScopes(r.Form["scope"])
+	if err != nil {
+		return nil, err
+	}
+	l, err := a.applicant(r)
+	if err == nil {
+		err = a.admit(r, l, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if l.line != "" {
+		a.recordLine(r.Context(), l)
+	}
+	now := time.Now()
+	c := claims{Method: l.Method, Secret: l.Secret, Issued: l.Issued, Line: l.line, Scope: formatScopes(scopes), Claims: jwt.Claims{
+		Subject: l.Subject, Audience: jwt.Audience{service}, NotBefore: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(a.cfg.TokenLifetime)),
+	}}
+	if c.Issuer, err = a.clusterID(); err != nil {
+		return nil, err
+	}
+	token, err := a.tokens.sign(c)
+	return &grant{token, token, "Bearer", c.Scope, int64(a.cfg.TokenLifetime / time.Second), now.UTC().Format(time.RFC3339)}, err
+}
+
+// applicant finds out who asks for a token. A token buys none: it would never expire.
+func (a *Authenticator) applicant(r *http.Request) (*login, error) {
+	if r.Method == http.MethodGet {
+		return a.byBasic(r.Header)
+	}
+	user, password := r.PostForm.Get("username"), r.PostForm.Get("password")
+	switch kind := r.PostForm.Get("grant_type"); {
+	case kind == "refresh_token":
+		return nil, unauthenticated("this registry gives out no refresh tokens: log in again with a user and a password or secret")
+	case kind != "password":
+		return nil, badRequest("grant_type: expected password, in a form of the type application/x-www-form-urlencoded")
+	case user == "" && password == "":
+		return a.byBasic(r.Header)
+	case len(user) > maxUser || len(password) > maxPassword:
+		return nil, unauthenticated("%v", errLongBasic)
+	}
+	return a.byCredentials(user, password)
+}
+
+func (a *Authenticator) clusterID() (id string, err error) {
+	err = a.local(func(v *meta.View) error {
+		system, err := v.System()
+		if err != nil {
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "%v", err)
+		}
+		id = system.GetClusterId()
+		return nil
+	})
+	return id, err
+}
+
+// writeRefusal answers as the registry does, and with "details", which docker shows of a token server.
+func (a *Authenticator) writeRefusal(w http.ResponseWriter, r *http.Request, err error) {
+	status, code, message := http.StatusInternalServerError, "UNKNOWN", err.Error()
+	switch meta.KindOf(err) {
+	case metav1.Kind_KIND_INVALID:
+		status, code = http.StatusBadRequest, "UNSUPPORTED"
+	case metav1.Kind_KIND_UNSUPPORTED:
+		status, code = http.StatusMethodNotAllowed, "UNSUPPORTED"
+	case metav1.Kind_KIND_UNAUTHENTICATED:
+		status, code = http.StatusUnauthorized, "UNAUTHORIZED"
+		w.Header().Set("WWW-Authenticate", a.challenge)
+	case metav1.Kind_KIND_DENIED:
+		status, code = http.StatusForbidden, "DENIED"
+	case metav1.Kind_KIND_UNAVAILABLE:
+		status, code = http.StatusServiceUnavailable, "UNAVAILABLE"
+		w.Header().Set("Retry-After", "1")
+	default:
+		a.cfg.Log.ErrorContext(r.Context(), "no token could be given out", "error", err)
+		message = "the registry failed on this request; its log has the cause"
+	}
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(map[string]any{ // the client may have gone
+		"errors": []map[string]string{{"code": code, "message": message}}, "details": message,
+	})
+}
+
+func badRequest(format string, args ...any) error {
+	return meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_UNSPECIFIED, format, args...)
+}

@@ -1,0 +1,50 @@
+package oci
+
+import (
+	"net/http"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Access finds out who sends a request, and turns away who may not. An identity with a Subject is judged again by each View and
+// command of the request. Safe for concurrent use.
+type Access interface {
+	// Authorize answers who sends r, if they may do all that is asked; nothing
+	// asked means "who has logged in, if login is required". A refusal is a *meta.Error of
+	// KIND_UNAUTHENTICATED or KIND_DENIED; an error in the chain that has
+	// the method Challenge() []string gives the values of WWW-Authenticate.
+	Authorize(r *http.Request, asked ...policy.Access) (policy.Identity, error)
+	// Allows says the same of one thing quietly, without a challenge.
+	Allows(id policy.Identity, a policy.Access) bool
+}
+
+// challenger is an Access that adds its challenge to a refusal of a View or a command: a login may end after Authorize.
+type challenger interface {
+	Challenge(r *http.Request, err error, asked ...policy.Access) error
+}
+
+func (c *call) authorize(verb policy.Verb) (err error) {
+	if verb != "" {
+		c.asked = []policy.Access{{Repository: c.name, Verb: verb}}
+	}
+	if c.who, err = c.Access.Authorize(c.r, c.asked...); c.who.Warning != "" {
+		c.w.Header().Add("Warning", warning(c.who.Warning))
+	}
+	return err
+}
+
+func (c *call) challenged(err error) error {
+	if access, ok := c.Access.(challenger); ok {
+		return access.Challenge(c.r, err, c.asked...)
+	}
+	return err
+}
+
+// mayPush says whether the caller may push here, with this token or the next: clients look what is there with one for pulls (G8).
+func (c *call) mayPush() bool {
+	return c.Access.Allows(c.who, policy.Access{Repository: c.name, Verb: policy.Push})
+}
+
+// bookkeeper is the actor of what the node notes because of pulls, which need no right to write.
+func bookkeeper() *metav1.Actor { return &metav1.Actor{Name: "system:pulls", Method: "system"} }
