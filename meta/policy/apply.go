@@ -44,10 +44,10 @@ func (r Rights) Apply(c *metav1.ApplyPolicy) (*metav1.Policy, error) {
 		return nil, faults[0]
 	}
 	old := r.rules.policy
-	e := editor{Rights: r, change: proto.CloneOf(c), administers: map[string]bool{}, next: &metav1.Policy{
+	e := editor{Rights: r, change: proto.CloneOf(c), mine: map[string][]string{}, administers: map[string]bool{}, next: &metav1.Policy{
 		Groups: old.GetGroups(), Rules: old.GetRules(), Protections: old.GetProtections(), Revision: old.GetRevision(), Applied: old.GetApplied(),
 	}}
-	for _, step := range []func() error{e.sections, e.groups, e.grants, e.protections, e.robots, e.matchSomebody} {
+	for _, step := range []func() error{e.sections, e.gather, e.groups, e.grants, e.protections, e.robots, e.matchSomebody} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -67,7 +67,8 @@ type editor struct {
 	Rights
 	change *metav1.ApplyPolicy
 	next   *metav1.Policy
-	// administers remembers answers by pattern.
+	// mine are the patterns that the caller administers, by project; administers remembers what they cover.
+	mine        map[string][]string
 	administers map[string]bool
 }
 
@@ -82,11 +83,34 @@ func (e editor) sections() error {
 	return nil
 }
 
+// gather finds the patterns that the caller administers, by rules and within the limit of their secret.
+func (e editor) gather() error {
+	if e.Allows(Administer, Everything) {
+		e.mine[Everything] = []string{Everything}
+		return nil
+	}
+	granted := e.Patterns(Administer)
+	for _, p := range granted {
+		if e.withinLimit(Access{p, Administer}) {
+			e.mine[project(p)] = append(e.mine[project(p)], p)
+		}
+		if len(e.mine[project(p)]) > maxAdministered {
+			return fmt.Errorf("%s is admin by more than %d patterns in the project %s, which is the most: have them joined", e.subject, maxAdministered, project(p))
+		}
+	}
+	for _, p := range e.limit.GetRepositories() {
+		if Covers(granted, p) {
+			e.mine[project(p)] = append(e.mine[project(p)], p)
+		}
+	}
+	return nil
+}
+
 // inside says whether the caller administers all the patterns.
 func (e editor) inside(patterns []string) bool {
 	for _, p := range patterns {
 		if _, known := e.administers[p]; !known {
-			e.administers[p] = e.Allows(Administer, p)
+			e.administers[p] = len(e.mine[Everything]) > 0 || Covers(e.mine[project(p)], p)
 		}
 		if !e.administers[p] {
 			return false
@@ -153,20 +177,19 @@ func (e editor) grants() error {
 // protections replaces them. One that is new or changed belongs to the caller from now on.
 func (e editor) protections() (err error) {
 	old, given := byName(e.next.GetProtections()), e.change.GetPolicy().GetProtections()
-	mine := slices.DeleteFunc(slices.Concat(e.Patterns(Administer), e.limit.GetRepositories()), func(p string) bool { return !e.inside([]string{p}) })
 	for _, p := range given {
 		if p.Owner = old[p.GetName()].GetOwner(); !proto.Equal(p, old[p.GetName()]) {
-			p.Owner = widest(mine, p.GetRepositories())
+			p.Owner = e.widest(p.GetRepositories())
 		}
 	}
 	e.next.Protections, err = replace(e, SectionProtect, e.next.GetProtections(), given, (*metav1.Protection).GetOwner)
 	return err
 }
 
-// widest replaces each pattern by the widest of mine that covers it, if one does.
-func widest(mine, patterns []string) (out []string) {
+// widest replaces each pattern by the widest of the caller's that covers it, if one does.
+func (e editor) widest(patterns []string) (out []string) {
 	for _, p := range patterns {
-		for _, wider := range mine {
+		for _, wider := range slices.Concat(e.mine[project(p)], e.mine[Everything]) {
 			if covers(wider, p) {
 				p = wider
 			}

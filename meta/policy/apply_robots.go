@@ -3,6 +3,7 @@ package policy
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -28,6 +29,9 @@ func (e editor) robots() error {
 		return err
 	}
 	after.robots = robots
+	if err := checkReach(after); err != nil {
+		return err
+	}
 	for _, robot := range inOrder(robots) {
 		if err := e.mayChange(robot, after); err != nil {
 			return err
@@ -43,6 +47,32 @@ func (e editor) robots() error {
 		delete(robots, name)
 	}
 	e.next.Robots = inOrder(robots)
+	return nil
+}
+
+// checkReach adds up what Reach would walk for all robots.
+func checkReach(r *Rules) error {
+	patterns := map[string]int{}
+	for who, rules := range r.rules {
+		for _, rule := range rules {
+			patterns[who] += len(rule.GetRepositories())
+		}
+	}
+	for who, protections := range r.exempting {
+		for _, p := range protections {
+			patterns[who] += len(p.GetOwner())
+		}
+	}
+	total := 0
+	for name := range r.robots {
+		total += patterns[KindRobot+name]
+		for _, group := range r.groups[KindRobot+name] {
+			total += patterns[group]
+		}
+	}
+	if total > maxReach {
+		return fmt.Errorf("counted for each robot, the rules have %d patterns, at most %d are accepted: join patterns with *", total, maxReach)
+	}
 	return nil
 }
 

@@ -26,6 +26,11 @@ const (
 	MaxPolicy = 1 << 20
 	// maxPatterns bounds each list of patterns or ranges: requests walk them.
 	maxPatterns = 1000
+	// Writes of the whole cluster wait while a change is applied, and an admin of one project can send one. So the factors of
+	// its cost are bounded: the patterns by which somebody administers one project or a secret is limited, and the patterns
+	// of all robots together.
+	maxAdministered = 200
+	maxReach        = 500_000
 )
 
 var (
@@ -76,7 +81,7 @@ func checkRule(r *metav1.Rule) error {
 	if len(r.GetWho()) == 0 || slices.Contains(r.GetWho(), Nobody) {
 		return errors.New("who: the rule matches nobody; name somebody, or remove the rule")
 	}
-	err := cmp.Or(each("who", r.GetWho(), checkWho), CheckLimit(&metav1.Limit{Role: r.GetRole(), Repositories: r.GetRepositories()}))
+	err := cmp.Or(each("who", r.GetWho(), checkWho), checkGrant(r.GetRole(), r.GetRepositories()))
 	switch {
 	case err != nil:
 		return err
@@ -90,16 +95,23 @@ func checkRule(r *metav1.Rule) error {
 	return patterns("tags", r.GetTags(), checkTagPattern)
 }
 
-// CheckLimit refuses a role that does not exist, and patterns that are missing or match nothing.
+// CheckLimit refuses a role that does not exist, and patterns that are missing, too many or match nothing.
 func CheckLimit(l *metav1.Limit) error {
+	if n := len(l.GetRepositories()); n > maxAdministered {
+		return fmt.Errorf("repositories: got %d, expected 1 to %d", n, maxAdministered)
+	}
+	return checkGrant(l.GetRole(), l.GetRepositories())
+}
+
+func checkGrant(role string, repositories []string) error {
 	var names []string
 	for _, r := range roles {
 		names = append(names, r.Name)
 	}
-	if !slices.Contains(names, l.GetRole()) {
-		return fmt.Errorf("role: got %.80q, expected one of %s", l.GetRole(), some(names))
+	if !slices.Contains(names, role) {
+		return fmt.Errorf("role: got %.80q, expected one of %s", role, some(names))
 	}
-	return patterns("repositories", l.GetRepositories(), CheckPattern)
+	return patterns("repositories", repositories, CheckPattern)
 }
 
 func checkProtection(p *metav1.Protection) error {
