@@ -371,6 +371,9 @@ func (s *teller) command(line string) *metav1.Command {
 		low, _ := strconv.ParseUint(f[3], 10, 64)
 		c.Envelope.Origin = &metav1.Origin{NodeId: f[0], BootId: f[1], Sequence: seq, LowestOutstanding: low}
 	}
+	if a.flag("as") {
+		c.Envelope.Actor = ActorOf(a.identity())
+	}
 	make, ok := storyCommands[name]
 	if !ok {
 		s.t.Fatalf("unknown command %q", line)
@@ -460,7 +463,7 @@ var storyCommands = map[string]func(*metav1.Command, args){
 	"put": func(c *metav1.Command, a args) {
 		p := &metav1.PutManifest{
 			Repository: a.str("repo"), Digest: a.dig("digest").Bytes(), MediaType: MediaTypeImage, Blobs: a.digs("blobs"), Children: a.digs("children"),
-			Subject: a.dig("subject").Bytes(), ArtifactType: a.str("type"), Tags: a.list("tags"), OptionalBlobs: a.digs("optional"),
+			Subject: a.dig("subject").Bytes(), ArtifactType: a.str("type"), Tags: a.tags("tags"), OptionalBlobs: a.digs("optional"),
 		}
 		if a.flag("media") {
 			p.MediaType = a.str("media")
@@ -479,10 +482,10 @@ var storyCommands = map[string]func(*metav1.Command, args){
 		c.Kind = &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: a.str("repo"), Digest: a.dig("digest").Bytes()}}
 	},
 	"delete-tag": func(c *metav1.Command, a args) {
-		c.Kind = &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{Repository: a.str("repo"), Tag: a.str("tag"), Condition: a.condition()}}
+		c.Kind = &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{Repository: a.str("repo"), Tag: a.s.tag(a.str("tag")), Condition: a.condition()}}
 	},
 	"delete-repo": func(c *metav1.Command, a args) {
-		c.Kind = &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{Repository: a.str("repo"), Limit: int32(a.num("limit"))}}
+		c.Kind = &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{Repository: a.str("repo"), Limit: int32(a.num("limit")), Judged: uint64(a.num("judged"))}}
 	},
 	"pulls": func(c *metav1.Command, a args) {
 		c.Kind = &metav1.Command_AddPulls{AddPulls: &metav1.AddPulls{Pulls: []*metav1.PullCount{{Repository: a.str("repo"), Digest: a.dig("digest").Bytes(), Count: a.num("n")}}}}

@@ -1,0 +1,34 @@
+package api
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"strings"
+	"testing"
+)
+
+func TestABalancersOwnAddressIsNoClients(t *testing.T) {
+	ca := newAuthority(t)
+	_, withCert := withTLS(t, ca, nil)
+	tell := func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, ClientAddress(r)) }
+	trust := func(c *Config) { c.ProxyTrusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")} }
+	direct, plain, secure := start(t, tell, nil), start(t, tell, trust), start(t, tell, func(c *Config) { trust(c); withCert(c) })
+	check := func(r *running, conf *tls.Config, header, request, want string) {
+		t.Helper()
+		if _, got, err := talk(t, r.registry.String(), conf, []byte(header), request); err != nil || got != want {
+			t.Errorf("%q %q: got %q, %v, expected %q", header, request, got, err, want)
+		}
+	}
+	unknown := netip.Addr{}.String()
+	for header, want := range map[string]string{
+		"": unknown, "PROXY UNKNOWN\r\n": unknown, string(proxyV2("")): unknown,
+		string(proxyV2("192.0.2.7:1")): "192.0.2.7", string(proxyV2("127.0.0.9:1")): "127.0.0.9",
+	} {
+		check(plain, nil, header, who, want)
+		check(secure, &tls.Config{RootCAs: ca.pool(), ServerName: "registry.test"}, header, who, want)
+	}
+	check(direct, nil, "", who, "127.0.0.1")
+	check(direct, nil, "", strings.Replace(who, "\r\n", "\r\nX-Forwarded-For: 192.0.2.7\r\n", 1), unknown)
+}

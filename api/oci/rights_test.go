@@ -1,0 +1,126 @@
+package oci
+
+import (
+	"bytes"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// lagging is the door of a node whose own state is old: it says yes to all. The header As names the subject.
+type lagging struct{}
+
+func (lagging) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
+	return policy.Identity{Name: r.Header.Get("As"), Subject: r.Header.Get("As")}, nil
+}
+
+func (lagging) Allows(policy.Identity, policy.Access) bool { return true }
+
+func (lagging) Challenge(_ *http.Request, err error, _ ...policy.Access) error {
+	return challenged{err}
+}
+
+// ruledRig has a user for each role, with that role on team/**, where the tags v* are immutable.
+func ruledRig(t *testing.T) *rig {
+	r := newRig(t, func(c *Config) { c.Access = lagging{} })
+	p := &metav1.Policy{Protections: []*metav1.Protection{{Name: "releases", Repositories: []string{"**"}, Tags: []string{"v*"}, Move: []string{"nobody"}}}}
+	for _, role := range policy.Roles() {
+		p.Rules = append(p.Rules, &metav1.Rule{Name: role.Name, Who: []string{"user:" + role.Name}, Role: role.Name, Repositories: []string{"team/**"}})
+	}
+	apply := &metav1.ApplyPolicy{Policy: p, Sections: []string{"rules", "protect"}, EndInitial: true}
+	if _, err := r.ledger.Propose(t.Context(), &metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: apply}}); err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid (M8). An endpoint without a line fails it.
+func TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid(t *testing.T) {
+	const deleters, pushers, pullers = "maintainer admin", "developer maintainer admin", "viewer developer maintainer admin"
+	table := []struct{ methods, path, may string }{
+		{"GET HEAD", "/v2/_catalog", pullers + " auditor"},
+		{"GET HEAD", "/v2/team/a/tags/list", pullers},
+		{"GET HEAD", "/v2/team/a/referrers/MANIFEST", pullers},
+		{"GET HEAD", "/v2/team/a/manifests/latest", pullers},
+		{"GET HEAD", "/v2/team/a/manifests/MANIFEST", pullers},
+		{"GET HEAD", "/v2/team/a/blobs/BLOB", pullers},
+		{"PUT", "/v2/team/a/manifests/latest", pushers},
+		{"POST", "/v2/team/a/blobs/uploads/", pushers},
+		{"POST", "/v2/team/a/blobs/uploads/?digest=MANIFEST", pushers},
+		{"POST", "/v2/team/b/blobs/uploads/?mount=BLOB&from=team/a", pushers},
+		{"GET HEAD PATCH PUT DELETE", "UPLOAD&digest=MANIFEST", pushers},
+		{"DELETE", "/v2/team/a/manifests/latest", deleters},
+		{"DELETE", "/v2/team/a/manifests/MANIFEST", deleters},
+		{"DELETE", "/v2/team/a/blobs/BLOB", deleters},
+		{"GET DELETE", "/v2/absent/manifests/latest", ""},
+	}
+	r := ruledRig(t)
+	image, asked := r.image("team/a", nil), map[target][]string{base: {"GET", "HEAD"}} // Access alone answers for a login
+	for _, line := range table {
+		for method := range strings.FieldsSeq(line.methods) {
+			for who := range strings.FieldsSeq(pullers + " auditor stranger anonymous") {
+				path := strings.NewReplacer("MANIFEST", r.putManifest("team/a", "latest", image), "BLOB", r.pushBlob("team/a", []byte("loose")), "UPLOAD", r.begin("team/a")).Replace(line.path)
+				subject, refusal := "user:"+who, http.StatusForbidden
+				if who == policy.Anonymous {
+					subject, refusal = who, http.StatusUnauthorized
+				}
+				p := r.do(method, path, bytes.NewReader(image), "As", subject, "Content-Type", typeImage)
+				may := slices.Contains(strings.Fields(line.may), who)
+				if may && p.StatusCode > 299 || !may && p.StatusCode != refusal || (p.StatusCode == 401) != (p.Header.Get("WWW-Authenticate") != "") {
+					t.Errorf("%s %s by %s: %d %s", method, line.path, who, p.StatusCode, p.body)
+				}
+				to, _ := parseRoute(strings.Split(path, "?")[0])
+				asked[to.target] = append(asked[to.target], method)
+			}
+		}
+	}
+	for target, methods := range r.handler.endpoints {
+		for method := range methods {
+			if !slices.Contains(asked[target], method) {
+				t.Errorf("%s of target %d has no line", method, target)
+			}
+		}
+	}
+}
+
+func TestWhatTheCallerMayNotReadIsNeitherListedNorMounted(t *testing.T) {
+	r := ruledRig(t)
+	r.pushBlob("team/a", []byte("ours"))
+	d := r.pushBlob("secret", []byte("theirs"))
+	if p := r.do("GET", "/v2/_catalog", nil, "As", "user:viewer"); string(p.body) != `{"repositories":["team/a"]}`+"\n" {
+		t.Errorf("%s", p.body)
+	}
+	r.wantError(r.do("POST", "/v2/team/a/blobs/uploads/?from=secret&mount="+d, nil, "As", "user:admin"), 403, "DENIED")
+}
+
+func TestARefusedMoveNamesTheRuleAndTheTag(t *testing.T) {
+	r := ruledRig(t)
+	r.putManifest("team/a", "v1", r.image("team/a", nil))
+	other := r.image("team/a", nil, []byte("other"))
+	for _, ref := range []string{"v1", sha(other) + "?tag=dev&tag=v1"} {
+		p := r.wantError(r.do("PUT", "/v2/team/a/manifests/"+ref, bytes.NewReader(other), "Content-Type", typeImage, "As", "user:admin"), 403, "DENIED")
+		if !bytes.Contains(p.body, []byte(`"detail":{"rule":"releases","tag":"v1"}`)) {
+			t.Errorf("%s", p.body)
+		}
+	}
+}
+
+func TestAViewersPullMarksALayerLostAsTheSystemsAct(t *testing.T) {
+	r := ruledRig(t)
+	d := r.pushBlob("team/a", []byte("layer"))
+	digest, _ := meta.ParseDigest(d)
+	err := r.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+		row, _ := v.BlobLocation(digest)
+		return r.store.Delete(t.Context(), row.GetKey())
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.want(r.do("GET", "/v2/team/a/blobs/"+d, nil, "As", "user:viewer"), 404)
+	r.want(r.do("HEAD", "/v2/team/a/blobs/"+d, nil), 404)
+}

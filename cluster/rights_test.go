@@ -1,0 +1,89 @@
+package cluster
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// whoMayCause is every command, by who may cause it in the repository pay/api or for the robot ci, beside the nodes and their
+// operators. Each user has the role of their name on pay/**; root is admin of all, stranger admin of something else.
+var whoMayCause = map[string]string{
+	"developer maintainer admin root": "open_upload take_upload save_upload commit_upload cancel_upload mount_blob confirm_content put_manifest",
+	"maintainer admin root":           "delete_blob delete_manifest delete_tag",
+	"admin root":                      "delete_repository issue_secret revoke_secret disable_subject",
+	"admin root stranger":             "apply_policy",
+	"root": "remove_node raise_version request_cycle mark_lost acquire_lock renew_lock release_lock " +
+		"open_backup complete_backup retire_backup forget_backup",
+	"": "init_cluster open_term register_origin put_node expire_uploads add_pulls expire_locks trim_events raise_incarnation " +
+		"begin_cycle advance_cycle condemn_blobs delete_untagged forget_keys link_manifests note_password note_uses",
+}
+
+// TestEveryCommandIsJudgedByWhoCausesIt, through the leader and through a follower (M8). The commands lack all else, so who
+// may is mostly refused too, but not for their rights.
+func TestEveryCommandIsJudgedByWhoCausesIt(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		leader, followers := leaderOf(t, trio(t))
+		rules := []*metav1.Rule{
+			{Name: "root", Who: []string{"user:root", "user:disabled"}, Role: "admin", Repositories: []string{"**"}},
+			{Name: "stranger", Who: []string{"user:stranger"}, Role: "admin", Repositories: []string{"hr/**"}},
+			{Name: "ci", Who: []string{"robot:ci", "anonymous"}, Role: "viewer", Repositories: []string{"pay/**"}},
+		}
+		subjects := []string{"anonymous", "robot:ci", "user:root", "user:stranger", "user:disabled"}
+		for _, role := range policy.Roles() {
+			rules = append(rules, &metav1.Rule{Name: role.Name, Who: []string{"user:" + role.Name}, Role: role.Name, Repositories: []string{"pay/**"}})
+			subjects = append(subjects, "user:"+role.Name)
+		}
+		for _, c := range []*metav1.Command{
+			{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{Policy: &metav1.Policy{Rules: rules}, Sections: []string{"rules"}, EndInitial: true}}},
+			{Kind: &metav1.Command_DisableSubject{DisableSubject: &metav1.DisableSubject{Subject: "user:disabled", Disabled: true}}},
+		} {
+			c.Envelope = &metav1.Envelope{}
+			if _, err := leader.Propose(t.Context(), c); err != nil {
+				t.Fatal(err)
+			}
+		}
+		kinds := (&metav1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
+		for i := range kinds.Len() {
+			kind := kinds.Get(i)
+			allowed := lineOf(t, string(kind.Name()))
+			for _, subject := range subjects {
+				for _, n := range []*running{leader, followers[0]} {
+					_, err := n.Propose(t.Context(), bareCommand(kind, subject, n.ID()))
+					refused := meta.KindOf(err) == metav1.Kind_KIND_DENIED || meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED
+					if refused == slices.Contains(allowed, strings.TrimPrefix(subject, "user:")) || meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE {
+						t.Errorf("%s by %s, on the leader %t: %v", kind.Name(), subject, n == leader, err)
+					}
+				}
+			}
+		}
+	})
+}
+
+func lineOf(t testing.TB, command string) (allowed []string) {
+	for who, commands := range whoMayCause {
+		if slices.Contains(strings.Fields(commands), command) {
+			return strings.Fields(who)
+		}
+	}
+	t.Errorf("the command %s has no line", command)
+	return nil
+}
+
+func bareCommand(kind protoreflect.FieldDescriptor, subject, node string) *metav1.Command {
+	c := &metav1.Command{Envelope: &metav1.Envelope{Actor: meta.ActorOf(policy.Identity{Name: subject, Subject: subject})}}
+	body := c.ProtoReflect().Mutable(kind).Message()
+	for name, value := range map[protoreflect.Name]string{"repository": "pay/api", "from": "pay/base", "subject": "robot:ci", "node_id": node} {
+		if f := body.Descriptor().Fields().ByName(name); f != nil && f.Kind() == protoreflect.StringKind {
+			body.Set(f, protoreflect.ValueOfString(value))
+		}
+	}
+	return c
+}
