@@ -3,6 +3,7 @@ package api
 import (
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
@@ -42,6 +43,8 @@ func classify(path string) route {
 		return route{handler: handlerHealth}
 	case path == auth.TokenPath:
 		return route{handler: handlerToken}
+	case strings.HasPrefix(path, admin.PathPrefix):
+		return route{handler: handlerMount}
 	case !ok || (rest != "" && rest[0] != '/'):
 		return route{handler: handlerOther}
 	}
@@ -88,7 +91,7 @@ func cutLast(path string) (head, last string) {
 }
 
 // mayLast says whether a request may move a layer's bytes, or wait for work on them, or take a list of all tags, which is as
-// long as it is: such requests have no deadline over the whole (A1).
+// long as it is, or follow an operator's long work: such requests have no deadline over the whole (A1).
 func (r route) mayLast() bool {
 	switch r.handler {
 	case handlerBlob, handlerUpload, handlerChunk, handlerMount, handlerTags:

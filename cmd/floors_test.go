@@ -61,6 +61,7 @@ var floors = map[string][]string{
 	"api/admin":         {"meta", "meta/policy", "blobs", "proto/*"},
 	"api":               {"api/*", "meta", "blobs", "proto/*"},
 	"cmd/pontoon":       {"cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
+	"cmd/access":        {"cmd/config", "meta", "meta/policy", "proto/*"},
 	"cmd/*":             {"api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd":               {},
 	"chaos":             {"chaos/*"},

@@ -28,7 +28,7 @@ type Trust interface {
 	Trust(ctx context.Context) (*adminv1.GetTrustResponse, error)
 }
 
-// Config is what the services stand on. All fields are required, but for Closed and Holds.
+// Config is what the services stand on. All fields are required, but for Closed, Holds, Users and NoRules.
 type Config struct {
 	// Closed says why a node is not open, which then needs no field but Members: the node tells how it and its members are,
 	// and refuses every other call with this. Nil: the node is open.
@@ -41,6 +41,10 @@ type Config struct {
 	Backups    Backups
 	// Holds fills in what keeps bytes that no tag needs. Nil: nobody is told.
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
+	// Users answers the names in this node's htpasswd file, sorted. Nil: the node asks for no login.
+	Users func() []string
+	// NoRules says why this node could not give out tokens, and what to set: new rules are refused with it. Nil: it can.
+	NoRules error
 }
 
 // Validate names what is missing.
@@ -70,8 +74,9 @@ func (c Config) Validate() error {
 }
 
 const (
-	// requestBound is how long a message may be, in bytes: all are small.
+	// requestBound is how long a message may be, in bytes: all are small, but for a policy, which may come as JSON.
 	requestBound = 1 << 20
+	policyBound  = 4 * policy.MaxPolicy
 	// requestTime bounds a call; removing a very large repository may take the most of it.
 	requestTime = 10 * time.Minute
 	// streamTime bounds a call that tells how something long goes.
@@ -79,23 +84,24 @@ const (
 )
 
 // New makes the handler of all services. Requests without an identity in their
-// context (see Listen and ConnContext) are refused.
+// context (see ConnContext and Remote) are refused.
 func New(c Config) (http.Handler, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
 	opts := []connect.HandlerOption{
-		connect.WithInterceptors(admission{c.Closed}),
+		connect.WithInterceptors(admission{c.Closed, c.Ledger}),
 		connect.WithReadMaxBytes(requestBound),
 	}
 	mux := http.NewServeMux()
-	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members}, opts...))
+	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewLockServiceHandler(&locks{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewTrustServiceHandler(&trust{c.Trust}, opts...))
 	mux.Handle(adminv1connect.NewMemberServiceHandler(&membership{c.Members, c.Membership}, opts...))
 	mux.Handle(adminv1connect.NewCollectionServiceHandler(&collection{c.Ledger, c.Collector, c.Holds, cyclePoll, cycleBegin}, opts...))
 	mux.Handle(adminv1connect.NewSnapshotServiceHandler(&snapshots{c.Ledger, c.Backups, snapshotPoll}, opts...))
+	mux.Handle(adminv1connect.NewAccessServiceHandler(newAccess(c), append(opts, connect.WithReadMaxBytes(policyBound))...))
 	return mux, nil
 }
 
@@ -114,9 +120,11 @@ func identityOf(ctx context.Context) (policy.Identity, bool) {
 // envelope is who asks, as commands carry it (M1).
 func envelope(ctx context.Context) *metav1.Envelope {
 	id, _ := identityOf(ctx)
+	address, _ := ctx.Value(addressKey{}).(string)
 	return &metav1.Envelope{
-		Actor:     &metav1.Actor{Name: id.Name, Method: id.Method, Groups: id.Groups},
-		RequestId: rand.Text(),
+		ClientAddress: address,
+		Actor:         meta.ActorOf(id),
+		RequestId:     rand.Text(),
 	}
 }
 

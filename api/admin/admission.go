@@ -11,14 +11,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// admission wraps every call: identity first, a deadline around it, a kind's code on its error.
+// admission wraps every call: identity and right first, a deadline around it, a kind's code on its error.
 type admission struct {
 	// closed is Config's.
 	closed func() error
+	ledger meta.Ledger
 }
 
-// refusal says why a node that is not open does not take a call; nil: it does.
-func (a admission) refusal(procedure string) error {
+// refusal says why the caller may not make a call, or why a node that is not open does not take it; nil: it goes on.
+func (a admission) refusal(ctx context.Context, procedure string) error {
+	if err := judgeMethod(ctx, a.ledger); err != nil {
+		return err
+	}
 	if a.closed == nil || procedure == adminv1connect.StatusServiceGetStatusProcedure || procedure == adminv1connect.MemberServiceListMembersProcedure {
 		return nil
 	}
@@ -29,10 +33,7 @@ func (a admission) refusal(procedure string) error {
 func (a admission) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		var res connect.AnyResponse
-		err := admit(ctx, requestTime, func(ctx context.Context) (err error) {
-			if err := a.refusal(req.Spec().Procedure); err != nil {
-				return err
-			}
+		err := a.admit(ctx, req.Spec().Procedure, requestTime, func(ctx context.Context) (err error) {
 			res, err = next(ctx, req)
 			return err
 		})
@@ -46,10 +47,7 @@ func (a admission) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 // WrapStreamingHandler implements connect.Interceptor.
 func (a admission) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
-		return admit(ctx, streamTime, func(ctx context.Context) error {
-			if err := a.refusal(conn.Spec().Procedure); err != nil {
-				return err
-			}
+		return a.admit(ctx, conn.Spec().Procedure, streamTime, func(ctx context.Context) error {
 			return next(ctx, conn)
 		})
 	}
@@ -60,13 +58,16 @@ func (admission) WrapStreamingClient(next connect.StreamingClientFunc) connect.S
 	return next
 }
 
-func admit(ctx context.Context, most time.Duration, call func(context.Context) error) error {
+func (a admission) admit(ctx context.Context, procedure string, most time.Duration, call func(context.Context) error) error {
 	if _, ok := identityOf(ctx); !ok {
 		return codeOf(meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED,
 			"this call needs the operators' socket of the node"))
 	}
-	ctx, cancel := context.WithTimeout(ctx, most)
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, rightKey{}, rights[procedure]), most)
 	defer cancel()
+	if err := a.refusal(ctx, procedure); err != nil {
+		return codeOf(err)
+	}
 	if err := call(ctx); err != nil {
 		return codeOf(err)
 	}

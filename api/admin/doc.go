@@ -8,11 +8,12 @@
 //  2. every list is one page of a linearizable state, and a removal is one the
 //     ledger decided, with the operator's name in its event;
 //  3. a preview runs the same reads as the removal, and changes nothing;
-//  4. status answers without a quorum;
+//  4. status answers without a quorum, on the socket;
 //  5. a call that streams passes the same door as all others, and who hangs up ends the call, never a cycle
-//     of garbage collection.
+//     of garbage collection;
+//  6. whoever comes another way (Remote) has logged in, and has the right that rights.go names for the method, by a fresh state.
 //
-// It does not serve anything but the socket, decides no rule (meta does), frees
+// It does not end a call under way when its caller loses a right, decides no rule (meta does), frees
 // no storage, and keeps no state of its own. Between a preview and
 // its removal the registry may change: pass the digest on to be sure.
 package admin

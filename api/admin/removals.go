@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -20,13 +21,15 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 		return nil, err
 	}
 	out := &adminv1.RemoveRepositoryResponse{}
-	err := r.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	var judged uint64
+	err := look(ctx, r.ledger, req.GetName(), func(v sight) error {
+		judged = v.Index()
 		row, err := v.Repository(req.GetName())
 		if err != nil {
 			return err
 		}
 		out.Repository = repositoryOf(req.GetName(), row)
-		return nil
+		return v.guard(req.GetName()).DropRepository()
 	})
 	if req.GetPreview() {
 		return out, err
@@ -38,17 +41,17 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 	if out.Repository == nil {
 		out.Repository = &adminv1.Repository{Name: req.GetName()}
 	}
-	return out, r.removeRows(ctx, req.GetName())
+	return out, r.removeRows(ctx, req.GetName(), judged)
 }
 
 // removeRows repeats the command until nothing of the repository is left. Each step
 // removes rows or is the last, so it ends; ctx bounds it.
-func (r *repositories) removeRows(ctx context.Context, name string) error {
+func (r *repositories) removeRows(ctx context.Context, name string, judged uint64) error {
 	for {
 		res, err := r.ledger.Propose(ctx, &metav1.Command{
 			Envelope: envelope(ctx),
 			Kind: &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{
-				Repository: name, Limit: removalStep,
+				Repository: name, Limit: removalStep, Judged: judged,
 			}},
 		})
 		if err != nil {
@@ -76,13 +79,17 @@ func (r *repositories) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequ
 		condition = &metav1.TagCondition{Digest: d.Bytes()}
 	}
 	out := &adminv1.RemoveTagResponse{}
-	err := r.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	err := look(ctx, r.ledger, req.GetRepository(), func(v sight) error {
+		guarded := v.guard(req.GetRepository()).DropTag(req.GetTag())
+		if meta.KindOf(guarded) == metav1.Kind_KIND_DENIED {
+			return guarded
+		}
 		row, err := v.Tag(req.GetRepository(), req.GetTag())
-		if err != nil {
+		if err := cmp.Or(err, guarded); err != nil {
 			return err
 		}
 		out.Tag = tagOf(req.GetTag(), row)
-		out.RemainingTags, err = otherTags(v, req.GetRepository(), req.GetTag(), meta.Digest(row.GetDigest()))
+		out.RemainingTags, err = otherTags(v.View, req.GetRepository(), req.GetTag(), meta.Digest(row.GetDigest()))
 		return err
 	})
 	if err != nil || req.GetPreview() {
@@ -121,7 +128,9 @@ func (r *repositories) RemoveManifest(ctx context.Context, req *adminv1.RemoveMa
 		return nil, err
 	}
 	out := &adminv1.RemoveManifestResponse{}
-	err = r.ledger.View(ctx, meta.Read{}, func(v *meta.View) error { return describe(v, req.GetRepository(), d, out) })
+	err = look(ctx, r.ledger, req.GetRepository(), func(v sight) error {
+		return cmp.Or(describe(v.View, req.GetRepository(), d, out), v.guard(req.GetRepository()).DropManifest(d))
+	})
 	if err != nil || req.GetPreview() {
 		return out, err
 	}

@@ -23,8 +23,8 @@ func (r *repositories) ListRepositories(ctx context.Context, req *adminv1.ListRe
 		return nil, err
 	}
 	out := &adminv1.ListRepositoriesResponse{}
-	err = r.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
-		names, more, err := v.Repositories(req.GetPageToken(), n)
+	err = look(ctx, r.ledger, "", func(v sight) error {
+		names, more, err := v.Access().Repositories(v.rights, req.GetPageToken(), n)
 		if err != nil {
 			return err
 		}
@@ -52,7 +52,7 @@ func (r *repositories) ListTags(ctx context.Context, req *adminv1.ListTagsReques
 		return nil, err
 	}
 	out := &adminv1.ListTagsResponse{}
-	err = r.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	err = look(ctx, r.ledger, req.GetRepository(), func(v sight) error {
 		if _, err := v.Repository(req.GetRepository()); err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ func (r *repositories) ListManifests(ctx context.Context, req *adminv1.ListManif
 		}
 	}
 	out := &adminv1.ListManifestsResponse{}
-	err = r.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	err = look(ctx, r.ledger, req.GetRepository(), func(v sight) error {
 		if _, err := v.Repository(req.GetRepository()); err != nil {
 			return err
 		}
@@ -95,7 +95,7 @@ func (r *repositories) ListManifests(ctx context.Context, req *adminv1.ListManif
 			return err
 		}
 		for _, row := range rows {
-			m, err := manifestOf(v, req.GetRepository(), row.Digest, row.Manifest)
+			m, err := manifestOf(v.View, req.GetRepository(), row.Digest, row.Manifest)
 			if err != nil {
 				return err
 			}

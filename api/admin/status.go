@@ -3,12 +3,26 @@ package admin
 import (
 	"context"
 
+	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// status serves StatusService.
-type status struct{ members Members }
+// status serves StatusService. A node that is not open has no ledger.
+type status struct {
+	members Members
+	ledger  meta.Ledger
+}
 
 func (s *status) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {
-	return s.members.Status(ctx)
+	out, err := s.members.Status(ctx)
+	if err != nil || s.ledger == nil {
+		return out, err
+	}
+	// A node whose state cannot be read tells of no secrets, and its checks say why.
+	_ = s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		soon, err := expiring(v.Access())
+		out.Expiring, out.ExpiringCount = soon[:min(len(soon), namedBound)], int32(len(soon))
+		return err
+	})
+	return out, nil
 }

@@ -35,6 +35,7 @@ type Config struct {
 	HTTP       HTTPConfig
 	Auth       AuthConfig
 	Access     AccessConfig
+	Admin      AdminConfig
 	Validation ValidationConfig
 	Catalog    int64 // catalog.maxentries
 	Tags       int64 // tags.maxtags

@@ -228,7 +228,7 @@ func structure(s string) *yaml.Node {
 	if yaml.NewDecoder(strings.NewReader(s)).Decode(&doc) != nil {
 		return scalar(s)
 	}
-	if n := resolve(doc.Content[0]); n.Kind != yaml.ScalarNode {
+	if n := Resolve(doc.Content[0]); n.Kind != yaml.ScalarNode {
 		return n
 	}
 	return scalar(s)

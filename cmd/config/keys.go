@@ -49,6 +49,8 @@ func generalKeys(c *Config) []key {
 		{path: "auth.htpasswd.path", into: text{&c.Auth.Path, nil}, file: "make it with `htpasswd -Bc FILE USER`", doc: "bcrypt entries; read again when it changes"},
 		{path: "access.tokenlifetime", into: span{&c.Access.TokenLifetime, time.Minute, day}, def: "15m",
 			doc: "how long clients use a token before they log in again; revoking does not wait for it"},
+		{path: "admin.allow", into: list{&c.Admin.Allow, prefix},
+			doc: "ranges from which `pontoon --registry` reaches the operators' API at http.addr, with a login; without any, only the socket does"},
 
 		{path: "validation.disabled", into: flag{&c.Validation.Disabled}, def: "false", doc: "true: indexes may name manifests that are absent"},
 		{path: "validation.enabled", into: flag{&c.Validation.Enabled}, def: "false", doc: "true overrules validation.disabled"},

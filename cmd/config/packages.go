@@ -92,7 +92,7 @@ func (c *Config) ForAPI(h Host, trust *cluster.Trust, m *api.Metrics, log *slog.
 	if err != nil {
 		return api.Config{}, err
 	}
-	trusted, err := prefixes(c.HTTP.ProxyProtocol)
+	trusted, err := prefixes("http.proxyprotocol.trusted", c.HTTP.ProxyProtocol)
 	if err != nil {
 		return api.Config{}, err
 	}
@@ -122,14 +122,14 @@ func orNone(d time.Duration) time.Duration {
 }
 
 // prefixes reads ranges; a lone address is the range that holds just it. The table has checked them.
-func prefixes(ranges []string) ([]netip.Prefix, error) {
+func prefixes(key string, ranges []string) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, s := range ranges {
 		p, err := netip.ParsePrefix(s)
 		if err != nil {
 			addr, err := netip.ParseAddr(s)
 			if err != nil {
-				return nil, fmt.Errorf("http.proxyprotocol.trusted: %w", err)
+				return nil, fmt.Errorf("%s: %w", key, err)
 			}
 			p = netip.PrefixFrom(addr, addr.BitLen())
 		}

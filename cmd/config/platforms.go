@@ -20,11 +20,11 @@ func (p platforms) set(n *yaml.Node) error {
 	}
 	var all []oci.Platform
 	for _, child := range n.Content {
-		child = resolve(child)
+		child = Resolve(child)
 		if child.Kind != yaml.MappingNode {
 			return expected(child, "a section with architecture and os")
 		}
-		one, err := platformOf(entries(child))
+		one, err := platformOf(Entries(child))
 		if err != nil {
 			return err
 		}
@@ -36,7 +36,7 @@ func (p platforms) set(n *yaml.Node) error {
 
 func platformOf(section []*yaml.Node) (one oci.Platform, err error) {
 	for i := 0; i+1 < len(section); i += 2 {
-		switch value := resolve(section[i+1]).Value; section[i].Value {
+		switch value := Resolve(section[i+1]).Value; section[i].Value {
 		case "architecture":
 			one.Architecture = value
 		case "os":

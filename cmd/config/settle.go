@@ -138,6 +138,7 @@ func (c *Config) check(k *keyring) {
 	c.checkCluster(k)
 	c.checkGC(k)
 	c.checkBackup(k)
+	c.checkAdmin(k)
 	if c.Auth.Kind == "htpasswd" && c.Auth.Path == "" {
 		k.problem("auth.htpasswd.path", "is missing: name the file, made with `htpasswd -Bc FILE USER`")
 	}

@@ -245,7 +245,7 @@ func (l list) set(n *yaml.Node) error {
 		}
 	case yaml.SequenceNode:
 		for _, child := range n.Content {
-			child = resolve(child)
+			child = Resolve(child)
 			if child.Kind != yaml.ScalarNode {
 				return expected(child, "text in the list")
 			}
@@ -296,12 +296,12 @@ func (t table) set(n *yaml.Node) error {
 	if n.Kind != yaml.MappingNode {
 		return expected(n, "names with their values")
 	}
-	all := entries(n)
+	all := Entries(n)
 	if len(all)/2 > listBound {
 		return fmt.Errorf("got %d entries, expected at most %d", len(all)/2, listBound)
 	}
 	for i := 0; i+1 < len(all); i += 2 {
-		if err := t.setAt(all[i].Value, resolve(all[i+1])); err != nil {
+		if err := t.setAt(all[i].Value, Resolve(all[i+1])); err != nil {
 			return err
 		}
 	}

@@ -40,16 +40,16 @@ func graft(n *yaml.Node, path []string, s string) *yaml.Node {
 		for len(list.Content) <= int(i) {
 			list.Content = append(list.Content, scalar(""))
 		}
-		list.Content[i] = graft(resolve(list.Content[i]), path[1:], s)
+		list.Content[i] = graft(Resolve(list.Content[i]), path[1:], s)
 		return list
 	}
 	section := &yaml.Node{Kind: yaml.MappingNode}
 	if n != nil && n.Kind == yaml.MappingNode {
-		section.Content = entries(n)
+		section.Content = Entries(n)
 	}
 	for i := 0; i+1 < len(section.Content); i += 2 {
 		if strings.EqualFold(section.Content[i].Value, path[0]) {
-			section.Content[i+1] = graft(resolve(section.Content[i+1]), path[1:], s)
+			section.Content[i+1] = graft(Resolve(section.Content[i+1]), path[1:], s)
 			return section
 		}
 	}
@@ -77,7 +77,7 @@ func (w *wish) asks() bool {
 // wanted looks for a value that is neither empty nor off, below by where that is said. It looks at each node once, since an alias
 // may lead back to where it is.
 func wanted(n *yaml.Node, by []string, seen map[*yaml.Node]bool) bool {
-	if n = resolve(n); seen[n] || empty(n) {
+	if n = Resolve(n); seen[n] || empty(n) {
 		return false
 	}
 	seen[n] = true
@@ -88,7 +88,7 @@ func wanted(n *yaml.Node, by []string, seen map[*yaml.Node]bool) bool {
 	case yaml.SequenceNode:
 		return slices.ContainsFunc(n.Content, func(child *yaml.Node) bool { return wanted(child, by, seen) })
 	}
-	all := entries(n)
+	all := Entries(n)
 	if switchedOff(all) {
 		return false
 	}
@@ -103,7 +103,7 @@ func wanted(n *yaml.Node, by []string, seen map[*yaml.Node]bool) bool {
 // switchedOff: distribution's sections have `enabled: false` or `disabled: true`.
 func switchedOff(section []*yaml.Node) bool {
 	for i := 0; i+1 < len(section); i += 2 {
-		on, known := truth(resolve(section[i+1]).Value)
+		on, known := truth(Resolve(section[i+1]).Value)
 		if known && (section[i].Value == "enabled" && !on || section[i].Value == "disabled" && on) {
 			return true
 		}

@@ -18,27 +18,13 @@ const depthBound = 16
 // readFile reads a YAML file in distribution's shape.
 func (k *keyring) readFile(path string, body []byte) {
 	fail := func(line int, key, format string, args ...any) {
-		k.problems = append(k.problems, Problem{Where: at(path, line), Key: key, Text: fmt.Sprintf(format, args...)})
+		k.problems = append(k.problems, ProblemAt(path, line, key, fmt.Sprintf(format, args...)))
 	}
-	dec := yaml.NewDecoder(bytes.NewReader(body))
-	var doc yaml.Node
-	if err := dec.Decode(&doc); err != nil {
-		if errors.Is(err, io.EOF) {
-			fail(0, "", "is empty, expected at least \"version: 0.1\"")
-			return
-		}
-		line, why := foreign(body)
-		if why == "" {
-			line, why = explain(body, err)
-		}
-		fail(line, "", "%s", cmp.Or(why, err.Error()))
+	root, problem := Document(path, body, `at least "version: 0.1"`)
+	if problem != nil {
+		k.problems = append(k.problems, *problem)
 		return
 	}
-	if err := dec.Decode(&yaml.Node{}); !errors.Is(err, io.EOF) {
-		fail(0, "", "holds more than one YAML document, expected one")
-		return
-	}
-	root := resolve(doc.Content[0])
 	if root.Kind != yaml.MappingNode {
 		fail(root.Line, "", "got %s, expected sections such as http and storage", kindOf(root))
 		return
@@ -47,6 +33,30 @@ func (k *keyring) readFile(path string, body []byte) {
 	if !k.named("version") {
 		fail(0, "version", "is missing, expected \"version: 0.1\" as the first line")
 	}
+}
+
+// Document answers the root of a file's one YAML document, or what to mend. want is what an empty file lacks.
+func Document(path string, body []byte, want string) (*yaml.Node, *Problem) {
+	dec := yaml.NewDecoder(bytes.NewReader(body))
+	var doc, second yaml.Node
+	switch err := dec.Decode(&doc); {
+	case errors.Is(err, io.EOF):
+		return nil, new(ProblemAt(path, 0, "", "is empty, expected "+want))
+	case err != nil:
+		line, why := foreign(body)
+		if why == "" {
+			line, why = explain(body, err)
+		}
+		return nil, new(ProblemAt(path, line, "", cmp.Or(why, err.Error())))
+	case !errors.Is(dec.Decode(&second), io.EOF):
+		return nil, new(ProblemAt(path, second.Line, "", "holds more than one YAML document, expected one"))
+	}
+	return Resolve(doc.Content[0]), nil
+}
+
+// ProblemAt is a problem in a line of a file, or for line 0 of the whole file.
+func ProblemAt(path string, line int, key, text string) Problem {
+	return Problem{Where: at(path, line), Key: key, Text: text}
 }
 
 // foreign finds the first line that another program has spoilt: editors on Windows save by a code page of their own, or by UTF-16
@@ -104,9 +114,9 @@ func at(path string, line int) string {
 // walk puts each entry of a mapping. The places of entries derive from where, unless it is a variable.
 func (k *keyring) walk(section string, n *yaml.Node, where string) {
 	seen := map[string]bool{}
-	all := entries(n)
+	all := Entries(n)
 	for i := 0; i+1 < len(all); i += 2 {
-		name, child := all[i], resolve(all[i+1])
+		name, child := all[i], Resolve(all[i+1])
 		path, place := join(section, name.Value), relocate(where, name.Line)
 		switch {
 		case section == "" && k.template(path, all[i+1]):
@@ -130,8 +140,8 @@ func (k *keyring) template(name string, n *yaml.Node) bool {
 	return k.byPath[name] == nil && !k.sections[name] && (strings.HasPrefix(name, "x-") || n.Anchor != "")
 }
 
-// entries are the names and values of a mapping, and those that its merge keys (<<) bring and it does not say itself.
-func entries(n *yaml.Node) []*yaml.Node { return merged(n, map[*yaml.Node]bool{}) }
+// Entries are the names and values of a mapping, and those that its merge keys (<<) bring and it does not say itself.
+func Entries(n *yaml.Node) []*yaml.Node { return merged(n, map[*yaml.Node]bool{}) }
 
 // merged looks at each mapping once: an alias may lead back to where it is.
 func merged(n *yaml.Node, seen map[*yaml.Node]bool) (all []*yaml.Node) {
@@ -141,7 +151,7 @@ func merged(n *yaml.Node, seen map[*yaml.Node]bool) (all []*yaml.Node) {
 	seen[n] = true
 	var from []*yaml.Node
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		name, child := n.Content[i], resolve(n.Content[i+1])
+		name, child := n.Content[i], Resolve(n.Content[i+1])
 		switch {
 		case name.ShortTag() != "!!merge" || child.Kind == yaml.ScalarNode:
 			all = append(all, name, n.Content[i+1])
@@ -156,7 +166,7 @@ func merged(n *yaml.Node, seen map[*yaml.Node]bool) (all []*yaml.Node) {
 		said[all[i].Value] = true
 	}
 	for _, one := range from {
-		more := merged(resolve(one), seen)
+		more := merged(Resolve(one), seen)
 		for i := 0; i+1 < len(more); i += 2 {
 			if !said[more[i].Value] {
 				said[more[i].Value] = true
@@ -167,8 +177,8 @@ func merged(n *yaml.Node, seen map[*yaml.Node]bool) (all []*yaml.Node) {
 	return all
 }
 
-// resolve follows an alias to what it stands for, a few steps far.
-func resolve(n *yaml.Node) *yaml.Node {
+// Resolve follows an alias to what it stands for, a few steps far.
+func Resolve(n *yaml.Node) *yaml.Node {
 	for range depthBound {
 		if n.Kind != yaml.AliasNode {
 			break

@@ -32,6 +32,7 @@ type client struct {
 	members      adminv1connect.MemberServiceClient
 	collection   adminv1connect.CollectionServiceClient
 	snapshots    adminv1connect.SnapshotServiceClient
+	access       adminv1connect.AccessServiceClient
 }
 
 // dial finds the node. It says at once when nobody is there.
@@ -60,6 +61,7 @@ func (a *app) dial(ctx context.Context) (*client, error) {
 		members:      adminv1connect.NewMemberServiceClient(hc, base, connect.WithProtoJSON()),
 		collection:   adminv1connect.NewCollectionServiceClient(hc, base, connect.WithProtoJSON()),
 		snapshots:    adminv1connect.NewSnapshotServiceClient(hc, base), // binary: it carries files
+		access:       adminv1connect.NewAccessServiceClient(hc, base),   // and whole policies
 	}, nil
 }
 

@@ -163,6 +163,12 @@ func writeStatus(w io.Writer, s *adminv1.GetStatusResponse) {
 	for _, who := range c.GetMissing() {
 		line("missing", "%s", who)
 	}
+	for _, secret := range s.GetExpiring() {
+		line("expires", "secret %s of %s, at %s", secret.GetId(), secret.GetSubject(), when(secret.GetExpires()))
+	}
+	if more := int(s.GetExpiringCount()) - len(s.GetExpiring()); more > 0 {
+		line("expires", "%d more: see `pontoon robot list` and `pontoon token list`", more)
+	}
 	for _, check := range n.GetChecks() {
 		if !check.GetOk() {
 			line("problem", "%s: %s", check.GetName(), check.GetDetail())

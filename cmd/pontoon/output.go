@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -107,6 +108,11 @@ func (o *printer) confirm(cmd *cobra.Command, d destructive, preview string) err
 	if d.yes {
 		return nil
 	}
+	return o.ask(cmd, preview, "nothing was removed")
+}
+
+// ask answers nil for a yes, and for a no an error that says otherwise.
+func (o *printer) ask(cmd *cobra.Command, preview, otherwise string) error {
 	_, _ = fmt.Fprintf(o.err, "%sGo on? [y/N] ", preview) // the answer decides, not the question
 	line, err := bufio.NewReader(io.LimitReader(o.in, 1024)).ReadString('\n')
 	if err != nil && line == "" {
@@ -117,7 +123,7 @@ func (o *printer) confirm(cmd *cobra.Command, d destructive, preview string) err
 	case "y", "yes":
 		return nil
 	}
-	return &codedError{exitFailure, fmt.Errorf("nothing was removed")}
+	return &codedError{exitFailure, errors.New(otherwise)}
 }
 
 // remove shows what call would take away, asks, and has it taken away. A preview changes nothing.

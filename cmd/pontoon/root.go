@@ -1,11 +1,15 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
-	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/access"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 // app is what every verb is given.
@@ -57,10 +61,27 @@ func newRoot(a *app) *cobra.Command {
 		newServe(a), newDemo(a), newConfig(a), newStatus(a), newCluster(a),
 		newRepo(a), newTag(a), newManifest(a), newLock(a), newGC(a), newSnapshot(a), newVersion(a), newGarbageCollect(),
 	)
+	root.AddCommand(access.Verbs(a.program())...)
 	addTopics(root)
 	refuseUnknownHelp(root)
 	root.CompletionOptions.HiddenDefaultCmd = false
 	return root
+}
+
+// program is what verbs in other packages share with those here.
+func (a *app) program() access.Program {
+	return access.Program{
+		Dial: func(ctx context.Context) (adminv1connect.AccessServiceClient, error) {
+			c, err := a.dial(ctx)
+			if err != nil {
+				return nil, err
+			}
+			return c.access, nil
+		},
+		CallTime: callTime, Pages: pages, Show: a.show, Columns: columns, When: when,
+		Confirm: func(cmd *cobra.Command, preview string) error { return a.ask(cmd, preview, "nothing was changed") },
+		Group:   group, Exactly: exactly, Usage: usage, No: &codedError{code: exitFailure},
+	}
 }
 
 func (o *printer) checkFlags() error {

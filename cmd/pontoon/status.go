@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"iter"
 	"net"
 	"sync/atomic"
@@ -87,6 +88,17 @@ func (r *registry) certificates(context.Context) error {
 		err = errors.Join(err, t.Expiring())
 	}
 	return err
+}
+
+// tokens is the check of a node that cannot offer tokens: that matters once there are rules.
+func (r *registry) tokens(ctx context.Context) (problem error) {
+	_ = r.node.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // other checks tell of a state that cannot be read
+		if !v.Access().Rules().OnlyInitial() {
+			problem = fmt.Errorf("%w. Until then it falls back to Basic: rules hold, but most clients cannot pull anonymously", r.cfg.NoTokens())
+		}
+		return nil
+	})
+	return problem
 }
 
 // healthOf is api.Node over the cluster's node.

@@ -49,12 +49,44 @@ The log names each request that took longer than log.slowrequest (2s), with the 
   pontoon cluster members    # who belongs to it
 
 For probes: /readyz, /livez and /startupz, at the address of the registry too.`},
-	{[]string{"login", "user", "users", "password", "passwd"}, "auth.htpasswd", `Users are in the file that auth.htpasswd.path names. A running node reads it again when it changes.
+	{[]string{"login", "password", "users", "passwd", "logout", "credentials"}, "auth.htpasswd; robot create, token create", `Users are in the file that auth.htpasswd.path names. A running node reads it again when it changes.
 
   htpasswd -Bc FILE alice    # the first user
   htpasswd -B FILE bob       # one more
 
-Clients log in with docker login HOST.`},
+Clients log in with docker login HOST, and pontoon --registry HOST uses that login too.
+
+  pontoon token create --user alice    # a token in the place of her password
+  pontoon robot create --help          # a login for CI or Kubernetes
+  pontoon user disable alice           # on all nodes, now`},
+	{[]string{"permission", "role", "permissions", "roles", "rights", "rbac", "acl", "policy", "grant", "group", "anonymous", "denied"},
+		"access apply, check, who", `Rules in a file give roles (viewer, developer, maintainer, admin, auditor) on repositories:
+
+  groups:
+    team: [user:alice, robot:ci]
+  rules:
+    - name: team
+      who: [group:team]        # or everybody, or anonymous
+      role: developer
+      repositories: [team/**]
+
+  pontoon access apply access.yml --end initial          # until that rule ends, every user may do everything
+  pontoon access check --as user:alice push team/app     # why, or why not
+  pontoon access who team/app`},
+	{[]string{"immutable", "protect", "immutability", "protected", "overwrite"}, "access apply, with a section protect", `A protection says who may move and delete tags. It holds for admins too, and without a login.
+
+  protect:
+    - name: releases
+      repositories: ["**"]
+      tags: [v*]
+      move: nobody
+      delete: nobody
+
+  pontoon access apply access.yml`},
+	{[]string{"revoke", "rotate", "leak", "leaked", "expiry"}, "robot rotate, revoke; token revoke", `  pontoon robot rotate ci --overlap 7d    # a new secret; the old one works for a week
+  pontoon token revoke - < leaked         # any secret, by its text
+  pontoon robot list                      # last use and expiry
+  pontoon cluster trust                   # the steps of rotating the cluster's own secret`},
 	{[]string{"certificate", "cert", "tls", "https", "ca"}, "cluster ca; http.tls", `  pontoon cluster ca       # the authority that clients must trust, where the cluster issues the certificate
   pontoon cluster trust    # what nodes show each other
 

@@ -197,6 +197,9 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 			api.LogCheck(r.log), r.cfg.Limits.Check(),
 		},
 	}
+	if r.cfg.NoTokens() != nil {
+		health.Checks = append(health.Checks, api.Check{Name: "tokens", Advisory: true, Run: r.tokens})
+	}
 	if r.health, err = api.NewHealth(health); err != nil {
 		return err
 	}
@@ -215,17 +218,36 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	}
 	serverConfig.Handler, serverConfig.Health, serverConfig.OnListen = r.oci, r.health, r.listening
 	serverConfig.Mounts = map[string]http.Handler{auth.TokenPath: r.auth}
+	handler, err := r.operators(ledger, serverConfig.Mounts)
+	if err != nil {
+		return err
+	}
 	if r.server, err = api.New(serverConfig); err != nil {
 		return err
 	}
 	r.last = lastResort{log: r.log, exit: p.exit, drain: r.server.DrainBound(), end: endTime}
-	handler, err := admin.New(admin.Config{Ledger: ledger, Members: r, Membership: r, Trust: r, Collector: r.gc, Backups: r.backup, Holds: r.gc.holds})
-	if err != nil {
-		return err
-	}
 	r.admin = operatorsServer(handler, r.log)
 	r.door, err = admin.Listen(ctx, filepath.Join(r.cfg.Cluster.DataDir, config.SocketName), r.log)
 	return err
+}
+
+// operators builds the operators' API, and adds it to the mounts of the registry's listener if admin.allow says so.
+func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler) (http.Handler, error) {
+	c := admin.Config{
+		Ledger: ledger, Members: r, Membership: r, Trust: r, Collector: r.gc, Backups: r.backup, Holds: r.gc.holds, NoRules: r.cfg.NoTokens(),
+	}
+	if r.cfg.Auth.Kind == auth.ModeHtpasswd {
+		c.Users = r.auth.Users
+	}
+	handler, err := admin.New(c)
+	if err != nil {
+		return nil, err
+	}
+	allowed, err := r.cfg.Admin.Ranges()
+	if len(allowed) > 0 {
+		mounts[admin.PathPrefix] = api.AllowFrom(allowed, admin.Remote(handler, r.auth))
+	}
+	return handler, err
 }
 
 // operatorsServer serves the operators' socket.

@@ -64,8 +64,11 @@ type GetStatusResponse struct {
 	Node    *NodeStatus            `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Cluster *ClusterStatus         `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	// By id.
-	Members       []*Member    `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
-	Store         *StoreStatus `protobuf:"bytes,4,opt,name=store,proto3" json:"store,omitempty"`
+	Members []*Member    `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
+	Store   *StoreStatus `protobuf:"bytes,4,opt,name=store,proto3" json:"store,omitempty"`
+	// Of the secrets that expire soon, the first ten, and how many there are.
+	Expiring      []*Secret `protobuf:"bytes,5,rep,name=expiring,proto3" json:"expiring,omitempty"`
+	ExpiringCount int32     `protobuf:"varint,6,opt,name=expiring_count,json=expiringCount,proto3" json:"expiring_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -126,6 +129,20 @@ func (x *GetStatusResponse) GetStore() *StoreStatus {
 		return x.Store
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetExpiring() []*Secret {
+	if x != nil {
+		return x.Expiring
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetExpiringCount() int32 {
+	if x != nil {
+		return x.ExpiringCount
+	}
+	return 0
 }
 
 // StoreStatus is the store of layers, as the asked node saw it last: within a minute.
@@ -805,13 +822,15 @@ var File_pontoon_admin_v1_status_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/status.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xe9\x01\n" +
+	"\x1dpontoon/admin/v1/status.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/access.proto\"\x12\n" +
+	"\x10GetStatusRequest\"\xc6\x02\n" +
 	"\x11GetStatusResponse\x120\n" +
 	"\x04node\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.NodeStatusR\x04node\x129\n" +
 	"\acluster\x18\x02 \x01(\v2\x1f.pontoon.admin.v1.ClusterStatusR\acluster\x122\n" +
 	"\amembers\x18\x03 \x03(\v2\x18.pontoon.admin.v1.MemberR\amembers\x123\n" +
-	"\x05store\x18\x04 \x01(\v2\x1d.pontoon.admin.v1.StoreStatusR\x05store\"\xe5\x01\n" +
+	"\x05store\x18\x04 \x01(\v2\x1d.pontoon.admin.v1.StoreStatusR\x05store\x124\n" +
+	"\bexpiring\x18\x05 \x03(\v2\x18.pontoon.admin.v1.SecretR\bexpiring\x12%\n" +
+	"\x0eexpiring_count\x18\x06 \x01(\x05R\rexpiringCount\"\xe5\x01\n" +
 	"\vStoreStatus\x12\x14\n" +
 	"\x05owned\x18\x01 \x01(\bR\x05owned\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x14\n" +
@@ -902,31 +921,33 @@ var file_pontoon_admin_v1_status_proto_goTypes = []any{
 	(*ClusterStatus)(nil),         // 5: pontoon.admin.v1.ClusterStatus
 	(*Election)(nil),              // 6: pontoon.admin.v1.Election
 	(*Member)(nil),                // 7: pontoon.admin.v1.Member
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 9: google.protobuf.Duration
+	(*Secret)(nil),                // 8: pontoon.admin.v1.Secret
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 10: google.protobuf.Duration
 }
 var file_pontoon_admin_v1_status_proto_depIdxs = []int32{
 	3,  // 0: pontoon.admin.v1.GetStatusResponse.node:type_name -> pontoon.admin.v1.NodeStatus
 	5,  // 1: pontoon.admin.v1.GetStatusResponse.cluster:type_name -> pontoon.admin.v1.ClusterStatus
 	7,  // 2: pontoon.admin.v1.GetStatusResponse.members:type_name -> pontoon.admin.v1.Member
 	2,  // 3: pontoon.admin.v1.GetStatusResponse.store:type_name -> pontoon.admin.v1.StoreStatus
-	8,  // 4: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
-	8,  // 5: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
-	4,  // 6: pontoon.admin.v1.NodeStatus.checks:type_name -> pontoon.admin.v1.Check
-	9,  // 7: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
-	8,  // 8: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	6,  // 9: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
-	8,  // 10: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
-	9,  // 11: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
-	9,  // 12: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
-	9,  // 13: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
-	0,  // 14: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
-	1,  // 15: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
-	15, // [15:16] is the sub-list for method output_type
-	14, // [14:15] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	8,  // 4: pontoon.admin.v1.GetStatusResponse.expiring:type_name -> pontoon.admin.v1.Secret
+	9,  // 5: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
+	9,  // 6: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
+	4,  // 7: pontoon.admin.v1.NodeStatus.checks:type_name -> pontoon.admin.v1.Check
+	10, // 8: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
+	9,  // 9: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	6,  // 10: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
+	9,  // 11: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
+	10, // 12: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
+	10, // 13: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
+	10, // 14: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
+	0,  // 15: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
+	1,  // 16: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
+	16, // [16:17] is the sub-list for method output_type
+	15, // [15:16] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_status_proto_init() }
@@ -934,6 +955,7 @@ func file_pontoon_admin_v1_status_proto_init() {
 	if File_pontoon_admin_v1_status_proto != nil {
 		return
 	}
+	file_pontoon_admin_v1_access_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

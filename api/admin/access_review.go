@@ -1,0 +1,212 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// review finds what the author of a change may not have meant.
+type review struct {
+	sight
+	accounts      accounts
+	before, after *policy.Rules
+	// shown is what the caller may see of after.
+	shown   *metav1.Policy
+	changes []*adminv1.EntryChange
+}
+
+func (r review) warnings() []string {
+	out := r.accounts.warnings()
+	tell := func(what string, names []string) {
+		if len(names) > 0 {
+			out = append(out, what+": "+some(names))
+		}
+	}
+	if hasInitial(r.after) && !r.after.OnlyInitial() && r.accounts.login {
+		out = append(out, "the rule initial still stands, so every user of the htpasswd file may pull, push and delete everywhere: end it with --end initial")
+	}
+	who, members := r.newFirst(whoOf(r.shown)), groupsOf(r.shown)
+	tell("users who are not in this node's htpasswd file", filter(who, r.accounts.stranger))
+	tell("groups that are not defined, and match nobody", filter(who, func(word string) bool {
+		_, defined := members[word]
+		return strings.HasPrefix(word, policy.KindGroup) && !defined
+	}))
+	tell("groups that are empty", namesOf(r.shown.GetGroups(), func(g *metav1.Group) bool { return len(g.GetMembers()) == 0 }))
+	tell("patterns that match no repository now", filter(r.newFirst(r.patterns()), r.matchesNothing))
+	tell("rules by which anonymous may write, without any login", namesOf(r.shown.GetRules(), func(rule *metav1.Rule) bool {
+		return slices.Contains(rule.GetWho(), policy.Anonymous) && policy.RoleHas(rule.GetRole(), policy.Push)
+	}))
+	tell("robots without a secret (`pontoon robot rotate NAME` makes one)", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
+		return len(r.accounts.live(policy.KindRobot+robot.GetName())) == 0
+	}))
+	tell("robots that are no longer named, and get disabled", namesOf(r.after.Policy().GetRobots(), func(robot *metav1.Robot) bool {
+		return robot.GetRetired() && !r.before.Robot(policy.KindRobot+robot.GetName()).GetRetired()
+	}))
+	tell("robots that come back, and whose old secrets work again", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
+		subject := policy.KindRobot + robot.GetName()
+		return r.before.Robot(subject).GetRetired() && len(r.accounts.live(subject)) > 0
+	}))
+	tell("robots that gain rights, and whose secrets somebody else made and may still have", r.gainers())
+	then := r.after.For(r.id, nil)
+	tell("you lock yourself out, and are no longer admin of", filter(r.rights.Patterns(policy.Administer), func(p string) bool {
+		return !then.Allows(policy.Administer, p)
+	}))
+	if r.hasAdmin(r.before) && !r.hasAdmin(r.after) {
+		out = append(out, "no admin of ** is left who can log in: only the socket of a node can name one again")
+	}
+	return out
+}
+
+func hasInitial(rules *policy.Rules) bool {
+	_, found := find(rules.Policy().GetRules(), policy.InitialName)
+	return found
+}
+
+func namesOf[T entry](entries []T, keep func(T) bool) (names []string) {
+	for _, e := range filter(entries, keep) {
+		names = append(names, e.GetName())
+	}
+	return names
+}
+
+// newFirst moves the words that this change writes to the front, so that a new typing error is not among "and 90 more".
+func (r review) newFirst(words []string) []string {
+	var written []string
+	for _, c := range r.changes {
+		for _, f := range c.GetFields() {
+			written = append(written, f.GetAdded()...)
+		}
+	}
+	old := without(words, written)
+	return append(without(words, old), old...)
+}
+
+func (r review) patterns() (out []string) {
+	for _, rule := range r.shown.GetRules() {
+		out = append(out, rule.GetRepositories()...)
+	}
+	for _, p := range r.shown.GetProtections() {
+		out = append(out, p.GetRepositories()...)
+	}
+	return out
+}
+
+// matchesNothing asks for the catalog of somebody who has just this pattern, if the caller may see all of that.
+func (r review) matchesNothing(pattern string) bool {
+	if pattern == policy.Everything || !r.rights.Allows(policy.List, pattern) {
+		return false
+	}
+	only := policy.Compile(&metav1.Policy{Rules: []*metav1.Rule{{Who: []string{policy.Anonymous}, Role: "viewer", Repositories: []string{pattern}}}})
+	names, _, err := r.Access().Repositories(only.For(policy.Identity{Subject: policy.Anonymous}, nil), "", 1)
+	return err == nil && len(names) == 0
+}
+
+// gainers are robots that a rule or protection gives more by their name or group, each with who else made its secrets.
+func (r review) gainers() (out []string) {
+	was, now := groupsOf(r.before.Policy()), groupsOf(r.shown)
+	var gain []string
+	for _, rule := range r.shown.GetRules() {
+		old, _ := find(r.before.Policy().GetRules(), rule.GetName())
+		if proto.Equal(old, rule) && !slices.ContainsFunc(rule.GetWho(), func(who string) bool { return !slices.Equal(was[who], now[who]) }) {
+			continue
+		}
+		gain = append(gain, filter(now.expand(rule.GetWho()), func(subject string) bool {
+			return r.before.Robot(subject) != nil && !hasAll(r.before.For(policy.Identity{Subject: subject}, nil), rule)
+		})...)
+	}
+	for _, p := range r.shown.GetProtections() {
+		if old, found := find(r.before.Policy().GetProtections(), p.GetName()); found {
+			gain = append(gain, without(now.expand(p.GetMove()), was.expand(old.GetMove()))...)
+			gain = append(gain, without(now.expand(p.GetDelete()), was.expand(old.GetDelete()))...)
+		}
+	}
+	for _, subject := range distinct(gain) {
+		var makers []string
+		for _, s := range r.accounts.live(subject) {
+			makers = append(makers, s.GetCreated().GetActor())
+		}
+		if robot, others := r.before.Robot(subject), without(makers, []string{r.id.Name}); robot != nil && len(others) > 0 {
+			out = append(out, fmt.Sprintf("%s (by %s)", robot.GetName(), some(others)))
+		}
+	}
+	return out
+}
+
+// hasAll says whether somebody may do all that a rule grants.
+func hasAll(rights policy.Rights, rule *metav1.Rule) bool {
+	tags := rule.GetTags()
+	if len(tags) == 0 {
+		tags = []string{policy.AllTags}
+	}
+	for _, verb := range filter(verbs, func(v policy.Verb) bool { return policy.RoleHas(rule.GetRole(), v) }) {
+		for _, pattern := range rule.GetRepositories() {
+			for _, tag := range tags {
+				if _, ok := rights.Grant(policy.Access{Repository: pattern, Verb: verb}, tag); !ok {
+					return false
+				}
+			}
+		}
+	}
+	return true
+}
+
+// hasAdmin says whether anybody who can log in administers everything.
+func (r review) hasAdmin(rules *policy.Rules) bool {
+	members := groupsOf(rules.Policy())
+	return slices.ContainsFunc(rules.Policy().GetRules(), func(rule *metav1.Rule) bool {
+		return policy.RoleHas(rule.GetRole(), policy.Administer) && slices.Contains(rule.GetRepositories(), policy.Everything) &&
+			slices.ContainsFunc(members.expand(rule.GetWho()), func(who string) bool {
+				return r.accounts.disabled[who] == nil && !strings.HasPrefix(who, policy.KindGroup) && r.accounts.obstacle(who) == ""
+			})
+	})
+}
+
+// losses tells what the end of the rule initial takes from each user of the htpasswd file.
+func (r review) losses() (out []*adminv1.RightsLoss) {
+	if !hasInitial(r.before) || hasInitial(r.after) {
+		return nil
+	}
+	alike := map[string]*adminv1.RightsLoss{}
+	for _, user := range r.accounts.users {
+		loss := lossOf(r.after.For(policy.Identity{Subject: policy.KindUser + user}, nil))
+		if len(loss.GetVerbs()) == 0 {
+			continue
+		}
+		key := fmt.Sprint(loss.GetVerbs(), loss.GetKeeps())
+		if alike[key] == nil {
+			alike[key], out = loss, append(out, loss)
+		}
+		alike[key].Users = append(alike[key].Users, user)
+	}
+	return out
+}
+
+func lossOf(rights policy.Rights) *adminv1.RightsLoss {
+	loss := &adminv1.RightsLoss{}
+	for _, verb := range []policy.Verb{policy.Pull, policy.Push, policy.Delete} {
+		if _, ok := rights.Grant(policy.Access{Repository: policy.Everything, Verb: verb}, policy.AllTags); !ok {
+			loss.Verbs = append(loss.Verbs, string(verb))
+		}
+	}
+	var keeps []string
+	for rule := range rights.Rules("") {
+		if len(keeps) == namedBound {
+			keeps = append(keeps, "more")
+			break
+		}
+		words := rule.GetRole() + " on " + some(rule.GetRepositories())
+		if len(rule.GetTags()) > 0 {
+			words += " (tags " + some(rule.GetTags()) + ")"
+		}
+		keeps = append(keeps, words)
+	}
+	loss.Keeps = strings.Join(distinct(keeps), "; ")
+	return loss
+}

@@ -1,0 +1,154 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func (a *access) CreateRobot(ctx context.Context, req *adminv1.CreateRobotRequest) (*adminv1.CreateRobotResponse, error) {
+	subject := policy.KindRobot + req.GetName()
+	if err := cmp.Or(checkSubject(subject), checkSpan("lifetime", req.GetLifetime())); err != nil {
+		return nil, err
+	}
+	var rule *metav1.Rule
+	warning := "no rule names it yet: it may do only what everybody may"
+	if req.GetRole() != "" || len(req.GetRepositories())+len(req.GetTags()) > 0 {
+		rule = &metav1.Rule{Name: "robot-" + req.GetName(), Who: []string{subject}, Role: req.GetRole(), Repositories: req.GetRepositories(), Tags: req.GetTags()}
+		warning = "its rule is " + rule.GetName() + ": if you keep the rules in a file, add it there (`pontoon access show`), or the next apply removes it"
+	}
+	_, err := a.edit(ctx, edit{command: func(v sight) (*metav1.ApplyPolicy, error) {
+		return withRobot(v.rules().Policy(), &metav1.Robot{Name: req.GetName(), Description: req.GetDescription(), From: req.GetFrom()}, rule)
+	}})
+	if err != nil {
+		return nil, err
+	}
+	issued, err := a.issue(ctx, &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: endOf(req.GetLifetime().AsDuration())}}, warning)
+	if err != nil {
+		return nil, fmt.Errorf("%s was made, but has no secret yet (`pontoon robot rotate %s`): %w", subject, req.GetName(), err)
+	}
+	return &adminv1.CreateRobotResponse{Issued: issued}, nil
+}
+
+// withRobot is the change that adds a robot, and its rule if it has one. It never revives a robot, whose secrets would come too.
+func withRobot(now *metav1.Policy, robot *metav1.Robot, rule *metav1.Rule) (*metav1.ApplyPolicy, error) {
+	if _, taken := find(now.GetRobots(), robot.GetName()); taken {
+		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_POLICY,
+			"robot %s: is there already: `pontoon robot rotate` gives it a secret, `pontoon robot remove` frees its name", robot.GetName())
+	}
+	c := &metav1.ApplyPolicy{Sections: []string{policy.SectionRobots}, Policy: &metav1.Policy{Robots: append(slices.Clone(now.GetRobots()), robot)}}
+	if rule == nil {
+		return c, nil
+	}
+	if _, taken := find(now.GetRules(), rule.GetName()); taken {
+		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_POLICY, "rule %s: is there already: give the robot another name", rule.GetName())
+	}
+	c.Sections, c.Policy.Rules = append(c.Sections, policy.SectionRules), append(slices.Clone(now.GetRules()), rule)
+	return c, nil
+}
+
+// manages refuses a robot that is not the caller's in the same words whether or not it is there.
+func (v sight) manages(subject string) error {
+	if err := checkSubject(subject); err != nil {
+		return err
+	}
+	if !v.rights.Allows(policy.Administer, v.rules().Reach(subject)...) {
+		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+			"%s may not manage %s: that takes an admin of all that it has rights on", v.id.Subject, subject)
+	}
+	if v.rules().Robot(subject) == nil {
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s: is not there", subject)
+	}
+	return nil
+}
+
+func (a *access) RotateRobot(ctx context.Context, req *adminv1.RotateRobotRequest) (*adminv1.RotateRobotResponse, error) {
+	subject, overlap := policy.KindRobot+req.GetName(), req.GetOverlap().AsDuration()
+	var people accounts
+	err := a.prepare(ctx, func(v sight) (err error) {
+		if err := cmp.Or(v.manages(subject), checkSpan("lifetime", req.GetLifetime()), checkSpan("overlap", req.GetOverlap())); err != nil {
+			return err
+		}
+		people, err = readAccounts(v.Access(), nil)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	lifetime := req.GetLifetime().AsDuration()
+	if former := people.secrets[subject]; req.GetLifetime() == nil && len(former) > 0 {
+		lifetime = lifetimeOf(former[len(former)-1])
+	}
+	c := &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: endOf(lifetime)}, OthersExpire: endOf(overlap), RevokeOthers: overlap == 0}
+	var warnings []string
+	for _, s := range people.live(subject) {
+		fate := "is revoked, since no overlap was asked for"
+		if until := c.GetOthersExpire(); until != 0 {
+			fate = "works until " + time.Unix(0, min(until, cmp.Or(s.GetExpires(), until))).UTC().Format(time.RFC3339)
+		}
+		warnings = append(warnings, "the former secret "+s.ID+" "+fate)
+	}
+	if people.off(subject) {
+		warnings = append(warnings, subject+" is disabled: `pontoon robot enable` lets it in")
+	}
+	issued, err := a.issue(ctx, c, warnings...)
+	return &adminv1.RotateRobotResponse{Issued: issued}, err
+}
+
+// lifetimeOf is what a secret was given, if no rotation has shortened it; 0: it never expires.
+func lifetimeOf(s meta.SecretItem) time.Duration {
+	if s.GetExpires() == 0 {
+		return 0
+	}
+	return max(time.Second, time.Duration(s.GetExpires()-s.GetCreated().GetWallTime()).Round(time.Second))
+}
+
+func (a *access) RemoveRobot(ctx context.Context, req *adminv1.RemoveRobotRequest) (*adminv1.RemoveRobotResponse, error) {
+	var retired bool
+	change, err := a.edit(ctx, edit{revision: req.Revision, dryRun: req.GetDryRun(), command: func(v sight) (*metav1.ApplyPolicy, error) {
+		retired = v.rules().Robot(policy.KindRobot + req.GetName()).GetRetired()
+		return withoutRobot(v.rules().Policy(), req.GetName()), v.manages(policy.KindRobot + req.GetName())
+	}})
+	if err == nil && retired { // no file has it, so no difference does
+		change.Changes = append(change.Changes, &adminv1.EntryChange{Section: policy.SectionRobots, Name: req.GetName(), Kind: removed})
+	}
+	return &adminv1.RemoveRobotResponse{Change: change}, err
+}
+
+// withoutRobot is the change that forgets a robot. A rule of it alone goes, and what it alone could move or delete, nobody can.
+func withoutRobot(now *metav1.Policy, name string) *metav1.ApplyPolicy {
+	others := func(who []string) []string {
+		return filter(who, func(s string) bool { return s != policy.KindRobot+name })
+	}
+	exempt := func(who []string) []string {
+		if len(who) > 0 && len(others(who)) == 0 {
+			return []string{policy.Nobody}
+		}
+		return others(who)
+	}
+	next := proto.CloneOf(now)
+	for _, g := range next.GetGroups() {
+		g.Members = others(g.GetMembers())
+	}
+	for _, r := range next.GetRules() {
+		r.Who = others(r.GetWho())
+	}
+	for _, p := range next.GetProtections() {
+		p.Move, p.Delete = exempt(p.GetMove()), exempt(p.GetDelete())
+	}
+	next.Rules = filter(next.GetRules(), func(r *metav1.Rule) bool { return len(r.GetWho()) > 0 })
+	next.Robots = filter(next.GetRobots(), func(r *metav1.Robot) bool { return r.GetName() != name })
+	return &metav1.ApplyPolicy{
+		Policy: next, ForgetRobots: []string{name},
+		Sections: []string{policy.SectionGroups, policy.SectionRules, policy.SectionProtect, policy.SectionRobots},
+	}
+}

@@ -1,0 +1,143 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// tokenLifetime is that of a personal token whose user names none.
+	tokenLifetime = 90 * 24 * time.Hour
+	// maxLifetime keeps an expiry within what Unix nanoseconds can say.
+	maxLifetime = 100 * 365 * 24 * time.Hour
+)
+
+func checkSpan(field string, d *durationpb.Duration) error {
+	if span := d.AsDuration(); span < 0 || span > maxLifetime {
+		return invalid(metav1.Noun_NOUN_SECRET, "%s: got %s, expected 0 to 100 years", field, span)
+	}
+	return nil
+}
+
+func checkSubject(subject string) error {
+	if err := policy.CheckSubject(subject); err != nil {
+		return invalid(metav1.Noun_NOUN_SECRET, "%v", err)
+	}
+	return nil
+}
+
+// endOf is the wall time at which a span from now ends; 0 for none.
+func endOf(span time.Duration) int64 {
+	if span == 0 {
+		return 0
+	}
+	return time.Now().Add(span).UnixNano()
+}
+
+// issue draws a secret, and has the command record its SHA-256.
+func (a *access) issue(ctx context.Context, c *metav1.IssueSecret, warnings ...string) (*adminv1.IssuedSecret, error) {
+	var random [32]byte
+	_, _ = rand.Read(random[:]) // never fails
+	secret, sum := policy.NewSecret(c.GetSubject(), random)
+	c.Secret.Sha256 = sum[:]
+	if _, err := a.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_IssueSecret{IssueSecret: c}}); err != nil {
+		return nil, err
+	}
+	return &adminv1.IssuedSecret{
+		Subject: c.GetSubject(), Id: meta.SecretID(sum), Secret: secret, Expires: wallTime(c.GetSecret().GetExpires()),
+		Warnings: append(readHtpasswd(a.users).warnings(c.GetSubject()), warnings...),
+	}, nil
+}
+
+func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenRequest) (*adminv1.CreateTokenResponse, error) {
+	subject := policy.KindUser + req.GetUser()
+	err := a.prepare(ctx, func(v sight) error {
+		switch {
+		case req.GetUser() != "":
+		case v.id.Subject == "":
+			return invalid(metav1.Noun_NOUN_SECRET, "user: is missing: the socket is no user, so say whose token it is (--user NAME)")
+		case !strings.HasPrefix(v.id.Subject, policy.KindUser):
+			return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET, "%s has no personal tokens: its admin rotates its secret", v.id.Subject)
+		default:
+			subject = v.id.Subject
+		}
+		return cmp.Or(checkSubject(subject), checkSpan("lifetime", req.GetLifetime()))
+	})
+	if err != nil {
+		return nil, err
+	}
+	secret := &metav1.Secret{Description: req.GetDescription(), Expires: endOf(cmp.Or(req.GetLifetime(), durationpb.New(tokenLifetime)).AsDuration())}
+	switch {
+	case len(req.GetRepositories()) > 0:
+		secret.Limit = &metav1.Limit{Role: cmp.Or(req.GetRole(), "admin"), Repositories: req.GetRepositories()}
+	case req.GetRole() != "":
+		secret.Limit = &metav1.Limit{Role: req.GetRole(), Repositories: []string{policy.Everything}}
+	}
+	issued, err := a.issue(ctx, &metav1.IssueSecret{Subject: subject, Secret: secret})
+	return &adminv1.CreateTokenResponse{Issued: issued}, err
+}
+
+func (a *access) RevokeSecret(ctx context.Context, req *adminv1.RevokeSecretRequest) (*adminv1.RevokeSecretResponse, error) {
+	c := &metav1.RevokeSecret{Subject: req.GetSubject(), Id: req.GetId()}
+	err := a.prepare(ctx, func(v sight) (err error) {
+		switch {
+		case len(c.GetId()) > idBound: // a secret in its place must reach neither the log nor a message
+			return invalid(metav1.Noun_NOUN_SECRET, "id: got %d bytes, expected the id that lists show, and not the secret", len(c.GetId()))
+		case c.GetSubject() == "" && c.GetId() != "":
+			c.Subject, err = v.ownerOf(c.GetId())
+		}
+		return cmp.Or(err, checkSubject(c.GetSubject()))
+	})
+	if err != nil {
+		return nil, err
+	}
+	res, err := a.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_RevokeSecret{RevokeSecret: c}})
+	return &adminv1.RevokeSecretResponse{Subject: c.GetSubject(), Revoked: int32(res.GetCount().GetRows())}, err
+}
+
+// idBound is more than the length of a secret's id, and less than that of a secret.
+const idBound = 32
+
+// ownerOf answers whose secret has an id, among the subjects that the caller sees.
+func (v sight) ownerOf(id string) (subject string, err error) {
+	err = v.Access().EachSecret("", func(s meta.SecretItem) bool {
+		if s.ID == id && v.sees(s.Subject) {
+			subject = s.Subject
+		}
+		return subject == ""
+	})
+	if err == nil && subject == "" {
+		err = meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "secret %q: is not among those that you may see", id)
+	}
+	return subject, err
+}
+
+func (a *access) DisableSubject(ctx context.Context, req *adminv1.DisableSubjectRequest) (*adminv1.DisableSubjectResponse, error) {
+	subject := req.GetSubject()
+	out := &adminv1.DisableSubjectResponse{Warnings: readHtpasswd(a.users).warnings(subject)}
+	err := a.prepare(ctx, func(v sight) error {
+		if req.GetEnable() && v.rules().Robot(subject).GetRetired() {
+			out.Warnings = append(out.Warnings, subject+" still cannot log in: the rules do not name it")
+		}
+		if !req.GetEnable() && subject == v.id.Subject {
+			out.Warnings = append(out.Warnings, "you have locked yourself out: another admin, or the socket of a node, lets you in again")
+		}
+		return checkSubject(subject)
+	})
+	if err != nil {
+		return nil, err
+	}
+	_, err = a.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx),
+		Kind: &metav1.Command_DisableSubject{DisableSubject: &metav1.DisableSubject{Subject: subject, Disabled: !req.GetEnable()}}})
+	return out, err
+}

@@ -1,0 +1,134 @@
+package admin
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// window is the part of any revision that a caller may review now.
+type window struct {
+	whole    bool
+	patterns []string
+}
+
+func (v sight) window() window {
+	secret, _ := v.Access().Secret(v.id.Subject, v.id.Secret) // without it the window is only smaller
+	patterns := filter(slices.Concat(v.rights.Patterns(policy.Review), secret.GetLimit().GetRepositories()),
+		func(p string) bool { return v.rights.Allows(policy.Review, p) })
+	return window{slices.Contains(patterns, policy.Everything), patterns}
+}
+
+// touches says whether a repository could match both the window and one of the patterns.
+func (w window) touches(patterns []string) bool {
+	return slices.ContainsFunc(patterns, func(p string) bool {
+		return slices.ContainsFunc(w.patterns, func(mine string) bool { return overlap(mine, p) })
+	})
+}
+
+func overlap(a, b string) bool {
+	if a == policy.Everything || b == policy.Everything {
+		return true
+	}
+	a, restA, moreA := strings.Cut(a, "/")
+	b, restB, moreB := strings.Cut(b, "/")
+	return moreA == moreB && componentsOverlap(a, b) && (!moreA || overlap(restA, restB))
+}
+
+// componentsOverlap needs only beginnings and ends where both have a star: each star takes the other's middle.
+func componentsOverlap(a, b string) bool {
+	headA, _, starA := strings.Cut(a, "*")
+	headB, _, starB := strings.Cut(b, "*")
+	if !starA || !starB {
+		return policy.Covers([]string{a}, b) || policy.Covers([]string{b}, a)
+	}
+	tailA, tailB := a[strings.LastIndex(a, "*")+1:], b[strings.LastIndex(b, "*")+1:]
+	return (strings.HasPrefix(headA, headB) || strings.HasPrefix(headB, headA)) && (strings.HasSuffix(tailA, tailB) || strings.HasSuffix(tailB, tailA))
+}
+
+// show answers a policy as a file has it: the rules and protections that touch the window, the groups that these name, and
+// the robots that have rights inside it alone.
+func (w window) show(p *metav1.Policy) *metav1.Policy {
+	out := &metav1.Policy{
+		Revision: p.GetRevision(), Applied: p.GetApplied(), Groups: p.GetGroups(), Rules: p.GetRules(), Protections: ownerless(p.GetProtections()),
+		Robots: filter(p.GetRobots(), func(r *metav1.Robot) bool { return !r.GetRetired() }),
+	}
+	if w.whole {
+		return out
+	}
+	out.Applied = nil
+	out.Rules = filter(out.GetRules(), func(r *metav1.Rule) bool { return w.touches(r.GetRepositories()) })
+	out.Protections = filter(out.GetProtections(), func(p *metav1.Protection) bool { return w.touches(p.GetRepositories()) })
+	rules, named := policy.Compile(p), slices.Sorted(slices.Values(whoOf(out)))
+	out.Groups = filter(out.GetGroups(), func(g *metav1.Group) bool {
+		_, found := slices.BinarySearch(named, policy.KindGroup+g.GetName())
+		return found
+	})
+	out.Robots = filter(out.GetRobots(), func(r *metav1.Robot) bool {
+		return !slices.ContainsFunc(rules.Reach(policy.KindRobot+r.GetName()), func(p string) bool { return !policy.Covers(w.patterns, p) })
+	})
+	return out
+}
+
+func ownerless(protections []*metav1.Protection) (out []*metav1.Protection) {
+	for _, p := range protections {
+		p = proto.CloneOf(p)
+		p.Owner = nil
+		out = append(out, p)
+	}
+	return out
+}
+
+// whoOf answers the words by which a policy's groups, rules and protections name somebody.
+func whoOf(p *metav1.Policy) (words []string) {
+	for _, g := range p.GetGroups() {
+		words = append(words, g.GetMembers()...)
+	}
+	for _, r := range p.GetRules() {
+		words = append(words, r.GetWho()...)
+	}
+	for _, p := range p.GetProtections() {
+		words = append(append(words, p.GetMove()...), p.GetDelete()...)
+	}
+	return distinct(words)
+}
+
+// groups are the members of each group:NAME.
+type groups map[string][]string
+
+func groupsOf(p *metav1.Policy) groups {
+	out := groups{}
+	for _, g := range p.GetGroups() {
+		out[policy.KindGroup+g.GetName()] = g.GetMembers()
+	}
+	return out
+}
+
+// expand puts the members in the place of each group that is known.
+func (g groups) expand(who []string) (out []string) {
+	for _, word := range who {
+		members, known := g[word]
+		if !known {
+			members = []string{word}
+		}
+		out = append(out, members...)
+	}
+	return distinct(out)
+}
+
+// byMember answers for each subject the names of those groups among who that it is in.
+func (g groups) byMember(who []string) map[string][]string {
+	out := map[string][]string{}
+	for _, word := range who {
+		if name, isGroup := strings.CutPrefix(word, policy.KindGroup); isGroup {
+			for _, member := range distinct(g[word]) {
+				out[member] = append(out[member], name)
+			}
+		}
+	}
+	return out
+}

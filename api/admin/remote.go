@@ -1,0 +1,50 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// PathPrefix is what the paths of all methods begin with.
+const PathPrefix = "/pontoon.admin.v1."
+
+// Login finds out who sends a request; with nothing asked, it refuses who has not logged in.
+type Login interface {
+	Authorize(r *http.Request, asked ...policy.Access) (policy.Identity, error)
+}
+
+// addressKey leads to the address and port of a caller who came by Remote.
+type addressKey struct{}
+
+// Remote serves the handler that New made to callers away from the node. They are identified before their body is read.
+func Remote(services http.Handler, login Login) http.Handler {
+	refusals := connect.NewErrorWriter()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "no-store")
+		id, err := operator(login, r)
+		if err == nil {
+			services.ServeHTTP(w, r.WithContext(context.WithValue(withIdentity(r.Context(), id), addressKey{}, r.RemoteAddr)))
+			return
+		}
+		if meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED {
+			w.Header().Set("WWW-Authenticate", `Basic realm="Pontoon operators"`)
+		}
+		_ = refusals.Write(w, r, codeOf(err)) // fails only for a caller who is gone
+	})
+}
+
+// operator answers an identity that rules limit: one without a subject would have all that the socket has.
+func operator(login Login, r *http.Request) (policy.Identity, error) {
+	id, err := login.Authorize(r)
+	if err == nil && (id.Subject == "" || id.Subject == policy.Anonymous || id.Scopes != nil) {
+		err = meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED,
+			"authentication required: the operators' API takes a name with its password or secret (Basic), and no registry token")
+	}
+	return id, err
+}

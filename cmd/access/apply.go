@@ -1,0 +1,168 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// consent is the flags of a verb that changes the rules.
+type consent struct{ yes, dry bool }
+
+func (c *consent) flags(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&c.yes, "yes", "y", false, "do it without asking")
+	cmd.Flags().BoolVar(&c.dry, "dry-run", false, "show the difference, and change nothing")
+}
+
+// revisionOf answers --revision; nil unless it is given.
+func revisionOf(cmd *cobra.Command) *uint64 {
+	n, err := cmd.Flags().GetUint64("revision")
+	if err != nil || !cmd.Flags().Changed("revision") {
+		return nil
+	}
+	return &n
+}
+
+func (p Program) apply() *cobra.Command {
+	var c consent
+	var end string
+	cmd := &cobra.Command{
+		Use: "apply FILE", Short: "Make the rules what a file says, after showing the difference",
+		Long: "Make the rules what a file says, on all nodes at once. FILE may be - for standard input.\n\n" +
+			"Each of the sections groups, rules, protect and robots that the file has is replaced, as far as you administer it. Secrets\n" +
+			"stay as they are. A robot that is no longer named is disabled. `pontoon help permission` has an example.\n\n" +
+			"Exit code 4: the rules have changed since the preview, or since --revision.",
+		Example: "  pontoon access apply access.yml --dry-run\n  pontoon access apply access.yml --end initial\n" +
+			"  pontoon access show --revision 7 | pontoon access apply - --yes     # go back",
+		Args: p.Exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if end != "" && end != policy.InitialName {
+				return p.Usage(cmd, "--end: got %q, expected %s: any other rule ends when the file no longer has it", end, policy.InitialName)
+			}
+			file, err := read(args[0], cmd.InOrStdin())
+			if err != nil {
+				return err
+			}
+			return p.change(cmd, c, func(revision *uint64, dry bool) (*adminv1.PolicyChange, error) {
+				res, err := call(cmd.Context(), p, service.ApplyPolicy, &adminv1.ApplyPolicyRequest{
+					Policy: file.Policy, Sections: file.Sections, EndInitial: end != "", Revision: revision, DryRun: dry,
+				})
+				if file.Ragged > 0 && slices.ContainsFunc(res.GetChange().GetChanges(), takesAway) {
+					err = &config.Error{Problems: []config.Problem{config.ProblemAt(args[0], file.Ragged, "",
+						"ends in the middle of a line, and lacks something that the rules have now: is it cut? If it is whole, end the line")}}
+				}
+				return res.GetChange(), err
+			})
+		},
+	}
+	c.flags(cmd)
+	cmd.Flags().Uint64("revision", 0, "only if the rules are still at this revision, which a dry run names")
+	cmd.Flags().StringVar(&end, "end", "", "`initial`: end the rule by which every user of the htpasswd file may do everything")
+	return cmd
+}
+
+// takesAway says whether a change could come of text that is missing.
+func takesAway(c *adminv1.EntryChange) bool {
+	if c.GetSection() == policy.SectionRules && c.GetName() == policy.InitialName {
+		return false
+	}
+	return c.GetKind() == "removed" || slices.ContainsFunc(c.GetFields(), func(f *adminv1.FieldChange) bool { return len(f.GetRemoved()) > 0 })
+}
+
+func read(path string, in io.Reader) (*File, error) {
+	unreadable := func(err error) error { return &config.Error{Problems: []config.Problem{{Text: err.Error()}}} }
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return nil, unreadable(err)
+		}
+		defer func() { _ = f.Close() }() // nothing was written
+		in = f
+	}
+	body, err := io.ReadAll(io.LimitReader(in, fileBound+1))
+	if err != nil {
+		return nil, unreadable(err)
+	}
+	return Parse(path, body)
+}
+
+// change previews, asks, and changes the revision of that preview or none.
+func (p Program) change(cmd *cobra.Command, c consent, ask func(revision *uint64, dry bool) (*adminv1.PolicyChange, error)) error {
+	res, err := ask(revisionOf(cmd), true)
+	if err != nil {
+		return err
+	}
+	preview, revision := difference(res), res.GetRevision()
+	switch {
+	case len(res.GetChanges()) == 0:
+		return p.Show(res, func(w io.Writer) { say(w, "%snothing to change: the rules stay at revision %d", preview, revision) })
+	case c.dry:
+		return p.Show(res, func(w io.Writer) {
+			say(w, "%swould change revision %d: %s", preview, revision, tally(res.GetChanges()))
+		})
+	case !c.yes:
+		if err := p.Confirm(cmd, fmt.Sprintf("%sThis changes revision %d: %s\n", preview, revision, tally(res.GetChanges()))); err != nil {
+			return err
+		}
+		preview = ""
+	}
+	if res, err = ask(&revision, false); err != nil {
+		return err
+	}
+	return p.Show(res, func(w io.Writer) {
+		say(w, "%sapplied as revision %d: %s", preview, revision+1, tally(res.GetChanges()))
+	})
+}
+
+var (
+	signs = map[string]string{"added": "+", "changed": "~", "removed": "-"}
+	nouns = map[string]string{policy.SectionGroups: "group", policy.SectionRules: "rule", policy.SectionProtect: "protection", policy.SectionRobots: "robot"}
+)
+
+func headline(c *adminv1.EntryChange) string {
+	return signs[c.GetKind()] + " " + nouns[c.GetSection()] + " " + c.GetName()
+}
+
+// difference is a change for people: its entries, who loses what, and the warnings.
+func difference(change *adminv1.PolicyChange) string {
+	w := &strings.Builder{}
+	for _, c := range change.GetChanges() {
+		say(w, "%s", headline(c))
+		if c.GetKind() == "changed" && len(c.GetFields()) == 0 {
+			say(w, "    the same in another order")
+		}
+		for _, f := range c.GetFields() {
+			if len(f.GetRemoved()) > 0 {
+				say(w, "    - %s: %s", f.GetField(), cell(f.GetRemoved()...))
+			}
+			if len(f.GetAdded()) > 0 {
+				say(w, "    + %s: %s", f.GetField(), cell(f.GetAdded()...))
+			}
+		}
+	}
+	if len(change.GetLosses()) > 0 {
+		say(w, "without the rule initial:")
+	}
+	for _, l := range change.GetLosses() {
+		say(w, "  %s\n    lost: %s on **\n    kept: %s", cell(l.GetUsers()...), cell(l.GetVerbs()...), cmp.Or(l.GetKeeps(), "nothing"))
+	}
+	warn(w, change.GetWarnings())
+	return w.String()
+}
+
+func tally(changes []*adminv1.EntryChange) string {
+	n := map[string]int{}
+	for _, c := range changes {
+		n[c.GetKind()]++
+	}
+	return fmt.Sprintf("%d added, %d changed, %d removed", n["added"], n["changed"], n["removed"])
+}

@@ -1,0 +1,153 @@
+package access
+
+import (
+	"context"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// robotName takes a name with or without its kind.
+func robotName(s string) string { return strings.TrimPrefix(s, policy.KindRobot) }
+
+func (p Program) robotCreate() *cobra.Command {
+	req := &adminv1.CreateRobotRequest{}
+	cmd := &cobra.Command{
+		Use: "create NAME", Short: "Make a robot, and print its secret",
+		Example: "  pontoon robot create ci --role developer --repositories 'team/**' --tags 'dev-*' > secret",
+		Args:    p.Exactly(1), PreRunE: p.filled("role", "repositories", "tags", "from"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if (req.GetRole() == "") != (len(req.GetRepositories()) == 0) || req.GetRole() == "" && len(req.GetTags()) > 0 {
+				return p.Usage(cmd, "--role and --repositories go together, and --tags needs both")
+			}
+			req.Name = robotName(args[0])
+			res, err := call(cmd.Context(), p, service.CreateRobot, req)
+			if err != nil {
+				return err
+			}
+			return p.handOver(cmd, res.GetIssued())
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&req.Role, "role", "", "its role: "+roleNames())
+	f.StringSliceVar(&req.Repositories, "repositories", nil, "the patterns on which it has that role")
+	f.StringSliceVar(&req.Tags, "tags", nil, "the only tags that it pushes and deletes (default: all)")
+	f.StringSliceVar(&req.From, "from", nil, "the addresses and CIDR ranges that it may come from (default: all)")
+	f.StringVar(&req.Description, "description", "", "what it is for")
+	f.Var(span{&req.Lifetime, never}, "expires", "how long its secret works, such as 90d (default: it never expires)")
+	return cmd
+}
+
+func roleNames() string {
+	var names []string
+	for _, r := range policy.Roles() {
+		names = append(names, r.Name)
+	}
+	return cell(names...)
+}
+
+func (p Program) robotRotate() *cobra.Command {
+	req := &adminv1.RotateRobotRequest{}
+	cmd := &cobra.Command{
+		Use: "rotate NAME", Short: "Give a robot a new secret, or its first, and print it",
+		Example: "  pontoon robot rotate payments-ci --overlap 7d > secret",
+		Args:    p.Exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req.Name = robotName(args[0])
+			res, err := call(cmd.Context(), p, service.RotateRobot, req)
+			if err != nil {
+				return err
+			}
+			return p.handOver(cmd, res.GetIssued())
+		},
+	}
+	cmd.Flags().Var(span{&req.Overlap, "0"}, "overlap", "how long its former secrets go on working, such as 7d (default: they end now)")
+	cmd.Flags().Var(span{&req.Lifetime, never}, "expires", "how long the new one works, such as 90d, or never (default: as long as the last one did)")
+	return cmd
+}
+
+func (p Program) robotList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List robots with their secrets' last use and expiry",
+		Example: "  pontoon robot list\n  pontoon robot list -o json     # also with all secrets that have ended",
+		Args:    p.Exactly(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			all := &adminv1.ListRobotsResponse{}
+			err := p.Pages(cmd.Context(), func(ctx context.Context, token string) (string, error) {
+				page, err := call(ctx, p, service.ListRobots, &adminv1.ListRobotsRequest{PageSize: pageSize, PageToken: token})
+				all.Robots = append(all.Robots, page.GetRobots()...)
+				return page.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return p.Show(all, func(w io.Writer) {
+				var rows [][]string
+				for _, r := range all.GetRobots() {
+					rows = append(rows, p.robotRows(r)...)
+				}
+				p.Columns(w, "ROBOT\tLOGIN\t"+secretHead+"\tFROM\tDESCRIPTION", rows)
+			})
+		},
+	}
+}
+
+// robotRows has a row for each secret that works, and for the newest in any case.
+func (p Program) robotRows(r *adminv1.Robot) (rows [][]string) {
+	login := loginOf(r.GetDisabled())
+	if r.GetRetired() {
+		login += " (not named)"
+	}
+	secrets := r.GetSecrets()
+	if len(secrets) == 0 {
+		secrets = []*adminv1.Secret{nil}
+	}
+	for i, s := range secrets {
+		if s.GetState() == "active" || s.GetState() == "replaced" || i == len(secrets)-1 {
+			rows = append(rows, slices.Concat([]string{r.GetName(), login}, p.secretCells(s), []string{cell(r.GetFrom()...), cell(r.GetDescription())}))
+		}
+	}
+	return rows
+}
+
+func (p Program) robotRevoke() *cobra.Command {
+	return &cobra.Command{
+		Use: "revoke NAME [ID]", Short: "End one secret of a robot, or all, on all nodes at once",
+		Long:    "End one secret of a robot, or all, on all nodes at once. " + byText,
+		Example: "  pontoon robot revoke ci\n  pontoon robot revoke ci 3f9c2a7be01d4c55\n  pontoon robot revoke - < leaked",
+		Args:    cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case len(args) == 0 || len(args) > 2 || slices.Contains(args, ""):
+				return p.Usage(cmd, "expected NAME, NAME ID, or - for a secret on standard input")
+			case len(args) == 2:
+				return p.revoke(cmd, policy.KindRobot+robotName(args[0]), args[1])
+			case args[0] == "-" || idOf(args[0]) != "":
+				return p.revoke(cmd, "", args[0])
+			}
+			return p.revoke(cmd, policy.KindRobot+robotName(args[0]), "")
+		},
+	}
+}
+
+func (p Program) robotRemove() *cobra.Command {
+	var c consent
+	cmd := &cobra.Command{
+		Use: "remove NAME", Short: "Take a robot out of all rules, and forget its secrets for good",
+		Example: "  pontoon robot remove ci --dry-run\n  pontoon robot remove ci --yes",
+		Args:    p.Exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return p.change(cmd, c, func(revision *uint64, dry bool) (*adminv1.PolicyChange, error) {
+				res, err := call(cmd.Context(), p, service.RemoveRobot, &adminv1.RemoveRobotRequest{Name: robotName(args[0]), Revision: revision, DryRun: dry})
+				return res.GetChange(), err
+			})
+		},
+	}
+	c.flags(cmd)
+	return cmd
+}

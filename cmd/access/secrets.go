@@ -1,0 +1,105 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+	utf16 "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// handOver prints a new secret alone, so that it can be piped, and all words beside it on standard error.
+func (p Program) handOver(cmd *cobra.Command, s *adminv1.IssuedSecret) error {
+	return p.Show(s, func(w io.Writer) {
+		_, name, _ := strings.Cut(s.GetSubject(), ":")
+		say(cmd.ErrOrStderr(), "secret %s of %s, expires %s. It is shown only now; log in with it as %s", s.GetId(), s.GetSubject(), p.whenEver(s.GetExpires()), name)
+		warn(cmd.ErrOrStderr(), s.GetWarnings())
+		say(w, "%s", s.GetSecret())
+	})
+}
+
+func (p Program) whenEver(t *timestamppb.Timestamp) string {
+	if t == nil {
+		return never
+	}
+	return p.When(t)
+}
+
+const secretHead = "ID\tSTATE\tLAST USED\tEXPIRES"
+
+func (p Program) secretCells(s *adminv1.Secret) []string {
+	if s == nil {
+		return []string{"-", "no secret", "-", "-"}
+	}
+	expires := p.whenEver(s.GetExpires())
+	if s.GetExpiresSoon() {
+		expires += " SOON"
+	}
+	return []string{s.GetId(), s.GetState(), p.whenEver(s.GetLastUsed()), expires}
+}
+
+const byText = "With - the secret itself is read from standard input,\nfor one that has leaked: only its id is sent."
+
+// secretBound is how much of standard input is read for a secret, in bytes.
+const secretBound = 4096
+
+// idOf answers the id of a secret; empty for any other text.
+func idOf(text string) string {
+	if _, sum, ok := policy.ParseSecret(strings.TrimSpace(text)); ok {
+		return meta.SecretID(sum)
+	}
+	return ""
+}
+
+// revoke ends a secret by its id or text, or for an empty one all of the subject.
+func (p Program) revoke(cmd *cobra.Command, subject, id string) error {
+	if id == "-" {
+		text, err := io.ReadAll(transform.NewReader(io.LimitReader(cmd.InOrStdin(), secretBound), utf16.BOMOverride(transform.Nop)))
+		if err != nil {
+			return fmt.Errorf("read standard input: %w", err)
+		}
+		if id = idOf(string(text)); id == "" {
+			return p.Usage(cmd, "standard input is not one whole secret, which begins with pontoonrobot or pontoontoken")
+		}
+	}
+	res, err := call(cmd.Context(), p, service.RevokeSecret, &adminv1.RevokeSecretRequest{Subject: subject, Id: cmp.Or(idOf(id), id)})
+	if err != nil {
+		return err
+	}
+	return p.Show(res, func(w io.Writer) { say(w, "revoked %d of the secrets of %s", res.GetRevoked(), res.GetSubject()) })
+}
+
+// toggle is the verb disable or enable, of users or robots.
+func (p Program) toggle(kind, verb, short string) *cobra.Command {
+	return &cobra.Command{
+		Use: verb + " NAME", Short: short,
+		Example: fmt.Sprintf("  pontoon %s %s NAME", strings.TrimSuffix(kind, ":"), verb),
+		Args:    p.Exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			subject := kind + strings.TrimPrefix(args[0], kind)
+			res, err := call(cmd.Context(), p, service.DisableSubject, &adminv1.DisableSubjectRequest{Subject: subject, Enable: verb == "enable"})
+			if err != nil {
+				return err
+			}
+			return p.Show(res, func(w io.Writer) {
+				warn(cmd.ErrOrStderr(), res.GetWarnings())
+				say(w, "%s is %s", subject, loginOf(verb != "enable"))
+			})
+		},
+	}
+}
+
+func loginOf(disabled bool) string {
+	if disabled {
+		return "disabled"
+	}
+	return "enabled"
+}

@@ -1,0 +1,118 @@
+package access
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func (p Program) tokenCreate() *cobra.Command {
+	req := &adminv1.CreateTokenRequest{}
+	cmd := &cobra.Command{
+		Use: "create", Short: "Make a personal token, which stands for a user's password, and print it",
+		Example: "  pontoon token create --user ann --description laptop\n" +
+			"  pontoon --registry registry.example.com token create --role viewer --repositories 'team/**' --expires 30d",
+		Args: p.Exactly(0), PreRunE: p.filled("user", "role", "repositories"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			req.User = strings.TrimPrefix(req.GetUser(), policy.KindUser)
+			res, err := call(cmd.Context(), p, service.CreateToken, req)
+			if err != nil {
+				return err
+			}
+			return p.handOver(cmd, res.GetIssued())
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&req.User, "user", "", "whose it is, on the socket (default: yours, with --registry)")
+	f.StringVar(&req.Role, "role", "", "the most that it may do: "+roleNames()+" (default: all that its user may)")
+	f.StringSliceVar(&req.Repositories, "repositories", nil, "the only patterns that it opens (default: all that its user has)")
+	f.StringVar(&req.Description, "description", "", "what it is for")
+	f.Var(span{&req.Lifetime, never}, "expires", "how long it works, or never (default 90d)")
+	return cmd
+}
+
+func (p Program) tokenList() *cobra.Command {
+	var user string
+	cmd := &cobra.Command{
+		Use: "list", Short: "List personal tokens with their last use and expiry",
+		Example: "  pontoon token list --user ann",
+		Args:    p.Exactly(0), PreRunE: p.filled("user"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			all := &adminv1.ListTokensResponse{}
+			err := p.Pages(cmd.Context(), func(ctx context.Context, token string) (string, error) {
+				page, err := call(ctx, p, service.ListTokens,
+					&adminv1.ListTokensRequest{User: strings.TrimPrefix(user, policy.KindUser), PageSize: pageSize, PageToken: token})
+				all.Tokens = append(all.Tokens, page.GetTokens()...)
+				return page.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return p.Show(all, func(w io.Writer) {
+				var rows [][]string
+				for _, s := range all.GetTokens() {
+					owner, limit := strings.TrimPrefix(s.GetSubject(), policy.KindUser), "-"
+					if l := s.GetLimit(); l != nil {
+						limit = l.GetRole() + " on " + cell(l.GetRepositories()...)
+					}
+					rows = append(rows, slices.Concat([]string{owner}, p.secretCells(s), []string{limit, cell(s.GetDescription())}))
+				}
+				p.Columns(w, "USER\t"+secretHead+"\tAT MOST\tDESCRIPTION", rows)
+			})
+		},
+	}
+	cmd.Flags().StringVar(&user, "user", "", "only this user's (default: all that you may see)")
+	return cmd
+}
+
+func (p Program) tokenRevoke() *cobra.Command {
+	return &cobra.Command{
+		Use: "revoke ID", Short: "End a personal token on all nodes at once",
+		Long:    "End a personal token on all nodes at once. " + byText,
+		Example: "  pontoon token revoke 3f9c2a7be01d4c55\n  pontoon token revoke - < leaked",
+		Args:    p.Exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if args[0] == "" {
+				return p.Usage(cmd, "ID is empty")
+			}
+			return p.revoke(cmd, "", args[0])
+		},
+	}
+}
+
+func (p Program) userList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List the users of the htpasswd file and of the rules",
+		Example: "  pontoon user list",
+		Args:    p.Exactly(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			all := &adminv1.ListUsersResponse{}
+			err := p.Pages(cmd.Context(), func(ctx context.Context, token string) (string, error) {
+				page, err := call(ctx, p, service.ListUsers, &adminv1.ListUsersRequest{PageSize: pageSize, PageToken: token})
+				all.Users = append(all.Users, page.GetUsers()...)
+				return page.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return p.Show(all, func(w io.Writer) {
+				var rows [][]string
+				for _, u := range all.GetUsers() {
+					login := loginOf(u.GetDisabled())
+					if !u.GetInHtpasswd() && !u.GetDisabled() {
+						login = "not in htpasswd"
+					}
+					rows = append(rows, []string{u.GetName(), login, fmt.Sprint(u.GetTokens()), p.When(u.GetLastUsed()), cell(u.GetGroups()...)})
+				}
+				p.Columns(w, "USER\tLOGIN\tTOKENS\tLAST USED\tGROUPS", rows)
+			})
+		},
+	}
+}

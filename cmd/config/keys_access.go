@@ -1,0 +1,38 @@
+package config
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"net/url"
+
+	"github.com/pontoon-registry/pontoon/api"
+)
+
+// AdminConfig is section admin.
+type AdminConfig struct {
+	Allow []string
+}
+
+// Ranges are those from which the operators' API is served at http.addr; none: it is not.
+func (a AdminConfig) Ranges() ([]netip.Prefix, error) { return prefixes("admin.allow", a.Allow) }
+
+func (c *Config) checkAdmin(k *keyring) {
+	if len(c.Admin.Allow) > 0 && c.Auth.Kind != "htpasswd" {
+		k.problem("admin.allow", "needs a login, or anybody there could run the cluster: set auth.htpasswd.path, or leave admin.allow out")
+	}
+}
+
+// NoTokens says why a node with a login has no address to which clients could safely send their passwords for a token, and
+// what to set. Nil: it has one, or needs none.
+func (c *Config) NoTokens() error {
+	safe := c.HTTP.TLS.Mode != "none" || api.Loopback(c.HTTP.Addr)
+	if u, err := url.Parse(c.HTTP.Host); err == nil && u.Host != "" {
+		safe = u.Scheme == "https" || api.Loopback(net.JoinHostPort(u.Hostname(), "0"))
+	}
+	if safe || c.Auth.Kind != "htpasswd" {
+		return nil
+	}
+	return errors.New("with rules, clients fetch tokens, and this node knows no https address for that: " +
+		"set http.host to the https URL that clients use, or leave it out and turn http.tls on")
+}
