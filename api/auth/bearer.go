@@ -26,8 +26,8 @@ const (
 	// send a layer twice.
 	UploadGrace = 12 * time.Hour
 
-	// maxToken bounds a token, in bytes: proxies take 8 KiB for a header line. One above maxRememberedToken is verified each time.
-	maxToken           = 8000
+	// maxToken bounds a token, in bytes: it must fit into a header of 64 KiB. One above maxRememberedToken is verified each time.
+	maxToken           = 48 << 10
 	maxRememberedToken = 2048
 	// service is the audience of all tokens; the issuer tells clusters apart.
 	service = "pontoon"

@@ -38,7 +38,7 @@ func TestTokensAreGivenOutAsClientsAskForThem(t *testing.T) {
 		d.says(at("GET", "/v2/", "Bearer "+g.Token), nil, "yes user:ann")
 	}
 	var long strings.Builder
-	for i := range 100 {
+	for i := range 200 {
 		fmt.Fprintf(&long, "scope=repository:%0200d:pull&", i)
 	}
 	refused := map[*http.Request]string{
@@ -146,7 +146,7 @@ func TestAnUploadOutlastsItsTokenAndNothingElseDoes(t *testing.T) {
 
 // FuzzScopes: what is read names repositories, and is read alike once it stands in a token.
 func FuzzScopes(f *testing.F) {
-	for _, s := range []string{"", catalogScope, "repository:a/b:pull,push repository(x):c:* repository:a/b:delete", "repository:h:1/a:pull", "::"} {
+	for _, s := range []string{"", catalogScope, mountScope, "repository:a/b:pull,push repository(x):c:* repository:a/b:delete", "repository:h:1/a:pull", "::"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

@@ -74,7 +74,8 @@ func needed(r *http.Request, asked []policy.Access) (scopes []policy.Access) {
 		}
 		scopes = append(scopes, access)
 	}
-	if from := r.URL.Query().Get("from"); r.Method == http.MethodPost && meta.ParseRepository(from) == nil && from != asked[0].Repository {
+	query := r.URL.Query()
+	if from := query.Get("from"); query.Has("mount") && (from == "" || meta.ParseRepository(from) == nil) && from != asked[0].Repository {
 		scopes = append(scopes, policy.Access{Repository: from, Verb: policy.Pull})
 	}
 	return scopes

@@ -15,7 +15,7 @@ import (
 const TokenPath = "/auth/token"
 
 // maxForm bounds the body of a POST, in bytes.
-const maxForm = 32 << 10
+const maxForm = 64 << 10
 
 // grant is the answer of the token endpoint. It has no refresh token: docker would keep that in place of the password, and a
 // pull secret of Kubernetes made from docker's file would be anonymous.

@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -10,8 +9,10 @@ import (
 
 const (
 	catalogScope = "registry:catalog:*"
-	// maxScopes bounds the scopes of one request: a push names each repository that it may mount from.
-	maxScopes = 128
+	// mountScope lets a mount take a blob from wherever the caller may pull: a client cannot ask for a source that it does not know.
+	mountScope = "registry:mount:*"
+	// maxScopes bounds the scopes of one request. Some clients ask again for every repository that they have met.
+	maxScopes = 1000
 )
 
 // parseScopes reads values of the parameter scope, each of any number of type:name:actions between blanks. The answer is
@@ -22,10 +23,11 @@ func parseScopes(values []string) ([]policy.Access, error) {
 	if len(scopes) > maxScopes {
 		return nil, badRequest("scope: got %d, at most %d are accepted", len(scopes), maxScopes)
 	}
+	seen := map[policy.Access]bool{}
 	add := func(repository string, verbs ...policy.Verb) {
 		for _, verb := range verbs {
-			if access := (policy.Access{Repository: repository, Verb: verb}); !slices.Contains(out, access) {
-				out = append(out, access)
+			if access := (policy.Access{Repository: repository, Verb: verb}); !seen[access] {
+				out, seen[access] = append(out, access), true
 			}
 		}
 	}
@@ -36,6 +38,9 @@ func parseScopes(values []string) ([]policy.Access, error) {
 		}
 		if kind == "registry" && name == "catalog" {
 			add("", policy.List)
+		}
+		if scope == mountScope {
+			add("", policy.Pull)
 		}
 		if kind != "repository" || meta.ParseRepository(name) != nil {
 			continue
@@ -75,6 +80,8 @@ func formatScopes(accesses []policy.Access) string {
 	var scopes []string
 	for i, a := range accesses {
 		switch {
+		case a.Repository == "" && a.Verb == policy.Pull:
+			scopes = append(scopes, mountScope)
 		case a.Repository == "":
 			scopes = append(scopes, catalogScope)
 		case i > 0 && accesses[i-1].Repository == a.Repository:

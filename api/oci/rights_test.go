@@ -12,11 +12,16 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// lagging is the door of a node whose own state is old: it says yes to all. The header As names the subject.
+// lagging is the door of a node whose own state is old: it says yes to all. The header As names the subject, each
+// Scope a repository that their token was asked for.
 type lagging struct{}
 
 func (lagging) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
-	return policy.Identity{Name: r.Header.Get("As"), Subject: r.Header.Get("As")}, nil
+	id := policy.Identity{Name: r.Header.Get("As"), Subject: r.Header.Get("As")}
+	for _, repository := range r.Header["Scope"] {
+		id.Scopes = append(id.Scopes, policy.Access{Repository: repository, Verb: policy.Pull})
+	}
+	return id, nil
 }
 
 func (lagging) Allows(policy.Identity, policy.Access) bool { return true }
@@ -90,12 +95,15 @@ func TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid(t *testing.T) {
 
 func TestWhatTheCallerMayNotReadIsNeitherListedNorMounted(t *testing.T) {
 	r := ruledRig(t)
-	r.pushBlob("team/a", []byte("ours"))
+	ours := r.pushBlob("team/a", []byte("ours"))
 	d := r.pushBlob("secret", []byte("theirs"))
 	if p := r.do("GET", "/v2/_catalog", nil, "As", "user:viewer"); string(p.body) != `{"repositories":["team/a"]}`+"\n" {
 		t.Errorf("%s", p.body)
 	}
 	r.wantError(r.do("POST", "/v2/team/a/blobs/uploads/?from=secret&mount="+d, nil, "As", "user:admin"), 403, "DENIED")
+	for scope, status := range map[string]int{"team/other": 202, "team/a": 201, "": 201} {
+		r.want(r.do("POST", "/v2/team/b/blobs/uploads/?mount="+ours, nil, "As", "user:admin", "Scope", scope), status)
+	}
 }
 
 func TestARefusedMoveNamesTheRuleAndTheTag(t *testing.T) {

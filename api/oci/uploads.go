@@ -94,11 +94,12 @@ func (c uploader) mount() (done bool, err error) {
 }
 
 // mountSource answers a repository that has the blob and that the caller may
-// pull from: the one that was named, else any.
+// pull from: the one that was named, else any. Their token must be for that one, or for any.
 func (c uploader) mountSource(d meta.Digest, from string) (source string, err error) {
+	anywhere := c.who.InScope(policy.Access{Verb: policy.Pull})
 	readable := func(repository string) bool {
 		pull := policy.Access{Repository: repository, Verb: policy.Pull}
-		return c.who.InScope(pull) && c.Access.Allows(c.who, pull)
+		return (anywhere || c.who.InScope(pull)) && c.Access.Allows(c.who, pull)
 	}
 	err = c.view(false, func(v *meta.View) error {
 		if from != "" && readable(from) {
