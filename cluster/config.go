@@ -136,6 +136,9 @@ type Config struct {
 	// Share is what the node may take of what its process has.
 	Share Share
 
+	// Tokens tells of the registry tokens that this process signs, for TrustReport; nil: it signs none.
+	Tokens *Tokens
+
 	// Abort ends the process when the disk has hung for 10 s, or the state's store cannot go on: what waits for them cannot
 	// be waited for, and the others must see this node gone. Default: exit with AbortCode.
 	Abort func(error)

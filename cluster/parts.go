@@ -66,7 +66,10 @@ func (n *Node) assembleMembers(cfg *Config) {
 	n.twins = &twins{id: n.id, boot: n.boot, began: n.began, log: n.log, dir: n.dir, roster: n.roster,
 		peers: n.peers, host: n.host, gossip: n.gossip, advertise: n.advertise, addresses: n.Addresses}
 	n.reports = &trustReports{id: n.id, log: n.log, raft: n.raft, roster: n.roster, peers: n.peers,
-		host: n.host, trust: n.trust}
+		host: n.host, trust: n.trust, state: n.state, tokens: cfg.Tokens, began: n.began}
+	if n.trust != nil {
+		n.reports.first = n.trust.SecretIDs()
+	}
 }
 
 // assembleDisk makes what looks after the disk, and what replaces the state on it.

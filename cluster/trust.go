@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +27,15 @@ type MemberTrust struct {
 	Err    error
 }
 
+// Tokens says for how long registry tokens need the secret that signed them.
+type Tokens struct {
+	// SignedUntil answers, by the id of each secret, when the last token expires that this process has signed with it. It is
+	// not called before Run.
+	SignedUntil func() map[string]time.Time
+	// Lifetime is that of a token. After it a token counts for Leeway, and finishes uploads for UploadGrace.
+	Lifetime, Leeway, UploadGrace time.Duration
+}
+
 // trustReports tells what members show and trust, and of certificates that end.
 type trustReports struct {
 	id     string
@@ -36,6 +46,11 @@ type trustReports struct {
 	// host is nil without a listener, trust without a secret.
 	host  *transport.Host
 	trust *trust.Trust
+	state *meta.State
+	// tokens may be nil. began is when the process started, first are the ids of the secrets that it had then.
+	tokens *Tokens
+	began  time.Time
+	first  []string
 }
 
 // TrustReport asks every member of the Raft configuration what it shows and trusts, for at most half a second.
@@ -97,13 +112,56 @@ func (t *trustReports) own() (*clusterv1.TrustResponse, error) {
 	}
 	out := &clusterv1.TrustResponse{Expires: timestamppb.New(expires), CertificateName: t.trust.CertificateName()}
 	for i, id := range t.trust.SecretIDs() {
-		out.Secrets = append(out.Secrets, &clusterv1.Trusted{Id: id, Signs: i == 0, Connections: uint32(standing[id])})
+		secret := &clusterv1.Trusted{Id: id, Signs: i == 0, Connections: uint32(standing[id])}
+		if i > 0 && t.tokens != nil {
+			if secret.Tokens, err = t.tokenNeed(id); err != nil {
+				return nil, fmt.Errorf("tokens of node %s: %w", t.id, err)
+			}
+		}
+		out.Secrets = append(out.Secrets, secret)
 	}
 	authorities, signs := t.trust.AuthorityIDs()
 	for _, id := range authorities {
 		out.Authorities = append(out.Authorities, &clusterv1.Trusted{Id: id, Signs: id == signs, Connections: uint32(standing[id])})
 	}
 	return out, nil
+}
+
+// tokenNeed answers until when this node's tokens need a secret; nil if they do not. Without rules no client is sent for a token.
+func (t *trustReports) tokenNeed(id string) (*clusterv1.TokenNeed, error) {
+	v := t.state.View()
+	defer v.Close()
+	expiry, signed := t.tokens.SignedUntil()[id]
+	if !signed && slices.Contains(t.first, id) { // the process before this one may have signed with it to its end
+		expiry = t.began.Add(t.tokens.Lifetime)
+	}
+	if v.Access().Rules().Policy().GetRevision() == 0 || time.Since(expiry) >= t.tokens.UploadGrace {
+		return nil, nil
+	}
+	if until := expiry.Add(t.tokens.Leeway); !time.Now().After(until) { // most uploads of now will have ended by then
+		return &clusterv1.TokenNeed{Until: timestamppb.New(until), Assumed: !signed}, nil
+	}
+	uploads, err := uploadsBegunBy(v, expiry.Add(2*t.tokens.Leeway)) // the token's leeway, and the leader's clock
+	if err != nil || uploads == 0 {
+		return nil, err
+	}
+	return &clusterv1.TokenNeed{Until: timestamppb.New(expiry.Add(t.tokens.UploadGrace)), Uploads: uploads, Assumed: !signed}, nil
+}
+
+// uploadsBegunBy counts the open uploads that were begun no later than at.
+func uploadsBegunBy(v *meta.View, at time.Time) (n uint32, err error) {
+	const page = 100
+	for after := ""; ; {
+		rows, more, err := v.Uploads(after, page)
+		for _, u := range rows {
+			if after = u.ID; u.GetOpened().GetWallTime() <= at.UnixNano() {
+				n++
+			}
+		}
+		if !more {
+			return n, err
+		}
+	}
 }
 
 // watchExpiry is trust's, for a node that has any.

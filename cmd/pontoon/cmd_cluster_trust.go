@@ -6,10 +6,14 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/cluster"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
 func newClusterTrust(a *app) *cobra.Command {
@@ -17,7 +21,7 @@ func newClusterTrust(a *app) *cobra.Command {
 		Use: "trust", Short: "Show which secrets every node trusts, and the next safe step of a rotation",
 		Long: "Show for every node which secrets (or, with cluster.tls, which authorities) it trusts, by ids that tell nothing of\n" +
 			"them; which one signs for it (*); how many of its connections stand by each; when its certificate ends; and\n" +
-			"what may be done next on the way from one secret to another.",
+			"what may be done next on the way from one secret to another, or until when registry tokens need the old one.",
 		Example: "  pontoon cluster trust\n  pontoon cluster trust -o json | jq '.nodes[].secrets'",
 		Args:    exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -82,10 +86,14 @@ type rotation struct {
 	trusted, signs, lacks map[string][]string
 	connections           map[string]uint32
 	silent                []string
+	// tokens is the need that ends last; signed says that some node knows of its tokens, and does not just assume them.
+	tokens map[string]*adminv1.TokenNeed
+	signed map[string]bool
 }
 
 func rotationOf(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) rotation {
-	r := rotation{what: what, nodes: len(nodes), trusted: map[string][]string{}, signs: map[string][]string{}, lacks: map[string][]string{}, connections: map[string]uint32{}}
+	r := rotation{what: what, nodes: len(nodes), trusted: map[string][]string{}, signs: map[string][]string{}, lacks: map[string][]string{}, connections: map[string]uint32{},
+		tokens: map[string]*adminv1.TokenNeed{}, signed: map[string]bool{}}
 	for _, n := range nodes {
 		who := cmp.Or(n.GetName(), n.GetId())
 		if n.GetError() != "" {
@@ -98,6 +106,7 @@ func rotationOf(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.Node
 			}
 			r.trusted[k.GetId()] = append(r.trusted[k.GetId()], who)
 			r.connections[k.GetId()] += k.GetConnections()
+			r.need(k.GetId(), k.GetTokens())
 			if k.GetSigns() {
 				r.signs[k.GetId()] = append(r.signs[k.GetId()], who)
 			}
@@ -114,6 +123,17 @@ func rotationOf(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.Node
 	return r
 }
 
+// need takes in what the tokens of one node need.
+func (r rotation) need(id string, n *adminv1.TokenNeed) {
+	if n == nil {
+		return
+	}
+	r.signed[id] = r.signed[id] || !n.GetAssumed()
+	if n.GetUntil().AsTime().After(r.tokens[id].GetUntil().AsTime()) {
+		r.tokens[id] = n
+	}
+}
+
 func holds(keys []*adminv1.TrustedKey, id string) bool {
 	for _, k := range keys {
 		if k.GetId() == id {
@@ -125,7 +145,7 @@ func holds(keys []*adminv1.TrustedKey, id string) bool {
 
 // nextStep says what is safe to do next:
 //
-//	{old} ─► {old, new} on all ─► {new, old} on all ─► nothing stands by old ─► {new} on all
+//	{old} ─► {old, new} on all ─► {new, old} on all ─► no connection or token needs old ─► {new} on all
 func nextStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) string {
 	r := rotationOf(what, nodes, keys)
 	for _, id := range r.order { // what is broken comes first
@@ -159,7 +179,36 @@ func nextStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTr
 		}
 		return strings.Join(parts, ", ") + ": all trust both; make the new one sign on the rest too"
 	}
+	if len(r.tokens) > 0 {
+		return r.tokensLast()
+	}
 	return r.oneSigns()
+}
+
+// tokensLast is oneSigns while tokens need a secret that signs nowhere. Where that is only assumed, it may as well be the new
+// one, for which nobody has to wait.
+func (r rotation) tokensLast() string {
+	var parts []string
+	for _, id := range r.order {
+		need := r.tokens[id]
+		until := need.GetUntil().AsTime().Format(time.RFC3339)
+		wait := fmt.Sprintf("wait until %s, when the last registry token signed with %s ends, and ask again", until, id)
+		if need.GetUploads() > 0 {
+			wait = fmt.Sprintf("wait for the open uploads (%d) that a registry token signed with %s may finish, until %s at the latest",
+				need.GetUploads(), id, until)
+		}
+		switch {
+		case len(r.signs[id]) > 0:
+		case need == nil:
+			parts = append(parts, "no token needs "+id+", and it is safe to make it sign on every node")
+		case r.signed[id]:
+			parts = append(parts, wait)
+		default:
+			parts = append(parts, fmt.Sprintf("if %s is the new one: it is safe to make it sign on every node. "+
+				"If it is the old one, a node may have signed with it before its last start: %s", id, wait))
+		}
+	}
+	return strings.Join(parts, "; ") + ". If the old secret was stolen, do not wait: it forges tokens for anybody until it is removed from every node"
 }
 
 // oneSigns is nextStep where all nodes trust the same and one of it signs everywhere.
@@ -191,4 +240,22 @@ func sentenceList(words []string) string {
 		return strings.Join(words, "")
 	}
 	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
+}
+
+// signedTokens is what the node reports of the tokens that r.auth signs, which is made after it.
+func (r *registry) signedTokens() *cluster.Tokens {
+	if cmp.Or(r.cfg.Auth.Kind, auth.ModeNone) == auth.ModeNone {
+		return nil
+	}
+	return &cluster.Tokens{
+		SignedUntil: func() map[string]time.Time { return r.auth.SignedUntil() },
+		Lifetime:    r.cfg.Access.TokenLifetime, Leeway: auth.Leeway, UploadGrace: auth.UploadGrace,
+	}
+}
+
+func tokenNeedOf(n *clusterv1.TokenNeed) *adminv1.TokenNeed {
+	if n == nil {
+		return nil
+	}
+	return &adminv1.TokenNeed{Until: n.GetUntil(), Uploads: n.GetUploads(), Assumed: n.GetAssumed()}
 }

@@ -4,16 +4,23 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// keysWith makes trusted keys of "a0*:3": id, signs, connections.
+// keysWith makes trusted keys of "a0*!/signed": id, signs, connections, tokens.
 func keysWith(t *testing.T, text string) (keys []*adminv1.TrustedKey) {
 	t.Helper()
 	for word := range strings.FieldsSeq(text) {
+		word, tokens, _ := strings.Cut(word, "/")
 		id, busy := strings.CutSuffix(word, "!")
 		id, signs := strings.CutSuffix(id, "*")
-		k := &adminv1.TrustedKey{Id: id, Signs: signs}
+		k := &adminv1.TrustedKey{Id: id, Signs: signs, Tokens: map[string]*adminv1.TokenNeed{
+			"signed":  {Until: &timestamppb.Timestamp{Seconds: 60}},
+			"assumed": {Until: &timestamppb.Timestamp{Seconds: 120}, Assumed: true},
+			"uploads": {Until: &timestamppb.Timestamp{Seconds: 3600}, Uploads: 2},
+		}[tokens]}
 		if busy {
 			k.Connections = 4
 		}
@@ -35,6 +42,10 @@ func TestTheNextStepOfARotationIsSafe(t *testing.T) {
 		{"one signs with it", [3]string{"b1*! a0!", "a0*! b1!", "a0*! b1!"}, []string{"b1 signs on n1", "a0 signs on n2 and n3", "sign on the rest"}, "remove"},
 		{"all sign, not all anew", [3]string{"b1*! a0", "b1*! a0!", "b1*! a0"}, []string{"wait", "a0 (4 connections)"}, "safe to remove"},
 		{"all anew", [3]string{"b1*! a0", "b1*! a0", "b1*! a0"}, []string{"b1 signs", "safe to remove it"}, "wait"},
+		{"tokens last", [3]string{"b1*! a0/signed", "b1*! a0!/assumed", "b1*! a0"}, []string{"wait until 1970-01-01T00:02:00Z", "signed with a0", "stolen, do not wait"}, "safe"},
+		{"uploads last", [3]string{"b1*! a0/uploads", "b1*! a0/signed", "b1*! a0"}, []string{"open uploads (2)", "1970-01-01T01:00:00Z"}, "safe"},
+		{"restarted", [3]string{"a0*! b1/assumed", "a0*! b1", "a0*! b1"}, []string{"b1 is the new one: it is safe to make it sign", "before its last start: wait until"}, "safe to remove"},
+		{"tokens, and one signs yet", [3]string{"b1*! a0/signed", "a0*! b1", "a0*! b1"}, []string{"sign on the rest"}, "wait"},
 		{"too early", [3]string{"b1*! a0", "a0*!", "a0*!"}, []string{"b1 signs on n1", "n2 and n3 do not trust it", "at once"}, "safe"},
 		{"one is silent", [3]string{"b1*! a0", "b1*! a0", "?"}, []string{"nothing yet", "n3 did not answer"}, "safe"},
 		{"silent and broken", [3]string{"b1*! a0", "a0*!", "?"}, []string{"add it there at once"}, "safe"},

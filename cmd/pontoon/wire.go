@@ -95,7 +95,7 @@ func open(ctx context.Context, c *config.Config, p process, f *faults.Faults, lo
 	}
 	r.store.objects = f.Objects(r.store.objects)
 	node := nodeConfig(c, secrets, r.store, metrics, log)
-	node.Seams = f.Seams()
+	node.Seams, node.Tokens = f.Seams(), r.signedTokens()
 	node.Abort = func(err error) { p.exit(cluster.AbortCode(err)) } // the log takes its last lines first
 	if r.node, err = cluster.Open(ctx, node); err != nil {
 		return nil, err

@@ -208,7 +208,9 @@ type TrustedKey struct {
 	// The node's certificate is signed by it.
 	Signs bool `protobuf:"varint,2,opt,name=signs,proto3" json:"signs,omitempty"`
 	// How many of the node's connections stand whose other end it vouches for.
-	Connections   uint32 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`
+	Connections uint32 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`
+	// Only for a secret that does not sign, while tokens need it.
+	Tokens        *TokenNeed `protobuf:"bytes,4,opt,name=tokens,proto3,oneof" json:"tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -264,6 +266,76 @@ func (x *TrustedKey) GetConnections() uint32 {
 	return 0
 }
 
+func (x *TrustedKey) GetTokens() *TokenNeed {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+// TokenNeed says until when registry tokens that one node has signed need a secret.
+type TokenNeed struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Until *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=until,proto3" json:"until,omitempty"`
+	// Once all of them have expired: the open uploads that they may still finish. The need ends with the last of those.
+	Uploads uint32 `protobuf:"varint,2,opt,name=uploads,proto3" json:"uploads,omitempty"`
+	// The node does not know what it signed before its start, and takes it that it signed with this secret.
+	Assumed       bool `protobuf:"varint,3,opt,name=assumed,proto3" json:"assumed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TokenNeed) Reset() {
+	*x = TokenNeed{}
+	mi := &file_pontoon_admin_v1_trust_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TokenNeed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TokenNeed) ProtoMessage() {}
+
+func (x *TokenNeed) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_trust_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TokenNeed.ProtoReflect.Descriptor instead.
+func (*TokenNeed) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_trust_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TokenNeed) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *TokenNeed) GetUploads() uint32 {
+	if x != nil {
+		return x.Uploads
+	}
+	return 0
+}
+
+func (x *TokenNeed) GetAssumed() bool {
+	if x != nil {
+		return x.Assumed
+	}
+	return false
+}
+
 var File_pontoon_admin_v1_trust_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_trust_proto_rawDesc = "" +
@@ -279,12 +351,18 @@ const file_pontoon_admin_v1_trust_proto_rawDesc = "" +
 	"\asecrets\x18\x04 \x03(\v2\x1c.pontoon.admin.v1.TrustedKeyR\asecrets\x12>\n" +
 	"\vauthorities\x18\x05 \x03(\v2\x1c.pontoon.admin.v1.TrustedKeyR\vauthorities\x12)\n" +
 	"\x10certificate_name\x18\x06 \x01(\tR\x0fcertificateName\x12K\n" +
-	"\x13certificate_expires\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpires\"T\n" +
+	"\x13certificate_expires\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpires\"\x99\x01\n" +
 	"\n" +
 	"TrustedKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05signs\x18\x02 \x01(\bR\x05signs\x12 \n" +
-	"\vconnections\x18\x03 \x01(\rR\vconnections2f\n" +
+	"\vconnections\x18\x03 \x01(\rR\vconnections\x128\n" +
+	"\x06tokens\x18\x04 \x01(\v2\x1b.pontoon.admin.v1.TokenNeedH\x00R\x06tokens\x88\x01\x01B\t\n" +
+	"\a_tokens\"q\n" +
+	"\tTokenNeed\x120\n" +
+	"\x05until\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x18\n" +
+	"\auploads\x18\x02 \x01(\rR\auploads\x12\x18\n" +
+	"\aassumed\x18\x03 \x01(\bR\aassumed2f\n" +
 	"\fTrustService\x12V\n" +
 	"\bGetTrust\x12!.pontoon.admin.v1.GetTrustRequest\x1a\".pontoon.admin.v1.GetTrustResponse\"\x03\x90\x02\x01BDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
@@ -300,26 +378,29 @@ func file_pontoon_admin_v1_trust_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_trust_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_trust_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_pontoon_admin_v1_trust_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_pontoon_admin_v1_trust_proto_goTypes = []any{
 	(*GetTrustRequest)(nil),       // 0: pontoon.admin.v1.GetTrustRequest
 	(*GetTrustResponse)(nil),      // 1: pontoon.admin.v1.GetTrustResponse
 	(*NodeTrust)(nil),             // 2: pontoon.admin.v1.NodeTrust
 	(*TrustedKey)(nil),            // 3: pontoon.admin.v1.TrustedKey
-	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
+	(*TokenNeed)(nil),             // 4: pontoon.admin.v1.TokenNeed
+	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
 }
 var file_pontoon_admin_v1_trust_proto_depIdxs = []int32{
 	2, // 0: pontoon.admin.v1.GetTrustResponse.nodes:type_name -> pontoon.admin.v1.NodeTrust
 	3, // 1: pontoon.admin.v1.NodeTrust.secrets:type_name -> pontoon.admin.v1.TrustedKey
 	3, // 2: pontoon.admin.v1.NodeTrust.authorities:type_name -> pontoon.admin.v1.TrustedKey
-	4, // 3: pontoon.admin.v1.NodeTrust.certificate_expires:type_name -> google.protobuf.Timestamp
-	0, // 4: pontoon.admin.v1.TrustService.GetTrust:input_type -> pontoon.admin.v1.GetTrustRequest
-	1, // 5: pontoon.admin.v1.TrustService.GetTrust:output_type -> pontoon.admin.v1.GetTrustResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5, // 3: pontoon.admin.v1.NodeTrust.certificate_expires:type_name -> google.protobuf.Timestamp
+	4, // 4: pontoon.admin.v1.TrustedKey.tokens:type_name -> pontoon.admin.v1.TokenNeed
+	5, // 5: pontoon.admin.v1.TokenNeed.until:type_name -> google.protobuf.Timestamp
+	0, // 6: pontoon.admin.v1.TrustService.GetTrust:input_type -> pontoon.admin.v1.GetTrustRequest
+	1, // 7: pontoon.admin.v1.TrustService.GetTrust:output_type -> pontoon.admin.v1.GetTrustResponse
+	7, // [7:8] is the sub-list for method output_type
+	6, // [6:7] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_trust_proto_init() }
@@ -327,13 +408,14 @@ func file_pontoon_admin_v1_trust_proto_init() {
 	if File_pontoon_admin_v1_trust_proto != nil {
 		return
 	}
+	file_pontoon_admin_v1_trust_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_trust_proto_rawDesc), len(file_pontoon_admin_v1_trust_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

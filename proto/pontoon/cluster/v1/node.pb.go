@@ -1090,7 +1090,9 @@ type Trusted struct {
 	// The node's certificate is signed by it.
 	Signs bool `protobuf:"varint,2,opt,name=signs,proto3" json:"signs,omitempty"`
 	// How many connections of the node stand whose other end was authenticated by it.
-	Connections   uint32 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`
+	Connections uint32 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`
+	// Only for a secret that does not sign, while tokens need it.
+	Tokens        *TokenNeed `protobuf:"bytes,4,opt,name=tokens,proto3,oneof" json:"tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1146,6 +1148,76 @@ func (x *Trusted) GetConnections() uint32 {
 	return 0
 }
 
+func (x *Trusted) GetTokens() *TokenNeed {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+// TokenNeed says until when registry tokens that one node has signed need a secret.
+type TokenNeed struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Until *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=until,proto3" json:"until,omitempty"`
+	// Once all of them have expired: the open uploads that they may still finish. The need ends with the last of those.
+	Uploads uint32 `protobuf:"varint,2,opt,name=uploads,proto3" json:"uploads,omitempty"`
+	// The node does not know what it signed before its start, and takes it that it signed with this secret.
+	Assumed       bool `protobuf:"varint,3,opt,name=assumed,proto3" json:"assumed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TokenNeed) Reset() {
+	*x = TokenNeed{}
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TokenNeed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TokenNeed) ProtoMessage() {}
+
+func (x *TokenNeed) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TokenNeed.ProtoReflect.Descriptor instead.
+func (*TokenNeed) Descriptor() ([]byte, []int) {
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *TokenNeed) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *TokenNeed) GetUploads() uint32 {
+	if x != nil {
+		return x.Uploads
+	}
+	return 0
+}
+
+func (x *TokenNeed) GetAssumed() bool {
+	if x != nil {
+		return x.Assumed
+	}
+	return false
+}
+
 type HealthRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1154,7 +1226,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[20]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1166,7 +1238,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[20]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1179,7 +1251,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 type HealthResponse struct {
@@ -1198,7 +1270,7 @@ type HealthResponse struct {
 
 func (x *HealthResponse) Reset() {
 	*x = HealthResponse{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[21]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1210,7 +1282,7 @@ func (x *HealthResponse) String() string {
 func (*HealthResponse) ProtoMessage() {}
 
 func (x *HealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[21]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1223,7 +1295,7 @@ func (x *HealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthResponse.ProtoReflect.Descriptor instead.
 func (*HealthResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HealthResponse) GetLastLog() uint64 {
@@ -1277,7 +1349,7 @@ type Election struct {
 
 func (x *Election) Reset() {
 	*x = Election{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[22]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1289,7 +1361,7 @@ func (x *Election) String() string {
 func (*Election) ProtoMessage() {}
 
 func (x *Election) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[22]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1302,7 +1374,7 @@ func (x *Election) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Election.ProtoReflect.Descriptor instead.
 func (*Election) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Election) GetTerm() uint64 {
@@ -1341,7 +1413,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[23]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1425,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[23]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1438,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 type MembershipResponse struct {
@@ -1379,7 +1451,7 @@ type MembershipResponse struct {
 
 func (x *MembershipResponse) Reset() {
 	*x = MembershipResponse{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[24]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1463,7 @@ func (x *MembershipResponse) String() string {
 func (*MembershipResponse) ProtoMessage() {}
 
 func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[24]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1404,7 +1476,7 @@ func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipResponse.ProtoReflect.Descriptor instead.
 func (*MembershipResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MembershipResponse) GetRemoved() bool {
@@ -1430,7 +1502,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[25]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1442,7 +1514,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[25]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1527,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RemoveRequest) GetNode() string {
@@ -1496,7 +1568,7 @@ type RemoveResponse struct {
 
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[26]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1580,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[26]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1593,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RemoveResponse) GetId() string {
@@ -1542,7 +1614,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[27]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1626,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[27]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1639,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TransferRequest) GetNode() string {
@@ -1594,7 +1666,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[28]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1606,7 +1678,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[28]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1619,7 +1691,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TransferResponse) GetLeaderId() string {
@@ -1638,7 +1710,7 @@ type FinalizeRequest struct {
 
 func (x *FinalizeRequest) Reset() {
 	*x = FinalizeRequest{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[29]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1650,7 +1722,7 @@ func (x *FinalizeRequest) String() string {
 func (*FinalizeRequest) ProtoMessage() {}
 
 func (x *FinalizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[29]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1663,7 +1735,7 @@ func (x *FinalizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FinalizeRequest) GetEnvelope() *v1.Envelope {
@@ -1683,7 +1755,7 @@ type FinalizeResponse struct {
 
 func (x *FinalizeResponse) Reset() {
 	*x = FinalizeResponse{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[30]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1695,7 +1767,7 @@ func (x *FinalizeResponse) String() string {
 func (*FinalizeResponse) ProtoMessage() {}
 
 func (x *FinalizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[30]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1708,7 +1780,7 @@ func (x *FinalizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FinalizeResponse) GetBefore() uint32 {
@@ -1797,11 +1869,17 @@ const file_pontoon_cluster_v1_node_proto_rawDesc = "" +
 	"\asecrets\x18\x01 \x03(\v2\x1b.pontoon.cluster.v1.TrustedR\asecrets\x12=\n" +
 	"\vauthorities\x18\x02 \x03(\v2\x1b.pontoon.cluster.v1.TrustedR\vauthorities\x12)\n" +
 	"\x10certificate_name\x18\x03 \x01(\tR\x0fcertificateName\x124\n" +
-	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"Q\n" +
+	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x98\x01\n" +
 	"\aTrusted\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05signs\x18\x02 \x01(\bR\x05signs\x12 \n" +
-	"\vconnections\x18\x03 \x01(\rR\vconnections\"\x0f\n" +
+	"\vconnections\x18\x03 \x01(\rR\vconnections\x12:\n" +
+	"\x06tokens\x18\x04 \x01(\v2\x1d.pontoon.cluster.v1.TokenNeedH\x00R\x06tokens\x88\x01\x01B\t\n" +
+	"\a_tokens\"q\n" +
+	"\tTokenNeed\x120\n" +
+	"\x05until\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x18\n" +
+	"\auploads\x18\x02 \x01(\rR\auploads\x12\x18\n" +
+	"\aassumed\x18\x03 \x01(\bR\aassumed\"\x0f\n" +
 	"\rHealthRequest\"\xc8\x01\n" +
 	"\x0eHealthResponse\x12\x19\n" +
 	"\blast_log\x18\x01 \x01(\x04R\alastLog\x12\"\n" +
@@ -1862,7 +1940,7 @@ func file_pontoon_cluster_v1_node_proto_rawDescGZIP() []byte {
 	return file_pontoon_cluster_v1_node_proto_rawDescData
 }
 
-var file_pontoon_cluster_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_pontoon_cluster_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_pontoon_cluster_v1_node_proto_goTypes = []any{
 	(*ProposeRequest)(nil),        // 0: pontoon.cluster.v1.ProposeRequest
 	(*ProposeResponse)(nil),       // 1: pontoon.cluster.v1.ProposeResponse
@@ -1884,72 +1962,75 @@ var file_pontoon_cluster_v1_node_proto_goTypes = []any{
 	(*TrustRequest)(nil),          // 17: pontoon.cluster.v1.TrustRequest
 	(*TrustResponse)(nil),         // 18: pontoon.cluster.v1.TrustResponse
 	(*Trusted)(nil),               // 19: pontoon.cluster.v1.Trusted
-	(*HealthRequest)(nil),         // 20: pontoon.cluster.v1.HealthRequest
-	(*HealthResponse)(nil),        // 21: pontoon.cluster.v1.HealthResponse
-	(*Election)(nil),              // 22: pontoon.cluster.v1.Election
-	(*MembershipRequest)(nil),     // 23: pontoon.cluster.v1.MembershipRequest
-	(*MembershipResponse)(nil),    // 24: pontoon.cluster.v1.MembershipResponse
-	(*RemoveRequest)(nil),         // 25: pontoon.cluster.v1.RemoveRequest
-	(*RemoveResponse)(nil),        // 26: pontoon.cluster.v1.RemoveResponse
-	(*TransferRequest)(nil),       // 27: pontoon.cluster.v1.TransferRequest
-	(*TransferResponse)(nil),      // 28: pontoon.cluster.v1.TransferResponse
-	(*FinalizeRequest)(nil),       // 29: pontoon.cluster.v1.FinalizeRequest
-	(*FinalizeResponse)(nil),      // 30: pontoon.cluster.v1.FinalizeResponse
-	(*v1.Result)(nil),             // 31: pontoon.meta.v1.Result
-	(*v1.Refusal)(nil),            // 32: pontoon.meta.v1.Refusal
-	(*v1.Node)(nil),               // 33: pontoon.meta.v1.Node
-	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
-	(*v1.Envelope)(nil),           // 35: pontoon.meta.v1.Envelope
+	(*TokenNeed)(nil),             // 20: pontoon.cluster.v1.TokenNeed
+	(*HealthRequest)(nil),         // 21: pontoon.cluster.v1.HealthRequest
+	(*HealthResponse)(nil),        // 22: pontoon.cluster.v1.HealthResponse
+	(*Election)(nil),              // 23: pontoon.cluster.v1.Election
+	(*MembershipRequest)(nil),     // 24: pontoon.cluster.v1.MembershipRequest
+	(*MembershipResponse)(nil),    // 25: pontoon.cluster.v1.MembershipResponse
+	(*RemoveRequest)(nil),         // 26: pontoon.cluster.v1.RemoveRequest
+	(*RemoveResponse)(nil),        // 27: pontoon.cluster.v1.RemoveResponse
+	(*TransferRequest)(nil),       // 28: pontoon.cluster.v1.TransferRequest
+	(*TransferResponse)(nil),      // 29: pontoon.cluster.v1.TransferResponse
+	(*FinalizeRequest)(nil),       // 30: pontoon.cluster.v1.FinalizeRequest
+	(*FinalizeResponse)(nil),      // 31: pontoon.cluster.v1.FinalizeResponse
+	(*v1.Result)(nil),             // 32: pontoon.meta.v1.Result
+	(*v1.Refusal)(nil),            // 33: pontoon.meta.v1.Refusal
+	(*v1.Node)(nil),               // 34: pontoon.meta.v1.Node
+	(*timestamppb.Timestamp)(nil), // 35: google.protobuf.Timestamp
+	(*v1.Envelope)(nil),           // 36: pontoon.meta.v1.Envelope
 }
 var file_pontoon_cluster_v1_node_proto_depIdxs = []int32{
 	2,  // 0: pontoon.cluster.v1.ProposeResponse.outcomes:type_name -> pontoon.cluster.v1.Outcome
-	31, // 1: pontoon.cluster.v1.Outcome.result:type_name -> pontoon.meta.v1.Result
-	32, // 2: pontoon.cluster.v1.Outcome.refusal:type_name -> pontoon.meta.v1.Refusal
-	33, // 3: pontoon.cluster.v1.DescribeResponse.node:type_name -> pontoon.meta.v1.Node
+	32, // 1: pontoon.cluster.v1.Outcome.result:type_name -> pontoon.meta.v1.Result
+	33, // 2: pontoon.cluster.v1.Outcome.refusal:type_name -> pontoon.meta.v1.Refusal
+	34, // 3: pontoon.cluster.v1.DescribeResponse.node:type_name -> pontoon.meta.v1.Node
 	9,  // 4: pontoon.cluster.v1.DescribeResponse.pledge:type_name -> pontoon.cluster.v1.PledgeRow
 	9,  // 5: pontoon.cluster.v1.PledgeRequest.pledge:type_name -> pontoon.cluster.v1.PledgeRow
 	9,  // 6: pontoon.cluster.v1.PledgeResponse.pledge:type_name -> pontoon.cluster.v1.PledgeRow
-	33, // 7: pontoon.cluster.v1.JoinRequest.node:type_name -> pontoon.meta.v1.Node
-	33, // 8: pontoon.cluster.v1.JoinResponse.nodes:type_name -> pontoon.meta.v1.Node
+	34, // 7: pontoon.cluster.v1.JoinRequest.node:type_name -> pontoon.meta.v1.Node
+	34, // 8: pontoon.cluster.v1.JoinResponse.nodes:type_name -> pontoon.meta.v1.Node
 	16, // 9: pontoon.cluster.v1.HashesResponse.notes:type_name -> pontoon.cluster.v1.HashNote
 	19, // 10: pontoon.cluster.v1.TrustResponse.secrets:type_name -> pontoon.cluster.v1.Trusted
 	19, // 11: pontoon.cluster.v1.TrustResponse.authorities:type_name -> pontoon.cluster.v1.Trusted
-	34, // 12: pontoon.cluster.v1.TrustResponse.expires:type_name -> google.protobuf.Timestamp
-	22, // 13: pontoon.cluster.v1.HealthResponse.elections:type_name -> pontoon.cluster.v1.Election
-	35, // 14: pontoon.cluster.v1.RemoveRequest.envelope:type_name -> pontoon.meta.v1.Envelope
-	35, // 15: pontoon.cluster.v1.TransferRequest.envelope:type_name -> pontoon.meta.v1.Envelope
-	35, // 16: pontoon.cluster.v1.FinalizeRequest.envelope:type_name -> pontoon.meta.v1.Envelope
-	0,  // 17: pontoon.cluster.v1.NodeService.Propose:input_type -> pontoon.cluster.v1.ProposeRequest
-	3,  // 18: pontoon.cluster.v1.NodeService.ReadIndex:input_type -> pontoon.cluster.v1.ReadIndexRequest
-	5,  // 19: pontoon.cluster.v1.NodeService.Term:input_type -> pontoon.cluster.v1.TermRequest
-	7,  // 20: pontoon.cluster.v1.NodeService.Describe:input_type -> pontoon.cluster.v1.DescribeRequest
-	10, // 21: pontoon.cluster.v1.NodeService.Pledge:input_type -> pontoon.cluster.v1.PledgeRequest
-	12, // 22: pontoon.cluster.v1.NodeService.Join:input_type -> pontoon.cluster.v1.JoinRequest
-	14, // 23: pontoon.cluster.v1.NodeService.Hashes:input_type -> pontoon.cluster.v1.HashesRequest
-	17, // 24: pontoon.cluster.v1.NodeService.Trust:input_type -> pontoon.cluster.v1.TrustRequest
-	20, // 25: pontoon.cluster.v1.NodeService.Health:input_type -> pontoon.cluster.v1.HealthRequest
-	23, // 26: pontoon.cluster.v1.NodeService.Membership:input_type -> pontoon.cluster.v1.MembershipRequest
-	25, // 27: pontoon.cluster.v1.NodeService.Remove:input_type -> pontoon.cluster.v1.RemoveRequest
-	27, // 28: pontoon.cluster.v1.NodeService.Transfer:input_type -> pontoon.cluster.v1.TransferRequest
-	29, // 29: pontoon.cluster.v1.NodeService.Finalize:input_type -> pontoon.cluster.v1.FinalizeRequest
-	1,  // 30: pontoon.cluster.v1.NodeService.Propose:output_type -> pontoon.cluster.v1.ProposeResponse
-	4,  // 31: pontoon.cluster.v1.NodeService.ReadIndex:output_type -> pontoon.cluster.v1.ReadIndexResponse
-	6,  // 32: pontoon.cluster.v1.NodeService.Term:output_type -> pontoon.cluster.v1.TermResponse
-	8,  // 33: pontoon.cluster.v1.NodeService.Describe:output_type -> pontoon.cluster.v1.DescribeResponse
-	11, // 34: pontoon.cluster.v1.NodeService.Pledge:output_type -> pontoon.cluster.v1.PledgeResponse
-	13, // 35: pontoon.cluster.v1.NodeService.Join:output_type -> pontoon.cluster.v1.JoinResponse
-	15, // 36: pontoon.cluster.v1.NodeService.Hashes:output_type -> pontoon.cluster.v1.HashesResponse
-	18, // 37: pontoon.cluster.v1.NodeService.Trust:output_type -> pontoon.cluster.v1.TrustResponse
-	21, // 38: pontoon.cluster.v1.NodeService.Health:output_type -> pontoon.cluster.v1.HealthResponse
-	24, // 39: pontoon.cluster.v1.NodeService.Membership:output_type -> pontoon.cluster.v1.MembershipResponse
-	26, // 40: pontoon.cluster.v1.NodeService.Remove:output_type -> pontoon.cluster.v1.RemoveResponse
-	28, // 41: pontoon.cluster.v1.NodeService.Transfer:output_type -> pontoon.cluster.v1.TransferResponse
-	30, // 42: pontoon.cluster.v1.NodeService.Finalize:output_type -> pontoon.cluster.v1.FinalizeResponse
-	30, // [30:43] is the sub-list for method output_type
-	17, // [17:30] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	35, // 12: pontoon.cluster.v1.TrustResponse.expires:type_name -> google.protobuf.Timestamp
+	20, // 13: pontoon.cluster.v1.Trusted.tokens:type_name -> pontoon.cluster.v1.TokenNeed
+	35, // 14: pontoon.cluster.v1.TokenNeed.until:type_name -> google.protobuf.Timestamp
+	23, // 15: pontoon.cluster.v1.HealthResponse.elections:type_name -> pontoon.cluster.v1.Election
+	36, // 16: pontoon.cluster.v1.RemoveRequest.envelope:type_name -> pontoon.meta.v1.Envelope
+	36, // 17: pontoon.cluster.v1.TransferRequest.envelope:type_name -> pontoon.meta.v1.Envelope
+	36, // 18: pontoon.cluster.v1.FinalizeRequest.envelope:type_name -> pontoon.meta.v1.Envelope
+	0,  // 19: pontoon.cluster.v1.NodeService.Propose:input_type -> pontoon.cluster.v1.ProposeRequest
+	3,  // 20: pontoon.cluster.v1.NodeService.ReadIndex:input_type -> pontoon.cluster.v1.ReadIndexRequest
+	5,  // 21: pontoon.cluster.v1.NodeService.Term:input_type -> pontoon.cluster.v1.TermRequest
+	7,  // 22: pontoon.cluster.v1.NodeService.Describe:input_type -> pontoon.cluster.v1.DescribeRequest
+	10, // 23: pontoon.cluster.v1.NodeService.Pledge:input_type -> pontoon.cluster.v1.PledgeRequest
+	12, // 24: pontoon.cluster.v1.NodeService.Join:input_type -> pontoon.cluster.v1.JoinRequest
+	14, // 25: pontoon.cluster.v1.NodeService.Hashes:input_type -> pontoon.cluster.v1.HashesRequest
+	17, // 26: pontoon.cluster.v1.NodeService.Trust:input_type -> pontoon.cluster.v1.TrustRequest
+	21, // 27: pontoon.cluster.v1.NodeService.Health:input_type -> pontoon.cluster.v1.HealthRequest
+	24, // 28: pontoon.cluster.v1.NodeService.Membership:input_type -> pontoon.cluster.v1.MembershipRequest
+	26, // 29: pontoon.cluster.v1.NodeService.Remove:input_type -> pontoon.cluster.v1.RemoveRequest
+	28, // 30: pontoon.cluster.v1.NodeService.Transfer:input_type -> pontoon.cluster.v1.TransferRequest
+	30, // 31: pontoon.cluster.v1.NodeService.Finalize:input_type -> pontoon.cluster.v1.FinalizeRequest
+	1,  // 32: pontoon.cluster.v1.NodeService.Propose:output_type -> pontoon.cluster.v1.ProposeResponse
+	4,  // 33: pontoon.cluster.v1.NodeService.ReadIndex:output_type -> pontoon.cluster.v1.ReadIndexResponse
+	6,  // 34: pontoon.cluster.v1.NodeService.Term:output_type -> pontoon.cluster.v1.TermResponse
+	8,  // 35: pontoon.cluster.v1.NodeService.Describe:output_type -> pontoon.cluster.v1.DescribeResponse
+	11, // 36: pontoon.cluster.v1.NodeService.Pledge:output_type -> pontoon.cluster.v1.PledgeResponse
+	13, // 37: pontoon.cluster.v1.NodeService.Join:output_type -> pontoon.cluster.v1.JoinResponse
+	15, // 38: pontoon.cluster.v1.NodeService.Hashes:output_type -> pontoon.cluster.v1.HashesResponse
+	18, // 39: pontoon.cluster.v1.NodeService.Trust:output_type -> pontoon.cluster.v1.TrustResponse
+	22, // 40: pontoon.cluster.v1.NodeService.Health:output_type -> pontoon.cluster.v1.HealthResponse
+	25, // 41: pontoon.cluster.v1.NodeService.Membership:output_type -> pontoon.cluster.v1.MembershipResponse
+	27, // 42: pontoon.cluster.v1.NodeService.Remove:output_type -> pontoon.cluster.v1.RemoveResponse
+	29, // 43: pontoon.cluster.v1.NodeService.Transfer:output_type -> pontoon.cluster.v1.TransferResponse
+	31, // 44: pontoon.cluster.v1.NodeService.Finalize:output_type -> pontoon.cluster.v1.FinalizeResponse
+	32, // [32:45] is the sub-list for method output_type
+	19, // [19:32] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_cluster_v1_node_proto_init() }
@@ -1957,13 +2038,14 @@ func file_pontoon_cluster_v1_node_proto_init() {
 	if File_pontoon_cluster_v1_node_proto != nil {
 		return
 	}
+	file_pontoon_cluster_v1_node_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_cluster_v1_node_proto_rawDesc), len(file_pontoon_cluster_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
