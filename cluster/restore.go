@@ -28,7 +28,7 @@ var ErrHasState = errors.New("the data directory holds a node's state already")
 var ErrUnclaimed = errors.New("the node is of no cluster")
 
 // Restoration makes the first node of a new cluster in an empty data directory, from the state of another cluster. Its
-// caller fills Store, calls Found, perhaps Record, and Finish. OpenRestoration pairs with Close.
+// caller fills Store, calls perhaps TakeRights, then Found, perhaps Record, and Finish. OpenRestoration pairs with Close.
 //
 //	node.json says restoring ─► state-… filled ─► given its new name ─► term and stub in the log ─► CURRENT ─► node.json names the cluster
 //
@@ -39,6 +39,9 @@ type Restoration struct {
 	dir   *directory
 	path  string
 	store *kv.Store
+	// newest has the rights, if store does not; scratch is where a caller may put it.
+	newest, scratch *kv.Store
+	scratchPath     string
 	// state is there from Found on.
 	state *meta.State
 	// finished: the directory is a node's, and stays.
@@ -144,9 +147,9 @@ func (r *Restoration) Found(wall time.Time) error {
 	}
 	err := meta.Restore(r.store, meta.Restoration{
 		ClusterID: randomID(), Epoch: randomID()[:12], Life: randomID(), NodeID: r.NodeID(),
-		Configuration: raft.EncodeConfiguration(soleVoter(r.NodeID())), WallTime: wall.UnixNano(),
+		Configuration: raft.EncodeConfiguration(soleVoter(r.NodeID())), WallTime: wall.UnixNano(), Newest: r.newest,
 	})
-	if err != nil {
+	if err := errors.Join(err, r.dropScratch()); err != nil {
 		return err
 	}
 	if r.state, err = meta.Open(r.store); err != nil {
@@ -244,7 +247,7 @@ func (r *Restoration) stub(w *metav1.Witness) (err error) {
 
 // Close gives the directory back, and the space of a restore that did not end.
 func (r *Restoration) Close() error {
-	var errs []error
+	errs := []error{r.dropScratch()}
 	if r.state != nil {
 		errs = append(errs, r.state.Close())
 	}

@@ -1,13 +1,16 @@
 package meta
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -31,6 +34,8 @@ type Restoration struct {
 	Configuration []byte
 	// WallTime of the restore, for showing.
 	WallTime int64
+	// Newest holds a later state of the same cluster, whose rights replace those of the restored moment. Nil: these stay.
+	Newest *kv.Store
 }
 
 // Restore makes the state in store, as Import and Apply left it, that of a new cluster. What was pushed stays. What
@@ -72,6 +77,8 @@ type restorer struct {
 	from, index uint64
 	term        uint64
 	wall        int64
+	// version is the least that the rows need which were taken from the newest state.
+	version uint32
 	// upload is the last one that was looked at: its keys stand side by side.
 	uploadID string
 	upload   *metav1.Upload
@@ -116,7 +123,7 @@ func (r *restorer) steps() []func() {
 				r.drop(gone)
 			}
 		},
-		r.departures, r.begin,
+		r.departures, r.rights, r.begin,
 	}
 }
 
@@ -198,6 +205,61 @@ func (r *restorer) abandoned(id, key string) *metav1.Condemned {
 	return c
 }
 
+// rights takes who may do what from the newest state: going back must not undo a revocation.
+func (r *restorer) rights() {
+	if r.to.Newest == nil {
+		return
+	}
+	m, _, err := load(&home{store: r.to.Newest})
+	if err != nil {
+		r.fail(err)
+		return
+	}
+	newest := &rows{src: stored{m.snap}}
+	defer func() { r.fail(errors.Join(newest.err, m.snap.Close())) }()
+	if id := m.system.GetClusterId(); id != r.system.GetClusterId() {
+		r.fail(fmt.Errorf("the rights are of cluster %q, the state is of %s", id, r.system.GetClusterId()))
+		return
+	}
+	for _, taken := range []byte{rangePolicyHistory, rangePolicy, rangeDisabled, rangeSecret} {
+		r.drop(taken)
+		newest.scan(oneRow(nil, taken), nil, func(k, value []byte) bool {
+			r.version = versionOfAccess // Apply judges from there on. Without rights the way back to a release before stays open.
+			r.set(bytes.Clone(k), bytes.Clone(value))
+			return r.err == nil
+		})
+	}
+	r.tombstones(newest, m.rules)
+}
+
+// tombstones keeps a restore from being a way round a protection (M10). Clients have seen the tags of the newest state, so one
+// that the restored moment lacks counts as deleted: other content under its name is a move. A tag that is restored has no
+// tombstone, and names what it named then.
+func (r *restorer) tombstones(newest *rows, rules *policy.Rules) {
+	r.drop(rangeTombstone)
+	lacking := func(in byte, fn func(repository, tag string, value []byte)) {
+		newest.scan(oneRow(nil, in), nil, func(k, value []byte) bool {
+			repository, rest := cutName(k[1:])
+			if tag, _ := cutName(rest); (in == rangeTombstone || pinned(rules, repository, tag)) && r.tag(repository, tag) == nil {
+				fn(repository, tag, value)
+			}
+			return r.err == nil
+		})
+	}
+	lacking(rangeTombstone, func(repository, tag string, value []byte) {
+		r.set(tombstoneKey(repository, tag), bytes.Clone(value))
+	})
+	lacking(rangeTag, func(repository, tag string, _ []byte) {
+		d := newest.tag(repository, tag).GetDigest()
+		r.put(tombstoneKey(repository, tag), &metav1.Tombstone{Digest: d, MediaType: newest.manifest(repository, Digest(d)).GetMediaType()})
+	})
+}
+
+// pinned says whether moving a tag is protected.
+func pinned(rules *policy.Rules, repository, tag string) bool {
+	return slices.ContainsFunc(rules.Protections(repository, tag), func(p *metav1.Protection) bool { return len(p.GetMove()) > 0 })
+}
+
 // begin names the new cluster, at its first index. Everything else is written by now.
 func (r *restorer) begin() {
 	row := proto.CloneOf(r.system)
@@ -207,6 +269,7 @@ func (r *restorer) begin() {
 	}
 	row.ClusterId, row.Epoch, row.Life, row.Incarnation = r.to.ClusterID, r.to.Epoch, r.to.Life, row.GetIncarnation()+1
 	row.Term, row.Leader, row.Uploads = r.term, "", 0
+	row.Version = max(row.GetVersion(), r.version)
 	r.put(oneRow(nil, rangeSystem), row)
 	r.put(oneRow(nil, rangeClock), &metav1.Clock{ClusterTime: r.clock, WallTime: r.to.WallTime})
 	r.put(placeKey(nil, rangeEvent, r.index, 0), &metav1.Event{

@@ -19,6 +19,9 @@
 //   - K6: Load makes the state at an index or a time, or none: the snapshot below it and the log behind that, compared with the
 //     heads of the hash chain that were recorded (M9). A moment that is not archived is refused, never rounded.
 //
+//   - K7: LoadNewest makes the newest state of a cluster that can be read, and says so if the archive shows traces of a newer
+//     one. A log whose end is lost looks like one that ended there.
+//
 // It does not decide what a restore does with that state (cmd and cluster do), does not encrypt
 // (the store does), and backs up no layer: those are in the bucket already. Layers and DeepLayers say which are not.
 //

@@ -60,6 +60,8 @@ type Loaded struct {
 	WallTime    int64
 	// Replayed counts entries of the log, behind the snapshot.
 	Replayed int64
+	// whole says that the log was read to its end.
+	whole bool
 }
 
 // Load fills an empty store with the state at the target: the snapshot, and the log behind it. Every byte is verified
@@ -77,8 +79,9 @@ func Load(ctx context.Context, s *Snapshot, store *kv.Store, to Target, progress
 	if err := l.compare(); err != nil {
 		return nil, fmt.Errorf("load snapshot: %w", err)
 	}
+	l.sound = s.Manifest().Index
 	if err := l.replay(); err != nil {
-		return nil, err
+		return nil, &replayError{cause: err, sound: l.sound, unread: l.unread}
 	}
 	if err := l.reached(); err != nil {
 		return nil, err
@@ -102,7 +105,26 @@ type loader struct {
 	pendingBytes int
 	// passed is set by an entry that is beyond the target.
 	passed bool
+	// sound and unread are those of a replayError.
+	sound  uint64
+	unread bool
 }
+
+// replayError is what is wrong with a log that can be believed up to the index sound. unread: the entry after it cannot be read.
+type replayError struct {
+	cause  error
+	sound  uint64
+	unread bool
+}
+
+func (e *replayError) Error() string {
+	if e.unread {
+		return fmt.Sprintf("%v; all before it is there: go to index %d instead", e.cause, e.sound)
+	}
+	return e.cause.Error()
+}
+
+func (e *replayError) Unwrap() error { return e.cause }
 
 func (l *loader) tell() {
 	if l.progress != nil {
@@ -175,6 +197,9 @@ func (l *loader) replay() error {
 			return fmt.Errorf("replay log: %w", fileError(logFolder(log.clusterID, log.incarnation), ErrAltered,
 				"after entry %d the state is not what the cluster's was: a segment is of another history", e.Index))
 		}
+		if e.Chain != nil {
+			l.sound = e.Index
+		}
 		if e.Index == l.to.Index {
 			break
 		}
@@ -182,13 +207,14 @@ func (l *loader) replay() error {
 	return l.apply()
 }
 
-// stopped says how far one can get in spite of what is wrong.
+// stopped notes how far one can get in spite of what is wrong.
 func (l *loader) stopped(err error) error {
 	if applied := l.apply(); applied != nil {
 		return applied
 	}
-	index, _ := l.state.Applied()
-	return fmt.Errorf("replay log: %w; all before it is there: go to index %d instead", err, index)
+	l.sound, _ = l.state.Applied()
+	l.unread = true
+	return fmt.Errorf("replay log: %w", err)
 }
 
 // beyond says whether an entry is later than the target. An index that is Raft's own is no entry: the next one passes it.
@@ -223,7 +249,7 @@ func (l *loader) apply() error {
 func (l *loader) loaded() *Loaded {
 	v := l.state.View()
 	defer v.Close()
-	return &Loaded{Snapshot: l.snapshot.Manifest(), Index: v.Index(), Term: v.Term(), WallTime: v.WallTime(), Replayed: l.told.Entries}
+	return &Loaded{Snapshot: l.snapshot.Manifest(), Index: v.Index(), Term: v.Term(), WallTime: v.WallTime(), Replayed: l.told.Entries, whole: l.to == Target{}}
 }
 
 // reached refuses a state that is not at the target: what is missing cannot be told from what never was.

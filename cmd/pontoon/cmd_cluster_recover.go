@@ -23,7 +23,8 @@ func newClusterRecover(a *app) *cobra.Command {
 			"2. Call this verb without --yes on each: it changes nothing and prints how far that node's log has come.\n" +
 			"3. Choose the node with the highest last term; among equals, the one with the highest last index.\n" +
 			"4. There, and only there, call it with --yes, and start the node: it is the only voter of the cluster.\n" +
-			"   All that its log holds becomes true, also what was never acknowledged. What only lost nodes had is gone.\n" +
+			"   All that its log holds becomes true, also what was never acknowledged. What only lost nodes had is gone,\n" +
+			"   revocations and changes of the rules too: repeat the last ones.\n" +
 			"5. Empty the data directories of all other nodes and start them: they join as new ones.\n\n" +
 			"The cluster begins another incarnation with it: an old member that comes back all the same is refused.",
 		Example: "  pontoon cluster recover            # look\n  pontoon cluster recover --yes      # on the chosen node",

@@ -61,14 +61,19 @@ func (c *chosen) Close() error { return errors.Join(c.Snapshot.Close(), c.source
 // load fills an empty store with the chosen state.
 func (c *chosen) load(ctx context.Context, store *kv.Store, m *progress) (*backup.Loaded, error) {
 	defer m.end()
-	loaded, err := backup.Load(ctx, c.Snapshot, store, c.target, func(p backup.Progress) {
+	loaded, err := backup.Load(ctx, c.Snapshot, store, c.target, loading(m, ""))
+	return loaded, coded(err)
+}
+
+// loading shows how far a load has come, after the words that say what it is for.
+func loading(m *progress, purpose string) func(backup.Progress) {
+	return func(p backup.Progress) {
 		if p.Entries > 0 {
-			m.count("replaying the log, entries", p.Entries, 0, decimal)
+			m.count(purpose+"replaying the log, entries", p.Entries, 0, decimal)
 			return
 		}
-		m.count("reading the snapshot", p.Rows, p.Size, size)
-	})
-	return loaded, coded(err)
+		m.count(purpose+"reading the snapshot", p.Rows, p.Size, size)
+	}
 }
 
 // coded gives errors of an archive their exit codes.

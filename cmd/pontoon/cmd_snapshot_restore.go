@@ -22,7 +22,8 @@ import (
 // restoring is one `pontoon snapshot restore`.
 type restoring struct {
 	choice
-	ifEmpty, acceptMissing bool
+	ifEmpty, acceptMissing     bool
+	revokeSecrets, keepSecrets bool
 }
 
 func newSnapshotRestore(a *app) *cobra.Command {
@@ -35,6 +36,9 @@ func newSnapshotRestore(a *app) *cobra.Command {
 			"names, and deletes nothing from the store before `pontoon gc adopt`. The old cluster loses nothing by it, even if it runs.\n\n" +
 			"It is refused when layers that the snapshot needs may have been deleted since. With --accept-missing each is looked for;\n" +
 			"those that are gone are named, and marked lost: the next push of one brings it back.\n\n" +
+			"An earlier moment brings back images, not rights: rules, secrets and who is disabled come from the newest state that\n" +
+			"the place has of that cluster. What was revoked after its last entry is not known. Where that state is missing (a file,\n" +
+			"a gap, damage) and there are secrets, it asks whether to revoke them all; a script says --revoke-secrets or --keep-secrets.\n\n" +
 			"Killed at any moment it leaves a directory on which no node starts; call it again.",
 		Example: "  pontoon snapshot restore latest\n" +
 			"  pontoon snapshot restore latest --to 10m              # as it was ten minutes ago\n" +
@@ -42,6 +46,9 @@ func newSnapshotRestore(a *app) *cobra.Command {
 			"  pontoon snapshot restore /mnt/pontoon.tar --if-empty   # in a start script: does nothing where a node lives",
 		Args: exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if r.revokeSecrets && r.keepSecrets {
+				return usage(cmd, "got --revoke-secrets and --keep-secrets, expected one of them")
+			}
 			r.src = args[0]
 			return a.restore(cmd.Context(), r)
 		},
@@ -50,6 +57,8 @@ func newSnapshotRestore(a *app) *cobra.Command {
 	cmd.Flags().StringVar(&r.cluster, "cluster", "", "whose snapshots, when there are those of several clusters")
 	cmd.Flags().BoolVar(&r.ifEmpty, "if-empty", false, "do nothing, with success, when the data directory holds a node already")
 	cmd.Flags().BoolVar(&r.acceptMissing, "accept-missing", false, "look for every layer, name those that are gone and mark them lost, and go on")
+	cmd.Flags().BoolVar(&r.revokeSecrets, "revoke-secrets", false, "revoke all robots' secrets and personal tokens, also when the newest rights are there")
+	cmd.Flags().BoolVar(&r.keepSecrets, "keep-secrets", false, "keep the secrets without being asked, when the newest rights are missing")
 	return cmd
 }
 
@@ -89,7 +98,10 @@ func (a *app) restore(ctx context.Context, r restoring) (err error) {
 	if err := done.judge(ctx, store.mark(log), r.acceptMissing); err != nil {
 		return err
 	}
-	if err := into.Found(time.Now()); err != nil {
+	if done.rights, err = a.foundWithRights(ctx, into, from, done.Loaded); err != nil {
+		return err
+	}
+	if err := a.settleSecrets(into, r, done.rights); err != nil {
 		return err
 	}
 	if r.acceptMissing {
@@ -118,7 +130,8 @@ func (o *printer) leftAlone(why error) error {
 // restored is what a restore has done so far.
 type restored struct {
 	*backup.Loaded
-	from *backup.Manifest
+	from   *backup.Manifest
+	rights *restoredRights
 	// system is the new cluster's row.
 	system *metav1.System
 	// unproven says why layers were looked for; missing are those that were not found.
@@ -209,12 +222,13 @@ func stateFrom(l *backup.Loaded) stateOf {
 func (a *app) showRestored(c *config.Config, d *restored) error {
 	if a.json() {
 		out := struct {
-			Restored bool           `json:"restored"`
-			From     stateOf        `json:"from"`
-			Cluster  string         `json:"cluster"`
-			Epoch    string         `json:"epoch"`
-			Missing  []missingLayer `json:"missing"`
-		}{true, stateFrom(d.Loaded), d.system.GetClusterId(), d.system.GetEpoch(), []missingLayer{}}
+			Restored bool            `json:"restored"`
+			From     stateOf         `json:"from"`
+			Cluster  string          `json:"cluster"`
+			Epoch    string          `json:"epoch"`
+			Missing  []missingLayer  `json:"missing"`
+			Rights   *restoredRights `json:"rights"`
+		}{true, stateFrom(d.Loaded), d.system.GetClusterId(), d.system.GetEpoch(), []missingLayer{}, d.rights}
 		for _, l := range d.missing {
 			out.Missing = append(out.Missing, missingOf(l))
 		}
@@ -223,6 +237,7 @@ func (a *app) showRestored(c *config.Config, d *restored) error {
 	return a.write(func(w io.Writer) {
 		_, _ = fmt.Fprintf(w, "Restored cluster %s as it was at index %d, %s (snapshot of index %d, %d log entries behind it).\n"+
 			"It is cluster %s now, with this node as its only voter.\n", d.from.ClusterID, d.Index, stamp(d.WallTime), d.from.Index, d.Replayed, d.system.GetClusterId())
+		d.rights.describe(w)
 		describeMissing(w, d)
 		nextSteps(w, c, d)
 	})

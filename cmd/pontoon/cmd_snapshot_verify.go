@@ -27,6 +27,7 @@ func newSnapshotVerify(a *app) *cobra.Command {
 		Long: "Read every byte of a snapshot, and of the log behind it up to the moment, compare all sums, rebuild the state and compare its\n" +
 			"hash. --blobs compares each layer that the state needs with what the store lists; --deep reads them all, which takes as\n" +
 			"long as pulling everything once. It only reads. " + sourceHelp + "\n" +
+			"A restore to an earlier moment takes its rights from the newest state: verify latest, too.\n" +
 			"The state is unpacked below $TMPDIR and removed again. Exit code 1: something is wrong, and is named.",
 		Example: "  pontoon snapshot verify latest\n  pontoon snapshot verify latest --blobs -o json",
 		Args:    exactly(1),

@@ -27,12 +27,20 @@ const (
 
 func (o *printer) progress() *progress {
 	p := &progress{}
-	if f, ok := o.err.(*os.File); ok && !o.json() {
-		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeCharDevice != 0 {
-			p.out = f
-		}
+	if terminal(o.err) && !o.json() {
+		p.out = o.err
 	}
 	return p
+}
+
+// terminal says whether somebody may sit at the other end of a stream.
+func terminal(stream any) bool {
+	f, ok := stream.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
 // show writes over the line.

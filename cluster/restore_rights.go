@@ -1,0 +1,68 @@
+package cluster
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/state"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Scratch answers an empty store for a second state, and throws away the one that it answered before. Found and Close remove
+// it; after a crash the next OpenRestoration does.
+func (r *Restoration) Scratch() (_ *kv.Store, err error) {
+	if err := r.dropScratch(); err != nil {
+		return nil, err
+	}
+	r.scratchPath = state.Stage(r.dir.path)
+	if r.scratch, err = kv.Open(r.scratchPath, kv.Options{Room: Room(r.dir.path)}); err != nil {
+		return nil, fmt.Errorf("open a second state: %w", err)
+	}
+	return r.scratch, nil
+}
+
+func (r *Restoration) dropScratch() (err error) {
+	if r.scratch != nil {
+		err = r.scratch.Close()
+	}
+	err = errors.Join(err, os.RemoveAll(r.scratchPath))
+	r.scratch, r.scratchPath = nil, ""
+	return err
+}
+
+// TakeRights makes Found take the rights from a later state of the same cluster (meta.Restoration.Newest).
+func (r *Restoration) TakeRights(newest *kv.Store) { r.newest = newest }
+
+// LiveSecrets counts the robots' secrets and personal tokens that have not ended, after Found.
+func (r *Restoration) LiveSecrets(wall time.Time) (n int, err error) {
+	v := r.View()
+	defer v.Close()
+	err = v.Access().EachSecret("", func(s meta.SecretItem) bool {
+		if !s.Password() && !s.Ended(wall.UnixNano()) {
+			n++
+		}
+		return true
+	})
+	return n, err
+}
+
+// RevokeSecrets ends all secrets, each with its event, after Found.
+func (r *Restoration) RevokeSecrets(wall time.Time) error {
+	v := r.View()
+	defer v.Close()
+	var last string
+	var failed error
+	err := v.Access().EachSecret("", func(s meta.SecretItem) bool {
+		if s.Subject != last {
+			last = s.Subject
+			failed = r.Record(wall, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: &metav1.RevokeSecret{Subject: last}}})
+		}
+		return failed == nil
+	})
+	return cmp.Or(err, failed)
+}
