@@ -13,7 +13,7 @@ require (
 	github.com/aws/smithy-go v1.28.8 // S3: the error codes of its answers
 	github.com/cockroachdb/pebble/v2 v2.1.7 // the store under the state: ordered, cheap checkpoints, a log that is a prefix without fsync
 	github.com/go-jose/go-jose/v4 v4.1.9 // registry tokens: it takes only the algorithms that it is told, and no claim twice
-	github.com/google/go-containerregistry v0.22.1 // tests: a registry client that many tools are built on
+	github.com/google/go-containerregistry v0.22.1 // --registry: the logins of docker, its credential helpers and podman; tests: a registry client that many tools are built on
 	github.com/hashicorp/go-hclog v1.6.3 // Raft logs through it; bridged to slog
 	github.com/hashicorp/memberlist v0.6.0 // gossip. Hold at v0.6.0: v0.7.0 needs go-metrics v0.7.0, with which raft-boltdb does not build
 	github.com/hashicorp/raft v1.7.3 // consensus. Hold at v1.7.3: v1.8.0 needs go-metrics v0.7.0, with which raft-boltdb does not build

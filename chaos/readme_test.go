@@ -101,7 +101,7 @@ func TestTheShippedConfigIsAccepted(t *testing.T) {
 	acceptConfig(t, "../deploy/config.yml")
 }
 
-// TestTheConfigsOnThePagesAreAccepted checks every yaml block, as a whole file.
+// TestTheConfigsOnThePagesAreAccepted checks every yaml block, as a whole file: of rules if it has one of their sections.
 func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 	t.Parallel()
 	found := 0
@@ -112,11 +112,26 @@ func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 			if err := os.WriteFile(path, []byte(block[1]), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			acceptConfig(t, path)
+			if accessSection.MatchString(block[1]) {
+				acceptAccess(t, path)
+			} else {
+				acceptConfig(t, path)
+			}
 		}
 	}
 	if found == 0 {
 		t.Error("no page has a yaml block")
+	}
+}
+
+var accessSection = regexp.MustCompile(`(?m)^(groups|rules|protect|robots):`)
+
+// acceptAccess checks a file of rules: apply looks for its node only once the file is good.
+func acceptAccess(t *testing.T, path string) {
+	t.Helper()
+	out, _ := exec.CommandContext(t.Context(), pontoon(t), "access", "apply", path, "--dry-run", "--socket", path+".sock").CombinedOutput()
+	if !strings.Contains(string(out), path+".sock: ") {
+		t.Errorf("%s is refused:\n%s", path, out)
 	}
 }
 

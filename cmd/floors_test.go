@@ -62,6 +62,7 @@ var floors = map[string][]string{
 	"api":               {"api/*", "meta", "blobs", "proto/*"},
 	"cmd/pontoon":       {"cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd/access":        {"cmd/config", "meta", "meta/policy", "proto/*"},
+	"cmd/remote":        {},
 	"cmd/*":             {"api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd":               {},
 	"chaos":             {"chaos/*"},

@@ -102,6 +102,9 @@ func (a accounts) obstacle(subject string) string {
 	return ""
 }
 
+// useLag is how much later than it happened a use may be noted.
+const useLag = 10 * time.Second
+
 // describe answers the secrets of a subject. The end of a replaced one is announced only if it was used since it was replaced.
 func (a accounts) describe(subject string) (out []*adminv1.Secret) {
 	live := a.live(subject)
@@ -113,7 +116,7 @@ func (a accounts) describe(subject string) (out []*adminv1.Secret) {
 		case s.Ended(a.now):
 			state, missed = "expired", false
 		case a.rules.Robot(subject) != nil && s.ID != live[len(live)-1].ID:
-			state, missed = "replaced", s.GetLastUsed() > live[len(live)-1].GetCreated().GetWallTime()
+			state, missed = "replaced", s.GetLastUsed() > live[len(live)-1].GetCreated().GetWallTime()+int64(useLag)
 		}
 		out = append(out, &adminv1.Secret{
 			Subject: subject, Id: s.ID, Description: s.GetDescription(), State: state, Limit: s.GetLimit(),

@@ -67,12 +67,12 @@ const pageSize = 1000
 
 // call finds the node and makes one call.
 func call[Req, Res any](ctx context.Context, p Program, method func(service, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.CallTime)
-	defer cancel()
 	c, err := p.Dial(ctx)
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, p.CallTime)
+	defer cancel()
 	return method(c, ctx, req)
 }
 

@@ -102,7 +102,7 @@ func (r *reader) document(body []byte) *yaml.Node {
 		return nil
 	}
 	root, problem := config.Document(r.path, body, anySection)
-	last := 1 + bytes.Count(bytes.TrimSpace(body), []byte("\n"))
+	last := 1 + bytes.Count(body, []byte("\n"))
 	switch {
 	case problem != nil:
 		r.problems = append(r.problems, *problem)
@@ -111,7 +111,7 @@ func (r *reader) document(body []byte) *yaml.Node {
 	case weigh(root, map[*yaml.Node]int{}) > valueBound:
 		r.fail(0, "", "has an alias of itself, or is far more than a cluster keeps once its aliases are followed")
 	default:
-		tail := bytes.TrimSpace(body[bytes.LastIndexAny(body, "\r\n")+1:])
+		tail := body[bytes.LastIndexAny(body, "\r\n")+1:]
 		if len(tail) > 0 && string(tail) != endMark && root.Style != yaml.FlowStyle {
 			r.Ragged = last
 		}

@@ -88,7 +88,6 @@ func refusedKeys() map[string]refusal {
 		"health.file":                  {"ask /readyz", wish{by: "file"}},
 		"health.http":                  {"ask /readyz", wish{by: "uri"}},
 		"health.tcp":                   {"ask /readyz", wish{by: "addr"}},
-		"admin":                        {"the operators' socket is the only door now; the rest comes later", wish{}},
 		"gc.interval":                  {"write gc.schedule, such as @every 6h", wish{}},
 	}
 }

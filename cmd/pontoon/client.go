@@ -9,21 +9,24 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 // callTime bounds a call of the CLI; removals of large repositories have their own.
 const callTime = 30 * time.Second
 
-// client calls the node's services over its socket.
+// client calls the node's services over its socket, or those of any node behind --registry.
 type client struct {
 	status       adminv1connect.StatusServiceClient
 	repositories adminv1connect.RepositoryServiceClient
@@ -37,6 +40,9 @@ type client struct {
 
 // dial finds the node. It says at once when nobody is there.
 func (a *app) dial(ctx context.Context) (*client, error) {
+	if a.registry.Registry != "" {
+		return a.dialRegistry(ctx)
+	}
 	path, err := a.socketPath()
 	if err != nil {
 		return nil, err
@@ -52,7 +58,42 @@ func (a *app) dial(ctx context.Context) (*client, error) {
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return d.DialContext(ctx, "unix", path) },
 	}}
-	const base = "http://socket"
+	return newClient(hc, "http://socket"), nil
+}
+
+// dialRegistry asks for the credentials once, however many calls a verb makes.
+func (a *app) dialRegistry(ctx context.Context) (*client, error) {
+	if a.remote == nil {
+		a.registry.CertDirs = remote.CertDirs(a.process.Getenv("HOME"))
+		hc, err := remote.Open(ctx, a.registry)
+		if err != nil {
+			return nil, &usageError{"--registry: " + err.Error()}
+		}
+		a.remote = newClient(hc, hc.URL())
+	}
+	return a.remote, nil
+}
+
+// machineVerbs mean this machine, its files or its node. With --registry they would seem to mean another.
+var machineVerbs = []string{
+	"serve", "demo", "config check", "config print", "cluster secret", "cluster ca", "cluster leave", "cluster recover", "snapshot restore",
+}
+
+// checkRegistry refuses a --registry that would not decide where the verb acts.
+func (a *app) checkRegistry(cmd *cobra.Command) error {
+	switch given := cmd.Flags().Changed("registry"); {
+	case !given && a.registry.CA == "":
+	case a.registry.Registry == "":
+		return usage(cmd, "--registry is missing or empty, expected HOST[:PORT]")
+	case a.socket != "":
+		return usage(cmd, "got --registry and --socket, expected one of them")
+	case slices.Contains(machineVerbs, strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")):
+		return usage(cmd, "this verb means the machine that it runs on: run it on that node, without --registry")
+	}
+	return nil
+}
+
+func newClient(hc connect.HTTPClient, base string) *client {
 	return &client{
 		status:       adminv1connect.NewStatusServiceClient(hc, base, connect.WithProtoJSON()),
 		repositories: adminv1connect.NewRepositoryServiceClient(hc, base, connect.WithProtoJSON()),
@@ -62,7 +103,7 @@ func (a *app) dial(ctx context.Context) (*client, error) {
 		collection:   adminv1connect.NewCollectionServiceClient(hc, base, connect.WithProtoJSON()),
 		snapshots:    adminv1connect.NewSnapshotServiceClient(hc, base), // binary: it carries files
 		access:       adminv1connect.NewAccessServiceClient(hc, base),   // and whole policies
-	}, nil
+	}
 }
 
 // socketPath is what --socket says, else what the configuration of the node here implies.
@@ -96,7 +137,7 @@ func unreachable(path string, err error) error {
 // ended a moment ago, or is about to, and its socket is gone already.
 func (a *app) traces(err error) error {
 	socket, serr := a.socketPath()
-	if serr != nil {
+	if serr != nil || a.registry.Registry != "" {
 		return err
 	}
 	dir := filepath.Dir(socket)

@@ -1,10 +1,11 @@
 // Command pontoon is the registry and its tools: `serve` runs a node, `demo` a
 // cluster of three on one machine, and the other verbs talk to a node through its
-// operators' socket.
+// operators' socket, or with --registry through its public port (cmd/remote).
 //
 // This package introduces the others to each other and decides no rule itself: those of the configuration are in cmd/config,
 // whose the store is says cluster/owner, and all others live below. The reader's way in is wire.go, which builds a node and
-// takes it down again. Each verb is in a file of its name: cmd_gc_run.go has `pontoon gc run`.
+// takes it down again. Each verb is in a file of its name: cmd_gc_run.go has `pontoon gc run`. Those about who may do
+// what are in cmd/access.
 //
 // It does not promise a stable text output: scripts use -o json and the exit code. `serve` and `demo` go on when nobody reads
 // their output; the other verbs end with their reader.

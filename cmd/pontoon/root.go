@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/access"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
@@ -18,6 +20,9 @@ type app struct {
 	process process
 	// Flags of every verb.
 	config, socket string
+	registry       remote.Config
+	// remote is the client of that registry, once it was dialled.
+	remote *client
 }
 
 // newRoot builds the tree of verbs.
@@ -46,7 +51,7 @@ func newRoot(a *app) *cobra.Command {
 			}
 			return unknownVerb(cmd, args)
 		},
-		PersistentPreRunE: func(*cobra.Command, []string) error { return a.checkFlags() },
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return cmp.Or(a.checkFlags(), a.checkRegistry(cmd)) },
 	}
 	root.SetIn(a.in)
 	root.SetOut(a.out)
@@ -55,6 +60,8 @@ func newRoot(a *app) *cobra.Command {
 	flags := root.PersistentFlags()
 	flags.StringVarP(&a.config, "config", "c", "", "configuration file (default $"+config.PathVariable+", else "+config.SystemConfig+" if it is there)")
 	flags.StringVar(&a.socket, "socket", "", "operators' socket of the node (default: pontoon.sock in cluster.datadir of the configuration)")
+	flags.StringVar(&a.registry.Registry, "registry", "", "ask `HOST[:PORT]` instead of the node here, as who docker login logged in there; needs admin.allow")
+	flags.StringVar(&a.registry.CA, "registry-ca", "", "`FILE` with the authority of that registry's certificate (default: the system's, and docker's certs.d)")
 	flags.StringVarP(&a.output, "output", "o", "text", "text or json")
 	root.Flags().BoolVarP(&version, "version", "v", false, "show the release")
 	root.AddCommand(

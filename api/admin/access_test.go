@@ -1,0 +1,269 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const releases = `{'sections':['protect'],'policy':{'protections':[
+	{'name':'releases','repositories':['**'],'tags':['v*'],'move':['nobody'],'delete':['user:root']}]}}`
+
+// rulesOf is the request for these rules alone.
+func rulesOf(rules ...string) string {
+	return "{'sections':['rules'],'policy':{'rules':[" + strings.Join(rules, ",") + "]}}"
+}
+
+// with adds fields to a request.
+func with(fields, request string) string { return "{" + fields + "," + request[1:] }
+
+const dry = "'dryRun':true"
+
+func TestWhoReviewsAPatternSeesNothingElse(t *testing.T) {
+	o := newOffice(t)
+	o.want("root", "CreateRobot", "{'name':'hidden2','role':'viewer','repositories':['hidden/absent']}")
+	o.want("root", "ApplyPolicy", releases)
+	token := o.secret("root", "CreateToken", "{'repositories':['pay/**']}")
+	o.ids["narrowed"] = policy.Identity{Subject: token.Subject, Secret: token.ID, Issued: token.GetCreated().GetIndex()}
+	for method, shown := range map[string]string{"GetPolicy": "user:dev", "ListRevisions": "releases", "ListRobots": "'ci'", "ListRepositories": "pay/api"} {
+		o.want("auditor", method, "", shown, "hidden", "!owner")
+		for _, who := range []string{"lead", "clerk", "narrowed"} {
+			o.want(who, method, "", shown, "!hidden", "!'revision':'2'")
+		}
+	}
+	o.want("lead", "GetPolicy", "{'revision':1}", "!hidden", "!releases", "'partial':true")
+	o.want("lead", "ListTokens", "", "!user:root")
+	o.want("lead", "RevokeSecret", "{'id':'$token'}", "not_found", "!user:root")
+	o.want("lead", "ApplyPolicy", rulesOf(), "!hidden", "!'groups'", "no longer admin of: pay/**")
+	o.want("root", "GetPolicy", "", "hidden/**", "!pay/**")
+}
+
+func TestPatternsOverlapIfANameCanMatchBoth(t *testing.T) {
+	for pair, want := range map[[2]string]bool{
+		{"**", "a"}: true, {"a/**", "a/b/c"}: true, {"a/x*", "a/*y"}: true, {"a/*/c", "a/b/**"}: true, {"a/*x*", "a/bxb"}: true,
+		{"a/**", "a"}: false, {"a/**", "ab/**"}: false, {"a/x*", "a/y*"}: false, {"a/*x", "a/*y"}: false, {"a/*", "a/b/**"}: false,
+	} {
+		if overlap(pair[0], pair[1]) != want || overlap(pair[1], pair[0]) != want {
+			t.Errorf("%v: expected %t", pair, want)
+		}
+	}
+}
+
+func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
+	o := newOffice(t)
+	same := with(dry, rulesOf(officeRules))
+	o.want("root", "ApplyPolicy", same, "makes one): ci, hidden'", "!changes")
+	o.secret("lead", "RotateRobot", "{'name':'ci'}")
+	o.secret("root", "RotateRobot", "{'name':'hidden'}")
+	o.want("root", "ApplyPolicy", same, "!warnings")
+	for rule, warning := range map[string]string{
+		"'who':['user:rot'],'repositories':['pay/*']":                  "htpasswd file: user:rot'",
+		"'who':['group:pya'],'repositories':['pay/*']":                 "match nobody: group:pya'",
+		"'who':['user:dev'],'repositories':['pay','pay/a*']":           "no repository now: pay'",
+		"'who':['anonymous'],'repositories':['pay/*']":                 "without any login: new'",
+		"'who':['robot:ci','robot:hidden'],'repositories':['**']":      "may still have: ci (by user:lead)'",
+		"'who':['robot:ci'],'repositories':['pay/*'],'tags':['dev-1']": "!warnings",
+	} {
+		o.want("root", "ApplyPolicy", with(dry, rulesOf(officeRules, "{'name':'new','role':'developer',"+rule+"}")), warning)
+	}
+	o.want("root", "ApplyPolicy", "{"+dry+",'sections':['groups'],'policy':{'groups':[{'name':'pay'},{'name':'hidden','members':['robot:ci']}]}}",
+		"groups that are empty: pay'", "ci (by user:lead)")
+	o.want("root", "ApplyPolicy", strings.Replace(same, ",'tags':['dev-*']", "", 1), "'removed':['dev-*'],'added':['(all tags)']")
+	o.want("socket", "ApplyPolicy", strings.Replace(same, "user:root", "user:rot", 1), "no admin of ** is left", "!yourself")
+	o.want("root", "ApplyPolicy", rulesOf(), "get disabled: ci, hidden'", "no longer admin of: **", "no admin of ** is left")
+	o.want("socket", "ApplyPolicy", same, "old secrets work again: ci, hidden'")
+	o.want("socket", "CreateRobot", "{'name':'ci'}", "aborted")
+	o.serve(func(c *Config) { c.Users = nil })
+	o.want("socket", "ApplyPolicy", same, "auth: none", "!htpasswd")
+}
+
+func TestTheEndOfInitialNamesWhoLosesWhat(t *testing.T) {
+	o := newOffice(t)
+	o.want("root", "ApplyPolicy", rulesOf(officeRules, "{'name':'initial','who':['login:htpasswd'],'role':'maintainer','repositories':['**']}"),
+		"initial still stands", "!losses")
+	o.serve(func(c *Config) { c.Users = func() []string { return append(officeUsers(), "x", "y") } })
+	o.want("root", "ListGrants", "{'repository':'any'}", "{'subject':'user:x','verbs':['list','pull','push','delete'],'rules':['initial']}")
+	o.want("root", "ApplyPolicy", "{'endInitial':true}", "!'root'", "!still stands",
+		"{'users':['dev'],'verbs':['pull','push','delete'],'keeps':'developer on pay/**'}", "{'users':['x','y'],'verbs':['pull','push','delete']}")
+}
+
+func TestAChangeThatComesBetweenIsNeverOverwritten(t *testing.T) {
+	o := newOffice(t)
+	otherNode := *o
+	between := func(fn func()) {
+		o.serve(func(c *Config) { c.Ledger = meddler{Ledger: c.Ledger, propose: sync.OnceFunc(fn)} })
+	}
+	between(func() { otherNode.want("root", "ApplyPolicy", releases) })
+	o.want("root", "ApplyPolicy", with("'revision':1", rulesOf()), "aborted", "at revision 2 now")
+	between(func() { otherNode.want("root", "CreateRobot", "{'name':'first'}") })
+	o.want("root", "CreateRobot", "{'name':'second'}")
+	o.want("root", "GetPolicy", "", "first", "second")
+
+	o.put(t, "pay/new", "a", nil, "", "dev")
+	between(func() { o.put(t, "pay/new", "b", nil, "", "v1") })
+	o.want("lead", "RemoveRepository", "{'name':'pay/new'}", "aborted")
+}
+
+func TestPreviewsOfRemovalsAskTheGuard(t *testing.T) {
+	o := newOffice(t)
+	o.want("root", "ApplyPolicy", releases)
+	request := fmt.Sprintf("{'name':'pay/api','repository':'pay/api','tag':'v1','digest':'%s'}", o.put(t, "pay/api", "v", nil, ""))
+	for _, method := range []string{"RemoveTag", "RemoveManifest", "RemoveRepository"} {
+		for _, who := range []string{"socket", "lead"} {
+			o.want(who, method, with("'preview':true", request), "failed_precondition", "pay/api:v1 is protected by rule releases")
+			o.want(who, method, request, "failed_precondition")
+		}
+		o.want("root", method, with("'preview':true", request))
+	}
+	o.want("root", "RemoveRepository", request)
+	o.want("root", "ListRepositories", "", "!pay/api")
+}
+
+func TestCheckAndWhoAnswerAsApplyWould(t *testing.T) {
+	o := newOffice(t)
+	o.want("root", "ApplyPolicy", releases)
+	o.want("root", "CreateRobot", "{'name':'near','role':'viewer','repositories':['pay/**'],'from':['192.0.2.0/24']}")
+	o.put(t, "pay/api", "gone", nil, "", "v0")
+	o.want("root", "RemoveTag", "{'repository':'pay/api','tag':'v0'}")
+	o.want("root", "DisableSubject", "{'subject':'user:clerk'}")
+	for question, answer := range map[[4]string]string{
+		{"user:dev", "push", "v2"}:                 "{'allowed':true,'rule':'dev'",
+		{"group:pay", "push", "old"}:               "{'allowed':true,'rule':'dev'",
+		{"user:dev", "move", "v2"}:                 "{'rule':'releases'",
+		{"user:dev", "push", "v1"}:                 "{'rule':'releases'",
+		{"user:dev", "push", "v0"}:                 "until it was deleted",
+		{"user:dev", "delete", "old"}:              "{'rule':'dev'",
+		{"user:lead", "delete", "v1"}:              "{'rule':'releases'",
+		{"user:root", "delete", "v1"}:              "{'allowed':true,'rule':'root'",
+		{"robot:ci", "push", "v2"}:                 "{'rule':'ci'",
+		{"robot:ci", "push"}:                       "may push only the tags dev-*",
+		{"anonymous", "push", "x"}:                 "{'reason':'anonymous may not push",
+		{"user:clerk", "list"}:                     "{'reason':'user:clerk is disabled",
+		{"robot:near", "pull"}:                     "may come only from 192.0.2.0/24",
+		{"robot:near", "pull", "", "198.51.100.1"}: "{'reason':'robot:near may not come from",
+	} {
+		o.want("lead", "CheckAccess", fmt.Sprintf("{'repository':'pay/api','subject':'%s','verb':'%s','tag':'%s','from':'%s'}",
+			question[0], question[1], question[2], question[3]), answer)
+	}
+	o.want("lead", "ListGrants", "{'repository':'pay/api','tag':'v2'}", "!hidden",
+		"{'subject':'user:dev','verbs':['list','pull','push'],'rules':['dev'],'groups':['pay']}", "{'subject':'user:clerk','notes':['is disabled']}",
+		"'user:root','verbs':['list','pull','push','delete','review','administer']")
+}
+
+func TestSecretsLastAsLongAsTheyWereAskedTo(t *testing.T) {
+	o := newOffice(t)
+	for _, c := range []struct {
+		method, body string
+		hours        time.Duration
+	}{
+		{"CreateToken", "", 90 * 24}, {"CreateToken", "{'lifetime':'0s'}", 0},
+		{"CreateRobot", "{'name':'r'}", 0}, {"RotateRobot", "{'name':'r','overlap':'3600s'}", 0}, {"RotateRobot", "{'name':'r'}", 0},
+		{"RotateRobot", "{'name':'r','lifetime':'36000s'}", 10}, {"RotateRobot", "{'name':'r','overlap':'3600s'}", 10},
+		{"RotateRobot", "{'name':'r'}", 10}, {"RotateRobot", "{'name':'r','lifetime':'0s'}", 0},
+	} {
+		s := o.secret("root", c.method, c.body)
+		if left := time.Until(time.Unix(0, s.GetExpires())).Round(time.Hour); c.hours == 0 && s.GetExpires() != 0 || c.hours != 0 && left != c.hours*time.Hour {
+			t.Errorf("%+v: it lasts %v", c, left)
+		}
+	}
+	o.want("root", "ListRobots", "", "active", "!replaced")
+	o.want("root", "RotateRobot", "{'name':'r','overlap':'-1s'}", "invalid_argument")
+	o.want("root", "CreateToken", "{'lifetime':'99999999999s'}", "invalid_argument")
+}
+
+func TestAnExpiryIsAnnouncedIfSomebodyWouldMissTheSecret(t *testing.T) {
+	o := newOffice(t)
+	old := o.secret("lead", "RotateRobot", "{'name':'ci','lifetime':'86400s'}")
+	use := func(after time.Duration) {
+		o.clock.Add(int64(after))
+		o.propose(t, &metav1.Command{Kind: &metav1.Command_NoteUses{NoteUses: &metav1.NoteUses{Secrets: []*metav1.SecretName{{Subject: old.Subject, Id: old.ID}}}}})
+	}
+	o.want("socket", "GetStatus", "", old.ID, "'expiringCount':1")
+	o.secret("lead", "RotateRobot", "{'name':'ci','lifetime':'0s','overlap':'3600s'}")
+	use(5 * time.Second) // one from before, noted late
+	o.want("socket", "GetStatus", "", "!expiring")
+	use(10 * time.Minute)
+	o.want("socket", "GetStatus", "", old.ID)
+	o.want("lead", "DisableSubject", "{'subject':'robot:ci'}")
+	o.want("lead", "ListRobots", "", "lastUsed", "!expiresSoon")
+}
+
+func TestARemovedRobotLeavesNoSecretAndNoGap(t *testing.T) {
+	o := newOffice(t)
+	old := o.secret("root", "RotateRobot", "{'name':'ci'}")
+	o.want("root", "ApplyPolicy", strings.Replace(releases, "user:root", "robot:ci", 1))
+	o.want("root", "RemoveRobot", "{'name':'ci'}")
+	o.want("root", "GetPolicy", "", "!ci'", "'delete':['nobody']")
+	o.want("root", "CreateRobot", "{'name':'ci'}")
+	o.want("root", "ListRobots", "", "!"+old.ID)
+}
+
+func TestPagesOfAccessMissNothing(t *testing.T) {
+	o := newOffice(t)
+	o.want("root", "ApplyPolicy", releases)
+	o.want("dev", "CreateToken", "")
+	for list, want := range map[[2]string]string{
+		{"ListUsers", "name"}: "auditor clerk dev lead root", {"ListRobots", "name"}: "ci hidden",
+		{"ListTokens", "subject"}: "user:dev user:root", {"ListRevisions", "revision"}: "2 1",
+	} {
+		var got []string
+		for token := ""; len(got) == 0 || token != "" && len(got) < 10; {
+			page := o.want("root", list[0], "{'pageSize':1,'pageToken':'"+token+"'}")
+			got, token = append(got, valueIn(page, list[1])), valueIn(page, "nextPageToken")
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: %v", list[0], got)
+		}
+	}
+}
+
+func TestANodeWithoutTokensTakesNoNewRule(t *testing.T) {
+	o := newOffice(t)
+	o.serve(func(c *Config) { c.NoRules = errors.New("set http.host") })
+	o.want("socket", "ApplyPolicy", releases)
+	o.want("socket", "ApplyPolicy", rulesOf())
+	o.want("socket", "ApplyPolicy", with(dry, rulesOf(officeRules)), "failed_precondition", "set http.host")
+}
+
+// formerCluster is a ledger of command version 4.
+func formerCluster(t *testing.T) meta.Ledger {
+	t.Helper()
+	check := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	store, err := kv.OpenMemory()
+	check(err)
+	state, err := meta.Open(store)
+	check(err)
+	first, err := proto.Marshal(&metav1.Entry{Format: 1, Commands: []*metav1.Command{{Kind: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{
+		ClusterId: "former", Epoch: "former", Incarnation: 1, Version: 4, Name: "former",
+	}}}}})
+	check(err)
+	_, err = state.Apply([]meta.LogEntry{{Index: 1, Term: 1, Data: first}})
+	check(errors.Join(err, state.Close()))
+	ledger, err := meta.NewSolo(store, func() int64 { return 1 })
+	check(err)
+	t.Cleanup(func() { check(errors.Join(ledger.Close(), store.Close())) })
+	return ledger
+}
+
+func TestAClusterThatMayStillGoBackSaysWhatToDo(t *testing.T) {
+	o := newOffice(t)
+	o.serve(func(c *Config) { c.Ledger = formerCluster(t) })
+	for method := range strings.FieldsSeq("ApplyPolicy CreateRobot RotateRobot RemoveRobot CreateToken RevokeSecret DisableSubject") {
+		o.want("socket", method, with(dry+",'name':'ci','user':'dev','subject':'user:dev'", releases), "failed_precondition", "pontoon cluster finalize")
+	}
+	o.want("socket", "GetPolicy", "", "initial")
+}

@@ -1,0 +1,284 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// office is the services with rules, asked in JSON by the socket or from afar.
+type office struct {
+	*rig
+	t        *testing.T
+	services http.Handler
+	ids      map[string]policy.Identity
+	// words fills in $digest, the manifest of pay/api:old, and $token, the id of the limited token.
+	words *strings.Replacer
+}
+
+// Authorize takes callers by their word.
+func (o *office) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
+	return o.ids[r.Header.Get("Who")], nil
+}
+
+const officeRules = `
+	{'name':'root','who':['user:root'],'role':'admin','repositories':['**']},
+	{'name':'audit','who':['user:auditor'],'role':'auditor','repositories':['**']},
+	{'name':'lead','who':['user:lead'],'role':'admin','repositories':['pay/**']},
+	{'name':'clerk','who':['user:clerk'],'role':'auditor','repositories':['pay/**']},
+	{'name':'dev','who':['group:pay'],'role':'developer','repositories':['pay/**']},
+	{'name':'ci','who':['robot:ci'],'role':'maintainer','repositories':['pay/**'],'tags':['dev-*']},
+	{'name':'hidden','who':['group:hidden','robot:hidden'],'role':'viewer','repositories':['hidden/**']}`
+
+func newOffice(t *testing.T) *office {
+	t.Helper()
+	o := &office{rig: snapshotRig(t), t: t, words: strings.NewReplacer(), ids: map[string]policy.Identity{
+		"anonymous": {Subject: policy.Anonymous}, "nameless": {}, "robot": {Subject: "robot:ci", Method: "robot"},
+		"bearer": {Subject: "user:root", Method: "htpasswd", Scopes: []policy.Access{}},
+	}}
+	for _, user := range officeUsers() {
+		o.ids[user] = policy.Identity{Name: "user:" + user, Subject: "user:" + user, Method: "htpasswd"}
+	}
+	o.serve(func(*Config) {})
+	o.put(t, "hidden/app", "h", nil, "", "old")
+	o.put(t, "pay/api", "v", nil, "", "v1")
+	d := o.put(t, "pay/api", "o", nil, "", "old")
+	o.want("socket", "ApplyPolicy", `{'endInitial':true,'sections':['groups','rules'],'policy':{
+		'groups':[{'name':'pay','members':['user:dev']},{'name':'hidden','members':['user:auditor']}],'rules':[`+officeRules+`]}}`, "'applied':true")
+	token := o.secret("root", "CreateToken", `{'role':'viewer','repositories':['pay/**']}`)
+	o.ids["token"] = policy.Identity{Subject: "user:root", Method: "personal", Secret: token.ID, Issued: token.GetCreated().GetIndex()}
+	o.words = strings.NewReplacer("$digest", d.String(), "$token", token.ID)
+	return o
+}
+
+func officeUsers() []string { return []string{"auditor", "clerk", "dev", "lead", "root"} }
+
+func (o *office) serve(change func(*Config)) {
+	c := Config{Ledger: o.ledger, Members: known{}, Membership: &o.crew, Trust: &o.crew, Collector: &o.gc, Backups: &o.saver, Users: officeUsers}
+	change(&c)
+	var err error
+	if o.services, err = New(c); err != nil {
+		o.t.Fatal(err)
+	}
+}
+
+// methods are those of all services that the .proto files have, by name.
+func methods() map[string]protoreflect.MethodDescriptor {
+	all := map[string]protoreflect.MethodDescriptor{}
+	protoregistry.GlobalFiles.RangeFilesByPackage("pontoon.admin.v1", func(f protoreflect.FileDescriptor) bool {
+		for i := range f.Services().Len() {
+			list := f.Services().Get(i).Methods()
+			for j := range list.Len() {
+				all[string(list.Get(j).Name())] = list.Get(j)
+			}
+		}
+		return true
+	})
+	return all
+}
+
+func procedure(m protoreflect.MethodDescriptor) string {
+	return fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
+}
+
+// ask makes a call. Request and answer are JSON with ' for ".
+func (o *office) ask(who, method, body string) string {
+	m, kind := methods()[method], "application/json"
+	if body = strings.ReplaceAll(o.words.Replace(cmp.Or(body, "{}")), "'", `"`); m.IsStreamingServer() {
+		body, kind = string([]byte{0, 0, 0, 0, byte(len(body))})+body, "application/connect+json"
+	}
+	ctx, h := o.t.Context(), Remote(o.services, o)
+	if who == "socket" {
+		ctx, h = withIdentity(ctx, policy.Identity{Name: "operator", Method: "socket"}), o.services
+	}
+	r, w := httptest.NewRequestWithContext(ctx, http.MethodPost, procedure(m), strings.NewReader(body)), httptest.NewRecorder()
+	r.Header = http.Header{"Content-Type": {kind}, "Who": {who}}
+	h.ServeHTTP(w, r)
+	if compact := new(bytes.Buffer); json.Compact(compact, w.Body.Bytes()) == nil {
+		w.Body = compact
+	}
+	return strings.ReplaceAll(w.Body.String(), `"`, "'")
+}
+
+// want makes a call whose answer must have each text, and lack those that begin with !. A refusal must be asked for by its code.
+func (o *office) want(who, method, body string, texts ...string) string {
+	o.t.Helper()
+	got := o.ask(who, method, body)
+	if code := codeIn(got); code != "" && !slices.Contains(texts, code) {
+		o.t.Fatalf("%s by %s: %s", method, who, got)
+	}
+	for _, text := range texts {
+		if bare, absent := strings.CutPrefix(text, "!"); strings.Contains(got, bare) == absent {
+			o.t.Errorf("%s by %s: expected %s in %s", method, who, text, got)
+		}
+	}
+	return got
+}
+
+func codeIn(answer string) string { return valueIn(answer, "code") }
+
+func valueIn(answer, key string) string {
+	_, rest, _ := strings.Cut(answer, "'"+key+"':'")
+	value, _, _ := strings.Cut(rest, "'")
+	return value
+}
+
+// secret makes a call that issues one, and answers the row that its text leads to.
+func (o *office) secret(who, method, body string) meta.SecretItem {
+	o.t.Helper()
+	got := o.want(who, method, body)
+	_, sum, _ := policy.ParseSecret(valueIn(got, "secret"))
+	s := meta.SecretItem{Subject: valueIn(got, "subject"), ID: meta.SecretID(sum)}
+	err := o.ledger.View(o.t.Context(), meta.Read{}, func(v *meta.View) (err error) {
+		s.Secret, err = v.Access().Secret(s.Subject, s.ID)
+		return err
+	})
+	if err != nil || s.Secret == nil {
+		o.t.Fatalf("%s has no row: %v", got, err)
+	}
+	return s
+}
+
+// permitted says who may make each call, beside the socket.
+func permitted() []struct{ methods, body, who string } {
+	const all, reviewers = "root auditor lead clerk dev token robot", "root auditor lead clerk"
+	return []struct{ methods, body, who string }{
+		{"GetStatus GetTrust ListMembers ListLocks GetCollection ListCycles PlanCycle ListSnapshots ListUsers", "", "root auditor"},
+		{"RemoveMember TransferLeadership FinalizeUpgrade RunCycle GiveUpRestore VerifyStore AdoptStore", "{'node':'n'}", "root"},
+		{"AcquireLock RenewLock ReleaseLock", "{'name':'l','ttl':'60s','force':true}", "root"},
+		{"SaveSnapshot ReadSnapshot CompleteSnapshot RetireSnapshot", "", "root"},
+		{"LeaveCluster", "", ""},
+		{"ListRepositories ListTokens", "", all},
+		{"ListTags ListManifests", "{'repository':'pay/api'}", all},
+		{"ListTags ListManifests ListGrants", "{'repository':'hidden/app'}", "root auditor"},
+		{"ListTags ListManifests ListGrants", "{'repository':'hidden/absent'}", "root auditor"},
+		{"RemoveTag RemoveManifest", "{'repository':'pay/api','tag':'old','digest':'$digest','preview':true}", "root lead"},
+		{"RemoveTag", "{'repository':'pay/api','tag':'dev-1'}", "root lead robot"},
+		{"RemoveTag", "{'repository':'pay/api','tag':'absent'}", "root lead"},
+		{"RemoveTag RemoveManifest RemoveRepository", "{'name':'no/such','repository':'no/such','tag':'old','digest':'$digest','preview':true}", "root"},
+		{"RemoveRepository", "{'name':'pay/api'}", "root lead"},
+		{"GetPolicy ListRevisions ListRobots ListGrants", "{'repository':'pay/api'}", reviewers},
+		{"CheckAccess", "{'verb':'pull','repository':'hidden/app'}", all},
+		{"CheckAccess", "{'subject':'user:dev','verb':'pull','repository':'pay/api'}", reviewers + " dev"},
+		{"CheckAccess", "{'subject':'anonymous','verb':'pull','repository':'hidden/app'}", "root auditor"},
+		{"ApplyPolicy", "{'sections':['protect'],'dryRun':true}", "root lead"},
+		{"CreateRobot", "{'name':'a','role':'viewer','repositories':['pay/a']}", "root lead"},
+		{"CreateRobot", "{'name':'b','role':'viewer','repositories':['hidden/a']}", "root"},
+		{"CreateToken", "", reviewers + " dev"},
+		{"CreateToken", "{'user':'dev'}", "dev"},
+		{"ListTokens", "{'user':'dev'}", "root auditor dev"},
+		{"RevokeSecret", "{'subject':'user:dev'}", "root dev"},
+		{"DisableSubject", "{'subject':'user:other'}", "root"},
+		{"RotateRobot RevokeSecret DisableSubject RemoveRobot", "{'name':'hidden','subject':'robot:hidden'}", "root"},
+		{"RotateRobot RevokeSecret DisableSubject RemoveRobot", "{'name':'absent','subject':'robot:absent'}", "root"},
+		{"RotateRobot RevokeSecret DisableSubject RemoveRobot", "{'name':'ci','subject':'robot:ci'}", "root lead"},
+	}
+}
+
+func TestEachMethodHasItsLine(t *testing.T) {
+	var tried []string
+	for _, line := range permitted() {
+		tried = append(tried, strings.Fields(line.methods)...)
+	}
+	for name, m := range methods() {
+		if _, ok := rights[procedure(m)]; !ok || !slices.Contains(tried, name) {
+			t.Errorf("%s needs a line in rights, and one in permitted", name)
+		}
+	}
+	if len(rights) != len(methods()) {
+		t.Errorf("%d lines for %d methods", len(rights), len(methods()))
+	}
+}
+
+func TestEachMethodIsForThoseWhoMay(t *testing.T) {
+	for _, who := range strings.Fields("socket root auditor lead clerk dev token robot anonymous nameless bearer") {
+		o := newOffice(t)
+		o.saver.refusal = meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_UNSPECIFIED, "nobody is here to finish a backup")
+		for _, line := range permitted() {
+			want := []string{"permission_denied"}
+			switch {
+			case who == "socket" || slices.Contains(strings.Fields(line.who), who):
+				want = []string{"", "not_found", "invalid_argument", "aborted"}
+			case who == "anonymous" || who == "nameless" || who == "bearer":
+				want = []string{"unauthenticated"}
+			}
+			for method := range strings.FieldsSeq(line.methods) {
+				if got := o.ask(who, method, line.body); !slices.Contains(want, codeIn(got)) {
+					t.Errorf("%s %s by %s: got %s, expected one of %q", method, line.body, who, got, want)
+				}
+			}
+		}
+	}
+}
+
+// meddler is a ledger at which something happens to each View, or before each command.
+type meddler struct {
+	meta.Ledger
+	view    func(*meta.View)
+	propose func()
+}
+
+func (m meddler) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+	return m.Ledger.View(ctx, read, func(v *meta.View) error {
+		if m.view != nil {
+			m.view(v)
+		}
+		return fn(v)
+	})
+}
+
+func (m meddler) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	if m.propose != nil {
+		m.propose()
+	}
+	return m.Ledger.Propose(ctx, c)
+}
+
+func TestNothingIsDoneFromAfarByAStaleStateOrAnEndedLogin(t *testing.T) {
+	o := newOffice(t)
+	each := func(code string) {
+		for _, line := range permitted() {
+			for _, method := range without(strings.Fields(line.methods), []string{"LeaveCluster"}) {
+				o.want("root", method, line.body, code)
+			}
+		}
+	}
+	o.want("root", "DisableSubject", "{'subject':'user:root'}", "locked yourself out")
+	each("unauthenticated")
+	o.want("socket", "DisableSubject", "{'subject':'user:root','enable':true}")
+	o.serve(func(c *Config) { c.Ledger = meddler{Ledger: c.Ledger, view: (*meta.View).MarkStale} })
+	each("unavailable")
+	o.want("socket", "ListRepositories", "", "pay/api")
+}
+
+func TestTheBodyOfAStrangerIsNotRead(t *testing.T) {
+	o, body, w := newOffice(t), strings.NewReader("{}"), httptest.NewRecorder()
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, procedure(methods()["ApplyPolicy"]), body)
+	r.Header.Set("Content-Type", "application/json")
+	Remote(o.services, o).ServeHTTP(w, r)
+	if w.Code != http.StatusUnauthorized || body.Len() != 2 || !strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic ") {
+		t.Errorf("got %d and %v, with %d bytes left", w.Code, w.Header(), body.Len())
+	}
+}
+
+func TestACommandSaysWhoAskedAndFromWhere(t *testing.T) {
+	o := newOffice(t)
+	o.want("root", "FinalizeUpgrade", "")
+	if by := o.crew.by; by.GetActor().GetSubject() != "user:root" || by.GetClientAddress() != "192.0.2.1:1234" {
+		t.Error(by)
+	}
+}

@@ -1,0 +1,165 @@
+// Package remote reaches the operators' API of a registry from another machine, with the login that docker or podman has for it.
+//
+// It promises that credentials go only to the host that they are stored for, and in the clear only on loopback: it follows no
+// redirect, and has no way to skip the check of a certificate. It stores no login and asks for no password.
+package remote
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/go-containerregistry/pkg/authn"
+)
+
+// Config says which registry is meant.
+type Config struct {
+	// Registry is HOST[:PORT], as docker login had it. Required. It may begin with https://, on loopback also with http://.
+	Registry string
+	// CA is a file of PEM certificates, which alone are trusted. Default: the system's, and those in CertDirs.
+	CA string
+	// CertDirs have a folder for each HOST[:PORT], as docker's certs.d has. Default: none; see CertDirs.
+	CertDirs []string
+}
+
+// Client sends calls to one registry: it is a connect.HTTPClient.
+type Client struct {
+	base           url.URL
+	http           *http.Client
+	user, password string
+}
+
+// openTime bounds a credential helper, which may ask for a passphrase; probeTime the look whether loopback speaks TLS.
+const (
+	openTime  = 2 * time.Minute
+	probeTime = 10 * time.Second
+)
+
+// Open reads credentials and certificates. The client keeps no connection, so there is nothing to close.
+func Open(ctx context.Context, c Config) (*Client, error) {
+	base, err := parse(c.Registry)
+	if err != nil {
+		return nil, err
+	}
+	secure, own, err := c.tls(base.Host)
+	if err != nil {
+		return nil, err
+	}
+	login, err := credentials(ctx, base.Host)
+	if err != nil {
+		return nil, err
+	}
+	if base.Scheme == "" {
+		if base.Scheme = "https"; !own && loopback(base) && speaksPlain(ctx, base.Host) {
+			base.Scheme = "http"
+		}
+	}
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.TLSClientConfig, transport.DisableKeepAlives = secure, true
+	transport.Protocols = new(http.Protocols)
+	transport.Protocols.SetHTTP1(true) // over HTTP/2 a node resets a stream that has had nothing to tell for http.idlebody
+	return &Client{base: *base, user: login.Username, password: login.Password, http: &http.Client{
+		Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}, nil
+}
+
+func parse(registry string) (*url.URL, error) {
+	if !strings.Contains(registry, "://") {
+		registry = "//" + registry
+	}
+	u, err := url.Parse(strings.TrimSuffix(registry, "/"))
+	switch {
+	case err != nil, u.Hostname() == "", *u != url.URL{Scheme: u.Scheme, Host: u.Host}, !slices.Contains([]string{"", "http", "https"}, u.Scheme):
+		return nil, errors.New("expected HOST or HOST:PORT, as docker login takes it") // what came may hold a password
+	case u.Scheme == "http" && !loopback(u):
+		return nil, errPlain
+	}
+	return u, nil
+}
+
+var errPlain = errors.New("no password is sent over plain HTTP beyond loopback: name the registry's https address, or use the socket of a node")
+
+func loopback(u *url.URL) bool {
+	address, _ := netip.ParseAddr(u.Hostname())
+	return u.Hostname() == "localhost" || address.IsLoopback()
+}
+
+// speaksPlain says whether a server answers TLS with something else.
+func speaksPlain(ctx context.Context, host string) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	defer cancel()
+	c, err := new(tls.Dialer).DialContext(ctx, "tcp", host)
+	if err == nil {
+		_ = c.Close() // it was only to see
+	}
+	return errors.As(err, new(tls.RecordHeaderError))
+}
+
+// registry is a host as an authn.Resource.
+type registry string
+
+func (r registry) String() string      { return string(r) }
+func (r registry) RegistryStr() string { return string(r) }
+
+// credentials asks docker's config.json and the helpers that it names; where there is no such file, podman's auth.json.
+func credentials(ctx context.Context, host string) (*authn.AuthConfig, error) {
+	ctx, cancel := context.WithTimeout(ctx, openTime)
+	defer cancel()
+	var login *authn.AuthConfig
+	done := make(chan error, 1)
+	go func() { // the library runs a helper without a context; one that hangs is left behind by a program that ends
+		found, err := authn.Resolve(ctx, authn.DefaultKeychain, registry(host))
+		if err == nil {
+			login, err = authn.Authorization(ctx, found)
+		}
+		done <- err
+	}()
+	var err error
+	select {
+	case err = <-done:
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("read docker's credentials for %s: %w", host, err)
+	case login.Username == "" || login.Password == "":
+		return nil, fmt.Errorf("no name and password are stored for %s: run `docker login %[1]s`", host)
+	}
+	return login, nil
+}
+
+// URL is what the paths of methods are appended to.
+func (c *Client) URL() string { return c.base.String() }
+
+// Do sends a call to a URL below c.URL, and says what to do where the operators' API is not what answers.
+func (c *Client) Do(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.SetBasicAuth(c.user, c.password)
+	res, err := c.http.Do(r)
+	switch {
+	case errors.Is(err, http.ErrSchemeMismatch):
+		return nil, fmt.Errorf("%s speaks no TLS, and %w", c.base.Host, errPlain)
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return nil, fmt.Errorf("%w: name the authority with --registry-ca, or put it in /etc/docker/certs.d/%s/ca.crt; "+
+			"`pontoon cluster ca` on a node prints the cluster's own", errors.Unwrap(err), c.base.Host)
+	case err != nil:
+		return nil, err
+	case res.StatusCode/100 == 3:
+		err = fmt.Errorf("%s redirects to %.200q, where its credentials are not sent: name that host", c.base.Host, res.Header.Get("Location"))
+	case res.StatusCode == http.StatusNotFound && !strings.HasPrefix(res.Header.Get("Content-Type"), "application/json"):
+		err = fmt.Errorf("%s has no operators' API for you: admin.allow of its nodes must hold your address, "+
+			"which a balancer must tell them by the PROXY protocol", c.base.Host)
+	default:
+		return res, nil
+	}
+	return nil, errors.Join(err, res.Body.Close())
+}
