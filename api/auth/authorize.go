@@ -121,7 +121,8 @@ func (a *Authenticator) admit(r *http.Request, l *login, asked []policy.Access) 
 // initialPatience is how long a door without rules waits for a fresh state. Its answers need no cluster.
 const initialPatience = 500 * time.Millisecond
 
-// consult takes a yes of this node's own state where somebody judges again. A no, and a bare login, need a fresh state.
+// consult takes a yes of this node's own state where somebody judges again. A no, and a bare login, need a fresh state,
+// or without a quorum the one that pulls fall back to.
 func (a *Authenticator) consult(r *http.Request, l *login, asked []policy.Access) error {
 	ctx, initial := r.Context(), false
 	own := a.local(func(v *meta.View) error {
@@ -137,14 +138,17 @@ func (a *Authenticator) consult(r *http.Request, l *login, asked []policy.Access
 		ctx, cancel = context.WithTimeout(ctx, initialPatience)
 		defer cancel()
 	}
-	writes := slices.ContainsFunc(asked, func(a policy.Access) bool { return a.Verb != policy.Pull })
-	err := a.cfg.Ledger.View(ctx, meta.Read{Content: !writes || l.Subject == policy.Anonymous}, func(v *meta.View) error {
+	err := a.cfg.Ledger.View(ctx, meta.Read{Content: !writes(asked) || l.Subject == policy.Anonymous}, func(v *meta.View) error {
 		return a.judge(v, r, l, asked)
 	})
 	if initial && meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE {
 		return own
 	}
 	return err
+}
+
+func writes(asked []policy.Access) bool {
+	return slices.ContainsFunc(asked, func(a policy.Access) bool { return a.Verb != policy.Pull })
 }
 
 // judge is all that one state says of a request.
@@ -160,6 +164,9 @@ func (a *Authenticator) judge(v *meta.View, r *http.Request, l *login, asked []p
 	if l.Secret != "" {
 		if l.row, err = access.Secret(l.Subject, l.Secret); err != nil {
 			return err
+		}
+		if l.row == nil && l.stale && (l.sum != nil || l.Issued > v.Index()) {
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node knew nothing of this login before")
 		}
 	}
 	if err := cmp.Or(l.confirmSecret(), a.confirmUser(l), l.confirmToken(v, r, asked)); err != nil {

@@ -74,15 +74,19 @@ func TestWithoutAQuorumPullsAreJudgedByWhatTheNodeKnew(t *testing.T) {
 	l := newLedger(t, someRules)
 	d := l.door(t, "n1")
 	l.alone = true
-	before, _ := l.State().Applied()
-	ann := d.bearer(basic("ann", "ann"))
+	g, _ := d.apply(at("GET", TokenPath+"?scope=repository:team/app:pull", basic("ann", "ann")))
+	ann := "Bearer " + g.Token
 	d.pulls(ann, "yes")
 	d.pulls("", "KIND_UNAUTHENTICATED")
 	d.says(at("PUT", "/v2/other/manifests/v1", basic("ann", "ann")), []policy.Access{{Repository: "other", Verb: policy.Push}}, "KIND_UNAVAILABLE")
 	l.doorOf(t, "n2", file(t, entry(t, "ann", "changed"))).pulls(ann, "has changed")
-	if after, _ := l.State().Applied(); after != before {
-		t.Error("a login waited for a write")
+	newer, _ := policy.NewSecret("robot:ci", [32]byte{})
+	d.pulls(basic("ci", newer), "KIND_UNAVAILABLE")
+	if _, w := d.apply(at("GET", TokenPath+"?scope=repository:team/app:push", basic("ann", "ann"))); w.Code != 503 {
+		t.Errorf("a token that would end within its push: %d", w.Code)
 	}
+	l.alone = false
+	d.pulls(ann, "without a quorum", "invalid_token")
 }
 
 func TestARobotsSecretAndItsTokensEndTogether(t *testing.T) {

@@ -44,8 +44,8 @@ type Key = struct {
 type claims struct {
 	jwt.Claims
 	Method string `json:"method"`
-	// Secret and Issued name a row. Line is the fingerprint of an htpasswd line, which has no row if the ledger took no
-	// write: such a token counts on the nodes whose file has that line.
+	// Secret and Issued name a row. Line is the fingerprint of an htpasswd line, which has no row if there was no
+	// quorum: nothing could revoke such a token, so it counts only until there is one.
 	Secret string `json:"secret,omitempty"`
 	Issued uint64 `json:"issued,omitempty,string"`
 	Line   string `json:"line,omitempty"`
@@ -178,6 +178,9 @@ func (l *login) confirmToken(v *meta.View, r *http.Request, asked []policy.Acces
 	}
 	if system, err := v.System(); err != nil || system.GetClusterId() != l.cluster {
 		return unauthenticated("the token is of another cluster")
+	}
+	if l.line != "" && l.Secret == "" && !v.Stale() && recordsLines(v) {
+		return unauthenticated("the token was given out without a quorum, and has ended now that there is one")
 	}
 	if !l.expired.IsZero() && !l.finishes(v, r) {
 		return unauthenticated("the token expired on %s", l.expired.UTC().Format(time.RFC3339))

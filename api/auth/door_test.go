@@ -80,6 +80,13 @@ func (l *ledger) View(ctx context.Context, read meta.Read, fn func(*meta.View) e
 	return l.Solo.View(ctx, read, fn)
 }
 
+func (l *ledger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	if l.alone {
+		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum")
+	}
+	return l.Solo.Propose(ctx, c)
+}
+
 // do commits a command that is given as text.
 func (l *ledger) do(text string, change ...func(*metav1.Command)) {
 	l.t.Helper()

@@ -64,11 +64,11 @@ func (a *Authenticator) grant(r *http.Request) (*grant, error) {
 	if err == nil {
 		err = a.admit(r, l, nil)
 	}
+	if err == nil && l.line != "" {
+		err = a.recordLine(r.Context(), l, scopes)
+	}
 	if err != nil {
 		return nil, err
-	}
-	if l.line != "" {
-		a.recordLine(r.Context(), l)
 	}
 	now := time.Now()
 	c := claims{Method: l.Method, Secret: l.Secret, Issued: l.Issued, Line: l.line, Scope: formatScopes(scopes), Claims: jwt.Claims{

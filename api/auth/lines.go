@@ -42,36 +42,43 @@ func (a *Authenticator) confirmUser(l *login) error {
 	return nil
 }
 
-// recordLine lets a login rest on the row of its line, which it writes if need be. Without a quorum the login stays as it is,
-// so that pulls by digest go on.
-func (a *Authenticator) recordLine(ctx context.Context, l *login) {
+// recordLine lets a login rest on the row of its line, which it writes if need be. Without a quorum a login for pulls does
+// without, so that pulls by digest go on.
+func (a *Authenticator) recordLine(ctx context.Context, l *login, scopes []policy.Access) error {
 	rules := false
 	look := func(v *meta.View) (err error) {
-		rules = v.Access().Rules().Policy().GetRevision() > 0 // else the cluster may not know the command
+		rules = recordsLines(v)
 		l.row, err = v.Access().Secret(l.Subject, l.line)
 		return err
 	}
 	err := a.local(look)
-	if err == nil && rules && !l.stale && !slices.Contains(l.row.GetNodes(), a.cfg.NodeID) {
+	if err == nil && rules && (l.row == nil || !l.stale && !slices.Contains(l.row.GetNodes(), a.cfg.NodeID)) {
 		note := &metav1.NotePassword{Subject: l.Subject, Id: l.line}
 		if err = a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: note}}); err == nil {
 			err = a.local(look)
 		}
-		if set := a.users.set(); set.lines[strings.TrimPrefix(l.Subject, policy.KindUser)] != l.line {
-			set.told.Store(false) // it changed meanwhile
+		if a.users.set().lines[strings.TrimPrefix(l.Subject, policy.KindUser)] != l.line {
+			a.users.again.Store(true) // it changed meanwhile
 		}
 	}
-	if err != nil {
-		a.cfg.Log.InfoContext(ctx, "a login was not recorded: its token may count only on nodes with the same htpasswd line", "user", l.Subject, "error", err)
-	}
-	if l.row != nil {
+	switch {
+	case l.row != nil:
 		l.Secret, l.Issued = l.line, l.row.GetCreated().GetIndex()
+	case err != nil && (!l.stale || writes(scopes)):
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "the login could not be recorded: %v", err)
 	}
+	return nil
 }
+
+// recordsLines says whether rules were ever applied: before that the cluster may not know the command.
+func recordsLines(v *meta.View) bool { return v.Access().Rules().Policy().GetRevision() > 0 }
 
 // revokeLines tells the ledger of the lines that have ended here, once for each reading of the file.
 func (a *Authenticator) revokeLines(ctx context.Context) error {
 	set := a.users.set()
+	if a.users.again.Swap(false) {
+		set.told.Store(false)
+	}
 	if set.told.Load() {
 		return nil
 	}

@@ -37,6 +37,8 @@ type passwords struct {
 	start   time.Time
 	// changed has a word once the file was read again.
 	changed chan struct{}
+	// again says that the ledger may have got a line since it was told of those that ended.
+	again atomic.Bool
 
 	mu   sync.Mutex // guards seen, and that one goroutine reads the file at a time
 	seen sighting

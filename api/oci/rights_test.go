@@ -101,9 +101,11 @@ func TestWhatTheCallerMayNotReadIsNeitherListedNorMounted(t *testing.T) {
 		t.Errorf("%s", p.body)
 	}
 	r.wantError(r.do("POST", "/v2/team/a/blobs/uploads/?from=secret&mount="+d, nil, "As", "user:admin"), 403, "DENIED")
-	for scope, status := range map[string]int{"team/other": 202, "team/a": 201, "": 201} {
+	for scope, status := range map[string]int{"team/other": 401, "team/a": 201, "": 201} {
 		r.want(r.do("POST", "/v2/team/b/blobs/uploads/?mount="+ours, nil, "As", "user:admin", "Scope", scope), status)
 	}
+	r.want(r.do("POST", "/v2/team/c/blobs/uploads/?from=team/a&mount="+ours, nil, "As", "user:admin", "Scope", "team/c"), 401)
+	r.want(r.do("POST", "/v2/team/c/blobs/uploads/?from=team/absent&mount="+ours, nil, "As", "user:admin", "Scope", "team/absent"), 202)
 }
 
 func TestARefusedMoveNamesTheRuleAndTheTag(t *testing.T) {

@@ -93,13 +93,13 @@ func (c uploader) mount() (done bool, err error) {
 	return true, c.empty(http.StatusCreated)
 }
 
-// mountSource answers a repository that has the blob and that the caller may
-// pull from: the one that was named, else any. Their token must be for that one, or for any.
+// mountSource answers a repository that has the blob and that the caller may pull from: the one that was named, else any. A
+// caller whose token alone is in the way is challenged to fetch another.
 func (c uploader) mountSource(d meta.Digest, from string) (source string, err error) {
-	anywhere := c.who.InScope(policy.Access{Verb: policy.Pull})
+	pull := func(repository string) policy.Access { return policy.Access{Repository: repository, Verb: policy.Pull} }
+	inScope := func(repository string) bool { return c.who.InScope(pull("")) || c.who.InScope(pull(repository)) }
 	readable := func(repository string) bool {
-		pull := policy.Access{Repository: repository, Verb: policy.Pull}
-		return (anywhere || c.who.InScope(pull)) && c.Access.Allows(c.who, pull)
+		return (from == "" || from == repository || inScope(repository)) && c.Access.Allows(c.who, pull(repository))
 	}
 	err = c.view(false, func(v *meta.View) error {
 		if from != "" && readable(from) {
@@ -113,6 +113,10 @@ func (c uploader) mountSource(d meta.Digest, from string) (source string, err er
 		source, err = v.MountSource(d, readable)
 		return err
 	})
+	if err == nil && !inScope(source) {
+		return "", meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_POLICY,
+			"authentication required: the token was not asked for with a scope for the source of this mount")
+	}
 	return source, err
 }
 
