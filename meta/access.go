@@ -91,7 +91,7 @@ func refused(rights policy.Rights, err error) error {
 // Repositories is View.Repositories for one caller: it reads only the ranges of names that their patterns begin with.
 func (a Access) Repositories(rights policy.Rights, after string, n int) (names []string, more bool, err error) {
 	last := afterName(oneRow(nil, rangeRepository), after)
-	for _, begin := range beginnings(rights.Patterns(policy.List)) {
+	for _, begin := range beginnings(rights.Listed()) {
 		prefix, low := append(oneRow(nil, rangeRepository), begin...), last
 		if !bytes.HasPrefix(last, prefix) {
 			if bytes.Compare(last, prefix) > 0 {

@@ -73,7 +73,7 @@ func (t accounts) needs(c *metav1.Command) error {
 	case *metav1.Command_RevokeSecret:
 		return t.mayRevoke(k.RevokeSecret)
 	case *metav1.Command_DisableSubject:
-		return t.manages(k.DisableSubject.GetSubject())
+		return t.mayDisable(k.DisableSubject)
 
 	case *metav1.Command_RemoveNode, *metav1.Command_RaiseVersion, *metav1.Command_RequestCycle, *metav1.Command_MarkLost,
 		*metav1.Command_AcquireLock, *metav1.Command_RenewLock, *metav1.Command_ReleaseLock,
@@ -96,12 +96,12 @@ func (t accounts) may(verb policy.Verb, repository string, tags ...string) error
 }
 
 // manages says the same whether or not the subject exists.
-func (t accounts) manages(subject string) error {
-	if t.rights.Allows(policy.Administer, t.rules.Reach(subject)...) {
+func (t accounts) manages(subject string, patterns []string) error {
+	if t.rights.Allows(policy.Administer, patterns...) {
 		return nil
 	}
 	return &policy.DeniedError{Message: t.rights.Subject() + " may not manage " + clip(subject) +
-		": that takes an admin of **, or for a robot an admin of all that it has rights on"}
+		": that takes an admin of **, or for a robot an admin of its first rights and of all that it has now"}
 }
 
 // inPerson says whether the actor is this user, with their password. A token that could make tokens would never expire.
@@ -112,7 +112,7 @@ func (t accounts) inPerson(subject string) bool {
 // mayIssue lets no admin make a user's token, with which they would act under that name.
 func (t accounts) mayIssue(subject string) error {
 	if !strings.HasPrefix(subject, policy.KindUser) {
-		return t.manages(subject)
+		return t.manages(subject, t.rules.Reach(subject))
 	}
 	if t.inPerson(subject) {
 		return nil
@@ -126,5 +126,18 @@ func (t accounts) mayRevoke(c *metav1.RevokeSecret) error {
 	if itself || t.inPerson(c.GetSubject()) {
 		return nil
 	}
-	return t.manages(c.GetSubject())
+	return t.manages(c.GetSubject(), t.rules.Owner(c.GetSubject()))
+}
+
+// mayDisable lets owners stop a robot whatever others have granted it. Letting it in again takes more.
+func (t accounts) mayDisable(c *metav1.DisableSubject) error {
+	subject, row := c.GetSubject(), &metav1.Disabled{}
+	if c.GetDisabled() {
+		return t.manages(subject, t.rules.Owner(subject))
+	}
+	err := t.manages(subject, t.rules.Reach(subject))
+	if err == nil && t.read(nameKey(nil, rangeDisabled, subject), row) && row.GetFromAbove() && !t.rights.Allows(policy.Administer, policy.Everything) {
+		return &policy.DeniedError{Message: subject + " was disabled by an admin of **, and only such a one enables it"}
+	}
+	return err
 }

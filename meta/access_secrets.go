@@ -231,15 +231,19 @@ func (t accounts) revoke(secrets ...SecretItem) (n int64) {
 
 func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, error) {
 	subject := c.GetSubject()
-	if err := t.known(subject); err != nil || t.has(nameKey(nil, rangeDisabled, subject)) == c.GetDisabled() {
+	if err := t.known(subject); err != nil {
 		return nil, err
+	}
+	row, above := &metav1.Disabled{}, t.rights.Allows(policy.Administer, policy.Everything)
+	if is := t.read(nameKey(nil, rangeDisabled, subject), row); is == c.GetDisabled() && (!is || !above || row.GetFromAbove()) {
+		return nil, nil
 	}
 	if !c.GetDisabled() {
 		t.del(nameKey(nil, rangeDisabled, subject))
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_ENABLE_SUBJECT, Subject: subject})
 		return nil, nil
 	}
-	t.put(nameKey(nil, rangeDisabled, subject), &metav1.Disabled{Since: t.stamp()})
+	t.put(nameKey(nil, rangeDisabled, subject), &metav1.Disabled{Since: t.stamp(), FromAbove: above})
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_DISABLE_SUBJECT, Subject: subject})
 	if t.rules.Robot(subject) == nil {
 		t.revoke(t.secretsOf(subject)...)

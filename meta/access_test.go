@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -18,48 +17,49 @@ import (
 
 // What stories say of access. "as=user:ann" is who asks, "with=word" their secret, "ip=" their address. "rule", "protect" and
 // "robot" put one entry into the policy, or with "gone" take it out. The tag @m.sig is the fallback tag of @m.
-func init() {
-	maps.Copy(storyCommands, map[string]func(*metav1.Command, args){
-		"rule": func(c *metav1.Command, a args) {
-			p := a.apply(c, policy.SectionRules)
-			p.Rules = withEntry(a, p.Rules, &metav1.Rule{Name: a.str("name"), Who: a.list("who"), Role: a.str("role"), Repositories: a.list("repos"), Tags: a.list("tags")})
-		},
-		"protect": func(c *metav1.Command, a args) {
-			p := a.apply(c, policy.SectionProtect)
-			p.Protections = withEntry(a, p.Protections, &metav1.Protection{Name: a.str("name"), Repositories: a.list("repos"), Tags: a.list("tags"), Move: a.list("move"), Delete: a.list("delete")})
-		},
-		"robot": func(c *metav1.Command, a args) {
-			p := a.apply(c, policy.SectionRobots)
-			p.Robots = withEntry(a, p.Robots, &metav1.Robot{Name: a.str("name"), From: a.list("ranges")})
-		},
-		"issue": func(c *metav1.Command, a args) {
-			sum := sha256.Sum256([]byte(a.str("secret")))
-			s := &metav1.Secret{Sha256: sum[:], Expires: a.dur("expires")}
-			if a.flag("role") {
-				s.Limit = &metav1.Limit{Role: a.str("role"), Repositories: a.list("repos")}
-			}
-			a.secret("secret")
-			c.Kind = &metav1.Command_IssueSecret{IssueSecret: &metav1.IssueSecret{Subject: a.str("to"), Secret: s, OthersExpire: a.dur("overlap"), RevokeOthers: a.flag("alone")}}
-		},
-		"revoke": func(c *metav1.Command, a args) {
-			c.Kind = &metav1.Command_RevokeSecret{RevokeSecret: &metav1.RevokeSecret{Subject: a.str("of"), Id: a.secret("secret")}}
-		},
-		"disable": func(c *metav1.Command, a args) {
-			c.Kind = &metav1.Command_DisableSubject{DisableSubject: &metav1.DisableSubject{Subject: a.str("who"), Disabled: !a.flag("not")}}
-		},
-		"password": func(c *metav1.Command, a args) {
-			c.Kind = &metav1.Command_NotePassword{NotePassword: &metav1.NotePassword{Subject: a.str("of"), Id: a.secret("secret")}}
-		},
-		"used": func(c *metav1.Command, a args) {
-			c.Kind = &metav1.Command_NoteUses{NoteUses: &metav1.NoteUses{Secrets: []*metav1.SecretName{{Subject: a.str("of"), Id: a.secret("secret")}}}}
-		},
-	})
-	storyViews["may?"] = func(v *View, a args) (string, error) {
+var accessCommands = map[string]func(*metav1.Command, args){
+	"rule": func(c *metav1.Command, a args) {
+		p := a.apply(c, policy.SectionRules)
+		p.Rules = withEntry(a, p.Rules, &metav1.Rule{Name: a.str("name"), Who: a.list("who"), Role: a.str("role"), Repositories: a.list("repos"), Tags: a.list("tags")})
+	},
+	"protect": func(c *metav1.Command, a args) {
+		p := a.apply(c, policy.SectionProtect)
+		p.Protections = withEntry(a, p.Protections, &metav1.Protection{Name: a.str("name"), Repositories: a.list("repos"), Tags: a.list("tags"), Move: a.list("move"), Delete: a.list("delete")})
+	},
+	"robot": func(c *metav1.Command, a args) {
+		p := a.apply(c, policy.SectionRobots)
+		p.Robots = withEntry(a, p.Robots, &metav1.Robot{Name: a.str("name"), From: a.list("ranges")})
+	},
+	"issue": func(c *metav1.Command, a args) {
+		sum := sha256.Sum256([]byte(a.str("secret")))
+		s := &metav1.Secret{Sha256: sum[:], Expires: a.dur("expires")}
+		if a.flag("role") {
+			s.Limit = &metav1.Limit{Role: a.str("role"), Repositories: a.list("repos")}
+		}
+		a.secret("secret")
+		c.Kind = &metav1.Command_IssueSecret{IssueSecret: &metav1.IssueSecret{Subject: a.str("to"), Secret: s, OthersExpire: a.dur("overlap"), RevokeOthers: a.flag("alone")}}
+	},
+	"revoke": func(c *metav1.Command, a args) {
+		c.Kind = &metav1.Command_RevokeSecret{RevokeSecret: &metav1.RevokeSecret{Subject: a.str("of"), Id: a.secret("secret")}}
+	},
+	"disable": func(c *metav1.Command, a args) {
+		c.Kind = &metav1.Command_DisableSubject{DisableSubject: &metav1.DisableSubject{Subject: a.str("who"), Disabled: !a.flag("not")}}
+	},
+	"password": func(c *metav1.Command, a args) {
+		c.Kind = &metav1.Command_NotePassword{NotePassword: &metav1.NotePassword{Subject: a.str("of"), Id: a.secret("secret")}}
+	},
+	"used": func(c *metav1.Command, a args) {
+		c.Kind = &metav1.Command_NoteUses{NoteUses: &metav1.NoteUses{Secrets: []*metav1.SecretName{{Subject: a.str("of"), Id: a.secret("secret")}}}}
+	},
+}
+
+var accessViews = map[string]func(*View, args) (string, error){
+	"may?": func(v *View, a args) (string, error) {
 		return "yes", v.Access().Judge(a.identity(), policy.Access{Repository: a.str("repo"), Verb: policy.Verb(cmp.Or(a.str("verb"), "pull"))})
-	}
-	storyViews["removable?"] = func(v *View, a args) (string, error) {
+	},
+	"removable?": func(v *View, a args) (string, error) {
 		return fmt.Sprint("yes at ", v.Index()), v.Access().Guard(v.rules.For(a.identity(), nil), a.str("repo")).DropRepository()
-	}
+	},
 }
 
 // apply makes c a change of one section, and answers its policy: a copy of the present one.

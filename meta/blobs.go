@@ -91,15 +91,15 @@ func (t *txn) deleteBlob(c *metav1.DeleteBlob) (*metav1.Result, error) {
 	if blob == nil {
 		return nil, noBlob(repository, d)
 	}
-	if err := t.guard(repository).dropBlob(d); err != nil {
-		return nil, err
-	}
 	self := t.manifest(repository, d).GetLarge()
 	if users := t.demanding(repository, d, namesBound); len(users) > 0 && (self || !t.settings().GetSparseImages()) {
 		refusal := Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_BLOB,
 			"blob %s: manifests of repository %s need it; delete them first", d, repository)
 		refusal.Names = digestNames(users)
 		return nil, refusal
+	}
+	if err := t.guard(repository).dropBlob(d); err != nil {
+		return nil, err
 	}
 	t.moveLinks(rangeReference, rangeAbsent, repository, d)
 	t.dropGrace(repository, d)

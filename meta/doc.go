@@ -52,5 +52,5 @@
 //	N4  Who somebody is: the door proves passwords and signatures, and Apply believes the envelope.
 //	N5  A bound on one command's cost by the number of manifests that name one
 //	    absent blob, of tags that name one deleted manifest, or of repositories that one
-//	    unneeded blob was pushed to: all are changed in one step. Nor by the tags and indexes above what is deleted: all are judged.
+//	    unneeded blob was pushed to: all are changed in one step.
 package meta

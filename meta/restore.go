@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -253,11 +252,6 @@ func (r *restorer) tombstones(newest *rows, rules *policy.Rules) {
 		d := newest.tag(repository, tag).GetDigest()
 		r.put(tombstoneKey(repository, tag), &metav1.Tombstone{Digest: d, MediaType: newest.manifest(repository, Digest(d)).GetMediaType()})
 	})
-}
-
-// pinned says whether moving a tag is protected.
-func pinned(rules *policy.Rules, repository, tag string) bool {
-	return slices.ContainsFunc(rules.Protections(repository, tag), func(p *metav1.Protection) bool { return len(p.GetMove()) > 0 })
 }
 
 // begin names the new cluster, at its first index. Everything else is written by now.

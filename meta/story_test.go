@@ -376,6 +376,9 @@ func (s *teller) command(line string) *metav1.Command {
 	}
 	make, ok := storyCommands[name]
 	if !ok {
+		make, ok = accessCommands[name]
+	}
+	if !ok {
 		s.t.Fatalf("unknown command %q", line)
 	}
 	make(c, a)
@@ -593,6 +596,9 @@ func (s *teller) look(line string) (string, bool) {
 		return fmt.Sprintf("the clock is at %s\n", time.Duration(s.clock)), true
 	}
 	fn, ok := storyViews[name]
+	if !ok {
+		fn, ok = accessViews[name]
+	}
 	if !ok {
 		return "", false
 	}

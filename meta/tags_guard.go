@@ -11,8 +11,8 @@ import (
 )
 
 // Guard judges what a change in one repository would do to its tags (M10): rules must allow the caller each tag that is
-// touched, and no protection may be against it. Apply asks it, and so do previews. Each method answers nil, KIND_DENIED, or
-// KIND_IMMUTABLE with the protection and the tag as Names. It is valid as long as its View.
+// touched, and no protection may be against it. Apply asks it, and so do previews. Each method answers nil, KIND_DENIED,
+// KIND_TOO_LARGE, or KIND_IMMUTABLE with the protection and the tag as Names. It is valid as long as its View.
 type Guard struct {
 	access     Access
 	rights     policy.Rights
@@ -50,7 +50,7 @@ func (g Guard) SetTag(tag string, d Digest) error {
 		(Digest(was.GetDigest()) != d || was.GetMediaType() != r.manifest(g.repository, d).GetMediaType()):
 		return g.walk(policy.Move, tag, nil, fmt.Sprintf("it was %s until it was deleted", Digest(was.GetDigest())))
 	case subjectOfTag(tag) != "":
-		return g.walk(policy.Sign, "", []Digest{subjectOfTag(tag)}, signs(tag))
+		return g.walk(policy.Sign, tag, nil, "")
 	}
 	return g.walk(policy.Create, tag, nil, "")
 }
@@ -58,7 +58,7 @@ func (g Guard) SetTag(tag string, d Digest) error {
 // DropTag judges deleting a tag.
 func (g Guard) DropTag(tag string) error { return g.walk(policy.Drop, tag, nil, "") }
 
-// DropManifest judges deleting a manifest, by its tags and by those of all indexes above it.
+// DropManifest judges deleting a manifest, by its tags, those of all indexes above it, and those of its subject.
 func (g Guard) DropManifest(d Digest) error {
 	return g.walk(policy.Drop, "", []Digest{d}, "it needs manifest "+d.String())
 }
@@ -97,52 +97,94 @@ func (g Guard) judgedAt(index uint64, row *metav1.Repository) error {
 	return nil
 }
 
-// walk judges an act on a tag, if one is given, and on all tags that need one of the manifests. A fallback tag leads on to the
-// tags of its subject. why is added to a refusal.
+// maxWalk bounds the manifests and tags that one judgement looks at: all writes wait for it.
+const maxWalk = 10_000
+
+// walk judges an act on a tag, if one is given, and on all tags that need one of the manifests. A referrer and a fallback tag
+// lead on to the tags of their subject. why is added to a refusal.
 func (g Guard) walk(act policy.Act, tag string, manifests []Digest, why string) error {
 	if g.free(act) {
 		return nil
 	}
-	access := policy.Access{Repository: g.repository, Verb: act.Verb()}
-	judge := func(tag string) error {
-		if subject := subjectOfTag(tag); subject != "" {
-			manifests, why = append(manifests, subject), signs(tag)
-			return g.rights.Unprotected(g.repository, tag, act)
-		}
-		return cmp.Or(g.rights.Judge(access, tag), g.rights.Unprotected(g.repository, tag, act))
-	}
-	err := g.rights.Judge(access, "")
+	w := &walker{Guard: g, act: act, asked: policy.Access{Repository: g.repository, Verb: act.Verb()}, manifests: manifests, why: why}
+	err := g.rights.Judge(w.asked, "")
 	if err != nil {
 		return refused(g.rights, err)
 	}
 	if tag != "" {
-		err = judge(tag)
+		err = w.tag(tag)
 	}
-	for i, seen := 0, map[Digest]bool{}; i < len(manifests) && err == nil; i++ {
-		d := manifests[i]
-		if seen[d] {
-			continue
+	for i, seen := 0, map[Digest]bool{}; i < len(w.manifests) && err == nil; i++ {
+		if d := w.manifests[i]; !seen[d] {
+			seen[d], err = true, w.manifest(d)
 		}
-		seen[d] = true
-		for _, tag := range g.access.r.tagsOf(g.repository, d, -1) {
-			if err = judge(tag); err != nil {
-				break
-			}
+		if err == nil && len(w.manifests)+w.tags > maxWalk {
+			return tooLarge(metav1.Noun_NOUN_TAG, "more than %d tags and manifests depend on this, too many to judge at once: delete them first", maxWalk)
 		}
-		manifests = append(manifests, g.digests(inRepository(nil, rangeChild, g.repository, d))...)
 	}
-	if err != nil && why != "" {
-		err = fmt.Errorf("%w (%s)", err, why)
+	if subject := subjectOfTag(tag); err == nil && subject != "" && w.tags == 0 {
+		err = w.untagged(tag, subject)
+	}
+	if err != nil && w.why != "" {
+		err = fmt.Errorf("%w (%s)", err, w.why)
 	}
 	return cmp.Or(g.access.r.err, refused(g.rights, err))
 }
 
-// digests are those that follow a prefix in the keys under it.
+// walker is one walk under way.
+type walker struct {
+	Guard
+	act   policy.Act
+	asked policy.Access
+	// manifests were met so far, and so many tags that are no fallback.
+	manifests []Digest
+	tags      int
+	why       string
+}
+
+func (w *walker) tag(tag string) error {
+	subject := subjectOfTag(tag)
+	if subject == "" {
+		w.tags++
+		return cmp.Or(w.rights.Judge(w.asked, tag), w.rights.Unprotected(w.repository, tag, w.act))
+	}
+	w.manifests, w.why = append(w.manifests, subject), signs(tag)
+	if w.act == policy.Sign { // this tag itself is only made
+		return nil
+	}
+	return w.rights.Unprotected(w.repository, tag, w.act)
+}
+
+func (w *walker) manifest(d Digest) error {
+	for _, tag := range w.access.r.tagsOf(w.repository, d, maxWalk) {
+		if err := w.tag(tag); err != nil {
+			return err
+		}
+	}
+	if subject := w.access.r.manifest(w.repository, d).GetSubject(); len(subject) > 0 {
+		w.manifests, w.why = append(w.manifests, Digest(subject)), d.String()+" is attached to an image, and goes by the tags of that image"
+	}
+	w.manifests = append(w.manifests, w.digests(inRepository(nil, rangeChild, w.repository, d))...)
+	return nil
+}
+
+// untagged judges the fallback tag of an image that has no tag, and may become a release. Who may write only some tags signs
+// such an image if they pushed it, and clears away the signatures of one that is gone.
+func (w *walker) untagged(tag string, subject Digest) error {
+	row := w.access.r.manifest(w.repository, subject)
+	if row.GetPushed().GetActor() == w.rights.Subject() || row == nil && w.act == policy.Drop {
+		return nil
+	}
+	w.why = "the image that it belongs to has no tag, and somebody else pushed it, or nobody"
+	return w.rights.Judge(w.asked, tag)
+}
+
+// digests are those that follow a prefix in the keys under it, up to one more than a walk takes.
 func (g Guard) digests(prefix []byte) (out []Digest) {
 	g.access.r.scan(prefix, nil, func(k, _ []byte) bool {
 		d, _ := cutDigest(k[len(prefix):])
 		out = append(out, d)
-		return true
+		return len(out) <= maxWalk
 	})
 	return out
 }
@@ -170,9 +212,14 @@ func tombstoneKey(repository, tag string) []byte {
 	return addName(nameKey(nil, rangeTombstone, repository), tag)
 }
 
+// pinned says whether moving a tag is protected.
+func pinned(rules *policy.Rules, repository, tag string) bool {
+	return slices.ContainsFunc(rules.Protections(repository, tag), func(p *metav1.Protection) bool { return len(p.GetMove()) > 0 })
+}
+
 // bury remembers what a deleted tag named, if moving it is protected. The row outlives the repository.
 func (t *change) bury(repository, tag string, d Digest) {
-	if slices.ContainsFunc(t.rules.Protections(repository, tag), func(p *metav1.Protection) bool { return len(p.GetMove()) > 0 }) {
+	if pinned(t.rules, repository, tag) {
 		t.put(tombstoneKey(repository, tag), &metav1.Tombstone{Digest: d.Bytes(), MediaType: t.manifest(repository, d).GetMediaType()})
 	}
 }

@@ -149,3 +149,20 @@ func TestNoInterleavingGetsRoundAProtectedTag(t *testing.T) {
 		}
 	}
 }
+
+func TestAJudgementOfTagsIsBounded(t *testing.T) {
+	t.Parallel()
+	s := newTeller(t)
+	s.must("init version=5\nterm n=1")
+	for i := range maxWalk / MaxTags {
+		tags := make([]string, MaxTags)
+		for j := range tags {
+			tags[j] = fmt.Sprint("t", i, "-", j)
+		}
+		s.must("put repo=r digest=@m tags=" + strings.Join(tags, ","))
+	}
+	s.must("put repo=r digest=@m tags=v1\nprotect name=p repos=r tags=v* move=nobody")
+	if out := s.tell([]string{"put repo=r digest=@m media=other"}); !strings.HasPrefix(out, "too_large") {
+		t.Errorf("with a protected tag behind %d others: %s", maxWalk, out)
+	}
+}

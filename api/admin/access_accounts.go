@@ -172,7 +172,7 @@ func (v sight) page(req paged, kind string, subjects []string, each func(subject
 
 // sees says whether the caller may know which secrets a subject has.
 func (v sight) sees(subject string) bool {
-	return subject == v.id.Subject || v.rights.Allows(policy.Review, v.rules().Reach(subject)...)
+	return subject == v.id.Subject || v.rights.Allows(policy.Review, v.rules().Owner(subject)...)
 }
 
 func (a *access) ListRobots(ctx context.Context, req *adminv1.ListRobotsRequest) (*adminv1.ListRobotsResponse, error) {

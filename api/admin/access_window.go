@@ -51,11 +51,11 @@ func componentsOverlap(a, b string) bool {
 }
 
 // show answers a policy as a file has it: the rules and protections that touch the window, the groups that these name, and
-// the robots that have rights inside it alone.
+// the robots that belong to it.
 func (w window) show(p *metav1.Policy) *metav1.Policy {
 	out := &metav1.Policy{
 		Revision: p.GetRevision(), Applied: p.GetApplied(), Groups: p.GetGroups(), Rules: p.GetRules(), Protections: ownerless(p.GetProtections()),
-		Robots: filter(p.GetRobots(), func(r *metav1.Robot) bool { return !r.GetRetired() }),
+		Robots: ownerless(filter(p.GetRobots(), func(r *metav1.Robot) bool { return !r.GetRetired() })),
 	}
 	if w.whole {
 		return out
@@ -69,16 +69,17 @@ func (w window) show(p *metav1.Policy) *metav1.Policy {
 		return found
 	})
 	out.Robots = filter(out.GetRobots(), func(r *metav1.Robot) bool {
-		return !slices.ContainsFunc(rules.Reach(policy.KindRobot+r.GetName()), func(p string) bool { return !policy.Covers(w.patterns, p) })
+		return !slices.ContainsFunc(rules.Owner(policy.KindRobot+r.GetName()), func(p string) bool { return !policy.Covers(w.patterns, p) })
 	})
 	return out
 }
 
-func ownerless(protections []*metav1.Protection) (out []*metav1.Protection) {
-	for _, p := range protections {
-		p = proto.CloneOf(p)
-		p.Owner = nil
-		out = append(out, p)
+// ownerless copies protections or robots without the owner, which Apply sets and no file has.
+func ownerless[T proto.Message](entries []T) (out []T) {
+	for _, e := range entries {
+		e = proto.CloneOf(e)
+		e.ProtoReflect().Clear(e.ProtoReflect().Descriptor().Fields().ByName("owner"))
+		out = append(out, e)
 	}
 	return out
 }

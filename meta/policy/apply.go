@@ -44,7 +44,7 @@ func (r Rights) Apply(c *metav1.ApplyPolicy) (*metav1.Policy, error) {
 		return nil, faults[0]
 	}
 	old := r.rules.policy
-	e := editor{Rights: r, change: proto.CloneOf(c), mine: map[string][]string{}, administers: map[string]bool{}, next: &metav1.Policy{
+	e := editor{Rights: r, change: proto.CloneOf(c), mine: map[string][]string{}, wider: map[string]string{}, next: &metav1.Policy{
 		Groups: old.GetGroups(), Rules: old.GetRules(), Protections: old.GetProtections(), Revision: old.GetRevision(), Applied: old.GetApplied(),
 	}}
 	for _, step := range []func() error{e.sections, e.gather, e.groups, e.grants, e.protections, e.robots, e.matchSomebody} {
@@ -59,6 +59,25 @@ func checkSize(p *metav1.Policy) error {
 	if n := proto.Size(p); n > MaxPolicy {
 		return fmt.Errorf("the rules take %d bytes, at most %d are accepted: join rules with groups and patterns", n, MaxPolicy)
 	}
+	return cmp.Or(checkProjects("rules", p.GetRules(), maxGranting), checkProjects("protections", p.GetProtections(), maxProtecting))
+}
+
+// checkProjects bounds the patterns that one tag may be compared with.
+func checkProjects[T interface {
+	GetRepositories() []string
+	GetTags() []string
+}](what string, entries []T, most int) error {
+	patterns := map[string]int{}
+	for _, e := range entries {
+		for _, p := range e.GetRepositories() {
+			patterns[project(p)]++
+		}
+		for _, name := range projects(e.GetRepositories()) {
+			if patterns[name] += len(e.GetTags()); patterns[name] > most {
+				return fmt.Errorf("the %s of %.80q have more than %d patterns of repositories and tags, which is the most: join patterns with *", what, name, most)
+			}
+		}
+	}
 	return nil
 }
 
@@ -67,9 +86,9 @@ type editor struct {
 	Rights
 	change *metav1.ApplyPolicy
 	next   *metav1.Policy
-	// mine are the patterns that the caller administers, by project; administers remembers what they cover.
-	mine        map[string][]string
-	administers map[string]bool
+	// mine are the patterns that the caller administers, by project; wider remembers the widest that covers a pattern.
+	mine  map[string][]string
+	wider map[string]string
 }
 
 func (e editor) given(section string) bool { return slices.Contains(e.change.GetSections(), section) }
@@ -106,17 +125,23 @@ func (e editor) gather() error {
 	return nil
 }
 
+// covering answers the widest of the caller's patterns that covers one; empty if none does.
+func (e editor) covering(pattern string) string {
+	widest, known := e.wider[pattern]
+	if !known {
+		for _, mine := range slices.Concat(e.mine[project(pattern)], e.mine[Everything]) {
+			if covers(mine, cmp.Or(widest, pattern)) {
+				widest = mine
+			}
+		}
+		e.wider[pattern] = widest
+	}
+	return widest
+}
+
 // inside says whether the caller administers all the patterns.
 func (e editor) inside(patterns []string) bool {
-	for _, p := range patterns {
-		if _, known := e.administers[p]; !known {
-			e.administers[p] = len(e.mine[Everything]) > 0 || Covers(e.mine[project(p)], p)
-		}
-		if !e.administers[p] {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(patterns, func(p string) bool { return e.covering(p) == "" })
 }
 
 // demand refuses the change of an entry that reaches beyond what the caller administers.
@@ -189,12 +214,7 @@ func (e editor) protections() (err error) {
 // widest replaces each pattern by the widest of the caller's that covers it, if one does.
 func (e editor) widest(patterns []string) (out []string) {
 	for _, p := range patterns {
-		for _, wider := range slices.Concat(e.mine[project(p)], e.mine[Everything]) {
-			if covers(wider, p) {
-				p = wider
-			}
-		}
-		out = append(out, p)
+		out = append(out, cmp.Or(e.covering(p), p))
 	}
 	return sortedSet(out)
 }

@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -33,9 +32,17 @@ func (e editor) robots() error {
 		return err
 	}
 	for _, robot := range inOrder(robots) {
-		if err := e.mayChange(robot, after); err != nil {
+		if was := e.rules.robots[robot.GetName()]; was != nil && !proto.Equal(was, robot) {
+			if err := e.demand(SectionRobots, was.GetName(), e.rules.Reach(KindRobot+was.GetName())); err != nil {
+				return err
+			}
+		}
+		if err := e.house(robot, after); err != nil {
 			return err
 		}
+	}
+	if err := e.grantsToOwn(after); err != nil {
+		return err
 	}
 	for _, name := range e.change.GetForgetRobots() {
 		if err := e.demand(SectionRobots, name, after.Reach(KindRobot+name)); err != nil {
@@ -84,14 +91,14 @@ func (e editor) namedRobots(after *Rules) (map[string]*metav1.Robot, error) {
 		if was.GetRetired() || !listed && (after.names(subject) || !e.rules.names(subject)) {
 			continue
 		}
-		if reach := e.rules.Reach(subject); e.inside(reach) {
-			robots[name] = active(name, was)
-			robots[name].Retired, robots[name].Owner = true, reach
+		if e.inside(e.rules.Reach(subject)) {
+			robots[name] = e.active(name, was)
+			robots[name].Retired = true
 		}
 	}
 	for _, robot := range e.change.GetPolicy().GetRobots() {
 		if listed && !robot.GetRetired() {
-			robots[robot.GetName()] = active(robot.GetName(), robot)
+			robots[robot.GetName()] = e.active(robot.GetName(), robot)
 		}
 	}
 	named := slices.AppendSeq(slices.AppendSeq(slices.Collect(maps.Keys(after.rules)), maps.Keys(after.groups)), maps.Keys(after.exempting))
@@ -103,28 +110,73 @@ func (e editor) namedRobots(after *Rules) (map[string]*metav1.Robot, error) {
 		if listed {
 			return nil, &InvalidError{SectionRobots, name, -1, errors.New("it is not listed, but a rule, group or protection names it")}
 		}
-		robots[name] = active(name, robots[name])
+		robots[name] = e.active(name, robots[name])
 	}
 	return robots, nil
 }
 
 // active is a robot with what its admin said of it.
-func active(name string, as *metav1.Robot) *metav1.Robot {
-	return &metav1.Robot{Name: name, Description: as.GetDescription(), From: as.GetFrom()}
+func (e editor) active(name string, as *metav1.Robot) *metav1.Robot {
+	return &metav1.Robot{Name: name, Description: as.GetDescription(), From: as.GetFrom(), Owner: e.rules.robots[name].GetOwner()}
 }
 
-// mayChange refuses to make or change a robot that is not the caller's, and to make it theirs by granting it something.
-func (e editor) mayChange(robot *metav1.Robot, after *Rules) error {
-	if e.inside([]string{Everything}) {
+// house gives a robot its owner, with its first rights. Nobody gets a robot that is there by granting it something.
+func (e editor) house(robot *metav1.Robot, after *Rules) error {
+	name := robot.GetName()
+	if len(robot.GetOwner()) > 0 {
 		return nil
 	}
-	name, subject := robot.GetName(), KindRobot+robot.GetName()
-	was, reach := e.rules.Robot(subject), after.Reach(subject)
+	isNew, all, owner := e.rules.robots[name] == nil, e.inside([]string{Everything}), sortedSet(after.granted(KindRobot+name))
 	switch {
-	case was == nil:
-		return e.demand(SectionRobots, name, reach)
-	case !proto.Equal(was, robot), e.inside(reach), e.inside(e.rules.Reach(subject)):
-		return cmp.Or(e.demand(SectionRobots, name, e.rules.Reach(subject)), e.demand(SectionRobots, name, reach))
+	case isNew && !all:
+		owner = e.widest(owner)
+	case len(owner) > 0 && !all:
+		owner = []string{Everything}
+	}
+	after.robots[name] = proto.CloneOf(robot)
+	after.robots[name].Owner = shortened(owner)
+	if isNew {
+		return e.demand(SectionRobots, name, after.Reach(KindRobot+name))
 	}
 	return nil
+}
+
+// shortened covers many patterns by few, since each robot has a copy: by their projects, or by Everything.
+func shortened(patterns []string) []string {
+	const few = 10
+	if len(patterns) <= few {
+		return patterns
+	}
+	for i, p := range patterns {
+		if strings.Contains(p, "/") {
+			patterns[i] = project(p) + "/**"
+		}
+	}
+	if patterns = sortedSet(patterns); len(patterns) > few {
+		return []string{Everything}
+	}
+	return patterns
+}
+
+// grantsToOwn refuses a caller's first rule for a robot of another project. It may be a namesake of the one that they mean, and
+// its owners could give it no new secret afterwards.
+func (e editor) grantsToOwn(after *Rules) error {
+	had := e.namedInside(e.rules)
+	for _, subject := range e.namedInside(after) {
+		owner := after.Owner(subject)
+		if _, before := slices.BinarySearch(had, subject); !before && !slices.Contains(owner, Everything) && !e.inside(owner) {
+			return &DeniedError{Message: fmt.Sprintf("%s belongs to the admins of %s: choose another name, or have an admin of both grant it more", subject, some(owner))}
+		}
+	}
+	return nil
+}
+
+// namedInside are the robots that the rules which the caller administers name, sorted.
+func (e editor) namedInside(r *Rules) (subjects []string) {
+	for _, rule := range r.policy.GetRules() {
+		if e.inside(rule.GetRepositories()) {
+			subjects = append(subjects, rule.GetWho()...)
+		}
+	}
+	return sortedSet(slices.DeleteFunc(subjects, func(who string) bool { return !strings.HasPrefix(who, KindRobot) }))
 }

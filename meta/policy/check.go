@@ -22,13 +22,15 @@ const (
 )
 
 const (
-	// MaxPolicy bounds an encoded policy, in bytes: some 15,000 rules.
+	// MaxPolicy bounds an encoded policy, in bytes: some 8,000 rules with a robot each.
 	MaxPolicy = 1 << 20
 	// maxPatterns bounds each list of patterns or ranges: requests walk them.
 	maxPatterns = 1000
 	// Writes of the whole cluster wait while a change is applied, and an admin of one project can send one. So the factors of
-	// its cost are bounded: the patterns by which somebody administers one project or a secret is limited, and the patterns
-	// of all robots together.
+	// its cost are bounded: the patterns by which somebody administers one project or a secret is limited, those of all
+	// robots together, and those of the rules and of the protections of one project.
+	maxGranting     = 10_000
+	maxProtecting   = 1000
 	maxAdministered = 200
 	maxReach        = 500_000
 )

@@ -3,7 +3,6 @@ package policy
 import (
 	"errors"
 	"fmt"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -81,9 +80,20 @@ func MatchesTag(patterns []string, tag string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool { return glob(p, tag) })
 }
 
+// glob matches in one pass; path.Match would take quadratic time for patterns such as *aaab.
 func glob(pattern, s string) bool {
-	ok, _ := path.Match(pattern, s) // fails only for characters that no checked pattern has
-	return ok
+	part, pattern, more := strings.Cut(pattern, "*")
+	if !more {
+		return part == s
+	}
+	s, ok := strings.CutPrefix(s, part)
+	for ok {
+		if part, pattern, more = strings.Cut(pattern, "*"); !more {
+			return strings.HasSuffix(s, part)
+		}
+		_, s, ok = strings.Cut(s, part)
+	}
+	return false
 }
 
 // project is the first component of a name or pattern.

@@ -96,11 +96,15 @@ func TestAnAdminOfAPatternStaysInsideIt(t *testing.T) {
 		"a protection outside":       `protections {name: 'x' repositories: 'hr/**' tags: '*' move: 'nobody' owner: 'pay/**'}`,
 		"another's robot":            `robots {name: 'ci'} robots {name: 'hr' from: '192.0.2.1'}`,
 		"a robot that is exempt":     `robots {name: 'ci'} robots {name: 'cleaner' description: 'mine'}`,
-		"adopting an idle robot":     `rules {name: 'x' who: 'group:release' role: 'viewer' repositories: 'pay/a'}`,
+		"a rule for another's robot": `rules {name: 'x' who: 'robot:hr' role: 'viewer' repositories: 'pay/a'}`,
 	} {
 		if _, err := change(t, r, "user:carla", text); !errors.As(err, new(*DeniedError)) {
 			t.Errorf("%s: %v", what, err)
 		}
+	}
+	granted := changed(t, r, "user:carla", company+`rules {name: 'x' who: 'group:release' role: 'viewer' repositories: 'pay/a'}`)
+	if owner := changed(t, granted, "", "").Owner("robot:idle"); fmt.Sprint(owner) != "[**]" {
+		t.Errorf("by granting it something she has made a robot that of %v", owner)
 	}
 	if same := changed(t, r, "user:carla", company); !proto.Equal(same.Policy(), r.Policy()) {
 		t.Errorf("the whole file again gives %v", same.Policy())
@@ -175,6 +179,10 @@ func TestTheCostOfAChangeIsBounded(t *testing.T) {
 	if _, err := change(t, r, "", wide+many(501, " who: 'robot:r%d'")+"}"); err == nil || !strings.Contains(err.Error(), "501000 patterns") {
 		t.Errorf("robots times patterns: %v", err)
 	}
+	changed(t, changed(t, r, "", wide+many(400, " who: 'robot:r%d'")+"}"), "", "", SectionRules) // what was taken can be taken back
+	if _, err := change(t, r, "", many(501, "protections {name: 'p%d' repositories: 'a/b' tags: 'v' move: 'nobody'}")); err == nil || !strings.Contains(err.Error(), "more than 1000 patterns") {
+		t.Errorf("protections of one project: %v", err)
+	}
 }
 
 func TestALimitedTokenAdministersOnlyWithinItsLimit(t *testing.T) {
@@ -229,7 +237,7 @@ func FuzzSecrets(f *testing.F) {
 // BenchmarkApply is what each node spends on a change, with as many rules and robots as fit.
 func BenchmarkApply(b *testing.B) {
 	var text strings.Builder
-	for i := range 10_000 {
+	for i := range 8000 {
 		fmt.Fprintf(&text, "rules {name: 'r%d' who: ['robot:ci%[1]d', 'user:u%[1]d', 'user:lead'] role: 'admin' repositories: 'team%[1]d/**'}\n", i)
 	}
 	r := changed(b, Compile(Initial()), "", text.String())

@@ -150,6 +150,14 @@ func (r Rights) Patterns(verb Verb) (patterns []string) {
 	return sortedSet(patterns)
 }
 
+// Listed are patterns that match all repositories which the caller may list, and may match others.
+func (r Rights) Listed() []string {
+	if r.limit == nil || slices.Contains(r.limit.GetRepositories(), Everything) {
+		return r.Patterns(List)
+	}
+	return append(r.rules.For(Identity{Subject: Anonymous}, nil).Patterns(List), r.limit.GetRepositories()...)
+}
+
 // Act is what happens to a tag.
 type Act int
 

@@ -99,14 +99,23 @@ func (r *Rules) Protections(repository, tag string) (out []*metav1.Protection) {
 	return out
 }
 
-// Reach are the patterns that somebody must administer to manage a subject. Whoever can make a robot's secret can do what
-// the robot can: so they are those of its rules, and the owners of protections that exempt it. For a robot without any, and
-// for users, it is Everything.
-func (r *Rules) Reach(subject string) (patterns []string) {
-	robot := r.Robot(subject)
-	if robot.GetRetired() {
-		return robot.GetOwner()
+// Owner are the patterns that somebody must administer to revoke or disable a subject. For users, and for robots that never
+// had rights, it is Everything.
+func (r *Rules) Owner(subject string) []string {
+	if owner := r.Robot(subject).GetOwner(); len(owner) > 0 {
+		return owner
 	}
+	return []string{Everything}
+}
+
+// Reach are the patterns that somebody must administer to give a subject a secret, or to change it. Whoever has a robot's secret
+// can do what the robot can: so they are its Owner's, and all on which it has rights.
+func (r *Rules) Reach(subject string) []string {
+	return sortedSet(append(r.granted(subject), r.Owner(subject)...))
+}
+
+// granted are the patterns of a subject's rules, and the owners of protections that exempt it.
+func (r *Rules) granted(subject string) (patterns []string) {
 	for _, who := range append([]string{subject}, r.groups[subject]...) {
 		for _, rule := range r.rules[who] {
 			patterns = append(patterns, rule.GetRepositories()...)
@@ -115,10 +124,7 @@ func (r *Rules) Reach(subject string) (patterns []string) {
 			patterns = append(patterns, p.GetOwner()...)
 		}
 	}
-	if robot == nil || len(patterns) == 0 {
-		return []string{Everything}
-	}
-	return sortedSet(patterns)
+	return patterns
 }
 
 // names says whether a rule, group or protection names a subject.

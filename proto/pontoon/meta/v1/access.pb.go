@@ -336,7 +336,7 @@ type Robot struct {
 	From []string `protobuf:"bytes,3,rep,name=from,proto3" json:"from,omitempty"`
 	// Set by Apply: it is no longer named, and cannot log in until it is named again.
 	Retired bool `protobuf:"varint,4,opt,name=retired,proto3" json:"retired,omitempty"`
-	// Set by Apply, for a retired one: the patterns on which it had rights. Only an admin of all of them names it again.
+	// Set by Apply, once: the patterns of its first rights. It belongs to the admins of all of them, whatever it is granted later.
 	Owner         []string `protobuf:"bytes,5,rep,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -471,8 +471,10 @@ func (x *PolicyHistory) GetBytes() int64 {
 
 // Disabled is the row of a subject that cannot log in.
 type Disabled struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Since         *Stamp                 `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Since *Stamp                 `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
+	// An admin of all repositories disabled it: no lesser one enables it.
+	FromAbove     bool `protobuf:"varint,2,opt,name=from_above,json=fromAbove,proto3" json:"from_above,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -512,6 +514,13 @@ func (x *Disabled) GetSince() *Stamp {
 		return x.Since
 	}
 	return nil
+}
+
+func (x *Disabled) GetFromAbove() bool {
+	if x != nil {
+		return x.FromAbove
+	}
+	return false
 }
 
 // Secret is something that a subject logs in with.
@@ -1175,9 +1184,11 @@ const file_pontoon_meta_v1_access_proto_rawDesc = "" +
 	"\rPolicyHistory\x12\x16\n" +
 	"\x06oldest\x18\x01 \x01(\x04R\x06oldest\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\x04R\x06newest\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\"8\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\"W\n" +
 	"\bDisabled\x12,\n" +
-	"\x05since\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\x05since\"\xa1\x02\n" +
+	"\x05since\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\x05since\x12\x1d\n" +
+	"\n" +
+	"from_above\x18\x02 \x01(\bR\tfromAbove\"\xa1\x02\n" +
 	"\x06Secret\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x18\n" +
