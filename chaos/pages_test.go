@@ -114,7 +114,7 @@ func TestThePagesNameWhatIsThere(t *testing.T) {
 				t.Errorf("%s: `%s`: there is no such target", page, code[1])
 			}
 			name := pageSetting.FindStringSubmatch(code[1])
-			if name == nil || !hasBelow(defaults, name[1]) || strings.ContainsAny(code[1], "/(") || strings.HasSuffix(code[1], ".go") {
+			if name == nil || !hasBelow(defaults, name[1]) || strings.ContainsAny(code[1], "/(") || slices.Contains([]string{".go", ".yml"}, filepath.Ext(code[1])) {
 				continue
 			}
 			if _, ok := defaults[name[0]]; !ok && !hasBelow(defaults, name[0]) {
