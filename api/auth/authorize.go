@@ -26,6 +26,8 @@ type login struct {
 	// row is that of the secret, and stale says that it is of a state without a quorum.
 	row   *metav1.Secret
 	stale bool
+	// recorded says that the login has a row, or would get one.
+	recorded bool
 }
 
 // Authorize answers who sends r, if they may do all that is asked; nothing asked means "who has logged in, if
@@ -40,8 +42,9 @@ func (a *Authenticator) Authorize(r *http.Request, asked ...policy.Access) (poli
 	if err == nil {
 		err = a.admit(r, l, asked)
 	}
-	if err == nil && len(asked) == 0 && l.Subject == policy.Anonymous && l.Scopes == nil {
-		// Also where anonymous may pull: after a 200 at /v2/ docker would never send its credentials.
+	if err == nil && (len(asked) == 0 || asked[0].Repository == "") && l.Subject == policy.Anonymous && l.Scopes == nil {
+		// Also where anonymous may pull. After a 200 at /v2/ docker would never send its credentials, and regctl would take
+		// the public part of the catalog for the whole.
 		err = unauthenticated("%v", errNoCredentials)
 	}
 	if a.cfg.Timing != nil {
@@ -112,7 +115,7 @@ func (a *Authenticator) admit(r *http.Request, l *login, asked []policy.Access) 
 	if known && a.cfg.OnIdentity != nil {
 		a.cfg.OnIdentity(r.Context(), l.Identity)
 	}
-	if err == nil && l.row != nil {
+	if err == nil && l.recorded {
 		a.used(l)
 	}
 	return err
@@ -161,8 +164,8 @@ func (a *Authenticator) judge(v *meta.View, r *http.Request, l *login, asked []p
 	if access.Rules().OnlyInitial() {
 		l.Name = strings.TrimPrefix(l.Name, policy.KindUser) // as logs and lists have it without rules
 	}
-	if l.Secret != "" {
-		if l.row, err = access.Secret(l.Subject, l.Secret); err != nil {
+	if l.recorded = l.Secret != "" || l.line != "" && recordsLines(v); l.recorded {
+		if l.row, err = access.Secret(l.Subject, cmp.Or(l.Secret, l.line)); err != nil {
 			return err
 		}
 		if l.row == nil && l.stale && (l.sum != nil || l.Issued > v.Index()) {

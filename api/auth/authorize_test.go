@@ -16,7 +16,11 @@ func TestBasicIsOfferedUntilThereAreRulesAndBearerAloneAfterwards(t *testing.T) 
 	d := l.door(t, "n1")
 	d.pulls("", `no credentials were sent [Basic realm="Registry"]`)
 	d.pulls(basic("ann", "ann"), "yes ann")
+	if _, w := d.apply(at("GET", TokenPath, "")); w.Code != 401 {
+		t.Errorf("a token for anonymous, who may do nothing: %d", w.Code)
+	}
 	l.do(someRules)
+	d.says(at("GET", "/v2/_catalog", ""), []policy.Access{{Verb: policy.List}}, `scope="registry:catalog:*"]`)
 	const bearer = ` [Bearer realm="https://registry.test/auth/token",service="pontoon"`
 	anonymous, public := d.bearer(""), []policy.Access{{Repository: "public/app", Verb: policy.Pull}}
 	d.says(at("GET", "/v2/", ""), nil, bearer+"]")
@@ -149,14 +153,17 @@ func TestTheUseOfASecretIsNotedNowAndThen(t *testing.T) {
 		before, _ := l.State().Applied()
 		for range 25 * 60 / 7 {
 			d.pulls(secret, "yes")
+			d.pulls(basic("ann", "ann"), "yes")
 			time.Sleep(7 * time.Second)
 		}
 		v := l.State().View()
 		defer v.Close()
-		var last time.Time
-		v.Access().EachSecret("robot:ci", func(s meta.SecretItem) bool { last = time.Unix(0, s.GetLastUsed()); return true })
-		if v.Index()-before != 3 || time.Since(last) > useGrain {
-			t.Errorf("%d writes in 25 minutes; the last use is %v ago", v.Index()-before, time.Since(last))
+		for _, subject := range []string{"robot:ci", "user:ann"} {
+			var last time.Time
+			v.Access().EachSecret(subject, func(s meta.SecretItem) bool { last = time.Unix(0, s.GetLastUsed()); return true })
+			if v.Index()-before > 7 || time.Since(last) > useGrain {
+				t.Errorf("%d writes in 25 minutes; the last use is %v ago", v.Index()-before, time.Since(last))
+			}
 		}
 	})
 }

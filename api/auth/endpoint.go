@@ -8,6 +8,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -63,6 +64,9 @@ func (a *Authenticator) grant(r *http.Request) (*grant, error) {
 	l, err := a.applicant(r)
 	if err == nil {
 		err = a.admit(r, l, nil)
+	}
+	if err == nil && l.Subject == policy.Anonymous && !a.Allows(l.Identity, policy.Access{Verb: policy.Pull}) {
+		err = unauthenticated("%v", errNoCredentials) // the token would open nothing, and a browser asks for a password now
 	}
 	if err == nil && l.line != "" {
 		err = a.recordLine(r.Context(), l, scopes)

@@ -53,12 +53,8 @@ func (a *Authenticator) recordLine(ctx context.Context, l *login, scopes []polic
 	}
 	err := a.local(look)
 	if err == nil && rules && (l.row == nil || !l.stale && !slices.Contains(l.row.GetNodes(), a.cfg.NodeID)) {
-		note := &metav1.NotePassword{Subject: l.Subject, Id: l.line}
-		if err = a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: note}}); err == nil {
+		if err = a.noteLine(ctx, &metav1.NotePassword{Subject: l.Subject, Id: l.line}); err == nil {
 			err = a.local(look)
-		}
-		if a.users.set().lines[strings.TrimPrefix(l.Subject, policy.KindUser)] != l.line {
-			a.users.again.Store(true) // it changed meanwhile
 		}
 	}
 	switch {
@@ -68,6 +64,17 @@ func (a *Authenticator) recordLine(ctx context.Context, l *login, scopes []polic
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "the login could not be recorded: %v", err)
 	}
 	return nil
+}
+
+func (a *Authenticator) noteLine(ctx context.Context, line *metav1.NotePassword) error {
+	err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: line}})
+	if err == nil {
+		a.uses.forget(line.GetSubject(), line.GetId())
+	}
+	if a.users.set().lines[strings.TrimPrefix(line.GetSubject(), policy.KindUser)] != line.GetId() {
+		a.users.again.Store(true) // it changed meanwhile
+	}
+	return err
 }
 
 // recordsLines says whether rules were ever applied: before that the cluster may not know the command.

@@ -1,11 +1,13 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -19,10 +21,16 @@ const (
 	maxUses  = 1000
 )
 
-// uses are the secrets whose use the ledger has yet to hear of, by subject and id.
+// uses are the secrets whose use the ledger has yet to hear of, by subject and id; true for a line without a row.
 type uses struct {
 	mu      sync.Mutex // guards pending
 	pending map[[2]string]bool
+}
+
+func (u *uses) forget(subject, id string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	delete(u.pending, [2]string{subject, id})
 }
 
 // Run tells the ledger which secrets are in use and which htpasswd lines have ended, until ctx ends. It returns nil: what the
@@ -53,14 +61,18 @@ func (a *Authenticator) used(l *login) {
 	a.uses.mu.Lock()
 	defer a.uses.mu.Unlock()
 	if len(a.uses.pending) < maxUses {
-		a.uses.pending[[2]string{l.Subject, l.Secret}] = true
+		a.uses.pending[[2]string{l.Subject, cmp.Or(l.Secret, l.line)}] = l.row == nil
 	}
 }
 
 func (a *Authenticator) noteUses(ctx context.Context) error {
 	note := &metav1.NoteUses{}
 	a.uses.mu.Lock()
-	for name := range a.uses.pending {
+	var lines []*metav1.NotePassword
+	for name, first := range a.uses.pending {
+		if first {
+			lines = append(lines, &metav1.NotePassword{Subject: name[0], Id: name[1]})
+		}
 		note.Secrets = append(note.Secrets, &metav1.SecretName{Subject: name[0], Id: name[1]})
 	}
 	a.uses.mu.Unlock()
@@ -70,10 +82,13 @@ func (a *Authenticator) noteUses(ctx context.Context) error {
 	if err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteUses{NoteUses: note}}); err != nil {
 		return err
 	}
-	a.uses.mu.Lock()
-	defer a.uses.mu.Unlock()
+	for _, line := range lines {
+		if err := a.noteLine(ctx, line); meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE { // one that is refused stays so
+			return err
+		}
+	}
 	for _, s := range note.Secrets {
-		delete(a.uses.pending, [2]string{s.GetSubject(), s.GetId()})
+		a.uses.forget(s.GetSubject(), s.GetId())
 	}
 	return nil
 }

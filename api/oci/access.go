@@ -1,8 +1,14 @@
 package oci
 
 import (
+	"bytes"
+	"encoding/json"
 	"net/http"
+	"strings"
 
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -44,6 +50,33 @@ func (c *call) challenged(err error) error {
 // mayPush says whether the caller may push here, with this token or the next: clients look what is there with one for pulls (G8).
 func (c *call) mayPush() bool {
 	return c.Access.Allows(c.who, policy.Access{Repository: c.name, Verb: policy.Push})
+}
+
+// mayErase refuses a placeholder over a tag that the caller may not delete. When a DELETE fails, regctl pushes one over the tag
+// and deletes that: it would be refused again, and leave the tag ruined. This prevents an accident; who may push may ruin a tag.
+func (m pushedManifest) mayErase() error {
+	if len(m.put.GetTags()) != 1 || !isPlaceholder(m.body) {
+		return nil
+	}
+	return m.view(false, func(v *meta.View) error {
+		tag := m.put.GetTags()[0]
+		if _, err := v.Tag(m.name, tag); meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
+			return nil
+		}
+		rights, err := v.Access().Rights(m.who)
+		if err != nil {
+			return err
+		}
+		return v.Access().Guard(rights, m.name).DropTag(tag)
+	})
+}
+
+// isPlaceholder says whether an image's only layer claims to be an archive, and is the two bytes {}.
+func isPlaceholder(body []byte) bool {
+	var image ocispec.Manifest
+	empty := ocispec.DescriptorEmptyJSON.Digest
+	return bytes.Contains(body, []byte(empty)) && json.Unmarshal(body, &image) == nil && image.ArtifactType == "" && image.Config.Digest != empty &&
+		len(image.Layers) == 1 && image.Layers[0].Digest == empty && strings.Contains(image.Layers[0].MediaType, ".tar")
 }
 
 // bookkeeper is the actor of what the node notes because of pulls, which need no right to write.

@@ -46,6 +46,9 @@ func (c *call) putManifest() error {
 		put: putCommand(c.name, d, facts, int64(len(body))),
 	}
 	m.put.Tags, m.put.Condition = tags, condition
+	if err := m.mayErase(); err != nil {
+		return err
+	}
 	if err := m.platforms(); err != nil {
 		return missingContent(err)
 	}

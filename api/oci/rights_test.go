@@ -134,3 +134,18 @@ func TestAViewersPullMarksALayerLostAsTheSystemsAct(t *testing.T) {
 	r.want(r.do("GET", "/v2/team/a/blobs/"+d, nil, "As", "user:viewer"), 404)
 	r.want(r.do("HEAD", "/v2/team/a/blobs/"+d, nil), 404)
 }
+
+func TestWhoMayNotDeleteATagDoesNotRuinItWithAPlaceholder(t *testing.T) {
+	r := ruledRig(t)
+	r.putManifest("team/a", "prod", r.image("team/a", nil))
+	placeholder := r.image("team/a", map[string]any{
+		"config": map[string]any{"mediaType": "application/vnd.oci.image.config.v1+json", "digest": r.pushBlob("team/a", []byte("{ }")), "size": 3},
+		"layers": []any{map[string]any{"mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": sha([]byte("{}")), "size": 2}},
+	})
+	put := func(tag, by string) reply {
+		return r.do("PUT", "/v2/team/a/manifests/"+tag, bytes.NewReader(placeholder), "Content-Type", typeImage, "As", by)
+	}
+	r.wantError(put("prod", "user:developer"), 403, "DENIED")
+	r.want(put("new", "user:developer"), 201)
+	r.want(put("prod", "user:maintainer"), 201)
+}

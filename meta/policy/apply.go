@@ -146,10 +146,11 @@ func (e editor) inside(patterns []string) bool {
 
 // demand refuses the change of an entry that reaches beyond what the caller administers.
 func (e editor) demand(section, name string, patterns []string) error {
-	if e.inside(patterns) {
+	lacking := slices.DeleteFunc(slices.Clone(patterns), func(p string) bool { return e.covering(p) != "" })
+	if len(lacking) == 0 {
 		return nil
 	}
-	return &DeniedError{Rule: name, Message: fmt.Sprintf("%s: %q: %s may not change it: that takes an admin of %s", section, name, e.subject, some(patterns))}
+	return &DeniedError{Rule: name, Message: fmt.Sprintf("%s: %q: %s may not change it: that takes an admin of %s", section, name, e.subject, some(lacking))}
 }
 
 // replace puts the given entries in the place of those that the caller administers.
