@@ -139,22 +139,37 @@ func weigh(n *yaml.Node, anchors map[*yaml.Node]int) int {
 
 // pairs calls each with the keys and values of a mapping.
 func (r *reader) pairs(where string, n *yaml.Node, each func(key, value *yaml.Node)) {
+	if r.mapping(where, n) {
+		for pair := range slices.Chunk(config.Entries(n), 2) {
+			each(config.Resolve(pair[0]), config.Resolve(pair[1]))
+		}
+	}
+}
+
+// mapping says whether a node is one with each name once, and so is all that it merges: what a merge passes over may be a limit.
+func (r *reader) mapping(where string, n *yaml.Node) bool {
 	if n.Kind != yaml.MappingNode {
 		r.unexpected(n, where, "keys with their values")
-		return
+		return false
 	}
 	first := map[string]int{}
-	for pair := range slices.Chunk(config.Entries(n), 2) {
-		switch key := config.Resolve(pair[0]); {
+	for pair := range slices.Chunk(n.Content, 2) {
+		key, from := config.Resolve(pair[0]), pair[1:]
+		if list := config.Resolve(pair[1]); list.Kind == yaml.SequenceNode {
+			from = list.Content
+		}
+		switch {
 		case key.Kind != yaml.ScalarNode:
 			r.unexpected(key, where, "a name")
 		case first[key.Value] != 0:
 			r.fail(key.Line, where, "%.80q is there twice, first in line %d", key.Value, first[key.Value])
-		default:
+		case key.ShortTag() != "!!merge", !slices.ContainsFunc(from, func(m *yaml.Node) bool { return !r.mapping("<<", config.Resolve(m)) }):
 			first[key.Value] = key.Line
-			each(key, config.Resolve(pair[1]))
+			continue
 		}
+		return false
 	}
+	return true
 }
 
 func (r *reader) unexpected(n *yaml.Node, where, want string) {
@@ -242,13 +257,15 @@ func (r *reader) set(section string, fields []field, key, value *yaml.Node) {
 	}
 }
 
+const tagged = "got %.80q: YAML keeps ! for itself, and no pattern excludes"
+
 // text is a value as it was written: 1.10 is not the number 1.1.
 func (r *reader) text(where string, n *yaml.Node) string {
 	switch {
 	case n.Kind == yaml.MappingNode:
 		r.unexpected(n, where, "a word, without a space after its colon")
 	case n.Style&yaml.TaggedStyle != 0 && n.Tag != "!!str":
-		r.fail(n.Line, where, "got %.80q: YAML keeps ! for itself, and no pattern excludes", n.Tag)
+		r.fail(n.Line, where, tagged, n.Tag)
 	case n.Kind != yaml.ScalarNode, null(n):
 		r.unexpected(n, where, "a word")
 	}
@@ -262,6 +279,9 @@ func (r *reader) list(where string, n *yaml.Node) (out []string) {
 			r.unexpected(n, where, "one word, or a list in brackets: [a, b]")
 		}
 		return []string{r.text(where, n)}
+	}
+	if n.ShortTag() != "!!seq" {
+		r.fail(n.Line, where, tagged, n.Tag)
 	}
 	for _, item := range n.Content {
 		out = append(out, r.text(where, config.Resolve(item)))

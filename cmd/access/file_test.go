@@ -103,6 +103,11 @@ func faults() map[string]string {
 		rule + "  tags: [a/b]\n":                `a.yml:6: rules: "r": tags: pattern "a/b" matches nothing`,
 		rule + "  tags: [~]\n":                  "a.yml:6: rules: tags: got nothing",
 		protection + "  owner: ['**']\n":        `a.yml:5: protect: unknown key: got "owner"`,
+		rule + "  tags: !not [v*]\n":            "no pattern excludes",
+		rule + "  <<: [limits]\n":               `a.yml:6: <<: got "limits"`,
+		rule + "  <<: {<<: [[v1]]}\n":           "a.yml:6: <<: got a list",
+		rule + "  <<: {tags: a*, tags: ab}\n":   `"tags" is there twice`,
+		rule + "  <<: {}\n  <<: {tags: a}\n":    `a.yml:7: rules: "<<" is there twice`,
 		"rules: &a [*a]\n":                      "an alias of itself",
 		laughs + rule:                           "once its aliases are followed",
 	}
