@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
@@ -25,10 +26,12 @@ type access struct {
 	noRules error
 	// turn lets this node's changes of the policy follow each other, instead of overtaking each other's revision.
 	turn *semaphore.Weighted
+	// reviewTime bounds the search for warnings, during which a change has the turn.
+	reviewTime time.Duration
 }
 
 func newAccess(c Config) *access {
-	return &access{ledger: c.Ledger, users: c.Users, noRules: c.NoRules, turn: semaphore.NewWeighted(1)}
+	return &access{ledger: c.Ledger, users: c.Users, noRules: c.NoRules, turn: semaphore.NewWeighted(1), reviewTime: 5 * time.Second}
 }
 
 const (
@@ -122,7 +125,7 @@ func (a *access) preview(v sight, c *metav1.ApplyPolicy, warn bool) (*adminv1.Po
 	if err != nil {
 		return nil, err
 	}
-	r := review{sight: v, accounts: people, before: before, after: after, shown: w.show(next), changes: out.GetChanges()}
+	r := review{sight: v, accounts: people, before: before, after: after, shown: w.show(next), changes: out.GetChanges(), until: time.Now().Add(a.reviewTime)}
 	out.Warnings, out.Losses = r.warnings(), r.losses()
 	return out, nil
 }

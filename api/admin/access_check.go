@@ -73,11 +73,15 @@ func failure(err error) error {
 }
 
 // notes are what stands beside somebody's rights: a login that they lack, and limits that the question did not ask about.
-func (t target) notes(people accounts, rights policy.Rights) (out []string) {
-	if why := people.obstacle(rights.Subject()); why != "" {
+func (t target) notes(v sight, people accounts, rights policy.Rights) (out []string) {
+	foreign := v.foreignRobot(rights.Subject())
+	if why := people.obstacle(rights.Subject()); why != "" && !foreign {
 		out = append(out, why)
 	}
 	if from := people.rules.Robot(rights.Subject()).GetFrom(); len(from) > 0 {
+		if foreign {
+			from = []string{"listed addresses"}
+		}
 		out = append(out, "may come only from "+some(from))
 	}
 	for _, verb := range []policy.Verb{policy.Push, policy.Delete} {
@@ -95,6 +99,11 @@ func (t target) notes(people accounts, rights policy.Rights) (out []string) {
 		}
 	}
 	return out
+}
+
+// foreignRobot says whether a subject is a robot whose addresses and secrets are not the caller's to know.
+func (v sight) foreignRobot(subject string) bool {
+	return strings.HasPrefix(subject, policy.KindRobot) && !v.sees(subject)
 }
 
 // supposed is somebody who has logged in, a robot from an address of its list.
@@ -120,6 +129,9 @@ func (v sight) asked(req *adminv1.CheckAccessRequest) (id policy.Identity, err e
 		id, err = v.supposed(who), cmp.Or(v.may(policy.Review, req.GetRepository()), checkSubject(who))
 	}
 	if err == nil && req.GetFrom() != "" {
+		if v.foreignRobot(id.Subject) {
+			return id, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "from: %s may not review the addresses of %s", v.id.Subject, id.Subject)
+		}
 		if id.Address, err = netip.ParseAddr(req.GetFrom()); err != nil {
 			err = invalid(metav1.Noun_NOUN_POLICY, "from: got %.80q, expected an IP address", req.GetFrom())
 		}
@@ -157,7 +169,7 @@ func (a *access) CheckAccess(ctx context.Context, req *adminv1.CheckAccessReques
 		if err := rights.Unprotected(t.repository, t.tag, policy.Move); err != nil && verb == policy.Push && t.tag != "" {
 			out.Reason += ", once: then " + err.Error()
 		}
-		for _, note := range t.notes(people, rights) {
+		for _, note := range t.notes(v, people, rights) {
 			out.Warnings = append(out.Warnings, id.Subject+" "+note)
 		}
 		return nil
@@ -184,7 +196,7 @@ func (a *access) ListGrants(ctx context.Context, req *adminv1.ListGrantsRequest)
 		in := members.byMember(who)
 		for _, subject := range slices.Sorted(slices.Values(members.expand(who))) {
 			grant, err := t.grant(v, people, subject)
-			if err != nil {
+			if err := cmp.Or(err, ctx.Err()); err != nil {
 				return err
 			}
 			grant.Groups = in[subject]
@@ -199,7 +211,7 @@ func (t target) grant(v sight, people accounts, subject string) (*adminv1.Grant,
 	if err != nil {
 		return &adminv1.Grant{Subject: subject, Notes: []string{"is disabled"}}, failure(err)
 	}
-	out := &adminv1.Grant{Subject: subject, Notes: t.notes(people, rights)}
+	out := &adminv1.Grant{Subject: subject, Notes: t.notes(v, people, rights)}
 	if strings.HasPrefix(subject, policy.KindGroup) {
 		out.Notes = append(out.Notes, "is not defined")
 	}

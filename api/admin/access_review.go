@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -20,10 +21,16 @@ type review struct {
 	// shown is what the caller may see of after.
 	shown   *metav1.Policy
 	changes []*adminv1.EntryChange
+	// until ends the searches whose cost is a product of patterns, tags, robots and repositories.
+	until time.Time
 }
 
+func (r review) late() bool { return time.Now().After(r.until) }
+
+const unfinished = "the rules are too many to look through in time: more robots may gain rights, and more patterns may match nothing"
+
 func (r review) warnings() []string {
-	out := r.accounts.warnings()
+	out, gainers := r.accounts.warnings(), r.gainers() // first, since they matter most where time runs out
 	tell := func(what string, names []string) {
 		if len(names) > 0 {
 			out = append(out, what+": "+some(names))
@@ -53,7 +60,10 @@ func (r review) warnings() []string {
 		subject := policy.KindRobot + robot.GetName()
 		return r.before.Robot(subject).GetRetired() && len(r.accounts.live(subject)) > 0
 	}))
-	tell("robots that gain rights, and whose secrets somebody else made and may still have", r.gainers())
+	tell("robots that gain rights, and whose secrets somebody else made and may still have", gainers)
+	if r.late() {
+		out = append(out, unfinished)
+	}
 	then := r.after.For(r.id, nil)
 	tell("you lock yourself out, and are no longer admin of", filter(r.rights.Patterns(policy.Administer), func(p string) bool {
 		return !then.Allows(policy.Administer, p)
@@ -100,7 +110,7 @@ func (r review) patterns() (out []string) {
 
 // matchesNothing asks for the catalog of somebody who has just this pattern, if the caller may see all of that.
 func (r review) matchesNothing(pattern string) bool {
-	if pattern == policy.Everything || !r.rights.Allows(policy.List, pattern) {
+	if pattern == policy.Everything || r.late() || !r.rights.Allows(policy.List, pattern) {
 		return false
 	}
 	only := policy.Compile(&metav1.Policy{Rules: []*metav1.Rule{{Who: []string{policy.Anonymous}, Role: "viewer", Repositories: []string{pattern}}}})
@@ -113,16 +123,19 @@ func (r review) gainers() (out []string) {
 	was, now := groupsOf(r.before.Policy()), groupsOf(r.shown)
 	var gain []string
 	for _, rule := range r.shown.GetRules() {
+		if r.late() {
+			break
+		}
 		old, _ := find(r.before.Policy().GetRules(), rule.GetName())
-		if proto.Equal(old, rule) && !slices.ContainsFunc(rule.GetWho(), func(who string) bool { return !slices.Equal(was[who], now[who]) }) {
+		if proto.Equal(old, rule) && !slices.ContainsFunc(distinct(rule.GetWho()), func(who string) bool { return !slices.Equal(was[who], now[who]) }) {
 			continue
 		}
 		gain = append(gain, filter(now.expand(rule.GetWho()), func(subject string) bool {
-			return r.before.Robot(subject) != nil && !hasAll(r.before.For(policy.Identity{Subject: subject}, nil), rule)
+			return r.before.Robot(subject) != nil && r.lacks(r.before.For(policy.Identity{Subject: subject}, nil), rule)
 		})...)
 	}
 	for _, p := range r.shown.GetProtections() {
-		if old, found := find(r.before.Policy().GetProtections(), p.GetName()); found {
+		if old, found := find(r.before.Policy().GetProtections(), p.GetName()); found && !r.late() {
 			gain = append(gain, without(now.expand(p.GetMove()), was.expand(old.GetMove()))...)
 			gain = append(gain, without(now.expand(p.GetDelete()), was.expand(old.GetDelete()))...)
 		}
@@ -139,8 +152,8 @@ func (r review) gainers() (out []string) {
 	return out
 }
 
-// hasAll says whether somebody may do all that a rule grants.
-func hasAll(rights policy.Rights, rule *metav1.Rule) bool {
+// lacks says whether a rule is found, in time, to grant something that somebody may not do.
+func (r review) lacks(rights policy.Rights, rule *metav1.Rule) bool {
 	tags := rule.GetTags()
 	if len(tags) == 0 {
 		tags = []string{policy.AllTags}
@@ -148,13 +161,16 @@ func hasAll(rights policy.Rights, rule *metav1.Rule) bool {
 	for _, verb := range filter(verbs, func(v policy.Verb) bool { return policy.RoleHas(rule.GetRole(), v) }) {
 		for _, pattern := range rule.GetRepositories() {
 			for _, tag := range tags {
-				if _, ok := rights.Grant(policy.Access{Repository: pattern, Verb: verb}, tag); !ok {
+				if r.late() {
 					return false
+				}
+				if _, ok := rights.Grant(policy.Access{Repository: pattern, Verb: verb}, tag); !ok {
+					return true
 				}
 			}
 		}
 	}
-	return true
+	return false
 }
 
 // hasAdmin says whether anybody who can log in administers everything.

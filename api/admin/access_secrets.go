@@ -83,6 +83,13 @@ func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenReques
 	case req.GetRole() != "":
 		secret.Limit = &metav1.Limit{Role: req.GetRole(), Repositories: []string{policy.Everything}}
 	}
+	// Apply refuses the same, but by then it is in the log and in backups, and any login can send it.
+	if err = policy.CheckDescription(secret.GetDescription()); err == nil && secret.GetLimit() != nil {
+		err = policy.CheckLimit(secret.GetLimit())
+	}
+	if err != nil {
+		return nil, invalid(metav1.Noun_NOUN_SECRET, "%v", err)
+	}
 	issued, err := a.issue(ctx, &metav1.IssueSecret{Subject: subject, Secret: secret})
 	return &adminv1.CreateTokenResponse{Issued: issued}, err
 }

@@ -267,3 +267,27 @@ func TestAClusterThatMayStillGoBackSaysWhatToDo(t *testing.T) {
 	}
 	o.want("socket", "GetPolicy", "", "initial")
 }
+
+func TestTheAddressesOfARobotAreToldOnlyToWhoReviewsIt(t *testing.T) {
+	o := newOffice(t)
+	o.want("root", "CreateRobot", "{'name':'far','role':'viewer','repositories':['hidden/**','pay/api'],'from':['192.0.2.0/24']}")
+	o.want("root", "RevokeSecret", "{'subject':'robot:far'}")
+	const question = "{'repository':'pay/api','subject':'robot:far','verb':'pull'}"
+	for _, method := range []string{"CheckAccess", "ListGrants"} {
+		o.want("auditor", method, question, "has no secret that works", "only from 192.0.2.0/24")
+		o.want("lead", method, question, "only from listed addresses", "!192.0.2")
+	}
+	o.want("lead", "CheckAccess", question, "!secret")
+	o.want("lead", "CheckAccess", with("'from':'192.0.2.1'", question), "permission_denied")
+}
+
+func TestWhereClientsMayNotDeleteOnlyOperatorsRemove(t *testing.T) {
+	o := newOffice(t)
+	o.serve(func(c *Config) { c.NoDelete = true })
+	const request = "{'name':'pay/api','repository':'pay/api','tag':'old','digest':'$digest'}"
+	for _, method := range []string{"RemoveTag", "RemoveManifest", "RemoveRepository"} {
+		o.want("socket", method, with("'preview':true", request))
+		o.want("root", method, with("'preview':true", request))
+		o.want("lead", method, request, "permission_denied", "storage.delete.enabled")
+	}
+}

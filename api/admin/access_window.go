@@ -111,7 +111,7 @@ func groupsOf(p *metav1.Policy) groups {
 
 // expand puts the members in the place of each group that is known.
 func (g groups) expand(who []string) (out []string) {
-	for _, word := range who {
+	for _, word := range distinct(who) {
 		members, known := g[word]
 		if !known {
 			members = []string{word}

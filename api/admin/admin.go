@@ -28,7 +28,7 @@ type Trust interface {
 	Trust(ctx context.Context) (*adminv1.GetTrustResponse, error)
 }
 
-// Config is what the services stand on. All fields are required, but for Closed, Holds, Users and NoRules.
+// Config is what the services stand on. All fields are required, but for Closed, Holds, Users, NoRules and NoDelete.
 type Config struct {
 	// Closed says why a node is not open, which then needs no field but Members: the node tells how it and its members are,
 	// and refuses every other call with this. Nil: the node is open.
@@ -45,6 +45,8 @@ type Config struct {
 	Users func() []string
 	// NoRules says why this node could not give out tokens, and what to set: new rules are refused with it. Nil: it can.
 	NoRules error
+	// NoDelete says that the registry's clients may not delete. Then only the socket and admins of ** remove anything here.
+	NoDelete bool
 }
 
 // Validate names what is missing.
@@ -89,19 +91,22 @@ func New(c Config) (http.Handler, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
+	door, rules := admission{c.Closed, c.Ledger}, newAccess(c)
 	opts := []connect.HandlerOption{
-		connect.WithInterceptors(admission{c.Closed, c.Ledger}),
+		connect.WithInterceptors(door),
 		connect.WithReadMaxBytes(requestBound),
 	}
 	mux := http.NewServeMux()
 	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger}, opts...))
-	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{c.Ledger}, opts...))
+	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{c.Ledger, c.NoDelete}, opts...))
 	mux.Handle(adminv1connect.NewLockServiceHandler(&locks{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewTrustServiceHandler(&trust{c.Trust}, opts...))
 	mux.Handle(adminv1connect.NewMemberServiceHandler(&membership{c.Members, c.Membership}, opts...))
 	mux.Handle(adminv1connect.NewCollectionServiceHandler(&collection{c.Ledger, c.Collector, c.Holds, cyclePoll, cycleBegin}, opts...))
 	mux.Handle(adminv1connect.NewSnapshotServiceHandler(&snapshots{c.Ledger, c.Backups, snapshotPoll}, opts...))
-	mux.Handle(adminv1connect.NewAccessServiceHandler(newAccess(c), append(opts, connect.WithReadMaxBytes(policyBound))...))
+	mux.Handle(adminv1connect.NewAccessServiceHandler(rules, opts...))
+	_, large := adminv1connect.NewAccessServiceHandler(rules, append(opts, connect.WithReadMaxBytes(policyBound))...)
+	mux.Handle(door.beforeBody(adminv1connect.AccessServiceApplyPolicyProcedure, large))
 	return mux, nil
 }
 

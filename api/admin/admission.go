@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"net/http"
 	"time"
 
 	"connectrpc.com/connect"
@@ -27,6 +28,22 @@ func (a admission) refusal(ctx context.Context, procedure string) error {
 		return nil
 	}
 	return a.closed()
+}
+
+// beforeBody judges a method's right before its message is decoded, which an interceptor cannot: a policy of empty entries
+// takes many times its size in memory.
+func (a admission) beforeBody(procedure string, next http.Handler) (string, http.Handler) {
+	refusals := connect.NewErrorWriter()
+	return procedure, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		err := a.admit(r.Context(), procedure, requestTime, func(ctx context.Context) error {
+			return look(ctx, a.ledger, "", func(sight) error { return nil })
+		})
+		if err != nil {
+			_ = refusals.Write(w, r, err) // fails only for a caller who is gone
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // WrapUnary implements connect.Interceptor.

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -16,13 +17,24 @@ const (
 	usersBound  = 10
 )
 
+// removing is look before a removal.
+func (r *repositories) removing(ctx context.Context, repository string, fn func(sight) error) error {
+	return look(ctx, r.ledger, repository, func(v sight) error {
+		if r.noDelete && !v.rights.Allows(policy.Administer, policy.Everything) {
+			return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+				"storage.delete.enabled is false: only an admin of **, or the socket of a node, removes anything")
+		}
+		return fn(v)
+	})
+}
+
 func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.RemoveRepositoryRequest) (*adminv1.RemoveRepositoryResponse, error) {
 	if err := meta.ParseRepository(req.GetName()); err != nil {
 		return nil, err
 	}
 	out := &adminv1.RemoveRepositoryResponse{}
 	var judged uint64
-	err := look(ctx, r.ledger, req.GetName(), func(v sight) error {
+	err := r.removing(ctx, req.GetName(), func(v sight) error {
 		judged = v.Index()
 		row, err := v.Repository(req.GetName())
 		if err != nil {
@@ -79,7 +91,7 @@ func (r *repositories) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequ
 		condition = &metav1.TagCondition{Digest: d.Bytes()}
 	}
 	out := &adminv1.RemoveTagResponse{}
-	err := look(ctx, r.ledger, req.GetRepository(), func(v sight) error {
+	err := r.removing(ctx, req.GetRepository(), func(v sight) error {
 		guarded := v.guard(req.GetRepository()).DropTag(req.GetTag())
 		if meta.KindOf(guarded) == metav1.Kind_KIND_DENIED {
 			return guarded
@@ -128,7 +140,7 @@ func (r *repositories) RemoveManifest(ctx context.Context, req *adminv1.RemoveMa
 		return nil, err
 	}
 	out := &adminv1.RemoveManifestResponse{}
-	err = look(ctx, r.ledger, req.GetRepository(), func(v sight) error {
+	err = r.removing(ctx, req.GetRepository(), func(v sight) error {
 		return cmp.Or(describe(v.View, req.GetRepository(), d, out), v.guard(req.GetRepository()).DropManifest(d))
 	})
 	if err != nil || req.GetPreview() {

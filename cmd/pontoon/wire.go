@@ -235,6 +235,7 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler) (http.Handler, error) {
 	c := admin.Config{
 		Ledger: ledger, Members: r, Membership: r, Trust: r, Collector: r.gc, Backups: r.backup, Holds: r.gc.holds, NoRules: r.cfg.NoTokens(),
+		NoDelete: !r.cfg.Storage.Delete,
 	}
 	if r.cfg.Auth.Kind == auth.ModeHtpasswd {
 		c.Users = r.auth.Users

@@ -1,0 +1,71 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func TestWarningsThatTakeLongDoNotHoldUpAChange(t *testing.T) {
+	o := newOffice(t)
+	a := newAccess(Config{Ledger: o.ledger})
+	a.reviewTime = 50 * time.Millisecond
+	rule := &metav1.Rule{Who: []string{"robot:ci"}, Role: "maintainer"}
+	for i := range 1000 { // a billion comparisons
+		rule.Repositories, rule.Tags = append(rule.Repositories, fmt.Sprint("pay/p", i)), append(rule.Tags, fmt.Sprint("t", i))
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	var warnings []string
+	for _, rule.Name = range []string{"first", "renamed"} {
+		res, err := a.ApplyPolicy(ctx, &adminv1.ApplyPolicyRequest{Sections: []string{policy.SectionRules}, Policy: &metav1.Policy{Rules: []*metav1.Rule{rule}}})
+		if err != nil || ctx.Err() != nil || !res.GetChange().GetApplied() {
+			t.Fatal(err, ctx.Err())
+		}
+		warnings = res.GetChange().GetWarnings()
+	}
+	if !slices.Contains(warnings, unfinished) {
+		t.Errorf("got %q", warnings)
+	}
+}
+
+func TestAGroupThatIsNamedOftenIsExpandedOnce(t *testing.T) {
+	g, who := groups{"group:g": make([]string, 1000)}, slices.Repeat([]string{"group:g"}, 2000)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	g.expand(who)
+	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 16<<20 {
+		t.Errorf("took %d MiB", (after.TotalAlloc-before.TotalAlloc)>>20)
+	}
+}
+
+func TestOnlyAnAdminsPolicyIsRead(t *testing.T) {
+	o, body, w := newOffice(t), strings.NewReader("{}"), httptest.NewRecorder()
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, procedure(methods()["ApplyPolicy"]), body)
+	r.Header = http.Header{"Content-Type": {"application/json"}, "Who": {"dev"}}
+	Remote(o.services, o).ServeHTTP(w, r)
+	if w.Code != http.StatusForbidden || body.Len() != 2 {
+		t.Errorf("got %d, with %d bytes left", w.Code, body.Len())
+	}
+	long := strings.Repeat(" ", requestBound)
+	o.want("lead", "ApplyPolicy", long+with(dry, rulesOf()))
+	o.want("dev", "ListTokens", long+"{}", "resource_exhausted")
+}
+
+func TestATokenThatCannotBeDoesNotReachTheLog(t *testing.T) {
+	o := newOffice(t)
+	o.serve(func(c *Config) { c.Ledger = meddler{Ledger: c.Ledger, propose: func() { t.Error("it was proposed") }} })
+	for _, field := range []string{"'description':'%s'", "'role':'%s'", "'repositories':['%s']"} {
+		o.want("dev", "CreateToken", "{"+fmt.Sprintf(field, strings.Repeat("x", 1000))+"}", "invalid_argument")
+	}
+}
