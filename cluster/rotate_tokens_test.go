@@ -59,6 +59,9 @@ func TestTheOldSecretIsNeededAsLongAsItsTokens(t *testing.T) {
 
 			<-time.After(time.Until(expiry.Add(leeway + time.Millisecond)))
 			second("its tokens have ended", nil)
+			upload(0)
+			mustWrite(t, signer, &metav1.Command{Kind: &metav1.Command_CancelUpload{CancelUpload: &metav1.CancelUpload{Repository: "a/b", Id: fmt.Sprintf("%032d", 0)}}})
+			second("an upload has ended", nil)
 			upload(1) // by a leader whose clock is ahead, it was begun in time
 			<-time.After(leeway)
 			upload(2)

@@ -154,7 +154,7 @@ func uploadsBegunBy(v *meta.View, at time.Time) (n uint32, err error) {
 	for after := ""; ; {
 		rows, more, err := v.Uploads(after, page)
 		for _, u := range rows {
-			if after = u.ID; u.GetOpened().GetWallTime() <= at.UnixNano() {
+			if after = u.ID; u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED && u.GetOpened().GetWallTime() <= at.UnixNano() {
 				n++
 			}
 		}
