@@ -27,18 +27,25 @@ func noteBalancer(ctx context.Context, c net.Conn) context.Context {
 
 // ClientAddress answers the address of who sends a request. It is zero where the peer speaks for others and does not say
 // for whom, so that a list of addresses never lets in everybody behind a balancer: a peer in Config.ProxyTrusted without a
-// PROXY header, or an HTTP proxy.
+// PROXY header, an HTTP proxy outside Config.ForwardedTrusted, or one inside that names no client.
 func ClientAddress(r *http.Request) netip.Addr {
+	if client, ok := r.Context().Value(forwardedKey{}).(netip.Addr); ok {
+		return client
+	}
+	if auth.Forwarded(r.Header) {
+		return netip.Addr{}
+	}
+	return peerAddress(r)
+}
+
+// peerAddress answers who speaks HTTP on a connection: its other end, or whom a TCP balancer names. Zero if that names nobody.
+func peerAddress(r *http.Request) netip.Addr {
 	if balancer, ok := r.Context().Value(balancerKey{}).(*trustedConn); ok {
 		if h := balancer.ProxyHeader(); h == nil || h.Command.IsLocal() {
 			return netip.Addr{}
 		}
 	}
-	peer, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil || auth.Forwarded(r.Header) {
-		return netip.Addr{}
-	}
-	return peer.Addr().Unmap().WithZone("")
+	return parseHop(r.RemoteAddr)
 }
 
 // AllowFrom answers 404 to every client that is not in one of ranges: who may

@@ -70,6 +70,9 @@ type Config struct {
 	// is optional there, and not understood from anywhere else. Danger: whoever is in a range can claim any address, and so can
 	// the clients of a balancer there that sends no header.
 	ProxyTrusted []netip.Prefix
+	// ForwardedTrusted are the HTTP proxies whose X-Forwarded-For counts. An address in ProxyTrusted is none: a TCP balancer passes
+	// its clients' headers on. Danger: whoever is in a range can claim any address.
+	ForwardedTrusted []netip.Prefix
 
 	// HeaderTimeout bounds the PROXY header, the TLS handshake and a request's header, each. Default 10 s; 1 s to 5 min.
 	HeaderTimeout time.Duration
@@ -172,6 +175,11 @@ func (c Config) Validate() error {
 	for _, p := range c.ProxyTrusted {
 		if !p.IsValid() {
 			errs = append(errs, errors.New("http.proxyprotocol: an address range is empty"))
+		}
+	}
+	for _, p := range c.ForwardedTrusted {
+		if !p.IsValid() {
+			errs = append(errs, errors.New("http.forwarded: an address range is empty"))
 		}
 	}
 	if c.TLS != nil {

@@ -15,8 +15,8 @@
 //	    clients to go elsewhere, then the listener closes, then requests in flight are awaited, then cut.
 //	A5  Secrets are not logged: no Authorization header, no token or password of a query.
 //	A6  A certificate that cannot be loaded never replaces one that works.
-//	A7  The client address is the connection's, or what a PROXY header from a trusted range says; headers such as
-//	    X-Forwarded-For are not believed.
+//	A7  The client address is the connection's, or what a PROXY header from a trusted range says. If that is a
+//	    trusted HTTP proxy, it is the rightmost address of X-Forwarded-For that is none. No other header is believed.
 //	A8  Labels of metrics are drawn from fixed lists; no repository name is a label.
 //	A9  Nobody waits for whoever reads the log: LogQueue drops lines rather than hold up who logs.
 //

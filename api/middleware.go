@@ -33,7 +33,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel = context.WithTimeoutCause(ctx, s.cfg.RequestTimeout, ErrDeadline)
 		defer cancel()
 	}
-	r = r.WithContext(ctx)
+	r = s.fromClient(r.WithContext(ctx))
 	s.boundBody(res, r)
 	done := s.cfg.Metrics.request(x.route.handler, r.Method)
 	s.setHeaders(w.Header(), x)

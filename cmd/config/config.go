@@ -98,6 +98,7 @@ type HTTPConfig struct {
 	HTTP1Only, H2C bool
 	Headers        map[string][]string
 	ProxyProtocol  []string
+	Forwarded      []string
 }
 
 // TLSConfig is section http.tls. Mode is none, files or issued (by the cluster's public CA).

@@ -139,6 +139,8 @@ func httpKeys(c *Config) []key {
 		{path: "http.headers", into: table{&h.Headers}, doc: "on every answer, such as Strict-Transport-Security"},
 		{path: "http.proxyprotocol.trusted", into: list{&h.ProxyProtocol, prefix},
 			doc: "ranges of balancers that send a PROXY protocol header, version 1 or 2; behind one that sends none, clients could send their own"},
+		{path: "http.forwarded.trusted", into: list{&h.Forwarded, prefix},
+			doc: "ranges of HTTP proxies whose X-Forwarded-For names the client; never a TCP balancer, which passes on what clients send"},
 	}
 }
 

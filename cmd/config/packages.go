@@ -96,10 +96,15 @@ func (c *Config) ForAPI(h Host, trust *cluster.Trust, m *api.Metrics, log *slog.
 	if err != nil {
 		return api.Config{}, err
 	}
+	proxies, err := prefixes("http.forwarded.trusted", c.HTTP.Forwarded)
+	if err != nil {
+		return api.Config{}, err
+	}
 	return api.Config{
 		Addr: c.HTTP.Addr, DebugAddr: c.HTTP.DebugAddr, MetricsPath: c.HTTP.metricsPath(), H2C: c.HTTP.H2C, Metrics: m, Log: log,
 		AccessLogOff: c.Log.AccessLogDisabled, SlowRequest: c.Log.SlowRequest,
-		TLS: tls, Headers: c.HTTP.Headers, Host: c.HTTP.Host, RelativeURLs: c.HTTP.RelativeURLs, ProxyTrusted: trusted,
+		TLS: tls, Headers: c.HTTP.Headers, Host: c.HTTP.Host, RelativeURLs: c.HTTP.RelativeURLs,
+		ProxyTrusted: trusted, ForwardedTrusted: proxies,
 		IdleBody: c.HTTP.IdleBody, MaxConnections: int(c.HTTP.MaxConnections), HTTP2Memory: c.Limits.windows,
 		DrainDelay: orNone(c.HTTP.DrainDelay), DrainTimeout: c.HTTP.DrainTimeout,
 	}, nil
