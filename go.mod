@@ -35,6 +35,7 @@ require (
 	golang.org/x/net v0.62.0 // HTTP/2: settings of the server
 	golang.org/x/sync v0.24.0 // errgroup: whoever starts a goroutine waits for it
 	golang.org/x/sys v0.49.0 // peer credentials of the socket, locks of files
+	golang.org/x/term v0.47.0 // setup: questions at a terminal, passwords without echo
 	golang.org/x/text v0.43.0 // UTF-16, in which Windows writes files of users and secrets
 	golang.org/x/time v0.16.0 // the limit on deletes per second
 	google.golang.org/grpc v1.85.0 // node to node

@@ -17,12 +17,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/crypto/bcrypt"
 )
 
 const (
@@ -32,8 +31,8 @@ const (
 	outsideAddr = shippedNet + ".10"
 )
 
-// TestThreeHostsStartWithTheShippedFiles does what deploy/OPERATIONS.md says, on three hosts with the addresses that it
-// names, and nothing else: no key of it is changed, and a store that is not Amazon's is said by variables alone.
+// TestThreeHostsStartWithTheShippedFiles starts configuration, unit and balancer of deploy/ on three hosts with the addresses that
+// they name: no key is changed, and a store that is not Amazon's is said by variables alone.
 func TestThreeHostsStartWithTheShippedFiles(t *testing.T) {
 	t.Parallel()
 	if !mayIsolate(t) {
@@ -97,85 +96,44 @@ func TestThreeHostsStartWithTheShippedFiles(t *testing.T) {
 	}
 }
 
-// install does what deploy/OPERATIONS.md says under "Start three nodes", command by command, on each host or on one, up to the start
-// of the unit.
+// install gives each host the shipped configuration, and beside it the files that pontoon setup writes on the first.
 func install(t *testing.T, hosts []*computer, u unit, certificate map[string]string, variables []string) {
 	t.Helper()
 	config, err := os.ReadFile(shippedConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
+	for name, content := range certificate {
+		hosts[0].write("lib/"+name, content, 0o600)
+	}
+	hosts[0].typed("echo secret | pontoon setup --hosts 192.0.2.11,192.0.2.12,192.0.2.13 --name 192.0.2.10:5000 --user ann " +
+		"--password-file /dev/stdin --bucket my-layers --region us-east-1 --certificate /var/lib/tls.crt --key /var/lib/tls.key")
+	hosts[0].write("etc/pontoon/config.yml", string(config), 0o644)
+	hosts[0].typed("chmod 0644 /etc/pontoon/config.yml")
+	for _, m := range hosts[1:] {
+		m.typed("cp -a " + hosts[0].folder + "/etc/pontoon /etc/")
+	}
 	for _, m := range hosts {
-		m.write("etc/pontoon/config.yml", string(config), 0o644)
-		for name, content := range certificate {
-			m.write("etc/pontoon/"+name, content, 0o600)
-		}
-	}
-	page, err := os.ReadFile("../deploy/OPERATIONS.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), "\n## Start three nodes\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	once, inBlock, last := false, false, ""
-	for line := range strings.Lines(section) {
-		command := strings.TrimSpace(line)
-		switch {
-		case strings.HasPrefix(command, "```"):
-			inBlock = !inBlock
-			continue
-		case !inBlock:
-			if line[0] >= '1' && line[0] <= '9' { // a step
-				once = strings.Contains(line, "On one host")
-			}
-			continue
-		}
-		if last = command; strings.HasPrefix(command, "systemctl ") || strings.HasPrefix(command, "install") && !strings.Contains(command, " -d ") {
-			continue // the host has the program and the two files already
-		}
-		for i, m := range hosts {
-			if once && i > 0 {
-				copied(m, hosts[0])
-			} else {
-				enterCommand(t, m, u, command, variables)
-			}
-		}
-	}
-	if want := "systemctl enable --now " + strings.TrimSuffix(filepath.Base(shippedUnit), ".service"); last != want {
-		t.Fatalf("the last command of the page is %q, want %q", last, want)
-	}
-}
-
-// copied has what was made once on another host, as root copies it.
-func copied(to, from *computer) {
-	for _, name := range []string{"etc/pontoon/secret", "etc/pontoon/htpasswd"} {
-		if content, err := os.ReadFile(filepath.Join(from.folder, name)); err == nil { // the second is made later
-			to.write(name, string(content), 0o600)
-		}
-	}
-}
-
-// enterCommand is one command on one host.
-func enterCommand(t *testing.T, m *computer, u unit, command string, variables []string) {
-	t.Helper()
-	switch args := strings.Fields(command); args[0] {
-	case "htpasswd": // it asks for the password at a terminal
-		hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
-		if err != nil {
-			t.Fatal(err)
-		}
-		m.write(args[2], args[3]+":"+string(hash)+"\n", 0o600)
-		return
-	case "chgrp": // whoever forgets it is told
+		m.typed(addNodeUser) // after setup, which so has left the files to root
 		if out, err := m.shell(serviceOf(u, variables)); err == nil || !strings.Contains(out, "/etc/pontoon/secret") || !strings.Contains(out, "read by") {
 			t.Errorf("%s, with a secret that %s may not read, ended with %v and said %s", m.name, u.user, err, out)
 		}
+		m.typed(regexp.MustCompile(`chgrp .*`).FindString(string(config)))
+		m.typed(strings.Join(variables, " ") + " runuser -u pontoon -- pontoon config check")
 	}
-	out, err := m.shell("export " + strings.Join(variables, " ") + "\n" + command)
+}
+
+// addNodeUser does what the package does.
+const addNodeUser = "useradd --system --user-group --home-dir /var/lib/pontoon pontoon"
+
+// typed runs a line that must succeed.
+func (m *computer) typed(line string) string {
+	m.t.Helper()
+	out, err := m.shell(line)
 	if err != nil {
-		t.Fatal(err)
+		m.t.Fatal(err)
 	}
-	t.Logf("%s: %s: %s", m.name, command, out)
+	return out
 }
 
 // knowsAll is nil once the host has all three where the join list names them.

@@ -1,5 +1,5 @@
-# One of three equal nodes: this same file is on every host, as /etc/pontoon/config.yml. OPERATIONS.md, "Start three nodes",
-# has the commands that make the user and the other files. Whenever a file there is new, let pontoon read it and nobody else:
+# One of three equal nodes: this same file is on every host, as /etc/pontoon/config.yml. `pontoon setup` writes a shorter one,
+# and the files that it names. Whenever a file there is new, let pontoon read it and nobody else:
 #   chgrp -R pontoon /etc/pontoon && chmod -R g=rX,o= /etc/pontoon
 version: 0.1
 

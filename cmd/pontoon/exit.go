@@ -11,6 +11,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/setup"
 )
 
 // Exit codes, as the package documentation and the help of pontoon state them.
@@ -73,6 +74,8 @@ func exitCode(err error) int {
 	case errors.As(err, &coded):
 		return coded.code
 	case errors.Is(err, cluster.ErrDeparted), errors.Is(err, cluster.ErrOnly): // starting it again helps nobody: see deploy/pontoon.service
+		return exitConflict
+	case errors.Is(err, setup.ErrExists):
 		return exitConflict
 	case errors.Is(err, cluster.ErrTaken):
 		return exitTaken

@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/access"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/remote"
+	"github.com/pontoon-registry/pontoon/cmd/setup"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
@@ -69,6 +70,7 @@ func newRoot(a *app) *cobra.Command {
 		newRepo(a), newTag(a), newManifest(a), newLock(a), newGC(a), newSnapshot(a), newVersion(a), newGarbageCollect(),
 	)
 	root.AddCommand(access.Verbs(a.program())...)
+	root.AddCommand(setup.Verb(setup.Program{Usage: usage, JSON: a.json, ShowJSON: a.showJSON}))
 	addTopics(root)
 	refuseUnknownHelp(root)
 	root.CompletionOptions.HiddenDefaultCmd = false

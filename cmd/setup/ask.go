@@ -1,0 +1,151 @@
+package setup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+)
+
+// askAtTerminal completes a plan that lacks something, if somebody is there to answer.
+func askAtTerminal(cmd *cobra.Command, p *plan) (err error) {
+	in, ok := cmd.InOrStdin().(*os.File)
+	if !ok || len(p.missing()) == 0 || !term.IsTerminal(int(in.Fd())) {
+		return nil
+	}
+	before, err := term.MakeRaw(int(in.Fd())) // Ctrl-C then ends the input, so the terminal gets its echo back
+	if err != nil {
+		return fmt.Errorf("ask at the terminal: %w", err)
+	}
+	defer func() { err = errors.Join(err, term.Restore(int(in.Fd()), before)) }()
+	d := newDialogue(in, cmd.ErrOrStderr())
+	if width, height, err := term.GetSize(int(in.Fd())); err == nil && width > 0 {
+		d.err = d.terminal.SetSize(width, height)
+	}
+	return d.complete(p, cmd.Flags().Changed("balancer"))
+}
+
+// dialogue asks until an answer passes its check. After an error it asks no more.
+type dialogue struct {
+	terminal *term.Terminal
+	err      error
+}
+
+func newDialogue(in io.Reader, out io.Writer) *dialogue {
+	return &dialogue{terminal: term.NewTerminal(struct {
+		io.Reader
+		io.Writer
+	}{in, out}, "")}
+}
+
+// complete asks for what no flag has said.
+func (d *dialogue) complete(p *plan, kindSaid bool) error {
+	d.list(&p.Hosts, "Addresses or names of the hosts", "", checkHost)
+	d.list(&p.names, "Name that clients use, as HOST[:PORT]", "", checkName)
+	if !kindSaid {
+		p.kind = ""
+		d.text(&p.kind, "Balancer: "+kinds, haproxy, checkKind)
+	}
+	if p.kind != none {
+		d.list(&p.From, "Addresses from which it connects", p.namedAddress(), checkRange)
+	}
+	d.store(p)
+	if p.EndsTLS() || p.key != "" {
+		d.text(&p.certificate, "File of your certificate", "", exists)
+	} else {
+		d.text(&p.certificate, "File of your certificate (empty: the cluster issues one)", "", optional(exists))
+	}
+	if p.certificate != "" {
+		d.text(&p.key, "File of its key", "", exists)
+	}
+	d.text(&p.user, "First user", "", checkUser)
+	for p.passwordFile == "" && d.err == nil {
+		if p.password = d.hidden("Password (empty: one is generated)"); p.password == "" || p.password == d.hidden("Again") {
+			break
+		}
+		d.refuse(errors.New("the two differ"))
+	}
+	if errors.Is(d.err, io.EOF) {
+		_, _ = fmt.Fprintln(d.terminal) // ends the line of the question
+		return errors.New("setup was ended, and wrote nothing")
+	}
+	return d.err
+}
+
+func (d *dialogue) store(p *plan) {
+	if p.Mount == "" {
+		d.text(&p.Bucket, "S3 bucket for the layers (empty: a shared mount)", "", optional(checkBucket))
+	}
+	if p.Bucket == "" {
+		d.text(&p.Mount, "Directory that every host mounts", "", checkPath)
+		return
+	}
+	d.text(&p.Endpoint, "URL of the store (empty: Amazon S3)", "", anything)
+	d.text(&p.Region, "Region", "us-east-1", anything)
+	d.text(&p.AccessKey, "Access key (empty: an instance role)", "", anything)
+	for p.AccessKey != "" && p.secretKeyFile == "" && p.SecretKey == "" && d.err == nil {
+		p.SecretKey = d.hidden("Secret key")
+	}
+}
+
+func (d *dialogue) text(into *string, question, otherwise string, check func(string) error) {
+	if otherwise != "" {
+		question += " [" + otherwise + "]"
+	}
+	d.terminal.SetPrompt(question + ": ")
+	for *into == "" && d.err == nil {
+		var line string
+		line, d.err = d.terminal.ReadLine()
+		line = cmp.Or(strings.TrimSpace(line), otherwise)
+		if err := check(line); err != nil {
+			d.refuse(err)
+			continue
+		}
+		*into = line
+		return
+	}
+}
+
+func (d *dialogue) list(into *[]string, question, otherwise string, check func(string) error) {
+	split := func(line string) []string { return strings.Fields(strings.ReplaceAll(line, ",", " ")) }
+	line := strings.Join(*into, ",")
+	d.text(&line, question, otherwise, func(line string) error {
+		if len(split(line)) == 0 {
+			return check("")
+		}
+		return each(split(line), check)
+	})
+	*into = split(line)
+}
+
+func (d *dialogue) hidden(question string) (answer string) {
+	answer, d.err = d.terminal.ReadPassword(question + ": ")
+	return answer
+}
+
+func (d *dialogue) refuse(why error) {
+	if d.err == nil {
+		_, d.err = fmt.Fprintf(d.terminal, "  %s\n", why)
+	}
+}
+
+func anything(string) error { return nil }
+
+func exists(path string) error {
+	_, err := os.Stat(path)
+	return err
+}
+
+func optional(check func(string) error) func(string) error {
+	return func(answer string) error {
+		if answer == "" {
+			return nil
+		}
+		return check(answer)
+	}
+}

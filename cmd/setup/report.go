@@ -1,0 +1,138 @@
+package setup
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+)
+
+// report is what was written, and what is left to do. It has the password only if that was generated.
+type report struct {
+	Dir      string   `json:"dir"`
+	Files    []string `json:"files"`
+	Registry string   `json:"registry"`
+	User     string   `json:"user"`
+	Password string   `json:"password,omitempty"`
+	Steps    []step   `json:"steps"`
+}
+
+type step struct {
+	Text     string   `json:"text"`
+	Commands []string `json:"commands"`
+}
+
+// report is told whether the nodes' group may read the files already.
+func (p *plan) report(files []file, shared bool) report {
+	r := report{Dir: p.dir, User: p.user, Registry: p.registry()}
+	if p.generated {
+		r.Password = p.password
+	}
+	var forNodes []string
+	for _, f := range files {
+		r.Files = append(r.Files, f.name)
+		if f.forNodes {
+			forNodes = append(forNodes, f.name)
+		}
+	}
+	names := strings.Join(forNodes, " ")
+	r.Steps = []step{
+		{"Install Pontoon on " + strings.Join(p.Hosts, ", ") + ". Copy the nodes' files to each HOST but this one", []string{p.copyCommand(names)}},
+		p.startStep(names, shared),
+		{"On one of them, wait for the cluster", []string{p.waitCommand()}},
+	}
+	if b, ok := balancers()[p.kind]; ok {
+		r.Steps = append(r.Steps, p.balancerSteps(b)...)
+	}
+	r.Steps = append(r.Steps, p.clientStep())
+	return r
+}
+
+// registry is what clients type.
+func (p *plan) registry() string {
+	name := net.JoinHostPort(p.names[0], strconv.Itoa(p.Port))
+	if !strings.ContainsAny(p.names[0], ".:") { // without dot or port, docker takes it for a user of Docker Hub
+		return name
+	}
+	return strings.TrimSuffix(name, ":"+strconv.Itoa(httpsPort))
+}
+
+// copyCommand keeps group and mode, and refuses to replace a file.
+func (p *plan) copyCommand(names string) string {
+	dir := word(p.dir)
+	return fmt.Sprintf("tar -cC %s %s | ssh root@HOST %s", dir, names, word("mkdir -p "+dir+" && tar -xkC "+dir))
+}
+
+func (p *plan) startStep(names string, shared bool) step {
+	s := step{Text: "On each host, start the node"}
+	if p.Path(configFile) != config.SystemConfig { // which the unit reads
+		s.Commands = []string{"pontoon serve " + word(p.Path(configFile))}
+		return s
+	}
+	if !shared {
+		s.Commands = append(s.Commands, fmt.Sprintf("cd %s && chgrp pontoon %s && chmod 0640 %[2]s", p.dir, names))
+	}
+	if p.Mount != "" {
+		s.Text = "The user pontoon needs the same uid on all hosts. " + s.Text
+		s.Commands = append(s.Commands, "chown pontoon: "+word(p.Mount),
+			"install -D -m 0644 -t /etc/systemd/system/pontoon.service.d "+p.Path(mountFile)+" && systemctl daemon-reload")
+	}
+	s.Commands = append(s.Commands, "systemctl enable --now pontoon")
+	return s
+}
+
+func (p *plan) waitCommand() string {
+	if len(p.Hosts) < 3 {
+		return "pontoon status --wait 5m    # with fewer than three hosts, none may fail"
+	}
+	return "pontoon status --wait 5m --tolerance 1"
+}
+
+func (p *plan) balancerSteps(b balancer) []step {
+	names := b.file
+	if p.EndsTLS() {
+		names = strings.Join([]string{b.file, certificateFile, keyFile, authorityFile}, " ")
+	}
+	return []step{
+		{"Install " + b.unit + " on " + strings.Join(p.From, ", ") + ". Copy its files to each such HOST but this one", []string{p.copyCommand(names)}},
+		{"There, replace its configuration", []string{fmt.Sprintf("cp -b %s %s && systemctl restart %s", word(p.Path(b.file)), b.place, b.unit)}},
+	}
+}
+
+func (p *plan) clientStep() step {
+	login := "docker login -u " + word(p.user) + " " + word(p.registry())
+	if p.certificate != "" {
+		return step{"On a client, log in", []string{login}}
+	}
+	return step{
+		"Copy " + p.Path(authorityFile) + " to each client. Let docker, podman and skopeo trust it, and log in",
+		[]string{"install -D -m 0644 " + authorityFile + " " + word("/etc/docker/certs.d/"+p.registry()+"/ca.crt"), login},
+	}
+}
+
+func (r report) print(w io.Writer) error {
+	var text strings.Builder
+	fmt.Fprintf(&text, "Wrote into %s: %s\n\nuser: %s\n", r.Dir, strings.Join(r.Files, ", "), r.User)
+	if r.Password != "" {
+		fmt.Fprintf(&text, "password: %s\nKeep it: no file has it.\n", r.Password)
+	}
+	for i, s := range r.Steps {
+		fmt.Fprintf(&text, "\n%d. %s:\n     %s\n", i+1, s.Text, strings.Join(s.Commands, "\n     "))
+	}
+	_, err := io.WriteString(w, text.String())
+	return err
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)
+
+// word is text as one word of a shell.
+func word(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
