@@ -32,6 +32,8 @@ PACKAGES := gcc:gcc haproxy:haproxy skopeo:skopeo curl:curl ip:iproute2 iptables
 
 # For make soak and make e2e.
 SOAK_PACKAGES := podman:podman mmdebstrap:mmdebstrap
+# Distribution, from which the runbook copies. Where systemd runs, Debian starts one on port 5000; the tests start their own.
+SOAK_PACKAGES += docker-registry:docker-registry
 
 # Clients that take minutes to install, for make e2e alone. Debian starts a dockerd of its own with docker.io where systemd
 # runs; the tests do not touch it and start theirs.
@@ -46,6 +48,7 @@ E2E_PACKAGES := docker:docker.io dockerd:docker.io containerd:containerd ctr:con
 # testdata/script of cmd/pontoon and by the tests of the packages.
 SOAK := ^(TestClientsPushAndPullWhileTheLeaderDies|TestLayoutsOfRealImagesHoldWhatTheyName|TestPushSpreadOverTheNodes|TestClusterChurnsUnderLoad|$\
 TestGarbageIsCollectedUnderLoad|TestGarbageIsCollectedUnderLoadBesideBackups|TestALostClusterIsRestoredFromItsBucket|$\
+TestTheRunbookDoesPlannedWork|TestTheRunbookExplainsEachSymptom|$\
 TestADrillBesideTheClusterCostsItNothing|TestLeadersStayOnABusyMachine|TestHostsAreRebuiltWithThisRelease|TestNodesAreUpgradedAndRollBack)$$
 
 # Nothing is handed on where make previous built nothing.
@@ -208,7 +211,12 @@ e2e: e2e-tools build ## the long end-to-end tests, as root: every client, 1 GiB 
 	go test -count=1 -v -timeout 3h -parallel 1 ./chaos \
 		-run '^(TestClients|TestPush|TestLeader|TestRolling|TestWritesPause|TestClusterChurns|TestGarbage|TestALostCluster|TestADrill)' \
 		-binary=$(BIN)/pontoon -long -kills=$(KILLS) -cycles=$(CYCLES)
+	@$(MAKE) runbook
 	@$(MAKE) dialects
+
+.PHONY: runbook
+runbook: soak-tools build previous ## as root: type the commands of each page and symptom of deploy/RUNBOOK.md on a cluster
+	$(SCRATCH) go test -count=1 -v -timeout 1h -parallel $(PARALLEL) ./chaos -run Runbook $(BINARIES)
 
 .PHONY: dialects
 dialects: servers ## every dialect of S3 that is documented of some service: the suite of all stores, collection, owner mark, backups, over HTTP and HTTPS

@@ -17,6 +17,12 @@
 // time. cmd/faults/doc.go says what there is; TestAReleaseHasNoFaults looks that none of it is in the binary under test.
 // Its log goes through a pipe (taker_test.go), whose reader the fault log-reader-stops lets stand still.
 //
+// # The runbook
+//
+// Each page of deploy/runbook and each symptom of deploy/RUNBOOK.md has a scenario (runbook_test.go), which types the page's
+// commands on hosts in namespaces (site_test.go). systemctl, journalctl and ssh are stand-ins there; all else is real.
+// make runbook runs them all, and needs Debian's docker-registry.
+//
 // # TestChaos
 //
 // TestChaos (make chaos) runs three voters and a node without a vote behind HAProxy, over one S3 server. Lines of package

@@ -279,7 +279,7 @@ func elections(all []*adminv1.Election, now time.Time) string {
 		text += fmt.Sprintf(", after %s", s.Round(10*time.Millisecond))
 	}
 	if recent >= tooMany {
-		text += ". THAT IS MANY: see \"The leader changes often\" in the runbook"
+		text += ". THAT IS MANY: see \"The leader changes often\" in deploy/FAILURES.md"
 	}
 	return text
 }

@@ -1,0 +1,156 @@
+package chaos
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+)
+
+// The scenarios of the runbook in which the nodes stay: keys, the store, and what stands before them.
+
+func rotateTheSecret(s *site, p *taskPage) {
+	s.found()
+	first, before := s.hosts[0], s.authority
+	first.must(p.command(1))
+	for _, h := range s.hosts[1:] {
+		h.must("cp " + first.folder + "/home/{old,new} .")
+	}
+	for i, step := range p.table("step") {
+		s.each(p.command(2, "FILES", step[1]))
+		first.says(p.quoted("pontoon cluster trust"), step[2])
+		if i == 0 {
+			first.must(p.quoted("pontoon cluster ca"))
+			s.authority = first.must("cat /etc/pontoon/ca.crt")
+		}
+		s.serves(3, s.hosts...)
+	}
+	stale := s.host(14)
+	stale.copyFiles()
+	stale.must("cat " + first.folder + "/home/old > /etc/pontoon/secret && systemctl start pontoon")
+	stale.says("pontoon status", "has another cluster secret")
+	s.authority = before
+	s.refuses("unknown authority")
+}
+
+// refuses waits until a push fails with these words.
+func (s *site) refuses(words string) {
+	s.t.Helper()
+	s.await("a push to fail with "+words, func() error {
+		if err := pushSmall(s.t.Context(), s.client(s.balancer), "team/refused", fmt.Sprint(time.Now().UnixNano())); err == nil || !strings.Contains(err.Error(), words) {
+			return errors.Join(errors.New("it does not"), err)
+		}
+		return nil
+	})
+}
+
+func rotateTheCertificate(s *site, p *taskPage) {
+	s.certify(time.Now().AddDate(0, 1, 0))
+	s.configure(ownCertificate)
+	s.start()
+	until := time.Now().AddDate(1, 0, 0)
+	s.certify(until)
+	s.refuses("unknown authority")
+	for _, h := range s.hosts {
+		h.must(p.command(1))
+		h.says(p.command(2), "ends at "+until.UTC().Format(time.DateOnly))
+	}
+	s.serves(3, s.hosts...)
+}
+
+// storedLayers lists the objects that have the size of a layer of pushSmall.
+const storedLayers = "find s3/my-layers -type f -size 4096c -not -path '*/pontoon-backup/*'"
+
+func freeSpace(s *site, p *taskPage) {
+	s.configure("")
+	for _, h := range s.hosts { // seconds in the place of a day
+		h.unit("pontoon", serviceOf(s.unit, append(s.variables, "REGISTRY_GC_UNSAFESHORT=true", "REGISTRY_GC_GRACE=5s", "REGISTRY_GC_DELAY=1s")))
+	}
+	s.start()
+	h, needed := s.hosts[0], s.front.must(storedLayers)
+	s.push("team/old", "v1")
+	if s.front.must(storedLayers) == needed {
+		s.t.Fatal("the push took no space")
+	}
+	h.says(p.command(1), "store ours")
+	h.must(p.command(2, "REPOSITORY", "team/old"))
+	h.must(p.quoted("pontoon gc run --dry-run"))
+	s.await("the store to hold one layer", func() error {
+		_, err := h.try(p.quoted("pontoon gc run --give-up", "TIME", "now") + " --yes")
+		if left := strings.Fields(s.front.must(storedLayers)); len(left) != 1 {
+			return errors.Join(fmt.Errorf("it has %v", left), err)
+		}
+		return nil
+	})
+	s.serves(3, s.hosts...)
+}
+
+// pushSlowly pushes to the first host while the store stands still for longer than log.slowrequest.
+func (s *site) pushSlowly() {
+	s.t.Helper()
+	s.front.must("systemctl kill --signal=STOP store; (sleep 8; systemctl kill --signal=CONT store) >/dev/null 2>&1 &")
+	s.check(pushSmall(s.t.Context(), s.client(s.hosts[0].addr+":5000"), "team/slow", "v1"))
+}
+
+func explainASlowPush(s *site, p *taskPage) {
+	s.found()
+	s.pushSlowly()
+	out := s.hosts[0].must(p.command(1))
+	if !regexp.MustCompile(p.quoted("vars.name") + `\W+team/slow.*` + p.quoted("phase.store") + `\W+[\d.]+s`).MatchString(out) {
+		s.t.Errorf("no line says that the push waited seconds for the store:\n%s", out)
+	}
+	s.serves(3, s.hosts...)
+}
+
+func moveFromDistribution(s *site, p *taskPage) {
+	s.found()
+	const old = "127.0.0.1:5002"
+	h := s.front
+	h.write("home/old.yml", "version: 0.1\nhttp: {relativeurls: true, addr: '"+old+"'}\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}\n", 0o644)
+	h.unit("distribution", "exec "+need(s.t, "docker-registry")+" serve old.yml")
+	h.must("systemctl start distribution")
+	h.says("curl -s http://"+old+"/v2/", "{}")
+	from := s.client(old)
+	from.base = "http://" + old
+	images := [][2]string{{"app", "v1"}, {"app", "v2"}, {"deep/below/base", "latest"}}
+	for _, image := range images {
+		s.check(pushSmall(s.t.Context(), from, image[0], image[1]))
+	}
+	s.check(pushSmall(s.t.Context(), from, "app", "all"))
+	untagged := strings.TrimSpace(h.must("crane digest " + old + "/app:all"))
+	h.must(strings.ReplaceAll("crane index append -m OLD/app:v1 -m OLD/app:v2 -t OLD/app:all; crane tag OLD/app:v1 moved", "OLD", old))
+	newer := s.push("app", "moved") // by a client that uses Pontoon already
+
+	h.write("home/ca.crt", s.hosts[0].must(p.quoted("pontoon cluster ca")), 0o644)
+	trust := p.quoted("export SSL_CERT_FILE") + "\n"
+	values := []string{"OLD", old, "NEW", siteName, "USER", "ann", "NAME", "app", "DIGEST", untagged}
+	h.must(trust + p.command(1, values...))
+	h.must(trust + p.command(2, values...))
+	h.says(trust+p.command(2, values...), p.quoted("Skipping"))
+	h.must(trust + p.quoted("crane copy OLD/NAME", values...))
+	for _, image := range append(images, [2]string{"app", "all"}, [2]string{"app", untagged}) {
+		digest, err := from.image(s.t.Context(), image[0], image[1])
+		s.check(err)
+		s.pulls(s.balancer, image[0], image[1], digest)
+	}
+	s.pulls(s.balancer, "app", "moved", newer)
+	s.serves(3, s.hosts...)
+}
+
+func moveToNginx(s *site, p *taskPage) {
+	s.found()
+	b := s.host(20)
+	b.write("home/nginx-stream.conf", readPage(s.t, "../deploy/nginx-stream.conf").text, 0o644)
+	b.unit("nginx", "mount -t tmpfs tmpfs /var/log && mkdir /var/log/nginx && exec "+need(s.t, "nginx")+" -g 'daemon off;'")
+	for _, h := range s.hosts {
+		h.edit(siteConfig, "trusted: [", "trusted: ["+b.addr+", ")
+		h.must(p.command(1))
+	}
+	b.must(p.command(2))
+	s.serves(3, s.hosts...) // still through the old one
+	s.front.must("systemctl stop haproxy")
+	s.balancer = b.addr + ":5000"
+	s.serves(3, s.hosts...)
+	s.pulls(s.balancer, siteRepo, "v0", s.images["v0"])
+}
