@@ -47,7 +47,7 @@ E2E_PACKAGES := docker:docker.io dockerd:docker.io containerd:containerd ctr:con
 # ask is asked there in a shorter way: by TestChaos (garbage, backups, a restore and changes of members under load), by
 # testdata/script of cmd/pontoon and by the tests of the packages.
 SOAK := ^(TestClientsPushAndPullWhileTheLeaderDies|TestLayoutsOfRealImagesHoldWhatTheyName|TestPushSpreadOverTheNodes|TestClusterChurnsUnderLoad|$\
-TestGarbageIsCollectedUnderLoad|TestGarbageIsCollectedUnderLoadBesideBackups|TestALostClusterIsRestoredFromItsBucket|$\
+TestDoctorEndsInTimeWhateverHangs|TestGarbageIsCollectedUnderLoad|TestGarbageIsCollectedUnderLoadBesideBackups|TestALostClusterIsRestoredFromItsBucket|$\
 TestTheRunbookDoesPlannedWork|TestTheRunbookExplainsEachSymptom|$\
 TestADrillBesideTheClusterCostsItNothing|TestLeadersStayOnABusyMachine|TestHostsAreRebuiltWithThisRelease|TestNodesAreUpgradedAndRollBack)$$
 
@@ -209,7 +209,7 @@ conformance: servers build ## the official suite, TIMES (20) times on S3 and on 
 .PHONY: e2e
 e2e: e2e-tools build ## the long end-to-end tests, as root: every client, 1 GiB layers, KILLS (20) killed leaders, CYCLES (25) of churn, GC under load
 	go test -count=1 -v -timeout 3h -parallel 1 ./chaos \
-		-run '^(TestClients|TestPush|TestLeader|TestRolling|TestWritesPause|TestClusterChurns|TestGarbage|TestALostCluster|TestADrill)' \
+		-run '^(TestClients|TestPush|TestDoctorEnds|TestLeader|TestRolling|TestWritesPause|TestClusterChurns|TestGarbage|TestALostCluster|TestADrill)' \
 		-binary=$(BIN)/pontoon -long -kills=$(KILLS) -cycles=$(CYCLES)
 	@$(MAKE) runbook
 	@$(MAKE) dialects

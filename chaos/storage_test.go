@@ -47,14 +47,14 @@ const (
 )
 
 // newBucket starts versitygw over a temporary folder and makes one bucket on it.
-func newBucket(t testing.TB) *bucket {
+func newBucket(t testing.TB, env ...string) *bucket {
 	t.Helper()
 	root, logs, addr := t.TempDir(), scratch(t), freeAddr(t)
 	b := &bucket{endpoint: "http://" + addr, name: "layers"}
 	if err := os.Mkdir(filepath.Join(root, b.name), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	b.server = start(t, logs, "versitygw", nil, need(t, "versitygw"),
+	b.server = start(t, logs, "versitygw", env, need(t, "versitygw"),
 		"--port", addr, "--access", accessKey, "--secret", secretKey, "--quiet", "--keep-alive", "posix", root)
 	b.client = s3.New(s3.Options{
 		Region:       "us-east-1",

@@ -53,6 +53,22 @@ func ExamineStore(ctx context.Context, dataDir string, mark Mark) error {
 	return otherOwner(owner, epoch)
 }
 
+// LastPeers answers the TCP addresses at which the node of a data directory saw the others last; none if it does not tell.
+func LastPeers(dataDir string) (addresses []string) {
+	var peers map[string]address
+	_ = disk.ReadJSON(filepath.Join(dataDir, "peers.json"), &peers) // see above
+	var who identity
+	_ = disk.ReadJSON(filepath.Join(dataDir, "node.json"), &who)
+	delete(peers, who.NodeID)
+	for _, at := range peers {
+		addresses = append(addresses, at.Node)
+		if at.Gossip != "" {
+			addresses = append(addresses, at.Gossip)
+		}
+	}
+	return addresses
+}
+
 func unfinishedRestore(path string) error {
 	return fmt.Errorf("a restore began in %s and did not end: call `pontoon snapshot restore` again, "+
 		"or empty the directory and let the node join as a new one", path)

@@ -226,6 +226,9 @@ func (n *Node) Trust() *trust.Trust { return n.trust }
 // Transport is where cmd registers further services before Run; nil without a listener.
 func (n *Node) Transport() *transport.Host { return n.host }
 
+// Gossip knows which nodes are in sight; nil where the node takes no part in it.
+func (n *Node) Gossip() *gossip.Gossip { return n.gossip }
+
 // Addresses are those that other nodes are told; empty without a listener or gossip.
 func (n *Node) Addresses() (node, gossip string) {
 	if n.gossip != nil {

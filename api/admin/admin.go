@@ -28,7 +28,7 @@ type Trust interface {
 	Trust(ctx context.Context) (*adminv1.GetTrustResponse, error)
 }
 
-// Config is what the services stand on. All fields are required, but for Closed, Holds, Users, NoRules and NoDelete.
+// Config is what the services stand on. All fields are required, but for Closed, Doctor, Holds, Users, NoRules and NoDelete.
 type Config struct {
 	// Closed says why a node is not open, which then needs no field but Members: the node tells how it and its members are,
 	// and refuses every other call with this. Nil: the node is open.
@@ -39,6 +39,8 @@ type Config struct {
 	Trust      Trust
 	Collector  Collector
 	Backups    Backups
+	// Doctor is nil where the node examines nothing: the call is answered as unimplemented.
+	Doctor Doctor
 	// Holds fills in what keeps bytes that no tag needs. Nil: nobody is told.
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
 	// Users answers the names in this node's htpasswd file, sorted. Nil: the node asks for no login.
@@ -96,7 +98,11 @@ func New(c Config) (http.Handler, error) {
 		connect.WithInterceptors(door),
 		connect.WithReadMaxBytes(requestBound),
 	}
+	if c.Doctor == nil {
+		c.Doctor = adminv1connect.UnimplementedDoctorServiceHandler{}
+	}
 	mux := http.NewServeMux()
+	mux.Handle(adminv1connect.NewDoctorServiceHandler(c.Doctor, opts...))
 	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{c.Ledger, c.NoDelete}, opts...))
 	mux.Handle(adminv1connect.NewLockServiceHandler(&locks{c.Ledger}, opts...))

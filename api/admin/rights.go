@@ -32,6 +32,8 @@ const (
 var rights = map[string]right{
 	adminv1connect.StatusServiceGetStatusProcedure: {onCluster, policy.Review},
 
+	adminv1connect.DoctorServiceExamineProcedure: {onCluster, policy.Administer},
+
 	adminv1connect.TrustServiceGetTrustProcedure: {onCluster, policy.Review},
 
 	adminv1connect.MemberServiceListMembersProcedure:        {onCluster, policy.Review},

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -33,6 +34,11 @@ type office struct {
 // Authorize takes callers by their word.
 func (o *office) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
 	return o.ids[r.Header.Get("Who")], nil
+}
+
+// Examine finds nothing.
+func (*office) Examine(context.Context, *adminv1.ExamineRequest) (*adminv1.ExamineResponse, error) {
+	return &adminv1.ExamineResponse{}, nil
 }
 
 const officeRules = `
@@ -69,6 +75,7 @@ func officeUsers() []string { return []string{"auditor", "clerk", "dev", "lead",
 
 func (o *office) serve(change func(*Config)) {
 	c := Config{Ledger: o.ledger, Members: known{}, Membership: &o.crew, Trust: &o.crew, Collector: &o.gc, Backups: &o.saver, Users: officeUsers}
+	c.Doctor = o
 	change(&c)
 	var err error
 	if o.services, err = New(c); err != nil {
@@ -161,6 +168,7 @@ func permitted() []struct{ methods, body, who string } {
 		{"RemoveMember TransferLeadership FinalizeUpgrade RunCycle GiveUpRestore VerifyStore AdoptStore", "{'node':'n'}", "root"},
 		{"AcquireLock RenewLock ReleaseLock", "{'name':'l','ttl':'60s','force':true}", "root"},
 		{"SaveSnapshot ReadSnapshot CompleteSnapshot RetireSnapshot", "", "root"},
+		{"Examine", "", "root"},
 		{"LeaveCluster", "", ""},
 		{"ListRepositories ListTokens", "", all},
 		{"ListTags ListManifests", "{'repository':'pay/api'}", all},

@@ -30,7 +30,7 @@ type Finding struct {
 // expires. A server that knows no such settings has nothing to find; one that refuses to show them is a finding, and so
 // is one whose answer nobody understands. blobs.ErrUnavailable: nobody answered.
 func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, error) {
-	in := inspector{&s.bucket, uploads}
+	in := &inspector{bucket: &s.bucket, uploads: uploads}
 	var all []Finding
 	for _, look := range []struct {
 		setting, action string
@@ -53,7 +53,7 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, 
 			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read: %v", look.setting, err)})
 		}
 	}
-	return all, nil
+	return slices.DeleteFunc(all, func(f Finding) bool { return f.Name == "versioning" && in.versionsExpire }), nil
 }
 
 // unset says that the bucket has no such setting, or the server knows none.
@@ -69,9 +69,11 @@ type inspector struct {
 	*bucket
 	// uploads is how long an upload may rest.
 	uploads time.Duration
+	// versionsExpire is set by rules: one of them frees the space of all that the registry deletes.
+	versionsExpire bool
 }
 
-func (in inspector) versioning(ctx context.Context) (found []Finding, err error) {
+func (in *inspector) versioning(ctx context.Context) (found []Finding, err error) {
 	err = in.call(ctx, 0, func(ctx context.Context) error {
 		out, err := in.client.GetBucketVersioning(ctx, &s3.GetBucketVersioningInput{Bucket: &in.config.Bucket})
 		if err != nil {
@@ -90,7 +92,7 @@ func (in inspector) versioning(ctx context.Context) (found []Finding, err error)
 	return found, err
 }
 
-func (in inspector) lock(ctx context.Context) (found []Finding, err error) {
+func (in *inspector) lock(ctx context.Context) (found []Finding, err error) {
 	err = in.call(ctx, 0, func(ctx context.Context) error {
 		out, err := in.client.GetObjectLockConfiguration(ctx, &s3.GetObjectLockConfigurationInput{Bucket: &in.config.Bucket})
 		if err != nil {
@@ -112,7 +114,7 @@ func (in inspector) lock(ctx context.Context) (found []Finding, err error) {
 	return found, err
 }
 
-func (in inspector) rules(ctx context.Context) (found []Finding, err error) {
+func (in *inspector) rules(ctx context.Context) (found []Finding, err error) {
 	err = in.call(ctx, 0, func(ctx context.Context) error {
 		out, err := in.client.GetBucketLifecycleConfiguration(ctx, &s3.GetBucketLifecycleConfigurationInput{Bucket: &in.config.Bucket})
 		if err != nil {
@@ -120,16 +122,26 @@ func (in inspector) rules(ctx context.Context) (found []Finding, err error) {
 		}
 		for _, rule := range out.Rules {
 			found = append(found, in.judgeRule(rule)...)
+			in.versionsExpire = in.versionsExpire || in.expiresVersions(rule)
 		}
 		return nil
 	})
 	return found, err
 }
 
+// expiresVersions says whether a rule removes the hidden versions of all our objects. Each has one, so it must keep none.
+func (in *inspector) expiresVersions(rule types.LifecycleRule) bool {
+	prefix, tagged := scope(rule)
+	f, expiry := rule.Filter, rule.NoncurrentVersionExpiration
+	some := tagged || f != nil && (f.And != nil || f.ObjectSizeLessThan != nil || f.ObjectSizeGreaterThan != nil)
+	return rule.Status == types.ExpirationStatusEnabled && !some && strings.HasPrefix(in.prefix, prefix) &&
+		expiry != nil && aws.ToInt32(expiry.NewerNoncurrentVersions) == 0
+}
+
 // judgeRule says what a lifecycle rule does to us: objects that it expires or moves out of reach, and uploads that it
 // aborts while somebody may go on with them. An upload lives from its last step on, so one that is aborted as long after
 // its beginning as it may rest is aborted under a client that rested once.
-func (in inspector) judgeRule(rule types.LifecycleRule) (found []Finding) {
+func (in *inspector) judgeRule(rule types.LifecycleRule) (found []Finding) {
 	prefix, tagged := scope(rule)
 	overlaps := strings.HasPrefix(prefix, in.prefix) || strings.HasPrefix(in.prefix, prefix)
 	if rule.Status != types.ExpirationStatusEnabled || !overlaps {
@@ -172,7 +184,7 @@ func (in inspector) judgeRule(rule types.LifecycleRule) (found []Finding) {
 const smallObjects = "pontoon-"
 
 // mayBeLayers says whether layers can lie under a rule's prefix: their keys begin with an epoch, of lowercase letters and digits.
-func (in inspector) mayBeLayers(prefix string) bool {
+func (in *inspector) mayBeLayers(prefix string) bool {
 	epoch, _, _ := strings.Cut(strings.TrimPrefix(prefix, in.prefix), "/")
 	return len(prefix) <= len(in.prefix) || strings.Trim(epoch, "abcdefghijklmnopqrstuvwxyz0123456789") == ""
 }

@@ -149,14 +149,30 @@ func (s *Store) AbortMultipart(ctx context.Context, key, id string) error {
 }
 
 func (b *bucket) abortOnce(ctx context.Context, full *string, id string) (gone bool, err error) {
-	err = b.call(ctx, 0, func(ctx context.Context) error {
+	if err := b.abort(ctx, full, id); err != nil {
+		return false, err
+	}
+	parts, err := b.countParts(ctx, full, id)
+	if hasCode(err, "NoSuchUpload") {
+		return true, nil
+	}
+	return err == nil && parts == 0, err
+}
+
+// abort answers nil for an upload that is not there.
+func (b *bucket) abort(ctx context.Context, full *string, id string) error {
+	err := b.call(ctx, 0, func(ctx context.Context) error {
 		_, err := b.client.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: &b.config.Bucket, Key: full, UploadId: &id})
 		return err
 	})
-	if err != nil && !hasCode(err, "NoSuchUpload") {
-		return false, err
+	if hasCode(err, "NoSuchUpload") {
+		return nil
 	}
-	var parts int
+	return err
+}
+
+// countParts counts those of the first page.
+func (b *bucket) countParts(ctx context.Context, full *string, id string) (parts int, err error) {
 	err = b.call(ctx, 0, func(ctx context.Context) error {
 		out, err := b.client.ListParts(ctx, &s3.ListPartsInput{Bucket: &b.config.Bucket, Key: full, UploadId: &id})
 		if err == nil {
@@ -164,8 +180,5 @@ func (b *bucket) abortOnce(ctx context.Context, full *string, id string) (gone b
 		}
 		return err
 	})
-	if hasCode(err, "NoSuchUpload") {
-		return true, nil
-	}
-	return err == nil && parts == 0, err
+	return parts, err
 }

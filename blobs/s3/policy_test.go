@@ -47,6 +47,7 @@ func statements(t *testing.T, bucket, user string) []statement {
 }
 
 // TestThePolicyOfThePageIsTheLeast: a server that judges by it refuses nothing, and something as soon as one action is left out.
+// A trial names that action, but for those of the settings, which Inspect does.
 func TestThePolicyOfThePageIsTheLeast(t *testing.T) {
 	t.Setenv("VGW_IAM_DIR", t.TempDir())
 	server := blobstest.StartS3(t)
@@ -75,11 +76,15 @@ func TestThePolicyOfThePageIsTheLeast(t *testing.T) {
 	if err := useEveryRight(t.Context(), s); err != nil {
 		t.Errorf("with all of the policy: %v", err)
 	}
+	wantTrial(t, s, root, "")
 	for n, each := range all {
 		for _, action := range each.Action {
 			less := slices.Clone(all)
 			less[n].Action = slices.DeleteFunc(slices.Clone(each.Action), func(a string) bool { return a == action })
 			allow(less)
+			if action != "s3:GetBucketVersioning" && !strings.HasSuffix(action, "Configuration") {
+				wantTrial(t, s, root, action)
+			}
 			if err := useEveryRight(t.Context(), s); err == nil && action != "s3:GetLifecycleConfiguration" { // this server has no such rules
 				t.Errorf("nothing needs %s", action)
 			}

@@ -50,6 +50,16 @@ func (t *Trust) Expiring() error {
 	return nil
 }
 
+// Expiring answers what a node with these files would tell of their end. That they cannot be read is for Examine to say.
+func (c OperatorCA) Expiring(now time.Time) error {
+	if o, err := readOperatorCA(c, now); err == nil {
+		if _, text := expiryWarning(o, now); text != "" {
+			return errors.New(text)
+		}
+	}
+	return nil
+}
+
 // expiryWarning speaks up in the last third of a certificate's life, at most 30 days before its end or that of an
 // authority above it.
 func expiryWarning(o *operated, now time.Time) (slog.Level, string) {

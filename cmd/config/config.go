@@ -220,7 +220,9 @@ type Loaded struct {
 	Notices []string
 	// Reach is where other nodes would be told that this one is, once `config check` has asked.
 	Reach cluster.Reach
-	keys  *keyring
+	// Expiring tells of the certificates that Examine has found to end soon; nil: none.
+	Expiring error
+	keys     *keyring
 }
 
 // Named says whether the file or the environment speaks of a key, or of anything in a section.

@@ -150,6 +150,7 @@ func (e *examination) listener() {
 		e.refuse("http.tls", errors.Unwrap(err))
 		return
 	}
+	e.Expiring = server.Expiring()
 	if ends := server.CertificateExpiry(); e.on == Asked && !ends.IsZero() && time.Now().After(ends) {
 		e.tell("http.tls.certificate", "%s has run out at %s, and clients refuse it: renew it; a node that runs takes the new file by itself",
 			e.HTTP.TLS.Certificate, ends.UTC().Format(time.RFC3339))
@@ -206,6 +207,7 @@ func (e *examination) nodes(ctx context.Context) {
 	err := c.Validate()
 	if err == nil && c.OperatorCA != nil && !unread {
 		err = c.OperatorCA.Examine(time.Now())
+		e.Expiring = errors.Join(e.Expiring, c.OperatorCA.Expiring(time.Now()))
 	}
 	e.refuse("cluster", err)
 	if err == nil && e.on == Asked {

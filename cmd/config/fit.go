@@ -12,6 +12,8 @@ import (
 
 // Limits is how the configuration was fitted into what the system gives to the process.
 type Limits struct {
+	// Given is what the process had at its start.
+	Given Given
 	// share is the node's part.
 	share cluster.Share
 	// windows is the part of HTTP/2's; 0: as much as there is with plenty.
@@ -27,7 +29,7 @@ type Limits struct {
 // refused what is too little; one that has a state goes on with it, and its status says so. Call release at the end.
 func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitted *Config, release func(), err error) {
 	p := divide(g, &c)
-	c.Limits = Limits{share: p.node, windows: p.windows, wrong: tooLittle(g, &c), fewer: tooFewFiles(g, &c)}
+	c.Limits = Limits{Given: g, share: p.node, windows: p.windows, wrong: tooLittle(g, &c), fewer: tooFewFiles(g, &c)}
 	if wrong := c.Limits.wrong; wrong != nil {
 		if err := cluster.HasState(c.Cluster.DataDir); err == nil {
 			return nil, nil, fmt.Errorf("start a new node: %w", wrong)

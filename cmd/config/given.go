@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"syscall"
@@ -40,6 +41,21 @@ func ReadGiven(log *slog.Logger) Given {
 	}
 	return g
 }
+
+// String says it to a person.
+func (g Given) String() string {
+	files, memory := "any number of", "any amount"
+	if g.files > 0 {
+		files = fmt.Sprint(g.files)
+	}
+	if g.memory > 0 {
+		memory = mebibytes(g.memory)
+	}
+	return files + " open files and " + memory + " of memory"
+}
+
+// TooLittle answers what a new node with this configuration would refuse to start with; nil: there is enough.
+func (g Given) TooLittle(c *Config) error { return tooLittle(g, c) }
 
 // limitOf is the soft limit of a resource; 0 without one.
 func limitOf(resource int) int64 {

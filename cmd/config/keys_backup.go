@@ -20,6 +20,9 @@ type BackupConfig struct {
 	ownBucket bool
 }
 
+// OwnBucket says whether backup.s3 names a bucket, or credentials, of its own.
+func (b BackupConfig) OwnBucket() bool { return b.ownBucket }
+
 func backupKeys(c *Config) []key {
 	b := &c.Backup
 	s3 := &b.S3

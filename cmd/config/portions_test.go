@@ -100,7 +100,7 @@ func TestWhatIsLoweredIsSaidWithBothNumbers(t *testing.T) {
 		t.Errorf("the status says %v", err)
 	}
 	again := mustParse(t, s3Config, "REGISTRY_CLUSTER_DATADIR="+read.Cluster.DataDir)
-	if waits := (&Reread{First: read}).needRestart(again); len(waits) > 0 {
+	if waits := (&Reread{First: read}).NeedRestart(again); len(waits) > 0 {
 		t.Errorf("a reload of the same configuration waits for a restart to use %v", waits)
 	}
 }

@@ -47,7 +47,7 @@ func (s *Reread) Once() string {
 
 // News names the settings that wait for a restart, unless they are those that it named before.
 func (s *Reread) News(now *Loaded) []string {
-	waits := s.needRestart(now)
+	waits := s.NeedRestart(now)
 	if slices.Equal(waits, s.said) {
 		return nil
 	}
@@ -55,8 +55,8 @@ func (s *Reread) News(now *Loaded) []string {
 	return waits
 }
 
-// needRestart names the settings that are others now than at the start, but for those that a running node takes.
-func (s *Reread) needRestart(now *Loaded) (names []string) {
+// NeedRestart names the settings that are others now than at the start, but for those that a running node takes.
+func (s *Reread) NeedRestart(now *Loaded) (names []string) {
 	for i, k := range s.First.keys.keys {
 		if k.class != honoured || takenAnew(k.path) {
 			continue
@@ -106,4 +106,19 @@ func overrides(names []string) string {
 func takenAnew(path string) bool {
 	section, name := parentOf(path), lastOf(path)
 	return (section == "storage.s3" || section == "backup.s3") && slices.Contains([]string{"accesskey", "secretkey", "sessiontoken"}, name)
+}
+
+// Shared answers the settings that should be equal on all nodes, since any node may take a request or lead. None is a secret.
+func (l *Loaded) Shared() map[string]string {
+	shared := []string{
+		"gc", "validation", "access", "storage.delete", "cluster.voters", "cluster.dead", "cluster.upgrade",
+		"backup.enabled", "backup.schedule", "backup.log", "backup.keep", "backup.keepfor", "backup.s3.bucket", "backup.s3.rootdirectory",
+	}
+	out := map[string]string{"auth": cmp.Or(l.Auth.Kind, "none"), "http.tls": l.HTTP.TLS.Mode}
+	for _, k := range l.keys.keys {
+		if k.class == honoured && !k.secret && slices.ContainsFunc(shared, func(s string) bool { return strings.HasPrefix(k.path+".", s+".") }) {
+			out[k.path] = fmt.Sprint(k.into.plain())
+		}
+	}
+	return out
 }

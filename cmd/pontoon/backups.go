@@ -33,6 +33,8 @@ type backupPlace struct {
 	archive blobs.Archive
 	where   string
 	close   func() error
+	// bucket is the driver below archive; nil for a directory.
+	bucket *s3.Store
 	// renew takes new credentials, as that of the store does; nil for a directory.
 	renew func(context.Context, config.S3Config) (changed bool, err error)
 }
@@ -106,7 +108,7 @@ func openBackupBucket(ctx context.Context, c config.S3Config, w blobs.Watcher) (
 		return backupPlace{}, fmt.Errorf("open the place of backups: %w", err)
 	}
 	return backupPlace{archive: blobs.RetryArchive(s.Archive(), w), where: "s3 " + c.RegionEndpoint + "/" + c.Bucket, close: s.Close,
-		renew: credentials.renew}, nil
+		renew: credentials.renew, bucket: s}, nil
 }
 
 // Request is admin.Backups'.

@@ -36,6 +36,7 @@ type client struct {
 	collection   adminv1connect.CollectionServiceClient
 	snapshots    adminv1connect.SnapshotServiceClient
 	access       adminv1connect.AccessServiceClient
+	doctor       adminv1connect.DoctorServiceClient
 }
 
 // dial finds the node. It says at once when nobody is there.
@@ -98,6 +99,7 @@ func newClient(hc connect.HTTPClient, base string) *client {
 	return &client{
 		status:       adminv1connect.NewStatusServiceClient(hc, base, connect.WithProtoJSON()),
 		repositories: adminv1connect.NewRepositoryServiceClient(hc, base, connect.WithProtoJSON()),
+		doctor:       adminv1connect.NewDoctorServiceClient(hc, base, connect.WithProtoJSON()),
 		locks:        adminv1connect.NewLockServiceClient(hc, base, connect.WithProtoJSON()),
 		trust:        adminv1connect.NewTrustServiceClient(hc, base, connect.WithProtoJSON()),
 		members:      adminv1connect.NewMemberServiceClient(hc, base, connect.WithProtoJSON()),

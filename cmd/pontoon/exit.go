@@ -22,6 +22,7 @@ const (
 	exitNotFound
 	exitConflict
 	exitUnavailable
+	exitWarnings
 )
 
 // exitTaken ends a node whose data directory was taken away, and whose place a start takes.

@@ -36,7 +36,8 @@ func newRoot(a *app) *cobra.Command {
 			"a secret and an S3 bucket are one registry, and any of them takes any request.\n\n" +
 			"Exit codes: 0 done; 1 failed; 2 wrong use or configuration; 3 not found; 4 in conflict (held, changed, in\n" +
 			"use, no member any more, the data of a node alone taken away); 5 unavailable (no node answers, not ready, no\n" +
-			"quorum); 70 the disk under a node hangs; 71 the data of a member was taken away; 72 it has no file descriptors left.",
+			"quorum); 6 doctor has warnings only; 70 the disk under a node hangs; 71 the data of a member was taken away;\n" +
+			"72 it has no file descriptors left.",
 		Example: "  pontoon serve                     # a registry on 127.0.0.1:5000\n" +
 			"  pontoon demo                      # three nodes on this machine, one of them killed\n" +
 			"  pontoon status                    # how the node here and its cluster are\n" +
@@ -71,6 +72,7 @@ func newRoot(a *app) *cobra.Command {
 	)
 	root.AddCommand(access.Verbs(a.program())...)
 	root.AddCommand(setup.Verb(setup.Program{Usage: usage, JSON: a.json, ShowJSON: a.showJSON}))
+	root.AddCommand(newDoctor(a))
 	addTopics(root)
 	refuseUnknownHelp(root)
 	root.CompletionOptions.HiddenDefaultCmd = false

@@ -35,7 +35,7 @@ func openS3(ctx context.Context, c config.S3Config, watch storageMetrics, log *s
 		ask:   fmt.Sprintf("is the bucket %s right (storage.s3.bucket), and are regionendpoint and rootdirectory?", c.Bucket),
 		alive: breaker.Check, check: s.Check, close: s.Close, inspect: s.Inspect,
 		serves: func(ctx context.Context, _ string) error { return owner.TryToWrite(ctx, s) }, explain: s3.Refusal, health: health,
-		renew: credentials.renew, unfit: config.Unfit(),
+		renew: credentials.renew, unfit: config.Unfit(), bucket: s,
 	}, nil
 }
 

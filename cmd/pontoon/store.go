@@ -20,6 +20,8 @@ type store struct {
 	blobs blobs.Store
 	// objects is nil when the store has no conditional writes.
 	objects blobs.Objects
+	// bucket is the driver below blobs; nil for a directory.
+	bucket *s3.Store
 	// name is how the ledger knows the store: rows hold it, so it never changes.
 	name string
 	// where is for people.

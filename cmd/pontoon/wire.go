@@ -23,6 +23,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/doctor"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
 	"github.com/pontoon-registry/pontoon/meta"
 )
@@ -45,6 +46,7 @@ type registry struct {
 	oci    *oci.Handler
 	server *api.Server
 	health *api.Health
+	doctor *doctor.Node
 	// door is the operators' socket.
 	door  net.Listener
 	admin *http.Server
@@ -218,6 +220,10 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	}
 	serverConfig.Handler, serverConfig.Health, serverConfig.OnListen = r.oci, r.health, r.listening
 	serverConfig.Mounts = map[string]http.Handler{auth.TokenPath: r.auth}
+	r.doctor = doctor.NewNode(doctor.Config{
+		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status, Users: r.auth.Users,
+		Layers: r.store.bucket, Backups: r.backup.bucket, Now: f.Now(),
+	})
 	handler, err := r.operators(ledger, serverConfig.Mounts)
 	if err != nil {
 		return err
@@ -236,6 +242,7 @@ func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler)
 	c := admin.Config{
 		Ledger: ledger, Members: r, Membership: r, Trust: r, Collector: r.gc, Backups: r.backup, Holds: r.gc.holds, NoRules: r.cfg.NoTokens(),
 		NoDelete: !r.cfg.Storage.Delete,
+		Doctor:   r.doctor,
 	}
 	if r.cfg.Auth.Kind == auth.ModeHtpasswd {
 		c.Users = r.auth.Users
@@ -297,6 +304,7 @@ func (r *registry) run(ctx context.Context) error {
 	sides.Go(func() error { return r.auth.Run(serving) })
 	sides.Go(func() error { return r.same.Run(serving) })
 	sides.Go(func() error { return r.store.health.run(serving) })
+	sides.Go(func() error { return r.doctor.Run(serving) })
 	sides.Go(func() error { return r.gc.watch(serving) })
 	sides.Go(func() error { return announceReady(serving, r.health, r.log, func() { r.announce(r.registryURL()) }) })
 

@@ -1,0 +1,105 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// patiently asks for the status again while a member is silent; nil: there is none.
+func patiently(ctx context.Context, ask func(context.Context) (*adminv1.GetStatusResponse, error)) (s *adminv1.GetStatusResponse) {
+	for range tries {
+		next, err := ask(ctx)
+		if err != nil || s != nil && ctx.Err() != nil { // one that was cut short takes all for silent
+			break
+		}
+		if s = next; !slices.ContainsFunc(s.GetMembers(), func(m *adminv1.Member) bool { return !m.GetReachable() }) {
+			break
+		}
+	}
+	return s
+}
+
+// judgeStatus tells what a node watches by itself.
+func judgeStatus(s *adminv1.GetStatusResponse) (out findings) {
+	n := s.GetNode()
+	if n.GetReady() {
+		out = ok("node", "ready, release %s", n.GetRelease())
+	}
+	for _, c := range n.GetChecks() {
+		switch name := c.GetName(); {
+		case name == "store" && strings.HasPrefix(c.GetDetail(), "no answer within"): // the trial has more patience than readiness
+			out = append(out, warning(name, "is slow, %s: %s", c.GetDetail(), lookAtStore)...)
+		case !c.GetOk():
+			level, check := classify(name)
+			out = append(out, found(level, check, "%s", c.GetDetail())...)
+		case name == "certificate" && n.GetCertificateExpires() != nil:
+			out = append(out, ok(name, "none ends soon; that for clients lasts until %s", n.GetCertificateExpires().AsTime().Format(time.DateOnly))...)
+		case name == "certificate":
+			out = append(out, ok(name, "none ends soon")...)
+		}
+	}
+	if store := s.GetStore(); store.GetKnown() && !store.GetOwned() {
+		out = append(out, warning("store", "%s: see `pontoon gc status`", store.GetProblem())...)
+	}
+	for _, who := range s.GetCluster().GetMissing() {
+		out = append(out, note("network", "%s; if that node is gone for good, drop it from cluster.join", who)...)
+	}
+	return out
+}
+
+// classify places a check of the node's health that fails.
+func classify(name string) (level, check string) {
+	switch name {
+	case "store", "same-store":
+		return levelProblem, "store"
+	case "certificate", "disk":
+		return levelProblem, name
+	case "limits":
+		return levelWarning, name
+	case "address", "tokens":
+		return levelWarning, "config"
+	case "log":
+		return levelWarning, "node"
+	}
+	return levelProblem, "node"
+}
+
+// judgeQuorum tells how many nodes may fail. alone: the node is meant to be the only one.
+func judgeQuorum(s *adminv1.GetStatusResponse, alone bool) findings {
+	c := s.GetCluster()
+	switch voters, tolerance := int(c.GetVoters()), int(c.GetFailureTolerance()); {
+	case voters == 0:
+		return nil // in no cluster: the node says what it waits for
+	case tolerance < 0:
+		return problem("quorum", "%s reaches no majority of the %d voters, so it takes no writes: bring the others back, and empty no data directory; "+
+			"only if their disks are lost, see `pontoon cluster recover --help`", s.GetNode().GetName(), voters)
+	case c.GetLeader() == "":
+		return problem("quorum", "no node leads, so writes wait: ask again, an election takes seconds; if it lasts, mend what the other lines name")
+	case voters == 1 && alone:
+		return note("quorum", "one node alone, which must not fail; of three nodes one may")
+	case voters < 3:
+		return warning("quorum", "no node may fail, since that takes 3 voters and there are %d: add nodes, and see that cluster.voters allows them", voters)
+	case tolerance < (voters-1)/2:
+		return warning("quorum", "%d voters, only %d more may fail: bring the missing ones back before you stop another", voters, tolerance)
+	default:
+		return ok("quorum", "%d voters, %d more may fail", voters, tolerance)
+	}
+}
+
+func nameOf(m *adminv1.Member) string { return cmp.Or(m.GetName(), m.GetId()) }
+
+// down tells of a member that answers nobody.
+func down(m *adminv1.Member) findings {
+	return problem("node", "does not answer (%s): start it or open its ports, `pontoon doctor` on its host says more; "+
+		"if it is gone for good, `pontoon cluster remove %s`",
+		cmp.Or(m.GetProblem(), m.GetAddress()), m.GetId()).of(nameOf(m))
+}
+
+func tooOld(release string) findings {
+	return warning("node", "release %s cannot examine itself: upgrade and restart it; until then, this release of `pontoon doctor` examines its host if you run it there", release)
+}

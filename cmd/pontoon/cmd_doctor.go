@@ -1,0 +1,37 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/doctor"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+func newDoctor(a *app) *cobra.Command {
+	return doctor.Verb(doctor.Program{
+		Dial: func(ctx context.Context) (adminv1connect.DoctorServiceClient, adminv1connect.StatusServiceClient, error) {
+			c, err := a.dial(ctx)
+			if err != nil {
+				return nil, nil, err
+			}
+			return c.doctor, c.status, nil
+		},
+		Remote: func() bool { return a.registry.Registry != "" },
+		Load:   a.configOfSocket, Host: a.process.Host, Args: exactly(0), Show: a.show, Columns: columns,
+		Problems: &codedError{code: exitFailure}, Warnings: &codedError{code: exitWarnings},
+	})
+}
+
+// configOfSocket refuses a configuration that was found by itself and is that of another node than --socket names.
+func (a *app) configOfSocket() (*config.Loaded, error) {
+	c, err := config.Load(a.config, a.process.Host)
+	if err == nil && a.socket != "" && a.config == "" && filepath.Dir(a.socket) != filepath.Clean(c.Cluster.DataDir) {
+		return nil, fmt.Errorf("this host was not examined, since the configuration of the node at %s is not known: name it with --config", a.socket)
+	}
+	return c, err
+}
