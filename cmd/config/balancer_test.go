@@ -3,24 +3,34 @@ package config
 import (
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 )
 
 // TestSilenceIsWhatTheShippedBalancerAllows: shorter would cut clients that it keeps, longer is of no use.
 func TestSilenceIsWhatTheShippedBalancerAllows(t *testing.T) {
-	shipped, err := os.ReadFile("../../deploy/haproxy.cfg")
-	if err != nil {
-		t.Fatal(err)
-	}
-	timeouts := regexp.MustCompile(`(?m)^\s*timeout (?:client|server) (\S+)$`).FindAllSubmatch(shipped, -1)
-	if len(timeouts) != 2 {
-		t.Fatalf("%d timeouts", len(timeouts))
-	}
 	c := mustParse(t, "").Config
-	for _, found := range timeouts {
-		if d, err := time.ParseDuration(string(found[1])); err != nil || d != c.HTTP.IdleBody {
-			t.Errorf("%s is not http.idlebody, %v", found[0], c.HTTP.IdleBody)
+	timeout := regexp.MustCompile(`(?m)^\s*(?:timeout (?:client|server)|(?:idle|proxy|client_body|send|proxy_read|proxy_send)_timeout:?) (\w+)`)
+	for file, want := range map[string]int{"haproxy.cfg": 2, "nginx-stream.conf": 1, "nginx-http.conf": 4, "envoy.yaml": 1} {
+		shipped, err := os.ReadFile("../../deploy/" + file)
+		timeouts := timeout.FindAllSubmatch(shipped, -1)
+		if err != nil || len(timeouts) != want {
+			t.Fatalf("%s: %d timeouts, %v", file, len(timeouts), err)
+		}
+		for _, found := range timeouts {
+			if d, err := time.ParseDuration(string(found[1])); err != nil || d != c.HTTP.IdleBody {
+				t.Errorf("%s: %s is not http.idlebody, %v", file, found[0], c.HTTP.IdleBody)
+			}
+		}
+	}
+}
+
+func TestAProxyAmongTheBalancersGetsANotice(t *testing.T) {
+	for proxy, want := range map[string]bool{"192.0.2.10": true, "192.0.2.0/24": true, "192.0.2.20": false} {
+		notices := mustParse(t, "version: 0.1\nhttp: {proxyprotocol: {trusted: [192.0.2.8/30]}, forwarded: {trusted: ["+proxy+"]}}\n").Notices
+		if strings.Contains(strings.Join(notices, "\n"), "overlaps 192.0.2.8/30") != want {
+			t.Errorf("%s: %q", proxy, notices)
 		}
 	}
 }

@@ -135,6 +135,7 @@ func (k *keyring) chooseTLS(addr string) string {
 func (c *Config) check(k *keyring) {
 	c.checkStorage(k)
 	c.checkHTTP(k)
+	c.checkProxies(k)
 	c.checkCluster(k)
 	c.checkGC(k)
 	c.checkBackup(k)

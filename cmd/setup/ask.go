@@ -71,7 +71,8 @@ func (d *dialogue) complete(p *plan, kindSaid bool) error {
 		d.refuse(errors.New("the two differ"))
 	}
 	if errors.Is(d.err, io.EOF) {
-		_, _ = fmt.Fprintln(d.terminal) // ends the line of the question
+		d.terminal.SetPrompt("")
+		_, _ = fmt.Fprintln(d.terminal) // clears the open question
 		return errors.New("setup was ended, and wrote nothing")
 	}
 	return d.err
