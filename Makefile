@@ -41,6 +41,7 @@ SOAK_PACKAGES += docker-registry:docker-registry
 # runs; the tests do not touch it and start theirs.
 E2E_TOOLS := \
 	github.com/regclient/regclient/cmd/regctl@v0.11.7 \
+	oras.land/oras/cmd/oras@v1.3.6 \
 	helm.sh/helm/v3/cmd/helm@v3.22.0 \
 	github.com/sigstore/cosign/v3/cmd/cosign@v3.1.3
 E2E_PACKAGES := docker:docker.io dockerd:docker.io containerd:containerd ctr:containerd buildah:buildah
@@ -50,6 +51,7 @@ E2E_PACKAGES := docker:docker.io dockerd:docker.io containerd:containerd ctr:con
 # testdata/script of cmd/pontoon and by the tests of the packages.
 SOAK := ^(TestClientsPushAndPullWhileTheLeaderDies|TestLayoutsOfRealImagesHoldWhatTheyName|TestPushSpreadOverTheNodes|TestClusterChurnsUnderLoad|$\
 TestDoctorEndsInTimeWhateverHangs|TestGarbageIsCollectedUnderLoad|TestGarbageIsCollectedUnderLoadBesideBackups|TestALostClusterIsRestoredFromItsBucket|$\
+TestClientsLogInAndAreRefusedAsRulesSay|$\
 TestTheRunbookDoesPlannedWork|TestTheRunbookExplainsEachSymptom|$\
 TestADrillBesideTheClusterCostsItNothing|TestLeadersStayOnABusyMachine|TestHostsAreRebuiltWithThisRelease|TestNodesAreUpgradedAndRollBack)$$
 
@@ -118,7 +120,7 @@ soak-tools: tools
 	@.ci/tools $(BIN) "$(SOAK_PACKAGES)"
 
 .PHONY: e2e-tools
-e2e-tools: soak-tools ## install the clients that only make e2e needs: docker, containerd, buildah, regctl, helm, cosign
+e2e-tools: soak-tools ## install the clients that only make e2e needs: docker, containerd, buildah, regctl, oras, helm, cosign
 	@.ci/tools $(BIN) "$(E2E_PACKAGES)" $(E2E_TOOLS)
 
 .PHONY: format
@@ -202,11 +204,11 @@ sim: ## DURATION (1h) of simulated cluster time on NODES (3) nodes with faults; 
 		-sim.duration=$(or $(DURATION),1h) -sim.nodes=$(or $(NODES),3) -sim.seed=$(or $(SEED),0)
 
 .PHONY: conformance
-conformance: servers build ## the official suite, TIMES (20) times on S3 and on a directory: CONFORMANCE=<path to the built suite> (RESTARTING=1 restarts nodes meanwhile)
+conformance: servers build ## the official suite, TIMES (20) times on S3 and on a directory: CONFORMANCE=<path to the built suite> (RESTARTING=1 restarts nodes meanwhile; RULES=1 logs in as a robot under rules)
 	@[ -x "$(CONFORMANCE)" ] || { echo "CONFORMANCE=<path> names the built suite: go build in the folder conformance of"; \
 		echo "https://github.com/opencontainers/distribution-spec"; exit 2; }
 	go test -count=1 -v -timeout 3h ./chaos -run '^TestConformance$$' -binary=$(BIN)/pontoon \
-		-conformance=$(abspath $(CONFORMANCE)) -times=$(TIMES) $(if $(RESTARTING),-restarting)
+		-conformance=$(abspath $(CONFORMANCE)) -times=$(TIMES) $(if $(RESTARTING),-restarting) $(if $(RULES),-rules)
 
 .PHONY: e2e
 e2e: e2e-tools build ## the long end-to-end tests, as root: every client, 1 GiB layers, KILLS (20) killed leaders, CYCLES (25) of churn, GC under load
@@ -227,7 +229,7 @@ dialects: servers ## every dialect of S3 that is documented of some service: the
 
 .PHONY: bench
 bench: servers build previous ## the figures, side by side with plain servers and the previous release on this machine
-	go test -count=1 -v -timeout 1h ./chaos -run '^TestFigures(BesideThePreviousRelease)?$$' -binary=$(BIN)/pontoon -figures \
+	go test -count=1 -v -timeout 1h ./chaos -run '^TestFigures(BesideThePreviousRelease|OfAuthorisedReads)?$$' -binary=$(BIN)/pontoon -figures \
 		$$([ ! -x $(BIN)/pontoon-previous ] || echo -chaos.previous=$(BIN)/pontoon-previous)
 
 .PHONY: bench-million

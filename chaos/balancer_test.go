@@ -16,8 +16,8 @@ import (
 const shippedBalancer = "../deploy/haproxy.cfg"
 
 // newBalancer starts HAProxy as it is shipped in deploy/, with other addresses and, where the nodes speak plain HTTP,
-// without TLS in the check. It returns the address that clients use.
-func newBalancer(t testing.TB, logs string, nodes []string, tls bool) string {
+// without TLS in the check. Words of the config that are named are left out. It returns the address that clients use.
+func newBalancer(t testing.TB, logs string, nodes []string, tls bool, without ...string) string {
 	t.Helper()
 	shipped, err := os.ReadFile(shippedBalancer)
 	if err != nil {
@@ -27,6 +27,9 @@ func newBalancer(t testing.TB, logs string, nodes []string, tls bool) string {
 	config, err := balancerConfig(string(shipped), addr, nodes, tls)
 	if err != nil {
 		t.Fatal(err)
+	}
+	for _, words := range without {
+		config = strings.ReplaceAll(config, words, "")
 	}
 	runBalancer(t, logs, config, addr)
 	return addr

@@ -39,6 +39,8 @@ type options struct {
 	disk  int    // MiB of a volume of its own under each node's data, where this machine has volumes; 0: a folder
 	slots int    // so many nodes at most, which come and go; 0: the three that start stay
 
+	certificate string // with tls, in place of the issued one: the path of both files without .crt and .key
+
 	logs, data string   // folders that stay; empty: the test's own, which go
 	env        []string // of every node; NODE stands for its name
 	// storage is the block under storage: in the config of a node, where that is not the store's for all; nil: it is.
@@ -159,7 +161,9 @@ func (d *deployment) configOf(n *node, join []string) string {
 	if d.options.idle != "" {
 		lines = append(lines, "  idlebody: "+d.options.idle)
 	}
-	if d.options.tls {
+	if files := d.options.certificate; files != "" {
+		lines = append(lines, "  tls:", "    certificate: "+files+".crt", "    key: "+files+".key")
+	} else if d.options.tls {
 		lines = append(lines, "  tls:", "    names: [127.0.0.1]")
 	}
 	storage := d.store.yaml()

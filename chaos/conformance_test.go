@@ -46,7 +46,7 @@ const sparse = `validation:
 // TestConformance runs the official suite against three nodes behind HAProxy, on S3 and on a directory. Every second run
 // goes through a proxy that opens a connection for each request, so that the balancer deals every request to the next
 // node. With -restarting the nodes are restarted all the while, one after the other, as an upgrade does; the suite repeats
-// nothing. It runs only when -conformance names the built suite.
+// nothing. With -rules it logs in as a robot. It runs only when -conformance names the built suite.
 func TestConformance(t *testing.T) {
 	if *conformance == "" {
 		t.Log("NOT RUN: make conformance names the built suite")
@@ -58,7 +58,7 @@ func TestConformance(t *testing.T) {
 			if name == "s3" {
 				over = newBucket(t)
 			}
-			d := newDeployment(t, over, options{extra: sparse, drain: "2s"})
+			d, who := conformant(t, over)
 			dealt := dealer(t, d.url())
 			restarts := 0
 			working, stop := context.WithCancel(t.Context())
@@ -74,7 +74,7 @@ func TestConformance(t *testing.T) {
 					addr, how = dealt, "a connection per request"
 				}
 				began := time.Now()
-				c, err := runSuite(t, *conformance, addr)
+				c, err := runSuite(t, *conformance, addr, who)
 				if err != nil {
 					t.Errorf("run %d (%s): %v", i+1, how, err)
 				}
@@ -90,6 +90,27 @@ func TestConformance(t *testing.T) {
 			d.agree()
 		})
 	}
+}
+
+// conformanceRules protect tags that the suite does not use, so that each of its changes passes the guards.
+const conformanceRules = `
+rules:
+  - {name: suite, who: ["robot:suite"], role: maintainer, repositories: [conformance/**]}
+protect:
+  - {name: releases, repositories: ["**"], tags: [release-*], move: nobody, delete: nobody}
+`
+
+// conformant starts the cluster that the suite asks, and says as whom.
+func conformant(t *testing.T, over store) (*deployment, account) {
+	t.Helper()
+	o := options{extra: sparse, drain: "2s"}
+	if !*withRules {
+		return newDeployment(t, over, o), account{}
+	}
+	g := newGated(t, over, o, "ann")
+	g.govern(conformanceRules)
+	must(t, g.allSay("", http.StatusUnauthorized, "/v2/conformance/repo1/tags/list", "Bearer realm="))
+	return g.deployment, g.nodes[0].robot("suite")
 }
 
 // dealer is a proxy that opens a connection for each request. It returns its address.
@@ -135,14 +156,14 @@ func (c counts) String() string {
 const fewest = 980
 
 // runSuite runs the suite once and judges it by its results files; an exit code other than 0 fails it too.
-func runSuite(t testing.TB, suite, registry string) (counts, error) {
+func runSuite(t testing.TB, suite, registry string, who account) (counts, error) {
 	t.Helper()
 	results := filepath.Join(t.TempDir(), "results")
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, suite)
 	cmd.Dir = t.TempDir()
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir,
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "OCI_USERNAME=" + who.name, "OCI_PASSWORD=" + who.password,
 		"OCI_REGISTRY=" + registry, "OCI_TLS=disabled", "OCI_VERSION=dev", "OCI_LOG=warn", "OCI_RESULTS_DIR=" + results}
 	for _, s := range everySwitch {
 		cmd.Env = append(cmd.Env, s+"=true")

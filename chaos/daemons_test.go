@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -86,10 +87,11 @@ type ctr struct {
 	program
 	daemons  *daemons
 	registry string
+	flags    []string // of each push and pull
 }
 
 func newCtr(t testing.TB, s *daemons, registry string) client {
-	return ctr{newProgram(t, "ctr"), s, registry}
+	return ctr{newProgram(t, "ctr"), s, registry, []string{"--plain-http"}}
 }
 
 func (c ctr) ctr(ctx context.Context, args ...string) (string, error) {
@@ -107,19 +109,20 @@ func (c ctr) push(ctx context.Context, from *layout, reference string) error {
 	if err := tarFolder(ctx, from.dir, archive); err != nil {
 		return err
 	}
-	remote, name := c.registry+"/"+reference, c.registry+"/"+strings.TrimSuffix(reference, ":v1")
+	repo, _, _ := strings.Cut(reference, ":")
+	remote, name := c.registry+"/"+reference, c.registry+"/"+repo
 	if _, err := c.ctr(ctx, "images", "import", "--no-unpack", "--all-platforms", "--base-name", name, archive); err != nil {
 		return err
 	}
-	_, err := c.ctr(ctx, "images", "push", "--plain-http", remote)
-	return errors.Join(err, c.forget(ctx, remote))
+	_, err := c.ctr(ctx, slices.Concat([]string{"images", "push"}, c.flags, []string{remote, name + ":v1"})...)
+	return errors.Join(err, c.forget(ctx, name+":v1"))
 }
 
 // pull fetches without unpacking, exports and unpacks the export.
 func (c ctr) pull(ctx context.Context, reference string, to *layout) error {
 	remote, archive := c.registry+"/"+reference, filepath.Join(c.home, "pull.tar")
 	defer os.Remove(archive)
-	if _, err := c.ctr(ctx, "content", "fetch", "--plain-http", "--all-platforms", remote); err != nil {
+	if _, err := c.ctr(ctx, slices.Concat([]string{"content", "fetch", "--all-platforms"}, c.flags, []string{remote})...); err != nil {
 		return err
 	}
 	if _, err := c.ctr(ctx, "images", "export", "--all-platforms", archive, remote); err != nil {

@@ -10,7 +10,7 @@
 //
 // What it does not: it runs on Linux (it stops processes by signal and reads /proc), it needs versitygw, haproxy, skopeo and
 // crane on PATH and fails without them (for make soak also podman and mmdebstrap; with -long docker, containerd, buildah,
-// regctl, helm and cosign, and root), and its figures hold for one machine that runs the servers and their clients alike.
+// regctl, oras, helm and cosign, and root), and its figures hold for one machine that runs the servers and their clients alike.
 //
 // Besides the binary that users get it runs one with the tag faults, which does harm to itself when points (points_test.go)
 // tell it to: it holds a request between two calls of the store, ends between a write of the log and the answer, tells another
@@ -48,7 +48,7 @@
 //
 // Some tests are too long for every change: make soak runs those that the Makefile names in SOAK. Others run shorter there, or are
 // asked for by flags of the test binary, which the Makefile sets: -long (make e2e, make drill), -cycles and -seed (make churn),
-// -conformance and -restarting (make conformance), -figures (make bench), -million (make bench-million), -chaos.duration,
+// -conformance, -restarting and -rules (make conformance), -figures (make bench), -million (make bench-million), -chaos.duration,
 // -chaos.seed, -chaos.faults, -chaos.balanced and -chaos.dir (make chaos).
 // -chaos.previous names an earlier build, from which TestNodesAreUpgradedAndRollBack upgrades and to which it rolls back; the
 // faults of TestChaos cannot hold it, since that build takes no commands and another command version founded the cluster. Power cuts

@@ -49,20 +49,21 @@ func TestFigures(t *testing.T) {
 	})
 }
 
+// pushToRead pushes a manifest of a usual size as latest.
+func pushToRead(t *testing.T, r *registry, repo string) []byte {
+	t.Helper()
+	config := []byte("{}")
+	must(t, r.pushBlob(t.Context(), repo, config))
+	body := manifest{MediaType: mediaManifest, Config: new(describe(mediaEmpty, config)), ArtifactType: "chaos/read",
+		Annotations: map[string]string{"padding": strings.Repeat("x", 1500)}}.encode()
+	must(t, r.putManifest(t.Context(), repo, "latest", mediaManifest, body))
+	return body
+}
+
 // manifestReads compares the read of a manifest by tag with the read of the same bytes from a plain file server.
 func manifestReads(t *testing.T, d *deployment) {
 	t.Helper()
-	ctx := t.Context()
-	r := at(d.url())
-	config := []byte("{}")
-	if err := r.pushBlob(ctx, "bench/reads", config); err != nil {
-		t.Fatal(err)
-	}
-	body := manifest{MediaType: mediaManifest, Config: new(describe(mediaEmpty, config)), ArtifactType: "chaos/read",
-		Annotations: map[string]string{"padding": strings.Repeat("x", 1500)}}.encode()
-	if err := r.putManifest(ctx, "bench/reads", "latest", mediaManifest, body); err != nil {
-		t.Fatal(err)
-	}
+	body := pushToRead(t, at(d.url()), "bench/reads")
 
 	dir, addr := t.TempDir(), freeAddr(t)
 	if err := os.WriteFile(filepath.Join(dir, "manifest"), body, 0o644); err != nil {

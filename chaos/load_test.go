@@ -29,9 +29,9 @@ func (l load) String() string {
 
 // hammer sends one GET over and over on each of the connections, kept alive, for a time. It writes and reads the bytes
 // itself: on a machine that runs server and client alike, a heavier client would be what is measured.
-func hammer(t testing.TB, addr, path, accept string, connections int, during time.Duration) load {
+func hammer(t testing.TB, addr, path, accept string, connections int, during time.Duration, headers ...string) load {
 	t.Helper()
-	request := []byte("GET " + path + " HTTP/1.1\r\nHost: " + addr + "\r\nAccept: " + accept + "\r\n\r\n")
+	request := []byte(strings.Join(append([]string{"GET " + path + " HTTP/1.1", "Host: " + addr, "Accept: " + accept}, headers...), "\r\n") + "\r\n\r\n")
 	results := make([]load, connections)
 	failures := make([]error, connections)
 	ctx, cancel := context.WithTimeout(context.Background(), during+10*time.Second)

@@ -21,6 +21,7 @@ var (
 	cycles      = flag.Int("cycles", 0, "how often TestClusterChurns changes the cluster; 0: 6, or 25 with -long")
 	seed        = flag.Uint64("seed", 0, "of the changes that TestClusterChurns makes; 0: 7 for six cycles, else a new one, which is printed")
 	restarting  = flag.Bool("restarting", false, "restart nodes, one after the other, while the conformance suite runs")
+	withRules   = flag.Bool("rules", false, "run the conformance suite as a robot, on a cluster with rules")
 	figures     = flag.Bool("figures", false, "run the benchmark")
 	million     = flag.Int("million", 0, "how many manifests the state holds in TestFiguresOfManyManifests; 0: not run")
 	prepared    = flag.String("prepared", "", "a folder in which the filled data directory of TestFiguresOfForgettingAndRemembering is kept and found again; empty: none")

@@ -114,12 +114,7 @@ func (d *deployment) rotate(step turn, ask *node) {
 // spread writes the secret file, which the nodes here share, and tells one node after the other.
 func (d *deployment) spread(secrets string) {
 	d.t.Helper()
-	if err := os.WriteFile(d.secret+".new", []byte(secrets+"\n"), 0o600); err != nil {
-		d.t.Fatal(err)
-	}
-	if err := os.Rename(d.secret+".new", d.secret); err != nil {
-		d.t.Fatal(err)
-	}
+	replaceFile(d.t, d.secret, secrets+"\n")
 	for _, n := range d.nodes {
 		n.proc.signal(syscall.SIGHUP)
 		time.Sleep(300 * time.Millisecond)

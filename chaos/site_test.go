@@ -155,7 +155,7 @@ func (s *site) client(addr string) *registry {
 		TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return s.dial(ctx, addr) },
 	}
-	return &registry{base: "https://" + siteName, client: &http.Client{Timeout: time.Minute, Transport: login{"ann", sitePassword, transport}}}
+	return &registry{base: "https://" + siteName, client: &http.Client{Timeout: time.Minute, Transport: login{account{name: "ann", password: sitePassword}.basic(), transport}}}
 }
 
 // dial makes its socket in the network of the front host. The thread comes back and lives on: processes that it started die with it.

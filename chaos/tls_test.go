@@ -10,36 +10,14 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
-
-	"golang.org/x/crypto/bcrypt"
 )
-
-// login adds one user's name and password to every request.
-type login struct {
-	name, password string
-	next           http.RoundTripper
-}
-
-func (l login) RoundTrip(r *http.Request) (*http.Response, error) {
-	r = r.Clone(r.Context())
-	r.SetBasicAuth(l.name, l.password)
-	return l.next.RoundTrip(r)
-}
 
 // TestTLSAndLoginWorkBehindTheShippedBalancer runs the nodes as they run beyond loopback: certificates that the cluster
 // issues, an htpasswd file, and HAProxy as shipped, its health check over TLS and the PROXY header before it.
 func TestTLSAndLoginWorkBehindTheShippedBalancer(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
-	if err != nil {
-		t.Fatal(err)
-	}
-	users := filepath.Join(dir, "htpasswd")
-	if err := os.WriteFile(users, []byte("ann:"+string(hash)+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	d := newDeployment(t, newDirectory(t), options{tls: true, extra: "auth:\n  htpasswd:\n    realm: chaos\n    path: " + users + "\n"})
+	d := newGated(t, newDirectory(t), options{tls: true}, "ann")
 
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -58,8 +36,7 @@ func TestTLSAndLoginWorkBehindTheShippedBalancer(t *testing.T) {
 		_, err := stranger.want(ctx, http.StatusUnauthorized, http.MethodGet, "/v2/", nil, nil)
 		return err
 	})
-	ann := &registry{base: stranger.base, client: &http.Client{Transport: login{"ann", "secret", transport}}}
-	wrong := &registry{base: stranger.base, client: &http.Client{Transport: login{"ann", "guess", transport}}}
+	ann, wrong := stranger.as(person("ann").basic()), stranger.as(account{name: "ann", password: "guess"}.basic())
 	for range len(d.nodes) {
 		for client, status := range map[*registry]int{ann: http.StatusOK, wrong: http.StatusUnauthorized, stranger: http.StatusUnauthorized} {
 			if _, err := client.want(ctx, status, http.MethodGet, "/v2/", nil, nil); err != nil {
@@ -90,7 +67,7 @@ func TestTLSAndLoginWorkBehindTheShippedBalancer(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, err := newProgram(t, "skopeo").run(ctx, "copy", "--insecure-policy", "--preserve-digests", "--dest-cert-dir", dir,
-		"--dest-creds", "ann:secret", "oci:"+image.dir+":v1", "docker://"+d.balancer+"/chaos/tls:v1")
+		"--dest-creds", "ann:"+person("ann").password, "oci:"+image.dir+":v1", "docker://"+d.balancer+"/chaos/tls:v1")
 	if err != nil {
 		t.Errorf("%v %s", err, out)
 	}

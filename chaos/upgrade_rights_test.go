@@ -1,0 +1,89 @@
+package chaos
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// TestAnUpgradeChangesNobodysRights takes a cluster of the previous release with htpasswd to this one, all the way back, and
+// there again. In every mixture users may do what they could and are asked for Basic. Rules and secrets are refused until the
+// command version is finalized, and hold afterwards.
+func TestAnUpgradeChangesNobodysRights(t *testing.T) {
+	if *previous == "" {
+		t.Log("NOT RUN: an upgrade needs -chaos.previous=<an earlier pontoon>; make previous builds it where the clone has the commit")
+		return
+	}
+	t.Parallel()
+	u := &upgrade{t: t, old: map[*node]bool{}}
+	g := newGated(t, newDirectory(t), options{drain: "100ms", before: func(d *deployment) {
+		u.d = d
+		for _, n := range d.nodes {
+			u.install(n, true)
+		}
+	}}, "ann", "ben", "stranger")
+	s := at(g.url()).as(person("ann").basic()).stock(t, teamRepo, "v1")
+	g.asBefore(s)
+	for pass := range 3 {
+		for _, n := range g.nodes {
+			u.change(n, false)
+			if pass == 0 {
+				g.leavesTheWayBack(n)
+			}
+			g.asBefore(s)
+		}
+	}
+	g.nodes[0].operate("cluster", "finalize")
+	g.asBefore(s)
+	if shown := g.nodes[1].operate("access", "show"); !strings.Contains(shown, "name: initial") {
+		t.Errorf("the rule initial is not shown:\n%s", shown)
+	}
+
+	g.govern(teamRules)
+	must(t, g.allSay("", http.StatusUnauthorized, "/v2/", "Bearer realm="))
+	must(t, g.allSay(person("stranger").basic(), http.StatusForbidden, s.byTag()))
+	for _, who := range []account{person("ann"), g.nodes[1].robot("ci")} {
+		must(t, g.allSay(at(g.url()).bearer(t, who, s.repo), http.StatusOK, s.itsBlob()))
+	}
+	u.refuses(g.nodes[2])
+	must(t, g.allSay(person("stranger").basic(), http.StatusForbidden, s.byTag()))
+	g.agree()
+}
+
+// asBefore: on each node any user lists, pulls, pushes and deletes, nobody else does, and all hold the same rows.
+func (g *gated) asBefore(old stocked) {
+	t, user := g.t, person("stranger").basic()
+	for _, path := range []string{"/v2/", "/v2/_catalog", old.byTag(), old.itsBlob()} {
+		must(t, g.allSay(user, http.StatusOK, path))
+		must(t, g.allSay("", http.StatusUnauthorized, path, basicChallenge))
+		must(t, g.allSay(account{name: "ann", password: "guess"}.basic(), http.StatusUnauthorized, path, basicChallenge))
+	}
+	for _, n := range g.nodes {
+		r := at(n.url())
+		s := r.as(user).stock(t, otherRepo, n.name)
+		must(t, r.says(t.Context(), http.StatusUnauthorized, http.MethodPost, s.uploads(), basicChallenge))
+		for _, path := range []string{s.byTag(), s.byDigest(), s.itsBlob()} {
+			must(t, r.as(user).says(t.Context(), http.StatusAccepted, http.MethodDelete, path))
+		}
+		r.client.CloseIdleConnections()
+	}
+	g.agree()
+}
+
+// leavesTheWayBack asks a node of this release for all that would write what the previous one does not know.
+func (g *gated) leavesTheWayBack(n *node) {
+	refusals := map[string]error{"access apply": n.applyRules(teamRules)}
+	for _, command := range []string{"robot create ci --role viewer --repositories team/**", "token create --user ann", "user disable ann"} {
+		_, refusals[command] = n.cli(strings.Fields(command)...)
+	}
+	for command, err := range refusals {
+		if !strings.Contains(fmt.Sprint(err), "finalize") {
+			g.t.Errorf("%s on %s, which may still go back: %v, want a refusal that says to finalize", command, n.name, err)
+		}
+	}
+	r, repo := at(n.url()), "gone/"+n.name
+	defer r.client.CloseIdleConnections()
+	r.as(r.bearer(g.t, person("ann"), repo)).stock(g.t, repo, "v1") // with rules, a token leaves a row
+	n.operate("repo", "remove", repo, "--yes")                      // and each tag of this an event
+}
