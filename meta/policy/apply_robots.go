@@ -158,25 +158,50 @@ func shortened(patterns []string) []string {
 	return patterns
 }
 
-// grantsToOwn refuses a caller's first rule for a robot of another project. It may be a namesake of the one that they mean, and
-// its owners could give it no new secret afterwards.
+// grantsToOwn refuses a caller's first rule or exemption for a robot of another project. It may be a namesake of the one that
+// they mean, and its owners could give it no new secret afterwards.
 func (e editor) grantsToOwn(after *Rules) error {
-	had := e.namedInside(e.rules)
-	for _, subject := range e.namedInside(after) {
-		owner := after.Owner(subject)
-		if _, before := slices.BinarySearch(had, subject); !before && !slices.Contains(owner, Everything) && !e.inside(owner) {
-			return &DeniedError{Message: fmt.Sprintf("%s belongs to the admins of %s: choose another name, or have an admin of both grant it more", subject, some(owner))}
+	had, has := e.namedInside(e.rules), e.namedInside(after)
+	for _, robot := range inOrder(after.robots) {
+		subject := KindRobot + robot.GetName()
+		word, owner := after.wordFor(subject, has), after.Owner(subject)
+		if word == "" || e.rules.wordFor(subject, had) != "" || slices.Contains(owner, Everything) || e.inside(owner) {
+			continue
 		}
+		who, instead := subject, "choose another name"
+		if word != subject {
+			who, instead = word+" holds "+subject+", which", "name the other members"
+		}
+		return &DeniedError{Message: fmt.Sprintf("%s belongs to the admins of %s: %s, or have an admin of both %s", who, some(owner), instead, has[word])}
 	}
 	return nil
 }
 
-// namedInside are the robots that the rules which the caller administers name, sorted.
-func (e editor) namedInside(r *Rules) (subjects []string) {
-	for _, rule := range r.policy.GetRules() {
-		if e.inside(rule.GetRepositories()) {
-			subjects = append(subjects, rule.GetWho()...)
+// namedInside has each word of who in the rules and protections that the caller administers, with what they do for it.
+func (e editor) namedInside(r *Rules) map[string]string {
+	words := map[string]string{}
+	note := func(patterns, who []string, what string) {
+		if e.inside(patterns) {
+			for _, word := range who {
+				words[word] = what
+			}
 		}
 	}
-	return sortedSet(slices.DeleteFunc(subjects, func(who string) bool { return !strings.HasPrefix(who, KindRobot) }))
+	for _, p := range r.policy.GetProtections() {
+		note(p.GetOwner(), slices.Concat(p.GetMove(), p.GetDelete()), "exempt it from protection "+p.GetName())
+	}
+	for _, rule := range r.policy.GetRules() {
+		note(rule.GetRepositories(), rule.GetWho(), "grant it more")
+	}
+	return words
+}
+
+// wordFor answers the subject, or else the first of its groups, that is among the words; empty if none is.
+func (r *Rules) wordFor(subject string, words map[string]string) string {
+	for _, word := range append([]string{subject}, r.groups[subject]...) {
+		if words[word] != "" {
+			return word
+		}
+	}
+	return ""
 }

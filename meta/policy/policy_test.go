@@ -126,6 +126,26 @@ func TestAnAdminOfAPatternStaysInsideIt(t *testing.T) {
 	}
 }
 
+func TestAnAdminOfAPatternCannotWidenTheReachOfAForeignRobot(t *testing.T) {
+	r := changed(t, Compile(Initial()), "", company+`groups {name: 'hr' members: 'robot:hr'}`)
+	const (
+		protection = `protections {name: 'x' repositories: 'pay/a' tags: 'x' `
+		forGroup   = `rules {name: 'x' who: 'group:hr' role: 'viewer' repositories: 'pay/a'}`
+	)
+	for text, words := range map[string]string{
+		protection + `delete: 'robot:hr'}`: "exempt it from protection x",
+		protection + `move: 'group:hr'}`:   "group:hr holds robot:hr",
+		forGroup:                           "group:hr holds robot:hr, which belongs to the admins of hr/**",
+	} {
+		if _, err := change(t, r, "user:carla", text); !errors.As(err, new(*DeniedError)) || !strings.Contains(err.Error(), words) {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+	changed(t, r, "user:carla", protection+`move: 'robot:ci'}`)
+	granted := changed(t, r, "", company+forGroup+`groups {name: 'hr' members: 'robot:hr'}`)
+	changed(t, granted, "user:carla", company+forGroup) // what an admin of both has granted, she may repeat
+}
+
 func TestAPolicyThatCannotBeMeantIsRefused(t *testing.T) {
 	rule := func(who, role, pattern, more string) string {
 		return fmt.Sprintf(`rules {name: 'r' who: [%s] role: %q repositories: %q %s}`, who, role, pattern, more)
