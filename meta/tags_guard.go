@@ -55,6 +55,9 @@ func (g Guard) SetTag(tag string, d Digest) error {
 	return g.walk(policy.Create, tag, nil, "")
 }
 
+// MoveTag judges giving a tag other content, whether or not it is there now.
+func (g Guard) MoveTag(tag string) error { return g.walk(policy.Move, tag, nil, "") }
+
 // DropTag judges deleting a tag.
 func (g Guard) DropTag(tag string) error { return g.walk(policy.Drop, tag, nil, "") }
 

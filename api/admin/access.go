@@ -21,9 +21,10 @@ import (
 // access serves AccessService: changes of the policy here, the rest in the files access_*.go.
 type access struct {
 	ledger meta.Ledger
-	// users and noRules are Config's.
-	users   func() []string
-	noRules error
+	// users, noRules and noDelete are Config's.
+	users    func() []string
+	noRules  error
+	noDelete bool
 	// turn lets this node's changes of the policy follow each other, instead of overtaking each other's revision.
 	turn *semaphore.Weighted
 	// reviewTime bounds the search for warnings, during which a change has the turn.
@@ -31,7 +32,7 @@ type access struct {
 }
 
 func newAccess(c Config) *access {
-	return &access{ledger: c.Ledger, users: c.Users, noRules: c.NoRules, turn: semaphore.NewWeighted(1), reviewTime: 5 * time.Second}
+	return &access{ledger: c.Ledger, users: c.Users, noRules: c.NoRules, noDelete: c.NoDelete, turn: semaphore.NewWeighted(1), reviewTime: 5 * time.Second}
 }
 
 const (
@@ -42,12 +43,18 @@ const (
 )
 
 func (a *access) ApplyPolicy(ctx context.Context, req *adminv1.ApplyPolicyRequest) (*adminv1.ApplyPolicyResponse, error) {
-	change, err := a.edit(ctx, edit{revision: req.Revision, dryRun: req.GetDryRun(), warn: true, command: func(sight) (*metav1.ApplyPolicy, error) {
+	var whole bool
+	change, err := a.edit(ctx, edit{revision: req.Revision, dryRun: req.GetDryRun(), warn: true, command: func(v sight) (*metav1.ApplyPolicy, error) {
+		whole = v.rights.Allows(policy.Administer, policy.Everything)
 		if len(req.GetSections()) == 0 && !req.GetEndInitial() {
 			return nil, invalid(metav1.Noun_NOUN_POLICY, "sections: got none, expected those of the policy that count: groups, rules, protect, robots")
 		}
 		return &metav1.ApplyPolicy{Policy: req.GetPolicy(), Sections: req.GetSections(), EndInitial: req.GetEndInitial()}, nil
 	}})
+	if err == nil && whole && req.GetPartial() {
+		change.Warnings = append(change.Warnings, "the file was printed by somebody who sees only a part of the rules, and you administer all: "+
+			"whatever it lacks is removed. Start from your own `pontoon access show`")
+	}
 	return &adminv1.ApplyPolicyResponse{Change: change}, err
 }
 

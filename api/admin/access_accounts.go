@@ -86,6 +86,11 @@ func (a accounts) live(subject string) []meta.SecretItem {
 	return filter(a.secrets[subject], func(s meta.SecretItem) bool { return !s.Ended(a.now) })
 }
 
+// known are the subjects that the file, the rules or a secret names, and those that are disabled. Other words of who are among them.
+func (a accounts) known() []string {
+	return slices.Concat(a.subjects(), whoOf(a.rules.Policy()), slices.Collect(maps.Keys(a.used)), slices.Collect(maps.Keys(a.disabled)))
+}
+
 // off says whether a subject is disabled, by name or by the rules.
 func (a accounts) off(subject string) bool {
 	return a.disabled[subject] != nil || a.rules.Robot(subject).GetRetired()
@@ -214,8 +219,7 @@ func (a *access) ListUsers(ctx context.Context, req *adminv1.ListUsersRequest) (
 	return out, a.survey(ctx, policy.Everything, func(v sight, people accounts) (err error) {
 		members := groupsOf(v.rules().Policy())
 		in := members.byMember(slices.Sorted(maps.Keys(members)))
-		subjects := slices.Concat(people.subjects(), whoOf(v.rules().Policy()), slices.Collect(maps.Keys(people.used)), slices.Collect(maps.Keys(people.disabled)))
-		out.NextPageToken, err = v.page(req, policy.KindUser, subjects, func(subject string) {
+		out.NextPageToken, err = v.page(req, policy.KindUser, people.known(), func(subject string) {
 			out.Users = append(out.Users, &adminv1.User{
 				Name: strings.TrimPrefix(subject, policy.KindUser), InHtpasswd: people.login && !people.stranger(subject), Disabled: people.off(subject),
 				Groups: in[subject], Tokens: int32(len(people.live(subject))), LastUsed: wallTime(people.used[subject]),

@@ -22,9 +22,16 @@ const move policy.Verb = "move"
 var verbs = []policy.Verb{policy.List, policy.Pull, policy.Push, move, policy.Delete, policy.Review, policy.Administer}
 
 // target is a repository, or a tag of it.
-type target struct{ repository, tag string }
+type target struct {
+	repository, tag string
+	// noDelete is Config's.
+	noDelete bool
+}
 
 func (t target) check() error {
+	if strings.Contains(t.String(), "*") {
+		return invalid(metav1.Noun_NOUN_POLICY, "got %.80q, expected one repository or tag: this takes no patterns (`pontoon access show` has the rules)", t)
+	}
 	if t.tag == "" {
 		return meta.ParseRepository(t.repository)
 	}
@@ -39,13 +46,16 @@ func (t target) judge(state meta.Access, rights policy.Rights, verb policy.Verb)
 	switch {
 	case verb == move:
 		asked.Verb = policy.Push
-		err = cmp.Or(guard.SetTag(t.tag, ""), rights.Unprotected(t.repository, t.tag, policy.Move))
+		err = guard.MoveTag(t.tag)
 	case verb == policy.Push && t.tag != "":
 		err = guard.SetTag(t.tag, "")
 	case verb == policy.Delete && t.tag != "":
 		err = guard.DropTag(t.tag)
 	default:
 		err = rights.Judge(asked, "")
+	}
+	if err == nil && verb == policy.Delete {
+		err = mayRemove(t.noDelete, rights)
 	}
 	var refusal *meta.Error
 	var denied *policy.DeniedError
@@ -140,7 +150,7 @@ func (v sight) asked(req *adminv1.CheckAccessRequest) (id policy.Identity, err e
 }
 
 func (a *access) CheckAccess(ctx context.Context, req *adminv1.CheckAccessRequest) (*adminv1.CheckAccessResponse, error) {
-	t, verb := target{req.GetRepository(), req.GetTag()}, policy.Verb(req.GetVerb())
+	t, verb := target{req.GetRepository(), req.GetTag(), a.noDelete}, policy.Verb(req.GetVerb())
 	if err := t.check(); err != nil {
 		return nil, err
 	}
@@ -166,8 +176,13 @@ func (a *access) CheckAccess(ctx context.Context, req *adminv1.CheckAccessReques
 			return failure(err)
 		}
 		out.Allowed, out.Reason = true, fmt.Sprintf("%s may %s %s by rule %s", id.Subject, verb, t, out.GetRule())
-		if err := rights.Unprotected(t.repository, t.tag, policy.Move); err != nil && verb == policy.Push && t.tag != "" {
-			out.Reason += ", once: then " + err.Error()
+		if verb == policy.Push && t.tag != "" {
+			if _, err := t.judge(v.Access(), rights, move); err != nil {
+				out.Reason += ", once: then " + err.Error()
+			}
+		}
+		if verb == policy.Delete && t.noDelete {
+			out.Warnings = append(out.Warnings, onlyOperators+", and not with a registry client")
 		}
 		for _, note := range t.notes(v, people, rights) {
 			out.Warnings = append(out.Warnings, id.Subject+" "+note)
@@ -181,13 +196,18 @@ func (t target) verbs() []policy.Verb {
 }
 
 func (a *access) ListGrants(ctx context.Context, req *adminv1.ListGrantsRequest) (*adminv1.ListGrantsResponse, error) {
-	t := target{req.GetRepository(), req.GetTag()}
+	t := target{req.GetRepository(), req.GetTag(), a.noDelete}
 	if err := t.check(); err != nil {
 		return nil, err
 	}
 	out := &adminv1.ListGrantsResponse{}
 	return out, a.survey(ctx, t.repository, func(v sight, people accounts) error {
 		out.Protections, out.Warnings = ownerless(v.rules().Protections(t.repository, t.tag)), people.warnings()
+		if _, err := v.Repository(t.repository); meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
+			out.Warnings = append(out.Warnings, "repository "+t.repository+" does not exist: these rights would hold for one of exactly this name")
+		} else if err != nil {
+			return err
+		}
 		who := whoOf(&metav1.Policy{Protections: out.GetProtections(), Rules: filter(v.rules().Policy().GetRules(), func(r *metav1.Rule) bool {
 			return policy.Covers(r.GetRepositories(), t.repository)
 		})})

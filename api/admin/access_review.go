@@ -27,16 +27,19 @@ type review struct {
 
 func (r review) late() bool { return time.Now().After(r.until) }
 
-const unfinished = "the rules are too many to look through in time: more robots may gain rights, and more patterns may match nothing"
+const unfinished = "the rules or tags are too many to look through in time: " +
+	"more robots may gain rights, more tags may lose protection, and more patterns may match nothing"
 
 func (r review) warnings() []string {
-	out, gainers := r.accounts.warnings(), r.gainers() // first, since they matter most where time runs out
+	out, weaker, gainers := r.accounts.warnings(), r.altered(r.weakened), r.gainers() // first, since they matter most where time runs out
 	tell := func(what string, names []string) {
 		if len(names) > 0 {
 			out = append(out, what+": "+some(names))
 		}
 	}
-	if hasInitial(r.after) && !r.after.OnlyInitial() && r.accounts.login {
+	if hasInitial(r.after) && !hasInitial(r.before) {
+		out = append(out, "the rule initial comes back, so every user of the htpasswd file may pull, push and delete everywhere again: keep it out with --end initial")
+	} else if hasInitial(r.after) && !r.after.OnlyInitial() && r.accounts.login {
 		out = append(out, "the rule initial still stands, so every user of the htpasswd file may pull, push and delete everywhere: end it with --end initial")
 	}
 	who, members := r.newFirst(whoOf(r.shown)), groupsOf(r.shown)
@@ -61,6 +64,12 @@ func (r review) warnings() []string {
 		return r.before.Robot(subject).GetRetired() && len(r.accounts.live(subject)) > 0
 	}))
 	tell("robots that gain rights, and whose secrets somebody else made and may still have", gainers)
+	tell("patterns of tags that look like regular expressions (a dot is a dot, and * alone is any text)", filter(r.written("tags"), likeRegexp.MatchString))
+	tell("protections of a delegated admin that you remove, or take over so that they can no longer change them", r.altered(r.delegated))
+	tell("protections that get weaker or end", weaker)
+	if tags := r.exposed(weaker); len(tags) > 0 {
+		out = append(out, "tags that lose protection: "+strings.Join(tags, ", "))
+	}
 	if r.late() {
 		out = append(out, unfinished)
 	}
@@ -86,15 +95,21 @@ func namesOf[T entry](entries []T, keep func(T) bool) (names []string) {
 	return names
 }
 
-// newFirst moves the words that this change writes to the front, so that a new typing error is not among "and 90 more".
-func (r review) newFirst(words []string) []string {
-	var written []string
+// written are the words that this change adds to a field, or to any for an empty one.
+func (r review) written(field string) (words []string) {
 	for _, c := range r.changes {
 		for _, f := range c.GetFields() {
-			written = append(written, f.GetAdded()...)
+			if field == "" || f.GetField() == field {
+				words = append(words, f.GetAdded()...)
+			}
 		}
 	}
-	old := without(words, written)
+	return distinct(words)
+}
+
+// newFirst moves the words that this change writes to the front, so that a new typing error is not among "and 90 more".
+func (r review) newFirst(words []string) []string {
+	old := without(words, r.written(""))
 	return append(without(words, old), old...)
 }
 
@@ -113,9 +128,14 @@ func (r review) matchesNothing(pattern string) bool {
 	if pattern == policy.Everything || r.late() || !r.rights.Allows(policy.List, pattern) {
 		return false
 	}
-	only := policy.Compile(&metav1.Policy{Rules: []*metav1.Rule{{Who: []string{policy.Anonymous}, Role: "viewer", Repositories: []string{pattern}}}})
-	names, _, err := r.Access().Repositories(only.For(policy.Identity{Subject: policy.Anonymous}, nil), "", 1)
+	names, _, err := r.Access().Repositories(viewerOf(pattern), "", 1)
 	return err == nil && len(names) == 0
+}
+
+// viewerOf is somebody whose catalog is what the patterns match.
+func viewerOf(patterns ...string) policy.Rights {
+	only := policy.Compile(&metav1.Policy{Rules: []*metav1.Rule{{Who: []string{policy.Anonymous}, Role: "viewer", Repositories: patterns}}})
+	return only.For(policy.Identity{Subject: policy.Anonymous}, nil)
 }
 
 // gainers are robots that a rule or protection gives more by their name or group, each with who else made its secrets.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"slices"
 	"strings"
 	"time"
 
@@ -61,7 +62,9 @@ func (a *access) issue(ctx context.Context, c *metav1.IssueSecret, warnings ...s
 
 func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenRequest) (*adminv1.CreateTokenResponse, error) {
 	subject := policy.KindUser + req.GetUser()
+	var rules *policy.Rules
 	err := a.prepare(ctx, func(v sight) error {
+		rules = v.rules()
 		switch {
 		case req.GetUser() != "":
 		case v.id.Subject == "":
@@ -90,7 +93,12 @@ func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenReques
 	if err != nil {
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "%v", err)
 	}
-	issued, err := a.issue(ctx, &metav1.IssueSecret{Subject: subject, Secret: secret})
+	var warnings []string
+	granted := rules.For(policy.Identity{Subject: subject}, nil).Patterns(policy.List) // every role lists
+	if only := req.GetRepositories(); len(granted) == 0 || len(only) > 0 && !windowOf(only).touches(granted) {
+		warnings = append(warnings, "this token opens nothing now: no rule gives "+subject+" a role on "+cmp.Or(some(only), "any repository"))
+	}
+	issued, err := a.issue(ctx, &metav1.IssueSecret{Subject: subject, Secret: secret}, warnings...)
 	return &adminv1.CreateTokenResponse{Issued: issued}, err
 }
 
@@ -139,7 +147,15 @@ func (a *access) DisableSubject(ctx context.Context, req *adminv1.DisableSubject
 		if !req.GetEnable() && subject == v.id.Subject {
 			out.Warnings = append(out.Warnings, "you have locked yourself out: another admin, or the socket of a node, lets you in again")
 		}
-		return checkSubject(subject)
+		// Apply refuses an unknown robot, and a caller who may not know of users.
+		if err := checkSubject(subject); err != nil || !strings.HasPrefix(subject, policy.KindUser) || !v.rights.Allows(policy.Administer, policy.Everything) {
+			return err
+		}
+		people, err := readAccounts(v.Access(), a.users)
+		if err != nil {
+			return err
+		}
+		return people.foresee(req, out)
 	})
 	if err != nil {
 		return nil, err
@@ -147,4 +163,30 @@ func (a *access) DisableSubject(ctx context.Context, req *adminv1.DisableSubject
 	_, err = a.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx),
 		Kind: &metav1.Command_DisableSubject{DisableSubject: &metav1.DisableSubject{Subject: subject, Disabled: !req.GetEnable()}}})
 	return out, err
+}
+
+// foresee refuses a user whom nothing knows, and fills in what disabling one ends and what it leaves.
+func (a accounts) foresee(req *adminv1.DisableSubjectRequest, out *adminv1.DisableSubjectResponse) error {
+	user, verb := req.GetSubject(), "disable"
+	if req.GetEnable() {
+		verb = "enable"
+	}
+	if !slices.Contains(a.known(), user) {
+		hint := "`pontoon user list` has the names"
+		if name := strings.TrimPrefix(user, policy.KindUser); a.rules.Robot(policy.KindRobot+name) != nil {
+			hint = "for the robot, run `pontoon robot " + verb + " " + name + "`"
+		}
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s %s, and no rule or secret names them: %s", user, notInFile, hint)
+	}
+	if req.GetEnable() {
+		return nil
+	}
+	out.EndedTokens = int32(len(a.live(user)))
+	robots := namesOf(a.rules.Policy().GetRobots(), func(r *metav1.Robot) bool {
+		return slices.ContainsFunc(a.live(policy.KindRobot+r.GetName()), func(s meta.SecretItem) bool { return s.GetCreated().GetActor() == user })
+	})
+	if len(robots) > 0 {
+		out.Warnings = append(out.Warnings, "robots with live secrets that "+user+" made (`pontoon robot rotate NAME` ends them): "+some(robots))
+	}
+	return nil
 }

@@ -53,7 +53,7 @@ func TestPatternsOverlapIfANameCanMatchBoth(t *testing.T) {
 		{"**", "a"}: true, {"a/**", "a/b/c"}: true, {"a/x*", "a/*y"}: true, {"a/*/c", "a/b/**"}: true, {"a/*x*", "a/bxb"}: true,
 		{"a/**", "a"}: false, {"a/**", "ab/**"}: false, {"a/x*", "a/y*"}: false, {"a/*x", "a/*y"}: false, {"a/*", "a/b/**"}: false,
 	} {
-		if overlap(pair[0], pair[1]) != want || overlap(pair[1], pair[0]) != want {
+		if windowOf(pair[:1]).touches(pair[1:]) != want || windowOf(pair[1:]).touches(pair[:1]) != want {
 			t.Errorf("%v: expected %t", pair, want)
 		}
 	}
@@ -90,7 +90,8 @@ func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
 func TestTheEndOfInitialNamesWhoLosesWhat(t *testing.T) {
 	o := newOffice(t)
 	o.want("root", "ApplyPolicy", rulesOf(officeRules, "{'name':'initial','who':['login:htpasswd'],'role':'maintainer','repositories':['**']}"),
-		"initial still stands", "!losses")
+		"initial comes back", "!losses")
+	o.want("root", "ApplyPolicy", releases, "initial still stands", "!comes back")
 	o.serve(func(c *Config) { c.Users = func() []string { return append(officeUsers(), "x", "y") } })
 	o.want("root", "ListGrants", "{'repository':'any'}", "{'subject':'user:x','verbs':['list','pull','push','delete'],'rules':['initial']}")
 	o.want("root", "ApplyPolicy", "{'endInitial':true}", "!'root'", "!still stands",
@@ -290,4 +291,7 @@ func TestWhereClientsMayNotDeleteOnlyOperatorsRemove(t *testing.T) {
 		o.want("root", method, with("'preview':true", request))
 		o.want("lead", method, request, "permission_denied", "storage.delete.enabled")
 	}
+	o.want("lead", "CheckAccess", with("'verb':'delete'", request), "!allowed", "storage.delete.enabled")
+	o.want("root", "CheckAccess", with("'verb':'delete'", request), "'allowed':true", "not with a registry client")
+	o.want("root", "ListGrants", request, "'user:lead','verbs':['list','pull','push','move','review'")
 }

@@ -12,7 +12,8 @@ import (
 
 // window is the part of any revision that a caller may review now.
 type window struct {
-	whole    bool
+	whole bool
+	// patterns are sorted.
 	patterns []string
 }
 
@@ -20,14 +21,37 @@ func (v sight) window() window {
 	secret, _ := v.Access().Secret(v.id.Subject, v.id.Secret) // without it the window is only smaller
 	patterns := filter(slices.Concat(v.rights.Patterns(policy.Review), secret.GetLimit().GetRepositories()),
 		func(p string) bool { return v.rights.Allows(policy.Review, p) })
-	return window{slices.Contains(patterns, policy.Everything), patterns}
+	return windowOf(patterns)
+}
+
+func windowOf(patterns []string) window {
+	return window{slices.Contains(patterns, policy.Everything), slices.Sorted(slices.Values(distinct(patterns)))}
 }
 
 // touches says whether a repository could match both the window and one of the patterns.
 func (w window) touches(patterns []string) bool {
-	return slices.ContainsFunc(patterns, func(p string) bool {
-		return slices.ContainsFunc(w.patterns, func(mine string) bool { return overlap(mine, p) })
-	})
+	return slices.ContainsFunc(patterns, func(p string) bool { return w.has(p, overlap) })
+}
+
+func (w window) covers(pattern string) bool {
+	return w.has(pattern, func(mine, p string) bool { return policy.Covers([]string{mine}, p) })
+}
+
+// has says whether one of the window's patterns fits another. It tries only those that agree with it up to the first star of either.
+func (w window) has(pattern string, fits func(mine, pattern string) bool) bool {
+	head, _, _ := strings.Cut(pattern, "*")
+	for n := range len(head) + 1 {
+		prefix := head
+		if n < len(head) {
+			prefix = head[:n] + "*"
+		}
+		for i, _ := slices.BinarySearch(w.patterns, prefix); i < len(w.patterns) && strings.HasPrefix(w.patterns[i], prefix); i++ {
+			if fits(w.patterns[i], pattern) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func overlap(a, b string) bool {
@@ -69,7 +93,7 @@ func (w window) show(p *metav1.Policy) *metav1.Policy {
 		return found
 	})
 	out.Robots = filter(out.GetRobots(), func(r *metav1.Robot) bool {
-		return !slices.ContainsFunc(rules.Owner(policy.KindRobot+r.GetName()), func(p string) bool { return !policy.Covers(w.patterns, p) })
+		return !slices.ContainsFunc(rules.Owner(policy.KindRobot+r.GetName()), func(p string) bool { return !w.covers(p) })
 	})
 	return out
 }

@@ -69,3 +69,17 @@ func TestATokenThatCannotBeDoesNotReachTheLog(t *testing.T) {
 		o.want("dev", "CreateToken", "{"+fmt.Sprintf(field, strings.Repeat("x", 1000))+"}", "invalid_argument")
 	}
 }
+
+func TestAWindowComparesOnlyPatternsThatBeginAlike(t *testing.T) {
+	var patterns []string
+	for i := range 1000 {
+		patterns = append(patterns, fmt.Sprintf("pay/p%d/**", i))
+	}
+	w, compared := windowOf(patterns), 0
+	for _, p := range patterns {
+		w.has(p, func(_, _ string) bool { compared++; return false })
+	}
+	if compared != len(patterns) {
+		t.Errorf("%d comparisons", compared)
+	}
+}

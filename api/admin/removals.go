@@ -17,12 +17,21 @@ const (
 	usersBound  = 10
 )
 
+const onlyOperators = "storage.delete.enabled is false: only an admin of **, or the socket of a node, removes anything"
+
+// mayRemove judges by Config.NoDelete alone.
+func mayRemove(noDelete bool, rights policy.Rights) error {
+	if noDelete && !rights.Allows(policy.Administer, policy.Everything) {
+		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, onlyOperators)
+	}
+	return nil
+}
+
 // removing is look before a removal.
 func (r *repositories) removing(ctx context.Context, repository string, fn func(sight) error) error {
 	return look(ctx, r.ledger, repository, func(v sight) error {
-		if r.noDelete && !v.rights.Allows(policy.Administer, policy.Everything) {
-			return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
-				"storage.delete.enabled is false: only an admin of **, or the socket of a node, removes anything")
+		if err := mayRemove(r.noDelete, v.rights); err != nil {
+			return err
 		}
 		return fn(v)
 	})
@@ -101,6 +110,7 @@ func (r *repositories) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequ
 			return err
 		}
 		out.Tag = tagOf(req.GetTag(), row)
+		out.PinnedBy = namesOf(v.rules().Protections(req.GetRepository(), req.GetTag()), func(p *metav1.Protection) bool { return len(p.GetMove()) > 0 })
 		out.RemainingTags, err = otherTags(v.View, req.GetRepository(), req.GetTag(), meta.Digest(row.GetDigest()))
 		return err
 	})

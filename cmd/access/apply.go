@@ -54,7 +54,7 @@ func (p Program) apply() *cobra.Command {
 			}
 			return p.change(cmd, c, func(revision *uint64, dry bool) (*adminv1.PolicyChange, error) {
 				res, err := call(cmd.Context(), p, service.ApplyPolicy, &adminv1.ApplyPolicyRequest{
-					Policy: file.Policy, Sections: file.Sections, EndInitial: end != "", Revision: revision, DryRun: dry,
+					Policy: file.Policy, Sections: file.Sections, EndInitial: end != "", Revision: revision, DryRun: dry, Partial: file.Partial,
 				})
 				if file.Ragged > 0 && slices.ContainsFunc(res.GetChange().GetChanges(), takesAway) {
 					err = &config.Error{Problems: []config.Problem{config.ProblemAt(args[0], file.Ragged, "",

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -31,6 +32,8 @@ const (
 	endMark   = "# end of access rules"
 )
 
+const partialMark = "# Only what touches the repositories of who printed it. Applied by an admin of more, it removes the rest."
+
 // File is what a file of rules says.
 type File struct {
 	Policy *metav1.Policy
@@ -38,6 +41,8 @@ type File struct {
 	Sections []string
 	// Ragged is the number of its last line if that has no end, as in a file that was cut; else 0.
 	Ragged int
+	// Partial says that it was printed by somebody who sees only a part of the rules.
+	Partial bool
 }
 
 // field is a key of an entry, with the place of its value: one of text and list.
@@ -115,9 +120,30 @@ func (r *reader) document(body []byte) *yaml.Node {
 		if len(tail) > 0 && string(tail) != endMark && root.Style != yaml.FlowStyle {
 			r.Ragged = last
 		}
+		r.Partial = bytes.Contains(body, []byte(partialMark))
+		r.bareTags(body)
 		return root
 	}
 	return nil
+}
+
+var bareTag = regexp.MustCompile(`!(\s)`)
+
+// bareTags refuses `! v*`. The library drops a lone ! without a trace, so a copy is read in which each has a name; in comments
+// and texts that makes no tag.
+func (r *reader) bareTags(body []byte) {
+	var visit func(*yaml.Node)
+	visit = func(n *yaml.Node) {
+		if n.Tag == "!bare" {
+			r.fail(n.Line, "", tagged, "!")
+		}
+		for _, child := range n.Content {
+			visit(child)
+		}
+	}
+	if root := new(yaml.Node); bareTag.Match(body) && yaml.Unmarshal(bareTag.ReplaceAll(body, []byte("!bare$1")), root) == nil {
+		visit(root)
+	}
 }
 
 // weigh counts the values below a node with its aliases followed, long ones as several. Beyond valueBound it counts no further.

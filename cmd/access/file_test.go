@@ -35,7 +35,7 @@ func parsed(t testing.TB, text string) *File {
 
 func formatted(t testing.TB, p *metav1.Policy) string {
 	t.Helper()
-	text, err := Format(p)
+	text, err := Format(p, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,6 +55,15 @@ func TestValuesStayAsTheyWereWritten(t *testing.T) {
 	}}}
 	if !proto.Equal(f.Policy, want) || !slices.Equal(f.Sections, []string{"protect", "rules"}) {
 		t.Errorf("got %v in %v", f.Policy, f.Sections)
+	}
+}
+
+func TestALoneExclamationMarkIsOnlyForText(t *testing.T) {
+	for _, tags := range []string{"[! v*]", "! v*", "! [v*]", "[a, &b ! 'v*']", "!\r\n  - v*"} {
+		refused(t, rule+"  tags: "+tags+"\n", `a.yml:6: got "!"`)
+	}
+	if p := parsed(t, "# ! look\nrobots: [{name: a, description: '! a ! b'}]\n").Policy; p.GetRobots()[0].GetDescription() != "! a ! b" {
+		t.Errorf("got %v", p)
 	}
 }
 

@@ -14,13 +14,17 @@ import (
 // lineBound is how long the words of a list may be together, in bytes, and still stand in one line.
 const lineBound = 90
 
-// Format writes a policy as a file. It has all sections, so that applying it also removes what came later.
-func Format(p *metav1.Policy) ([]byte, error) {
+// Format writes a policy as a file. It has all sections, so that applying it also removes what came later. One that is
+// partial says so at its top.
+func Format(p *metav1.Policy, partial bool) ([]byte, error) {
 	groups := &yaml.Node{Kind: yaml.MappingNode}
 	for _, g := range p.GetGroups() {
 		groups.Content = append(groups.Content, word(g.GetName()), words(g.GetMembers()))
 	}
 	out := bytes.NewBufferString(beginMark + "\n")
+	if partial {
+		say(out, partialMark)
+	}
 	enc := yaml.NewEncoder(out)
 	enc.SetIndent(2)
 	err := enc.Encode(&yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{

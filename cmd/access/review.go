@@ -22,15 +22,12 @@ func (p Program) show() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			text, err := Format(res.GetPolicy())
+			text, err := Format(res.GetPolicy(), res.GetPartial())
 			if err != nil {
 				return err
 			}
 			return p.Show(res, func(w io.Writer) {
 				_, _ = w.Write(text) // Show tells what goes wrong
-				if res.GetPartial() {
-					say(w, "# Only what touches the repositories of who printed it. Applied by an admin of more, it removes the rest.")
-				}
 			})
 		},
 	}

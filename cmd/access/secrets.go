@@ -74,7 +74,13 @@ func (p Program) revoke(cmd *cobra.Command, subject, id string) error {
 	if err != nil {
 		return err
 	}
-	return p.Show(res, func(w io.Writer) { say(w, "revoked %d of the secrets of %s", res.GetRevoked(), res.GetSubject()) })
+	return p.Show(res, func(w io.Writer) {
+		if id != "" && res.GetRevoked() == 0 {
+			say(w, "this secret of %s was already revoked", res.GetSubject())
+			return
+		}
+		say(w, "revoked %d of the secrets of %s", res.GetRevoked(), res.GetSubject())
+	})
 }
 
 // toggle is the verb disable or enable, of users or robots.
@@ -92,6 +98,9 @@ func (p Program) toggle(kind, verb, short string) *cobra.Command {
 			return p.Show(res, func(w io.Writer) {
 				warn(cmd.ErrOrStderr(), res.GetWarnings())
 				say(w, "%s is %s", subject, loginOf(verb != "enable"))
+				if kind == policy.KindUser && verb == "disable" {
+					say(w, "personal tokens that ended: %d", res.GetEndedTokens())
+				}
 			})
 		},
 	}

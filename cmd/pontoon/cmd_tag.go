@@ -81,6 +81,9 @@ func describeTag(w io.Writer, verb, repository string, res *adminv1.RemoveTagRes
 	} else {
 		_, _ = fmt.Fprintln(w, "the manifest has no other tag and is then reached by digest only")
 	}
+	if by := res.GetPinnedBy(); len(by) > 0 {
+		_, _ = fmt.Fprintf(w, "the tag can only come back with the same content: any other is a move, protected by %s\n", strings.Join(by, ", "))
+	}
 }
 
 // splitReference cuts name<sep>rest at the last sep.

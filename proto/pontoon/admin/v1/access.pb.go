@@ -578,9 +578,11 @@ type ApplyPolicyRequest struct {
 	// Which lists of policy count, also when they are empty: groups, rules, protect, robots.
 	Sections []string `protobuf:"bytes,2,rep,name=sections,proto3" json:"sections,omitempty"`
 	// The revision of the preview. Absent: whichever is the newest.
-	Revision      *uint64 `protobuf:"varint,3,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
-	EndInitial    bool    `protobuf:"varint,4,opt,name=end_initial,json=endInitial,proto3" json:"end_initial,omitempty"`
-	DryRun        bool    `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	Revision   *uint64 `protobuf:"varint,3,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
+	EndInitial bool    `protobuf:"varint,4,opt,name=end_initial,json=endInitial,proto3" json:"end_initial,omitempty"`
+	DryRun     bool    `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The policy comes from an answer of GetPolicy that was partial. An admin of ** is warned of that.
+	Partial       bool `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -646,6 +648,13 @@ func (x *ApplyPolicyRequest) GetEndInitial() bool {
 func (x *ApplyPolicyRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
+	}
+	return false
+}
+
+func (x *ApplyPolicyRequest) GetPartial() bool {
+	if x != nil {
+		return x.Partial
 	}
 	return false
 }
@@ -2362,8 +2371,10 @@ func (x *DisableSubjectRequest) GetEnable() bool {
 }
 
 type DisableSubjectResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Warnings      []string               `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Warnings []string               `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The personal tokens that worked just before a user was disabled.
+	EndedTokens   int32 `protobuf:"varint,2,opt,name=ended_tokens,json=endedTokens,proto3" json:"ended_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2403,6 +2414,13 @@ func (x *DisableSubjectResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *DisableSubjectResponse) GetEndedTokens() int32 {
+	if x != nil {
+		return x.EndedTokens
+	}
+	return 0
 }
 
 var File_pontoon_admin_v1_access_proto protoreflect.FileDescriptor
@@ -2448,14 +2466,15 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"RightsLoss\x12\x14\n" +
 	"\x05users\x18\x01 \x03(\tR\x05users\x12\x14\n" +
 	"\x05verbs\x18\x02 \x03(\tR\x05verbs\x12\x14\n" +
-	"\x05keeps\x18\x03 \x01(\tR\x05keeps\"\xc9\x01\n" +
+	"\x05keeps\x18\x03 \x01(\tR\x05keeps\"\xe3\x01\n" +
 	"\x12ApplyPolicyRequest\x12/\n" +
 	"\x06policy\x18\x01 \x01(\v2\x17.pontoon.meta.v1.PolicyR\x06policy\x12\x1a\n" +
 	"\bsections\x18\x02 \x03(\tR\bsections\x12\x1f\n" +
 	"\brevision\x18\x03 \x01(\x04H\x00R\brevision\x88\x01\x01\x12\x1f\n" +
 	"\vend_initial\x18\x04 \x01(\bR\n" +
 	"endInitial\x12\x17\n" +
-	"\adry_run\x18\x05 \x01(\bR\x06dryRunB\v\n" +
+	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x18\n" +
+	"\apartial\x18\x06 \x01(\bR\apartialB\v\n" +
 	"\t_revision\"M\n" +
 	"\x13ApplyPolicyResponse\x126\n" +
 	"\x06change\x18\x01 \x01(\v2\x1e.pontoon.admin.v1.PolicyChangeR\x06change\"\x88\x01\n" +
@@ -2582,9 +2601,10 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\tlast_used\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\blastUsed\"I\n" +
 	"\x15DisableSubjectRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x16\n" +
-	"\x06enable\x18\x02 \x01(\bR\x06enable\"4\n" +
+	"\x06enable\x18\x02 \x01(\bR\x06enable\"W\n" +
 	"\x16DisableSubjectResponse\x12\x1a\n" +
-	"\bwarnings\x18\x01 \x03(\tR\bwarnings2\xb7\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings\x12!\n" +
+	"\fended_tokens\x18\x02 \x01(\x05R\vendedTokens2\xb7\n" +
 	"\n" +
 	"\rAccessService\x12Y\n" +
 	"\tGetPolicy\x12\".pontoon.admin.v1.GetPolicyRequest\x1a#.pontoon.admin.v1.GetPolicyResponse\"\x03\x90\x02\x01\x12e\n" +

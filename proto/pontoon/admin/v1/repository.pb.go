@@ -779,6 +779,8 @@ type RemoveTagResponse struct {
 	Tag   *Tag                   `protobuf:"bytes,1,opt,name=tag,proto3" json:"tag,omitempty"`
 	// Tags that still name the manifest, at most 100; without any it is reached by digest only.
 	RemainingTags []string `protobuf:"bytes,2,rep,name=remaining_tags,json=remainingTags,proto3" json:"remaining_tags,omitempty"`
+	// The protections against moving the tag: pushing it anew with other content counts as a move.
+	PinnedBy      []string `protobuf:"bytes,3,rep,name=pinned_by,json=pinnedBy,proto3" json:"pinned_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -823,6 +825,13 @@ func (x *RemoveTagResponse) GetTag() *Tag {
 func (x *RemoveTagResponse) GetRemainingTags() []string {
 	if x != nil {
 		return x.RemainingTags
+	}
+	return nil
+}
+
+func (x *RemoveTagResponse) GetPinnedBy() []string {
+	if x != nil {
+		return x.PinnedBy
 	}
 	return nil
 }
@@ -1017,10 +1026,11 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"repository\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x18\n" +
-	"\apreview\x18\x04 \x01(\bR\apreview\"c\n" +
+	"\apreview\x18\x04 \x01(\bR\apreview\"\x80\x01\n" +
 	"\x11RemoveTagResponse\x12'\n" +
 	"\x03tag\x18\x01 \x01(\v2\x15.pontoon.admin.v1.TagR\x03tag\x12%\n" +
-	"\x0eremaining_tags\x18\x02 \x03(\tR\rremainingTags\"i\n" +
+	"\x0eremaining_tags\x18\x02 \x03(\tR\rremainingTags\x12\x1b\n" +
+	"\tpinned_by\x18\x03 \x03(\tR\bpinnedBy\"i\n" +
 	"\x15RemoveManifestRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
