@@ -28,8 +28,8 @@ const invalidToken = `error="invalid_token"`
 // third, and fails on the two. Followers hear of a revocation before the command has ended, so in every second round one is
 // paused meanwhile, and wakes with the old state and the requests in its sockets.
 //
-// On a busy machine a node may miss the leader for so long that it acts as without a quorum: it answers 503, and by digest from
-// its old state, with a warning. Such a round does not count, and more than ten fail the test.
+// On a busy machine a node may miss the leader for 3 s, and act as without a quorum: it answers 503, and by digest from its old
+// state, with a warning. Such a round does not count, and more than two fail the test.
 func TestARevokedSecretOpensNoOtherNode(t *testing.T) {
 	t.Parallel()
 	g := newGated(t, newDirectory(t), options{quiet: true}, "ann", "ben")
@@ -82,7 +82,7 @@ func TestARevokedSecretOpensNoOtherNode(t *testing.T) {
 		late.proc.wake()
 		requests.Wait()
 		if cutOff.Load() {
-			if void++; void > 10 {
+			if void++; void > 2 {
 				t.Fatalf("nodes missed the leader in %d of %d rounds", void, round+1)
 			}
 		}

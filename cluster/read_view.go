@@ -21,6 +21,8 @@ type reading struct {
 	fresh *freshness
 	// trusted refuses while this node's state is known to be wrong (M9).
 	trusted func() error
+	// alone says that a read has fallen back since the last proof.
+	alone atomic.Bool
 }
 
 const (
@@ -70,9 +72,10 @@ func (r *reading) view(ctx context.Context, read meta.Read, fn func(*meta.View) 
 		return r.show(fn, false)
 	}
 	// Only a node that has something to fall back to gives up early; one that has
-	// just started waits for the leader as any other read does.
+	// just started waits for the leader as any other read does. So does one with rules of access, until that was in
+	// vain once: a node that is only slow must not let a revoked secret in.
 	patience := r.cfg.Hold
-	if r.mayFallBack(allowed, read.MinIndex) {
+	if r.mayFallBack(allowed, read.MinIndex) && (r.alone.Load() || !r.state.HasRules()) {
 		patience = fallbackAfter
 	}
 	err := r.catchUp(ctx, patience, read.MinIndex)
@@ -82,6 +85,7 @@ func (r *reading) view(ctx context.Context, read meta.Read, fn func(*meta.View) 
 			return err
 		}
 		stale = true
+		r.alone.Store(true)
 	}
 	return r.show(fn, stale)
 }
@@ -120,6 +124,7 @@ func (r *reading) catchUp(ctx context.Context, patience time.Duration, minIndex 
 		return refusal.Unavailable("this node has not reached index %d in time: %v", index, err)
 	}
 	r.fresh.prove(closed)
+	r.alone.Store(false)
 	return nil
 }
 

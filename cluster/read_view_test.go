@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // TestAReadThatCannotFallBackWaitsForTheLeader is a pull that meets a node right
@@ -28,6 +29,37 @@ func TestAReadThatCannotFallBackWaitsForTheLeader(t *testing.T) {
 		})
 		if err != nil {
 			t.Fatalf("read during the election, after %v: %v", time.Since(began), err)
+		}
+	})
+}
+
+// TestWithRulesOnlyANodeThatIsAloneFallsBack: an election is no reason to judge by old rights, and an outage none to wait each time.
+func TestWithRulesOnlyANodeThatIsAloneFallsBack(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes, network := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.ReadsOffline = time.Hour }, func(*Node) {})
+		leader, followers := leaderOf(t, nodes)
+		rules := &metav1.Command{Envelope: &metav1.Envelope{}, Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{EndInitial: true}}}
+		if _, err := leader.Propose(t.Context(), rules); err != nil {
+			t.Fatal(err)
+		}
+		read := func(n *running) (stale bool, took time.Duration) {
+			began := time.Now()
+			if err := n.View(t.Context(), meta.Read{Content: true}, func(v *meta.View) error { stale = v.Stale(); return nil }); err != nil {
+				t.Fatal(err)
+			}
+			return stale, time.Since(began)
+		}
+		read(leader)
+		read(followers[0])
+		network.isolate(leader.host.Addr().String())
+		if stale, took := read(followers[0]); stale && took < leader.Node.cfg.Hold {
+			t.Errorf("a follower fell back after %v of an election", took)
+		}
+		for _, wait := range []time.Duration{leader.Node.cfg.Hold, fallbackAfter} {
+			if stale, took := read(leader); !stale || took != wait {
+				t.Errorf("the node that is cut off: stale %t after %v, expected after %v", stale, took, wait)
+			}
 		}
 	})
 }

@@ -34,6 +34,9 @@ func (t *change) access() Access { return Access{&t.rows, t.rules} }
 // Rules are the newest revision of the policy, compiled. They may be kept.
 func (a Access) Rules() *policy.Rules { return a.rules }
 
+// HasRules says whether a policy was ever applied to this state.
+func (s *State) HasRules() bool { return s.now.Load().rules.Policy().GetRevision() > 0 }
+
 // loadRules compiles the policy that rows hold.
 func loadRules(r *rows) *policy.Rules {
 	var history metav1.PolicyHistory
