@@ -103,6 +103,13 @@ func (w *ward) stoppedNodes() {
 	w.certify(n, 80*24*time.Hour)
 	squatter.Close()
 
+	if os.Chown(w.dataOf(n), 65532, 65532) == nil { // the test's folders and files are closed to that user
+		n.diagnosed(stopped, "warning config node3 .*may not be read by", "problem fsync node3 .*permission denied")
+		if err := os.Chown(w.dataOf(n), 0, 0); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+
 	w.nodes[1].proc.kill()
 	w.nodes[0].diagnosed("problem node node2 does not answer", "problem node node3 does not answer", "problem quorum  node1 reaches no majority",
 		"?problem node node1 not ready")
@@ -116,7 +123,7 @@ func (w *ward) stoppedNodes() {
 		w.t.Errorf("doctor has made %v in the data directory: %v", made, err)
 	}
 	n.start() // it finds no majority to join
-	n.diagnosed(lost, "problem node node3 not ready", "?problem network node3 to node2")
+	n.diagnosed(lost, "problem node node3 not ready")
 }
 
 // TestDoctorFindsAClosedPort, also one that is closed only to new connections, with which a cluster runs until its next restart.

@@ -57,7 +57,9 @@ func (l *Loaded) Examine(ctx context.Context, h Host, on Occasion) error {
 	e.schedules()
 	e.newcomer()
 	if on == Asked {
+		before := len(l.keys.notices)
 		e.owner()
+		l.Barred = l.keys.notices[before:]
 	}
 	l.Notices = l.keys.notices
 	if len(l.keys.problems) > 0 {

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
@@ -49,13 +48,16 @@ func judgeSpace(f disk.Figures, err error) findings {
 func mebibytes(n int64) string { return fmt.Sprintf("%d MiB", n>>20) }
 
 func (p patient) fsync(context.Context) findings {
-	dir := p.config.Cluster.DataDir
+	return p.writing(func() findings { return trySyncs(p.config.Cluster.DataDir) })
+}
+
+func trySyncs(dir string) findings {
 	took, err := timeSyncs(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return note("fsync", "not measured, since %s is not there", dir)
 	}
 	if err != nil {
-		return problem("fsync", "%v: see that the disk has free blocks and inodes, and is writable for this user", err)
+		return problem("fsync", "%v: see that the disk has free blocks and inodes, and is writable for the node's user", err)
 	}
 	return judgeSyncs(took)
 }
@@ -76,18 +78,11 @@ func judgeSyncs(took []time.Duration) findings {
 
 // timeSyncs appends and syncs as the log does. The file keeps its name meanwhile: some file systems sync none without one.
 func timeSyncs(dir string) (took []time.Duration, err error) {
-	info, err := os.Stat(dir)
-	if err != nil {
-		return nil, err
-	}
 	f, err := os.CreateTemp(dir, ".doctor-")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
-	if owner, known := info.Sys().(*syscall.Stat_t); known && os.Geteuid() == 0 {
-		_ = f.Chown(int(owner.Uid), int(owner.Gid)) // only matters if this process is killed now
-	}
 	page := make([]byte, 4096)
 	for first := time.Now(); len(took) == 0 || len(took) < syncs && time.Since(first) < syncsTime; {
 		began := time.Now()

@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"strings"
 
 	"connectrpc.com/connect"
@@ -48,7 +49,8 @@ func Verb(p Program) *cobra.Command {
 		Long: "Examine every node: its clock, disk, fsync time, rights at the store, the bucket's rules, certificates, limits and\n" +
 			"configuration, the ports between all nodes, and how many may fail. It needs no quorum. If the node here is down, this\n" +
 			"host is examined without it. A few bytes are written to each disk and to the store, and removed. It ends within 30s.\n\n" +
-			"Exit code 0: healthy. 1: there is a problem. 6: there are warnings only. 5: the node of --registry does not answer.",
+			"Exit code 0: healthy. 1: there is a problem. 6: there are warnings only. 5: the node cannot be asked by this\n" +
+			"user, or does not answer at --registry.",
 		Example: "  pontoon doctor\n  pontoon doctor -o json | jq '.findings[] | select(.level != \"ok\")'",
 		Args:    p.Args,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -84,7 +86,7 @@ func (p Program) examine(ctx context.Context) (*adminv1.ExamineResponse, error) 
 	case v.err == nil:
 		return v.answer, nil
 	}
-	if p.Remote() {
+	if p.Remote() || errors.Is(v.err, fs.ErrPermission) { // to the wrong user everything looks broken
 		return nil, v.err
 	}
 	return p.examineHost(ctx, v).report(), nil
@@ -110,7 +112,8 @@ func (v visit) findings() findings {
 	case errors.As(v.err, &unread):
 		return warning("node", "was not asked, since the configuration says where it is: name its socket with --socket")
 	case v.absent:
-		return problem("node", "%v. The log of a node says why it ended. For the other nodes, ask on their hosts or with --registry", v.err)
+		return problem("node", "%v. If it is a service, `journalctl -u pontoon` says why it ended, and `systemctl start pontoon` starts it. "+
+			"For the other nodes, ask on their hosts or with --registry", v.err)
 	case v.status == nil:
 		return problem("node", "does not answer at its socket (%v): its process is frozen or its disk hangs; read its log, and restart it", v.err)
 	case connect.CodeOf(v.err) == connect.CodeUnimplemented:

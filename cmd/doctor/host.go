@@ -39,7 +39,7 @@ func (p Program) examineHost(ctx context.Context, v visit) findings {
 	default:
 		name, alone = l.Cluster.NodeName, l.Cluster.Alone()
 		here = slices.Concat(here, new(checker).run(ctx, p.hostChecks(ctx, l.Loaded, v)),
-			note("node", "this host was examined with your user, variables and limits; the node's may be others"))
+			note("node", "this host was examined with your variables and limits; the node's may be others"))
 	}
 	out := append(here.of(name), judgeQuorum(v.status, alone)...)
 	for _, m := range v.status.GetMembers() {
@@ -56,7 +56,7 @@ func (p Program) hostChecks(ctx context.Context, l *config.Loaded, v visit) []ch
 		return sync.OnceValues(func() (*s3.Store, error) { return s3.Open(ctx, c.ForDriver()) })
 	}
 	host := patient{
-		config: c, now: time.Now, layers: open(c.Storage.S3), backups: open(c.Backup.S3),
+		config: c, visiting: true, now: time.Now, layers: open(c.Storage.S3), backups: open(c.Backup.S3),
 		space: func() (disk.Figures, error) {
 			return disk.NewSpace(nearest(c.Cluster.DataDir), c.Cluster.MinFree, c.Cluster.Ballast).Look()
 		},

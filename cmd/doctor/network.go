@@ -66,12 +66,14 @@ func (n *Node) links(ctx context.Context) []*checkupv1.Link {
 	return each(n.peers(ctx), func(p peer) *checkupv1.Link { return n.link(ctx, p) })
 }
 
-// link tries a call to a peer, and its three ports. One that is no member takes no calls, and has answered gossip.
+// link tries a call to a peer, and its three ports. One that is no member takes no calls, so any open port counts as its answer.
 func (n *Node) link(ctx context.Context, p peer) *checkupv1.Link {
 	l, g := &checkupv1.Link{Id: p.id, Name: cmp.Or(p.name, p.id)}, n.Cluster.Gossip()
 	var calling sync.WaitGroup
 	defer calling.Wait()
-	calling.Go(func() { l.Answers = !p.member || n.answers(ctx, p.id) })
+	if p.member {
+		calling.Go(func() { l.Answers = n.answers(ctx, p.id) })
+	}
 	var ports []func() string
 	if p.calls != "" {
 		ports = append(ports, func() string { return knock(ctx, p.calls) })
@@ -85,6 +87,9 @@ func (n *Node) link(ctx context.Context, p peer) *checkupv1.Link {
 		})
 	}
 	l.Closed = slices.DeleteFunc(each(ports, func(try func() string) string { return try() }), func(s string) bool { return s == "" })
+	if !p.member {
+		l.Answers = len(l.Closed) < len(ports)
+	}
 	return l
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -21,6 +22,16 @@ type patient struct {
 	layers, backups opener
 	now             func() time.Time
 	space           func() (disk.Figures, error)
+	// visiting: this process is not the node's.
+	visiting bool
+}
+
+// writing runs a check that writes files.
+func (p patient) writing(look func() findings) findings {
+	if p.visiting {
+		return asOwnerOf(p.config.Cluster.DataDir, look)
+	}
+	return look()
 }
 
 func (p patient) checks() []check {
@@ -89,7 +100,11 @@ func judgeConfig(ctx context.Context, l *config.Loaded, h config.Host) findings 
 		out = refused(err)
 	}
 	for _, n := range l.Notices {
-		out = append(out, note("config", "%s", n)...)
+		level := levelNote
+		if slices.Contains(l.Barred, n) {
+			level = levelWarning
+		}
+		out = append(out, found(level, "config", "%s", n)...)
 	}
 	return out
 }

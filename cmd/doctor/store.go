@@ -25,7 +25,7 @@ func (p patient) store(ctx context.Context) findings {
 	if p.config.Storage.Driver == "s3" {
 		return tryBucket(ctx, "store", p.layers)
 	}
-	return tryDirectory("store", p.config.Storage.Filesystem.RootDirectory)
+	return p.writing(func() findings { return tryDirectory("store", p.config.Storage.Filesystem.RootDirectory) })
 }
 
 // backup examines the place of backups, where that is not the store.
@@ -34,7 +34,7 @@ func (p patient) backup(ctx context.Context) findings {
 	case !b.Enabled:
 		return note("backup", "none are made, so tags and manifests are in the data directories only: set backup.enabled")
 	case b.Directory != "":
-		return tryDirectory("backup", b.Directory)
+		return p.writing(func() findings { return tryDirectory("backup", b.Directory) })
 	case b.OwnBucket():
 		return append(tryBucket(ctx, "backup", p.backups), p.backupRules(ctx)...)
 	}

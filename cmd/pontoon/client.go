@@ -131,7 +131,8 @@ func unreachable(path string, err error) error {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
 		advice = "no node runs here: start one with `pontoon serve`, or name its socket with --socket or its configuration with --config"
 	case errors.Is(err, fs.ErrPermission):
-		advice = fmt.Sprintf("it belongs to another user: call as root or as the user that runs the node (you are %d)", os.Geteuid())
+		return &codedError{exitUnavailable, fmt.Errorf("%s: it belongs to another user: call as root or as the user that runs the node (you are %d): %w",
+			path, os.Geteuid(), fs.ErrPermission)}
 	}
 	return &codedError{exitUnavailable, fmt.Errorf("%s: %s", path, advice)}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -13,8 +14,16 @@ import (
 )
 
 func newDoctor(a *app) *cobra.Command {
+	load := sync.OnceValues(a.configOfSocket) // it may come from a pipe
 	return doctor.Verb(doctor.Program{
 		Dial: func(ctx context.Context) (adminv1connect.DoctorServiceClient, adminv1connect.StatusServiceClient, error) {
+			if a.socket == "" && a.registry.Registry == "" {
+				l, err := load()
+				if err != nil {
+					return nil, nil, err
+				}
+				a.socket = filepath.Join(l.Cluster.DataDir, config.SocketName)
+			}
 			c, err := a.dial(ctx)
 			if err != nil {
 				return nil, nil, err
@@ -22,7 +31,7 @@ func newDoctor(a *app) *cobra.Command {
 			return c.doctor, c.status, nil
 		},
 		Remote: func() bool { return a.registry.Registry != "" },
-		Load:   a.configOfSocket, Host: a.process.Host, Args: exactly(0), Show: a.show, Columns: columns,
+		Load:   load, Host: a.process.Host, Args: exactly(0), Show: a.show, Columns: columns,
 		Problems: &codedError{code: exitFailure}, Warnings: &codedError{code: exitWarnings},
 	})
 }
