@@ -17,7 +17,10 @@ func (s *Server) fromClient(r *http.Request) *http.Request {
 	if len(s.cfg.ForwardedTrusted) == 0 || !contains(s.cfg.ForwardedTrusted, peerAddress(r)) {
 		return r
 	}
-	client := s.forwardedFor(r.Header)
+	var client netip.Addr
+	if !contains(s.cfg.ProxyTrusted, peerAddress(r)) { // a TCP balancer passes on what its clients write
+		client = s.forwardedFor(r.Header)
+	}
 	r = r.WithContext(context.WithValue(r.Context(), forwardedKey{}, client))
 	if client.IsValid() {
 		r.RemoteAddr = client.String()

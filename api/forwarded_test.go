@@ -42,6 +42,7 @@ func TestXForwardedForCountsFromTrustedProxiesOnly(t *testing.T) {
 		{"a balancer's client", balanced, "192.0.2.7:1", "192.0.2.1", "invalid IP 192.0.2.7"},
 		{"a proxy before the balancer", balanced, "198.51.100.1:1", "192.0.2.7", "192.0.2.7 192.0.2.7"},
 		{"a balancer in both lists", both, "192.0.2.7:1", "192.0.2.1", "invalid IP 192.0.2.7"},
+		{"a balancer in both lists before another", both, "127.0.0.1:1", "192.0.2.1", unknown},
 		{"a silent balancer in both lists", both, "", "192.0.2.1", unknown},
 	} {
 		var header []byte
