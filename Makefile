@@ -83,6 +83,11 @@ build: ## build bin/pontoon, static, with its version stamped
 	@mkdir -p $(BIN)
 	go build -ldflags '$(LDFLAGS)' -o $(BIN)/pontoon ./cmd/pontoon
 
+.PHONY: release
+release: ## archives, Debian packages, the image, SBOMs and checksums in dist/ (VERSION=v1.2.3, SYSTEMS=linux/amd64,...)
+	rm -rf dist
+	go run ./deploy/release $(if $(filter-out file,$(origin VERSION)),-version="$$VERSION") $(if $(SYSTEMS),-systems="$$SYSTEMS")
+
 # It breaks on command, for the tests of chaos alone: see cmd/faults/doc.go.
 .PHONY: faults
 faults: ## build bin/pontoon-faults, which tests can break from within; never release it
@@ -147,7 +152,7 @@ test: build end-to-end ## every test, without the race detector; the end-to-end 
 
 .PHONY: end-to-end
 end-to-end: servers build faults previous
-	$(SCRATCH) go test -count=1 -vet=off -v -timeout 30m -parallel $(PARALLEL) ./chaos -skip '$(SOAK)' $(BINARIES)
+	$(SCRATCH) go test -count=1 -vet=off -v -timeout 30m -parallel $(PARALLEL) ./chaos -skip '$(SOAK)|^TestInstalls' $(BINARIES)
 
 .PHONY: soak
 soak: soak-tools build faults previous ## the end-to-end tests that need minutes of real time, one after the other; make e2e has most at full length
@@ -217,6 +222,11 @@ e2e: e2e-tools build ## the long end-to-end tests, as root: every client, 1 GiB 
 		-binary=$(BIN)/pontoon -long -kills=$(KILLS) -cycles=$(CYCLES)
 	@$(MAKE) runbook
 	@$(MAKE) dialects
+	@$(MAKE) installs
+
+.PHONY: installs
+installs: soak-tools build ## as root: make release in two clones, go install, and the package on three bare Debian hosts under systemd
+	go test -count=1 -v -timeout 2h ./chaos -run '^TestInstalls' -binary=$(BIN)/pontoon
 
 .PHONY: runbook
 runbook: soak-tools build previous ## as root: type the commands of each page and symptom of deploy/RUNBOOK.md on a cluster

@@ -4,6 +4,7 @@ go 1.26.0
 
 require (
 	connectrpc.com/connect v1.21.1 // the operators' API: one definition gives gRPC and plain JSON over HTTP
+	github.com/CycloneDX/cyclonedx-go v0.12.0 // make release: the bill of materials
 	github.com/KimMachineGun/automemlimit v1.0.2 // the memory limit of the control groups around the process, v1 and v2, however they are mounted
 	github.com/anishathalye/porcupine v1.3.1 // tests: checks histories for linearizability
 	github.com/aws/aws-sdk-go-v2 v1.47.7 // S3, and the whole credential chain that operators expect
@@ -33,6 +34,7 @@ require (
 	go.uber.org/goleak v1.3.0 // tests: no goroutine is left behind
 	go.yaml.in/yaml/v3 v3.0.6 // the configuration file, with the line of every key
 	golang.org/x/crypto v0.58.0 // bcrypt, for htpasswd
+	golang.org/x/crypto/x509roots/fallback v0.0.0-20261202032733-168022f7de66 // make release: Mozilla's authorities for the image, the same on every machine. Raise it before a release
 	golang.org/x/net v0.62.0 // HTTP/2: settings of the server
 	golang.org/x/sync v0.24.0 // errgroup: whoever starts a goroutine waits for it
 	golang.org/x/sys v0.49.0 // peer credentials of the socket, locks of files

@@ -30,7 +30,8 @@ func (e Exposure) Check() error {
 	}
 	if !e.Login && !e.LoginNone {
 		errs = append(errs, fmt.Errorf("http.addr %s can be reached from other machines, so anybody there could push and delete: "+
-			"set auth.htpasswd.realm and auth.htpasswd.path, or say `auth: none` if that is meant", e.Addr))
+			"set auth.htpasswd.realm and auth.htpasswd.path, or say `auth: none` if that is meant "+
+			"(as variables: REGISTRY_AUTH_HTPASSWD_PATH=FILE, made with `htpasswd -Bc FILE USER`, or REGISTRY_AUTH=none)", e.Addr))
 	}
 	return errors.Join(errs...)
 }

@@ -242,22 +242,28 @@ func freshImage(t testing.TB, name string, layers int, size int64) *layout {
 // debianRoot returns the path of a Debian root filesystem as a tar, made once per user and kept in the cache folder.
 func debianRoot(t testing.TB) string {
 	t.Helper()
+	return debianWith(t, "minbase")
+}
+
+// debianWith is debianRoot with further options of mmdebstrap, kept under a name of its own.
+func debianWith(t testing.TB, name string, options ...string) string {
+	t.Helper()
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		cache = os.TempDir()
 	}
-	file := filepath.Join(cache, "pontoon-chaos", "debian-bookworm-minbase.tar")
+	file := filepath.Join(cache, "pontoon-chaos", "debian-bookworm-"+name+".tar")
 	if _, err := os.Stat(file); err == nil {
 		return file
 	}
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
 	defer cancel()
 	half := file + fmt.Sprintf(".%d", os.Getpid())
 	defer os.Remove(half)
-	cmd := exec.CommandContext(ctx, need(t, "mmdebstrap"), "--variant=minbase", "--quiet", "--format=tar", "bookworm", half)
+	cmd := exec.CommandContext(ctx, need(t, "mmdebstrap"), append(options, "--variant=minbase", "--quiet", "--format=tar", "bookworm", half)...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("make a Debian root filesystem: %v\n%s", err, out)
 	}

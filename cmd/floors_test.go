@@ -67,6 +67,7 @@ var floors = map[string][]string{
 	"cmd/remote":        {},
 	"cmd/*":             {"api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd":               {},
+	"deploy/release":    {},
 	"chaos":             {"chaos/*"},
 	"chaos/*":           {},
 }

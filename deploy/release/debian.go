@@ -1,0 +1,69 @@
+package main
+
+import (
+	"crypto/md5"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const control = `Package: pontoon
+Version: %s
+Architecture: %s
+Maintainer: Pontoon <` + homepage + `>
+Installed-Size: %d
+Depends: passwd
+Recommends: ca-certificates
+Section: net
+Priority: optional
+Homepage: ` + homepage + `
+Description: ` + summary + `
+ Any node answers any request. Raft replicates manifests, tags and uploads,
+ and one S3 bucket or shared directory holds the layers.
+`
+
+// writePackage writes a Debian package as deb(5) has it. The directories of configuration and data are made by postinst
+// and are no part of it, so that dpkg never removes them.
+func (r *release) writePackage(p *program) error {
+	unit, err := fromTree("./usr/lib/systemd/system/", 0o644, unitFile)
+	if err != nil {
+		return err
+	}
+	files := slices.Concat([]file{{name: "./usr/bin/pontoon", mode: 0o755, content: p.content}}, unit, p.papers("./usr/share/doc/pontoon/"))
+	data, err := r.tarGz(files)
+	if err != nil {
+		return err
+	}
+	about, err := r.controlOf(p.arch, files)
+	if err != nil {
+		return err
+	}
+	deb := []byte("!<arch>\n")
+	for _, member := range []file{
+		{name: "debian-binary", content: []byte("2.0\n")}, {name: "control.tar.gz", content: about}, {name: "data.tar.gz", content: data},
+	} {
+		deb = fmt.Appendf(deb, "%-16s%-12d0     0     100644  %-10d`\n", member.name, r.date.Unix(), len(member.content))
+		if deb = append(deb, member.content...); len(deb)%2 == 1 {
+			deb = append(deb, '\n')
+		}
+	}
+	return r.write(r.name(p.arch)+".deb", deb)
+}
+
+// controlOf is what dpkg reads and runs, for a package of these files.
+func (r *release) controlOf(arch string, files []file) ([]byte, error) {
+	const dir = "deploy/release/debian/"
+	scripts, err := fromTree("./", 0o755, dir+"postinst", dir+"prerm", dir+"postrm")
+	if err != nil {
+		return nil, err
+	}
+	var sums []byte // for dpkg --verify, which knows no other hash
+	kib := 0
+	for _, f := range files {
+		sums = fmt.Appendf(sums, "%x  %s\n", md5.Sum(f.content), strings.TrimPrefix(f.name, "./"))
+		kib += (len(f.content) + 1023) / 1024
+	}
+	return r.tarGz(append(scripts,
+		file{name: "./control", mode: 0o644, content: fmt.Appendf(nil, control, debianVersion(r.version), arch, kib)},
+		file{name: "./md5sums", mode: 0o644, content: sums}))
+}

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"debug/buildinfo"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// program is pontoon for one system.
+type program struct {
+	os, arch string
+	content  []byte
+	info     *buildinfo.BuildInfo
+	licenses []byte
+	bill     []byte
+}
+
+// build compiles for each system, such as linux/amd64, and returns the paths.
+func (r *release) build(ctx context.Context, systems []string, work string) (binaries []string, _ error) {
+	for _, system := range systems {
+		fmt.Println("building", r.version, "for", system)
+		goos, arch, _ := strings.Cut(system, "/")
+		binary := filepath.Join(work, goos+"_"+arch)
+		env := []string{ // whatever the builder has set for other work
+			"GOOS=" + goos, "GOARCH=" + arch, "CGO_ENABLED=0", "GOFLAGS=-buildvcs=false", "GOWORK=off",
+			"GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off", "GOEXPERIMENT=",
+		}
+		if _, err := output(ctx, env, "go", "build", "-trimpath", "-ldflags=-s -w -X main.release=v"+r.version, "-o", binary, "./cmd/pontoon"); err != nil {
+			return nil, err
+		}
+		binaries = append(binaries, binary)
+	}
+	return binaries, nil
+}
+
+// readProgram asks the binary itself what it is for and what is in it.
+func readProgram(ctx context.Context, binary string) (_ *program, err error) {
+	p := &program{}
+	if p.content, err = os.ReadFile(binary); err != nil {
+		return nil, err
+	}
+	if p.info, err = buildinfo.Read(bytes.NewReader(p.content)); err != nil {
+		return nil, fmt.Errorf("read %s: %w", binary, err)
+	}
+	built := map[string]string{}
+	for _, s := range p.info.Settings {
+		built[s.Key] = s.Value
+	}
+	switch p.os, p.arch = built["GOOS"], built["GOARCH"]; {
+	case built["CGO_ENABLED"] != "0":
+		return nil, fmt.Errorf("%s was built with cgo, and the image has no C library: set CGO_ENABLED=0", binary)
+	case built["-tags"] != "":
+		return nil, fmt.Errorf("%s was built with the tags %s, and a release has none", binary, built["-tags"])
+	case p.arch != "amd64" && p.arch != "arm64": // Debian names others differently
+		return nil, fmt.Errorf("%s is for %s, expected amd64 or arm64", binary, p.arch)
+	}
+	p.licenses, err = licenses(ctx, p.info)
+	return p, err
+}
+
+// papers are the files that go wherever the program goes.
+func (p *program) papers(dir string) []file {
+	return []file{
+		{name: dir + "copyright", mode: 0o644, content: p.licenses},
+		{name: dir + "sbom.cdx.json", mode: 0o644, content: p.bill},
+	}
+}
+
+// output runs a program with further variables.
+func output(ctx context.Context, env []string, name string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Hour)
+	defer cancel()
+	var complaints bytes.Buffer
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &complaints
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("run %s: %w: %s", name, err, bytes.TrimSpace(complaints.Bytes()))
+	}
+	return strings.TrimSpace(string(out)), nil
+}
