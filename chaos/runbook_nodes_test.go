@@ -14,7 +14,11 @@ func bootstrapACluster(s *site, p *taskPage) {
 	}
 	s.hosts[1].says(p.quoted("pontoon status"), p.quoted("… refuses", "…", s.hosts[0].addr+":7946"))
 	s.hosts[0].must("systemctl start pontoon")
-	s.each(p.command(1))
+	s.hosts[0].must(p.command(1))
+	s.await("the doctor to find no problem", func() error {
+		_, err := s.hosts[0].try(p.command(2) + " || [ $? = 6 ]") // warnings only, such as of a busy disk
+		return err
+	})
 	s.serves(3, s.hosts...)
 }
 
