@@ -144,6 +144,8 @@ type ClusterConfig struct {
 	DeadReplace, DeadForget     time.Duration
 	Upgrade                     string
 	MinFree, Ballast            int64 // cluster.disk
+	// chosen: somebody said NodeName. It then stays as it is, even if it is the name of the host, as in a pod.
+	chosen bool
 }
 
 // NodeTLSConfig is section cluster.tls: the operator's own CA between nodes.

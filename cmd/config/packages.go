@@ -33,7 +33,7 @@ const (
 func (c *Config) ForCluster(secrets []string, m *api.Metrics, log *slog.Logger) cluster.Config {
 	n := c.Cluster
 	cfg := cluster.Config{
-		DataDir: n.DataDir, Name: n.NodeName, HostName: n.NodeName == labelOf(ThisHost().Name),
+		DataDir: n.DataDir, Name: n.NodeName, HostName: !n.chosen,
 		ClusterName: n.Name, ClusterID: n.ID, Voters: int(n.Voters), LogBytes: n.LogBytes,
 		Listen: n.Addr, Advertise: n.Advertise, GossipListen: n.GossipAddr, GossipAdvertise: n.GossipAdvertise,
 		Join: n.Join, Expect: int(n.Expect), Secrets: secrets,

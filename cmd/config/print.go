@@ -75,7 +75,12 @@ func (l *Loaded) relevant(path string) bool {
 // YAML writes the settings as a file, each with its source behind it.
 func (l *Loaded) YAML() ([]byte, error) {
 	root := &yaml.Node{Kind: yaml.MappingNode}
+	above := ""
 	for _, s := range l.Settings() {
+		if s.Key == "cluster.node" && !l.Cluster.chosen { // as a setting it would be a chosen name
+			above = fmt.Sprintf("# node: %v # default\n", s.Value)
+			continue
+		}
 		var n yaml.Node
 		if err := n.Encode(s.Value); err != nil {
 			return nil, fmt.Errorf("print %s: %w", s.Key, err)
@@ -85,6 +90,7 @@ func (l *Loaded) YAML() ([]byte, error) {
 			n.HeadComment, n.LineComment = n.LineComment, ""
 			n.Style = yaml.FlowStyle
 		}
+		n.HeadComment, above = strings.TrimSpace(above+n.HeadComment), ""
 		plant(root, strings.Split(s.Key, "."), &n)
 	}
 	var buf bytes.Buffer

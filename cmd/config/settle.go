@@ -23,6 +23,7 @@ func (c *Config) settle(k *keyring) {
 	c.settleBackup(k)
 	c.settleSchedules(k)
 	n := &c.Cluster
+	n.chosen = k.named("cluster.node")
 	for i, addr := range n.Join {
 		n.Join[i] = withPort(addr, "7946")
 	}
