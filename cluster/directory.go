@@ -119,6 +119,19 @@ func lockDirectory(path string) (*directory, error) {
 			return nil, fmt.Errorf("make data directory: %w", err)
 		}
 	}
+	lock, err := takeLock(path)
+	if err != nil {
+		return nil, err
+	}
+	d := &directory{path: path, lock: lock, peers: map[string]address{}}
+	if err := d.load(); err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	return d, nil
+}
+
+// takeLock keeps other processes out of a data directory until the file is closed.
+func takeLock(path string) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(path, "LOCK"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock of the data directory: %w", err)
@@ -126,11 +139,7 @@ func lockDirectory(path string) (*directory, error) {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return nil, errors.Join(fmt.Errorf("lock data directory %s: another process uses it: %w", path, err), lock.Close())
 	}
-	d := &directory{path: path, lock: lock, peers: map[string]address{}}
-	if err := d.load(); err != nil {
-		return nil, errors.Join(err, lock.Close())
-	}
-	return d, nil
+	return lock, nil
 }
 
 func (d *directory) load() error {

@@ -64,6 +64,7 @@ var floors = map[string][]string{
 	"cmd/access":        {"cmd/config", "meta", "meta/policy", "proto/*"},
 	"cmd/setup":         {"cmd/config", "cluster", "meta/policy"},
 	"cmd/doctor":        {"cmd/config", "cluster", "cluster/*", "blobs", "blobs/*", "proto/*"},
+	"cmd/pod":           {"proto/*"},
 	"cmd/remote":        {},
 	"cmd/*":             {"api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd":               {},

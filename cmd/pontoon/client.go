@@ -77,7 +77,7 @@ func (a *app) dialRegistry(ctx context.Context) (*client, error) {
 
 // machineVerbs mean this machine, its files or its node. With --registry they would seem to mean another.
 var machineVerbs = []string{
-	"serve", "demo", "config check", "config print", "cluster secret", "cluster ca", "cluster leave", "cluster recover",
+	"serve", "demo", "config check", "config print", "cluster secret", "cluster ca", "cluster leave", "cluster prestop", "cluster recover",
 	"snapshot inspect", "snapshot verify", "snapshot restore",
 }
 

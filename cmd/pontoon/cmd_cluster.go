@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,13 +10,27 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/pod"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 func newCluster(a *app) *cobra.Command {
 	return group("cluster", "Secret and authority of the cluster, and who belongs to it",
 		newClusterSecret(a), newClusterCA(a), newClusterTrust(a),
 		newClusterMembers(a), newClusterLeave(a), newClusterRemove(a), newClusterTransfer(a), newClusterFinalize(a), newClusterRecover(a),
+		pod.Verb(pod.Program{Dial: a.dialMembers, Getenv: a.process.Getenv, Usage: usage}),
 	)
+}
+
+func (a *app) dialMembers(ctx context.Context) (pod.Node, error) {
+	c, err := a.dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return struct {
+		adminv1connect.StatusServiceClient
+		adminv1connect.MemberServiceClient
+	}{c.status, c.members}, nil
 }
 
 func newClusterSecret(a *app) *cobra.Command {

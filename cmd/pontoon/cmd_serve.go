@@ -11,12 +11,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
 )
 
 func newServe(a *app) *cobra.Command {
-	return &cobra.Command{
+	rejoin := false
+	cmd := &cobra.Command{
 		Use: "serve [FILE]", Short: "Run a node",
 		Long: "Run a node until SIGTERM or SIGINT: it turns unready, lets running requests end (http.draintimeout), hands\n" +
 			"leadership over and stops. A second signal ends it at once. SIGHUP reads certificates and secrets again.\n\n" +
@@ -26,13 +28,30 @@ func newServe(a *app) *cobra.Command {
 			"  REGISTRY_HTTP_ADDR=127.0.0.1:5050 pontoon serve",
 		Args: a.fileArgument,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.serving(func() error { return a.serve(cmd.Context()) })
+			return a.serving(func() error { return a.serve(cmd.Context(), rejoin) })
 		},
 	}
+	cmd.Flags().BoolVar(&rejoin, "rejoin", false, "if the node in the data directory left its cluster or was removed, discard it and join as a new one")
+	return cmd
+}
+
+// discardDeparted is --rejoin. Without cluster.join the new node would found an empty registry, so the old one stays.
+func (a *app) discardDeparted() (id string, err error) {
+	c, err := config.Load(a.config, a.process.Host)
+	if err != nil || c.Cluster.Alone() {
+		return "", err
+	}
+	return cluster.DiscardDeparted(c.Cluster.DataDir)
 }
 
 // serve reads the configuration, builds a node and runs it.
-func (a *app) serve(ctx context.Context) error {
+func (a *app) serve(ctx context.Context, rejoin bool) (err error) {
+	discarded := ""
+	if rejoin {
+		if discarded, err = a.discardDeparted(); err != nil {
+			return err
+		}
+	}
 	c, err := a.examined(ctx, config.Starting)
 	if err != nil {
 		return err
@@ -43,6 +62,9 @@ func (a *app) serve(ctx context.Context) error {
 	}
 	defer takeLibraries(log)()
 	log.Info("starting", "release", releaseName(), "config", cmp.Or(c.File, "defaults"), "data", c.Cluster.DataDir)
+	if discarded != "" {
+		log.Info("the node in the data directory was no member any more and is discarded; joining as a new one", "was", discarded)
+	}
 	for _, n := range c.Notices {
 		log.Warn("configuration: " + n)
 	}
