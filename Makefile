@@ -19,6 +19,8 @@ TOOLS := \
 	github.com/versity/versitygw/cmd/versitygw@v1.8.0 \
 	github.com/google/go-containerregistry/cmd/crane@v0.22.1
 LINTER := v2.15.0
+# chaos/kube/go.mod has the same versions of the libraries of Kubernetes, so that they are compiled once.
+HELM   := helm.sh/helm/v3/cmd/helm@v3.22.0
 
 # What a change of a .proto file needs, and nothing else.
 PROTO_TOOLS := \
@@ -28,7 +30,7 @@ PROTO_TOOLS := \
 	connectrpc.com/connect/cmd/protoc-gen-connect-go@v1.21.1
 
 # command:package of Debian, one per need.
-PACKAGES := gcc:gcc haproxy:haproxy skopeo:skopeo curl:curl ip:iproute2 iptables:iptables mkfs.ext4:e2fsprogs mount:mount
+PACKAGES := gcc:gcc haproxy:haproxy skopeo:skopeo curl:curl wget:wget ip:iproute2 iptables:iptables mkfs.ext4:e2fsprogs mount:mount
 # Where systemd runs, Debian starts an nginx of its own on port 80; the tests do not touch it.
 PACKAGES += nginx:nginx $(if $(wildcard /etc/debian_version),/usr/lib/nginx/modules/ngx_stream_module.so:libnginx-mod-stream)
 
@@ -42,7 +44,7 @@ SOAK_PACKAGES += docker-registry:docker-registry
 E2E_TOOLS := \
 	github.com/regclient/regclient/cmd/regctl@v0.11.7 \
 	oras.land/oras/cmd/oras@v1.3.6 \
-	helm.sh/helm/v3/cmd/helm@v3.22.0 \
+	$(HELM) \
 	github.com/sigstore/cosign/v3/cmd/cosign@v3.1.3
 E2E_PACKAGES := docker:docker.io dockerd:docker.io containerd:containerd ctr:containerd buildah:buildah
 
@@ -103,7 +105,7 @@ demo: build ## three nodes and a balancer on 127.0.0.1:5000, from source (ONCE=1
 .PHONY: check
 check: ## all that CI runs: format, lint, protos, build, every test once
 	@$(MAKE) -j2 --output-sync=target SHELL=$(CURDIR)/.ci/timed format packages build
-	@$(MAKE) -j3 --output-sync=target SHELL=$(CURDIR)/.ci/timed end-to-end race lint proto-check mod-check rest
+	@$(MAKE) -j3 --output-sync=target SHELL=$(CURDIR)/.ci/timed end-to-end race kube lint proto-check mod-check rest
 
 .PHONY: tools
 tools: packages servers linter ## install what the checks need and the machine lacks
@@ -137,6 +139,7 @@ format: # fails when gofmt would change a file
 .PHONY: lint
 lint: linter ## golangci-lint, and go vet where there are tags
 	golangci-lint run --timeout 30m ./...
+	cd chaos/kube && golangci-lint run --timeout 30m ./...
 	nice go vet -tags faults $$(grep -rl --include=*.go '^//go:build.*faults' . | xargs -n1 dirname | sort -u)
 
 # All but the end-to-end tests, what only they use, and S3. What starts nodes or takes seconds leaves itself out by testing.Short:
@@ -147,7 +150,7 @@ quick: ## in under a minute what a change broke of rules, stores and API: all te
 
 # The timeouts end what hangs. They are several times what a busy machine of two cores takes.
 .PHONY: test
-test: build end-to-end ## every test, without the race detector; the end-to-end tests start real processes
+test: build end-to-end kube ## every test, without the race detector; the end-to-end tests start real processes
 	$(SCRATCH) go test -timeout 30m -parallel $(PARALLEL) $$(go list ./... | grep -v '/chaos$$')
 
 .PHONY: end-to-end
@@ -192,6 +195,7 @@ proto-check: # the .proto files are well formed, generated code is current; no c
 .PHONY: mod-check
 mod-check: # go.mod and go.sum say exactly what is used
 	go mod tidy -diff
+	go -C chaos/kube mod tidy -diff
 	go mod verify
 
 .PHONY: fuzz
@@ -221,6 +225,7 @@ e2e: e2e-tools build ## the long end-to-end tests, as root: every client, 1 GiB 
 		-run '^(TestClients|TestPush|TestDoctorEnds|TestLeader|TestRolling|TestWritesPause|TestClusterChurns|TestGarbage|TestALostCluster|TestADrill)' \
 		-binary=$(BIN)/pontoon -long -kills=$(KILLS) -cycles=$(CYCLES)
 	@$(MAKE) runbook
+	@$(MAKE) kube-e2e
 	@$(MAKE) dialects
 	@$(MAKE) installs
 
@@ -231,6 +236,25 @@ installs: soak-tools build ## as root: make release in two clones, go install, a
 .PHONY: runbook
 runbook: soak-tools build previous ## as root: type the commands of each page and symptom of deploy/RUNBOOK.md on a cluster
 	$(SCRATCH) go test -count=1 -v -timeout 1h -parallel $(PARALLEL) ./chaos -run Runbook $(BINARIES)
+
+.PHONY: helm
+helm: packages
+	@.ci/tools $(BIN) "" $(HELM)
+
+# The tests of the chart that need minutes.
+KUBE_LONG := ^TestARelease
+
+.PHONY: kube
+kube: helm servers build ## lint, render and decode the Helm chart; as root, run it and the Compose file as processes
+	$(SCRATCH) go -C chaos/kube test -count=1 -vet=off -v -timeout 30m -parallel $(PARALLEL) -skip '$(KUBE_LONG)'
+
+.PHONY: kube-e2e
+kube-e2e: helm servers build ## as root: act the chart out through rollouts, scaling, lost disks and a new secret
+	$(SCRATCH) go -C chaos/kube test -count=1 -vet=off -v -timeout 1h -parallel 2 -run '$(KUBE_LONG)'
+
+.PHONY: manifests
+manifests: helm ## write deploy/kubernetes.yaml anew, after a change of the chart
+	go -C chaos/kube test -count=1 -vet=off -run '^TestThePlainManifests' -update
 
 .PHONY: dialects
 dialects: servers ## every dialect of S3 that is documented of some service: the suite of all stores, collection, owner mark, backups, over HTTP and HTTPS

@@ -1,0 +1,167 @@
+package kube
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
+	core "k8s.io/api/core/v1"
+	networking "k8s.io/api/networking/v1"
+	policy "k8s.io/api/policy/v1"
+)
+
+const everything = "--values=testdata/everything.yaml"
+
+// pageValues are the blocks of values on the page. Blocks of yaml are Pontoon's own settings, on all pages.
+var pageValues = regexp.MustCompile("(?ms)^```yml\n(.*?)^```$")
+
+func TestTheChartIsLintedDecodedAndItsSettingsAreAccepted(t *testing.T) {
+	t.Parallel()
+	variants := []string{
+		bucket, everything,
+		"--set=storage=filesystem,persistence.storageClass=nfs,configData.auth=none,configData.http.tls=none,fullnameOverride=" + strings.Repeat("a", 70),
+		"--set=storage=filesystem,persistence.existingClaim=mine,rbac.create=false,serviceAccount.create=false,networkPolicy.enabled=false," +
+			"replicaCount=0,offline.args={snapshot,restore,latest,--to,7}",
+	}
+	page, err := os.ReadFile("../../deploy/KUBERNETES.md")
+	must(t, err)
+	blocks := pageValues.FindAllStringSubmatch(string(page), -1)
+	must(t, unless(len(blocks) > 0, "the page has no values"))
+	for _, block := range blocks {
+		file := t.TempDir() + "/values.yaml"
+		write(t, file, block[1], 0o600)
+		variants = append(variants, "--values="+file)
+	}
+	for _, values := range variants {
+		_, err := helm(t, "lint", "--strict", chart, values)
+		must(t, err)
+		r := render(t, values)
+		for _, o := range r {
+			must(t, unless(o.GetNamespace() == namespace && len(o.GetName()) <= 63, "%s: %T %s/%s", values, o, o.GetNamespace(), o.GetName()))
+		}
+		set, budget := r.set().Spec, all[*policy.PodDisruptionBudget](r)[0].Spec
+		must(t, unless(selects(set.Selector, set.Template.Labels) && selects(budget.Selector, set.Template.Labels), "%s: pods are not selected", values))
+		must(t, unless((budget.MinAvailable == nil) != (budget.MaxUnavailable == nil), "%s: the budget is %v", values, budget))
+		file := t.TempDir() + "/config.yml"
+		write(t, file, all[*core.ConfigMap](r)[0].Data["config.yml"], 0o600)
+		if out, err := exec.Command(need(t, "pontoon"), "config", "check", "--syntax-only", file).CombinedOutput(); err != nil {
+			t.Errorf("%s: %v: %s", values, err, out)
+		}
+	}
+}
+
+func TestDecodingIsStrict(t *testing.T) {
+	for spec, fine := range map[string]bool{"replicas: 3": true, "replica: 3": false, "Replicas: 3": false, "replicas: '3'": false, "replicas: 3, replicas: 3": false} {
+		if _, err := decode("---\napiVersion: apps/v1\nkind: StatefulSet\nspec: {" + spec + "}"); (err == nil) != fine {
+			t.Errorf("%s: %v", spec, err)
+		}
+	}
+}
+
+// What only a scheduler, an admission or another controller would act on.
+func TestTheDefaultsKeepPodsApartAndRestricted(t *testing.T) {
+	t.Parallel()
+	r := render(t, bucket)
+	set := r.set().Spec
+	pod, own := set.Template.Spec, set.Template.Spec.Containers[0].SecurityContext
+	apart := pod.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0]
+	for claim, holds := range map[string]bool{
+		"three pods":             *set.Replicas == 3,
+		"a headless service":     named[*core.Service](t, r, set.ServiceName).Spec.ClusterIP == core.ClusterIPNone,
+		"one eviction at a time": all[*policy.PodDisruptionBudget](r)[0].Spec.MaxUnavailable.String() == "1",
+		"one pod a machine":      apart.TopologyKey == core.LabelHostname && selects(apart.LabelSelector, set.Template.Labels),
+		"not root":               *pod.SecurityContext.RunAsNonRoot && *pod.SecurityContext.RunAsUser == imageUser,
+		"seccomp":                pod.SecurityContext.SeccompProfile.Type == core.SeccompProfileTypeRuntimeDefault,
+		"no privileges":          !*own.AllowPrivilegeEscalation && slices.Contains(own.Capabilities.Drop, "ALL"),
+		"a read-only root":       *own.ReadOnlyRootFilesystem,
+		"scaling rolls no pod":   reflect.DeepEqual(set.Template, render(t, bucket, "--set=replicaCount=5").set().Spec.Template),
+		"a setting rolls them":   !reflect.DeepEqual(set.Template, render(t, bucket, "--set=configData.gc.delay=48h").set().Spec.Template),
+	} {
+		if !holds {
+			t.Errorf("it does not hold: %s", claim)
+		}
+	}
+}
+
+func TestTheMonitorAndTheIngressFindTheirPorts(t *testing.T) {
+	t.Parallel()
+	r := render(t, everything)
+	monitor := all[*monitoring.ServiceMonitor](r)[0].Spec
+	p := pod{container: &container{t: t}, spec: r.set().Spec.Template.Spec.Containers[0]}
+	var scraped []int32
+	for _, s := range all[*core.Service](r) {
+		for _, port := range s.Spec.Ports {
+			if selects(&monitor.Selector, s.Labels) && port.Name == monitor.Endpoints[0].Port {
+				scraped = append(scraped, p.port(port.TargetPort))
+			}
+		}
+	}
+	must(t, unless(slices.Equal(scraped, []int32{9090}), "scraped are the ports %v", scraped))
+	backend := all[*networking.Ingress](r)[0].Spec.Rules[0].HTTP.Paths[0].Backend.Service
+	must(t, unless(named[*core.Service](t, r, backend.Name).Spec.Ports[0].Port == backend.Port.Number, "the ingress leads to %v", backend))
+}
+
+func TestSecretsAreMadeOnceAndKeptOverUpgrades(t *testing.T) {
+	t.Parallel()
+	api := newAPIServer(t, "127.0.0.1")
+	first, second, elsewhere := api.apply(bucket), api.apply(bucket), render(t, bucket)
+	for key, name := range map[string]string{"haSharedSecret": "cluster", "htpasswd": "users", "password": "users"} {
+		if made := secretOf(t, first, name, key); made != secretOf(t, second, name, key) || made == secretOf(t, elsewhere, name, key) {
+			t.Errorf("%s changes with an upgrade, or is the same everywhere", key)
+		}
+	}
+	const own = "a: \"secret\" of my own #1\n"
+	api.apply(bucket, "--set-literal=secrets.haSharedSecret="+own)
+	last := api.apply(bucket)
+	must(t, unless(secretOf(t, last, "cluster", "haSharedSecret") == own, "a secret that was given is not kept"))
+	must(t, unless(reflect.DeepEqual(first.set(), last.set()), "a new secret rolls the pods"))
+}
+
+func TestValuesThatCannotWorkAreRefusedByName(t *testing.T) {
+	t.Parallel()
+	for arg, want := range map[string]string{
+		"--is-upgrade":                          "an upgrade makes no new cluster secret",
+		"--set=replicaCount=2":                  "replicaCount must be 3 or more",
+		"--set=replicas=5":                      "replicas",
+		"--set=storage=azure":                   "storage",
+		"--set=s3.bucket=":                      "s3.bucket is missing",
+		"--set=secrets.s3.accessKey=a":          "go together",
+		"--set=secrets.haSharedSecret=short":    "fewer than 16",
+		"--set=offline.args={status}":           "needs replicaCount=0",
+		"--set=configData.http.addr=:80":        "set service.port",
+		"--set=configData.cluster.datadir=/tmp": "is the chart's",
+
+		"--set=secrets.htpasswd=a:b,configData.auth=none":               "expected one of them",
+		"--set=storage=filesystem,persistence.accessMode=ReadWriteOnce": "all pods share the volume",
+	} {
+		if _, err := template(t, bucket, arg); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", arg, err, want)
+		}
+	}
+}
+
+const manifestsHead = `# Pontoon without Helm. KUBERNETES.md, "Without Helm", has the Secret to make first.
+# Made from the chart by ` + "`make manifests`" + `: change a copy of this file.
+`
+
+func TestThePlainManifestsAreCurrentAndCarryNoSecret(t *testing.T) {
+	t.Parallel()
+	const file = "../../deploy/kubernetes.yaml"
+	text, err := template(t, bucket, "--set=secrets.haSharedSecretRef=pontoon,secrets.htpasswdRef=pontoon,secrets.s3.secretRef=pontoon")
+	must(t, err)
+	if *update {
+		write(t, file, manifestsHead+text, 0o644)
+	}
+	have, err := os.ReadFile(file)
+	must(t, err)
+	must(t, unless(string(have) == manifestsHead+text, "%s is not what the chart renders: run `make manifests`", file))
+	r, err := decode(string(have))
+	must(t, err)
+	must(t, unless(len(all[*core.Secret](r)) == 0, "%s has a Secret", file))
+}

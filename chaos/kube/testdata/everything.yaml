@@ -1,0 +1,52 @@
+# Every branch that the defaults leave out, with texts that YAML would take for something else.
+replicaCount: 5
+nameOverride: "on"
+image: {digest: "sha256:0000000000000000000000000000000000000000000000000000000000000000"}
+imagePullSecrets: [{name: pull}]
+s3: {bucket: "123", region: "no", regionEndpoint: "127.0.0.1:9000", rootdirectory: "a: #b", forcepathstyle: true, encrypt: true, secure: false}
+state: {storageClass: "-"}
+secrets:
+  haSharedSecret: "{{ a secret }}: \"of\" #some length\n---and a second line\n"
+  htpasswd: "ann:$2y$05$x\n"
+  s3: {accessKey: "007", secretKey: "$(a)'\"b"}
+tlsSecretName: "1"
+configData:
+  http:
+    tls: {clientcas: [/ca/ca.crt]}
+  cluster:
+    log: {size: 268435456}
+service:
+  type: LoadBalancer
+  port: 443
+  nodePort: 30500
+  loadBalancerIP: 192.0.2.10
+  loadBalancerSourceRanges: [192.0.2.0/24]
+  externalTrafficPolicy: Local
+  annotations: {a: "true"}
+  labels: {a: "1"}
+ingress:
+  enabled: true
+  className: haproxy
+  hosts: ["*.example.com"]
+  tls: [{secretName: tls, hosts: ["*.example.com"]}]
+  annotations: {a: "x\ny"}
+  labels: {a: "1"}
+metrics: {enabled: true, port: 9090, serviceMonitor: {enabled: true, labels: {release: prometheus}}}
+networkPolicy: {from: [{ipBlock: {cidr: 192.0.2.0/24}}]}
+podDisruptionBudget: {minAvailable: 4}
+podAntiAffinity: soft
+affinity:
+  nodeAffinity:
+    requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: ssd, operator: Exists}]}]}
+topologySpreadConstraints: [{maxSkew: 1, topologyKey: rack, whenUnsatisfiable: DoNotSchedule}]
+nodeSelector: {a: "1"}
+tolerations: [{operator: Exists}]
+priorityClassName: high
+podAnnotations: {a: "1"}
+podLabels: {a: "1", app.kubernetes.io/name: other}
+serviceAccount: {name: "1", annotations: {a: "1"}}
+securityContext: {enabled: false}
+extraEnvVars: [{name: TZ, value: UTC}]
+extraVolumes: [{name: ca, configMap: {name: ca}}]
+extraVolumeMounts: [{name: ca, mountPath: /ca}]
+initContainers: [{name: first, image: first}]

@@ -1,0 +1,111 @@
+{{/* Not empty if the nodes have a login. */}}
+{{- define "pontoon.login" -}}
+{{- $auth := .Values.configData.auth }}
+{{- if not (or (eq (toString $auth) "none") (and (kindIs "map" $auth) (hasKey $auth "none"))) }}true{{ end }}
+{{- end }}
+
+{{- define "pontoon.scheme" -}}
+{{ eq (toString (.Values.configData.http).tls) "none" | ternary "http" "https" }}
+{{- end }}
+
+{{/* Not empty if port metrics is open. Probes then ask there: the kubelet has no client certificate. */}}
+{{- define "pontoon.debug" -}}
+{{- $tls := (.Values.configData.http).tls }}
+{{- if or .Values.metrics.enabled (and (kindIs "map" $tls) $tls.clientcas) }}true{{ end }}
+{{- end }}
+
+{{/* config.yml. Nothing in it may follow from replicaCount: the pods roll when it changes. */}}
+{{- define "pontoon.config" -}}
+{{- $v := .Values }}
+{{- $name := include "pontoon.fullname" . }}
+{{- $domain := printf "%s.svc.%s" .Release.Namespace $v.clusterDomain }}
+
+{{- $storage := dict "filesystem" (dict "rootdirectory" "/var/lib/registry" "shared" true) }}
+{{- if eq $v.storage "s3" }}
+  {{- $s3 := dict "secure" $v.s3.secure }}
+  {{- $_ := required "s3.bucket is missing: name the bucket for the layers, or set storage=filesystem for a shared volume" $v.s3.bucket }}
+  {{- $_ := required "s3.region is missing: name it, or s3.regionEndpoint" (or $v.s3.region $v.s3.regionEndpoint) }}
+  {{- range $key, $value := $v.s3 }}
+    {{- if $value }}{{ $_ := set $s3 (lower $key) $value }}{{ end }}
+  {{- end }}
+  {{- $storage = dict "s3" $s3 }}
+{{- end }}
+
+{{- $http := dict "addr" ":5000" }}
+{{- if include "pontoon.debug" . }}
+  {{- $_ := set $http "debug" (dict "addr" (printf ":%d" (int $v.metrics.port))) }}
+{{- end }}
+{{- if $v.tlsSecretName }}
+  {{- $_ := set $http "tls" (dict "certificate" "/etc/pontoon/tls.crt" "key" "/etc/pontoon/tls.key") }}
+{{- end }}
+
+{{- $cluster := dict "join" (list (printf "%s-nodes.%s" $name $domain)) "expect" 3 "secretfile" "/etc/pontoon/secret" "datadir" "/var/lib/pontoon" }}
+{{- $config := dict "version" 0.1 "cluster" $cluster "storage" $storage "http" $http }}
+{{- if include "pontoon.login" . }}
+  {{- $_ := set $config "auth" (dict "htpasswd" (dict "path" "/etc/pontoon/htpasswd")) }}
+{{- end }}
+{{- $config = mustMergeOverwrite $config (deepCopy $v.configData) }}
+
+{{- $tls := $config.http.tls | default dict }}
+{{- if and (kindIs "map" $tls) (not $tls.certificate) }}
+  {{- $names := list (printf "%s.%s" $name $domain) (printf "%s.%s.svc" $name .Release.Namespace) (printf "%s.%s" $name .Release.Namespace) $name }}
+  {{- $public := (urlParse ($config.http.host | default "")).hostname }}
+  {{- $names = concat $names (list "localhost" "127.0.0.1" $public $v.service.loadBalancerIP $v.service.clusterIP) $v.ingress.hosts ($tls.names | default list) }}
+  {{- $_ := set $config.http "tls" (set $tls "names" ($names | compact | uniq)) }}
+{{- end }}
+{{- toYaml $config }}
+{{- end }}
+
+{{/* Refuses values that cannot work together. values.schema.json has names and types. */}}
+{{- define "pontoon.check" -}}
+{{- $v := .Values }}
+{{- if has (int $v.replicaCount) (list 1 2) }}
+  {{- fail "replicaCount must be 3 or more, or 0 to stop all nodes: fewer than 3 tolerate no failure" }}
+{{- end }}
+{{- if and $v.offline.args $v.replicaCount }}
+  {{- fail "offline.args needs replicaCount=0: no node may run meanwhile" }}
+{{- end }}
+{{- if and (eq $v.storage "filesystem") (or (not $v.persistence.enabled) (ne $v.persistence.accessMode "ReadWriteMany")) }}
+  {{- fail "storage=filesystem needs persistence.enabled and persistence.accessMode=ReadWriteMany: all pods share the volume" }}
+{{- end }}
+{{- if ne (empty $v.secrets.s3.accessKey) (empty $v.secrets.s3.secretKey) }}
+  {{- fail "secrets.s3.accessKey and secrets.s3.secretKey go together" }}
+{{- end }}
+{{- range $key := list "haSharedSecret" "htpasswd" }}
+  {{- if and (get $v.secrets $key) (get $v.secrets (print $key "Ref")) }}
+    {{- fail (printf "got secrets.%s and secrets.%sRef, expected one of them" $key $key) }}
+  {{- end }}
+{{- end }}
+{{- range splitList "\n" $v.secrets.haSharedSecret }}
+  {{- if and (trim .) (lt (len (trim .)) 16) }}
+    {{- fail "secrets.haSharedSecret has a line of fewer than 16 characters: make one with `pontoon cluster secret`" }}
+  {{- end }}
+{{- end }}
+{{- if and $v.secrets.s3.accessKey $v.secrets.s3.secretRef }}
+  {{- fail "got secrets.s3.accessKey and secrets.s3.secretRef, expected one of them" }}
+{{- end }}
+{{- if and (or $v.secrets.htpasswd $v.secrets.htpasswdRef) (not (include "pontoon.login" .)) }}
+  {{- fail "got users in secrets and configData.auth=none, expected one of them" }}
+{{- end }}
+{{- if and $v.tlsSecretName (eq (include "pontoon.scheme" .) "http") }}
+  {{- fail "got tlsSecretName and configData.http.tls=none, expected one of them" }}
+{{- end }}
+{{- if and $v.metrics.serviceMonitor.enabled (not $v.metrics.enabled) }}
+  {{- fail "metrics.serviceMonitor.enabled needs metrics.enabled" }}
+{{- end }}
+{{- if and $v.ingress.enabled (not $v.ingress.hosts) }}
+  {{- fail "ingress.enabled needs ingress.hosts" }}
+{{- end }}
+{{- range $key := list "datadir" "addr" "gossip" "node" "advertise" "expect" }}
+  {{- if hasKey ($v.configData.cluster | default dict) $key }}
+    {{- fail (printf "configData.cluster.%s is the chart's: volumes, ports and hooks rely on it" $key) }}
+  {{- end }}
+{{- end }}
+{{- $http := (include "pontoon.config" . | fromYaml).http }}
+{{- if ne $http.addr ":5000" }}
+  {{- fail "configData.http.addr is the chart's: set service.port" }}
+{{- end }}
+{{- if and (include "pontoon.debug" .) (ne $http.debug.addr (printf ":%d" (int $v.metrics.port))) }}
+  {{- fail "configData.http.debug.addr is the chart's: set metrics.port" }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,47 @@
+{{- define "pontoon.name" -}}
+{{ .Values.nameOverride | default .Chart.Name }}
+{{- end }}
+
+{{/* 52 characters: a pod's label controller-revision-hash has 11 more than the name of its StatefulSet, and 63 at most. */}}
+{{- define "pontoon.fullname" -}}
+{{- $name := include "pontoon.name" . }}
+{{- $full := contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name) }}
+{{- .Values.fullnameOverride | default $full | replace "." "-" | trunc 52 | trimSuffix "-" }}
+{{- end }}
+
+{{- define "pontoon.account" -}}
+{{ .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "pontoon.fullname" .) "default") | quote }}
+{{- end }}
+
+{{- define "pontoon.selector" -}}
+app.kubernetes.io/name: {{ include "pontoon.name" . | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* Of an object. Takes a list: the root, and what follows the full name. It ends within the labels. */}}
+{{- define "pontoon.metadata" -}}
+{{- $root := first . -}}
+metadata:
+  name: {{ print (include "pontoon.fullname" $root) (last .) | quote }}
+  namespace: {{ $root.Release.Namespace | quote }}
+  labels:
+    {{- include "pontoon.selector" $root | nindent 4 }}
+{{- end }}
+
+{{/* Those entries of a dict that are not empty. Takes a list: the indentation, and the dict. */}}
+{{- define "pontoon.given" -}}
+{{- range $key, $value := last . }}
+{{- if $value }}
+{{- dict $key $value | toYaml | nindent (first $) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "pontoon.claim" -}}
+resources:
+  requests:
+    storage: {{ .size | quote }}
+{{- with .storageClass }}
+storageClassName: {{ eq . "-" | ternary "" . | quote }}
+{{- end }}
+{{- end }}

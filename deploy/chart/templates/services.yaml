@@ -1,0 +1,34 @@
+{{- $s := .Values.service -}}
+apiVersion: v1
+kind: Service
+{{ include "pontoon.metadata" (list . "") }}
+    {{- with $s.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "pontoon.given" (list 2 (pick $s "annotations")) }}
+spec:
+  {{- include "pontoon.given" (list 2 (pick $s "type" "clusterIP" "loadBalancerIP" "loadBalancerSourceRanges" "externalTrafficPolicy")) }}
+  selector:
+    {{- include "pontoon.selector" . | nindent 4 }}
+  ports:
+    - name: {{ include "pontoon.scheme" . }}
+      appProtocol: {{ include "pontoon.scheme" . }}
+      port: {{ int $s.port }}
+      targetPort: registry
+      {{- include "pontoon.given" (list 6 (pick $s "nodePort")) }}
+---
+apiVersion: v1
+kind: Service
+{{ include "pontoon.metadata" (list . "-nodes") }}
+    app.kubernetes.io/component: nodes
+spec:
+  clusterIP: None
+  # Nodes must find each other before any of them is ready.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "pontoon.selector" . | nindent 4 }}
+  ports:
+    - {name: gossip, port: 7946, targetPort: gossip, protocol: TCP}
+    - {name: gossip-udp, port: 7946, targetPort: gossip-udp, protocol: UDP}
+    - {name: nodes, port: 7947, targetPort: nodes, protocol: TCP}
+    {{- if .Values.metrics.enabled }}
+    - {name: metrics, port: {{ int .Values.metrics.port }}, targetPort: metrics, protocol: TCP}
+    {{- end }}
