@@ -120,7 +120,7 @@ func loginEnded(format string, args ...any) error {
 func wrongAddress(id policy.Identity) error {
 	if !id.Address.IsValid() {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET,
-			"%s may come from listed addresses only, and the balancer did not tell the client's: it must send the PROXY protocol", id.Subject)
+			"%s may come from listed addresses only, and the balancer did not tell the client's: it must send the PROXY protocol, or be in http.forwarded.trusted", id.Subject)
 	}
 	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET, "%s may not come from %s: the address is not in its list", id.Subject, id.Address)
 }
