@@ -105,6 +105,8 @@ func TestTheMonitorAndTheIngressFindTheirPorts(t *testing.T) {
 	must(t, unless(slices.Equal(scraped, []int32{9090}), "scraped are the ports %v", scraped))
 	backend := all[*networking.Ingress](r)[0].Spec.Rules[0].HTTP.Paths[0].Backend.Service
 	must(t, unless(named[*core.Service](t, r, backend.Name).Spec.Ports[0].Port == backend.Port.Number, "the ingress leads to %v", backend))
+	notes := all[*networking.Ingress](r)[0].Annotations
+	must(t, unless(notes["nginx.ingress.kubernetes.io/proxy-body-size"] == "0", "layers do not pass nginx with %v", notes))
 }
 
 func TestSecretsAreMadeOnceAndKeptOverUpgrades(t *testing.T) {
@@ -128,6 +130,8 @@ func TestValuesThatCannotWorkAreRefusedByName(t *testing.T) {
 	for arg, want := range map[string]string{
 		"--is-upgrade":                          "an upgrade makes no new cluster secret",
 		"--set=replicaCount=2":                  "replicaCount must be 3 or more",
+		"--set=ingress.path=/v2":                "must be /",
+		"--set=secrets.htpasswd=ann:password":   "bcrypt",
 		"--set=replicas=5":                      "replicas",
 		"--set=storage=azure":                   "storage",
 		"--set=s3.bucket=":                      "s3.bucket is missing",

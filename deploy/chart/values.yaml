@@ -38,6 +38,7 @@ state:
   size: 10Gi
   storageClass: ""
 
+# With Argo CD or `helm template`, set haSharedSecretRef and htpasswdRef: there, each rendering makes new secrets.
 secrets:
   # The cluster secret, one a line. Default: made at the install, and kept.
   haSharedSecret: ""

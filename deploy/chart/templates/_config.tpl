@@ -87,6 +87,12 @@
 {{- if and (or $v.secrets.htpasswd $v.secrets.htpasswdRef) (not (include "pontoon.login" .)) }}
   {{- fail "got users in secrets and configData.auth=none, expected one of them" }}
 {{- end }}
+{{- if and $v.secrets.htpasswd (not (regexMatch `:\$+2[aby]\$` $v.secrets.htpasswd)) }}
+  {{- fail "secrets.htpasswd has no line with a bcrypt hash: make one with `htpasswd -Bn USER`" }}
+{{- end }}
+{{- if ne $v.ingress.path "/" }}
+  {{- fail "ingress.path must be /: clients ask for /v2/ and /auth/token" }}
+{{- end }}
 {{- if and $v.tlsSecretName (eq (include "pontoon.scheme" .) "http") }}
   {{- fail "got tlsSecretName and configData.http.tls=none, expected one of them" }}
 {{- end }}

@@ -1,10 +1,15 @@
 {{- $i := .Values.ingress }}
+{{- /* What ingress-nginx needs for layers; other controllers ignore it. */}}
+{{- $annotations := deepCopy ($i.annotations | default dict) }}
+{{- range $key, $value := dict "backend-protocol" (include "pontoon.scheme" . | upper) "proxy-body-size" "0" "proxy-request-buffering" "off" "proxy-read-timeout" "900" "proxy-send-timeout" "900" }}
+  {{- $_ := merge $annotations (dict (print "nginx.ingress.kubernetes.io/" $key) $value) }}
+{{- end }}
 {{- if $i.enabled -}}
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 {{ include "pontoon.metadata" (list . "") }}
     {{- with $i.labels }}{{ toYaml . | nindent 4 }}{{ end }}
-  {{- include "pontoon.given" (list 2 (pick $i "annotations")) }}
+  {{- include "pontoon.given" (list 2 (dict "annotations" $annotations)) }}
 spec:
   {{- include "pontoon.given" (list 2 (dict "ingressClassName" $i.className "tls" $i.tls)) }}
   rules:

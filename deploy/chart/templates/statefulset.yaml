@@ -76,7 +76,9 @@ spec:
         {{- $v.topologySpreadConstraints | default (list $zones) | toYaml | nindent 8 }}
       {{- include "pontoon.pod" . | nindent 6 }}
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: state
       spec:
         accessModes: [ReadWriteOnce]
