@@ -132,6 +132,7 @@ func TestValuesThatCannotWorkAreRefusedByName(t *testing.T) {
 		"--set=replicaCount=2":                  "replicaCount must be 3 or more",
 		"--set=ingress.path=/v2":                "must be /",
 		"--set=secrets.htpasswd=ann:password":   "bcrypt",
+		"--set=configData.auth.none=false":      "for a login, remove it",
 		"--set=replicas=5":                      "replicas",
 		"--set=storage=azure":                   "storage",
 		"--set=s3.bucket=":                      "s3.bucket is missing",

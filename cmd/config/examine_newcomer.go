@@ -30,6 +30,9 @@ func (e *examination) fromDistribution() bool {
 // The state does not move beside the layers by itself: those may be on a network file system, which is no place for a log.
 func (e *examination) lasting() {
 	data, layers := e.Cluster.DataDir, e.Storage.Filesystem.RootDirectory
+	if e.Storage.Driver == "filesystem" && e.Storage.Filesystem.Shared && within(layers, data) {
+		e.tell("storage.filesystem.rootdirectory", "%s is inside cluster.datadir: who empties that to replace this node deletes the layers of all; mount it elsewhere", layers)
+	}
 	if e.keys.named("cluster.datadir") || !e.Cluster.Alone() || e.wrong("cluster.datadir") {
 		return // it was chosen, or other nodes have the same
 	}

@@ -62,11 +62,17 @@ func trimmed(n *yaml.Node) *yaml.Node {
 	return &short
 }
 
-// mention is a key that says all by being there.
+// mention is a key that says all by being there. One that is there and says no must not be taken for a yes.
 type mention struct{}
 
-func (mention) set(*yaml.Node) error { return nil }
-func (mention) plain() any           { return "" }
+func (mention) set(n *yaml.Node) error {
+	if on := true; n.Value != "" && (flag{&on}).set(n) == nil && !on {
+		return expected(n, "no value: to switch it off, remove the key")
+	}
+	return nil
+}
+
+func (mention) plain() any { return "" }
 
 // oneOf checks for one of a few words; notes say more of words that others know.
 func oneOf(words ...string) func(string) string {

@@ -74,6 +74,9 @@ func (p *plan) settle() (err error) {
 	if flags := p.missing(); len(flags) > 0 {
 		return fmt.Errorf("missing: %s", strings.Join(flags, ", "))
 	}
+	if len(p.Hosts) == 1 {
+		return errors.New("--hosts: got one, expected those of a cluster; one node alone needs only `pontoon serve`")
+	}
 	if p.dir == "" {
 		return errors.New("--dir is empty: give it a value, or leave it out")
 	}
@@ -99,6 +102,8 @@ func (p *plan) checkStore() error {
 		return about("--bucket", checkBucket(p.Bucket))
 	case p.Bucket+p.Region+p.Endpoint+p.EndpointCA+p.AccessKey != "":
 		return errors.New("got --mount and flags of a bucket, expected one place for the layers")
+	case strings.HasPrefix(filepath.Clean(p.Mount)+"/", "/var/lib/pontoon/"):
+		return errors.New("--mount: it is inside the data directory, which is emptied to replace a node: choose another place, such as /srv/pontoon")
 	}
 	return about("--mount", checkPath(p.Mount))
 }

@@ -117,6 +117,8 @@ func TestWhatCannotWorkIsRefusedBeforeAnythingIsWritten(t *testing.T) {
 		{usual + "--password-file /dev/null", "one line"},
 		{usual + "--password-file /dev/zero", "longer than"},
 		{usual + "--mount /mnt", "one place"},
+		{cluster3 + "--mount /var/lib/pontoon/layers", "inside the data directory"},
+		{"--hosts 192.0.2.11 --name 192.0.2.10 --user ann --mount /mnt", "one node alone"},
 		{cluster3 + "--mount layers", "absolute"},
 		{cluster3 + "--mount /mnt/%h", "--mount: got"},
 		{pair(good, old), "does not match"},

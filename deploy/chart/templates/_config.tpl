@@ -1,6 +1,9 @@
 {{/* Not empty if the nodes have a login. */}}
 {{- define "pontoon.login" -}}
 {{- $auth := .Values.configData.auth }}
+{{- if and (kindIs "map" $auth) (eq (toString $auth.none) "false") }}
+  {{- fail "configData.auth.none is false: for a login, remove it" }}
+{{- end }}
 {{- if not (or (eq (toString $auth) "none") (and (kindIs "map" $auth) (hasKey $auth "none"))) }}true{{ end }}
 {{- end }}
 

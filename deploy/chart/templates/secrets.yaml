@@ -14,7 +14,7 @@ kind: Secret
     # The volumes outlive the release too.
     helm.sh/resource-policy: keep
 data:
-  haSharedSecret: {{ $secret | default (randAlphaNum 43 | b64enc) | quote }}
+  haSharedSecret: {{ $secret | default (randAlphaNum 43 | printf "%s\n" | b64enc) | quote }}
 {{- end }}
 
 {{- if and (include "pontoon.login" .) (not $s.htpasswdRef) }}
