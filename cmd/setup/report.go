@@ -67,9 +67,19 @@ func (p *plan) copyCommand(names string) string {
 	return fmt.Sprintf("tar -cC %s %s | ssh root@HOST %s", dir, names, word("mkdir -p "+dir+" && tar -xkC "+dir))
 }
 
+// forUnit says that the configuration is where the unit and the verbs look for it.
+func (p *plan) forUnit() bool { return p.Path(configFile) == config.SystemConfig }
+
 func (p *plan) startStep(names string, shared bool) step {
 	s := step{Text: "On each host, start the node"}
-	if p.Path(configFile) != config.SystemConfig { // which the unit reads
+	if p.Mount != "" {
+		s.Text = "On each host, mount the same shared file system at " + p.Mount + ", and start the node"
+	}
+	if !p.forUnit() {
+		if p.Mount != "" {
+			s.Text = "The node's user needs the same uid on all hosts, and must own " + p.Mount + ". If systemd is to run the node, copy " +
+				p.Path(mountFile) + " into /etc/systemd/system/UNIT.service.d; else it is not needed. " + s.Text
+		}
 		s.Commands = []string{"pontoon serve " + word(p.Path(configFile))}
 		return s
 	}
@@ -86,10 +96,14 @@ func (p *plan) startStep(names string, shared bool) step {
 }
 
 func (p *plan) waitCommand() string {
-	if len(p.Hosts) < 3 {
-		return "pontoon status --wait 5m    # with fewer than three hosts, none may fail"
+	wait := "pontoon status --wait 5m"
+	if !p.forUnit() {
+		wait += " --config " + word(p.Path(configFile))
 	}
-	return "pontoon status --wait 5m --tolerance 1"
+	if len(p.Hosts) < 3 {
+		return wait + "    # with fewer than three hosts, none may fail"
+	}
+	return wait + " --tolerance 1"
 }
 
 func (p *plan) balancerSteps(b balancer) []step {
