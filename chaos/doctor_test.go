@@ -3,6 +3,7 @@ package chaos
 import (
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -91,7 +92,7 @@ func (w *ward) stoppedNodes() {
 	const stopped = "problem node node3 .*no node runs here"
 	n := w.nodes[2]
 	n.proc.kill()
-	w.nodes[0].diagnosed("problem node node3 does not answer", "warning quorum  3 voters, only 0 more may fail")
+	w.nodes[0].diagnosed("problem node node3 does not answer.*cluster remove", "warning quorum  3 voters, only 0 more may fail")
 	n.diagnosed(stopped)
 
 	squatter, err := net.Listen("tcp", n.peer)
@@ -124,6 +125,34 @@ func (w *ward) stoppedNodes() {
 	}
 	n.start() // it finds no majority to join
 	n.diagnosed(lost, "problem node node3 not ready")
+}
+
+// TestDoctorBlamesNoPortForEmptiedNodes, whose old ids gossip still lists at their addresses.
+func TestDoctorBlamesNoPortForEmptiedNodes(t *testing.T) {
+	t.Parallel()
+	d := newDeployment(t, newDirectory(t), options{})
+	left, emptied := d.nodes[0], d.nodes[1:]
+	for _, n := range emptied {
+		n.proc.kill()
+	}
+	for _, n := range emptied {
+		if err := os.RemoveAll(filepath.Join(d.data, n.name)); err != nil {
+			t.Fatal(err)
+		}
+		n.start()
+	}
+	for range 3 {
+		emptied[0].diagnosed("problem node node2 not ready", `?\w+ (data|network)`)
+		if said := strings.Join(emptied[0].diagnosis(), "\n"); strings.Contains(said, "to node2") {
+			t.Fatalf("no port is closed, but doctor says:\n%s", said)
+		}
+	}
+	const silent = " does not answer.*another, empty node.*says more$"
+	left.diagnosed("problem node node2"+silent, "problem node node3"+silent, "problem quorum", "?problem node node1 not ready")
+	out, _ := exec.CommandContext(t.Context(), pontoon(t), "cluster", "recover", "--config", left.config).CombinedOutput()
+	if !strings.Contains(string(out), "stop the node first") {
+		t.Errorf("recover on a node that runs: %s", out)
+	}
 }
 
 // TestDoctorFindsAClosedPort, also one that is closed only to new connections, with which a cluster runs until its next restart.

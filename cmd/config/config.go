@@ -222,8 +222,8 @@ type Loaded struct {
 	Notices []string
 	// Reach is where other nodes would be told that this one is, once `config check` has asked.
 	Reach cluster.Reach
-	// Barred are those of the notices that tell root what the node's user may not open.
-	Barred []string
+	// Warnings are those of the notices that nobody means: a line by which no user logs in, a file that the node's user may not open.
+	Warnings []string
 	// Expiring tells of the certificates that Examine has found to end soon; nil: none.
 	Expiring error
 	keys     *keyring

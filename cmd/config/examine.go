@@ -59,7 +59,7 @@ func (l *Loaded) Examine(ctx context.Context, h Host, on Occasion) error {
 	if on == Asked {
 		before := len(l.keys.notices)
 		e.owner()
-		l.Barred = l.keys.notices[before:]
+		l.Warnings = append(l.Warnings, l.keys.notices[before:]...)
 	}
 	l.Notices = l.keys.notices
 	if len(l.keys.problems) > 0 {

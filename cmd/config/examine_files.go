@@ -132,6 +132,7 @@ func (e *examination) login() {
 	if e.on == Asked {
 		for _, fault := range access.Unusable() {
 			e.tell("auth.htpasswd.path", "%s, %s: nobody logs in by it", e.Auth.Path, fault)
+			e.Warnings = append(e.Warnings, e.keys.notices[len(e.keys.notices)-1])
 		}
 	}
 }

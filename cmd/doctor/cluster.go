@@ -39,7 +39,7 @@ func (n *Node) Examine(ctx context.Context, _ *adminv1.ExamineRequest) (*adminv1
 		members = append(members, &adminv1.Member{Id: n.Cluster.ID(), Name: n.InUse.Cluster.NodeName})
 	}
 	all := each(members, func(m *adminv1.Member) examined { return n.examine(ctx, m) })
-	return slices.Concat(judgeMembers(all), judgeLinks(all), judgeShared(all), judgeQuorum(s, n.InUse.Cluster.Alone())).report(), nil
+	return slices.Concat(judgeMembers(all, s.GetCluster()), judgeLinks(all), judgeShared(all), judgeQuorum(s, n.InUse.Cluster.Alone())).report(), nil
 }
 
 func (n *Node) examine(ctx context.Context, m *adminv1.Member) examined {
@@ -80,7 +80,7 @@ func (c colleague) now(ctx context.Context) (time.Time, error) {
 // earlier says that the error is the answer of a release without this service.
 func earlier(err error) bool { return status.Code(err) == codes.Unimplemented }
 
-func judgeMembers(all []examined) (out findings) {
+func judgeMembers(all []examined, c *adminv1.ClusterStatus) (out findings) {
 	var clocks []reading
 	for _, e := range all {
 		switch name := nameOf(e.member); {
@@ -93,7 +93,7 @@ func judgeMembers(all []examined) (out findings) {
 			out = append(out, problem("node", "runs, but could not be examined from here (%s): run `pontoon doctor` on its host",
 				status.Convert(e.err).Message()).of(name)...)
 		default:
-			out = append(out, down(e.member)...)
+			out = append(out, down(e.member, c)...)
 		}
 	}
 	return append(out, judgeClocks(clocks)...)

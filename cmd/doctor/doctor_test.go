@@ -87,6 +87,22 @@ func TestMeasurementsAreJudgedByTheirBounds(t *testing.T) {
 	}
 }
 
+func TestALineByWhichNobodyLogsInIsAWarning(t *testing.T) {
+	dir, host := t.TempDir(), config.Host{Name: "here"}
+	if err := os.WriteFile(dir+"/users", []byte("ann:$2a$10$"+strings.Repeat("a", 53)+"\nbob:plain\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const text = "{version: 0.1, cluster: {datadir: DIR/data}, storage: {filesystem: {rootdirectory: DIR/layers}}, auth: {htpasswd: {path: DIR/users}}}"
+	l, err := config.Parse("config.yml", []byte(strings.ReplaceAll(text, "DIR", dir)), host)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := judgeConfig(t.Context(), l, host).report().GetFindings()
+	if worst := got[len(got)-1]; worst.GetLevel() != levelWarning || !strings.Contains(worst.GetText(), "nobody logs in by it") {
+		t.Errorf("got %v", got)
+	}
+}
+
 func TestWhatAServerSaysStaysOneShortLine(t *testing.T) {
 	got := problem("store", "%s", "a\nb\t\x1b[2J\xff"+strings.Repeat("x", 1<<20))[0].GetText()
 	if !strings.HasPrefix(got, "a; b  [2J\ufffdx") || len([]rune(got)) != textBound {

@@ -44,7 +44,7 @@ func (p Program) examineHost(ctx context.Context, v visit) findings {
 	out := append(here.of(name), judgeQuorum(v.status, alone)...)
 	for _, m := range v.status.GetMembers() {
 		if !m.GetReachable() {
-			out = append(out, down(m)...)
+			out = append(out, down(m, v.status.GetCluster())...)
 		}
 	}
 	return out

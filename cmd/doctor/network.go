@@ -75,12 +75,15 @@ func (n *Node) link(ctx context.Context, p peer) *checkupv1.Link {
 		calling.Go(func() { l.Answers = n.answers(ctx, p.id) })
 	}
 	var ports []func() string
+	var replaced bool // another node has its address: gossip lists a node for a while after it was emptied
 	if p.calls != "" {
 		ports = append(ports, func() string { return knock(ctx, p.calls) })
 	}
 	if g != nil && p.gossip.IsValid() {
 		ports = append(ports, func() string { return knock(ctx, p.gossip.String()) }, func() string {
-			if l.Gossips = p.pings(g); l.Gossips {
+			answered := each([]string{p.id, ""}, func(id string) bool { return pings(g, id, p.gossip) })
+			itself, anybody := answered[0], answered[1]
+			if l.Gossips, replaced = itself, anybody && !itself; itself || anybody {
 				return ""
 			}
 			return "UDP " + p.gossip.String() + " does not answer, or its answers are not let in here"
@@ -88,7 +91,7 @@ func (n *Node) link(ctx context.Context, p peer) *checkupv1.Link {
 	}
 	l.Closed = slices.DeleteFunc(each(ports, func(try func() string) string { return try() }), func(s string) bool { return s == "" })
 	if !p.member {
-		l.Answers = len(l.Closed) < len(ports)
+		l.Answers = !replaced && len(l.Closed) < len(ports)
 	}
 	return l
 }
@@ -101,9 +104,9 @@ func (n *Node) answers(ctx context.Context, id string) bool {
 	return err == nil || earlier(err)
 }
 
-func (p peer) pings(g *gossip.Gossip) bool {
+func pings(g *gossip.Gossip, id string, at netip.AddrPort) bool {
 	for range tries {
-		if g.Ping(p.id, p.gossip) == nil {
+		if g.Ping(id, at) == nil {
 			return true
 		}
 	}

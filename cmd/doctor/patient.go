@@ -68,8 +68,8 @@ func (p patient) data(ctx context.Context) findings {
 		return problem("data", "%s holds no member's data, but cluster %s has used the store: unless this host is new, the directory was lost. "+
 			"Mount it or bring it back; else %s", c.DataDir, id, way)
 	}
-	return warning("data", "%s holds no member's data: that is right before the first start, else the directory was lost. "+
-		"Then mount it or bring it back; else %s", c.DataDir, way)
+	return warning("data", "%s has no data yet, as expected until a new node has formed or joined its cluster. "+
+		"If this node has served before, see that its disk is mounted", c.DataDir)
 }
 
 // owner is the cluster that the store belongs to. It is empty also where the store does not tell, which its own check reports.
@@ -101,7 +101,7 @@ func judgeConfig(ctx context.Context, l *config.Loaded, h config.Host) findings 
 	}
 	for _, n := range l.Notices {
 		level := levelNote
-		if slices.Contains(l.Barred, n) {
+		if slices.Contains(l.Warnings, n) {
 			level = levelWarning
 		}
 		out = append(out, found(level, "config", "%s", n)...)

@@ -93,11 +93,14 @@ func judgeQuorum(s *adminv1.GetStatusResponse, alone bool) findings {
 
 func nameOf(m *adminv1.Member) string { return cmp.Or(m.GetName(), m.GetId()) }
 
-// down tells of a member that answers nobody.
-func down(m *adminv1.Member) findings {
-	return problem("node", "does not answer (%s): start it or open its ports, `pontoon doctor` on its host says more; "+
-		"if it is gone for good, `pontoon cluster remove %s`",
-		cmp.Or(m.GetProblem(), m.GetAddress()), m.GetId()).of(nameOf(m))
+// down tells of a member that answers nobody. Removing it takes a quorum.
+func down(m *adminv1.Member, c *adminv1.ClusterStatus) findings {
+	remove := ""
+	if c.GetFailureTolerance() >= 0 && c.GetLeader() != "" {
+		remove = "; if it is gone for good, `pontoon cluster remove " + m.GetId() + "`"
+	}
+	return problem("node", "does not answer (%s): start it or open its ports. If it runs, it may have lost its data, so that another, empty node "+
+		"answers at that address. `pontoon doctor` on its host says more%s", cmp.Or(m.GetProblem(), m.GetAddress()), remove).of(nameOf(m))
 }
 
 func tooOld(release string) findings {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -43,6 +44,9 @@ func newClusterRecover(a *app) *cobra.Command {
 
 func (a *app) recover(dataDir string, yes bool) (err error) {
 	r, err := cluster.OpenRecovery(dataDir)
+	if errors.Is(err, syscall.EWOULDBLOCK) { // the directory's lock
+		err = fmt.Errorf("stop the node first: %w", err)
+	}
 	if err != nil {
 		return &codedError{exitConflict, err}
 	}
