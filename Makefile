@@ -166,6 +166,7 @@ soak: soak-tools build faults previous ## the end-to-end tests that need minutes
 UNRACED := TestTheSimulationCatches|TestEachRuleIsNeeded|TestNothingThatCountsIsLostWhateverTheInterleaving|$\
 TestANodeThatWasAwayForMinutesIsFoundAtOnce|TestAnAskerThatLagsBehindDoesNotReadStaleState|TestADeposedCollectorDoesNoHarm|$\
 TestACollectorThatIsKilledAnywhereLosesNothingAndLeaksNothing|TestACallThatFailsAnywhereLosesNothingAndLeaksNothing|$\
+TestNoInterleavingGetsRoundAProtectedTag|TestAJudgementOfTagsIsBounded|TestRevisionsAndSecretsAreBounded|$\
 TestACallThatHangsAnywhereIsGivenUp|TestVerifyFindsEachKindOfDifference|TestWhatIsPushedAgainBeforeTheCommandStays
 BOTH    := TestTheClusterKeepsItsPromisesUnderSimulatedFaults
 
