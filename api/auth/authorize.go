@@ -157,7 +157,7 @@ func writes(asked []policy.Access) bool {
 // judge is all that one state says of a request.
 func (a *Authenticator) judge(v *meta.View, r *http.Request, l *login, asked []policy.Access) (err error) {
 	access := v.Access()
-	l.stale = v.Stale()
+	l.stale, l.Judged = v.Stale(), v.Index()
 	if l.Subject != policy.Anonymous {
 		l.Name = l.Subject
 	}

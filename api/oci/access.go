@@ -40,6 +40,14 @@ func (c *call) authorize(verb policy.Verb) (err error) {
 	return err
 }
 
+// judge asks the state that is read (M8), unless the door has asked this very one.
+func (c *call) judge(v *meta.View) error {
+	if c.who.Judged != 0 && c.who.Judged == v.Index() {
+		return nil
+	}
+	return v.Access().Judge(c.who, c.asked...)
+}
+
 func (c *call) challenged(err error) error {
 	if access, ok := c.Access.(challenger); ok {
 		return access.Challenge(c.r, err, c.asked...)

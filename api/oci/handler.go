@@ -187,7 +187,7 @@ func (c *call) view(content bool, fn func(*meta.View) error) error {
 			c.stale = true
 			c.w.Header().Add("Warning", staleWarning)
 		}
-		if err := v.Access().Judge(c.who, c.asked...); err != nil { // M8
+		if err := c.judge(v); err != nil {
 			return err
 		}
 		return fn(v)

@@ -17,7 +17,7 @@ import (
 type lagging struct{}
 
 func (lagging) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
-	id := policy.Identity{Name: r.Header.Get("As"), Subject: r.Header.Get("As")}
+	id := policy.Identity{Name: r.Header.Get("As"), Subject: r.Header.Get("As"), Judged: 1}
 	for _, repository := range r.Header["Scope"] {
 		id.Scopes = append(id.Scopes, policy.Access{Repository: repository, Verb: policy.Pull})
 	}

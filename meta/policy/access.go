@@ -35,6 +35,8 @@ type Identity struct {
 	Time int64
 	// Scopes are what a registry token was asked for. Nil: the caller brought none.
 	Scopes []Access
+	// Judged is the log index of the state by which the door allowed what was asked; 0: by none.
+	Judged uint64
 	// Warning is what the caller should be told with each answer: that their secret expires soon.
 	Warning string
 }
