@@ -40,9 +40,7 @@ func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	mixed(d.nodes[0]) // back
 	mixed(d.nodes[0])
 	mixed(d.nodes[2])
-	if out, err := d.nodes[0].cli("cluster", "finalize"); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	finalize(t, d.nodes[0])
 	f.push(d.nodes[1])
 	f.late(d.nodes[2])
 	time.Sleep(11 * time.Second) // the graces run out

@@ -34,7 +34,7 @@ func TestAnUpgradeChangesNobodysRights(t *testing.T) {
 			g.asBefore(s)
 		}
 	}
-	g.nodes[0].operate("cluster", "finalize")
+	finalize(t, g.nodes[0])
 	g.asBefore(s)
 	if shown := g.nodes[1].operate("access", "show"); !strings.Contains(shown, "name: initial") {
 		t.Errorf("the rule initial is not shown:\n%s", shown)

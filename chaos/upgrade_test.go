@@ -50,9 +50,7 @@ func TestNodesAreUpgradedAndRollBack(t *testing.T) {
 			}
 		}
 	}
-	if out, err := d.nodes[0].cli("cluster", "finalize"); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	finalize(t, d.nodes[0])
 	u.goesOn(l)
 	u.refuses(d.nodes[chance.IntN(len(d.nodes))])
 	u.goesOn(l)
@@ -120,4 +118,13 @@ func (u *upgrade) refuses(n *node) {
 	n.start()
 	n.waitReady()
 	u.d.voting()
+}
+
+// finalize asks until the command version rises: a node that is ready may not have told the others of its release yet.
+func finalize(t testing.TB, n *node) {
+	t.Helper()
+	eventually(t, 30*time.Second, "the upgrade is finalized", func() error {
+		_, err := n.cli("cluster", "finalize")
+		return err
+	})
 }
