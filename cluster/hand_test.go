@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pontoon-registry/pontoon/cluster/ledger"
+	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 	"github.com/pontoon-registry/pontoon/cluster/state"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/cluster/trust"
@@ -47,23 +48,32 @@ func feed(t testing.TB, configure func(*Config)) *hand {
 	eventually(t, "the node is ready", func() error { return one.Ready(t.Context()) })
 	cfg = one.cfg
 	one.halt(t)
+	h := &hand{t: t, term: 7}
+	h.outnumber(one)
 	cfg.TimeScale = 20
 	configure(&cfg)
-	h := &hand{t: t, node: start(t, cfg)}
+	h.node = start(t, cfg)
 	h.connect()
-	w := h.node.state.Witness()
-	h.last, h.term = h.node.raft.now().LastIndex(), 7
-	h.conf = raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{
-		{ID: raftID(h.node), Address: raftAddress(h.node)}, {ID: handID, Address: handID}, {ID: "3", Address: "3"}}})
-	h.confI = h.last + 1
-	var at raft.Log
-	if err := h.node.logs.GetLog(h.last, &at); err != nil || w == nil {
-		t.Fatal(err)
-	}
-	h.must(h.append(h.last, at.Term, &raft.Log{Index: h.confI, Term: h.term, Type: raft.LogConfiguration, Data: h.conf}))
-	h.last = h.confI
 	h.commit(h.last)
 	return h
+}
+
+// outnumber writes two more voters into the log of a node that is down. As the only voter it would elect itself when it
+// starts, and commit entries in the places of the hand's.
+func (h *hand) outnumber(n *running) {
+	h.t.Helper()
+	logs, err := raftlog.Open(raftlog.Config{Dir: filepath.Join(dataOf(n), "raft"), Fail: func(err error) { h.t.Error(err) }})
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	last, err := logs.LastIndex()
+	h.last, h.confI = last+1, last+1
+	h.conf = raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{
+		{ID: raftID(n), Address: raftAddress(n)}, {ID: handID, Address: handID}, {ID: "3", Address: "3"}}})
+	entry := &raft.Log{Index: h.confI, Term: h.term, Type: raft.LogConfiguration, Data: h.conf}
+	if err := errors.Join(err, logs.StoreLog(entry), logs.SetUint64([]byte("CurrentTerm"), h.term), logs.Close()); err != nil {
+		h.t.Fatal(err)
+	}
 }
 
 // connect makes the hand's end of the network; again after a restart of the node.
