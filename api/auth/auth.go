@@ -28,6 +28,9 @@ const (
 	methodAnonymous = "anonymous"
 	methodPersonal  = "personal"
 	methodRobot     = "robot"
+	// Only of logins that failed: a registry token that is not ours, and credentials that cannot be read.
+	methodToken   = "token"
+	methodUnknown = "unknown"
 )
 
 // Bounds on what a client may send as credentials, in bytes. bcrypt reads 72 bytes of a password.
@@ -68,6 +71,12 @@ type Config struct {
 	OnLogin func(result string)
 	// OnIdentity hears who sends the request with this context, once it is known. May be nil; must not block.
 	OnIdentity func(context.Context, policy.Identity)
+	// OnFailure hears of credentials that were refused: wrong, ended, forged, braked or from the wrong address. It does not hear
+	// of a missing right, or of a registry token that is only too old or too narrow. The identity has a Method ("token" and
+	// "unknown" too), and a name or a secret's id only if that exists: people type passwords as names. May be nil; must not block.
+	OnFailure func(context.Context, policy.Identity)
+	// OnRefusal hears why the token endpoint refuses a request. May be nil; must not block.
+	OnRefusal func(context.Context, error)
 	// Timing hears how long the request with this context spent in phase "auth". May be nil; must not block.
 	Timing func(ctx context.Context, phase string, took time.Duration)
 	// Log takes warnings about the file. Default: discarded.

@@ -28,6 +28,8 @@ type login struct {
 	stale bool
 	// recorded says that the login has a row, or would get one.
 	recorded bool
+	// renew says that the refusal is one that clients mend by fetching another token.
+	renew bool
 }
 
 // Authorize answers who sends r, if they may do all that is asked; nothing asked means "who has logged in, if
@@ -42,6 +44,7 @@ func (a *Authenticator) Authorize(r *http.Request, asked ...policy.Access) (poli
 	if err == nil {
 		err = a.admit(r, l, asked)
 	}
+	a.report(r, l, err)
 	if err == nil && (len(asked) == 0 || asked[0].Repository == "") && l.Subject == policy.Anonymous && l.Scopes == nil {
 		// Also where anonymous may pull. After a 200 at /v2/ docker would never send its credentials, and regctl would take
 		// the public part of the catalog for the whole.
@@ -69,7 +72,7 @@ func (a *Authenticator) local(fn func(*meta.View) error) error {
 	return a.cfg.Ledger.View(context.Background(), meta.Read{Local: true}, fn) // waits for nothing
 }
 
-// identify chooses the way in by the Authorization header.
+// identify chooses the way in by the Authorization header. With a refusal, the login is who was claimed; nil: nobody.
 func (a *Authenticator) identify(r *http.Request) (*login, error) {
 	if a.users == nil {
 		return &login{Identity: policy.Identity{Method: methodAnonymous}}, nil
@@ -85,8 +88,10 @@ func (a *Authenticator) byBasic(h http.Header) (*login, error) {
 	switch {
 	case errors.Is(err, errNoCredentials) && a.cfg.Ledger != nil:
 		return &login{Identity: policy.Identity{Subject: policy.Anonymous, Method: methodAnonymous}}, nil
-	case err != nil:
+	case errors.Is(err, errNoCredentials):
 		return nil, unauthenticated("%v", err)
+	case err != nil:
+		return claimed(methodUnknown), unauthenticated("%v", err)
 	}
 	return a.byCredentials(user, password)
 }
@@ -157,12 +162,9 @@ func writes(asked []policy.Access) bool {
 // judge is all that one state says of a request.
 func (a *Authenticator) judge(v *meta.View, r *http.Request, l *login, asked []policy.Access) (err error) {
 	access := v.Access()
-	l.stale, l.Judged = v.Stale(), v.Index()
+	l.stale, l.Judged, l.renew = v.Stale(), v.Index(), false
 	if l.Subject != policy.Anonymous {
-		l.Name = l.Subject
-	}
-	if access.Rules().OnlyInitial() {
-		l.Name = strings.TrimPrefix(l.Name, policy.KindUser) // as logs and lists have it without rules
+		l.Name = nameOf(l.Subject, access.Rules())
 	}
 	if l.recorded = l.Secret != "" || l.line != "" && recordsLines(v); l.recorded {
 		if l.row, err = access.Secret(l.Subject, cmp.Or(l.Secret, l.line)); err != nil {
@@ -172,7 +174,11 @@ func (a *Authenticator) judge(v *meta.View, r *http.Request, l *login, asked []p
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node knew nothing of this login before")
 		}
 	}
-	if err := cmp.Or(l.confirmSecret(), a.confirmUser(l), l.confirmToken(v, r, asked)); err != nil {
+	if err := cmp.Or(l.confirmSecret(), a.confirmUser(l)); err != nil {
+		return err
+	}
+	if err := l.confirmToken(v, r, asked); err != nil {
+		l.renew = true
 		return err
 	}
 	err = access.Judge(l.Identity, asked...)
@@ -180,6 +186,14 @@ func (a *Authenticator) judge(v *meta.View, r *http.Request, l *login, asked []p
 		return unauthenticated("%v", errNoCredentials)
 	}
 	return err
+}
+
+// nameOf is what logs and lists call a subject: without rules, a user has the bare name.
+func nameOf(subject string, rules *policy.Rules) string {
+	if rules.OnlyInitial() {
+		return strings.TrimPrefix(subject, policy.KindUser)
+	}
+	return subject
 }
 
 func (a *Authenticator) counted(result string) {

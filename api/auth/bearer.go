@@ -156,7 +156,7 @@ func bearerToken(h http.Header) (token string, ok bool) {
 func (a *Authenticator) byToken(token string) (*login, error) {
 	v, err := a.tokens.verify(token)
 	if err != nil {
-		return nil, err
+		return claimed(methodToken), err
 	}
 	l := &login{line: v.Line, cluster: v.Issuer, Identity: policy.Identity{
 		Subject: v.Subject, Method: v.Method, Secret: v.Secret, Issued: v.Issued, Scopes: v.scopes,

@@ -44,6 +44,9 @@ func (a *Authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 	g, err := a.grant(r)
 	if err != nil {
+		if a.cfg.OnRefusal != nil {
+			a.cfg.OnRefusal(r.Context(), err)
+		}
 		a.writeRefusal(w, r, err)
 		return
 	}
@@ -65,6 +68,7 @@ func (a *Authenticator) grant(r *http.Request) (*grant, error) {
 	if err == nil {
 		err = a.admit(r, l, nil)
 	}
+	a.report(r, l, err)
 	if err == nil && l.Subject == policy.Anonymous && !a.Allows(l.Identity, policy.Access{Verb: policy.Pull}) {
 		err = unauthenticated("%v", errNoCredentials) // the token would open nothing, and a browser asks for a password now
 	}
@@ -93,13 +97,13 @@ func (a *Authenticator) applicant(r *http.Request) (*login, error) {
 	user, password := r.PostForm.Get("username"), r.PostForm.Get("password")
 	switch kind := r.PostForm.Get("grant_type"); {
 	case kind == "refresh_token":
-		return nil, unauthenticated("this registry gives out no refresh tokens: log in again with a user and a password or secret")
+		return claimed(methodUnknown), unauthenticated("this registry gives out no refresh tokens: log in again with a user and a password or secret")
 	case kind != "password":
 		return nil, badRequest("grant_type: expected password, in a form of the type application/x-www-form-urlencoded")
 	case user == "" && password == "":
 		return a.byBasic(r.Header)
 	case len(user) > maxUser || len(password) > maxPassword:
-		return nil, unauthenticated("%v", errLongBasic)
+		return claimed(methodUnknown), unauthenticated("%v", errLongBasic)
 	}
 	return a.byCredentials(user, password)
 }

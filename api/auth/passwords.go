@@ -48,13 +48,10 @@ func (a *Authenticator) byPassword(user, password string) (*login, error) {
 	set := a.users.set()
 	result, err := a.users.verify(set, user, password)
 	a.counted(result)
-	switch {
-	case err != nil:
-		return nil, err
-	case result == loginFailed:
-		return nil, wrongLogin()
+	if result == loginFailed {
+		err = wrongLogin()
 	}
-	return &login{line: set.lines[user], Identity: policy.Identity{Name: user, Subject: policy.KindUser + user, Method: ModeHtpasswd}}, nil
+	return &login{line: set.lines[user], Identity: policy.Identity{Name: user, Subject: policy.KindUser + user, Method: ModeHtpasswd}}, err
 }
 
 // sighting is what the file looked like when it was last read.
