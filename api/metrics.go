@@ -79,6 +79,9 @@ func NewMetrics() *Metrics {
 			m.pulls.WithLabelValues(what, r)
 		}
 	}
+	for _, result := range loginResults() {
+		m.logins.WithLabelValues(result)
+	}
 	return m
 }
 
@@ -126,7 +129,7 @@ func (m *Metrics) registerHTTP() {
 	m.conns, m.debugConns = conns.WithLabelValues("registry"), conns.WithLabelValues("debug")
 	m.http2Conns = m.gauge("pontoon_http2_connections", "Connections that have a place for HTTP/2 over TLS; without one clients get HTTP/1.1.").WithLabelValues()
 	m.silentCut = m.counter("pontoon_http_silent_cut_total", "Clients that were cut after a minute of silence, because too many others were silent.").WithLabelValues()
-	m.logins = m.counter("pontoon_logins_total", "Logins judged, by result (ok, failed, busy).", "result")
+	m.logins = m.counter("pontoon_logins_total", "Logins judged, by result (ok, failed, braked, busy).", "result")
 	m.reloads = m.counter("pontoon_tls_reloads_total", "Reads of changed certificate files, by result (ok, failed).", "result")
 }
 

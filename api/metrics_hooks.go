@@ -16,8 +16,10 @@ import (
 const other = "other"
 
 func pullResults() []string {
-	return []string{"ok", "denied", "unauthenticated", "not_found", "client_gone", "error"}
+	return []string{"ok", "denied", "unauthenticated", "not_found", "refused", "client_gone", "error"}
 }
+
+func loginResults() []string { return []string{"ok", "failed", "braked", "busy"} }
 
 func drivers() []string { return []string{"s3", "fs", "mem", "cache", "backup"} }
 
@@ -45,7 +47,8 @@ func (m *Metrics) registerStorage() {
 		"What was asked of the store again after it had failed: calls, and streams that broke (read).", "driver", "action")
 	m.storageOpen = m.gauge("pontoon_storage_breaker_open", "1 while the store does not answer and is left alone; layers answer 503.", "driver")
 	m.lostBlobs = m.counter("pontoon_blobs_lost_total", "Blobs that this node found missing or damaged in the store and marked lost.").WithLabelValues()
-	m.pulls = m.counter("registry_pulls_total", "GETs of manifests and blobs, by result.", "what", "result")
+	m.pulls = m.counter("registry_pulls_total",
+		"GETs of manifests and blobs, by result. Refused are unauthenticated, denied, not_found and refused; failed is error.", "what", "result")
 	m.pushes = m.counter("pontoon_pushes_total", "Manifests and blobs committed.", "what")
 	m.layerBytes = m.counter("pontoon_blob_bytes_total", "Bytes of blobs that clients sent or took.", "direction")
 }
@@ -83,7 +86,7 @@ func (m *Metrics) Lost() { m.lostBlobs.Inc() }
 
 func things() []string { return []string{"manifests", "blobs"} }
 
-// Pulled counts a GET of "manifests" or "blobs": ok, denied, unauthenticated, not_found, client_gone or error.
+// Pulled counts a GET of "manifests" or "blobs": ok, denied, unauthenticated, not_found, refused, client_gone or error.
 func (m *Metrics) Pulled(what, result string) {
 	m.pulls.WithLabelValues(oneOf(things(), what), oneOf(pullResults(), result)).Inc()
 }
@@ -101,9 +104,9 @@ func (m *Metrics) Sent(bytes int64) {
 	m.layerBytes.WithLabelValues("sent").Add(float64(max(bytes, 0)))
 }
 
-// Login counts one login that was judged: ok, failed or busy.
+// Login counts one login that was judged: ok, failed, braked or busy.
 func (m *Metrics) Login(result string) {
-	m.logins.WithLabelValues(oneOf([]string{"ok", "failed", "busy"}, result)).Inc()
+	m.logins.WithLabelValues(oneOf(loginResults(), result)).Inc()
 }
 
 func (m *Metrics) registerCluster() {

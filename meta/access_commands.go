@@ -88,7 +88,7 @@ func (t accounts) may(verb policy.Verb, repository string, tags ...string) error
 	access := policy.Access{Repository: repository, Verb: verb}
 	err := t.rights.Judge(access, "")
 	for _, tag := range tags {
-		if err == nil && subjectOfTag(tag) == "" {
+		if err == nil && SubjectOfTag(tag) == "" {
 			err = t.rights.Judge(access, tag)
 		}
 	}

@@ -49,7 +49,7 @@ func (g Guard) SetTag(tag string, d Digest) error {
 	case r.read(tombstoneKey(g.repository, tag), was) &&
 		(Digest(was.GetDigest()) != d || was.GetMediaType() != r.manifest(g.repository, d).GetMediaType()):
 		return g.walk(policy.Move, tag, nil, fmt.Sprintf("it was %s until it was deleted", Digest(was.GetDigest())))
-	case subjectOfTag(tag) != "":
+	case SubjectOfTag(tag) != "":
 		return g.walk(policy.Sign, tag, nil, "")
 	}
 	return g.walk(policy.Create, tag, nil, "")
@@ -125,7 +125,7 @@ func (g Guard) walk(act policy.Act, tag string, manifests []Digest, why string) 
 			return tooLarge(metav1.Noun_NOUN_TAG, "more than %d tags and manifests depend on this, too many to judge at once: delete them first", maxWalk)
 		}
 	}
-	if subject := subjectOfTag(tag); err == nil && subject != "" && w.tags == 0 {
+	if subject := SubjectOfTag(tag); err == nil && subject != "" && w.tags == 0 {
 		err = w.untagged(tag, subject)
 	}
 	if err != nil && w.why != "" {
@@ -146,7 +146,7 @@ type walker struct {
 }
 
 func (w *walker) tag(tag string) error {
-	subject := subjectOfTag(tag)
+	subject := SubjectOfTag(tag)
 	if subject == "" {
 		w.tags++
 		return cmp.Or(w.rights.Judge(w.asked, tag), w.rights.Unprotected(w.repository, tag, w.act))
@@ -196,9 +196,9 @@ func signs(tag string) string {
 	return tag + " holds signatures or attachments of an image, and goes by the tags of that image"
 }
 
-// subjectOfTag answers the manifest that a fallback tag belongs to: cosign's sha256-<hex>.sig, .att and .sbom, and the
+// SubjectOfTag answers the manifest that a fallback tag belongs to: cosign's sha256-<hex>.sig, .att and .sbom, and the
 // specification's sha256-<hex> for referrers. Empty for any other tag.
-func subjectOfTag(tag string) Digest {
+func SubjectOfTag(tag string) Digest {
 	const digits = 64
 	rest, ok := strings.CutPrefix(tag, "sha256-")
 	if !ok || len(rest) < digits || !slices.Contains([]string{"", ".sig", ".att", ".sbom"}, rest[digits:]) {

@@ -132,8 +132,8 @@ func (a accounts) describe(subject string) (out []*adminv1.Secret) {
 	return out
 }
 
-// expiring answers the secrets whose end is to be announced, the nearest first.
-func expiring(state meta.Access) (out []*adminv1.Secret, err error) {
+// Expiring answers the secrets whose end is to be announced, the nearest first.
+func Expiring(state meta.Access) (out []*adminv1.Secret, err error) {
 	a, err := readAccounts(state, nil)
 	for subject := range a.secrets {
 		out = append(out, filter(a.describe(subject), (*adminv1.Secret).GetExpiresSoon)...)

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
 	"connectrpc.com/connect"
@@ -34,6 +35,10 @@ func Remote(services http.Handler, login Login) http.Handler {
 		}
 		if meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED {
 			w.Header().Set("WWW-Authenticate", `Basic realm="Pontoon operators"`)
+		}
+		var brake interface{ RetryAfter() string }
+		if errors.As(err, &brake) {
+			w.Header().Set("Retry-After", brake.RetryAfter())
 		}
 		_ = refusals.Write(w, r, codeOf(err)) // fails only for a caller who is gone
 	})

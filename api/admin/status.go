@@ -20,7 +20,7 @@ func (s *status) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*a
 	}
 	// A node whose state cannot be read tells of no secrets, and its checks say why.
 	_ = s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-		soon, err := expiring(v.Access())
+		soon, err := Expiring(v.Access())
 		out.Expiring, out.ExpiringCount = soon[:min(len(soon), namedBound)], int32(len(soon))
 		return err
 	})

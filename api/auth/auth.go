@@ -61,13 +61,17 @@ type Config struct {
 	// TokenLifetime is how long a registry token lasts (access.tokenlifetime). Default 15 min; 1 min to 24 h.
 	TokenLifetime time.Duration
 
-	// Remember is how long a login that succeeded is not computed again. Default 1 min; at most 1 h. A change of
+	// RequestsPerMinute is what Limiter allows one identity (access.requests.perminute); 0: any number. RequestBurst of them
+	// may come at once (access.requests.burst); default: a minute's. Both are at most MaxRequests.
+	RequestsPerMinute, RequestBurst int
+
+	// Remember is how long after its last use a good login is not computed again. Default 1 min; at most 1 h. A change of
 	// the file ends it at once.
 	Remember time.Duration
-	// Wait bounds the wait for a core that computes a login. Default 3 s; at most 1 min.
+	// Wait bounds the wait for a core that computes a login, and is how long a suspect one that fails is held. Default 3 s; at most 1 min.
 	Wait time.Duration
 
-	// OnLogin hears of each login that was judged: ok, failed or busy. May be nil; must not block.
+	// OnLogin hears of each login that was judged: ok, failed, braked or busy. May be nil; must not block.
 	OnLogin func(result string)
 	// OnIdentity hears who sends the request with this context, once it is known. May be nil; must not block.
 	OnIdentity func(context.Context, policy.Identity)
@@ -85,6 +89,9 @@ type Config struct {
 
 // Validate names the field that is out of its bounds. It opens no file.
 func (c Config) Validate() error {
+	if min(c.RequestsPerMinute, c.RequestBurst) < 0 || max(c.RequestsPerMinute, c.RequestBurst) > MaxRequests {
+		return fmt.Errorf("auth: RequestsPerMinute %d or RequestBurst %d is not between 0 and %d", c.RequestsPerMinute, c.RequestBurst, MaxRequests)
+	}
 	switch c.Mode {
 	case ModeNone:
 		return nil
@@ -120,6 +127,7 @@ type Authenticator struct {
 	users     *passwords // nil with ModeNone
 	tokens    tokens
 	uses      uses
+	streaks   streaks
 }
 
 // New checks the config and, with ModeHtpasswd, reads the file: it must be there and have a user (U5).
@@ -140,8 +148,8 @@ func New(c Config) (*Authenticator, error) {
 		c.TokenLifetime = 15 * time.Minute
 	}
 	a := &Authenticator{
-		cfg: c, uses: uses{pending: map[[2]string]bool{}},
-		tokens: tokens{keys: c.Keys, seen: newMemory[*verified](c.TokenLifetime), signed: map[string]time.Time{}},
+		cfg: c, uses: uses{pending: map[[2]string]bool{}}, streaks: streaks{of: newMemory[int](streakTTL, maxMetered)},
+		tokens: tokens{keys: c.Keys, seen: newMemory[*verified](c.TokenLifetime, maxRemembered), signed: map[string]time.Time{}},
 	}
 	if c.Mode == ModeNone {
 		return a, nil

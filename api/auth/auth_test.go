@@ -342,8 +342,8 @@ func TestLoginsAreComputedOnceAndForgottenInTime(t *testing.T) {
 			t.Errorf("not remembered: %v", err)
 		}
 		// While the cores are taken, only what is remembered is answered.
-		for range cap(a.users.judge.cores) {
-			a.users.judge.cores <- struct{}{}
+		for range cap(a.users.judge.gates[laneCalm]) {
+			a.users.judge.gates[laneCalm] <- struct{}{}
 		}
 		if err := logIn(a, "alice", "pw"); err != nil {
 			t.Error(err)
@@ -356,8 +356,8 @@ func TestLoginsAreComputedOnceAndForgottenInTime(t *testing.T) {
 		if err := logIn(a, "alice", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
 			t.Errorf("remembered beyond its time: %v", err)
 		}
-		for range cap(a.users.judge.cores) {
-			<-a.users.judge.cores
+		for range cap(a.users.judge.gates[laneCalm]) {
+			<-a.users.judge.gates[laneCalm]
 		}
 		if err := logIn(a, "alice", "pw"); err != nil {
 			t.Error(err)
@@ -367,15 +367,15 @@ func TestLoginsAreComputedOnceAndForgottenInTime(t *testing.T) {
 
 func TestWaitingLoginsAreBounded(t *testing.T) {
 	a := open(t, file(t, entry(t, "alice", "pw")), nil)
-	for range cap(a.users.judge.waiting) {
-		a.users.judge.waiting <- struct{}{}
+	for range cap(a.users.judge.waiting[laneCalm]) {
+		a.users.judge.waiting[laneCalm] <- struct{}{}
 	}
 	var results []string
 	a.cfg.OnLogin = func(result string) { results = append(results, result) }
 	if err := logIn(a, "alice", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
 		t.Error(err)
 	}
-	<-a.users.judge.waiting
+	<-a.users.judge.waiting[laneCalm]
 	_ = logIn(a, "alice", "pw")
 	_ = logIn(a, "alice", "no")
 	_ = logIn(a, "alice", "no")
@@ -388,8 +388,8 @@ func TestConnectionsOfOneClientShareOneComputation(t *testing.T) {
 	path := file(t, entry(t, "alice", "pw"))
 	synctest.Test(t, func(t *testing.T) {
 		a := open(t, path, nil)
-		for range cap(a.users.judge.cores) {
-			a.users.judge.cores <- struct{}{}
+		for range cap(a.users.judge.gates[laneCalm]) {
+			a.users.judge.gates[laneCalm] <- struct{}{}
 		}
 		var wg sync.WaitGroup
 		for range 20 {
@@ -400,11 +400,11 @@ func TestConnectionsOfOneClientShareOneComputation(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		if n := len(a.users.judge.waiting); n != 1 {
+		if n := len(a.users.judge.waiting[laneCalm]); n != 1 {
 			t.Errorf("%d computations of one login", n)
 		}
-		for range cap(a.users.judge.cores) {
-			<-a.users.judge.cores
+		for range cap(a.users.judge.gates[laneCalm]) {
+			<-a.users.judge.gates[laneCalm]
 		}
 		wg.Wait()
 	})
@@ -422,8 +422,8 @@ func TestUnknownUserCostsAComparison(t *testing.T) {
 		t.Error("the decoy is not the dearest hash")
 	}
 	a := open(t, file(t, cheap), nil)
-	for range cap(a.users.judge.cores) {
-		a.users.judge.cores <- struct{}{}
+	for range cap(a.users.judge.gates[laneCalm]) {
+		a.users.judge.gates[laneCalm] <- struct{}{}
 	}
 	a.users.judge.wait = time.Millisecond
 	if err := logIn(a, "nobody", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
@@ -442,7 +442,7 @@ func TestDecoyOpensNothing(t *testing.T) {
 }
 
 func TestMemoryIsBounded(t *testing.T) {
-	m := newMemory[struct{}](time.Minute)
+	m := newMemory[struct{}](time.Minute, maxRemembered)
 	for i := range maxRemembered * 2 {
 		m.add(credential{byte(i), byte(i >> 8), byte(i >> 16)}, struct{}{})
 	}

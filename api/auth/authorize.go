@@ -34,7 +34,8 @@ type login struct {
 
 // Authorize answers who sends r, if they may do all that is asked; nothing asked means "who has logged in, if
 // login is required". A refusal is a *meta.Error in the chain, of KIND_UNAUTHENTICATED (with *ChallengeError around
-// it), KIND_DENIED, or KIND_UNAVAILABLE when too many logins wait or the ledger does not answer.
+// it), KIND_DENIED, KIND_QUOTA when the login is braked (with an error around it that has the method RetryAfter() string),
+// or KIND_UNAVAILABLE when too many logins wait or the ledger does not answer.
 //
 // A yes to what is asked may be that of an old state: judge the identity again, by meta.Access in the View that reads or by
 // meta.ActorOf in the command.
@@ -80,11 +81,11 @@ func (a *Authenticator) identify(r *http.Request) (*login, error) {
 	if token, ok := bearerToken(r.Header); ok && a.cfg.Ledger != nil {
 		return a.byToken(token)
 	}
-	return a.byBasic(r.Header)
+	return a.byBasic(r)
 }
 
-func (a *Authenticator) byBasic(h http.Header) (*login, error) {
-	user, password, err := basicCredentials(h.Values("Authorization"))
+func (a *Authenticator) byBasic(r *http.Request) (*login, error) {
+	user, password, err := basicCredentials(r.Header.Values("Authorization"))
 	switch {
 	case errors.Is(err, errNoCredentials) && a.cfg.Ledger != nil:
 		return &login{Identity: policy.Identity{Subject: policy.Anonymous, Method: methodAnonymous}}, nil
@@ -93,15 +94,15 @@ func (a *Authenticator) byBasic(h http.Header) (*login, error) {
 	case err != nil:
 		return claimed(methodUnknown), unauthenticated("%v", err)
 	}
-	return a.byCredentials(user, password)
+	return a.byCredentials(r, user, password)
 }
 
 // byCredentials never tries as a password what looks like a random secret.
-func (a *Authenticator) byCredentials(user, password string) (*login, error) {
+func (a *Authenticator) byCredentials(r *http.Request, user, password string) (*login, error) {
 	if l := bySecret(user, password); l != nil && a.cfg.Ledger != nil {
 		return l, nil
 	}
-	return a.byPassword(user, password)
+	return a.byPassword(r, user, password)
 }
 
 // admit has the ledger confirm a login and judge what is asked, and tells who wants to know.

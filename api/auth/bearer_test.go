@@ -166,7 +166,7 @@ func FuzzTokens(f *testing.F) {
 	f.Add(goodHeader, goodClaims)
 	f.Add(`{"alg":"none","kid":"old"}`, `null`)
 	f.Add(goodHeader, `{"aud":["pontoon"],"exp":null,"nbf":1e99,"issued":"1"}`)
-	all := &tokens{keys: func() []Key { return []Key{oldKey} }, seen: newMemory[*verified](time.Minute)}
+	all := &tokens{keys: func() []Key { return []Key{oldKey} }, seen: newMemory[*verified](time.Minute, maxRemembered)}
 	f.Fuzz(func(t *testing.T, header, claims string) {
 		for _, token := range []string{header, signed(header, claims, newKey)} {
 			if _, err := all.verify(token); meta.KindOf(err) != metav1.Kind_KIND_UNAUTHENTICATED {

@@ -1,27 +1,44 @@
 // Package auth finds out who sends a request, gives out registry tokens, and asks the ledger what the sender may do.
 //
 // Each way in has a file: passwords.go for the htpasswd file, secrets.go for robots' secrets and personal tokens, bearer.go
-// for the registry tokens that either is traded for at TokenPath. Who sends nothing is anonymous.
+// for the registry tokens that either is traded for at TokenPath. Who sends nothing is anonymous. brakes.go limits wrong
+// passwords, judge.go the cores that hashes take, and requests.go the requests of an identity.
 //
 // # What it promises
 //
 //	U1  Who is not known to be somebody is refused as KIND_UNAUTHENTICATED with a challenge, unless a rule names anonymous.
 //	    No refusal depends on whether what is asked for exists.
-//	U2  A login takes as long for a user that does not exist as for one that does. Why a login has ended is told only to
-//	    who brings its secret.
-//	U3  Passwords are kept nowhere: what is remembered of a login is a keyed hash under a key of this process,
-//	    for a short time, and forgotten as soon as the file changes.
-//	U4  Logins cannot take the machine: bcrypt runs on as many cores as there are, those who wait are bounded in
-//	    number and time, and are then refused as KIND_UNAVAILABLE.
+//	U2  A user that does not exist is refused and braked with the same words, after the same time, as one that does. Why a
+//	    login has ended is told only to who brings its secret.
+//	U3  Passwords are kept nowhere: what is remembered of a login is a keyed hash under a key of this process, and opens
+//	    nothing once the file changes. No refusal or hook repeats a password, a token, or a name that does not exist.
+//	U4  Logins cannot take the machine: bcrypt has half of the cores at most, and suspect logins yield to others. Those who
+//	    wait are bounded in number and time.
 //	U5  A line that cannot be used is named with its number and user, and keeps nobody else out. A file without any user
 //	    is refused at start, and never replaces a good one later.
 //	U6  A token says who, never what. Its scopes only narrow what rules allow now, and it ends with the secret or the
 //	    htpasswd line that it was given for.
 //	U7  Clients are never sent to a realm of plain HTTP beyond loopback: they would take their password there.
+//	U8  Guesses are bounded. A password without a turn is refused as KIND_QUOTA, be it right or wrong. Random secrets and
+//	    registry tokens cannot be guessed, and are never braked.
+//	U9  No name and no address is ever locked. Wrong passwords use up only the turns of their name at their address, and one
+//	    that is repeated counts once.
 //
 // # What it does not
 //
-// Its yes is not the last word: it may rest on this node's own state, and the View that reads or Apply judges again. It does
-// not limit guesses by address, and writes no log line for them: Config.OnLogin counts, the access log has the 401s. It does not
-// replicate the htpasswd file: a node follows its own about a second after that changed.
+// Its yes is not the last word: it may rest on this node's own state, and the View that reads or Apply judges again. It does not
+// replicate the htpasswd file: a node follows its own about a second after that changed. It writes no log line for a failed
+// login: Config.OnFailure hears of it.
+//
+// It does not defend against:
+//
+//   - A weak password. Brakes slow guessing down. They are each node's own, begin anew with the process, and give every address
+//     its own turns.
+//   - A guesser who has both the name and the address of a client, and opens connection after connection, or one who has
+//     hundreds of addresses. While that lasts, the client's password may find no turn or no core; brakes.go says when.
+//   - A stolen password, secret or token, until it is revoked or expires. There is no second factor.
+//   - Who reads this process's memory. It has the keys of tokens, and hashes of recent passwords that are fast to guess against.
+//   - Finding names by other clocks than that of the refusal, such as the load that a hash causes, or in a file whose hashes differ
+//     in cost: an unknown name takes as long as the dearest.
+//   - A trusted proxy that lies about addresses, a network without TLS, or a flood of connections.
 package auth

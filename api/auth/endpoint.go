@@ -2,6 +2,7 @@ package auth
 
 import (
 	"encoding/json"
+	"errors"
 	"net/http"
 	"time"
 
@@ -92,7 +93,7 @@ func (a *Authenticator) grant(r *http.Request) (*grant, error) {
 // applicant finds out who asks for a token. A token buys none: it would never expire.
 func (a *Authenticator) applicant(r *http.Request) (*login, error) {
 	if r.Method == http.MethodGet {
-		return a.byBasic(r.Header)
+		return a.byBasic(r)
 	}
 	user, password := r.PostForm.Get("username"), r.PostForm.Get("password")
 	switch kind := r.PostForm.Get("grant_type"); {
@@ -101,11 +102,11 @@ func (a *Authenticator) applicant(r *http.Request) (*login, error) {
 	case kind != "password":
 		return nil, badRequest("grant_type: expected password, in a form of the type application/x-www-form-urlencoded")
 	case user == "" && password == "":
-		return a.byBasic(r.Header)
+		return a.byBasic(r)
 	case len(user) > maxUser || len(password) > maxPassword:
 		return claimed(methodUnknown), unauthenticated("%v", errLongBasic)
 	}
-	return a.byCredentials(user, password)
+	return a.byCredentials(r, user, password)
 }
 
 func (a *Authenticator) clusterID() (id string, err error) {
@@ -133,6 +134,11 @@ func (a *Authenticator) writeRefusal(w http.ResponseWriter, r *http.Request, err
 		w.Header().Set("WWW-Authenticate", a.challenge)
 	case metav1.Kind_KIND_DENIED:
 		status, code = http.StatusForbidden, "DENIED"
+	case metav1.Kind_KIND_QUOTA:
+		status, code = http.StatusTooManyRequests, "TOOMANYREQUESTS"
+		if brake := new(brakedError); errors.As(err, &brake) {
+			w.Header().Set("Retry-After", brake.RetryAfter())
+		}
 	case metav1.Kind_KIND_UNAVAILABLE:
 		status, code = http.StatusServiceUnavailable, "UNAVAILABLE"
 		w.Header().Set("Retry-After", "1")

@@ -5,12 +5,13 @@ import (
 	"time"
 )
 
-// maxRemembered bounds a memory.
+// maxRemembered bounds a memory of logins or tokens.
 const maxRemembered = 4096
 
 // memory is a bounded map whose members are forgotten after ttl. Safe for concurrent use.
 type memory[T any] struct {
 	ttl     time.Duration
+	bound   int
 	mu      sync.RWMutex // guards members
 	members map[credential]member[T]
 }
@@ -20,8 +21,8 @@ type member[T any] struct {
 	until time.Time
 }
 
-func newMemory[T any](ttl time.Duration) *memory[T] {
-	return &memory[T]{ttl: ttl, members: map[credential]member[T]{}}
+func newMemory[T any](ttl time.Duration, bound int) *memory[T] {
+	return &memory[T]{ttl: ttl, bound: bound, members: map[credential]member[T]{}}
 }
 
 func (m *memory[T]) get(c credential) (T, bool) {
@@ -36,12 +37,43 @@ func (m *memory[T]) has(c credential) bool {
 	return ok
 }
 
-// add remembers c. A full memory drops the oldest of a few members: which one matters to nobody, it is computed again.
-func (m *memory[T]) add(c credential, value T) {
+// left answers for how much longer c is remembered.
+func (m *memory[T]) left(c credential) time.Duration {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	if found, ok := m.members[c]; ok {
+		return max(0, time.Until(found.until))
+	}
+	return 0
+}
+
+// values answers those that are remembered.
+func (m *memory[T]) values() (all []T) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	now := time.Now()
+	for _, member := range m.members {
+		if now.Before(member.until) {
+			all = append(all, member.value)
+		}
+	}
+	return all
+}
+
+func (m *memory[T]) forget(c credential) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.members, c)
+}
+
+func (m *memory[T]) add(c credential, value T) { m.keep(c, value, m.ttl) }
+
+// keep remembers c for a time of its own. A full memory drops, of a few members, the one that would be forgotten first.
+func (m *memory[T]) keep(c credential, value T, ttl time.Duration) {
 	const few = 8
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.members) >= maxRemembered {
+	if _, has := m.members[c]; !has && len(m.members) >= m.bound {
 		var oldest credential
 		seen := 0
 		for k, member := range m.members {
@@ -54,5 +86,5 @@ func (m *memory[T]) add(c credential, value T) {
 		}
 		delete(m.members, oldest)
 	}
-	m.members[c] = member[T]{value, time.Now().Add(m.ttl)}
+	m.members[c] = member[T]{value, time.Now().Add(ttl)}
 }

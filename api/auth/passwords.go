@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/http"
 	"os"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,11 +28,12 @@ const racy = 2 * time.Second
 
 // passwords are the users of a file that is read again when it changes.
 type passwords struct {
-	path  string
-	log   *slog.Logger
-	judge *judge
-	key   [32]byte // for what is remembered of logins (U3)
-	ttl   time.Duration
+	path   string
+	log    *slog.Logger
+	judge  *judge
+	brakes *brakes
+	key    [32]byte // for what is remembered of logins (U3)
+	ttl    time.Duration
 
 	current atomic.Pointer[userSet]
 	next    atomic.Int64 // when the file is looked at again, in nanoseconds since start
@@ -44,13 +47,10 @@ type passwords struct {
 	seen sighting
 }
 
-func (a *Authenticator) byPassword(user, password string) (*login, error) {
+func (a *Authenticator) byPassword(r *http.Request, user, password string) (*login, error) {
 	set := a.users.set()
-	result, err := a.users.verify(set, user, password)
-	a.counted(result)
-	if result == loginFailed {
-		err = wrongLogin()
-	}
+	err := a.users.verify(r, a.network(r), set, user, password)
+	a.counted(resultOf(err))
 	return &login{line: set.lines[user], Identity: policy.Identity{Name: user, Subject: policy.KindUser + user, Method: ModeHtpasswd}}, err
 }
 
@@ -66,7 +66,10 @@ type sighting struct {
 }
 
 func openPasswords(c Config) (*passwords, error) {
-	p := &passwords{path: c.Path, log: c.Log, judge: newJudge(c.Wait), ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1)}
+	p := &passwords{
+		path: c.Path, log: c.Log, judge: newJudge(runtime.GOMAXPROCS(0), c.Wait), brakes: newBrakes(),
+		ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1),
+	}
 	_, _ = rand.Read(p.key[:]) // never fails (crypto/rand)
 	p.next.Store(int64(checkEvery))
 	users, seen, err := p.read()

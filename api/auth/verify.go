@@ -1,11 +1,13 @@
 package auth
 
 import (
+	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
 	"maps"
-	"runtime"
+	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,14 +23,15 @@ const (
 	loginOK     = "ok"
 	loginFailed = "failed"
 	loginBusy   = "busy"
+	loginBraked = "braked"
 )
 
 const (
 	// failedTTL is how long a failed login is remembered: a farm of machines with one old password must not
-	// keep all cores busy.
-	failedTTL = 5 * time.Second
-	// maxWaiting bounds the logins that wait for each core.
-	maxWaiting = 64
+	// keep cores busy, nor use up the turns of those with the new one.
+	failedTTL = 10 * time.Minute
+	// bcryptReads is how many bytes of a password count.
+	bcryptReads = 72
 	// maxFormer bounds the ended lines that wait for a quorum.
 	maxFormer = 100_000
 )
@@ -37,10 +40,13 @@ const (
 type userSet struct {
 	hashes map[string][]byte
 	// decoy is compared against for unknown users (U2): a hash of the highest cost in the file, whose outcome is ignored.
-	decoy  []byte
-	ok     *memory[struct{}]
-	failed *memory[struct{}]
+	decoy []byte
+	ok    *memory[struct{}]
+	// failed are true once a client was told so. The others are known only of names that exist, and must not show (U2).
+	failed *memory[bool]
 	flight singleflight.Group
+	// hints have one byte of the credential of each user who has logged in. That rules out 255 of 256 guesses, and opens nothing.
+	hints sync.Map
 	// lines are fingerprints by user; former are those that went with this reading, or with earlier ones that the ledger
 	// was not told of.
 	lines  map[string]string
@@ -50,7 +56,7 @@ type userSet struct {
 
 // newUserSet follows the reading before; nil: it is the first.
 func newUserSet(hashes map[string][]byte, ttl time.Duration, before *userSet) *userSet {
-	u := &userSet{hashes: hashes, ok: newMemory[struct{}](ttl), failed: newMemory[struct{}](failedTTL),
+	u := &userSet{hashes: hashes, ok: newMemory[struct{}](ttl, maxRemembered), failed: newMemory[bool](failedTTL, maxRemembered),
 		lines: map[string]string{}, former: map[string]bool{}}
 	highest := 0
 	for user, hash := range hashes {
@@ -86,72 +92,86 @@ func (p *passwords) credential(user, password string) credential {
 	return credential(mac.Sum(nil))
 }
 
-// verify judges one login. The error is a refusal of KIND_UNAVAILABLE.
-func (p *passwords) verify(set *userSet, user, password string) (result string, err error) {
+// verify judges one login that comes from a network.
+func (p *passwords) verify(r *http.Request, network string, set *userSet, user, password string) error {
 	c := p.credential(user, password)
-	switch {
-	case set.ok.has(c):
-		return loginOK, nil
-	case set.failed.has(c):
-		return loginFailed, nil
+	if told, failed := set.failed.get(c); failed && told {
+		return wrongLogin()
 	}
+	at, remembered := newAttempt(r, network, user, c, len(password) >= longPassword), set.ok.has(c)
+	in, err := p.brakes.enter(at, remembered)
 	// A client opens many connections at once: one computation serves all that bring the same.
-	v, err, _ := set.flight.Do(string(c[:]), func() (any, error) {
-		return set.compute(p.judge, c, user, password)
-	})
-	if err != nil {
-		return loginBusy, err
+	flight := string(append(c[:], byte(in)))
+	compute := func() (any, error) { return nil, set.compute(p.judge, in, c, user, password) }
+	switch {
+	case err != nil:
+	case remembered:
+		set.ok.add(c, struct{}{})
+	case in == laneCalm:
+		_, err, _ = set.flight.Do(flight, compute)
+	default:
+		err = hold(r.Context(), p.judge.wait, set.flight.DoChan(flight, compute))
 	}
-	return v.(string), nil //nolint:forcetypeassert // compute answers a string
+	if err == nil {
+		p.brakes.acquit(at)
+	}
+	return err
 }
 
-func (u *userSet) compute(j *judge, c credential, user, password string) (string, error) {
+// hold lets a suspect login in as soon as it is found right. Any other gets one answer after one time, be its password wrong,
+// its name unknown or the judge busy (U2). The computation ends by itself, within the judge's wait, one hash and its rest.
+func hold(ctx context.Context, wait time.Duration, verdict <-chan singleflight.Result) error {
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for {
+		select {
+		case v := <-verdict:
+			if v.Err == nil {
+				return nil
+			}
+		case <-ctx.Done():
+			return braked(time.Second, "too many logins, and this one is wrong or was not checked in time")
+		}
+	}
+}
+
+func (u *userSet) compute(j *judge, in lane, c credential, user, password string) error {
 	hash, known := u.hashes[user]
+	if in != laneCalm && (!known || u.failed.has(c) || u.ruledOut(c, user)) {
+		return wrongLogin() // hold hides that nothing was computed, so these take nobody's place at the judge
+	}
 	if !known {
 		hash = u.decoy
 	}
-	match, err := j.compare(hash, password)
-	switch {
-	case err != nil:
-		return "", err
-	case match && known:
+	match, err := j.run(in, func() bool { return bcrypt.CompareHashAndPassword(hash, []byte(password)) == nil })
+	if err != nil {
+		return err
+	}
+	if match && known {
 		u.ok.add(c, struct{}{})
-		return loginOK, nil
+		if len(password) < bcryptReads { // else other passwords are right too
+			u.hints.Store(user, c[0])
+		}
+		return nil
 	}
-	u.failed.add(c, struct{}{})
-	return loginFailed, nil
+	u.failed.add(c, in == laneCalm)
+	return wrongLogin()
 }
 
-// judge computes bcrypt on a bounded number of cores (U4).
-type judge struct {
-	cores   chan struct{}
-	waiting chan struct{}
-	wait    time.Duration
+func (u *userSet) ruledOut(c credential, user string) bool {
+	hint, ok := u.hints.Load(user)
+	return ok && hint != c[0]
 }
 
-func newJudge(wait time.Duration) *judge {
-	n := runtime.GOMAXPROCS(0)
-	return &judge{cores: make(chan struct{}, n), waiting: make(chan struct{}, n*maxWaiting), wait: wait}
-}
-
-func (j *judge) compare(hash []byte, password string) (bool, error) {
-	select {
-	case j.waiting <- struct{}{}:
-		defer func() { <-j.waiting }()
-	default:
-		return false, busy()
+// resultOf is what Config.OnLogin hears of an answer of verify.
+func resultOf(err error) string {
+	switch meta.KindOf(err) {
+	case metav1.Kind_KIND_UNAUTHENTICATED:
+		return loginFailed
+	case metav1.Kind_KIND_QUOTA:
+		return loginBraked
+	case metav1.Kind_KIND_UNAVAILABLE:
+		return loginBusy
 	}
-	timer := time.NewTimer(j.wait)
-	defer timer.Stop()
-	select {
-	case j.cores <- struct{}{}:
-		defer func() { <-j.cores }()
-	case <-timer.C:
-		return false, busy()
-	}
-	return bcrypt.CompareHashAndPassword(hash, []byte(password)) == nil, nil
-}
-
-func busy() error {
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_UNSPECIFIED, "too many logins at once, try again")
+	return loginOK
 }

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
 // maxWarnings bounds the texts of all Warning headers together, in bytes
@@ -22,7 +24,7 @@ const Silence = 15 * time.Minute
 // Metrics counts. Safe for concurrent use; called on the request's path, so it must not block.
 type Metrics interface {
 	// Pulled counts a GET of "manifests" or "blobs" by its result: ok, denied,
-	// unauthenticated, not_found, client_gone, error.
+	// unauthenticated, not_found, refused (any other 4xx), client_gone, error (the registry failed).
 	Pulled(what, result string)
 	// Pushed counts a commit of "manifests" or "blobs".
 	Pushed(what string)
@@ -78,6 +80,9 @@ type Config struct {
 	Elsewhere func(ctx context.Context, key string, size int64) error
 	// Admit answers why no push of a blob may begin here now. What moves bytes asks Store, which refuses by itself. Nil: it may.
 	Admit func(context.Context) error
+	// Limit counts a request of who was let in, and may refuse it. An error of it or of Access that has the method
+	// RetryAfter() string is answered with 429. Nil: there is no limit.
+	Limit func(*http.Request, policy.Identity) error
 	// RequestID answers the id of a request for the audit log. Default: none.
 	RequestID func(context.Context) string
 	// Log gets what the client is not told. Default: discard.

@@ -67,6 +67,8 @@ func (c *call) errorHeaders(a answer, err error) {
 		header.Set("Allow", c.allow(c.r.Method))
 	case http.StatusServiceUnavailable:
 		header.Set("Retry-After", "1")
+	case http.StatusTooManyRequests:
+		header.Set("Retry-After", retryAfter(err))
 	case http.StatusRequestTimeout:
 		header.Set("Connection", "close")
 	}

@@ -134,11 +134,23 @@ func (c *call) bodyError(err error) error {
 	return &fault{answer{http.StatusBadRequest, "SIZE_INVALID"}, invalid(metav1.Noun_NOUN_SIZE, "body: it cannot be read to its end: %v", err)}
 }
 
+// retryAfter answers when a brake lets the caller in again; empty for any other error.
+func retryAfter(err error) string {
+	var brake interface{ RetryAfter() string }
+	if errors.As(err, &brake) {
+		return brake.RetryAfter()
+	}
+	return ""
+}
+
 // answerOf is the table.
 func answerOf(err error) answer {
 	var f *fault
 	if errors.As(err, &f) {
 		return f.answer
+	}
+	if retryAfter(err) != "" {
+		return answer{http.StatusTooManyRequests, "TOOMANYREQUESTS"}
 	}
 	var e *meta.Error
 	if errors.As(err, &e) {

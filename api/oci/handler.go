@@ -127,6 +127,9 @@ func (c *call) serve() error {
 	if err := c.authorize(e.verb); err != nil {
 		return err
 	}
+	if err := c.limit(); err != nil {
+		return err
+	}
 	if v := c.r.Header.Get(headerMinRevision); v != "" {
 		if c.min, err = strconv.ParseUint(v, 10, 64); err != nil {
 			return invalid(metav1.Noun_NOUN_CURSOR, "%s: got %q, expected a decimal number", headerMinRevision, clip(v))

@@ -111,7 +111,8 @@ func pullResult(err error) string {
 	if errors.Is(err, context.Canceled) {
 		return "client_gone"
 	}
-	switch answerOf(err).status {
+	status := answerOf(err).status
+	switch status {
 	case http.StatusUnauthorized:
 		return "unauthenticated"
 	case http.StatusForbidden:
@@ -120,6 +121,9 @@ func pullResult(err error) string {
 		return "not_found"
 	case statusClientClosed:
 		return "client_gone"
+	}
+	if status < http.StatusInternalServerError {
+		return "refused"
 	}
 	return "error"
 }

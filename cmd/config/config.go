@@ -114,7 +114,8 @@ type TLSConfig struct {
 
 // AccessConfig is section access. The rules themselves are in the ledger.
 type AccessConfig struct {
-	TokenLifetime time.Duration
+	TokenLifetime                   time.Duration
+	RequestsPerMinute, RequestBurst int64
 }
 
 // AuthConfig is section auth. Kind is none or htpasswd.

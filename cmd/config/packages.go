@@ -58,6 +58,7 @@ func (c *Config) ForAuth(m *api.Metrics, log *slog.Logger) auth.Config {
 	return auth.Config{
 		Mode: cmp.Or(c.Auth.Kind, auth.ModeNone), Realm: c.Auth.Realm, Path: c.Auth.Path,
 		Host: c.HTTP.Host, TokenLifetime: c.Access.TokenLifetime, ClientAddress: api.ClientAddress,
+		RequestsPerMinute: int(c.Access.RequestsPerMinute), RequestBurst: int(c.Access.RequestBurst),
 		OnLogin:    m.Login,
 		OnIdentity: func(ctx context.Context, id policy.Identity) { api.NoteUser(ctx, id.Name) },
 		Timing:     api.Spent,

@@ -183,6 +183,7 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	registry.Ledger, registry.StoreName, registry.Access = ledger, r.store.name, r.auth
 	registry.Store = &storeFront{f.Store("store", r.store.blobs), r.same.Admit, r.store.explain}
 	registry.Owned, registry.Admit, registry.Elsewhere = r.gc.owned, r.same.Admit, r.same.Elsewhere
+	registry.Limit = r.auth.Limiter()
 	if r.oci, err = oci.New(registry); err != nil {
 		return err
 	}
@@ -205,7 +206,7 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	if r.health, err = api.NewHealth(health); err != nil {
 		return err
 	}
-	if err := errors.Join(r.watch(metrics), metrics.WatchLog(r.log)); err != nil {
+	if err := errors.Join(r.watch(metrics), metrics.WatchLog(r.log), metrics.WatchAccess(r.node, r.auth.FailedInARow)); err != nil {
 		return err
 	}
 	err = metrics.WatchStore(func() api.StoreFigures {

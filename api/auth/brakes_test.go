@@ -1,0 +1,337 @@
+package auth
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+)
+
+const (
+	here, there = "192.0.2.1", "192.0.2.2"
+	longEnough  = "twenty bytes or even more"
+)
+
+// siege is a door in simulated time. It knows ann and ben by their names, and build by longEnough.
+type siege struct {
+	*door
+	ledger  *ledger
+	counter atomic.Int64
+}
+
+func besieged(t *testing.T, test func(*testing.T, *siege)) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLedger(t, someRules)
+		path := file(t, entry(t, "ann", "ann")+entry(t, "ben", "ben")+entry(t, "build", longEnough))
+		test(t, &siege{door: l.doorOf(t, "n1", path), ledger: l})
+	})
+}
+
+func from(peer, authorization string) *http.Request {
+	return &http.Request{Method: "GET", Header: http.Header{"Authorization": {authorization}}, RemoteAddr: peer}
+}
+
+// connect answers the peer of a new connection.
+func (s *siege) connect(address string) string {
+	return fmt.Sprintf("%s:%d", address, 1+s.counter.Add(1)%60000)
+}
+
+// on answers the result of a login on a connection, and the time that it took.
+func (s *siege) on(peer, user, password string) string {
+	began := time.Now()
+	_, err := s.Authorize(from(peer, basic(user, password)))
+	return fmt.Sprint(resultOf(err), " ", time.Since(began))
+}
+
+func (s *siege) expect(want, address, user, password string) {
+	s.t.Helper()
+	if got := s.on(s.connect(address), user, password); got != want {
+		s.t.Errorf("%s from %s: got %s, expected %s", user, address, got, want)
+	}
+}
+
+func (s *siege) wrong() string { return strconv.FormatInt(s.counter.Add(1), 10) }
+
+// flood makes n attempts at one instant, calls meanwhile at that instant too, and counts their answers.
+func (s *siege) flood(n int, attempt func(int) string, meanwhile func()) map[string]int {
+	answers, counts := make(chan string), map[string]int{}
+	for i := range n {
+		go func() { answers <- attempt(i) }()
+	}
+	synctest.Wait()
+	meanwhile()
+	for range n {
+		counts[<-answers]++
+	}
+	return counts
+}
+
+func TestGuessesSideBySideGetTheSameFewTurnsWhetherTheNameExistsOrNot(t *testing.T) {
+	for _, user := range []string{"ann", "nobody"} {
+		besieged(t, func(t *testing.T, s *siege) {
+			got := s.flood(100, func(i int) string { return s.on(s.connect(fmt.Sprintf("[2001:db8::%x]", i)), user, s.wrong()) }, func() {
+				s.expect("failed 0s", "[2001:db8:0:1::1]", user, "of another /64")
+			})
+			if want := map[string]int{"failed 0s": 10, "braked 3s": 30, "braked 0s": 60}; !maps.Equal(got, want) {
+				t.Errorf("%s: got %v, expected %v", user, got, want)
+			}
+		})
+	}
+}
+
+func TestAFloodLearnsNothingFromWhatIsRememberedAndKeepsNobodyElseOut(t *testing.T) {
+	besieged(t, func(t *testing.T, s *siege) {
+		personal, token := s.ledger.issue("user:ann", ""), s.bearer(basic("ann", "ann"))
+		wrong, _ := policy.NewSecret("user:ann", [32]byte{})
+		s.flood(50, func(int) string { return s.on(s.connect(here), "ann", s.wrong()) }, func() {
+			s.expect("ok 0s", there, "ann", "ann")
+			s.expect("braked 0s", here, "ann", "ann")
+			s.expect("ok 0s", here, "ben", "ben")
+			for range 100 {
+				s.expect("failed 0s", here, "ann", wrong)
+			}
+			s.expect("ok 0s", here, "ann", personal)
+			s.pulls(token, "yes")
+		})
+		s.expect("ok 0s", here, "ann", "ann")
+	})
+}
+
+func TestAGuesserWithTheSameNameAndAddressLocksNobodyOut(t *testing.T) {
+	for name, peer := range map[string]func(*siege) string{
+		"on one connection":      func(*siege) string { return here + ":65000" },
+		"on one after the other": func(s *siege) string { return s.connect(here) },
+	} {
+		besieged(t, func(t *testing.T, s *siege) {
+			for range 2 { // never seen, then lapsed
+				for began := time.Now(); time.Since(began) < 70*time.Second; {
+					time.Sleep(100 * time.Millisecond)
+					s.on(peer(s), "ann", s.wrong())
+				}
+				if got := s.on(s.connect(here), "ann", "ann"); got != "ok 0s" {
+					t.Errorf("%s: %s", name, got)
+				}
+			}
+		})
+	}
+}
+
+func TestAConnectionThatHasGuessedWaitsForRetryAfterUnlessItIsAProxys(t *testing.T) {
+	besieged(t, func(t *testing.T, s *siege) {
+		r := at("GET", TokenPath, basic("ann", "ann"))
+		for range 10 {
+			s.expect("ok 0s", here, "ann", "ann") // buys no turn
+			s.on(r.RemoteAddr, "ann", s.wrong())
+		}
+		if _, w := s.apply(r); w.Code != http.StatusTooManyRequests || w.Header().Get("Retry-After") != "20" {
+			t.Errorf("%d %v", w.Code, w.Header())
+		}
+		proxied := r.Clone(t.Context())
+		proxied.Header.Set("X-Forwarded-For", here)
+		s.says(proxied, nil, "yes")
+		time.Sleep(20 * time.Second)
+		s.says(r, nil, "yes")
+	})
+}
+
+func TestALongPasswordPassesAFloodOnItsNameAndAddressUpToABound(t *testing.T) {
+	besieged(t, func(_ *testing.T, s *siege) {
+		guess := func(prefix string) func(int) string {
+			return func(int) string { return s.on(s.connect(here), "build", prefix+s.wrong()) }
+		}
+		s.flood(50, guess(""), func() { s.expect("ok 0s", here, "build", longEnough) }) // as after a restart
+		time.Sleep(time.Hour)
+		s.flood(50, guess(longEnough), func() {
+			s.expect("ok 0s", here, "build", longEnough)
+			for i := range 5000 {
+				guess(longEnough)(i)
+			}
+			s.expect("braked 0s", here, "build", longEnough)
+		})
+	})
+}
+
+func TestAFarmWithOneOldPasswordBrakesNobody(t *testing.T) {
+	besieged(t, func(t *testing.T, s *siege) {
+		s.occupy(func(release func()) {
+			if got := s.flood(100, func(int) string { return s.on(s.connect(here), "ann", "old") }, release); got["failed 0s"] != 100 {
+				t.Error(got)
+			}
+		})
+		for i := range 100 {
+			s.expect("failed 0s", fmt.Sprint("198.51.100.", i), "ann", "old")
+		}
+		s.expect("failed 0s", here, "ann", "mistyped")
+	})
+}
+
+// occupy takes all cores of the judge until fn releases them.
+func (s *siege) occupy(fn func(release func())) {
+	cores := s.users.judge.gates[laneCalm]
+	for range cap(cores) {
+		cores <- struct{}{}
+	}
+	fn(func() {
+		for range cap(cores) {
+			<-cores
+		}
+	})
+}
+
+func TestNamesAddressesAndTheNodeAreBrakedAndTheRightPasswordComesIn(t *testing.T) {
+	for name, c := range map[string]struct {
+		guess func(s *siege, i int) (address, user string)
+		calm  int
+	}{
+		"address": {func(s *siege, _ int) (string, string) { return here, s.wrong() }, 20},
+		"name":    {func(_ *siege, i int) (string, string) { return fmt.Sprint("198.51.100.", i), "ann" }, 30},
+		"node":    {func(s *siege, i int) (string, string) { return fmt.Sprint("198.51.100.", i), s.wrong() }, 40},
+	} {
+		besieged(t, func(t *testing.T, s *siege) {
+			got := s.flood(60, func(i int) string {
+				address, user := c.guess(s, i)
+				return s.on(s.connect(address), user, s.wrong())
+			}, func() { s.expect("ok 0s", here, "ann", "ann") })
+			if got["failed 0s"] != c.calm || got["braked 3s"] != 60-c.calm {
+				t.Errorf("%s: %v", name, got)
+			}
+		})
+	}
+}
+
+func TestMadeUpNamesOfABrakedAddressWaitForNoCore(t *testing.T) {
+	besieged(t, func(t *testing.T, s *siege) {
+		s.occupy(func(release func()) {
+			s.flood(100, func(int) string { return s.on(s.connect(here), s.wrong(), "x") }, func() {
+				if n := len(s.users.judge.waiting[laneAddress]); n > 0 {
+					t.Errorf("%d wait", n)
+				}
+				release()
+			})
+		})
+	})
+}
+
+func TestSuspectGuessesAtAUserWhoHasLoggedInHardlyEverWaitForACore(t *testing.T) {
+	besieged(t, func(t *testing.T, s *siege) {
+		s.expect("ok 0s", there, "ann", "ann")
+		s.occupy(func(release func()) {
+			s.flood(40, func(int) string { return s.on(s.connect(here), "ann", s.wrong()) }, func() {
+				if n := len(s.users.judge.waiting[laneSpare]); n > 10 {
+					t.Errorf("%d of 30 wait", n)
+				}
+				release()
+			})
+		})
+	})
+}
+
+func TestAWrongGuessOnASpareTurnShutsOnlyItsOwnGate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j, began := newJudge(2, 3*time.Second), time.Now()
+		go j.run(laneSpare, func() bool { time.Sleep(50 * time.Millisecond); return false })
+		synctest.Wait()
+		var got []int64
+		for _, in := range []lane{laneName, laneSpare} {
+			_, _ = j.run(in, func() bool { return true })
+			got = append(got, time.Since(began).Milliseconds())
+		}
+		if !slices.Equal(got, []int64{50, 500}) {
+			t.Errorf("the next had their turns after %v ms", got)
+		}
+	})
+}
+
+func TestSprayingFlushesNoBrake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, guesser := newMeter(10, time.Minute), keyOf(here, "ann")
+		m.debts.bound = 100
+		m.charge(guesser, 10)
+		for i := range 5000 {
+			m.charge(keyOf(here, strconv.Itoa(i)), suspectPrice)
+		}
+		if m.wait(guesser) != time.Minute || len(m.debts.members) != 100 {
+			t.Errorf("the guesser waits %v, among %d", m.wait(guesser), len(m.debts.members))
+		}
+	})
+}
+
+func TestHashesTakeHalfOfTheCoresAndSuspectsYield(t *testing.T) {
+	const cost = 100 * time.Millisecond
+	for _, cores := range []int{1, 2, 8} {
+		synctest.Test(t, func(t *testing.T) {
+			j, began, hash := newJudge(cores, time.Minute), time.Now(), func() bool { time.Sleep(cost); return true }
+			var suspects sync.WaitGroup
+			for range 39 {
+				suspects.Go(func() { _, _ = j.run(laneSpare, hash) })
+			}
+			synctest.Wait()
+			if _, err := j.run(laneCalm, hash); err != nil || time.Since(began) > 4*cost {
+				t.Errorf("%d cores: a calm login took %v: %v", cores, time.Since(began), err)
+			}
+			suspects.Wait()
+			if share := float64(40*cost) / float64(time.Since(began)) / float64(cores); share != 0.5 {
+				t.Errorf("hashes took %.2f of %d cores", share, cores)
+			}
+		})
+	}
+}
+
+func TestALoginThatIsInUseIsNeverComputedAgain(t *testing.T) {
+	besieged(t, func(_ *testing.T, s *siege) {
+		s.expect("ok 0s", here, "ann", "ann")
+		s.occupy(func(func()) {
+			for range 200 {
+				time.Sleep(time.Second)
+				s.expect("ok 0s", here, "ann", "ann")
+			}
+		})
+	})
+}
+
+func TestFailuresInARowEndWithAGoodLoginOfThatNameOrInTime(t *testing.T) {
+	besieged(t, func(t *testing.T, s *siege) {
+		var got []int
+		for _, login := range [][2]string{{"ann", "x"}, {"ann", "x"}, {"ben", "ben"}, {"ben", "x"}, {"ann", "ann"}, {"a", "x"}, {"b", "x"}} {
+			s.on(s.connect(here), login[0], login[1])
+			got = append(got, s.FailedInARow())
+		}
+		time.Sleep(streakTTL)
+		s.on(s.connect(here), "c", "x")
+		if got, want := append(got, s.FailedInARow()), []int{1, 2, 2, 2, 1, 1, 2, 1}; !slices.Equal(got, want) {
+			t.Errorf("got %v, expected %v", got, want)
+		}
+	})
+}
+
+func TestRequestsAreLimitedBySubjectAndWithoutOneByAddress(t *testing.T) {
+	besieged(t, func(t *testing.T, s *siege) {
+		if s.Limiter() != nil {
+			t.Error("there is a limit by default")
+		}
+		s.cfg.RequestsPerMinute, s.cfg.RequestBurst = 6, 3
+		limit := s.Limiter()
+		passes := func(subject, address string) (n int) {
+			for range 10 {
+				if limit(from(s.connect(address), ""), policy.Identity{Subject: subject}) == nil {
+					n++
+				}
+			}
+			return n
+		}
+		got := []int{passes("user:ann", here), passes("user:ann", there), passes("robot:ann", here),
+			passes(policy.Anonymous, here), passes("", here), passes(policy.Anonymous, there)}
+		time.Sleep(20 * time.Second)
+		if got, want := append(got, passes("user:ann", here)), []int{3, 0, 3, 3, 0, 3, 2}; !slices.Equal(got, want) {
+			t.Errorf("got %v, expected %v", got, want)
+		}
+	})
+}
