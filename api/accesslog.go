@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
 // maxLogged bounds what a client can put into one field of a log line, in bytes.
@@ -59,7 +61,7 @@ func (s *Server) requestAttrs(r *http.Request, x *exchange) []any {
 // loggedURI is path and query only: an absolute request URI could carry a password before its host.
 func loggedURI(r *http.Request) string {
 	uri := r.URL.EscapedPath()
-	if q := redactQuery(r.URL.RawQuery); q != "" {
+	if q := redact.Query(r.URL.RawQuery); q != "" {
 		uri += "?" + q
 	}
 	return uri

@@ -13,7 +13,7 @@
 //	    metric; when the answer has begun, the connection is cut so that the client notices. The node lives on.
 //	A4  Draining loses no request that ends within the drain timeout: readiness fails first, then answers tell
 //	    clients to go elsewhere, then the listener closes, then requests in flight are awaited, then cut.
-//	A5  Secrets are not logged: no Authorization header, no token or password of a query.
+//	A5  Secrets are not logged: no Authorization header, no login in a query or a panic, nothing that package redact finds.
 //	A6  A certificate that cannot be loaded never replaces one that works.
 //	A7  The client address is the connection's, or what a PROXY header from a trusted range says. If that is a
 //	    trusted HTTP proxy, it is the rightmost address of X-Forwarded-For that is none. No other header is believed.

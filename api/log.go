@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
 // LogConfig says how a node logs; keys are distribution's (log.level, log.formatter, log.fields).
@@ -19,10 +21,8 @@ type LogConfig struct {
 	Fields map[string]string
 }
 
-const redacted = "[redacted]"
-
-// NewLogger makes the node's logger. Values of attributes whose key is that of a secret are not
-// written (A5), whoever logs them. It is safe for concurrent use if w takes whole lines (files do). A LogQueue
+// NewLogger makes the node's logger. Values of attributes whose key is that of a secret, and secrets that have a shape,
+// are not written (A5), whoever logs them. It is safe for concurrent use if w takes whole lines (files do). A LogQueue
 // is told the level of each line.
 func NewLogger(w io.Writer, c LogConfig) (*slog.Logger, error) {
 	level, err := logLevel(c.Level)
@@ -66,49 +66,15 @@ func logLevel(name string) (slog.Level, error) {
 	return 0, fmt.Errorf("log.level %q: expected error, warn, info or debug", name)
 }
 
+// redactAttr sees the message and every attribute of every line.
 func redactAttr(_ []string, a slog.Attr) slog.Attr {
-	if secretName(a.Key) {
-		return slog.String(a.Key, redacted)
+	if redact.Name(a.Key) {
+		return slog.String(a.Key, redact.Mark)
+	}
+	if kind := a.Value.Kind(); kind == slog.KindString || kind == slog.KindAny && a.Key != slog.LevelKey {
+		if text := a.Value.String(); redact.Finds(text) {
+			return slog.String(a.Key, redact.Text(text))
+		}
 	}
 	return a
-}
-
-// secretName says whether a header, a query parameter or an attribute of this name holds a secret. Case
-// and the separators - and _ do not matter.
-func secretName(name string) bool {
-	var buf [24]byte // longer than every name below
-	n := 0
-	for i := 0; i < len(name) && n < len(buf); i++ {
-		c := name[i]
-		if c == '-' || c == '_' {
-			continue
-		}
-		if c >= 'A' && c <= 'Z' {
-			c += 'a' - 'A'
-		}
-		buf[n] = c
-		n++
-	}
-	switch short := string(buf[:n]); short {
-	case "authorization", "proxyauthorization", "cookie", "setcookie", "account", "password", "passwd", "secret",
-		"token", "accesstoken", "refreshtoken", "idtoken", "clientsecret", "apikey", "signature", "sig":
-		return true
-	default:
-		return strings.HasPrefix(short, "xamz")
-	}
-}
-
-// redactQuery answers a raw query with the values of secrets replaced, order and all else kept.
-func redactQuery(raw string) string {
-	if raw == "" {
-		return ""
-	}
-	parts := strings.Split(raw, "&")
-	for i, part := range parts {
-		name, _, valued := strings.Cut(part, "=")
-		if valued && (secretName(name) || strings.ContainsRune(name, '%')) {
-			parts[i] = name + "=" + redacted
-		}
-	}
-	return strings.Join(parts, "&")
 }

@@ -8,6 +8,8 @@ import (
 	"runtime/debug"
 	"strings"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
 // ErrDeadline is the cause when a request that carries no layer and lists no tags took longer than Config.RequestTimeout.
@@ -112,7 +114,7 @@ func (s *Server) recovered(res *response, r *http.Request, p any) {
 	}
 	s.cfg.Metrics.panics.Inc()
 	s.cfg.Log.ErrorContext(r.Context(), "request panicked", append(s.requestAttrs(r, res.x),
-		"panic", fmt.Sprint(p), "stack", string(debug.Stack()))...)
+		"panic", withoutLogin(fmt.Sprint(p), r), "stack", string(debug.Stack()))...)
 	if res.status != 0 {
 		res.cut = true
 		return
@@ -125,6 +127,18 @@ func (s *Server) recovered(res *response, r *http.Request, p any) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	res.WriteHeader(http.StatusInternalServerError)
 	_, _ = fmt.Fprintf(res, `{"errors":[{"code":"UNKNOWN","message":"the registry failed on this request; its log has the cause","detail":{"request":%q}}]}`+"\n", res.x.id)
+}
+
+// withoutLogin takes the request's own credentials out of what a panic says: a password has no shape that the logger would know.
+func withoutLogin(text string, r *http.Request) string {
+	_, encoded, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	_, password, _ := r.BasicAuth()
+	for _, secret := range []string{encoded, password, r.PostForm.Get("password")} {
+		if secret != "" {
+			text = strings.ReplaceAll(text, secret, redact.Mark)
+		}
+	}
+	return text
 }
 
 func (w *response) code() int {

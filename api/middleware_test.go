@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
 func TestPanicBecomesAnOCIErrorAndTheNodeLivesOn(t *testing.T) {
@@ -329,10 +331,10 @@ func FuzzRedactQuery(f *testing.F) {
 	f.Add("&&=;", "Access-Token")
 	f.Fuzz(func(t *testing.T, before, name string) {
 		const value = "s3cr3tvalue"
-		if strings.ContainsAny(name, "&=") || strings.Contains(before, value) || !secretName(name) {
+		if strings.ContainsAny(name, "&=") || strings.Contains(before, value) || !redact.Name(name) {
 			return
 		}
-		if got := redactQuery(before + "&" + name + "=" + value); strings.Contains(got, value) {
+		if got := redact.Query(before + "&" + name + "=" + value); strings.Contains(got, value) {
 			t.Errorf("%q", got)
 		}
 	})

@@ -3,6 +3,8 @@ package api
 import (
 	"crypto/rand"
 	"net/http"
+
+	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
 // maxRequestID bounds a request id in bytes: it goes into every log line and command envelope.
@@ -13,7 +15,7 @@ const requestIDHeader = "X-Request-Id"
 
 // requestID answers the id that the client chose, if it is fit for logs and headers, else a new one.
 func requestID(h http.Header) string {
-	if id := h.Get(requestIDHeader); validRequestID(id) {
+	if id := h.Get(requestIDHeader); validRequestID(id) && !redact.Finds(id) {
 		return id
 	}
 	return rand.Text()

@@ -6,6 +6,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -19,14 +20,21 @@ func codeOf(err error) error {
 	}
 	var refusal *meta.Error
 	if !errors.As(err, &refusal) {
-		return connect.NewError(codeOfPlain(err), err)
+		return connect.NewError(codeOfPlain(err), redacted{err})
 	}
-	out := connect.NewError(codeOfKind(refusal.Kind), err)
-	if detail, derr := connect.NewErrorDetail(refusal.Proto()); derr == nil {
+	out, told := connect.NewError(codeOfKind(refusal.Kind), redacted{err}), refusal.Proto()
+	told.Message = redact.Text(told.GetMessage())
+	if detail, derr := connect.NewErrorDetail(told); derr == nil {
 		out.AddDetail(detail)
 	}
 	return out
 }
+
+// redacted is an error that does not repeat a secret which was sent in place of a name.
+type redacted struct{ error }
+
+func (e redacted) Error() string { return redact.Text(e.error.Error()) }
+func (e redacted) Unwrap() error { return e.error }
 
 func codeOfKind(k metav1.Kind) connect.Code {
 	switch k {

@@ -124,7 +124,7 @@ func (p *passwords) read() (map[string][]byte, sighting, error) {
 	case len(faults) > 0:
 		return nil, s, errors.New(strings.Join(faults, "; "))
 	}
-	return nil, s, errors.New("no user in the file, so nobody could log in: make one with `htpasswd -Bbn USER PASSWORD`")
+	return nil, s, errors.New("no user in the file, so nobody could log in: make one with `htpasswd -B FILE USER`")
 }
 
 // set answers the users of now. One request in a second looks at the file; the others do not wait for it.

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -84,7 +85,7 @@ func errorItems(a answer, err error) []errorItem {
 		}
 		return []errorItem{{Code: a.code, Message: strings.ToLower(message)}}
 	}
-	message := worded(a.code, e)
+	message := redact.Text(worded(a.code, e))
 	switch {
 	case a.code == "MANIFEST_BLOB_UNKNOWN" && len(e.Names) > 0:
 		items := make([]errorItem, 0, len(e.Names))

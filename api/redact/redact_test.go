@@ -41,3 +41,10 @@ func TestWhatOnlyResemblesASecretStays(t *testing.T) {
 		}
 	}
 }
+
+func TestAQueryKeepsOnlyTheValuesOfTheProtocol(t *testing.T) {
+	got := redact.Query("n=5&pw=a;b?c&digest=sha256:ab?username=x&&flag&last=a;%74oken=y")
+	if want := strings.ReplaceAll("n=5&pw=#&digest=sha256:ab?username=#&&flag&last=a;%74oken=#", "#", redact.Mark); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/setup"
@@ -105,7 +106,9 @@ func exitOfCode(code connect.Code) int {
 }
 
 // say writes the last sentence of a process that failed.
-func say(w io.Writer, err error) { _, _ = fmt.Fprintf(w, "pontoon: %s\n", sentence(err)) }
+func say(w io.Writer, err error) {
+	_, _ = fmt.Fprintf(w, "pontoon: %s\n", redact.Text(sentence(err)))
+}
 
 // sentence is an error for people: a call's error without its code in front.
 func sentence(err error) string {
