@@ -41,7 +41,7 @@ func newClient(ctx context.Context, c Config) (*s3.Client, *http.Client, error) 
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return s3.NewFromConfig(shared, func(o *s3.Options) {
-		o.HTTPClient = web
+		o.HTTPClient = discreetClient{web}
 		if c.Keys != nil {
 			o.Credentials, o.HTTPSignerV4 = c.Keys, c.Keys
 		}

@@ -106,5 +106,6 @@ func loadShared(ctx context.Context, c Config) (aws.Config, error) {
 	if err != nil {
 		return shared, fmt.Errorf("read credentials: %w", err)
 	}
+	shared.Credentials = discreetChain{shared.Credentials}
 	return shared, nil
 }
