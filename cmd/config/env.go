@@ -137,6 +137,9 @@ func (k *keyring) override(v variable, set map[string]bool) {
 		return
 	}
 	body, err := readBounded(v.value)
+	if Misplaced(v.value) {
+		err = ErrMisplaced
+	}
 	if err != nil {
 		k.problems = append(k.problems, Problem{Where: where, Key: dotted(v.path[:last]), Text: err.Error()})
 		return

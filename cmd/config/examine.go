@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
 // A configuration that reads well may still name what this host does not have. `pontoon serve` and `pontoon config check` both go
@@ -75,7 +76,7 @@ func (e *examination) refuse(path string, err error) {
 			e.refuse(path, err)
 			continue
 		}
-		key, text := path, oneLine(err.Error())
+		key, text := path, redact.Text(oneLine(err.Error()))
 		if named := text[:strings.IndexAny(text+" ", ": ")]; e.keys.byPath[named] != nil || e.keys.sections[named] {
 			key, text = named, strings.TrimLeft(text[len(named):], ": ")
 		}

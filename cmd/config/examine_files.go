@@ -29,7 +29,9 @@ func (e *examination) files() {
 			continue
 		}
 		for _, path := range textsOf(k.into) {
-			if err := readable(path); errors.Is(err, fs.ErrNotExist) {
+			if path == redacted {
+				e.refuse(k.path, ErrMisplaced)
+			} else if err := readable(path); errors.Is(err, fs.ErrNotExist) {
 				e.refuse(k.path, fmt.Errorf("%s is not there: %s", path, strings.ReplaceAll(k.file, "FILE", path)))
 			} else if err != nil {
 				e.refuse(k.path, err)

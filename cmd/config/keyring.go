@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
 // class says what becomes of a key.
@@ -98,14 +100,14 @@ func scalar(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Valu
 
 // problem notes what is wrong with the key, where its value came from.
 func (k *keyring) problem(path, format string, args ...any) {
-	k.problems = append(k.problems, Problem{Where: k.source[path], Key: path, Text: fmt.Sprintf(format, args...)})
+	k.problems = append(k.problems, Problem{Where: k.source[path], Key: path, Text: redact.Text(fmt.Sprintf(format, args...))})
 }
 
 // isVariable says whether a source is the environment.
 func isVariable(source string) bool { return strings.HasPrefix(source, "$") }
 
 func (k *keyring) notice(where, path, format string, args ...any) {
-	k.notices = append(k.notices, Problem{Where: where, Key: path, Text: fmt.Sprintf(format, args...)}.String())
+	k.notices = append(k.notices, Problem{Where: where, Key: path, Text: redact.Text(fmt.Sprintf(format, args...))}.String())
 }
 
 // named is true when the file or the environment speaks of the key or of anything in the section.
@@ -128,7 +130,7 @@ func (k *keyring) put(path string, n *yaml.Node, where string) {
 		k.walk(path, n, where)
 	case key == nil:
 		k.problems = append(k.problems, Problem{Where: where, Key: path,
-			Text: fmt.Sprintf("got %s, expected a section with keys such as %s", kindOf(n), k.example(path))})
+			Text: fmt.Sprintf("got %s, expected a section with keys such as %s", notASection(n), k.example(path))})
 	case key.leavesOpen(n):
 		k.unsay(key)
 	default:
@@ -141,8 +143,15 @@ func (k *keyring) set(key *key, n *yaml.Node, where string) {
 	path, n := key.path, trimmed(n)
 	inFile, before := k.named(path) && !isVariable(k.source[path]), fmt.Sprint(key.into.plain())
 	k.mark(path, where)
-	if err := key.into.set(n); err != nil {
-		k.problem(path, "%s", redact(key, n, err))
+	switch {
+	case k.sections[path] && len(n.Value) > wordBound:
+		k.problem(path, "got %s, expected a section with keys such as %s", notASection(n), k.example(path))
+	case !key.secret && folded.MatchString(n.Value):
+		k.problem(path, "has another setting in its value: is the next line indented too far, or a space missing after its colon?")
+	default:
+		if err := key.into.set(n); err != nil { // a secret key takes any text, so none is quoted
+			k.problem(path, "%s", err)
+		}
 	}
 	k.hidden[path] = inFile && isVariable(where) && fmt.Sprint(key.into.plain()) != before
 }
@@ -178,14 +187,6 @@ func (k *keyring) mark(path, where string) {
 			k.source[s] = where
 		}
 	}
-}
-
-// redact keeps a secret's text out of messages.
-func redact(key *key, n *yaml.Node, err error) string {
-	if key.secret && n.Value != "" {
-		return strings.ReplaceAll(err.Error(), n.Value, "(redacted)")
-	}
-	return err.Error()
 }
 
 // nearest answers " (did you mean ...?)" for a key that is not there.

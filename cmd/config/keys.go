@@ -118,7 +118,7 @@ func httpKeys(c *Config) []key {
 	h := &c.HTTP
 	return []key{
 		{path: "http.addr", into: text{&h.Addr, hostPort}, def: "127.0.0.1:5000"},
-		{path: "http.host", into: text{&h.Host, nil}, doc: "URL that clients use; default: answers hold relative locations"},
+		{path: "http.host", into: text{&h.Host, noLogin}, doc: "URL that clients use; default: answers hold relative locations"},
 		{path: "http.relativeurls", into: flag{&h.RelativeURLs}, def: "false", doc: "relative locations although http.host is set"},
 		{path: "http.draintimeout", into: span{&h.DrainTimeout, time.Second, day}, def: "1m", zero: true,
 			doc: "how long running requests are awaited at the end"},

@@ -12,6 +12,7 @@ import (
 // settle decides what follows from several keys together: which driver, which
 // login, which TLS, and the defaults that depend on others.
 func (c *Config) settle(k *keyring) {
+	k.settleMisplaced()
 	c.settleOld(k)
 	c.Storage.Driver = k.choose("storage", "filesystem", "filesystem", "s3")
 	c.Auth.Kind = k.choose("auth", "", "none", "htpasswd")

@@ -10,6 +10,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
 // depthBound is how deep a file may nest; the table is five deep.
@@ -50,6 +52,8 @@ func Document(path string, body []byte, want string) (*yaml.Node, *Problem) {
 		return nil, new(ProblemAt(path, line, "", cmp.Or(why, err.Error())))
 	case !errors.Is(dec.Decode(&second), io.EOF):
 		return nil, new(ProblemAt(path, second.Line, "", "holds more than one YAML document, expected one"))
+	case doc.Content[0].Kind == yaml.ScalarNode && len(doc.Content[0].Value) > wordBound: // such as a file of secrets
+		return nil, new(ProblemAt(path, doc.Content[0].Line, "", "got "+notASection(doc.Content[0])+", expected "+want))
 	}
 	return Resolve(doc.Content[0]), nil
 }
@@ -117,7 +121,7 @@ func (k *keyring) walk(section string, n *yaml.Node, where string) {
 	all := Entries(n)
 	for i := 0; i+1 < len(all); i += 2 {
 		name, child := all[i], Resolve(all[i+1])
-		path, place := join(section, name.Value), relocate(where, name.Line)
+		path, place := join(section, k.keyName(section, name.Value)), relocate(where, name.Line)
 		switch {
 		case section == "" && k.template(path, all[i+1]):
 			if !strings.HasPrefix(path, "x-") {
@@ -209,6 +213,9 @@ func kindOf(n *yaml.Node) string {
 	case yaml.SequenceNode:
 		return "a list"
 	case yaml.ScalarNode:
+		if _, login := withoutLogin(n.Value); login || generated(n.Value) || redact.Finds(n.Value) {
+			return unrepeated
+		}
 		return fmt.Sprintf("%q", clip(n.Value))
 	}
 	return "nothing"

@@ -156,6 +156,9 @@ func read(path string) ([]byte, error) {
 
 // readLine reads a secret, without what editors put around it.
 func readLine(path string) (string, error) {
+	if config.Misplaced(path) {
+		return "", config.ErrMisplaced
+	}
 	content, err := read(path)
 	line := strings.TrimPrefix(strings.TrimRight(string(content), "\r\n"), "\ufeff")
 	if err == nil && (line == "" || strings.ContainsFunc(line, unicode.IsControl)) {
