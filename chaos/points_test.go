@@ -28,9 +28,10 @@ const pointsTime = 3 * time.Second
 type rule struct {
 	Point  string `json:"point"`
 	Match  string `json:"match,omitempty"`
-	Action string `json:"action"` // pause, sleep, fail or exit
+	Action string `json:"action"` // pause, sleep, fail, panic or exit
 	For    string `json:"for,omitempty"`
 	Error  string `json:"error,omitempty"`
+	Value  string `json:"value,omitempty"` // of a panic
 	Skip   int    `json:"skip,omitempty"`
 	Times  int    `json:"times,omitempty"`
 }

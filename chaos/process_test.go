@@ -30,6 +30,7 @@ type process struct {
 
 	mu       sync.Mutex       // guards what follows
 	expected bool             // its end was asked for
+	panics   bool             // it may end by a panic
 	sent     []syscall.Signal // to end it
 	wrong    []string         // how it ended, where it should not have ended so
 }
@@ -93,7 +94,14 @@ const exitPanic = 2
 // broke says whether a process that has ended did so as no process may: by a panic, or by a signal that nobody sent.
 func (p *process) broke() bool {
 	status, _ := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
-	return status.Exited() && status.ExitStatus() == exitPanic || status.Signaled() && !slices.Contains(p.sent, status.Signal())
+	return status.Exited() && status.ExitStatus() == exitPanic && !p.panics || status.Signaled() && !slices.Contains(p.sent, status.Signal())
+}
+
+// mayPanic is mayEnd for a process that the test makes panic, or sends SIGQUIT.
+func (p *process) mayPanic() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.expected, p.panics = true, true
 }
 
 // blame notes what is wrong with how the process ended; with mu.

@@ -31,6 +31,7 @@
 //	action   pause   until the rule is deleted, at most 10 min; whoever waits does not notice that its context ends
 //	         sleep   for "for"
 //	         fail    with an error; "error" says which: see below
+//	         panic   with the detail and "value"
 //	         exit    the process ends at once with code 86, as kill -9 would end it
 //	skip     so many hits pass first. Default 0.
 //	times    so many hits are acted on. Default: all.

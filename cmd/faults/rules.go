@@ -27,6 +27,7 @@ type rule struct {
 	Action string   `json:"action"`
 	For    duration `json:"for,omitempty"`
 	Error  string   `json:"error,omitempty"`
+	Value  string   `json:"value,omitempty"`
 	Skip   int      `json:"skip,omitempty"`
 	Times  int      `json:"times,omitempty"`
 
@@ -44,8 +45,8 @@ func (r *rule) check() error {
 	switch {
 	case r.Point == "":
 		return errors.New("rule: point is missing")
-	case !slices.Contains([]string{"pause", "sleep", "fail", "exit"}, r.Action):
-		return fmt.Errorf("rule: action is %q, must be pause, sleep, fail or exit", r.Action)
+	case !slices.Contains([]string{"pause", "sleep", "fail", "panic", "exit"}, r.Action):
+		return fmt.Errorf("rule: action is %q, must be pause, sleep, fail, panic or exit", r.Action)
 	case r.Action == "sleep" && (r.For <= 0 || time.Duration(r.For) > longestPause):
 		return fmt.Errorf("rule: for is %v, must be above 0 and at most %v", time.Duration(r.For), longestPause)
 	case r.Skip < 0 || r.Times < 0:
@@ -103,6 +104,8 @@ func (rs *rules) at(point string, detail func() string) error {
 	switch action {
 	case "exit":
 		rs.exit(point, text)
+	case "panic":
+		panic(text + ": " + r.Value)
 	case "fail":
 		return &injected{point, kind}
 	case "pause":
