@@ -34,6 +34,9 @@ var shapes = []struct {
 
 // Text answers s with Mark in place of each secret that has a shape.
 func Text(s string) string {
+	if !strings.ContainsAny(s, "YJ$@z=") && !strings.Contains(s, "pontoon") { // every other hint has one of these
+		return s
+	}
 	for _, shape := range shapes {
 		if strings.Contains(s, shape.hint) {
 			s = shape.pattern.ReplaceAllString(s, "${1}"+Mark+"${2}")
