@@ -112,6 +112,7 @@ func (s *stakeout) pasteIntoRequests() {
 func (s *stakeout) pasteIntoCommands() {
 	s.typed("unknown verb", "token", s.token.password)
 	s.typed("pontoon: ", "robot", "rotate", s.robot.password)
+	s.typed("got a secret", "token", "create", "--user", s.robot.password, "--role", "viewer", "--repositories", "**")
 	s.typed("pontoon: ", "user", "disable", s.token.password)
 	s.typed("pontoon: ", "token", "revoke", s.token.password[:60])
 	s.typed("expected", "access", "apply", s.secret)

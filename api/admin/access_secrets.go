@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -31,6 +32,9 @@ func checkSpan(field string, d *durationpb.Duration) error {
 }
 
 func checkSubject(subject string) error {
+	if redact.Finds(subject) { // it would be stored, and listed
+		return invalid(metav1.Noun_NOUN_SECRET, "got a secret, expected the name of a user or robot")
+	}
 	if err := policy.CheckSubject(subject); err != nil {
 		return invalid(metav1.Noun_NOUN_SECRET, "%v", err)
 	}
