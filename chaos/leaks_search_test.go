@@ -122,7 +122,7 @@ func spellings(b []byte) []string {
 	return []string{
 		string(b), url.QueryEscape(string(b)), hex.EncodeToString(b),
 		base64.StdEncoding.EncodeToString(b), base64.URLEncoding.EncodeToString(b),
-		strings.Trim(fmt.Sprint(b), "[]"), strings.TrimSuffix(strings.TrimPrefix(fmt.Sprintf("%#v", b), "[]byte{"), "}"),
+		strings.Trim(fmt.Sprintf("%d", b), "[]"), strings.TrimSuffix(strings.TrimPrefix(fmt.Sprintf("%#v", b), "[]byte{"), "}"),
 	}
 }
 
@@ -191,7 +191,7 @@ func TestASecretIsFoundHoweverItIsWritten(t *testing.T) {
 	for _, text := range []string{
 		secret[5:20], strings.ToUpper(secret), url.QueryEscape(secret[8:24]), packed.String(),
 		account{name: "a", password: secret}.basic(), account{name: "ab", password: secret}.basic(), account{name: "abc", password: secret}.basic(),
-		fmt.Sprintf("%X", secret), fmt.Sprint([]byte(secret)), fmt.Sprintf("%#v", []byte(secret)),
+		fmt.Sprintf("%X", secret), fmt.Sprintf("%v", []byte(secret)), fmt.Sprintf("%#v", []byte(secret)),
 	} {
 		clear(d.output)
 		if d.keep("here", []byte(text)); len(d.leaks()) != 1 {
