@@ -170,8 +170,24 @@ func (p *process) end(s syscall.Signal, within time.Duration) {
 }
 
 // pause stops the process in the middle of whatever it does; wake lets it go on as if nothing had been.
-func (p *process) pause() { p.signal(syscall.SIGSTOP) }
-func (p *process) wake()  { p.signal(syscall.SIGCONT) }
+func (p *process) pause() {
+	p.signal(syscall.SIGSTOP)
+	// One thread stops the others once it gets a core. Until then they serve on.
+	for until := time.Now().Add(5 * time.Second); !p.stopping() && time.Now().Before(until); {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func (p *process) wake() { p.signal(syscall.SIGCONT) }
+
+// stopping says whether a thread has stopped, or the process is gone.
+func (p *process) stopping() bool {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.cmd.Process.Pid))
+	return len(threads) == 0 || slices.ContainsFunc(threads, func(path string) bool {
+		stat, _ := os.ReadFile(path)
+		return strings.Contains(string(stat), ") T ")
+	})
+}
 
 // peakMemory is the largest resident set since the last call of forgetPeak, in bytes.
 func (p *process) peakMemory() int64 {
