@@ -10,7 +10,7 @@ VERSION ?= $(shell git -c safe.directory='*' describe --tags --always --dirty 2>
 LDFLAGS := -s -w -X main.release=$(VERSION)
 
 export PATH    := $(BIN):$(shell go env GOPATH)/bin:$(PATH):/usr/sbin
-export GOFLAGS := -buildvcs=false
+export GOFLAGS := -buildvcs=false $(LEAN)
 # Releases are built without cgo, so everything else is too and shares their build cache. Only the race detector needs it.
 export CGO_ENABLED := 0
 
@@ -102,7 +102,12 @@ demo: build ## three nodes and a balancer on 127.0.0.1:5000, from source (ONCE=1
 
 # First what all others would compile as well, then the steps side by side: most tests wait, and two cores have other work
 # meanwhile. Each step is printed whole when it has ended.
+#
+# On a fresh machine half of the time is the compiler's. So it collects its garbage less often, writes nothing for debuggers,
+# and does not optimise the types of Kubernetes and Envoy, which only decode a few files.
 .PHONY: check
+check: export LEAN := '-toolexec=env GOGC=400' -gcflags=all=-dwarf=false \
+	$(foreach slow,k8s.io sigs.k8s.io helm.sh github.com/envoyproxy github.com/cncf,'-gcflags=$(slow)/...=-dwarf=false -N -l')
 check: ## all that CI runs: format, lint, protos, build, every test once
 	@$(MAKE) -j2 --output-sync=target SHELL=$(CURDIR)/.ci/timed format packages build
 	@$(MAKE) -j3 --output-sync=target SHELL=$(CURDIR)/.ci/timed end-to-end race kube lint proto-check mod-check rest
@@ -135,12 +140,14 @@ format: # fails when gofmt would change a file
 	@out=$$(gofmt -l $$(find . -name '*.go' -not -path './bin/*' -not -path './.*/*')); \
 	if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
 
-# golangci-lint asks all that go vet does, with the tags of a release; what is built with others is asked by go vet.
+# golangci-lint asks all that go vet does.
 .PHONY: lint
-lint: linter ## golangci-lint, and go vet where there are tags
+lint: export GOGC := 400
+lint: export GOMEMLIMIT := 4GiB
+lint: linter ## golangci-lint, with the tags of a release and with those of the binary that breaks on command
 	golangci-lint run --timeout 30m ./...
 	cd chaos/kube && golangci-lint run --timeout 30m ./...
-	nice go vet -tags faults $$(grep -rl --include=*.go '^//go:build.*faults' . | xargs -n1 dirname | sort -u)
+	golangci-lint run --timeout 30m --build-tags faults $$(grep -rl --include=*.go '^//go:build.*faults' . | xargs -n1 dirname | sort -u)
 
 # All but the end-to-end tests, what only they use, and S3. What starts nodes or takes seconds leaves itself out by testing.Short:
 # a new test is in.
@@ -162,12 +169,18 @@ soak: soak-tools build faults previous ## the end-to-end tests that need minutes
 	go test -count=1 -v -timeout 1h -parallel 1 ./chaos -run '$(SOAK)' $(BINARIES)
 
 # A test that passes under the detector is not run again without it, but for the simulation, which is shorter there. Where one
-# goroutine runs at a time, the detector would take seven times as long to say nothing: make race leaves these out, make rest has them.
+# goroutine runs at a time, or idle nodes wait out simulated minutes, the detector would take seven times as long to say nothing:
+# make race leaves these out, make rest has them.
 UNRACED := TestTheSimulationCatches|TestEachRuleIsNeeded|TestNothingThatCountsIsLostWhateverTheInterleaving|$\
 TestANodeThatWasAwayForMinutesIsFoundAtOnce|TestAnAskerThatLagsBehindDoesNotReadStaleState|TestADeposedCollectorDoesNoHarm|$\
 TestACollectorThatIsKilledAnywhereLosesNothingAndLeaksNothing|TestACallThatFailsAnywhereLosesNothingAndLeaksNothing|$\
 TestNoInterleavingGetsRoundAProtectedTag|TestAJudgementOfTagsIsBounded|TestRevisionsAndSecretsAreBounded|$\
-TestACallThatHangsAnywhereIsGivenUp|TestVerifyFindsEachKindOfDifference|TestWhatIsPushedAgainBeforeTheCommandStays
+TestACallThatHangsAnywhereIsGivenUp|TestVerifyFindsEachKindOfDifference|TestWhatIsPushedAgainBeforeTheCommandStays|$\
+TestWhatNobodyFinishesIsGivenUpAfterADay|TestWhoeverIsKilledWhereverTheNextOneFinishes|TestALargeLogIsCutAndComesBack|$\
+TestEveryLayerThatIsNeededIsLookedFor|TestWhateverIsWrongIsFoundAndNamed|TestADamagedFileIsFoundAndNamed|TestSchedulesAreDueAsTheyWere|$\
+TestAMarkFindsWhatEachRowAloneSays|TestAPowerCutNeverShowsHalfARestore|TestTheOldSecretIsNeededAsLongAsItsTokens|$\
+TestAJoinWaitsForTheQuorum|TestAMemberThatDoesNotAnswerKeepsNobodyFromJoining|TestDisksAreReplacedInTurnAsReadinessSays|$\
+TestEveryCommandIsJudgedByWhoCausesIt|TestWritesPauseShortlyWhenALeaderIsGone
 BOTH    := TestTheClusterKeepsItsPromisesUnderSimulatedFaults
 
 .PHONY: race
