@@ -160,6 +160,9 @@ func expireUploads(ids []string) *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_ExpireUploads{ExpireUploads: &metav1.ExpireUploads{Ids: ids}}}
 }
 
+// followerPatience is by how much events may be too old while a follower has yet to see them. They may be twice too many.
+const followerPatience = 7 * 24 * time.Hour
+
 // events finds the oldest that are too many or too old.
 func (t *tidier) events(v *meta.View) (*metav1.Command, error) {
 	system, err := v.System()
@@ -173,17 +176,25 @@ func (t *tidier) events(v *meta.View) (*metav1.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	tooMany, before := t.counted-system.GetSettings().GetEventCount(), uint64(0)
-	for i, e := range oldest {
-		if int64(i) >= tooMany && e.GetClusterTime()+system.GetSettings().GetEventAge() > v.ClusterTime() {
+	slowest, err := v.Followers().Slowest()
+	if err != nil {
+		return nil, err
+	}
+	trim := &metav1.TrimEvents{}
+	for _, e := range oldest {
+		count, age := system.GetSettings().GetEventCount(), system.GetSettings().GetEventAge()
+		if e.Compare(slowest) > 0 {
+			count, age = 2*count, age+int64(followerPatience)
+		}
+		if t.counted-int64(trim.Limit) <= count && e.GetClusterTime()+age > v.ClusterTime() {
 			break
 		}
-		before = e.Index + 1
+		trim.Before, trim.Limit = e.Index+1, trim.Limit+1
 	}
-	if before == 0 {
+	if trim.Limit == 0 {
 		return nil, nil
 	}
-	return &metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Before: before, Limit: tidyStep}}}, nil
+	return &metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: trim}}, nil
 }
 
 // count goes on counting where the last pass ended.

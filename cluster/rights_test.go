@@ -20,9 +20,9 @@ var whoMayCause = map[string]string{
 	"admin root":                      "delete_repository issue_secret revoke_secret disable_subject",
 	"admin root stranger":             "apply_policy",
 	"root": "remove_node raise_version request_cycle mark_lost acquire_lock renew_lock release_lock " +
-		"open_backup complete_backup retire_backup forget_backup",
+		"open_backup complete_backup retire_backup forget_backup keep_audit",
 	"": "init_cluster open_term register_origin put_node expire_uploads add_pulls expire_locks trim_events raise_incarnation " +
-		"begin_cycle advance_cycle condemn_blobs delete_untagged forget_keys link_manifests note_password note_uses",
+		"begin_cycle advance_cycle condemn_blobs delete_untagged forget_keys link_manifests note_password note_uses move_cursor",
 }
 
 // TestEveryCommandIsJudgedByWhoCausesIt, through the leader and through a follower (M8). The commands lack all else, so who

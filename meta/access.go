@@ -63,16 +63,23 @@ func (a Access) Policy(revision uint64) (*metav1.Policy, error) {
 // Judge answers nil if the identity's login still counts and rules allow all that is asked. Else it refuses as
 // KIND_UNAUTHENTICATED or KIND_DENIED, whether or not the repository exists.
 func (a Access) Judge(id policy.Identity, asked ...policy.Access) error {
+	_, err := a.Grant(id, asked...)
+	return err
+}
+
+// Grant is Judge, and names the rule that allows the last of what is asked.
+func (a Access) Grant(id policy.Identity, asked ...policy.Access) (rule string, err error) {
 	rights, err := a.Rights(id)
 	if err != nil {
-		return err
+		return "", err
 	}
 	for _, access := range asked {
-		if err := rights.Judge(access, ""); err != nil {
-			return refused(rights, err)
+		var ok bool
+		if rule, ok = rights.Grant(access, ""); !ok {
+			return "", refused(rights, rights.Judge(access, ""))
 		}
 	}
-	return nil
+	return rule, nil
 }
 
 // refused gives an error of package policy its kind. Who has not logged in is asked to.
@@ -85,10 +92,12 @@ func refused(rights policy.Rights, err error) error {
 		return invalid(metav1.Noun_NOUN_POLICY, "%v", err)
 	case denied.Protected:
 		return &Error{Kind: metav1.Kind_KIND_IMMUTABLE, Noun: metav1.Noun_NOUN_TAG, Message: err.Error(), Names: []string{denied.Rule, denied.Tag}}
-	case rights.Subject() == policy.Anonymous:
-		return Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_POLICY, "authentication required: %v", err)
 	}
-	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "%v", err)
+	refusal := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_POLICY, Message: err.Error(), Names: []string{denied.Rule, denied.Tag}}
+	if rights.Subject() == policy.Anonymous {
+		refusal.Kind, refusal.Message = metav1.Kind_KIND_UNAUTHENTICATED, "authentication required: "+refusal.Message
+	}
+	return refusal
 }
 
 // Repositories is View.Repositories for one caller: it reads only the ranges of names that their patterns begin with.

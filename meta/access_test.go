@@ -157,6 +157,9 @@ disable who=user:carla
 disable who=user:carla not
 rule name=ci gone
 robot name=ci gone forget=ci
+cursor name=hooks to=20
+trim before=10 limit=100
+keep-audit hours=720
 `)
 }
 

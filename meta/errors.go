@@ -13,7 +13,8 @@ type Error struct {
 	Kind    metav1.Kind
 	Noun    metav1.Noun
 	Message string
-	// Names are up to ten missing digests, or users of what is in use; for KIND_IMMUTABLE the protection and the tag.
+	// Names are up to ten missing digests, or users of what is in use. Where rules refuse, they are two, and may be empty:
+	// the protection or the rule that came nearest, and the tag.
 	Names []string
 	// Current is the digest that the tag has now; only for KIND_PRECONDITION.
 	Current string
@@ -43,6 +44,15 @@ func NounOf(err error) metav1.Noun {
 		return e.Noun
 	}
 	return metav1.Noun_NOUN_UNSPECIFIED
+}
+
+// RuleOf says whether rules of access made the refusal in err's chain, and names the protection or the rule that came nearest.
+func RuleOf(err error) (rule string, ok bool) {
+	var e *Error
+	if errors.As(err, &e) && len(e.Names) == 2 && (e.Kind == metav1.Kind_KIND_IMMUTABLE || e.Noun == metav1.Noun_NOUN_POLICY) {
+		return e.Names[0], true
+	}
+	return "", false
 }
 
 // Proto answers the refusal as it crosses the wire and stands in a Result.

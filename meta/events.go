@@ -1,6 +1,9 @@
 package meta
 
 import (
+	"cmp"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -13,8 +16,25 @@ func (t *change) event(e *metav1.Event) {
 	e.ClusterTime, e.WallTime = t.clock, t.wall
 	e.Actor, e.Method = t.env.GetActor().GetName(), t.env.GetActor().GetMethod()
 	e.ClientAddress, e.RequestId, e.NodeId = t.env.GetClientAddress(), t.env.GetRequestId(), t.env.GetNodeId()
+	if t.rights.Subject() != "" {
+		e.Credential, e.Rule = t.env.GetActor().GetSecret(), t.granting(e)
+	}
 	t.put(placeKey(t.key[:0], rangeEvent, t.index, t.events), e)
 	t.events++
+}
+
+// granting names the actor's rule that allows what an event says; none for what anybody may do to their own.
+func (t *change) granting(e *metav1.Event) string {
+	access := policy.Access{Repository: cmp.Or(e.GetRepository(), policy.Everything), Verb: policy.Administer}
+	switch e.GetAction() {
+	case metav1.Action_ACTION_PUSH_MANIFEST, metav1.Action_ACTION_PUT_TAG, metav1.Action_ACTION_PUSH_BLOB, metav1.Action_ACTION_MOUNT_BLOB,
+		metav1.Action_ACTION_CREATE_REPOSITORY:
+		access.Verb = policy.Push
+	case metav1.Action_ACTION_DELETE_MANIFEST, metav1.Action_ACTION_DELETE_TAG, metav1.Action_ACTION_DELETE_BLOB:
+		access.Verb = policy.Delete
+	}
+	rule, _ := t.rights.Grant(access, e.GetTag())
+	return rule
 }
 
 // trimEvents forgets the oldest events, a bounded number at a time.
@@ -32,6 +52,10 @@ func (t *change) trimEvents(c *metav1.TrimEvents) (*metav1.Result, error) {
 		}
 		return !more
 	})
+	if last := (&metav1.Event{}); len(keys) > 0 && t.system.GetVersion() >= versionOfAccess && t.read(keys[len(keys)-1], last) {
+		index, n := cutPlace(keys[len(keys)-1][1:])
+		t.put(oneRow(nil, rangeTrimmed), &metav1.Cursor{Index: index, N: n, WallTime: last.GetWallTime()})
+	}
 	for _, k := range keys {
 		t.del(k)
 	}
@@ -58,6 +82,11 @@ func bounded(field string, n int) error {
 type EventCursor struct {
 	Index uint64
 	N     uint32
+}
+
+// Compare orders places as the log does.
+func (c EventCursor) Compare(other EventCursor) int {
+	return cmp.Or(cmp.Compare(c.Index, other.Index), cmp.Compare(c.N, other.N))
 }
 
 // EventItem is an event with its place.

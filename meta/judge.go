@@ -73,6 +73,10 @@ func (t *txn) judge(c *metav1.Command) (*metav1.Result, error) {
 
 	case *metav1.Command_TrimEvents:
 		return t.trimEvents(k.TrimEvents)
+	case *metav1.Command_MoveCursor:
+		return t.moveCursor(k.MoveCursor)
+	case *metav1.Command_KeepAudit:
+		return t.keepAudit(k.KeepAudit)
 
 	case *metav1.Command_RaiseVersion:
 		return cluster{&t.change}.raiseVersion(k.RaiseVersion)

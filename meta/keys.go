@@ -55,6 +55,9 @@ import (
 //	0x32  disabled          name subject                      Disabled
 //	0x33  secret            name subject, name id             Secret
 //	0x34  tombstone         name repository, name tag         Tombstone
+//	0x35  cursor            name node or none, name follower  Cursor
+//	0x36  trimmed           -                                 Cursor
+//	0x37  audit retention   -                                 AuditRetention
 const (
 	rangeSystem       byte = 0x01
 	rangeClock        byte = 0x02
@@ -95,6 +98,10 @@ const (
 	rangeDisabled      byte = 0x32
 	rangeSecret        byte = 0x33
 	rangeTombstone     byte = 0x34
+
+	rangeCursor         byte = 0x35
+	rangeTrimmed        byte = 0x36
+	rangeAuditRetention byte = 0x37
 )
 
 // part is what a key is made of.
@@ -220,6 +227,7 @@ func rangeName(r byte) string {
 		rangeObject: "object", rangeChild: "child", rangeReferrer: "referrer", rangePulls: "pulls", rangeUpload: "upload", rangeEvent: "event",
 		rangeLock: "lock", rangeCollection: "collection", rangeCycle: "cycle", rangeBackup: "backup", rangeDeparted: "departed",
 		rangePolicyHistory: "policy history", rangePolicy: "policy", rangeDisabled: "disabled", rangeSecret: "secret", rangeTombstone: "tombstone",
+		rangeCursor: "cursor", rangeTrimmed: "trimmed", rangeAuditRetention: "audit retention",
 	}
 	if name := names[r]; name != "" {
 		return name

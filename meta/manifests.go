@@ -146,6 +146,11 @@ func (t *txn) writeManifest(c *metav1.PutManifest, m named, old *metav1.Manifest
 		if !sameFacts(old, row) {
 			t.dropLinks(repository, m.digest, old, true)
 		}
+		if old.GetMediaType() != row.GetMediaType() && t.system.GetVersion() >= versionOfAccess {
+			t.event(&metav1.Event{
+				Action: metav1.Action_ACTION_PUSH_MANIFEST, Repository: repository, Before: m.digest.Bytes(), After: m.digest.Bytes(), Subject: row.GetMediaType(),
+			})
+		}
 	}
 	t.put(inRepository(nil, rangeManifest, repository, m.digest), row)
 	t.drawLinks(repository, m, row, absent)

@@ -122,7 +122,7 @@ func (r *restorer) steps() []func() {
 				r.drop(gone)
 			}
 		},
-		r.departures, r.rights, r.begin,
+		r.departures, r.cursors, r.rights, r.begin,
 	}
 }
 
@@ -160,6 +160,15 @@ func (r *restorer) departures() {
 		if r.within(row.GetSince()) {
 			row.Since = r.clock
 			r.put(key, row)
+		}
+	})
+}
+
+// cursors of nodes go with them. Duties go on from theirs.
+func (r *restorer) cursors() {
+	r.each(rangeCursor, &metav1.Cursor{}, func(key []byte) {
+		if node, _ := cutName(key[1:]); node != "" {
+			r.del(key)
 		}
 	})
 }
@@ -204,7 +213,7 @@ func (r *restorer) abandoned(id, key string) *metav1.Condemned {
 	return c
 }
 
-// rights takes who may do what from the newest state: going back must not undo a revocation.
+// rights takes who may do what from the newest state: going back must not undo a revocation, nor shorten the audit trail.
 func (r *restorer) rights() {
 	if r.to.Newest == nil {
 		return
@@ -220,7 +229,7 @@ func (r *restorer) rights() {
 		r.fail(fmt.Errorf("the rights are of cluster %q, the state is of %s", id, r.system.GetClusterId()))
 		return
 	}
-	for _, taken := range []byte{rangePolicyHistory, rangePolicy, rangeDisabled, rangeSecret} {
+	for _, taken := range []byte{rangePolicyHistory, rangePolicy, rangeDisabled, rangeSecret, rangeAuditRetention} {
 		r.drop(taken)
 		newest.scan(oneRow(nil, taken), nil, func(k, value []byte) bool {
 			r.version = versionOfAccess // Apply judges from there on. Without rights the way back to a release before stays open.

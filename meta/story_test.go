@@ -508,6 +508,14 @@ var storyCommands = map[string]func(*metav1.Command, args){
 	"trim": func(c *metav1.Command, a args) {
 		c.Kind = &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Before: uint64(a.num("before")), Limit: int32(a.num("limit"))}}
 	},
+	"cursor": func(c *metav1.Command, a args) {
+		c.Kind = &metav1.Command_MoveCursor{MoveCursor: &metav1.MoveCursor{
+			Name: a.str("name"), NodeId: a.str("on"), Index: uint64(a.num("to")), Forget: a.flag("forget"),
+		}}
+	},
+	"keep-audit": func(c *metav1.Command, a args) {
+		c.Kind = &metav1.Command_KeepAudit{KeepAudit: &metav1.KeepAudit{Keep: a.num("hours") * hour}}
+	},
 	"nothing": func(*metav1.Command, args) {},
 
 	"request-cycle": func(c *metav1.Command, a args) {
@@ -761,6 +769,12 @@ var storyViews = map[string]func(*View, args) (string, error){
 				strings.ToLower(strings.TrimPrefix(e.GetAction().String(), "ACTION_")), e.GetRepository(), e.GetTag(),
 				Digest(e.GetBefore()), Digest(e.GetAfter()), e.GetSubject(), e.GetActor())
 		}), err
+	},
+	"followers?": func(v *View, _ args) (string, error) {
+		slowest, _ := v.Followers().Slowest()
+		trimmed, _, _ := v.Followers().Trimmed()
+		_, keep, err := v.Followers().AuditRetention()
+		return fmt.Sprintf("slowest=%d trimmed=%v audit=%dd", int64(slowest.Index), trimmed, keep/day), err
 	},
 	"pulls?": func(v *View, a args) (string, error) {
 		p, err := v.Pulls(a.str("repo"), a.dig("digest"))

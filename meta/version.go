@@ -14,7 +14,8 @@ import (
 //	3  cycles of garbage collection, backups; RaiseIncarnation.life counts; the departure of a subject is noted (untagged.go)
 //	4  what a manifest names and may be absent is needed where it is there: non-distributable layers (linking.go), the
 //	   subjects of tagged manifests (untagged.go)
-//	5  rules, secrets and protected tags (access.go); the tags of a deleted repository have their events
+//	5  rules, secrets and protected tags (access.go); the tags of a deleted repository and a manifest that gets
+//	   another media type have their events; events name credential and rule, and have followers (events_follow.go)
 const (
 	versionOfRaises = 2
 	versionOfGC     = 3
@@ -39,7 +40,7 @@ func NeededVersion(c *metav1.Command) uint32 {
 	case *metav1.Command_LinkManifests:
 		return versionOfLinks
 	case *metav1.Command_ApplyPolicy, *metav1.Command_IssueSecret, *metav1.Command_RevokeSecret, *metav1.Command_DisableSubject,
-		*metav1.Command_NotePassword, *metav1.Command_NoteUses:
+		*metav1.Command_NotePassword, *metav1.Command_NoteUses, *metav1.Command_MoveCursor, *metav1.Command_KeepAudit:
 		return versionOfAccess
 	}
 	return 1

@@ -20,7 +20,7 @@ func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 		"open_backup", "complete_backup", "retire_backup", "forget_backup"} {
 		later[name] = 3
 	}
-	for _, name := range []string{"apply_policy", "issue_secret", "revoke_secret", "disable_subject", "note_password", "note_uses"} {
+	for _, name := range []string{"apply_policy", "issue_secret", "revoke_secret", "disable_subject", "note_password", "note_uses", "move_cursor", "keep_audit"} {
 		later[name] = 5
 	}
 	fields := (&metav1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()

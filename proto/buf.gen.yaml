@@ -8,6 +8,7 @@ plugins:
   - local: protoc-gen-go-grpc
     out: proto
     types:
+      - pontoon.audit.v1
       - pontoon.checkup.v1
       - pontoon.cluster.v1
       - pontoon.raft.v1

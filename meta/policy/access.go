@@ -37,6 +37,8 @@ type Identity struct {
 	Scopes []Access
 	// Judged is the log index of the state by which the door allowed what was asked; 0: by none.
 	Judged uint64
+	// Rule is the one that allowed it there.
+	Rule string
 	// Warning is what the caller should be told with each answer: that their secret expires soon.
 	Warning string
 }

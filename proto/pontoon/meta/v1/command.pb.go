@@ -144,6 +144,8 @@ type Command struct {
 	//	*Command_DisableSubject
 	//	*Command_NotePassword
 	//	*Command_NoteUses
+	//	*Command_MoveCursor
+	//	*Command_KeepAudit
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -589,6 +591,24 @@ func (x *Command) GetNoteUses() *NoteUses {
 	return nil
 }
 
+func (x *Command) GetMoveCursor() *MoveCursor {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_MoveCursor); ok {
+			return x.MoveCursor
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetKeepAudit() *KeepAudit {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_KeepAudit); ok {
+			return x.KeepAudit
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -773,6 +793,14 @@ type Command_NoteUses struct {
 	NoteUses *NoteUses `protobuf:"bytes,105,opt,name=note_uses,json=noteUses,proto3,oneof"`
 }
 
+type Command_MoveCursor struct {
+	MoveCursor *MoveCursor `protobuf:"bytes,110,opt,name=move_cursor,json=moveCursor,proto3,oneof"`
+}
+
+type Command_KeepAudit struct {
+	KeepAudit *KeepAudit `protobuf:"bytes,111,opt,name=keep_audit,json=keepAudit,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_OpenTerm) isCommand_Kind() {}
@@ -860,6 +888,10 @@ func (*Command_DisableSubject) isCommand_Kind() {}
 func (*Command_NotePassword) isCommand_Kind() {}
 
 func (*Command_NoteUses) isCommand_Kind() {}
+
+func (*Command_MoveCursor) isCommand_Kind() {}
+
+func (*Command_KeepAudit) isCommand_Kind() {}
 
 // Envelope says who asks. Every command has one from the first log entry, for events name who did it.
 type Envelope struct {
@@ -4189,6 +4221,130 @@ func (x *OptionalBlobs) GetBlobs() [][]byte {
 	return nil
 }
 
+// MoveCursor says how far a follower of events has come. A cursor never moves back.
+type MoveCursor struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// For a follower on each node: its cursor goes with the node. Empty for a duty.
+	NodeId string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Index  uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	N      uint32 `protobuf:"varint,4,opt,name=n,proto3" json:"n,omitempty"`
+	// The follower has ended for good: trimming waits for it no longer.
+	Forget        bool `protobuf:"varint,5,opt,name=forget,proto3" json:"forget,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveCursor) Reset() {
+	*x = MoveCursor{}
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveCursor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveCursor) ProtoMessage() {}
+
+func (x *MoveCursor) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveCursor.ProtoReflect.Descriptor instead.
+func (*MoveCursor) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *MoveCursor) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MoveCursor) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *MoveCursor) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *MoveCursor) GetN() uint32 {
+	if x != nil {
+		return x.N
+	}
+	return 0
+}
+
+func (x *MoveCursor) GetForget() bool {
+	if x != nil {
+		return x.Forget
+	}
+	return false
+}
+
+// KeepAudit says for how long the audit trail is kept.
+type KeepAudit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keep          int64                  `protobuf:"varint,1,opt,name=keep,proto3" json:"keep,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepAudit) Reset() {
+	*x = KeepAudit{}
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepAudit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepAudit) ProtoMessage() {}
+
+func (x *KeepAudit) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepAudit.ProtoReflect.Descriptor instead.
+func (*KeepAudit) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *KeepAudit) GetKeep() int64 {
+	if x != nil {
+		return x.Keep
+	}
+	return 0
+}
+
 var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
@@ -4198,7 +4354,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xed\x17\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xea\x18\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -4257,7 +4413,11 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\rrevoke_secret\x18f \x01(\v2\x1d.pontoon.meta.v1.RevokeSecretH\x00R\frevokeSecret\x12J\n" +
 	"\x0fdisable_subject\x18g \x01(\v2\x1f.pontoon.meta.v1.DisableSubjectH\x00R\x0edisableSubject\x12D\n" +
 	"\rnote_password\x18h \x01(\v2\x1d.pontoon.meta.v1.NotePasswordH\x00R\fnotePassword\x128\n" +
-	"\tnote_uses\x18i \x01(\v2\x19.pontoon.meta.v1.NoteUsesH\x00R\bnoteUsesB\x06\n" +
+	"\tnote_uses\x18i \x01(\v2\x19.pontoon.meta.v1.NoteUsesH\x00R\bnoteUses\x12>\n" +
+	"\vmove_cursor\x18n \x01(\v2\x1b.pontoon.meta.v1.MoveCursorH\x00R\n" +
+	"moveCursor\x12;\n" +
+	"\n" +
+	"keep_audit\x18o \x01(\v2\x1a.pontoon.meta.v1.KeepAuditH\x00R\tkeepAuditB\x06\n" +
 	"\x04kind\"\xc8\x01\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
@@ -4526,7 +4686,16 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x1a\n" +
 	"\bmanifest\x18\x02 \x01(\fR\bmanifest\x12\x14\n" +
-	"\x05blobs\x18\x03 \x03(\fR\x05blobsBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\x05blobs\x18\x03 \x03(\fR\x05blobs\"u\n" +
+	"\n" +
+	"MoveCursor\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\f\n" +
+	"\x01n\x18\x04 \x01(\rR\x01n\x12\x16\n" +
+	"\x06forget\x18\x05 \x01(\bR\x06forget\"\x1f\n" +
+	"\tKeepAudit\x12\x12\n" +
+	"\x04keep\x18\x01 \x01(\x03R\x04keepBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_command_proto_rawDescOnce sync.Once
@@ -4540,7 +4709,7 @@ func file_pontoon_meta_v1_command_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_command_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_pontoon_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*Entry)(nil),            // 0: pontoon.meta.v1.Entry
 	(*Command)(nil),          // 1: pontoon.meta.v1.Command
@@ -4594,23 +4763,25 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*ForgetBackup)(nil),     // 49: pontoon.meta.v1.ForgetBackup
 	(*LinkManifests)(nil),    // 50: pontoon.meta.v1.LinkManifests
 	(*OptionalBlobs)(nil),    // 51: pontoon.meta.v1.OptionalBlobs
-	(*ApplyPolicy)(nil),      // 52: pontoon.meta.v1.ApplyPolicy
-	(*IssueSecret)(nil),      // 53: pontoon.meta.v1.IssueSecret
-	(*RevokeSecret)(nil),     // 54: pontoon.meta.v1.RevokeSecret
-	(*DisableSubject)(nil),   // 55: pontoon.meta.v1.DisableSubject
-	(*NotePassword)(nil),     // 56: pontoon.meta.v1.NotePassword
-	(*NoteUses)(nil),         // 57: pontoon.meta.v1.NoteUses
-	(*Refusal)(nil),          // 58: pontoon.meta.v1.Refusal
-	(*Settings)(nil),         // 59: pontoon.meta.v1.Settings
-	(*Node)(nil),             // 60: pontoon.meta.v1.Node
-	(*Part)(nil),             // 61: pontoon.meta.v1.Part
-	(*Piece)(nil),            // 62: pontoon.meta.v1.Piece
-	(*Annotation)(nil),       // 63: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),        // 64: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),          // 65: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),       // 66: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),        // 67: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),        // 68: pontoon.meta.v1.CycleOutcome
+	(*MoveCursor)(nil),       // 52: pontoon.meta.v1.MoveCursor
+	(*KeepAudit)(nil),        // 53: pontoon.meta.v1.KeepAudit
+	(*ApplyPolicy)(nil),      // 54: pontoon.meta.v1.ApplyPolicy
+	(*IssueSecret)(nil),      // 55: pontoon.meta.v1.IssueSecret
+	(*RevokeSecret)(nil),     // 56: pontoon.meta.v1.RevokeSecret
+	(*DisableSubject)(nil),   // 57: pontoon.meta.v1.DisableSubject
+	(*NotePassword)(nil),     // 58: pontoon.meta.v1.NotePassword
+	(*NoteUses)(nil),         // 59: pontoon.meta.v1.NoteUses
+	(*Refusal)(nil),          // 60: pontoon.meta.v1.Refusal
+	(*Settings)(nil),         // 61: pontoon.meta.v1.Settings
+	(*Node)(nil),             // 62: pontoon.meta.v1.Node
+	(*Part)(nil),             // 63: pontoon.meta.v1.Part
+	(*Piece)(nil),            // 64: pontoon.meta.v1.Piece
+	(*Annotation)(nil),       // 65: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),        // 66: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),          // 67: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),       // 68: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),        // 69: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),        // 70: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,  // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -4653,40 +4824,42 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	48, // 37: pontoon.meta.v1.Command.retire_backup:type_name -> pontoon.meta.v1.RetireBackup
 	49, // 38: pontoon.meta.v1.Command.forget_backup:type_name -> pontoon.meta.v1.ForgetBackup
 	50, // 39: pontoon.meta.v1.Command.link_manifests:type_name -> pontoon.meta.v1.LinkManifests
-	52, // 40: pontoon.meta.v1.Command.apply_policy:type_name -> pontoon.meta.v1.ApplyPolicy
-	53, // 41: pontoon.meta.v1.Command.issue_secret:type_name -> pontoon.meta.v1.IssueSecret
-	54, // 42: pontoon.meta.v1.Command.revoke_secret:type_name -> pontoon.meta.v1.RevokeSecret
-	55, // 43: pontoon.meta.v1.Command.disable_subject:type_name -> pontoon.meta.v1.DisableSubject
-	56, // 44: pontoon.meta.v1.Command.note_password:type_name -> pontoon.meta.v1.NotePassword
-	57, // 45: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
-	3,  // 46: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	4,  // 47: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	58, // 48: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	6,  // 49: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	7,  // 50: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	8,  // 51: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	9,  // 52: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	10, // 53: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	59, // 54: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	60, // 55: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	61, // 56: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	62, // 57: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	21, // 58: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	63, // 59: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	29, // 60: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	29, // 61: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	34, // 62: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	64, // 63: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	65, // 64: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	66, // 65: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	67, // 66: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	68, // 67: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	51, // 68: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	69, // [69:69] is the sub-list for method output_type
-	69, // [69:69] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	54, // 40: pontoon.meta.v1.Command.apply_policy:type_name -> pontoon.meta.v1.ApplyPolicy
+	55, // 41: pontoon.meta.v1.Command.issue_secret:type_name -> pontoon.meta.v1.IssueSecret
+	56, // 42: pontoon.meta.v1.Command.revoke_secret:type_name -> pontoon.meta.v1.RevokeSecret
+	57, // 43: pontoon.meta.v1.Command.disable_subject:type_name -> pontoon.meta.v1.DisableSubject
+	58, // 44: pontoon.meta.v1.Command.note_password:type_name -> pontoon.meta.v1.NotePassword
+	59, // 45: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
+	52, // 46: pontoon.meta.v1.Command.move_cursor:type_name -> pontoon.meta.v1.MoveCursor
+	53, // 47: pontoon.meta.v1.Command.keep_audit:type_name -> pontoon.meta.v1.KeepAudit
+	3,  // 48: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	4,  // 49: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	60, // 50: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	6,  // 51: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	7,  // 52: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	8,  // 53: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	9,  // 54: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	10, // 55: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	61, // 56: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	62, // 57: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	63, // 58: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	64, // 59: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	21, // 60: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	65, // 61: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	29, // 62: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	29, // 63: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	34, // 64: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	66, // 65: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	67, // 66: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	68, // 67: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	69, // 68: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	70, // 69: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	51, // 70: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	71, // [71:71] is the sub-list for method output_type
+	71, // [71:71] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -4742,6 +4915,8 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_DisableSubject)(nil),
 		(*Command_NotePassword)(nil),
 		(*Command_NoteUses)(nil),
+		(*Command_MoveCursor)(nil),
+		(*Command_KeepAudit)(nil),
 	}
 	file_pontoon_meta_v1_command_proto_msgTypes[5].OneofWrappers = []any{
 		(*Result_Upload)(nil),
@@ -4756,7 +4931,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_command_proto_rawDesc), len(file_pontoon_meta_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   52,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

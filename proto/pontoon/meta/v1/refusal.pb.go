@@ -230,7 +230,7 @@ type Refusal struct {
 	Noun  Noun                   `protobuf:"varint,2,opt,name=noun,proto3,enum=pontoon.meta.v1.Noun" json:"noun,omitempty"`
 	// One sentence for a person: the field, the bound, what was expected and what came.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
-	// Up to ten names: missing digests, users of what is in use; a protection and its tag.
+	// Up to ten names: missing digests, users of what is in use; a rule or protection and its tag.
 	Names []string `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`
 	// KIND_PRECONDITION: the digest that the tag has now, empty if there is no such tag.
 	Current       string `protobuf:"bytes,5,opt,name=current,proto3" json:"current,omitempty"`

@@ -151,6 +151,7 @@ const (
 	Action_ACTION_REVOKE_SECRET     Action = 26
 	Action_ACTION_DISABLE_SUBJECT   Action = 27
 	Action_ACTION_ENABLE_SUBJECT    Action = 28
+	Action_ACTION_KEEP_AUDIT        Action = 29
 )
 
 // Enum value maps for Action.
@@ -185,6 +186,7 @@ var (
 		26: "ACTION_REVOKE_SECRET",
 		27: "ACTION_DISABLE_SUBJECT",
 		28: "ACTION_ENABLE_SUBJECT",
+		29: "ACTION_KEEP_AUDIT",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":       0,
@@ -216,6 +218,7 @@ var (
 		"ACTION_REVOKE_SECRET":     26,
 		"ACTION_DISABLE_SUBJECT":   27,
 		"ACTION_ENABLE_SUBJECT":    28,
+		"ACTION_KEEP_AUDIT":        29,
 	}
 )
 
@@ -2224,7 +2227,10 @@ type Event struct {
 	// A lock, a node, a mount's source, a user or robot, a revision of the policy.
 	Subject string `protobuf:"bytes,13,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The id of the secret that was issued or revoked.
-	Secret        string `protobuf:"bytes,14,opt,name=secret,proto3" json:"secret,omitempty"`
+	Secret string `protobuf:"bytes,14,opt,name=secret,proto3" json:"secret,omitempty"`
+	// From version 5 on: the id of the secret that the actor logged in with, and the rule that allowed the act.
+	Credential    string `protobuf:"bytes,15,opt,name=credential,proto3" json:"credential,omitempty"`
+	Rule          string `protobuf:"bytes,16,opt,name=rule,proto3" json:"rule,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2357,6 +2363,144 @@ func (x *Event) GetSecret() string {
 	return ""
 }
 
+func (x *Event) GetCredential() string {
+	if x != nil {
+		return x.Credential
+	}
+	return ""
+}
+
+func (x *Event) GetRule() string {
+	if x != nil {
+		return x.Rule
+	}
+	return ""
+}
+
+// Cursor is the place of an event: the last that a follower has dealt with, or the last that was trimmed.
+type Cursor struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	N     uint32                 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
+	// Of the trimmed event.
+	WallTime      int64 `protobuf:"varint,3,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Cursor) Reset() {
+	*x = Cursor{}
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Cursor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Cursor) ProtoMessage() {}
+
+func (x *Cursor) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
+func (*Cursor) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Cursor) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Cursor) GetN() uint32 {
+	if x != nil {
+		return x.N
+	}
+	return 0
+}
+
+func (x *Cursor) GetWallTime() int64 {
+	if x != nil {
+		return x.WallTime
+	}
+	return 0
+}
+
+// AuditRetention is for how long the audit trail is kept.
+type AuditRetention struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Keep  int64                  `protobuf:"varint,1,opt,name=keep,proto3" json:"keep,omitempty"`
+	// What was in force when keep was set. Where it is longer, it stays so for a week.
+	Former        int64  `protobuf:"varint,2,opt,name=former,proto3" json:"former,omitempty"`
+	Set           *Stamp `protobuf:"bytes,3,opt,name=set,proto3" json:"set,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditRetention) Reset() {
+	*x = AuditRetention{}
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditRetention) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditRetention) ProtoMessage() {}
+
+func (x *AuditRetention) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditRetention.ProtoReflect.Descriptor instead.
+func (*AuditRetention) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *AuditRetention) GetKeep() int64 {
+	if x != nil {
+		return x.Keep
+	}
+	return 0
+}
+
+func (x *AuditRetention) GetFormer() int64 {
+	if x != nil {
+		return x.Former
+	}
+	return 0
+}
+
+func (x *AuditRetention) GetSet() *Stamp {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
 // Node is an entry of the address book.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2379,7 +2523,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +2535,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +2548,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Node) GetId() string {
@@ -2483,7 +2627,7 @@ type OriginRow struct {
 
 func (x *OriginRow) Reset() {
 	*x = OriginRow{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2639,7 @@ func (x *OriginRow) String() string {
 func (*OriginRow) ProtoMessage() {}
 
 func (x *OriginRow) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2652,7 @@ func (x *OriginRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OriginRow.ProtoReflect.Descriptor instead.
 func (*OriginRow) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OriginRow) GetBootId() string {
@@ -2549,7 +2693,7 @@ type Pulls struct {
 
 func (x *Pulls) Reset() {
 	*x = Pulls{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2561,7 +2705,7 @@ func (x *Pulls) String() string {
 func (*Pulls) ProtoMessage() {}
 
 func (x *Pulls) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2574,7 +2718,7 @@ func (x *Pulls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pulls.ProtoReflect.Descriptor instead.
 func (*Pulls) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Pulls) GetCount() int64 {
@@ -2602,7 +2746,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2758,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2771,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -2658,7 +2802,7 @@ type Witness struct {
 
 func (x *Witness) Reset() {
 	*x = Witness{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +2814,7 @@ func (x *Witness) String() string {
 func (*Witness) ProtoMessage() {}
 
 func (x *Witness) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +2827,7 @@ func (x *Witness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Witness.ProtoReflect.Descriptor instead.
 func (*Witness) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Witness) GetIndex() uint64 {
@@ -2725,7 +2869,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2737,7 +2881,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2750,7 +2894,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Chain) GetIndex() uint64 {
@@ -2780,7 +2924,7 @@ type Defect struct {
 
 func (x *Defect) Reset() {
 	*x = Defect{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2792,7 +2936,7 @@ func (x *Defect) String() string {
 func (*Defect) ProtoMessage() {}
 
 func (x *Defect) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2805,7 +2949,7 @@ func (x *Defect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Defect.ProtoReflect.Descriptor instead.
 func (*Defect) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Defect) GetIndex() uint64 {
@@ -2856,7 +3000,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2868,7 +3012,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2881,7 +3025,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Collection) GetRequested() *CycleRequest {
@@ -2935,7 +3079,7 @@ type Linking struct {
 
 func (x *Linking) Reset() {
 	*x = Linking{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2947,7 +3091,7 @@ func (x *Linking) String() string {
 func (*Linking) ProtoMessage() {}
 
 func (x *Linking) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2960,7 +3104,7 @@ func (x *Linking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Linking.ProtoReflect.Descriptor instead.
 func (*Linking) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Linking) GetAfter() []byte {
@@ -3003,7 +3147,7 @@ type CycleRequest struct {
 
 func (x *CycleRequest) Reset() {
 	*x = CycleRequest{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3015,7 +3159,7 @@ func (x *CycleRequest) String() string {
 func (*CycleRequest) ProtoMessage() {}
 
 func (x *CycleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3028,7 +3172,7 @@ func (x *CycleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleRequest.ProtoReflect.Descriptor instead.
 func (*CycleRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CycleRequest) GetFirst() *Stamp {
@@ -3077,7 +3221,7 @@ type Cycle struct {
 
 func (x *Cycle) Reset() {
 	*x = Cycle{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3089,7 +3233,7 @@ func (x *Cycle) String() string {
 func (*Cycle) ProtoMessage() {}
 
 func (x *Cycle) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3102,7 +3246,7 @@ func (x *Cycle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cycle.ProtoReflect.Descriptor instead.
 func (*Cycle) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Cycle) GetBegun() *Stamp {
@@ -3217,7 +3361,7 @@ type CycleCount struct {
 
 func (x *CycleCount) Reset() {
 	*x = CycleCount{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3229,7 +3373,7 @@ func (x *CycleCount) String() string {
 func (*CycleCount) ProtoMessage() {}
 
 func (x *CycleCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3242,7 +3386,7 @@ func (x *CycleCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleCount.ProtoReflect.Descriptor instead.
 func (*CycleCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CycleCount) GetMarked() int64 {
@@ -3332,7 +3476,7 @@ type CycleKept struct {
 
 func (x *CycleKept) Reset() {
 	*x = CycleKept{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3344,7 +3488,7 @@ func (x *CycleKept) String() string {
 func (*CycleKept) ProtoMessage() {}
 
 func (x *CycleKept) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3357,7 +3501,7 @@ func (x *CycleKept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleKept.ProtoReflect.Descriptor instead.
 func (*CycleKept) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CycleKept) GetKeys() int64 {
@@ -3427,7 +3571,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3439,7 +3583,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3452,7 +3596,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Backup) GetState() BackupState {
@@ -3557,7 +3701,7 @@ type Departed struct {
 
 func (x *Departed) Reset() {
 	*x = Departed{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +3713,7 @@ func (x *Departed) String() string {
 func (*Departed) ProtoMessage() {}
 
 func (x *Departed) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +3726,7 @@ func (x *Departed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Departed.ProtoReflect.Descriptor instead.
 func (*Departed) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Departed) GetSince() int64 {
@@ -3743,7 +3887,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x18\n" +
 	"\aexpires\x18\x03 \x01(\x03R\aexpires\x12\x10\n" +
 	"\x03ttl\x18\x04 \x01(\x03R\x03ttl\x122\n" +
-	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\x97\x03\n" +
+	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\xcb\x03\n" +
 	"\x05Event\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.pontoon.meta.v1.ActionR\x06action\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
@@ -3762,7 +3906,19 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x06before\x18\v \x01(\fR\x06before\x12\x14\n" +
 	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
 	"\asubject\x18\r \x01(\tR\asubject\x12\x16\n" +
-	"\x06secret\x18\x0e \x01(\tR\x06secret\"\x8b\x02\n" +
+	"\x06secret\x18\x0e \x01(\tR\x06secret\x12\x1e\n" +
+	"\n" +
+	"credential\x18\x0f \x01(\tR\n" +
+	"credential\x12\x12\n" +
+	"\x04rule\x18\x10 \x01(\tR\x04rule\"I\n" +
+	"\x06Cursor\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\f\n" +
+	"\x01n\x18\x02 \x01(\rR\x01n\x12\x1b\n" +
+	"\twall_time\x18\x03 \x01(\x03R\bwallTime\"f\n" +
+	"\x0eAuditRetention\x12\x12\n" +
+	"\x04keep\x18\x01 \x01(\x03R\x04keep\x12\x16\n" +
+	"\x06former\x18\x02 \x01(\x03R\x06former\x12(\n" +
+	"\x03set\x18\x03 \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\"\x8b\x02\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -3878,7 +4034,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xe3\x05\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xfa\x05\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -3909,7 +4065,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x13ACTION_ISSUE_SECRET\x10\x19\x12\x18\n" +
 	"\x14ACTION_REVOKE_SECRET\x10\x1a\x12\x1a\n" +
 	"\x16ACTION_DISABLE_SUBJECT\x10\x1b\x12\x19\n" +
-	"\x15ACTION_ENABLE_SUBJECT\x10\x1c*d\n" +
+	"\x15ACTION_ENABLE_SUBJECT\x10\x1c\x12\x15\n" +
+	"\x11ACTION_KEEP_AUDIT\x10\x1d*d\n" +
 	"\fCycleTrigger\x12\x1d\n" +
 	"\x19CYCLE_TRIGGER_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CYCLE_TRIGGER_SCHEDULE\x10\x01\x12\x19\n" +
@@ -3944,54 +4101,56 @@ func file_pontoon_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_pontoon_meta_v1_state_proto_goTypes = []any{
-	(RepositoryKind)(0),  // 0: pontoon.meta.v1.RepositoryKind
-	(UploadOutcome)(0),   // 1: pontoon.meta.v1.UploadOutcome
-	(Action)(0),          // 2: pontoon.meta.v1.Action
-	(CycleTrigger)(0),    // 3: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),      // 4: pontoon.meta.v1.CyclePhase
-	(CycleOutcome)(0),    // 5: pontoon.meta.v1.CycleOutcome
-	(BackupState)(0),     // 6: pontoon.meta.v1.BackupState
-	(*Stamp)(nil),        // 7: pontoon.meta.v1.Stamp
-	(*System)(nil),       // 8: pontoon.meta.v1.System
-	(*Restored)(nil),     // 9: pontoon.meta.v1.Restored
-	(*Settings)(nil),     // 10: pontoon.meta.v1.Settings
-	(*Clock)(nil),        // 11: pontoon.meta.v1.Clock
-	(*Repository)(nil),   // 12: pontoon.meta.v1.Repository
-	(*Usage)(nil),        // 13: pontoon.meta.v1.Usage
-	(*Annotation)(nil),   // 14: pontoon.meta.v1.Annotation
-	(*ManifestBody)(nil), // 15: pontoon.meta.v1.ManifestBody
-	(*Manifest)(nil),     // 16: pontoon.meta.v1.Manifest
-	(*Tag)(nil),          // 17: pontoon.meta.v1.Tag
-	(*Blob)(nil),         // 18: pontoon.meta.v1.Blob
-	(*Grace)(nil),        // 19: pontoon.meta.v1.Grace
-	(*Object)(nil),       // 20: pontoon.meta.v1.Object
-	(*Uploading)(nil),    // 21: pontoon.meta.v1.Uploading
-	(*Live)(nil),         // 22: pontoon.meta.v1.Live
-	(*Condemned)(nil),    // 23: pontoon.meta.v1.Condemned
-	(*Referrer)(nil),     // 24: pontoon.meta.v1.Referrer
-	(*Part)(nil),         // 25: pontoon.meta.v1.Part
-	(*Piece)(nil),        // 26: pontoon.meta.v1.Piece
-	(*Upload)(nil),       // 27: pontoon.meta.v1.Upload
-	(*Lock)(nil),         // 28: pontoon.meta.v1.Lock
-	(*Event)(nil),        // 29: pontoon.meta.v1.Event
-	(*Node)(nil),         // 30: pontoon.meta.v1.Node
-	(*OriginRow)(nil),    // 31: pontoon.meta.v1.OriginRow
-	(*Pulls)(nil),        // 32: pontoon.meta.v1.Pulls
-	(*Applied)(nil),      // 33: pontoon.meta.v1.Applied
-	(*Witness)(nil),      // 34: pontoon.meta.v1.Witness
-	(*Chain)(nil),        // 35: pontoon.meta.v1.Chain
-	(*Defect)(nil),       // 36: pontoon.meta.v1.Defect
-	(*Collection)(nil),   // 37: pontoon.meta.v1.Collection
-	(*Linking)(nil),      // 38: pontoon.meta.v1.Linking
-	(*CycleRequest)(nil), // 39: pontoon.meta.v1.CycleRequest
-	(*Cycle)(nil),        // 40: pontoon.meta.v1.Cycle
-	(*CycleCount)(nil),   // 41: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),    // 42: pontoon.meta.v1.CycleKept
-	(*Backup)(nil),       // 43: pontoon.meta.v1.Backup
-	(*Departed)(nil),     // 44: pontoon.meta.v1.Departed
-	(Kind)(0),            // 45: pontoon.meta.v1.Kind
+	(RepositoryKind)(0),    // 0: pontoon.meta.v1.RepositoryKind
+	(UploadOutcome)(0),     // 1: pontoon.meta.v1.UploadOutcome
+	(Action)(0),            // 2: pontoon.meta.v1.Action
+	(CycleTrigger)(0),      // 3: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),        // 4: pontoon.meta.v1.CyclePhase
+	(CycleOutcome)(0),      // 5: pontoon.meta.v1.CycleOutcome
+	(BackupState)(0),       // 6: pontoon.meta.v1.BackupState
+	(*Stamp)(nil),          // 7: pontoon.meta.v1.Stamp
+	(*System)(nil),         // 8: pontoon.meta.v1.System
+	(*Restored)(nil),       // 9: pontoon.meta.v1.Restored
+	(*Settings)(nil),       // 10: pontoon.meta.v1.Settings
+	(*Clock)(nil),          // 11: pontoon.meta.v1.Clock
+	(*Repository)(nil),     // 12: pontoon.meta.v1.Repository
+	(*Usage)(nil),          // 13: pontoon.meta.v1.Usage
+	(*Annotation)(nil),     // 14: pontoon.meta.v1.Annotation
+	(*ManifestBody)(nil),   // 15: pontoon.meta.v1.ManifestBody
+	(*Manifest)(nil),       // 16: pontoon.meta.v1.Manifest
+	(*Tag)(nil),            // 17: pontoon.meta.v1.Tag
+	(*Blob)(nil),           // 18: pontoon.meta.v1.Blob
+	(*Grace)(nil),          // 19: pontoon.meta.v1.Grace
+	(*Object)(nil),         // 20: pontoon.meta.v1.Object
+	(*Uploading)(nil),      // 21: pontoon.meta.v1.Uploading
+	(*Live)(nil),           // 22: pontoon.meta.v1.Live
+	(*Condemned)(nil),      // 23: pontoon.meta.v1.Condemned
+	(*Referrer)(nil),       // 24: pontoon.meta.v1.Referrer
+	(*Part)(nil),           // 25: pontoon.meta.v1.Part
+	(*Piece)(nil),          // 26: pontoon.meta.v1.Piece
+	(*Upload)(nil),         // 27: pontoon.meta.v1.Upload
+	(*Lock)(nil),           // 28: pontoon.meta.v1.Lock
+	(*Event)(nil),          // 29: pontoon.meta.v1.Event
+	(*Cursor)(nil),         // 30: pontoon.meta.v1.Cursor
+	(*AuditRetention)(nil), // 31: pontoon.meta.v1.AuditRetention
+	(*Node)(nil),           // 32: pontoon.meta.v1.Node
+	(*OriginRow)(nil),      // 33: pontoon.meta.v1.OriginRow
+	(*Pulls)(nil),          // 34: pontoon.meta.v1.Pulls
+	(*Applied)(nil),        // 35: pontoon.meta.v1.Applied
+	(*Witness)(nil),        // 36: pontoon.meta.v1.Witness
+	(*Chain)(nil),          // 37: pontoon.meta.v1.Chain
+	(*Defect)(nil),         // 38: pontoon.meta.v1.Defect
+	(*Collection)(nil),     // 39: pontoon.meta.v1.Collection
+	(*Linking)(nil),        // 40: pontoon.meta.v1.Linking
+	(*CycleRequest)(nil),   // 41: pontoon.meta.v1.CycleRequest
+	(*Cycle)(nil),          // 42: pontoon.meta.v1.Cycle
+	(*CycleCount)(nil),     // 43: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),      // 44: pontoon.meta.v1.CycleKept
+	(*Backup)(nil),         // 45: pontoon.meta.v1.Backup
+	(*Departed)(nil),       // 46: pontoon.meta.v1.Departed
+	(Kind)(0),              // 47: pontoon.meta.v1.Kind
 }
 var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	10, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
@@ -4012,30 +4171,31 @@ var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 15: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
 	7,  // 16: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
 	2,  // 17: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
-	45, // 18: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	39, // 19: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	40, // 20: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	38, // 21: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	7,  // 22: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	7,  // 23: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	7,  // 24: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	7,  // 25: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	3,  // 26: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	4,  // 27: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	41, // 28: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	42, // 29: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	5,  // 30: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	7,  // 31: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	39, // 32: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	6,  // 33: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	7,  // 34: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	7,  // 35: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	7,  // 36: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	7,  // 18: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	47, // 19: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	41, // 20: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	42, // 21: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	40, // 22: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	7,  // 23: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	7,  // 24: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	7,  // 25: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	7,  // 26: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	3,  // 27: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	4,  // 28: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	43, // 29: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	44, // 30: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	5,  // 31: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	7,  // 32: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	41, // 33: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	6,  // 34: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	7,  // 35: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	7,  // 36: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	7,  // 37: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }
@@ -4055,7 +4215,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_state_proto_rawDesc), len(file_pontoon_meta_v1_state_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   38,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
