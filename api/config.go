@@ -15,6 +15,8 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/pontoon-registry/pontoon/api/oci"
+
+	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
 // Config says how a Server listens and what it serves. The zero value of a
@@ -49,6 +51,8 @@ type Config struct {
 	Log *slog.Logger
 	// AccessLogOff silences the line for each request (log.accesslog.disabled).
 	AccessLogOff bool
+	// Audit takes the records of pulls, logins and refusals. May be nil; must not block.
+	Audit func(*auditv1.Record)
 	// SlowRequest is the time a request may spend in the node, waiting for the client not counted, before
 	// it is logged with its phases. Default 2 s; negative: never.
 	SlowRequest time.Duration

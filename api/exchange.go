@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 // exchange is what the server keeps of one request and its answer. It is reached through the
@@ -15,6 +17,9 @@ type exchange struct {
 	route  route
 	timing timing
 	user   atomic.Pointer[string]
+	// caller and refusal are for the audit trail.
+	caller  atomic.Pointer[caller]
+	refusal atomic.Pointer[meta.Error]
 	// waited is how long the node waited for the client, in nanoseconds: body reads and answer writes.
 	waited atomic.Int64
 }

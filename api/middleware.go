@@ -48,6 +48,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		total := time.Since(x.begin)
 		done(res.code(), total, res.read(), res.written)
 		s.logRequest(r, res, total)
+		s.audit(r, res)
 		if res.cut {
 			panic(http.ErrAbortHandler) // net/http cuts the connection without a word
 		}

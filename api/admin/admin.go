@@ -28,7 +28,7 @@ type Trust interface {
 	Trust(ctx context.Context) (*adminv1.GetTrustResponse, error)
 }
 
-// Config is what the services stand on. All fields are required, but for Closed, Doctor, Holds, Users, NoRules and NoDelete.
+// Config is what the services stand on. All fields are required, but for Audit, Closed, Doctor, Holds, Users, NoRules and NoDelete.
 type Config struct {
 	// Closed says why a node is not open, which then needs no field but Members: the node tells how it and its members are,
 	// and refuses every other call with this. Nil: the node is open.
@@ -41,6 +41,8 @@ type Config struct {
 	Backups    Backups
 	// Doctor is nil where the node examines nothing: the call is answered as unimplemented.
 	Doctor Doctor
+	// Audit is nil where the node keeps no audit trail: nothing is recorded, and its calls are answered as unimplemented.
+	Audit Audit
 	// Holds fills in what keeps bytes that no tag needs. Nil: nobody is told.
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
 	// Users answers the names in this node's htpasswd file, sorted. Nil: the node asks for no login.
@@ -93,7 +95,7 @@ func New(c Config) (http.Handler, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	door, rules := admission{c.Closed, c.Ledger}, newAccess(c)
+	door, rules := admission{c.Closed, c.Ledger, c.Audit}, newAccess(c)
 	opts := []connect.HandlerOption{
 		connect.WithInterceptors(door),
 		connect.WithReadMaxBytes(requestBound),
@@ -101,7 +103,12 @@ func New(c Config) (http.Handler, error) {
 	if c.Doctor == nil {
 		c.Doctor = adminv1connect.UnimplementedDoctorServiceHandler{}
 	}
+	var trail adminv1connect.AuditServiceHandler = adminv1connect.UnimplementedAuditServiceHandler{}
+	if c.Audit != nil {
+		trail = audit{c.Ledger, c.Audit}
+	}
 	mux := http.NewServeMux()
+	mux.Handle(adminv1connect.NewAuditServiceHandler(trail, opts...))
 	mux.Handle(adminv1connect.NewDoctorServiceHandler(c.Doctor, opts...))
 	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{c.Ledger, c.NoDelete}, opts...))

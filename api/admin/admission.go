@@ -12,11 +12,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// admission wraps every call: identity and right first, a deadline around it, a kind's code on its error.
+// admission wraps every call: identity and right first, a deadline around it, a kind's code on its error, a record at its end.
 type admission struct {
 	// closed is Config's.
 	closed func() error
 	ledger meta.Ledger
+	audit  Audit
 }
 
 // refusal says why the caller may not make a call, or why a node that is not open does not take it; nil: it goes on.
@@ -39,6 +40,7 @@ func (a admission) beforeBody(procedure string, next http.Handler) (string, http
 			return look(ctx, a.ledger, "", func(sight) error { return nil })
 		})
 		if err != nil {
+			a.record(r.Context(), procedure, nil, err)
 			_ = refusals.Write(w, r, err) // fails only for a caller who is gone
 			return
 		}
@@ -54,6 +56,7 @@ func (a admission) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			res, err = next(ctx, req)
 			return err
 		})
+		a.record(ctx, req.Spec().Procedure, req.Any(), err)
 		if err != nil {
 			return nil, err
 		}
@@ -64,9 +67,12 @@ func (a admission) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 // WrapStreamingHandler implements connect.Interceptor.
 func (a admission) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
-		return a.admit(ctx, conn.Spec().Procedure, streamTime, func(ctx context.Context) error {
-			return next(ctx, conn)
+		stream := &heard{StreamingHandlerConn: conn}
+		err := a.admit(ctx, conn.Spec().Procedure, streamTime, func(ctx context.Context) error {
+			return next(ctx, stream)
 		})
+		a.record(ctx, conn.Spec().Procedure, stream.request, err)
+		return err
 	}
 }
 

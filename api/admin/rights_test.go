@@ -26,6 +26,7 @@ type office struct {
 	*rig
 	t        *testing.T
 	services http.Handler
+	trail    notebook
 	ids      map[string]policy.Identity
 	// words fills in $digest, the manifest of pay/api:old, and $token, the id of the limited token.
 	words *strings.Replacer
@@ -75,7 +76,7 @@ func officeUsers() []string { return []string{"auditor", "clerk", "dev", "lead",
 
 func (o *office) serve(change func(*Config)) {
 	c := Config{Ledger: o.ledger, Members: known{}, Membership: &o.crew, Trust: &o.crew, Collector: &o.gc, Backups: &o.saver, Users: officeUsers}
-	c.Doctor = o
+	c.Doctor, c.Audit = o, &o.trail
 	change(&c)
 	var err error
 	if o.services, err = New(c); err != nil {
@@ -169,6 +170,10 @@ func permitted() []struct{ methods, body, who string } {
 		{"AcquireLock RenewLock ReleaseLock", "{'name':'l','ttl':'60s','force':true}", "root"},
 		{"SaveSnapshot ReadSnapshot CompleteSnapshot RetireSnapshot", "", "root"},
 		{"Examine", "", "root"},
+		{"SearchAudit GetAuditRetention", "", reviewers},
+		{"SearchAudit", "{'repository':'hidden/**'}", "root auditor"},
+		{"VerifyAudit", "", "root auditor"},
+		{"SetAuditRetention", "{'keep':'86400s'}", "root"},
 		{"LeaveCluster", "", ""},
 		{"ListRepositories ListTokens", "", all},
 		{"ListTags ListManifests", "{'repository':'pay/api'}", all},

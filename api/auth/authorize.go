@@ -182,7 +182,7 @@ func (a *Authenticator) judge(v *meta.View, r *http.Request, l *login, asked []p
 		l.renew = true
 		return err
 	}
-	err = access.Judge(l.Identity, asked...)
+	l.Rule, err = access.Grant(l.Identity, asked...)
 	if l.Subject == policy.Anonymous && l.Scopes == nil && meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED {
 		return unauthenticated("%v", errNoCredentials)
 	}

@@ -92,6 +92,8 @@ type Config struct {
 	// Timing hears how long the request with this context waited for "ledger" or "store", before
 	// the header of the answer is written. May be nil.
 	Timing func(ctx context.Context, phase string, took time.Duration)
+	// OnError hears why the request with this context is not served. May be nil; must not block.
+	OnError func(context.Context, error)
 }
 
 // Validate fills the defaults in and names the first field that is out of bounds.

@@ -24,6 +24,9 @@ type errorItem struct {
 func (c *call) writeError(err error) {
 	a := answerOf(err)
 	c.report(a, err)
+	if c.OnError != nil {
+		c.OnError(c.r.Context(), err)
+	}
 	header := c.w.Header()
 	if c.sent {
 		if header.Get("Content-Length") == "" {

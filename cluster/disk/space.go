@@ -70,6 +70,13 @@ func Free(dir string) (int64, error) {
 	return int64(s.Bavail) * int64(s.Bsize), nil //nolint:unconvert // the types differ between systems
 }
 
+// Total answers the size of a folder's file system, in bytes.
+func Total(dir string) (int64, error) {
+	var s syscall.Statfs_t
+	err := syscall.Statfs(dir, &s)
+	return int64(s.Blocks) * int64(s.Bsize), err
+}
+
 // Look asks the file system and answers where the directory stands now.
 func (s *Space) Look() (Figures, error) {
 	free, err := s.free(s.dir)

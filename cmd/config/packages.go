@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"log/slog"
 	"net"
@@ -19,7 +18,6 @@ import (
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 	"github.com/pontoon-registry/pontoon/cluster"
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -60,9 +58,9 @@ func (c *Config) ForAuth(m *api.Metrics, log *slog.Logger) auth.Config {
 		Host: c.HTTP.Host, TokenLifetime: c.Access.TokenLifetime, ClientAddress: api.ClientAddress,
 		RequestsPerMinute: int(c.Access.RequestsPerMinute), RequestBurst: int(c.Access.RequestBurst),
 		OnLogin:    m.Login,
-		OnIdentity: func(ctx context.Context, id policy.Identity) { api.NoteUser(ctx, id.Name) },
-		Timing:     api.Spent,
-		Log:        log,
+		OnIdentity: api.NoteIdentity, OnFailure: api.NoteFailedLogin, OnRefusal: api.NoteError,
+		Timing: api.Spent,
+		Log:    log,
 	}
 }
 
@@ -74,7 +72,7 @@ func (c *Config) ForOCI(m *api.Metrics, log *slog.Logger) oci.Config {
 		CatalogMax: int(c.Catalog), TagsMax: int(c.Tags),
 		LocationBase: api.Config{Host: c.HTTP.Host, RelativeURLs: c.HTTP.RelativeURLs}.Base(),
 		IdleTimeout:  c.HTTP.IdleBody,
-		RequestID:    api.RequestID, Timing: api.Spent, Metrics: m, Log: log,
+		RequestID:    api.RequestID, Timing: api.Spent, OnError: api.NoteError, Metrics: m, Log: log,
 	}
 }
 

@@ -37,6 +37,7 @@ type client struct {
 	snapshots    adminv1connect.SnapshotServiceClient
 	access       adminv1connect.AccessServiceClient
 	doctor       adminv1connect.DoctorServiceClient
+	audit        adminv1connect.AuditServiceClient
 }
 
 // dial finds the node. It says at once when nobody is there.
@@ -106,6 +107,7 @@ func newClient(hc connect.HTTPClient, base string) *client {
 		collection:   adminv1connect.NewCollectionServiceClient(hc, base, connect.WithProtoJSON()),
 		snapshots:    adminv1connect.NewSnapshotServiceClient(hc, base), // binary: it carries files
 		access:       adminv1connect.NewAccessServiceClient(hc, base),   // and whole policies
+		audit:        adminv1connect.NewAuditServiceClient(hc, base),    // and millions of records
 	}
 }
 

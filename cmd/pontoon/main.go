@@ -23,6 +23,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"google.golang.org/grpc/grpclog"
 )
@@ -37,6 +38,8 @@ type stdio struct {
 type process struct {
 	config.Host
 	exit func(code int)
+	// stdout is set while a verb serves.
+	stdout *api.LogQueue
 }
 
 func main() {
@@ -53,7 +56,7 @@ func main() {
 
 // run is the whole program.
 func run(ctx context.Context, args []string, io stdio) error {
-	root := newRoot(&app{printer: printer{stdio: io}, process: process{config.ThisHost(), os.Exit}})
+	root := newRoot(&app{printer: printer{stdio: io}, process: process{Host: config.ThisHost(), exit: os.Exit}})
 	root.SetArgs(args)
 	return root.ExecuteContext(ctx)
 }

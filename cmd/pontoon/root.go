@@ -72,7 +72,7 @@ func newRoot(a *app) *cobra.Command {
 	)
 	root.AddCommand(access.Verbs(a.program())...)
 	root.AddCommand(setup.Verb(setup.Program{Usage: usage, JSON: a.json, ShowJSON: a.showJSON}))
-	root.AddCommand(newDoctor(a))
+	root.AddCommand(newDoctor(a), newAudit(a))
 	addTopics(root)
 	refuseUnknownHelp(root)
 	root.CompletionOptions.HiddenDefaultCmd = false

@@ -107,7 +107,7 @@ func startRereading(t *testing.T, path string) *serving {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	s.stop = cancel
-	r, err := open(ctx, c.Config, process{h, os.Exit}, nil, slog.New(slog.NewTextHandler(&s.err, nil)))
+	r, err := open(ctx, c.Config, process{Host: h, exit: os.Exit}, nil, slog.New(slog.NewTextHandler(&s.err, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,8 @@ func (a *app) serving(verb func() error) error {
 	if !sameFile(a.out, a.err) {
 		queues = append(queues, api.OpenLog(a.out))
 	}
-	a.out, a.err = queues[len(queues)-1], errs
+	a.process.stdout = queues[len(queues)-1]
+	a.out, a.err = a.process.stdout, errs
 	flush := sync.OnceFunc(func() {
 		var all sync.WaitGroup
 		for _, q := range queues {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/admin"
@@ -21,7 +22,9 @@ import (
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/doctor"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
@@ -42,6 +45,7 @@ type registry struct {
 	// gc forgets: the collector, the owner mark, and what was seen of both.
 	gc     *collection
 	backup *backups
+	audit  *audit.Trail
 	auth   *auth.Authenticator
 	oci    *oci.Handler
 	server *api.Server
@@ -122,10 +126,36 @@ func open(ctx context.Context, c *config.Config, p process, f *faults.Faults, lo
 	if r.backup, err = newBackups(ctx, c, r.node, ledger, owns, r.same, f, metrics, log); err != nil {
 		return nil, err
 	}
+	if err := r.openAudit(p, ledger, owns, metrics); err != nil {
+		return nil, err
+	}
 	if err := r.openDoors(ctx, p, ledger, f, metrics); err != nil {
 		return nil, err
 	}
 	return r, nil
+}
+
+// openAudit opens the audit trail, and offers it to the other nodes.
+func (r *registry) openAudit(p process, ledger meta.Ledger, owns func(context.Context) error, metrics *api.Metrics) error {
+	c, err := r.cfg.ForAudit(p.stdout, r.log)
+	if err != nil {
+		return err
+	}
+	c.NodeID, c.Ledger = r.node.ID(), ledger
+	if r.backup.archive != nil {
+		c.Archive, c.Owns = guarded(r.backup.archive, r.log), owns
+	}
+	host := r.node.Transport()
+	if host != nil {
+		c.Dial = func(node string) (grpc.ClientConnInterface, error) { return host.Conn(node, transport.Bulk) }
+	}
+	if r.audit, err = audit.Open(c); err != nil {
+		return fmt.Errorf("open audit.directory: %w", err)
+	}
+	if host != nil {
+		r.audit.Serve(host.Registrar())
+	}
+	return metrics.WatchAudit(r.audit.Figures)
 }
 
 // nodeConfig is what package cluster is told, with the release, and with the store's owner mark if it can hold one.
@@ -197,6 +227,7 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 			{Name: "same-store", Run: r.same.Ready},
 			{Name: "address", Advisory: true, Run: r.node.Placed},
 			{Name: "certificate", Advisory: true, Run: r.certificates},
+			{Name: "audit", Advisory: true, Run: r.audit.Check},
 			api.LogCheck(r.log), r.cfg.Limits.Check(),
 		},
 	}
@@ -220,6 +251,7 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 		return err
 	}
 	serverConfig.Handler, serverConfig.Health, serverConfig.OnListen = r.oci, r.health, r.listening
+	serverConfig.Audit = r.audit.Record
 	serverConfig.Mounts = map[string]http.Handler{auth.TokenPath: r.auth}
 	r.doctor = doctor.NewNode(doctor.Config{
 		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status, Users: r.auth.Users,
@@ -243,7 +275,7 @@ func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler)
 	c := admin.Config{
 		Ledger: ledger, Members: r, Membership: r, Trust: r, Collector: r.gc, Backups: r.backup, Holds: r.gc.holds, NoRules: r.cfg.NoTokens(),
 		NoDelete: !r.cfg.Storage.Delete,
-		Doctor:   r.doctor,
+		Doctor:   r.doctor, Audit: r.audit,
 	}
 	if r.cfg.Auth.Kind == auth.ModeHtpasswd {
 		c.Users = r.auth.Users
@@ -278,6 +310,8 @@ func (r *registry) run(ctx context.Context) error {
 	below := context.WithoutCancel(ctx)
 	pulling, stopPulls := context.WithCancel(below)
 	defer stopPulls()
+	recording, stopAudit := context.WithCancel(below)
+	defer stopAudit()
 	deciding, stopNode := context.WithCancel(below)
 	defer stopNode()
 
@@ -287,7 +321,7 @@ func (r *registry) run(ctx context.Context) error {
 	defer last.Wait()
 	defer close(over)
 
-	var node, pulls, sides errgroup.Group
+	var node, pulls, trail, sides errgroup.Group
 	node.Go(func() error { return r.node.Run(deciding) })
 	sides.Go(func() error { // a node that cannot go on takes its door down with it, without waiting until it has ended
 		select {
@@ -298,6 +332,7 @@ func (r *registry) run(ctx context.Context) error {
 		return nil
 	})
 	pulls.Go(func() error { return r.oci.Run(pulling) })
+	trail.Go(func() error { return r.audit.Run(recording) })
 	sides.Go(func() error { return r.serveSocket(fail) })
 	sides.Go(func() error { return admin.Keep(serving, r.door) })
 	sides.Go(func() error { return r.departure.await(serving, fail) })
@@ -323,10 +358,13 @@ func (r *registry) run(ctx context.Context) error {
 	err = errors.Join(err, r.depart(below))
 	// 5. The operators' door stays open until here, so that a drain can be watched and a leave answered.
 	err = errors.Join(err, r.closeDoor(below), sides.Wait())
-	// 6. Duties stop, Raft closes: nobody is left who would ask it.
+	// 6. The audit trail has the last act of all above, and is shipped.
+	stopAudit()
+	err = errors.Join(err, trail.Wait())
+	// 7. Duties stop, Raft closes: nobody is left who would ask it.
 	stopNode()
 	err = errors.Join(err, node.Wait())
-	// 7. State and store close last: all above read them.
+	// 8. State and store close last: all above read them.
 	err = errors.Join(err, r.close())
 	if err == nil {
 		r.log.Info("stopped")

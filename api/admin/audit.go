@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Audit is the audit trail. It must answer without a quorum; Record must not wait.
+type Audit interface {
+	Record(*auditv1.Record)
+	Search(ctx context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error
+	Verify(ctx context.Context, send func(*adminv1.VerifyAuditResponse) error) error
+}
+
+type audit struct {
+	ledger meta.Ledger
+	trail  Audit
+}
+
+// SearchAudit implements AuditService. Who reviews a pattern gets the records of its repositories, judged for each message.
+func (a audit) SearchAudit(ctx context.Context, q *adminv1.SearchAuditRequest, to *connect.ServerStream[adminv1.SearchAuditResponse]) error {
+	if id, _ := identityOf(ctx); id.Subject == "" {
+		return a.trail.Search(ctx, q, to.Send)
+	}
+	narrow := func(out *adminv1.SearchAuditResponse) error {
+		return look(ctx, a.ledger, q.GetRepository(), func(v sight) error {
+			if v.rights.Allows(policy.Review, policy.Everything) {
+				return nil
+			}
+			out.Records = slices.DeleteFunc(out.Records, func(r *auditv1.Record) bool {
+				return r.GetRepository() == "" || !v.rights.Allows(policy.Review, r.GetRepository())
+			})
+			if len(out.GetMissing()) > 0 {
+				out.Missing = []string{"the records of some node or file: an auditor of ** is told which"}
+			}
+			return nil
+		})
+	}
+	if err := narrow(&adminv1.SearchAuditResponse{}); err != nil {
+		return err
+	}
+	return a.trail.Search(ctx, q, func(out *adminv1.SearchAuditResponse) error {
+		if err := narrow(out); err != nil {
+			return err
+		}
+		return to.Send(out)
+	})
+}
+
+// VerifyAudit implements AuditService.
+func (a audit) VerifyAudit(ctx context.Context, _ *adminv1.VerifyAuditRequest, to *connect.ServerStream[adminv1.VerifyAuditResponse]) error {
+	return a.trail.Verify(ctx, to.Send)
+}
+
+// GetAuditRetention implements AuditService.
+func (a audit) GetAuditRetention(ctx context.Context, _ *adminv1.GetAuditRetentionRequest) (*adminv1.GetAuditRetentionResponse, error) {
+	out := &adminv1.GetAuditRetentionResponse{}
+	return out, look(ctx, a.ledger, "", func(v sight) error {
+		row, inForce, err := v.Followers().AuditRetention()
+		out.Keep, out.InForce = durationpb.New(time.Duration(row.GetKeep())), durationpb.New(time.Duration(inForce))
+		if set := row.GetSet(); set != nil {
+			out.SetBy, out.Set = set.GetActor(), timestamppb.New(time.Unix(0, set.GetWallTime()))
+		}
+		return err
+	})
+}
+
+// SetAuditRetention implements AuditService.
+func (a audit) SetAuditRetention(ctx context.Context, req *adminv1.SetAuditRetentionRequest) (*adminv1.SetAuditRetentionResponse, error) {
+	keep := &metav1.KeepAudit{Keep: int64(req.GetKeep().AsDuration())}
+	_, err := a.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_KeepAudit{KeepAudit: keep}})
+	return &adminv1.SetAuditRetentionResponse{}, err
+}

@@ -1,0 +1,114 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"path"
+
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// changeActions are the audit trail's names of the methods that leave an event when they are accepted.
+var changeActions = map[string]string{
+	adminv1connect.MemberServiceRemoveMemberProcedure:         "node.remove",
+	adminv1connect.MemberServiceFinalizeUpgradeProcedure:      "cluster.upgrade",
+	adminv1connect.LockServiceAcquireLockProcedure:            "lock.acquire",
+	adminv1connect.LockServiceRenewLockProcedure:              "lock.acquire",
+	adminv1connect.LockServiceReleaseLockProcedure:            "lock.release",
+	adminv1connect.CollectionServiceRunCycleProcedure:         "gc.request",
+	adminv1connect.SnapshotServiceSaveSnapshotProcedure:       "snapshot.begin",
+	adminv1connect.SnapshotServiceCompleteSnapshotProcedure:   "snapshot.complete",
+	adminv1connect.SnapshotServiceRetireSnapshotProcedure:     "snapshot.retire",
+	adminv1connect.RepositoryServiceRemoveTagProcedure:        "tag.delete",
+	adminv1connect.RepositoryServiceRemoveManifestProcedure:   "manifest.delete",
+	adminv1connect.RepositoryServiceRemoveRepositoryProcedure: "repository.delete",
+	adminv1connect.AccessServiceApplyPolicyProcedure:          "policy.apply",
+	adminv1connect.AccessServiceCreateRobotProcedure:          "policy.apply",
+	adminv1connect.AccessServiceRemoveRobotProcedure:          "policy.apply",
+	adminv1connect.AccessServiceRotateRobotProcedure:          "secret.issue",
+	adminv1connect.AccessServiceCreateTokenProcedure:          "secret.issue",
+	adminv1connect.AccessServiceRevokeSecretProcedure:         "secret.revoke",
+	adminv1connect.AccessServiceDisableSubjectProcedure:       "account.disable",
+	adminv1connect.AuditServiceSetAuditRetentionProcedure:     "audit.keep",
+}
+
+// callActions are those of the methods that matter and leave none. All others are recorded only when the caller may not.
+var callActions = map[string]string{
+	adminv1connect.MemberServiceLeaveClusterProcedure:       "node.leave",
+	adminv1connect.MemberServiceTransferLeadershipProcedure: "cluster.transfer",
+	adminv1connect.CollectionServiceGiveUpRestoreProcedure:  "gc.giveup",
+	adminv1connect.CollectionServiceAdoptStoreProcedure:     "gc.adopt",
+	adminv1connect.CollectionServiceVerifyStoreProcedure:    "gc.verify",
+	adminv1connect.SnapshotServiceReadSnapshotProcedure:     "snapshot.read",
+	adminv1connect.AuditServiceSearchAuditProcedure:         "audit.read",
+	adminv1connect.AuditServiceVerifyAuditProcedure:         "audit.verify",
+}
+
+// heard is a stream that remembers its request.
+type heard struct {
+	connect.StreamingHandlerConn
+	request any
+}
+
+// Receive implements connect.StreamingHandlerConn.
+func (h *heard) Receive(message any) error {
+	err := h.StreamingHandlerConn.Receive(message)
+	if err == nil {
+		h.request = message
+	}
+	return err
+}
+
+// record tells the audit trail how a call ended; request is nil where it was not read.
+func (a admission) record(ctx context.Context, procedure string, request any, err error) {
+	action, outcome := callActions[procedure], outcomeOf(err)
+	preview, _ := request.(interface{ GetDryRun() bool })
+	switch {
+	case a.audit == nil, err == nil && (action == "" || preview != nil && preview.GetDryRun()):
+		return
+	case action != "":
+	case changeActions[procedure] != "":
+		action = changeActions[procedure]
+	case meta.KindOf(err) == metav1.Kind_KIND_DENIED:
+		action = "admin.read"
+	default:
+		return
+	}
+	id, _ := identityOf(ctx)
+	r := &auditv1.Record{Action: action, Outcome: outcome, User: id.Name, Method: id.Method, Credential: id.Secret, Subject: path.Base(procedure)}
+	r.Ip, _ = ctx.Value(addressKey{}).(string)
+	r.Rule, _ = meta.RuleOf(err)
+	if refusal, ok := errors.AsType[*meta.Error](err); ok {
+		r.Reason = refusal.Message
+	}
+	if q, ok := request.(interface{ GetRepository() string }); ok {
+		r.Repository = q.GetRepository()
+	}
+	if q, ok := request.(*adminv1.RemoveRepositoryRequest); ok {
+		r.Repository = q.GetName()
+	}
+	if q, ok := request.(interface{ GetTag() string }); ok && q.GetTag() != "" {
+		r.Tags = []string{q.GetTag()}
+	}
+	if q, ok := request.(interface{ GetDigest() string }); ok {
+		r.Digest = q.GetDigest()
+	}
+	a.audit.Record(r)
+}
+
+func outcomeOf(err error) string {
+	if err == nil {
+		return "accepted"
+	}
+	switch connect.CodeOf(err) {
+	case connect.CodeUnavailable, connect.CodeUnknown, connect.CodeInternal, connect.CodeCanceled, connect.CodeDeadlineExceeded:
+		return "failed"
+	}
+	return "refused"
+}

@@ -1,0 +1,147 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
+)
+
+// caller is who sends a request, or claimed to.
+type caller struct {
+	name, method, credential, rule string
+	failed                         bool
+}
+
+// NoteIdentity tells the access log and the audit trail who asks. Like the next two, it does nothing outside a request.
+func NoteIdentity(ctx context.Context, id policy.Identity) {
+	NoteUser(ctx, id.Name)
+	noteCaller(ctx, id, false)
+}
+
+// NoteFailedLogin tells the audit trail as whom somebody tried to log in.
+func NoteFailedLogin(ctx context.Context, id policy.Identity) { noteCaller(ctx, id, true) }
+
+// NoteError tells the audit trail why the request is not served. Only a refusal's words are kept, which the client gets too.
+func NoteError(ctx context.Context, err error) {
+	var refusal *meta.Error
+	if x := exchangeOf(ctx); x != nil && errors.As(err, &refusal) {
+		x.refusal.Store(refusal)
+	}
+}
+
+func noteCaller(ctx context.Context, id policy.Identity, failed bool) {
+	if x := exchangeOf(ctx); x != nil {
+		x.caller.Store(&caller{id.Name, id.Method, id.Secret, id.Rule, failed})
+	}
+}
+
+// statusClientClosed is what api/oci answers to a client that has gone.
+const statusClientClosed = 499
+
+// audit records a request that has been answered, unless it was a change that was accepted: the ledger has those.
+func (s *Server) audit(r *http.Request, res *response) {
+	x, status := res.x, res.code()
+	who, refusal := x.caller.Load(), x.refusal.Load()
+	if s.cfg.Audit == nil || who == nil && refusal == nil {
+		return
+	}
+	if who == nil {
+		who = &caller{}
+	}
+	rule, byRules, reason := who.rule, false, ""
+	if refusal != nil {
+		rule, byRules = meta.RuleOf(refusal)
+		reason = refusal.Message
+	}
+	if byRules && who.method == "" { // all others are known when rules are asked
+		who = &caller{method: policy.Anonymous}
+	}
+	action, outcome := x.route.action(r.Method), "refused"
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	switch {
+	case who.failed:
+		action = "login"
+	case action == "", status == statusClientClosed:
+		return
+	case status < http.StatusBadRequest:
+		if outcome = "accepted"; !strings.HasSuffix(action, ".pull") && action != "manifest.head" && (action != "login" || who.name == "") {
+			return
+		}
+	case status == http.StatusUnauthorized && !byRules:
+		return // a challenge, with which each client begins
+	case status >= http.StatusInternalServerError:
+		outcome = "failed"
+	case reads && !byRules && status != http.StatusForbidden && status != http.StatusTooManyRequests:
+		return // what is not there
+	}
+	record := &auditv1.Record{
+		Action: action, Outcome: outcome, Status: uint64(status), Rule: rule, Reason: reason, Repository: x.route.name,
+		User: who.name, Method: who.method, Credential: who.credential, Ip: r.RemoteAddr, UserAgent: r.UserAgent(), RequestId: x.id,
+	}
+	x.route.describe(record, r, res.Header())
+	s.cfg.Audit(record)
+}
+
+// action is the audit trail's name for a request; empty for one that it does not know, or that api/admin records.
+func (rt route) action(method string) string {
+	noun := "blob"
+	switch rt.handler {
+	case handlerBase, handlerToken:
+		return "login"
+	case handlerCatalog:
+		return "repository.list"
+	case handlerTags:
+		return "tag.list"
+	case handlerReferrers:
+		return "referrer.list"
+	case handlerUpload, handlerChunk:
+		return "blob.push"
+	case handlerManifest:
+		if noun = "manifest"; rt.byTag() && (method == http.MethodPut || method == http.MethodDelete) {
+			noun = "tag"
+		}
+	case handlerBlob:
+	default:
+		return ""
+	}
+	switch method {
+	case http.MethodGet:
+		return noun + ".pull"
+	case http.MethodHead:
+		return noun + ".head"
+	case http.MethodPut:
+		return noun + ".push"
+	case http.MethodDelete:
+		return noun + ".delete"
+	}
+	return ""
+}
+
+func (rt route) byTag() bool {
+	return rt.handler == handlerManifest && !strings.Contains(rt.reference, ":")
+}
+
+// describe fills in what a request was about.
+func (rt route) describe(record *auditv1.Record, r *http.Request, answer http.Header) {
+	if revision := answer.Get("Pontoon-Revision"); revision != "" {
+		record.Revision, _ = strconv.ParseUint(revision, 10, 64)
+	}
+	switch {
+	case rt.byTag():
+		if record.Tags = []string{rt.reference}; record.GetOutcome() == "accepted" {
+			record.Digest = answer.Get("Docker-Content-Digest")
+		}
+	case rt.handler != handlerChunk:
+		record.Digest = rt.reference
+	}
+	if rt.handler == handlerManifest && r.Method == http.MethodPut {
+		record.Tags = slices.Concat(record.GetTags(), r.URL.Query()["tag"])
+	}
+}

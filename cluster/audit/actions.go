@@ -1,0 +1,116 @@
+package audit
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// changeActions names the events.
+var changeActions = map[metav1.Action]string{
+	metav1.Action_ACTION_PUSH_MANIFEST:     "manifest.push",
+	metav1.Action_ACTION_DELETE_MANIFEST:   "manifest.delete",
+	metav1.Action_ACTION_PUT_TAG:           "tag.push",
+	metav1.Action_ACTION_DELETE_TAG:        "tag.delete",
+	metav1.Action_ACTION_PUSH_BLOB:         "blob.push",
+	metav1.Action_ACTION_MOUNT_BLOB:        "blob.mount",
+	metav1.Action_ACTION_DELETE_BLOB:       "blob.delete",
+	metav1.Action_ACTION_LOSE_BLOB:         "blob.lose",
+	metav1.Action_ACTION_CREATE_REPOSITORY: "repository.create",
+	metav1.Action_ACTION_DELETE_REPOSITORY: "repository.delete",
+	metav1.Action_ACTION_ACQUIRE_LOCK:      "lock.acquire",
+	metav1.Action_ACTION_RELEASE_LOCK:      "lock.release",
+	metav1.Action_ACTION_PUT_NODE:          "node.register",
+	metav1.Action_ACTION_REMOVE_NODE:       "node.remove",
+	metav1.Action_ACTION_INIT_CLUSTER:      "cluster.create",
+	metav1.Action_ACTION_RAISE_VERSION:     "cluster.upgrade",
+	metav1.Action_ACTION_RECOVER_CLUSTER:   "cluster.recover",
+	metav1.Action_ACTION_RESTORE_CLUSTER:   "cluster.restore",
+	metav1.Action_ACTION_REQUEST_CYCLE:     "gc.request",
+	metav1.Action_ACTION_END_CYCLE:         "gc.end",
+	metav1.Action_ACTION_OPEN_BACKUP:       "snapshot.begin",
+	metav1.Action_ACTION_COMPLETE_BACKUP:   "snapshot.complete",
+	metav1.Action_ACTION_RETIRE_BACKUP:     "snapshot.retire",
+	metav1.Action_ACTION_APPLY_POLICY:      "policy.apply",
+	metav1.Action_ACTION_ISSUE_SECRET:      "secret.issue",
+	metav1.Action_ACTION_REVOKE_SECRET:     "secret.revoke",
+	metav1.Action_ACTION_DISABLE_SUBJECT:   "account.disable",
+	metav1.Action_ACTION_ENABLE_SUBJECT:    "account.enable",
+	metav1.Action_ACTION_KEEP_AUDIT:        "audit.keep",
+}
+
+const (
+	actionLogin = "login"
+	// What a trail says of itself, as noteUser.
+	actionStart, actionStop, actionGap, actionExpire, actionDrop = "audit.start", "audit.stop", "audit.gap", "audit.expire", "audit.drop"
+	noteUser                                                     = "system:audit"
+)
+
+// pullActions go into the stream of pulls when they are accepted.
+var pullActions = []string{"manifest.pull", "manifest.head", "blob.pull"}
+
+// Actions are all that a record may have, sorted.
+func Actions() []string {
+	all := slices.Concat(slices.Collect(maps.Values(changeActions)), pullActions, []string{
+		actionLogin, actionStart, actionStop, actionGap, actionExpire, actionDrop,
+		"blob.head", "tag.list", "referrer.list", "repository.list",
+		"admin.read", "audit.read", "audit.verify", "snapshot.read", "node.leave", "cluster.transfer", "gc.adopt", "gc.giveup", "gc.verify",
+	})
+	slices.Sort(all)
+	return all
+}
+
+// recordOf is the same on every node.
+func recordOf(e meta.EventItem) *Record {
+	r := &Record{
+		Timestamp: timestamppb.New(time.Unix(0, e.GetWallTime())), Action: changeActions[e.GetAction()], Outcome: accepted,
+		User: e.GetActor(), Method: e.GetMethod(), Credential: e.GetCredential(), Rule: e.GetRule(), Ip: ipOf(e.GetClientAddress()),
+		Repository: e.GetRepository(), Digest: digestOf(e.GetAfter()), Before: digestOf(e.GetBefore()),
+		Subject: strings.TrimSpace(e.GetSubject() + " " + e.GetSecret()), RequestId: e.GetRequestId(), Node: e.GetNodeId(),
+		Revision: e.Index, Step: uint64(e.N),
+	}
+	if e.GetTag() != "" {
+		r.Tags = []string{e.GetTag()}
+	}
+	nameAnonymous(r)
+	return r
+}
+
+// nameAnonymous tells who did not log in from who failed to, under a name that nobody has.
+func nameAnonymous(r *Record) {
+	if r.GetUser() == "" && r.GetMethod() == "anonymous" {
+		r.User = "anonymous"
+	}
+}
+
+func digestOf(packed []byte) string {
+	if len(packed) == 0 {
+		return ""
+	}
+	return meta.Digest(packed).String()
+}
+
+// ipOf reads an address with or without a port.
+func ipOf(address string) string {
+	withPort, err := netip.ParseAddrPort(address)
+	ip := withPort.Addr()
+	if err != nil {
+		if ip, err = netip.ParseAddr(address); err != nil {
+			return ""
+		}
+	}
+	return ip.Unmap().WithZone("").String()
+}
+
+func placeOf(r *Record) meta.EventCursor {
+	return meta.EventCursor{Index: r.GetRevision(), N: uint32(r.GetStep())}
+}
+
+func isNote(r *Record) bool { return r.GetUser() == noteUser }

@@ -1,0 +1,109 @@
+package audit
+
+import (
+	"bytes"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/journal"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// filter is a search.
+type filter struct {
+	*adminv1.SearchAuditRequest
+	since, until time.Time
+	network      netip.Prefix
+	// needles are in each line that matches. Looking for them is many times faster than decoding.
+	needles [][]byte
+}
+
+// newFilter refuses what can match nothing: an empty answer would be believed.
+func newFilter(q *adminv1.SearchAuditRequest) (*filter, error) {
+	invalid := func(format string, args ...any) (*filter, error) {
+		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_UNSPECIFIED, format, args...)
+	}
+	f := &filter{SearchAuditRequest: q, until: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
+	if q.GetSince() != nil {
+		f.since = q.GetSince().AsTime()
+	}
+	if q.GetUntil() != nil {
+		f.until = q.GetUntil().AsTime()
+	}
+	f.network, _ = netip.ParsePrefix(q.GetIp())
+	if ip, err := netip.ParseAddr(q.GetIp()); err == nil {
+		f.network = netip.PrefixFrom(ip.Unmap(), ip.Unmap().BitLen())
+	}
+	switch pattern := policy.CheckPattern(q.GetRepository()); {
+	case q.GetRepository() != "" && pattern != nil:
+		return invalid("repository: %v", pattern)
+	case strings.ContainsAny(q.GetTag(), ":/@ "):
+		return invalid("tag: got %.200q, expected a tag without its repository, or a pattern with *", q.GetTag())
+	case !slices.ContainsFunc(Actions(), f.hasAction):
+		return invalid("action: got %.50q, expected one of these, or a half of one: %s", q.GetAction(), strings.Join(Actions(), ", "))
+	case !slices.Contains([]string{"", accepted, refused, failed}, q.GetOutcome()):
+		return invalid("outcome: got %.50q, expected accepted, refused or failed", q.GetOutcome())
+	case q.GetIp() != "" && !f.network.IsValid():
+		return invalid("ip: got %.50q, expected an address, or a range such as 10.1.0.0/16", q.GetIp())
+	case !f.since.Before(f.until):
+		return invalid("since: expected a time before until")
+	}
+	words := []string{bare(q.GetUser()), q.GetRepository(), q.GetTag(), q.GetAction(), q.GetOutcome(), q.GetDigest()}
+	if f.network.IsSingleIP() {
+		words = append(words, f.network.Addr().String())
+	}
+	for _, word := range words {
+		if word, _, _ = strings.Cut(word, "*"); word != "" && plain(word) {
+			f.needles = append(f.needles, []byte(word))
+		}
+	}
+	return f, nil
+}
+
+// bare is a name without its kind.
+func bare(user string) string { return user[strings.IndexByte(user, ':')+1:] }
+
+func (f *filter) hasAction(action string) bool {
+	noun, verb, _ := strings.Cut(action, ".")
+	return slices.Contains([]string{"", action, noun, verb}, f.GetAction())
+}
+
+// reads says whether a segment may hold a match.
+func (f *filter) reads(s journal.Segment) bool {
+	switch {
+	case s.To.Before(f.since) && !s.Open, !s.From.Before(f.until):
+		return false
+	case s.Stream == requests:
+		return true
+	case f.GetOutcome() != "" && f.GetOutcome() != accepted:
+		return false
+	}
+	return s.Stream == changes || slices.ContainsFunc(append([]string{actionGap, actionExpire, actionDrop}, pullActions...), f.hasAction)
+}
+
+func (f *filter) mayMatch(line []byte) bool {
+	return !slices.ContainsFunc(f.needles, func(needle []byte) bool { return !bytes.Contains(line, needle) })
+}
+
+func (f *filter) matches(r *Record) bool {
+	at, names := r.GetTimestamp().AsTime(), []string{"", r.GetUser(), bare(r.GetUser())}
+	if r.GetMethod() != "socket" { // before the first rules, users had no kind
+		names = append(names, policy.KindUser+r.GetUser())
+	}
+	ip, _ := netip.ParseAddr(r.GetIp())
+	isTag := func(tag string) bool { return policy.MatchesTag([]string{f.GetTag()}, tag) }
+	isDigest := func(d string) bool {
+		return strings.HasPrefix(d, f.GetDigest()) || strings.HasPrefix(bare(d), f.GetDigest())
+	}
+	return !at.Before(f.since) && at.Before(f.until) && f.hasAction(r.GetAction()) && slices.Contains(names, f.GetUser()) &&
+		(f.GetRepository() == "" || r.GetRepository() != "" && policy.Covers([]string{f.GetRepository()}, r.GetRepository())) &&
+		(f.GetTag() == "" || slices.ContainsFunc(r.GetTags(), isTag)) &&
+		(f.GetOutcome() == "" || f.GetOutcome() == r.GetOutcome()) &&
+		(f.GetIp() == "" || f.network.Contains(ip)) &&
+		(isDigest(r.GetDigest()) || isDigest(r.GetBefore()))
+}

@@ -1,0 +1,253 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/journal"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// listTime bounds a node's list of files, and the wait for each name of the archive; readTime bounds the reading of a file.
+	listTime, readTime = 10 * time.Second, 30 * time.Second
+	// maxReaders bounds the searches and verifications of a node: each takes a core.
+	maxReaders = 2
+)
+
+// clusterView is what this node's own state says of the cluster; nothing before it has joined.
+type clusterView struct {
+	system *metav1.System
+	// members are names by id.
+	members map[string]string
+}
+
+func readCluster(ctx context.Context, ledger meta.Ledger) clusterView {
+	c := clusterView{members: map[string]string{}}
+	_ = ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // system stays nil
+		nodes, err := v.Nodes()
+		for _, n := range nodes {
+			c.members[n.GetId()] = n.GetName()
+		}
+		if err == nil {
+			c.system, err = v.System()
+		}
+		return err
+	})
+	return c
+}
+
+// source is the trail of one node, present or former: its own files and their copies.
+type source struct {
+	name string
+	// own is nil where only copies are to be had; copies is their prefix in the archive.
+	own    shelf
+	copies string
+	// member: the node is one now, and answered.
+	member bool
+	parts  map[segmentID]part
+}
+
+type part struct {
+	journal.Segment
+	own, copied bool
+}
+
+// of answers the parts of a stream, in order.
+func (s *source) of(stream string) (parts []part) {
+	for _, p := range s.parts {
+		if p.Stream == stream {
+			parts = append(parts, p)
+		}
+	}
+	slices.SortFunc(parts, func(a, b part) int { return a.Compare(b.Segment) })
+	return parts
+}
+
+func (s *source) list(ctx context.Context, own shelf) error {
+	ctx, cancel := context.WithTimeout(ctx, listTime)
+	defer cancel()
+	all, err := own.list(ctx)
+	if s.parts = map[segmentID]part{}; err != nil {
+		return err
+	}
+	s.own = own
+	for _, segment := range all {
+		s.parts[idOf(segment)] = part{Segment: segment, own: true}
+	}
+	return nil
+}
+
+// hasRest says whether the node itself has all that follows on one of its segments.
+func (s *source) hasRest(from journal.Segment) bool {
+	next := from.First
+	for _, p := range s.of(from.Stream) {
+		if p.First > next {
+			return false
+		}
+		next = max(next, p.Last+1)
+	}
+	return true
+}
+
+// Reading is the trails that one search or verification has before it. Not safe for concurrent use.
+type Reading struct {
+	sources []*source
+	// archive is nil where there is none, or it does not answer.
+	archive blobs.Archive
+	// missing is what has yet to be told of why the answer may be incomplete (T5).
+	missing []string
+	// partial says that the archive may have more than was listed.
+	partial bool
+}
+
+func (r *Reading) lacks(format string, args ...any) {
+	r.missing = append(r.missing, fmt.Sprintf(format, args...))
+}
+
+// ReadFolder reads files without a node: dir is that of one node, or has one for each.
+func ReadFolder(ctx context.Context, dir string) (*Reading, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	r, dirs := &Reading{}, []string{dir}
+	for _, e := range entries {
+		if e.IsDir() {
+			dirs = append(dirs, filepath.Join(dir, e.Name()))
+		}
+	}
+	for _, dir := range dirs {
+		s := &source{name: filepath.Base(dir)}
+		f, err := openFolder(dir, nil)
+		if err == nil {
+			err = s.list(ctx, f)
+		}
+		if err != nil {
+			r.lacks("%v", err)
+		} else if len(s.parts) > 0 {
+			r.sources = append(r.sources, s)
+		}
+	}
+	if len(r.sources)+len(r.missing) == 0 {
+		return nil, fmt.Errorf("%s has no audit trail: expected files such as changes.jsonl in it, or in its folders", dir)
+	}
+	return r, nil
+}
+
+// read asks all members for their files, and the archive for the rest, or with allCopies for all.
+func (t *Trail) read(ctx context.Context, allCopies bool, use func(*Reading) error) error {
+	select {
+	case t.readers <- struct{}{}:
+		defer func() { <-t.readers }()
+	case <-time.After(listTime):
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE,
+			"this node reads the audit trail for %d others: try again, or ask another node", maxReaders)
+	}
+	r, c := &Reading{archive: t.cfg.Archive}, readCluster(ctx, t.cfg.Ledger)
+	if c.system == nil {
+		r.lacks("all other nodes: this one knows of no cluster")
+		r.archive = nil
+	}
+	c.members[t.cfg.NodeID] = cmp.Or(c.members[t.cfg.NodeID], "this one")
+	ids := slices.Sorted(maps.Keys(c.members))
+	byID, errs := map[string]*source{}, make([]error, len(ids))
+	var asking sync.WaitGroup
+	for i, id := range ids {
+		s := &source{name: fmt.Sprintf("%s (%.8s)", c.members[id], id)}
+		byID[id], r.sources = s, append(r.sources, s)
+		asking.Go(func() { errs[i] = s.list(ctx, t.shelfOf(id)) })
+	}
+	asking.Wait()
+	for i, s := range r.sources {
+		if s.member = errs[i] == nil; !s.member {
+			r.lacks("the pulls and refusals of node %s, unless they are in the backups: %v", s.name, errs[i])
+		}
+	}
+	for _, cluster := range []string{c.system.GetClusterId(), c.system.GetRestored().GetClusterId()} {
+		if r.archive != nil && cluster != "" {
+			r.addCopies(ctx, archivePrefix+cluster+"/", byID, allCopies)
+		}
+	}
+	return use(r)
+}
+
+func (t *Trail) shelfOf(id string) shelf {
+	if id == t.cfg.NodeID {
+		return running{t.folder, t}
+	}
+	return &peer{dial: func() (grpc.ClientConnInterface, error) {
+		if t.cfg.Dial == nil {
+			return nil, errors.New("this node has no listener, so it reaches no other")
+		}
+		return t.cfg.Dial(id)
+	}}
+}
+
+func (r *Reading) addCopies(ctx context.Context, prefix string, byID map[string]*source, all bool) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	patience := time.AfterFunc(listTime, func() { cancel(fmt.Errorf("their place %w", errSilent)) })
+	defer patience.Stop()
+	asked := map[string]bool{} // by node and stream
+	err := listArchive(ctx, r.archive, prefix, func(node string, segment journal.Segment) bool {
+		patience.Reset(listTime)
+		s := byID[node]
+		if s == nil {
+			s = &source{name: fmt.Sprintf("former (%.8s)", node), parts: map[segmentID]part{}}
+			byID[node], r.sources = s, append(r.sources, s)
+		}
+		own, stream := s.parts[idOf(segment)].own, node+segment.Stream
+		s.copies, s.parts[idOf(segment)] = prefix+node+"/", part{segment, own, true}
+		if all || !own || asked[stream] {
+			return true
+		}
+		asked[stream] = true
+		return !s.hasRest(segment)
+	})
+	if err != nil {
+		r.lacks("what only the backups have: %v", cmp.Or(context.Cause(ctx), err))
+		r.archive, r.partial = nil, true
+	}
+}
+
+// readOwn and readCopy answer errSilent, having told of it once, when the node or the archive has ceased to answer.
+func (r *Reading) readOwn(ctx context.Context, s *source, p part) ([]byte, error) {
+	if s.own == nil {
+		return nil, errSilent
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTime)
+	defer cancel()
+	content, err := s.own.read(ctx, p.Segment)
+	if errors.Is(err, errSilent) {
+		r.lacks("the rest of node %s, unless it is in the backups: %v", s.name, err)
+		s.own = nil
+	}
+	return content, err
+}
+
+func (r *Reading) readCopy(ctx context.Context, s *source, p part) ([]byte, error) {
+	if r.archive == nil {
+		return nil, errSilent
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTime)
+	defer cancel()
+	content, err := r.archive.Get(ctx, s.copies+p.Name())
+	if err != nil && (errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil) {
+		r.lacks("the rest of what only the backups have: %v", err)
+		r.archive, r.partial, err = nil, true, errSilent
+	}
+	return content, err
+}

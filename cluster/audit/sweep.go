@@ -1,0 +1,146 @@
+package audit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/journal"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	day         = 24 * time.Hour
+	expireEvery = time.Hour
+	// floorFormat is the subject of a note that says up to where a stream was removed.
+	floorFormat = "%s up to record %d"
+)
+
+// retention is what a fresh state says of how long to keep.
+type retention struct {
+	keep, clock time.Duration
+	set         *metav1.Stamp
+}
+
+// readRetention answers false without a quorum: the retention may have been lengthened meanwhile (T4).
+func readRetention(ctx context.Context, ledger meta.Ledger) (r retention, ok bool) {
+	err := ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+		row, keep, err := v.Followers().AuditRetention()
+		r, ok = retention{time.Duration(keep), time.Duration(v.ClusterTime()), row.GetSet()}, !v.Stale()
+		return err
+	})
+	return r, ok && err == nil
+}
+
+// overdue is by how long a segment has outlived the retention; negative if it has not.
+func (r retention) overdue(s journal.Segment) time.Duration {
+	return min(time.Since(s.To), r.clock-s.Clock) - r.keep
+}
+
+// sweeper removes this node's segments: by age, and before that when they take too much space.
+type sweeper struct {
+	*Trail
+	expired time.Time
+}
+
+func (s *sweeper) sweep(ctx context.Context) error {
+	err := s.bound()
+	if time.Since(s.expired) < expireEvery {
+		return err
+	}
+	if r, ok := readRetention(ctx, s.cfg.Ledger); ok {
+		for _, stream := range streams {
+			err = errors.Join(err, s.expire(stream, r))
+		}
+		if err == nil {
+			s.expired = time.Now()
+		}
+	}
+	return err
+}
+
+// expire waits until a day's worth is due, since each time leaves a note, which expires in its turn.
+func (s *sweeper) expire(stream string, r retention) error {
+	all := append(s.shipper.copies(stream), s.folder.sealed(stream)...)
+	slices.SortFunc(all, journal.Segment.Compare)
+	if len(all) == 0 || r.overdue(all[0]) < day {
+		return nil
+	}
+	last := all[0]
+	for _, segment := range all {
+		if r.overdue(segment) < 0 {
+			break
+		}
+		last = segment
+	}
+	note := s.note(actionExpire, "kept for %d days", r.keep/day)
+	if r.set != nil { // the record of that may be among what goes
+		note.Reason += fmt.Sprintf(", last set by %s on %s", r.set.GetActor(), time.Unix(0, r.set.GetWallTime()).UTC().Format(time.RFC3339))
+	}
+	if err := s.remove(last, note); err != nil {
+		return err
+	}
+	s.shipper.expire(stream, last.Last)
+	return nil
+}
+
+// remove notes first, so that Verify never finds less than the notes explain.
+func (s *sweeper) remove(through journal.Segment, note *Record) error {
+	note.Subject = fmt.Sprintf(floorFormat, through.Stream, through.Last)
+	if err := s.writeNote(through.Stream, note); err != nil {
+		return err
+	}
+	return s.folder[through.Stream].Remove(through.Last)
+}
+
+// bound brings files beyond Config.MaxSize down to nine tenths of it: first by what has a copy, then by what has none.
+func (s *sweeper) bound() error {
+	var size int64
+	for _, stream := range streams {
+		for _, segment := range s.folder.sealed(stream) {
+			size += segment.Size
+		}
+	}
+	defer func() { s.size.Store(uint64(size)) }()
+	if size <= s.cfg.MaxSize {
+		return nil
+	}
+	for _, lose := range []bool{false, true} {
+		for _, stream := range streams {
+			var last journal.Segment
+			var lost uint64
+			all := s.folder[stream].Segments()
+			for _, segment := range all[:max(len(all)-1, 0)] {
+				copied := s.shipper.has(segment)
+				if size <= s.cfg.MaxSize/10*9 || !copied && !lose {
+					break
+				}
+				if last, size = segment, size-segment.Size; !copied {
+					lost += segment.Last - segment.First + 1
+				}
+			}
+			if err := s.evict(stream, last, lost); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *sweeper) evict(stream string, through journal.Segment, lost uint64) error {
+	if lost == 0 {
+		return s.folder[stream].Remove(through.Last)
+	}
+	note := s.note(actionDrop, "%d %s until %s were removed before their time, and have no copy: the files passed audit.maxsize",
+		lost, stream, through.To.UTC().Format(time.RFC3339))
+	note.Count = lost
+	err := s.remove(through, note)
+	if err == nil {
+		s.dropped.Add(lost)
+		s.cfg.Log.Warn("audit records were removed before their time: raise audit.maxsize, or turn backups on", "stream", stream, "records", lost, "until", through.To)
+	}
+	return err
+}

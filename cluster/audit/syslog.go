@@ -1,0 +1,114 @@
+package audit
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+)
+
+const (
+	// syslogPriority is the facility "log audit" with the severity "informational" (RFC 5424, section 6.2.1).
+	syslogPriority = 13*8 + 6
+	syslogTime     = 5 * time.Second
+	// syslogRest is after how long a pause a connection is looked at before it is used.
+	syslogRest = 100 * time.Millisecond
+)
+
+// Syslog is a Sink. The standard library's has neither deadlines nor TLS. Not safe for concurrent use.
+type Syslog struct {
+	scheme, address, host string
+	tls                   *tls.Config
+	conn                  net.Conn
+	used                  time.Time
+}
+
+// NewSyslog reads udp://, tcp:// or tls://HOST:PORT, or unix:///PATH. Messages come from host; trust may be nil. It connects when
+// the first line is sent.
+func NewSyslog(address, host string, trust *tls.Config) (*Syslog, error) {
+	wrong := errors.New("udp://, tcp:// or tls:// with HOST:PORT, or unix:///dev/log")
+	u, err := url.Parse(address)
+	if err != nil || u.User != nil || u.RawQuery != "" {
+		return nil, wrong
+	}
+	if host == "" || !plain(host) {
+		host = "-"
+	}
+	s := &Syslog{scheme: u.Scheme, address: u.Host, host: strings.ReplaceAll(host, " ", "-"), tls: trust}
+	switch {
+	case u.Scheme == "unix" && u.Host == "" && u.Path != "":
+		s.scheme, s.address = "unixgram", u.Path
+	case u.Scheme != "udp" && u.Scheme != "tcp" && u.Scheme != "tls", u.Hostname() == "", u.Port() == "", len(u.Path) > 1:
+		return nil, wrong
+	}
+	return s, nil
+}
+
+// Send implements Sink.
+func (s *Syslog) Send(ctx context.Context, line []byte) (err error) {
+	if s.conn != nil && time.Since(s.used) > syslogRest && s.ended() {
+		_ = s.Close()
+	}
+	if s.conn == nil {
+		if s.conn, err = s.dial(ctx); err != nil {
+			return err
+		}
+	}
+	conn := s.conn
+	s.used = time.Now()
+	err = conn.SetWriteDeadline(s.used.Add(syslogTime))
+	defer context.AfterFunc(ctx, func() { _ = conn.SetWriteDeadline(time.Now()) })()
+	if err == nil {
+		_, err = conn.Write(s.message(bytes.TrimSuffix(line, []byte("\n"))))
+	}
+	if err != nil {
+		_ = s.Close()
+	}
+	return err
+}
+
+func (s *Syslog) dial(ctx context.Context) (net.Conn, error) {
+	d := &net.Dialer{Timeout: syslogTime}
+	if s.scheme == "tls" {
+		return (&tls.Dialer{NetDialer: d, Config: s.tls}).DialContext(ctx, "tcp", s.address)
+	}
+	return d.DialContext(ctx, s.scheme, s.address)
+}
+
+// ended finds a server that has closed its side: the first write after that would succeed, and be lost.
+func (s *Syslog) ended() bool {
+	err := s.conn.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
+	if err == nil {
+		_, err = s.conn.Read(make([]byte, 1))
+	}
+	return !errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+func (s *Syslog) message(line []byte) []byte {
+	at := timeOf(line)
+	if s.scheme == "unixgram" { // journald reads only the older form, RFC 3164
+		return fmt.Appendf(nil, "<%d>%s pontoon: %s", syslogPriority, at.Local().Format(time.Stamp), line)
+	}
+	message := fmt.Appendf(nil, "<%d>1 %s %s pontoon - audit - %s", syslogPriority, at.Format(timeLayout), s.host, line)
+	switch s.scheme {
+	case "tcp": // RFC 6587, section 3.4.2
+		return append(message, '\n')
+	case "tls": // RFC 5425, section 4.3
+		return fmt.Appendf(nil, "%d %s", len(message), message)
+	}
+	return message
+}
+
+// Close ends the connection; a further line makes another.
+func (s *Syslog) Close() (err error) {
+	if s.conn != nil {
+		err, s.conn = s.conn.Close(), nil
+	}
+	return err
+}

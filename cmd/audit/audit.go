@@ -1,0 +1,209 @@
+// Package audit is the command line of who did what: the verb audit, with verify and keep.
+//
+// It promises that an answer which may be incomplete ends with an error, and that no text of a record reaches a terminal as
+// anything but text. It reads no trail itself: the node does, or cluster/audit for --from.
+package audit
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	trail "github.com/pontoon-registry/pontoon/cluster/audit"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+// Program is what these verbs share with all others of the program. All fields are required.
+type Program struct {
+	// Dial finds the node; CallTime bounds a call that reads no trail.
+	Dial     func(context.Context) (adminv1connect.AuditServiceClient, error)
+	CallTime time.Duration
+	// JSON says which output is asked for; Show writes an answer so, or as text does.
+	JSON func() bool
+	Show func(m proto.Message, text func(io.Writer)) error
+	// Usage makes the error of a verb used wrongly.
+	Usage func(cmd *cobra.Command, format string, args ...any) error
+}
+
+// Verb builds the verb.
+func Verb(p Program) *cobra.Command {
+	cmd := p.search()
+	cmd.AddCommand(p.verify(), p.keep())
+	return cmd
+}
+
+// reader is a node, or files.
+type reader interface {
+	Search(context.Context, *adminv1.SearchAuditRequest, func(*adminv1.SearchAuditResponse) error) error
+	Verify(context.Context, func(*adminv1.VerifyAuditResponse) error) error
+}
+
+const fromUsage = "read the files in `FOLDER` and ask no node: an audit.directory, or a cluster's folder of pontoon-audit in the backups"
+
+func (p Program) open(cmd *cobra.Command) (reader, error) {
+	if from := cmd.Flag("from"); from.Changed {
+		return trail.ReadFolder(cmd.Context(), from.Value.String())
+	}
+	c, err := p.Dial(cmd.Context())
+	return node{c}, err
+}
+
+type node struct {
+	client adminv1connect.AuditServiceClient
+}
+
+// Search implements reader.
+func (n node) Search(ctx context.Context, q *adminv1.SearchAuditRequest, take func(*adminv1.SearchAuditResponse) error) error {
+	return receive(ctx, n.client.SearchAudit, q, take)
+}
+
+// Verify implements reader.
+func (n node) Verify(ctx context.Context, take func(*adminv1.VerifyAuditResponse) error) error {
+	return receive(ctx, n.client.VerifyAudit, &adminv1.VerifyAuditRequest{}, take)
+}
+
+// silence is how long a node may send nothing. It sends between files, and gives up on one well before.
+const silence = 3 * time.Minute
+
+func receive[Req, Res any](ctx context.Context, call func(context.Context, *Req) (*connect.ServerStreamForClient[Res], error), req *Req, take func(*Res) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	patience := time.AfterFunc(silence, cancel)
+	defer patience.Stop()
+	stream, err := call(ctx, req)
+	if err != nil {
+		return err
+	}
+	for stream.Receive() && patience.Stop() { // a pager may take its time
+		if err := take(stream.Msg()); err != nil {
+			return err
+		}
+		patience.Reset(silence)
+	}
+	if !patience.Stop() {
+		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("the node has sent nothing for %v", silence))
+	}
+	return stream.Err()
+}
+
+// incomplete is the error of an answer that lacks something; nil if it does not.
+func incomplete(missing []string) error {
+	const most = 20
+	if len(missing) == 0 {
+		return nil
+	}
+	if n := len(missing); n > most {
+		missing = append(missing[:most:most], fmt.Sprintf("and %d more", n-most))
+	}
+	return connect.NewError(connect.CodeUnavailable, fmt.Errorf("this answer may be incomplete. Missing:\n  %s", strings.Join(missing, "\n  ")))
+}
+
+func (p Program) verify() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "verify", Short: "Look for records that are missing, edited or out of order",
+		Long: "Checks the hashes of each node's trail, compares its files with their copies in the backups, and compares\n" +
+			"the changes of the nodes with each other.\n\n" +
+			"Exit codes: 0 in order, also with a loss that a node recorded itself; 1 a gap, an edit or a changed order;\n" +
+			"5 none of these, but a node or a file could not be read.",
+		Args: p.atMost(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			from, err := p.open(cmd)
+			if err != nil {
+				return err
+			}
+			all, faults := &adminv1.VerifyAuditResponse{}, 0
+			err = from.Verify(cmd.Context(), func(some *adminv1.VerifyAuditResponse) error {
+				all.Findings, all.Missing = append(all.Findings, some.GetFindings()...), append(all.Missing, some.GetMissing()...)
+				all.Lines, all.Nodes = all.GetLines()+some.GetLines(), all.GetNodes()+some.GetNodes()
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+			for _, f := range all.GetFindings() {
+				if f.GetKind() != trail.Loss {
+					faults++
+				}
+			}
+			err = p.Show(all, func(w io.Writer) {
+				for _, f := range all.GetFindings() {
+					fmt.Fprintf(w, "%s: node %s: %s: %s\n", f.GetKind(), printable(f.GetNode()), f.GetFile(), printable(f.GetDetail()))
+				}
+				fmt.Fprintf(w, "records: %d, nodes: %d, faults: %d\n", all.GetLines(), all.GetNodes(), faults)
+			})
+			switch {
+			case err != nil:
+				return err
+			case faults > 0:
+				return fmt.Errorf("%s", strings.Join(append([]string{"the audit trail is not as it was written"}, all.GetMissing()...), "\n  not read: "))
+			}
+			return incomplete(all.GetMissing())
+		},
+	}
+	cmd.Flags().String("from", "", fromUsage)
+	return cmd
+}
+
+const day = 24 * time.Hour
+
+func (p Program) keep() *cobra.Command {
+	return &cobra.Command{
+		Use: "keep [DAYS]", Short: "Show or set for how long all nodes keep their audit trail",
+		Long:    "A change is recorded in the trail. A longer time counts at once, a shorter one after a week.",
+		Example: "  pontoon audit keep\n  pontoon audit keep 400d",
+		Args:    p.atMost(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			var set *adminv1.SetAuditRetentionRequest
+			if len(args) == 1 {
+				days, err := strconv.ParseUint(strings.TrimSuffix(args[0], "d"), 10, 16)
+				if err != nil {
+					return p.Usage(cmd, "got %q, expected days, such as 400d", args[0])
+				}
+				set = &adminv1.SetAuditRetentionRequest{Keep: durationpb.New(time.Duration(days) * day)}
+			}
+			ctx, cancel := context.WithTimeout(cmd.Context(), p.CallTime)
+			defer cancel()
+			c, err := p.Dial(ctx)
+			if err == nil && set != nil {
+				_, err = c.SetAuditRetention(ctx, set)
+			}
+			if err != nil {
+				return err
+			}
+			now, err := c.GetAuditRetention(ctx, &adminv1.GetAuditRetentionRequest{})
+			if err != nil {
+				return err
+			}
+			return p.Show(now, func(w io.Writer) { describe(w, now) })
+		},
+	}
+}
+
+func describe(w io.Writer, r *adminv1.GetAuditRetentionResponse) {
+	keep, inForce, by := r.GetKeep().AsDuration()/day, r.GetInForce().AsDuration()/day, "the default"
+	if r.GetSet() != nil {
+		by = fmt.Sprintf("set by %s on %s", word(r.GetSetBy()), r.GetSet().AsTime().Format(time.RFC3339))
+	}
+	fmt.Fprintf(w, "the audit trail is kept for %d days (%s)\n", keep, by)
+	if inForce != keep {
+		fmt.Fprintf(w, "until a week after that, it is still kept for %d days\n", inForce)
+	}
+}
+
+func (p Program) atMost(n int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) > n {
+			return p.Usage(cmd, "unexpected argument %q", args[n])
+		}
+		return nil
+	}
+}

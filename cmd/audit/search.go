@@ -1,0 +1,148 @@
+package audit
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	trail "github.com/pontoon-registry/pontoon/cluster/audit"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func (p Program) search() *cobra.Command {
+	q := &adminv1.SearchAuditRequest{}
+	cmd := &cobra.Command{
+		Use: "audit", Short: "Show who did what, from the trails of all nodes",
+		Long: "Shows the records that match all filters, oldest first, with times in UTC. With -o json each is one line.\n" +
+			"If a node or a file could not be read, it is named at the end, and the exit code is 5.",
+		Example: "  pontoon audit --repository payments/api --tag v1.4 --action delete\n" +
+			"  pontoon audit --who robot:payments-ci --since 30d\n" +
+			"  pontoon audit --action login --outcome refused --since 1h",
+		Args: p.atMost(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			from, err := p.open(cmd)
+			if err != nil {
+				return err
+			}
+			var missing []string
+			out, shown := bufio.NewWriter(cmd.OutOrStdout()), 0
+			err = from.Search(cmd.Context(), q, func(some *adminv1.SearchAuditResponse) error {
+				missing = append(missing, some.GetMissing()...)
+				for _, r := range some.GetRecords() {
+					if shown++; p.JSON() {
+						fmt.Fprintf(out, "%s\n", trail.JSON.Encode(r))
+						continue
+					}
+					if shown == 1 {
+						fmt.Fprintf(out, columns, "TIME", "ACTION", "OUTCOME", "WHO", "IP", "WHAT")
+					}
+					fmt.Fprintf(out, columns, r.GetTimestamp().AsTime().Format(time.RFC3339), word(r.GetAction()), word(r.GetOutcome()),
+						word(r.GetUser()), word(r.GetIp()), what(r))
+				}
+				return out.Flush()
+			})
+			if err == nil && shown == 0 && !p.JSON() {
+				fmt.Fprintln(cmd.ErrOrStderr(), "no record matches")
+			}
+			return cmp.Or(err, incomplete(missing))
+		},
+	}
+	f := cmd.Flags()
+	f.Var(once{&q.User}, "who", "a `NAME`, with or without its kind: ann, robot:ci, anonymous")
+	f.Var(once{&q.Repository}, "repository", "a `NAME`, or a pattern such as payments/**")
+	f.Var(once{&q.Tag}, "tag", "a `TAG`, or a pattern such as v*")
+	f.Var(once{&q.Action}, "action", "an `ACTION` such as tag.delete, or a half of one: delete, push, pull, tag, secret, login")
+	f.Var(once{&q.Outcome}, "outcome", "accepted, refused or failed")
+	f.Var(once{&q.Ip}, "ip", "an `ADDRESS`, or a range such as 10.1.0.0/16")
+	f.Var(once{&q.Digest}, "digest", "a `DIGEST` before or after the act, or its beginning")
+	f.Var(moment{&q.Since}, "since", "from then on: 30d, 12h, 2026-11-01 (UTC) or 2026-11-01T09:00:00+01:00")
+	f.Var(moment{&q.Until}, "until", "before then")
+	f.String("from", "", fromUsage)
+	return cmd
+}
+
+// columns have fixed widths: lines are shown as they come.
+const columns = "%-20s  %-17s  %-8s  %-20s  %-15s  %s\n"
+
+func what(r *trail.Record) string {
+	var parts []string
+	add := func(format, value string, show func(string) string) {
+		if value != "" {
+			parts = append(parts, fmt.Sprintf(format, show(value)))
+		}
+	}
+	short := func(digest string) string { return word(fmt.Sprintf("%.19s", digest)) }
+	add("%s", strings.TrimSuffix(r.GetRepository()+":"+strings.Join(r.GetTags(), ","), ":"), word)
+	add("%s", r.GetDigest(), short)
+	add("was %s", r.GetBefore(), short)
+	add("%s", r.GetSubject(), printable)
+	if r.GetCount() > 0 {
+		parts = append(parts, fmt.Sprintf("%d times", r.GetCount()))
+	}
+	add("(%s)", r.GetReason(), printable)
+	return cmp.Or(strings.Join(parts, " "), "-")
+}
+
+// printable quotes a text that would move the cursor, begin a line or turn the direction of writing.
+func printable(s string) string {
+	if strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return strconv.Quote(s)
+	}
+	return s
+}
+
+// word is a text as one column.
+func word(s string) string {
+	if strings.Contains(s, " ") {
+		return strconv.Quote(s)
+	}
+	return printable(cmp.Or(s, "-"))
+}
+
+// once is a filter. An empty one, as of a variable that is not set, would match all; a second would hide the first.
+type once struct{ into *string }
+
+func (o once) Set(text string) error {
+	if text = strings.TrimSpace(text); text == "" || *o.into != "" {
+		return errors.New("expected one value that is not empty")
+	}
+	*o.into = text
+	return nil
+}
+
+func (once) String() string { return "" }
+func (once) Type() string   { return "string" }
+
+// moment is a flag for a time, or for so long ago.
+type moment struct{ into **timestamppb.Timestamp }
+
+func (m moment) Set(text string) error {
+	for _, layout := range []string{time.RFC3339, time.DateOnly, time.DateTime, "2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02 15:04"} {
+		if t, err := time.Parse(layout, text); err == nil {
+			*m.into = timestamppb.New(t)
+			return nil
+		}
+	}
+	ago, err := time.ParseDuration(text)
+	if number, ok := strings.CutSuffix(text, "d"); ok {
+		var days uint64
+		days, err = strconv.ParseUint(number, 10, 16)
+		ago = time.Duration(days) * day
+	}
+	if err != nil || ago < 0 {
+		return errors.New("expected so long ago (30d, 12h), a day (2026-11-01) or a time (2026-11-01T09:00:00+01:00)")
+	}
+	*m.into = timestamppb.New(time.Now().Add(-ago))
+	return nil
+}
+
+func (moment) String() string { return "" }
+func (moment) Type() string   { return "time" }

@@ -1,0 +1,76 @@
+package config
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api/redact"
+	"github.com/pontoon-registry/pontoon/cluster/audit"
+)
+
+// AuditConfig is section audit.
+type AuditConfig struct {
+	Directory, Format, Pulls string
+	Rotate                   time.Duration
+	MaxSize                  int64
+	Stdout                   bool
+	Syslog, SyslogCA         string
+}
+
+func auditKeys(c *Config) []key {
+	a := &c.Audit
+	return []key{
+		{path: "audit.directory", into: text{&a.Directory, nil}, doc: "where the audit trail is written; default: audit in cluster.datadir"},
+		{path: "audit.format", into: text{&a.Format, oneOf("json", "ecs")}, def: "json", doc: "ecs: the names of the Elastic Common Schema"},
+		{path: "audit.pulls", into: text{&a.Pulls, oneOf("manifests", "all", "none")}, def: "manifests", doc: "which pulls are recorded; all: layers too"},
+		{path: "audit.rotate", into: span{&a.Rotate, time.Second, day}, def: "1h", doc: "after how long a file is compressed, and copied to the backups"},
+		{path: "audit.maxsize", into: amount{&a.MaxSize, 0, 1 << 40}, def: "0",
+			doc: "what the files may take; 0: a tenth of their file system, at most 10GiB. `pontoon audit keep` says for how long"},
+		{path: "audit.stdout", into: flag{&a.Stdout}, def: "false", doc: "write each record to standard output too"},
+		{path: "audit.syslog.address", into: text{&a.Syslog, optional(syslogAddress)}, doc: "send each record there too: udp://, tcp:// or tls://HOST:PORT, or unix:///dev/log"},
+		{path: "audit.syslog.cafile", into: text{&a.SyslogCA, nil}, file: fileCA, doc: "the authority of that server's certificate; default: the system's"},
+	}
+}
+
+func syslogAddress(s string) string {
+	if _, err := audit.NewSyslog(s, "", nil); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// ForAudit is what package audit is told. Who calls it adds the node, its ledger and the archive.
+func (c *Config) ForAudit(stdout audit.Sink, log *slog.Logger) (cfg audit.Config, err error) {
+	a := c.Audit
+	cfg = audit.Config{
+		Dir: cmp.Or(a.Directory, filepath.Join(c.Cluster.DataDir, "audit")), Pulls: a.Pulls, Rotate: a.Rotate, MaxSize: a.MaxSize,
+		Sinks: map[string]audit.Sink{}, Redact: redact.Text, Log: log,
+	}
+	if a.Format == "ecs" {
+		cfg.Format = audit.ECS
+	}
+	if a.Stdout {
+		cfg.Sinks["stdout"] = stdout
+	}
+	if a.Syslog == "" {
+		return cfg, nil
+	}
+	trust := &tls.Config{MinVersion: tls.VersionTLS12}
+	if a.SyslogCA != "" {
+		pem, err := os.ReadFile(a.SyslogCA)
+		if err != nil {
+			return cfg, fmt.Errorf("audit.syslog.cafile: %w", err)
+		}
+		if trust.RootCAs = x509.NewCertPool(); !trust.RootCAs.AppendCertsFromPEM(pem) {
+			return cfg, fmt.Errorf("audit.syslog.cafile: %s has no certificate in PEM", a.SyslogCA)
+		}
+	}
+	cfg.Sinks["syslog"], err = audit.NewSyslog(a.Syslog, c.Cluster.NodeName, trust)
+	return cfg, err
+}

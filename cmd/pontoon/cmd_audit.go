@@ -1,0 +1,23 @@
+package main
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/audit"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+func newAudit(a *app) *cobra.Command {
+	return audit.Verb(audit.Program{
+		Dial: func(ctx context.Context) (adminv1connect.AuditServiceClient, error) {
+			c, err := a.dial(ctx)
+			if err != nil {
+				return nil, err
+			}
+			return c.audit, nil
+		},
+		CallTime: callTime, JSON: a.json, Show: a.show, Usage: usage,
+	})
+}
