@@ -85,7 +85,6 @@ var testFloors = map[string][]string{
 	"blobs/*":           {"blobs/blobstest", "blobs/mem"},
 	"cluster/transport": {"meta", "meta/kv"},
 	"cluster/ledger":    {"meta/kv"},
-	"cluster/follow":    {"meta/kv"},
 	"cluster/audit":     {"blobs/mem", "meta/kv"},
 	"cluster/trust":     {"cluster/trusttest"},
 	"cmd/setup":         {"cluster/trusttest"},

@@ -6,9 +6,9 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 )
@@ -17,8 +17,6 @@ const (
 	// syslogPriority is the facility "log audit" with the severity "informational" (RFC 5424, section 6.2.1).
 	syslogPriority = 13*8 + 6
 	syslogTime     = 5 * time.Second
-	// syslogRest is after how long a pause a connection is looked at before it is used.
-	syslogRest = 100 * time.Millisecond
 )
 
 // Syslog is a Sink. The standard library's has neither deadlines nor TLS. Not safe for concurrent use.
@@ -26,7 +24,8 @@ type Syslog struct {
 	scheme, address, host string
 	tls                   *tls.Config
 	conn                  net.Conn
-	used                  time.Time
+	// ended is closed when the server has hung up: the first write after that would succeed, and be lost.
+	ended chan struct{}
 }
 
 // NewSyslog reads udp://, tcp:// or tls://HOST:PORT, or unix:///PATH. Messages come from host; trust may be nil. It connects when
@@ -52,17 +51,25 @@ func NewSyslog(address, host string, trust *tls.Config) (*Syslog, error) {
 
 // Send implements Sink.
 func (s *Syslog) Send(ctx context.Context, line []byte) (err error) {
-	if s.conn != nil && time.Since(s.used) > syslogRest && s.ended() {
-		_ = s.Close()
+	select {
+	case <-s.ended:
+		if err := s.Close(); s.scheme == "udp" {
+			return errors.Join(fmt.Errorf("nobody listens at %s", s.address), err)
+		}
+	default:
 	}
 	if s.conn == nil {
 		if s.conn, err = s.dial(ctx); err != nil {
 			return err
 		}
+		s.ended = make(chan struct{})
+		go func() {
+			defer close(s.ended)
+			_, _ = io.Copy(io.Discard, s.conn) // however it ends
+		}()
 	}
 	conn := s.conn
-	s.used = time.Now()
-	err = conn.SetWriteDeadline(s.used.Add(syslogTime))
+	err = conn.SetWriteDeadline(time.Now().Add(syslogTime))
 	defer context.AfterFunc(ctx, func() { _ = conn.SetWriteDeadline(time.Now()) })()
 	if err == nil {
 		_, err = conn.Write(s.message(bytes.TrimSuffix(line, []byte("\n"))))
@@ -79,15 +86,6 @@ func (s *Syslog) dial(ctx context.Context) (net.Conn, error) {
 		return (&tls.Dialer{NetDialer: d, Config: s.tls}).DialContext(ctx, "tcp", s.address)
 	}
 	return d.DialContext(ctx, s.scheme, s.address)
-}
-
-// ended finds a server that has closed its side: the first write after that would succeed, and be lost.
-func (s *Syslog) ended() bool {
-	err := s.conn.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
-	if err == nil {
-		_, err = s.conn.Read(make([]byte, 1))
-	}
-	return !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 func (s *Syslog) message(line []byte) []byte {
@@ -108,7 +106,9 @@ func (s *Syslog) message(line []byte) []byte {
 // Close ends the connection; a further line makes another.
 func (s *Syslog) Close() (err error) {
 	if s.conn != nil {
-		err, s.conn = s.conn.Close(), nil
+		err = s.conn.Close()
+		<-s.ended
+		s.conn, s.ended = nil, nil
 	}
 	return err
 }

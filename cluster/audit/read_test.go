@@ -1,0 +1,117 @@
+package audit
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/cluster/journal"
+)
+
+func TestASearchHasAllNodesOrNamesThem(t *testing.T) {
+	inSite(t, func(s *site) {
+		one, two := s.open("solo"), s.open("two")
+		s.change("a", "b")
+		for i, name := range strings.Fields("1 2 3 4") {
+			time.Sleep(time.Second)
+			[]*Trail{one, two}[i%2].Record(pull(name))
+		}
+		s.finds(one, "lock", "a b")
+		s.run(two).Record(pull("5"))
+		s.finds(one, "pull", "1 2 3 4 5")
+		s.verifies(one, "")
+		s.conns["two"].Close()
+		s.finds(one, "pull", "1 2 3 4 .* node two .* does not answer.*")
+		s.verifies(one, ".* node two .* does not answer.*")
+		s.remove("two")
+		s.finds(one, "pull", "1 2 3 4")
+	})
+}
+
+func TestEachFilterNarrows(t *testing.T) {
+	inSite(t, func(s *site) {
+		trail := s.open("solo")
+		trail.Record(&Record{Action: "tag.delete", Outcome: refused, User: "ann", Repository: "pay/api", Tags: []string{"x", "v1"}, Ip: "192.0.2.7", Before: "sha256:abcd"})
+		now := timestamppb.Now()
+		later := timestamppb.New(time.Now().Add(time.Millisecond))
+		for _, pair := range [][2]*query{
+			{{User: "user:ann"}, {User: "robot:ann"}}, {{User: "ann"}, {User: "an"}}, {{Repository: "pay/**"}, {Repository: "pay"}},
+			{{Tag: "*1"}, {Tag: "v"}}, {{Action: "delete"}, {Action: "manifest"}}, {{Ip: "192.0.2.0/29"}, {Ip: "192.0.2.0/30"}},
+			{{Digest: "abc"}, {Digest: "bcd"}}, {{Since: now}, {Since: later}}, {{Until: later}, {Until: now}},
+		} {
+			for i, q := range pair {
+				q.Outcome = refused
+				if found, _ := s.search(trail, q); len(found) != 1-i {
+					t.Errorf("%v finds %v", q, found)
+				}
+			}
+		}
+	})
+}
+
+// forge writes a node's only segment of a stream anew, with hashes that fit. Records for which change answers false are left out.
+func (s *site) forge(node, stream string, change func(*Record) bool) {
+	file := s.files(node + "/" + stream + "-*")[0]
+	lines := must(journal.Unpack(must(os.ReadFile(file))))
+	check(os.Remove(file))
+	old, _ := journal.ParseName(filepath.Base(file))
+	j := must(openFolder(filepath.Dir(file), func() time.Duration { return old.Clock }))[stream]
+	for line := range bytes.Lines(lines) {
+		if r := decode(line); change(r) {
+			must(j.Append(JSON.entry(r)))
+		}
+	}
+	check(j.Seal(0))
+}
+
+func TestHashesThatWereComputedAnewAreFound(t *testing.T) {
+	blame := func(r *Record) bool {
+		if r.GetSubject() == "b" {
+			r.User = "user:ben"
+		}
+		return true
+	}
+	for _, c := range []struct {
+		stream, want string
+		change       func(*Record) bool
+	}{
+		{changes, `edit two .* lock.acquire of revision \d+ differs from that of node solo.*`, blame},
+		{changes, `gap two .* lacks the lock.acquire .*`, func(r *Record) bool { return r.GetSubject() != "b" }},
+		{pulls, `edit two .* the copy in the backups differ`, blame},
+	} {
+		inSite(t, func(s *site) {
+			if c.stream == changes {
+				s.archive = nil
+			}
+			one, two := s.open("solo"), s.open("two")
+			s.change("a", "b", "c")
+			two.Record(pull("b"))
+			s.run(two)
+			s.forge("two", c.stream, c.change)
+			s.open("two")
+			s.verifies(one, c.want)
+		})
+	}
+}
+
+func TestFilesThatWereRemovedAreFound(t *testing.T) {
+	for which, want := range []string{"record 1 is missing .* did not expire", "record 2 is missing before this file"} {
+		inSite(t, func(s *site) {
+			s.archive = nil
+			trail := s.open("solo")
+			for range 3 {
+				trail.Record(pull("p"))
+				check(trail.settle(0))
+			}
+			check(os.Remove(s.files("solo/pulls-*")[which]))
+			s.verifies(s.run(trail), "gap .* file was removed")
+			s.finds(trail, "pull", "p p some of pulls-.*")
+			s.verifies(s.open("solo"), "gap .* "+want)
+		})
+	}
+}

@@ -1,0 +1,152 @@
+package audit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/mem"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+type query = adminv1.SearchAuditRequest
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+func check(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+// site is the trails of nodes over one ledger, in simulated time. The node "solo" leads.
+type site struct {
+	*testing.T
+	dir     string
+	ledger  *meta.Solo
+	archive blobs.Archive
+	conns   map[string]*grpc.ClientConn
+	// skew is by how much the cluster's clock is ahead of the wall's.
+	skew time.Duration
+}
+
+func inSite(t *testing.T, test func(*site)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &site{T: t, dir: t.TempDir(), archive: mem.New(5 << 20).Archive(), conns: map[string]*grpc.ClientConn{}}
+		store := must(kv.OpenMemory())
+		s.ledger = must(meta.NewSolo(store, func() int64 { return time.Now().Add(s.skew).UnixNano() }))
+		t.Cleanup(func() { check(errors.Join(s.ledger.Close(), store.Close())) })
+		test(s)
+	})
+}
+
+func (s *site) propose(c *metav1.Command) uint64 {
+	c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "user:ann"}, ClientAddress: "[::ffff:192.0.2.1]:4711"}
+	return must(s.ledger.Propose(s.Context(), c)).GetIndex()
+}
+
+// change takes locks, and answers the index of the last.
+func (s *site) change(names ...string) (index uint64) {
+	for _, name := range names {
+		index = s.propose(&metav1.Command{Kind: &metav1.Command_AcquireLock{AcquireLock: &metav1.AcquireLock{Name: name, Holder: "h", Ttl: int64(time.Minute)}}})
+	}
+	return index
+}
+
+func (s *site) remove(id string) {
+	s.propose(&metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: id}}})
+}
+
+// open makes a node a member, and opens its trail without running it.
+func (s *site) open(id string, changes ...func(*Config)) *Trail {
+	s.propose(&metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: &metav1.Node{Id: id, Name: id}}}})
+	c := Config{Dir: s.dir, NodeID: id, Ledger: s.ledger, Rotate: time.Hour, Archive: s.archive, Log: slog.New(slog.DiscardHandler),
+		Redact: strings.NewReplacer("SECRET", "***").Replace, Owns: func(context.Context) error { return nil },
+		Dial: func(node string) (grpc.ClientConnInterface, error) { return s.conns[node], nil }}
+	for _, change := range changes {
+		change(&c)
+	}
+	trail, server, wire := must(Open(c)), grpc.NewServer(), bufconn.Listen(1<<16)
+	trail.Serve(server)
+	go server.Serve(wire)
+	conn := must(grpc.NewClient("passthrough:///"+id, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return wire.DialContext(ctx) })))
+	s.conns[id] = conn
+	s.Cleanup(func() { conn.Close(); server.Stop() })
+	return trail
+}
+
+// run runs a trail for long enough to do each of its jobs, and ends it in order.
+func (s *site) run(t *Trail) *Trail {
+	ctx, cancel := context.WithTimeout(s.Context(), 4*tendEvery)
+	defer cancel()
+	check(t.Run(ctx))
+	return t
+}
+
+func (s *site) files(pattern string) []string {
+	return must(filepath.Glob(filepath.Join(s.dir, pattern)))
+}
+
+func pull(subject string) *Record {
+	return &Record{Action: "manifest.pull", Outcome: accepted, User: "robot:ci", Repository: "a/b", Subject: subject}
+}
+
+func (s *site) search(t *Trail, q *query) (found []*Record, missing []string) {
+	check(t.Search(s.Context(), q, func(r *adminv1.SearchAuditResponse) error {
+		found, missing = append(found, r.GetRecords()...), append(missing, r.GetMissing()...)
+		return nil
+	}))
+	return found, missing
+}
+
+// finds compares the subjects of an action's records, and then what is missing, with a pattern.
+func (s *site) finds(t *Trail, action, want string) {
+	s.Helper()
+	found, missing := s.search(t, &query{Action: action})
+	var got []string
+	for _, r := range found {
+		got = append(got, r.GetSubject())
+	}
+	s.matches(strings.Join(append(got, missing...), " "), want)
+}
+
+// verifies compares the findings, a line each, with a pattern.
+func (s *site) verifies(t *Trail, want string) {
+	s.Helper()
+	var got []string
+	check(t.Verify(s.Context(), func(r *adminv1.VerifyAuditResponse) error {
+		for _, f := range r.GetFindings() {
+			got = append(got, fmt.Sprintf("%s %s %s: %s", f.GetKind(), f.GetNode(), f.GetFile(), f.GetDetail()))
+		}
+		got = append(got, r.GetMissing()...)
+		return nil
+	}))
+	s.matches(strings.Join(got, "\n"), want)
+}
+
+func (s *site) matches(got, want string) {
+	s.Helper()
+	if !regexp.MustCompile("^" + want + "$").MatchString(got) {
+		s.Errorf("got %q, expected %q", got, want)
+	}
+}

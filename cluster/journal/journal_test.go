@@ -1,0 +1,171 @@
+package journal
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+func check(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
+
+func open(dir string) *Journal {
+	return must(Open(Config{Dir: dir, Stream: "s", TimeOf: func([]byte) time.Time { return noon }, Clock: func() time.Duration { return time.Hour }}))
+}
+
+func add(j *Journal, n int, text string) {
+	must(j.Append(slices.Repeat([]Entry{{noon, fmt.Appendf(nil, `{"text":%q}`, text)}}, n)...))
+}
+
+// whole answers all lines, and fails if Chain finds anything.
+func whole(t *testing.T, j *Journal, want int) (all []byte) {
+	t.Helper()
+	var chain Chain
+	for _, s := range j.Segments() {
+		lines := must(Unpack(must(j.Read(s.First))))
+		if found := chain.Verify(s, lines); found != nil {
+			t.Fatalf("%s: %v", s.Name(), found)
+		}
+		all = append(all, lines...)
+	}
+	if got := bytes.Count(all, []byte("\n")); got != want {
+		t.Fatalf("got %d lines, expected %d", got, want)
+	}
+	return all
+}
+
+func TestEachChangeIsNamedAsWhatItIs(t *testing.T) {
+	j := open(t.TempDir())
+	add(j, 5, "x")
+	lines := slices.Collect(bytes.Lines(whole(t, j, 5)))
+	expect := func(want string, change func(l [][]byte) [][]byte) {
+		t.Helper()
+		changed := bytes.Join(change(slices.Clone(lines)), nil)
+		found := new(Chain).Verify(j.Segments()[0], changed)
+		if len(found) != 1 || !strings.HasPrefix(found[0].Kind+": "+found[0].Detail, want) {
+			t.Fatalf("got %v, expected only %q of\n%s", found, want, changed)
+		}
+	}
+	for i, line := range lines {
+		for at := range len(line) - 1 {
+			expect(fmt.Sprintf("edit: line %d ", i+1), func(l [][]byte) [][]byte {
+				l[i] = bytes.Clone(line)
+				l[i][at] ^= 1
+				return l
+			})
+		}
+		expect(fmt.Sprintf("gap: record %d is", i+1), func(l [][]byte) [][]byte { return slices.Delete(l, i, i+1) })
+		expect(fmt.Sprintf("order: line %d ", i+2), func(l [][]byte) [][]byte { return slices.Insert(l, i, line) })
+		if i > 0 {
+			expect(fmt.Sprintf("order: line %d ", i+1), func(l [][]byte) [][]byte { l[i-1], l[i] = l[i], l[i-1]; return l })
+		}
+	}
+	expect("edit: line 3 does not follow", func(l [][]byte) [][]byte {
+		first, _ := linkOf(l[0])
+		l[1], _ = first.extend(nil, []byte(`{"text":"forged"}`))
+		return l
+	})
+	if found := new(Chain).Verify(j.Segments()[0], bytes.ReplaceAll(bytes.Join(lines, nil), []byte("\n"), []byte("\r\n"))); found != nil {
+		t.Errorf("with other line ends: %v", found)
+	}
+}
+
+func TestItGoesOnWhereverACrashCutIt(t *testing.T) {
+	dir := t.TempDir()
+	j := open(dir)
+	add(j, 2, "sealed")
+	sealed := must(os.ReadFile(j.path()))
+	check(j.Seal(0))
+	add(j, 2, "open")
+	lines := must(os.ReadFile(j.path()))
+	goesOn := func(left []byte, want int) {
+		check(os.WriteFile(j.path(), left, 0o600))
+		j := open(dir)
+		whole(t, j, want)
+		add(j, 1, "next")
+		whole(t, j, want+1)
+	}
+	for cut := range len(lines) + 1 {
+		goesOn(lines[:cut], 2+bytes.Count(lines[:cut], []byte("\n")))
+	}
+	goesOn(sealed, 2)
+}
+
+func TestAFailedWriteTakesNoNumber(t *testing.T) {
+	j := open(t.TempDir())
+	check(os.Symlink("/dev/full", j.path()))
+	if n, err := j.Append(Entry{noon, []byte(`{"a":1}`)}); n != 0 || err == nil {
+		t.Fatalf("wrote %d to a full disk: %v", n, err)
+	}
+	check(os.Remove(j.path()))
+	check(os.WriteFile(j.path(), []byte(`{"a":`), 0o600))
+	add(j, 2, "x")
+	whole(t, j, 2)
+}
+
+func TestSegmentsAreSealedTailedAndRemoved(t *testing.T) {
+	dir := t.TempDir()
+	j := open(dir)
+	var tailed []byte
+	at := j.End()
+	for range 3 {
+		add(j, 50, strings.Repeat("x", 60_000))
+		for {
+			lines, from, err := j.Tail(at)
+			if check(err); len(lines) == 0 {
+				break
+			}
+			tailed, at = append(tailed, lines...), Position{from.First, from.Offset + int64(len(lines))}
+		}
+	}
+	check(j.Seal(time.Hour))
+	all := j.Segments()
+	if !bytes.Equal(tailed, whole(t, j, 150)) || len(all) != 3 || !all[2].Open {
+		t.Fatalf("tailed %d bytes of %v", len(tailed), all)
+	}
+	var chain Chain
+	chain.Verify(all[0], must(Unpack(must(j.Read(1)))))
+	if found := chain.Verify(all[2], must(j.Read(all[2].First))); len(found) != 1 || found[0].Kind != Gap {
+		t.Errorf("without the second segment: %v", found)
+	}
+	check(j.Seal(0))
+	check(j.Remove(150))
+	want := []string{filepath.Join(dir, "s-000000000141-000000000150-20260101T120000Z-20260101T120001Z-3600.jsonl.gz")}
+	if left := must(filepath.Glob(dir + "/*")); !slices.Equal(left, want) {
+		t.Errorf("left: %v", left)
+	}
+	j = open(dir)
+	add(j, 1, "x")
+	whole(t, j, 11)
+}
+
+func FuzzAnyFileOpensAndTakesALine(f *testing.F) {
+	line, _ := link{hash: hashOf(nil)}.extend(nil, []byte(`{"a":1}`))
+	f.Add(line)
+	f.Add([]byte("\x00\x00\n\n"))
+	f.Fuzz(func(t *testing.T, content []byte) {
+		dir := t.TempDir()
+		check(os.WriteFile(filepath.Join(dir, "s.jsonl"), content, 0o600))
+		add(open(dir), 1, "newest")
+		j := open(dir)
+		new(Chain).Verify(j.Segments()[0], content)
+		if !bytes.Contains(j.Last(), []byte("newest")) {
+			t.Errorf("the last line is %q", j.Last())
+		}
+	})
+}
