@@ -109,12 +109,18 @@ func (d *dragnet) command(env []string, args ...string) (string, error) {
 // saw fails unless a place that begins so holds a harmless text: a search of what is empty or unreadable proves nothing.
 func (d *dragnet) saw(prefix, text string) {
 	d.t.Helper()
+	if err := d.has(prefix, text); err != nil {
+		d.t.Error(err)
+	}
+}
+
+func (d *dragnet) has(prefix, text string) error {
 	for place, content := range d.output {
 		if strings.HasPrefix(place, prefix) && bytes.Contains(content, []byte(text)) {
-			return
+			return nil
 		}
 	}
-	d.t.Errorf("%q is not in %s", text, prefix)
+	return fmt.Errorf("%q is not in %s", text, prefix)
 }
 
 // spellings are the ways in which programs write bytes.

@@ -41,6 +41,7 @@ func slips() []slip {
 		{name: "secret for certificate", yaml: v + "http: {tls: {certificate: BESIDE, key: BESIDE}}", beside: "CANARY", says: "PEM"},
 		{name: "login in host", yaml: v + "http: {host: 'https://me:ESCAPED@NOWHERE'}", says: "without user and password"},
 		{name: "login in endpoint", yaml: keyed, env: "REGISTRY_STORAGE_S3_REGIONENDPOINT=me:CANARY@NOWHERE", says: "are ignored"},
+		{name: "login in syslog", yaml: v + "audit: {syslog: {address: 'tls://me:CANARY@NOWHERE'}}", says: "audit.syslog.address"},
 		{name: "bad proxy", yaml: keyed + "    proxy: me:CANARY@NOWHERE", says: "proxy: must be"},
 		{name: "unsupported", says: "not supported", yaml: v + "proxy: {remoteurl: 'http://NOWHERE', password: CANARY}\n" +
 			"storage: {azure: {accountkey: CANARY}}\nnotifications: {endpoints: [{url: 'http://NOWHERE/CANARY'}]}"},

@@ -72,9 +72,12 @@ func (s *tattler) names(t testing.TB, prefix string) (all []string) {
 	return all
 }
 
-// handOver gives every object to the dragnet.
-func (s *tattler) handOver(d *dragnet) {
-	for _, name := range s.names(d.t, "") {
+// handOver gives the objects below a prefix to the dragnet.
+func (s *tattler) handOver(d *dragnet, prefix string) {
+	for _, name := range s.names(d.t, prefix) {
+		if d.output["bucket/"+name] != nil {
+			continue
+		}
 		o, err := s.client.GetObject(d.t.Context(), &s3.GetObjectInput{Bucket: &s.name, Key: &name})
 		must(d.t, err)
 		content, err := io.ReadAll(o.Body)

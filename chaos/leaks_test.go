@@ -52,10 +52,11 @@ func TestNoSecretLeaksFromACluster(t *testing.T) {
 	}
 	s.spoilFiles()
 	s.askEverything()
+	s.readTheAudit()
 	s.beRefusedByTheStore()
 	s.crash()
 
-	s.s3.handOver(s.net)
+	s.s3.handOver(s.net, "")
 	for _, n := range s.nodes {
 		s.net.keepFiles("log of "+n.name, n.logFile())
 		s.net.keepFiles("data of "+n.name, filepath.Join(s.data, n.name))
@@ -66,6 +67,9 @@ func TestNoSecretLeaksFromACluster(t *testing.T) {
 		s.net.saw("log of", text)
 	}
 	s.net.saw("bucket/pontoon-backup/", leakyRepository)
+	for _, place := range []string{"data of node1/audit/", "bucket/pontoon-audit/", "pontoon audit"} {
+		s.net.saw(place, "user or password is wrong")
+	}
 	s.net.saw("saved snapshot", leakyRepository)
 	s.net.saw("/debug/pprof/heap", "inuse_space")
 	s.net.saw("command line", "serve")
@@ -92,14 +96,14 @@ func newStakeout(t *testing.T) *stakeout {
 		cluster: []string{"disk: {ballast: 0}",
 			fmt.Sprintf("tls: {certificate: %[1]s/NODE.crt, key: %[1]s/NODE.key, ca: %[1]s/ca.crt, names: ['*.pontoon.test']}", s.ca.dir)},
 		extra: "backup:\n" + s.s3.section(d, "backups") + "auth: {htpasswd: {path: " + s.users + "}}\nadmin: {allow: [127.0.0.1]}\n" +
-			"redis: {password: " + d.canary("redis.password") + "}\n",
+			"audit: {stdout: true, pulls: all, rotate: 1s}\nredis: {password: " + d.canary("redis.password") + "}\n",
 		env: []string{"REGISTRY_LOG_LEVEL=debug", "REGISTRY_LOG_SLOWREQUEST=1ms", "GRPC_GO_LOG_SEVERITY_LEVEL=info",
 			"REGISTRY_HTTP_PROXYPROTOCOL_TRUSTED=127.0.0.9", // a balancer is no operator
 			"REGISTRY_HTTP_SECRET=" + d.canary("http.secret"), "REGISTRY_LOG_FIELDS_TOKEN=" + d.canary("token in log.fields"),
 			"REGISTRY_PASSWORD=" + d.canary("unknown variable"), "AWS_SECRET_ACCESS_KEY=" + d.canary("variable of the SDK")},
 		before: func(c *deployment) {
 			replaceFile(t, c.secret, d.canary("old cluster secret")+"\n")
-			c.nodes[1].env = append(c.nodes[1].env, "REGISTRY_LOG_FORMATTER=text")
+			c.nodes[1].env = append(c.nodes[1].env, "REGISTRY_LOG_FORMATTER=text", "REGISTRY_AUDIT_FORMAT=ecs")
 			for _, n := range c.nodes {
 				n.points = withPoints(t, n, nil)
 			}
@@ -173,6 +177,19 @@ func (s *stakeout) askEverything() {
 		}
 	}
 	s.lookAtNodes()
+}
+
+// readTheAudit also waits until failed logins have reached standard output and the backups.
+func (s *stakeout) readTheAudit() {
+	s.typed("", "audit", "--who", s.robot.password) // a search is recorded too
+	s.typed("tag.push", "audit")
+	s.typed("blob.pull", "audit", "-o", "json")
+	s.typed("", "audit", "verify")
+	must(s.t, s.nodes[0].tells(s.t.Context(), 0, `"outcome":"refused"`, time.Minute))
+	eventually(s.t, time.Minute, "copies of the audit trail", func() error {
+		s.s3.handOver(s.net, "pontoon-audit/")
+		return s.net.has("bucket/pontoon-audit/", "user or password is wrong")
+	})
 }
 
 func (s *stakeout) debug(n *node, path string) []byte {
