@@ -29,6 +29,7 @@ type arena struct {
 	taken   []*node // under a fault
 	claimed []*node // taken by the fault that is being injected
 
+	asks     *asks                  // of all who write
 	absences absences               // of nodes that were removed while they ran
 	active   sync.Map               // names of the faults that are there → whether each is confined
 	members  atomic.Pointer[[]door] // d.nodes as they were last, for other goroutines
@@ -47,7 +48,7 @@ const (
 // newArena starts all of it and waits until it is whole.
 func newArena(t testing.TB, dir string, seed uint64) *arena {
 	t.Helper()
-	a := &arena{t: t, dir: dir, bucket: newBucket(t), mesh: proxy.NewMesh()}
+	a := &arena{t: t, dir: dir, bucket: newBucket(t), mesh: proxy.NewMesh(), asks: newAsks()}
 	a.s3 = proxy.NewS3(proxy.S3Config{Target: strings.TrimPrefix(a.bucket.endpoint, "http://"), Seed: seed})
 	t.Cleanup(func() {
 		if err := errors.Join(a.mesh.Close(), a.s3.Close()); err != nil {
@@ -66,7 +67,7 @@ func newArena(t testing.TB, dir string, seed uint64) *arena {
 		logs:    dir, data: filepath.Join(dir, "data"),
 		storage: a.storage, wire: a.wire,
 		extra: fmt.Sprintf("gc:\n  unsafeshort: true\n  grace: %v\n  delay: %v\n  uploads: %v\n  orphans: 6s\n  schedule: never\n"+
-			"backup:\n  enabled: true\n  schedule: \"@every 10s\"\n  keep: 1\n  keepfor: 8s\n", arenaGrace, arenaDelay, arenaUploads),
+			"backup:\n  enabled: true\n  schedule: \"@every 10s\"\n  keep: 1\n  keepfor: 8s\naudit:\n  rotate: 5s\n", arenaGrace, arenaDelay, arenaUploads),
 	})
 	a.route()
 	a.d.settle(settling)

@@ -8,7 +8,7 @@
 //  3. Everything it starts, it ends, also when a test fails; logs of a failed test are kept and named.
 //  4. Everything listens on loopback, on ports that were free a moment before, or in network namespaces that a test made.
 //
-// What it does not: it runs on Linux (it stops processes by signal and reads /proc), it needs versitygw, haproxy, skopeo and
+// What it does not: it runs on Linux (it stops processes by signal and reads /proc), it needs versitygw, haproxy, rsyslogd, skopeo and
 // crane on PATH and fails without them (for make soak also podman and mmdebstrap; with -long docker, containerd, buildah,
 // regctl, oras, helm and cosign, and root), and its figures hold for one machine that runs the servers and their clients alike.
 //
@@ -35,6 +35,7 @@
 //	guests ─► HAProxy or any node ─► history        no client is sticky; each request is recorded, done, refused or unknown
 //	watcher ─► every node                           states, terms, panics, an answer by digest twice a second
 //	seasons ─► chaos/check                          tags, sets and locks live for 12 s, are judged, and their garbage collected
+//	all who write ─► asks ─► chaos/check            each request for a change, held against the audit files at the end (I14)
 //
 // Meanwhile garbage is collected with seconds of grace and backups are taken. At the end all nodes hold the same, the ledger's
 // events tell one effect of each request (I9), every image that was acknowledged and not deleted comes byte for byte from each

@@ -115,7 +115,7 @@ func (a *arena) takeFollower(chance *rand.Rand) (*node, error) {
 
 // storm pushes manifests that fill the log, and answers their digests.
 func (a *arena) storm(ctx context.Context, salt uint64) (digests []string, err error) {
-	r := at(a.d.url())
+	r := a.asks.at(a.d.url())
 	defer r.client.CloseIdleConnections()
 	config := []byte("{}")
 	if err := patiently(ctx, func() error { return r.pushBlob(ctx, stormRepo, config) }); err != nil {
@@ -135,7 +135,7 @@ func (a *arena) storm(ctx context.Context, salt uint64) (digests []string, err e
 
 // calm deletes what the storm pushed, so that the state does not grow with every storm.
 func (a *arena) calm(ctx context.Context, digests []string) error {
-	r := at(a.d.url())
+	r := a.asks.at(a.d.url())
 	defer r.client.CloseIdleConnections()
 	for _, digest := range digests {
 		if err := patiently(ctx, func() error {

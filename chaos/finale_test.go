@@ -29,7 +29,11 @@ func (r *chaos) finale() {
 	for _, n := range d.nodes {
 		r.pullAll(n, images)
 	}
-	r.restored(images)
+	audit, last := check.NewAudit(), small("the last change", 0)
+	if !r.within(settling, func(ctx context.Context) bool { return v.put(ctx, "fixed", last) }) {
+		t.Fatal("the last push does not succeed")
+	}
+	r.restored(images, audit)
 	r.bucketHolds(ctx, images)
 	for _, n := range d.nodes {
 		r.pullAll(n, images)
@@ -43,6 +47,7 @@ func (r *chaos) finale() {
 	if !slices.ContainsFunc(r.effects, func(e check.Effect) bool { return e.Kind == check.TagPut }) {
 		t.Error("the ledger's events tell of no tag that was written")
 	}
+	r.audited(audit, digestOf(last))
 	t.Logf("at the end %d images are there, whole on %d nodes", len(images), len(d.nodes))
 	if len(images) == 0 {
 		t.Error("no image is left: the end shows nothing")
@@ -85,8 +90,8 @@ func (r *chaos) pullAll(n *node, images []*shelved) {
 	group.Wait()
 }
 
-// restored takes a backup, restores it beside the cluster, and pulls all images from there.
-func (r *chaos) restored(images []*shelved) {
+// restored takes a backup, restores it beside the cluster, pulls all images from there, and reads its audit trail.
+func (r *chaos) restored(images []*shelved, audit *check.Audit) {
 	r.t.Helper()
 	if _, err := r.a.d.nodes[0].cli("snapshot", "save"); err != nil {
 		r.c.violated("backup", "a backup at the end: %v", err)
@@ -96,7 +101,26 @@ func (r *chaos) restored(images []*shelved) {
 	beside.restore("latest")
 	beside.begin()
 	r.pullAll(beside.nodes[0], images)
+	trail, err := beside.trail(beside.nodes[0], r.a.bucket, func(l auditLine) bool { return l.Action == "cluster.restore" })
+	if err != nil {
+		r.c.violated("I14 nodes", "%v", err)
+	}
+	audit.Add(trail)
 	beside.nodes[0].proc.kill()
+}
+
+// audited judges the audit trails, once they have the push of the last manifest (I14).
+func (r *chaos) audited(audit *check.Audit, last string) {
+	began := time.Now()
+	if err := r.a.d.addTrails(audit, r.a.bucket, func(l auditLine) bool { return l.Digest == last }); err != nil {
+		r.c.violated("I14 nodes", "%v", err)
+	}
+	verified := check.Finding{Rule: "I14 verify", Text: "pontoon audit verify finds no fault", Judged: 1}
+	if err := r.a.d.nodes[0].verifyAudit(); err != nil {
+		verified.Broken, verified.Violations = 1, []check.Violation{{Rule: verified.Rule, Where: "at the end", Text: err.Error()}}
+	}
+	r.c.rules = check.JoinFindings(r.c.rules, append(audit.Findings(r.a.asks.all(), r.effects, r.trimmed), verified))
+	r.t.Logf("the audit trails were judged in %v; the backups have those of %d nodes", time.Since(began).Round(time.Millisecond), len(r.a.bucket.auditCopies()))
 }
 
 // bucketHolds collects until the bucket holds what the images need and no more (I2, I4).

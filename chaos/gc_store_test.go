@@ -14,6 +14,7 @@ import (
 const (
 	objectsPrefix = "_objects/"
 	backupPrefix  = "pontoon-backup/"
+	auditPrefix   = "pontoon-audit/"
 )
 
 // keys lists the bucket: key → size. Of what lies beside the layers nothing.
@@ -26,7 +27,7 @@ func (b *bucket) keys(ctx context.Context) (map[string]int64, error) {
 			return nil, fmt.Errorf("list the bucket: %w", err)
 		}
 		for _, o := range page.Contents {
-			if !strings.HasPrefix(*o.Key, objectsPrefix) && !strings.HasPrefix(*o.Key, backupPrefix) {
+			if !strings.HasPrefix(*o.Key, objectsPrefix) && !strings.HasPrefix(*o.Key, backupPrefix) && !strings.HasPrefix(*o.Key, auditPrefix) {
 				keys[*o.Key] = *o.Size
 			}
 		}

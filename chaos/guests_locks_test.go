@@ -88,6 +88,7 @@ func (v *guest) lock(ctx context.Context, method string, o check.Operation, mess
 	}
 	a, done := v.sendLock(ctx, operator(d.socket), o, request{method: http.MethodPost, path: "/pontoon.admin.v1.LockService/" + method,
 		header: typed("application/json"), body: body})
+	v.c.a.asks.lock(done)
 	v.explain(done, http.StatusOK, http.StatusConflict, http.StatusNotFound, http.StatusBadRequest)
 	return a, done
 }

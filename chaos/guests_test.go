@@ -90,7 +90,7 @@ type guest struct {
 // guest makes the id-th client: every second one keeps its connections.
 func (c *guests) guest(id int) *guest {
 	return &guest{c: c, id: id, chance: rand.New(rand.NewPCG(uint64(id), 5)), client: &http.Client{
-		Transport:     &http.Transport{MaxIdleConnsPerHost: 8, DisableCompression: true, DisableKeepAlives: id%2 == 1},
+		Transport:     noting{&http.Transport{MaxIdleConnsPerHost: 8, DisableCompression: true, DisableKeepAlives: id%2 == 1}, c.a.asks},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }

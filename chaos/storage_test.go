@@ -37,6 +37,7 @@ func (d *directory) yaml() string {
 type bucket struct {
 	endpoint string
 	name     string
+	root     string // the folder of the server
 	server   *process
 	client   *s3.Client
 }
@@ -50,7 +51,7 @@ const (
 func newBucket(t testing.TB, env ...string) *bucket {
 	t.Helper()
 	root, logs, addr := t.TempDir(), scratch(t), freeAddr(t)
-	b := &bucket{endpoint: "http://" + addr, name: "layers"}
+	b := &bucket{endpoint: "http://" + addr, name: "layers", root: root}
 	if err := os.Mkdir(filepath.Join(root, b.name), 0o755); err != nil {
 		t.Fatal(err)
 	}

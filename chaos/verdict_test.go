@@ -114,7 +114,8 @@ func writeReport(o *check.Outcomes, dir string) error {
 }
 
 // required are the rules that a run of minutes must have had something to judge by.
-var required = []string{"tags", "manifests", "locks", "I1", "I2", "I3", "I4", "I5", "I6 nodes", "I6 answers", "I8", "I9 requests", "I9 writes", "I11", "I12", "I13"}
+var required = []string{"tags", "manifests", "locks", "I1", "I2", "I3", "I4", "I5", "I6 nodes", "I6 answers", "I8", "I9 requests", "I9 writes", "I11", "I12", "I13",
+	"I14 nodes", "I14 clients", "I14 verify"}
 
 // leastTime is how long a run is at least that can be void.
 const leastTime = time.Minute
