@@ -63,6 +63,17 @@ func (s *Server) audit(r *http.Request, res *response) {
 	if byRules && who.method == "" { // all others are known when rules are asked
 		who = &caller{method: policy.Anonymous}
 	}
+	about := func(action, outcome string) *auditv1.Record {
+		return &auditv1.Record{
+			Action: action, Outcome: outcome, User: who.name, Method: who.method, Credential: who.credential,
+			Ip: r.RemoteAddr, UserAgent: r.UserAgent(), RequestId: x.id,
+		}
+	}
+	// A password can be tried at any route. Tokens were recorded when they were given out.
+	if scheme, _, _ := strings.Cut(r.Header.Get("Authorization"), " "); who.name != "" && !who.failed &&
+		(x.route.handler == handlerToken || strings.EqualFold(scheme, "Basic")) {
+		s.cfg.Audit(about("login", "accepted"))
+	}
 	action, outcome := x.route.action(r.Method), "refused"
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 	switch {
@@ -71,7 +82,7 @@ func (s *Server) audit(r *http.Request, res *response) {
 	case action == "", status == statusClientClosed:
 		return
 	case status < http.StatusBadRequest:
-		if outcome = "accepted"; !strings.HasSuffix(action, ".pull") && action != "manifest.head" && (action != "login" || who.name == "") {
+		if outcome = "accepted"; !strings.HasSuffix(action, ".pull") && action != "manifest.head" {
 			return
 		}
 	case status == http.StatusUnauthorized && !byRules:
@@ -81,11 +92,14 @@ func (s *Server) audit(r *http.Request, res *response) {
 	case reads && !byRules && status != http.StatusForbidden && status != http.StatusTooManyRequests:
 		return // what is not there
 	}
-	record := &auditv1.Record{
-		Action: action, Outcome: outcome, Status: uint64(status), Rule: rule, Reason: reason, Repository: x.route.name,
-		User: who.name, Method: who.method, Credential: who.credential, Ip: r.RemoteAddr, UserAgent: r.UserAgent(), RequestId: x.id,
+	record := about(action, outcome)
+	record.Status, record.Rule, record.Reason = uint64(status), rule, reason
+	if !who.failed {
+		x.route.describe(record, r, res.Header())
 	}
-	x.route.describe(record, r, res.Header())
+	if byRules && record.Tags == nil && refusal.Names[1] != "" { // the tag that kept a digest from being deleted
+		record.Tags = []string{refusal.Names[1]}
+	}
 	s.cfg.Audit(record)
 }
 
@@ -130,6 +144,7 @@ func (rt route) byTag() bool {
 
 // describe fills in what a request was about.
 func (rt route) describe(record *auditv1.Record, r *http.Request, answer http.Header) {
+	record.Repository = rt.name
 	if revision := answer.Get("Pontoon-Revision"); revision != "" {
 		record.Revision, _ = strconv.ParseUint(revision, 10, 64)
 	}

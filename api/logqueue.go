@@ -77,13 +77,14 @@ func OpenLog(w io.Writer) *LogQueue {
 // Write queues whole lines that have no level. It never waits and never fails.
 func (q *LogQueue) Write(text []byte) (int, error) { return q.add(rankError, text) }
 
-// Send is Write for who keeps the line, and can offer it again: it waits until half of the queue is free, or for a second.
+// Send is Write for who keeps the line, and can offer it again: it waits a second at most until half of the queue is free
+// and its reader is well.
 func (q *LogQueue) Send(ctx context.Context, line []byte) error {
 	for began := time.Now(); ctx.Err() == nil && time.Since(began) < stuckAfter; time.Sleep(retryEvery) {
 		q.mu.Lock()
 		room := q.held < queueBytes/2
 		q.mu.Unlock()
-		if room {
+		if room && q.Check() == nil {
 			_, err := q.Write(line)
 			return err
 		}

@@ -158,12 +158,27 @@ func (t accounts) applyPolicy(c *metav1.ApplyPolicy) (*metav1.Result, error) {
 	}
 	next.Revision, next.Applied = next.GetRevision()+1, t.stamp()
 	t.keepPolicy(next)
+	t.noteRobots(metav1.Action_ACTION_CREATE_ROBOT, next, t.rules.Policy())
+	t.noteRobots(metav1.Action_ACTION_REMOVE_ROBOT, t.rules.Policy(), next)
 	t.rules = policy.Compile(next)
 	for _, name := range c.GetForgetRobots() {
 		t.forget(policy.KindRobot + name)
 	}
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: fmt.Sprint(next.GetRevision())})
 	return counted(1, false), nil
+}
+
+// noteRobots writes an event for each robot that one policy has and the other lacks.
+func (t accounts) noteRobots(action metav1.Action, has, lacks *metav1.Policy) {
+	both := map[string]bool{}
+	for _, robot := range lacks.GetRobots() {
+		both[robot.GetName()] = true
+	}
+	for _, robot := range has.GetRobots() {
+		if !both[robot.GetName()] {
+			t.event(&metav1.Event{Action: action, Subject: policy.KindRobot + robot.GetName()})
+		}
+	}
 }
 
 // keepPolicy adds a revision to the history, and forgets the oldest beyond its bounds.

@@ -268,7 +268,7 @@ var oldLogs = []oldLog{
 	// Written by doors of the release with version 4 while the cluster had 3; the hash is what the release before computed.
 	{"testdata/log-version3-newer.bin", "157 db2228ef8baf5119cd53576ec7733cb0b23c2a561c4dc58b9f26573090d1f672", nil},
 	{"testdata/log-version4.bin", "29 383d1c1be94ecabeb3b470e39c5e98d7fc9e51b3879e6e90547f8dee107965f6", linkedLog},
-	{"testdata/log-version5.bin", "28 1930e9cd6452c4c7e85336258adeb1371d5020c25f161365ee0e68e237a159d1", accessLog},
+	{"testdata/log-version5.bin", "28 cab143cb6806d03669dc84763693c7014cd48e3430167ce2dfcdb2adafe5d0ba", accessLog},
 }
 
 // toldLog is the log that a story leaves.

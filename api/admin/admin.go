@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -138,11 +139,11 @@ func identityOf(ctx context.Context) (policy.Identity, bool) {
 // envelope is who asks, as commands carry it (M1).
 func envelope(ctx context.Context) *metav1.Envelope {
 	id, _ := identityOf(ctx)
-	address, _ := ctx.Value(addressKey{}).(string)
+	from := originOf(ctx)
 	return &metav1.Envelope{
-		ClientAddress: address,
+		ClientAddress: from.address,
 		Actor:         meta.ActorOf(id),
-		RequestId:     rand.Text(),
+		RequestId:     cmp.Or(from.requestID, rand.Text()),
 	}
 }
 

@@ -38,11 +38,16 @@ func (a audit) SearchAudit(ctx context.Context, q *adminv1.SearchAuditRequest, t
 			if v.rights.Allows(policy.Review, policy.Everything) {
 				return nil
 			}
+			if q.GetAction() == "login" { // an empty answer would pass for an all-clear
+				return v.may(policy.Review, policy.Everything)
+			}
 			out.Records = slices.DeleteFunc(out.Records, func(r *auditv1.Record) bool {
 				return r.GetRepository() == "" || !v.rights.Allows(policy.Review, r.GetRepository())
 			})
-			if len(out.GetMissing()) > 0 {
-				out.Missing = []string{"the records of some node or file: an auditor of ** is told which"}
+			for _, told := range []*[]string{&out.Missing, &out.Losses} {
+				if len(*told) > 0 {
+					*told = []string{"records of some node: an auditor of ** is told which"}
+				}
 			}
 			return nil
 		})

@@ -3,9 +3,12 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -29,8 +32,8 @@ var changeActions = map[string]string{
 	adminv1connect.RepositoryServiceRemoveManifestProcedure:   "manifest.delete",
 	adminv1connect.RepositoryServiceRemoveRepositoryProcedure: "repository.delete",
 	adminv1connect.AccessServiceApplyPolicyProcedure:          "policy.apply",
-	adminv1connect.AccessServiceCreateRobotProcedure:          "policy.apply",
-	adminv1connect.AccessServiceRemoveRobotProcedure:          "policy.apply",
+	adminv1connect.AccessServiceCreateRobotProcedure:          "robot.create",
+	adminv1connect.AccessServiceRemoveRobotProcedure:          "robot.remove",
 	adminv1connect.AccessServiceRotateRobotProcedure:          "secret.issue",
 	adminv1connect.AccessServiceCreateTokenProcedure:          "secret.issue",
 	adminv1connect.AccessServiceRevokeSecretProcedure:         "secret.revoke",
@@ -82,24 +85,39 @@ func (a admission) record(ctx context.Context, procedure string, request any, er
 	}
 	id, _ := identityOf(ctx)
 	r := &auditv1.Record{Action: action, Outcome: outcome, User: id.Name, Method: id.Method, Credential: id.Secret, Subject: path.Base(procedure)}
-	r.Ip, _ = ctx.Value(addressKey{}).(string)
+	from := originOf(ctx)
+	r.Ip, r.RequestId, r.UserAgent = from.address, from.requestID, from.userAgent
 	r.Rule, _ = meta.RuleOf(err)
 	if refusal, ok := errors.AsType[*meta.Error](err); ok {
 		r.Reason = refusal.Message
 	}
-	if q, ok := request.(interface{ GetRepository() string }); ok {
-		r.Repository = q.GetRepository()
-	}
-	if q, ok := request.(*adminv1.RemoveRepositoryRequest); ok {
-		r.Repository = q.GetName()
-	}
-	if q, ok := request.(interface{ GetTag() string }); ok && q.GetTag() != "" {
-		r.Tags = []string{q.GetTag()}
-	}
-	if q, ok := request.(interface{ GetDigest() string }); ok {
-		r.Digest = q.GetDigest()
-	}
+	describeCall(r, request)
 	a.audit.Record(r)
+}
+
+// describeCall fills in what was asked for. What a search names is only its subject: those who are looked for must not see it.
+func describeCall(r *auditv1.Record, request any) {
+	switch q := request.(type) {
+	case *adminv1.RemoveRepositoryRequest:
+		r.Repository = q.GetName()
+	case *adminv1.RemoveTagRequest:
+		r.Repository, r.Tags = q.GetRepository(), []string{q.GetTag()}
+	case *adminv1.RemoveManifestRequest:
+		r.Repository, r.Digest = q.GetRepository(), q.GetDigest()
+	case *adminv1.DisableSubjectRequest:
+		if q.GetEnable() {
+			r.Action = "account.enable"
+		}
+	}
+	q, ok := request.(proto.Message)
+	if !ok {
+		return
+	}
+	for m, i := q.ProtoReflect(), 0; i < m.Descriptor().Fields().Len(); i++ {
+		if f := m.Descriptor().Fields().Get(i); m.Has(f) && !f.IsList() && (f.Kind() == protoreflect.StringKind || f.Kind() == protoreflect.BoolKind) {
+			r.Subject += fmt.Sprintf(" %s: %v", f.Name(), m.Get(f))
+		}
+	}
 }
 
 func outcomeOf(err error) string {

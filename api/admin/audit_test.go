@@ -38,7 +38,8 @@ func TestAuditorsReadWhatTheyReviewForAsLongAsTheyDo(t *testing.T) {
 	o := newOffice(t)
 	o.want("auditor", "SearchAudit", "", "pay/api", "hidden/app", "login", "node3")
 	o.want("clerk", "SearchAudit", "", "pay/api", "pay/later", "missing", "!hidden/app", "!login", "!node3")
-	o.trail.between = func() { o.want("root", "DisableSubject", "{'subject':'user:clerk','disabled':true}") }
+	o.want("clerk", "SearchAudit", "{'action':'login'}", "permission_denied")
+	o.trail.between = func() { o.want("root", "DisableSubject", "{'subject':'user:clerk'}") }
 	o.want("clerk", "SearchAudit", "", "unauthenticated", "pay/api", "!pay/later")
 }
 
@@ -51,7 +52,7 @@ func TestCallsAreRecordedUnlessAnEventTellsOfThem(t *testing.T) {
 	o.ask("dev", "GetStatus", "")
 	o.ask("root", "GetStatus", "")
 	o.ask("root", "AdoptStore", "{'dryRun':true}")
-	o.ask("socket", "SearchAudit", "")
+	o.ask("socket", "SearchAudit", "{'repository':'pay/api'}")
 	want := []string{
 		"user:dev tag.delete refused pay/api[old] dev", "user:lead repository.delete refused hidden/app[] ",
 		"user:dev policy.apply refused [] dev", "user:dev admin.read refused [] ", "operator audit.read accepted [] ",

@@ -20,8 +20,15 @@ type Login interface {
 	Authorize(r *http.Request, asked ...policy.Access) (policy.Identity, error)
 }
 
-// addressKey leads to the address and port of a caller who came by Remote.
-type addressKey struct{}
+// origin is where a call comes from. On the socket it is empty.
+type origin struct{ address, requestID, userAgent string }
+
+type originKey struct{}
+
+func originOf(ctx context.Context) origin {
+	o, _ := ctx.Value(originKey{}).(origin)
+	return o
+}
 
 // Remote serves the handler that New made to callers away from the node. They are identified before their body is read.
 func Remote(services http.Handler, login Login) http.Handler {
@@ -30,7 +37,8 @@ func Remote(services http.Handler, login Login) http.Handler {
 		w.Header().Set("Cache-Control", "no-store")
 		id, err := operator(login, r)
 		if err == nil {
-			services.ServeHTTP(w, r.WithContext(context.WithValue(withIdentity(r.Context(), id), addressKey{}, r.RemoteAddr)))
+			from := origin{r.RemoteAddr, w.Header().Get("X-Request-Id"), r.UserAgent()}
+			services.ServeHTTP(w, r.WithContext(context.WithValue(withIdentity(r.Context(), id), originKey{}, from)))
 			return
 		}
 		if meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED {

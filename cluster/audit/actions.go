@@ -28,7 +28,7 @@ var changeActions = map[metav1.Action]string{
 	metav1.Action_ACTION_ACQUIRE_LOCK:      "lock.acquire",
 	metav1.Action_ACTION_RELEASE_LOCK:      "lock.release",
 	metav1.Action_ACTION_PUT_NODE:          "node.register",
-	metav1.Action_ACTION_REMOVE_NODE:       "node.remove",
+	metav1.Action_ACTION_REMOVE_NODE:       actionRemoveNode,
 	metav1.Action_ACTION_INIT_CLUSTER:      "cluster.create",
 	metav1.Action_ACTION_RAISE_VERSION:     "cluster.upgrade",
 	metav1.Action_ACTION_RECOVER_CLUSTER:   "cluster.recover",
@@ -44,10 +44,12 @@ var changeActions = map[metav1.Action]string{
 	metav1.Action_ACTION_DISABLE_SUBJECT:   "account.disable",
 	metav1.Action_ACTION_ENABLE_SUBJECT:    "account.enable",
 	metav1.Action_ACTION_KEEP_AUDIT:        "audit.keep",
+	metav1.Action_ACTION_CREATE_ROBOT:      "robot.create",
+	metav1.Action_ACTION_REMOVE_ROBOT:      "robot.remove",
 }
 
 const (
-	actionLogin = "login"
+	actionLogin, actionRemoveNode = "login", "node.remove"
 	// What a trail says of itself, as noteUser.
 	actionStart, actionStop, actionGap, actionExpire, actionDrop = "audit.start", "audit.stop", "audit.gap", "audit.expire", "audit.drop"
 	noteUser                                                     = "system:audit"

@@ -48,12 +48,16 @@ func newFilter(q *adminv1.SearchAuditRequest) (*filter, error) {
 		return invalid("action: got %.50q, expected one of these, or a half of one: %s", q.GetAction(), strings.Join(Actions(), ", "))
 	case !slices.Contains([]string{"", accepted, refused, failed}, q.GetOutcome()):
 		return invalid("outcome: got %.50q, expected accepted, refused or failed", q.GetOutcome())
+	case strings.Contains(q.GetUser(), "*"), !slices.Contains(kinds, strings.TrimSuffix(q.GetUser(), bare(q.GetUser()))):
+		return invalid("who: got %.200q, expected the name of one user or robot, such as ann or robot:ci", q.GetUser())
+	case strings.Trim(bare(q.GetDigest()), "0123456789abcdef") != "":
+		return invalid("digest: got %.200q, expected its beginning, with or without sha256:", q.GetDigest())
 	case q.GetIp() != "" && !f.network.IsValid():
 		return invalid("ip: got %.50q, expected an address, or a range such as 10.1.0.0/16", q.GetIp())
 	case !f.since.Before(f.until):
 		return invalid("since: expected a time before until")
 	}
-	words := []string{bare(q.GetUser()), q.GetRepository(), q.GetTag(), q.GetAction(), q.GetOutcome(), q.GetDigest()}
+	words := []string{bare(q.GetUser()), q.GetRepository(), q.GetTag(), q.GetAction(), q.GetOutcome(), q.GetDigest(), bare(q.GetSubject())}
 	if f.network.IsSingleIP() {
 		words = append(words, f.network.Addr().String())
 	}
@@ -64,6 +68,8 @@ func newFilter(q *adminv1.SearchAuditRequest) (*filter, error) {
 	}
 	return f, nil
 }
+
+var kinds = []string{"", policy.KindUser, policy.KindRobot, "system:", "uid:"}
 
 // bare is a name without its kind.
 func bare(user string) string { return user[strings.IndexByte(user, ':')+1:] }
@@ -78,12 +84,12 @@ func (f *filter) reads(s journal.Segment) bool {
 	switch {
 	case s.To.Before(f.since) && !s.Open, !s.From.Before(f.until):
 		return false
-	case s.Stream == requests:
+	case s.Stream != pulls: // changes tell of nodes that are lost
 		return true
 	case f.GetOutcome() != "" && f.GetOutcome() != accepted:
 		return false
 	}
-	return s.Stream == changes || slices.ContainsFunc(append([]string{actionGap, actionExpire, actionDrop}, pullActions...), f.hasAction)
+	return slices.ContainsFunc(append([]string{actionGap, actionExpire, actionDrop}, pullActions...), f.hasAction)
 }
 
 func (f *filter) mayMatch(line []byte) bool {
@@ -100,10 +106,12 @@ func (f *filter) matches(r *Record) bool {
 	isDigest := func(d string) bool {
 		return strings.HasPrefix(d, f.GetDigest()) || strings.HasPrefix(bare(d), f.GetDigest())
 	}
+	isSubject := func(word string) bool { return bare(word) == bare(f.GetSubject()) }
 	return !at.Before(f.since) && at.Before(f.until) && f.hasAction(r.GetAction()) && slices.Contains(names, f.GetUser()) &&
 		(f.GetRepository() == "" || r.GetRepository() != "" && policy.Covers([]string{f.GetRepository()}, r.GetRepository())) &&
 		(f.GetTag() == "" || slices.ContainsFunc(r.GetTags(), isTag)) &&
 		(f.GetOutcome() == "" || f.GetOutcome() == r.GetOutcome()) &&
+		(f.GetSubject() == "" || slices.ContainsFunc(strings.Fields(r.GetSubject()), isSubject)) &&
 		(f.GetIp() == "" || f.network.Contains(ip)) &&
 		(isDigest(r.GetDigest()) || isDigest(r.GetBefore()))
 }

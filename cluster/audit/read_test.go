@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cluster/journal"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 func TestASearchHasAllNodesOrNamesThem(t *testing.T) {
@@ -30,6 +31,9 @@ func TestASearchHasAllNodesOrNamesThem(t *testing.T) {
 		s.verifies(one, ".* node two .* does not answer.*")
 		s.remove("two")
 		s.finds(one, "pull", "1 2 3 4")
+		s.open("lost")
+		s.remove("lost")
+		s.finds(one, "pull", "1 2 3 4 .* node lost was removed, and its pulls and refusals are not in the backups")
 	})
 }
 
@@ -100,7 +104,7 @@ func TestHashesThatWereComputedAnewAreFound(t *testing.T) {
 }
 
 func TestFilesThatWereRemovedAreFound(t *testing.T) {
-	for which, want := range []string{"record 1 is missing .* did not expire", "record 2 is missing before this file"} {
+	for which, want := range []string{"record 1 is missing .* did not expire", "record 2 is missing before this file.*", "record 3 is missing at its end"} {
 		inSite(t, func(s *site) {
 			s.archive = nil
 			trail := s.open("solo")
@@ -114,4 +118,27 @@ func TestFilesThatWereRemovedAreFound(t *testing.T) {
 			s.verifies(s.open("solo"), "gap .* "+want)
 		})
 	}
+}
+
+func TestARemovedCopyAndARenamedFileAreFound(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.run(s.open("solo"))
+		trail, file := s.run(s.open("solo")), s.files("solo/requests-*")[0]
+		check(s.archive.Delete(s.Context(), archivePrefix+"solo/solo/"+filepath.Base(file)))
+		s.verifies(trail, "gap .* the copy in the backups was removed")
+		s.archive = nil
+		check(os.Rename(file, strings.ReplaceAll(file, "-20000101T", "-19990101T")))
+		s.verifies(s.open("solo"), "edit .* its name has other times .*")
+	})
+}
+
+func TestAReaderThatRestsHoldsNoOtherUp(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.change("a")
+		trail := s.open("solo")
+		check(trail.Search(s.Context(), nil, func(*adminv1.SearchAuditResponse) error {
+			s.finds(trail, "lock", "a")
+			return nil
+		}))
+	})
 }

@@ -133,7 +133,7 @@ func appendCategories(b []byte, r *Record) []byte {
 	switch noun {
 	case "tag", "manifest", "blob", "repository", "referrer":
 		category = "package"
-	case "policy", "secret", "account":
+	case "policy", "secret", "account", "robot":
 		category = "iam"
 	case actionLogin:
 		category, kind = "authentication", "start"

@@ -20,14 +20,18 @@ const (
 	gatherTime = 50 * time.Millisecond
 
 	// Of refusals that are alike, damperBurst in a damperWindow get a record each, and the rest one together. Of accepted
-	// logins one does. Beyond damperKinds kinds in a window, addresses are no longer told apart.
+	// logins only the first is written. Beyond damperTotal refusals in a window addresses are no longer told apart.
 	damperWindow = time.Minute
 	damperBurst  = 100
-	damperKinds  = 4096
+	damperTotal  = 1000
+	// damperKinds does the same where accepted logins come from very many.
+	damperKinds = 1 << 16
 )
 
 // kind is what records have in common that may be summed up.
 type kind struct{ action, outcome, user, method, credential, ip string }
+
+type tally struct{ written, damped uint64 }
 
 // queue holds the records of requests until they are written (T2).
 type queue struct {
@@ -40,9 +44,10 @@ type queue struct {
 	mu      sync.Mutex // guards what follows
 	waiting map[string]*backlog
 	// seen counts records since the window began; sums are those that stand for the rest.
-	seen  map[kind]uint64
-	began time.Time
-	sums  []*Record
+	seen     map[kind]tally
+	refusals int
+	began    time.Time
+	sums     []*Record
 }
 
 type backlog struct {
@@ -53,7 +58,7 @@ type backlog struct {
 }
 
 func newQueue() *queue {
-	return &queue{wake: make(chan struct{}, 1), waiting: map[string]*backlog{pulls: {}, requests: {}}, seen: map[kind]uint64{}, began: time.Now()}
+	return &queue{wake: make(chan struct{}, 1), waiting: map[string]*backlog{pulls: {}, requests: {}}, seen: map[kind]tally{}, began: time.Now()}
 }
 
 // Record notes a request that changed nothing in the ledger. It fills in time and node, takes the port off the address, and never waits.
@@ -69,7 +74,7 @@ func (t *Trail) Record(r *Record) {
 	if t.queue.damps(r) {
 		return
 	}
-	for _, text := range []*string{&r.Repository, &r.Digest, &r.Reason, &r.UserAgent} {
+	for _, text := range []*string{&r.Repository, &r.Digest, &r.Reason, &r.Subject, &r.UserAgent} {
 		*text = t.cfg.Redact(*text)
 	}
 	for i, tag := range r.GetTags() {
@@ -114,11 +119,18 @@ func (q *queue) damps(r *Record) bool {
 	k := kind{r.GetAction(), r.GetOutcome(), r.GetUser(), r.GetMethod(), r.GetCredential(), r.GetIp()}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.seen[k] == 0 && len(q.seen) >= damperKinds {
+	if q.seen[k].written == 0 && (k.outcome != accepted && q.refusals >= damperTotal || len(q.seen) >= damperKinds) {
 		k.ip = "" // the rest is bounded by the users and secrets that exist
 	}
-	q.seen[k]++
-	return q.seen[k] > k.burst()
+	n := q.seen[k]
+	damped := n.written == k.burst() || k.outcome != accepted && k.ip != "" && q.refusals >= damperTotal
+	if damped {
+		n.damped++
+	} else if n.written++; k.outcome != accepted {
+		q.refusals++
+	}
+	q.seen[k] = n
+	return damped
 }
 
 // sumUp ends the window if it is so old.
@@ -129,13 +141,13 @@ func (q *queue) sumUp(age time.Duration) {
 		return
 	}
 	for k, n := range q.seen {
-		if n > k.burst() {
+		if n.damped > 0 && k.outcome != accepted {
 			q.sums = append(q.sums, &Record{Action: k.action, Outcome: k.outcome, User: k.user, Method: k.method, Credential: k.credential, Ip: k.ip,
-				Count: n - k.burst(), Reason: "more of this kind since " + q.began.UTC().Format(time.RFC3339)})
+				Count: n.damped, Reason: "more of this kind since " + q.began.UTC().Format(time.RFC3339)})
 		}
 	}
 	clear(q.seen)
-	q.began = time.Now()
+	q.refusals, q.began = 0, time.Now()
 }
 
 // drain writes what is queued until ctx ends.

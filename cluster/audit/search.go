@@ -35,11 +35,12 @@ func (r *Reading) Search(ctx context.Context, q *adminv1.SearchAuditRequest, sen
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	var found []*Record
-	s := &scan{Reading: r, filter: f, pacer: pacer{end: end, send: func() error {
-		out := &adminv1.SearchAuditResponse{Records: found, Missing: r.missing}
-		found, r.missing = nil, nil
-		return send(out)
-	}}}
+	s := &scan{Reading: r, filter: f}
+	s.pacer = pacer{end: end, send: func() (err error) {
+		r.aside(func() { err = send(&adminv1.SearchAuditResponse{Records: found, Missing: r.missing, Losses: s.losses}) })
+		found, r.missing, s.losses = nil, nil, nil
+		return err
+	}}
 	var all, copies []iter.Seq[*Record]
 	for _, from := range r.sources {
 		copies = append(copies, s.records(ctx, from, changes))
@@ -84,12 +85,17 @@ type scan struct {
 	*Reading
 	pacer
 	filter *filter
+	losses []string
 }
 
 // records yields the matches in one stream of one node.
 func (s *scan) records(ctx context.Context, from *source, stream string) iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
-		for _, p := range from.of(stream) {
+		parts := from.of(stream)
+		for i, p := range parts {
+			if i > 0 && p.First > parts[i-1].Last+1 && s.filter.reads(journal.Segment{Stream: stream, From: parts[i-1].To, To: p.From}) {
+				s.losses = append(s.losses, "node "+from.name+": "+journal.Span(parts[i-1].Last+1, p.First-1)+" missing before "+p.File())
+			}
 			if !s.filter.reads(p.Segment) {
 				continue
 			}
@@ -98,7 +104,7 @@ func (s *scan) records(ctx context.Context, from *source, stream string) iter.Se
 			}
 			content, err := s.content(ctx, from, p)
 			if err == nil {
-				err = s.match(content, yield)
+				err = s.match(from, p, content, yield)
 			}
 			if errors.Is(err, errEnough) {
 				return
@@ -126,17 +132,23 @@ func (s *scan) content(ctx context.Context, from *source, p part) ([]byte, error
 
 var (
 	errEnough = errors.New("no more records are wanted")
-	errEdited = errors.New("lines that were edited are left out: run `pontoon audit verify`")
+	errEdited = errors.New("lines are missing, or were edited and are left out: run `pontoon audit verify`")
 )
 
-func (s *scan) match(content []byte, yield func(*Record) bool) error {
+func (s *scan) match(from *source, p part, content []byte, yield func(*Record) bool) error {
 	text, err := journal.NewReader(content)
 	if err != nil {
 		return err
 	}
 	lines := bufio.NewScanner(text)
 	lines.Buffer(nil, 2*bufio.MaxScanTokenSize)
-	for lines.Scan() {
+	next := p.First
+	for ; lines.Scan(); next++ {
+		if r := aboutTheTrail(p.Stream, lines.Bytes()); r != nil && !r.GetTimestamp().AsTime().Before(s.filter.since) {
+			if loss := s.lossOf(r); loss != "" {
+				s.losses = append(s.losses, "node "+from.name+": "+loss)
+			}
+		}
 		if !s.filter.mayMatch(lines.Bytes()) {
 			continue
 		}
@@ -145,6 +157,9 @@ func (s *scan) match(content []byte, yield func(*Record) bool) error {
 		} else if s.filter.matches(r) && !yield(r) {
 			return errEnough
 		}
+	}
+	if next <= p.Last {
+		err = errEdited
 	}
 	return errors.Join(lines.Err(), err)
 }

@@ -20,6 +20,7 @@ import (
 
 // shelf has a node's own files.
 type shelf interface {
+	// list answers errBehind together with the segments.
 	list(context.Context) ([]journal.Segment, error)
 	// read answers fs.ErrNotExist for a file that is gone.
 	read(context.Context, journal.Segment) ([]byte, error)
@@ -52,6 +53,14 @@ func (f folder) read(_ context.Context, s journal.Segment) ([]byte, error) {
 	return f[s.Stream].Read(s.First)
 }
 
+func (f folder) ends() map[string]uint64 {
+	ends := map[string]uint64{}
+	for stream, j := range f {
+		ends[stream] = j.End()
+	}
+	return ends
+}
+
 func (f folder) sealed(stream string) []journal.Segment {
 	return slices.DeleteFunc(f[stream].Segments(), func(s journal.Segment) bool { return s.Open })
 }
@@ -66,6 +75,9 @@ type running struct {
 }
 
 func (r running) list(ctx context.Context) ([]journal.Segment, error) {
+	if err := r.trail.hangs(); err != nil {
+		return nil, err
+	}
 	for _, step := range []func(context.Context) error{
 		func(ctx context.Context) error {
 			return r.trail.cfg.Ledger.View(ctx, meta.Read{}, func(*meta.View) error { return nil })
@@ -78,7 +90,11 @@ func (r running) list(ctx context.Context) ([]journal.Segment, error) {
 	}
 	r.trail.queue.sumUp(time.Second)
 	r.trail.flush()
-	return r.folder.list(ctx)
+	all, err := r.folder.list(ctx)
+	if r.trail.problem("write") != nil {
+		err = errBehind
+	}
+	return all, err
 }
 
 // Serve offers this node's files to the others.
@@ -104,6 +120,9 @@ func (s service) ListSegments(_ *auditv1.ListSegmentsRequest, to grpc.ServerStre
 		if err := to.Send(out); err != nil {
 			return err
 		}
+	}
+	if errors.Is(err, errBehind) {
+		return status.Error(codes.DataLoss, err.Error())
 	}
 	return err
 }
@@ -143,7 +162,7 @@ func (p *peer) list(ctx context.Context) (all []journal.Segment, err error) {
 	if errors.Is(err, io.EOF) {
 		return all, nil
 	}
-	return nil, explain(err)
+	return all, explain(err)
 }
 
 func (p *peer) read(ctx context.Context, s journal.Segment) ([]byte, error) {
@@ -154,12 +173,17 @@ func (p *peer) read(ctx context.Context, s journal.Segment) ([]byte, error) {
 // errSilent is of a shelf that is not worth asking again.
 var errSilent = errors.New("does not answer")
 
+// errBehind is of a node whose files lack its newest records.
+var errBehind = errors.New("it cannot write its newest records; `pontoon status` there says why")
+
 func explain(err error) error {
 	switch s := status.Convert(err); s.Code() {
 	case codes.OK:
 		return nil
 	case codes.NotFound:
 		return fs.ErrNotExist
+	case codes.DataLoss:
+		return errBehind
 	case codes.Unimplemented:
 		return errors.New("its release keeps no audit trail")
 	case codes.Unknown:

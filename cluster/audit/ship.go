@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -28,6 +29,8 @@ type shipper struct {
 	folder folder
 	// swept is when the files of former nodes were looked at last.
 	swept time.Time
+	// tried is set after the first round: until then it is not known what has a copy.
+	tried atomic.Bool
 
 	mu sync.Mutex // guards what follows
 	// shipped is what the archive has of this node; nil until it was asked.
@@ -36,14 +39,23 @@ type shipper struct {
 	floors map[string]uint64
 }
 
-// segmentID stays when a segment is sealed.
+// segmentID tells segments apart, also two with the same numbers after a disk was set back.
 type segmentID struct {
-	stream string
-	first  uint64
-	from   int64
+	stream      string
+	first, last uint64
+	from, to    int64
+	clock       time.Duration
 }
 
-func idOf(s journal.Segment) segmentID { return segmentID{s.Stream, s.First, s.From.Unix()} }
+func idOf(s journal.Segment) segmentID {
+	if s.Open {
+		return openID(s)
+	}
+	return segmentID{s.Stream, s.First, s.Last, s.From.Unix(), s.To.Unix(), s.Clock}
+}
+
+// openID is the id that a segment has until it is sealed.
+func openID(s journal.Segment) segmentID { return segmentID{stream: s.Stream, first: s.First} }
 
 func (s *shipper) has(segment journal.Segment) bool {
 	s.mu.Lock()
@@ -80,6 +92,12 @@ func (s *shipper) locked(do func()) {
 
 // ship is one round. It calls the archive only when there is something to do.
 func (s *shipper) ship(ctx context.Context) error {
+	defer s.tried.Store(true)
+	select {
+	case <-s.cfg.Ending:
+		return nil
+	default:
+	}
 	c := readCluster(ctx, s.cfg.Ledger)
 	if s.cfg.Archive == nil || c.system == nil {
 		return nil

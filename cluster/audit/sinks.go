@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -10,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
-	"github.com/pontoon-registry/pontoon/cluster/journal"
 )
 
 // Sink takes a copy of each line. If it is an io.Closer, it is closed when the trail ends.
@@ -25,31 +23,29 @@ type sender struct {
 	sink   Sink
 	folder folder
 	// at is how far each stream was sent, saved what the file at path says of that.
-	at, saved map[string]journal.Position
+	at, saved map[string]uint64
 	path      string
 }
 
 // newSender goes on where the sink was. One that is new begins with what comes from now on.
 func newSender(name string, sink Sink, dir string, f folder) *sender {
-	s := &sender{name: name, sink: sink, folder: f, at: map[string]journal.Position{}, path: filepath.Join(dir, name+".position")}
-	for stream, j := range f {
-		s.at[stream] = j.End()
-	}
+	s := &sender{name: name, sink: sink, folder: f, at: f.ends(), path: filepath.Join(dir, name+".position")}
 	if disk.ReadJSON(s.path, &s.saved) == nil {
 		maps.Copy(s.at, s.saved)
 	}
 	return s
 }
 
-// send takes the streams in turns, until each is in its open file: pulls may never end.
+// send takes the streams in turns, until each is where it was at the beginning: pulls may never end.
 func (s *sender) send(ctx context.Context) (err error) {
+	ends := s.folder.ends()
 	for behind := true; behind && err == nil; {
 		behind = false
 		for _, stream := range slices.Backward(streams) {
 			if err = s.sendSegment(ctx, stream); err != nil {
 				break
 			}
-			behind = behind || s.at[stream].First != s.folder[stream].End().First
+			behind = behind || s.at[stream] < ends[stream]
 		}
 		if !maps.Equal(s.at, s.saved) {
 			err, s.saved = errors.Join(err, disk.WriteJSON(s.path, s.at)), maps.Clone(s.at)
@@ -59,17 +55,17 @@ func (s *sender) send(ctx context.Context) (err error) {
 }
 
 func (s *sender) sendSegment(ctx context.Context, stream string) error {
-	lines, at, err := s.folder[stream].Tail(s.at[stream])
-	defer func() { s.at[stream] = at }()
-	for line := range bytes.Lines(lines) {
+	lines, end, err := s.folder[stream].Tail(s.at[stream])
+	for _, line := range lines {
 		if err = ctx.Err(); err == nil {
-			err = s.sink.Send(ctx, line)
+			err = s.sink.Send(ctx, line.Text)
 		}
 		if err != nil {
-			break
+			return err
 		}
-		at.Offset += int64(len(line))
+		s.at[stream] = line.Seq
 	}
+	s.at[stream] = end
 	return err
 }
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -97,7 +98,7 @@ func (s *site) open(id string, changes ...func(*Config)) *Trail {
 
 // run runs a trail for long enough to do each of its jobs, and ends it in order.
 func (s *site) run(t *Trail) *Trail {
-	ctx, cancel := context.WithTimeout(s.Context(), 4*tendEvery)
+	ctx, cancel := context.WithTimeout(s.Context(), shipAfter+5*tendEvery)
 	defer cancel()
 	check(t.Run(ctx))
 	return t
@@ -113,7 +114,7 @@ func pull(subject string) *Record {
 
 func (s *site) search(t *Trail, q *query) (found []*Record, missing []string) {
 	check(t.Search(s.Context(), q, func(r *adminv1.SearchAuditResponse) error {
-		found, missing = append(found, r.GetRecords()...), append(missing, r.GetMissing()...)
+		found, missing = append(found, r.GetRecords()...), slices.Concat(missing, r.GetMissing(), r.GetLosses())
 		return nil
 	}))
 	return found, missing

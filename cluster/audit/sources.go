@@ -23,8 +23,8 @@ import (
 const (
 	// listTime bounds a node's list of files, and the wait for each name of the archive; readTime bounds the reading of a file.
 	listTime, readTime = 10 * time.Second, 30 * time.Second
-	// maxReaders bounds the searches and verifications of a node: each takes a core.
-	maxReaders = 2
+	// maxReadings bounds the searches and verifications of a node. One at a time gets a core.
+	maxReadings = 32
 )
 
 // clusterView is what this node's own state says of the cluster; nothing before it has joined.
@@ -80,14 +80,14 @@ func (s *source) list(ctx context.Context, own shelf) error {
 	ctx, cancel := context.WithTimeout(ctx, listTime)
 	defer cancel()
 	all, err := own.list(ctx)
-	if s.parts = map[segmentID]part{}; err != nil {
+	if s.parts = map[segmentID]part{}; err != nil && !errors.Is(err, errBehind) {
 		return err
 	}
 	s.own = own
 	for _, segment := range all {
 		s.parts[idOf(segment)] = part{Segment: segment, own: true}
 	}
-	return nil
+	return err
 }
 
 // hasRest says whether the node itself has all that follows on one of its segments.
@@ -111,6 +111,11 @@ type Reading struct {
 	missing []string
 	// partial says that the archive may have more than was listed.
 	partial bool
+	// byID are the sources, nil without a node; mourned are the nodes whose removal was looked at.
+	byID    map[string]*source
+	mourned map[string]bool
+	// core is held while the reading works, and not while it fetches or sends; nil without a node.
+	core chan struct{}
 }
 
 func (r *Reading) lacks(format string, args ...any) {
@@ -142,7 +147,7 @@ func ReadFolder(ctx context.Context, dir string) (*Reading, error) {
 		}
 	}
 	if len(r.sources)+len(r.missing) == 0 {
-		return nil, fmt.Errorf("%s has no audit trail: expected files such as changes.jsonl in it, or in its folders", dir)
+		return nil, fmt.Errorf("%s has no audit trail: expected files such as changes.jsonl in it, or in its folders; of the backups, name pontoon-audit/CLUSTER", dir)
 	}
 	return r, nil
 }
@@ -152,22 +157,22 @@ func (t *Trail) read(ctx context.Context, allCopies bool, use func(*Reading) err
 	select {
 	case t.readers <- struct{}{}:
 		defer func() { <-t.readers }()
-	case <-time.After(listTime):
+	default:
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE,
-			"this node reads the audit trail for %d others: try again, or ask another node", maxReaders)
+			"this node reads the audit trail for %d others: try again, or ask another node", maxReadings)
 	}
-	r, c := &Reading{archive: t.cfg.Archive}, readCluster(ctx, t.cfg.Ledger)
+	r, c := &Reading{archive: t.cfg.Archive, byID: map[string]*source{}, mourned: map[string]bool{}, core: t.core}, readCluster(ctx, t.cfg.Ledger)
 	if c.system == nil {
 		r.lacks("all other nodes: this one knows of no cluster")
 		r.archive = nil
 	}
 	c.members[t.cfg.NodeID] = cmp.Or(c.members[t.cfg.NodeID], "this one")
 	ids := slices.Sorted(maps.Keys(c.members))
-	byID, errs := map[string]*source{}, make([]error, len(ids))
+	errs := make([]error, len(ids))
 	var asking sync.WaitGroup
 	for i, id := range ids {
 		s := &source{name: fmt.Sprintf("%s (%.8s)", c.members[id], id)}
-		byID[id], r.sources = s, append(r.sources, s)
+		r.byID[id], r.sources = s, append(r.sources, s)
 		asking.Go(func() { errs[i] = s.list(ctx, t.shelfOf(id)) })
 	}
 	asking.Wait()
@@ -178,9 +183,11 @@ func (t *Trail) read(ctx context.Context, allCopies bool, use func(*Reading) err
 	}
 	for _, cluster := range []string{c.system.GetClusterId(), c.system.GetRestored().GetClusterId()} {
 		if r.archive != nil && cluster != "" {
-			r.addCopies(ctx, archivePrefix+cluster+"/", byID, allCopies)
+			r.addCopies(ctx, archivePrefix+cluster+"/", allCopies)
 		}
 	}
+	r.core <- struct{}{}
+	defer func() { <-r.core }()
 	return use(r)
 }
 
@@ -196,7 +203,7 @@ func (t *Trail) shelfOf(id string) shelf {
 	}}
 }
 
-func (r *Reading) addCopies(ctx context.Context, prefix string, byID map[string]*source, all bool) {
+func (r *Reading) addCopies(ctx context.Context, prefix string, all bool) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	patience := time.AfterFunc(listTime, func() { cancel(fmt.Errorf("their place %w", errSilent)) })
@@ -204,12 +211,13 @@ func (r *Reading) addCopies(ctx context.Context, prefix string, byID map[string]
 	asked := map[string]bool{} // by node and stream
 	err := listArchive(ctx, r.archive, prefix, func(node string, segment journal.Segment) bool {
 		patience.Reset(listTime)
-		s := byID[node]
+		s := r.byID[node]
 		if s == nil {
 			s = &source{name: fmt.Sprintf("former (%.8s)", node), parts: map[segmentID]part{}}
-			byID[node], r.sources = s, append(r.sources, s)
+			r.byID[node], r.sources = s, append(r.sources, s)
 		}
-		own, stream := s.parts[idOf(segment)].own, node+segment.Stream
+		own, stream := s.parts[idOf(segment)].own || s.parts[openID(segment)].own, node+segment.Stream
+		delete(s.parts, openID(segment)) // it was sealed and shipped since the node answered
 		s.copies, s.parts[idOf(segment)] = prefix+node+"/", part{segment, own, true}
 		if all || !own || asked[stream] {
 			return true
@@ -223,14 +231,23 @@ func (r *Reading) addCopies(ctx context.Context, prefix string, byID map[string]
 	}
 }
 
+// aside lets other readings work while this one waits.
+func (r *Reading) aside(wait func()) {
+	if r.core != nil {
+		<-r.core
+		defer func() { r.core <- struct{}{} }()
+	}
+	wait()
+}
+
 // readOwn and readCopy answer errSilent, having told of it once, when the node or the archive has ceased to answer.
-func (r *Reading) readOwn(ctx context.Context, s *source, p part) ([]byte, error) {
+func (r *Reading) readOwn(ctx context.Context, s *source, p part) (content []byte, err error) {
 	if s.own == nil {
 		return nil, errSilent
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTime)
 	defer cancel()
-	content, err := s.own.read(ctx, p.Segment)
+	r.aside(func() { content, err = s.own.read(ctx, p.Segment) })
 	if errors.Is(err, errSilent) {
 		r.lacks("the rest of node %s, unless it is in the backups: %v", s.name, err)
 		s.own = nil
@@ -238,13 +255,13 @@ func (r *Reading) readOwn(ctx context.Context, s *source, p part) ([]byte, error
 	return content, err
 }
 
-func (r *Reading) readCopy(ctx context.Context, s *source, p part) ([]byte, error) {
+func (r *Reading) readCopy(ctx context.Context, s *source, p part) (content []byte, err error) {
 	if r.archive == nil {
 		return nil, errSilent
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTime)
 	defer cancel()
-	content, err := r.archive.Get(ctx, s.copies+p.Name())
+	r.aside(func() { content, err = r.archive.Get(ctx, s.copies+p.Name()) })
 	if err != nil && (errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil) {
 		r.lacks("the rest of what only the backups have: %v", err)
 		r.archive, r.partial, err = nil, true, errSilent

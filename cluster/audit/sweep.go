@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/journal"
@@ -15,7 +16,7 @@ import (
 const (
 	day         = 24 * time.Hour
 	expireEvery = time.Hour
-	// floorFormat is the subject of a note that says up to where a stream was removed.
+	// floorFormat is the subject of a note that says up to where a stream was removed, or had come at a stop.
 	floorFormat = "%s up to record %d"
 )
 
@@ -23,13 +24,14 @@ const (
 type retention struct {
 	keep, clock time.Duration
 	set         *metav1.Stamp
+	index       uint64
 }
 
 // readRetention answers false without a quorum: the retention may have been lengthened meanwhile (T4).
 func readRetention(ctx context.Context, ledger meta.Ledger) (r retention, ok bool) {
 	err := ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		row, keep, err := v.Followers().AuditRetention()
-		r, ok = retention{time.Duration(keep), time.Duration(v.ClusterTime()), row.GetSet()}, !v.Stale()
+		r, ok = retention{time.Duration(keep), time.Duration(v.ClusterTime()), row.GetSet(), v.Index()}, !v.Stale()
 		return err
 	})
 	return r, ok && err == nil
@@ -51,7 +53,12 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	if time.Since(s.expired) < expireEvery {
 		return err
 	}
+	at := s.cursor()
 	if r, ok := readRetention(ctx, s.cfg.Ledger); ok {
+		if at.Index > r.index {
+			s.report("write the changes of this log", fmt.Errorf("its files end at revision %d, and the cluster is at %d: "+
+				"stop the node, and move its folder in audit.directory away", at.Index, r.index))
+		}
 		for _, stream := range streams {
 			err = errors.Join(err, s.expire(stream, r))
 		}
@@ -87,29 +94,46 @@ func (s *sweeper) expire(stream string, r retention) error {
 	return nil
 }
 
-// remove notes first, so that Verify never finds less than the notes explain.
+// remove notes first, so that Verify never finds less than the notes explain. On a full disk it makes room first.
 func (s *sweeper) remove(through journal.Segment, note *Record) error {
 	note.Subject = fmt.Sprintf(floorFormat, through.Stream, through.Last)
-	if err := s.writeNote(through.Stream, note); err != nil {
+	noted := s.writeNote(through.Stream, note)
+	if noted != nil && !errors.Is(noted, syscall.ENOSPC) {
+		return noted
+	}
+	if err := s.folder[through.Stream].Remove(through.Last); err != nil || noted == nil {
 		return err
 	}
-	return s.folder[through.Stream].Remove(through.Last)
+	return s.writeNote(through.Stream, note)
+}
+
+// floorOf reads floorFormat; 0 for any other record.
+func floorOf(note *Record) (through uint64) {
+	if isNote(note) {
+		_, _ = fmt.Sscanf(note.GetSubject(), floorFormat, new(string), &through)
+	}
+	return through
 }
 
 // bound brings files beyond Config.MaxSize down to nine tenths of it: first by what has a copy, then by what has none.
 func (s *sweeper) bound() error {
 	var size int64
+	sizes, order := map[string]int64{}, streams
 	for _, stream := range streams {
 		for _, segment := range s.folder.sealed(stream) {
 			size += segment.Size
+			sizes[stream] += segment.Size
 		}
 	}
 	defer func() { s.size.Store(uint64(size)) }()
-	if size <= s.cfg.MaxSize {
+	if size <= s.cfg.MaxSize || !s.shipper.tried.Load() {
 		return nil
 	}
+	if sizes[requests] > sizes[pulls] { // a flood of refusals pushes out no pulls
+		order = []string{requests, pulls, changes}
+	}
 	for _, lose := range []bool{false, true} {
-		for _, stream := range streams {
+		for _, stream := range order {
 			var last journal.Segment
 			var lost uint64
 			all := s.folder[stream].Segments()

@@ -1,14 +1,17 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +36,10 @@ const (
 	syncEvery, tendEvery = time.Second, 10 * time.Second
 	// endTime bounds each of the last steps: following, sending, shipping.
 	endTime = time.Second
+	// shipAfter is how long a node runs before it ships. One that was started from a copy of a disk is found out sooner.
+	shipAfter = 30 * time.Second
+	// hangTime is after how long the disk counts as hanging.
+	hangTime = 20 * time.Second
 	// sizeMost bounds the default of Config.MaxSize.
 	sizeMost = 10 << 30
 )
@@ -56,6 +63,8 @@ type Config struct {
 	// Archive is nil without backups. Owns is asked before the files of former nodes are deleted there.
 	Archive blobs.Archive
 	Owns    func(context.Context) error
+	// Ending is closed when the node gives up. It ships nothing then: it may be a copy of another, and would spoil that trail.
+	Ending <-chan struct{}
 	// Dial reaches another node's TrailService; nil for a node without a network.
 	Dial func(node string) (grpc.ClientConnInterface, error)
 	Log  *slog.Logger
@@ -71,8 +80,10 @@ type Trail struct {
 	senders  []*sender
 	// changing is held while a line goes into the stream of changes: each has the cursor.
 	changing sync.Mutex
-	// readers has a token for each search and verification.
-	readers chan struct{}
+	// readers has a token for each search and verification, core one for that which works.
+	readers, core chan struct{}
+	// settling is when the settle began that is under way.
+	settling atomic.Pointer[time.Time]
 
 	written, dropped, size atomic.Uint64
 
@@ -93,7 +104,7 @@ func Open(c Config) (_ *Trail, err error) {
 			c.MaxSize = min(total/10, sizeMost)
 		}
 	}
-	t := &Trail{cfg: c, queue: newQueue(), readers: make(chan struct{}, maxReaders), problems: map[string]error{}}
+	t := &Trail{cfg: c, queue: newQueue(), readers: make(chan struct{}, maxReadings), core: make(chan struct{}, 1), problems: map[string]error{}}
 	if t.folder, err = openFolder(dir, t.clock); err != nil {
 		return nil, err
 	}
@@ -103,7 +114,9 @@ func Open(c Config) (_ *Trail, err error) {
 		t.senders = append(t.senders, newSender(name, sink, dir, t.folder))
 	}
 	if last := decode(t.folder[requests].Last()); last != nil && last.GetAction() != actionStop {
-		t.Record(t.note(actionGap, "the node did not stop in order: pulls and refusals of its last second may be missing"))
+		t.Record(t.note(actionGap, "the node did not stop in order: its last pulls and refusals may be missing"))
+	} else {
+		t.folder[pulls].Reached(floorOf(last), last.GetTimestamp().AsTime())
 	}
 	t.Record(t.note(actionStart, "audit.pulls is %s, audit.maxsize %d MiB, copies go to %v", c.Pulls, c.MaxSize>>20, c.copies()))
 	return t, nil
@@ -142,7 +155,11 @@ func (t *Trail) Run(ctx context.Context) error {
 	parts.Go(func() { t.drain(ctx) })
 	every(syncEvery, "rotate", func(context.Context) error { return t.settle(t.cfg.Rotate) })
 	every(tendEvery, "remove old files", (&sweeper{Trail: t}).sweep)
-	every(min(tendEvery, t.cfg.Rotate), "ship to the backups", t.shipper.ship)
+	parts.Go(func() {
+		if pace.Sleep(ctx, shipAfter) {
+			every(min(tendEvery, t.cfg.Rotate), "ship to the backups", t.shipper.ship)
+		}
+	})
 	for _, s := range t.senders {
 		every(syncEvery, "send to "+s.name, s.send)
 	}
@@ -156,7 +173,11 @@ func (t *Trail) Run(ctx context.Context) error {
 	last("write changes", t.follower.CatchUp)
 	t.queue.sumUp(0)
 	t.flush()
-	t.Record(t.note(actionStop, "the node stops"))
+	if t.problem("write "+pulls) == nil { // else the next start tells of a gap
+		stop := t.note(actionStop, "the node stops")
+		stop.Subject = fmt.Sprintf(floorFormat, pulls, t.folder[pulls].End())
+		t.Record(stop)
+	}
 	t.report("rotate", t.settle(0))
 	for _, s := range t.senders {
 		parts.Go(func() { last("send to "+s.name, s.send); s.close() })
@@ -168,6 +189,12 @@ func (t *Trail) Run(ctx context.Context) error {
 
 // settle makes all durable, and seals what is so old.
 func (t *Trail) settle(age time.Duration) (err error) {
+	t.settling.Store(new(time.Now()))
+	defer t.settling.Store(nil)
+	if errors.Is(t.problem("write"), fs.ErrNotExist) {
+		// Not the folders above: they may be a mount that is gone. The next write says whether it helped.
+		_ = os.Mkdir(filepath.Join(t.cfg.Dir, t.cfg.NodeID), 0o750)
+	}
 	t.queue.sumUp(damperWindow)
 	t.flush()
 	for _, j := range t.folder {
@@ -190,11 +217,21 @@ func (t *Trail) report(part string, err error) {
 }
 
 // Check answers the first thing that fails at present.
-func (t *Trail) Check(context.Context) error {
+func (t *Trail) Check(context.Context) error { return cmp.Or(t.hangs(), t.problem("")) }
+
+func (t *Trail) hangs() error {
+	if began := t.settling.Load(); began != nil && time.Since(*began) > hangTime {
+		return fmt.Errorf("the audit trail has waited for its disk for %v", time.Since(*began).Round(time.Second))
+	}
+	return nil
+}
+
+// problem answers the first of the parts whose name begins so.
+func (t *Trail) problem(prefix string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, part := range slices.Sorted(maps.Keys(t.problems)) {
-		if err := t.problems[part]; err != nil {
+		if err := t.problems[part]; err != nil && strings.HasPrefix(part, prefix) {
 			return fmt.Errorf("the audit trail cannot %s: %w", part, err)
 		}
 	}

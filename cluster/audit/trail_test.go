@@ -24,7 +24,7 @@ func TestEachChangeIsWrittenOnceAcrossCrashesAndFormats(t *testing.T) {
 		s.run(s.open("solo", func(c *Config) { c.Format = ECS }))
 		s.change("d")
 		trail := s.open("solo")
-		s.finds(trail, "lock", "a b c d")
+		s.finds(trail, "lock", "a b c d node solo .* did not stop in order.*")
 		s.verifies(trail, "loss .* did not stop in order.*")
 		if all := trail.folder[changes].Segments(); all[len(all)-1].Last != 6 { // with the cluster and the node
 			t.Errorf("expected 6 changes: %v", all)
@@ -48,7 +48,7 @@ func TestWhatWasTrimmedIsSaid(t *testing.T) {
 		s.propose(&metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Before: last, Limit: 100}}})
 		s.open("new")
 		trail := s.open("solo")
-		s.finds(trail, "lock", "a b c")
+		s.finds(trail, "lock", "a b c node solo .* were trimmed .*")
 		s.verifies(trail, "loss solo .* were trimmed before this node saw them.*")
 	})
 }
@@ -62,6 +62,23 @@ func TestAFloodOfRefusalsIsSummedUp(t *testing.T) {
 		found, _ := s.search(s.run(trail), &query{Outcome: refused})
 		if len(found) != 102 || found[100].GetIp() != "192.0.2.1" || found[100].GetUserAgent() != "***" || found[101].GetCount() != 9900 {
 			t.Errorf("got %d records, the last %v", len(found), found[len(found)-2:])
+		}
+	})
+}
+
+func TestAFloodFromManyAddressesIsBoundedAndCounted(t *testing.T) {
+	inSite(t, func(s *site) {
+		trail := s.open("solo")
+		for i := range 30_000 {
+			trail.Record(&Record{Action: actionLogin, Outcome: refused, Ip: fmt.Sprintf("2001:db8::%x", i%3000)})
+		}
+		found, _ := s.search(s.run(trail), &query{Outcome: refused})
+		var total uint64
+		for _, r := range found {
+			total += max(r.GetCount(), 1)
+		}
+		if len(found) > 2*damperTotal+damperBurst+1 || total != 30_000 {
+			t.Errorf("%d records tell of %d refusals", len(found), total)
 		}
 	})
 }
@@ -81,9 +98,9 @@ func TestAFullDiskLosesNoChangeAndCountsTheRest(t *testing.T) {
 		}
 		trail.flush()
 		s.matches(fmt.Sprint(trail.follower.CatchUp(s.Context()), trail.Check(s.Context())), ".*no space.*cannot write changes.*")
-		for _, file := range s.files("solo/*.jsonl") {
-			check(os.Remove(file))
-		}
+		check(os.RemoveAll(filepath.Join(s.dir, "solo")))
+		s.finds(trail, "lock", ".* cannot write its newest records.*")
+		check(trail.settle(time.Hour))
 		s.finds(trail, "lock", "a")
 		_, lost, _, failing := trail.Figures()
 		all := trail.folder[pulls].Segments()
@@ -131,10 +148,11 @@ func TestRecordsExpireByBothClocks(t *testing.T) {
 		s.change("old")
 		for _, id := range []string{"gone", "solo"} {
 			trail := s.open(id)
-			trail.Record(pull(id))
+			if trail.Record(pull(id)); id == "gone" {
+				s.remove(id)
+			}
 			s.run(trail)
 		}
-		s.remove("gone")
 		after := func(wall, cluster time.Duration, lock string) *Trail {
 			time.Sleep(wall)
 			s.skew += cluster - wall
@@ -178,4 +196,15 @@ func TestPullsGiveWayFirstAndOnlyWithoutACopyAreLost(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestANodeThatGivesUpSoonShipsNothing(t *testing.T) {
+	inSite(t, func(s *site) {
+		ending := make(chan struct{})
+		time.AfterFunc(10*time.Second, func() { close(ending) })
+		s.run(s.open("solo", func(c *Config) { c.Ending, c.Rotate = ending, time.Second }))
+		for o := range s.archive.List(s.Context(), archivePrefix, "") {
+			t.Errorf("shipped %s", o.Key)
+		}
+	})
 }

@@ -32,10 +32,11 @@ func (r *Reading) Verify(ctx context.Context, send func(*adminv1.VerifyAuditResp
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	v := &verification{Reading: r, out: &adminv1.VerifyAuditResponse{}, told: map[[3]string]int{}}
-	v.pacer = pacer{end: end, send: func() error {
+	v.pacer = pacer{end: end, send: func() (err error) {
 		out := v.out
 		out.Missing, v.out, r.missing = r.missing, &adminv1.VerifyAuditResponse{}, nil
-		return send(out)
+		r.aside(func() { err = send(out) })
+		return err
 	}}
 	var sound []*source
 	for _, s := range r.sources {
@@ -82,9 +83,12 @@ func (v *verification) find(kind string, s *source, file, format string, args ..
 func (v *verification) stream(ctx context.Context, s *source, stream string) bool {
 	var chain journal.Chain
 	parts, floor, faults, read := s.of(stream), uint64(0), v.faults, true
-	for _, p := range parts {
+	for i, p := range parts {
 		if !v.goOn(ctx) {
 			return false
+		}
+		if !p.copied && i+1 < len(parts) && parts[i+1].copied { // they are shipped in order
+			v.find(journal.Gap, s, p.File(), "the copy in the backups was removed")
 		}
 		lines, ok := v.lines(ctx, s, p)
 		if !ok {
@@ -96,9 +100,13 @@ func (v *verification) stream(ctx context.Context, s *source, stream string) boo
 		}
 		floor = max(floor, v.notes(s, p, lines))
 	}
-	// A node that is gone leaves no note of what expires.
-	if len(parts) > 0 && parts[0].First > floor+1 && s.own != nil && read && !v.partial {
-		v.find(journal.Gap, s, parts[0].File(), "%s missing before this file, and did not expire", journal.Span(floor+1, parts[0].First-1))
+	for i, p := range parts {
+		// A node that is gone leaves no note of what expires.
+		if p.First > floor+1 && (i > 0 || s.own != nil) && read && !v.partial {
+			v.find(journal.Gap, s, p.File(), "%s missing before this file, and did not expire", journal.Span(floor+1, p.First-1))
+		}
+		read = read && (i == 0 || stream != changes || p.First == parts[i-1].Last+1)
+		floor = max(floor, p.Last)
 	}
 	return read && v.faults == faults
 }
@@ -114,7 +122,9 @@ func (v *verification) lines(ctx context.Context, s *source, p part) (lines []by
 			}
 			return content, true
 		case errors.Is(err, fs.ErrNotExist):
-			v.find(journal.Gap, s, p.File(), "%s was removed", what)
+			if !p.copied { // else nothing is lost, and it may have made room just now
+				v.find(journal.Gap, s, p.File(), "%s was removed", what)
+			}
 		case !errors.Is(err, errSilent):
 			v.lacks("%s of node %s: %v", p.File(), s.name, err)
 		}
@@ -138,21 +148,23 @@ func (v *verification) lines(ctx context.Context, s *source, p part) (lines []by
 
 // notes tells of recorded losses, and answers up to which line the stream was removed in order.
 func (v *verification) notes(s *source, p part, lines []byte) (floor uint64) {
+	renamed := false
 	for line := range bytes.Lines(lines) {
-		if v.out.Lines++; !bytes.Contains(line, []byte(noteUser)) || !journal.Intact(line) {
+		v.out.Lines++
+		renamed = renamed || !p.Covers(timeOf(line)) && journal.Intact(line)
+		r := aboutTheTrail(p.Stream, line)
+		if r == nil {
 			continue
 		}
-		r := decode(line)
-		if !isNote(r) {
-			continue
+		if r.GetAction() != actionStop {
+			floor = max(floor, floorOf(r))
 		}
-		var through uint64
-		if _, err := fmt.Sscanf(r.GetSubject(), floorFormat, new(string), &through); err == nil {
-			floor = max(floor, through)
+		if loss := v.lossOf(r); loss != "" {
+			v.find(Loss, s, p.Stream, "%s", loss)
 		}
-		if r.GetAction() == actionGap || r.GetAction() == actionDrop {
-			v.find(Loss, s, p.Stream, "%s: %s", r.GetTimestamp().AsTime().Format(timeLayout), r.GetReason())
-		}
+	}
+	if renamed {
+		v.find(journal.Edit, s, p.File(), "its name has other times than its records, so searches pass it over")
 	}
 	return floor
 }

@@ -17,7 +17,8 @@ const (
 // Finding is something that is wrong with a segment.
 type Finding struct{ Kind, Detail string }
 
-// Chain verifies the segments of a stream, which it is given in order. It asks nothing of what is before the first.
+// Chain verifies the segments of a stream, which it is given in order. Whether a whole segment may be missing is for
+// its caller to judge.
 type Chain struct {
 	// end is the number that the segment before ended with, last its last line that is intact.
 	end  uint64
@@ -35,10 +36,7 @@ func (c *Chain) Verify(s Segment, lines []byte) (found []Finding) {
 	say := func(kind, format string, args ...any) {
 		found = append(found, Finding{kind, fmt.Sprintf(format, args...)})
 	}
-	switch {
-	case c.end != 0 && s.First > c.end+1:
-		say(Gap, "%s missing before this file", Span(c.end+1, s.First-1))
-	case s.First <= c.end:
+	if s.First <= c.end {
 		say(Order, "it begins with record %d, and the file before ends with %d: the trail was set back", s.First, c.end)
 	}
 	var intact []placed

@@ -14,6 +14,9 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
+// fileMode lets a log shipper in the group read.
+const fileMode = 0o640
+
 // Config names a journal.
 type Config struct {
 	// Dir must be there. Stream is a word of lowercase letters.
@@ -53,18 +56,18 @@ func Open(c Config) (_ *Journal, err error) {
 		return nil, err
 	}
 	var before []byte
-	if len(j.sealed) > 0 {
-		newest := j.sealed[len(j.sealed)-1]
-		content, err := readFile(c.Dir, newest, 0)
+	for i := len(j.sealed) - 1; i >= 0 && j.last == nil; i-- { // more than one only where the newest is damaged, which Chain names
+		content, err := readFile(c.Dir, j.sealed[i])
 		if err != nil {
 			return nil, err
 		}
-		before, _ = Unpack(content) // damage is for Chain to name
+		before, _ = Unpack(content)
+		j.head.seq = 0
 		j.advance(before, func([]byte) {})
-		j.head.seq = newest.Last
+		j.head.seq = j.sealed[len(j.sealed)-1].Last
 	}
 	j.open.First = j.head.seq + 1
-	content, err := readFile(c.Dir, j.open, 0)
+	content, err := readFile(c.Dir, j.open)
 	if err != nil {
 		return nil, err
 	}
@@ -95,6 +98,16 @@ func (j *Journal) advance(lines []byte, moved func(line []byte)) {
 	}
 	j.head.seq += damaged
 	j.last = bytes.Clone(j.last)
+}
+
+// Reached says that the journal had a line of this number at some time. If it has lost its end, that stays a gap.
+func (j *Journal) Reached(seq uint64, at time.Time) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if seq > j.head.seq {
+		j.head.seq, j.open.Last = seq, seq
+		j.open.cover(at)
+	}
 }
 
 // Last answers the last line that is intact; nil without one. It must not be changed.
@@ -141,7 +154,7 @@ func (j *Journal) path() string { return filepath.Join(j.cfg.Dir, j.open.File())
 
 // write answers the size of the file. It opens that each time: an editor or logrotate may have put another in its place.
 func (j *Journal) write(lines []byte) (size int64, err error) {
-	f, err := os.OpenFile(j.path(), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
+	f, err := os.OpenFile(j.path(), os.O_WRONLY|os.O_APPEND|os.O_CREATE, fileMode)
 	if err != nil {
 		return 0, err
 	}
@@ -167,7 +180,7 @@ func (j *Journal) Sync() error {
 	if !j.unsynced {
 		return nil
 	}
-	f, err := os.OpenFile(j.path(), os.O_WRONLY|os.O_CREATE, 0o640)
+	f, err := os.OpenFile(j.path(), os.O_WRONLY|os.O_CREATE, fileMode)
 	if err == nil {
 		err = errors.Join(f.Sync(), f.Close(), disk.SyncFolder(j.cfg.Dir))
 	}
@@ -186,7 +199,7 @@ func (j *Journal) Seal(age time.Duration) error {
 }
 
 func (j *Journal) seal() error {
-	lines, err := j.readOpen(0)
+	lines, err := j.readOpen()
 	if err != nil {
 		return err
 	}
@@ -201,6 +214,7 @@ func (j *Journal) seal() error {
 	if err := disk.WriteFile(draft, packed); err != nil {
 		return err
 	}
+	_ = os.Chmod(draft, fileMode) // where it has no modes, the file system decides who reads
 	if err := os.Rename(draft, filepath.Join(j.cfg.Dir, s.Name())); err != nil {
 		return err
 	}

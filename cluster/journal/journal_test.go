@@ -125,23 +125,18 @@ func TestSegmentsAreSealedTailedAndRemoved(t *testing.T) {
 	at := j.End()
 	for range 3 {
 		add(j, 50, strings.Repeat("x", 60_000))
-		for {
-			lines, from, err := j.Tail(at)
-			if check(err); len(lines) == 0 {
-				break
+		for at < j.End() {
+			lines, end, err := j.Tail(at)
+			for check(err); len(lines) > 0; lines = lines[1:] {
+				tailed = append(tailed, lines[0].Text...)
 			}
-			tailed, at = append(tailed, lines...), Position{from.First, from.Offset + int64(len(lines))}
+			at = end
 		}
 	}
 	check(j.Seal(time.Hour))
 	all := j.Segments()
 	if !bytes.Equal(tailed, whole(t, j, 150)) || len(all) != 3 || !all[2].Open {
 		t.Fatalf("tailed %d bytes of %v", len(tailed), all)
-	}
-	var chain Chain
-	chain.Verify(all[0], must(Unpack(must(j.Read(1)))))
-	if found := chain.Verify(all[2], must(j.Read(all[2].First))); len(found) != 1 || found[0].Kind != Gap {
-		t.Errorf("without the second segment: %v", found)
 	}
 	check(j.Seal(0))
 	check(j.Remove(150))
@@ -152,6 +147,24 @@ func TestSegmentsAreSealedTailedAndRemoved(t *testing.T) {
 	j = open(dir)
 	add(j, 1, "x")
 	whole(t, j, 11)
+}
+
+func TestDamageCostsNoOtherLine(t *testing.T) {
+	dir := t.TempDir()
+	j := open(dir)
+	add(j, 1, "first")
+	check(j.Seal(0))
+	add(j, 2, "second")
+	check(os.Truncate(j.path(), 0))
+	add(j, 1, "third")
+	if lines, _, err := j.Tail(3); err != nil || len(lines) != 1 || lines[0].Seq != 4 {
+		t.Errorf("the tail of a file that was cut: %v, %v", lines, err)
+	}
+	check(j.Seal(0))
+	check(os.Truncate(filepath.Join(dir, j.Segments()[1].File()), 12))
+	if j = open(dir); j.End() != 4 || !bytes.Contains(j.Last(), []byte("first")) {
+		t.Errorf("after a damaged segment: at %d, with %q", j.End(), j.Last())
+	}
 }
 
 func FuzzAnyFileOpensAndTakesALine(f *testing.F) {

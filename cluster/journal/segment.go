@@ -83,6 +83,9 @@ func (s Segment) Compare(other Segment) int {
 	return cmp.Or(cmp.Compare(s.First, other.First), s.From.Compare(other.From))
 }
 
+// Covers says whether a line of that time may be in the segment.
+func (s Segment) Covers(t time.Time) bool { return s.Open || !t.Before(s.From) && t.Before(s.To) }
+
 func (s *Segment) cover(t time.Time) {
 	t = t.Truncate(time.Second)
 	if s.From.IsZero() || t.Before(s.From) {
@@ -137,7 +140,7 @@ func pack(lines []byte) ([]byte, error) {
 	return packed.Bytes(), err
 }
 
-var errTooLong = fmt.Errorf("it is longer than any segment, %d bytes", readBytes)
+var errTooLong = fmt.Errorf("it is longer than any segment, %d bytes: move it away", readBytes)
 
 func readBounded(r io.Reader, expected int) ([]byte, error) {
 	all := bytes.NewBuffer(make([]byte, 0, expected+bytes.MinRead))
@@ -148,8 +151,8 @@ func readBounded(r io.Reader, expected int) ([]byte, error) {
 	return all.Bytes(), err
 }
 
-// readFile reads a segment's file from an offset on. The open one has no lines if it is not there.
-func readFile(dir string, s Segment, offset int64) ([]byte, error) {
+// readFile reads a segment's file. The open one has no lines if it is not there.
+func readFile(dir string, s Segment) ([]byte, error) {
 	f, err := os.Open(filepath.Join(dir, s.File()))
 	if s.Open && errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -158,7 +161,7 @@ func readFile(dir string, s Segment, offset int64) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	content, err := readBounded(io.NewSectionReader(f, offset, readBytes+1), int(min(max(s.Size-offset, 0), readBytes)))
+	content, err := readBounded(f, int(min(s.Size, readBytes)))
 	if err != nil {
 		err = fmt.Errorf("read %s: %w", f.Name(), err)
 	}

@@ -6,6 +6,7 @@ package audit
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -97,14 +98,22 @@ func receive[Req, Res any](ctx context.Context, call func(context.Context, *Req)
 
 // incomplete is the error of an answer that lacks something; nil if it does not.
 func incomplete(missing []string) error {
-	const most = 20
 	if len(missing) == 0 {
 		return nil
 	}
-	if n := len(missing); n > most {
-		missing = append(missing[:most:most], fmt.Sprintf("and %d more", n-most))
+	return connect.NewError(connect.CodeUnavailable, fmt.Errorf("this answer may be incomplete. Missing:%s", listed(missing)))
+}
+
+// listed puts the first of some texts on a line each.
+func listed(texts []string) (out string) {
+	const most = 10
+	for i, text := range texts {
+		if i == most {
+			return out + fmt.Sprintf("\n  and %d more", len(texts)-most)
+		}
+		out += "\n  " + printable(text)
 	}
-	return connect.NewError(connect.CodeUnavailable, fmt.Errorf("this answer may be incomplete. Missing:\n  %s", strings.Join(missing, "\n  ")))
+	return out
 }
 
 func (p Program) verify() *cobra.Command {
@@ -138,13 +147,16 @@ func (p Program) verify() *cobra.Command {
 				for _, f := range all.GetFindings() {
 					fmt.Fprintf(w, "%s: node %s: %s: %s\n", f.GetKind(), printable(f.GetNode()), f.GetFile(), printable(f.GetDetail()))
 				}
+				if faults > 0 && len(all.GetMissing()) > 0 {
+					fmt.Fprintf(w, "not read:%s\n", listed(all.GetMissing()))
+				}
 				fmt.Fprintf(w, "records: %d, nodes: %d, faults: %d\n", all.GetLines(), all.GetNodes(), faults)
 			})
 			switch {
 			case err != nil:
 				return err
 			case faults > 0:
-				return fmt.Errorf("%s", strings.Join(append([]string{"the audit trail is not as it was written"}, all.GetMissing()...), "\n  not read: "))
+				return errors.New("the audit trail is not as it was written")
 			}
 			return incomplete(all.GetMissing())
 		},
@@ -165,8 +177,8 @@ func (p Program) keep() *cobra.Command {
 			var set *adminv1.SetAuditRetentionRequest
 			if len(args) == 1 {
 				days, err := strconv.ParseUint(strings.TrimSuffix(args[0], "d"), 10, 16)
-				if err != nil {
-					return p.Usage(cmd, "got %q, expected days, such as 400d", args[0])
+				if err != nil || days == 0 {
+					return p.Usage(cmd, "got %q, expected 1 to 3660 days, such as 400d", args[0])
 				}
 				set = &adminv1.SetAuditRetentionRequest{Keep: durationpb.New(time.Duration(days) * day)}
 			}

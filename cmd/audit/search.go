@@ -32,10 +32,10 @@ func (p Program) search() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var missing []string
+			var missing, losses []string
 			out, shown := bufio.NewWriter(cmd.OutOrStdout()), 0
 			err = from.Search(cmd.Context(), q, func(some *adminv1.SearchAuditResponse) error {
-				missing = append(missing, some.GetMissing()...)
+				missing, losses = append(missing, some.GetMissing()...), append(losses, some.GetLosses()...)
 				for _, r := range some.GetRecords() {
 					if shown++; p.JSON() {
 						fmt.Fprintf(out, "%s\n", trail.JSON.Encode(r))
@@ -52,6 +52,9 @@ func (p Program) search() *cobra.Command {
 			if err == nil && shown == 0 && !p.JSON() {
 				fmt.Fprintln(cmd.ErrOrStderr(), "no record matches")
 			}
+			if len(losses) > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the trail has losses:%s\n", listed(losses))
+			}
 			return cmp.Or(err, incomplete(missing))
 		},
 	}
@@ -63,6 +66,7 @@ func (p Program) search() *cobra.Command {
 	f.Var(once{&q.Outcome}, "outcome", "accepted, refused or failed")
 	f.Var(once{&q.Ip}, "ip", "an `ADDRESS`, or a range such as 10.1.0.0/16")
 	f.Var(once{&q.Digest}, "digest", "a `DIGEST` before or after the act, or its beginning")
+	f.Var(once{&q.Subject}, "subject", "the `NAME` of the robot, user, secret or lock that was acted on")
 	f.Var(moment{&q.Since}, "since", "from then on: 30d, 12h, 2026-11-01 (UTC) or 2026-11-01T09:00:00+01:00")
 	f.Var(moment{&q.Until}, "until", "before then")
 	f.String("from", "", fromUsage)
@@ -84,7 +88,9 @@ func what(r *trail.Record) string {
 	add("%s", r.GetDigest(), short)
 	add("was %s", r.GetBefore(), short)
 	add("%s", r.GetSubject(), printable)
-	if r.GetCount() > 0 {
+	if r.GetMethod() == "system" {
+		add("on node %.8s", r.GetNode(), word)
+	} else if r.GetCount() > 0 {
 		parts = append(parts, fmt.Sprintf("%d times", r.GetCount()))
 	}
 	add("(%s)", r.GetReason(), printable)

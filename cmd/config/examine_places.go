@@ -41,6 +41,9 @@ func (e *examination) directories() {
 	if e.Backup.Enabled && e.Backup.Directory != "" {
 		e.refuse("backup.directory", storeDirectory(e.Backup.Directory, data))
 	}
+	if e.Audit.Directory != "" {
+		e.refuse("audit.directory", usable(e.Audit.Directory))
+	}
 }
 
 // usable answers why a directory can be neither written nor made, with those above it.

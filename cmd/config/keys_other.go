@@ -61,6 +61,7 @@ func refusedKeys() map[string]refusal {
 	)
 	chosen := wish{chosen: true}
 	return map[string]refusal{
+		"audit.keep":                   {"it is set for all nodes at once, and recorded: `pontoon audit keep 400d`", chosen},
 		"log.hooks":                    {"let a log collector send mail", wish{by: "type"}},
 		"notifications":                {"webhooks come later", wish{by: "endpoints.url"}},
 		"proxy":                        {"the pull-through cache comes later", wish{by: "remoteurl"}},

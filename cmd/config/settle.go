@@ -142,6 +142,7 @@ func (c *Config) check(k *keyring) {
 	c.checkGC(k)
 	c.checkBackup(k)
 	c.checkAdmin(k)
+	c.checkAudit(k)
 	if c.Auth.Kind == "htpasswd" && c.Auth.Path == "" {
 		k.problem("auth.htpasswd.path", "is missing: name the file, made with `htpasswd -Bc FILE USER`")
 	}

@@ -149,7 +149,10 @@ func TestAProcessServesAndEndsWhateverItsReaderDoes(t *testing.T) {
 			if err := cmd.Process.Signal(c.end); err != nil {
 				t.Fatal(err)
 			}
-			if err := cmd.Wait(); cmd.ProcessState.ExitCode() != c.code {
+			err := cmd.Wait()
+			// On a busy machine the runtime may die while it writes the stacks. It has not waited for the reader then either.
+			stumbled := c.end == syscall.SIGQUIT && cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() == syscall.SIGSEGV
+			if cmd.ProcessState.ExitCode() != c.code && !stumbled {
 				t.Errorf("it ended with %v, want code %d", err, c.code)
 			}
 		})

@@ -141,7 +141,7 @@ func (r *registry) openAudit(p process, ledger meta.Ledger, owns func(context.Co
 	if err != nil {
 		return err
 	}
-	c.NodeID, c.Ledger = r.node.ID(), ledger
+	c.NodeID, c.Ledger, c.Ending = r.node.ID(), ledger, r.node.Ending()
 	if r.backup.archive != nil {
 		c.Archive, c.Owns = guarded(r.backup.archive, r.log), owns
 	}

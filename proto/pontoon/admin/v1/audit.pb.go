@@ -40,8 +40,10 @@ type SearchAuditRequest struct {
 	// Before or after the act; its beginning is enough.
 	Digest string `protobuf:"bytes,7,opt,name=digest,proto3" json:"digest,omitempty"`
 	// From since on, and before until.
-	Since         *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=since,proto3" json:"since,omitempty"`
-	Until         *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=until,proto3" json:"until,omitempty"`
+	Since *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=since,proto3" json:"since,omitempty"`
+	Until *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=until,proto3" json:"until,omitempty"`
+	// A word of the subject, such as a robot or a lock.
+	Subject       string `protobuf:"bytes,10,opt,name=subject,proto3" json:"subject,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,11 +141,20 @@ func (x *SearchAuditRequest) GetUntil() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *SearchAuditRequest) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
 type SearchAuditResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*v1.Record           `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Why the answer may be incomplete: nodes that did not answer, files that could not be read.
-	Missing       []string `protobuf:"bytes,2,rep,name=missing,proto3" json:"missing,omitempty"`
+	Missing []string `protobuf:"bytes,2,rep,name=missing,proto3" json:"missing,omitempty"`
+	// What the trails of that time say is lost for good.
+	Losses        []string `protobuf:"bytes,3,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -188,6 +199,13 @@ func (x *SearchAuditResponse) GetRecords() []*v1.Record {
 func (x *SearchAuditResponse) GetMissing() []string {
 	if x != nil {
 		return x.Missing
+	}
+	return nil
+}
+
+func (x *SearchAuditResponse) GetLosses() []string {
+	if x != nil {
+		return x.Losses
 	}
 	return nil
 }
@@ -557,7 +575,7 @@ var File_pontoon_admin_v1_audit_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_audit_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/admin/v1/audit.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/audit/v1/audit.proto\"\x98\x02\n" +
+	"\x1cpontoon/admin/v1/audit.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/audit/v1/audit.proto\"\xb2\x02\n" +
 	"\x12SearchAuditRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1e\n" +
 	"\n" +
@@ -569,10 +587,13 @@ const file_pontoon_admin_v1_audit_proto_rawDesc = "" +
 	"\x02ip\x18\x06 \x01(\tR\x02ip\x12\x16\n" +
 	"\x06digest\x18\a \x01(\tR\x06digest\x120\n" +
 	"\x05since\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
-	"\x05until\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"c\n" +
+	"\x05until\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x18\n" +
+	"\asubject\x18\n" +
+	" \x01(\tR\asubject\"{\n" +
 	"\x13SearchAuditResponse\x122\n" +
 	"\arecords\x18\x01 \x03(\v2\x18.pontoon.audit.v1.RecordR\arecords\x12\x18\n" +
-	"\amissing\x18\x02 \x03(\tR\amissing\"\x14\n" +
+	"\amissing\x18\x02 \x03(\tR\amissing\x12\x16\n" +
+	"\x06losses\x18\x03 \x03(\tR\x06losses\"\x14\n" +
 	"\x12VerifyAuditRequest\"\x97\x01\n" +
 	"\x13VerifyAuditResponse\x12:\n" +
 	"\bfindings\x18\x01 \x03(\v2\x1e.pontoon.admin.v1.AuditFindingR\bfindings\x12\x18\n" +

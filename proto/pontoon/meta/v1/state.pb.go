@@ -152,6 +152,8 @@ const (
 	Action_ACTION_DISABLE_SUBJECT   Action = 27
 	Action_ACTION_ENABLE_SUBJECT    Action = 28
 	Action_ACTION_KEEP_AUDIT        Action = 29
+	Action_ACTION_CREATE_ROBOT      Action = 30
+	Action_ACTION_REMOVE_ROBOT      Action = 31
 )
 
 // Enum value maps for Action.
@@ -187,6 +189,8 @@ var (
 		27: "ACTION_DISABLE_SUBJECT",
 		28: "ACTION_ENABLE_SUBJECT",
 		29: "ACTION_KEEP_AUDIT",
+		30: "ACTION_CREATE_ROBOT",
+		31: "ACTION_REMOVE_ROBOT",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":       0,
@@ -219,6 +223,8 @@ var (
 		"ACTION_DISABLE_SUBJECT":   27,
 		"ACTION_ENABLE_SUBJECT":    28,
 		"ACTION_KEEP_AUDIT":        29,
+		"ACTION_CREATE_ROBOT":      30,
+		"ACTION_REMOVE_ROBOT":      31,
 	}
 )
 
@@ -4034,7 +4040,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xfa\x05\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xac\x06\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -4066,7 +4072,9 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x14ACTION_REVOKE_SECRET\x10\x1a\x12\x1a\n" +
 	"\x16ACTION_DISABLE_SUBJECT\x10\x1b\x12\x19\n" +
 	"\x15ACTION_ENABLE_SUBJECT\x10\x1c\x12\x15\n" +
-	"\x11ACTION_KEEP_AUDIT\x10\x1d*d\n" +
+	"\x11ACTION_KEEP_AUDIT\x10\x1d\x12\x17\n" +
+	"\x13ACTION_CREATE_ROBOT\x10\x1e\x12\x17\n" +
+	"\x13ACTION_REMOVE_ROBOT\x10\x1f*d\n" +
 	"\fCycleTrigger\x12\x1d\n" +
 	"\x19CYCLE_TRIGGER_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CYCLE_TRIGGER_SCHEDULE\x10\x01\x12\x19\n" +
