@@ -92,12 +92,14 @@ func (s *shipper) locked(do func()) {
 
 // ship is one round. It calls the archive only when there is something to do.
 func (s *shipper) ship(ctx context.Context) error {
-	defer s.tried.Store(true)
 	select {
 	case <-s.cfg.Ending:
-		return nil
+		if !s.tried.Load() {
+			return nil
+		}
 	default:
 	}
+	defer s.tried.Store(true)
 	c := readCluster(ctx, s.cfg.Ledger)
 	if s.cfg.Archive == nil || c.system == nil {
 		return nil

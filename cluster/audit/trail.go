@@ -63,7 +63,8 @@ type Config struct {
 	// Archive is nil without backups. Owns is asked before the files of former nodes are deleted there.
 	Archive blobs.Archive
 	Owns    func(context.Context) error
-	// Ending is closed when the node gives up. It ships nothing then: it may be a copy of another, and would spoil that trail.
+	// Ending is closed when the node gives up. One that does so at its start ships nothing: it may be a copy of another, and
+	// would spoil that trail.
 	Ending <-chan struct{}
 	// Dial reaches another node's TrailService; nil for a node without a network.
 	Dial func(node string) (grpc.ClientConnInterface, error)
