@@ -93,6 +93,9 @@ func anchors(text string) (all []string) {
 	return all
 }
 
+// auditWords are actions and fields of the audit trail that look like settings.
+var auditWords = []string{"admin.read", "audit.drop", "audit.gap", "http.request.id", "http.response.status_code"}
+
 // TestThePagesNameWhatIsThere: commands with their flags, settings with their defaults, and targets of make.
 func TestThePagesNameWhatIsThere(t *testing.T) {
 	t.Parallel()
@@ -117,7 +120,7 @@ func TestThePagesNameWhatIsThere(t *testing.T) {
 			if name == nil || !hasBelow(defaults, name[1]) || strings.ContainsAny(code[1], "/(") || slices.Contains([]string{".go", ".yml"}, filepath.Ext(code[1])) {
 				continue
 			}
-			if _, ok := defaults[name[0]]; !ok && !hasBelow(defaults, name[0]) {
+			if _, ok := defaults[name[0]]; !ok && !hasBelow(defaults, name[0]) && !slices.Contains(auditWords, code[1]) {
 				t.Errorf("%s: `%s`: there is no such setting", page, code[1])
 			}
 		}
