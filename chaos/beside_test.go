@@ -42,4 +42,5 @@ func oneClient(t *testing.T, d *deployment) {
 	}
 	t.Logf("one client: push p50 %v, p90 %v; seen by the next node after p50 %v, p90 %v",
 		percentile(pushed, 50), percentile(pushed, 90), percentile(seen, 50), percentile(seen, 90))
+	t.Logf("reads at the leader: %v", hammer(t, d.leader(20*time.Second).addr, "/v2/bench/beside/manifests/t0", mediaManifest, 64, 4*time.Second))
 }
