@@ -105,11 +105,11 @@ demo: build ## three nodes and a balancer on 127.0.0.1:5000, from source (ONCE=1
 # First what all others would compile as well, then the steps side by side: most tests wait, and two cores have other work
 # meanwhile. Each step is printed whole when it has ended.
 #
-# On a fresh machine half of the time is the compiler's. So it collects its garbage less often, writes nothing for debuggers,
-# and does not optimise the types of Kubernetes and Envoy, which only decode a few files.
+# On a fresh machine half of the time is the compiler's. So it writes nothing for debuggers, and does not optimise large
+# libraries of which little runs.
+LARGE := k8s.io sigs.k8s.io helm.sh $(addprefix github.com/,envoyproxy cncf Azure gogo golangci versity aws/aws-sdk-go-v2/service)
 .PHONY: check
-check: export LEAN := '-toolexec=env GOGC=400' -gcflags=all=-dwarf=false \
-	$(foreach slow,k8s.io sigs.k8s.io helm.sh github.com/envoyproxy github.com/cncf,'-gcflags=$(slow)/...=-dwarf=false -N -l')
+check: export LEAN := -gcflags=all=-dwarf=false $(foreach large,$(LARGE),'-gcflags=$(large)/...=-dwarf=false -N -l')
 check: ## all that CI runs: format, lint, protos, build, every test once
 	@$(MAKE) -j2 --output-sync=target SHELL=$(CURDIR)/.ci/timed format packages build
 	@$(MAKE) -j3 --output-sync=target SHELL=$(CURDIR)/.ci/timed end-to-end race kube lint proto-check mod-check rest
