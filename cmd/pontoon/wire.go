@@ -142,9 +142,7 @@ func (r *registry) openAudit(p process, ledger meta.Ledger, owns func(context.Co
 		return err
 	}
 	c.NodeID, c.Ledger, c.Ending = r.node.ID(), ledger, r.node.Ending()
-	if r.backup.archive != nil {
-		c.Archive, c.Owns = guarded(r.backup.archive, r.log), owns
-	}
+	c.Archive, c.Owns = r.backup.archive, owns // no two nodes write one name, so the place needs no probe
 	host := r.node.Transport()
 	if host != nil {
 		c.Dial = func(node string) (grpc.ClientConnInterface, error) { return host.Conn(node, transport.Bulk) }
