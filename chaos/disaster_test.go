@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -361,7 +362,12 @@ func (n *node) adopt() (string, error) {
 	if status.Mark.Held || status.Mark.Cluster == "" {
 		return "", fmt.Errorf("%s should not own the bucket yet: %s", n.name, out)
 	}
-	return n.cli("gc", "adopt", "--from", status.Mark.Cluster, "--yes")
+	for range 10 { // an owner that sweeps may write the mark in between, and then adopt refuses
+		if out, err = n.cli("gc", "adopt", "--from", status.Mark.Cluster, "--yes"); err == nil || !strings.Contains(err.Error(), "changed meanwhile") {
+			break
+		}
+	}
+	return out, err
 }
 
 // empties deletes all that a drill has of the mill's images, and answers how many those were.
