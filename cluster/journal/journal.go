@@ -72,7 +72,8 @@ func Open(c Config) (_ *Journal, err error) {
 		return nil, err
 	}
 	lines := content[:bytes.LastIndexByte(content, '\n')+1]
-	if bytes.Equal(lines, before) { // a crash in the middle of seal
+	// A crash may leave the file that was sealed, and a power cut bring back as much of it as was synced.
+	if first := lines[:bytes.IndexByte(lines, '\n')+1]; bytes.HasPrefix(before, first) {
 		lines = nil
 	}
 	j.advance(lines, func(line []byte) {

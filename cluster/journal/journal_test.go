@@ -103,7 +103,9 @@ func TestItGoesOnWhereverACrashCutIt(t *testing.T) {
 	for cut := range len(lines) + 1 {
 		goesOn(lines[:cut], 2+bytes.Count(lines[:cut], []byte("\n")))
 	}
-	goesOn(sealed, 2)
+	for cut := range len(sealed) + 1 {
+		goesOn(sealed[:cut], 2)
+	}
 }
 
 func TestAFailedWriteTakesNoNumber(t *testing.T) {
