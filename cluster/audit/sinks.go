@@ -31,7 +31,9 @@ type sender struct {
 func newSender(name string, sink Sink, dir string, f folder) *sender {
 	s := &sender{name: name, sink: sink, folder: f, at: f.ends(), path: filepath.Join(dir, name+".position")}
 	if disk.ReadJSON(s.path, &s.saved) == nil {
-		maps.Copy(s.at, s.saved)
+		for stream, end := range s.at {
+			s.at[stream] = min(s.saved[stream], end) // a power cut may have taken lines that were sent
+		}
 	}
 	return s
 }

@@ -130,6 +130,8 @@ func (f *flaky) Send(_ context.Context, line []byte) error {
 func TestASinkThatWasAwayGetsTheRestOnce(t *testing.T) {
 	inSite(t, func(s *site) {
 		sink := &flaky{}
+		s.open("solo")
+		check(os.WriteFile(filepath.Join(s.dir, "solo", "flaky.position"), []byte(`{"pulls": 1}`), 0o600)) // ahead, as after a power cut
 		for i, takes := range []int{4, 0, 100} {
 			sink.takes = takes
 			trail := s.open("solo", func(c *Config) { c.Sinks = map[string]Sink{"flaky": sink} })
