@@ -576,3 +576,22 @@ func TestWhatIsThereWithTheSameBytesIsWritten(t *testing.T) {
 		t.Errorf("with other bytes: %v", err)
 	}
 }
+
+func TestTheLogBeginsWithAFirstSnapshotThatIsStillWritten(t *testing.T) {
+	inWorld(t, Config{Schedule: "@every 1000h", Keep: 2}, func(w *world) {
+		slow := make(chan struct{})
+		w.archive.Set(blobstest.Fault{Action: "put", Wait: slow})
+		time.Sleep(shipEvery * 6 / 10) // so the snapshot is taken before the shipper first looks
+		stop := w.lead()
+		for n := range 30 {
+			time.Sleep(shipEvery / 10)
+			w.write(n)
+		}
+		close(slow)
+		time.Sleep(time.Minute)
+		stop()
+		if rows := w.rows(); len(rows) != 1 {
+			t.Errorf("%d snapshots, expected one with all of the log behind it:\n%s", len(rows), w.lines.String())
+		}
+	})
+}

@@ -12,7 +12,8 @@ import (
 
 // find finds the head of the archived log; ready is false while the cluster is too old to have backups.
 func (s *shipper) find(ctx context.Context) (ready bool, err error) {
-	var last *meta.BackupItem
+	var rows []meta.BackupItem
+	var looked uint64
 	err = s.k.view(ctx, func(v *meta.View) error {
 		system, err := v.System()
 		if err != nil {
@@ -20,8 +21,8 @@ func (s *shipper) find(ctx context.Context) (ready bool, err error) {
 		}
 		s.clusterID, s.incarnation, s.life = system.GetClusterId(), system.GetIncarnation(), system.GetLife()
 		ready = system.GetVersion() >= neededVersion
-		rows, err := v.Backups()
-		last = (&seen{rows: rows}).latest()
+		looked = v.Index()
+		rows, err = v.Backups()
 		return err
 	})
 	if err != nil || !ready {
@@ -39,7 +40,7 @@ func (s *shipper) find(ctx context.Context) (ready bool, err error) {
 		return false, fmt.Errorf("%w: the archive has the log up to entry %d, this cluster has %d: another cluster with id %s writes here; "+
 			"stop it, or give this one another place for its backups", ErrOtherCluster, head, applied, s.clusterID)
 	case head == 0:
-		from, head = s.begin(last, applied)
+		from, head = s.begin(rows, looked)
 	default:
 		if head, err = s.proven(ctx, all, head); err != nil {
 			return false, err
@@ -50,14 +51,24 @@ func (s *shipper) find(ctx context.Context) (ready bool, err error) {
 	return true, nil
 }
 
-// begin is where a log begins that has no segment yet: at the last snapshot, if the log goes back to there.
-func (s *shipper) begin(last *meta.BackupItem, applied uint64) (from, head uint64) {
-	if last != nil {
-		if _, _, err := s.k.cfg.Log.Entries(last.GetIndex(), 1); err == nil {
-			return last.GetIndex(), last.GetIndex()
+// begin is where a log begins that has no segment yet: at the last snapshot, if the log goes back to there. Else it begins
+// before one that is being written, or at the index of the rows, which is before any that is opened later.
+func (s *shipper) begin(rows []meta.BackupItem, index uint64) (from, head uint64) {
+	var places []uint64
+	if last := (&seen{rows: rows}).latest(); last != nil {
+		places = append(places, last.GetIndex())
+	}
+	for _, b := range rows {
+		if b.GetState() == metav1.BackupState_BACKUP_STATE_OPEN && b.GetPlace() == PlaceArchive {
+			places = append(places, b.GetOpened().GetIndex())
 		}
 	}
-	return applied, applied
+	for _, at := range places {
+		if _, _, err := s.k.cfg.Log.Entries(at, 1); err == nil {
+			return at, at
+		}
+	}
+	return index, index
 }
 
 // lastRun answers the range of the unbroken run of segments that ends with the highest; zeros when there is none.
