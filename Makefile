@@ -103,7 +103,7 @@ demo: build ## three nodes and a balancer on 127.0.0.1:5000, from source (ONCE=1
 	@$(BIN)/pontoon demo $(if $(ONCE),--once)
 
 # First what all others would compile as well, then the steps side by side: most tests wait, and two cores have other work
-# meanwhile. Each step is printed whole when it has ended.
+# meanwhile, so those that wait most begin first. Each step is printed whole when it has ended.
 #
 # On a fresh machine half of the time is the compiler's. So it writes nothing for debuggers, and does not optimise large
 # libraries of which little runs.
@@ -112,7 +112,9 @@ LARGE := k8s.io sigs.k8s.io helm.sh $(addprefix github.com/,envoyproxy cncf Azur
 check: export LEAN := -gcflags=all=-dwarf=false $(foreach large,$(LARGE),'-gcflags=$(large)/...=-dwarf=false -N -l')
 check: ## all that CI runs: format, lint, protos, build, every test once
 	@$(MAKE) -j2 --output-sync=target SHELL=$(CURDIR)/.ci/timed format packages build
-	@$(MAKE) -j3 --output-sync=target SHELL=$(CURDIR)/.ci/timed end-to-end race kube lint proto-check mod-check rest
+	@$(MAKE) -j2 --output-sync=target SHELL=$(CURDIR)/.ci/timed servers faults previous
+	@$(MAKE) -j3 --output-sync=target SHELL=$(CURDIR)/.ci/timed $(addprefix -o ,packages build servers faults previous) \
+		race end-to-end rest kube lint proto-check mod-check
 
 .PHONY: tools
 tools: packages servers linter ## install what the checks need and the machine lacks
