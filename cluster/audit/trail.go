@@ -35,7 +35,7 @@ const (
 	// syncEvery is how often requests are made durable, tendEvery how often size and shipping are looked after.
 	syncEvery, tendEvery = time.Second, 10 * time.Second
 	// endTime bounds each of the last steps: following, sending, shipping.
-	endTime = time.Second
+	endTime = 3 * time.Second
 	// shipAfter is how long a node runs before it ships. One that was started from a copy of a disk is found out sooner.
 	shipAfter = 30 * time.Second
 	// hangTime is after how long the disk counts as hanging.
