@@ -15,6 +15,8 @@ const (
 	objectsPrefix = "_objects/"
 	backupPrefix  = "pontoon-backup/"
 	auditPrefix   = "pontoon-audit/"
+	// A leader that is killed while it probes the place of backups leaves a few bytes here.
+	probePrefix = "pontoon-probe/"
 )
 
 // keys lists the bucket: key → size. Of what lies beside the layers nothing.
@@ -27,7 +29,9 @@ func (b *bucket) keys(ctx context.Context) (map[string]int64, error) {
 			return nil, fmt.Errorf("list the bucket: %w", err)
 		}
 		for _, o := range page.Contents {
-			if !strings.HasPrefix(*o.Key, objectsPrefix) && !strings.HasPrefix(*o.Key, backupPrefix) && !strings.HasPrefix(*o.Key, auditPrefix) {
+			switch folder, _, _ := strings.Cut(*o.Key, "/"); folder + "/" {
+			case objectsPrefix, backupPrefix, auditPrefix, probePrefix:
+			default:
 				keys[*o.Key] = *o.Size
 			}
 		}
