@@ -124,10 +124,12 @@ func (w *network) loseGossip() {
 	}
 	pause(w.t.Context(), 4*time.Second)
 	w.writes("with half of the datagrams lost")
-	for i, heal := range heals {
-		if n := heal(); n == 0 {
-			w.t.Errorf("no datagram to %s was lost: this shows nothing", w.d.nodes[i].name)
-		}
+	lost := 0 // of all nodes: one gets so few that chance may spare them
+	for _, heal := range heals {
+		lost += heal()
+	}
+	if lost == 0 {
+		w.t.Error("no datagram to any node was lost: this shows nothing")
 	}
 	deaf := w.d.others(leader)[0]
 	heal := w.s.drop(deaf.name, "-p", "udp")
