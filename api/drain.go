@@ -23,7 +23,7 @@ func (s *Server) DrainBound() time.Duration {
 // drain ends the registry listener without losing what can still end by itself (A4).
 //
 //	unready, answers say "go elsewhere" ── DrainDelay ── listener closed ── no request left, or DrainTimeout ── cut
-func (s *Server) drain(base context.Context, front *http.Server, cut context.CancelCauseFunc) error {
+func (s *Server) drain(base context.Context, front *http.Server, door *arrivals, cut context.CancelCauseFunc) error {
 	begin := time.Now()
 	s.cfg.Health.Drain()
 	s.draining.Store(true)
@@ -31,6 +31,7 @@ func (s *Server) drain(base context.Context, front *http.Server, cut context.Can
 
 	pause(base, s.cfg.DrainDelay)
 	ctx, cancel := context.WithTimeout(base, s.cfg.DrainTimeout)
+	door.end(ctx)
 	err := front.Shutdown(ctx)
 	cancel()
 	if err == nil {

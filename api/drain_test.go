@@ -59,10 +59,14 @@ func TestDrainLosesNoRequest(t *testing.T) {
 				t.Errorf("%s connection: %q, close %v", name, body, res.Close)
 			}
 		}
+		last := dial(t, p)
 		time.Sleep(2 * time.Second) // beyond it
 		synctest.Wait()
 		if _, err := p.dial(); err == nil {
 			t.Error("still accepting after the delay")
+		}
+		if res, body := ask(t, last, "/v2/"); body != "done" || !res.Close {
+			t.Errorf("who came before the listener closed and asked after it: %q, close %v", body, res.Close)
 		}
 		time.Sleep(50 * time.Second)
 		close(release)

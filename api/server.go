@@ -77,9 +77,17 @@ func (s *Server) Run(ctx context.Context) error {
 	base, cut := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cut(nil)
 	front, back := s.registryServer(base), s.debugServer(base)
+	registry = trustProxies(registry, s.cfg.ProxyTrusted, s.cfg.HeaderTimeout, s.cfg.Log)
+	door := watchArrivals(front, Bound(front, registry, s.cfg.MaxConnections, s.cfg.Metrics.conns))
 
 	g, gctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return s.serveRegistry(front, registry) })
+	g.Go(func() error {
+		defer close(door.over)
+		if err := s.serveRegistry(front, door); !s.draining.Load() || !errors.Is(err, net.ErrClosed) {
+			return err
+		}
+		return nil
+	})
 	if debug != nil {
 		g.Go(func() error {
 			return served("debug listener", back.Serve(Bound(back, debug, debugPlaces(s.cfg.MaxConnections), s.cfg.Metrics.debugConns)))
@@ -90,7 +98,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	g.Go(func() error {
 		<-gctx.Done()
-		err := s.drain(base, front, cut)
+		err := s.drain(base, front, door, cut)
 		return errors.Join(err, s.endDebug(base, back))
 	})
 	return g.Wait()
@@ -159,7 +167,6 @@ func (s *Server) debugServer(base context.Context) *http.Server {
 }
 
 func (s *Server) serveRegistry(front *http.Server, l net.Listener) error {
-	l = Bound(front, trustProxies(l, s.cfg.ProxyTrusted, s.cfg.HeaderTimeout, s.cfg.Log), s.cfg.MaxConnections, s.cfg.Metrics.conns)
 	if s.keys == nil {
 		return served("registry listener", front.Serve(l))
 	}
