@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -105,20 +104,20 @@ func (a *app) announce(c *config.Loaded, url string) {
 	_, _ = fmt.Fprint(a.out, text) // nobody to tell when it fails
 }
 
-// announceReady waits until the node is ready for the first time and calls say.
-func announceReady(ctx context.Context, health *api.Health, log *slog.Logger, say func()) error {
+// announceReady waits until the node listens and is ready for the first time, and says so.
+func (r *registry) announceReady(ctx context.Context) error {
 	const poll = 50 * time.Millisecond
 	begun := time.Now()
 	tick := time.NewTicker(poll)
 	defer tick.Stop()
-	for !health.Report(ctx).Ready {
+	for r.registryURL() == "" || !r.health.Report(ctx).Ready {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return nil
 		}
 	}
-	log.Info("ready", "after", time.Since(begun).Round(time.Millisecond).String())
-	say()
+	r.log.Info("ready", "after", time.Since(begun).Round(time.Millisecond).String())
+	r.announce(r.registryURL())
 	return nil
 }

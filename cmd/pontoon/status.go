@@ -26,7 +26,7 @@ func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, erro
 	s, report := r.node.Status(ctx), r.health.Report(ctx)
 	node := &adminv1.NodeStatus{
 		Id: s.NodeID, Name: r.cfg.Cluster.NodeName, Release: releaseName(), Started: timestamppb.New(r.started),
-		Ready: report.Ready, AppliedIndex: s.Applied, RegistryUrl: r.registryURL(),
+		Ready: report.Ready && r.registryURL() != "", AppliedIndex: s.Applied, RegistryUrl: r.registryURL(),
 		Store: r.store.where, DataDirectory: r.cfg.Cluster.DataDir, Phase: s.Phase,
 	}
 	if s.Fresh >= 0 {

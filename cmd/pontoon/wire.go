@@ -340,7 +340,7 @@ func (r *registry) run(ctx context.Context) error {
 	sides.Go(func() error { return r.store.health.run(serving) })
 	sides.Go(func() error { return r.doctor.Run(serving) })
 	sides.Go(func() error { return r.gc.watch(serving) })
-	sides.Go(func() error { return announceReady(serving, r.health, r.log, func() { r.announce(r.registryURL()) }) })
+	sides.Go(func() error { return r.announceReady(serving) })
 
 	// 1. Unready first, so that balancers turn away while we still accept; then no new connections; then
 	//    running requests end, or are cut at http.draintimeout. They need all that is below.
