@@ -261,6 +261,7 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 		}
 		_, err := get("http://"+victim.debug+"/readyz", 2*time.Second)
 		if err == nil || !strings.Contains(err.Error(), "disk full: "+small+" has ") {
+			mustFill(t, small, 0) // tmpfs takes a whole filling back if the node wrote meanwhile
 			return fmt.Errorf("it says %w", err)
 		}
 		return nil

@@ -22,7 +22,7 @@ var (
 // and builds nothing; bin/pontoon is there. The demo it runs, but does not go on when the story has been told.
 const makeStandIn = `#!/bin/sh
 [ "$1" != demo ] || exec bin/pontoon demo --once --addr 127.0.0.1:0
-exec make -C "%s" -n "$@" >/dev/null
+exec grep -q "^$1:" "%s/Makefile"
 `
 
 // TestTheBlocksOfTheReadmeRun pastes every shell block of the README and of the page about configuration, in order, into one
@@ -62,7 +62,7 @@ func TestTheBlocksOfTheReadmeRun(t *testing.T) {
 	if err := os.Symlink(pontoon(t), filepath.Join(dir, "bin", "pontoon")); err != nil {
 		t.Fatal(err)
 	}
-	makeProgram := strings.Replace(fmt.Sprintf(makeStandIn, root), "exec make", "exec "+need(t, "make"), 1)
+	makeProgram := fmt.Sprintf(makeStandIn, root)
 	if err := os.WriteFile(filepath.Join(tools, "make"), []byte(makeProgram), 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -14,12 +14,12 @@ import (
 )
 
 // TestSlowClientsDoNotStarveOthers fills one node with clients that take or send a byte now and then, far more than the
-// store's calls and memory are configured for: others push and pull meanwhile. Those that fall silent are ended.
+// store's calls and memory are configured for: others push and pull meanwhile.
 func TestSlowClientsDoNotStarveOthers(t *testing.T) {
 	t.Parallel()
 	const readers, writers = 64, 150
 	b := newBucket(t)
-	d := newDeployment(t, &tuned{b, "    memory: 8MiB\n    maxcalls: 4"}, options{idle: "6s"})
+	d := newDeployment(t, &tuned{b, "    memory: 8MiB\n    maxcalls: 4"}, options{idle: "10m"})
 	const repo = "chaos/slow"
 	n := d.nodes[0]
 	big := noise("slow readers", 24<<20)
@@ -67,8 +67,25 @@ func TestSlowClientsDoNotStarveOthers(t *testing.T) {
 		t.Fatal("the slow clients did not hang on until the fast ones had ended")
 	}
 	t.Logf("peak memory of the node beside %d slow readers and %d slow writers: %d MiB", readers, writers, n.proc.peakMemory()>>20)
+}
 
+// TestASilentClientIsEndedAndASlowOneIsNot although the slow one began earlier.
+func TestASilentClientIsEndedAndASlowOneIsNot(t *testing.T) {
+	t.Parallel()
+	const repo = "chaos/silent"
+	n := newDeployment(t, newBucket(t), options{idle: "6s"}).nodes[0]
 	silent := at(n.url())
+	slow, err := silent.openUpload(t.Context(), repo)
+	if err != nil {
+		t.Fatal(err)
+	}
+	hanging, stop := context.WithCancel(t.Context())
+	var group sync.WaitGroup
+	defer group.Wait()
+	defer stop()
+	group.Go(func() { slowPush(hanging, t, n, slow, 1, func() {}) })
+	pause(hanging, 3*time.Second) // or it would not notice in time that it was cut
+
 	location, err := silent.openUpload(t.Context(), repo)
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +111,7 @@ func dialNode(t testing.TB, n *node) net.Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := conn.SetDeadline(time.Now().Add(2 * time.Minute)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(10 * time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	return conn
@@ -119,7 +136,7 @@ func slowPull(ctx context.Context, t *testing.T, n *node, path string, started f
 		return
 	}
 	for ctx.Err() == nil {
-		// Of the shared bytes a slow link takes: 32 KiB every half second keep the node's bound on a write that stands still.
+		// The node sees this only when much of the socket's megabytes are taken, so http.idlebody must be long.
 		if _, err := io.CopyN(io.Discard, answer.Body, 32<<10); err != nil {
 			t.Errorf("slow reader was cut: %v", err)
 			return

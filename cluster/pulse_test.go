@@ -207,6 +207,14 @@ const (
 	writesPauseDeaf = 4 * time.Second
 )
 
+// followersArePatient says whether all have learnt to bear more than a second of silence.
+func followersArePatient(s *simCluster) bool {
+	leader := newDriver(s).leader()
+	return !slices.ContainsFunc(s.slots, func(sl *slot) bool {
+		return sl != leader && sl.live().raft.now().ReloadableConfig().HeartbeatTimeout <= time.Second
+	})
+}
+
 // TestWritesPauseShortlyWhenALeaderIsGone however it goes.
 func TestWritesPauseShortlyWhenALeaderIsGone(t *testing.T) {
 	if testing.Short() {
@@ -236,7 +244,14 @@ func TestWritesPauseShortlyWhenALeaderIsGone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inSettledCluster(t, func(s *simCluster) {
 				var pauses []time.Duration
+				waits := 0
 				for i := range 20 {
+					// Now and then a node that is back misses heartbeats once more, and is patient for up to two minutes.
+					// Where that is the rule, the pauses show it.
+					if name != "deaf" && waits < 2 && followersArePatient(s) {
+						waits++
+						time.Sleep(2 * time.Minute)
+					}
 					leader := newDriver(s).leader()
 					if leader == nil {
 						t.Error("nobody leads")
