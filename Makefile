@@ -21,6 +21,11 @@ TOOLS := \
 LINTER := v2.15.0
 # chaos/kube/go.mod has the same versions of the libraries of Kubernetes, so that they are compiled once.
 HELM   := helm.sh/helm/v3/cmd/helm@v3.22.0
+# Where there is micromamba, these two come built from conda-forge, some releases older. A linter reads no Go that is newer
+# than the one that built it.
+PREBUILT_HELM   := kubernetes-helm 3.19.0
+PREBUILT_LINTER := golangci-lint 2.12.2
+PREBUILT_BY     := go1.26
 
 # What a change of a .proto file needs, and nothing else.
 PROTO_TOOLS := \
@@ -105,16 +110,19 @@ demo: build ## three nodes and a balancer on 127.0.0.1:5000, from source (ONCE=1
 # First what all others would compile as well, then the steps side by side: most tests wait, and two cores have other work
 # meanwhile, so those that wait most begin first. Each step is printed whole when it has ended.
 #
-# On a fresh machine half of the time is the compiler's. So it writes nothing for debuggers, and does not optimise large
-# libraries of which little runs.
-LARGE := k8s.io sigs.k8s.io helm.sh $(addprefix github.com/,envoyproxy cncf Azure gogo golangci versity aws/aws-sdk-go-v2/service)
+# On a fresh machine half of the time is the compiler's. So it writes nothing for debuggers, inlines only where tests spend their
+# time, and does not optimise large libraries of which little runs.
+HOT   := std $(addsuffix /...,github.com/cockroachdb/pebble google.golang.org/protobuf golang.org/x/crypto golang.org/x/tools honnef.co)
+LARGE := $(addsuffix /...,k8s.io sigs.k8s.io helm.sh $(addprefix github.com/,envoyproxy cncf Azure gogo golangci versity aws/aws-sdk-go-v2/service))
+compile = $(foreach pattern,$(1),'-gcflags=$(pattern)=-dwarf=false -d=checkptr=0 $(2)')
 .PHONY: check
-check: export LEAN := -gcflags=all=-dwarf=false $(foreach large,$(LARGE),'-gcflags=$(large)/...=-dwarf=false -N -l')
-check: ## all that CI runs: format, lint, protos, build, every test once
+check: export LEAN := $(call compile,all,-l) $(call compile,$(HOT)) $(call compile,$(LARGE),-N -l)
+check: export BRIEF := 1
+check: ## all that CI runs: format, lint, protos, build, the tests, the heaviest in their short form
 	@$(MAKE) -j2 --output-sync=target SHELL=$(CURDIR)/.ci/timed format packages build
 	@$(MAKE) -j2 --output-sync=target SHELL=$(CURDIR)/.ci/timed servers faults previous
 	@$(MAKE) -j3 --output-sync=target SHELL=$(CURDIR)/.ci/timed $(addprefix -o ,packages build servers faults previous) \
-		race end-to-end rest kube lint proto-check mod-check
+		rest end-to-end race-core kube lint proto-check mod-check
 
 .PHONY: tools
 tools: packages servers linter ## install what the checks need and the machine lacks
@@ -129,7 +137,8 @@ servers: packages
 
 .PHONY: linter
 linter:
-	@mkdir -p $(BIN); .ci/linter $(BIN) $(LINTER)
+	@mkdir -p $(BIN); if [[ $$(go env GOVERSION) = $(PREBUILT_BY).* ]] && .ci/prebuilt $(BIN) golangci-lint $(PREBUILT_LINTER); \
+		then exit 0; fi; .ci/linter $(BIN) $(LINTER)
 
 .PHONY: soak-tools
 soak-tools: tools
@@ -161,20 +170,21 @@ quick: ## in under a minute what a change broke of rules, stores and API: all te
 
 # The timeouts end what hangs. They are several times what a busy machine of two cores takes.
 .PHONY: test
-test: build end-to-end kube ## every test, without the race detector; the end-to-end tests start real processes
+test: build end-to-end kube ## the tests of make check in their full form, without the race detector; the end-to-end tests start real processes
 	$(SCRATCH) go test -timeout 30m -parallel $(PARALLEL) $$(go list ./... | grep -v '/chaos$$')
 
 .PHONY: end-to-end
 end-to-end: servers build faults previous
-	$(SCRATCH) go test -count=1 -vet=off -v -timeout 30m -parallel $(PARALLEL) ./chaos -skip '$(SOAK)|^TestInstalls' $(BINARIES)
+	$(SCRATCH) go test -count=1 -vet=off -v -timeout 30m -parallel $(PARALLEL) ./chaos -skip '$(SOAK)|^TestInstalls' $(BINARIES) | .ci/terse
 
 .PHONY: soak
-soak: soak-tools build faults previous ## the end-to-end tests that need minutes of real time, one after the other; make e2e has most at full length
+soak: soak-tools build faults previous ## the end-to-end tests that need minutes of real time, one after the other; then make test and make race, of which make check has short forms
 	go test -count=1 -v -timeout 1h -parallel 1 ./chaos -run '$(SOAK)' $(BINARIES)
+	@$(MAKE) test
+	@$(MAKE) race
 
-# A test that passes under the detector is not run again without it, but for the simulation, which is shorter there. Where one
-# goroutine runs at a time, or idle nodes wait out simulated minutes, the detector would take seven times as long to say nothing:
-# make race leaves these out, make rest has them.
+# Where one goroutine runs at a time, or idle nodes wait out simulated minutes, the detector would take seven times as long to say
+# nothing.
 UNRACED := TestTheSimulationCatches|TestEachRuleIsNeeded|TestNothingThatCountsIsLostWhateverTheInterleaving|$\
 TestANodeThatWasAwayForMinutesIsFoundAtOnce|TestAnAskerThatLagsBehindDoesNotReadStaleState|TestADeposedCollectorDoesNoHarm|$\
 TestACollectorThatIsKilledAnywhereLosesNothingAndLeaksNothing|TestACallThatFailsAnywhereLosesNothingAndLeaksNothing|$\
@@ -185,17 +195,30 @@ TestEveryLayerThatIsNeededIsLookedFor|TestWhateverIsWrongIsFoundAndNamed|TestADa
 TestAMarkFindsWhatEachRowAloneSays|TestAPowerCutNeverShowsHalfARestore|TestTheOldSecretIsNeededAsLongAsItsTokens|$\
 TestAJoinWaitsForTheQuorum|TestAMemberThatDoesNotAnswerKeepsNobodyFromJoining|TestDisksAreReplacedInTurnAsReadinessSays|$\
 TestEveryCommandIsJudgedByWhoCausesIt|TestWritesPauseShortlyWhenALeaderIsGone
-BOTH    := TestTheClusterKeepsItsPromisesUnderSimulatedFaults
 
 .PHONY: race
 race: servers ## the tests of all that runs concurrently, under the race detector
 	$(SCRATCH) CGO_ENABLED=1 go test -race -vet=off -timeout 45m -parallel $(PARALLEL) -skip '^($(UNRACED))$$' $(RACE)
 
+# The part of make race that is in make check. A package of RACE is in it whole, and is not run again without the detector, unless
+# it is named here: RACE_NONE costs too much there, to compile (the SDK of S3) or to run. Of RACE_SOME it has the tests of RACED,
+# in which most happens at once.
+RACE_NONE := ./meta ./meta/policy ./blobs/s3 ./cluster/owner ./cluster/backup ./cluster/gc ./cluster/schedule ./cluster/refusal ./api/admin
+RACE_SOME := ./cluster ./cluster/transport ./api/oci
+RACE_WHOLE = go list $(RACE) | grep -vxFf <(go list $(RACE_NONE) $(RACE_SOME))
+RACED := UnderSimulatedFaults|Linearizable|UnderLoad|WritesGoOnWhen|AcrossAnInstall|ASecondSnapshot|ALock|ADuty|AFollowerGoesOn|$\
+ANodeLeaves|ADeadVoter|AHungDiskOfTheLeader|Outlives|ThreeRafts|Instance|IsCut|ASnapshotArrives|NothingBehind|$\
+Writer|ABroken|AStalledBody|ProposedTogether|PushesAndPulls|OverHTTP2
+
+.PHONY: race-core
+race-core: servers
+	$(SCRATCH) CGO_ENABLED=1 go test -race -vet=off -timeout 30m -parallel $(PARALLEL) $(RACE_SOME) -run '$(RACED)'
+	$(SCRATCH) CGO_ENABLED=1 go test -race -vet=off -timeout 30m -parallel $(PARALLEL) $$($(RACE_WHOLE)) | sed '/no test files/d'
+
 .PHONY: rest
-rest: servers build ## the tests that make race leaves out: the long simulation, the command line
-	$(SCRATCH) go test -vet=off -timeout 30m $$(go list ./... | grep -vxFf <(go list $(RACE)) | grep -v '/chaos$$')
-	$(SCRATCH) go test -vet=off -timeout 30m $$(grep -rlE '^func ($(UNRACED)|$(BOTH))\(' --include=*_test.go . | xargs -n1 dirname | sort -u) \
-		-run '^($(UNRACED)|$(BOTH))$$'
+rest: servers build # the packages that race-core does not have whole
+	$(SCRATCH) go test -vet=off -timeout 30m -p 3 -parallel $(PARALLEL) \
+		$$(go list ./... | grep -vxFf <($(RACE_WHOLE)) | grep -v '/chaos$$') | sed '/no test files/d'
 
 .PHONY: proto-tools
 proto-tools:
@@ -257,14 +280,14 @@ runbook: soak-tools build previous ## as root: type the commands of each page an
 
 .PHONY: helm
 helm: packages
-	@.ci/tools $(BIN) "" $(HELM)
+	@.ci/prebuilt $(BIN) helm $(PREBUILT_HELM) || .ci/tools $(BIN) "" $(HELM)
 
 # The tests of the chart that need minutes.
 KUBE_LONG := ^TestARelease
 
 .PHONY: kube
 kube: helm servers build ## lint, render and decode the Helm chart; as root, run it and the Compose file as processes
-	$(SCRATCH) go -C chaos/kube test -count=1 -vet=off -v -timeout 30m -parallel $(PARALLEL) -skip '$(KUBE_LONG)'
+	$(SCRATCH) go -C chaos/kube test -count=1 -vet=off -v -timeout 30m -parallel $(PARALLEL) -skip '$(KUBE_LONG)' | .ci/terse
 
 .PHONY: kube-e2e
 kube-e2e: helm servers build ## as root: act the chart out through rollouts, scaling, lost disks and a new secret

@@ -24,7 +24,7 @@ rules:
 
 const invalidToken = `error="invalid_token"`
 
-// TestARevokedSecretOpensNoOtherNode: 100 times a robot's secret or a personal token works on two nodes, is revoked on the
+// TestARevokedSecretOpensNoOtherNode: many times a robot's secret or a personal token works on two nodes, is revoked on the
 // third, and fails on the two. Followers hear of a revocation before the command has ended, so in every second round one is
 // paused meanwhile, and wakes with the old state and the requests in its sockets.
 //
@@ -39,7 +39,7 @@ func TestARevokedSecretOpensNoOtherNode(t *testing.T) {
 		doors[n] = at(n.url())
 	}
 	s := doors[g.nodes[0]].as(person("ann").basic()).stock(t, teamRepo, "v1")
-	for round, void := 0, 0; round < 100+void && !t.Failed(); round++ {
+	for round, void := 0, 0; round < sized(100, 24)+void && !t.Failed(); round++ {
 		by := g.nodes[round%len(g.nodes)]
 		var cutOff atomic.Bool
 		var who account

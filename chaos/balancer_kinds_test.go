@@ -18,7 +18,7 @@ func TestPushesPassEachBalancer(t *testing.T) {
 		t.Log("NOT RUN: no network namespaces here, or no iptables in them (root and CAP_NET_ADMIN)")
 		return
 	}
-	size := int64(32 << 20)
+	size := sized[int64](32<<20, 4<<20)
 	if *long {
 		size = 1 << 30
 	}

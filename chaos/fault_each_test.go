@@ -128,7 +128,7 @@ func (l *ledger) write(ctx context.Context, id int) {
 			l.told = append(l.told, acked{tag: tag, digest: digestOf(body), at: time.Now()})
 			l.mu.Unlock()
 		}
-		pause(ctx, 10*time.Millisecond)
+		pause(ctx, sized(10*time.Millisecond, 50*time.Millisecond))
 	}
 }
 
@@ -136,7 +136,7 @@ func (l *ledger) write(ctx context.Context, id int) {
 // is none now: 404 is a lie.
 func (l *ledger) read(ctx context.Context) {
 	r := &registry{base: l.url, client: &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}}
-	for ; ctx.Err() == nil; pause(ctx, 5*time.Millisecond) {
+	for ; ctx.Err() == nil; pause(ctx, sized(5*time.Millisecond, 25*time.Millisecond)) {
 		l.mu.Lock()
 		if len(l.told) == 0 {
 			l.mu.Unlock()

@@ -149,6 +149,7 @@ func (w *writer) run(ctx context.Context) {
 			case <-time.After(20 * time.Millisecond):
 			}
 		}
+		pause(ctx, sized(0, 100*time.Millisecond))
 	}
 	w.registry.client.CloseIdleConnections()
 }
@@ -198,7 +199,7 @@ func (r *reader) run(ctx context.Context) {
 		if err != nil && len(r.failures) < 10 {
 			r.failures = append(r.failures, err.Error())
 		}
-		pause(ctx, 2*time.Millisecond)
+		pause(ctx, sized(2*time.Millisecond, 20*time.Millisecond))
 	}
 }
 

@@ -29,6 +29,14 @@ var (
 	givenFaults = flag.String("faultsbinary", "", "the same, built with the tag faults; empty: build it from the tree")
 )
 
+// sized is full, or brief where BRIEF is set, as by make check.
+func sized[T any](full, brief T) T {
+	if os.Getenv("BRIEF") != "" {
+		return brief
+	}
+	return full
+}
+
 // fileServerEnv turns the test binary into the plain file server that the benchmark compares with: a process of its own,
 // like a node.
 const fileServerEnv = "PONTOON_CHAOS_FILESERVER"

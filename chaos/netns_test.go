@@ -319,7 +319,7 @@ func (p *pledges) write(ctx context.Context, id int) {
 		p.tags[tag] = digestOf(body)
 		p.mu.Unlock()
 		p.count.Add(1)
-		pause(ctx, 20*time.Millisecond)
+		pause(ctx, sized(20*time.Millisecond, 200*time.Millisecond))
 	}
 }
 

@@ -337,7 +337,7 @@ func eventually(t testing.TB, within time.Duration, what string, holds func() er
 		if time.Now().After(deadline) {
 			t.Fatalf("waited %v for %s: %v", within, what, err)
 		}
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(sized(20*time.Millisecond, 60*time.Millisecond)) // many a look starts a process
 	}
 }
 

@@ -41,7 +41,7 @@ func replaceInTurn(t *testing.T, program string) {
 			n.binary = program
 		}
 	}})
-	traffic := &traffic{registry: d.url(), push: 50 * time.Millisecond}
+	traffic := &traffic{registry: d.url(), push: sized(50*time.Millisecond, 250*time.Millisecond)}
 	working, stop := context.WithCancel(t.Context())
 	defer stop()
 	var group sync.WaitGroup

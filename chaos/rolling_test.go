@@ -55,7 +55,7 @@ func TestRollingRestartFailsNoRequest(t *testing.T) {
 					}
 				}
 				done.Add(1)
-				pause(working, 10*time.Millisecond)
+				pause(working, sized(10*time.Millisecond, 150*time.Millisecond))
 			}
 		})
 	}

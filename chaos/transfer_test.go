@@ -47,6 +47,7 @@ func TestWritesPauseForMillisecondsWhenLeadershipIsHandedOver(t *testing.T) {
 					t.Errorf("writer %d: %v", n, err)
 				}
 				acks.add()
+				pause(working, sized(0, 20*time.Millisecond))
 			}
 		})
 	}

@@ -21,7 +21,7 @@ func TestANodeThatWasAwayForMinutesIsFoundAtOnce(t *testing.T) {
 	for name, c := range map[string]struct {
 		rounds int
 		away   func(*simCluster, *slot) error
-	}{"killed": {1, (*simCluster).beDead}, "out of reach while others write": {4, (*simCluster).beApart}} {
+	}{"killed": {1, (*simCluster).beDead}, "out of reach while others write": {sized(4, 1), (*simCluster).beApart}} {
 		t.Run(name, func(t *testing.T) {
 			defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 			synctest.Test(t, func(t *testing.T) { beAway(t, c.rounds, c.away) })

@@ -111,16 +111,18 @@ func TestTheSimulationCatches(t *testing.T) {
 		change func(*Node)
 		lying  bool
 		breaks string
+		first  uint64 // a seed that tends to show it
 	}{
-		{"reads without a quorum of the voters", readWithoutVoters, false, "C2"},
-		{"reads that do not wait for the state", readWithoutWaiting, false, "C1 C2"},
-		{"retries under another id", retryAsAnother, false, "M5 C2"},
-		{"writes answered before the own state has them", answerWithoutWaiting, false, "C2"},
-		{"a clock that runs ahead", hurryTheClock, false, "C4"},
-		{"disks that lose what they said was synced", nil, true, "C1 C2 M9"},
+		{"reads without a quorum of the voters", readWithoutVoters, false, "C2", 5},
+		{"reads that do not wait for the state", readWithoutWaiting, false, "C1 C2", 1},
+		{"retries under another id", retryAsAnother, false, "M5 C2", 1},
+		{"writes answered before the own state has them", answerWithoutWaiting, false, "C2", 1},
+		{"a clock that runs ahead", hurryTheClock, false, "C4", 2},
+		{"disks that lose what they said was synced", nil, true, "C1 C2 M9", 1},
 	} {
 		t.Run(m.name, func(t *testing.T) {
-			for seed := uint64(1); seed <= simMutantSeeds; seed++ {
+			for i := range uint64(simMutantSeeds) {
+				seed := 1 + (m.first-1+i)%simMutantSeeds
 				began := time.Now()
 				report := simulation{seed: seed, nodes: 3, duration: 3 * time.Minute, change: m.change, lying: m.lying, patient: true}.run(t)
 				if slices.ContainsFunc(report.problems, func(p string) bool { return slices.Contains(strings.Fields(m.breaks), p[:2]) }) {

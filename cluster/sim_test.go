@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -22,13 +23,21 @@ var (
 	simNodes    = flag.Int("sim.nodes", 3, "its nodes")
 )
 
-// simDefault is ten minutes, or two under the race detector, which takes several times as long.
+// sized is full, or brief where BRIEF is set, as by make check.
+func sized[T any](full, brief T) T {
+	if os.Getenv("BRIEF") != "" {
+		return brief
+	}
+	return full
+}
+
+// simDefault is shorter under the race detector, which takes several times as long.
 func simDefault() time.Duration {
 	info, _ := debug.ReadBuildInfo()
 	if info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		return 2 * time.Minute
+		return sized(2*time.Minute, time.Minute)
 	}
-	return 10 * time.Minute
+	return sized(10*time.Minute, 4*time.Minute)
 }
 
 // simulation is one run.

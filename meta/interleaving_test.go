@@ -3,6 +3,7 @@ package meta
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"testing"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -25,7 +26,11 @@ func TestNothingThatCountsIsLostWhateverTheInterleaving(t *testing.T) {
 		t.Skip("takes a quarter of a minute: make test has it")
 	}
 	seen := map[string]int{}
-	for seed := range uint64(40) {
+	worlds, share := uint64(40), 1
+	if os.Getenv("BRIEF") != "" { // as by make check
+		worlds, share = 12, 8
+	}
+	for seed := range worlds {
 		w := newWorld(t, seed, "")
 		for n := range worldSteps {
 			w.step()
@@ -51,14 +56,17 @@ func TestNothingThatCountsIsLostWhateverTheInterleaving(t *testing.T) {
 		"condemn_blobs": 100, "delete_untagged": 100, "forget_keys": 100, "confirm_content": 100, "mark_lost": 1,
 		"complete_backup": 50, "restored": 20, "drills": 10, "adopted": 10, "adopted beyond its point": 3, "link_manifests": 30, "walks": 40,
 	} {
-		if seen[what] < least {
+		if least /= share; seen[what] < least {
 			t.Errorf("%s: only %d times, expected %d: the worlds are too tame", what, seen[what], least)
 		}
 	}
 }
 
 // seenAt is a seed that shows a rule which few seeds do. The search begins there, to be short; it may find another one.
-var seenAt = map[string]uint64{"G5": 12, "G6 opened": 10, "G9 swept": 15, "G9 point": 24, "G9 halt": 52}
+var seenAt = map[string]uint64{
+	"G1": 3, "G2": 4, "G5": 12, "G6 index": 1, "G6 opened": 10, "G6 delay": 4, "G7 order": 1, "G7 epoch": 4, "G8 manifests": 4, "G8 left": 2,
+	"G9 owner": 4, "G9 swept": 15, "G9 point": 24, "G9 halt": 52, "M4 walk": 2, "M4 first": 3, "M4 subjects": 1,
+}
 
 // TestEachRuleIsNeeded leaves out one rule at a time: then some world loses what counts.
 func TestEachRuleIsNeeded(t *testing.T) {

@@ -68,7 +68,7 @@ func appendFromWire(w *raftv1.AppendEntriesRequest) (*raft.AppendEntriesRequest,
 	r := &raft.AppendEntriesRequest{
 		RPCHeader:         headerFromWire(w.GetHeader()),
 		Term:              w.GetTerm(),
-		Leader:            w.GetLeader(), //nolint:staticcheck // deprecated, yet Raft still fills it and may read it
+		Leader:            w.GetLeader(), //nolint:staticcheck,nolintlint // deprecated, as newer linters see, yet Raft may read it
 		PrevLogEntry:      w.GetPrevLogEntry(),
 		PrevLogTerm:       w.GetPrevLogTerm(),
 		LeaderCommitIndex: w.GetLeaderCommitIndex(),
@@ -118,7 +118,7 @@ func voteFromWire(w *raftv1.RequestVoteRequest) *raft.RequestVoteRequest {
 	return &raft.RequestVoteRequest{
 		RPCHeader:          headerFromWire(w.GetHeader()),
 		Term:               w.GetTerm(),
-		Candidate:          w.GetCandidate(), //nolint:staticcheck // deprecated, yet Raft still fills it and may read it
+		Candidate:          w.GetCandidate(), //nolint:staticcheck,nolintlint // deprecated, as newer linters see, yet Raft may read it
 		LastLogIndex:       w.GetLastLogIndex(),
 		LastLogTerm:        w.GetLastLogTerm(),
 		LeadershipTransfer: w.GetLeadershipTransfer(),

@@ -79,7 +79,7 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	pattern, err := regexp.Compile(args[0])
 	ts.Check(err)
-	tick := time.NewTicker(50 * time.Millisecond)
+	tick := time.NewTicker(250 * time.Millisecond) // each look starts a process
 	defer tick.Stop()
 	for end := time.Now().Add(scriptPatience); ; <-tick.C {
 		_ = ts.Exec(args[1], args[2:]...) // its output decides
