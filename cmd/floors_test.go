@@ -38,7 +38,9 @@ var floors = map[string][]string{
 	"meta/kv":           {},
 	"meta/policy":       {"proto/*"},
 	"blobs":             {},
-	"meta":              {"meta/kv", "meta/policy", "proto/*"},
+	"meta/units":        {},
+	"meta/retention":    {"meta/policy", "meta/units", "proto/*"},
+	"meta":              {"meta/kv", "meta/policy", "meta/retention", "meta/units", "proto/*"},
 	"blobs/*":           {"blobs"},
 	"cluster/transport": {"proto/*"},
 	"cluster/pulse":     {"cluster/transport"},
@@ -55,6 +57,7 @@ var floors = map[string][]string{
 	"cluster/schedule":  {},
 	"cluster/gc":        {"cluster/pace", "cluster/schedule", "meta", "meta/kv", "blobs", "proto/*"},
 	"cluster/backup":    {"cluster/pace", "cluster/schedule", "meta", "meta/kv", "blobs", "proto/*"},
+	"cluster/lifecycle": {"cluster/pace", "cluster/schedule", "meta", "meta/policy", "meta/retention", "proto/*"},
 	"cluster/follow":    {"cluster/pace", "meta", "proto/*"},
 	"cluster/journal":   {"cluster/disk"},
 	"cluster/audit":     {"cluster/disk", "cluster/follow", "cluster/journal", "cluster/pace", "meta", "meta/policy", "blobs", "proto/*"},
@@ -62,7 +65,7 @@ var floors = map[string][]string{
 	"api/redact":        {},
 	"api/oci":           {"api/redact", "meta", "meta/policy", "blobs", "proto/*"},
 	"api/auth":          {"api/redact", "meta", "meta/policy", "blobs", "proto/*"},
-	"api/admin":         {"api/redact", "meta", "meta/policy", "blobs", "proto/*"},
+	"api/admin":         {"api/redact", "meta", "meta/policy", "meta/retention", "blobs", "proto/*"},
 	"api":               {"api/*", "meta", "meta/policy", "blobs", "proto/*"},
 	"cmd/pontoon":       {"cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd/access":        {"cmd/config", "meta", "meta/policy", "proto/*"},
@@ -85,6 +88,7 @@ var testFloors = map[string][]string{
 	"blobs/*":           {"blobs/blobstest", "blobs/mem"},
 	"cluster/transport": {"meta", "meta/kv"},
 	"cluster/ledger":    {"meta/kv"},
+	"cluster/lifecycle": {"meta/kv"},
 	"cluster/audit":     {"blobs/mem", "meta/kv"},
 	"cluster/trust":     {"cluster/trusttest"},
 	"cmd/setup":         {"cluster/trusttest"},
@@ -102,7 +106,7 @@ var testFloors = map[string][]string{
 // pure lists the packages whose results must be equal on every node. Paths are banned, not identifiers: an import under
 // another name is still the same path. A path bans what lies below it too, except what pureExcept names.
 var (
-	pure       = []string{"meta", "meta/policy"}
+	pure       = []string{"meta", "meta/policy", "meta/retention", "meta/units"}
 	impure     = []string{"time", "os", "net", "math/rand", "crypto/rand", "log", "syscall", "golang.org/x/sys"}
 	pureExcept = []string{"net/netip"}
 )

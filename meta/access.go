@@ -24,12 +24,14 @@ const (
 type Access struct {
 	r     *rows
 	rules *policy.Rules
+	// now is what the ends of pins are compared with.
+	now int64
 }
 
 // Access is the view's rules and secrets.
-func (v *View) Access() Access { return Access{&v.rows, v.rules} }
+func (v *View) Access() Access { return Access{&v.rows, v.rules, v.now()} }
 
-func (t *change) access() Access { return Access{&t.rows, t.rules} }
+func (t *change) access() Access { return Access{&t.rows, t.rules, t.now()} }
 
 // Rules are the newest revision of the policy, compiled. They may be kept.
 func (a Access) Rules() *policy.Rules { return a.rules }

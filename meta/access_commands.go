@@ -39,6 +39,10 @@ func (t accounts) permit(c *metav1.Command) (err error) {
 
 // needs is the table of who may cause which command. One without a line is for the nodes themselves.
 func (t accounts) needs(c *metav1.Command) error {
+	remove := policy.Delete
+	if t.causeOf(c).GetForEver() {
+		remove = policy.Administer
+	}
 	switch k := c.GetKind().(type) {
 	case *metav1.Command_OpenUpload:
 		return t.may(policy.Push, k.OpenUpload.GetRepository())
@@ -60,13 +64,28 @@ func (t accounts) needs(c *metav1.Command) error {
 	case *metav1.Command_DeleteBlob:
 		return t.may(policy.Delete, k.DeleteBlob.GetRepository())
 	case *metav1.Command_DeleteManifest:
-		return t.may(policy.Delete, k.DeleteManifest.GetRepository())
+		return t.may(remove, k.DeleteManifest.GetRepository())
 	case *metav1.Command_DeleteTag:
-		return t.may(policy.Delete, k.DeleteTag.GetRepository(), k.DeleteTag.GetTag())
+		return t.may(remove, k.DeleteTag.GetRepository(), k.DeleteTag.GetTag())
 	case *metav1.Command_DeleteRepository:
 		return t.may(policy.Administer, k.DeleteRepository.GetRepository())
 
-	case *metav1.Command_ApplyPolicy:
+	case *metav1.Command_RestoreContent:
+		return t.may(policy.Push, k.RestoreContent.GetRepository())
+	case *metav1.Command_RestoreRepository:
+		return t.may(policy.Administer, k.RestoreRepository.GetRepository())
+	case *metav1.Command_EmptyTrash:
+		return t.may(policy.Administer, k.EmptyTrash.GetRepository())
+	case *metav1.Command_BeginRun:
+		return t.may(policy.Administer, k.BeginRun.GetRepositories())
+	case *metav1.Command_ExpireTags:
+		return t.may(policy.Administer, k.ExpireTags.GetRepository())
+	case *metav1.Command_SetPin:
+		if k.SetPin.GetEndAll() {
+			return t.may(policy.Administer, k.SetPin.GetRepository())
+		}
+		return t.may(policy.Pin, k.SetPin.GetRepository())
+	case *metav1.Command_ApplyPolicy, *metav1.Command_SetRetention, *metav1.Command_EndRun:
 		return t.may(policy.Administer, "") // and each entry by itself
 	case *metav1.Command_IssueSecret:
 		return t.mayIssue(k.IssueSecret.GetSubject())
@@ -76,7 +95,7 @@ func (t accounts) needs(c *metav1.Command) error {
 		return t.mayDisable(k.DisableSubject)
 
 	case *metav1.Command_RemoveNode, *metav1.Command_RaiseVersion, *metav1.Command_RequestCycle, *metav1.Command_MarkLost,
-		*metav1.Command_AcquireLock, *metav1.Command_RenewLock, *metav1.Command_ReleaseLock, *metav1.Command_KeepAudit,
+		*metav1.Command_AcquireLock, *metav1.Command_RenewLock, *metav1.Command_ReleaseLock, *metav1.Command_KeepAudit, *metav1.Command_SetQuota,
 		*metav1.Command_OpenBackup, *metav1.Command_CompleteBackup, *metav1.Command_RetireBackup, *metav1.Command_ForgetBackup:
 		return t.may(policy.Administer, policy.Everything)
 	}

@@ -22,6 +22,9 @@ func (t uploads) commitUpload(c *metav1.CommitUpload) (*metav1.Result, error) {
 	if err := t.checkCommit(u, c); err != nil {
 		return nil, err
 	}
+	if err := quotas(t).upload(c.GetRepository(), d, c.GetSize(), c.GetSize()-u.GetOffset()); err != nil {
+		return nil, err
+	}
 	how := ended{digest: d, size: c.GetSize(), key: c.GetKey(), completed: c.GetCompleted()}
 	blob := t.blob(d)
 	switch {
@@ -43,6 +46,7 @@ func (t uploads) commitUpload(c *metav1.CommitUpload) (*metav1.Result, error) {
 	}
 	t.ensureRepository(c.GetRepository())
 	t.link(c.GetRepository(), d, c.GetSize())
+	quotas(t).uploaded(c.GetRepository(), d, c.GetSize())
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_PUSH_BLOB, Repository: c.GetRepository(), After: d.Bytes()})
 	return sized(c.GetSize()), nil
 }

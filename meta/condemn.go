@@ -7,11 +7,11 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// A blob is unneeded when no reference row has it in any repository, and every grace row of it is older than the
+// A blob is unneeded when no reference row and no hold has it in any repository, and every grace row of it is older than the
 // grace. The view that finds such blobs (unneeded.go) may be old by the time that its finds arrive here: they are
 // decided again (G3).
 
-// neededAnywhere says whether a manifest of any repository needs the blob. Its own row in the references counts when
+// neededAnywhere says whether a live or held manifest needs the blob. Its own row in the references counts when
 // the body is the blob (links.go).
 func (r *rows) neededAnywhere(d Digest) (needed bool) {
 	prefix := digestKey(nil, rangeReference, d)
@@ -19,7 +19,7 @@ func (r *rows) neededAnywhere(d Digest) (needed bool) {
 		needed = r.counts(k[len(prefix):], d)
 		return !needed
 	})
-	return needed
+	return needed || r.any(digestKey(nil, rangeHold, d))
 }
 
 // counts says whether a reference to a blob is one: rest is what follows the blob in its key.

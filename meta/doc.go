@@ -26,6 +26,11 @@
 //	M9  The hash of the state is the same on all nodes at the same index.
 //	M10 No command changes what a protected tag serves against its protection: not by moving or deleting it, by pushing it
 //	    anew, by another media type, or by deleting what it needs or where it is (Guard).
+//	M11 A value of a tag that is within its window comes back whole, and its tag last. What is held for it cannot be pulled
+//	    or mounted, and belongs to one life of its repository.
+//	M12 The meters of a project are exact at every index, and no manifest takes it beyond its quota. No deletion is refused for one.
+//	M13 No command deletes a pinned image, its tags or its signatures. A tag may move away from it.
+//	M14 Retention removes a tag only as it was judged: at that digest and revision, by those rules, and unpulled since.
 //	G1  An upload is known before its bytes exist.
 //	G2  A commit needs its upload open at the revision that the caller saw.
 //	G3  What a view found to be unneeded or untagged is decided again when it is to go.
@@ -52,5 +57,5 @@
 //	N4  Who somebody is: the door proves passwords and signatures, and Apply believes the envelope.
 //	N5  A bound on one command's cost by the number of manifests that name one
 //	    absent blob, of tags that name one deleted manifest, or of repositories that one
-//	    unneeded blob was pushed to: all are changed in one step.
+//	    unneeded blob was pushed to: all are changed in one step. Nor by the referrers and former values of one that goes.
 package meta

@@ -16,6 +16,7 @@ func (t *change) event(e *metav1.Event) {
 	e.ClusterTime, e.WallTime = t.clock, t.wall
 	e.Actor, e.Method = t.env.GetActor().GetName(), t.env.GetActor().GetMethod()
 	e.ClientAddress, e.RequestId, e.NodeId = t.env.GetClientAddress(), t.env.GetRequestId(), t.env.GetNodeId()
+	e.Subject = cmp.Or(e.GetSubject(), t.purpose())
 	if t.rights.Subject() != "" {
 		e.Credential, e.Rule = t.env.GetActor().GetSecret(), t.granting(e)
 	}
@@ -32,6 +33,8 @@ func (t *change) granting(e *metav1.Event) string {
 		access.Verb = policy.Push
 	case metav1.Action_ACTION_DELETE_MANIFEST, metav1.Action_ACTION_DELETE_TAG, metav1.Action_ACTION_DELETE_BLOB:
 		access.Verb = policy.Delete
+	case metav1.Action_ACTION_PIN, metav1.Action_ACTION_UNPIN:
+		access.Verb = policy.Pin
 	}
 	rule, _ := t.rights.Grant(access, e.GetTag())
 	return rule

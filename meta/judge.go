@@ -1,17 +1,55 @@
 package meta
 
 import (
+	"cmp"
 	"fmt"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // judge applies one command: it answers the result, or a refusal (*Error).
-// Every rule is a method of the noun's file.
 func (t *txn) judge(c *metav1.Command) (*metav1.Result, error) {
 	if err := (accounts{&t.change}).permit(c); err != nil {
 		return nil, err
 	}
+	if NeededVersion(c) == versionOfHistory && !t.remembers() {
+		return nil, noHistory(t.system)
+	}
+	t.errand = errand{cause: t.causeOf(c)}
+	result, err := t.dispatch(c)
+	if err != nil || !t.remembers() {
+		return result, err
+	}
+	return result, t.settle(cmp.Or(c.GetPutManifest().GetRepository(), c.GetRestoreContent().GetRepository()))
+}
+
+// causeOf says how the values end that a command removes.
+func (t *change) causeOf(c *metav1.Command) *metav1.Cause {
+	switch c.GetKind().(type) {
+	case *metav1.Command_DeleteTag, *metav1.Command_DeleteManifest:
+		forEver := c.GetDeleteTag().GetForEver() || c.GetDeleteManifest().GetForEver()
+		return &metav1.Cause{Ending: metav1.Ending_ENDING_DELETED, ForEver: forEver && t.remembers()}
+	case *metav1.Command_DeleteRepository:
+		return &metav1.Cause{Ending: metav1.Ending_ENDING_WITH_REPOSITORY}
+	case *metav1.Command_DeleteUntagged:
+		return &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED}
+	}
+	return nil
+}
+
+// settle ends a command that was accepted: its chores, the meters, and the quota of the repository that it pushes to, if any.
+func (t *txn) settle(pushed string) (err error) {
+	t.doChores()
+	before, q := &rows{src: stored{t.buf.base}}, quotas{&t.contents}
+	if q.meterWrites(before); pushed != "" {
+		err = q.judge(before, pushed)
+	}
+	t.fail(before.err)
+	return err
+}
+
+// dispatch finds the command's rule, which is a method in the file of its noun.
+func (t *txn) dispatch(c *metav1.Command) (*metav1.Result, error) {
 	switch k := c.GetKind().(type) {
 	case *metav1.Command_InitCluster:
 		return cluster{&t.change}.initCluster(k.InitCluster)
@@ -120,10 +158,43 @@ func (t *txn) judge(c *metav1.Command) (*metav1.Result, error) {
 		return accounts{&t.change}.notePassword(k.NotePassword)
 	case *metav1.Command_NoteUses:
 		return accounts{&t.change}.noteUses(k.NoteUses)
+	case *metav1.Command_RestoreContent:
+		return t.restoreContent(k.RestoreContent)
+	case *metav1.Command_RestoreRepository:
+		return t.restoreRepository(k.RestoreRepository)
+	case *metav1.Command_EmptyTrash:
+		return t.trash().emptyTrash(k.EmptyTrash)
+	case *metav1.Command_Tidy:
+		return t.tidy(k.Tidy)
+	case *metav1.Command_SetRetention:
+		return runs{t}.setRetention(k.SetRetention)
+	case *metav1.Command_BeginRun:
+		return runs{t}.beginRun(k.BeginRun)
+	case *metav1.Command_ExpireTags:
+		return runs{t}.expireTags(k.ExpireTags)
+	case *metav1.Command_EndRun:
+		return runs{t}.endRun(k.EndRun)
+	case *metav1.Command_SetQuota:
+		return quotas{&t.contents}.setQuota(k.SetQuota)
+	case *metav1.Command_SetPin:
+		return t.setPin(k.SetPin)
 	}
 	return nil, fmt.Errorf("kind of command %T: %w", c.GetKind(), ErrFormat)
 }
 
 func counted(rows int64, more bool) *metav1.Result {
 	return &metav1.Result{Value: &metav1.Result_Count{Count: &metav1.CountResult{Rows: rows, More: more}}}
+}
+
+// Try answers the result that a command would have as the next of the log, and changes nothing. With several, each sees those
+// before it, and the first refusal is the answer; quotas are then right only if no more than the last one pushes.
+func (v *View) Try(commands ...*metav1.Command) (result *metav1.Result, err error) {
+	t := &txn{}
+	t.buf = overlay{base: v.snap, writes: map[string]write{}}
+	t.src, t.index, t.clock, t.wall, t.system, t.rules = &t.buf, v.index+1, v.ClusterTime(), v.WallTime(), v.system, v.rules
+	for i := 0; i < len(commands) && err == nil; i++ {
+		t.env = commands[i].GetEnvelope()
+		result, err = t.judge(commands[i])
+	}
+	return result, cmp.Or(t.err, err)
 }

@@ -58,6 +58,23 @@ import (
 //	0x35  cursor            name node or none, name follower  Cursor
 //	0x36  trimmed           -                                 Cursor
 //	0x37  audit retention   -                                 AuditRetention
+//	0x40  history           name life, name tag,
+//	                        u64 ^index, u32 ^n                FormerValue; a life is repository@ and 16 hex digits
+//	0x41  claim             name life, digest, key            nothing: the row of history or held index that keeps it
+//	0x42  held              name life, digest                 HeldManifest
+//	0x43  hold              digest blob, name life, digest    nothing: which held manifest needs this blob
+//	0x44  attached          name life, digest subject, digest nothing: the held referrers of a subject
+//	0x45  life              name life                         FormerLife
+//	0x46  due               u64 deadline, key                 Cause: a chore
+//	0x47  moved             name project, u64 index, key      nothing: values of moved tags that claim, oldest first
+//	0x48  share             name project, digest blob         Share
+//	0x49  meter             name project                      Meter
+//	0x4a  quota             name project or *                 Quota
+//	0x4b  pin               name repository, digest,
+//	                        name pin, name subject            Pin
+//	0x4c  retention         -                                 RetentionPolicy
+//	0x4d  retention state   -                                 RetentionState
+//	0x4e  run               u64 index                         Run
 const (
 	rangeSystem       byte = 0x01
 	rangeClock        byte = 0x02
@@ -102,6 +119,22 @@ const (
 	rangeCursor         byte = 0x35
 	rangeTrimmed        byte = 0x36
 	rangeAuditRetention byte = 0x37
+
+	rangeHistory        byte = 0x40
+	rangeClaim          byte = 0x41
+	rangeHeld           byte = 0x42
+	rangeHold           byte = 0x43
+	rangeAttached       byte = 0x44
+	rangeLife           byte = 0x45
+	rangeDue            byte = 0x46
+	rangeMoved          byte = 0x47
+	rangeShare          byte = 0x48
+	rangeMeter          byte = 0x49
+	rangeQuota          byte = 0x4a
+	rangePin            byte = 0x4b
+	rangeRetention      byte = 0x4c
+	rangeRetentionState byte = 0x4d
+	rangeRun            byte = 0x4e
 )
 
 // part is what a key is made of.
@@ -228,6 +261,9 @@ func rangeName(r byte) string {
 		rangeLock: "lock", rangeCollection: "collection", rangeCycle: "cycle", rangeBackup: "backup", rangeDeparted: "departed",
 		rangePolicyHistory: "policy history", rangePolicy: "policy", rangeDisabled: "disabled", rangeSecret: "secret", rangeTombstone: "tombstone",
 		rangeCursor: "cursor", rangeTrimmed: "trimmed", rangeAuditRetention: "audit retention",
+		rangeHistory: "history", rangeClaim: "claim", rangeHeld: "held", rangeHold: "hold", rangeAttached: "attached",
+		rangeLife: "life", rangeDue: "due", rangeMoved: "moved", rangeShare: "share", rangeMeter: "meter",
+		rangeQuota: "quota", rangePin: "pin", rangeRetention: "retention", rangeRetentionState: "retention state", rangeRun: "run",
 	}
 	if name := names[r]; name != "" {
 		return name

@@ -113,7 +113,7 @@ func (t *contents) moveLinks(from, to byte, repository string, d Digest) {
 }
 
 func (t *contents) putGrace(repository string, d Digest) {
-	t.put(ofBlob(nil, rangeGrace, d, repository), &metav1.Grace{Since: t.clock})
+	t.put(ofBlob(nil, rangeGrace, d, repository), &metav1.Grace{Since: t.clock, Unnamed: t.grace(repository, d).GetUnnamed()})
 	t.mark(inRepository(nil, rangeGraced, repository, d))
 }
 
@@ -125,6 +125,7 @@ func (t *contents) dropGrace(repository string, d Digest) {
 // refer writes that manifest m needs a blob that is live in the repository.
 func (t *contents) refer(repository string, blob, m Digest) {
 	t.mark(linkKey(nil, rangeReference, blob, repository, m))
+	quotas{t}.named(repository, t.grace(repository, blob).GetUnnamed())
 	t.dropGrace(repository, blob)
 }
 

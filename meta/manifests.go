@@ -155,6 +155,7 @@ func (t *txn) writeManifest(c *metav1.PutManifest, m named, old *metav1.Manifest
 	t.put(inRepository(nil, rangeManifest, repository, m.digest), row)
 	t.drawLinks(repository, m, row, absent)
 	t.arrive(repository, m.digest)
+	t.trash().back(repository, m.digest)
 	if old != nil {
 		t.unfollowed(repository, Digest(old.GetSubject()))
 	}
@@ -172,7 +173,7 @@ func (t *txn) drawLinks(repository string, m named, row *metav1.Manifest, absent
 	t.drawOptional(repository, m.digest, m.optional, row.GetPushed().GetClusterTime()) // pushed again, it keeps what it had
 	t.mark(linkKey(nil, rangeReference, m.digest, repository, m.digest))
 	if row.GetLarge() {
-		t.dropGrace(repository, m.digest)
+		t.refer(repository, m.digest, m.digest)
 	}
 	for _, child := range m.children {
 		t.mark(childKey(nil, repository, child, m.digest))
@@ -258,11 +259,15 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 	}
 	t.dropManifest(repository, d, row, true)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
+	if t.cause.GetForEver() {
+		t.doomAround(repository, d, row)
+	}
 	return nil, nil
 }
 
 // dropManifest removes a manifest without tags from a repository.
 func (t *txn) dropManifest(repository string, d Digest, row *metav1.Manifest, graced bool) {
+	t.trash().take(repository, d, row)
 	t.del(inRepository(nil, rangeManifest, repository, d))
 	t.del(inRepository(nil, rangePulls, repository, d))
 	t.dropLinks(repository, d, row, graced)

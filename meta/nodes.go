@@ -57,6 +57,7 @@ func (t cluster) removeNode(c *metav1.RemoveNode) (*metav1.Result, error) {
 	t.del(nameKey(nil, rangeOrigin, c.GetId()))
 	t.forgetResults(nameKey(nil, rangeOriginResult, c.GetId()), nil)
 	t.forgetCursors(c.GetId())
+	t.losePulls() // a dead node never tells what it had counted
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_NODE, Subject: c.GetId()})
 	return nil, nil
 }

@@ -10,7 +10,7 @@ import (
 // overlay is the write buffer of one command over what Apply has so far (M3):
 // it is dropped on refusal and on panic, and read through meanwhile.
 type overlay struct {
-	base   *kv.Batch
+	base   kv.Reader
 	writes map[string]write
 }
 

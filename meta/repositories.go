@@ -1,6 +1,8 @@
 package meta
 
 import (
+	"cmp"
+
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -10,7 +12,7 @@ import (
 //
 //	(none) ── first content ──► hosted ── DeleteRepository ──► deleting ── the last step ──► (none)
 //
-// While it is deleting nothing in it can be seen or pushed.
+// While it is deleting nothing in it can be seen or pushed. The same holds while it is restored (undelete.go).
 //
 // What is counted, exactly and in the same command as the change: manifests and
 // tags are rows; bytes are the sizes of the blobs linked to the repository, each
@@ -39,7 +41,11 @@ func (t *contents) pushable(repository string) error {
 	if err := checkName(metav1.Noun_NOUN_NAME, "repository name", repository); err != nil {
 		return err
 	}
-	if t.repository(repository).GetDeleting() {
+	row := t.repository(repository)
+	if row.GetRestoring() {
+		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being restored; if that was cut, pontoon repo restore goes on", repository)
+	}
+	if row.GetDeleting() {
 		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted", repository)
 	}
 	return nil
@@ -97,11 +103,12 @@ func (t *txn) deleteRepository(c *metav1.DeleteRepository) (*metav1.Result, erro
 	if row == nil {
 		return nil, unknown(metav1.Noun_NOUN_REPOSITORY, "repository %s: is not there", name)
 	}
-	if !row.GetDeleting() {
-		if err := t.guard(name).judgedAt(c.GetJudged(), row); err != nil {
+	t.trash().endLife(name, row)
+	if !row.GetDeleting() || row.GetRestoring() {
+		if err := cmp.Or(t.guard(name).judgedAt(c.GetJudged(), row), t.guard(name).pins().on("")); err != nil {
 			return nil, err
 		}
-		row.Deleting = true
+		row.Deleting, row.Restoring = true, false
 		t.put(nameKey(nil, rangeRepository, name), row)
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_REPOSITORY, Repository: name})
 	}
@@ -153,12 +160,13 @@ func (t *txn) dropManifests(repository string, limit int) (done int) {
 			break
 		}
 		d, _ := cutDigest(key[len(prefix):])
+		d = t.trash().topmost(repository, d)
 		row := t.manifest(repository, d)
 		if row == nil {
 			break
 		}
 		t.dropManifest(repository, d, row, false)
-		done += 1 + len(row.GetBlobs()) + len(row.GetOptionalBlobs()) + len(row.GetChildren())
+		done += weight(row)
 	}
 	return done
 }

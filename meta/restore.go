@@ -248,7 +248,7 @@ func (r *restorer) tombstones(newest *rows, rules *policy.Rules) {
 	lacking := func(in byte, fn func(repository, tag string, value []byte)) {
 		newest.scan(oneRow(nil, in), nil, func(k, value []byte) bool {
 			repository, rest := cutName(k[1:])
-			if tag, _ := cutName(rest); (in == rangeTombstone || pinned(rules, repository, tag)) && r.tag(repository, tag) == nil {
+			if tag, _ := cutName(rest); (in == rangeTombstone || immovable(rules, repository, tag)) && r.tag(repository, tag) == nil {
 				fn(repository, tag, value)
 			}
 			return r.err == nil
@@ -273,6 +273,11 @@ func (r *restorer) begin() {
 	row.ClusterId, row.Epoch, row.Life, row.Incarnation = r.to.ClusterID, r.to.Epoch, r.to.Life, row.GetIncarnation()+1
 	row.Term, row.Leader, row.Uploads = r.term, "", 0
 	row.Version = max(row.GetVersion(), r.version)
+	if s := r.retentionState(); row.GetVersion() >= versionOfHistory {
+		row.Skipped += restoreTime
+		s.PullsLost = &metav1.Stamp{Index: r.index, ClusterTime: r.clock, WallTime: r.to.WallTime}
+		r.put(oneRow(nil, rangeRetentionState), s)
+	}
 	r.put(oneRow(nil, rangeSystem), row)
 	r.put(oneRow(nil, rangeClock), &metav1.Clock{ClusterTime: r.clock, WallTime: r.to.WallTime})
 	r.put(placeKey(nil, rangeEvent, r.index, 0), &metav1.Event{

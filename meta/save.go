@@ -30,6 +30,10 @@ func (t uploads) saveUpload(c *metav1.SaveUpload) (*metav1.Result, error) {
 	if sum := partsSize(u.GetParts()) + piecesSize(u.GetPieces()); sum != c.GetOffset() {
 		return nil, invalid(metav1.Noun_NOUN_RANGE, "upload %s: parts and pieces hold %d bytes, the offset is %d", c.GetId(), sum, c.GetOffset())
 	}
+	// Its size is judged at the commit: the project may have this layer already.
+	if err := quotas(t).upload(c.GetRepository(), "", 0, c.GetOffset()-u.GetOffset()); err != nil {
+		return nil, err
+	}
 	u.Attempt, u.Offset, u.HashState = c.GetAttempt(), c.GetOffset(), c.GetHashState()
 	return t.stepped(c.GetId(), u.Upload), nil
 }

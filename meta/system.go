@@ -3,13 +3,14 @@ package meta
 import (
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // Durations, in nanoseconds: the package has no clock (M1).
 const (
-	second int64 = 1e9
-	hour         = 3600 * second
+	second = units.Second
+	hour   = units.Hour
 )
 
 // DefaultSettings are what a cluster runs with unless its configuration says
@@ -48,6 +49,7 @@ func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
 	row := proto.CloneOf(t.system)
 	row.ClusterId, row.Epoch, row.Incarnation = c.GetClusterId(), c.GetEpoch(), c.GetIncarnation()
 	row.Version, row.Name = c.GetVersion(), c.GetName()
+	row.FoundedWithTrash = c.GetVersion() >= versionOfHistory
 	t.putSystem(row)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_INIT_CLUSTER, Subject: c.GetClusterId()})
 	return nil, nil

@@ -64,7 +64,7 @@ func (t *txn) setTag(repository, tag string, d Digest) error {
 		t.del(taggedKey(nil, repository, before, tag))
 		t.letGo(repository, before)
 	}
-	t.put(tagKey(nil, repository, tag), &metav1.Tag{Digest: d.Bytes(), Revision: t.index, Pushed: t.stamp()})
+	t.put(tagKey(nil, repository, tag), t.trash().nextValue(repository, tag, old, d))
 	t.mark(taggedKey(nil, repository, d, tag))
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_PUT_TAG, Repository: repository, Tag: tag, Before: before.Bytes(), After: d.Bytes()})
 	return nil
@@ -89,6 +89,9 @@ func (t *txn) deleteTag(c *metav1.DeleteTag) (*metav1.Result, error) {
 		return nil, err
 	}
 	t.letGo(repository, Digest(row.GetDigest()))
+	if t.cause.GetForEver() {
+		t.doom(repository, Digest(row.GetDigest()))
+	}
 	return nil, nil
 }
 
@@ -101,6 +104,7 @@ func (t *txn) dropTag(repository, tag string, d Digest) error {
 		}
 	}
 	t.bury(repository, tag, d)
+	t.trash().endTag(repository, tag)
 	t.del(tagKey(nil, repository, tag))
 	t.del(taggedKey(nil, repository, d, tag))
 	t.count(repository, tally{tags: -1})

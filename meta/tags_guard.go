@@ -11,7 +11,7 @@ import (
 )
 
 // Guard judges what a change in one repository would do to its tags (M10): rules must allow the caller each tag that is
-// touched, and no protection may be against it. Apply asks it, and so do previews. Each method answers nil, KIND_DENIED,
+// touched, and no protection or pin may be against it. Apply asks it, and so do previews. Each method answers nil, KIND_DENIED,
 // KIND_TOO_LARGE, or KIND_IMMUTABLE with the protection and the tag as Names. It is valid as long as its View.
 type Guard struct {
 	access     Access
@@ -25,6 +25,8 @@ func (a Access) Guard(rights policy.Rights, repository string) Guard {
 }
 
 func (t *change) guard(repository string) Guard { return t.access().Guard(t.rights, repository) }
+
+func (g Guard) pins() pins { return pins{g.access.r, g.repository, g.access.now} }
 
 // protected says whether any protection matches the repository.
 func (g Guard) protected() bool { return len(g.access.rules.Protections(g.repository, "")) > 0 }
@@ -45,7 +47,7 @@ func (g Guard) SetTag(tag string, d Digest) error {
 	case row != nil && Digest(row.GetDigest()) == d:
 		return g.walk(policy.Create, tag, nil, "")
 	case row != nil:
-		return g.walk(policy.Move, tag, nil, "")
+		return g.walk(policy.Move, tag, nil, "it is "+Digest(row.GetDigest()).String())
 	case r.read(tombstoneKey(g.repository, tag), was) &&
 		(Digest(was.GetDigest()) != d || was.GetMediaType() != r.manifest(g.repository, d).GetMediaType()):
 		return g.walk(policy.Move, tag, nil, fmt.Sprintf("it was %s until it was deleted", Digest(was.GetDigest())))
@@ -59,11 +61,13 @@ func (g Guard) SetTag(tag string, d Digest) error {
 func (g Guard) MoveTag(tag string) error { return g.walk(policy.Move, tag, nil, "") }
 
 // DropTag judges deleting a tag.
-func (g Guard) DropTag(tag string) error { return g.walk(policy.Drop, tag, nil, "") }
+func (g Guard) DropTag(tag string) error {
+	return cmp.Or(g.walk(policy.Drop, tag, nil, ""), g.pins().keepTag(tag))
+}
 
 // DropManifest judges deleting a manifest, by its tags, those of all indexes above it, and those of its subject.
 func (g Guard) DropManifest(d Digest) error {
-	return g.walk(policy.Drop, "", []Digest{d}, "it needs manifest "+d.String())
+	return cmp.Or(g.walk(policy.Drop, "", []Digest{d}, "it needs manifest "+d.String()), g.pins().keep(true, d))
 }
 
 // retype judges serving the bytes of a manifest under another media type, which makes them another image.
@@ -73,10 +77,8 @@ func (g Guard) retype(d Digest) error {
 
 // dropBlob judges deleting a blob, by the tags of all manifests that name it.
 func (g Guard) dropBlob(d Digest) error {
-	if g.free(policy.Drop) {
-		return nil
-	}
-	return g.walk(policy.Drop, "", g.digests(ofBlob(nil, rangeReference, d, g.repository)), "it needs blob "+d.String())
+	users := g.digests(ofBlob(nil, rangeReference, d, g.repository))
+	return cmp.Or(g.walk(policy.Drop, "", users, "it needs blob "+d.String()), g.pins().keep(true, users...))
 }
 
 // DropRepository judges deleting all tags. That is too much work for Apply: DeleteRepository names the index of this View.
@@ -89,7 +91,7 @@ func (g Guard) DropRepository() error {
 			return err == nil
 		})
 	}
-	return cmp.Or(g.access.r.err, refused(g.rights, err))
+	return cmp.Or(g.access.r.err, refused(g.rights, err), g.pins().on(""))
 }
 
 // judgedAt refuses if what DropRepository saw at an index may have changed since.
@@ -201,7 +203,7 @@ func signs(tag string) string {
 func SubjectOfTag(tag string) Digest {
 	const digits = 64
 	rest, ok := strings.CutPrefix(tag, "sha256-")
-	if !ok || len(rest) < digits || !slices.Contains([]string{"", ".sig", ".att", ".sbom"}, rest[digits:]) {
+	if !ok || len(rest) < digits || !slices.Contains(fallbackSuffixes, rest[digits:]) {
 		return ""
 	}
 	d, err := ParseDigest("sha256:" + rest[:digits])
@@ -211,18 +213,30 @@ func SubjectOfTag(tag string) Digest {
 	return d
 }
 
+var fallbackSuffixes = []string{"", ".sig", ".att", ".sbom"}
+
+// tagsOfSubject is the reverse of SubjectOfTag.
+func tagsOfSubject(d Digest) (tags []string) {
+	if digits, ok := strings.CutPrefix(d.String(), "sha256:"); ok {
+		for _, suffix := range fallbackSuffixes {
+			tags = append(tags, "sha256-"+digits+suffix)
+		}
+	}
+	return tags
+}
+
 func tombstoneKey(repository, tag string) []byte {
 	return addName(nameKey(nil, rangeTombstone, repository), tag)
 }
 
-// pinned says whether moving a tag is protected.
-func pinned(rules *policy.Rules, repository, tag string) bool {
+// immovable says whether moving a tag is protected.
+func immovable(rules *policy.Rules, repository, tag string) bool {
 	return slices.ContainsFunc(rules.Protections(repository, tag), func(p *metav1.Protection) bool { return len(p.GetMove()) > 0 })
 }
 
 // bury remembers what a deleted tag named, if moving it is protected. The row outlives the repository.
 func (t *change) bury(repository, tag string, d Digest) {
-	if pinned(t.rules, repository, tag) {
+	if immovable(t.rules, repository, tag) {
 		t.put(tombstoneKey(repository, tag), &metav1.Tombstone{Digest: d.Bytes(), MediaType: t.manifest(repository, d).GetMediaType()})
 	}
 }

@@ -16,7 +16,7 @@ import (
 //	txn        the rules of blobs, manifests, tags and repositories, which change all of that together
 //
 // The rules of other nouns are types of their own, on the layer that they need: locks, backups, origins, accounts and the
-// cluster itself on change; uploads and the cycles of garbage collection on contents.
+// cluster itself on change; uploads, trash, quotas and the cycles of garbage collection on contents; runs of retention on txn.
 
 // change is what one command reads and writes: it reads through its own writes, which are
 // kept or dropped as a whole (M3).
@@ -34,6 +34,30 @@ type change struct {
 	rights policy.Rights
 	// events is how many events the log entry has written so far.
 	events uint32
+	errand
+}
+
+// errand is what the rules of one command tell each other.
+type errand struct {
+	// cause is why values end now, restoring that those which begin are no pushes.
+	cause     *metav1.Cause
+	restoring bool
+	// chores are still to do, and work is what those before them made.
+	chores []chore
+	work   int
+}
+
+// purpose is what events of tags and manifests say of it. These words are part of the state.
+func (e errand) purpose() string {
+	switch {
+	case e.restoring:
+		return "restore"
+	case e.cause.GetForEver():
+		return "for ever"
+	case e.cause.GetRun() > 0:
+		return fmt.Sprintf("retention run %d rule %s", e.cause.GetRun(), e.cause.GetRule())
+	}
+	return ""
 }
 
 // contents keeps what repositories hold in step: a link that is drawn is counted, a key that is left is condemned.

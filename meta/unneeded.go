@@ -13,7 +13,7 @@ type UnneededBlob struct {
 
 // Unneeded finds the blobs that nothing needs, in digest order above after: at most limit of them, among at most visit
 // blobs, so that no view is held for long. next is where to go on unless done; visited is how many were looked at.
-// The blob, reference and grace ranges are merged: memory holds none of them. While manifests still get their links
+// The blob, reference, grace and hold ranges are merged: memory holds none of them. While manifests still get their links
 // (linking.go) there are none.
 func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, next Digest, done bool, visited int64, err error) {
 	if v.linking(v.system, v.collection()) {
@@ -28,6 +28,7 @@ func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, ne
 		blobs:      newCursor(v, low, oneRow(nil, rangeBlob+1)),
 		references: newCursor(v, digestKey(nil, rangeReference, Digest(low[1:])), oneRow(nil, rangeReference+1)),
 		graces:     newCursor(v, digestKey(nil, rangeGrace, Digest(low[1:])), oneRow(nil, rangeGrace+1)),
+		holds:      newCursor(v, digestKey(nil, rangeHold, Digest(low[1:])), oneRow(nil, rangeHold+1)),
 		clock:      v.ClusterTime(), grace: v.settings().GetGrace(),
 	}
 	next = after
@@ -43,7 +44,7 @@ func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, ne
 		}
 	}
 	done = !m.blobs.ok
-	for _, c := range []*cursor{m.blobs, m.references, m.graces} {
+	for _, c := range []*cursor{m.blobs, m.references, m.graces, m.holds} {
 		c.close()
 	}
 	if v.err != nil {
@@ -52,11 +53,11 @@ func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, ne
 	return rows, next, done, visited, nil
 }
 
-// marking merges the three ranges.
+// marking merges the four ranges.
 type marking struct {
-	view                      *View
-	blobs, references, graces *cursor
-	clock, grace              int64
+	view                             *View
+	blobs, references, graces, holds *cursor
+	clock, grace                     int64
 	// prefix is reused.
 	prefix []byte
 }
@@ -80,14 +81,14 @@ func (m *marking) judge(d Digest) (out UnneededBlob, ok bool) {
 		out.Why.add(repository, row.GetSince())
 		m.graces.next()
 	}
-	if !out.Why.over(m.clock, m.grace) {
+	if !out.Why.over(m.clock, m.grace) || m.holds.within(digestKey(m.prefix[:0], rangeHold, d)) {
 		return out, false
 	}
 	out.Digest, out.Blob = d, &metav1.Blob{}
 	return out, m.view.decode(m.blobs.it.Key(), m.blobs.it.Value(), out.Blob)
 }
 
-// NeededBy answers the repositories, at most n, in which a manifest needs the blob or a grace of it runs: none for a
+// NeededBy answers the repositories, at most n, in which a live or held manifest needs the blob or a grace of it runs: none for a
 // blob that may go. Repositories that are being deleted count until their rows are gone.
 func (v *View) NeededBy(d Digest, n int) ([]string, error) {
 	var out []string
@@ -107,6 +108,11 @@ func (v *View) NeededBy(d Digest, n int) ([]string, error) {
 		}
 		repository, _ := cutName(rest)
 		return add(repository)
+	})
+	prefix = digestKey(nil, rangeHold, d)
+	v.scan(prefix, nil, func(k, _ []byte) bool {
+		l, _ := cutLife(k[len(prefix):])
+		return len(out) < n && add(l.Repository)
 	})
 	prefix = digestKey(nil, rangeGrace, d)
 	v.scan(prefix, nil, func(k, value []byte) bool {

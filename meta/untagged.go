@@ -4,7 +4,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// What keeps a manifest in a repository: a tag, an index that names it, a subject that lives there, or a confirmation
+// What keeps a manifest in a repository: a tag, a pin, an index that names it, a subject that lives there, or a confirmation
 // within the grace (G8). A referrer whose subject is not there is kept too, unless the subject was here once and left
 // longer ago than the grace: one that never came may still come. For that the departure of a subject that
 // leaves referrers behind is noted, from version 3 on, until it comes back or the last of them goes.
@@ -77,7 +77,8 @@ func (r *rows) untagged(repository string, d Digest, row *metav1.Manifest, clock
 	why = WhyUntagged{Confirmed: row.GetConfirmed(), Subject: Digest(row.GetSubject())}
 	if clock-row.GetConfirmed() < grace ||
 		r.any(inRepository(nil, rangeTagged, repository, d)) || r.any(inRepository(nil, rangeChild, repository, d)) ||
-		system.GetVersion() >= versionOfLinks && r.followed(repository, d, 1) {
+		system.GetVersion() >= versionOfLinks && r.followed(repository, d, 1) ||
+		(pins{r, repository, clock - system.GetSkipped()}).keep(false, d) != nil {
 		return why, false
 	}
 	if why.Subject == "" {
@@ -127,7 +128,7 @@ func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 		t.dropManifest(repository, d, row, true)
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
 		n++
-		if work += 1 + int64(len(row.GetBlobs())+len(row.GetOptionalBlobs())+len(row.GetChildren())); work >= maxStep {
+		if work += int64(weight(row)); work >= maxStep {
 			return counted(n, i+1 < len(digests)), nil
 		}
 	}

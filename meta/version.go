@@ -16,11 +16,13 @@ import (
 //	   subjects of tagged manifests (untagged.go)
 //	5  rules, secrets and protected tags (access.go); the tags of a deleted repository and a manifest that gets
 //	   another media type have their events; events name credential and rule, and have followers (events_follow.go)
+//	6  history (history.go), what it holds (trash.go), retention (runs.go), quotas and pins
 const (
-	versionOfRaises = 2
-	versionOfGC     = 3
-	versionOfLinks  = 4
-	versionOfAccess = 5
+	versionOfRaises  = 2
+	versionOfGC      = 3
+	versionOfLinks   = 4
+	versionOfAccess  = 5
+	versionOfHistory = 6
 )
 
 // NeededVersion is the version from which on a cluster may log a command of this
@@ -42,6 +44,10 @@ func NeededVersion(c *metav1.Command) uint32 {
 	case *metav1.Command_ApplyPolicy, *metav1.Command_IssueSecret, *metav1.Command_RevokeSecret, *metav1.Command_DisableSubject,
 		*metav1.Command_NotePassword, *metav1.Command_NoteUses, *metav1.Command_MoveCursor, *metav1.Command_KeepAudit:
 		return versionOfAccess
+	case *metav1.Command_RestoreContent, *metav1.Command_RestoreRepository, *metav1.Command_EmptyTrash, *metav1.Command_Tidy,
+		*metav1.Command_SetRetention, *metav1.Command_BeginRun, *metav1.Command_ExpireTags, *metav1.Command_EndRun,
+		*metav1.Command_SetQuota, *metav1.Command_SetPin:
+		return versionOfHistory
 	}
 	return 1
 }
@@ -68,7 +74,11 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	}
 	row := proto.CloneOf(t.system)
 	row.Version = next
+	if now < versionOfHistory && next >= versionOfHistory {
+		row.Unmetered = oneRow(nil, rangeReference)
+	}
 	t.putSystem(row)
+	t.losePulls() // no version before this one counted them all
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_RAISE_VERSION, Subject: t.system.GetClusterId()})
 	return nil, nil
 }
@@ -90,6 +100,7 @@ func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, e
 		row.Life = c.GetLife() // also when empty: the one before is over
 	}
 	t.putSystem(row)
+	t.losePulls()
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_RECOVER_CLUSTER, Subject: c.GetNodeId()})
 	return nil, nil
 }

@@ -29,7 +29,8 @@ type Trust interface {
 	Trust(ctx context.Context) (*adminv1.GetTrustResponse, error)
 }
 
-// Config is what the services stand on. All fields are required, but for Audit, Closed, Doctor, Holds, Users, NoRules and NoDelete.
+// Config is what the services stand on. All fields are required, but for Audit, Closed, Doctor, Holds, Lifecycle, Users,
+// NoRules and NoDelete.
 type Config struct {
 	// Closed says why a node is not open, which then needs no field but Members: the node tells how it and its members are,
 	// and refuses every other call with this. Nil: the node is open.
@@ -52,6 +53,8 @@ type Config struct {
 	NoRules error
 	// NoDelete says that the registry's clients may not delete. Then only the socket and admins of ** remove anything here.
 	NoDelete bool
+	// Lifecycle is for trash and retention.
+	Lifecycle Lifecycle
 }
 
 // Validate names what is missing.
@@ -108,11 +111,15 @@ func New(c Config) (http.Handler, error) {
 	if c.Audit != nil {
 		trail = audit{c.Ledger, c.Audit}
 	}
-	mux := http.NewServeMux()
+	mux, past := http.NewServeMux(), history{c.Ledger, c.NoDelete, c.Lifecycle}
 	mux.Handle(adminv1connect.NewAuditServiceHandler(trail, opts...))
 	mux.Handle(adminv1connect.NewDoctorServiceHandler(c.Doctor, opts...))
 	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger}, opts...))
-	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{c.Ledger, c.NoDelete}, opts...))
+	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{past}, opts...))
+	mux.Handle(adminv1connect.NewHistoryServiceHandler(past, opts...))
+	mux.Handle(adminv1connect.NewRetentionServiceHandler(retainer{past}, opts...))
+	mux.Handle(adminv1connect.NewQuotaServiceHandler(quotas{c.Ledger}, opts...))
+	mux.Handle(adminv1connect.NewPinServiceHandler(pins{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewLockServiceHandler(&locks{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewTrustServiceHandler(&trust{c.Trust}, opts...))
 	mux.Handle(adminv1connect.NewMemberServiceHandler(&membership{c.Members, c.Membership}, opts...))
@@ -121,6 +128,8 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(adminv1connect.NewAccessServiceHandler(rules, opts...))
 	_, large := adminv1connect.NewAccessServiceHandler(rules, append(opts, connect.WithReadMaxBytes(policyBound))...)
 	mux.Handle(door.beforeBody(adminv1connect.AccessServiceApplyPolicyProcedure, large))
+	_, large = adminv1connect.NewRetentionServiceHandler(retainer{past}, append(opts, connect.WithReadMaxBytes(planBound))...)
+	mux.Handle(door.beforeBody(adminv1connect.RetentionServiceApplyRetentionProcedure, large))
 	return mux, nil
 }
 

@@ -39,6 +39,12 @@ var changeActions = map[string]string{
 	adminv1connect.AccessServiceRevokeSecretProcedure:         "secret.revoke",
 	adminv1connect.AccessServiceDisableSubjectProcedure:       "account.disable",
 	adminv1connect.AuditServiceSetAuditRetentionProcedure:     "audit.keep",
+	adminv1connect.HistoryServiceRestoreProcedure:             "repository.restore",
+	adminv1connect.HistoryServiceEmptyTrashProcedure:          "trash.empty",
+	adminv1connect.RetentionServiceSetRetentionProcedure:      "retention.set",
+	adminv1connect.RetentionServiceApplyRetentionProcedure:    "retention.run",
+	adminv1connect.QuotaServiceSetQuotaProcedure:              "quota.set",
+	adminv1connect.PinServiceSetPinProcedure:                  "pin.set",
 }
 
 // callActions are those of the methods that matter and leave none. All others are recorded only when the caller may not.

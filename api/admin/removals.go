@@ -50,7 +50,8 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 			return err
 		}
 		out.Repository = repositoryOf(req.GetName(), row)
-		return v.guard(req.GetName()).DropRepository()
+		out.Erasure, out.HeldUntil, err = r.fate(v, req.GetName(), req.GetForEver())
+		return cmp.Or(v.guard(req.GetName()).DropRepository(), err)
 	})
 	if req.GetPreview() {
 		return out, err
@@ -62,7 +63,12 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 	if out.Repository == nil {
 		out.Repository = &adminv1.Repository{Name: req.GetName()}
 	}
-	return out, r.removeRows(ctx, req.GetName(), judged)
+	if err := r.removeRows(ctx, req.GetName(), judged); err != nil || !req.GetForEver() {
+		return out, err
+	}
+	emptied, err := r.EmptyTrash(ctx, &adminv1.EmptyTrashRequest{Repositories: req.GetName()})
+	out.Erasure = emptied.GetErasure()
+	return out, err
 }
 
 // removeRows repeats the command until nothing of the repository is left. Each step
@@ -109,6 +115,9 @@ func (r *repositories) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequ
 		if err := cmp.Or(err, guarded); err != nil {
 			return err
 		}
+		if out.Erasure, out.HeldUntil, err = r.fate(v, req.GetRepository(), req.GetForEver(), req.GetTag()); err != nil {
+			return err
+		}
 		out.Tag = tagOf(req.GetTag(), row)
 		out.PinnedBy = namesOf(v.rules().Protections(req.GetRepository(), req.GetTag()), func(p *metav1.Protection) bool { return len(p.GetMove()) > 0 })
 		out.RemainingTags, err = otherTags(v.View, req.GetRepository(), req.GetTag(), meta.Digest(row.GetDigest()))
@@ -120,10 +129,13 @@ func (r *repositories) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequ
 	_, err = r.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),
 		Kind: &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{
-			Repository: req.GetRepository(), Tag: req.GetTag(), Condition: condition,
+			Repository: req.GetRepository(), Tag: req.GetTag(), Condition: condition, ForEver: req.GetForEver(),
 		}},
 	})
-	return out, err
+	if err != nil {
+		return nil, err
+	}
+	return out, r.remains(ctx, req.GetRepository(), out.GetTag().GetDigest(), out.GetErasure())
 }
 
 // otherTags lists the tags of a manifest but one.
@@ -151,7 +163,11 @@ func (r *repositories) RemoveManifest(ctx context.Context, req *adminv1.RemoveMa
 	}
 	out := &adminv1.RemoveManifestResponse{}
 	err = r.removing(ctx, req.GetRepository(), func(v sight) error {
-		return cmp.Or(describe(v.View, req.GetRepository(), d, out), v.guard(req.GetRepository()).DropManifest(d))
+		err := cmp.Or(describe(v.View, req.GetRepository(), d, out), v.guard(req.GetRepository()).DropManifest(d))
+		if err == nil {
+			out.Erasure, out.HeldUntil, err = r.fate(v, req.GetRepository(), req.GetForEver(), out.GetManifest().GetTags()...)
+		}
+		return err
 	})
 	if err != nil || req.GetPreview() {
 		return out, err
@@ -159,10 +175,13 @@ func (r *repositories) RemoveManifest(ctx context.Context, req *adminv1.RemoveMa
 	_, err = r.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),
 		Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{
-			Repository: req.GetRepository(), Digest: d.Bytes(),
+			Repository: req.GetRepository(), Digest: d.Bytes(), ForEver: req.GetForEver(),
 		}},
 	})
-	return out, err
+	if err != nil {
+		return nil, err
+	}
+	return out, r.remains(ctx, req.GetRepository(), req.GetDigest(), out.GetErasure())
 }
 
 // describe fills in what goes with a manifest, what stands against its removal, and what stays behind.

@@ -15,11 +15,7 @@ import (
 const namesBound = 100
 
 // repositories serves RepositoryService: the lists here, the removals in removals.go.
-type repositories struct {
-	ledger meta.Ledger
-	// noDelete is Config's.
-	noDelete bool
-}
+type repositories struct{ history }
 
 func (r *repositories) ListRepositories(ctx context.Context, req *adminv1.ListRepositoriesRequest) (*adminv1.ListRepositoriesResponse, error) {
 	n, err := pageSize(req.GetPageSize())

@@ -73,6 +73,22 @@ var rights = map[string]right{
 	adminv1connect.RepositoryServiceRemoveManifestProcedure:   {onNamed, policy.Delete},
 	adminv1connect.RepositoryServiceRemoveRepositoryProcedure: {onNamed, policy.Administer},
 
+	adminv1connect.HistoryServiceListHistoryProcedure: {onNamed, policy.List},
+	adminv1connect.HistoryServiceListTrashProcedure:   {onNamed, policy.List},
+	adminv1connect.HistoryServiceRestoreProcedure:     {onNamed, policy.Push},
+	adminv1connect.HistoryServiceEmptyTrashProcedure:  {onNamed, policy.Administer},
+
+	adminv1connect.RetentionServiceGetRetentionProcedure:   {onNamed, policy.Review},
+	adminv1connect.RetentionServicePlanRetentionProcedure:  {onNamed, policy.Review},
+	adminv1connect.RetentionServiceSetRetentionProcedure:   {onNamed, policy.Administer},
+	adminv1connect.RetentionServiceApplyRetentionProcedure: {onNamed, policy.Administer},
+
+	adminv1connect.QuotaServiceListQuotasProcedure: {onNamed, policy.List},
+	adminv1connect.QuotaServiceSetQuotaProcedure:   {onCluster, policy.Administer},
+
+	adminv1connect.PinServiceListPinsProcedure: {onNamed, policy.List},
+	adminv1connect.PinServiceSetPinProcedure:   {onNamed, policy.Pin},
+
 	adminv1connect.AccessServiceGetPolicyProcedure:      {onNamed, policy.Review},
 	adminv1connect.AccessServiceListRevisionsProcedure:  {onNamed, policy.Review},
 	adminv1connect.AccessServiceListGrantsProcedure:     {onNamed, policy.Review},

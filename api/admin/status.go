@@ -22,6 +22,9 @@ func (s *status) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*a
 	_ = s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		soon, err := Expiring(v.Access())
 		out.Expiring, out.ExpiringCount = soon[:min(len(soon), namedBound)], int32(len(soon))
+		if err == nil {
+			out.Advice, err = advice(v)
+		}
 		return err
 	})
 	return out, nil

@@ -46,6 +46,15 @@ var changeActions = map[metav1.Action]string{
 	metav1.Action_ACTION_KEEP_AUDIT:        "audit.keep",
 	metav1.Action_ACTION_CREATE_ROBOT:      "robot.create",
 	metav1.Action_ACTION_REMOVE_ROBOT:      "robot.remove",
+
+	metav1.Action_ACTION_RESTORE_REPOSITORY: "repository.restore",
+	metav1.Action_ACTION_EMPTY_TRASH:        "trash.empty",
+	metav1.Action_ACTION_SET_RETENTION:      "retention.set",
+	metav1.Action_ACTION_RUN_RETENTION:      "retention.run",
+	metav1.Action_ACTION_UNDO_RETENTION:     "retention.undo",
+	metav1.Action_ACTION_SET_QUOTA:          "quota.set",
+	metav1.Action_ACTION_PIN:                "pin.set",
+	metav1.Action_ACTION_UNPIN:              "pin.end",
 }
 
 const (

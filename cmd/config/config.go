@@ -41,6 +41,7 @@ type Config struct {
 	Tags       int64 // tags.maxtags
 	Cluster    ClusterConfig
 	GC         GCConfig
+	Trash      TrashConfig
 	Backup     BackupConfig
 	Audit      AuditConfig
 	// Limits is no key: how the rest was fitted into what the process is given.

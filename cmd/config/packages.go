@@ -38,7 +38,7 @@ func (c *Config) ForCluster(secrets []string, m *api.Metrics, log *slog.Logger) 
 		Settings: &metav1.Settings{
 			Grace: int64(c.GC.Grace), DeleteDelay: int64(c.GC.Delay), UploadLifetime: int64(c.GC.Uploads),
 			SparseImages: c.Validation.SparseImages, SparseIndexes: c.Validation.SparseIndexes,
-			EventCount: eventCount, EventAge: int64(eventAge),
+			EventCount: eventCount, EventAge: int64(eventAge), Trash: c.Trash.settings(),
 		},
 		PrivateStore: c.Storage.Driver == "filesystem" && !c.Storage.Filesystem.Shared,
 		ReadsOffline: n.ReadsOffline, ReadsStale: n.ReadsStale, MinFree: n.MinFree, Ballast: n.Ballast,

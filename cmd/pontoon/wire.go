@@ -122,6 +122,7 @@ func open(ctx context.Context, c *config.Config, p process, f *faults.Faults, lo
 	r.gc.same = r.same
 	r.store.health.probe = r.tryStore
 	r.gc.duty(r.node)
+	r.leadLifecycle(ledger, f.Now())
 	owns := func(ctx context.Context) error { return r.gc.Raise(ctx, 0) }
 	if r.backup, err = newBackups(ctx, c, r.node, ledger, owns, r.same, f, metrics, log); err != nil {
 		return nil, err
@@ -273,7 +274,7 @@ func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler)
 	c := admin.Config{
 		Ledger: ledger, Members: r, Membership: r, Trust: r, Collector: r.gc, Backups: r.backup, Holds: r.gc.holds, NoRules: r.cfg.NoTokens(),
 		NoDelete: !r.cfg.Storage.Delete,
-		Doctor:   r.doctor, Audit: r.audit,
+		Doctor:   r.doctor, Audit: r.audit, Lifecycle: lifecycleOf(r.cfg),
 	}
 	if r.cfg.Auth.Kind == auth.ModeHtpasswd {
 		c.Users = r.auth.Users

@@ -56,6 +56,8 @@ const (
 	Delete Verb = "delete"
 	// List is seeing a repository in the catalog.
 	List Verb = "list"
+	// Pin is keeping an image from being deleted, for a time.
+	Pin Verb = "pin"
 	// Review is reading rules and who has which secrets; on Everything, also how the cluster is.
 	Review Verb = "review"
 	// Administer is changing rules and robots and removing repositories; on Everything, also running the cluster.
@@ -78,9 +80,10 @@ type Role struct {
 var roles = []Role{
 	{"viewer", []Verb{List, Pull}},
 	{"developer", []Verb{List, Pull, Push}},
-	{"maintainer", []Verb{List, Pull, Push, Delete}},
-	{"admin", []Verb{List, Pull, Push, Delete, Review, Administer}},
+	{"maintainer", []Verb{List, Pull, Push, Delete, Pin}},
+	{"admin", []Verb{List, Pull, Push, Delete, Pin, Review, Administer}},
 	{"auditor", []Verb{List, Review}},
+	{"pinner", []Verb{List, Pin}},
 }
 
 // Roles is the table of all roles. It must not be changed.

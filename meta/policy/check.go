@@ -94,7 +94,7 @@ func checkRule(r *metav1.Rule) error {
 	case !RoleHas(r.GetRole(), Push) || RoleHas(r.GetRole(), Administer):
 		return fmt.Errorf("tags: they limit what a developer or maintainer pushes and deletes, and would not limit the role %s", r.GetRole())
 	}
-	return patterns("tags", r.GetTags(), checkTagPattern)
+	return patterns("tags", r.GetTags(), CheckTagPattern)
 }
 
 // CheckLimit refuses a role that does not exist, and patterns that are missing, too many or match nothing.
@@ -126,7 +126,7 @@ func checkProtection(p *metav1.Protection) error {
 		}
 		return each(field, who, checkWho)
 	}
-	return cmp.Or(patterns("repositories", p.GetRepositories(), CheckPattern), patterns("tags", p.GetTags(), checkTagPattern),
+	return cmp.Or(patterns("repositories", p.GetRepositories(), CheckPattern), patterns("tags", p.GetTags(), CheckTagPattern),
 		exempt("move", p.GetMove()), exempt("delete", p.GetDelete()))
 }
 

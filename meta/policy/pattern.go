@@ -44,7 +44,8 @@ func CheckPattern(pattern string) error {
 	return nil
 }
 
-func checkTagPattern(pattern string) error {
+// CheckTagPattern refuses a pattern that no tag can match. * stands for any characters.
+func CheckTagPattern(pattern string) error {
 	if len(pattern) > maxName {
 		return errors.New("a pattern of tags is longer than any tag")
 	}

@@ -610,9 +610,11 @@ func (x *Manifest) GetTags() []string {
 }
 
 type RemoveRepositoryRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Preview       bool                   `protobuf:"varint,2,opt,name=preview,proto3" json:"preview,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Preview bool                   `protobuf:"varint,2,opt,name=preview,proto3" json:"preview,omitempty"`
+	// For an admin: past the trash.
+	ForEver       bool `protobuf:"varint,3,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -661,9 +663,20 @@ func (x *RemoveRepositoryRequest) GetPreview() bool {
 	return false
 }
 
+func (x *RemoveRepositoryRequest) GetForEver() bool {
+	if x != nil {
+		return x.ForEver
+	}
+	return false
+}
+
 type RemoveRepositoryResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Repository    *Repository            `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Repository *Repository            `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	// With for_ever.
+	Erasure *Erasure `protobuf:"bytes,2,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	// Without: until when it can be restored. Absent: the trash does not take it.
+	HeldUntil     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -705,13 +718,29 @@ func (x *RemoveRepositoryResponse) GetRepository() *Repository {
 	return nil
 }
 
+func (x *RemoveRepositoryResponse) GetErasure() *Erasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
+func (x *RemoveRepositoryResponse) GetHeldUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.HeldUntil
+	}
+	return nil
+}
+
 type RemoveTagRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
 	// Remove only if the tag names this digest now; empty is no condition.
-	Digest        string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
-	Preview       bool   `protobuf:"varint,4,opt,name=preview,proto3" json:"preview,omitempty"`
+	Digest  string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	Preview bool   `protobuf:"varint,4,opt,name=preview,proto3" json:"preview,omitempty"`
+	// For an admin: past the trash.
+	ForEver       bool `protobuf:"varint,5,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -774,13 +803,24 @@ func (x *RemoveTagRequest) GetPreview() bool {
 	return false
 }
 
+func (x *RemoveTagRequest) GetForEver() bool {
+	if x != nil {
+		return x.ForEver
+	}
+	return false
+}
+
 type RemoveTagResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Tag   *Tag                   `protobuf:"bytes,1,opt,name=tag,proto3" json:"tag,omitempty"`
 	// Tags that still name the manifest, at most 100; without any it is reached by digest only.
 	RemainingTags []string `protobuf:"bytes,2,rep,name=remaining_tags,json=remainingTags,proto3" json:"remaining_tags,omitempty"`
 	// The protections against moving the tag: pushing it anew with other content counts as a move.
-	PinnedBy      []string `protobuf:"bytes,3,rep,name=pinned_by,json=pinnedBy,proto3" json:"pinned_by,omitempty"`
+	PinnedBy []string `protobuf:"bytes,3,rep,name=pinned_by,json=pinnedBy,proto3" json:"pinned_by,omitempty"`
+	// With for_ever.
+	Erasure *Erasure `protobuf:"bytes,4,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	// Without: until when it can be restored. Absent: the trash does not take it.
+	HeldUntil     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -836,11 +876,27 @@ func (x *RemoveTagResponse) GetPinnedBy() []string {
 	return nil
 }
 
+func (x *RemoveTagResponse) GetErasure() *Erasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
+func (x *RemoveTagResponse) GetHeldUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.HeldUntil
+	}
+	return nil
+}
+
 type RemoveManifestRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	Digest        string                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
-	Preview       bool                   `protobuf:"varint,3,opt,name=preview,proto3" json:"preview,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Digest     string                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	Preview    bool                   `protobuf:"varint,3,opt,name=preview,proto3" json:"preview,omitempty"`
+	// For an admin: past the trash.
+	ForEver       bool `protobuf:"varint,4,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -896,13 +952,24 @@ func (x *RemoveManifestRequest) GetPreview() bool {
 	return false
 }
 
+func (x *RemoveManifestRequest) GetForEver() bool {
+	if x != nil {
+		return x.ForEver
+	}
+	return false
+}
+
 type RemoveManifestResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Manifest *Manifest              `protobuf:"bytes,1,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	// Indexes that name it, at most 10; while there is one the removal is refused.
 	Users []string `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
 	// Manifests that refer to it, at most 100; they stay.
-	Referrers     []string `protobuf:"bytes,3,rep,name=referrers,proto3" json:"referrers,omitempty"`
+	Referrers []string `protobuf:"bytes,3,rep,name=referrers,proto3" json:"referrers,omitempty"`
+	// With for_ever.
+	Erasure *Erasure `protobuf:"bytes,4,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	// Without: until when it can be restored. Absent: the trash does not take it.
+	HeldUntil     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -958,11 +1025,25 @@ func (x *RemoveManifestResponse) GetReferrers() []string {
 	return nil
 }
 
+func (x *RemoveManifestResponse) GetErasure() *Erasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
+func (x *RemoveManifestResponse) GetHeldUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.HeldUntil
+	}
+	return nil
+}
+
 var File_pontoon_admin_v1_repository_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\n" +
-	"!pontoon/admin/v1/repository.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"U\n" +
+	"!pontoon/admin/v1/repository.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/history.proto\"U\n" +
 	"\x17ListRepositoriesRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -1012,35 +1093,47 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\x06pushed\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06pushed\x12\x1b\n" +
 	"\tpushed_by\x18\x06 \x01(\tR\bpushedBy\x12\x18\n" +
 	"\asubject\x18\a \x01(\tR\asubject\x12\x12\n" +
-	"\x04tags\x18\b \x03(\tR\x04tags\"G\n" +
+	"\x04tags\x18\b \x03(\tR\x04tags\"b\n" +
 	"\x17RemoveRepositoryRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
-	"\apreview\x18\x02 \x01(\bR\apreview\"X\n" +
+	"\apreview\x18\x02 \x01(\bR\apreview\x12\x19\n" +
+	"\bfor_ever\x18\x03 \x01(\bR\aforEver\"\xc8\x01\n" +
 	"\x18RemoveRepositoryResponse\x12<\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.RepositoryR\n" +
-	"repository\"v\n" +
+	"repository\x123\n" +
+	"\aerasure\x18\x02 \x01(\v2\x19.pontoon.admin.v1.ErasureR\aerasure\x129\n" +
+	"\n" +
+	"held_until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\"\x91\x01\n" +
 	"\x10RemoveTagRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x18\n" +
-	"\apreview\x18\x04 \x01(\bR\apreview\"\x80\x01\n" +
+	"\apreview\x18\x04 \x01(\bR\apreview\x12\x19\n" +
+	"\bfor_ever\x18\x05 \x01(\bR\aforEver\"\xf0\x01\n" +
 	"\x11RemoveTagResponse\x12'\n" +
 	"\x03tag\x18\x01 \x01(\v2\x15.pontoon.admin.v1.TagR\x03tag\x12%\n" +
 	"\x0eremaining_tags\x18\x02 \x03(\tR\rremainingTags\x12\x1b\n" +
-	"\tpinned_by\x18\x03 \x03(\tR\bpinnedBy\"i\n" +
+	"\tpinned_by\x18\x03 \x03(\tR\bpinnedBy\x123\n" +
+	"\aerasure\x18\x04 \x01(\v2\x19.pontoon.admin.v1.ErasureR\aerasure\x129\n" +
+	"\n" +
+	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\"\x84\x01\n" +
 	"\x15RemoveManifestRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x12\x18\n" +
-	"\apreview\x18\x03 \x01(\bR\apreview\"\x84\x01\n" +
+	"\apreview\x18\x03 \x01(\bR\apreview\x12\x19\n" +
+	"\bfor_ever\x18\x04 \x01(\bR\aforEver\"\xf4\x01\n" +
 	"\x16RemoveManifestResponse\x126\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x1a.pontoon.admin.v1.ManifestR\bmanifest\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1c\n" +
-	"\treferrers\x18\x03 \x03(\tR\treferrers2\xe8\x04\n" +
+	"\treferrers\x18\x03 \x03(\tR\treferrers\x123\n" +
+	"\aerasure\x18\x04 \x01(\v2\x19.pontoon.admin.v1.ErasureR\aerasure\x129\n" +
+	"\n" +
+	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil2\xe8\x04\n" +
 	"\x11RepositoryService\x12n\n" +
 	"\x10ListRepositories\x12).pontoon.admin.v1.ListRepositoriesRequest\x1a*.pontoon.admin.v1.ListRepositoriesResponse\"\x03\x90\x02\x01\x12V\n" +
 	"\bListTags\x12!.pontoon.admin.v1.ListTagsRequest\x1a\".pontoon.admin.v1.ListTagsResponse\"\x03\x90\x02\x01\x12e\n" +
@@ -1079,6 +1172,7 @@ var file_pontoon_admin_v1_repository_proto_goTypes = []any{
 	(*RemoveManifestRequest)(nil),    // 13: pontoon.admin.v1.RemoveManifestRequest
 	(*RemoveManifestResponse)(nil),   // 14: pontoon.admin.v1.RemoveManifestResponse
 	(*timestamppb.Timestamp)(nil),    // 15: google.protobuf.Timestamp
+	(*Erasure)(nil),                  // 16: pontoon.admin.v1.Erasure
 }
 var file_pontoon_admin_v1_repository_proto_depIdxs = []int32{
 	2,  // 0: pontoon.admin.v1.ListRepositoriesResponse.repositories:type_name -> pontoon.admin.v1.Repository
@@ -1088,25 +1182,31 @@ var file_pontoon_admin_v1_repository_proto_depIdxs = []int32{
 	8,  // 4: pontoon.admin.v1.ListManifestsResponse.manifests:type_name -> pontoon.admin.v1.Manifest
 	15, // 5: pontoon.admin.v1.Manifest.pushed:type_name -> google.protobuf.Timestamp
 	2,  // 6: pontoon.admin.v1.RemoveRepositoryResponse.repository:type_name -> pontoon.admin.v1.Repository
-	5,  // 7: pontoon.admin.v1.RemoveTagResponse.tag:type_name -> pontoon.admin.v1.Tag
-	8,  // 8: pontoon.admin.v1.RemoveManifestResponse.manifest:type_name -> pontoon.admin.v1.Manifest
-	0,  // 9: pontoon.admin.v1.RepositoryService.ListRepositories:input_type -> pontoon.admin.v1.ListRepositoriesRequest
-	3,  // 10: pontoon.admin.v1.RepositoryService.ListTags:input_type -> pontoon.admin.v1.ListTagsRequest
-	6,  // 11: pontoon.admin.v1.RepositoryService.ListManifests:input_type -> pontoon.admin.v1.ListManifestsRequest
-	9,  // 12: pontoon.admin.v1.RepositoryService.RemoveRepository:input_type -> pontoon.admin.v1.RemoveRepositoryRequest
-	11, // 13: pontoon.admin.v1.RepositoryService.RemoveTag:input_type -> pontoon.admin.v1.RemoveTagRequest
-	13, // 14: pontoon.admin.v1.RepositoryService.RemoveManifest:input_type -> pontoon.admin.v1.RemoveManifestRequest
-	1,  // 15: pontoon.admin.v1.RepositoryService.ListRepositories:output_type -> pontoon.admin.v1.ListRepositoriesResponse
-	4,  // 16: pontoon.admin.v1.RepositoryService.ListTags:output_type -> pontoon.admin.v1.ListTagsResponse
-	7,  // 17: pontoon.admin.v1.RepositoryService.ListManifests:output_type -> pontoon.admin.v1.ListManifestsResponse
-	10, // 18: pontoon.admin.v1.RepositoryService.RemoveRepository:output_type -> pontoon.admin.v1.RemoveRepositoryResponse
-	12, // 19: pontoon.admin.v1.RepositoryService.RemoveTag:output_type -> pontoon.admin.v1.RemoveTagResponse
-	14, // 20: pontoon.admin.v1.RepositoryService.RemoveManifest:output_type -> pontoon.admin.v1.RemoveManifestResponse
-	15, // [15:21] is the sub-list for method output_type
-	9,  // [9:15] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	16, // 7: pontoon.admin.v1.RemoveRepositoryResponse.erasure:type_name -> pontoon.admin.v1.Erasure
+	15, // 8: pontoon.admin.v1.RemoveRepositoryResponse.held_until:type_name -> google.protobuf.Timestamp
+	5,  // 9: pontoon.admin.v1.RemoveTagResponse.tag:type_name -> pontoon.admin.v1.Tag
+	16, // 10: pontoon.admin.v1.RemoveTagResponse.erasure:type_name -> pontoon.admin.v1.Erasure
+	15, // 11: pontoon.admin.v1.RemoveTagResponse.held_until:type_name -> google.protobuf.Timestamp
+	8,  // 12: pontoon.admin.v1.RemoveManifestResponse.manifest:type_name -> pontoon.admin.v1.Manifest
+	16, // 13: pontoon.admin.v1.RemoveManifestResponse.erasure:type_name -> pontoon.admin.v1.Erasure
+	15, // 14: pontoon.admin.v1.RemoveManifestResponse.held_until:type_name -> google.protobuf.Timestamp
+	0,  // 15: pontoon.admin.v1.RepositoryService.ListRepositories:input_type -> pontoon.admin.v1.ListRepositoriesRequest
+	3,  // 16: pontoon.admin.v1.RepositoryService.ListTags:input_type -> pontoon.admin.v1.ListTagsRequest
+	6,  // 17: pontoon.admin.v1.RepositoryService.ListManifests:input_type -> pontoon.admin.v1.ListManifestsRequest
+	9,  // 18: pontoon.admin.v1.RepositoryService.RemoveRepository:input_type -> pontoon.admin.v1.RemoveRepositoryRequest
+	11, // 19: pontoon.admin.v1.RepositoryService.RemoveTag:input_type -> pontoon.admin.v1.RemoveTagRequest
+	13, // 20: pontoon.admin.v1.RepositoryService.RemoveManifest:input_type -> pontoon.admin.v1.RemoveManifestRequest
+	1,  // 21: pontoon.admin.v1.RepositoryService.ListRepositories:output_type -> pontoon.admin.v1.ListRepositoriesResponse
+	4,  // 22: pontoon.admin.v1.RepositoryService.ListTags:output_type -> pontoon.admin.v1.ListTagsResponse
+	7,  // 23: pontoon.admin.v1.RepositoryService.ListManifests:output_type -> pontoon.admin.v1.ListManifestsResponse
+	10, // 24: pontoon.admin.v1.RepositoryService.RemoveRepository:output_type -> pontoon.admin.v1.RemoveRepositoryResponse
+	12, // 25: pontoon.admin.v1.RepositoryService.RemoveTag:output_type -> pontoon.admin.v1.RemoveTagResponse
+	14, // 26: pontoon.admin.v1.RepositoryService.RemoveManifest:output_type -> pontoon.admin.v1.RemoveManifestResponse
+	21, // [21:27] is the sub-list for method output_type
+	15, // [15:21] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_repository_proto_init() }
@@ -1114,6 +1214,7 @@ func file_pontoon_admin_v1_repository_proto_init() {
 	if File_pontoon_admin_v1_repository_proto != nil {
 		return
 	}
+	file_pontoon_admin_v1_history_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

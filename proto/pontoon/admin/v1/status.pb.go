@@ -69,6 +69,8 @@ type GetStatusResponse struct {
 	// Of the secrets that expire soon, the first ten, and how many there are.
 	Expiring      []*Secret `protobuf:"bytes,5,rep,name=expiring,proto3" json:"expiring,omitempty"`
 	ExpiringCount int32     `protobuf:"varint,6,opt,name=expiring_count,json=expiringCount,proto3" json:"expiring_count,omitempty"`
+	// What an operator should know of trash, retention and quotas, a sentence each.
+	Advice        []string `protobuf:"bytes,7,rep,name=advice,proto3" json:"advice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,6 +145,13 @@ func (x *GetStatusResponse) GetExpiringCount() int32 {
 		return x.ExpiringCount
 	}
 	return 0
+}
+
+func (x *GetStatusResponse) GetAdvice() []string {
+	if x != nil {
+		return x.Advice
+	}
+	return nil
 }
 
 // StoreStatus is the store of layers, as the asked node saw it last: within a minute.
@@ -823,14 +832,15 @@ var File_pontoon_admin_v1_status_proto protoreflect.FileDescriptor
 const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\n" +
 	"\x1dpontoon/admin/v1/status.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/access.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xc6\x02\n" +
+	"\x10GetStatusRequest\"\xde\x02\n" +
 	"\x11GetStatusResponse\x120\n" +
 	"\x04node\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.NodeStatusR\x04node\x129\n" +
 	"\acluster\x18\x02 \x01(\v2\x1f.pontoon.admin.v1.ClusterStatusR\acluster\x122\n" +
 	"\amembers\x18\x03 \x03(\v2\x18.pontoon.admin.v1.MemberR\amembers\x123\n" +
 	"\x05store\x18\x04 \x01(\v2\x1d.pontoon.admin.v1.StoreStatusR\x05store\x124\n" +
 	"\bexpiring\x18\x05 \x03(\v2\x18.pontoon.admin.v1.SecretR\bexpiring\x12%\n" +
-	"\x0eexpiring_count\x18\x06 \x01(\x05R\rexpiringCount\"\xe5\x01\n" +
+	"\x0eexpiring_count\x18\x06 \x01(\x05R\rexpiringCount\x12\x16\n" +
+	"\x06advice\x18\a \x03(\tR\x06advice\"\xe5\x01\n" +
 	"\vStoreStatus\x12\x14\n" +
 	"\x05owned\x18\x01 \x01(\bR\x05owned\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x14\n" +

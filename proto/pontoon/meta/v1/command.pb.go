@@ -146,6 +146,16 @@ type Command struct {
 	//	*Command_NoteUses
 	//	*Command_MoveCursor
 	//	*Command_KeepAudit
+	//	*Command_RestoreContent
+	//	*Command_RestoreRepository
+	//	*Command_EmptyTrash
+	//	*Command_Tidy
+	//	*Command_SetRetention
+	//	*Command_BeginRun
+	//	*Command_ExpireTags
+	//	*Command_EndRun
+	//	*Command_SetQuota
+	//	*Command_SetPin
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -609,6 +619,96 @@ func (x *Command) GetKeepAudit() *KeepAudit {
 	return nil
 }
 
+func (x *Command) GetRestoreContent() *RestoreContent {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RestoreContent); ok {
+			return x.RestoreContent
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRestoreRepository() *RestoreRepository {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RestoreRepository); ok {
+			return x.RestoreRepository
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEmptyTrash() *EmptyTrash {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_EmptyTrash); ok {
+			return x.EmptyTrash
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetTidy() *Tidy {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Tidy); ok {
+			return x.Tidy
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetRetention() *SetRetention {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetRetention); ok {
+			return x.SetRetention
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetBeginRun() *BeginRun {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_BeginRun); ok {
+			return x.BeginRun
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetExpireTags() *ExpireTags {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ExpireTags); ok {
+			return x.ExpireTags
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEndRun() *EndRun {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_EndRun); ok {
+			return x.EndRun
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetQuota() *SetQuota {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetQuota); ok {
+			return x.SetQuota
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetPin() *SetPin {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetPin); ok {
+			return x.SetPin
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -801,6 +901,47 @@ type Command_KeepAudit struct {
 	KeepAudit *KeepAudit `protobuf:"bytes,111,opt,name=keep_audit,json=keepAudit,proto3,oneof"`
 }
 
+type Command_RestoreContent struct {
+	// From version 6 on.
+	RestoreContent *RestoreContent `protobuf:"bytes,120,opt,name=restore_content,json=restoreContent,proto3,oneof"`
+}
+
+type Command_RestoreRepository struct {
+	RestoreRepository *RestoreRepository `protobuf:"bytes,121,opt,name=restore_repository,json=restoreRepository,proto3,oneof"`
+}
+
+type Command_EmptyTrash struct {
+	EmptyTrash *EmptyTrash `protobuf:"bytes,122,opt,name=empty_trash,json=emptyTrash,proto3,oneof"`
+}
+
+type Command_Tidy struct {
+	Tidy *Tidy `protobuf:"bytes,123,opt,name=tidy,proto3,oneof"`
+}
+
+type Command_SetRetention struct {
+	SetRetention *SetRetention `protobuf:"bytes,124,opt,name=set_retention,json=setRetention,proto3,oneof"`
+}
+
+type Command_BeginRun struct {
+	BeginRun *BeginRun `protobuf:"bytes,125,opt,name=begin_run,json=beginRun,proto3,oneof"`
+}
+
+type Command_ExpireTags struct {
+	ExpireTags *ExpireTags `protobuf:"bytes,126,opt,name=expire_tags,json=expireTags,proto3,oneof"`
+}
+
+type Command_EndRun struct {
+	EndRun *EndRun `protobuf:"bytes,127,opt,name=end_run,json=endRun,proto3,oneof"`
+}
+
+type Command_SetQuota struct {
+	SetQuota *SetQuota `protobuf:"bytes,128,opt,name=set_quota,json=setQuota,proto3,oneof"`
+}
+
+type Command_SetPin struct {
+	SetPin *SetPin `protobuf:"bytes,129,opt,name=set_pin,json=setPin,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_OpenTerm) isCommand_Kind() {}
@@ -892,6 +1033,26 @@ func (*Command_NoteUses) isCommand_Kind() {}
 func (*Command_MoveCursor) isCommand_Kind() {}
 
 func (*Command_KeepAudit) isCommand_Kind() {}
+
+func (*Command_RestoreContent) isCommand_Kind() {}
+
+func (*Command_RestoreRepository) isCommand_Kind() {}
+
+func (*Command_EmptyTrash) isCommand_Kind() {}
+
+func (*Command_Tidy) isCommand_Kind() {}
+
+func (*Command_SetRetention) isCommand_Kind() {}
+
+func (*Command_BeginRun) isCommand_Kind() {}
+
+func (*Command_ExpireTags) isCommand_Kind() {}
+
+func (*Command_EndRun) isCommand_Kind() {}
+
+func (*Command_SetQuota) isCommand_Kind() {}
+
+func (*Command_SetPin) isCommand_Kind() {}
 
 // Envelope says who asks. Every command has one from the first log entry, for events name who did it.
 type Envelope struct {
@@ -1499,7 +1660,9 @@ type CountResult struct {
 	Rows int64 `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
 	More bool  `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
 	// CondemnBlobs, ForgetKeys: what the rows hold in the store.
-	Bytes         int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// ExpireTags: the tags that it did not remove.
+	Spared        []string `protobuf:"bytes,4,rep,name=spared,proto3" json:"spared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1553,6 +1716,13 @@ func (x *CountResult) GetBytes() int64 {
 		return x.Bytes
 	}
 	return 0
+}
+
+func (x *CountResult) GetSpared() []string {
+	if x != nil {
+		return x.Spared
+	}
+	return nil
 }
 
 // InitCluster is the first command of a cluster; refused ever after.
@@ -2867,9 +3037,11 @@ func (x *TagCondition) GetDigest() []byte {
 
 // DeleteManifest removes a manifest and its tags from a repository; refused for a child of a live index.
 type DeleteManifest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	Digest        []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Digest     []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// From version 6 on, for an admin: its platforms and signatures go too, and the trash keeps none of them.
+	ForEver       bool `protobuf:"varint,3,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2918,11 +3090,20 @@ func (x *DeleteManifest) GetDigest() []byte {
 	return nil
 }
 
+func (x *DeleteManifest) GetForEver() bool {
+	if x != nil {
+		return x.ForEver
+	}
+	return false
+}
+
 type DeleteTag struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	Tag           string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
-	Condition     *TagCondition          `protobuf:"bytes,3,opt,name=condition,proto3" json:"condition,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Tag        string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
+	Condition  *TagCondition          `protobuf:"bytes,3,opt,name=condition,proto3" json:"condition,omitempty"`
+	// From version 6 on, for an admin: the image goes too unless something else keeps it, and not into the trash.
+	ForEver       bool `protobuf:"varint,4,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2976,6 +3157,13 @@ func (x *DeleteTag) GetCondition() *TagCondition {
 		return x.Condition
 	}
 	return nil
+}
+
+func (x *DeleteTag) GetForEver() bool {
+	if x != nil {
+		return x.ForEver
+	}
+	return false
 }
 
 // DeleteRepository removes at most limit rows of a repository; repeat while Result.count.more.
@@ -3042,10 +3230,12 @@ func (x *DeleteRepository) GetJudged() uint64 {
 	return 0
 }
 
-// AddPulls adds the pulls that one node counted; proposed once a minute, never per pull.
+// AddPulls adds the pulls that one node counted; proposed together, never per pull.
 type AddPulls struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pulls         []*PullCount           `protobuf:"bytes,1,rep,name=pulls,proto3" json:"pulls,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pulls []*PullCount           `protobuf:"bytes,1,rep,name=pulls,proto3" json:"pulls,omitempty"`
+	// The node has served others, and does not know which. Older versions than 6 ignore it.
+	Lost          bool `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3085,6 +3275,13 @@ func (x *AddPulls) GetPulls() []*PullCount {
 		return x.Pulls
 	}
 	return nil
+}
+
+func (x *AddPulls) GetLost() bool {
+	if x != nil {
+		return x.Lost
+	}
+	return false
 }
 
 type PullCount struct {
@@ -4349,12 +4546,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1bpontoon/meta/v1/state.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1bpontoon/meta/v1/state.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xea\x18\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xdc\x1d\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -4417,7 +4614,19 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\vmove_cursor\x18n \x01(\v2\x1b.pontoon.meta.v1.MoveCursorH\x00R\n" +
 	"moveCursor\x12;\n" +
 	"\n" +
-	"keep_audit\x18o \x01(\v2\x1a.pontoon.meta.v1.KeepAuditH\x00R\tkeepAuditB\x06\n" +
+	"keep_audit\x18o \x01(\v2\x1a.pontoon.meta.v1.KeepAuditH\x00R\tkeepAudit\x12J\n" +
+	"\x0frestore_content\x18x \x01(\v2\x1f.pontoon.meta.v1.RestoreContentH\x00R\x0erestoreContent\x12S\n" +
+	"\x12restore_repository\x18y \x01(\v2\".pontoon.meta.v1.RestoreRepositoryH\x00R\x11restoreRepository\x12>\n" +
+	"\vempty_trash\x18z \x01(\v2\x1b.pontoon.meta.v1.EmptyTrashH\x00R\n" +
+	"emptyTrash\x12+\n" +
+	"\x04tidy\x18{ \x01(\v2\x15.pontoon.meta.v1.TidyH\x00R\x04tidy\x12D\n" +
+	"\rset_retention\x18| \x01(\v2\x1d.pontoon.meta.v1.SetRetentionH\x00R\fsetRetention\x128\n" +
+	"\tbegin_run\x18} \x01(\v2\x19.pontoon.meta.v1.BeginRunH\x00R\bbeginRun\x12>\n" +
+	"\vexpire_tags\x18~ \x01(\v2\x1b.pontoon.meta.v1.ExpireTagsH\x00R\n" +
+	"expireTags\x122\n" +
+	"\aend_run\x18\x7f \x01(\v2\x17.pontoon.meta.v1.EndRunH\x00R\x06endRun\x129\n" +
+	"\tset_quota\x18\x80\x01 \x01(\v2\x19.pontoon.meta.v1.SetQuotaH\x00R\bsetQuota\x123\n" +
+	"\aset_pin\x18\x81\x01 \x01(\v2\x17.pontoon.meta.v1.SetPinH\x00R\x06setPinB\x06\n" +
 	"\x04kind\"\xc8\x01\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
@@ -4460,11 +4669,12 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"LockResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x18\n" +
-	"\aexpires\x18\x02 \x01(\x03R\aexpires\"K\n" +
+	"\aexpires\x18\x02 \x01(\x03R\aexpires\"c\n" +
 	"\vCountResult\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\"\x92\x01\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x16\n" +
+	"\x06spared\x18\x04 \x03(\tR\x06spared\"\x92\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -4584,26 +4794,29 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x0eoptional_blobs\x18\x0e \x03(\fR\roptionalBlobs\">\n" +
 	"\fTagCondition\x12\x16\n" +
 	"\x06absent\x18\x01 \x01(\bR\x06absent\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\fR\x06digest\"H\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\"c\n" +
 	"\x0eDeleteManifest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\fR\x06digest\"z\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x19\n" +
+	"\bfor_ever\x18\x03 \x01(\bR\aforEver\"\x95\x01\n" +
 	"\tDeleteTag\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12;\n" +
-	"\tcondition\x18\x03 \x01(\v2\x1d.pontoon.meta.v1.TagConditionR\tcondition\"`\n" +
+	"\tcondition\x18\x03 \x01(\v2\x1d.pontoon.meta.v1.TagConditionR\tcondition\x12\x19\n" +
+	"\bfor_ever\x18\x04 \x01(\bR\aforEver\"`\n" +
 	"\x10DeleteRepository\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x16\n" +
-	"\x06judged\x18\x03 \x01(\x04R\x06judged\"<\n" +
+	"\x06judged\x18\x03 \x01(\x04R\x06judged\"P\n" +
 	"\bAddPulls\x120\n" +
-	"\x05pulls\x18\x01 \x03(\v2\x1a.pontoon.meta.v1.PullCountR\x05pulls\"Y\n" +
+	"\x05pulls\x18\x01 \x03(\v2\x1a.pontoon.meta.v1.PullCountR\x05pulls\x12\x12\n" +
+	"\x04lost\x18\x02 \x01(\bR\x04lost\"Y\n" +
 	"\tPullCount\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -4711,77 +4924,87 @@ func file_pontoon_meta_v1_command_proto_rawDescGZIP() []byte {
 
 var file_pontoon_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_pontoon_meta_v1_command_proto_goTypes = []any{
-	(*Entry)(nil),            // 0: pontoon.meta.v1.Entry
-	(*Command)(nil),          // 1: pontoon.meta.v1.Command
-	(*Envelope)(nil),         // 2: pontoon.meta.v1.Envelope
-	(*Actor)(nil),            // 3: pontoon.meta.v1.Actor
-	(*Origin)(nil),           // 4: pontoon.meta.v1.Origin
-	(*Result)(nil),           // 5: pontoon.meta.v1.Result
-	(*UploadResult)(nil),     // 6: pontoon.meta.v1.UploadResult
-	(*BlobResult)(nil),       // 7: pontoon.meta.v1.BlobResult
-	(*ManifestResult)(nil),   // 8: pontoon.meta.v1.ManifestResult
-	(*LockResult)(nil),       // 9: pontoon.meta.v1.LockResult
-	(*CountResult)(nil),      // 10: pontoon.meta.v1.CountResult
-	(*InitCluster)(nil),      // 11: pontoon.meta.v1.InitCluster
-	(*OpenTerm)(nil),         // 12: pontoon.meta.v1.OpenTerm
-	(*RegisterOrigin)(nil),   // 13: pontoon.meta.v1.RegisterOrigin
-	(*RaiseVersion)(nil),     // 14: pontoon.meta.v1.RaiseVersion
-	(*RaiseIncarnation)(nil), // 15: pontoon.meta.v1.RaiseIncarnation
-	(*PutNode)(nil),          // 16: pontoon.meta.v1.PutNode
-	(*RemoveNode)(nil),       // 17: pontoon.meta.v1.RemoveNode
-	(*OpenUpload)(nil),       // 18: pontoon.meta.v1.OpenUpload
-	(*TakeUpload)(nil),       // 19: pontoon.meta.v1.TakeUpload
-	(*SaveUpload)(nil),       // 20: pontoon.meta.v1.SaveUpload
-	(*CommitUpload)(nil),     // 21: pontoon.meta.v1.CommitUpload
-	(*CancelUpload)(nil),     // 22: pontoon.meta.v1.CancelUpload
-	(*ExpireUploads)(nil),    // 23: pontoon.meta.v1.ExpireUploads
-	(*MountBlob)(nil),        // 24: pontoon.meta.v1.MountBlob
-	(*ConfirmContent)(nil),   // 25: pontoon.meta.v1.ConfirmContent
-	(*DeleteBlob)(nil),       // 26: pontoon.meta.v1.DeleteBlob
-	(*MarkLost)(nil),         // 27: pontoon.meta.v1.MarkLost
-	(*PutManifest)(nil),      // 28: pontoon.meta.v1.PutManifest
-	(*TagCondition)(nil),     // 29: pontoon.meta.v1.TagCondition
-	(*DeleteManifest)(nil),   // 30: pontoon.meta.v1.DeleteManifest
-	(*DeleteTag)(nil),        // 31: pontoon.meta.v1.DeleteTag
-	(*DeleteRepository)(nil), // 32: pontoon.meta.v1.DeleteRepository
-	(*AddPulls)(nil),         // 33: pontoon.meta.v1.AddPulls
-	(*PullCount)(nil),        // 34: pontoon.meta.v1.PullCount
-	(*AcquireLock)(nil),      // 35: pontoon.meta.v1.AcquireLock
-	(*RenewLock)(nil),        // 36: pontoon.meta.v1.RenewLock
-	(*ReleaseLock)(nil),      // 37: pontoon.meta.v1.ReleaseLock
-	(*ExpireLocks)(nil),      // 38: pontoon.meta.v1.ExpireLocks
-	(*TrimEvents)(nil),       // 39: pontoon.meta.v1.TrimEvents
-	(*RequestCycle)(nil),     // 40: pontoon.meta.v1.RequestCycle
-	(*BeginCycle)(nil),       // 41: pontoon.meta.v1.BeginCycle
-	(*AdvanceCycle)(nil),     // 42: pontoon.meta.v1.AdvanceCycle
-	(*CondemnBlobs)(nil),     // 43: pontoon.meta.v1.CondemnBlobs
-	(*DeleteUntagged)(nil),   // 44: pontoon.meta.v1.DeleteUntagged
-	(*ForgetKeys)(nil),       // 45: pontoon.meta.v1.ForgetKeys
-	(*OpenBackup)(nil),       // 46: pontoon.meta.v1.OpenBackup
-	(*CompleteBackup)(nil),   // 47: pontoon.meta.v1.CompleteBackup
-	(*RetireBackup)(nil),     // 48: pontoon.meta.v1.RetireBackup
-	(*ForgetBackup)(nil),     // 49: pontoon.meta.v1.ForgetBackup
-	(*LinkManifests)(nil),    // 50: pontoon.meta.v1.LinkManifests
-	(*OptionalBlobs)(nil),    // 51: pontoon.meta.v1.OptionalBlobs
-	(*MoveCursor)(nil),       // 52: pontoon.meta.v1.MoveCursor
-	(*KeepAudit)(nil),        // 53: pontoon.meta.v1.KeepAudit
-	(*ApplyPolicy)(nil),      // 54: pontoon.meta.v1.ApplyPolicy
-	(*IssueSecret)(nil),      // 55: pontoon.meta.v1.IssueSecret
-	(*RevokeSecret)(nil),     // 56: pontoon.meta.v1.RevokeSecret
-	(*DisableSubject)(nil),   // 57: pontoon.meta.v1.DisableSubject
-	(*NotePassword)(nil),     // 58: pontoon.meta.v1.NotePassword
-	(*NoteUses)(nil),         // 59: pontoon.meta.v1.NoteUses
-	(*Refusal)(nil),          // 60: pontoon.meta.v1.Refusal
-	(*Settings)(nil),         // 61: pontoon.meta.v1.Settings
-	(*Node)(nil),             // 62: pontoon.meta.v1.Node
-	(*Part)(nil),             // 63: pontoon.meta.v1.Part
-	(*Piece)(nil),            // 64: pontoon.meta.v1.Piece
-	(*Annotation)(nil),       // 65: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),        // 66: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),          // 67: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),       // 68: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),        // 69: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),        // 70: pontoon.meta.v1.CycleOutcome
+	(*Entry)(nil),             // 0: pontoon.meta.v1.Entry
+	(*Command)(nil),           // 1: pontoon.meta.v1.Command
+	(*Envelope)(nil),          // 2: pontoon.meta.v1.Envelope
+	(*Actor)(nil),             // 3: pontoon.meta.v1.Actor
+	(*Origin)(nil),            // 4: pontoon.meta.v1.Origin
+	(*Result)(nil),            // 5: pontoon.meta.v1.Result
+	(*UploadResult)(nil),      // 6: pontoon.meta.v1.UploadResult
+	(*BlobResult)(nil),        // 7: pontoon.meta.v1.BlobResult
+	(*ManifestResult)(nil),    // 8: pontoon.meta.v1.ManifestResult
+	(*LockResult)(nil),        // 9: pontoon.meta.v1.LockResult
+	(*CountResult)(nil),       // 10: pontoon.meta.v1.CountResult
+	(*InitCluster)(nil),       // 11: pontoon.meta.v1.InitCluster
+	(*OpenTerm)(nil),          // 12: pontoon.meta.v1.OpenTerm
+	(*RegisterOrigin)(nil),    // 13: pontoon.meta.v1.RegisterOrigin
+	(*RaiseVersion)(nil),      // 14: pontoon.meta.v1.RaiseVersion
+	(*RaiseIncarnation)(nil),  // 15: pontoon.meta.v1.RaiseIncarnation
+	(*PutNode)(nil),           // 16: pontoon.meta.v1.PutNode
+	(*RemoveNode)(nil),        // 17: pontoon.meta.v1.RemoveNode
+	(*OpenUpload)(nil),        // 18: pontoon.meta.v1.OpenUpload
+	(*TakeUpload)(nil),        // 19: pontoon.meta.v1.TakeUpload
+	(*SaveUpload)(nil),        // 20: pontoon.meta.v1.SaveUpload
+	(*CommitUpload)(nil),      // 21: pontoon.meta.v1.CommitUpload
+	(*CancelUpload)(nil),      // 22: pontoon.meta.v1.CancelUpload
+	(*ExpireUploads)(nil),     // 23: pontoon.meta.v1.ExpireUploads
+	(*MountBlob)(nil),         // 24: pontoon.meta.v1.MountBlob
+	(*ConfirmContent)(nil),    // 25: pontoon.meta.v1.ConfirmContent
+	(*DeleteBlob)(nil),        // 26: pontoon.meta.v1.DeleteBlob
+	(*MarkLost)(nil),          // 27: pontoon.meta.v1.MarkLost
+	(*PutManifest)(nil),       // 28: pontoon.meta.v1.PutManifest
+	(*TagCondition)(nil),      // 29: pontoon.meta.v1.TagCondition
+	(*DeleteManifest)(nil),    // 30: pontoon.meta.v1.DeleteManifest
+	(*DeleteTag)(nil),         // 31: pontoon.meta.v1.DeleteTag
+	(*DeleteRepository)(nil),  // 32: pontoon.meta.v1.DeleteRepository
+	(*AddPulls)(nil),          // 33: pontoon.meta.v1.AddPulls
+	(*PullCount)(nil),         // 34: pontoon.meta.v1.PullCount
+	(*AcquireLock)(nil),       // 35: pontoon.meta.v1.AcquireLock
+	(*RenewLock)(nil),         // 36: pontoon.meta.v1.RenewLock
+	(*ReleaseLock)(nil),       // 37: pontoon.meta.v1.ReleaseLock
+	(*ExpireLocks)(nil),       // 38: pontoon.meta.v1.ExpireLocks
+	(*TrimEvents)(nil),        // 39: pontoon.meta.v1.TrimEvents
+	(*RequestCycle)(nil),      // 40: pontoon.meta.v1.RequestCycle
+	(*BeginCycle)(nil),        // 41: pontoon.meta.v1.BeginCycle
+	(*AdvanceCycle)(nil),      // 42: pontoon.meta.v1.AdvanceCycle
+	(*CondemnBlobs)(nil),      // 43: pontoon.meta.v1.CondemnBlobs
+	(*DeleteUntagged)(nil),    // 44: pontoon.meta.v1.DeleteUntagged
+	(*ForgetKeys)(nil),        // 45: pontoon.meta.v1.ForgetKeys
+	(*OpenBackup)(nil),        // 46: pontoon.meta.v1.OpenBackup
+	(*CompleteBackup)(nil),    // 47: pontoon.meta.v1.CompleteBackup
+	(*RetireBackup)(nil),      // 48: pontoon.meta.v1.RetireBackup
+	(*ForgetBackup)(nil),      // 49: pontoon.meta.v1.ForgetBackup
+	(*LinkManifests)(nil),     // 50: pontoon.meta.v1.LinkManifests
+	(*OptionalBlobs)(nil),     // 51: pontoon.meta.v1.OptionalBlobs
+	(*MoveCursor)(nil),        // 52: pontoon.meta.v1.MoveCursor
+	(*KeepAudit)(nil),         // 53: pontoon.meta.v1.KeepAudit
+	(*ApplyPolicy)(nil),       // 54: pontoon.meta.v1.ApplyPolicy
+	(*IssueSecret)(nil),       // 55: pontoon.meta.v1.IssueSecret
+	(*RevokeSecret)(nil),      // 56: pontoon.meta.v1.RevokeSecret
+	(*DisableSubject)(nil),    // 57: pontoon.meta.v1.DisableSubject
+	(*NotePassword)(nil),      // 58: pontoon.meta.v1.NotePassword
+	(*NoteUses)(nil),          // 59: pontoon.meta.v1.NoteUses
+	(*RestoreContent)(nil),    // 60: pontoon.meta.v1.RestoreContent
+	(*RestoreRepository)(nil), // 61: pontoon.meta.v1.RestoreRepository
+	(*EmptyTrash)(nil),        // 62: pontoon.meta.v1.EmptyTrash
+	(*Tidy)(nil),              // 63: pontoon.meta.v1.Tidy
+	(*SetRetention)(nil),      // 64: pontoon.meta.v1.SetRetention
+	(*BeginRun)(nil),          // 65: pontoon.meta.v1.BeginRun
+	(*ExpireTags)(nil),        // 66: pontoon.meta.v1.ExpireTags
+	(*EndRun)(nil),            // 67: pontoon.meta.v1.EndRun
+	(*SetQuota)(nil),          // 68: pontoon.meta.v1.SetQuota
+	(*SetPin)(nil),            // 69: pontoon.meta.v1.SetPin
+	(*Refusal)(nil),           // 70: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 71: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 72: pontoon.meta.v1.Node
+	(*Part)(nil),              // 73: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 74: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 75: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),         // 76: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 77: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 78: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 79: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 80: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,  // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -4832,34 +5055,44 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	59, // 45: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
 	52, // 46: pontoon.meta.v1.Command.move_cursor:type_name -> pontoon.meta.v1.MoveCursor
 	53, // 47: pontoon.meta.v1.Command.keep_audit:type_name -> pontoon.meta.v1.KeepAudit
-	3,  // 48: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	4,  // 49: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	60, // 50: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	6,  // 51: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	7,  // 52: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	8,  // 53: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	9,  // 54: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	10, // 55: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	61, // 56: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	62, // 57: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	63, // 58: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	64, // 59: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	21, // 60: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	65, // 61: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	29, // 62: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	29, // 63: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	34, // 64: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	66, // 65: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	67, // 66: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	68, // 67: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	69, // 68: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	70, // 69: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	51, // 70: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	71, // [71:71] is the sub-list for method output_type
-	71, // [71:71] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	60, // 48: pontoon.meta.v1.Command.restore_content:type_name -> pontoon.meta.v1.RestoreContent
+	61, // 49: pontoon.meta.v1.Command.restore_repository:type_name -> pontoon.meta.v1.RestoreRepository
+	62, // 50: pontoon.meta.v1.Command.empty_trash:type_name -> pontoon.meta.v1.EmptyTrash
+	63, // 51: pontoon.meta.v1.Command.tidy:type_name -> pontoon.meta.v1.Tidy
+	64, // 52: pontoon.meta.v1.Command.set_retention:type_name -> pontoon.meta.v1.SetRetention
+	65, // 53: pontoon.meta.v1.Command.begin_run:type_name -> pontoon.meta.v1.BeginRun
+	66, // 54: pontoon.meta.v1.Command.expire_tags:type_name -> pontoon.meta.v1.ExpireTags
+	67, // 55: pontoon.meta.v1.Command.end_run:type_name -> pontoon.meta.v1.EndRun
+	68, // 56: pontoon.meta.v1.Command.set_quota:type_name -> pontoon.meta.v1.SetQuota
+	69, // 57: pontoon.meta.v1.Command.set_pin:type_name -> pontoon.meta.v1.SetPin
+	3,  // 58: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	4,  // 59: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	70, // 60: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	6,  // 61: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	7,  // 62: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	8,  // 63: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	9,  // 64: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	10, // 65: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	71, // 66: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	72, // 67: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	73, // 68: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	74, // 69: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	21, // 70: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	75, // 71: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	29, // 72: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	29, // 73: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	34, // 74: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	76, // 75: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	77, // 76: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	78, // 77: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	79, // 78: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	80, // 79: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	51, // 80: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	81, // [81:81] is the sub-list for method output_type
+	81, // [81:81] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	81, // [81:81] is the sub-list for extension extendee
+	0,  // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -4868,6 +5101,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		return
 	}
 	file_pontoon_meta_v1_access_proto_init()
+	file_pontoon_meta_v1_lifecycle_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
 	file_pontoon_meta_v1_command_proto_msgTypes[1].OneofWrappers = []any{
@@ -4917,6 +5151,16 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_NoteUses)(nil),
 		(*Command_MoveCursor)(nil),
 		(*Command_KeepAudit)(nil),
+		(*Command_RestoreContent)(nil),
+		(*Command_RestoreRepository)(nil),
+		(*Command_EmptyTrash)(nil),
+		(*Command_Tidy)(nil),
+		(*Command_SetRetention)(nil),
+		(*Command_BeginRun)(nil),
+		(*Command_ExpireTags)(nil),
+		(*Command_EndRun)(nil),
+		(*Command_SetQuota)(nil),
+		(*Command_SetPin)(nil),
 	}
 	file_pontoon_meta_v1_command_proto_msgTypes[5].OneofWrappers = []any{
 		(*Result_Upload)(nil),

@@ -146,6 +146,9 @@ const (
 	Noun_NOUN_BACKUP      Noun = 17
 	Noun_NOUN_POLICY      Noun = 18
 	Noun_NOUN_SECRET      Noun = 19
+	Noun_NOUN_PROJECT     Noun = 20
+	Noun_NOUN_RETENTION   Noun = 21
+	Noun_NOUN_PIN         Noun = 22
 )
 
 // Enum value maps for Noun.
@@ -171,6 +174,9 @@ var (
 		17: "NOUN_BACKUP",
 		18: "NOUN_POLICY",
 		19: "NOUN_SECRET",
+		20: "NOUN_PROJECT",
+		21: "NOUN_RETENTION",
+		22: "NOUN_PIN",
 	}
 	Noun_value = map[string]int32{
 		"NOUN_UNSPECIFIED": 0,
@@ -193,6 +199,9 @@ var (
 		"NOUN_BACKUP":      17,
 		"NOUN_POLICY":      18,
 		"NOUN_SECRET":      19,
+		"NOUN_PROJECT":     20,
+		"NOUN_RETENTION":   21,
+		"NOUN_PIN":         22,
 	}
 )
 
@@ -331,7 +340,7 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"\rKIND_INTERNAL\x10\v\x12\x14\n" +
 	"\x10KIND_UNAVAILABLE\x10\f\x12\x18\n" +
 	"\x14KIND_OUTCOME_UNKNOWN\x10\r\x12\x18\n" +
-	"\x14KIND_UNAUTHENTICATED\x10\x0e*\xd6\x02\n" +
+	"\x14KIND_UNAUTHENTICATED\x10\x0e*\x8a\x03\n" +
 	"\x04Noun\x12\x14\n" +
 	"\x10NOUN_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fNOUN_REPOSITORY\x10\x01\x12\x11\n" +
@@ -356,7 +365,10 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"NOUN_CYCLE\x10\x10\x12\x0f\n" +
 	"\vNOUN_BACKUP\x10\x11\x12\x0f\n" +
 	"\vNOUN_POLICY\x10\x12\x12\x0f\n" +
-	"\vNOUN_SECRET\x10\x13BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\vNOUN_SECRET\x10\x13\x12\x10\n" +
+	"\fNOUN_PROJECT\x10\x14\x12\x12\n" +
+	"\x0eNOUN_RETENTION\x10\x15\x12\f\n" +
+	"\bNOUN_PIN\x10\x16BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_refusal_proto_rawDescOnce sync.Once

@@ -122,38 +122,46 @@ func (UploadOutcome) EnumDescriptor() ([]byte, []int) {
 type Action int32
 
 const (
-	Action_ACTION_UNSPECIFIED       Action = 0
-	Action_ACTION_PUSH_MANIFEST     Action = 1
-	Action_ACTION_DELETE_MANIFEST   Action = 2
-	Action_ACTION_PUT_TAG           Action = 3
-	Action_ACTION_DELETE_TAG        Action = 4
-	Action_ACTION_PUSH_BLOB         Action = 5
-	Action_ACTION_MOUNT_BLOB        Action = 6
-	Action_ACTION_DELETE_BLOB       Action = 7
-	Action_ACTION_LOSE_BLOB         Action = 8
-	Action_ACTION_CREATE_REPOSITORY Action = 9
-	Action_ACTION_DELETE_REPOSITORY Action = 10
-	Action_ACTION_ACQUIRE_LOCK      Action = 11
-	Action_ACTION_RELEASE_LOCK      Action = 12
-	Action_ACTION_PUT_NODE          Action = 13
-	Action_ACTION_REMOVE_NODE       Action = 14
-	Action_ACTION_INIT_CLUSTER      Action = 15
-	Action_ACTION_RAISE_VERSION     Action = 16
-	Action_ACTION_RECOVER_CLUSTER   Action = 17
-	Action_ACTION_REQUEST_CYCLE     Action = 18
-	Action_ACTION_END_CYCLE         Action = 19
-	Action_ACTION_OPEN_BACKUP       Action = 20
-	Action_ACTION_COMPLETE_BACKUP   Action = 21
-	Action_ACTION_RETIRE_BACKUP     Action = 22
-	Action_ACTION_RESTORE_CLUSTER   Action = 23
-	Action_ACTION_APPLY_POLICY      Action = 24
-	Action_ACTION_ISSUE_SECRET      Action = 25
-	Action_ACTION_REVOKE_SECRET     Action = 26
-	Action_ACTION_DISABLE_SUBJECT   Action = 27
-	Action_ACTION_ENABLE_SUBJECT    Action = 28
-	Action_ACTION_KEEP_AUDIT        Action = 29
-	Action_ACTION_CREATE_ROBOT      Action = 30
-	Action_ACTION_REMOVE_ROBOT      Action = 31
+	Action_ACTION_UNSPECIFIED        Action = 0
+	Action_ACTION_PUSH_MANIFEST      Action = 1
+	Action_ACTION_DELETE_MANIFEST    Action = 2
+	Action_ACTION_PUT_TAG            Action = 3
+	Action_ACTION_DELETE_TAG         Action = 4
+	Action_ACTION_PUSH_BLOB          Action = 5
+	Action_ACTION_MOUNT_BLOB         Action = 6
+	Action_ACTION_DELETE_BLOB        Action = 7
+	Action_ACTION_LOSE_BLOB          Action = 8
+	Action_ACTION_CREATE_REPOSITORY  Action = 9
+	Action_ACTION_DELETE_REPOSITORY  Action = 10
+	Action_ACTION_ACQUIRE_LOCK       Action = 11
+	Action_ACTION_RELEASE_LOCK       Action = 12
+	Action_ACTION_PUT_NODE           Action = 13
+	Action_ACTION_REMOVE_NODE        Action = 14
+	Action_ACTION_INIT_CLUSTER       Action = 15
+	Action_ACTION_RAISE_VERSION      Action = 16
+	Action_ACTION_RECOVER_CLUSTER    Action = 17
+	Action_ACTION_REQUEST_CYCLE      Action = 18
+	Action_ACTION_END_CYCLE          Action = 19
+	Action_ACTION_OPEN_BACKUP        Action = 20
+	Action_ACTION_COMPLETE_BACKUP    Action = 21
+	Action_ACTION_RETIRE_BACKUP      Action = 22
+	Action_ACTION_RESTORE_CLUSTER    Action = 23
+	Action_ACTION_APPLY_POLICY       Action = 24
+	Action_ACTION_ISSUE_SECRET       Action = 25
+	Action_ACTION_REVOKE_SECRET      Action = 26
+	Action_ACTION_DISABLE_SUBJECT    Action = 27
+	Action_ACTION_ENABLE_SUBJECT     Action = 28
+	Action_ACTION_KEEP_AUDIT         Action = 29
+	Action_ACTION_CREATE_ROBOT       Action = 30
+	Action_ACTION_REMOVE_ROBOT       Action = 31
+	Action_ACTION_RESTORE_REPOSITORY Action = 32
+	Action_ACTION_EMPTY_TRASH        Action = 33
+	Action_ACTION_SET_RETENTION      Action = 34
+	Action_ACTION_RUN_RETENTION      Action = 35
+	Action_ACTION_UNDO_RETENTION     Action = 36
+	Action_ACTION_SET_QUOTA          Action = 37
+	Action_ACTION_PIN                Action = 38
+	Action_ACTION_UNPIN              Action = 39
 )
 
 // Enum value maps for Action.
@@ -191,40 +199,56 @@ var (
 		29: "ACTION_KEEP_AUDIT",
 		30: "ACTION_CREATE_ROBOT",
 		31: "ACTION_REMOVE_ROBOT",
+		32: "ACTION_RESTORE_REPOSITORY",
+		33: "ACTION_EMPTY_TRASH",
+		34: "ACTION_SET_RETENTION",
+		35: "ACTION_RUN_RETENTION",
+		36: "ACTION_UNDO_RETENTION",
+		37: "ACTION_SET_QUOTA",
+		38: "ACTION_PIN",
+		39: "ACTION_UNPIN",
 	}
 	Action_value = map[string]int32{
-		"ACTION_UNSPECIFIED":       0,
-		"ACTION_PUSH_MANIFEST":     1,
-		"ACTION_DELETE_MANIFEST":   2,
-		"ACTION_PUT_TAG":           3,
-		"ACTION_DELETE_TAG":        4,
-		"ACTION_PUSH_BLOB":         5,
-		"ACTION_MOUNT_BLOB":        6,
-		"ACTION_DELETE_BLOB":       7,
-		"ACTION_LOSE_BLOB":         8,
-		"ACTION_CREATE_REPOSITORY": 9,
-		"ACTION_DELETE_REPOSITORY": 10,
-		"ACTION_ACQUIRE_LOCK":      11,
-		"ACTION_RELEASE_LOCK":      12,
-		"ACTION_PUT_NODE":          13,
-		"ACTION_REMOVE_NODE":       14,
-		"ACTION_INIT_CLUSTER":      15,
-		"ACTION_RAISE_VERSION":     16,
-		"ACTION_RECOVER_CLUSTER":   17,
-		"ACTION_REQUEST_CYCLE":     18,
-		"ACTION_END_CYCLE":         19,
-		"ACTION_OPEN_BACKUP":       20,
-		"ACTION_COMPLETE_BACKUP":   21,
-		"ACTION_RETIRE_BACKUP":     22,
-		"ACTION_RESTORE_CLUSTER":   23,
-		"ACTION_APPLY_POLICY":      24,
-		"ACTION_ISSUE_SECRET":      25,
-		"ACTION_REVOKE_SECRET":     26,
-		"ACTION_DISABLE_SUBJECT":   27,
-		"ACTION_ENABLE_SUBJECT":    28,
-		"ACTION_KEEP_AUDIT":        29,
-		"ACTION_CREATE_ROBOT":      30,
-		"ACTION_REMOVE_ROBOT":      31,
+		"ACTION_UNSPECIFIED":        0,
+		"ACTION_PUSH_MANIFEST":      1,
+		"ACTION_DELETE_MANIFEST":    2,
+		"ACTION_PUT_TAG":            3,
+		"ACTION_DELETE_TAG":         4,
+		"ACTION_PUSH_BLOB":          5,
+		"ACTION_MOUNT_BLOB":         6,
+		"ACTION_DELETE_BLOB":        7,
+		"ACTION_LOSE_BLOB":          8,
+		"ACTION_CREATE_REPOSITORY":  9,
+		"ACTION_DELETE_REPOSITORY":  10,
+		"ACTION_ACQUIRE_LOCK":       11,
+		"ACTION_RELEASE_LOCK":       12,
+		"ACTION_PUT_NODE":           13,
+		"ACTION_REMOVE_NODE":        14,
+		"ACTION_INIT_CLUSTER":       15,
+		"ACTION_RAISE_VERSION":      16,
+		"ACTION_RECOVER_CLUSTER":    17,
+		"ACTION_REQUEST_CYCLE":      18,
+		"ACTION_END_CYCLE":          19,
+		"ACTION_OPEN_BACKUP":        20,
+		"ACTION_COMPLETE_BACKUP":    21,
+		"ACTION_RETIRE_BACKUP":      22,
+		"ACTION_RESTORE_CLUSTER":    23,
+		"ACTION_APPLY_POLICY":       24,
+		"ACTION_ISSUE_SECRET":       25,
+		"ACTION_REVOKE_SECRET":      26,
+		"ACTION_DISABLE_SUBJECT":    27,
+		"ACTION_ENABLE_SUBJECT":     28,
+		"ACTION_KEEP_AUDIT":         29,
+		"ACTION_CREATE_ROBOT":       30,
+		"ACTION_REMOVE_ROBOT":       31,
+		"ACTION_RESTORE_REPOSITORY": 32,
+		"ACTION_EMPTY_TRASH":        33,
+		"ACTION_SET_RETENTION":      34,
+		"ACTION_RUN_RETENTION":      35,
+		"ACTION_UNDO_RETENTION":     36,
+		"ACTION_SET_QUOTA":          37,
+		"ACTION_PIN":                38,
+		"ACTION_UNPIN":              39,
 	}
 )
 
@@ -552,7 +576,13 @@ type System struct {
 	// Random, set by a recovery (RaiseIncarnation): with the cluster id and the epoch, what the owner mark is compared with (G9).
 	Life string `protobuf:"bytes,10,opt,name=life,proto3" json:"life,omitempty"`
 	// Set when this cluster was restored from a snapshot of another one.
-	Restored      *Restored `protobuf:"bytes,11,opt,name=restored,proto3" json:"restored,omitempty"`
+	Restored *Restored `protobuf:"bytes,11,opt,name=restored,proto3" json:"restored,omitempty"`
+	// The rest from version 6 on. The cluster was founded with a trash, and not upgraded to one.
+	FoundedWithTrash bool `protobuf:"varint,12,opt,name=founded_with_trash,json=foundedWithTrash,proto3" json:"founded_with_trash,omitempty"`
+	// Cluster time that restores have stepped over.
+	Skipped int64 `protobuf:"varint,13,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// While the references of an upgraded cluster are counted for quotas: the key of the first that is not.
+	Unmetered     []byte `protobuf:"bytes,14,opt,name=unmetered,proto3" json:"unmetered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -664,6 +694,27 @@ func (x *System) GetRestored() *Restored {
 	return nil
 }
 
+func (x *System) GetFoundedWithTrash() bool {
+	if x != nil {
+		return x.FoundedWithTrash
+	}
+	return false
+}
+
+func (x *System) GetSkipped() int64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *System) GetUnmetered() []byte {
+	if x != nil {
+		return x.Unmetered
+	}
+	return nil
+}
+
 // Restored says where a restored cluster came from.
 type Restored struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -765,8 +816,10 @@ type Settings struct {
 	// How long a condemned key is kept at least.
 	DeleteDelay int64 `protobuf:"varint,5,opt,name=delete_delay,json=deleteDelay,proto3" json:"delete_delay,omitempty"`
 	// Events kept: at most so many, and so old.
-	EventCount    int64 `protobuf:"varint,6,opt,name=event_count,json=eventCount,proto3" json:"event_count,omitempty"`
-	EventAge      int64 `protobuf:"varint,7,opt,name=event_age,json=eventAge,proto3" json:"event_age,omitempty"`
+	EventCount int64 `protobuf:"varint,6,opt,name=event_count,json=eventCount,proto3" json:"event_count,omitempty"`
+	EventAge   int64 `protobuf:"varint,7,opt,name=event_age,json=eventAge,proto3" json:"event_age,omitempty"`
+	// Absent: nothing is held. Older versions than 6 ignore it.
+	Trash         *Trash `protobuf:"bytes,8,opt,name=trash,proto3" json:"trash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -850,6 +903,137 @@ func (x *Settings) GetEventAge() int64 {
 	return 0
 }
 
+func (x *Settings) GetTrash() *Trash {
+	if x != nil {
+		return x.Trash
+	}
+	return nil
+}
+
+// Trash says for how long what was deleted or replaced can be restored. It counts when a value ends.
+type Trash struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Keep  int64                  `protobuf:"varint,1,opt,name=keep,proto3" json:"keep,omitempty"`
+	// Nobody chose keep: an upgraded cluster takes 0 for it.
+	IsDefault bool `protobuf:"varint,2,opt,name=is_default,json=isDefault,proto3" json:"is_default,omitempty"`
+	// The first that matches counts instead.
+	Windows       []*Window `protobuf:"bytes,3,rep,name=windows,proto3" json:"windows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Trash) Reset() {
+	*x = Trash{}
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Trash) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Trash) ProtoMessage() {}
+
+func (x *Trash) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Trash.ProtoReflect.Descriptor instead.
+func (*Trash) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Trash) GetKeep() int64 {
+	if x != nil {
+		return x.Keep
+	}
+	return 0
+}
+
+func (x *Trash) GetIsDefault() bool {
+	if x != nil {
+		return x.IsDefault
+	}
+	return false
+}
+
+func (x *Trash) GetWindows() []*Window {
+	if x != nil {
+		return x.Windows
+	}
+	return nil
+}
+
+type Window struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Patterns. Without tags: all, and manifests that have none.
+	Repositories  string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
+	Tags          string `protobuf:"bytes,2,opt,name=tags,proto3" json:"tags,omitempty"`
+	Keep          int64  `protobuf:"varint,3,opt,name=keep,proto3" json:"keep,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Window) Reset() {
+	*x = Window{}
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Window) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Window) ProtoMessage() {}
+
+func (x *Window) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Window.ProtoReflect.Descriptor instead.
+func (*Window) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Window) GetRepositories() string {
+	if x != nil {
+		return x.Repositories
+	}
+	return ""
+}
+
+func (x *Window) GetTags() string {
+	if x != nil {
+		return x.Tags
+	}
+	return ""
+}
+
+func (x *Window) GetKeep() int64 {
+	if x != nil {
+		return x.Keep
+	}
+	return 0
+}
+
 // Clock is the cluster's time; a row of its own because every entry raises it.
 type Clock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -861,7 +1045,7 @@ type Clock struct {
 
 func (x *Clock) Reset() {
 	*x = Clock{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +1057,7 @@ func (x *Clock) String() string {
 func (*Clock) ProtoMessage() {}
 
 func (x *Clock) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +1070,7 @@ func (x *Clock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clock.ProtoReflect.Descriptor instead.
 func (*Clock) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Clock) GetClusterTime() int64 {
@@ -914,14 +1098,16 @@ type Repository struct {
 	// A DeleteRepository is under way.
 	Deleting bool `protobuf:"varint,6,opt,name=deleting,proto3" json:"deleting,omitempty"`
 	// The log index at which the last tag was made while a protection matched the repository.
-	Tagged        uint64 `protobuf:"varint,7,opt,name=tagged,proto3" json:"tagged,omitempty"`
+	Tagged uint64 `protobuf:"varint,7,opt,name=tagged,proto3" json:"tagged,omitempty"`
+	// With deleting, which hides it: it is being restored instead.
+	Restoring     bool `protobuf:"varint,8,opt,name=restoring,proto3" json:"restoring,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -933,7 +1119,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -946,7 +1132,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Repository) GetCreated() *Stamp {
@@ -998,6 +1184,13 @@ func (x *Repository) GetTagged() uint64 {
 	return 0
 }
 
+func (x *Repository) GetRestoring() bool {
+	if x != nil {
+		return x.Restoring
+	}
+	return false
+}
+
 // Usage sums a project.
 type Usage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1012,7 +1205,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1217,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1230,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Usage) GetCreated() *Stamp {
@@ -1085,7 +1278,7 @@ type Annotation struct {
 
 func (x *Annotation) Reset() {
 	*x = Annotation{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1290,7 @@ func (x *Annotation) String() string {
 func (*Annotation) ProtoMessage() {}
 
 func (x *Annotation) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1303,7 @@ func (x *Annotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotation.ProtoReflect.Descriptor instead.
 func (*Annotation) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Annotation) GetKey() string {
@@ -1141,7 +1334,7 @@ type ManifestBody struct {
 
 func (x *ManifestBody) Reset() {
 	*x = ManifestBody{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1153,7 +1346,7 @@ func (x *ManifestBody) String() string {
 func (*ManifestBody) ProtoMessage() {}
 
 func (x *ManifestBody) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1166,7 +1359,7 @@ func (x *ManifestBody) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManifestBody.ProtoReflect.Descriptor instead.
 func (*ManifestBody) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ManifestBody) GetMediaType() string {
@@ -1213,7 +1406,7 @@ type Manifest struct {
 
 func (x *Manifest) Reset() {
 	*x = Manifest{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1225,7 +1418,7 @@ func (x *Manifest) String() string {
 func (*Manifest) ProtoMessage() {}
 
 func (x *Manifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1238,7 +1431,7 @@ func (x *Manifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Manifest.ProtoReflect.Descriptor instead.
 func (*Manifest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Manifest) GetPushed() *Stamp {
@@ -1322,15 +1515,19 @@ type Tag struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Digest []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The log index of the write; rises with every write of the tag.
-	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	Pushed        *Stamp `protobuf:"bytes,3,opt,name=pushed,proto3" json:"pushed,omitempty"`
+	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Pushed   *Stamp `protobuf:"bytes,3,opt,name=pushed,proto3" json:"pushed,omitempty"`
+	// From version 6 on: when it got this digest, if that was pushed again since.
+	Since *Stamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	// The last write was a restore.
+	Restored      bool `protobuf:"varint,5,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1539,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1552,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Tag) GetDigest() []byte {
@@ -1379,6 +1576,20 @@ func (x *Tag) GetPushed() *Stamp {
 	return nil
 }
 
+func (x *Tag) GetSince() *Stamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *Tag) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
+}
+
 // Blob says where a digest's bytes are.
 type Blob struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1393,7 +1604,7 @@ type Blob struct {
 
 func (x *Blob) Reset() {
 	*x = Blob{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1616,7 @@ func (x *Blob) String() string {
 func (*Blob) ProtoMessage() {}
 
 func (x *Blob) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1629,7 @@ func (x *Blob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blob.ProtoReflect.Descriptor instead.
 func (*Blob) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Blob) GetSize() int64 {
@@ -1452,14 +1663,16 @@ func (x *Blob) GetLost() bool {
 type Grace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Cluster time of the last push, mount or confirmation.
-	Since         int64 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
+	Since int64 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
+	// Bytes that count in Meter.unnamed for it.
+	Unnamed       int64 `protobuf:"varint,2,opt,name=unnamed,proto3" json:"unnamed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Grace) Reset() {
 	*x = Grace{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1471,7 +1684,7 @@ func (x *Grace) String() string {
 func (*Grace) ProtoMessage() {}
 
 func (x *Grace) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1484,12 +1697,19 @@ func (x *Grace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grace.ProtoReflect.Descriptor instead.
 func (*Grace) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Grace) GetSince() int64 {
 	if x != nil {
 		return x.Since
+	}
+	return 0
+}
+
+func (x *Grace) GetUnnamed() int64 {
+	if x != nil {
+		return x.Unnamed
 	}
 	return 0
 }
@@ -1509,7 +1729,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1741,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1754,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Object) GetState() isObject_State {
@@ -1602,7 +1822,7 @@ type Uploading struct {
 
 func (x *Uploading) Reset() {
 	*x = Uploading{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1834,7 @@ func (x *Uploading) String() string {
 func (*Uploading) ProtoMessage() {}
 
 func (x *Uploading) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1847,7 @@ func (x *Uploading) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uploading.ProtoReflect.Descriptor instead.
 func (*Uploading) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Uploading) GetUpload() string {
@@ -1646,7 +1866,7 @@ type Live struct {
 
 func (x *Live) Reset() {
 	*x = Live{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1658,7 +1878,7 @@ func (x *Live) String() string {
 func (*Live) ProtoMessage() {}
 
 func (x *Live) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1671,7 +1891,7 @@ func (x *Live) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Live.ProtoReflect.Descriptor instead.
 func (*Live) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Live) GetDigest() []byte {
@@ -1696,7 +1916,7 @@ type Condemned struct {
 
 func (x *Condemned) Reset() {
 	*x = Condemned{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1708,7 +1928,7 @@ func (x *Condemned) String() string {
 func (*Condemned) ProtoMessage() {}
 
 func (x *Condemned) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1721,7 +1941,7 @@ func (x *Condemned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condemned.ProtoReflect.Descriptor instead.
 func (*Condemned) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Condemned) GetIndex() uint64 {
@@ -1766,7 +1986,7 @@ type Referrer struct {
 
 func (x *Referrer) Reset() {
 	*x = Referrer{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1778,7 +1998,7 @@ func (x *Referrer) String() string {
 func (*Referrer) ProtoMessage() {}
 
 func (x *Referrer) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1791,7 +2011,7 @@ func (x *Referrer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referrer.ProtoReflect.Descriptor instead.
 func (*Referrer) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Referrer) GetMediaType() string {
@@ -1835,7 +2055,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +2067,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +2080,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Part) GetNumber() int32 {
@@ -1904,7 +2124,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1916,7 +2136,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1929,7 +2149,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Piece) GetKey() string {
@@ -1984,7 +2204,7 @@ type Upload struct {
 
 func (x *Upload) Reset() {
 	*x = Upload{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1996,7 +2216,7 @@ func (x *Upload) String() string {
 func (*Upload) ProtoMessage() {}
 
 func (x *Upload) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2009,7 +2229,7 @@ func (x *Upload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upload.ProtoReflect.Descriptor instead.
 func (*Upload) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Upload) GetRepository() string {
@@ -2152,7 +2372,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2164,7 +2384,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2177,7 +2397,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Lock) GetHolder() string {
@@ -2243,7 +2463,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2475,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2488,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Event) GetAction() Action {
@@ -2396,7 +2616,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2408,7 +2628,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2421,7 +2641,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Cursor) GetIndex() uint64 {
@@ -2458,7 +2678,7 @@ type AuditRetention struct {
 
 func (x *AuditRetention) Reset() {
 	*x = AuditRetention{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2470,7 +2690,7 @@ func (x *AuditRetention) String() string {
 func (*AuditRetention) ProtoMessage() {}
 
 func (x *AuditRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2483,7 +2703,7 @@ func (x *AuditRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRetention.ProtoReflect.Descriptor instead.
 func (*AuditRetention) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AuditRetention) GetKeep() int64 {
@@ -2529,7 +2749,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2541,7 +2761,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2554,7 +2774,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Node) GetId() string {
@@ -2633,7 +2853,7 @@ type OriginRow struct {
 
 func (x *OriginRow) Reset() {
 	*x = OriginRow{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2645,7 +2865,7 @@ func (x *OriginRow) String() string {
 func (*OriginRow) ProtoMessage() {}
 
 func (x *OriginRow) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2658,7 +2878,7 @@ func (x *OriginRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OriginRow.ProtoReflect.Descriptor instead.
 func (*OriginRow) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *OriginRow) GetBootId() string {
@@ -2690,16 +2910,19 @@ func (x *OriginRow) GetClosed() []string {
 }
 
 type Pulls struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Count         int64                  `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
-	LastWallTime  int64                  `protobuf:"varint,2,opt,name=last_wall_time,json=lastWallTime,proto3" json:"last_wall_time,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Count        int64                  `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	LastWallTime int64                  `protobuf:"varint,2,opt,name=last_wall_time,json=lastWallTime,proto3" json:"last_wall_time,omitempty"`
+	// From version 6 on: cluster time and log index of the last report.
+	LastTime      int64  `protobuf:"varint,3,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
+	LastIndex     uint64 `protobuf:"varint,4,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Pulls) Reset() {
 	*x = Pulls{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2711,7 +2934,7 @@ func (x *Pulls) String() string {
 func (*Pulls) ProtoMessage() {}
 
 func (x *Pulls) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2724,7 +2947,7 @@ func (x *Pulls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pulls.ProtoReflect.Descriptor instead.
 func (*Pulls) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Pulls) GetCount() int64 {
@@ -2741,6 +2964,20 @@ func (x *Pulls) GetLastWallTime() int64 {
 	return 0
 }
 
+func (x *Pulls) GetLastTime() int64 {
+	if x != nil {
+		return x.LastTime
+	}
+	return 0
+}
+
+func (x *Pulls) GetLastIndex() uint64 {
+	if x != nil {
+		return x.LastIndex
+	}
+	return 0
+}
+
 // Applied is the last index delivered to the state; outside the hash (M9).
 type Applied struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2752,7 +2989,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2764,7 +3001,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2777,7 +3014,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -2808,7 +3045,7 @@ type Witness struct {
 
 func (x *Witness) Reset() {
 	*x = Witness{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +3057,7 @@ func (x *Witness) String() string {
 func (*Witness) ProtoMessage() {}
 
 func (x *Witness) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +3070,7 @@ func (x *Witness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Witness.ProtoReflect.Descriptor instead.
 func (*Witness) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Witness) GetIndex() uint64 {
@@ -2875,7 +3112,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +3124,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,7 +3137,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Chain) GetIndex() uint64 {
@@ -2930,7 +3167,7 @@ type Defect struct {
 
 func (x *Defect) Reset() {
 	*x = Defect{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2942,7 +3179,7 @@ func (x *Defect) String() string {
 func (*Defect) ProtoMessage() {}
 
 func (x *Defect) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2955,7 +3192,7 @@ func (x *Defect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Defect.ProtoReflect.Descriptor instead.
 func (*Defect) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Defect) GetIndex() uint64 {
@@ -3006,7 +3243,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3018,7 +3255,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3031,7 +3268,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Collection) GetRequested() *CycleRequest {
@@ -3085,7 +3322,7 @@ type Linking struct {
 
 func (x *Linking) Reset() {
 	*x = Linking{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3097,7 +3334,7 @@ func (x *Linking) String() string {
 func (*Linking) ProtoMessage() {}
 
 func (x *Linking) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3110,7 +3347,7 @@ func (x *Linking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Linking.ProtoReflect.Descriptor instead.
 func (*Linking) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Linking) GetAfter() []byte {
@@ -3153,7 +3390,7 @@ type CycleRequest struct {
 
 func (x *CycleRequest) Reset() {
 	*x = CycleRequest{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3165,7 +3402,7 @@ func (x *CycleRequest) String() string {
 func (*CycleRequest) ProtoMessage() {}
 
 func (x *CycleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3178,7 +3415,7 @@ func (x *CycleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleRequest.ProtoReflect.Descriptor instead.
 func (*CycleRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CycleRequest) GetFirst() *Stamp {
@@ -3227,7 +3464,7 @@ type Cycle struct {
 
 func (x *Cycle) Reset() {
 	*x = Cycle{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3239,7 +3476,7 @@ func (x *Cycle) String() string {
 func (*Cycle) ProtoMessage() {}
 
 func (x *Cycle) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3252,7 +3489,7 @@ func (x *Cycle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cycle.ProtoReflect.Descriptor instead.
 func (*Cycle) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Cycle) GetBegun() *Stamp {
@@ -3367,7 +3604,7 @@ type CycleCount struct {
 
 func (x *CycleCount) Reset() {
 	*x = CycleCount{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3379,7 +3616,7 @@ func (x *CycleCount) String() string {
 func (*CycleCount) ProtoMessage() {}
 
 func (x *CycleCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3392,7 +3629,7 @@ func (x *CycleCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleCount.ProtoReflect.Descriptor instead.
 func (*CycleCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CycleCount) GetMarked() int64 {
@@ -3482,7 +3719,7 @@ type CycleKept struct {
 
 func (x *CycleKept) Reset() {
 	*x = CycleKept{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3494,7 +3731,7 @@ func (x *CycleKept) String() string {
 func (*CycleKept) ProtoMessage() {}
 
 func (x *CycleKept) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3507,7 +3744,7 @@ func (x *CycleKept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleKept.ProtoReflect.Descriptor instead.
 func (*CycleKept) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CycleKept) GetKeys() int64 {
@@ -3577,7 +3814,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3589,7 +3826,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3602,7 +3839,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Backup) GetState() BackupState {
@@ -3707,7 +3944,7 @@ type Departed struct {
 
 func (x *Departed) Reset() {
 	*x = Departed{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3719,7 +3956,7 @@ func (x *Departed) String() string {
 func (*Departed) ProtoMessage() {}
 
 func (x *Departed) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3732,7 +3969,7 @@ func (x *Departed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Departed.ProtoReflect.Descriptor instead.
 func (*Departed) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Departed) GetSince() int64 {
@@ -3751,7 +3988,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x12\x14\n" +
-	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xd5\x02\n" +
+	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xbb\x03\n" +
 	"\x06System\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -3765,7 +4002,10 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\auploads\x18\t \x01(\x03R\auploads\x12\x12\n" +
 	"\x04life\x18\n" +
 	" \x01(\tR\x04life\x125\n" +
-	"\brestored\x18\v \x01(\v2\x19.pontoon.meta.v1.RestoredR\brestored\"\xc2\x01\n" +
+	"\brestored\x18\v \x01(\v2\x19.pontoon.meta.v1.RestoredR\brestored\x12,\n" +
+	"\x12founded_with_trash\x18\f \x01(\bR\x10foundedWithTrash\x12\x18\n" +
+	"\askipped\x18\r \x01(\x03R\askipped\x12\x1c\n" +
+	"\tunmetered\x18\x0e \x01(\fR\tunmetered\"\xc2\x01\n" +
 	"\bRestored\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -3773,7 +4013,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x1b\n" +
 	"\twall_time\x18\x05 \x01(\x03R\bwallTime\x12,\n" +
-	"\x12restored_wall_time\x18\x06 \x01(\x03R\x10restoredWallTime\"\xf6\x01\n" +
+	"\x12restored_wall_time\x18\x06 \x01(\x03R\x10restoredWallTime\"\xa4\x02\n" +
 	"\bSettings\x12\x14\n" +
 	"\x05grace\x18\x01 \x01(\x03R\x05grace\x12'\n" +
 	"\x0fupload_lifetime\x18\x02 \x01(\x03R\x0euploadLifetime\x12#\n" +
@@ -3782,10 +4022,20 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\fdelete_delay\x18\x05 \x01(\x03R\vdeleteDelay\x12\x1f\n" +
 	"\vevent_count\x18\x06 \x01(\x03R\n" +
 	"eventCount\x12\x1b\n" +
-	"\tevent_age\x18\a \x01(\x03R\beventAge\"G\n" +
+	"\tevent_age\x18\a \x01(\x03R\beventAge\x12,\n" +
+	"\x05trash\x18\b \x01(\v2\x16.pontoon.meta.v1.TrashR\x05trash\"m\n" +
+	"\x05Trash\x12\x12\n" +
+	"\x04keep\x18\x01 \x01(\x03R\x04keep\x12\x1d\n" +
+	"\n" +
+	"is_default\x18\x02 \x01(\bR\tisDefault\x121\n" +
+	"\awindows\x18\x03 \x03(\v2\x17.pontoon.meta.v1.WindowR\awindows\"T\n" +
+	"\x06Window\x12\"\n" +
+	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x12\n" +
+	"\x04tags\x18\x02 \x01(\tR\x04tags\x12\x12\n" +
+	"\x04keep\x18\x03 \x01(\x03R\x04keep\"G\n" +
 	"\x05Clock\x12!\n" +
 	"\fcluster_time\x18\x01 \x01(\x03R\vclusterTime\x12\x1b\n" +
-	"\twall_time\x18\x02 \x01(\x03R\bwallTime\"\xef\x01\n" +
+	"\twall_time\x18\x02 \x01(\x03R\bwallTime\"\x8d\x02\n" +
 	"\n" +
 	"Repository\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x123\n" +
@@ -3794,7 +4044,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\tmanifests\x18\x04 \x01(\x03R\tmanifests\x12\x12\n" +
 	"\x04tags\x18\x05 \x01(\x03R\x04tags\x12\x1a\n" +
 	"\bdeleting\x18\x06 \x01(\bR\bdeleting\x12\x16\n" +
-	"\x06tagged\x18\a \x01(\x04R\x06tagged\"\xa5\x01\n" +
+	"\x06tagged\x18\a \x01(\x04R\x06tagged\x12\x1c\n" +
+	"\trestoring\x18\b \x01(\bR\trestoring\"\xa5\x01\n" +
 	"\x05Usage\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\x03R\frepositories\x12\x14\n" +
@@ -3823,18 +4074,21 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\bchildren\x18\t \x03(\fR\bchildren\x12\x14\n" +
 	"\x05large\x18\n" +
 	" \x01(\bR\x05large\x12%\n" +
-	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\"i\n" +
+	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\"\xb3\x01\n" +
 	"\x03Tag\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
-	"\x06pushed\x18\x03 \x01(\v2\x16.pontoon.meta.v1.StampR\x06pushed\"V\n" +
+	"\x06pushed\x18\x03 \x01(\v2\x16.pontoon.meta.v1.StampR\x06pushed\x12,\n" +
+	"\x05since\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\x05since\x12\x1a\n" +
+	"\brestored\x18\x05 \x01(\bR\brestored\"V\n" +
 	"\x04Blob\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x12\n" +
-	"\x04lost\x18\x04 \x01(\bR\x04lost\"\x1d\n" +
+	"\x04lost\x18\x04 \x01(\bR\x04lost\"7\n" +
 	"\x05Grace\x12\x14\n" +
-	"\x05since\x18\x01 \x01(\x03R\x05since\"\xb6\x01\n" +
+	"\x05since\x18\x01 \x01(\x03R\x05since\x12\x18\n" +
+	"\aunnamed\x18\x02 \x01(\x03R\aunnamed\"\xb6\x01\n" +
 	"\x06Object\x12:\n" +
 	"\tuploading\x18\x01 \x01(\v2\x1a.pontoon.meta.v1.UploadingH\x00R\tuploading\x12+\n" +
 	"\x04live\x18\x02 \x01(\v2\x15.pontoon.meta.v1.LiveH\x00R\x04live\x12:\n" +
@@ -3943,10 +4197,13 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"registered\x18\x03 \x01(\x04R\n" +
 	"registered\x12\x16\n" +
-	"\x06closed\x18\x04 \x03(\tR\x06closed\"C\n" +
+	"\x06closed\x18\x04 \x03(\tR\x06closed\"\x7f\n" +
 	"\x05Pulls\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12$\n" +
-	"\x0elast_wall_time\x18\x02 \x01(\x03R\flastWallTime\"3\n" +
+	"\x0elast_wall_time\x18\x02 \x01(\x03R\flastWallTime\x12\x1b\n" +
+	"\tlast_time\x18\x03 \x01(\x03R\blastTime\x12\x1d\n" +
+	"\n" +
+	"last_index\x18\x04 \x01(\x04R\tlastIndex\"3\n" +
 	"\aApplied\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"\x8a\x01\n" +
@@ -4040,7 +4297,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xac\x06\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xea\a\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -4074,7 +4331,16 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x15ACTION_ENABLE_SUBJECT\x10\x1c\x12\x15\n" +
 	"\x11ACTION_KEEP_AUDIT\x10\x1d\x12\x17\n" +
 	"\x13ACTION_CREATE_ROBOT\x10\x1e\x12\x17\n" +
-	"\x13ACTION_REMOVE_ROBOT\x10\x1f*d\n" +
+	"\x13ACTION_REMOVE_ROBOT\x10\x1f\x12\x1d\n" +
+	"\x19ACTION_RESTORE_REPOSITORY\x10 \x12\x16\n" +
+	"\x12ACTION_EMPTY_TRASH\x10!\x12\x18\n" +
+	"\x14ACTION_SET_RETENTION\x10\"\x12\x18\n" +
+	"\x14ACTION_RUN_RETENTION\x10#\x12\x19\n" +
+	"\x15ACTION_UNDO_RETENTION\x10$\x12\x14\n" +
+	"\x10ACTION_SET_QUOTA\x10%\x12\x0e\n" +
+	"\n" +
+	"ACTION_PIN\x10&\x12\x10\n" +
+	"\fACTION_UNPIN\x10'*d\n" +
 	"\fCycleTrigger\x12\x1d\n" +
 	"\x19CYCLE_TRIGGER_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CYCLE_TRIGGER_SCHEDULE\x10\x01\x12\x19\n" +
@@ -4109,7 +4375,7 @@ func file_pontoon_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(RepositoryKind)(0),    // 0: pontoon.meta.v1.RepositoryKind
 	(UploadOutcome)(0),     // 1: pontoon.meta.v1.UploadOutcome
@@ -4122,88 +4388,93 @@ var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(*System)(nil),         // 8: pontoon.meta.v1.System
 	(*Restored)(nil),       // 9: pontoon.meta.v1.Restored
 	(*Settings)(nil),       // 10: pontoon.meta.v1.Settings
-	(*Clock)(nil),          // 11: pontoon.meta.v1.Clock
-	(*Repository)(nil),     // 12: pontoon.meta.v1.Repository
-	(*Usage)(nil),          // 13: pontoon.meta.v1.Usage
-	(*Annotation)(nil),     // 14: pontoon.meta.v1.Annotation
-	(*ManifestBody)(nil),   // 15: pontoon.meta.v1.ManifestBody
-	(*Manifest)(nil),       // 16: pontoon.meta.v1.Manifest
-	(*Tag)(nil),            // 17: pontoon.meta.v1.Tag
-	(*Blob)(nil),           // 18: pontoon.meta.v1.Blob
-	(*Grace)(nil),          // 19: pontoon.meta.v1.Grace
-	(*Object)(nil),         // 20: pontoon.meta.v1.Object
-	(*Uploading)(nil),      // 21: pontoon.meta.v1.Uploading
-	(*Live)(nil),           // 22: pontoon.meta.v1.Live
-	(*Condemned)(nil),      // 23: pontoon.meta.v1.Condemned
-	(*Referrer)(nil),       // 24: pontoon.meta.v1.Referrer
-	(*Part)(nil),           // 25: pontoon.meta.v1.Part
-	(*Piece)(nil),          // 26: pontoon.meta.v1.Piece
-	(*Upload)(nil),         // 27: pontoon.meta.v1.Upload
-	(*Lock)(nil),           // 28: pontoon.meta.v1.Lock
-	(*Event)(nil),          // 29: pontoon.meta.v1.Event
-	(*Cursor)(nil),         // 30: pontoon.meta.v1.Cursor
-	(*AuditRetention)(nil), // 31: pontoon.meta.v1.AuditRetention
-	(*Node)(nil),           // 32: pontoon.meta.v1.Node
-	(*OriginRow)(nil),      // 33: pontoon.meta.v1.OriginRow
-	(*Pulls)(nil),          // 34: pontoon.meta.v1.Pulls
-	(*Applied)(nil),        // 35: pontoon.meta.v1.Applied
-	(*Witness)(nil),        // 36: pontoon.meta.v1.Witness
-	(*Chain)(nil),          // 37: pontoon.meta.v1.Chain
-	(*Defect)(nil),         // 38: pontoon.meta.v1.Defect
-	(*Collection)(nil),     // 39: pontoon.meta.v1.Collection
-	(*Linking)(nil),        // 40: pontoon.meta.v1.Linking
-	(*CycleRequest)(nil),   // 41: pontoon.meta.v1.CycleRequest
-	(*Cycle)(nil),          // 42: pontoon.meta.v1.Cycle
-	(*CycleCount)(nil),     // 43: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),      // 44: pontoon.meta.v1.CycleKept
-	(*Backup)(nil),         // 45: pontoon.meta.v1.Backup
-	(*Departed)(nil),       // 46: pontoon.meta.v1.Departed
-	(Kind)(0),              // 47: pontoon.meta.v1.Kind
+	(*Trash)(nil),          // 11: pontoon.meta.v1.Trash
+	(*Window)(nil),         // 12: pontoon.meta.v1.Window
+	(*Clock)(nil),          // 13: pontoon.meta.v1.Clock
+	(*Repository)(nil),     // 14: pontoon.meta.v1.Repository
+	(*Usage)(nil),          // 15: pontoon.meta.v1.Usage
+	(*Annotation)(nil),     // 16: pontoon.meta.v1.Annotation
+	(*ManifestBody)(nil),   // 17: pontoon.meta.v1.ManifestBody
+	(*Manifest)(nil),       // 18: pontoon.meta.v1.Manifest
+	(*Tag)(nil),            // 19: pontoon.meta.v1.Tag
+	(*Blob)(nil),           // 20: pontoon.meta.v1.Blob
+	(*Grace)(nil),          // 21: pontoon.meta.v1.Grace
+	(*Object)(nil),         // 22: pontoon.meta.v1.Object
+	(*Uploading)(nil),      // 23: pontoon.meta.v1.Uploading
+	(*Live)(nil),           // 24: pontoon.meta.v1.Live
+	(*Condemned)(nil),      // 25: pontoon.meta.v1.Condemned
+	(*Referrer)(nil),       // 26: pontoon.meta.v1.Referrer
+	(*Part)(nil),           // 27: pontoon.meta.v1.Part
+	(*Piece)(nil),          // 28: pontoon.meta.v1.Piece
+	(*Upload)(nil),         // 29: pontoon.meta.v1.Upload
+	(*Lock)(nil),           // 30: pontoon.meta.v1.Lock
+	(*Event)(nil),          // 31: pontoon.meta.v1.Event
+	(*Cursor)(nil),         // 32: pontoon.meta.v1.Cursor
+	(*AuditRetention)(nil), // 33: pontoon.meta.v1.AuditRetention
+	(*Node)(nil),           // 34: pontoon.meta.v1.Node
+	(*OriginRow)(nil),      // 35: pontoon.meta.v1.OriginRow
+	(*Pulls)(nil),          // 36: pontoon.meta.v1.Pulls
+	(*Applied)(nil),        // 37: pontoon.meta.v1.Applied
+	(*Witness)(nil),        // 38: pontoon.meta.v1.Witness
+	(*Chain)(nil),          // 39: pontoon.meta.v1.Chain
+	(*Defect)(nil),         // 40: pontoon.meta.v1.Defect
+	(*Collection)(nil),     // 41: pontoon.meta.v1.Collection
+	(*Linking)(nil),        // 42: pontoon.meta.v1.Linking
+	(*CycleRequest)(nil),   // 43: pontoon.meta.v1.CycleRequest
+	(*Cycle)(nil),          // 44: pontoon.meta.v1.Cycle
+	(*CycleCount)(nil),     // 45: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),      // 46: pontoon.meta.v1.CycleKept
+	(*Backup)(nil),         // 47: pontoon.meta.v1.Backup
+	(*Departed)(nil),       // 48: pontoon.meta.v1.Departed
+	(Kind)(0),              // 49: pontoon.meta.v1.Kind
 }
 var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	10, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
 	9,  // 1: pontoon.meta.v1.System.restored:type_name -> pontoon.meta.v1.Restored
-	7,  // 2: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
-	0,  // 3: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
-	7,  // 4: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
-	7,  // 5: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
-	14, // 6: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	7,  // 7: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
-	21, // 8: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
-	22, // 9: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
-	23, // 10: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
-	14, // 11: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
-	7,  // 12: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
-	25, // 13: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
-	26, // 14: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
-	1,  // 15: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
-	7,  // 16: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
-	2,  // 17: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
-	7,  // 18: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
-	47, // 19: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	41, // 20: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	42, // 21: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	40, // 22: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	7,  // 23: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	7,  // 24: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	7,  // 25: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	7,  // 26: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	3,  // 27: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	4,  // 28: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	43, // 29: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	44, // 30: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	5,  // 31: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	7,  // 32: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	41, // 33: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	6,  // 34: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	7,  // 35: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	7,  // 36: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	7,  // 37: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	38, // [38:38] is the sub-list for method output_type
-	38, // [38:38] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	11, // 2: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
+	12, // 3: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
+	7,  // 4: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
+	0,  // 5: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
+	7,  // 6: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
+	7,  // 7: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
+	16, // 8: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	7,  // 9: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
+	7,  // 10: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
+	23, // 11: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
+	24, // 12: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
+	25, // 13: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
+	16, // 14: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
+	7,  // 15: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
+	27, // 16: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
+	28, // 17: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
+	1,  // 18: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
+	7,  // 19: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
+	2,  // 20: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
+	7,  // 21: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	49, // 22: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	43, // 23: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	44, // 24: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	42, // 25: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	7,  // 26: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	7,  // 27: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	7,  // 28: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	7,  // 29: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	3,  // 30: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	4,  // 31: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	45, // 32: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	46, // 33: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	5,  // 34: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	7,  // 35: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	43, // 36: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	6,  // 37: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	7,  // 38: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	7,  // 39: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	7,  // 40: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	41, // [41:41] is the sub-list for method output_type
+	41, // [41:41] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }
@@ -4212,7 +4483,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 		return
 	}
 	file_pontoon_meta_v1_refusal_proto_init()
-	file_pontoon_meta_v1_state_proto_msgTypes[13].OneofWrappers = []any{
+	file_pontoon_meta_v1_state_proto_msgTypes[15].OneofWrappers = []any{
 		(*Object_Uploading)(nil),
 		(*Object_Live)(nil),
 		(*Object_Condemned)(nil),
@@ -4223,7 +4494,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_state_proto_rawDesc), len(file_pontoon_meta_v1_state_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   40,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,205 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// history serves HistoryService.
+type history struct {
+	ledger   meta.Ledger
+	noDelete bool
+	Lifecycle
+}
+
+// Lifecycle is what trash and retention need of the node. Each field may be nil.
+type Lifecycle struct {
+	// Rest makes what a long job calls now and then, to leave the machine to requests; that fails once ctx has ended.
+	Rest func(ctx context.Context) func() error
+	// CheckSchedule says what is wrong with the schedule of retention.
+	CheckSchedule func(string) error
+	// Retired answers by when a snapshot that is taken now will be retired; zero if nobody knows.
+	Retired func() time.Time
+}
+
+func (l Lifecycle) rest(ctx context.Context) func() error {
+	if l.Rest == nil {
+		return ctx.Err
+	}
+	return l.Rest(ctx)
+}
+
+func (h history) ListHistory(ctx context.Context, req *adminv1.ListHistoryRequest) (*adminv1.ListHistoryResponse, error) {
+	n, err := pageSize(req.GetPageSize())
+	if err := cmp.Or(err, meta.ParseRepository(req.GetRepository()), meta.ParseTag(req.GetTag())); err != nil {
+		return nil, err
+	}
+	out := &adminv1.ListHistoryResponse{}
+	return out, look(ctx, h.ledger, req.GetRepository(), func(v sight) error {
+		life, _, err := v.History().Life(v.id, req.GetRepository(), meta.Point{})
+		if err != nil {
+			return err
+		}
+		values, next, err := v.History().Of(life, req.GetTag(), req.GetPageToken(), n)
+		for _, value := range values {
+			out.Values = append(out.Values, valueOf(v.View, value))
+		}
+		out.NextPageToken = next
+		return err
+	})
+}
+
+func (h history) ListTrash(ctx context.Context, req *adminv1.ListTrashRequest, to *connect.ServerStream[adminv1.ListTrashResponse]) error {
+	return h.eachLife(ctx, cmp.Or(req.GetRepositories(), policy.Everything), func(life meta.Life) error {
+		if _, known, err := h.known(ctx, life, meta.Point{}); !known {
+			return err
+		}
+		out := &adminv1.ListTrashResponse{}
+		return h.eachValue(ctx, life, "", func(v sight, value meta.Value) {
+			if value.Claims() && v.History().Now(value) != meta.Digest(value.GetDigest()) {
+				out.Values = append(out.Values, valueOf(v.View, value))
+			}
+		}, func() error {
+			if len(out.Values) == 0 {
+				return nil
+			}
+			defer out.Reset()
+			return to.Send(out)
+		})
+	})
+}
+
+// selection is a field "repositories", which has been checked.
+type selection string
+
+func selectionOf(pattern string) (selection, error) {
+	if err := policy.CheckPattern(pattern); err != nil {
+		return "", invalid(metav1.Noun_NOUN_NAME, "repositories: %v", err)
+	}
+	return selection(pattern), nil
+}
+
+// prefix is what all its names begin with.
+func (s selection) prefix() string {
+	prefix, _, _ := strings.Cut(string(s), "*")
+	return prefix
+}
+
+// name is its one repository; empty for a pattern.
+func (s selection) name() string {
+	if s.prefix() == string(s) {
+		return string(s)
+	}
+	return ""
+}
+
+func (s selection) has(repository string) bool { return policy.Covers([]string{string(s)}, repository) }
+
+// eachLife calls fn with each life that has history, of the repositories that match and to which the caller has the method's right.
+func (h history) eachLife(ctx context.Context, pattern string, fn func(meta.Life) error) error {
+	in, err := selectionOf(pattern)
+	for after, more := (meta.Life{}), true; more && err == nil; {
+		var lives []meta.Life
+		err = look(ctx, h.ledger, in.name(), func(v sight) (err error) {
+			lives, err = v.History().Lives(in.prefix(), after, pageDefault)
+			if more = len(lives) == pageDefault; more {
+				after = lives[len(lives)-1]
+			}
+			lives = slices.DeleteFunc(lives, func(l meta.Life) bool {
+				return !in.has(l.Repository) || !v.rights.Allows(rightOf(ctx).verb, l.Repository)
+			})
+			return err
+		})
+		for i := 0; i < len(lives) && err == nil; i++ {
+			err = fn(lives[i])
+		}
+	}
+	return err
+}
+
+// known says whether this is the life of its repository that the caller is shown; former is its row if it was deleted.
+func (h history) known(ctx context.Context, life meta.Life, at meta.Point) (former *metav1.FormerLife, known bool, err error) {
+	err = look(ctx, h.ledger, life.Repository, func(v sight) error {
+		shown, row, err := v.History().Life(v.id, life.Repository, at)
+		if former, known = row, err == nil && shown == life; meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
+			return nil
+		}
+		return err
+	})
+	return former, known, err
+}
+
+// eachValue calls see with each value of a life that has ended, or of one tag, and then after each page, outside any View.
+func (h history) eachValue(ctx context.Context, life meta.Life, tag string, see func(sight, meta.Value), then func() error) (err error) {
+	rest := h.rest(ctx)
+	for after, more := []byte(nil), true; more && err == nil; {
+		err = look(ctx, h.ledger, life.Repository, func(v sight) error {
+			values, next, err := v.History().Values(life, tag, after, pageDefault)
+			for _, value := range values {
+				see(v, value)
+				after = value.Key
+			}
+			more = next
+			return err
+		})
+		if err == nil {
+			err = cmp.Or(then(), rest())
+		}
+	}
+	return err
+}
+
+// narrowed checks the tag and the digest by which a request chooses among values; each may be empty.
+func narrowed(tag, digest string) (d meta.Digest, err error) {
+	if digest != "" {
+		d, err = meta.ParseDigest(digest)
+	}
+	if tag != "" {
+		err = cmp.Or(err, meta.ParseTag(tag))
+	}
+	return d, err
+}
+
+func valueOf(v *meta.View, value meta.Value) *adminv1.Value {
+	out := &adminv1.Value{
+		Repository: value.Repository, Tag: value.Tag, Digest: meta.Digest(value.GetDigest()).String(),
+		Since: actOf(value.GetSince()), Restored: value.GetRestored(), Ended: actOf(value.GetEnded()), Run: value.GetRun(), Rule: value.GetRule(),
+		Restorable: v.History().Restorable(value),
+	}
+	if out.Ending, out.Released = value.Words(); value.Claims() {
+		out.HeldUntil = timestamppb.New(time.Unix(0, v.WallTimeOf(value.GetUntil())))
+	}
+	return out
+}
+
+func actOf(s *metav1.Stamp) *adminv1.Act {
+	if s == nil {
+		return nil
+	}
+	return &adminv1.Act{Index: s.GetIndex(), Time: wall(s), By: s.GetActor()}
+}
+
+// cause proposes a command in the caller's name.
+func cause(ctx context.Context, ledger meta.Ledger, c *metav1.Command) (*metav1.Result, error) {
+	c.Envelope = envelope(ctx)
+	return ledger.Propose(ctx, c)
+}
+
+// try is cause for a preview; see meta.View.Try.
+func (v sight) try(ctx context.Context, commands ...*metav1.Command) (*metav1.Result, error) {
+	for _, c := range commands {
+		c.Envelope = envelope(ctx)
+	}
+	return v.Try(commands...)
+}

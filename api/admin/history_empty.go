@@ -1,0 +1,121 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func (h history) EmptyTrash(ctx context.Context, req *adminv1.EmptyTrashRequest) (*adminv1.EmptyTrashResponse, error) {
+	d, err := narrowed(req.GetTag(), req.GetDigest())
+	if err != nil {
+		return nil, err
+	}
+	pattern, project := req.GetRepositories(), req.GetProject()
+	if (pattern == "") == (project == "") || project != "" && meta.ProjectOf(project+"/") != project {
+		return nil, invalid(metav1.Noun_NOUN_NAME, "expected either repositories or a project, which has no slash")
+	}
+	if project != "" {
+		pattern = project + "/**"
+	}
+	in, err := selectionOf(pattern)
+	if err != nil {
+		return nil, err
+	}
+	out := &adminv1.EmptyTrashResponse{}
+	err = look(ctx, h.ledger, string(in), func(v sight) (err error) {
+		out.Index = cmp.Or(req.GetSeen(), v.Index())
+		out.Erasure, err = h.erasure(v)
+		return cmp.Or(mayRemove(h.noDelete, v.rights), err)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if project == meta.ProjectOf("") { // names without a slash belong to it, and no pattern has them
+		pattern = policy.Everything
+	}
+	return out, h.eachLife(ctx, pattern, func(life meta.Life) error {
+		if project != "" && meta.ProjectOf(life.Repository) != project {
+			return nil
+		}
+		var keys [][]byte
+		return h.eachValue(ctx, life, req.GetTag(), func(_ sight, value meta.Value) {
+			if value.Claims() && value.GetEnded().GetIndex() <= out.GetIndex() && (d == "" || d == meta.Digest(value.GetDigest())) {
+				keys = append(keys, value.Key)
+				out.Values++
+			}
+		}, func() (err error) {
+			if c := (&metav1.EmptyTrash{Repository: life.Repository, Values: keys}); len(keys) > 0 && !req.GetPreview() {
+				_, err = cause(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_EmptyTrash{EmptyTrash: c}})
+			}
+			keys = nil
+			return err
+		})
+	})
+}
+
+// erasure says when what is removed for ever now leaves the store.
+func (l Lifecycle) erasure(v sight) (*adminv1.Erasure, error) {
+	system, err := v.System()
+	if err != nil {
+		return nil, err
+	}
+	readable := time.Now().Add(time.Duration(system.GetSettings().GetGrace()))
+	out := &adminv1.Erasure{
+		ReadableUntil: timestamppb.New(readable),
+		NotBefore:     timestamppb.New(readable.Add(time.Duration(system.GetSettings().GetDeleteDelay()))),
+	}
+	backups, err := v.Backups()
+	for _, b := range backups {
+		if b.GetState() == metav1.BackupState_BACKUP_STATE_RETIRED {
+			continue
+		}
+		if out.Snapshots++; b.GetHold() {
+			out.HeldSnapshots = append(out.HeldSnapshots, b.ID)
+		}
+	}
+	if l.Retired != nil && out.GetSnapshots() > 0 {
+		if until := l.Retired(); !until.IsZero() {
+			out.SnapshotsUntil = timestamppb.New(until)
+		}
+	}
+	return out, err
+}
+
+// fate says what becomes of a removal: when it is erased if it is for ever, else until when it is held, if at all.
+func (l Lifecycle) fate(v sight, repository string, forEver bool, tags ...string) (*adminv1.Erasure, *timestamppb.Timestamp, error) {
+	if forEver {
+		erasure, err := l.erasure(v)
+		return erasure, nil, cmp.Or(v.may(policy.Administer, repository), err, v.History().Kept())
+	}
+	system, err := v.System()
+	keep := meta.Window(system, repository, "")
+	for _, tag := range tags {
+		keep = min(keep, meta.Window(system, repository, tag))
+	}
+	if keep == 0 {
+		return nil, nil, err
+	}
+	return nil, timestamppb.New(time.Now().Add(time.Duration(keep))), err
+}
+
+// remains adds to an erasure, if there is one, why its manifest is still kept.
+func (h history) remains(ctx context.Context, repository, digest string, erasure *adminv1.Erasure) error {
+	if erasure == nil {
+		return nil
+	}
+	return look(ctx, h.ledger, repository, func(v sight) error {
+		d, err := meta.ParseDigest(digest)
+		if err == nil {
+			erasure.Remains, err = v.History().Remains(repository, d)
+		}
+		return err
+	})
+}

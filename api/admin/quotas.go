@@ -1,0 +1,91 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// quotas serves QuotaService.
+type quotas struct{ ledger meta.Ledger }
+
+func (q quotas) ListQuotas(ctx context.Context, req *adminv1.ListQuotasRequest) (*adminv1.ListQuotasResponse, error) {
+	n, err := pageSize(req.GetPageSize())
+	if err != nil {
+		return nil, err
+	}
+	out := &adminv1.ListQuotasResponse{}
+	return out, look(ctx, q.ledger, "", func(v sight) error {
+		one, err := v.Quotas().Of(req.GetProject())
+		if out.Counting = one.Counting; req.GetProject() != "" {
+			out.Projects = append(out.Projects, projectQuotaOf(one))
+			return cmp.Or(v.may(policy.List, req.GetProject()+"/**"), err)
+		}
+		for after, more := req.GetPageToken(), true; more && err == nil; {
+			var page []meta.Standing
+			page, more, err = v.Quotas().List(after, pageBound)
+			for _, s := range page {
+				if after = s.Project; !v.rights.Allows(policy.List, s.Project+"/**") {
+					continue
+				}
+				if len(out.Projects) == n {
+					out.NextPageToken = out.Projects[n-1].GetProject()
+					return err
+				}
+				out.Projects = append(out.Projects, projectQuotaOf(s))
+			}
+		}
+		return err
+	})
+}
+
+func (q quotas) SetQuota(ctx context.Context, req *adminv1.SetQuotaRequest) (*adminv1.SetQuotaResponse, error) {
+	set := &metav1.SetQuota{Project: req.GetProject(), Quota: req.GetQuota()}
+	if _, err := cause(ctx, q.ledger, &metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: set}}); err != nil {
+		return nil, err
+	}
+	out := &adminv1.SetQuotaResponse{}
+	return out, q.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		s, err := v.Quotas().Of(req.GetProject())
+		out.Project = projectQuotaOf(s)
+		return err
+	})
+}
+
+func projectQuotaOf(s meta.Standing) *adminv1.ProjectQuota {
+	return &adminv1.ProjectQuota{
+		Project: s.Project, Quota: s.Quota, Inherited: s.Inherited, Used: s.Used, Held: s.Held, Unnamed: s.Unnamed, Tags: s.Tags, Warning: s.Warning(),
+	}
+}
+
+// advice is what an operator should know of trash, retention and quotas.
+func advice(v *meta.View) (out []string, err error) {
+	system, err := v.System()
+	if err != nil {
+		return nil, err
+	}
+	if system.GetSettings().GetTrash().GetIsDefault() && !system.GetFoundedWithTrash() {
+		out = append(out, "what is deleted cannot be restored, since this cluster was upgraded: set trash.keep to 14d, or to 0 to go on without a trash")
+	}
+	if len(system.GetUnmetered()) > 0 {
+		out = append(out, "the bytes of projects are being counted: until that ends, quotas only warn")
+	}
+	now, err := v.Retention()
+	if waiting := now.Waiting(func(string) bool { return true }); waiting != "" {
+		out = append(out, waiting)
+	}
+	for after, more := "", true; more && err == nil; {
+		var page []meta.Standing
+		page, more, err = v.Quotas().List(after, pageBound)
+		for _, s := range page {
+			if after = s.Project; s.Warning() != "" && len(out) < namedBound {
+				out = append(out, s.Warning())
+			}
+		}
+	}
+	return out, err
+}

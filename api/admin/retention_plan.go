@@ -1,0 +1,160 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/retention"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// planning is one call of PlanRetention.
+type planning struct {
+	*adminv1.PlanRetentionRequest
+	in      selection
+	rest    func() error
+	summary *adminv1.PlanSummary
+	system  *metav1.System
+	// rules are those that the caller reviews, and what became of them. One that is about other repositories has no entry.
+	rules map[string]*ruleCount
+	// emptied are the repositories that lose all tags; unheld counts the tags that the trash will not take.
+	emptied []string
+	unheld  int
+	pulls   bool
+	lost    *metav1.Stamp
+}
+
+// ruleCount is how many tags a rule names, and how many of these go.
+type ruleCount struct {
+	named, removed int
+	// overruled names a rule that keeps a tag which this one deletes.
+	overruled string
+}
+
+func (r retainer) PlanRetention(ctx context.Context, req *adminv1.PlanRetentionRequest, to *connect.ServerStream[adminv1.PlanRetentionResponse]) error {
+	in, err := selectionOf(cmp.Or(req.GetRepositories(), policy.Everything))
+	p := &planning{PlanRetentionRequest: req, in: in, rest: r.rest(ctx), rules: map[string]*ruleCount{}}
+	for after, more := "", true; more && err == nil; more = after != "" {
+		var page []meta.Judgement
+		err = look(ctx, r.ledger, string(in), func(v sight) error {
+			now, err := p.begin(v)
+			if err == nil {
+				page, after, err = now.JudgeSome(string(in), after, p.rest)
+			}
+			return err
+		})
+		for i := 0; i < len(page) && err == nil; i++ {
+			err = p.tell(page[i], to.Send)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	p.warn()
+	return to.Send(&adminv1.PlanRetentionResponse{Summary: p.summary})
+}
+
+// begin answers the rules by which a view is judged. The first view is the plan's.
+func (p *planning) begin(v sight) (meta.Retention, error) {
+	now, err := v.Retention()
+	if err == nil && p.GetPolicy() != nil {
+		now, err = now.With(p.GetPolicy(), v.rights)
+	}
+	if err != nil || p.summary != nil {
+		return now, err
+	}
+	for _, rule := range now.Policy.GetRules() {
+		if !slices.ContainsFunc(rule.GetRepositories(), func(pattern string) bool { return !p.in.has(pattern) }) {
+			p.rules[rule.GetName()] = &ruleCount{}
+		}
+	}
+	p.system, err = v.System()
+	p.summary, p.lost = &adminv1.PlanSummary{ClusterId: p.system.GetClusterId(), Index: v.Index(), Repositories: string(p.in)}, now.State.GetPullsLost()
+	if !slices.ContainsFunc(now.Policy.GetRules(), func(r *metav1.RetentionRule) bool { return r.DeleteAfter != nil }) {
+		p.say("no rule deletes, and what no rule deletes stays")
+	}
+	if doubt := now.Doubt(); doubt != nil {
+		p.say("%v", doubt)
+	}
+	return now, err
+}
+
+func (p *planning) say(format string, args ...any) {
+	p.summary.Warnings = append(p.summary.Warnings, fmt.Sprintf(format, args...))
+}
+
+// tell sends and counts the verdicts about one repository.
+func (p *planning) tell(j meta.Judgement, send func(*adminv1.PlanRetentionResponse) error) error {
+	before := p.summary.GetRemoved()
+	for some := range slices.Chunk(j.Verdicts, pageBound/4) {
+		out := &adminv1.PlanRetentionResponse{}
+		for _, v := range some {
+			if p.count(j, v); v.Remove || !p.GetOnlyRemoved() {
+				out.Verdicts = append(out.Verdicts, &adminv1.Verdict{
+					Repository: j.Repository, Tag: v.Name, Digest: meta.Digest(v.Image).String(), Revision: v.Revision,
+					Remove: v.Remove, Rule: v.Rule, Reason: v.Reason, Pushed: timestamppb.New(time.Unix(0, v.WallTime)),
+				})
+			}
+		}
+		if err := cmp.Or(send(out), p.rest()); err != nil {
+			return err
+		}
+	}
+	if n := p.summary.GetRemoved() - before; n > 0 && n == int64(len(j.Verdicts)) {
+		p.emptied = append(p.emptied, j.Repository)
+	}
+	p.pulls = p.pulls || slices.ContainsFunc(j.Rules, retention.AsksPulls)
+	return nil
+}
+
+func (p *planning) count(j meta.Judgement, v *meta.Verdict) {
+	if p.summary.Tags++; v.Remove {
+		if p.summary.Removed++; meta.Window(p.system, j.Repository, v.Name) == 0 {
+			p.unheld++
+		}
+	}
+	for _, rule := range j.Rules {
+		c := p.rules[rule.GetName()]
+		if c == nil || !retention.Names(rule, v.Name) {
+			continue
+		}
+		if c.named++; v.Remove {
+			c.removed++
+		} else if rule.DeleteAfter != nil && v.Rule != rule.GetName() {
+			c.overruled = cmp.Or(c.overruled, v.Rule)
+		}
+	}
+}
+
+// warn says what looks like a mistake.
+func (p *planning) warn() {
+	for _, name := range slices.Sorted(maps.Keys(p.rules)) {
+		if c := p.rules[name]; c.named == 0 {
+			p.say("rule %s matches no tag", name)
+		} else if c.removed == 0 && c.overruled != "" {
+			p.say("rule %s removes nothing: rule %s keeps tags that it names, and keeping wins", name, c.overruled)
+		}
+	}
+	if n := len(p.emptied); n > namedBound {
+		p.say("no tag stays in %s and %d more", strings.Join(p.emptied[:namedBound], ", "), n-namedBound)
+	} else if n > 0 {
+		p.say("no tag stays in %s", strings.Join(p.emptied, ", "))
+	}
+	if p.unheld > 0 {
+		p.say("%d of the removals cannot be undone: trash.keep gives them no window", p.unheld)
+	}
+	if p.pulls && p.lost != nil {
+		p.say("counts of pulls may have been lost up to %s: all that was there counts as pulled then", wall(p.lost).AsTime().Format(time.RFC3339))
+	}
+}

@@ -1,0 +1,136 @@
+package lifecycle
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/cluster/schedule"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/retention"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// run is one scheduled run of retention.
+type run struct {
+	Keeper
+	// id is 0 until it has begun; index is that at which it was found due.
+	id, index uint64
+	// most is the percentage of a project's tags that may go.
+	most int64
+	// projects are summed up over the repositories that rules name. removals has only the verdicts that remove.
+	projects map[string]*share
+	removals []meta.Judgement
+}
+
+type share struct{ tags, removed int64 }
+
+// retain makes a run if one is due. One that a former leader left goes on under its id, so that one command undoes it.
+func (k Keeper) retain(ctx context.Context) error {
+	var r *run
+	for _, read := range []meta.Read{{Local: true}, {}} {
+		err := k.Ledger.View(ctx, read, func(v *meta.View) (err error) {
+			r, err = k.due(v)
+			return err
+		})
+		if err != nil || r == nil {
+			return err
+		}
+	}
+	rest := pace.Rest(ctx)
+	if err := r.plan(ctx, rest); err != nil {
+		return fmt.Errorf("plan retention: %w", err)
+	}
+	if err := r.apply(ctx, rest); err != nil {
+		return fmt.Errorf("run retention: %w", err)
+	}
+	return nil
+}
+
+// due answers nil unless the schedule asks for a run and nothing is in doubt.
+func (k Keeper) due(v *meta.View) (*run, error) {
+	now, err := v.Retention()
+	if err != nil || now.Policy.GetSchedule() == "" || now.Doubt() != nil {
+		return nil, err
+	}
+	times, err := schedule.Parse(now.Policy.GetSchedule())
+	if err != nil {
+		return nil, fmt.Errorf("read the schedule of retention: %w", err)
+	}
+	last := time.Unix(0, now.State.GetScheduled().GetWallTime())
+	if last.After(k.Now().Add(time.Hour)) { // by a clock that has been set back since
+		last = time.Unix(0, now.State.GetTrusted().GetWallTime())
+	}
+	if next := times.Next(last); next.IsZero() || next.After(k.Now()) {
+		return nil, nil
+	}
+	r := &run{Keeper: k, index: v.Index(), most: retention.ApproveAbove(now.Policy), projects: map[string]*share{}}
+	runs, err := now.Runs()
+	if i := slices.IndexFunc(runs, (*metav1.Run).GetScheduled); i >= 0 && runs[i].GetEnded() == nil {
+		r.id = runs[i].GetBegun().GetIndex()
+	}
+	return r, err
+}
+
+func (r *run) plan(ctx context.Context, rest func() error) (err error) {
+	for after, more := "", true; more && err == nil; more = after != "" {
+		var page []meta.Judgement
+		err = r.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+			now, err := v.Retention()
+			if err == nil {
+				page, after, err = now.JudgeSome(policy.Everything, after, rest)
+			}
+			return err
+		})
+		for _, j := range page {
+			project := meta.ProjectOf(j.Repository)
+			sum := cmp.Or(r.projects[project], &share{})
+			r.projects[project] = sum
+			sum.tags += int64(len(j.Verdicts))
+			j.Rules, j.Verdicts = nil, slices.DeleteFunc(j.Verdicts, func(v *meta.Verdict) bool { return !v.Remove })
+			if sum.removed += int64(len(j.Verdicts)); len(j.Verdicts) > 0 {
+				r.removals = append(r.removals, j)
+			}
+		}
+	}
+	return err
+}
+
+func (r *run) apply(ctx context.Context, rest func() error) error {
+	if r.id == 0 {
+		begin := &metav1.BeginRun{Repositories: policy.Everything, Scheduled: true, Planned: r.index}
+		result, err := r.propose(ctx, "retention", &metav1.Command{Kind: &metav1.Command_BeginRun{BeginRun: begin}})
+		if err != nil {
+			return err
+		}
+		r.id = result.GetIndex()
+	}
+	var removed int64
+	end := &metav1.EndRun{Run: r.id}
+	for _, j := range r.removals {
+		project := meta.ProjectOf(j.Repository)
+		if sum := r.projects[project]; 100*sum.removed > r.most*sum.tags {
+			if len(end.Waiting) < meta.MaxWaiting && !slices.Contains(end.Waiting, project) {
+				end.Waiting = append(end.Waiting, project)
+			}
+			continue
+		}
+		for _, c := range j.Commands(r.id) {
+			result, err := r.propose(ctx, "retention", &metav1.Command{Kind: &metav1.Command_ExpireTags{ExpireTags: c}})
+			if err := cmp.Or(err, rest()); err != nil {
+				return err
+			}
+			removed += result.GetCount().GetRows()
+		}
+	}
+	if len(end.Waiting) > 0 {
+		r.Log.Warn("retention would remove too much of these projects, and waits there for pontoon retention apply", "projects", end.Waiting, "percent", r.most)
+	}
+	r.Log.Info("retention has run", "run", r.id, "removed", removed)
+	_, err := r.propose(ctx, "retention", &metav1.Command{Kind: &metav1.Command_EndRun{EndRun: end}})
+	return err
+}

@@ -1,0 +1,74 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// longestWindow bounds trash.keep.
+const longestWindow = 3650 * day
+
+// TrashConfig says for how long what was deleted or replaced can be restored.
+type TrashConfig struct {
+	// Keep is a duration. Empty: 14 days, and none in a cluster that was upgraded from a release without a trash.
+	Keep string
+	// Patterns are REPOSITORIES[:TAGS]=DURATION.
+	Patterns []string
+}
+
+func trashKeys(c *Config) []key {
+	return []key{
+		{path: "trash.keep", into: text{&c.Trash.Keep, func(s string) string {
+			if _, ok := windowOf(policy.Everything + "=" + s); !ok && s != "" {
+				return "a duration up to 3650d, such as 14d or 36h, or 0"
+			}
+			return ""
+		}}, doc: "how long what was deleted or replaced can be restored, and takes space; default: 14d, and 0 in an upgraded cluster"},
+		{path: "trash.patterns", into: list{&c.Trash.Patterns, func(s string) string {
+			if _, ok := windowOf(s); !ok {
+				return "repositories, perhaps tags, and a duration, such as ci/**=2d or team/app:latest=12h"
+			}
+			return ""
+		}}, doc: "other windows, such as ci/**:latest=1d; the first that matches counts"},
+	}
+}
+
+func windowOf(s string) (*metav1.Window, bool) {
+	names, duration, _ := strings.Cut(s, "=")
+	repositories, tags, tagged := strings.Cut(strings.TrimSpace(names), ":")
+	keep, err := ParseDuration(duration)
+	return &metav1.Window{Repositories: repositories, Tags: tags, Keep: int64(keep)},
+		err == nil && keep >= 0 && keep <= longestWindow && policy.CheckPattern(repositories) == nil && (!tagged || policy.CheckTagPattern(tags) == nil)
+}
+
+// settings reads what trashKeys has checked.
+func (t TrashConfig) settings() *metav1.Trash {
+	keep, _ := ParseDuration(cmp.Or(t.Keep, "14d"))
+	out := &metav1.Trash{Keep: int64(keep), IsDefault: t.Keep == ""}
+	for _, s := range t.Patterns {
+		window, _ := windowOf(s)
+		out.Windows = append(out.Windows, window)
+	}
+	return out
+}
+
+// ParseDuration is time.ParseDuration with whole days before the other units, as in 14d and 1d12h.
+func ParseDuration(s string) (time.Duration, error) {
+	const mostDays = 36500
+	number, rest, found := strings.Cut(strings.TrimSpace(s), "d")
+	if !found {
+		return time.ParseDuration(number)
+	}
+	days, err := strconv.ParseUint(number, 10, 16)
+	part, partErr := time.ParseDuration(cmp.Or(rest, "0"))
+	if err != nil || partErr != nil || days > mostDays || part < 0 || part >= day {
+		return 0, fmt.Errorf("got %q, expected a duration such as 14d, 1d12h or 30m", s)
+	}
+	return time.Duration(days)*day + part, nil
+}

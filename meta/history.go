@@ -1,0 +1,237 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// History has a row for each value of a tag that has ended. Within its window the value claims its manifest, which is then
+// held if it leaves the repository (trash.go). After it the row stays, for as long as the repository does.
+//
+//	value ── moved, deleted ──► former, claims ── window, quota, emptied ──► former, released
+//
+// A manifest that is deleted without a tag has such a row too, under @ and its digest, and only while it claims.
+
+// Life is a repository from its creation to its deletion. Whoever gets the name later has another.
+type Life struct {
+	Repository string
+	// Created is a log index.
+	Created uint64
+}
+
+// String is the life as a name in keys: those of one repository sort by age.
+func (l Life) String() string { return fmt.Sprintf("%s@%016x", l.Repository, l.Created) }
+
+// cutLife splits a life off the rest of a key.
+func cutLife(k []byte) (l Life, rest []byte) {
+	name, rest := cutName(k)
+	if at := strings.LastIndexByte(name, '@'); at >= 0 {
+		l.Repository = name[:at]
+		l.Created, _ = strconv.ParseUint(name[at+1:], 16, 64) // written by String
+	}
+	return l, rest
+}
+
+// key is that of a row of the life, by digest; without one, the prefix of such rows.
+func (l Life) key(r byte, d Digest) []byte { return inRepository(nil, r, l.String(), d) }
+
+// life is the present one of a repository.
+func (r *rows) life(repository string) Life {
+	return Life{repository, r.repository(repository).GetCreated().GetIndex()}
+}
+
+// remembers says whether the cluster's version has history, and all that came with it.
+func (t *change) remembers() bool { return t.system.GetVersion() >= versionOfHistory }
+
+// now is what deadlines are compared with.
+func (t *change) now() int64 { return t.clock - t.system.GetSkipped() }
+
+// Window is for how many nanoseconds a value of a tag that ends now is held. Without a tag it is the longest window of the
+// repository. That is also the one of signatures, which must outlast whatever they sign.
+func Window(system *metav1.System, repository, tag string) (keep int64) {
+	if system.GetVersion() < versionOfHistory {
+		return 0
+	}
+	settings := system.GetSettings().GetTrash()
+	for _, w := range settings.GetWindows() {
+		switch {
+		case !policy.Covers([]string{w.GetRepositories()}, repository):
+		case w.GetTags() == "" || w.GetTags() == policy.AllTags:
+			return max(keep, w.GetKeep())
+		case tag == "" || SubjectOfTag(tag) != "":
+			keep = max(keep, w.GetKeep())
+		case policy.MatchesTag([]string{w.GetTags()}, tag):
+			return w.GetKeep()
+		}
+	}
+	if settings.GetIsDefault() && !system.GetFoundedWithTrash() {
+		return keep
+	}
+	return max(keep, settings.GetKeep())
+}
+
+// valueOf is what a tag names now, in the shape of history.
+func (r *rows) valueOf(repository string, row *metav1.Tag) *metav1.FormerValue {
+	m := r.manifest(repository, Digest(row.GetDigest()))
+	return &metav1.FormerValue{
+		Digest: row.GetDigest(), MediaType: m.GetMediaType(), Size: m.GetSize(),
+		Since: cmp.Or(row.GetSince(), row.GetPushed()), Restored: row.GetRestored(),
+	}
+}
+
+// nextValue is the row of a tag that is written, and ends the value that it replaces.
+func (t trash) nextValue(repository, tag string, old *metav1.Tag, d Digest) *metav1.Tag {
+	row := &metav1.Tag{Digest: d.Bytes(), Revision: t.index, Pushed: t.stamp(), Restored: t.restoring}
+	switch {
+	case old == nil || !t.remembers():
+	case Digest(old.GetDigest()) == d:
+		row.Since = cmp.Or(old.GetSince(), old.GetPushed())
+	default:
+		t.end(t.life(repository), tag, t.valueOf(repository, old), metav1.Ending_ENDING_MOVED)
+	}
+	return row
+}
+
+// endTag ends the value of a tag that is about to be removed.
+func (t trash) endTag(repository, tag string) {
+	if t.remembers() {
+		t.end(t.life(repository), tag, t.valueOf(repository, t.tag(repository, tag)), t.cause.GetEnding())
+	}
+}
+
+// end writes a row of history, newest first. Without a tag it is about a manifest.
+func (t trash) end(l Life, tag string, v *metav1.FormerValue, how metav1.Ending) {
+	d, keep := Digest(v.GetDigest()), Window(t.system, l.Repository, tag)
+	v.Ended, v.Ending, v.Run, v.Rule, v.Until = t.stamp(), how, t.cause.GetRun(), t.cause.GetRule(), t.now()+keep
+	key := addName(l.key(rangeHistory, ""), cmp.Or(tag, "@"+d.String()))
+	key = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(key, ^t.index), ^t.events)
+	switch {
+	case t.cause.GetForEver():
+		v.Release = metav1.Release_RELEASE_EMPTIED
+	case keep == 0:
+		v.Release = metav1.Release_RELEASE_WINDOW
+	default:
+		for _, k := range rowsOfClaim(l, key, v) {
+			t.mark(k)
+		}
+	}
+	if tag != "" || claims(v) {
+		t.put(key, v)
+	}
+}
+
+func claims(v *metav1.FormerValue) bool {
+	return v.GetEnded() != nil && v.GetRelease() == metav1.Release_RELEASE_UNSPECIFIED
+}
+
+// rowsOfClaim are the keys that stand for as long as the value at key claims.
+func rowsOfClaim(l Life, key []byte, v *metav1.FormerValue) [][]byte {
+	keys := [][]byte{append(l.key(rangeClaim, Digest(v.GetDigest())), key...), dueKey(v.GetUntil(), key)}
+	if v.GetEnding() == metav1.Ending_ENDING_MOVED {
+		moved := binary.BigEndian.AppendUint64(nameKey(nil, rangeMoved, ProjectOf(l.Repository)), v.GetEnded().GetIndex())
+		keys = append(keys, append(moved, key...))
+	}
+	return keys
+}
+
+// formerValue reads the row of history at key; it has no FormerValue if there is none.
+func (r *rows) formerValue(key []byte) Value {
+	v := valueAt(key)
+	if !r.read(bytes.Clone(key), v.FormerValue) {
+		v.FormerValue = nil
+	}
+	return v
+}
+
+// valueAt is what the key of a row of history says.
+func valueAt(key []byte) Value {
+	l, rest := cutLife(key[1:])
+	tag, _ := cutName(rest)
+	if strings.HasPrefix(tag, "@") {
+		tag = ""
+	}
+	return Value{Life: l, Tag: tag, Key: bytes.Clone(key), FormerValue: &metav1.FormerValue{}}
+}
+
+// release ends the claim of a value, if it has one.
+func (t trash) release(v Value, why metav1.Release) {
+	if !claims(v.FormerValue) {
+		return
+	}
+	for _, k := range rowsOfClaim(v.Life, v.Key, v.FormerValue) {
+		t.del(k)
+	}
+	if v.Release = why; v.Tag == "" {
+		t.buf.del(v.Key)
+	} else {
+		t.put(bytes.Clone(v.Key), v.FormerValue)
+	}
+	t.soon(v.key(rangeHeld, Digest(v.GetDigest())))
+}
+
+func (t trash) emptyTrash(c *metav1.EmptyTrash) (*metav1.Result, error) {
+	if err := bounded("values", len(c.GetValues())); err != nil {
+		return nil, err
+	}
+	var n int64
+	for _, key := range c.GetValues() {
+		if len(key) == 0 || key[0] != rangeHistory || valueAt(key).Repository != c.GetRepository() {
+			return nil, invalid(metav1.Noun_NOUN_TAG, "values: one is not of repository %s", clip(c.GetRepository()))
+		}
+		if v := t.formerValue(key); claims(v.FormerValue) {
+			t.release(v, metav1.Release_RELEASE_EMPTIED)
+			t.event(&metav1.Event{Action: metav1.Action_ACTION_EMPTY_TRASH, Repository: v.Repository, Tag: v.Tag, Before: v.GetDigest()})
+			n++
+		}
+	}
+	return counted(n, false), nil
+}
+
+func (r *rows) formerLife(l Life) *metav1.FormerLife {
+	row := &metav1.FormerLife{}
+	if !r.read(l.key(rangeLife, ""), row) {
+		return nil
+	}
+	return row
+}
+
+// endLife notes that a repository is being deleted. The first step counts, also if a restore was begun and given up since.
+func (t trash) endLife(repository string, row *metav1.Repository) {
+	l := Life{repository, row.GetCreated().GetIndex()}
+	if !t.remembers() || t.formerLife(l) != nil {
+		return
+	}
+	until := t.now() + Window(t.system, repository, "")
+	t.put(l.key(rangeLife, ""), &metav1.FormerLife{Created: row.GetCreated(), Deleted: t.stamp(), Policy: t.rules.Policy().GetRevision(), Until: until})
+	t.mark(dueKey(until, l.key(rangeLife, "")))
+}
+
+// forgetLife removes some of the history of a deleted repository, once it holds nothing, and answers the work done.
+func (t trash) forgetLife(l Life) (work int) {
+	if row := t.formerLife(l); row == nil || t.now() < row.GetUntil() {
+		return 0 // restored since
+	}
+	if t.life(l.Repository) == l || t.any(l.key(rangeClaim, "")) {
+		t.mark(dueKey(t.now()+units.Hour, l.key(rangeLife, "")))
+		return 0
+	}
+	t.scan(l.key(rangeHistory, ""), nil, func(k, _ []byte) bool {
+		t.buf.del(k)
+		work++
+		return work < choreStep
+	})
+	if work == choreStep {
+		t.soon(l.key(rangeLife, ""))
+	} else {
+		t.del(l.key(rangeLife, ""))
+	}
+	return work
+}

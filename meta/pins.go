@@ -1,0 +1,151 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// MaxPin is for how many nanoseconds a pin may be set: what somebody forgets must end by itself.
+	MaxPin = 400 * units.Day
+	// maxPins bounds the pins of one manifest.
+	maxPins = 1000
+)
+
+// PinItem is a pin with what it keeps.
+type PinItem struct {
+	Repository string
+	Digest     Digest
+	Name       string
+	// Key names the row, for paging.
+	Key []byte
+	*metav1.Pin
+}
+
+// pinsUnder lists at most n pins that have not ended.
+func (r *rows) pinsUnder(prefix, after []byte, n int, now int64) (out []PinItem, more bool, err error) {
+	return list(r, prefix, after, n, func(rest, value []byte) (PinItem, bool) {
+		it := PinItem{Key: slices.Concat(prefix, rest), Pin: &metav1.Pin{}}
+		it.Repository, rest = cutName(it.Key[1:])
+		it.Digest, rest = cutDigest(rest)
+		it.Name, _ = cutName(rest)
+		return it, r.decode(it.Key, value, it.Pin) && now < it.GetUntil()
+	})
+}
+
+// Pins lists at most n pins above the one with the key after, in repositories whose names begin with prefix.
+func (v *View) Pins(prefix string, after []byte, n int) (rows []PinItem, more bool, err error) {
+	return v.pinsUnder(append(oneRow(nil, rangePin), prefix...), after, n, v.now())
+}
+
+// pins are those of a repository at a time.
+type pins struct {
+	*rows
+	repository string
+	now        int64
+}
+
+// on refuses if this very manifest is pinned; without a digest, if any is.
+func (p pins) on(d Digest) error {
+	found, _, err := p.pinsUnder(inRepository(nil, rangePin, p.repository, d), nil, 1, p.now)
+	if len(found) == 0 {
+		return err
+	}
+	pin := found[0]
+	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PIN, "%s@%s is pinned by %s (%s) for another %s", p.repository, pin.Digest,
+		cmp.Or(pin.GetSet().GetActor(), policy.Anonymous), pin.Name, units.Duration(pin.GetUntil()-p.now))
+}
+
+// keep refuses if a manifest or one of its platforms is pinned (M13). With above, also if what it is part of or attached to is.
+func (p pins) keep(above bool, near ...Digest) error {
+	if slices.Contains(near, "") || !p.any(nameKey(nil, rangePin, p.repository)) {
+		return nil
+	}
+	if above {
+		near = reach(near, func(d Digest) []Digest {
+			return append(p.parents(p.repository, d, maxWalk), Digest(p.manifest(p.repository, d).GetSubject()))
+		})
+	}
+	if near = p.withChildren(p.repository, near...); len(near) > maxWalk {
+		return p.on("")
+	}
+	for _, d := range near {
+		if err := p.on(d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepTag is keep for the image that a tag names or signs.
+func (p pins) keepTag(tag string) error {
+	return cmp.Or(p.keep(false, Digest(p.tag(p.repository, tag).GetDigest())), p.keep(true, SubjectOfTag(tag)))
+}
+
+// withChildren adds all manifests below these; see reach.
+func (r *rows) withChildren(repository string, manifests ...Digest) []Digest {
+	return reach(manifests, func(d Digest) (children []Digest) {
+		for _, child := range r.manifest(repository, d).GetChildren() {
+			children = append(children, Digest(child))
+		}
+		return children
+	})
+}
+
+// reach adds what next leads to, again and again, each once. An answer longer than maxWalk is not complete.
+func reach(from []Digest, next func(Digest) []Digest) []Digest {
+	seen := map[Digest]bool{"": true}
+	for i := 0; i < len(from) && len(from) <= maxWalk; i++ {
+		for _, d := range next(from[i]) {
+			if !seen[d] {
+				seen[d], from = true, append(from, d)
+			}
+		}
+	}
+	return from
+}
+
+// setPin makes, renews or ends pins. A renewal has no event: a cluster renews all of its pins all day.
+func (t *contents) setPin(c *metav1.SetPin) (*metav1.Result, error) {
+	repository := c.GetRepository()
+	d, err := UnpackDigest(c.GetDigest())
+	if err := cmp.Or(err, t.pushable(repository)); err != nil {
+		return nil, err
+	}
+	if ParseTag(c.GetName()) != nil || c.GetTtl() < 0 || c.GetTtl() > MaxPin {
+		return nil, invalid(metav1.Noun_NOUN_PIN, "pin: expected a name of letters, digits, . _ and -, and an end within %s", units.Duration(MaxPin))
+	}
+	if t.manifest(repository, d) == nil {
+		return nil, noManifest(repository, d)
+	}
+	prefix := inRepository(nil, rangePin, repository, d)
+	key := addName(addName(bytes.Clone(prefix), c.GetName()), t.rights.Subject())
+	all, _, _ := t.pinsUnder(prefix, nil, maxPins, 0)
+	ended := 0
+	for _, pin := range all {
+		if c.GetEndAll() || bytes.Equal(pin.Key, key) {
+			t.del(dueKey(pin.GetUntil(), pin.Key))
+			t.del(pin.Key)
+			ended++
+		}
+	}
+	switch {
+	case c.GetTtl() == 0 && ended == 0:
+		return nil, unknown(metav1.Noun_NOUN_PIN, "%s@%s: has no pin of yours that is called %s", repository, d, c.GetName())
+	case c.GetTtl() == 0 || c.GetEndAll():
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_UNPIN, Repository: repository, Before: d.Bytes(), Subject: c.GetName()})
+		return nil, nil
+	case len(all)-ended >= maxPins:
+		return nil, tooLarge(metav1.Noun_NOUN_PIN, "%s@%s: has %d pins, and no more are accepted", repository, d, maxPins)
+	case ended == 0:
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_PIN, Repository: repository, After: d.Bytes(), Subject: c.GetName()})
+	}
+	t.mark(dueKey(t.now()+c.GetTtl(), key))
+	t.put(key, &metav1.Pin{Set: t.stamp(), Until: t.now() + c.GetTtl()})
+	return nil, nil
+}

@@ -1,0 +1,198 @@
+package meta
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// EachProject stands for each project that has no quota of its own.
+const EachProject = "*"
+
+// quotas keep the meters of projects, and judge by them (M12).
+type quotas struct{ *contents }
+
+// quota answers what limits a project, nil if nothing does.
+func (r *rows) quota(project string) *metav1.Quota {
+	row := &metav1.Quota{}
+	if !r.read(nameKey(nil, rangeQuota, project), row) && !r.read(nameKey(nil, rangeQuota, EachProject), row) {
+		return nil
+	}
+	return row
+}
+
+func (r *rows) meter(project string) *metav1.Meter {
+	row := &metav1.Meter{}
+	r.read(nameKey(nil, rangeMeter, project), row)
+	return row
+}
+
+func (r *rows) shareOf(project string, blob Digest) *metav1.Share {
+	row := &metav1.Share{}
+	r.read(inRepository(nil, rangeShare, project, blob), row)
+	return row
+}
+
+func (r *rows) overfull(project string) bool {
+	limit := r.quota(project).GetHeld()
+	return limit > 0 && r.meter(project).GetHeld() > limit
+}
+
+func (t quotas) putMeter(project string, m *metav1.Meter) {
+	if key := nameKey(nil, rangeMeter, project); m.GetUsed() == 0 && m.GetHeld() == 0 && m.GetUnnamed() == 0 {
+		t.del(key)
+	} else {
+		t.put(key, m)
+	}
+}
+
+func (t quotas) setQuota(c *metav1.SetQuota) (*metav1.Result, error) {
+	project, q := c.GetProject(), c.GetQuota()
+	if project != EachProject && (len(project) > maxName || !isComponent(project)) {
+		return nil, invalid(metav1.Noun_NOUN_PROJECT, "project: got %q, expected what stands before the first slash of a repository, or *", clip(project))
+	}
+	limits := []int64{q.GetBytes(), q.GetTags(), q.GetHeld(), q.GetUnnamed()}
+	if slices.Min(limits) < 0 || slices.Max(limits) > 1<<60 {
+		return nil, invalid(metav1.Noun_NOUN_PROJECT, "quota: expected limits from 0, which is none, to 2^60")
+	}
+	switch key := nameKey(nil, rangeQuota, project); {
+	case q != nil:
+		t.put(key, q)
+	case t.has(key):
+		t.del(key)
+	default:
+		return nil, unknown(metav1.Noun_NOUN_PROJECT, "project %s: has no quota of its own", project)
+	}
+	t.event(&metav1.Event{
+		Action:  metav1.Action_ACTION_SET_QUOTA,
+		Subject: fmt.Sprintf("%s bytes=%d tags=%d held=%d unnamed=%d", project, q.GetBytes(), q.GetTags(), q.GetHeld(), q.GetUnnamed()),
+	})
+	return nil, nil
+}
+
+// share counts references and holds of a blob in or out of a project.
+func (t quotas) share(project string, blob Digest, references, holds int64) {
+	row, m := t.shareOf(project, blob), t.meter(project)
+	weigh := func(size int64) {
+		if row.GetReferences() > 0 {
+			m.Used += size
+		} else if row.GetHolds() > 0 {
+			m.Held += size
+		}
+	}
+	if row.GetSize() == 0 {
+		row.Size = t.blob(blob).GetSize()
+	}
+	weigh(-row.GetSize())
+	row.References += references
+	row.Holds += holds
+	weigh(row.GetSize())
+	t.putMeter(project, m)
+	if key := inRepository(nil, rangeShare, project, blob); row.GetReferences() == 0 && row.GetHolds() == 0 {
+		t.del(key)
+	} else {
+		t.put(key, row)
+	}
+}
+
+// reference counts a row of the references, as it stands in r, in or out.
+func (t quotas) reference(r *rows, key []byte, n int64) {
+	if blob, rest := cutDigest(key[1:]); r.counts(rest, blob) {
+		repository, _ := cutName(rest)
+		t.share(ProjectOf(repository), blob, n, 0)
+	}
+}
+
+// meterWrites counts the references that the command has drawn and dropped, so no rule can forget to. Those that
+// meterMore has not come to yet are left to it.
+func (t quotas) meterWrites(before *rows) {
+	end := t.system.GetUnmetered()
+	if len(end) == 0 {
+		end = oneRow(nil, rangeReference+1)
+	}
+	for _, w := range t.buf.within(oneRow(nil, rangeReference), end) {
+		if had := before.has([]byte(w.key)); had && w.del {
+			t.reference(before, []byte(w.key), -1)
+		} else if !had && !w.del {
+			t.reference(&t.rows, []byte(w.key), 1)
+		}
+	}
+}
+
+// meterMore counts the next references of an upgraded cluster, and answers how many.
+func (t quotas) meterMore() (n int) {
+	if len(t.system.GetUnmetered()) == 0 {
+		return 0
+	}
+	system := proto.CloneOf(t.system)
+	system.Unmetered = nil
+	t.walk(t.system.GetUnmetered(), oneRow(nil, rangeReference+1), func(k, _ []byte) bool {
+		if n == choreStep {
+			system.Unmetered = bytes.Clone(k)
+			return false
+		}
+		t.reference(&t.rows, k, 1)
+		n++
+		return true
+	})
+	t.putSystem(system)
+	return n
+}
+
+// standing is the project of a repository as r has it; without a quota, nothing of it.
+func (t quotas) standing(r *rows, repository string) Standing {
+	if !t.remembers() || r.quota(ProjectOf(repository)) == nil {
+		return Standing{}
+	}
+	return r.standing(ProjectOf(repository), t.system, t.clock)
+}
+
+// judge refuses a command that has taken a project beyond its quota. What adds nothing passes, however full that is.
+func (t quotas) judge(before *rows, repository string) error {
+	was, is := t.standing(before, repository), t.standing(&t.rows, repository)
+	if err := was.admit(is.Used-was.Used, is.Tags-was.Tags); err != nil || is.Used <= was.Used || is.Held < was.Held {
+		return err
+	}
+	return was.admitBesideTrash(before, is.Used-was.Used)
+}
+
+// upload judges and counts more bytes of an upload, which then has size. d is empty while its digest is not known.
+func (t quotas) upload(repository string, d Digest, size, more int64) error {
+	s := t.standing(&t.rows, repository)
+	if err := s.admitUpload(&t.rows, d, size, more); err != nil || s.unnamedLimit() == 0 {
+		return err
+	}
+	m := t.meter(s.Project)
+	if s.Unnamed == 0 {
+		m.UnnamedSince = t.clock
+	}
+	m.Unnamed = s.Unnamed + more
+	t.putMeter(s.Project, m)
+	return nil
+}
+
+// uploaded notes that the grace of a blob stands for bytes that upload has counted.
+func (t quotas) uploaded(repository string, d Digest, size int64) {
+	if t.standing(&t.rows, repository).Unnamed == 0 {
+		return
+	}
+	if row := t.grace(repository, d); row != nil {
+		row.Unnamed = size
+		t.put(ofBlob(nil, rangeGrace, d, repository), row)
+	} else {
+		t.named(repository, size) // a manifest had it already
+	}
+}
+
+// named takes bytes off the unnamed ones.
+func (t quotas) named(repository string, size int64) {
+	if size > 0 {
+		m := t.meter(ProjectOf(repository))
+		m.Unnamed = max(0, m.GetUnnamed()-size)
+		t.putMeter(ProjectOf(repository), m)
+	}
+}

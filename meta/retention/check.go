@@ -1,0 +1,105 @@
+package retention
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// MaxPolicy bounds a policy, in bytes when it is encoded.
+	MaxPolicy = 512 << 10
+	// maxDelegated bounds the rules of an admin of less than all, who shares the policy with others.
+	maxDelegated = 32 << 10
+	maxPatterns  = 100
+	maxName      = 100
+)
+
+// ApproveAbove is how many percent of a project's tags a scheduled run may remove.
+func ApproveAbove(p *metav1.RetentionPolicy) int64 { return int64(cmp.Or(p.GetApproveAbove(), 10)) }
+
+// Replace answers the policy in which the rules that the caller administers are those given. Only an admin of all
+// repositories sets the rest. The error is a *policy.DeniedError, or says what is malformed. The schedule is not parsed.
+//
+// The replicated state is changed by this answer, so giving another one needs a new command version.
+func Replace(now, given *metav1.RetentionPolicy, rights policy.Rights) (*metav1.RetentionPolicy, error) {
+	next, most := &metav1.RetentionPolicy{Schedule: given.GetSchedule(), ApproveAbove: given.GetApproveAbove()}, MaxPolicy
+	if !rights.Allows(policy.Administer, policy.Everything) {
+		if next.Schedule != "" && next.Schedule != now.GetSchedule() || next.ApproveAbove != 0 && ApproveAbove(next) != ApproveAbove(now) {
+			return nil, &policy.DeniedError{Message: "all projects share one schedule and its limit, and only an admin of ** changes them"}
+		}
+		next.Schedule, next.ApproveAbove, most = now.GetSchedule(), now.GetApproveAbove(), maxDelegated
+	}
+	if n := proto.Size(given); n > most {
+		return nil, fmt.Errorf("the rules have %d bytes, at most %d are accepted", n, most)
+	}
+	if n := next.GetApproveAbove(); n < 0 || n > 100 {
+		return nil, fmt.Errorf("the limit of a scheduled run: got %d %%, expected 1 to 100", n)
+	}
+	others := map[string]*metav1.RetentionRule{}
+	for _, r := range now.GetRules() {
+		if !rights.Allows(policy.Administer, r.GetRepositories()...) {
+			next.Rules, others[r.GetName()] = append(next.Rules, r), r
+		}
+	}
+	for _, r := range given.GetRules() {
+		if err := Check(r); err != nil {
+			return nil, fmt.Errorf("rule %.100q: %w", r.GetName(), err)
+		}
+		if rights.Allows(policy.Administer, r.GetRepositories()...) {
+			next.Rules = append(next.Rules, r)
+		} else if !proto.Equal(r, others[r.GetName()]) { // who only reviews a rule may hand it back as it is
+			return nil, &policy.DeniedError{Message: fmt.Sprintf("rule %s: %s is not admin of all of its repositories", r.GetName(), rights.Subject())}
+		}
+	}
+	return next, order(next)
+}
+
+// order sorts the rules, and checks what holds for all of them together.
+func order(p *metav1.RetentionPolicy) error {
+	slices.SortFunc(p.Rules, func(a, b *metav1.RetentionRule) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	for i, r := range p.GetRules() {
+		if i > 0 && r.GetName() == p.Rules[i-1].GetName() {
+			return fmt.Errorf("rule %s: another rule has this name, here or in another project", r.GetName())
+		}
+	}
+	if n := proto.Size(p); n > MaxPolicy {
+		return fmt.Errorf("the rules of all projects have %d bytes, at most %d are accepted", n, MaxPolicy)
+	}
+	return nil
+}
+
+// Check says what is malformed in a rule.
+func Check(r *metav1.RetentionRule) error {
+	numbers := []int64{int64(r.GetKeepNewest()), int64(r.GetKeepLastPulled()), r.GetKeepPushed(), r.GetKeepPulled(), r.GetDeleteAfter()}
+	repositories, tags := slices.Concat(r.GetRepositories(), r.GetExceptRepositories()), slices.Concat(r.GetTags(), r.GetExceptTags())
+	switch name := r.GetName(); {
+	case len(name) > maxName || strings.Contains(name, "*") || policy.CheckTagPattern(name) != nil:
+		return fmt.Errorf("expected a name of up to %d letters, digits, . _ and -", maxName)
+	case len(r.GetRepositories()) == 0 || len(r.GetTags()) == 0:
+		return errors.New(`expected repositories and tags; "**" is all repositories, "*" all tags`)
+	case len(repositories)+len(tags) > maxPatterns:
+		return fmt.Errorf("got %d patterns, at most %d are accepted", len(repositories)+len(tags), maxPatterns)
+	case slices.Min(numbers) < 0:
+		return errors.New("a number or an age is negative")
+	case r.GetKeepAlways() && r.DeleteAfter != nil:
+		return errors.New("it both keeps always and deletes")
+	case !r.GetKeepAlways() && r.DeleteAfter == nil && slices.Max(numbers) == 0:
+		return errors.New("it neither keeps nor deletes")
+	}
+	var err error
+	for _, p := range repositories {
+		err = cmp.Or(err, policy.CheckPattern(p))
+	}
+	for _, p := range tags {
+		err = cmp.Or(err, policy.CheckTagPattern(p))
+	}
+	return err
+}

@@ -1,0 +1,152 @@
+// Package retention judges which tags of a repository go: pure functions of rules, tags and a time.
+//
+// A tag goes if a rule deletes it and no rule keeps it. A rule that deletes after some age keeps what is younger, so of two
+// that contradict each other the more careful one wins, and the order of rules does not matter. What no rule names stays.
+//
+// It does not know protections, pins or signatures, and it removes nothing: package meta does.
+package retention
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Never is the time of a pull that did not happen.
+const Never = -1
+
+// Tag is what rules ask about, and their answer. Times are cluster time.
+type Tag struct {
+	Name string
+	// Image is equal for the tags of one image.
+	Image string
+	// Revision orders the writes of tags; Pushed is the time of the last one, and Restored says that it was a restore.
+	Revision uint64
+	Pushed   int64
+	Restored bool
+	// Pulled is when the image was pulled last, or Never.
+	Pulled int64
+	Verdict
+}
+
+// Verdict is the answer about one tag.
+type Verdict struct {
+	Remove bool
+	// Rule decided; empty if none names the tag. Reason is for people.
+	Rule, Reason string
+	// Unpulled says that a pull could have kept the tag.
+	Unpulled bool
+}
+
+// used counts what was never pulled as pulled when it came.
+func (t *Tag) used() int64 { return max(t.Pushed, t.Pulled) }
+
+// For answers the rules that name a repository.
+func For(p *metav1.RetentionPolicy, repository string) (rules []*metav1.RetentionRule) {
+	for _, r := range p.GetRules() {
+		if policy.Covers(r.GetRepositories(), repository) && !policy.Covers(r.GetExceptRepositories(), repository) {
+			rules = append(rules, r)
+		}
+	}
+	return rules
+}
+
+// Names says whether a rule is about a tag.
+func Names(r *metav1.RetentionRule, tag string) bool {
+	return policy.MatchesTag(r.GetTags(), tag) && !policy.MatchesTag(r.GetExceptTags(), tag)
+}
+
+// AsksPulls says whether a rule depends on Tag.Pulled.
+func AsksPulls(r *metav1.RetentionRule) bool {
+	return r.GetKeepPulled() > 0 || r.GetKeepLastPulled() > 0
+}
+
+// Judge fills in the verdicts of all tags of one repository, by the rules that name it.
+func Judge(rules []*metav1.RetentionRule, tags []*Tag, now int64) {
+	for _, t := range tags {
+		t.Verdict = Verdict{Reason: "no rule deletes it"}
+	}
+	named := make([]*Tag, 0, len(tags))
+	for _, r := range rules {
+		named = named[:0]
+		for _, t := range tags {
+			if Names(r, t.Name) {
+				named = append(named, t)
+			}
+		}
+		tests, goes := keepers(r, named, now), "older than "+units.Duration(r.GetDeleteAfter())
+		if r.GetDeleteAfter() == 0 {
+			goes = "no rule keeps it"
+		}
+		for _, t := range named {
+			if t.Rule != "" && !t.Remove {
+				continue
+			}
+			t.Unpulled = t.Unpulled || AsksPulls(r)
+			if i := slices.IndexFunc(tests, func(k keeper) bool { return k.keeps(t) }); i >= 0 {
+				t.Verdict = Verdict{Rule: r.GetName(), Reason: tests[i].reason}
+			} else if r.DeleteAfter != nil && !t.Remove {
+				t.Remove, t.Rule, t.Reason = true, r.GetName(), goes
+			}
+		}
+	}
+}
+
+// keeper is one reason of a rule to keep a tag.
+type keeper struct {
+	reason string
+	keeps  func(*Tag) bool
+}
+
+func keepers(r *metav1.RetentionRule, named []*Tag, now int64) (out []keeper) {
+	within := func(what string, age int64, since func(*Tag) int64) {
+		if age > 0 {
+			out = append(out, keeper{what + units.Duration(age), func(t *Tag) bool { return now-since(t) < age }})
+		}
+	}
+	among := func(what string, n int32, rank func(*Tag) int64) {
+		if n > 0 {
+			out = append(out, keeper{fmt.Sprintf("among the %d %s", n, what), first(named, int(n), r.GetCountImages(), rank)})
+		}
+	}
+	pushed := func(t *Tag) int64 { return t.Pushed }
+	if r.GetKeepAlways() {
+		out = append(out, keeper{"kept always", func(*Tag) bool { return true }})
+	}
+	among("newest", r.GetKeepNewest(), func(t *Tag) int64 { return int64(t.Revision) })
+	within("pushed within ", r.GetKeepPushed(), pushed)
+	within("pulled or pushed within ", r.GetKeepPulled(), (*Tag).used)
+	// Two orders: by the first alone a new build would go before its first pull, by the second it would oust what runs.
+	among("pulled last", r.GetKeepLastPulled(), func(t *Tag) int64 { return t.Pulled })
+	among("pulled or pushed last", r.GetKeepLastPulled(), (*Tag).used)
+	within("younger than ", r.GetDeleteAfter(), pushed)
+	return out
+}
+
+// first tells the n tags or images of the highest rank, and their equals: chance decides nothing. A restored tag takes no
+// place, or undoing a run would oust all that the run had kept.
+func first(tags []*Tag, n int, images bool, rank func(*Tag) int64) func(*Tag) bool {
+	ranks, best := make([]int64, 0, len(tags)), map[string]int64{}
+	for _, t := range tags {
+		switch r := rank(t); {
+		case t.Restored || r == Never:
+		case images:
+			best[t.Image] = max(best[t.Image], r)
+		default:
+			ranks = append(ranks, r)
+		}
+	}
+	var least int64
+	if ranks = slices.AppendSeq(ranks, maps.Values(best)); len(ranks) >= n {
+		slices.Sort(ranks)
+		least = ranks[len(ranks)-n]
+	}
+	return func(t *Tag) bool {
+		of, ok := best[t.Image]
+		return rank(t) >= least || ok && of >= least
+	}
+}

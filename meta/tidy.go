@@ -1,0 +1,171 @@
+package meta
+
+import (
+	"bytes"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// A chore is a row that must be looked at again; its range says what for. A command does the chores that it causes, up to a
+// bound. The others, and those with a deadline, wait in the range due for the command Tidy.
+//
+//	history    its window is over
+//	held       it lost a claim, perhaps the last
+//	manifest   retention or a deletion for ever took its tag, index or subject
+//	life       the window of a deleted repository is over
+//	pin        it has ended
+type chore struct {
+	key   []byte
+	cause *metav1.Cause
+}
+
+// choreStep bounds the manifests, links and rows that the chores of one command change; one manifest goes whole.
+const choreStep = 200
+
+func dueKey(deadline int64, key []byte) []byte {
+	return append(indexKey(nil, rangeDue, uint64(deadline)), key...)
+}
+
+// soon gives the command a chore.
+func (t *change) soon(key []byte) { t.chores = append(t.chores, chore{key, t.cause}) }
+
+// doChores leaves none to the command.
+func (t *txn) doChores() {
+	for ; len(t.chores) > 0; t.chores = t.chores[1:] {
+		if c := t.chores[0]; t.work < choreStep {
+			t.work += 1 + t.do(c)
+		} else {
+			t.put(dueKey(0, c.key), c.cause)
+		}
+	}
+}
+
+// do answers the work that a chore made.
+func (t *txn) do(c chore) (work int) {
+	l, rest := cutLife(c.key[1:])
+	switch t.cause = c.cause; c.key[0] {
+	case rangeHistory:
+		t.trash().release(t.formerValue(c.key), metav1.Release_RELEASE_WINDOW)
+	case rangeHeld:
+		if !t.any(l.key(rangeClaim, Digest(rest))) {
+			return t.trash().unhold(l, Digest(rest))
+		}
+	case rangeManifest:
+		repository, _ := cutName(c.key[1:])
+		return t.discard(repository, Digest(rest))
+	case rangeLife:
+		return t.trash().forgetLife(l)
+	case rangePin:
+		t.buf.del(c.key)
+	}
+	return 0
+}
+
+// doom has a manifest follow what the command has removed.
+func (t *txn) doom(repository string, d Digest) {
+	t.soon(inRepository(nil, rangeManifest, repository, d))
+}
+
+// keeper says for people what keeps a manifest that is there from following a removal; empty if nothing does.
+func (r *rows) keeper(repository string, d Digest, row *metav1.Manifest, now int64) string {
+	if tags := r.tagsOf(repository, d, 1); len(tags) > 0 {
+		return "tag " + tags[0] + " names it"
+	}
+	if above := r.parents(repository, d, 1); len(above) > 0 {
+		return "index " + above[0].String() + " names it"
+	}
+	switch subject := Digest(row.GetSubject()); {
+	case subject != "" && r.manifest(repository, subject) != nil:
+		return "it is attached to " + subject.String()
+	case r.followed(repository, d, 1):
+		return "something that has a tag is attached to it"
+	case pins{r, repository, now}.keep(false, d) != nil:
+		return "it is pinned"
+	}
+	return ""
+}
+
+// discard removes a doomed manifest unless something keeps it.
+func (t *txn) discard(repository string, d Digest) (work int) {
+	row := t.manifest(repository, d)
+	if row == nil || t.repository(repository).GetDeleting() || t.keeper(repository, d, row, t.now()) != "" {
+		return 0
+	}
+	t.dropManifest(repository, d, row, true)
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
+	t.doomAround(repository, d, row)
+	return weight(row)
+}
+
+// doomAround has platforms, referrers and fallback tags follow a manifest that has gone. A protected tag stays.
+func (t *txn) doomAround(repository string, d Digest, row *metav1.Manifest) {
+	for _, tag := range tagsOfSubject(d) {
+		if at := Digest(t.tag(repository, tag).GetDigest()); at != "" && undeletable(t.rules, repository, tag) == "" && t.dropTag(repository, tag, at) == nil {
+			t.doom(repository, at)
+		}
+	}
+	for _, child := range row.GetChildren() {
+		t.doom(repository, Digest(child))
+	}
+	for _, referrer := range t.referrersOf(repository, d) {
+		t.doom(repository, referrer)
+	}
+}
+
+// referrersOf answers all that refer to a subject.
+func (r *rows) referrersOf(repository string, subject Digest) (out []Digest) {
+	prefix := inRepository(nil, rangeReferrer, repository, subject)
+	r.scan(prefix, nil, func(k, _ []byte) bool {
+		_, rest := cutName(k[len(prefix):])
+		out = append(out, Digest(rest))
+		return true
+	})
+	return out
+}
+
+// tidy does a step of what is due, or of what a project holds beyond its quota.
+func (t *txn) tidy(c *metav1.Tidy) (*metav1.Result, error) {
+	if project := c.GetProject(); project != "" {
+		prefix := nameKey(nil, rangeMoved, project)
+		for ; t.work < choreStep && t.overfull(project); t.work++ {
+			key := t.first(prefix, beyond(prefix))
+			if key == nil || t.unfinished() {
+				break
+			}
+			t.trash().release(t.formerValue(key[len(prefix)+8:]), metav1.Release_RELEASE_QUOTA)
+			t.doChores()
+		}
+		return counted(int64(t.work), t.work >= choreStep), nil
+	}
+	t.walk(dueKey(0, nil), dueKey(t.now()+1, nil), func(k, value []byte) bool {
+		due := chore{bytes.Clone(k[1+8:]), &metav1.Cause{}}
+		t.decode(k, value, due.cause)
+		t.buf.del(k)
+		t.chores = append(t.chores, due)
+		t.doChores()
+		return t.work < choreStep
+	})
+	if t.work == 0 { // what is counted here must not have been written by the same command
+		t.work = quotas{&t.contents}.meterMore()
+	}
+	return counted(int64(t.work), t.work >= choreStep), nil
+}
+
+// unfinished says whether a command has left chores over: then the meters are about to change.
+func (r *rows) unfinished() bool { return r.any(dueKey(0, nil)) }
+
+// Chores answers the commands that have something to do now. Each is a bounded step: ask again after them.
+func (v *View) Chores() (out []*metav1.Tidy, err error) {
+	if len(v.system.GetUnmetered()) > 0 || v.first(dueKey(0, nil), dueKey(v.now()+1, nil)) != nil {
+		return []*metav1.Tidy{{}}, v.err
+	}
+	if v.any(oneRow(nil, rangeQuota)) {
+		v.scan(oneRow(nil, rangeMeter), nil, func(k, _ []byte) bool {
+			if project, _ := cutName(k[1:]); v.overfull(project) && v.any(nameKey(nil, rangeMoved, project)) {
+				out = append(out, &metav1.Tidy{Project: project})
+			}
+			return true
+		})
+	}
+	return out, v.err
+}

@@ -1,0 +1,239 @@
+package meta
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// mayKnow refuses a deleted repository to who was not its admin when it was deleted, or is none now. Who is given a name later
+// is not given its past.
+func (a Access) mayKnow(id policy.Identity, rights policy.Rights, l Life) error {
+	row := a.r.formerLife(l)
+	may := row != nil && rights.Allows(policy.Administer, l.Repository)
+	if may && row.GetPolicy() != a.rules.Policy().GetRevision() && !rights.Allows(policy.Administer, policy.Everything) {
+		then, err := a.Policy(row.GetPolicy())
+		may = err == nil && policy.Compile(then).For(id, nil).Allows(policy.Administer, l.Repository)
+	}
+	if !may {
+		return cmp.Or(a.r.err, noLife(l.Repository))
+	}
+	return nil
+}
+
+func noLife(repository string) error {
+	return unknown(metav1.Noun_NOUN_REPOSITORY, "repository %s: is not there, nor in the trash as one whose admin you were", clip(repository))
+}
+
+// restoreRepository begins or ends the restore of a deleted repository. Doing either twice is doing it once.
+func (t *txn) restoreRepository(c *metav1.RestoreRepository) (*metav1.Result, error) {
+	l := Life{c.GetRepository(), c.GetLife()}
+	row := t.repository(l.Repository)
+	if row != nil && t.life(l.Repository) == l && !row.GetDeleting() {
+		return nil, nil
+	}
+	if err := t.access().mayKnow(identityOf(t.env.GetActor()), t.rights, l); err != nil {
+		return nil, err
+	}
+	switch {
+	case row != nil && t.life(l.Repository) != l:
+		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: another has its name now", l.Repository)
+	case row != nil && !row.GetRestoring(), row == nil && c.GetDone():
+		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted; pontoon repo remove ends that, then restore it", l.Repository)
+	case row == nil:
+		t.ensureRepository(l.Repository)
+		row = t.repository(l.Repository)
+		row.Created = t.formerLife(l).GetCreated()
+	}
+	row.Deleting, row.Restoring = !c.GetDone(), !c.GetDone()
+	t.put(nameKey(nil, rangeRepository, l.Repository), row)
+	if c.GetDone() {
+		t.del(l.key(rangeLife, ""))
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_RESTORE_REPOSITORY, Repository: l.Repository})
+	}
+	return nil, nil
+}
+
+// restoreContent is a push of what is held: the same rows, rights, protections and quotas (M4, M10).
+func (t *txn) restoreContent(c *metav1.RestoreContent) (*metav1.Result, error) {
+	if err := cmp.Or(bounded("manifests", len(c.GetManifests())), bounded("tags", len(c.GetTags()))); err != nil {
+		return nil, err
+	}
+	l := Life{c.GetRepository(), c.GetLife()}
+	row := t.repository(l.Repository)
+	if row == nil || t.life(l.Repository) != l {
+		return nil, noLife(l.Repository)
+	}
+	if err := t.pushable(l.Repository); err != nil && (!row.GetRestoring() || !t.rights.Allows(policy.Administer, l.Repository)) {
+		return nil, err
+	}
+	t.restoring = true
+	for _, d := range c.GetManifests() {
+		if err := t.revive(l, Digest(d)); err != nil {
+			return nil, err
+		}
+	}
+	for _, v := range c.GetTags() {
+		if err := t.restoreTag(l.Repository, v); err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+func (t *txn) restoreTag(repository string, v *metav1.TagValue) error {
+	if err := checkName(metav1.Noun_NOUN_TAG, "tag", v.GetTag()); err != nil {
+		return err
+	}
+	d, row := Digest(v.GetDigest()), t.tag(repository, v.GetTag())
+	switch now := Digest(row.GetDigest()); {
+	case t.manifest(repository, d) == nil:
+		return notHeld(d)
+	case now == d:
+		return nil
+	case row.GetRevision() > v.GetRevision():
+		e := Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG, "tag %s: was pushed since, and is %s now", v.GetTag(), now)
+		e.Current = now.String()
+		return e
+	}
+	return t.setTag(repository, v.GetTag(), d)
+}
+
+func notHeld(d Digest) error {
+	return unknown(metav1.Noun_NOUN_MANIFEST, "manifest %s: is neither there nor held", d)
+}
+
+// revive makes a held manifest live.
+func (t *txn) revive(l Life, d Digest) error {
+	if _, err := UnpackDigest(d.Bytes()); err != nil {
+		return err
+	}
+	if t.manifest(l.Repository, d) != nil {
+		t.letGo(l.Repository, d) // so that it stays until the next step
+		t.trash().back(l.Repository, d)
+		return nil
+	}
+	held := t.held(l, d)
+	if held == nil {
+		return notHeld(d)
+	}
+	row := held.GetManifest()
+	c := &metav1.PutManifest{
+		Repository: l.Repository, Digest: d.Bytes(), MediaType: row.GetMediaType(), Body: held.GetBody(), Size: row.GetSize(),
+		Blobs: row.GetBlobs(), Children: row.GetChildren(), Subject: row.GetSubject(), ArtifactType: row.GetArtifactType(),
+		Annotations: row.GetAnnotations(),
+	}
+	if row.GetLarge() {
+		c.Upload = &metav1.CommitUpload{}
+	}
+	m, err := checkManifest(c)
+	if err := cmp.Or(err, m.nameOptional(row.GetOptionalBlobs())); err != nil {
+		return err
+	}
+	for _, packed := range held.GetBlobs() {
+		blob := t.blob(Digest(packed))
+		if blob == nil || blob.GetLost() {
+			return unknown(metav1.Noun_NOUN_BLOB, "blob %s: the store has lost it; a push of it heals that", Digest(packed))
+		}
+		t.link(l.Repository, Digest(packed), blob.GetSize())
+	}
+	absent, err := t.present(l.Repository, m)
+	if err == nil {
+		t.writeManifest(c, m, nil, absent)
+	}
+	return err
+}
+
+// Restore answers the commands that bring a value back, in order: its image with all platforms, and the signatures and
+// attachments of these that went after the moment. Without a moment that is just before the value ended. The tag comes last,
+// so it shows nothing that is not whole (M11). If it is there, it moves only unless it was written after the index seen.
+func (h History) Restore(v Value, at Point, seen uint64) ([]*metav1.RestoreContent, error) {
+	if !h.Restorable(v) {
+		return nil, cmp.Or(h.v.err, error(unknown(metav1.Noun_NOUN_MANIFEST, "its image is held no longer: %s", whyReleased[v.GetRelease()])))
+	}
+	r := &revival{History: h, Life: v.Life, at: cmp.Or(at, Point{Index: v.GetEnded().GetIndex() - 1}), seen: map[Digest]bool{}}
+	r.step()
+	r.image(Digest(v.GetDigest()), 0)
+	for i := 0; i < len(r.order); i++ {
+		r.attachments(r.order[i])
+	}
+	for ; len(r.tags) >= maxStep; r.tags = r.tags[choreStep:] {
+		r.step().Tags = r.tags[:choreStep]
+		r.step()
+	}
+	if v.Tag != "" { // first in its command: the right to a signature goes by the tags of its image
+		r.tags = slices.Insert(r.tags, 0, &metav1.TagValue{Tag: v.Tag, Digest: v.GetDigest(), Revision: seen})
+	}
+	r.steps[len(r.steps)-1].Tags = r.tags
+	return r.steps, h.v.err
+}
+
+var whyReleased = map[metav1.Release]string{
+	metav1.Release_RELEASE_UNSPECIFIED: "its window is over",
+	metav1.Release_RELEASE_WINDOW:      "its window is over, or trash.keep gave it none",
+	metav1.Release_RELEASE_QUOTA:       "the project's trash was beyond its quota",
+	metav1.Release_RELEASE_EMPTIED:     "it was removed for ever",
+}
+
+// revival finds what comes back with one value.
+type revival struct {
+	History
+	Life
+	at Point
+	// seen and order are the manifests met so far.
+	seen  map[Digest]bool
+	order []Digest
+	tags  []*metav1.TagValue
+	steps []*metav1.RestoreContent
+	// work is that of the last step.
+	work int
+}
+
+func (r *revival) step() *metav1.RestoreContent {
+	r.steps, r.work = append(r.steps, &metav1.RestoreContent{Repository: r.Repository, Life: r.Created}), 0
+	return r.steps[len(r.steps)-1]
+}
+
+// image adds a manifest after its children. Those that are there are named too: they may be held by the time of the command.
+func (r *revival) image(d Digest, depth int) {
+	if r.seen[d] || depth > maxWalk {
+		return
+	}
+	row := cmp.Or(r.live(r.Life, d), r.v.held(r.Life, d).GetManifest())
+	if r.seen[d] = true; row == nil {
+		return // Apply judges whether its index can do without it
+	}
+	for _, child := range row.GetChildren() {
+		r.image(Digest(child), depth+1)
+	}
+	if r.work >= choreStep {
+		r.step()
+	}
+	last := r.steps[len(r.steps)-1]
+	last.Manifests, r.work, r.order = append(last.Manifests, d.Bytes()), r.work+weight(row), append(r.order, d)
+}
+
+// attachments adds the referrers and fallback tags of a manifest. One that was deleted before the moment stays deleted.
+func (r *revival) attachments(subject Digest) {
+	for _, d := range r.v.referrersOf(r.Repository, subject) {
+		r.image(d, 0)
+	}
+	prefix := r.key(rangeAttached, subject)
+	r.v.scan(prefix, nil, func(k, _ []byte) bool {
+		if d := Digest(k[len(prefix):]); r.at.Before(r.v.held(r.Life, d).GetDropped()) {
+			r.image(d, 0)
+		}
+		return true
+	})
+	for _, tag := range tagsOfSubject(subject) {
+		if row := r.v.tag(r.Repository, tag); row != nil {
+			r.image(Digest(row.GetDigest()), 0)
+			r.tags = append(r.tags, &metav1.TagValue{Tag: tag, Digest: row.GetDigest()})
+		} else if last, _, _ := r.Values(r.Life, tag, nil, 1); len(last) > 0 && r.at.Before(last[0].GetEnded()) && r.Restorable(last[0]) {
+			r.image(Digest(last[0].GetDigest()), 0)
+			r.tags = append(r.tags, &metav1.TagValue{Tag: tag, Digest: last[0].GetDigest()})
+		}
+	}
+}
