@@ -26,6 +26,7 @@ rules:
   - {name: maintainers, who: ["user:maintainer"], role: maintainer, repositories: [team/**]}
   - {name: admins, who: ["user:admin"], role: admin, repositories: [team/**]}
   - {name: auditors, who: ["user:auditor"], role: auditor, repositories: [team/**]}
+  - {name: pinners, who: ["user:pinner"], role: pinner, repositories: [team/**]}
 `
 
 // Everybody may list and pull publicRepo, only the owner may touch otherRepo, and roles differ in teamRepo.
@@ -104,7 +105,7 @@ func routesOf(s stocked, upload, spare string) []route {
 // error code and challenge. A method that a route's Allow names and the table lacks fails it.
 func TestEveryRouteJudgesEveryIdentity(t *testing.T) {
 	t.Parallel()
-	g := newGated(t, newDirectory(t), options{quiet: true}, "owner", "viewer", "developer", "maintainer", "admin", "auditor", "stranger", "disabled")
+	g := newGated(t, newDirectory(t), options{quiet: true}, "owner", "viewer", "developer", "maintainer", "admin", "auditor", "pinner", "stranger", "disabled")
 	g.govern(routeRules)
 	leader := g.leader(30 * time.Second)
 	follower, third := g.others(leader)[0], g.others(leader)[1]
@@ -143,6 +144,7 @@ func identities(t *testing.T, n *node) []identity {
 		{what: "a maintainer", account: person("maintainer"), verbs: "list pull push delete"},
 		{what: "an admin", account: person("admin"), verbs: "list pull push delete"},
 		{what: "an auditor", account: person("auditor"), verbs: "list"},
+		{what: "a pinner", account: person("pinner"), verbs: "list"},
 		{what: "a personal token below its user", account: n.personal("owner", "developer", "team/**"), verbs: "list pull push"},
 		{what: "a personal token above its user", account: n.personal("viewer", "maintainer", "**"), verbs: "list pull"},
 		{what: "a robot", account: ci, verbs: "list pull push"},

@@ -41,6 +41,8 @@ const (
 	// arenaGrace and arenaDelay are how long garbage stays: the shortest that a push of a few requests survives.
 	arenaGrace = 6 * time.Second
 	arenaDelay = 3 * time.Second
+	// arenaWindow is how long the trash holds: with the leader's next look at it, now less than the grace and now more.
+	arenaWindow = 4 * time.Second
 	// arenaUploads is how old an upload becomes that nobody goes on with.
 	arenaUploads = 20 * time.Second
 )
@@ -67,7 +69,8 @@ func newArena(t testing.TB, dir string, seed uint64) *arena {
 		logs:    dir, data: filepath.Join(dir, "data"),
 		storage: a.storage, wire: a.wire,
 		extra: fmt.Sprintf("gc:\n  unsafeshort: true\n  grace: %v\n  delay: %v\n  uploads: %v\n  orphans: 6s\n  schedule: never\n"+
-			"backup:\n  enabled: true\n  schedule: \"@every 10s\"\n  keep: 1\n  keepfor: 8s\naudit:\n  rotate: 5s\n", arenaGrace, arenaDelay, arenaUploads),
+			"backup:\n  enabled: true\n  schedule: \"@every 10s\"\n  keep: 1\n  keepfor: 8s\naudit:\n  rotate: 5s\ntrash:\n  keep: %v\n",
+			arenaGrace, arenaDelay, arenaUploads, arenaWindow),
 	})
 	a.route()
 	a.d.settle(settling)

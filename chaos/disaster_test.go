@@ -21,10 +21,10 @@ const (
 )
 
 // archived is a cluster that takes backups all the time, and collects garbage as fast as it may.
-const archived = "gc:\n  unsafeshort: true\n  grace: 5s\n  delay: 3s\n  orphans: 5s\nbackup:\n  enabled: true\n  schedule: \"@every 10s\"\n"
+const archived = "gc:\n  unsafeshort: true\n  grace: 5s\n  delay: 3s\n  orphans: 5s\ntrash:\n  keep: 0\nbackup:\n  enabled: true\n  schedule: \"@every 10s\"\n"
 
 // unarchived is a cluster that takes none.
-const unarchived = "gc:\n  unsafeshort: true\n  grace: 5s\n  delay: 3s\n  orphans: 5s\nbackup:\n  enabled: false\n"
+const unarchived = "gc:\n  unsafeshort: true\n  grace: 5s\n  delay: 3s\n  orphans: 5s\ntrash:\n  keep: 0\nbackup:\n  enabled: false\n"
 
 // TestALostClusterIsRestoredFromItsBucket pushes for a while, destroys the disks of all three nodes, and restores the cluster:
 // as it was at a moment before, for a look, and then as it was last.

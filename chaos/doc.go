@@ -37,7 +37,7 @@
 //	seasons ─► chaos/check                          tags, sets and locks live for 12 s, are judged, and their garbage collected
 //	all who write ─► asks ─► chaos/check            each request for a change, held against the audit files at the end (I14)
 //
-// Meanwhile garbage is collected with seconds of grace and backups are taken. At the end all nodes hold the same, the ledger's
+// Meanwhile garbage is collected with seconds of trash and of grace, and backups are taken. At the end all nodes hold the same, the ledger's
 // events tell one effect of each request (I9), every image that was acknowledged and not deleted comes byte for byte from each
 // of them and from a restored backup, and the bucket comes to hold what those need and nothing else. The last line of the
 // binary is the verdict: PASS, FAIL, or VOID where too little was tried to say either, or the harness gave up. A node that ends

@@ -18,12 +18,12 @@ import (
 // because of it, what was acknowledged and not deleted is whole on every node, and in the end the bucket holds exactly that.
 func TestGarbageIsCollectedUnderLoad(t *testing.T) {
 	t.Parallel() // like the other tests of what is forgotten and remembered: they wait much of the time
-	collectUnderLoad(t, garbage{during: 45 * time.Second, grace: 5 * time.Second, delay: 3 * time.Second,
+	collectUnderLoad(t, garbage{during: 45 * time.Second, grace: 5 * time.Second, delay: 3 * time.Second, window: 2 * time.Second,
 		backup: []string{"  enabled: false"}})
 }
 
 // TestGarbageIsCollectedUnderLoadBesideBackups does the same while backups are taken and retired: what a backup may need
-// stays until it is retired, and no longer.
+// stays until it is retired, and no longer. It has no trash, like an upgraded cluster.
 func TestGarbageIsCollectedUnderLoadBesideBackups(t *testing.T) {
 	t.Parallel()
 	collectUnderLoad(t, garbage{during: 30 * time.Second, grace: 5 * time.Second, delay: 3 * time.Second,
@@ -33,14 +33,16 @@ func TestGarbageIsCollectedUnderLoadBesideBackups(t *testing.T) {
 // garbage is how TestGarbageIsCollected runs.
 type garbage struct {
 	during, grace, delay time.Duration
-	backup               []string // lines of the section backup
+	window               time.Duration // trash.keep
+	backup               []string      // lines of the section backup
 }
 
 // killEvery is how long a leader lives.
 const killEvery = 20 * time.Second
 
 func (g garbage) yaml() string {
-	yaml := fmt.Sprintf("gc:\n  unsafeshort: true\n  grace: %v\n  delay: %v\n  uploads: 10s\n  orphans: 5s\n  schedule: never\nbackup:\n", g.grace, g.delay)
+	yaml := fmt.Sprintf("gc:\n  unsafeshort: true\n  grace: %v\n  delay: %v\n  uploads: 10s\n  orphans: 5s\n  schedule: never\ntrash:\n  keep: %v\nbackup:\n",
+		g.grace, g.delay, g.window)
 	for _, line := range g.backup {
 		yaml += line + "\n"
 	}

@@ -94,7 +94,7 @@ func anchors(text string) (all []string) {
 }
 
 // auditWords are actions and fields of the audit trail that look like settings.
-var auditWords = []string{"admin.read", "audit.drop", "audit.gap", "http.request.id", "http.response.status_code"}
+var auditWords = []string{"admin.read", "audit.drop", "audit.gap", "http.request.id", "http.response.status_code", "trash.empty"}
 
 // TestThePagesNameWhatIsThere: commands with their flags, settings with their defaults, and targets of make.
 func TestThePagesNameWhatIsThere(t *testing.T) {
