@@ -111,7 +111,7 @@ func (rt route) action(method string) string {
 		return "login"
 	case handlerCatalog:
 		return "repository.list"
-	case handlerTags:
+	case handlerTags, handlerHistory:
 		return "tag.list"
 	case handlerReferrers:
 		return "referrer.list"
@@ -139,7 +139,7 @@ func (rt route) action(method string) string {
 }
 
 func (rt route) byTag() bool {
-	return rt.handler == handlerManifest && !strings.Contains(rt.reference, ":")
+	return rt.handler == handlerHistory || rt.handler == handlerManifest && !strings.Contains(rt.reference, ":")
 }
 
 // describe fills in what a request was about.

@@ -40,6 +40,7 @@ type Metrics struct {
 	storageRefused  *prometheus.CounterVec
 	storageRepeated *prometheus.CounterVec
 	storageOpen     *prometheus.GaugeVec
+	overQuota       prometheus.Counter
 	lostBlobs       prometheus.Counter
 	pulls           *prometheus.CounterVec
 	pushes          *prometheus.CounterVec

@@ -50,6 +50,7 @@ func (m *Metrics) registerStorage() {
 	m.pulls = m.counter("registry_pulls_total",
 		"GETs of manifests and blobs, by result. Refused are unauthenticated, denied, not_found and refused; failed is error.", "what", "result")
 	m.pushes = m.counter("pontoon_pushes_total", "Manifests and blobs committed.", "what")
+	m.overQuota = m.counter("pontoon_quota_refusals_total", "Requests of pushes that the quota of a project refused.").WithLabelValues()
 	m.layerBytes = m.counter("pontoon_blob_bytes_total", "Bytes of blobs that clients sent or took.", "direction")
 }
 

@@ -19,6 +19,7 @@ const (
 	handlerBase      = "base"
 	handlerCatalog   = "catalog"
 	handlerTags      = "tags"
+	handlerHistory   = "tag_history"
 	handlerManifest  = "manifest"
 	handlerReferrers = "referrers"
 	handlerBlob      = "blob"
@@ -31,7 +32,7 @@ const (
 )
 
 func handlers() []string {
-	return []string{handlerBase, handlerCatalog, handlerTags, handlerManifest, handlerReferrers, handlerBlob,
+	return []string{handlerBase, handlerCatalog, handlerTags, handlerHistory, handlerManifest, handlerReferrers, handlerBlob,
 		handlerUpload, handlerChunk, handlerHealth, handlerMount, handlerToken, handlerOther}
 }
 
@@ -63,6 +64,8 @@ func classify(path string) route {
 	switch {
 	case kind == "tags" && last == "list":
 		return route{handler: handlerTags, name: name}
+	case kind == "tag-history" && strings.HasSuffix(name, "/_oci"):
+		return route{handler: handlerHistory, name: strings.TrimSuffix(name, "/_oci"), reference: last}
 	case kind == "manifests":
 		return route{handler: handlerManifest, name: name, reference: last}
 	case kind == "referrers":

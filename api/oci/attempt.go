@@ -27,8 +27,10 @@ type attempt struct {
 	id       string
 	name     blobs.Name
 	revision uint64
-	// saved is what the ledger has.
-	saved blobs.Progress
+	// saved is what the ledger has, written what the store last said to be durable.
+	saved, written blobs.Progress
+	// metered: the project has a quota.
+	metered bool
 	// offset is the end of what was written.
 	offset int64
 	// end is where the body will end, -1 when unknown.
@@ -59,7 +61,7 @@ func (c uploader) newAttempt(u *openUpload, length int64) *attempt {
 	a := &attempt{
 		uploader: c, id: u.id, revision: u.row.GetRevision(), saved: progressOf(u.row), end: -1,
 		name:   blobs.Name{Epoch: u.epoch, Upload: u.id, Attempt: randomName()},
-		offset: u.row.GetOffset(),
+		offset: u.row.GetOffset(), metered: u.metered,
 	}
 	if length >= 0 {
 		a.end = a.offset + length
@@ -214,7 +216,7 @@ func (a *attempt) closeOut(ctx context.Context) (blobs.Progress, error) {
 		a.abandon()
 		return p, a.lost(fmt.Errorf("close upload %s: %w", a.id, err))
 	}
-	a.out = nil
+	a.out, a.written = nil, p
 	if p.Size != a.offset {
 		return p, fmt.Errorf("close upload %s: the store has %d bytes of %d", a.id, p.Size, a.offset)
 	}
@@ -272,6 +274,10 @@ func (a *attempt) abandon() {
 
 // record proposes the save of p.
 func (a *attempt) record(ctx context.Context, p blobs.Progress, reserve int32) error {
+	a.written = p
+	if err := a.admit(ctx, "", p.Size); err != nil {
+		return err
+	}
 	res, err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_SaveUpload{SaveUpload: &metav1.SaveUpload{
 		Id: a.id, Repository: a.route.name, Revision: a.revision, Attempt: a.name.Attempt,
 		Offset: p.Size, HashState: a.stateAt(p.Size),
@@ -279,7 +285,7 @@ func (a *attempt) record(ctx context.Context, p blobs.Progress, reserve int32) e
 		Parts: newParts(a.saved.Parts, p.Parts), Pieces: pieces(p.Pieces), Reserve: reserve,
 	}}})
 	if err != nil {
-		return err
+		return a.endIfOver(err)
 	}
 	a.revision, a.saved = res.GetUpload().GetRevision(), p
 	for len(a.marks) > 0 && a.marks[0].offset <= p.Size {

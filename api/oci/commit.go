@@ -48,6 +48,9 @@ func (c uploader) putUpload() error {
 		s.body.discard(maxDiscard)
 		return a.commit(d)
 	}
+	if err := a.admit(c.r.Context(), d, a.end); err != nil {
+		return err
+	}
 	// Without Content-Range the same bytes are sent again when it breaks (package doc).
 	a.saves = s.ranged || c.r.ContentLength < 0 // of unknown length the store takes only so much unsaved
 	if err := a.receive(s.held, s.limited()); err != nil {
@@ -110,6 +113,9 @@ func (c uploader) postBlob() error {
 	if err != nil {
 		return err
 	}
+	if err := a.admit(c.r.Context(), d, a.end); err != nil {
+		return err
+	}
 	a.saves = c.r.ContentLength < 0
 	if err := a.receive(c.r.Context(), newBody(c.call)); err != nil {
 		a.abandon()
@@ -126,21 +132,16 @@ func (c uploader) postBlob() error {
 
 // ownUpload opens an upload that only this request will write.
 func (c uploader) ownUpload(d meta.Digest, length int64) (*attempt, error) {
-	epoch := ""
-	err := c.view(false, func(v *meta.View) error {
-		system, err := v.System()
-		epoch = system.GetEpoch()
-		return err
-	})
-	if err != nil {
+	u := &openUpload{}
+	if err := c.view(false, func(v *meta.View) error { return c.surroundings(v, u) }); err != nil {
 		return nil, err
 	}
 	id, revision, err := c.open(d.Algorithm())
 	if err != nil {
 		return nil, err
 	}
-	row := &metav1.Upload{Repository: c.name, Store: c.StoreName, Revision: revision, Algorithm: uint32(d.Algorithm())}
-	return c.newAttempt(&openUpload{id: id, epoch: epoch, row: row}, length), nil
+	u.id, u.row = id, &metav1.Upload{Repository: c.name, Store: c.StoreName, Revision: revision, Algorithm: uint32(d.Algorithm())}
+	return c.newAttempt(u, length), nil
 }
 
 // commit makes the bytes of the attempt the blob d, and answers 201.
@@ -148,6 +149,7 @@ func (a *attempt) commit(d meta.Digest) error {
 	cmd, err := a.finishBytes(a.r.Context(), d)
 	if err == nil {
 		_, err = a.propose(a.r.Context(), &metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: cmd}})
+		err = a.endIfOver(err, cmd.GetKey())
 	}
 	if err != nil {
 		return a.commitLost(d, err)

@@ -69,8 +69,13 @@ type Config struct {
 	// SaveBytes and SaveInterval say how often an upload in progress is saved. Default 64 MiB and 30 s.
 	SaveBytes    int64
 	SaveInterval time.Duration
-	// PullsInterval is how often Run proposes the pulls counted here. Default 1 min.
+	// PullsInterval is how long further pulls of a manifest may wait after Run has reported one. Default 1 min.
 	PullsInterval time.Duration
+	// PullsIgnore are those whose pulls do not count: user:NAME, robot:NAME, Scanners, or agent:PATTERN for a whole User-Agent in
+	// any case, with * for any text. Retention may delete what only they pull. Default: nobody.
+	PullsIgnore []string
+	// PullsMarker is a file that exists while pulls wait to be reported. Run reports them as lost if it finds it. Default: none.
+	PullsMarker string
 
 	// Owned asks the store whether it is the one that the ledger speaks of, and answers why it cannot be told: no blob is
 	// marked lost in an empty bucket, or below a mount point without its mount. Nil: it is.

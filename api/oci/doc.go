@@ -14,6 +14,8 @@
 //   - A slow push that lives is never cut: only a body that brings no byte for
 //     Config.IdleTimeout is, after what arrived was saved.
 //   - What was confirmed to a caller who may push stays for the grace (G8).
+//   - A pull reaches the ledger, or the ledger hears that pulls were lost (Run).
+//   - An upload that a quota refuses is cancelled, before its body is read if its length tells.
 //   - Every error is an OCI error body that says what was expected and what came.
 //
 // It needs a ResponseWriter whose read and write deadlines can be set through
@@ -21,7 +23,7 @@
 //
 // It does not decide who may do what (Access and the ledger do), does not listen, log requests or
 // speak TLS (package api does), and keeps no state that another node would need: only who
-// writes an upload here, and the pulls counted since the last minute.
+// writes an upload here, and the pulls that it has not reported yet.
 //
 // # The life of an upload as a request sees it
 //

@@ -115,6 +115,9 @@ func notMissing(err error) error {
 	return &fault{answer{http.StatusServiceUnavailable, "UNAVAILABLE"}, err}
 }
 
+// noSuchRoute is an extension that the cluster does not have yet: clients know that by 404.
+func noSuchRoute(err error) error { return &fault{answer{http.StatusNotFound, "UNSUPPORTED"}, err} }
+
 // stalled is a body that stopped; what arrived was saved.
 func stalled(err error) error {
 	return &fault{answer{http.StatusRequestTimeout, "BLOB_UPLOAD_INVALID"}, err}
@@ -239,7 +242,7 @@ func worded(code string, e *meta.Error) string {
 	case "BLOB_UPLOAD_UNKNOWN":
 		words = "blob upload unknown to registry"
 	default:
-		if e.Kind != metav1.Kind_KIND_DENIED {
+		if e.Kind != metav1.Kind_KIND_DENIED || e.Noun == metav1.Noun_NOUN_PIN { // no other login helps against a pin
 			return e.Message
 		}
 		words = "requested access to the resource is denied"

@@ -2,6 +2,7 @@ package oci
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -29,6 +30,7 @@ type Handler struct {
 	endpoints map[target]map[string]endpoint
 	writers   writers
 	pulls     pulls
+	ignored   ignored
 	buffers   sync.Pool
 }
 
@@ -60,7 +62,12 @@ func New(c Config) (*Handler, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	h := &Handler{Config: c}
+	h := &Handler{Config: c, pulls: pulls{some: make(chan struct{}, 1)}}
+	for _, entry := range c.PullsIgnore {
+		if err := h.ignored.add(entry); err != nil {
+			return nil, fmt.Errorf("oci: PullsIgnore: %w", err)
+		}
+	}
 	h.buffers.New = func() any { b := make([]byte, 128<<10); return &b }
 	read := func(verb policy.Verb, do func(*call) error) map[string]endpoint {
 		return map[string]endpoint{http.MethodGet: {verb, do}, http.MethodHead: {verb, do}}
@@ -76,6 +83,7 @@ func New(c Config) (*Handler, error) {
 		base:      read("", (*call).ping),
 		catalog:   read(policy.List, (*call).listRepositories),
 		tagList:   read(policy.Pull, (*call).listTags),
+		history:   read(policy.Pull, (*call).listHistory),
 		referrers: read(policy.Pull, (*call).listReferrers),
 		blobsOf:   with(read(policy.Pull, (*call).getBlob), http.MethodDelete, policy.Delete, (*call).deleteBlob),
 		manifests: with(with(read(policy.Pull, (*call).getManifest),
@@ -100,7 +108,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	guardBody(w, r, h.IdleTimeout)
 	err := c.unproven(c.serve())
 	c.countPull(err)
-	if err != nil {
+	switch {
+	case err == nil:
+	case overQuota(err) && c.target != manifests && r.ProtoMajor == 1 && r.ContentLength != 0:
+		c.refuseSender(err)
+	default:
 		c.writeError(c.challenged(err))
 	}
 }

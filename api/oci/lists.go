@@ -25,15 +25,19 @@ type nameList struct {
 // newNameList reads n and last. An absent n, or more than the bound, means the bound. last is a place in the order and need
 // be no name: "team/" begins a list with the repositories of a team.
 func newNameList(c *call, bound int) (*nameList, error) {
-	l := &nameList{call: c, n: bound, last: c.query.Get("last"), names: []string{}}
-	if c.query.Get("n") != "" {
-		n, ok := decimal(c.query.Get("n"))
-		if !ok {
-			return nil, invalid(metav1.Noun_NOUN_CURSOR, "n: got %q, expected a number from 0", clip(c.query.Get("n")))
-		}
-		l.n = int(min(n, int64(bound)))
+	n, err := c.pageSize(bound)
+	return &nameList{call: c, n: n, last: c.query.Get("last"), names: []string{}}, err
+}
+
+func (c *call) pageSize(bound int) (int, error) {
+	if c.query.Get("n") == "" {
+		return bound, nil
 	}
-	return l, nil
+	n, ok := decimal(c.query.Get("n"))
+	if !ok {
+		return 0, invalid(metav1.Noun_NOUN_CURSOR, "n: got %q, expected a number from 0", clip(c.query.Get("n")))
+	}
+	return int(min(n, int64(bound))), nil
 }
 
 // tagsAtOnce is how many tags are read from the ledger, and held, at a time.

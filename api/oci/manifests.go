@@ -53,9 +53,13 @@ func (c *call) getManifest() error {
 	header.Set(headerDigest, f.digest.String())
 	header.Set("ETag", etag(f.digest))
 	if notModified(c.r.Header, f.digest) {
+		c.notePull(f.digest)
 		return c.notChanged()
 	}
 	if head {
+		if tag != "" { // all that a client asks which has the image; by digest, pushers ask what they can leave out
+			c.notePull(f.digest)
+		}
 		header.Set("Content-Type", f.row.GetMediaType())
 		header.Set("Content-Length", strconv.FormatInt(f.row.GetSize(), 10))
 		c.sent = true
@@ -67,7 +71,7 @@ func (c *call) getManifest() error {
 			return err
 		}
 	}
-	c.pulls.add(c.name, f.digest)
+	c.notePull(f.digest)
 	return c.writeJSON(http.StatusOK, f.row.GetMediaType(), f.body)
 }
 

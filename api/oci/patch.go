@@ -77,6 +77,9 @@ func (c uploader) patchUpload() error {
 	if err := s.inOrder(u); err != nil {
 		return err
 	}
+	if err := a.admit(c.r.Context(), "", a.end); err != nil {
+		return err
+	}
 	a.saves, a.chunk = true, s.ranged
 	if err := a.receive(s.held, s.limited()); err != nil {
 		return s.breakOff(a, err, true)

@@ -5,91 +5,71 @@ import (
 	"errors"
 	"net/http"
 	"sync"
-	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
-	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxPulls bounds the manifests whose pulls are counted between two proposals;
-// pulls of further ones go uncounted.
-const maxPulls = 10_000
-
-// pulls counts pulls of manifests on this node. They are proposed together, never one by one.
-type pulls struct {
-	// mu guards counts.
-	mu     sync.Mutex
-	counts map[pulled]int64
-}
+// maxPulls bounds the manifests of a tally.
+const maxPulls = 50_000
 
 type pulled struct {
 	repository string
 	digest     meta.Digest
 }
 
+// tally is pulls by manifest. lost says that there were others.
+type tally struct {
+	counts map[pulled]int64
+	lost   bool
+}
+
+func (t *tally) add(key pulled, n int64) {
+	if t.counts == nil {
+		t.counts = map[pulled]int64{}
+	}
+	if len(t.counts) < maxPulls || t.counts[key] > 0 {
+		t.counts[key] += n
+	} else {
+		t.lost = true
+	}
+}
+
+func (t *tally) empty() bool { return len(t.counts) == 0 && !t.lost }
+
+// pulls is where requests leave their pulls for the reporter, without waiting for it.
+type pulls struct {
+	// some gets a value with the first pull after a take, and has room for it.
+	some chan struct{}
+	// mu guards fresh.
+	mu    sync.Mutex
+	fresh tally
+}
+
 func (p *pulls) add(repository string, d meta.Digest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.counts == nil {
-		p.counts = map[pulled]int64{}
+	if p.fresh.empty() {
+		p.some <- struct{}{}
 	}
-	key := pulled{repository, d}
-	if _, known := p.counts[key]; known || len(p.counts) < maxPulls {
-		p.counts[key]++
-	}
+	p.fresh.add(pulled{repository, d}, 1)
 }
 
-func (p *pulls) take() map[pulled]int64 {
+func (p *pulls) take() (taken tally) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	counts := p.counts
-	p.counts = nil
-	return counts
-}
-
-// Run proposes the pulls counted on this node every PullsInterval until ctx
-// ends, and then once more. Counts that cannot be proposed are dropped and logged: they are
-// statistics, not truth. It answers nil.
-func (h *Handler) Run(ctx context.Context) error {
-	tick := time.NewTicker(h.PullsInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			h.proposePulls(ctx)
-		case <-ctx.Done():
-			h.proposePulls(context.WithoutCancel(ctx))
-			return nil
-		}
+	select {
+	case <-p.some:
+	default:
 	}
+	taken, p.fresh = p.fresh, tally{}
+	return taken
 }
 
-// proposePulls proposes in commands of at most 1,000 rows, which stay far below the log's bound.
-func (h *Handler) proposePulls(ctx context.Context) {
-	const rows = 1000
-	var batch []*metav1.PullCount
-	counts := h.pulls.take()
-	for key, n := range counts {
-		batch = append(batch, &metav1.PullCount{Repository: key.repository, Digest: key.digest.Bytes(), Count: n})
-		delete(counts, key)
-		if len(batch) < rows && len(counts) > 0 {
-			continue
-		}
-		if err := h.proposeBatch(ctx, batch); err != nil {
-			h.Log.WarnContext(ctx, "pull counts dropped", "rows", len(batch), "error", err)
-		}
-		batch = nil
+// notePull counts that the caller uses a manifest, unless it is a mirror or a scanner.
+func (c *call) notePull(d meta.Digest) {
+	if !c.ignored.has(c.who.Subject, c.r.UserAgent()) {
+		c.pulls.add(c.name, d)
 	}
-}
-
-func (h *Handler) proposeBatch(ctx context.Context, batch []*metav1.PullCount) error {
-	ctx, cancel := context.WithTimeout(ctx, h.ProposeTimeout)
-	defer cancel()
-	_, err := h.Ledger.Propose(ctx, &metav1.Command{
-		Envelope: &metav1.Envelope{Actor: bookkeeper()},
-		Kind:     &metav1.Command_AddPulls{AddPulls: &metav1.AddPulls{Pulls: batch}},
-	})
-	return err
 }
 
 // countPull tells the metrics how a GET of content ended.

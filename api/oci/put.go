@@ -56,6 +56,7 @@ func (c *call) putManifest() error {
 		return missingContent(err)
 	}
 	c.Metrics.Pushed("manifests")
+	c.warnOfQuota()
 	return m.created()
 }
 
@@ -188,7 +189,9 @@ func (m pushedManifest) commit() error {
 		a.drop()
 		return err
 	}
-	err = m.proposePut()
+	if err = m.proposePut(); overQuota(err) {
+		return a.endIfOver(err, m.put.GetUpload().GetKey())
+	}
 	if err != nil && meta.KindOf(err) != metav1.Kind_KIND_OUTCOME_UNKNOWN {
 		a.drop()
 	}

@@ -50,6 +50,7 @@ func TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid(t *testing.T) {
 	table := []struct{ methods, path, may string }{
 		{"GET HEAD", "/v2/_catalog", pullers + " auditor"},
 		{"GET HEAD", "/v2/team/a/tags/list", pullers},
+		{"GET HEAD", "/v2/team/a/_oci/tag-history/latest", pullers},
 		{"GET HEAD", "/v2/team/a/referrers/MANIFEST", pullers},
 		{"GET HEAD", "/v2/team/a/manifests/latest", pullers},
 		{"GET HEAD", "/v2/team/a/manifests/MANIFEST", pullers},

@@ -21,6 +21,7 @@ const (
 	uploads          // end-4, 11
 	upload           // end-5, 6, 13, 14
 	referrers        // end-12
+	history          // of the extension _oci
 )
 
 // route is a parsed path. ref is the tag, digest or upload id, as it came.
@@ -75,6 +76,9 @@ func split(path string) route {
 	}
 	if name, ok := strings.CutSuffix(head, "/blobs/uploads"); ok {
 		return route{target: upload, name: name, ref: ref}
+	}
+	if name, ok := strings.CutSuffix(head, historyPath); ok {
+		return route{target: history, name: name, ref: ref}
 	}
 	name, noun, ok := cutLast(head)
 	if !ok {

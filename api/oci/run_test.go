@@ -33,8 +33,8 @@ func TestPullsAreProposedTogether(t *testing.T) {
 	}
 	err = r.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
 		pulls, err := v.Pulls("a", packed)
-		if pulls.GetCount() != 3 {
-			t.Errorf("%d pulls, want 3", pulls.GetCount())
+		if pulls.GetCount() != 6 {
+			t.Errorf("%d pulls, want 6", pulls.GetCount())
 		}
 		return err
 	})

@@ -11,6 +11,19 @@ type openUpload struct {
 	id    string
 	epoch string
 	row   *metav1.Upload
+	// metered: the project has a quota.
+	metered bool
+}
+
+// surroundings fills in what an upload's row does not say.
+func (c uploader) surroundings(v *meta.View, u *openUpload) error {
+	system, err := v.System()
+	if err != nil {
+		return err
+	}
+	s, err := c.standing(v)
+	u.epoch, u.metered = system.GetEpoch(), s.Quota != nil
+	return err
 }
 
 // lookUpload reads the upload of this request. One of another repository is
@@ -26,9 +39,8 @@ func (c uploader) lookUpload() (*openUpload, error) {
 		if err != nil {
 			return err
 		}
-		system, err := v.System()
-		u.row, u.epoch = row, system.GetEpoch()
-		return err
+		u.row = row
+		return c.surroundings(v, u)
 	})
 	if err != nil {
 		return nil, err

@@ -42,6 +42,7 @@ type Config struct {
 	Cluster    ClusterConfig
 	GC         GCConfig
 	Trash      TrashConfig
+	Pulls      PullsConfig
 	Backup     BackupConfig
 	Audit      AuditConfig
 	// Limits is no key: how the rest was fitted into what the process is given.

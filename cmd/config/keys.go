@@ -20,6 +20,7 @@ func keysOf(c *Config, h Host) []key {
 	table = append(table, clusterKeys(c, h)...)
 	table = append(table, gcKeys(c)...)
 	table = append(table, trashKeys(c)...)
+	table = append(table, pullsKeys(c)...)
 	table = append(table, backupKeys(c)...)
 	table = append(table, auditKeys(c)...)
 	return append(table, otherKeys()...)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -72,7 +73,8 @@ func (c *Config) ForOCI(m *api.Metrics, log *slog.Logger) oci.Config {
 		CatalogMax: int(c.Catalog), TagsMax: int(c.Tags),
 		LocationBase: api.Config{Host: c.HTTP.Host, RelativeURLs: c.HTTP.RelativeURLs}.Base(),
 		IdleTimeout:  c.HTTP.IdleBody,
-		RequestID:    api.RequestID, Timing: api.Spent, OnError: api.NoteError, Metrics: m, Log: log,
+		PullsIgnore:  c.Pulls.Ignore, PullsMarker: filepath.Join(c.Cluster.DataDir, pullsMarker),
+		RequestID: api.RequestID, Timing: api.Spent, OnError: api.NoteError, Metrics: m, Log: log,
 	}
 }
 

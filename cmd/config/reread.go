@@ -111,7 +111,7 @@ func takenAnew(path string) bool {
 // Shared answers the settings that should be equal on all nodes, since any node may take a request or lead. None is a secret.
 func (l *Loaded) Shared() map[string]string {
 	shared := []string{
-		"gc", "trash", "validation", "access", "audit.pulls", "storage.delete", "cluster.voters", "cluster.dead", "cluster.upgrade",
+		"gc", "trash", "pulls", "validation", "access", "audit.pulls", "storage.delete", "cluster.voters", "cluster.dead", "cluster.upgrade",
 		"backup.enabled", "backup.schedule", "backup.log", "backup.keep", "backup.keepfor", "backup.s3.bucket", "backup.s3.rootdirectory",
 	}
 	out := map[string]string{"auth": cmp.Or(l.Auth.Kind, "none"), "http.tls": l.HTTP.TLS.Mode}

@@ -236,7 +236,8 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	if r.health, err = api.NewHealth(health); err != nil {
 		return err
 	}
-	if err := errors.Join(r.watch(metrics), metrics.WatchLog(r.log), metrics.WatchAccess(r.node, r.auth.FailedInARow)); err != nil {
+	err = errors.Join(r.watch(metrics), metrics.WatchLog(r.log), metrics.WatchAccess(r.node, r.auth.FailedInARow), metrics.WatchLifecycle(r.node))
+	if err != nil {
 		return err
 	}
 	err = metrics.WatchStore(func() api.StoreFigures {

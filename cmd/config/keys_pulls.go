@@ -1,0 +1,23 @@
+package config
+
+import "github.com/pontoon-registry/pontoon/api/oci"
+
+// pullsMarker is in the data directory while the node has served pulls that the log has not.
+const pullsMarker = "pulls-pending"
+
+// PullsConfig says which pulls retention goes by.
+type PullsConfig struct {
+	// Ignore are entries of oci.Config.PullsIgnore.
+	Ignore []string
+}
+
+func pullsKeys(c *Config) []key {
+	return []key{
+		{path: "pulls.ignore", into: list{&c.Pulls.Ignore, func(s string) string {
+			if oci.CheckIgnored(s) != nil {
+				return "scanners, user:NAME, robot:NAME, or a pattern for some user agents such as agent:trivy*"
+			}
+			return ""
+		}}, def: oci.Scanners, doc: "whose pulls keep no image from retention: robot:mirror, user:ann, agent:trivy*; scanners stands for the well-known ones and regsync"},
+	}
+}
