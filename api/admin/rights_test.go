@@ -107,7 +107,7 @@ func procedure(m protoreflect.MethodDescriptor) string {
 func (o *office) ask(who, method, body string) string {
 	m, kind := methods()[method], "application/json"
 	if body = strings.ReplaceAll(o.words.Replace(cmp.Or(body, "{}")), "'", `"`); m.IsStreamingServer() {
-		body, kind = string([]byte{0, 0, 0, 0, byte(len(body))})+body, "application/connect+json"
+		body, kind = string([]byte{0, 0, 0, byte(len(body) >> 8), byte(len(body))})+body, "application/connect+json"
 	}
 	ctx, h := o.t.Context(), Remote(o.services, o)
 	if who == "socket" {
@@ -183,6 +183,16 @@ func permitted() []struct{ methods, body, who string } {
 		{"RemoveTag", "{'repository':'pay/api','tag':'dev-1'}", "root lead robot"},
 		{"RemoveTag", "{'repository':'pay/api','tag':'absent'}", "root lead"},
 		{"RemoveTag RemoveManifest RemoveRepository", "{'name':'no/such','repository':'no/such','tag':'old','digest':'$digest','preview':true}", "root"},
+		{"ListHistory ListTrash ListPins ListQuotas", "{'repository':'pay/api','repositories':'pay/api','tag':'old','project':'pay'}", all},
+		{"ListHistory ListTrash ListPins ListQuotas", "{'repository':'hidden/app','repositories':'hidden/app','tag':'old','project':'hidden'}", "root auditor"},
+		{"Restore", "{'repositories':'pay/api'}", "root lead dev robot"},
+		{"Restore EmptyTrash SetPin", "{'repositories':'hidden/app','repository':'hidden/app','reference':'old'}", "root"},
+		{"EmptyTrash SetRetention ApplyRetention", "{'project':'pay','plan':{'repositories':'pay/**','clusterId':'solo'}}", "root lead"},
+		{"SetQuota ApplyRetention", "{'project':'pay','plan':{'repositories':'**','clusterId':'solo'}}", "root"},
+		{"GetRetention PlanRetention", "{'repositories':'pay/**'}", reviewers},
+		{"PlanRetention", "", "root auditor"},
+		{"SetPin", "{'repository':'pay/api','reference':'old'}", "root lead robot"},
+		{"SetPin", "{'repository':'pay/api','reference':'old','endAll':true}", "root lead"},
 		{"RemoveRepository", "{'name':'pay/api'}", "root lead"},
 		{"GetPolicy ListRevisions ListRobots ListGrants", "{'repository':'pay/api'}", reviewers},
 		{"CheckAccess", "{'verb':'pull','repository':'hidden/app'}", all},

@@ -1,0 +1,212 @@
+package lifecycle
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const day = 24 * time.Hour
+
+// world is a ledger whose wall clock can jump, and whose leader can be lost.
+type world struct {
+	t     *testing.T
+	state *meta.State
+	begun time.Time
+
+	mu    sync.Mutex
+	index uint64
+	jump  time.Duration
+	// lose is with which ExpireTags from now on the leader is lost.
+	lose int
+}
+
+func (w *world) View(_ context.Context, _ meta.Read, fn func(*meta.View) error) error {
+	v := w.state.View()
+	defer v.Close()
+	return fn(v)
+}
+
+func (w *world) Propose(_ context.Context, c *metav1.Command) (*metav1.Result, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	data, err := proto.Marshal(&metav1.Entry{Format: 1, ClusterTime: int64(time.Since(w.begun)), WallTime: w.now().UnixNano(), Commands: []*metav1.Command{c}})
+	w.must(err)
+	w.index++
+	results, err := w.state.Apply([]meta.LogEntry{{Index: w.index, Term: 1, Data: data}})
+	w.must(err)
+	if c.GetExpireTags() != nil {
+		if w.lose--; w.lose == 0 {
+			return nil, errors.New("the leader is lost")
+		}
+	}
+	return results[0][0], meta.FromRefusal(results[0][0].GetRefusal())
+}
+
+func (w *world) now() time.Time { return time.Now().Add(w.jump) }
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *world) do(format string, args ...any) {
+	w.t.Helper()
+	c := &metav1.Command{}
+	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
+	_, err := w.Propose(w.t.Context(), c)
+	w.must(err)
+}
+
+// inWorld begins at midnight, with a rule that removes old-* each night.
+func inWorld(t *testing.T, test func(*world, Keeper)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{t: t, begun: time.Now()}
+		store, err := kv.OpenMemory()
+		w.must(err)
+		w.state, err = meta.Open(store)
+		w.must(err)
+		defer func() { w.must(errors.Join(w.state.Close(), store.Close())) }()
+		w.do(`init_cluster {cluster_id: "c" epoch: "e" incarnation: 1 version: %d}`, meta.NewestVersion)
+		w.do(`open_term {settings {grace: 1 upload_lifetime: 1 trash {keep: %d}}}`, 14*day)
+		w.do(`set_retention {policy {schedule: "@every 24h" rules {name: "r" repositories: "**" tags: "old-*" delete_after: 0}}}`)
+		test(w, Keeper{Ledger: w, Log: slog.New(slog.DiscardHandler), Now: w.now})
+	})
+}
+
+const image = `\x01abcdefghijklmnopqrstuvwxyz012345`
+
+func (w *world) push(repository, prefix string, n int) {
+	for i := range n {
+		w.do(`put_manifest {repository: %q digest: "%s" media_type: "m" body: "b" size: 1 tags: "%s-%d"}`, repository, image, prefix, i)
+	}
+}
+
+// night lets a day pass, as the clock of an idle cluster tells it.
+func (w *world) night() {
+	time.Sleep(day)
+	w.do(`expire_locks {}`)
+}
+
+// want checks what each run removed, newest first, and what waits.
+func (w *world) want(removed, waits string) {
+	w.t.Helper()
+	v := w.state.View()
+	defer v.Close()
+	r, err := v.Retention()
+	w.must(err)
+	runs, err := r.Runs()
+	w.must(err)
+	var got []int64
+	for _, run := range runs {
+		got = append(got, run.GetRemoved())
+	}
+	waiting := r.Waiting(func(string) bool { return true })
+	if fmt.Sprint(got) != removed || !strings.Contains(waiting, waits) || waits == "" && waiting != "" {
+		w.t.Fatalf("got runs %v and %q, expected %s and %q", got, waiting, removed, waits)
+	}
+}
+
+func TestAProjectThatWouldLoseMoreThanATenthWaits(t *testing.T) {
+	inWorld(t, func(w *world, k Keeper) {
+		w.push("a/x", "old", 1)
+		w.push("a/y", "new", 9)
+		w.push("b/x", "old", 1)
+		w.push("b/x", "new", 8)
+		w.must(k.retain(w.t.Context()))
+		w.want("[]", "")
+		w.night()
+		for range 2 {
+			w.must(k.retain(w.t.Context()))
+			w.want("[1]", "more than 10 % of the tags of b,")
+		}
+		w.do(`begin_run {repositories: "b/**"}`)
+		w.want("[0 1]", "")
+	})
+}
+
+func TestAfterAJumpOrARecoveryTheScheduleWaitsForApproval(t *testing.T) {
+	for why, happen := range map[string]func(*world){
+		"for 400d":  func(w *world) { w.jump = 400 * day },
+		"for 300d":  func(w *world) { w.jump = -300 * day },
+		"recovered": func(w *world) { w.do(`raise_incarnation {incarnation: 2 node_id: "n"}`) },
+	} {
+		inWorld(t, func(w *world, k Keeper) {
+			w.push("a/x", "old", 1)
+			w.push("a/x", "new", 9)
+			happen(w)
+			_ = k.retain(w.t.Context()) // before any entry has the new time, only Apply can refuse
+			w.night()
+			w.do(`begin_run {repositories: "a/**"}`)
+			w.must(k.retain(w.t.Context()))
+			w.want("[0]", why)
+			w.do(`begin_run {repositories: "**"}`)
+			w.night()
+			w.must(k.retain(w.t.Context()))
+			w.want("[1 0 0]", "")
+		})
+	}
+}
+
+func TestTheNextLeaderGoesOnWithTheSameRun(t *testing.T) {
+	inWorld(t, func(w *world, k Keeper) {
+		w.push("a/x", "old", 12)
+		w.push("a/x", "new", 108)
+		w.night()
+		if w.lose = 1; k.retain(w.t.Context()) == nil {
+			w.t.Fatal("no leader was lost")
+		}
+		w.want("[10]", "")
+		w.must(k.retain(w.t.Context()))
+		w.want("[12]", "")
+	})
+}
+
+func TestTheNextRunLeavesWhatWasRestored(t *testing.T) {
+	inWorld(t, func(w *world, k Keeper) {
+		life := w.index + 1
+		w.push("a/x", "new", 9)
+		w.do(`restore_content {repository: "a/x" life: %d tags {tag: "old-0" digest: "%s"}}`, life, image)
+		w.night()
+		for _, runs := range []string{"[0]", "[1 0]"} {
+			w.night()
+			w.must(k.retain(w.t.Context()))
+			w.want(runs, "")
+		}
+	})
+}
+
+func TestTheDutiesWriteOnlyWhatIsDue(t *testing.T) {
+	inWorld(t, func(w *world, k Keeper) {
+		written := func() uint64 {
+			before := w.index
+			ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
+			defer cancel()
+			w.must(k.Tidy(ctx))
+			return w.index - before
+		}
+		w.push("a/x", "new", 150)
+		w.do(`delete_manifest {repository: "a/x" digest: "%s"}`, image)
+		time.Sleep(12 * day)
+		for _, want := range []uint64{0, 2, 0} {
+			if w.night(); written() != want {
+				w.t.Fatalf("after %v: expected %d steps", time.Since(w.begun), want)
+			}
+		}
+	})
+}
