@@ -7,41 +7,23 @@
 package access
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"regexp"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 // Program is what these verbs share with all others of the program. All fields are required.
 type Program struct {
-	// Dial finds the node; CallTime bounds each call to it.
-	Dial     func(context.Context) (adminv1connect.AccessServiceClient, error)
-	CallTime time.Duration
-	// Pages calls next until it answers no further token.
-	Pages func(ctx context.Context, next func(ctx context.Context, token string) (string, error)) error
-	// Show writes an answer as JSON, or as text does; Columns and When write tables and times of such a text.
-	Show    func(m proto.Message, text func(io.Writer)) error
-	Columns func(w io.Writer, head string, rows [][]string)
-	When    func(*timestamppb.Timestamp) string
-	// Confirm shows a preview and asks for a yes.
-	Confirm func(cmd *cobra.Command, preview string) error
-	// Group makes a verb that only holds others, Exactly counts arguments, and Usage makes the error of a verb used wrongly.
-	Group   func(use, short string, children ...*cobra.Command) *cobra.Command
-	Exactly func(n int) cobra.PositionalArgs
-	Usage   func(cmd *cobra.Command, format string, args ...any) error
+	verb.Frame
+	// Dial finds the node.
+	Dial func(context.Context) (adminv1connect.AccessServiceClient, error)
 	// No ends the program with exit code 1 and no further word.
 	No error
 }
@@ -76,45 +58,14 @@ func call[Req, Res any](ctx context.Context, p Program, method func(service, con
 	return method(c, ctx, req)
 }
 
-// say writes a line. Who cannot take it is told nothing else either.
-func say(w io.Writer, format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
-
-func warn(w io.Writer, warnings []string) {
-	for _, text := range warnings {
-		say(w, "warning: %s", text)
-	}
-}
-
-// cell is a list as a column has it.
-func cell(words ...string) string { return cmp.Or(strings.Join(words, ", "), "-") }
-
-// filled refuses flags that are given empty, as by a variable that is not set: left out, each of them means "no limit".
-func (p Program) filled(names ...string) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, _ []string) error {
-		for _, name := range names {
-			if f := cmd.Flag(name); f.Changed && strings.Trim(f.Value.String(), "[]") == "" {
-				return p.Usage(cmd, "--%s is empty: give it a value, or leave it out", name)
-			}
-		}
-		return nil
-	}
-}
-
 // span is a flag for a length of time, which stays nil unless it is given. zero is its word for 0.
 type span struct {
 	into **durationpb.Duration
 	zero string
 }
 
-var days = regexp.MustCompile(`^(\d{1,5})d(\d.*)?$`)
-
 func (s span) Set(text string) error {
-	hours := text
-	if m := days.FindStringSubmatch(text); m != nil {
-		n, _ := strconv.Atoi(m[1]) // five digits
-		hours = fmt.Sprintf("%dh%s", 24*n, m[2])
-	}
-	d, err := time.ParseDuration(hours)
+	d, err := config.ParseDuration(text)
 	if text != s.zero && (err != nil || d < 0 || d == 0 && s.zero == never) {
 		return fmt.Errorf("expected a time such as 90d, 12h or 30m, or %s", s.zero)
 	}

@@ -4,24 +4,17 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
-
-// consent is the flags of a verb that changes the rules.
-type consent struct{ yes, dry bool }
-
-func (c *consent) flags(cmd *cobra.Command) {
-	cmd.Flags().BoolVarP(&c.yes, "yes", "y", false, "do it without asking")
-	cmd.Flags().BoolVar(&c.dry, "dry-run", false, "show the difference, and change nothing")
-}
 
 // revisionOf answers --revision; nil unless it is given.
 func revisionOf(cmd *cobra.Command) *uint64 {
@@ -33,7 +26,7 @@ func revisionOf(cmd *cobra.Command) *uint64 {
 }
 
 func (p Program) apply() *cobra.Command {
-	var c consent
+	var c verb.Consent
 	var end string
 	cmd := &cobra.Command{
 		Use: "apply FILE", Short: "Make the rules what a file says, after showing the difference",
@@ -64,7 +57,7 @@ func (p Program) apply() *cobra.Command {
 			})
 		},
 	}
-	c.flags(cmd)
+	c.Flags(cmd)
 	cmd.Flags().Uint64("revision", 0, "only if the rules are still at this revision, which a dry run names")
 	cmd.Flags().StringVar(&end, "end", "", "`initial`: end the rule by which every user of the htpasswd file may do everything")
 	return cmd
@@ -79,24 +72,15 @@ func takesAway(c *adminv1.EntryChange) bool {
 }
 
 func read(path string, in io.Reader) (*File, error) {
-	unreadable := func(err error) error { return &config.Error{Problems: []config.Problem{{Text: err.Error()}}} }
-	if path != "-" {
-		f, err := os.Open(path)
-		if err != nil {
-			return nil, unreadable(err)
-		}
-		defer func() { _ = f.Close() }() // nothing was written
-		in = f
-	}
-	body, err := io.ReadAll(io.LimitReader(in, fileBound+1))
+	body, err := yamlfile.Read(path, in, yamlfile.MaxBytes)
 	if err != nil {
-		return nil, unreadable(err)
+		return nil, err
 	}
 	return Parse(path, body)
 }
 
 // change previews, asks, and changes the revision of that preview or none.
-func (p Program) change(cmd *cobra.Command, c consent, ask func(revision *uint64, dry bool) (*adminv1.PolicyChange, error)) error {
+func (p Program) change(cmd *cobra.Command, c verb.Consent, ask func(revision *uint64, dry bool) (*adminv1.PolicyChange, error)) error {
 	res, err := ask(revisionOf(cmd), true)
 	if err != nil {
 		return err
@@ -104,12 +88,14 @@ func (p Program) change(cmd *cobra.Command, c consent, ask func(revision *uint64
 	preview, revision := difference(res), res.GetRevision()
 	switch {
 	case len(res.GetChanges()) == 0:
-		return p.Show(res, func(w io.Writer) { say(w, "%snothing to change: the rules stay at revision %d", preview, revision) })
-	case c.dry:
 		return p.Show(res, func(w io.Writer) {
-			say(w, "%swould change revision %d: %s", preview, revision, tally(res.GetChanges()))
+			verb.Say(w, "%snothing to change: the rules stay at revision %d", preview, revision)
 		})
-	case !c.yes:
+	case c.Dry:
+		return p.Show(res, func(w io.Writer) {
+			verb.Say(w, "%swould change revision %d: %s", preview, revision, tally(res.GetChanges()))
+		})
+	case !c.Yes:
 		if err := p.Confirm(cmd, fmt.Sprintf("%sThis changes revision %d: %s\n", preview, revision, tally(res.GetChanges()))); err != nil {
 			return err
 		}
@@ -119,7 +105,7 @@ func (p Program) change(cmd *cobra.Command, c consent, ask func(revision *uint64
 		return err
 	}
 	return p.Show(res, func(w io.Writer) {
-		say(w, "%sapplied as revision %d: %s", preview, revision+1, tally(res.GetChanges()))
+		verb.Say(w, "%sapplied as revision %d: %s", preview, revision+1, tally(res.GetChanges()))
 	})
 }
 
@@ -136,26 +122,26 @@ func headline(c *adminv1.EntryChange) string {
 func difference(change *adminv1.PolicyChange) string {
 	w := &strings.Builder{}
 	for _, c := range change.GetChanges() {
-		say(w, "%s", headline(c))
+		verb.Say(w, "%s", headline(c))
 		if c.GetKind() == "changed" && len(c.GetFields()) == 0 {
-			say(w, "    the same in another order")
+			verb.Say(w, "    the same in another order")
 		}
 		for _, f := range c.GetFields() {
 			if len(f.GetRemoved()) > 0 {
-				say(w, "    - %s: %s", f.GetField(), cell(f.GetRemoved()...))
+				verb.Say(w, "    - %s: %s", f.GetField(), verb.Cell(f.GetRemoved()...))
 			}
 			if len(f.GetAdded()) > 0 {
-				say(w, "    + %s: %s", f.GetField(), cell(f.GetAdded()...))
+				verb.Say(w, "    + %s: %s", f.GetField(), verb.Cell(f.GetAdded()...))
 			}
 		}
 	}
 	if len(change.GetLosses()) > 0 {
-		say(w, "without the rule initial:")
+		verb.Say(w, "without the rule initial:")
 	}
 	for _, l := range change.GetLosses() {
-		say(w, "  %s\n    lost: %s on **\n    kept: %s", cell(l.GetUsers()...), cell(l.GetVerbs()...), cmp.Or(l.GetKeeps(), "nothing"))
+		verb.Say(w, "  %s\n    lost: %s on **\n    kept: %s", verb.Cell(l.GetUsers()...), verb.Cell(l.GetVerbs()...), cmp.Or(l.GetKeeps(), "nothing"))
 	}
-	warn(w, change.GetWarnings())
+	verb.Warn(w, change.GetWarnings())
 	return w.String()
 }
 

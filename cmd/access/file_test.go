@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -133,7 +134,7 @@ func TestAFaultIsToldWithItsLineAndCause(t *testing.T) {
 	for text, want := range faults() {
 		refused(t, text, want)
 	}
-	refused(t, rule+strings.Repeat("\n", fileBound), "is longer than")
+	refused(t, rule+strings.Repeat("\n", yamlfile.MaxBytes), "is longer than")
 }
 
 func TestAnEmptyListIsNeverNoLimit(t *testing.T) {

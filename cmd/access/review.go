@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -56,7 +57,7 @@ func (p Program) history() *cobra.Command {
 			return p.Show(all, func(w io.Writer) {
 				var rows [][]string
 				for _, r := range all.GetRevisions() {
-					rows = append(rows, []string{fmt.Sprint(r.GetRevision()), p.When(r.GetApplied()), cell(r.GetAppliedBy()), summary(r.GetChanges())})
+					rows = append(rows, []string{fmt.Sprint(r.GetRevision()), p.When(r.GetApplied()), verb.Cell(r.GetAppliedBy()), summary(r.GetChanges())})
 				}
 				p.Columns(w, "REVISION\tAPPLIED\tBY\tCHANGES", rows)
 			})
@@ -72,7 +73,7 @@ func summary(changes []*adminv1.EntryChange) string {
 	for _, c := range changes {
 		lines = append(lines, headline(c))
 	}
-	return cell(lines...)
+	return verb.Cell(lines...)
 }
 
 func (p Program) target(cmd *cobra.Command, s string) (repository, tag string, err error) {
@@ -88,10 +89,10 @@ func (p Program) check() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check VERB REPOSITORY[:TAG]", Short: "Say whether somebody may do something, and by which rule",
 		Long: "Say whether somebody may do something, and by which rule. Exit code 0: yes. 1: no.\n\n" +
-			"VERB is list, pull, push, move, delete, review or administer. push means new content now, so it is a move where the tag\n" +
+			"VERB is list, pull, push, move, delete, pin, review or administer. push means new content now, so it is a move where the tag\n" +
 			"is there; move asks as if it were.",
 		Example: "  pontoon access check --as robot:payments-ci push payments/api:v2\n  pontoon access check --as anonymous pull base/debian",
-		Args:    p.Exactly(2), PreRunE: p.filled("as", "from"),
+		Args:    p.Exactly(2), PreRunE: p.Filled("as", "from"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			req.Verb = args[0]
 			if req.Repository, req.Tag, err = p.target(cmd, args[1]); err != nil {
@@ -106,8 +107,8 @@ func (p Program) check() *cobra.Command {
 				answer, exit = "yes", nil
 			}
 			return cmp.Or(p.Show(res, func(w io.Writer) {
-				say(w, "%s: %s", answer, res.GetReason())
-				warn(w, res.GetWarnings())
+				verb.Say(w, "%s: %s", answer, res.GetReason())
+				verb.Warn(w, res.GetWarnings())
 			}), exit)
 		},
 	}
@@ -133,14 +134,14 @@ func (p Program) who() *cobra.Command {
 			return p.Show(res, func(w io.Writer) {
 				var rows [][]string
 				for _, g := range res.GetGrants() {
-					rows = append(rows, []string{g.GetSubject(), cell(g.GetVerbs()...), cell(g.GetRules()...), cell(g.GetGroups()...), cell(g.GetNotes()...)})
+					rows = append(rows, []string{g.GetSubject(), verb.Cell(g.GetVerbs()...), verb.Cell(g.GetRules()...), verb.Cell(g.GetGroups()...), verb.Cell(g.GetNotes()...)})
 				}
 				p.Columns(w, "WHO\tMAY\tRULES\tGROUPS\tNOTES", rows)
 				may := func(who []string) string { return cmp.Or(strings.Join(who, ", "), "whoever the rules allow") }
 				for _, one := range res.GetProtections() {
-					say(w, "protection %s (tags %s): move: %s; delete: %s", one.GetName(), cell(one.GetTags()...), may(one.GetMove()), may(one.GetDelete()))
+					verb.Say(w, "protection %s (tags %s): move: %s; delete: %s", one.GetName(), verb.Cell(one.GetTags()...), may(one.GetMove()), may(one.GetDelete()))
 				}
-				warn(w, res.GetWarnings())
+				verb.Warn(w, res.GetWarnings())
 			})
 		},
 	}

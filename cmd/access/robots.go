@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -20,7 +21,7 @@ func (p Program) robotCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Make a robot, and print its secret",
 		Example: "  pontoon robot create ci --role developer --repositories 'team/**' --tags 'dev-*' > secret",
-		Args:    p.Exactly(1), PreRunE: p.filled("role", "repositories", "tags", "from"),
+		Args:    p.Exactly(1), PreRunE: p.Filled("role", "repositories", "tags", "from"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (req.GetRole() == "") != (len(req.GetRepositories()) == 0) || req.GetRole() == "" && len(req.GetTags()) > 0 {
 				return p.Usage(cmd, "--role and --repositories go together, and --tags needs both")
@@ -48,7 +49,7 @@ func roleNames() string {
 	for _, r := range policy.Roles() {
 		names = append(names, r.Name)
 	}
-	return cell(names...)
+	return verb.Cell(names...)
 }
 
 func (p Program) robotRotate() *cobra.Command {
@@ -109,7 +110,7 @@ func (p Program) robotRows(r *adminv1.Robot) (rows [][]string) {
 	}
 	for i, s := range secrets {
 		if s.GetState() == "active" || s.GetState() == "replaced" || i == len(secrets)-1 {
-			rows = append(rows, slices.Concat([]string{r.GetName(), login}, p.secretCells(s), []string{cell(r.GetFrom()...), cell(r.GetDescription())}))
+			rows = append(rows, slices.Concat([]string{r.GetName(), login}, p.secretCells(s), []string{verb.Cell(r.GetFrom()...), verb.Cell(r.GetDescription())}))
 		}
 	}
 	return rows
@@ -136,7 +137,7 @@ func (p Program) robotRevoke() *cobra.Command {
 }
 
 func (p Program) robotRemove() *cobra.Command {
-	var c consent
+	var c verb.Consent
 	cmd := &cobra.Command{
 		Use: "remove NAME", Short: "Take a robot out of all rules, and forget its secrets for good",
 		Example: "  pontoon robot remove ci --dry-run\n  pontoon robot remove ci --yes",
@@ -148,6 +149,6 @@ func (p Program) robotRemove() *cobra.Command {
 			})
 		},
 	}
-	c.flags(cmd)
+	c.Flags(cmd)
 	return cmd
 }

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	utf16 "golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -20,9 +20,9 @@ import (
 func (p Program) handOver(cmd *cobra.Command, s *adminv1.IssuedSecret) error {
 	return p.Show(s, func(w io.Writer) {
 		_, name, _ := strings.Cut(s.GetSubject(), ":")
-		say(cmd.ErrOrStderr(), "secret %s of %s, expires %s. It is shown only now; log in with it as %s", s.GetId(), s.GetSubject(), p.whenEver(s.GetExpires()), name)
-		warn(cmd.ErrOrStderr(), s.GetWarnings())
-		say(w, "%s", s.GetSecret())
+		verb.Say(cmd.ErrOrStderr(), "secret %s of %s, expires %s. It is shown only now; log in with it as %s", s.GetId(), s.GetSubject(), p.whenEver(s.GetExpires()), name)
+		verb.Warn(cmd.ErrOrStderr(), s.GetWarnings())
+		verb.Say(w, "%s", s.GetSecret())
 	})
 }
 
@@ -62,7 +62,7 @@ func idOf(text string) string {
 // revoke ends a secret by its id or text, or for an empty one all of the subject.
 func (p Program) revoke(cmd *cobra.Command, subject, id string) error {
 	if id == "-" {
-		text, err := io.ReadAll(transform.NewReader(io.LimitReader(cmd.InOrStdin(), secretBound), utf16.BOMOverride(transform.Nop)))
+		text, err := io.ReadAll(yamlfile.UTF8(io.LimitReader(cmd.InOrStdin(), secretBound)))
 		if err != nil {
 			return fmt.Errorf("read standard input: %w", err)
 		}
@@ -76,30 +76,30 @@ func (p Program) revoke(cmd *cobra.Command, subject, id string) error {
 	}
 	return p.Show(res, func(w io.Writer) {
 		if id != "" && res.GetRevoked() == 0 {
-			say(w, "this secret of %s was already revoked", res.GetSubject())
+			verb.Say(w, "this secret of %s was already revoked", res.GetSubject())
 			return
 		}
-		say(w, "revoked %d of the secrets of %s", res.GetRevoked(), res.GetSubject())
+		verb.Say(w, "revoked %d of the secrets of %s", res.GetRevoked(), res.GetSubject())
 	})
 }
 
 // toggle is the verb disable or enable, of users or robots.
-func (p Program) toggle(kind, verb, short string) *cobra.Command {
+func (p Program) toggle(kind, name, short string) *cobra.Command {
 	return &cobra.Command{
-		Use: verb + " NAME", Short: short,
-		Example: fmt.Sprintf("  pontoon %s %s NAME", strings.TrimSuffix(kind, ":"), verb),
+		Use: name + " NAME", Short: short,
+		Example: fmt.Sprintf("  pontoon %s %s NAME", strings.TrimSuffix(kind, ":"), name),
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			subject := kind + strings.TrimPrefix(args[0], kind)
-			res, err := call(cmd.Context(), p, service.DisableSubject, &adminv1.DisableSubjectRequest{Subject: subject, Enable: verb == "enable"})
+			res, err := call(cmd.Context(), p, service.DisableSubject, &adminv1.DisableSubjectRequest{Subject: subject, Enable: name == "enable"})
 			if err != nil {
 				return err
 			}
 			return p.Show(res, func(w io.Writer) {
-				warn(cmd.ErrOrStderr(), res.GetWarnings())
-				say(w, "%s is %s", subject, loginOf(verb != "enable"))
-				if kind == policy.KindUser && verb == "disable" {
-					say(w, "personal tokens that ended: %d", res.GetEndedTokens())
+				verb.Warn(cmd.ErrOrStderr(), res.GetWarnings())
+				verb.Say(w, "%s is %s", subject, loginOf(name != "enable"))
+				if kind == policy.KindUser && name == "disable" {
+					verb.Say(w, "personal tokens that ended: %d", res.GetEndedTokens())
 				}
 			})
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -19,7 +20,7 @@ func (p Program) tokenCreate() *cobra.Command {
 		Use: "create", Short: "Make a personal token, which stands for a user's password, and print it",
 		Example: "  pontoon token create --user ann --description laptop\n" +
 			"  pontoon --registry registry.example.com token create --role viewer --repositories 'team/**' --expires 30d",
-		Args: p.Exactly(0), PreRunE: p.filled("user", "role", "repositories"),
+		Args: p.Exactly(0), PreRunE: p.Filled("user", "role", "repositories"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			req.User = strings.TrimPrefix(req.GetUser(), policy.KindUser)
 			res, err := call(cmd.Context(), p, service.CreateToken, req)
@@ -43,7 +44,7 @@ func (p Program) tokenList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List personal tokens with their last use and expiry",
 		Example: "  pontoon token list --user ann",
-		Args:    p.Exactly(0), PreRunE: p.filled("user"),
+		Args:    p.Exactly(0), PreRunE: p.Filled("user"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			all := &adminv1.ListTokensResponse{}
 			err := p.Pages(cmd.Context(), func(ctx context.Context, token string) (string, error) {
@@ -60,9 +61,9 @@ func (p Program) tokenList() *cobra.Command {
 				for _, s := range all.GetTokens() {
 					owner, limit := strings.TrimPrefix(s.GetSubject(), policy.KindUser), "-"
 					if l := s.GetLimit(); l != nil {
-						limit = l.GetRole() + " on " + cell(l.GetRepositories()...)
+						limit = l.GetRole() + " on " + verb.Cell(l.GetRepositories()...)
 					}
-					rows = append(rows, slices.Concat([]string{owner}, p.secretCells(s), []string{limit, cell(s.GetDescription())}))
+					rows = append(rows, slices.Concat([]string{owner}, p.secretCells(s), []string{limit, verb.Cell(s.GetDescription())}))
 				}
 				p.Columns(w, "USER\t"+secretHead+"\tAT MOST\tDESCRIPTION", rows)
 			})
@@ -109,7 +110,7 @@ func (p Program) userList() *cobra.Command {
 					if !u.GetInHtpasswd() && !u.GetDisabled() {
 						login = "not in htpasswd"
 					}
-					rows = append(rows, []string{u.GetName(), login, fmt.Sprint(u.GetTokens()), p.When(u.GetLastUsed()), cell(u.GetGroups()...)})
+					rows = append(rows, []string{u.GetName(), login, fmt.Sprint(u.GetTokens()), p.When(u.GetLastUsed()), verb.Cell(u.GetGroups()...)})
 				}
 				p.Columns(w, "USER\tLOGIN\tTOKENS\tLAST USED\tGROUPS", rows)
 			})

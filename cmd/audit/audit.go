@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,6 +18,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	trail "github.com/pontoon-registry/pontoon/cluster/audit"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
@@ -64,36 +65,12 @@ type node struct {
 
 // Search implements reader.
 func (n node) Search(ctx context.Context, q *adminv1.SearchAuditRequest, take func(*adminv1.SearchAuditResponse) error) error {
-	return receive(ctx, n.client.SearchAudit, q, take)
+	return verb.Receive(ctx, n.client.SearchAudit, q, take)
 }
 
 // Verify implements reader.
 func (n node) Verify(ctx context.Context, take func(*adminv1.VerifyAuditResponse) error) error {
-	return receive(ctx, n.client.VerifyAudit, &adminv1.VerifyAuditRequest{}, take)
-}
-
-// silence is how long a node may send nothing. It sends between files, and gives up on one well before.
-const silence = 3 * time.Minute
-
-func receive[Req, Res any](ctx context.Context, call func(context.Context, *Req) (*connect.ServerStreamForClient[Res], error), req *Req, take func(*Res) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	patience := time.AfterFunc(silence, cancel)
-	defer patience.Stop()
-	stream, err := call(ctx, req)
-	if err != nil {
-		return err
-	}
-	for stream.Receive() && patience.Stop() { // a pager may take its time
-		if err := take(stream.Msg()); err != nil {
-			return err
-		}
-		patience.Reset(silence)
-	}
-	if !patience.Stop() {
-		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("the node has sent nothing for %v", silence))
-	}
-	return stream.Err()
+	return verb.Receive(ctx, n.client.VerifyAudit, &adminv1.VerifyAuditRequest{}, take)
 }
 
 // incomplete is the error of an answer that lacks something; nil if it does not.
@@ -176,11 +153,11 @@ func (p Program) keep() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var set *adminv1.SetAuditRetentionRequest
 			if len(args) == 1 {
-				days, err := strconv.ParseUint(strings.TrimSuffix(args[0], "d"), 10, 16)
-				if err != nil || days == 0 {
+				keep, err := config.ParseDuration(strings.TrimSuffix(args[0], "d") + "d")
+				if err != nil || keep == 0 {
 					return p.Usage(cmd, "got %q, expected 1 to 3660 days, such as 400d", args[0])
 				}
-				set = &adminv1.SetAuditRetentionRequest{Keep: durationpb.New(time.Duration(days) * day)}
+				set = &adminv1.SetAuditRetentionRequest{Keep: durationpb.New(keep)}
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), p.CallTime)
 			defer cancel()

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	trail "github.com/pontoon-registry/pontoon/cluster/audit"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -131,18 +133,11 @@ func (once) Type() string   { return "string" }
 type moment struct{ into **timestamppb.Timestamp }
 
 func (m moment) Set(text string) error {
-	for _, layout := range []string{time.RFC3339, time.DateOnly, time.DateTime, "2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02 15:04"} {
-		if t, err := time.Parse(layout, text); err == nil {
-			*m.into = timestamppb.New(t)
-			return nil
-		}
+	if t, ok := verb.ParseTime(text, time.UTC); ok {
+		*m.into = timestamppb.New(t)
+		return nil
 	}
-	ago, err := time.ParseDuration(text)
-	if number, ok := strings.CutSuffix(text, "d"); ok {
-		var days uint64
-		days, err = strconv.ParseUint(number, 10, 16)
-		ago = time.Duration(days) * day
-	}
+	ago, err := config.ParseDuration(text)
 	if err != nil || ago < 0 {
 		return errors.New("expected so long ago (30d, 12h), a day (2026-11-01) or a time (2026-11-01T09:00:00+01:00)")
 	}

@@ -1,4 +1,5 @@
-// Package pod is what a node does before Kubernetes stops its pod: the verb `cluster prestop`.
+// Package pod is what Pontoon asks of Kubernetes: which images its pods run (Census), and what a node does before its own pod
+// is stopped, the verb `cluster prestop`.
 //
 // It promises that the hook ends in bounded time, that until then it keeps a node running whose vote the majority needs, and
 // that only a node beyond the replicas of its StatefulSet leaves or is removed, never one of the first three.

@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/lifecycle"
 	"github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
@@ -38,6 +39,7 @@ type client struct {
 	access       adminv1connect.AccessServiceClient
 	doctor       adminv1connect.DoctorServiceClient
 	audit        adminv1connect.AuditServiceClient
+	lifecycle    *lifecycle.Client
 }
 
 // dial finds the node. It says at once when nobody is there.
@@ -108,6 +110,7 @@ func newClient(hc connect.HTTPClient, base string) *client {
 		snapshots:    adminv1connect.NewSnapshotServiceClient(hc, base), // binary: it carries files
 		access:       adminv1connect.NewAccessServiceClient(hc, base),   // and whole policies
 		audit:        adminv1connect.NewAuditServiceClient(hc, base),    // and millions of records
+		lifecycle:    lifecycle.NewClient(hc, base),
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -80,7 +82,7 @@ func (a *app) gcRun(cmd *cobra.Command, r gcRun) error {
 // parseMoment reads a time in the past: now, a duration ago, a day, or RFC 3339.
 func parseMoment(s string, now time.Time) (time.Time, error) {
 	at := now
-	if ago, err := time.ParseDuration(s); err == nil && ago >= 0 {
+	if ago, err := config.ParseDuration(s); err == nil && ago >= 0 {
 		at = now.Add(-ago)
 	} else if day, err := time.ParseInLocation(time.DateOnly, s, now.Location()); err == nil {
 		at = day
@@ -149,7 +151,7 @@ func restorableText(b *adminv1.Restorable) string {
 	if !b.GetComplete() {
 		return fmt.Sprintf("backup %s in %s, begun %s and not complete", b.GetBackup(), b.GetPlace(), when(b.GetTime()))
 	}
-	return fmt.Sprintf("backup %s in %s, state of %s, index %d, %s", b.GetBackup(), b.GetPlace(), when(b.GetTime()), b.GetIndex(), size(b.GetSize()))
+	return fmt.Sprintf("backup %s in %s, state of %s, index %d, %s", b.GetBackup(), b.GetPlace(), when(b.GetTime()), b.GetIndex(), units.Bytes(b.GetSize()))
 }
 
 // gcPlan lists what a cycle would take.
@@ -181,13 +183,13 @@ func writePlan(w io.Writer, m *adminv1.PlanCycleResponse) error {
 		if i.GetMultipart() != "" {
 			what += " upload " + i.GetMultipart()
 		}
-		_, err := fmt.Fprintf(w, "%-15s %10s  %s: %s\n", i.GetAction(), size(i.GetBytes()), what, i.GetReason())
+		_, err := fmt.Fprintf(w, "%-15s %10s  %s: %s\n", i.GetAction(), units.Bytes(i.GetBytes()), what, i.GetReason())
 		return err
 	}
 	totals := m.GetSum().GetTotals()
 	for _, action := range []string{"delete-manifest", "condemn-blob", "delete-key", "delete-orphan", "abort-multipart", "keep-key"} {
 		if t := totals[action]; t != nil {
-			if _, err := fmt.Fprintf(w, "sum of %-15s %d, %s\n", action, t.GetCount(), size(t.GetBytes())); err != nil {
+			if _, err := fmt.Fprintf(w, "sum of %-15s %d, %s\n", action, t.GetCount(), units.Bytes(t.GetBytes())); err != nil {
 				return err
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -139,7 +140,7 @@ func writeHistory(w io.Writer, cycles []*adminv1.Cycle) {
 	columns(w, "CYCLE\tBEGUN\tTOOK\tWHY\tOUTCOME\tBLOBS\tCONDEMNED\tDELETED\tORPHANS\tWAITING\tTROUBLE", rows)
 }
 
-func pair(n, bytes int64) string { return fmt.Sprintf("%d (%s)", n, size(bytes)) }
+func pair(n, bytes int64) string { return fmt.Sprintf("%d (%s)", n, units.Bytes(bytes)) }
 
 func tookText(c *adminv1.Cycle) string {
 	if c.GetEnded() == nil {
@@ -165,9 +166,9 @@ func countText(n *metav1.CycleCount) string {
 		}
 	}
 	add(n.GetUntaggedManifests(), "%d untagged manifests deleted", n.GetUntaggedManifests())
-	add(n.GetCondemnedBlobs(), "%d condemned (%s)", n.GetCondemnedBlobs(), size(n.GetCondemnedBytes()))
-	add(n.GetDeletedKeys(), "%d keys deleted (%s)", n.GetDeletedKeys(), size(n.GetDeletedBytes()))
-	add(n.GetOrphanKeys(), "%d orphans deleted (%s)", n.GetOrphanKeys(), size(n.GetOrphanBytes()))
+	add(n.GetCondemnedBlobs(), "%d condemned (%s)", n.GetCondemnedBlobs(), units.Bytes(n.GetCondemnedBytes()))
+	add(n.GetDeletedKeys(), "%d keys deleted (%s)", n.GetDeletedKeys(), units.Bytes(n.GetDeletedBytes()))
+	add(n.GetOrphanKeys(), "%d orphans deleted (%s)", n.GetOrphanKeys(), units.Bytes(n.GetOrphanBytes()))
 	add(n.GetAbortedMultiparts(), "%d multipart uploads aborted", n.GetAbortedMultiparts())
 	add(n.GetFailed(), "%d FAILED", n.GetFailed())
 	return strings.Join(parts, ", ")
@@ -188,7 +189,7 @@ func keptText(k *metav1.CycleKept) string {
 	add(k.GetForBackup(), "because a backup may need them")
 	add(k.GetForMark(), "because the store is not ours")
 	add(k.GetForEpoch(), "because another cluster wrote them (see `pontoon gc adopt --forget-epoch`)")
-	text := fmt.Sprintf("%d keys, %s", k.GetKeys(), size(k.GetBytes()))
+	text := fmt.Sprintf("%d keys, %s", k.GetKeys(), units.Bytes(k.GetBytes()))
 	if len(parts) > 0 {
 		text += ": " + strings.Join(parts, ", ")
 	}
@@ -205,7 +206,7 @@ func writeStore(line func(name, format string, args ...any), s *adminv1.StoreSta
 	case s.GetCollected() == nil:
 		line("garbage", "no cycle has ended yet")
 	default:
-		line("garbage", "last cycle %s at %s, %s wait to be deleted", s.GetOutcome(), when(s.GetCollected()), size(s.GetReclaimable()))
+		line("garbage", "last cycle %s at %s, %s wait to be deleted", s.GetOutcome(), when(s.GetCollected()), units.Bytes(s.GetReclaimable()))
 	}
 	if n := s.GetFindings(); n > 0 {
 		line("problem", "%d settings of the bucket stand against the registry: see `pontoon gc status`", n)
@@ -226,7 +227,7 @@ var held = map[string]string{
 // holdTexts say what keeps space that no tag needs, and what frees it.
 func holdTexts(s *adminv1.GetCollectionResponse) (texts []string) {
 	for _, h := range s.GetHolds() {
-		text := fmt.Sprintf("%s by %s (%d)", size(h.GetBytes()), cmp.Or(held[h.GetBy()], h.GetBy()), h.GetCount())
+		text := fmt.Sprintf("%s by %s (%d)", units.Bytes(h.GetBytes()), cmp.Or(held[h.GetBy()], h.GetBy()), h.GetCount())
 		if h.GetUntil() != nil {
 			text += ", until " + when(h.GetUntil())
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -82,7 +83,7 @@ func writeVerifySum(w io.Writer, s *adminv1.VerifySum) {
 		say("%d layers were marked lost: push them again", s.GetMarkedLost())
 	}
 	say("looked at %d manifests, %d references, %d blobs, %d keys, at index %d", s.GetManifests(), s.GetReferences(), s.GetBlobs(), s.GetKeys(), s.GetIndex())
-	say("waiting to be deleted: %d keys (%s), and %d orphans (%s)", s.GetUnneededKeys(), size(s.GetUnneededBytes()), s.GetOrphanKeys(), size(s.GetOrphanBytes()))
+	say("waiting to be deleted: %d keys (%s), and %d orphans (%s)", s.GetUnneededKeys(), units.Bytes(s.GetUnneededBytes()), s.GetOrphanKeys(), units.Bytes(s.GetOrphanBytes()))
 	if s.GetDifferences() == 0 {
 		say("clean: no differences")
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 func newManifest(a *app) *cobra.Command {
-	return group("manifest", "List and remove manifests", newManifestList(a), newManifestRemove(a))
+	return group("manifest", "List, remove and restore manifests", newManifestList(a), newManifestRemove(a), a.lifecycle().ManifestRestore())
 }
 
 func newManifestList(a *app) *cobra.Command {
@@ -49,6 +49,7 @@ func newManifestList(a *app) *cobra.Command {
 
 func newManifestRemove(a *app) *cobra.Command {
 	var d destructive
+	fate := a.lifecycle().Fate()
 	cmd := &cobra.Command{
 		Use: "remove REPOSITORY@DIGEST", Short: "Remove a manifest and its tags",
 		Long: "Remove a manifest and its tags. Refused (exit code 4) while an index in the repository names it.\n" +
@@ -65,13 +66,17 @@ func newManifestRemove(a *app) *cobra.Command {
 				return err
 			}
 			return remove(a, cmd, d, func(preview bool) (*adminv1.RemoveManifestResponse, error) {
-				return c.repositories.RemoveManifest(cmd.Context(), &adminv1.RemoveManifestRequest{Repository: repository, Digest: digest, Preview: preview})
+				return c.repositories.RemoveManifest(cmd.Context(), &adminv1.RemoveManifestRequest{
+					Repository: repository, Digest: digest, Preview: preview, ForEver: fate.ForEver,
+				})
 			}, func(w io.Writer, verb string, res *adminv1.RemoveManifestResponse) {
 				describeManifest(w, verb, repository, res)
+				fate.Describe(w, res, "manifest restore "+args[0])
 			})
 		},
 	}
 	d.flags(cmd)
+	fate.Flag(cmd)
 	return cmd
 }
 

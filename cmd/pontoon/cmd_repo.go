@@ -8,11 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 func newRepo(a *app) *cobra.Command {
-	return group("repo", "List and remove repositories", newRepoList(a), newRepoRemove(a))
+	return group("repo", "List, remove and restore repositories", newRepoList(a), newRepoRemove(a), a.lifecycle().RepoRestore())
 }
 
 func newRepoList(a *app) *cobra.Command {
@@ -38,7 +39,7 @@ func newRepoList(a *app) *cobra.Command {
 				rows := make([][]string, 0, len(all.GetRepositories()))
 				for _, r := range all.GetRepositories() {
 					rows = append(rows, []string{r.GetName(), strconv.FormatInt(r.GetTags(), 10),
-						strconv.FormatInt(r.GetManifests(), 10), size(r.GetBytes()), when(r.GetCreated())})
+						strconv.FormatInt(r.GetManifests(), 10), units.Bytes(r.GetBytes()), when(r.GetCreated())})
 				}
 				columns(w, "REPOSITORY\tTAGS\tMANIFESTS\tSIZE\tCREATED", rows)
 			})
@@ -48,6 +49,7 @@ func newRepoList(a *app) *cobra.Command {
 
 func newRepoRemove(a *app) *cobra.Command {
 	var d destructive
+	fate := a.lifecycle().Fate()
 	cmd := &cobra.Command{
 		Use: "remove NAME", Short: "Remove a repository with all its tags and manifests",
 		Long: "Remove a repository with all its tags and manifests. Storage is freed later, by garbage collection.\n\n" +
@@ -60,17 +62,23 @@ func newRepoRemove(a *app) *cobra.Command {
 				return err
 			}
 			return remove(a, cmd, d, func(preview bool) (*adminv1.RemoveRepositoryResponse, error) {
-				return c.repositories.RemoveRepository(cmd.Context(), &adminv1.RemoveRepositoryRequest{Name: args[0], Preview: preview})
-			}, describeRepository)
+				return c.repositories.RemoveRepository(cmd.Context(), &adminv1.RemoveRepositoryRequest{
+					Name: args[0], Preview: preview, ForEver: fate.ForEver,
+				})
+			}, func(w io.Writer, verb string, res *adminv1.RemoveRepositoryResponse) {
+				describeRepository(w, verb, res)
+				fate.Describe(w, res, "repo restore "+args[0])
+			})
 		},
 	}
 	d.flags(cmd)
+	fate.Flag(cmd)
 	return cmd
 }
 
 func describeRepository(w io.Writer, verb string, res *adminv1.RemoveRepositoryResponse) {
 	r := res.GetRepository()
-	_, _ = fmt.Fprintf(w, "%s %s: %d tags, %d manifests, %s\n", verb, r.GetName(), r.GetTags(), r.GetManifests(), size(r.GetBytes()))
+	_, _ = fmt.Fprintf(w, "%s %s: %d tags, %d manifests, %s\n", verb, r.GetName(), r.GetTags(), r.GetManifests(), units.Bytes(r.GetBytes()))
 }
 
 // pageSize is what lists of the CLI ask for at once.

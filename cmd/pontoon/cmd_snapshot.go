@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 func newSnapshot(a *app) *cobra.Command {
@@ -72,7 +73,7 @@ func loading(m *progress, purpose string) func(backup.Progress) {
 			m.count(purpose+"replaying the log, entries", p.Entries, 0, decimal)
 			return
 		}
-		m.count(purpose+"reading the snapshot", p.Rows, p.Size, size)
+		m.count(purpose+"reading the snapshot", p.Rows, p.Size, units.Bytes)
 	}
 }
 

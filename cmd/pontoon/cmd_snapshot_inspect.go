@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 func newSnapshotInspect(a *app) *cobra.Command {
@@ -110,10 +111,10 @@ func describeRepositories(w io.Writer, all []inspectedRepository) {
 	var rows [][]string
 	var sum inspectedRepository
 	for _, r := range all {
-		rows = append(rows, []string{r.Name, strconv.FormatInt(r.Tags, 10), strconv.FormatInt(r.Manifests, 10), size(r.Bytes)})
+		rows = append(rows, []string{r.Name, strconv.FormatInt(r.Tags, 10), strconv.FormatInt(r.Manifests, 10), units.Bytes(r.Bytes)})
 		sum.Tags, sum.Manifests, sum.Bytes = sum.Tags+r.Tags, sum.Manifests+r.Manifests, sum.Bytes+r.Bytes
 	}
-	rows = append(rows, []string{fmt.Sprintf("(%d repositories)", len(all)), strconv.FormatInt(sum.Tags, 10), strconv.FormatInt(sum.Manifests, 10), size(sum.Bytes)})
+	rows = append(rows, []string{fmt.Sprintf("(%d repositories)", len(all)), strconv.FormatInt(sum.Tags, 10), strconv.FormatInt(sum.Manifests, 10), units.Bytes(sum.Bytes)})
 	columns(w, "REPOSITORY\tTAGS\tMANIFESTS\tSIZE", rows)
 	for _, r := range all {
 		for _, t := range r.Tagged {
@@ -211,9 +212,9 @@ func (c changed) String() string {
 
 func signedSize(n int64) string {
 	if n < 0 {
-		return "-" + size(-n)
+		return "-" + units.Bytes(-n)
 	}
-	return "+" + size(n)
+	return "+" + units.Bytes(n)
 }
 
 // listed names at most ten of something.

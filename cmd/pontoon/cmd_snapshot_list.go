@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -53,7 +54,7 @@ func writeSnapshots(w io.Writer, res *adminv1.ListSnapshotsResponse) {
 		}
 		index, stored := "-", "-"
 		if s.GetIndex() > 0 {
-			index, stored = strconv.FormatUint(s.GetIndex(), 10), size(s.GetSize())
+			index, stored = strconv.FormatUint(s.GetIndex(), 10), units.Bytes(s.GetSize())
 		}
 		rows = append(rows, []string{s.GetId(), state, s.GetPlace(), index, when(s.GetTime()), stored, dash(s.GetName())})
 	}
@@ -145,7 +146,7 @@ func (a *app) listPlace(ctx context.Context, src string) (err error) {
 		if !x.Complete {
 			state = "unfinished"
 		}
-		rows = append(rows, []string{x.Cluster, strconv.FormatUint(x.Incarnation, 10), strconv.FormatUint(x.Index, 10), state, size(x.Size), x.Name})
+		rows = append(rows, []string{x.Cluster, strconv.FormatUint(x.Incarnation, 10), strconv.FormatUint(x.Index, 10), state, units.Bytes(x.Size), x.Name})
 	}
 	return a.write(func(w io.Writer) { columns(w, "CLUSTER\tINCARNATION\tINDEX\tSTATE\tSIZE\tNAME", rows) })
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -248,7 +249,7 @@ func describeMissing(w io.Writer, d *restored) {
 		_, _ = fmt.Fprintf(w, "\nThe store was searched for every layer (%s): %d are gone and marked lost.\n", d.unproven, len(d.missing))
 	}
 	for _, l := range d.missing {
-		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %v\n", l.Digest, size(l.GetSize()), listed(l.Repositories), l.Wrong)
+		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %v\n", l.Digest, units.Bytes(l.GetSize()), listed(l.Repositories), l.Wrong)
 	}
 }
 

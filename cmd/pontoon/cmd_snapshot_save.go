@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -78,7 +79,7 @@ func (a *app) saveInPlace(ctx context.Context, c *client, s snapshotSave) error 
 			_, _ = fmt.Fprintf(w, "asked for snapshot %s\n", last.GetId())
 			return
 		}
-		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", last.GetId(), size(last.GetSize()), last.GetIndex(), last.GetName())
+		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", last.GetId(), units.Bytes(last.GetSize()), last.GetIndex(), last.GetName())
 	})
 }
 
@@ -124,7 +125,7 @@ func (a *app) saveFile(ctx context.Context, c *client, s snapshotSave) (err erro
 	}
 	done := res.GetSnapshot()
 	return a.show(done, func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", done.GetId(), size(done.GetSize()), done.GetIndex(), path)
+		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", done.GetId(), units.Bytes(done.GetSize()), done.GetIndex(), path)
 	})
 }
 
@@ -150,7 +151,7 @@ func (a *app) receive(ctx context.Context, c *client, hold bool, f *os.File, id 
 			return nil, err
 		}
 		total += int64(n)
-		line.show(fmt.Sprintf("snapshot %s: %s", *id, size(total)))
+		line.show(fmt.Sprintf("snapshot %s: %s", *id, units.Bytes(total)))
 		written = m.GetWritten()
 	}
 	if err := stream.Err(); err != nil {

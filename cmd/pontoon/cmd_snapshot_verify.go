@@ -12,6 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 // verifying is one `pontoon snapshot verify`.
@@ -105,16 +106,16 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *looking, de
 		return backup.Layers(ctx, v, s.blobs, s.name, each)
 	}
 	var read atomic.Int64
-	return backup.DeepLayers(ctx, l.State, s.blobs, s.name, each, func(n int64) { m.count("reading layers", read.Add(n), 0, size) })
+	return backup.DeepLayers(ctx, l.State, s.blobs, s.name, each, func(n int64) { m.count("reading layers", read.Add(n), 0, units.Bytes) })
 }
 
 func (f *verification) describe(w io.Writer, l *backup.Loaded) {
 	_, _ = fmt.Fprintf(w, "whole: cluster %s at index %d, %s (snapshot of index %d, %d log entries behind it)\n",
 		f.State.Cluster, f.State.Index, stamp(l.WallTime), f.State.Snapshot, f.State.Replayed)
 	if f.Layers >= 0 {
-		_, _ = fmt.Fprintf(w, "layers: %d, %s, %d of them not as they should be\n", f.Layers, size(f.Bytes), len(f.Wrong))
+		_, _ = fmt.Fprintf(w, "layers: %d, %s, %d of them not as they should be\n", f.Layers, units.Bytes(f.Bytes), len(f.Wrong))
 	}
 	for _, x := range f.Wrong {
-		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %s\n", x.Digest, size(x.Size), listed(x.Repositories), x.Wrong)
+		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %s\n", x.Digest, units.Bytes(x.Size), listed(x.Repositories), x.Wrong)
 	}
 }

@@ -169,6 +169,9 @@ func writeStatus(w io.Writer, s *adminv1.GetStatusResponse) {
 	if more := int(s.GetExpiringCount()) - len(s.GetExpiring()); more > 0 {
 		line("expires", "%d more: see `pontoon robot list` and `pontoon token list`", more)
 	}
+	for _, advice := range s.GetAdvice() {
+		line("advice", "%s", advice)
+	}
 	for _, check := range n.GetChecks() {
 		if !check.GetOk() {
 			line("problem", "%s: %s", check.GetName(), check.GetDetail())

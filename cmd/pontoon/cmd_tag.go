@@ -13,7 +13,7 @@ import (
 )
 
 func newTag(a *app) *cobra.Command {
-	return group("tag", "List and remove tags", newTagList(a), newTagRemove(a))
+	return group("tag", "List, remove and restore tags", newTagList(a), newTagRemove(a), a.lifecycle().TagHistory(), a.lifecycle().TagRestore())
 }
 
 func newTagList(a *app) *cobra.Command {
@@ -48,9 +48,10 @@ func newTagList(a *app) *cobra.Command {
 
 func newTagRemove(a *app) *cobra.Command {
 	var d destructive
+	fate := a.lifecycle().Fate()
 	var digest string
 	cmd := &cobra.Command{
-		Use: "remove REPOSITORY:TAG", Short: "Remove a tag; its manifest stays",
+		Use: "remove REPOSITORY:TAG", Short: "Remove a tag; its manifest stays, except with --for-ever",
 		Example: "  pontoon tag remove team/app:v1 --dry-run\n  pontoon tag remove team/app:v1 --if-digest sha256:... --yes",
 		Args:    exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -63,13 +64,19 @@ func newTagRemove(a *app) *cobra.Command {
 				return err
 			}
 			return remove(a, cmd, d, func(preview bool) (*adminv1.RemoveTagResponse, error) {
-				res, err := c.repositories.RemoveTag(cmd.Context(), &adminv1.RemoveTagRequest{Repository: repository, Tag: tag, Digest: digest, Preview: preview})
+				res, err := c.repositories.RemoveTag(cmd.Context(), &adminv1.RemoveTagRequest{
+					Repository: repository, Tag: tag, Digest: digest, Preview: preview, ForEver: fate.ForEver,
+				})
 				digest = cmp.Or(digest, res.GetTag().GetDigest()) // a tag that moves after the preview is left alone
 				return res, err
-			}, func(w io.Writer, verb string, res *adminv1.RemoveTagResponse) { describeTag(w, verb, repository, res) })
+			}, func(w io.Writer, verb string, res *adminv1.RemoveTagResponse) {
+				describeTag(w, verb, repository, res)
+				fate.Describe(w, res, "tag restore "+args[0])
+			})
 		},
 	}
 	d.flags(cmd)
+	fate.Flag(cmd)
 	cmd.Flags().StringVar(&digest, "if-digest", "", "only if the tag names this digest")
 	return cmd
 }
@@ -78,7 +85,7 @@ func describeTag(w io.Writer, verb, repository string, res *adminv1.RemoveTagRes
 	_, _ = fmt.Fprintf(w, "%s %s:%s, which names %s\n", verb, repository, res.GetTag().GetName(), res.GetTag().GetDigest())
 	if others := res.GetRemainingTags(); len(others) > 0 {
 		_, _ = fmt.Fprintf(w, "the manifest keeps the tags %s\n", strings.Join(others, ", "))
-	} else {
+	} else if res.GetErasure() == nil {
 		_, _ = fmt.Fprintln(w, "the manifest has no other tag and is then reached by digest only")
 	}
 	if by := res.GetPinnedBy(); len(by) > 0 {

@@ -71,19 +71,6 @@ func columns(w io.Writer, head string, rows [][]string) {
 	_ = tw.Flush()
 }
 
-// size writes bytes for people.
-func size(n int64) string {
-	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
-	}
-	f, i := float64(n)/unit, 0
-	for f >= unit && i < 4 {
-		f, i = f/unit, i+1
-	}
-	return fmt.Sprintf("%.1f %ciB", f, "KMGTP"[i])
-}
-
 // when writes a time for people.
 func when(t *timestamppb.Timestamp) string {
 	if t == nil {

@@ -10,8 +10,10 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/access"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/lifecycle"
 	"github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/cmd/setup"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
@@ -71,6 +73,7 @@ func newRoot(a *app) *cobra.Command {
 		newRepo(a), newTag(a), newManifest(a), newLock(a), newGC(a), newSnapshot(a), newVersion(a), newGarbageCollect(),
 	)
 	root.AddCommand(access.Verbs(a.program())...)
+	root.AddCommand(a.lifecycle().Verbs()...)
 	root.AddCommand(setup.Verb(setup.Program{Usage: usage, JSON: a.json, ShowJSON: a.showJSON}))
 	root.AddCommand(newDoctor(a), newAudit(a))
 	addTopics(root)
@@ -79,7 +82,7 @@ func newRoot(a *app) *cobra.Command {
 	return root
 }
 
-// program is what verbs in other packages share with those here.
+// program is for the verbs of who may do what.
 func (a *app) program() access.Program {
 	return access.Program{
 		Dial: func(ctx context.Context) (adminv1connect.AccessServiceClient, error) {
@@ -89,10 +92,28 @@ func (a *app) program() access.Program {
 			}
 			return c.access, nil
 		},
+		Frame: a.frame(), No: &codedError{code: exitFailure},
+	}
+}
+
+// frame is what verbs in other packages share with those here.
+func (a *app) frame() verb.Frame {
+	return verb.Frame{
 		CallTime: callTime, Pages: pages, Show: a.show, Columns: columns, When: when,
 		Confirm: func(cmd *cobra.Command, preview string) error { return a.ask(cmd, preview, "nothing was changed") },
-		Group:   group, Exactly: exactly, Usage: usage, No: &codedError{code: exitFailure},
+		Group:   group, Exactly: exactly, Usage: usage,
 	}
+}
+
+// lifecycle has the verbs of history, trash, retention, quotas and pins.
+func (a *app) lifecycle() lifecycle.Program {
+	return lifecycle.Program{Frame: a.frame(), JSON: a.json, Getenv: a.process.Getenv, Dial: func(ctx context.Context) (*lifecycle.Client, error) {
+		c, err := a.dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return c.lifecycle, nil
+	}}
 }
 
 func (o *printer) checkFlags() error {

@@ -165,7 +165,7 @@ func parseTarget(s string, now time.Time) (backup.Target, error) {
 	if index, err := strconv.ParseUint(s, 10, 64); err == nil && index > 0 {
 		return backup.Target{Index: index}, nil
 	}
-	if ago, err := time.ParseDuration(s); err == nil && ago > 0 {
+	if ago, err := config.ParseDuration(s); err == nil && ago > 0 {
 		return backup.Target{WallTime: now.Add(-ago).UnixNano()}, nil
 	}
 	if at, err := time.Parse(time.RFC3339, s); err == nil && at.Unix() > 0 {

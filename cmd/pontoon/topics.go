@@ -60,7 +60,7 @@ Clients log in with docker login HOST, and pontoon --registry HOST uses that log
   pontoon robot create --help          # a login for CI or Kubernetes
   pontoon user disable alice           # on all nodes, now`},
 	{[]string{"permission", "role", "permissions", "roles", "rights", "rbac", "acl", "policy", "grant", "group", "anonymous", "denied"},
-		"access apply, check, who", `Rules in a file give roles (viewer, developer, maintainer, admin, auditor) on repositories:
+		"access apply, check, who", `Rules in a file give roles (viewer, developer, maintainer, admin, auditor, pinner) on repositories:
 
   groups:
     team: [user:alice, robot:ci]

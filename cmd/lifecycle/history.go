@@ -1,0 +1,80 @@
+package lifecycle
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// TagHistory builds `tag history`.
+func (p Program) TagHistory() *cobra.Command {
+	return &cobra.Command{
+		Use: "history " + byTag, Short: "List every value that a tag has had, the last first",
+		Long:    "List every value that a tag has had, the last first. `pontoon tag restore --to` takes the INDEX of a line.",
+		Example: "  pontoon tag history team/app:latest",
+		Args:    p.between(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r, err := p.reference(cmd, args[0], byTag)
+			if err != nil {
+				return err
+			}
+			all := &adminv1.ListHistoryResponse{}
+			err = p.Pages(cmd.Context(), func(ctx context.Context, token string) (string, error) {
+				page, err := call(ctx, p, (*Client).ListHistory, &adminv1.ListHistoryRequest{Repository: r.repository, Tag: r.tag, PageSize: pageSize, PageToken: token})
+				all.Values = append(all.Values, page.GetValues()...)
+				return page.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return p.Show(all, func(w io.Writer) {
+				var rows [][]string
+				for _, v := range all.GetValues() {
+					began := "pushed"
+					if v.GetRestored() {
+						began = "restored"
+					}
+					rows = append(rows, []string{fmt.Sprint(v.GetSince().GetIndex()), v.GetDigest(), p.act(v.GetSince(), began), p.ending(v), p.restorable(v)})
+				}
+				p.Columns(w, "INDEX\tDIGEST\tSINCE\tENDED\tRESTORABLE", rows)
+			})
+		},
+	}
+}
+
+// act says when what was done, and by whom.
+func (p Program) act(a *adminv1.Act, what string) string {
+	if a.GetBy() != "" {
+		what += " by " + a.GetBy()
+	}
+	return strings.TrimSpace(p.When(a.GetTime()) + " " + what)
+}
+
+func (p Program) ending(v *adminv1.Value) string {
+	text := p.act(v.GetEnded(), v.GetEnding())
+	if v.GetRun() > 0 {
+		text += fmt.Sprintf(" (run %d, rule %s)", v.GetRun(), verb.Cell(v.GetRule()))
+	}
+	return text
+}
+
+func (p Program) restorable(v *adminv1.Value) string {
+	why := map[string]string{"window": "its window ended", "quota": "released for the quota", "emptied": "emptied from the trash"}
+	switch released := cmp.Or(why[v.GetReleased()], v.GetReleased()); {
+	case v.GetEnded() == nil:
+		return "-"
+	case v.GetHeldUntil() != nil:
+		return "until " + p.When(v.GetHeldUntil())
+	case v.GetRestorable():
+		return "while its image is there: " + released
+	default:
+		return "no: " + released
+	}
+}

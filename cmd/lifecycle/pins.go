@@ -1,0 +1,113 @@
+package lifecycle
+
+import (
+	"cmp"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+const nameUsage = "tells your pins of one image apart, such as a cluster or a ticket"
+
+func (p Program) pin() *cobra.Command {
+	var span, until string
+	req := &adminv1.SetPinRequest{}
+	cmd := &cobra.Command{
+		Use: "pin " + byTag + "|" + byDigest, Short: "Keep an image from being deleted, for a time",
+		Long: "Keep an image from being deleted by anybody, for 400 days at most. A tag stands for the image that it names now, and\n" +
+			"may still move. Pinning again under the same name sets a new end.",
+		Example: "  pontoon pin team/app:v1 --for 30d\n  pontoon pin team/app@sha256:... --until 2027-03-01 --name audit",
+		Args:    p.between(1, 1), PreRunE: p.Filled("for", "until", "name"),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if req.Ttl, err = p.lifetime(cmd, span, until); err != nil {
+				return err
+			}
+			return p.setPin(cmd, args[0], req)
+		},
+	}
+	cmd.Flags().StringVar(&span, "for", "", "how long, such as 30d or 12h")
+	cmd.Flags().StringVar(&until, "until", "", "a day or a time, local unless it has a zone")
+	cmd.Flags().StringVar(&req.Name, "name", "manual", nameUsage)
+	cmd.AddCommand(p.pinList(), p.pinRemove(), p.pinKubernetes())
+	return cmd
+}
+
+func (p Program) lifetime(cmd *cobra.Command, span, until string) (*durationpb.Duration, error) {
+	if (span == "") == (until == "") {
+		return nil, p.Usage(cmd, "a pin has an end: expected either --for or --until")
+	}
+	if ttl, err := config.ParseDuration(span); err == nil && ttl > 0 {
+		return durationpb.New(ttl), nil
+	}
+	if end, ok := verb.ParseTime(until, time.Local); ok && time.Until(end) > 0 {
+		return durationpb.New(time.Until(end)), nil
+	}
+	return nil, p.Usage(cmd, "got %q, expected an end in the future, as in --for 30d or --until 2027-03-01", span+until)
+}
+
+func (p Program) setPin(cmd *cobra.Command, image string, req *adminv1.SetPinRequest) error {
+	r, err := p.reference(cmd, image, byTag, byDigest)
+	if err != nil {
+		return err
+	}
+	req.Repository, req.Reference = r.repository, cmp.Or(r.tag, r.digest)
+	res, err := call(cmd.Context(), p, (*Client).SetPin, req)
+	if err != nil {
+		return err
+	}
+	return p.Show(res, func(w io.Writer) {
+		switch pin := res.GetPin(); {
+		case req.GetEndAll():
+			verb.Say(w, "ended all pins of %s@%s", pin.GetRepository(), pin.GetDigest())
+		case req.GetTtl() == nil:
+			verb.Say(w, "ended your pin %s of %s@%s", pin.GetName(), pin.GetRepository(), pin.GetDigest())
+		default:
+			verb.Say(w, "pinned %s@%s as %s until %s", pin.GetRepository(), pin.GetDigest(), pin.GetName(), p.When(pin.GetUntil()))
+		}
+	})
+}
+
+func (p Program) pinRemove() *cobra.Command {
+	req := &adminv1.SetPinRequest{}
+	cmd := &cobra.Command{
+		Use: "remove " + byTag + "|" + byDigest, Short: "End your pin of an image, or everybody's",
+		Example: "  pontoon pin remove team/app:v1\n  pontoon pin remove team/app@sha256:... --all",
+		Args:    p.between(1, 1), PreRunE: p.Filled("name"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if req.GetEndAll() && cmd.Flags().Changed("name") {
+				return p.Usage(cmd, "--all ends the pins of every name: expected it or --name")
+			}
+			return p.setPin(cmd, args[0], req)
+		},
+	}
+	cmd.Flags().StringVar(&req.Name, "name", "manual", nameUsage)
+	cmd.Flags().BoolVar(&req.EndAll, "all", false, "end all pins of the image, whoever set them; for admins")
+	return cmd
+}
+
+func (p Program) pinList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list [PATTERN]", Short: "List the pins that have not ended",
+		Example: "  pontoon pin list 'team/**'",
+		Args:    p.between(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all, err := gather(cmd.Context(), p, (*Client).ListPins, &adminv1.ListPinsRequest{Repositories: optional(args)})
+			if err != nil {
+				return err
+			}
+			return p.Show(all, func(w io.Writer) {
+				var rows [][]string
+				for _, pin := range all.GetPins() {
+					rows = append(rows, []string{pin.GetRepository() + "@" + pin.GetDigest(), pin.GetName(), verb.Cell(pin.GetSet().GetBy()), p.When(pin.GetUntil())})
+				}
+				p.Columns(w, "IMAGE\tNAME\tBY\tUNTIL", rows)
+			})
+		},
+	}
+}

@@ -1,0 +1,140 @@
+package lifecycle
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/cmd/pod"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// pinning is one use of `pin kubernetes`.
+type pinning struct {
+	Program
+	census     pod.Census
+	name, span string
+	dry        bool
+}
+
+func (p Program) pinKubernetes() *cobra.Command {
+	k := &pinning{Program: p}
+	cmd := &cobra.Command{
+		Use: "kubernetes [-]", Short: "Pin what the pods of a Kubernetes cluster run from this registry",
+		Long: "Pin what the pods of a Kubernetes cluster run from this registry, or wait for. With - they are read from standard input.\n" +
+			"Without, this runs in a pod whose service account may list the pods of all namespaces.\n\n" +
+			"Run it far more often than --for: the pins of what no longer runs end by themselves. An image that the registry lacks\n" +
+			"is a warning. Exit code 1: some pins were refused; the others are set. 3: no pod names one of the hosts.",
+		Example: "  kubectl get pods -A -o json | pontoon pin kubernetes - --host registry.example.com\n" +
+			"  pontoon --registry registry.example.com pin kubernetes --name production",
+		Args: p.between(0, 1), PreRunE: p.Filled("host", "name", "for"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ttl, err := p.lifetime(cmd, k.span, "")
+			if err := cmp.Or(err, k.hosts(cmd)); err != nil {
+				return err
+			}
+			if err := k.find(cmd, optional(args)); err != nil {
+				return err
+			}
+			return k.pinAll(cmd, ttl)
+		},
+	}
+	cmd.Flags().StringSliceVar(&k.census.Hosts, "host", nil, "each `HOST[:PORT]` by which pods name this registry, besides that of --registry")
+	cmd.Flags().StringVar(&k.span, "for", "7d", "how long the pins last")
+	cmd.Flags().StringVar(&k.name, "name", "kubernetes", nameUsage)
+	cmd.Flags().BoolVar(&k.dry, "dry-run", false, "list the images, and ask no registry")
+	return cmd
+}
+
+func (k *pinning) hosts(cmd *cobra.Command) error {
+	if registry := cmd.Flag("registry").Value.String(); registry != "" {
+		k.census.Hosts = append(k.census.Hosts, path.Base(registry)) // without its scheme
+	}
+	if len(k.census.Hosts) == 0 || slices.ContainsFunc(k.census.Hosts, func(h string) bool { return h == "" || strings.ContainsAny(h, "/ ") }) {
+		return k.Usage(cmd, "expected --host or --registry with a HOST[:PORT] that pods have in the names of their images")
+	}
+	return nil
+}
+
+func (k *pinning) find(cmd *cobra.Command, source string) error {
+	switch {
+	case source == "-":
+		if err := k.census.Read(yamlfile.UTF8(cmd.InOrStdin())); err != nil {
+			return k.Usage(cmd, "standard input is not what `kubectl get pods -A -o json` prints: %v", err)
+		}
+		return nil
+	case source != "" || k.Getenv("KUBERNETES_SERVICE_HOST") == "":
+		return k.Usage(cmd, "expected to run in a pod, or - with `kubectl get pods -A -o json` on standard input")
+	}
+	return k.census.Ask(cmd.Context(), k.Getenv)
+}
+
+// pinAll goes on after what is wrong with one image: anybody who makes a pod can name any.
+func (k *pinning) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failure error) {
+	images, all, refused := k.census.Images(), &adminv1.ListPinsResponse{}, 0
+	if len(images) == 0 {
+		return connect.NewError(connect.CodeNotFound, fmt.Errorf("no image of %s is from %s: --host adds other names of this registry",
+			count(k.census.Pods, "pod"), verb.Cell(k.census.Hosts...)))
+	}
+	pinned := map[string]bool{}
+	for _, image := range images {
+		pin, err := k.pinOne(cmd.Context(), image, ttl)
+		if err == nil {
+			if name := imageName(pin.GetRepository(), pin.GetDigest()); !pinned[name] {
+				pinned[name], all.Pins = true, append(all.Pins, pin)
+			}
+			continue
+		}
+		switch connect.CodeOf(err) {
+		case connect.CodeNotFound:
+		case connect.CodePermissionDenied, connect.CodeInvalidArgument, connect.CodeOutOfRange, connect.CodeAborted:
+			refused++
+			failure = fmt.Errorf("%d of %s refused", refused, count(len(images), "pin"))
+		default:
+			return err
+		}
+		verb.Say(cmd.ErrOrStderr(), "warning: %q is not pinned: %v", imageName(image.Repository, image.Reference), errors.Unwrap(err))
+	}
+	return cmp.Or(k.Show(all, func(w io.Writer) {
+		done := "pinned"
+		if k.dry {
+			done = "would pin"
+		}
+		for _, name := range slices.Sorted(maps.Keys(pinned)) {
+			verb.Say(w, "%s %s", done, strings.Trim(strconv.Quote(name), `"`))
+		}
+		verb.Say(w, "%s %s of %s for %s", done, count(len(pinned), "image"), count(k.census.Pods, "pod"), k.span)
+	}), failure)
+}
+
+// pinOne leaves a tag in place of the digest in a dry run.
+func (k *pinning) pinOne(ctx context.Context, image pod.Image, ttl *durationpb.Duration) (*adminv1.Pin, error) {
+	if k.dry {
+		return &adminv1.Pin{Repository: image.Repository, Digest: image.Reference, Name: k.name}, nil
+	}
+	res, err := call(ctx, k.Program, (*Client).SetPin, &adminv1.SetPinRequest{Repository: image.Repository, Reference: image.Reference, Name: k.name, Ttl: ttl})
+	if connect.CodeOf(err) == connect.CodeNotFound && image.Otherwise != "" {
+		return k.pinOne(ctx, pod.Image{Repository: image.Repository, Reference: image.Otherwise}, ttl)
+	}
+	return res.GetPin(), err
+}
+
+func imageName(repository, reference string) string {
+	if strings.Contains(reference, ":") {
+		return repository + "@" + reference
+	}
+	return repository + ":" + reference
+}

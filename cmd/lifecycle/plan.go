@@ -1,0 +1,141 @@
+package lifecycle
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// planBound bounds the bytes of a plan's file: some three million tags.
+const planBound = 1 << 30
+
+// plan is all verdicts with their summary. Its file is this in JSON, which cannot be cut unnoticed.
+type plan = adminv1.PlanRetentionResponse
+
+func (p Program) plan() *cobra.Command {
+	var rules, project, out string
+	cmd := &cobra.Command{
+		Use: "plan [PATTERN]", Short: "List each tag with the rule that keeps or removes it, and change nothing",
+		Example: "  pontoon retention plan 'team/**' --out plan.json\n  pontoon retention plan --rules harbor.json --project team",
+		Args:    p.between(0, 1), PreRunE: p.Filled("rules", "project", "out"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req := &adminv1.PlanRetentionRequest{Repositories: optional(args)}
+			if project != "" {
+				if rules == "" {
+					return p.Usage(cmd, "--project needs --rules; the plan of a project is that of '%s/**'", project)
+				}
+				req.Repositories = cmp.Or(req.GetRepositories(), project+"/**")
+			}
+			var warnings []string
+			if rules != "" {
+				d, err := p.draft(cmd, rules, project)
+				if err != nil {
+					return err
+				}
+				req.Policy, warnings = d.file.Onto(d.now.GetPolicy(), false)
+			}
+			res, err := p.judge(cmd.Context(), req)
+			if err != nil {
+				return err
+			}
+			if res.Summary.Warnings = append(warnings, res.Summary.Warnings...); out != "" {
+				if err := writePlan(out, res); err != nil {
+					return err
+				}
+			}
+			return p.Show(res, p.planText(res))
+		},
+	}
+	cmd.Flags().StringVar(&rules, "rules", "", "judge as if this `FILE` had been set")
+	cmd.Flags().StringVar(&project, "project", "", projectUsage)
+	cmd.Flags().StringVar(&out, "out", "", "write what would be removed to this `FILE`, for apply --plan")
+	return cmd
+}
+
+// judge answers a whole plan, or none.
+func (p Program) judge(ctx context.Context, req *adminv1.PlanRetentionRequest) (*plan, error) {
+	res, err := gather(ctx, p, (*Client).PlanRetention, req)
+	if err == nil && res.GetSummary() == nil {
+		err = connect.NewError(connect.CodeUnavailable, errors.New("the plan has ended before its summary"))
+	}
+	return res, err
+}
+
+func (p Program) planText(res *plan) func(io.Writer) {
+	return func(w io.Writer) {
+		rows := make([][]string, 0, len(res.GetVerdicts()))
+		for _, v := range res.GetVerdicts() {
+			action := "keep"
+			if v.GetRemove() {
+				action = "remove"
+			}
+			rows = append(rows, []string{action, v.GetRepository() + ":" + v.GetTag(), p.When(v.GetPushed()), verb.Cell(v.GetRule()), v.GetReason()})
+		}
+		if len(rows) > 0 {
+			p.Columns(w, "ACTION\tTAG\tPUSHED\tRULE\tWHY", rows)
+		}
+		s := res.GetSummary()
+		verb.Warn(w, s.GetWarnings())
+		verb.Say(w, "would remove %d of %s judged, in %s", s.GetRemoved(), count(s.GetTags(), "tag"), s.GetRepositories())
+	}
+}
+
+// removals is a plan without the tags that stay.
+func removals(res *plan) *plan {
+	stays := func(v *adminv1.Verdict) bool { return !v.GetRemove() }
+	return &plan{Summary: res.GetSummary(), Verdicts: slices.DeleteFunc(slices.Clone(res.GetVerdicts()), stays)}
+}
+
+func writePlan(path string, res *plan) error {
+	body, err := protojson.MarshalOptions{Multiline: true}.Marshal(removals(res))
+	if err == nil {
+		err = os.WriteFile(path, append(body, '\n'), 0o666)
+	}
+	if err != nil {
+		return fmt.Errorf("write the plan: %w", err)
+	}
+	return nil
+}
+
+// readPlan answers what a file removes; with a pattern, only in that part of its repositories.
+func readPlan(path string, in io.Reader, pattern string) (*plan, error) {
+	refuse := func(format string, args ...any) (*plan, error) {
+		return nil, &config.Error{Problems: []config.Problem{config.ProblemAt(path, 0, "", fmt.Sprintf(format, args...))}}
+	}
+	body, err := yamlfile.Read(path, in, planBound)
+	if err != nil {
+		return nil, err
+	}
+	res := &plan{}
+	body, err = io.ReadAll(yamlfile.UTF8(bytes.NewReader(body)))
+	if err := cmp.Or(err, protojson.Unmarshal(body, res)); err != nil {
+		return refuse("is cut, or no plan that `pontoon retention plan --out` wrote: %v", err)
+	}
+	res = removals(res)
+	switch s := res.GetSummary(); {
+	case s.GetClusterId() == "" || s.GetRemoved() != int64(len(res.GetVerdicts())):
+		return refuse("is cut or edited: no summary counts the %s that it removes", count(len(res.GetVerdicts()), "tag"))
+	case pattern == "":
+	case !policy.Covers([]string{s.GetRepositories()}, pattern):
+		return refuse("is about %s, and %s is no part of that", s.GetRepositories(), pattern)
+	default:
+		res.Verdicts = slices.DeleteFunc(res.Verdicts, func(v *adminv1.Verdict) bool { return !policy.Covers([]string{pattern}, v.GetRepository()) })
+		s.Repositories, s.Removed = pattern, int64(len(res.GetVerdicts()))
+	}
+	return res, nil
+}

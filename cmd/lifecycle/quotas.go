@@ -1,0 +1,160 @@
+package lifecycle
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func (p Program) quotaSet() *cobra.Command {
+	size, tags, held, unnamed := limit{bytes: true}, limit{}, limit{bytes: true}, limit{bytes: true}
+	cmd := &cobra.Command{
+		Use: "set PROJECT", Short: "Set limits of a project, or with '*' of each that has none of its own",
+		Long: "Set limits of a project, or with '*' of each that has none of its own. Limits that are not given stay as they are,\n" +
+			"also those that the project had from '*'. 0 or none lifts one.",
+		Example: "  pontoon quota set team --bytes 500GiB --held 100GiB\n  pontoon quota set '*' --tags 10000",
+		Args:    p.between(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !size.given && !tags.given && !held.given && !unnamed.given {
+				return p.Usage(cmd, "expected at least one of --bytes, --tags, --held and --unnamed")
+			}
+			now, err := call(cmd.Context(), p, (*Client).ListQuotas, &adminv1.ListQuotasRequest{Project: args[0]})
+			if err != nil {
+				return err
+			}
+			was := cmp.Or(now.GetProjects()...).GetQuota()
+			return p.setQuota(cmd, args[0], now.GetCounting(), &metav1.Quota{
+				Bytes: size.or(was.GetBytes()), Tags: tags.or(was.GetTags()), Held: held.or(was.GetHeld()), Unnamed: unnamed.or(was.GetUnnamed()),
+			})
+		},
+	}
+	cmd.Flags().Var(&size, "bytes", "the `SIZE` of what its manifests need, such as 500GiB or 1.5TB")
+	cmd.Flags().Var(&tags, "tags", "the `NUMBER` of its tags")
+	cmd.Flags().Var(&held, "held", "the `SIZE` of its trash; beyond it the oldest values of moved tags are released")
+	cmd.Flags().Var(&unnamed, "unnamed", "the `SIZE` of uploads that no manifest names yet; without it, twice --bytes")
+	return cmd
+}
+
+func (p Program) quotaRemove() *cobra.Command {
+	return &cobra.Command{
+		Use: "remove PROJECT", Short: "Remove a project's own quota; that of '*' counts then",
+		Example: "  pontoon quota remove team",
+		Args:    p.between(1, 1),
+		RunE:    func(cmd *cobra.Command, args []string) error { return p.setQuota(cmd, args[0], false, nil) },
+	}
+}
+
+func (p Program) setQuota(cmd *cobra.Command, project string, counting bool, q *metav1.Quota) error {
+	res, err := call(cmd.Context(), p, (*Client).SetQuota, &adminv1.SetQuotaRequest{Project: project, Quota: q})
+	if err != nil {
+		return err
+	}
+	return p.Show(res, func(w io.Writer) { p.quotaTable(w, counting, res.GetProject()) })
+}
+
+func (p Program) quotaList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list [PROJECT]", Short: "List what projects use, and their limits",
+		Example: "  pontoon quota list",
+		Args:    p.between(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all := &adminv1.ListQuotasResponse{}
+			err := p.Pages(cmd.Context(), func(ctx context.Context, token string) (string, error) {
+				page, err := call(ctx, p, (*Client).ListQuotas, &adminv1.ListQuotasRequest{Project: optional(args), PageSize: pageSize, PageToken: token})
+				all.Projects, all.Counting = append(all.Projects, page.GetProjects()...), all.GetCounting() || page.GetCounting()
+				return page.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return p.Show(all, func(w io.Writer) { p.quotaTable(w, all.GetCounting(), all.GetProjects()...) })
+		},
+	}
+}
+
+func (p Program) quotaTable(w io.Writer, counting bool, projects ...*adminv1.ProjectQuota) {
+	number := func(n int64) string { return fmt.Sprint(n) }
+	of := func(write func(int64) string, has, most int64) string {
+		if most == 0 {
+			return write(has)
+		}
+		return write(has) + " of " + write(most)
+	}
+	var rows [][]string
+	var warnings []string
+	for _, s := range projects {
+		q, whose := s.GetQuota(), "own"
+		if q == nil {
+			whose = "none"
+		} else if s.GetInherited() {
+			whose = "from *"
+		}
+		rows = append(rows, []string{
+			s.GetProject(), of(units.Bytes, s.GetUsed(), q.GetBytes()), of(number, s.GetTags(), q.GetTags()),
+			of(units.Bytes, s.GetHeld(), q.GetHeld()), of(units.Bytes, s.GetUnnamed(), cmp.Or(q.GetUnnamed(), 2*q.GetBytes())), whose,
+		})
+		if s.GetWarning() != "" {
+			warnings = append(warnings, s.GetWarning())
+		}
+	}
+	if counting {
+		warnings = append(warnings, "what was there before the upgrade is not all counted yet: the bytes are too low, and quotas only warn")
+	}
+	p.Columns(w, "PROJECT\tUSED\tTAGS\tHELD\tUNNAMED\tQUOTA", rows)
+	verb.Warn(w, warnings)
+}
+
+// limit is a flag for a number, or for bytes as the table and the bills of stores write them.
+type limit struct {
+	bytes, given bool
+	n            int64
+}
+
+var sizeWithUnit = regexp.MustCompile(`^(\d+(?:\.\d+)?) ?(?:B|([KMGTP])(IB?|B))$`)
+
+func (l *limit) Set(text string) error {
+	const bits = 60
+	l.given, l.n = true, 0
+	if n, err := strconv.ParseUint(text, 10, bits); err == nil || text == "none" {
+		l.n = int64(n)
+		return nil
+	}
+	if !l.bytes {
+		return errors.New("expected a whole number, or none")
+	}
+	if m := sizeWithUnit.FindStringSubmatch(strings.ToUpper(text)); m != nil {
+		base := 1024.0
+		if m[3] == "B" {
+			base = 1000
+		}
+		n, err := strconv.ParseFloat(m[1], 64)
+		if n *= math.Pow(base, float64(strings.Index(" KMGTP", m[2]))); err == nil && (n == 0 || n >= 1) && n < 1<<bits {
+			l.n = int64(math.Round(n))
+			return nil
+		}
+	}
+	return errors.New("expected a size such as 500GiB or 1.5TB, or none")
+}
+
+func (*limit) String() string { return "" }
+func (*limit) Type() string   { return "limit" }
+
+func (l *limit) or(was int64) int64 {
+	if l.given {
+		return l.n
+	}
+	return was
+}

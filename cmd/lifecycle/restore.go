@@ -1,0 +1,226 @@
+package lifecycle
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// restoring is one use of a verb that brings something back.
+type restoring struct {
+	Program
+	consent verb.Consent
+	req     adminv1.RestoreRequest
+}
+
+const restoreHelp = "\n\nSignatures and SBOMs come back with their image. A tag that names something else now is left alone, unless --move is\n" +
+	"given; one that is pushed after the preview is left alone in any case.\n\n" +
+	"Exit code 3: there is nothing to restore. 4: something was refused; the rest is back."
+
+// TagRestore builds `tag restore`.
+func (p Program) TagRestore() *cobra.Command {
+	r := &restoring{Program: p}
+	cmd := r.ofReference(byTag, "Give a tag its last value again, or an earlier one",
+		"  pontoon tag restore team/app:v1\n  pontoon tag restore team/app:latest --to 2h --move")
+	cmd.Flags().Var(moment{&r.req}, "to", toUsage)
+	cmd.Flags().StringVar(&r.req.Digest, "digest", "", "the value with this digest")
+	cmd.PreRunE = p.Filled("digest")
+	return cmd
+}
+
+// ManifestRestore builds `manifest restore`.
+func (p Program) ManifestRestore() *cobra.Command {
+	return (&restoring{Program: p}).ofReference(byDigest, "Bring a manifest back, with the tags that named it", "  pontoon manifest restore team/app@sha256:...")
+}
+
+// RepoRestore builds `repo restore`.
+func (p Program) RepoRestore() *cobra.Command {
+	r := &restoring{Program: p}
+	cmd := r.ofReference(byName, "Bring deleted repositories back, or with --to the tags that repositories had then",
+		"  pontoon repo restore team/app\n  pontoon repo restore 'team/**' --to '2026-11-20 09:00' --dry-run     # a project")
+	cmd.Use = "restore NAME|PATTERN"
+	cmd.Flags().Var(moment{&r.req}, "to", toUsage)
+	return cmd
+}
+
+func (p Program) undo() *cobra.Command {
+	r := &restoring{Program: p}
+	return r.complete(&cobra.Command{
+		Use: "undo RUN [PATTERN]", Short: "Stop a run, and bring back what it removed",
+		Example: "  pontoon retention undo 48213\n  pontoon retention undo 48213 'team/**'",
+		Args:    p.between(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if r.req.Run, err = strconv.ParseUint(args[0], 10, 64); err != nil || r.req.GetRun() == 0 {
+				return p.Usage(cmd, "got %q, expected the number of a run, as `pontoon retention runs` lists them", args[0])
+			}
+			r.req.Repositories = optional(args[1:])
+			return r.run(cmd)
+		},
+	})
+}
+
+func (r *restoring) ofReference(form, short, example string) *cobra.Command {
+	return r.complete(&cobra.Command{
+		Use: "restore " + form, Short: short, Example: example,
+		Args: r.between(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ref, err := r.reference(cmd, args[0], form)
+			if err != nil {
+				return err
+			}
+			r.req.Repositories, r.req.Tag, r.req.Digest = ref.repository, ref.tag, cmp.Or(ref.digest, r.req.GetDigest())
+			return r.run(cmd)
+		},
+	})
+}
+
+func (r *restoring) complete(cmd *cobra.Command) *cobra.Command {
+	cmd.Long = cmd.Short + "." + restoreHelp
+	r.consent.Flags(cmd)
+	cmd.Flags().BoolVar(&r.req.Move, "move", false, "also move tags back that name something else now")
+	return cmd
+}
+
+func (r *restoring) run(cmd *cobra.Command) error {
+	if r.consent.Dry || !r.consent.Yes {
+		if ok, err := r.preview(cmd); !ok {
+			return err
+		}
+	}
+	r.req.Preview = false
+	res, err := gather(cmd.Context(), r.Program, (*Client).Restore, &r.req)
+	if err != nil {
+		if len(res.GetRestored()) == 0 {
+			return err
+		}
+		verb.Say(cmd.ErrOrStderr(), "the restore was cut: the same command goes on with it")
+	}
+	return cmp.Or(err, r.Show(res, restoredText("restored", res)), r.refusal(res))
+}
+
+// preview says whether to go on, and binds the request to what was shown.
+func (r *restoring) preview(cmd *cobra.Command) (bool, error) {
+	r.req.Preview = true
+	res, err := gather(cmd.Context(), r.Program, (*Client).Restore, &r.req)
+	if err != nil {
+		return false, err
+	}
+	// With nothing left to bring back, a run must still be stopped and a repository shown.
+	if back, _, _ := tally(res); back == 0 && r.narrow() {
+		r.consent.Dry = true
+	}
+	if ok, err := r.agreed(cmd, r.consent, res, restoredText("would restore", res)); !ok {
+		return false, cmp.Or(err, r.refusal(res))
+	}
+	if r.req.Seen = res.GetIndex(); r.req.GetTag() != "" {
+		r.req.Digest = res.GetRestored()[0].GetValue().GetDigest() // its last value may be another by now
+	}
+	return true, nil
+}
+
+func (r *restoring) narrow() bool { return r.req.GetTag() != "" || r.req.GetDigest() != "" }
+
+func tally(res *adminv1.RestoreResponse) (back, unchanged, refused int) {
+	for _, one := range res.GetRestored() {
+		switch {
+		case one.GetRefusal() != "":
+			refused++
+		case one.GetUnchanged():
+			unchanged++
+		default:
+			back++
+		}
+	}
+	return back, unchanged, refused
+}
+
+func restoredText(done string, res *adminv1.RestoreResponse) func(io.Writer) {
+	return func(w io.Writer) {
+		for _, one := range res.GetRestored() {
+			v := one.GetValue()
+			name := strings.TrimSuffix(v.GetRepository()+":"+v.GetTag(), ":") + "@" + v.GetDigest()
+			switch {
+			case one.GetRefusal() != "":
+				verb.Say(w, "refused %s: %s", name, one.GetRefusal())
+			case !one.GetUnchanged():
+				verb.Say(w, "%s %s%s", done, name, particulars(one))
+			}
+		}
+		back, unchanged, refused := tally(res)
+		verb.Say(w, "%s %d; %d in place already, %d refused", done, back, unchanged, refused)
+	}
+}
+
+func particulars(one *adminv1.Restored) (text string) {
+	if one.GetReplaces() != "" {
+		text += ", in place of " + one.GetReplaces()
+	}
+	if one.GetManifests() > 1 || one.GetAttachedTags() > 0 {
+		text += fmt.Sprintf(" (%s, %s)", count(one.GetManifests(), "manifest"), count(one.GetAttachedTags(), "attached tag"))
+	}
+	return text
+}
+
+// refusal is the error of a restore that leaves something out, with what may help; nil if it does not.
+func (r *restoring) refusal(res *adminv1.RestoreResponse) error {
+	_, _, refused := tally(res)
+	if refused == 0 {
+		return nil
+	}
+	// A repository that is back is no longer in the trash, so the same command would find nothing.
+	revived := !r.req.GetPreview() && !r.narrow() && r.req.GetRun() == 0 && r.req.GetToIndex() == 0 && r.req.GetToTime() == nil
+	before, taken := map[string]uint64{}, false
+	for _, one := range res.GetRestored() {
+		if one.GetRefusal() == "" {
+			continue
+		}
+		taken = taken || one.GetReplaces() != "" && one.GetValue().GetRestorable()
+		if name, index := one.GetValue().GetRepository(), one.GetValue().GetEnded().GetIndex()-1; revived {
+			before[name] = min(index, cmp.Or(before[name], index))
+		}
+	}
+	text := fmt.Sprintf("%d of %d refused", refused, len(res.GetRestored()))
+	if taken && !r.req.GetMove() {
+		text += "\n--move also moves tags back that name something else now"
+	}
+	for _, name := range slices.Sorted(maps.Keys(before)) {
+		text += fmt.Sprintf("\n`pontoon repo restore %s --to %d` tries the rest again", name, before[name])
+	}
+	return connect.NewError(connect.CodeFailedPrecondition, errors.New(text))
+}
+
+const toUsage = "go back to an index (48213), a time ('2026-11-20 09:00', local unless it has a zone) or so long ago (2h, 3d)"
+
+// moment is the flag --to.
+type moment struct{ into *adminv1.RestoreRequest }
+
+func (m moment) Set(text string) error {
+	m.into.ToIndex, m.into.ToTime = 0, nil
+	if index, err := strconv.ParseUint(text, 10, 64); err == nil && index > 0 {
+		m.into.ToIndex = index
+	} else if ago, err := config.ParseDuration(text); err == nil && ago > 0 {
+		m.into.ToTime = timestamppb.New(time.Now().Add(-ago))
+	} else if t, ok := verb.ParseTime(text, time.Local); ok {
+		m.into.ToTime = timestamppb.New(t)
+	} else {
+		return errors.New("expected an index (48213), a time (2026-11-20T09:00:00+01:00) or so long ago (2h, 3d)")
+	}
+	return nil
+}
+
+func (moment) String() string { return "" }
+func (moment) Type() string   { return "moment" }

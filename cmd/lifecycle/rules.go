@@ -1,0 +1,216 @@
+package lifecycle
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/retentionfile"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const projectUsage = "the file is Harbor's policy (JSON) for this project, and replaces only the rules imported for it"
+
+// namedTags is how many of the tags that new rules would remove are listed.
+const namedTags = 20
+
+func (p Program) show() *cobra.Command {
+	return &cobra.Command{
+		Use: "show", Short: "Print the rules as a file that set takes",
+		Example: "  pontoon retention show > retention.yml",
+		Args:    p.Exactly(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			now, err := p.retention(cmd)
+			if err != nil {
+				return err
+			}
+			text, err := retentionfile.Format(now.GetPolicy())
+			if err != nil {
+				return err
+			}
+			return p.Show(now, func(w io.Writer) { fmt.Fprintf(w, "%s", text) })
+		},
+	}
+}
+
+// retention answers rules and runs, and warns if the schedule waits.
+func (p Program) retention(cmd *cobra.Command) (*adminv1.GetRetentionResponse, error) {
+	now, err := call(cmd.Context(), p, (*Client).GetRetention, &adminv1.GetRetentionRequest{})
+	if now.GetWaiting() != "" {
+		verb.Warn(cmd.ErrOrStderr(), []string{now.GetWaiting()})
+	}
+	return now, err
+}
+
+// draft is a file of rules beside the present ones.
+type draft struct {
+	Program
+	file *retentionfile.File
+	now  *adminv1.GetRetentionResponse
+}
+
+func (p Program) draft(cmd *cobra.Command, path, project string) (d draft, err error) {
+	d.Program = p
+	body, err := yamlfile.Read(path, cmd.InOrStdin(), yamlfile.MaxBytes)
+	if err != nil {
+		return d, err
+	}
+	if d.file, err = retentionfile.Parse(path, body, project); err != nil {
+		return d, err
+	}
+	d.now, err = p.retention(cmd)
+	return d, err
+}
+
+func (p Program) set() *cobra.Command {
+	var c verb.Consent
+	var project string
+	cmd := &cobra.Command{
+		Use: "set FILE", Short: "Make the rules what a file says, after showing the difference and what they would remove",
+		Long: "Make the rules what a file says, as far as you administer their repositories. FILE may be - for standard input.\n" +
+			"This removes no tag: the schedule does, or `pontoon retention apply`. A tag goes if a rule deletes it and none keeps it.\n\n" +
+			"  schedule: \"0 3 * * *\"\n  rules:\n    - name: dev\n      repositories: team/**\n      tags: dev-*\n" +
+			"      keep: {newest: 5, pulled: 3d}     # or always; also last_pulled, pushed, count: images\n" +
+			"      delete: {after: 7d}               # or now\n\nExit code 4: the rules have changed since the preview.",
+		Example: "  pontoon retention set retention.yml --dry-run\n  pontoon retention set harbor.json --project team",
+		Args:    p.between(1, 1), PreRunE: p.Filled("project"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			d, err := p.draft(cmd, args[0], project)
+			if err != nil {
+				return err
+			}
+			return d.save(cmd, c, args[0])
+		},
+	}
+	c.Flags(cmd)
+	cmd.Flags().StringVar(&project, "project", "", projectUsage)
+	return cmd
+}
+
+func denied(err error) bool { return connect.CodeOf(err) == connect.CodePermissionDenied }
+
+func (d draft) save(cmd *cobra.Command, c verb.Consent, path string) error {
+	ctx, revision := cmd.Context(), d.now.GetRevision()
+	next, warnings := d.file.Onto(d.now.GetPolicy(), true)
+	changes, err := d.changes(ctx, next)
+	if denied(err) && d.file.Project != "" { // the admin of a project imports without the schedule
+		next, warnings = d.file.Onto(d.now.GetPolicy(), false)
+		changes, err = d.changes(ctx, next)
+	}
+	if err != nil {
+		return err
+	}
+	if verb.Warn(cmd.ErrOrStderr(), warnings); !changes {
+		return d.Show(&adminv1.SetRetentionResponse{Revision: revision}, func(w io.Writer) {
+			verb.Say(w, "nothing to change: the rules stay at revision %d", revision)
+		})
+	}
+	preview, err := d.preview(ctx, next, path)
+	if err != nil {
+		return err
+	}
+	ok, err := d.agreed(cmd, c, &adminv1.SetRetentionResponse{Revision: revision + 1}, func(w io.Writer) {
+		verb.Say(w, "%swould change revision %d", preview, revision)
+		preview = "" // it is shown once
+	})
+	if d.JSON() {
+		fmt.Fprint(cmd.ErrOrStderr(), preview)
+	}
+	if !ok {
+		return err
+	}
+	res, err := call(ctx, d.Program, (*Client).SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: revision})
+	if err != nil {
+		return err
+	}
+	return d.Show(res, func(w io.Writer) { verb.Say(w, "%sset as revision %d", preview, res.GetRevision()) })
+}
+
+// changes asks the node whether setting a policy would change anything.
+func (d draft) changes(ctx context.Context, next *metav1.RetentionPolicy) (bool, error) {
+	res, err := call(ctx, d.Program, (*Client).SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: d.now.GetRevision(), Preview: true})
+	return res.GetRevision() != d.now.GetRevision(), err
+}
+
+// outcome adds to a policy what it lacks and the caller cannot take away: the schedule, and rules that they only review.
+func (d draft) outcome(ctx context.Context, next *metav1.RetentionPolicy) (*metav1.RetentionPolicy, error) {
+	now, out := d.now.GetPolicy(), proto.CloneOf(next)
+	ownsSchedule, err := d.changes(ctx, &metav1.RetentionPolicy{Rules: now.GetRules()})
+	if err != nil || ownsSchedule {
+		return out, err
+	}
+	out.Schedule, out.ApproveAbove = cmp.Or(next.GetSchedule(), now.GetSchedule()), cmp.Or(next.GetApproveAbove(), now.GetApproveAbove())
+	for i, rule := range now.GetRules() {
+		if slices.ContainsFunc(next.GetRules(), func(r *metav1.RetentionRule) bool { return r.GetName() == rule.GetName() }) {
+			continue
+		}
+		goes, err := d.changes(ctx, &metav1.RetentionPolicy{Rules: slices.Concat(now.GetRules()[:i], now.GetRules()[i+1:])})
+		if err != nil {
+			return nil, err
+		}
+		if !goes {
+			out.Rules = append(out.Rules, rule)
+		}
+	}
+	return out, nil
+}
+
+// preview is the difference, and what a run would remove then.
+func (d draft) preview(ctx context.Context, next *metav1.RetentionPolicy, path string) (string, error) {
+	outcome, err := d.outcome(ctx, next)
+	if err != nil {
+		return "", err
+	}
+	difference, lacks := retentionfile.Difference(d.now.GetPolicy(), outcome)
+	if lacks && d.file.Ragged > 0 {
+		return "", &config.Error{Problems: []config.Problem{config.ProblemAt(path, d.file.Ragged, "",
+			"ends in the middle of a line, and lacks something that the rules have now: is it cut? If it is whole, end the line")}}
+	}
+	w := bytes.NewBufferString(difference)
+	if err = d.effect(ctx, w, next, policy.Everything); denied(err) { // who reviews less sees what their rules name
+		err = d.effect(ctx, w, next, widest(slices.Concat(d.now.GetPolicy().GetRules(), next.GetRules()))...)
+	}
+	if outcome.GetSchedule() == "" {
+		verb.Say(w, "there is no schedule: only `pontoon retention apply` removes tags")
+	}
+	return w.String(), err
+}
+
+func (p Program) effect(ctx context.Context, w io.Writer, next *metav1.RetentionPolicy, patterns ...string) error {
+	for _, pattern := range patterns {
+		plan, err := p.judge(ctx, &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: next, OnlyRemoved: true})
+		if err != nil {
+			return err
+		}
+		if len(plan.GetVerdicts()) > namedTags {
+			plan.Verdicts = plan.Verdicts[:namedTags]
+			verb.Say(w, "the first %d tags; `pontoon retention plan --rules FILE` lists all:", namedTags)
+		}
+		p.planText(plan)(w)
+	}
+	return nil
+}
+
+// widest answers the rules' patterns of repositories that no other of them covers.
+func widest(rules []*metav1.RetentionRule) (out []string) {
+	for _, r := range rules {
+		for _, pattern := range r.GetRepositories() {
+			if !policy.Covers(out, pattern) {
+				out = append(slices.DeleteFunc(out, func(o string) bool { return policy.Covers([]string{pattern}, o) }), pattern)
+			}
+		}
+	}
+	return out
+}

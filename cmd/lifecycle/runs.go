@@ -1,0 +1,125 @@
+package lifecycle
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// tagsAtOnce is how many one call removes. With the longest names and digests they have 2.7 MB, and a node takes 4 MiB.
+const tagsAtOnce = 5000
+
+func (p Program) apply() *cobra.Command {
+	var c verb.Consent
+	var path string
+	cmd := &cobra.Command{
+		Use: "apply [PATTERN]", Short: "Show a plan, ask, and remove its tags",
+		Long: "Show a plan, ask, and remove those of its tags that the present rules remove too and that nobody has written since.\n\n" +
+			"This is also the approval that a schedule may wait for, even if the plan removes nothing.",
+		Example: "  pontoon retention apply 'team/**'\n  pontoon retention apply --plan plan.json --yes",
+		Args:    p.between(0, 1), PreRunE: p.Filled("plan"),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			var res *plan
+			if path != "" {
+				res, err = readPlan(path, cmd.InOrStdin(), optional(args))
+			} else {
+				res, err = p.judge(cmd.Context(), &adminv1.PlanRetentionRequest{Repositories: optional(args), OnlyRemoved: true})
+			}
+			if err != nil {
+				return err
+			}
+			if ok, err := p.agreed(cmd, c, res, p.planText(res)); !ok {
+				return err
+			}
+			if c.Yes {
+				verb.Warn(cmd.ErrOrStderr(), res.GetSummary().GetWarnings())
+			}
+			return p.carryOut(cmd, res)
+		},
+	}
+	c.Flags(cmd)
+	cmd.Flags().StringVar(&path, "plan", "", "the `FILE` that plan --out wrote (default: make a plan now)")
+	return cmd
+}
+
+// carryOut begins with a call that removes nothing, so that the run's id is known whatever becomes of the others.
+func (p Program) carryOut(cmd *cobra.Command, res *plan) error {
+	summary := proto.CloneOf(res.GetSummary())
+	summary.Warnings = nil
+	all, err := call(cmd.Context(), p, (*Client).ApplyRetention, &adminv1.ApplyRetentionRequest{Plan: summary, More: len(res.GetVerdicts()) > 0})
+	if err != nil {
+		return err
+	}
+	progress := cmd.OutOrStdout()
+	if p.JSON() {
+		progress = cmd.ErrOrStderr()
+	}
+	verb.Say(progress, "run %d has begun: `pontoon retention undo %[1]d` stops and undoes it", all.GetRun())
+	for _, req := range parts(res.GetVerdicts()) {
+		req.Plan, req.Run = summary, all.GetRun()
+		part, err := call(cmd.Context(), p.patient(), (*Client).ApplyRetention, req)
+		if err != nil {
+			verb.Say(cmd.ErrOrStderr(), "run %d was cut: `pontoon retention runs` says how much it removed, and the same command removes the rest in a new run", all.GetRun())
+			return err
+		}
+		all.Removed, all.Spared = all.GetRemoved()+part.GetRemoved(), append(all.Spared, part.GetSpared()...)
+	}
+	return p.Show(all, func(w io.Writer) {
+		for _, v := range all.GetSpared() {
+			verb.Say(w, "spared %s:%s: %s", v.GetRepository(), v.GetTag(), strings.TrimPrefix(v.GetRule()+": "+v.GetReason(), ": "))
+		}
+		verb.Say(w, "run %d removed %s, and spared %d", all.GetRun(), count(all.GetRemoved(), "tag"), len(all.GetSpared()))
+	})
+}
+
+// parts cuts verdicts into calls, without their words for people. The last one ends the run.
+func parts(verdicts []*adminv1.Verdict) (out []*adminv1.ApplyRetentionRequest) {
+	left := len(verdicts)
+	for some := range slices.Chunk(verdicts, tagsAtOnce) {
+		left -= len(some)
+		req := &adminv1.ApplyRetentionRequest{More: left > 0}
+		for _, v := range some {
+			req.Verdicts = append(req.Verdicts, &adminv1.Verdict{
+				Repository: v.GetRepository(), Tag: v.GetTag(), Digest: v.GetDigest(), Revision: v.GetRevision(), Remove: v.GetRemove(),
+			})
+		}
+		out = append(out, req)
+	}
+	return out
+}
+
+func (p Program) runs() *cobra.Command {
+	return &cobra.Command{
+		Use: "runs", Short: "List the runs, the last first",
+		Example: "  pontoon retention runs",
+		Args:    p.Exactly(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			now, err := p.retention(cmd)
+			if err != nil {
+				return err
+			}
+			return p.Show(now, func(w io.Writer) {
+				var rows [][]string
+				for _, r := range now.GetRuns() {
+					begun, state := r.GetBegun(), "running, or cut"
+					if r.GetUndone() != nil {
+						state = p.act(r.GetUndone(), "undone")
+					} else if r.GetEnded() != nil {
+						state = "ended"
+					}
+					rows = append(rows, []string{
+						fmt.Sprint(begun.GetIndex()), p.When(begun.GetTime()), verb.Cell(begun.GetBy()), r.GetRepositories(), fmt.Sprint(r.GetRemoved()), state,
+					})
+				}
+				p.Columns(w, "RUN\tBEGUN\tBY\tREPOSITORIES\tREMOVED\tSTATE", rows)
+			})
+		},
+	}
+}

@@ -1,0 +1,139 @@
+package lifecycle
+
+import (
+	"cmp"
+	"io"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func (p Program) trashList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list [PATTERN]", Short: "List what can be restored, and until when",
+		Example: "  pontoon trash list 'team/**'",
+		Args:    p.between(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all, err := gather(cmd.Context(), p, (*Client).ListTrash, &adminv1.ListTrashRequest{Repositories: optional(args)})
+			if err != nil {
+				return err
+			}
+			return p.Show(all, func(w io.Writer) {
+				var rows [][]string
+				for _, v := range all.GetValues() {
+					rows = append(rows, []string{v.GetRepository(), verb.Cell(v.GetTag()), v.GetDigest(), p.ending(v), p.When(v.GetHeldUntil())})
+				}
+				p.Columns(w, "REPOSITORY\tTAG\tDIGEST\tENDED\tHELD UNTIL", rows)
+			})
+		},
+	}
+}
+
+func (p Program) trashEmpty() *cobra.Command {
+	var c verb.Consent
+	req := &adminv1.EmptyTrashRequest{}
+	cmd := &cobra.Command{
+		Use: "empty PATTERN|" + byTag + "|" + byDigest, Short: "Give up what the trash holds; this cannot be undone",
+		Example: "  pontoon trash empty team/app:latest --dry-run\n  pontoon trash empty --project team",
+		Args:    p.between(0, 1), PreRunE: p.Filled("project"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if (len(args) == 0) == (req.GetProject() == "") {
+				return p.Usage(cmd, "expected either an argument or --project; '**' is all repositories")
+			}
+			if len(args) > 0 {
+				r, err := p.reference(cmd, args[0], byName, byTag, byDigest)
+				if err != nil {
+					return err
+				}
+				req.Repositories, req.Tag, req.Digest = r.repository, r.tag, r.digest
+			}
+			return p.empty(cmd, c, req, cmp.Or(optional(args), "project "+req.GetProject()))
+		},
+	}
+	c.Flags(cmd)
+	cmd.Flags().StringVar(&req.Project, "project", "", "in place of the argument: all that counts for this project's quota")
+	return cmd
+}
+
+func (p Program) empty(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyTrashRequest, what string) error {
+	req.Preview = true
+	res, err := call(cmd.Context(), p.patient(), (*Client).EmptyTrash, req)
+	if err != nil {
+		return err
+	}
+	if res.GetValues() == 0 {
+		return p.Show(res, func(w io.Writer) { verb.Say(w, "the trash holds nothing of %s", what) })
+	}
+	text := func(done string) func(io.Writer) {
+		return func(w io.Writer) {
+			verb.Say(w, "%s %s of %s from the trash", done, count(res.GetValues(), "value"), what)
+			p.erasure(w, res.GetErasure())
+		}
+	}
+	if ok, err := p.agreed(cmd, c, res, text("would remove")); !ok {
+		return err
+	}
+	req.Preview, req.Seen = false, res.GetIndex()
+	if res, err = call(cmd.Context(), p.patient(), (*Client).EmptyTrash, req); err != nil {
+		return err
+	}
+	return p.Show(res, text("removed"))
+}
+
+func (p Program) erasure(w io.Writer, e *adminv1.Erasure) {
+	if e.GetRemains() != "" {
+		verb.Say(w, "the image is not erased: %s", e.GetRemains())
+		return
+	}
+	verb.Say(w, "this is for ever: layers that nothing else needs can be read by digest until %s, and leave the store after %s",
+		p.When(e.GetReadableUntil()), p.When(e.GetNotBefore()))
+	switch snapshots := count(e.GetSnapshots(), "snapshot"); {
+	case e.GetSnapshots() == 0:
+		verb.Say(w, "no backup keeps them")
+	case e.GetSnapshotsUntil() == nil:
+		verb.Say(w, "backups (%s) release them when they are retired", snapshots)
+	default:
+		verb.Say(w, "backups (%s) release them by about %s", snapshots, p.When(e.GetSnapshotsUntil()))
+	}
+	if held := e.GetHeldSnapshots(); len(held) > 0 {
+		verb.Say(w, "these snapshots are held, and keep them until somebody releases them: %s", verb.Cell(held...))
+	}
+}
+
+// Fate is what a verb that removes has to do with the trash.
+type Fate struct {
+	// ForEver is its flag.
+	ForEver bool
+	p       Program
+}
+
+// Removal is the answer that such a verb gets.
+type Removal interface {
+	GetErasure() *adminv1.Erasure
+	GetHeldUntil() *timestamppb.Timestamp
+}
+
+// Fate makes one for one verb.
+func (p Program) Fate() *Fate { return &Fate{p: p} }
+
+// Flag gives --for-ever to the verb.
+func (f *Fate) Flag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.ForEver, "for-ever", false, "past the trash, so that it cannot be restored; for admins")
+}
+
+// Describe says when the bytes go, or until when the command undo brings them back.
+func (f *Fate) Describe(w io.Writer, r Removal, undo string) {
+	switch {
+	case r.GetErasure() != nil:
+		f.p.erasure(w, r.GetErasure())
+	case f.ForEver:
+		verb.Say(w, "warning: the node's release does not know --for-ever, and takes this for a plain removal")
+	case r.GetHeldUntil() != nil:
+		verb.Say(w, "until %s, `pontoon %s` undoes this", f.p.When(r.GetHeldUntil()), undo)
+	default:
+		verb.Say(w, "the trash does not hold it: see trash.keep")
+	}
+}

@@ -1,0 +1,74 @@
+package pod
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// accountDir is where a pod has its service account (kubernetes.io, "Accessing the Kubernetes API from a Pod").
+const accountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
+
+// apiServer is that of this pod's cluster. It gets two kinds of GET, which are not worth the size of client-go.
+type apiServer struct {
+	base, namespace, token string
+	// No proxy and no redirects: HTTPS_PROXY is for the store, and the token is for this server alone.
+	transport *http.Transport
+}
+
+// openAPI reads the service account in a folder. No connection is kept, so there is nothing to close.
+func openAPI(account string, getenv func(string) string) (*apiServer, error) {
+	host, port := getenv("KUBERNETES_SERVICE_HOST"), getenv("KUBERNETES_SERVICE_PORT")
+	if host == "" || port == "" {
+		return nil, errors.New("KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set: this is no pod")
+	}
+	files := map[string]string{}
+	for _, name := range []string{"ca.crt", "namespace", "token"} {
+		text, err := os.ReadFile(filepath.Join(account, name))
+		if err != nil {
+			return nil, fmt.Errorf("read the service account: %w", err)
+		}
+		files[name] = strings.TrimSpace(string(text))
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM([]byte(files["ca.crt"])) {
+		return nil, errors.New("read the service account: ca.crt holds no certificate")
+	}
+	return &apiServer{
+		base: "https://" + net.JoinHostPort(host, port), namespace: files["namespace"], token: files["token"],
+		transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true},
+	}, nil
+}
+
+// get hands the body of a 200 to read.
+func (a *apiServer) get(ctx context.Context, path string, read func(io.Reader) error) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, a.base+path, nil)
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Authorization", "Bearer "+a.token)
+	req.Header.Set("Accept", "application/json")
+	res, err := a.transport.RoundTrip(req)
+	if err != nil {
+		return fmt.Errorf("get %s: %w", req.URL, err)
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		var status struct{ Message string }
+		_ = json.NewDecoder(io.LimitReader(res.Body, answerBound)).Decode(&status) // the code is told in any case
+		return fmt.Errorf("get %s: got %s", req.URL, strings.TrimSpace(res.Status+" "+status.Message))
+	}
+	if err := read(res.Body); err != nil {
+		return fmt.Errorf("get %s: %w", req.URL, err)
+	}
+	return nil
+}

@@ -1,0 +1,235 @@
+// Package retentionfile reads and writes the rules of retention as a YAML file, and reads Harbor's policies.
+//
+// It promises that no value which is empty or left out makes a rule delete, that Parse reads what Format writes as rules that
+// judge the same, and that what Harbor would do otherwise is either refused or told in a warning. It asks no node.
+package retentionfile
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pontoon-registry/pontoon/cluster/schedule"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/retention"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const kind yamlfile.Kind = "retention rules"
+
+// File is what a file says.
+type File struct {
+	Policy *metav1.RetentionPolicy
+	// Project is that of a policy of Harbor; empty for a file of all rules.
+	Project string
+	// Ragged is the number of its last line if that has no end, as in a file that was cut; else 0.
+	Ragged   int
+	Warnings []string
+}
+
+type reader struct {
+	File
+	*yamlfile.Reader
+}
+
+// Parse reads the file that messages call path: with a project, as its policy in Harbor. The error is a *config.Error, with the
+// line of each fault.
+func Parse(path string, body []byte, project string) (*File, error) {
+	r := &reader{File{Policy: &metav1.RetentionPolicy{}, Project: project}, kind.Parse(path, body, "the key rules")}
+	switch {
+	case r.Root == nil:
+	case isHarbor(r.Root) && project == "":
+		r.Fail(0, "", "is a policy of Harbor, which does not name its project: add --project NAME")
+	case isHarbor(r.Root):
+		r.harbor()
+	case project != "":
+		r.Fail(0, "", "is no policy of Harbor, which has the key algorithm, and --project is only for those")
+	default:
+		r.policy()
+	}
+	if err := r.Err(); err != nil {
+		return nil, err
+	}
+	r.Ragged = r.OpenLine
+	return &r.File, nil
+}
+
+func (r *reader) warn(format string, args ...any) {
+	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
+}
+
+// section is the values of a mapping by their keys.
+type section map[string]*yaml.Node
+
+// section refuses all keys but the known ones. At the top, those that begin with x- are a place for anchors.
+func (r *reader) section(where string, n *yaml.Node, known ...string) section {
+	out := section{}
+	r.Pairs(where, n, func(key, value *yaml.Node) {
+		if slices.Contains(known, key.Value) {
+			out[key.Value] = value
+		} else if n != r.Root || !strings.HasPrefix(key.Value, "x-") {
+			r.Unexpected(key, "unknown key", "one of "+strings.Join(known, ", "))
+		}
+	})
+	return out
+}
+
+// items are those of a list, which may be left out.
+func (r *reader) items(s section, key string) (out []*yaml.Node) {
+	if s[key] == nil {
+		return nil
+	}
+	if s[key].Kind != yaml.SequenceNode {
+		r.Unexpected(s[key], key, "a list, which is [] if it has nothing")
+		return nil
+	}
+	for _, item := range s[key].Content {
+		out = append(out, config.Resolve(item))
+	}
+	return out
+}
+
+func (r *reader) word(s section, key string) string {
+	if s[key] == nil {
+		return ""
+	}
+	return r.Text(key, s[key])
+}
+
+func (r *reader) policy() {
+	top := r.section("", r.Root, "schedule", "approve_above", "rules")
+	if top["rules"] == nil && r.Err() == nil {
+		r.Fail(0, "", "has no key rules: is it cut? Write `rules: []` to remove them all")
+	}
+	if n := top["schedule"]; n != nil {
+		r.schedule(n, r.Text("schedule", n))
+	}
+	if n := top["approve_above"]; n != nil {
+		digits, ok := strings.CutSuffix(n.Value, "%")
+		percent, err := strconv.ParseInt(strings.TrimSpace(digits), 10, 32)
+		if r.Policy.ApproveAbove = int32(percent); !ok || err != nil || percent < 1 || percent > 100 {
+			r.Unexpected(n, "approve_above", "1% to 100%")
+		}
+	}
+	first := map[string]int{}
+	for _, n := range r.items(top, "rules") {
+		rule := r.rule(n)
+		if line := first[rule.GetName()]; line > 0 && rule.GetName() != "" {
+			r.Fail(n.Line, "name", "%.80q is there twice, first in line %d", rule.GetName(), line)
+		}
+		first[rule.GetName()] = n.Line
+		r.add(n, rule)
+	}
+}
+
+func (r *reader) schedule(n *yaml.Node, text string) {
+	if _, err := schedule.Parse(text); err != nil {
+		r.Unexpected(n, "schedule", fmt.Sprintf(`one such as "0 3 * * *" or "@daily" (%v)`, err))
+	}
+	r.Policy.Schedule = text
+}
+
+// add takes a rule. After a fault it is not checked as a whole, which would tell the same again.
+func (r *reader) add(n *yaml.Node, rule *metav1.RetentionRule) {
+	if err := retention.Check(rule); err != nil && r.Err() == nil {
+		r.Fail(n.Line, "", "rule %.100q: %v", rule.GetName(), err)
+	}
+	r.Policy.Rules = append(r.Policy.Rules, rule)
+}
+
+func (r *reader) rule(n *yaml.Node) *metav1.RetentionRule {
+	s := r.section("rules", n, "name", "repositories", "except_repositories", "tags", "except_tags", "keep", "delete")
+	rule := &metav1.RetentionRule{
+		Name:               r.word(s, "name"),
+		Repositories:       r.patterns(s, "repositories", policy.CheckPattern),
+		ExceptRepositories: r.patterns(s, "except_repositories", policy.CheckPattern),
+		Tags:               r.patterns(s, "tags", policy.CheckTagPattern),
+		ExceptTags:         r.patterns(s, "except_tags", policy.CheckTagPattern),
+	}
+	if s["keep"] != nil {
+		r.keep(s["keep"], rule)
+	}
+	if s["delete"] != nil {
+		rule.DeleteAfter = new(r.age(r.either("delete", s["delete"], "now", "{after: 90d}", "after"), "after"))
+	}
+	return rule
+}
+
+// either reads a value that is one word, for which it answers nil, or has at least one of the keys.
+func (r *reader) either(where string, n *yaml.Node, word, example string, keys ...string) (s section) {
+	if n.Kind == yaml.MappingNode && len(config.Entries(n)) > 0 {
+		return r.section(where, n, keys...)
+	}
+	if n.Value != word || r.Text(where, n) != word {
+		r.Fail(n.Line, where, "expected %s, or a value such as %s", word, example)
+	}
+	return nil
+}
+
+func (r *reader) keep(n *yaml.Node, rule *metav1.RetentionRule) {
+	s := r.either("keep", n, "always", "{newest: 10, pulled: 30d}", "newest", "last_pulled", "pushed", "pulled", "count")
+	rule.KeepAlways = s == nil
+	rule.KeepNewest, rule.KeepLastPulled = r.number(s, "newest", 1), r.number(s, "last_pulled", 1)
+	rule.KeepPushed, rule.KeepPulled = r.age(s, "pushed"), r.age(s, "pulled")
+	switch count := s["count"]; {
+	case count == nil:
+	case count.Value != "tags" && count.Value != "images":
+		r.Unexpected(count, "count", "tags or images; how many is said by newest or last_pulled")
+	case s["newest"] == nil && s["last_pulled"] == nil:
+		r.Fail(count.Line, "count", "needs newest or last_pulled")
+	default:
+		rule.CountImages = count.Value == "images"
+	}
+}
+
+func (r *reader) patterns(s section, key string, check func(string) error) []string {
+	n := s[key]
+	if n == nil {
+		return nil
+	}
+	if yamlfile.Null(n) || n.Value == "" && len(n.Content) == 0 {
+		r.Fail(n.Line, key, "is empty, which could mean all or none: name at least one")
+		return nil
+	}
+	list := r.List(key, n)
+	for _, pattern := range list {
+		if err := check(pattern); err != nil {
+			r.Fail(n.Line, key, "%v", err)
+		}
+	}
+	return list
+}
+
+func (r *reader) number(s section, key string, least int64) int32 {
+	if s[key] == nil {
+		return 0
+	}
+	n, err := strconv.ParseInt(s[key].Value, 10, 32)
+	if err != nil || n < least {
+		r.Unexpected(s[key], key, fmt.Sprintf("a whole number from %d on", least))
+	}
+	return int32(n)
+}
+
+var minutes = regexp.MustCompile(`^\d+m$`)
+
+func (r *reader) age(s section, key string) int64 {
+	n := s[key]
+	if n == nil {
+		return 0
+	}
+	age, err := config.ParseDuration(n.Value)
+	if err != nil || age <= 0 {
+		r.Unexpected(n, key, "an age above zero, such as 90d or 12h")
+	}
+	if minutes.MatchString(n.Value) {
+		r.warn("line %d: %s means minutes; a month is 30d", n.Line, n.Value)
+	}
+	return int64(age)
+}

@@ -1,0 +1,187 @@
+package retentionfile
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/retention"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Harbor's rules only retain, and in a repository that any of them names it deletes the rest. So its rule N becomes two:
+// harbor.PROJECT.N keeps, and harbor.PROJECT.rest-N deletes all tags of the same repositories. Keeping wins.
+
+// mostDays keeps an age within a duration. Longer ones keep always.
+const mostDays = 36500
+
+var importedName = regexp.MustCompile(`^harbor\.(.+)\.(rest-)?\d+$`)
+
+func isHarbor(root *yaml.Node) bool {
+	for pair := range slices.Chunk(root.Content, 2) {
+		if root.Kind == yaml.MappingNode && pair[0].Value == "algorithm" {
+			return true
+		}
+	}
+	return false
+}
+
+// Onto answers the policy that the file makes of the present one, and all warnings. One of Harbor replaces only the rules that
+// were imported for its project. Its schedule is taken only if maySchedule, and if that starts nobody else's rules.
+func (f *File) Onto(now *metav1.RetentionPolicy, maySchedule bool) (*metav1.RetentionPolicy, []string) {
+	if f.Project == "" {
+		return f.Policy, f.Warnings
+	}
+	others := slices.DeleteFunc(slices.Clone(now.GetRules()), func(r *metav1.RetentionRule) bool {
+		m := importedName.FindStringSubmatch(r.GetName())
+		return m != nil && m[1] == f.Project
+	})
+	next := &metav1.RetentionPolicy{Schedule: now.GetSchedule(), ApproveAbove: now.GetApproveAbove(), Rules: slices.Concat(others, f.Policy.GetRules())}
+	if maySchedule && len(others) == 0 {
+		next.Schedule = cmp.Or(now.GetSchedule(), f.Policy.GetSchedule())
+	}
+	warnings := slices.Clone(f.Warnings)
+	if next.GetSchedule() != f.Policy.GetSchedule() {
+		warnings = append(warnings, fmt.Sprintf("all projects share one schedule, which stays (%s); Harbor's is not taken (%s)",
+			cmp.Or(next.GetSchedule(), "none"), cmp.Or(f.Policy.GetSchedule(), "none")))
+	}
+	for _, r := range others {
+		if r.DeleteAfter != nil && slices.ContainsFunc(r.GetRepositories(), func(p string) bool { return p == policy.Everything || strings.HasPrefix(p, f.Project+"/") }) {
+			warnings = append(warnings, fmt.Sprintf("rule %s stays, and may delete in %s what Harbor does not", r.GetName(), f.Project))
+		}
+	}
+	return next, warnings
+}
+
+// object is a section of JSON, in which null is as good as left out.
+func (r *reader) object(where string, n *yaml.Node, known ...string) section {
+	if n == nil {
+		return nil
+	}
+	s := r.section(where, n, known...)
+	maps.DeleteFunc(s, func(_ string, value *yaml.Node) bool { return yamlfile.Null(value) })
+	return s
+}
+
+// oneOf reads a key that the object at n must have.
+func (r *reader) oneOf(n *yaml.Node, s section, key string, words ...string) string {
+	got := r.word(s, key)
+	if !slices.Contains(words, got) {
+		r.Fail(cmp.Or(s[key], n).Line, key, "got %.80q, expected %s", got, strings.Join(words, " or "))
+	}
+	return got
+}
+
+func (r *reader) harbor() {
+	if strings.Contains(r.Project, "/") || policy.CheckPattern(r.Project+"/**") != nil {
+		r.Fail(0, "--project", "got %.80q, expected what stands before the first slash of a repository", r.Project)
+		return
+	}
+	top := r.object("", r.Root, "id", "algorithm", "rules", "trigger", "scope")
+	r.oneOf(r.Root, top, "algorithm", "or")
+	system := r.word(r.object("scope", top["scope"], "level", "ref"), "level") == "system"
+	for i, n := range r.items(top, "rules") {
+		r.harborRule(i+1, n, system)
+	}
+	r.trigger(top["trigger"])
+	r.differences()
+}
+
+func (r *reader) harborRule(number int, n *yaml.Node, system bool) {
+	s := r.object("rules", n, "id", "priority", "disabled", "action", "template", "params", "tag_selectors", "scope_selectors")
+	if s["disabled"] != nil && r.oneOf(n, s, "disabled", "true", "false") == "true" {
+		r.warn("Harbor's rule %d is disabled, and is left out: it keeps nothing", number)
+		return
+	}
+	r.oneOf(n, s, "action", "retain")
+	scope := r.object("scope_selectors", s["scope_selectors"], "repository", "project")
+	if system && !r.namesProject(scope) {
+		r.warn("Harbor's rule %d is about other projects, and is left out", number)
+		return
+	}
+	rest := &metav1.RetentionRule{Name: fmt.Sprintf("harbor.%s.rest-%d", r.Project, number), Tags: []string{"*"}, DeleteAfter: new(int64(0))}
+	rest.Repositories, rest.ExceptRepositories = r.repositories(scope)
+	keep := &metav1.RetentionRule{
+		Name: fmt.Sprintf("harbor.%s.%d", r.Project, number), Repositories: rest.GetRepositories(), ExceptRepositories: rest.GetExceptRepositories(),
+	}
+	if keep.Tags, keep.ExceptTags = r.tags(n, s); r.template(n, s, keep) {
+		r.add(n, keep)
+	} else {
+		r.warn("Harbor's rule %d retains nothing: in its repositories all tags go that no other rule keeps", number)
+	}
+	if !slices.ContainsFunc(r.Policy.GetRules(), func(o *metav1.RetentionRule) bool {
+		return o.DeleteAfter != nil && slices.Equal(o.GetRepositories(), rest.GetRepositories()) && slices.Equal(o.GetExceptRepositories(), rest.GetExceptRepositories())
+	}) {
+		r.add(n, rest)
+	}
+}
+
+// template fills in what a rule keeps, and says whether that is anything.
+func (r *reader) template(n *yaml.Node, s section, keep *metav1.RetentionRule) bool {
+	counting := []string{"latestPushedK", "latestPulledN", "latestActiveK", "nDaysSinceLastPush", "nDaysSinceLastPull", "lastXDays"}
+	name := r.oneOf(n, s, "template", append(counting, "always", "nothing")...)
+	if keep.KeepAlways = name == "always"; !slices.Contains(counting, name) {
+		return keep.GetKeepAlways()
+	}
+	params := r.object("params", s["params"], counting...)
+	if params[name] == nil {
+		r.Fail(n.Line, "params", "has no %s", name)
+	}
+	count := r.number(params, name, 0)
+	switch {
+	case name == "latestPushedK":
+		keep.KeepNewest, keep.CountImages = count, true
+	case name == "latestPulledN", name == "latestActiveK": // last_pulled keeps what either of them does
+		keep.KeepLastPulled, keep.CountImages = count, true
+	case count > mostDays:
+		keep.KeepAlways = true
+	case name == "nDaysSinceLastPull":
+		keep.KeepPulled = int64(count) * units.Day
+	default:
+		keep.KeepPushed = int64(count) * units.Day
+	}
+	return count > 0
+}
+
+// trigger reads a cron that begins with seconds.
+func (r *reader) trigger(n *yaml.Node) {
+	trigger := r.object("trigger", n, "kind", "settings", "references")
+	settings := r.object("settings", trigger["settings"], "cron", "next_scheduled_time")
+	cron := strings.Fields(strings.ReplaceAll(r.word(settings, "cron"), "?", "*"))
+	if len(cron) == 0 {
+		return
+	}
+	r.oneOf(n, trigger, "kind", "Schedule")
+	if second, err := strconv.ParseUint(cron[0], 10, 8); len(cron) != 6 || err != nil || second > 59 {
+		r.Unexpected(settings["cron"], "cron", "six fields, the first of them one second")
+		return
+	}
+	r.schedule(settings["cron"], "CRON_TZ=UTC "+strings.Join(cron[1:], " "))
+}
+
+// differences tells where these rules do not do what Harbor does.
+func (r *reader) differences() {
+	tell := func(applies func(*metav1.RetentionRule) bool, text string) {
+		if slices.ContainsFunc(r.Policy.GetRules(), applies) {
+			r.warn("%s", text)
+		}
+	}
+	deletes := func(k *metav1.RetentionRule) bool { return k.DeleteAfter != nil }
+	tell(func(k *metav1.RetentionRule) bool {
+		return !slices.Contains(k.GetTags(), "*") || len(k.GetExceptTags()) > 0 || k.GetKeepPushed() > 0 || k.GetKeepPulled() > 0
+	}, "may delete more than Harbor: there one retained tag saves all tags of its image; here the image stays, and its tags that no rule keeps go")
+	tell((*metav1.RetentionRule).GetCountImages,
+		"may delete other images than Harbor: an image is as new as its newest tag here, and copied ones are in the order of copying")
+	tell(retention.AsksPulls, "may delete other images than Harbor: only pulls from here count, and a push counts as a pull")
+	tell(deletes, "Harbor's immutable tags are not in this file, and go like others unless a protection has `delete: nobody`")
+	tell(deletes, "untagged images are not judged by these rules, whatever Harbor's say: gc.untagged decides")
+}
