@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -152,6 +153,11 @@ func (a Access) Preview(rights policy.Rights, c *metav1.ApplyPolicy) (*metav1.Po
 // applyPolicy makes the next revision, which the next command is judged by. The result counts the revisions that it made.
 func (t accounts) applyPolicy(c *metav1.ApplyPolicy) (*metav1.Result, error) {
 	next, err := t.access().Preview(t.rights, c)
+	for _, rule := range c.GetPolicy().GetRules() {
+		if c.GetRevision() == t.rules.Policy().GetRevision() {
+			err = cmp.Or(t.knownRole(metav1.Noun_NOUN_POLICY, rule.GetRole()), err)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -168,6 +174,14 @@ func (t accounts) applyPolicy(c *metav1.ApplyPolicy) (*metav1.Result, error) {
 	}
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: fmt.Sprint(next.GetRevision())})
 	return counted(1, false), nil
+}
+
+// knownRole refuses a role that is newer than the cluster's version, as a node does that does not know it (M7).
+func (t accounts) knownRole(noun metav1.Noun, role string) error {
+	if role != "pinner" || t.remembers() {
+		return nil
+	}
+	return invalid(noun, "role %s: %v", role, noHistory(t.system))
 }
 
 // noteRobots writes an event for each robot that one policy has and the other lacks.

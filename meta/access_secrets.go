@@ -170,7 +170,7 @@ func checkSecret(s *metav1.Secret) error {
 
 func (t accounts) issueSecret(c *metav1.IssueSecret) (*metav1.Result, error) {
 	subject, s := c.GetSubject(), c.GetSecret()
-	if err := cmp.Or(t.known(subject), t.enabled(subject), checkSecret(s)); err != nil {
+	if err := cmp.Or(t.known(subject), t.enabled(subject), checkSecret(s), t.knownRole(metav1.Noun_NOUN_SECRET, s.GetLimit().GetRole())); err != nil {
 		return nil, err
 	}
 	id := SecretID([sha256.Size]byte(s.GetSha256()))

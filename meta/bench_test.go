@@ -55,3 +55,38 @@ func BenchmarkApplyTagWrites(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(n), "µs/command")
 }
+
+// BenchmarkApplyPush applies what a push proposes in a new cluster: two uploads, and a manifest of these and six known layers that
+// moves a tag.
+func BenchmarkApplyPush(b *testing.B) {
+	s, first := newState(b), begun()
+	for _, c := range first {
+		if c.GetInitCluster() != nil {
+			c.GetInitCluster().Version = NewestVersion
+		} else {
+			c.GetOpenTerm().Settings.Trash = &metav1.Trash{Keep: hour}
+		}
+	}
+	mustApply(b, s, entryOf(b, 1, first...))
+	index, layers := uint64(1), make([][]byte, 8)
+	b.ReportAllocs()
+	for fresh := len(layers); b.Loop(); fresh = 2 {
+		index++
+		var cs []*metav1.Command
+		for i := range fresh {
+			id := fmt.Sprintf("%030x%02x", index, i)
+			layers[i] = digestOf(id).Bytes()
+			cs = append(cs, &metav1.Command{Kind: &metav1.Command_OpenUpload{OpenUpload: &metav1.OpenUpload{Id: id, Repository: "p/r", Algorithm: 1, Store: "main"}}},
+				&metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: &metav1.CommitUpload{
+					Id: id, Repository: "p/r", Revision: index, Digest: layers[i], Size: 1, Key: "e1/" + id + "/a",
+				}}})
+		}
+		cs = append(cs, &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
+			Repository: "p/r", Digest: digestOf(fmt.Sprint(index)).Bytes(), MediaType: MediaTypeImage, Body: make([]byte, 1500), Size: 1500,
+			Blobs: layers, Tags: []string{"latest"},
+		}}})
+		if results := mustApply(b, s, entryOf(b, index, cs...))[0]; results[len(cs)-1].GetRefusal() != nil {
+			b.Fatal(results)
+		}
+	}
+}

@@ -11,15 +11,20 @@ import (
 // grace. The view that finds such blobs (unneeded.go) may be old by the time that its finds arrive here: they are
 // decided again (G3).
 
-// neededAnywhere says whether a live or held manifest needs the blob. Its own row in the references counts when
+// neededAnywhere says whether a live or held manifest needs the blob.
+func (r *rows) neededAnywhere(d Digest) bool {
+	return r.referenced(d) || r.any(digestKey(nil, rangeHold, d))
+}
+
+// referenced says whether a live manifest needs the blob. Its own row in the references counts when
 // the body is the blob (links.go).
-func (r *rows) neededAnywhere(d Digest) (needed bool) {
+func (r *rows) referenced(d Digest) (needed bool) {
 	prefix := digestKey(nil, rangeReference, d)
 	r.scan(prefix, nil, func(k, _ []byte) bool {
 		needed = r.counts(k[len(prefix):], d)
 		return !needed
 	})
-	return needed || r.any(digestKey(nil, rangeHold, d))
+	return needed
 }
 
 // counts says whether a reference to a blob is one: rest is what follows the blob in its key.

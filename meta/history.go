@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"fmt"
+	"encoding/hex"
 	"strconv"
 	"strings"
 
@@ -28,7 +28,13 @@ type Life struct {
 }
 
 // String is the life as a name in keys: those of one repository sort by age.
-func (l Life) String() string { return fmt.Sprintf("%s@%016x", l.Repository, l.Created) }
+func (l Life) String() string { return string(l.appendTo(nil)) }
+
+func (l Life) appendTo(k []byte) []byte {
+	var created [8]byte
+	binary.BigEndian.PutUint64(created[:], l.Created)
+	return hex.AppendEncode(append(append(k, l.Repository...), '@'), created[:])
+}
 
 // cutLife splits a life off the rest of a key.
 func cutLife(k []byte) (l Life, rest []byte) {
@@ -41,7 +47,11 @@ func cutLife(k []byte) (l Life, rest []byte) {
 }
 
 // key is that of a row of the life, by digest; without one, the prefix of such rows.
-func (l Life) key(r byte, d Digest) []byte { return inRepository(nil, r, l.String(), d) }
+func (l Life) key(r byte, d Digest) []byte {
+	const frame = 1 + 1 + 16 + 1
+	k := l.appendTo(oneRow(make([]byte, 0, frame+len(l.Repository)+len(d)), r))
+	return append(append(k, 0), d...)
+}
 
 // life is the present one of a repository.
 func (r *rows) life(repository string) Life {
@@ -111,6 +121,9 @@ func (t trash) endTag(repository, tag string) {
 func (t trash) end(l Life, tag string, v *metav1.FormerValue, how metav1.Ending) {
 	d, keep := Digest(v.GetDigest()), Window(t.system, l.Repository, tag)
 	v.Ended, v.Ending, v.Run, v.Rule, v.Until = t.stamp(), how, t.cause.GetRun(), t.cause.GetRule(), t.now()+keep
+	if how == metav1.Ending_ENDING_WITH_REPOSITORY { // or a tag would outlast signatures that went in an earlier step
+		v.Until = min(v.GetUntil(), t.formerLife(l).GetUntil())
+	}
 	key := addName(l.key(rangeHistory, ""), cmp.Or(tag, "@"+d.String()))
 	key = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(key, ^t.index), ^t.events)
 	switch {
@@ -174,7 +187,7 @@ func (t trash) release(v Value, why metav1.Release) {
 	} else {
 		t.put(bytes.Clone(v.Key), v.FormerValue)
 	}
-	t.soon(v.key(rangeHeld, Digest(v.GetDigest())))
+	t.unclaimed(v.Life, Digest(v.GetDigest()))
 }
 
 func (t trash) emptyTrash(c *metav1.EmptyTrash) (*metav1.Result, error) {
@@ -203,15 +216,18 @@ func (r *rows) formerLife(l Life) *metav1.FormerLife {
 	return row
 }
 
-// endLife notes that a repository is being deleted. The first step counts, also if a restore was begun and given up since.
+// endLife notes that a repository is being deleted. The first step counts. Giving up a restore keeps that moment, and begins
+// the window anew.
 func (t trash) endLife(repository string, row *metav1.Repository) {
 	l := Life{repository, row.GetCreated().GetIndex()}
-	if !t.remembers() || t.formerLife(l) != nil {
+	former := t.formerLife(l)
+	if !t.remembers() || former != nil && !row.GetRestoring() {
 		return
 	}
-	until := t.now() + Window(t.system, repository, "")
-	t.put(l.key(rangeLife, ""), &metav1.FormerLife{Created: row.GetCreated(), Deleted: t.stamp(), Policy: t.rules.Policy().GetRevision(), Until: until})
-	t.mark(dueKey(until, l.key(rangeLife, "")))
+	former = cmp.Or(former, &metav1.FormerLife{Created: row.GetCreated(), Deleted: t.stamp(), Policy: t.rules.Policy().GetRevision()})
+	former.Until = t.now() + Window(t.system, repository, "")
+	t.put(l.key(rangeLife, ""), former)
+	t.mark(dueKey(former.GetUntil(), l.key(rangeLife, "")))
 }
 
 // forgetLife removes some of the history of a deleted repository, once it holds nothing, and answers the work done.

@@ -20,7 +20,8 @@ func (t *txn) judge(c *metav1.Command) (*metav1.Result, error) {
 	if err != nil || !t.remembers() {
 		return result, err
 	}
-	return result, t.settle(cmp.Or(c.GetPutManifest().GetRepository(), c.GetRestoreContent().GetRepository()))
+	// A mount adds to what is used where a manifest has been waiting for the blob.
+	return result, t.settle(cmp.Or(c.GetPutManifest().GetRepository(), c.GetRestoreContent().GetRepository(), c.GetMountBlob().GetRepository()))
 }
 
 // causeOf says how the values end that a command removes.

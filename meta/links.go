@@ -125,8 +125,11 @@ func (t *contents) dropGrace(repository string, d Digest) {
 // refer writes that manifest m needs a blob that is live in the repository.
 func (t *contents) refer(repository string, blob, m Digest) {
 	t.mark(linkKey(nil, rangeReference, blob, repository, m))
-	quotas{t}.named(repository, t.grace(repository, blob).GetUnnamed())
-	t.dropGrace(repository, blob)
+	// Older versions delete a grace that is not there, and the hash has that.
+	if row := t.grace(repository, blob); row != nil || !t.remembers() {
+		quotas{t}.named(repository, row.GetUnnamed())
+		t.dropGrace(repository, blob)
+	}
 }
 
 // unrefer takes back that manifest m needs a blob. One that nothing needs then

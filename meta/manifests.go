@@ -252,7 +252,11 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 		refusal.Names = digestNames(parents)
 		return nil, refusal
 	}
-	for _, tag := range t.tagsOf(repository, d, -1) {
+	tags := t.tagsOf(repository, d, -1)
+	if len(tags) == 0 {
+		t.tagless = d
+	}
+	for _, tag := range tags {
 		if err := t.dropTag(repository, tag, d); err != nil {
 			return nil, err
 		}

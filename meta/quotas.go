@@ -19,7 +19,7 @@ type quotas struct{ *contents }
 // quota answers what limits a project, nil if nothing does.
 func (r *rows) quota(project string) *metav1.Quota {
 	row := &metav1.Quota{}
-	if !r.read(nameKey(nil, rangeQuota, project), row) && !r.read(nameKey(nil, rangeQuota, EachProject), row) {
+	if !r.read(nameKey(r.key[:0], rangeQuota, project), row) && !r.read(nameKey(r.key[:0], rangeQuota, EachProject), row) {
 		return nil
 	}
 	return row
@@ -27,13 +27,13 @@ func (r *rows) quota(project string) *metav1.Quota {
 
 func (r *rows) meter(project string) *metav1.Meter {
 	row := &metav1.Meter{}
-	r.read(nameKey(nil, rangeMeter, project), row)
+	r.read(nameKey(r.key[:0], rangeMeter, project), row)
 	return row
 }
 
 func (r *rows) shareOf(project string, blob Digest) *metav1.Share {
 	row := &metav1.Share{}
-	r.read(inRepository(nil, rangeShare, project, blob), row)
+	r.read(inRepository(r.key[:0], rangeShare, project, blob), row)
 	return row
 }
 
@@ -76,12 +76,13 @@ func (t quotas) setQuota(c *metav1.SetQuota) (*metav1.Result, error) {
 
 // share counts references and holds of a blob in or out of a project.
 func (t quotas) share(project string, blob Digest, references, holds int64) {
-	row, m := t.shareOf(project, blob), t.meter(project)
+	row := t.shareOf(project, blob)
+	var used, held int64
 	weigh := func(size int64) {
 		if row.GetReferences() > 0 {
-			m.Used += size
+			used += size
 		} else if row.GetHolds() > 0 {
-			m.Held += size
+			held += size
 		}
 	}
 	if row.GetSize() == 0 {
@@ -90,9 +91,12 @@ func (t quotas) share(project string, blob Digest, references, holds int64) {
 	weigh(-row.GetSize())
 	row.References += references
 	row.Holds += holds
-	weigh(row.GetSize())
-	t.putMeter(project, m)
-	if key := inRepository(nil, rangeShare, project, blob); row.GetReferences() == 0 && row.GetHolds() == 0 {
+	if weigh(row.GetSize()); used != 0 || held != 0 {
+		m := t.meter(project)
+		m.Used, m.Held = m.GetUsed()+used, m.GetHeld()+held
+		t.putMeter(project, m)
+	}
+	if key := inRepository(t.key[:0], rangeShare, project, blob); row.GetReferences() == 0 && row.GetHolds() == 0 {
 		t.del(key)
 	} else {
 		t.put(key, row)
@@ -143,17 +147,21 @@ func (t quotas) meterMore() (n int) {
 	return n
 }
 
-// standing is the project of a repository as r has it; without a quota, nothing of it.
-func (t quotas) standing(r *rows, repository string) Standing {
-	if !t.remembers() || r.quota(ProjectOf(repository)) == nil {
+// standing is the project of a repository as the command has it; without a quota, nothing of it.
+func (t quotas) standing(repository string) Standing {
+	if !t.remembers() || t.quota(ProjectOf(repository)) == nil {
 		return Standing{}
 	}
-	return r.standing(ProjectOf(repository), t.system, t.clock)
+	return t.rows.standing(ProjectOf(repository), t.system, t.clock)
 }
 
 // judge refuses a command that has taken a project beyond its quota. What adds nothing passes, however full that is.
 func (t quotas) judge(before *rows, repository string) error {
-	was, is := t.standing(before, repository), t.standing(&t.rows, repository)
+	is := t.standing(repository)
+	if is.Quota == nil {
+		return nil
+	}
+	was := before.standing(is.Project, t.system, t.clock)
 	if err := was.admit(is.Used-was.Used, is.Tags-was.Tags); err != nil || is.Used <= was.Used || is.Held < was.Held {
 		return err
 	}
@@ -162,7 +170,7 @@ func (t quotas) judge(before *rows, repository string) error {
 
 // upload judges and counts more bytes of an upload, which then has size. d is empty while its digest is not known.
 func (t quotas) upload(repository string, d Digest, size, more int64) error {
-	s := t.standing(&t.rows, repository)
+	s := t.standing(repository)
 	if err := s.admitUpload(&t.rows, d, size, more); err != nil || s.unnamedLimit() == 0 {
 		return err
 	}
@@ -177,7 +185,7 @@ func (t quotas) upload(repository string, d Digest, size, more int64) error {
 
 // uploaded notes that the grace of a blob stands for bytes that upload has counted.
 func (t quotas) uploaded(repository string, d Digest, size int64) {
-	if t.standing(&t.rows, repository).Unnamed == 0 {
+	if t.meter(ProjectOf(repository)).GetUnnamed() == 0 {
 		return
 	}
 	if row := t.grace(repository, d); row != nil {
@@ -190,8 +198,10 @@ func (t quotas) uploaded(repository string, d Digest, size int64) {
 
 // named takes bytes off the unnamed ones.
 func (t quotas) named(repository string, size int64) {
-	if size > 0 {
-		m := t.meter(ProjectOf(repository))
+	if size <= 0 {
+		return
+	}
+	if m := t.meter(ProjectOf(repository)); m.GetUnnamed() > 0 {
 		m.Unnamed = max(0, m.GetUnnamed()-size)
 		t.putMeter(ProjectOf(repository), m)
 	}

@@ -103,6 +103,9 @@ func (t *txn) deleteRepository(c *metav1.DeleteRepository) (*metav1.Result, erro
 	if row == nil {
 		return nil, unknown(metav1.Noun_NOUN_REPOSITORY, "repository %s: is not there", name)
 	}
+	if t.remembers() && row.GetCreated().GetIndex() == t.index { // the next of its name would have the same life
+		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: was made at this very moment; try again", name)
+	}
 	t.trash().endLife(name, row)
 	if !row.GetDeleting() || row.GetRestoring() {
 		if err := cmp.Or(t.guard(name).judgedAt(c.GetJudged(), row), t.guard(name).pins().on("")); err != nil {
@@ -193,6 +196,7 @@ func (t *contents) forgetRepository(name string) {
 	use.Repositories--
 	if use.GetRepositories() == 0 {
 		t.del(nameKey(nil, rangeUsage, project))
+		quotas{t}.named(name, t.meter(project).GetUnnamed()) // or its meter would stay for ever
 		return
 	}
 	t.put(nameKey(nil, rangeUsage, project), use)

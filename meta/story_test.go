@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -114,6 +115,8 @@ type teller struct {
 	clock         int64
 	names         map[string]string
 	log           []LogEntry
+	// judged is what "plan?" saw last.
+	judged Judgement
 }
 
 func newTeller(t *testing.T) *teller {
@@ -304,28 +307,35 @@ func (s *teller) tell(lines []string) string {
 			return s.tell([]string{"commit at=" + a.str("id") + "/a " + rest})
 		}
 	}
-	entry := &metav1.Entry{Format: 1, ClusterTime: s.clock, WallTime: 1_000_000_000 + s.clock}
+	var commands []*metav1.Command
 	for _, line := range lines {
-		entry.Commands = append(entry.Commands, s.command(line))
+		commands = append(commands, s.command(line))
 	}
-	data, err := proto.Marshal(entry)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	e := LogEntry{Index: s.index + max(s.stride, 1), Term: 1, Data: data}
-	results, err := s.state.Apply([]LogEntry{e})
-	if err == nil {
-		s.index = e.Index
-		s.log = append(s.log, e)
-	}
+	results, err := s.apply(commands...)
 	if err != nil {
 		return s.shown(fmt.Sprintf("stop: %v\n", err))
 	}
 	var out strings.Builder
-	for _, r := range results[0] {
+	for _, r := range results {
 		out.WriteString(showResult(r) + "\n")
 	}
 	return s.shown(out.String())
+}
+
+// apply makes one entry of commands.
+func (s *teller) apply(commands ...*metav1.Command) ([]*metav1.Result, error) {
+	data, err := proto.Marshal(&metav1.Entry{Format: 1, ClusterTime: s.clock, WallTime: 1_000_000_000 + s.clock, Commands: commands})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	_, term := s.state.Applied()
+	e := LogEntry{Index: s.index + max(s.stride, 1), Term: max(term, 1), Data: data}
+	results, err := s.state.Apply([]LogEntry{e})
+	if err != nil {
+		return nil, err
+	}
+	s.index, s.log = e.Index, append(s.log, e)
+	return results[0], nil
 }
 
 func showResult(r *metav1.Result) string {
@@ -379,6 +389,9 @@ func (s *teller) command(line string) *metav1.Command {
 		make, ok = accessCommands[name]
 	}
 	if !ok {
+		make, ok = trashCommands[name]
+	}
+	if !ok {
 		s.t.Fatalf("unknown command %q", line)
 	}
 	make(c, a)
@@ -394,6 +407,8 @@ var storyCommands = map[string]func(*metav1.Command, args){
 		if !a.flag("bare") {
 			o.Settings = DefaultSettings()
 			o.Settings.SparseImages, o.Settings.SparseIndexes = a.flag("sparse"), a.flag("sparse")
+			o.Settings.DeleteDelay = cmp.Or(a.dur("delay"), o.Settings.GetDeleteDelay())
+			o.Settings.Trash = a.trash()
 			if a.flag("grace") {
 				o.Settings.Grace = a.dur("grace")
 			}
@@ -482,10 +497,10 @@ var storyCommands = map[string]func(*metav1.Command, args){
 		c.Kind = &metav1.Command_PutManifest{PutManifest: p}
 	},
 	"delete-manifest": func(c *metav1.Command, a args) {
-		c.Kind = &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: a.str("repo"), Digest: a.dig("digest").Bytes()}}
+		c.Kind = &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: a.str("repo"), ForEver: a.flag("for-ever"), Digest: a.dig("digest").Bytes()}}
 	},
 	"delete-tag": func(c *metav1.Command, a args) {
-		c.Kind = &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{Repository: a.str("repo"), Tag: a.s.tag(a.str("tag")), Condition: a.condition()}}
+		c.Kind = &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{Repository: a.str("repo"), ForEver: a.flag("for-ever"), Tag: a.s.tag(a.str("tag")), Condition: a.condition()}}
 	},
 	"delete-repo": func(c *metav1.Command, a args) {
 		c.Kind = &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{Repository: a.str("repo"), Limit: int32(a.num("limit")), Judged: uint64(a.num("judged"))}}
@@ -606,6 +621,9 @@ func (s *teller) look(line string) (string, bool) {
 	fn, ok := storyViews[name]
 	if !ok {
 		fn, ok = accessViews[name]
+	}
+	if !ok {
+		fn, ok = trashViews[name]
 	}
 	if !ok {
 		return "", false

@@ -99,6 +99,9 @@ func (t *txn) discard(repository string, d Digest) (work int) {
 
 // doomAround has platforms, referrers and fallback tags follow a manifest that has gone. A protected tag stays.
 func (t *txn) doomAround(repository string, d Digest, row *metav1.Manifest) {
+	if t.cause.GetForEver() && t.has(t.life(repository).key(rangeHeld, d)) {
+		t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED} // an index in the trash needs it, with its signatures (M11)
+	}
 	for _, tag := range tagsOfSubject(d) {
 		if at := Digest(t.tag(repository, tag).GetDigest()); at != "" && undeletable(t.rules, repository, tag) == "" && t.dropTag(repository, tag, at) == nil {
 			t.doom(repository, at)

@@ -65,16 +65,11 @@ func (t trash) take(repository string, d Digest, row *metav1.Manifest) {
 }
 
 // deletedAlone says whether somebody deletes a manifest, and no tag that goes with it stands for it in history.
-func (t trash) deletedAlone(l Life, d Digest) (alone bool) {
-	since := t.index
-	switch t.cause.GetEnding() {
-	case metav1.Ending_ENDING_WITH_REPOSITORY:
-		since = t.formerLife(l).GetDeleted().GetIndex()
-	case metav1.Ending_ENDING_DELETED:
-	default:
-		return false
+func (t trash) deletedAlone(l Life, d Digest) bool {
+	if t.cause.GetEnding() != metav1.Ending_ENDING_WITH_REPOSITORY {
+		return t.tagless == d
 	}
-	alone = true
+	since, alone := t.formerLife(l).GetDeleted().GetIndex(), true
 	t.claimants(l, d, func(v Value) bool {
 		alone = v.GetEnded().GetIndex() < since || v.GetEnding() != t.cause.GetEnding()
 		return alone
@@ -107,9 +102,16 @@ func (t trash) unhold(l Life, d Digest) (work int) {
 	t.del(l.key(rangeHeld, d))
 	t.rowsOfHeld(l, d, held, t.del, -1)
 	for _, child := range held.GetManifest().GetChildren() {
-		t.soon(l.key(rangeHeld, Digest(child)))
+		t.unclaimed(l, Digest(child))
 	}
 	return weight(held.GetManifest())
+}
+
+// unclaimed notes that a manifest has lost a claim. Only one that is held can go by that.
+func (t trash) unclaimed(l Life, d Digest) {
+	if t.has(l.key(rangeHeld, d)) {
+		t.soon(l.key(rangeHeld, d))
+	}
 }
 
 // weight is the work that writing or dropping a manifest makes.

@@ -42,6 +42,8 @@ type errand struct {
 	// cause is why values end now, restoring that those which begin are no pushes.
 	cause     *metav1.Cause
 	restoring bool
+	// tagless is the manifest that somebody deletes while it has no tag.
+	tagless Digest
 	// chores are still to do, and work is what those before them made.
 	chores []chore
 	work   int

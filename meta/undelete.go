@@ -132,6 +132,11 @@ func (t *txn) revive(l Life, d Digest) error {
 	if err := cmp.Or(err, m.nameOptional(row.GetOptionalBlobs())); err != nil {
 		return err
 	}
+	for _, child := range m.children {
+		if child != d && t.has(l.key(rangeHeld, child)) { // also where indexes may be sparse: it would lose its claim
+			return conflict(metav1.Noun_NOUN_MANIFEST, "manifest %s: was deleted while its index was being restored; try again", child)
+		}
+	}
 	for _, packed := range held.GetBlobs() {
 		blob := t.blob(Digest(packed))
 		if blob == nil || blob.GetLost() {
@@ -160,7 +165,7 @@ func (h History) Restore(v Value, at Point, seen uint64) ([]*metav1.RestoreConte
 		r.attachments(r.order[i])
 	}
 	for ; len(r.tags) >= maxStep; r.tags = r.tags[choreStep:] {
-		r.step().Tags = r.tags[:choreStep]
+		r.steps[len(r.steps)-1].Tags = r.tags[:choreStep]
 		r.step()
 	}
 	if v.Tag != "" { // first in its command: the right to a signature goes by the tags of its image
@@ -231,9 +236,14 @@ func (r *revival) attachments(subject Digest) {
 		if row := r.v.tag(r.Repository, tag); row != nil {
 			r.image(Digest(row.GetDigest()), 0)
 			r.tags = append(r.tags, &metav1.TagValue{Tag: tag, Digest: row.GetDigest()})
-		} else if last, _, _ := r.Values(r.Life, tag, nil, 1); len(last) > 0 && r.at.Before(last[0].GetEnded()) && r.Restorable(last[0]) {
+		} else if last, _, _ := r.Values(r.Life, tag, nil, 1); len(last) > 0 && r.wants(last[0]) {
 			r.image(Digest(last[0].GetDigest()), 0)
 			r.tags = append(r.tags, &metav1.TagValue{Tag: tag, Digest: last[0].GetDigest()})
 		}
 	}
+}
+
+// wants says whether the last value of a fallback tag comes back. A repository goes in steps, and this may have gone first.
+func (r *revival) wants(v Value) bool {
+	return (r.at.Before(v.GetEnded()) || v.GetEnding() == metav1.Ending_ENDING_WITH_REPOSITORY) && r.Restorable(v)
 }

@@ -147,6 +147,8 @@ type UntaggedManifest struct {
 	Digest     Digest
 	*metav1.Manifest
 	Why WhyUntagged
+	// Held says that it would go into the trash, which keeps its layers.
+	Held bool
 }
 
 // Untagged finds the manifests that nothing keeps, in (repository, digest) order above after: at most limit of them,
@@ -210,6 +212,7 @@ func (s *keeping) judge() (out UntaggedManifest, goes bool) {
 		return out, false
 	}
 	out.Why, goes = v.untagged(out.Repository, out.Digest, out.Manifest, v.ClusterTime(), v.system)
+	out.Held = goes && (v.any(v.life(out.Repository).key(rangeClaim, out.Digest)) || out.Why.Subject != "" && Window(v.system, out.Repository, "") > 0)
 	return out, goes
 }
 

@@ -213,6 +213,9 @@ func (t uploads) endUpload(id string, u *metav1.Upload, outcome metav1.UploadOut
 		}
 		t.condemn(u.GetStore(), key, partsSize(u.GetParts()), multipart)
 	}
+	if outcome == metav1.UploadOutcome_UPLOAD_OUTCOME_CANCELLED {
+		quotas(t).named(u.GetRepository(), u.GetOffset()) // a refused push costs nothing
+	}
 	row := &metav1.Upload{
 		Repository: u.GetRepository(), Store: u.GetStore(), Opened: u.GetOpened(), Attempt: u.GetAttempt(),
 		Outcome: outcome, Digest: how.digest.Bytes(), Size: how.size,

@@ -23,6 +23,10 @@ func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 	for _, name := range []string{"apply_policy", "issue_secret", "revoke_secret", "disable_subject", "note_password", "note_uses", "move_cursor", "keep_audit"} {
 		later[name] = 5
 	}
+	for _, name := range []string{"restore_content", "restore_repository", "empty_trash", "tidy", "set_retention", "begin_run", "expire_tags",
+		"end_run", "set_quota", "set_pin"} {
+		later[name] = 6
+	}
 	fields := (&metav1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)

@@ -1,0 +1,432 @@
+package meta
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+var depots = flag.Uint64("depots", 4, "how many seeds the random test of the trash tries")
+
+// TestWhatIsInItsWindowComesBackAndTheRestGoes is M11 to M14, whatever the interleaving.
+func TestWhatIsInItsWindowComesBackAndTheRestGoes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds: make test has it")
+	}
+	seen, ran := map[string]int{}, uint64(0)
+	for seed := range *depots {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := newDepot(t, seed, seen)
+			for n := range 500 {
+				if w.step(); n%4 == 0 {
+					w.check()
+				}
+			}
+			w.clearOut()
+			ran++
+		})
+	}
+	t.Log(seen)
+	for _, what := range []string{
+		"restore_content", "restore_repository", "empty_trash", "expire_tags", "delete_untagged", "condemn_blobs", "forget_keys", "KIND_QUOTA",
+		"KIND_DENIED", "KIND_PRECONDITION", "evicted", "for ever", "name taken anew", "cluster restored", "pushed while counting",
+		"held image back", "signature back", "signature's tag back", "held layer hidden",
+	} {
+		if ran == *depots && seen[what] == 0 {
+			t.Errorf("%s: never, so the depots are too tame", what)
+		}
+	}
+}
+
+// depot is a registry around a real State, in which people and duties act on what they saw some time ago. keeping_model_test.go
+// follows each command with a model, keeping_check_test.go compares the two. Everything is drawn from one seed.
+type depot struct {
+	*teller
+	model
+	rng  *rand.Rand
+	seen map[string]int
+	// stored are the keys in the bucket.
+	stored map[string]bool
+	// jobs are commands that were planned, each list in its order.
+	jobs   [][]*metav1.Command
+	backup *depotBackup
+	epoch  string
+	// untagged is gc.untagged.
+	untagged bool
+	// told is what happened, for a failure.
+	told []string
+}
+
+type depotBackup struct {
+	file   []byte
+	model  model
+	stored map[string]bool
+}
+
+var (
+	depotRepositories = []string{"p/a", "p/b", "q/a"}
+	depotTags         = []string{"latest", "v1", "dev-1", "dev-2", "tmp"}
+)
+
+// newDepot begins at version 3 for odd seeds, with enough manifests elsewhere that the meters take several steps.
+func newDepot(t *testing.T, seed uint64, seen map[string]int) *depot {
+	w := &depot{
+		teller: newTeller(t), model: newModel(), rng: rand.New(rand.NewPCG(seed, 19)), seen: seen, stored: map[string]bool{},
+		epoch: "e1", untagged: seed%4 != 2,
+	}
+	w.must(fmt.Sprintf("init version=%d\nterm n=1 grace=10m delay=15m keep=3h windows=**:dev-*:1h,**:tmp:0s,q/**::2h", 6-seed%2*3))
+	if w.remembers = seed%2 == 0; !w.remembers {
+		var ballast []*metav1.Command
+		for i := range 3 * choreStep {
+			ballast = append(ballast, w.command(fmt.Sprint("put repo=z/z digest=@", i)))
+		}
+		w.apply(ballast...)
+		clear(w.names)
+		for range 15 {
+			w.push()
+			w.remove()
+		}
+		w.do("raise-version to=6")
+		w.remembers = true
+	}
+	w.link()
+	w.must("retain tags=dev-*,latest,tmp newest=1")
+	return w
+}
+
+func (w *depot) fail(format string, args ...any) {
+	w.t.Helper()
+	w.t.Fatal(w.shown(strings.Join(w.told[max(0, len(w.told)-15):], "\n") + "\n" + fmt.Sprintf(format, args...)))
+}
+
+func (w *depot) do(format string, args ...any) *metav1.Result {
+	w.told = append(w.told, fmt.Sprintf(format, args...))
+	return w.propose(w.command(w.told[len(w.told)-1]))
+}
+
+func (w *depot) propose(c *metav1.Command) *metav1.Result {
+	for _, u := range []*metav1.CommitUpload{c.GetCommitUpload(), c.GetPutManifest().GetUpload()} {
+		if u != nil {
+			u.Key = w.epoch + "/" + u.GetId() + "/a"
+		}
+	}
+	results, err := w.apply(c)
+	if err != nil || results[0].GetRefusal().GetKind() == metav1.Kind_KIND_INTERNAL {
+		w.fail("%v: %v, %v", c, results, err)
+	}
+	r := results[0]
+	w.told = append(w.told, "  "+kindName(c)+": "+showResult(r))
+	if r.GetRefusal() != nil {
+		w.seen[r.GetRefusal().GetKind().String()]++
+		return r
+	}
+	if r.GetCount() == nil || r.GetCount().GetRows() > 0 {
+		w.seen[kindName(c)]++
+	}
+	w.view(func(v *View) { w.follow(v, c) })
+	return r
+}
+
+func (w *depot) view(fn func(*View)) {
+	v := w.state.View()
+	defer v.Close()
+	fn(v)
+}
+
+func oneOf[T any](w *depot, all []T) (one T) {
+	if len(all) == 0 {
+		return one
+	}
+	return all[w.rng.IntN(len(all))]
+}
+
+func (w *depot) pass(d int64) {
+	w.clock, w.now = w.clock+d, w.now+d
+	w.apply(w.command("expire-locks")) // the state learns the time from an entry
+}
+
+func (w *depot) step() {
+	w.pass(w.rng.Int64N(5) * 60 * second)
+	for _, act := range []struct {
+		percent int
+		do      func()
+	}{
+		{25, w.push}, {15, w.sign}, {22, w.remove}, {2, w.removeRepository}, {14, w.undelete}, {2, w.empty}, {5, w.retain}, {3, w.pin},
+		{3, w.limit}, {12, w.tidy}, {12, w.collect}, {2, w.backUp}, {2, w.settle}, {80, w.goOn}, {80, w.goOn},
+	} {
+		if w.rng.IntN(100) < act.percent {
+			act.do()
+		}
+	}
+}
+
+// goOn proposes the next command of some job. A deletion of a repository repeats until it is done.
+func (w *depot) goOn() {
+	if w.jobs = slices.DeleteFunc(w.jobs, func(job []*metav1.Command) bool { return len(job) == 0 }); len(w.jobs) == 0 {
+		return
+	}
+	i := w.rng.IntN(len(w.jobs))
+	if c := w.jobs[i][0]; !w.propose(c).GetCount().GetMore() || c.GetDeleteRepository() == nil {
+		w.jobs[i] = w.jobs[i][1:]
+	}
+}
+
+func (w *depot) plan(format string, args ...any) {
+	w.jobs = append(w.jobs, []*metav1.Command{w.command(fmt.Sprintf(format, args...))})
+}
+
+func (w *depot) push() {
+	w.put(oneOf(w, depotRepositories), oneOf(w, depotImages), oneOf(w, append(depotTags, "")))
+}
+
+// put pushes a manifest after what it names and the repository lacks.
+func (w *depot) put(repository, name, tag string) {
+	m := catalog[w.digest(name)]
+	for _, child := range m.children {
+		w.put(repository, child, "")
+	}
+	for _, blob := range slices.Concat(m.blobs, m.optional[:w.rng.IntN(len(m.optional)+1)]) {
+		var lacks error
+		w.view(func(v *View) { _, lacks = v.Blob(repository, w.digest(blob)) })
+		if lacks != nil && w.do("mount repo=%s source=%s digest=%s", repository, oneOf(w, depotRepositories), blob).GetRefusal() != nil {
+			w.do("commit repo=%s digest=%s %s", repository, blob, w.upload(repository, blob))
+		}
+	}
+	upload := ""
+	if m.large {
+		upload = w.upload(repository, name)
+	}
+	w.do("put repo=%s digest=%s tags=%s blobs=%s optional=%s children=%s subject=%s %s", repository, name, tag,
+		strings.Join(m.blobs, ","), strings.Join(m.optional, ","), strings.Join(m.children, ","), m.subject, upload)
+}
+
+// upload opens one, and answers the words that commit it.
+func (w *depot) upload(repository, blob string) string {
+	id := w.index
+	w.do("open repo=%s id=u%d", repository, id)
+	return fmt.Sprintf("id=u%d size=%d", id, sizeOf(blob))
+}
+
+// some answers a repository, and one each of its tags and manifests.
+func (w *depot) some() (repository, tag, manifest string) {
+	repository = oneOf(w, depotRepositories)
+	s := w.shelves[repository]
+	return repository, oneOf(w, slices.Sorted(maps.Keys(s.tags))), oneOf(w, slices.Sorted(maps.Keys(s.live)))
+}
+
+func (w *depot) sign() {
+	switch repository, _, name := w.some(); {
+	case strings.HasSuffix(name, "-sbom"):
+		w.put(repository, name+"-signed", "")
+	case !slices.Contains(depotImages, name):
+	case w.rng.IntN(2) == 0:
+		w.put(repository, name+"-sbom", "")
+	default:
+		w.put(repository, fmt.Sprint(name, "-cosign", w.rng.IntN(2)), name+".sig")
+	}
+}
+
+func (w *depot) remove() {
+	repository, tag, manifest := w.some()
+	if how := oneOf(w, []string{"", "", "", "for-ever"}); w.rng.IntN(3) == 0 {
+		w.do("delete-tag repo=%s tag=%s %s", repository, tag, how)
+	} else {
+		w.do("delete-manifest repo=%s digest=%s %s", repository, manifest, how)
+	}
+}
+
+func (w *depot) removeRepository() {
+	w.plan("delete-repo repo=%s limit=%d", oneOf(w, depotRepositories), 2+w.rng.IntN(10))
+}
+
+// someValue is one that ended lately.
+func (w *depot) someValue(v *View) (Value, bool) {
+	return rowOf(v, oneOf(w, w.values[max(0, len(w.values)-25):]))
+}
+
+// undelete plans a restore, and cuts it into steps as those of a large image are.
+func (w *depot) undelete() {
+	w.view(func(v *View) {
+		value, ok := w.someValue(v)
+		if !ok {
+			return
+		}
+		var job []*metav1.Command
+		steps, _ := v.History().Restore(value, Point{}, oneOf(w, []uint64{0, v.Index(), v.Index()}))
+		for _, step := range steps {
+			for some := range slices.Chunk(step.GetManifests(), 1+w.rng.IntN(4)) {
+				job = append(job, restoreStep(&metav1.RestoreContent{Repository: value.Repository, Life: value.Created, Manifests: some}))
+			}
+			job[len(job)-1].GetRestoreContent().Tags = step.GetTags()
+		}
+		if line := fmt.Sprintf("restore-repo repo=%s life=%d", value.Repository, value.Created); v.formerLife(value.Life) != nil {
+			job = append(slices.Insert(job, 0, w.command(line)), w.command(line+" done"))
+		}
+		w.jobs = append(w.jobs, job)
+	})
+}
+
+func (w *depot) empty() {
+	w.view(func(v *View) {
+		if value, ok := w.someValue(v); ok {
+			w.jobs = append(w.jobs, []*metav1.Command{emptying(value)})
+		}
+	})
+}
+
+func (w *depot) retain() {
+	run := w.do("begin-run").GetIndex()
+	var job []*metav1.Command
+	for _, repository := range depotRepositories {
+		w.look("plan? repo=" + repository)
+		for _, c := range w.judged.Commands(run) {
+			job = append(job, &metav1.Command{Kind: &metav1.Command_ExpireTags{ExpireTags: c}})
+		}
+	}
+	w.jobs = append(w.jobs, append(job, w.command("end-run")))
+}
+
+func (w *depot) pin() {
+	repository, _, manifest := w.some()
+	w.do("pin repo=%s digest=%s ttl=%dm", repository, manifest, 30*w.rng.IntN(5))
+}
+
+func (w *depot) limit() {
+	w.do("quota project=%s unnamed=1000000000 %s", oneOf(w, []string{"p", "q"}), oneOf(w, []string{"gone", "held=40000", "held=90000", "bytes=250000"}))
+}
+
+func (w *depot) tidy() {
+	for _, c := range w.chores() {
+		w.plan("tidy project=%s", c.GetProject())
+	}
+}
+
+func (s *teller) chores() []*metav1.Tidy {
+	v := s.state.View()
+	defer v.Close()
+	all, err := v.Chores()
+	closed(s.t, err)
+	return all
+}
+
+// link ends the walk over old manifests, and begins a cycle that lasts.
+func (w *depot) link() {
+	for _, repository := range depotRepositories {
+		w.do("link repo=%s manifests=@win optional=@foreign", repository)
+	}
+	w.must("link done\nbegin-cycle untagged")
+}
+
+// collect plans what garbage collection finds, and sweeps.
+func (w *depot) collect() {
+	w.view(func(v *View) {
+		if w.untagged {
+			manifests, _, _, _, _ := v.Untagged(UntaggedCursor{}, 4, 60)
+			for _, m := range manifests {
+				if m.Repository != "z/z" {
+					w.plan("delete-untagged repo=%s manifests=%s", m.Repository, catalog[m.Digest].name)
+				}
+			}
+		}
+		// A view of any age may have found the first.
+		names := oneOf(w, depotBlobs)
+		blobs, _, _, _, _ := v.Unneeded("", 100, 100)
+		for _, b := range blobs {
+			names += "," + w.names[b.Digest.String()]
+		}
+		w.plan("condemn blobs=%s", names)
+		keys, _, _, _ := v.Condemned("main", "", maxStep)
+		forget := &metav1.ForgetKeys{Store: "main"}
+		for _, k := range keys {
+			if k.Stay.IsDue() {
+				delete(w.stored, k.Key)
+				forget.Keys = append(forget.Keys, k.Key)
+			}
+		}
+		w.propose(&metav1.Command{Kind: &metav1.Command_ForgetKeys{ForgetKeys: forget}})
+	})
+}
+
+// backUp takes a backup, gives it up, or goes on with a cluster that is restored from it.
+func (w *depot) backUp() {
+	b := w.backup
+	switch w.backup = nil; {
+	case b == nil:
+		w.must("open-backup id=b place=backup")
+		w.backup = &depotBackup{exported(w.t, w.state), w.clone(), maps.Clone(w.stored)}
+	case w.rng.IntN(2) == 0:
+		w.must("retire-backup id=b\nforget-backup id=b")
+	default:
+		w.replays()
+		w.epoch += "r"
+		w.state = (&world{t: w.t, bucket: &bucket{}, cluster: w.epoch, epoch: w.epoch}).restoredFrom(b.file)
+		w.view(func(v *View) { w.index, w.clock = v.Index(), v.ClusterTime() })
+		w.model, w.jobs = b.model, nil
+		maps.DeleteFunc(w.stored, func(key string, _ bool) bool { return !b.stored[key] }) // orphans
+		for at, last := range w.touched {
+			if w.now-last < depotGrace {
+				w.touched[at] = w.now
+			}
+		}
+		w.link()
+		w.seen["cluster restored"]++
+	}
+}
+
+// replays is M1 for the log of the first cluster.
+func (w *depot) replays() {
+	if w.epoch == "e1" && !bytes.Equal(exported(w.t, replay(w.t, w.log, func(n int) int { return min(n, 50) })), exported(w.t, w.state)) {
+		w.fail("the same log gives other rows")
+	}
+}
+
+// settle lets everybody finish, and the duties after them. Then nothing is kept without a reason.
+func (w *depot) settle() {
+	finish := func() {
+		for len(w.jobs) > 0 {
+			w.goOn()
+		}
+	}
+	finish()
+	for i := 0; len(w.chores()) > 0; i++ {
+		if w.tidy(); i == 100 {
+			w.fail("the chores never end")
+		}
+		finish()
+	}
+	w.view(w.onlyClaimedIsHeld)
+	w.collect()
+	finish()
+	w.view(w.onlyNeededIsKept)
+}
+
+// clearOut deletes everything and waits: no row and no byte may stay.
+func (w *depot) clearOut() {
+	w.do("retire-backup id=b")
+	w.pass(4 * hour)
+	w.settle()
+	for _, repository := range append(depotRepositories, "z/z") {
+		w.plan("delete-repo repo=%s limit=50", repository)
+	}
+	for range 4 {
+		w.settle()
+		w.pass(26 * hour)
+	}
+	w.view(func(v *View) {
+		for r := rangeUsage; r <= rangePin; r++ {
+			if left := rowsOf(v, r); len(left) > 0 && (r <= rangePulls || r == rangeDeparted || r >= rangeHistory && r != rangeQuota) {
+				w.fail("rows of %s are left: %q", rangeName(r), left)
+			}
+		}
+	})
+	if w.replays(); len(w.stored) > 0 {
+		w.fail("bytes are left: %v", w.stored)
+	}
+}
