@@ -278,3 +278,19 @@ func TestALayerThatIsListedOutOfOrderIsNotMissing(t *testing.T) {
 		t.Errorf("told of %d of %d layers, %v", told, len(all), err)
 	}
 }
+
+func TestALayerThatOnlyTheTrashNeedsIsLookedFor(t *testing.T) {
+	for keep, want := range map[int64]error{0: nil, 1 << 50: errLayerMissing} {
+		l, settings := newLayered(t), meta.DefaultSettings()
+		settings.Trash = &metav1.Trash{Keep: keep}
+		l.apply(&metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: meta.NewestVersion}}})
+		l.apply(&metav1.Command{Kind: &metav1.Command_OpenTerm{OpenTerm: &metav1.OpenTerm{Term: 9, Settings: settings}}})
+		gone := l.layer("a/x", id(1), []byte("layer"), nil)
+		l.needing("a/x", gone)
+		l.apply(&metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{Repository: "a/x", Limit: 100}}})
+		all, _ := l.found(false)
+		if got := all[gone]; !errors.Is(got.Wrong, want) || want != nil && !slices.Equal(got.Repositories, []string{"a/x"}) {
+			t.Errorf("with a window of %d: %v in %v, expected %v", keep, got.Wrong, got.Repositories, want)
+		}
+	}
+}

@@ -112,7 +112,7 @@ func (w *verification) repositories(v *meta.View) error {
 			}
 			sum := decodeTally(value)
 			got := tally{bytes: row.GetBytes(), manifests: row.GetManifests(), tags: row.GetTags()}
-			w.scratch.add(nameKey(scratchProject, meta.ProjectOf(name)), tally{1, sum.bytes, sum.manifests, sum.tags})
+			w.scratch.add(nameKey(scratchProject, meta.ProjectOf(name)), tally{repositories: 1, bytes: sum.bytes, manifests: sum.manifests, tags: sum.tags})
 			return w.counted(name, "repository "+name, got, sum)
 		})
 	})
@@ -139,7 +139,7 @@ func (w *verification) projects(v *meta.View) error {
 			if err != nil {
 				return err
 			}
-			got := tally{row.GetRepositories(), row.GetBytes(), row.GetManifests(), row.GetTags()}
+			got := tally{repositories: row.GetRepositories(), bytes: row.GetBytes(), manifests: row.GetManifests(), tags: row.GetTags()}
 			return w.counted("", "project "+project, got, decodeTally(value))
 		})
 	})

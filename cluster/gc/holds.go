@@ -15,6 +15,8 @@ type Holder string
 const (
 	// HeldUntagged: manifests without a tag, with the layers that only they need.
 	HeldUntagged Holder = "untagged"
+	// HeldTrash: layers of deleted manifests that can be restored.
+	HeldTrash Holder = "trash"
 	// HeldGrace: layers that no manifest needs, for as long as one may still come.
 	HeldGrace Holder = "grace"
 	// HeldUpload: what open uploads have stored.
@@ -29,7 +31,7 @@ const (
 	HeldSnapshot Holder = "snapshot"
 )
 
-var holders = []Holder{HeldUntagged, HeldGrace, HeldUpload, HeldDelay, HeldBackup, HeldEpoch, HeldSnapshot}
+var holders = []Holder{HeldUntagged, HeldTrash, HeldGrace, HeldUpload, HeldDelay, HeldBackup, HeldEpoch, HeldSnapshot}
 
 // Hold is what one holder keeps: so many manifests, layers, uploads, keys or backups.
 type Hold struct {
@@ -37,6 +39,8 @@ type Hold struct {
 	Count, Bytes int64
 	// Until is when the last of it ends by itself, by the wall clock; zero where it does not, or nobody knows.
 	Until time.Time
+	// ToTrash says that deleting it does not free all of it: the trash keeps it for a while.
+	ToTrash bool
 }
 
 const (
@@ -56,7 +60,7 @@ func (c *Collector) Holds(ctx context.Context) (holds []Hold, partial bool, err 
 	w := &weighing{Collector: c, sums: map[Holder]*Hold{}, untagged: map[manifestAt]*metav1.Manifest{}}
 	counting, cancel := context.WithTimeout(ctx, holdsTime)
 	defer cancel()
-	for _, count := range []func(context.Context) error{w.backups, w.uploads, w.condemned, w.unneeded, w.findTagless, w.weighTagless} {
+	for _, count := range []func(context.Context) error{w.backups, w.uploads, w.condemned, w.trash, w.unneeded, w.findTagless, w.weighTagless, w.windows} {
 		if err = count(counting); err != nil {
 			break
 		}
@@ -86,6 +90,8 @@ type weighing struct {
 	untagged map[manifestAt]*metav1.Manifest
 	found    []manifestAt
 	full     bool
+	// claimed says that history claims one of them.
+	claimed bool
 }
 
 // add counts one thing, which ends by itself in left, unless that is 0.
@@ -176,6 +182,36 @@ func (w *weighing) condemned(ctx context.Context) error {
 		at, done = page.next, page.done
 	}
 	return nil
+}
+
+// trash counts the layers that only held manifests need. weighTagless adds those that they share with untagged ones.
+func (w *weighing) trash(ctx context.Context) error {
+	var at meta.Digest
+	return w.walk(ctx, func(v *meta.View) (bool, error) {
+		sizes, next, err := v.History().HeldBlobs(at, holdsPage)
+		for _, size := range sizes {
+			w.add(HeldTrash, size, 0)
+		}
+		at = next
+		return at == "", err
+	})
+}
+
+// windows finds when the trash ends. A walk that is cut short names no time: it would be too early.
+func (w *weighing) windows(ctx context.Context) error {
+	h := w.sums[HeldTrash]
+	if h == nil {
+		return nil
+	}
+	var at []byte
+	var most int64
+	return w.walk(ctx, func(v *meta.View) (bool, error) {
+		left, next, err := v.History().HeldFor(at, holdsPage)
+		if at, most = next, max(most, left); err == nil && at == nil && most > 0 {
+			h.Until = w.cfg.Now().Add(time.Duration(most))
+		}
+		return at == nil, err
+	})
 }
 
 // foresee lets a view see what nothing keeps once the grace of now is over.

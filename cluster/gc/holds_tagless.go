@@ -19,6 +19,7 @@ func (w *weighing) findTagless(ctx context.Context) error {
 		rows, next, done, _, err := v.Untagged(at, holdsPage, 10*holdsPage)
 		for _, m := range rows {
 			w.note(manifestAt{m.Repository, m.Digest}, m.Manifest)
+			w.claimed = w.claimed || m.Held
 		}
 		at = next
 		return done || w.full, err
@@ -105,18 +106,22 @@ func (w *weighing) weighTagless(ctx context.Context) error {
 		if _, err := foresee(v); err != nil {
 			return false, err
 		}
+		system, _ := v.System() // foresee had it
 		for end := min(next+holdsPage/10, len(w.found)); next < end; next++ {
 			bytes, err := w.weigh(v, w.found[next], seen)
 			if err != nil {
 				return false, err
 			}
 			w.add(HeldUntagged, bytes, 0)
+			if w.claimed || meta.Window(system, w.found[next].repository, "") > 0 {
+				w.sums[HeldUntagged].ToTrash = true
+			}
 		}
 		return next == len(w.found), nil
 	})
 }
 
-// weigh is the size of the manifest's layers that were not seen before and that no tag needs.
+// weigh is the size of the manifest's layers that were not seen before and that neither a tag nor the trash needs.
 func (w *weighing) weigh(v *meta.View, at manifestAt, seen map[meta.Digest]bool) (bytes int64, err error) {
 	row := w.untagged[at]
 	layers := slices.Concat(row.GetBlobs(), row.GetOptionalBlobs())
@@ -140,7 +145,12 @@ func (w *weighing) weigh(v *meta.View, at manifestAt, seen map[meta.Digest]bool)
 		if err != nil {
 			return 0, err
 		}
-		if free {
+		switch held, err := v.History().Holds(d); {
+		case err != nil:
+			return 0, err
+		case free && held:
+			w.add(HeldTrash, blob.GetSize(), 0)
+		case free:
 			bytes += blob.GetSize()
 		}
 	}

@@ -26,7 +26,7 @@ func (w *verification) manifests(v *meta.View) error {
 			return err
 		}
 		w.sum.Manifests++
-		facts, err := w.facts(v, repository, d, row)
+		facts, err := w.facts(v, repository, d, row, v.ManifestBody)
 		if err != nil {
 			return err
 		}
@@ -54,9 +54,12 @@ func (w *verification) manifests(v *meta.View) error {
 	})
 }
 
+type bodies func(meta.Digest) ([]byte, error)
+
 // facts reads a manifest's body. If it cannot be read that is a difference, and what the row says counts for the rest.
-func (w *verification) facts(v *meta.View, repository string, d meta.Digest, row *metav1.Manifest) (*meta.Facts, error) {
-	body, err := w.body(v, d, row)
+// inline answers a body that is no blob.
+func (w *verification) facts(v *meta.View, repository string, d meta.Digest, row *metav1.Manifest, inline bodies) (*meta.Facts, error) {
+	body, err := w.body(v, d, row, inline)
 	if err != nil && !wrong(err) {
 		return nil, fmt.Errorf("read manifest %s: %w", d, err)
 	}
@@ -86,7 +89,7 @@ func wrong(err error) bool {
 }
 
 // body reads a body of at most 4 MiB and checks its digest.
-func (w *verification) body(v *meta.View, d meta.Digest, row *metav1.Manifest) (body []byte, err error) {
+func (w *verification) body(v *meta.View, d meta.Digest, row *metav1.Manifest, inline bodies) (body []byte, err error) {
 	if row.GetLarge() {
 		blob, err := v.BlobLocation(d)
 		if err != nil {
@@ -94,7 +97,7 @@ func (w *verification) body(v *meta.View, d meta.Digest, row *metav1.Manifest) (
 		}
 		return w.readBody(w.ctx, d, blob)
 	}
-	if body, err = v.ManifestBody(d); err != nil {
+	if body, err = inline(d); err != nil {
 		return nil, err
 	}
 	return body, isOf(d, body)
@@ -165,6 +168,7 @@ func (w *verification) references(v *meta.View) error {
 			}
 			if len(value) > 0 && value[0] == 1 {
 				w.scratch.set(addName(digestKey(scratchLink, l.Blob), l.Repository), []byte{1})
+				w.scratch.add(inRepository(scratchShare, meta.ProjectOf(l.Repository), l.Blob), tally{used: 1})
 			}
 			return nil
 		})

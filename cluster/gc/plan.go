@@ -93,6 +93,9 @@ func (p *planning) untagged(ctx context.Context) error {
 		}
 		for _, m := range found {
 			item := Item{What: DeleteManifest, Repository: m.Repository, Digest: m.Digest, Bytes: m.GetSize(), Reason: m.Why.String()}
+			if m.Held {
+				item.Reason += "; the trash keeps it and its layers until its window ends"
+			}
 			if err := p.report(item); err != nil {
 				return err
 			}

@@ -38,6 +38,12 @@ const (
 	scratchSum
 	scratchProject
 	scratchBody
+	// scratchHold: blob, life, manifest. scratchClaim: life, child, index.
+	scratchHold
+	scratchClaim
+	// scratchShare: project, blob → tally (used and held, as numbers of manifests). scratchMeter: project → the same in bytes.
+	scratchShare
+	scratchMeter
 )
 
 // scratchBatch is how many bytes are gathered before they are written.
@@ -89,19 +95,19 @@ func (s *scratch) get(key []byte) ([]byte, bool) {
 	return value, found
 }
 
-// tally are sums of one repository, project or body.
-type tally struct{ repositories, bytes, manifests, tags int64 }
+// tally are sums of one repository, project, body or share.
+type tally struct{ repositories, bytes, manifests, tags, used, held int64 }
 
 func (t tally) encode() []byte {
 	var b []byte
-	for _, n := range []int64{t.repositories, t.bytes, t.manifests, t.tags} {
+	for _, n := range []int64{t.repositories, t.bytes, t.manifests, t.tags, t.used, t.held} {
 		b = binary.AppendVarint(b, n)
 	}
 	return b
 }
 
 func decodeTally(b []byte) (t tally) {
-	for _, n := range []*int64{&t.repositories, &t.bytes, &t.manifests, &t.tags} {
+	for _, n := range []*int64{&t.repositories, &t.bytes, &t.manifests, &t.tags, &t.used, &t.held} {
 		value, size := binary.Varint(b)
 		if size <= 0 {
 			return t
@@ -119,6 +125,8 @@ func (s *scratch) add(key []byte, n tally) {
 	sum.bytes += n.bytes
 	sum.manifests += n.manifests
 	sum.tags += n.tags
+	sum.used += n.used
+	sum.held += n.held
 	s.set(key, sum.encode())
 }
 

@@ -67,7 +67,7 @@ type VerifyOptions struct {
 	MarkLost bool
 }
 
-// Verify recomputes from the bodies of the manifests alone who needs what, and compares it with the ledger's rows and
+// Verify recomputes from the bodies of the manifests alone, live and held, who needs what, and compares it with the ledger's rows and
 // counters, at one index; then it compares the ledger with the store's list. It tells report every difference and decides
 // nothing. It runs on any node beside everything else: the store is listed first, and the ledger read after that; what
 // looks wrong then is asked of the store and the ledger again. Its memory has a bound; an error of report ends it.
@@ -123,9 +123,9 @@ func (w *verification) alive() error {
 // ledger compares the ledger with itself.
 func (w *verification) ledger(v *meta.View) error {
 	for _, step := range []func(*meta.View) error{
-		w.manifests, w.tags, w.graces, // what is true
-		w.references, w.absents, w.children, w.referrers, w.tagged, w.graced, // what follows from it
-		w.links, w.repositories, w.projects, w.bodies, w.blobs, w.uploads,
+		w.manifests, w.held, w.tags, w.graces, // what is true
+		w.references, w.absents, w.children, w.referrers, w.tagged, w.graced, w.holds, w.claims, // what follows from it
+		w.links, w.repositories, w.projects, w.meters, w.bodies, w.blobs, w.uploads,
 	} {
 		if err := step(v); err != nil {
 			return err

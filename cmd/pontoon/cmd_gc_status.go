@@ -222,6 +222,7 @@ func linkingText(l *adminv1.LinkWalk) string {
 var held = map[string]string{
 	"untagged": "manifests without a tag", "grace": "layers that no manifest needs", "upload": "open uploads", "delay": "deleted layers, for a while",
 	"backup": "deleted layers that a backup may need", "epoch": "deleted layers that another cluster wrote", "snapshot": "backups",
+	"trash": "layers of images in the trash",
 }
 
 // holdTexts say what keeps space that no tag needs, and what frees it.

@@ -198,6 +198,9 @@ func (f *collection) holds(ctx context.Context, into *adminv1.GetCollectionRespo
 	into.HoldsPartial = partial
 	for _, h := range all {
 		one := &adminv1.Hold{By: string(h.By), Count: h.Count, Bytes: h.Bytes, Way: f.wayOf(h.By)}
+		if h.ToTrash {
+			one.Way += "; what can be restored then stays in the trash (trash.keep)"
+		}
 		if !h.Until.IsZero() {
 			one.Until = timestamppb.New(h.Until)
 		}
@@ -214,6 +217,8 @@ func (f *collection) wayOf(by gc.Holder) string {
 			return "cycles delete them once gc.grace is over (gc.untagged)"
 		}
 		return "delete them with `pontoon manifest remove`, or all of them with gc.untagged: true"
+	case gc.HeldTrash:
+		return "cycles take them once their window is over (trash.keep), or after `pontoon trash empty`"
 	case gc.HeldGrace:
 		return "the next cycle after gc.grace takes them"
 	case gc.HeldUpload:
