@@ -109,6 +109,8 @@ func TestRoutesAreReadFromTheirEnd(t *testing.T) {
 		"/v2/":                           {handler: "base"},
 		"/v2/_catalog":                   {handler: "catalog"},
 		"/v2/a/tags/list":                {"tags", "a", ""},
+		"/v2/a/_oci/tag-history/v1":      {"tag_history", "a", "v1"},
+		"/v2/a/tag-history/v1":           {handler: "other"},
 		"/v2/a/b/manifests/v1":           {"manifest", "a/b", "v1"},
 		"/v2/a/blobs/sha256:00":          {"blob", "a", "sha256:00"},
 		"/v2/a/referrers/sha256:00":      {"referrers", "a", "sha256:00"},

@@ -44,6 +44,9 @@ type key struct {
 
 // leavesOpen is true for a value that says nothing, so that the default holds.
 func (key *key) leavesOpen(n *yaml.Node) bool {
+	if _, isList := key.into.(list); isList && key.def != "" && n.Kind == yaml.SequenceNode {
+		return false // [] takes the default away
+	}
 	if _, named := key.into.(mention); named || key.blank && n.Tag == "!!str" {
 		return false
 	}

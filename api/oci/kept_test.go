@@ -1,0 +1,165 @@
+package oci
+
+import (
+	"bytes"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func (r *rig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *rig) look(fn func(*meta.View) error) {
+	r.t.Helper()
+	r.must(r.ledger.View(r.t.Context(), meta.Read{}, fn))
+}
+
+// operate is an operator's command.
+func (r *rig) operate(c *metav1.Command) {
+	r.t.Helper()
+	_, err := r.ledger.Ledger.Propose(r.t.Context(), c)
+	r.must(err)
+}
+
+func (r *rig) parse(digest string) meta.Digest {
+	d, err := meta.ParseDigest(digest)
+	r.must(err)
+	return d
+}
+
+// allow lets these pull and push everywhere, and anonymous pull below public/.
+func (r *rig) allow(who ...string) {
+	p := &metav1.Policy{Rules: []*metav1.Rule{
+		{Name: "all", Who: who, Role: "developer", Repositories: []string{"**"}},
+		{Name: "public", Who: []string{"anonymous"}, Role: "viewer", Repositories: []string{"public/**"}},
+	}}
+	r.operate(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{Policy: p, Sections: []string{"rules"}, EndInitial: true}}})
+}
+
+func (r *rig) withTrash() *rig {
+	settings := meta.DefaultSettings()
+	settings.Trash = &metav1.Trash{Keep: int64(24 * time.Hour)}
+	r.must(r.ledger.Ledger.(*meta.Solo).Configure(r.t.Context(), settings))
+	return r
+}
+
+func (r *rig) dropRepository(name string) {
+	r.operate(&metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{Repository: name, Limit: 1000}}})
+}
+
+func (r *rig) offer(repo, tag string, image []byte) reply {
+	return r.do("PUT", "/v2/"+repo+"/manifests/"+tag, bytes.NewReader(image), "Content-Type", typeImage)
+}
+
+func (r *rig) denied(p reply, status int, words string) {
+	r.t.Helper()
+	if r.wantError(p, status, "DENIED"); !strings.Contains(string(p.body), words) || p.Header.Get("Retry-After") != "" {
+		r.t.Fatalf("got %s %v, want %q and no Retry-After", p.body, p.Header, words)
+	}
+}
+
+// race pushes n images with a layer of 1000 bytes each to team/a, their manifests at once, and answers those that were accepted.
+func (r *rig) race(n int, tag func(int) string) (won [][]byte) {
+	for i := range n {
+		won = append(won, r.image("team/a", nil, content(strconv.Itoa(i), 1000)))
+	}
+	var pushes sync.WaitGroup
+	for i := range n {
+		pushes.Go(func() {
+			w, req := httptest.NewRecorder(), httptest.NewRequest("PUT", "/v2/team/a/manifests/"+tag(i), bytes.NewReader(won[i]))
+			req.Header.Set("Content-Type", typeImage)
+			if r.handler.ServeHTTP(w, req); w.Code == 403 {
+				won[i] = nil
+			} else if w.Code != 201 {
+				r.t.Errorf("got %d %s", w.Code, w.Body)
+			}
+		})
+	}
+	pushes.Wait()
+	return slices.DeleteFunc(won, func(image []byte) bool { return image == nil })
+}
+
+func TestOneFirstPushOfAnImmutableTagWinsAndMayBeRepeated(t *testing.T) {
+	r := ruledRig(t)
+	won := r.race(8, func(int) string { return "v1" })
+	if len(won) != 1 {
+		t.Fatalf("%d pushes were accepted", len(won))
+	}
+	r.putManifest("team/a", "v1", won[0])
+	r.denied(r.offer("team/a", "v1", r.image("team/a", nil)), 403, sha(won[0]))
+	if got := r.want(r.do("HEAD", "/v2/team/a/manifests/v1", nil, "As", "user:developer"), 200).Header.Get(headerDigest); got != sha(won[0]) {
+		t.Errorf("the tag is %s", got)
+	}
+	r.want(r.do("HEAD", "/v2/team/a/manifests/v2", nil, "As", "user:developer"), 404)
+}
+
+// cosign 2 rewrites one tag for each further signature, which could as well take the first one away.
+func TestAnImmutableImageTakesItsSecondSignatureOnlyAsAReferrer(t *testing.T) {
+	r := ruledRig(t)
+	image := r.image("team/a", nil)
+	tag := strings.Replace(r.putManifest("team/a", "v1", image), ":", "-", 1) + ".sig"
+	r.putManifest("team/a", tag, r.image("team/a", nil, []byte("first")))
+	r.denied(r.offer("team/a", tag, r.image("team/a", nil, []byte("first"), []byte("second"))), 403, "holds signatures")
+	subject := map[string]any{"subject": map[string]any{"mediaType": typeImage, "digest": sha(image), "size": len(image)}}
+	for _, signature := range []string{"second", "third"} {
+		referrer := r.image("team/a", subject, []byte(signature))
+		r.putManifest("team/a", sha(referrer), referrer)
+	}
+}
+
+func TestHeldContentIsNeitherPulledNorMounted(t *testing.T) {
+	r, layer := newRig(t, nil).withTrash(), content("held", 1000)
+	image := r.image("team/a", nil, layer)
+	r.want(r.do("DELETE", "/v2/team/a/manifests/"+r.putManifest("team/a", "v", image), nil), 202)
+	r.later(3 * time.Hour) // past the grace
+	r.begin("other")       // which a command tells the ledger
+	if s := r.team(); s.Held != 1002 {
+		t.Fatalf("got %+v", s)
+	}
+	for _, path := range []string{"manifests/v", "manifests/" + sha(image), "blobs/" + sha(layer)} {
+		r.want(r.do("GET", "/v2/team/a/"+path, nil), 404)
+		r.want(r.do("HEAD", "/v2/team/a/"+path, nil), 404)
+	}
+	for _, from := range []string{"", "&from=team/a"} {
+		r.want(r.do("POST", "/v2/team/b/blobs/uploads/?mount="+sha(layer)+from, nil), 202)
+	}
+	r.wantError(r.offer("team/a", "v", image), 404, "MANIFEST_BLOB_UNKNOWN")
+}
+
+func TestARefusalByAPinNamesThePinAndBlamesNoLogin(t *testing.T) {
+	r := newRig(t, nil)
+	d := r.putManifest("a", "v", r.image("a", nil))
+	r.operate(&metav1.Command{Kind: &metav1.Command_SetPin{SetPin: &metav1.SetPin{Repository: "a", Digest: r.parse(d).Bytes(), Name: "prod", Ttl: int64(time.Hour)}}})
+	for _, ref := range []string{"v", d} {
+		r.denied(r.do("DELETE", "/v2/a/manifests/"+ref, nil), 403, `"message":"a@`+d+" is pinned by")
+	}
+}
+
+func TestARepositoryThatIsBeingRestoredTellsPushersSo(t *testing.T) {
+	r, restore := newRig(t, nil).withTrash(), &metav1.RestoreRepository{Repository: "a"}
+	image := r.image("a", nil)
+	r.putManifest("a", "v", image)
+	r.look(func(v *meta.View) error {
+		row, err := v.Repository("a")
+		restore.Life = row.GetCreated().GetIndex()
+		return err
+	})
+	r.dropRepository("a")
+	r.operate(&metav1.Command{Kind: &metav1.Command_RestoreRepository{RestoreRepository: restore}})
+	r.denied(r.do("POST", "/v2/a/blobs/uploads/", nil), 409, "is being restored")
+	r.denied(r.offer("a", "v", image), 409, "is being restored")
+	r.want(r.do("GET", "/v2/a/manifests/v", nil), 404)
+	r.wantEvents("/v2/a/_oci/tag-history/v")
+}
