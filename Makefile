@@ -60,7 +60,7 @@ E2E_PACKAGES := docker:docker.io dockerd:docker.io containerd:containerd ctr:con
 # testdata/script of cmd/pontoon and by the tests of the packages.
 SOAK := ^(TestClientsPushAndPullWhileTheLeaderDies|TestLayoutsOfRealImagesHoldWhatTheyName|TestPushSpreadOverTheNodes|TestClusterChurnsUnderLoad|$\
 TestDoctorEndsInTimeWhateverHangs|TestGarbageIsCollectedUnderLoad|TestGarbageIsCollectedUnderLoadBesideBackups|TestALostClusterIsRestoredFromItsBucket|$\
-TestClientsLogInAndAreRefusedAsRulesSay|$\
+TestClientsLogInAndAreRefusedAsRulesSay|TestLeadersEndInTheMiddleOfRetention|$\
 TestTheRunbookDoesPlannedWork|TestTheRunbookExplainsEachSymptom|$\
 TestADrillBesideTheClusterCostsItNothing|TestLeadersStayOnABusyMachine|TestHostsAreRebuiltWithThisRelease|TestNodesAreUpgradedAndRollBack)$$
 
@@ -304,7 +304,7 @@ dialects: servers ## every dialect of S3 that is documented of some service: the
 
 .PHONY: bench
 bench: servers build previous ## the figures, side by side with plain servers and the previous release on this machine
-	go test -count=1 -v -timeout 1h ./chaos -run '^TestFigures(BesideThePreviousRelease|OfAuthorisedReads|OfPullsBesideLogins)?$$' -binary=$(BIN)/pontoon -figures \
+	go test -count=1 -v -timeout 1h ./chaos -run '^TestFigures(BesideThePreviousRelease|OfAuthorisedReads|OfPullsBesideLogins|OfRetention)?$$' -binary=$(BIN)/pontoon -figures \
 		$$([ ! -x $(BIN)/pontoon-previous ] || echo -chaos.previous=$(BIN)/pontoon-previous)
 
 .PHONY: bench-million

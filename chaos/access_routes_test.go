@@ -72,10 +72,13 @@ func commonRoutes(who account) []route {
 func routesOf(s stocked, upload, spare string) []route {
 	const octets = "application/octet-stream"
 	tags, referrers := "/v2/"+s.repo+"/tags/list", "/v2/"+s.repo+"/referrers/"+digestOf(s.manifest)
+	history := "/v2/" + s.repo + "/_oci/tag-history/" + s.tag
 	chunk, whole := noise("chunk"+s.tag, 100), noise("whole"+s.tag, 100)
 	return []route{
 		{"GET", tags, "pull", 200, "", nil},
 		{"HEAD", tags, "pull", 200, "", nil},
+		{"GET", history, "pull", 200, "", nil},
+		{"HEAD", history, "pull", 200, "", nil},
 		{"GET", referrers, "pull", 200, "", nil},
 		{"HEAD", referrers, "pull", 200, "", nil},
 		{"GET", s.byTag(), "pull", 200, "", nil},

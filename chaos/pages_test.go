@@ -117,7 +117,7 @@ func TestThePagesNameWhatIsThere(t *testing.T) {
 				t.Errorf("%s: `%s`: there is no such target", page, code[1])
 			}
 			name := pageSetting.FindStringSubmatch(code[1])
-			if name == nil || !hasBelow(defaults, name[1]) || strings.ContainsAny(code[1], "/(") || slices.Contains([]string{".go", ".yml"}, filepath.Ext(code[1])) {
+			if name == nil || !hasBelow(defaults, name[1]) || strings.ContainsAny(code[1], "/(") || slices.Contains([]string{".go", ".yml", ".jsonl"}, filepath.Ext(code[1])) {
 				continue
 			}
 			if _, ok := defaults[name[0]]; !ok && !hasBelow(defaults, name[0]) && !slices.Contains(auditWords, code[1]) {
@@ -149,7 +149,7 @@ func wrongCommand(t *testing.T, helps map[string]string, command []string) strin
 		return helps[path]
 	}
 	path, text := command[1], help(command[1])
-	if strings.Contains(text, "Available Commands:") && command[2] != "" {
+	if strings.Contains(text, "Available Commands:") && command[2] != "" && !strings.HasPrefix(command[3], "/") { // else it is a repository
 		path, text = path+" "+command[2], help(command[1], command[2])
 	}
 	if !strings.Contains(text, "\n  pontoon "+path+" ") {

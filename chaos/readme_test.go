@@ -112,9 +112,12 @@ func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 			if err := os.WriteFile(path, []byte(block[1]), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if accessSection.MatchString(block[1]) {
-				acceptAccess(t, path)
-			} else {
+			switch {
+			case strings.HasPrefix(block[1], "schedule:"):
+				acceptRules(t, path, "retention", "set")
+			case accessSection.MatchString(block[1]):
+				acceptRules(t, path, "access", "apply")
+			default:
 				acceptConfig(t, path)
 			}
 		}
@@ -126,10 +129,10 @@ func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 
 var accessSection = regexp.MustCompile(`(?m)^(groups|rules|protect|robots):`)
 
-// acceptAccess checks a file of rules: apply looks for its node only once the file is good.
-func acceptAccess(t *testing.T, path string) {
+// acceptRules checks a file of rules: the command looks for its node only once the file is good.
+func acceptRules(t *testing.T, path, noun, verb string) {
 	t.Helper()
-	out, _ := exec.CommandContext(t.Context(), pontoon(t), "access", "apply", path, "--dry-run", "--socket", path+".sock").CombinedOutput()
+	out, _ := exec.CommandContext(t.Context(), pontoon(t), noun, verb, path, "--dry-run", "--socket", path+".sock").CombinedOutput()
 	if !strings.Contains(string(out), path+".sock: ") {
 		t.Errorf("%s is refused:\n%s", path, out)
 	}

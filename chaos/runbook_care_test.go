@@ -75,6 +75,9 @@ func freeSpace(s *site, p *taskPage) {
 	}
 	h.says(p.command(1), "store ours")
 	h.must(p.command(2, "REPOSITORY", "team/old"))
+	h.says(p.command(1), "in the trash")
+	h.says(p.quoted("pontoon trash list"), "team/old")
+	h.must(p.quoted("pontoon trash empty", "REPOSITORY", "team/old") + " --yes")
 	h.must(p.quoted("pontoon gc run --dry-run"))
 	s.await("the store to hold one layer", func() error {
 		_, err := h.try(p.quoted("pontoon gc run --give-up", "TIME", "now") + " --yes")
@@ -83,6 +86,40 @@ func freeSpace(s *site, p *taskPage) {
 		}
 		return nil
 	})
+	s.serves(3, s.hosts...)
+}
+
+func bringAnImageBack(s *site, p *taskPage) {
+	s.found()
+	h, digest := s.hosts[0], s.push(teamRepo, "dev-1")
+	values := []string{"REPOSITORY", teamRepo, "TAG", "dev-1", "PROJECT", "team"}
+	remove := "pontoon manifest remove --yes " + teamRepo + "@" + digest
+	h.must(remove)
+	h.says(p.command(1, values...), "deleted")
+	h.must(p.command(2, values...))
+	s.pulls(s.balancer, teamRepo, "dev-1", digest)
+
+	restore := func(begin, tag, digest string, more ...string) {
+		h.must(p.quoted(begin, append(more, values...)...) + " --yes")
+		s.pulls(s.balancer, teamRepo, tag, digest)
+	}
+	s.client(s.balancer).stock(s.t, teamRepo, "dev-1")
+	restore("pontoon tag restore", "dev-1", digest)
+	h.must("pontoon repo remove --yes " + teamRepo)
+	restore("pontoon repo restore REPOSITORY", "dev-1", digest)
+	before := time.Now().Format(time.RFC3339Nano)
+	h.must(remove)
+	restore("pontoon repo restore 'PROJECT", "dev-1", digest, "TIME", before)
+
+	digest = s.push(teamRepo, "dev-2")
+	h.write("home/retention.yml", noBuilds, 0o644)
+	h.must("pontoon retention set retention.yml --yes && pontoon retention apply --yes")
+	history := h.must(p.command(1, "REPOSITORY", teamRepo, "TAG", "dev-2"))
+	run := regexp.MustCompile(`run (\d+)`).FindStringSubmatch(history)
+	if run == nil {
+		s.t.Fatalf("the history names no run:\n%s", history)
+	}
+	restore("pontoon retention undo", "dev-2", digest, "RUN", run[1])
 	s.serves(3, s.hosts...)
 }
 

@@ -136,6 +136,14 @@ func upgradeAndGoBack(s *site, p *taskPage) {
 	first := s.hosts[0]
 	first.must(p.command(2))
 	s.serves(3, s.hosts...)
+	first.says("pontoon status", p.quoted("trash.keep"))
+	for _, h := range s.hosts {
+		h.edit(siteConfig, "\ncluster:\n", "\n"+p.quoted("trash.keep: 14d", ".", ":\n  ")+"\ncluster:\n")
+		h.must(p.command(1, "PROGRAM", pontoon(s.t)))
+	}
+	first.must("pontoon repo remove --yes " + siteRepo + " && pontoon repo restore --yes " + siteRepo)
+	s.serves(3, s.hosts...)
+	first.edit(siteConfig, "\ntrash:\n  keep: 14d", "")
 	first.must("install " + *previous + " /usr/local/bin/pontoon && systemctl restart pontoon")
 	first.says("journalctl -u pontoon -n 50", "not known to this release")
 }

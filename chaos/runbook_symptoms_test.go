@@ -105,9 +105,21 @@ func mishaps() map[string]mishap {
 			})
 			leader.must("systemctl kill --signal=CONT pontoon")
 		}},
-		"a push is slow":             {before: running, anyway: true, cause: func(s *site, _ *siteHost) { s.pushSlowly() }},
-		"a pull fails at one layer":  {before: running, cause: func(s *site, _ *siteHost) { s.front.must(storedLayers + " -delete") }},
-		"removed tags free no space": {before: running, cause: typing("pontoon tag remove --yes " + siteRepo + ":v0; pontoon gc run --wait")},
+		"a push is slow":               {before: running, anyway: true, cause: func(s *site, _ *siteHost) { s.pushSlowly() }},
+		"a pull fails at one layer":    {before: running, cause: func(s *site, _ *siteHost) { s.front.must(storedLayers + " -delete") }},
+		"removed tags free no space":   {before: running, cause: typing("pontoon tag remove --yes " + siteRepo + ":v0; pontoon gc run --wait")},
+		"removed images free no space": {before: running, cause: typing("pontoon repo remove --yes " + siteRepo)},
+		"an image is gone":             {before: running, cause: typing("pontoon tag remove --yes " + siteRepo + ":v0")},
+		`a push is denied with "quota of project"`: {before: running, cause: func(s *site, h *siteHost) {
+			s.push(teamRepo, "full")
+			h.must("pontoon quota set team --bytes 4KiB")
+			s.refuses("quota of project team")
+		}},
+		"scheduled retention removes nothing": {before: running, cause: func(s *site, h *siteHost) {
+			s.push(teamRepo, "dev-1")
+			h.write("home/retention.yml", "schedule: '@every 1s'\n"+noBuilds, 0o644)
+			h.must("pontoon retention set retention.yml --yes")
+		}},
 		`clients say "unknown authority"`: {before: running, anyway: true, cause: func(s *site, h *siteHost) {
 			s.authority = ""
 			s.refuses("unknown authority")

@@ -26,7 +26,7 @@ func plannedTasks() scenarios {
 	return scenarios{
 		"bootstrap": bootstrapACluster, "join": addTwoNodes, "leave": removeTheLeader, "upgrade": upgradeAndGoBack, "disk": moveToAnotherDisk,
 		"secret": rotateTheSecret, "certificates": rotateTheCertificate, "space": freeSpace, "slow-push": explainASlowPush,
-		"distribution": moveFromDistribution, "balancer": moveToNginx,
+		"distribution": moveFromDistribution, "balancer": moveToNginx, "undelete": bringAnImageBack,
 	}
 }
 

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"net/http"
@@ -31,6 +32,17 @@ func (d *directory) String() string { return "directory" }
 
 func (d *directory) yaml() string {
 	return fmt.Sprintf("  filesystem:\n    rootdirectory: %s\n    shared: true\n", d.root)
+}
+
+// has says whether a file has this content.
+func (d *directory) has(t testing.TB, content []byte) (found bool) {
+	t.Helper()
+	must(t, filepath.WalkDir(d.root, func(path string, _ os.DirEntry, _ error) error {
+		got, _ := os.ReadFile(path) // a folder, or a file that has gone since
+		found = found || bytes.Equal(got, content)
+		return nil
+	}))
+	return found
 }
 
 // bucket is a bucket on an S3 server that the test started.

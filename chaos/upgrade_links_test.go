@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -10,7 +11,8 @@ import (
 
 // TestAnUpgradeLosesNoLayer takes a cluster of the previous release to this one, node by node and once back, while all of
 // them take pushes of images with non-distributable layers. As long as both releases run they hold the same rows. Once
-// the command version is finalized, collection keeps the layers that were pushed before it and after it.
+// the command version is finalized, collection keeps the layers that were pushed before it and after it, and frees what is
+// deleted as it did before: there is no trash until somebody sets one. The bytes of the project are counted exactly.
 func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	if *previous == "" {
 		t.Log("NOT RUN: an upgrade needs -chaos.previous=<an earlier pontoon>; make previous builds it where the clone has the commit")
@@ -18,7 +20,8 @@ func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	}
 	t.Parallel() // it waits for nodes much of the time
 	u := &upgrade{t: t, old: map[*node]bool{}}
-	d := newDeployment(t, newDirectory(t), options{drain: "100ms", extra: "gc:\n  unsafeshort: true\n  grace: 10s\n  delay: 10s\n  schedule: never\n",
+	layers := newDirectory(t)
+	d := newDeployment(t, layers, options{drain: "100ms", extra: "gc:\n  unsafeshort: true\n  grace: 10s\n  delay: 1s\n  schedule: never\n",
 		before: func(d *deployment) {
 			u.d = d
 			for _, n := range d.nodes {
@@ -29,12 +32,14 @@ func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	mixed := func(n *node) {
 		t.Helper()
 		u.change(n, true)
+		u.lead(n)
 		for _, n := range d.nodes {
 			f.push(n)
 		}
 		d.agree()
 	}
 	f.push(d.nodes[0])
+	d.nodes[0].takes("chaos/old", "v1")
 	mixed(d.nodes[0])
 	mixed(d.nodes[1])
 	mixed(d.nodes[0]) // back
@@ -43,12 +48,21 @@ func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	finalize(t, d.nodes[0])
 	f.push(d.nodes[1])
 	f.late(d.nodes[2])
-	time.Sleep(11 * time.Second) // the graces run out
-	for range 2 {
-		if out, err := d.nodes[0].cli("gc", "run", "--wait"); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
+	d.nodes[1].operate("repo", "remove", "chaos/old", "--yes")
+	removed := noise("chaos/oldv1", 4<<10)
+	if !layers.has(t, removed) {
+		t.Fatal("the store lacks the layer before any collection")
 	}
+	time.Sleep(11 * time.Second) // the graces run out
+	eventually(t, time.Minute, "the removed layer to leave the store", func() error {
+		if d.nodes[0].operate("gc", "run", "--wait"); layers.has(t, removed) {
+			pause(t.Context(), time.Second)
+			return errors.New("it is there")
+		}
+		return nil
+	})
+	d.nodes[1].prints("set trash.keep to 14d", "status")
+	f.areCounted(d.nodes[2])
 	for _, n := range d.nodes {
 		f.pull(n)
 	}
@@ -62,6 +76,7 @@ func TestAnUpgradeLosesNoLayer(t *testing.T) {
 type foreigners struct {
 	t      testing.TB
 	layers [][]byte
+	stored int // bytes of the layers and of the large manifests
 }
 
 const (
@@ -88,6 +103,7 @@ func (f *foreigners) late(n *node) {
 func (f *foreigners) layer() []byte {
 	layer := noise(fmt.Sprint("foreign", len(f.layers)), 1000)
 	f.layers = append(f.layers, layer)
+	f.stored += len(layer)
 	return layer
 }
 
@@ -99,6 +115,7 @@ func (f *foreigners) manifest(n *node, layer []byte) {
 		Layers: []descriptor{describe(mediaForeign, layer)}}
 	if len(f.layers)%3 == 0 {
 		m.Annotations = map[string]string{"long": strings.Repeat("x", 70_000)}
+		f.stored += len(m.encode())
 	}
 	f.must(at(n.url()).putManifest(f.t.Context(), foreignRepo, fmt.Sprint("t", len(f.layers)), mediaDocker, m.encode()))
 }
@@ -113,6 +130,24 @@ func (f *foreigners) pull(n *node) {
 			f.t.Error(err)
 		}
 	}
+}
+
+// areCounted waits for the first count of their project to end.
+func (f *foreigners) areCounted(n *node) {
+	f.t.Helper()
+	eventually(f.t, time.Minute, "the bytes to be counted", func() error {
+		var list struct {
+			Counting bool
+			Projects [1]struct {
+				Used, Held, Tags int `json:",string"`
+			}
+		}
+		n.decode(&list, "quota", "list", "chaos")
+		if got, used := list.Projects[0], f.stored+len("{}"); list.Counting || got.Used != used || got.Held != 0 || got.Tags != len(f.layers) {
+			return fmt.Errorf("got %+v, want %d bytes used, none held and %d tags", list, used, len(f.layers))
+		}
+		return nil
+	})
 }
 
 func (f *foreigners) must(err error) {

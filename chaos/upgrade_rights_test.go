@@ -8,15 +8,15 @@ import (
 )
 
 // TestAnUpgradeChangesNobodysRights takes a cluster of the previous release with htpasswd to this one, all the way back, and
-// there again. In every mixture users may do what they could and are asked for Basic. Rules and secrets are refused until the
-// command version is finalized, and hold afterwards.
+// there again. In every mixture users may do what they could and are asked for Basic. Rules, secrets, restores, retention, quotas
+// and pins are refused until the command version is finalized. A trash that was configured early holds from then on.
 func TestAnUpgradeChangesNobodysRights(t *testing.T) {
 	if *previous == "" {
 		t.Log("NOT RUN: an upgrade needs -chaos.previous=<an earlier pontoon>; make previous builds it where the clone has the commit")
 		return
 	}
 	t.Parallel()
-	u := &upgrade{t: t, old: map[*node]bool{}}
+	u := &upgrade{t: t, old: map[*node]bool{}, newer: "trash:\n  keep: 1h\n  patterns: [\"ci/**:latest=1m\"]\n"}
 	g := newGated(t, newDirectory(t), options{drain: "100ms", before: func(d *deployment) {
 		u.d = d
 		for _, n := range d.nodes {
@@ -29,6 +29,7 @@ func TestAnUpgradeChangesNobodysRights(t *testing.T) {
 		for _, n := range g.nodes {
 			u.change(n, false)
 			if pass == 0 {
+				u.lead(n)
 				g.leavesTheWayBack(n)
 			}
 			g.asBefore(s)
@@ -36,6 +37,8 @@ func TestAnUpgradeChangesNobodysRights(t *testing.T) {
 	}
 	finalize(t, g.nodes[0])
 	g.asBefore(s)
+	g.nodes[1].operate("tag", "restore", otherRepo+":node1", "--yes")
+	must(t, g.allSay(person("ann").basic(), http.StatusOK, "/v2/"+otherRepo+"/manifests/node1"))
 	if shown := g.nodes[1].operate("access", "show"); !strings.Contains(shown, "name: initial") {
 		t.Errorf("the rule initial is not shown:\n%s", shown)
 	}
@@ -74,7 +77,10 @@ func (g *gated) asBefore(old stocked) {
 // leavesTheWayBack asks a node of this release for all that would write what the previous one does not know.
 func (g *gated) leavesTheWayBack(n *node) {
 	refusals := map[string]error{"access apply": n.applyRules(teamRules)}
-	for _, command := range []string{"robot create ci --role viewer --repositories team/**", "token create --user ann", "user disable ann"} {
+	for _, command := range []string{"robot create ci --role viewer --repositories team/**", "token create --user ann", "user disable ann",
+		"tag restore other/app:node1 --yes", "repo restore gone/** --yes",
+		"retention set " + retentionFile(g.t, noBuilds) + " --yes", "retention apply --yes", "retention undo 1 --yes",
+		"quota set team --bytes 1GiB", "pin team/app:v1 --for 1h"} {
 		_, refusals[command] = n.cli(strings.Fields(command)...)
 	}
 	for command, err := range refusals {

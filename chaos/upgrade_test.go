@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"errors"
 	"flag"
 	"math/rand/v2"
 	"slices"
@@ -61,9 +62,10 @@ func TestNodesAreUpgradedAndRollBack(t *testing.T) {
 
 // upgrade is who runs which release.
 type upgrade struct {
-	t   testing.TB
-	d   *deployment
-	old map[*node]bool
+	t     testing.TB
+	d     *deployment
+	old   map[*node]bool
+	newer string // YAML at the top level that only this release knows
 }
 
 // install gives a node that does not run another release.
@@ -71,8 +73,11 @@ func (u *upgrade) install(n *node, old bool) {
 	u.t.Helper()
 	u.old[n] = old
 	n.binary, u.d.options.cluster = "", []string{"upgrade: manual"}
+	u.d.options.extra = strings.TrimSuffix(u.d.options.extra, u.newer)
 	if old {
 		n.binary = *previous
+	} else {
+		u.d.options.extra += u.newer
 	}
 	u.d.configure(n)
 }
@@ -91,6 +96,18 @@ func (u *upgrade) change(n *node, hard bool) {
 	n.waitReady()
 	u.d.voting() // on the word of every node, of either release
 	u.t.Logf("%s: previous release %v, killed %v, whole after %v", n.name, u.old[n], hard, time.Since(began).Round(time.Millisecond))
+}
+
+// lead makes a node the leader, whose settings then go into the log and count on nodes of either release.
+func (u *upgrade) lead(n *node) {
+	u.t.Helper()
+	eventually(u.t, time.Minute, n.name+" to lead", func() error {
+		if u.d.leader(time.Minute) == n {
+			return nil
+		}
+		_, err := n.cli("cluster", "transfer", n.name)
+		return errors.Join(errors.New("another does"), err)
+	})
 }
 
 func (u *upgrade) goesOn(l *ledger) {
