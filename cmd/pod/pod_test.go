@@ -104,15 +104,21 @@ func TestOnlyAScaleTellsTheReplicas(t *testing.T) {
 			fmt.Fprint(w, c.body)
 		}))
 		defer api.Close()
-		dir, ca := t.TempDir(), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw})
-		for name, text := range map[string]string{"ca.crt": string(ca), "namespace": "n", "token": "t\n"} {
-			os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600)
-		}
-		host, port, _ := net.SplitHostPort(api.Listener.Addr().String())
-		env := map[string]string{"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}
-		set := statefulSet{"p", dir, func(name string) string { return env[name] }}
+		dir, getenv := accountAt(t, api)
+		set := statefulSet{"p", dir, getenv}
 		if got := fmt.Sprint(set.replicas(t.Context())); !strings.Contains(got, c.want) {
 			t.Errorf("%d %s: got %s, want %s", c.status, c.body, got, c.want)
 		}
 	}
+}
+
+// accountAt is the folder and the environment of a pod of that server.
+func accountAt(t *testing.T, api *httptest.Server) (string, func(string) string) {
+	dir, ca := t.TempDir(), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw})
+	for name, text := range map[string]string{"ca.crt": string(ca), "namespace": "n", "token": "t\n"} {
+		os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600)
+	}
+	host, port, _ := net.SplitHostPort(api.Listener.Addr().String())
+	env := map[string]string{"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}
+	return dir, func(name string) string { return env[name] }
 }

@@ -41,6 +41,7 @@ func TestScripts(t *testing.T) {
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"exits":      exits,
 			"eventually": eventually,
+			"capture":    capture,
 			"push":       push,
 			"pull":       pull,
 			"ports":      ports,
@@ -90,6 +91,18 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 			ts.Fatalf("no %q from %s within %s", args[0], strings.Join(args[1:], " "), scriptPatience)
 		}
 	}
+}
+
+// capture NAME stdout|stderr PATTERN sets a variable to the first group of the pattern in the last output.
+func capture(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 3 {
+		ts.Fatalf("usage: capture NAME stdout|stderr PATTERN")
+	}
+	found := regexp.MustCompile("(?m)" + args[2]).FindStringSubmatch(ts.ReadFile(args[1]))
+	if len(found) < 2 {
+		ts.Fatalf("no %q in %s", args[2], args[1])
+	}
+	ts.Setenv(args[0], found[1])
 }
 
 // scriptImage is the image of a script's repository and tag.
