@@ -19,7 +19,7 @@ import (
 const move policy.Verb = "move"
 
 // verbs are what can be asked about.
-var verbs = []policy.Verb{policy.List, policy.Pull, policy.Push, move, policy.Delete, policy.Review, policy.Administer}
+var verbs = []policy.Verb{policy.List, policy.Pull, policy.Push, move, policy.Delete, policy.Pin, policy.Review, policy.Administer}
 
 // target is a repository, or a tag of it.
 type target struct {
@@ -155,7 +155,7 @@ func (a *access) CheckAccess(ctx context.Context, req *adminv1.CheckAccessReques
 		return nil, err
 	}
 	if !slices.Contains(t.verbs(), verb) {
-		return nil, invalid(metav1.Noun_NOUN_POLICY, "verb: got %.80q, expected list, pull, push, delete, review or administer, or move with a tag", verb)
+		return nil, invalid(metav1.Noun_NOUN_POLICY, "verb: got %.80q, expected list, pull, push, delete, pin, review or administer, or move with a tag", verb)
 	}
 	out := &adminv1.CheckAccessResponse{}
 	return out, a.survey(ctx, "", func(v sight, people accounts) error {

@@ -93,7 +93,7 @@ func TestTheEndOfInitialNamesWhoLosesWhat(t *testing.T) {
 		"initial comes back", "!losses")
 	o.want("root", "ApplyPolicy", releases, "initial still stands", "!comes back")
 	o.serve(func(c *Config) { c.Users = func() []string { return append(officeUsers(), "x", "y") } })
-	o.want("root", "ListGrants", "{'repository':'any'}", "{'subject':'user:x','verbs':['list','pull','push','delete'],'rules':['initial']}")
+	o.want("root", "ListGrants", "{'repository':'any'}", "{'subject':'user:x','verbs':['list','pull','push','delete','pin'],'rules':['initial']}")
 	o.want("root", "ApplyPolicy", "{'endInitial':true}", "!'root'", "!still stands",
 		"{'users':['dev'],'verbs':['pull','push','delete'],'keeps':'developer on pay/**'}", "{'users':['x','y'],'verbs':['pull','push','delete']}")
 }
@@ -158,7 +158,7 @@ func TestCheckAndWhoAnswerAsApplyWould(t *testing.T) {
 	}
 	o.want("lead", "ListGrants", "{'repository':'pay/api','tag':'v2'}", "!hidden",
 		"{'subject':'user:dev','verbs':['list','pull','push'],'rules':['dev'],'groups':['pay']}", "{'subject':'user:clerk','notes':['is disabled']}",
-		"'user:root','verbs':['list','pull','push','delete','review','administer']")
+		"'user:root','verbs':['list','pull','push','delete','pin','review','administer']")
 }
 
 func TestSecretsLastAsLongAsTheyWereAskedTo(t *testing.T) {
@@ -293,5 +293,5 @@ func TestWhereClientsMayNotDeleteOnlyOperatorsRemove(t *testing.T) {
 	}
 	o.want("lead", "CheckAccess", with("'verb':'delete'", request), "!allowed", "storage.delete.enabled")
 	o.want("root", "CheckAccess", with("'verb':'delete'", request), "'allowed':true", "not with a registry client")
-	o.want("root", "ListGrants", request, "'user:lead','verbs':['list','pull','push','move','review'")
+	o.want("root", "ListGrants", request, "'user:lead','verbs':['list','pull','push','move','pin','review'")
 }
