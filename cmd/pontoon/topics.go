@@ -22,19 +22,28 @@ var topics = []topic{
   pontoon snapshot list              # those that there are
   pontoon snapshot restore --help    # bring a cluster back
 
-They hold tags and manifests. The layers stay in their store: save that too.`},
+They hold tags and manifests. The layers stay in their store: save that too. For a deleted image, see pontoon help undelete.`},
 	{[]string{"space", "disk", "cleanup", "prune", "purge", "df", "du", "full", "storage"}, "gc status, gc run", `Deleted images free their space when garbage is collected, by gc.schedule or now. Pushes and pulls go on meanwhile.
 
   pontoon gc status           # what keeps space, and what frees it
   pontoon gc run --dry-run    # what would go now
   pontoon gc run --wait       # collect now
+  pontoon trash list          # deleted images that are still held
+  pontoon retention plan      # old tags that rules would remove
 
 The disk of a node is another matter: pontoon status says when it is full.`},
-	{[]string{"delete", "rm", "rmi", "retention"}, "tag remove, manifest remove, repo remove", `  pontoon tag remove team/app:v1
+	{[]string{"delete", "rm", "rmi"}, "tag remove, manifest remove, repo remove", `  pontoon tag remove team/app:v1
   pontoon manifest remove team/app@sha256:...
   pontoon repo remove team/app
 
-Each takes --dry-run. Space is freed later: see pontoon help space. Old tags are not deleted by themselves.`},
+Each takes --dry-run. Space is freed later: see pontoon help space. Rules delete old tags: see pontoon help retention.`},
+	{[]string{"undelete", "undo", "rollback", "revert", "history"}, "tag history, tag restore, repo restore", `What was deleted or replaced can be restored for as long as trash.keep says.
+
+  pontoon trash list
+  pontoon tag history team/app:v1
+  pontoon tag restore team/app:v1
+  pontoon repo restore team/app
+  pontoon retention undo RUN`},
 	{[]string{"images", "catalog", "ls", "list", "search"}, "repo list, tag list, manifest list", `  pontoon repo list                # repositories, with their sizes
   pontoon tag list team/app        # tags of one
   pontoon manifest list team/app   # its manifests, also those without a tag`},
