@@ -30,7 +30,7 @@ func TestFiguresOfRetention(t *testing.T) {
 	d := newDeployment(t, newDirectory(t), options{drain: "0s", quiet: true})
 	n, began := d.leader(time.Minute), time.Now()
 	n.retain(plannedRules)
-	images := fillTags(t, n, *plannedTags, time.Minute)
+	images := fillTags(t, n, *plannedTags, 50*time.Second)
 	t.Logf("%d tags of %d images, half of them in one repository, pushed in %v", *plannedTags, images, time.Since(began).Round(time.Second))
 	must(t, at(n.url()).pushBlob(t.Context(), millionRepo, []byte("{}")))
 	d.agree()
@@ -44,7 +44,7 @@ func TestFiguresOfRetention(t *testing.T) {
 	var ratios []float64
 	var summary string
 	allBusy, allQuiet := &probe{}, &probe{}
-	for end := time.Now().Add(80 * time.Second); time.Now().Before(end); {
+	for end := time.Now().Add(70 * time.Second); time.Now().Before(end); {
 		round := time.Now()
 		busy := probing(t, n, fmt.Sprint("busy", len(ratios)), func(*probe) {
 			for time.Since(round) < 3*time.Second {
