@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/pontoon-registry/pontoon/meta/kv"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -59,7 +60,17 @@ func BenchmarkApplyTagWrites(b *testing.B) {
 // BenchmarkApplyPush applies what a push proposes in a new cluster: two uploads, and a manifest of these and six known layers that
 // moves a tag.
 func BenchmarkApplyPush(b *testing.B) {
-	s, first := newState(b), begun()
+	store, err := kv.Open("state", kv.Options{Memory: kv.NewMemory()}) // with a node's buffers
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer store.Close()
+	s, err := Open(store)
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer s.Close()
+	first := begun()
 	for _, c := range first {
 		if c.GetInitCluster() != nil {
 			c.GetInitCluster().Version = NewestVersion

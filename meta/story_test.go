@@ -127,7 +127,7 @@ func newTeller(t *testing.T) *teller {
 // newState answers an empty state that is closed with the test.
 func newState(t testing.TB) *State {
 	t.Helper()
-	store, err := kv.OpenMemory()
+	store, err := kv.Open("state", kv.Options{Memory: kv.NewMemory(), Memtable: 1 << 20}) // write buffers would fill a small cache
 	if err != nil {
 		t.Fatal(err)
 	}

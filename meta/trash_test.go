@@ -127,3 +127,60 @@ func TestWhatCannotBeReadIsAnErrorAndNoRemoval(t *testing.T) {
 		}
 	}
 }
+
+// trashLog is a log of a cluster that rises from version 5 to 6, deletes and restores.
+func trashLog(t testing.TB) []LogEntry {
+	return toldLog(t, `
+init version=5
+term n=1 keep=3h windows=**:tmp:0s,q/**::2h
+origin node=n1 boot=b1
+push repo=p/a id=u1 digest=@a size=50
+put repo=p/a digest=@amd blobs=@a optional=@b tags=tmp,old
+delete-tag repo=p/a tag=old for-ever
+rule name=cluster who=user:ann role=pinner repos=** from=n1/b1/1/1
+raise-version to=6
+rule name=cluster who=user:ann role=pinner repos=**
+quota project=* bytes=100000 tags=9 held=10
+push repo=p/a id=u2 digest=@b size=20
+tidy
+push repo=p/a id=u3 digest=@c size=100000
+save repo=p/a id=u3 attempt=a offset=3 pieces=u3/a:3
+cancel repo=p/a id=u3
+open repo=p/a id=u4
+put repo=p/a digest=@large id=u4 at=u4/a size=70000 tags=latest
+put repo=p/a digest=@index children=@amd tags=latest,tmp
+put repo=p/a digest=@index children=@amd tags=latest
+put repo=p/a digest=@sbom subject=@amd type=application/spdx
+put repo=p/a digest=@sig tags=@index.sig
+put repo=p/a digest=@runs tags=prod
+pulls repo=p/a digest=@amd n=1
+tick by=2h
+begin-cycle untagged
+delete-untagged repo=p/a manifests=@large
+tidy project=p
+retain tags=* pulled=1h
+begin-run
+plan? repo=p/a
+pin repo=p/a digest=@runs ttl=1h as=user:ann
+expire-tags from=n1/b1/2/1
+end-run
+restore repo=p/a tag=latest
+delete-repo repo=p/a limit=100 from=n1/b1/3/1
+tick by=1h
+delete-repo repo=p/a limit=2
+delete-repo repo=p/a limit=100
+link done
+condemn blobs=@a,@b,@large
+restore-repo repo=p/a
+restore repo=p/a tag=latest
+restore-repo repo=p/a done
+empty repo=p/a tag=prod
+mount repo=q/a source=p/a digest=@a
+put repo=q/a digest=@amd blobs=@a optional=@b tags=t
+delete-manifest repo=p/a digest=@index for-ever
+delete-repo repo=q/a limit=100
+quota project=* gone
+tick by=3h
+tidy
+`)
+}
