@@ -45,6 +45,12 @@ func (h history) EmptyTrash(ctx context.Context, req *adminv1.EmptyTrashRequest)
 		if project != "" && meta.ProjectOf(life.Repository) != project {
 			return nil
 		}
+		// Earlier lives of a name are not shown, so only emptying their whole project takes them.
+		if project == "" || req.GetTag() != "" || d != "" {
+			if _, known, err := h.known(ctx, life, meta.Point{}); !known {
+				return err
+			}
+		}
 		var keys [][]byte
 		return h.eachValue(ctx, life, req.GetTag(), func(_ sight, value meta.Value) {
 			if value.Claims() && value.GetEnded().GetIndex() <= out.GetIndex() && (d == "" || d == meta.Digest(value.GetDigest())) {
@@ -104,6 +110,16 @@ func (l Lifecycle) fate(v sight, repository string, forEver bool, tags ...string
 		return nil, nil, err
 	}
 	return nil, timestamppb.New(time.Now().Add(time.Duration(keep))), err
+}
+
+// windowedTags stands for the tags of a whole repository in fate: each pattern that has a window matches itself.
+func windowedTags(v sight) []string {
+	system, _ := v.System() // fate asks again
+	tags := []string{policy.AllTags}
+	for _, w := range system.GetSettings().GetTrash().GetWindows() {
+		tags = append(tags, w.GetTags())
+	}
+	return tags
 }
 
 // remains adds to an erasure, if there is one, why its manifest is still kept.

@@ -54,7 +54,8 @@ func (h history) Restore(ctx context.Context, req *adminv1.RestoreRequest, to *c
 	case req.GetRun() > 0:
 		why = fmt.Sprintf("run %d has removed nothing that you may restore", req.GetRun())
 	case r.whole():
-		why = "no deleted repository of that name is in the trash; one that is there goes back to a time or an index"
+		why = "no deleted repository of that name is in the trash; one that is there goes back to a time or an index. " +
+			"If a push has taken the name since, remove that repository, then go back to a time before the first deletion"
 	case r.at == meta.Point{}:
 		why = "history has no such value"
 	}
@@ -175,7 +176,7 @@ func (l *restoringLife) see(ctx context.Context, v sight, value meta.Value) {
 	now := v.History().Now(value)
 	l.last, l.found = name, true
 	l.begun = l.begun || now != "" && l.former != nil && !l.GetPreview() && !l.narrow() && l.GetRun() == 0 // by a call that was cut
-	if now != "" && l.attached && !l.narrow() {
+	if now != "" && l.attached && !l.narrow() && (now == d || l.whole()) {
 		return
 	}
 	c := &comeback{Restored: &adminv1.Restored{Value: valueOf(v.View, value), Unchanged: now == d}}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 const (
@@ -68,6 +69,8 @@ func TestASignatureComesBackOnlyIfItStoodAtTheMoment(t *testing.T) {
 	a.is("a sig 4")
 	a.want("dev", "Restore", fmt.Sprintf("%s,'toIndex':%d}", tagA, then), "'attachedTags':1")
 	a.is("a sig sig 6")
+	a.put(t, app, "another", nil, "", signatureOf(index))
+	a.want("dev", "Restore", fmt.Sprintf("%s,'toIndex':%d}", wholeApp, then), "was pushed since")
 }
 
 func TestAProjectGoesBackToATime(t *testing.T) {
@@ -122,7 +125,7 @@ func TestWhoGetsANameLaterGetsNothingOfItsPast(t *testing.T) {
 	a.want("lead", "ListHistory", tagA+"}", secret)
 	a.push("b")
 	blind("root")
-	a.want("lead", "RemoveRepository", wholeApp+"}")
+	a.want("lead", "RemoveRepository", wholeApp+",'forEver':true}")
 	blind("clerk")
 	a.want("lead", "Restore", back)
 	a.is("a 1")
@@ -163,4 +166,12 @@ func TestQuotasAndPinsAreShownToWhoMayList(t *testing.T) {
 	a.want("lead", "RemoveTag", tagA+"}", "permission_denied", "pinned by user:root")
 	a.want("lead", "SetPin", tagA+",'reference':'a','endAll':true}")
 	a.want("lead", "RemoveTag", tagA+"}")
+}
+
+func TestARepositoryIsPromisedOnlyItsShortestWindow(t *testing.T) {
+	a := newAttic(t)
+	a.window(&metav1.Trash{Keep: int64(time.Hour), Windows: []*metav1.Window{{Repositories: app, Tags: "l*"}}})
+	a.push("latest")
+	a.want("lead", "RemoveRepository", wholeApp+"}", "!heldUntil")
+	a.want("lead", "RemoveRepository", "{'name':'pay/api'}", "heldUntil")
 }
