@@ -39,9 +39,9 @@ func (s *simCluster) spent() (sent, writes int) {
 }
 
 // TestAnIdleClusterIsIdle: a registry shares its machine. What three nodes send each other while nobody asks them for anything
-// are heartbeats, of Raft and of gossip, and a proof each second that their states are fresh; what they write is the clock.
+// are heartbeats, of Raft and of gossip, and a proof every two seconds that their states are fresh; what they write is the clock.
 func TestAnIdleClusterIsIdle(t *testing.T) {
-	const minutes, packets, entries = 4, 45, 2
+	const minutes, packets, entries = 4, 25, 2
 	inSettledCluster(t, func(s *simCluster) {
 		sent, writes := s.spent()
 		time.Sleep(minutes * time.Minute)

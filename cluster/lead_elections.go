@@ -92,7 +92,7 @@ func (n *Node) ElectionsWon() map[pulse.Cause]uint64 {
 }
 
 // Silence is the longest between two heartbeats of a leader in the last minute or two; 0 on who led all the while. They come every
-// 0.2 to 0.4 s.
+// 0.4 s.
 func (n *Node) Silence() time.Duration { return n.pulse.Silence() }
 
 // electionsOf are those that a member remembers.

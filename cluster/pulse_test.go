@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/pulse"
 )
 
@@ -20,12 +21,21 @@ func TestALeaderThatIsLateStays(t *testing.T) {
 	inSettledCluster(t, func(s *simCluster) {
 		s.enthrone(s.slots[0].live())
 		term := s.slots[0].live().raft.now().CurrentTerm()
+		stays := func(after string) {
+			if now := s.slots[1].live().raft.now().CurrentTerm(); now != term {
+				t.Errorf("there were %d elections after %s, want none", now-term, after)
+				term = now
+			}
+		}
 		for i := range 20 {
-			p := s.slots[i%3].live()
-			p.freeze()
-			time.Sleep(500 * time.Millisecond)
-			p.unfreeze()
-			time.Sleep(5 * time.Second)
+			// The silence is the pause and the rest before it. So the first pause, of which nobody has learnt, must be shorter.
+			pause := 700 * time.Millisecond
+			if i < len(s.slots) {
+				pause = 500 * time.Millisecond
+			}
+			time.Sleep(pace.Next(400*time.Millisecond) - time.Millisecond) // the worst instant: a heartbeat is due
+			beLate(s.slots[i%3].live(), pause)
+			stays(fmt.Sprintf("pause %d, of node %d", i, i%3))
 		}
 		for wait := 100 * time.Millisecond; wait < 500*time.Millisecond; wait += 200 * time.Millisecond { // as load grows
 			for _, sl := range s.slots {
@@ -35,9 +45,7 @@ func TestALeaderThatIsLateStays(t *testing.T) {
 			if _, err := s.slots[1].live().Propose(s.t.Context(), putNode("x", fmt.Sprintf("host-%v:1", wait))); err != nil {
 				t.Errorf("write with answers after %v: %v", 2*wait, err)
 			}
-		}
-		if now := s.slots[1].live().raft.now().CurrentTerm(); now != term {
-			t.Errorf("there were %d elections, want none", now-term)
+			stays(fmt.Sprintf("answers that took %v", 2*wait))
 		}
 	})
 }

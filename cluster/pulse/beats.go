@@ -12,6 +12,8 @@ const (
 	openBeats = 2
 	// answerShare of the timeout is how long a heartbeat's answer is waited for before the peer's habits are asked.
 	answerShare = 8
+	// restShare of the timeout lies between two heartbeats to a peer, unless the leader hurries.
+	restShare = 2
 )
 
 type outcome struct {
@@ -27,6 +29,8 @@ type beats struct {
 	mu sync.Mutex // guards what follows
 	// open are those without an answer.
 	open int
+	// sent is when the last one went out.
+	sent time.Time
 	// mute until: nothing was heard for so long that a leader who goes on sending would keep the others from electing one who hears.
 	mute time.Time
 	// heard is when the last answer came; zero before the first.
@@ -43,6 +47,24 @@ func newBeats(p *Pulse, term uint64) *beats {
 	return &beats{pulse: p, term: term, news: make(chan struct{}), answer: raft.AppendEntriesResponse{Term: term, Success: true}}
 }
 
+// rest waits until the next heartbeat is due, or done is closed. That is at a multiple of the interval by the clock, so that a
+// leader wakes once for all its peers: waking is most of what a heartbeat costs. One that is overdue goes at once.
+func (b *beats) rest(done <-chan struct{}) {
+	if b.pulse.hurries() {
+		return
+	}
+	every := b.pulse.cfg.Timeout / restShare
+	b.mu.Lock()
+	left := every - b.sent.Sub(b.sent.Truncate(every)) - time.Since(b.sent) // a clock that is set makes it no longer
+	b.mu.Unlock()
+	due := time.NewTimer(left)
+	defer due.Stop()
+	select {
+	case <-due.C:
+	case <-done:
+	}
+}
+
 // beat sends a heartbeat, unless too many are without an answer, and says whether the peer is there: no error when any of them is
 // answered in time, or when the peer has been as late before. Raft gets the last answer again then: its VerifyLeader, which reads
 // must never rely on, would take it for a new one.
@@ -55,7 +77,7 @@ func (b *beats) beat(send func() (raft.AppendEntriesResponse, error)) (raft.Appe
 	}
 	news := b.news
 	if b.open < openBeats {
-		b.open++
+		b.open, b.sent = b.open+1, now
 		b.pulse.calls.Go(func() {
 			answer, err := send()
 			b.end(now, answer, err)

@@ -57,6 +57,43 @@ func TestHeartbeatsGoOnWhileAnswersAreLate(t *testing.T) {
 	})
 }
 
+func TestHeartbeatsToAllPeersGoOutTogether(t *testing.T) {
+	const ms = time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		p := New(Config{Timeout: 800 * ms, Raft: func() *raft.Raft { return nil }})
+		defer p.Wait()
+		b, to := newBeats(p, 1), &peer{}
+		// next is when a heartbeat goes out that Raft asks for after a rest of its own.
+		began := time.Now()
+		next := func(raftRests time.Duration) time.Duration {
+			time.Sleep(raftRests)
+			b.rest(nil)
+			if _, err := b.beat(to.ask); err != nil {
+				t.Fatal(err)
+			}
+			return time.Since(began)
+		}
+		for _, step := range []struct {
+			raftRests, sent time.Duration
+			why             string
+		}{
+			{250 * ms, 250 * ms, "the first of a term goes at once"},
+			{200 * ms, 450 * ms, "its instant has passed"},
+			{200 * ms, 800 * ms, "it waits for its instant"},
+			{390 * ms, 1200 * ms, "it waits for its instant"},
+			{500 * ms, 1700 * ms, "the machine was busy"},
+		} {
+			if sent := next(step.raftRests); sent != step.sent {
+				t.Fatalf("a heartbeat went out at %v, expected %v: %s", sent, step.sent, step.why)
+			}
+		}
+		p.hurry(time.Now())
+		if sent := next(80 * ms); sent != 1780*ms {
+			t.Errorf("a leader that hurries sent at %v", sent)
+		}
+	})
+}
+
 // TestSilenceIsNoRefusal: an answer without success tells Raft of a later term.
 func TestSilenceIsNoRefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -3,6 +3,7 @@ package pulse
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -22,6 +23,8 @@ const (
 type Transport struct {
 	*transport.Instance
 	pulse *Pulse
+	// asked is the instant of the last askAhead.
+	asked atomic.Int64
 
 	mu sync.Mutex // guards beats
 	// beats are the heartbeats to each peer, of the last term that this node led.
@@ -72,12 +75,15 @@ func (t *Transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, args 
 	if !transport.IsHeartbeat(args) {
 		return t.Instance.AppendEntries(id, at, args, resp)
 	}
+	beats := t.to(id, args.Term)
+	beats.rest(t.Done())
 	if !t.pulse.leads(args.Term) {
 		return errDeposed
 	}
 	t.pulse.led.Store(args.Term)
+	t.askAhead()
 	sent := *args // it may be under way when Raft goes on
-	answer, err := t.to(id, args.Term).beat(func() (raft.AppendEntriesResponse, error) {
+	answer, err := beats.beat(func() (raft.AppendEntriesResponse, error) {
 		var answer raft.AppendEntriesResponse
 		err := t.Instance.AppendEntries(id, at, &sent, &answer)
 		return answer, err
@@ -86,6 +92,16 @@ func (t *Transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, args 
 		*resp = answer
 	}
 	return err
+}
+
+// askAhead has Raft ask for the next heartbeats as soon as these are answered, so that they wait in beats.rest. Else its own timer
+// would wake the node once more for each peer. Nothing but VerifyLeader skips that timer; its answer is worthless. Where Raft is too
+// busy to hear it, the timer holds.
+func (t *Transport) askAhead() {
+	instant := time.Now().Truncate(t.pulse.cfg.Timeout / restShare).UnixNano()
+	if r := t.pulse.cfg.Raft(); r != nil && !t.pulse.hurries() && t.asked.Swap(instant) != instant {
+		r.VerifyLeader()
+	}
 }
 
 // to are the heartbeats to a peer in a term. Those of members that are gone go with the term.

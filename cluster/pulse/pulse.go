@@ -215,8 +215,8 @@ func (p *Pulse) Run(ctx context.Context) error {
 	}
 }
 
-// restTenths of the timeout are ten times the least rest of a leader between two heartbeats to a peer; the most is twice that. For
-// this Raft has no setting but a tenth of the timeout, which a leader needs for nothing else.
+// restTenths of the timeout are ten times the least that Raft rests between two heartbeats to a peer; the most is twice that, and
+// beats.rest waits out the difference. For this Raft has no setting but a tenth of the timeout, which a leader needs for nothing else.
 const restTenths = 25
 
 // hurry has a leader send heartbeats as often as Raft does: an answer was late, or did not come.
