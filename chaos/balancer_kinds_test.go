@@ -99,7 +99,7 @@ func (f *fronted) commandsNameTheClient() {
 	f.client.typed("DOCKER_CONFIG=/var/lib pontoon --registry " + frontName + " robot disable ci")
 	for _, m := range f.hosts {
 		// Field 2 of an envelope, its length, and the address.
-		named := m.typed(`LC_ALL=C grep -zaoP '(?s)\x12.\K192\.0\.2\.[12]0' /var/lib/pontoon/raft/log.db | tr '\0' '\n' | sort -u`)
+		named := m.typed(`LC_ALL=C grep -hzaoP '(?s)\x12.\K192\.0\.2\.[12]0' /var/lib/pontoon/raft/log.* | tr '\0' '\n' | sort -u`)
 		if strings.TrimSpace(named) != listedAddr {
 			f.t.Errorf("the commands on %s came from %q, want %s", m.name, named, listedAddr)
 		}

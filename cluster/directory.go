@@ -22,7 +22,7 @@ import (
 // and the last addresses of its peers (peers.json). Every save is synced, file
 // and folder, before it returns. Safe for concurrent use.
 //
-//	LOCK  node.json  peers.json  elections.json  raft/log.db  state/
+//	LOCK  node.json  peers.json  elections.json  raft/log.db  raft/log.tail  state/
 type directory struct {
 	path string
 	lock *os.File

@@ -35,7 +35,7 @@ func (s *storage) openStorage(cfg *Config, log *slog.Logger, watch *disk.Watch, 
 		return fmt.Errorf("open state: %w", err)
 	}
 	if s.logs, err = raftlog.Open(raftlog.Config{Dir: filepath.Join(cfg.DataDir, "raft"), Fail: fail, Begin: watch.Begin,
-		Disk: cfg.LogDisk, Grain: cfg.LogBytes / 64}); err != nil {
+		Disk: cfg.LogDisk, Grain: cfg.LogBytes / 64, Tail: s.pastOlderReleases}); err != nil {
 		return err
 	}
 	if err := raftlog.Mend(s.logs, s.state.Witness(), s.applied()); err != nil {
@@ -48,6 +48,17 @@ func (s *storage) openStorage(cfg *Config, log *slog.Logger, watch *disk.Watch, 
 		return err
 	}
 	return checkCluster(cfg, s.dir, s.state)
+}
+
+// versionOfTail is the first command version all of whose releases read the tail of the log.
+const versionOfTail = 7
+
+// pastOlderReleases says that no release which knows nothing of the log's tail can be started on this directory any more.
+func (s *storage) pastOlderReleases() bool {
+	v := s.state.View()
+	defer v.Close()
+	system, err := v.System()
+	return err == nil && system.GetVersion() >= versionOfTail
 }
 
 // mendBootstrap takes back the first half of a bootstrap that a crash cut in two:

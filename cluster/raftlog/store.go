@@ -26,7 +26,7 @@ import (
 // large as a thousand others.
 const cacheBytes = 16 << 20
 
-// Store is Raft's log and stable store: raft-boltdb under a cache bounded in
+// Store is Raft's log and stable store: raft-boltdb and its tail (tail.go) under a cache bounded in
 // bytes. It reports itself monotonic, shows its writes to Begin,
 // and calls Fail on an error of a write: a log write that was given
 // up may still land, so the process ends rather than going on.
@@ -55,7 +55,7 @@ type Store struct {
 	grown chan struct{}
 }
 
-// Disk is what the log stands on; raft-boltdb is it.
+// Disk is what the log stands on; raft-boltdb with its tail is it.
 type Disk interface {
 	raft.LogStore
 	raft.StableStore
@@ -74,6 +74,9 @@ type Config struct {
 	Disk func(Disk) Disk
 	// Grain is how finely the size of the log is known, in bytes. Default, and the most: 256 KiB.
 	Grain int64
+	// Tail says whether the newest entries may stand in log.tail alone, where an append costs one sync instead of two; nil: never.
+	// Danger: a release that knows only log.db, started after a crash, would lack entries that this node has acknowledged.
+	Tail func() bool
 }
 
 // Open opens the log, or makes it. It pairs with Close.
@@ -95,13 +98,20 @@ func Open(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open log in %s: %w", dir, err)
 	}
-	// A synced file whose name is lost in a power cut is lost (C1).
-	if err := errors.Join(disk.SyncFolder(dir), disk.SyncFolder(filepath.Dir(dir))); err != nil {
+	whole, settled, err := openTail(bolt, filepath.Join(dir, tailName), cfg.Tail)
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open log in %s: %w", dir, err), bolt.Close())
 	}
-	s := newStore(bolt, cfg.Fail)
+	for _, l := range settled {
+		sizes.add(l.Index, entryBytes(l))
+	}
+	// A synced file whose name is lost in a power cut is lost (C1).
+	if err := errors.Join(disk.SyncFolder(dir), disk.SyncFolder(filepath.Dir(dir))); err != nil {
+		return nil, errors.Join(fmt.Errorf("open log in %s: %w", dir, err), whole.Close())
+	}
+	s := newStore(whole, cfg.Fail)
 	if cfg.Disk != nil {
-		s.disk = cfg.Disk(bolt)
+		s.disk = cfg.Disk(whole)
 	}
 	if cfg.Begin != nil {
 		s.begin = cfg.Begin
