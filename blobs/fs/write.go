@@ -2,6 +2,7 @@ package fs
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,8 @@ import (
 	"os"
 	"path"
 	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 )
@@ -212,11 +215,12 @@ func (w *writer) sync(size int64) error {
 	}
 	flushed := w.size
 	err := w.buf.Flush()
-	if err == nil {
+	switch {
+	case err != nil:
+	case w.synced == 0:
+		err = together(w.f.Sync, func() error { return w.s.syncFolders(w.a.Key(0)) })
+	default:
 		err = w.f.Sync()
-	}
-	if err == nil && w.synced == 0 {
-		err = w.s.syncFolders(w.a.Key(0))
 	}
 	if err != nil {
 		w.fail(err)
@@ -281,14 +285,12 @@ func (s *Store) mkdir(name string) error {
 func (s *Store) syncFolders(key string) error {
 	upload := path.Dir(key)
 	epoch := path.Dir(upload)
-	for _, folder := range []string{upload, epoch} {
-		err := s.syncFolder(folder)
-		if errors.Is(err, iofs.ErrNotExist) { // its file was just written: Follow went on in another directory
-			return fmt.Errorf("%w: the directory was replaced while %s was written", blobs.ErrUnavailable, key)
-		}
-		if err != nil {
-			return err
-		}
+	err := together(func() error { return s.syncFolder(upload) }, func() error { return s.syncFolder(epoch) })
+	if errors.Is(err, iofs.ErrNotExist) { // its file was just written: Follow went on in another directory
+		return fmt.Errorf("%w: the directory was replaced while %s was written", blobs.ErrUnavailable, key)
+	}
+	if err != nil {
+		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -300,6 +302,15 @@ func (s *Store) syncFolders(key string) error {
 	}
 	s.synced[epoch] = true
 	return nil
+}
+
+// together waits for two syncs side by side, so that one commit of the journal, or one flush of the disk, can serve both.
+// Their order does not matter: nothing names a key before all its syncs have ended.
+func together(one, other func() error) error {
+	var g errgroup.Group
+	g.Go(other)
+	err := one()
+	return cmp.Or(err, g.Wait())
 }
 
 func (s *Store) syncFolder(name string) error {
