@@ -139,6 +139,13 @@ func (r *meteredReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// SendFile implements FileSender. Its time and its error may be the client's, so only the bytes count.
+func (r *meteredReader) SendFile(w io.Writer, n int64) (int64, error) {
+	n, err := SendFile(w, r.ReadCloser, n)
+	r.bytes += n
+	return n, err
+}
+
 func (r *meteredReader) Close() error {
 	err := r.ReadCloser.Close()
 	if !r.ended {

@@ -64,13 +64,7 @@ type steady struct {
 func (s *steady) Read(p []byte) (int, error) {
 	for {
 		n, err := s.in.Read(p)
-		s.at += int64(n)
-		if s.left > 0 {
-			s.left -= int64(n)
-		}
-		if n > 0 {
-			s.tries = 0
-		}
+		s.gave(int64(n))
 		switch {
 		case err == nil || !interrupted(err) || s.ctx.Err() != nil:
 			return n, err
@@ -83,6 +77,23 @@ func (s *steady) Read(p []byte) (int, error) {
 		if n > 0 {
 			return n, nil
 		}
+	}
+}
+
+// SendFile implements FileSender. Nothing is repeated: the connection that broke is w's.
+func (s *steady) SendFile(w io.Writer, n int64) (int64, error) {
+	n, err := SendFile(w, s.in, n)
+	s.gave(n)
+	return n, err
+}
+
+func (s *steady) gave(n int64) {
+	s.at += n
+	if s.left > 0 {
+		s.left -= n
+	}
+	if n > 0 {
+		s.tries = 0
 	}
 }
 

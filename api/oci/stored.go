@@ -124,11 +124,13 @@ func (b stored) stream(status int, in io.Reader, length int64) error {
 	ctl := b.begin(status, length)
 	n, err := b.w.Write(first)
 	sent := int64(n)
+	if sent < length {
+		_ = ctl.Flush() // the client hears the header, however long the store takes; the next write meets the error too
+	}
 	for err == nil && sent < length {
-		_ = ctl.SetWriteDeadline(time.Now().Add(b.IdleTimeout))
 		var m int64
 		if left := length - sent; left > int64(len(*buffer)) {
-			m, err = io.CopyN(b.w, in, int64(len(*buffer)))
+			m, err = b.next(ctl, in, *buffer)
 		} else {
 			m, err = b.last(ctl, in, (*buffer)[:left])
 		}
@@ -186,6 +188,19 @@ func (b stored) end(ctl *http.ResponseController, sent int64, err error) error {
 	return nil
 }
 
+// next sends some bytes of a stream, at most as many as p holds, and answers how many it sent. They go by sendfile where they can.
+// io.Copy would do for neither way: it finds no file below a store's decorators, and without one it makes a small buffer for each call.
+func (b stored) next(ctl *http.ResponseController, in io.Reader, p []byte) (int64, error) {
+	if b.r.TLS == nil {
+		_ = ctl.SetWriteDeadline(time.Now().Add(b.IdleTimeout))
+		if sent, err := blobs.SendFile(b.w, in, int64(len(p))); sent > 0 || err != nil {
+			return sent, err
+		}
+	}
+	n, err := in.Read(p)
+	return b.pass(ctl, p[:n], err)
+}
+
 // last sends the last bytes of a stream, as many as p holds, and answers how many it sent.
 func (b stored) last(ctl *http.ResponseController, in io.Reader, p []byte) (int64, error) {
 	n, err := io.ReadFull(in, p)
@@ -195,12 +210,17 @@ func (b stored) last(ctl *http.ResponseController, in io.Reader, p []byte) (int6
 	if errors.Is(err, blobs.ErrCorrupt) {
 		return 0, err
 	}
+	return b.pass(ctl, p[:n], err)
+}
+
+// pass sends what a read has brought, also if that ended with an error: a client goes on from there.
+func (b stored) pass(ctl *http.ResponseController, p []byte, ended error) (int64, error) {
 	_ = ctl.SetWriteDeadline(time.Now().Add(b.IdleTimeout)) // the store may have taken its time
-	sent, werr := b.w.Write(p[:n])                          // also what came before it broke: a client goes on from there
-	if werr != nil {
-		return int64(sent), werr
+	sent, err := b.w.Write(p)
+	if err != nil {
+		return int64(sent), err
 	}
-	return int64(sent), err
+	return int64(sent), ended
 }
 
 // atEnd hears what a store that keeps checksums says once all was read.

@@ -125,8 +125,7 @@ func (s *Store) Open(_ context.Context, key string, offset, length int64) (io.Re
 	return &stream{LimitedReader: io.LimitedReader{R: f, N: length}, f: f}, nil
 }
 
-// stream reads N more bytes of a file. Embedding LimitedReader lets net/http
-// see the file below and use sendfile.
+// stream reads N more bytes of a file.
 type stream struct {
 	io.LimitedReader
 	f *os.File
@@ -140,11 +139,12 @@ func (r *stream) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// WriteTo lets io.Copy send the file without copying it through this process.
-func (r *stream) WriteTo(w io.Writer) (int64, error) {
-	n, err := io.Copy(w, &r.LimitedReader)
-	if err == nil && r.N > 0 {
-		err = io.ErrUnexpectedEOF
+// SendFile implements blobs.FileSender. A connection finds the file below one LimitedReader, and below nothing else.
+func (r *stream) SendFile(w io.Writer, n int64) (int64, error) {
+	n, err := io.CopyN(w, r.f, min(n, r.N))
+	r.N -= n
+	if errors.Is(err, io.EOF) {
+		err = nil
 	}
 	return n, err
 }
