@@ -132,15 +132,16 @@ func (c uploader) postBlob() error {
 
 // ownUpload opens an upload that only this request will write.
 func (c uploader) ownUpload(d meta.Digest, length int64) (*attempt, error) {
-	u := &openUpload{}
-	if err := c.view(false, func(v *meta.View) error { return c.surroundings(v, u) }); err != nil {
-		return nil, err
-	}
 	id, revision, err := c.open(d.Algorithm())
 	if err != nil {
 		return nil, err
 	}
-	u.id, u.row = id, &metav1.Upload{Repository: c.name, Store: c.StoreName, Revision: revision, Algorithm: uint32(d.Algorithm())}
+	u := &openUpload{id: id, row: &metav1.Upload{Repository: c.name, Store: c.StoreName, Revision: revision, Algorithm: uint32(d.Algorithm())}}
+	// Apply has judged the caller, and this node's state has the opening (C2): no other node need be asked.
+	err = c.Ledger.View(c.r.Context(), meta.Read{Local: true}, func(v *meta.View) error { return c.surroundings(v, u) })
+	if err != nil {
+		return nil, err
+	}
 	return c.newAttempt(u, length), nil
 }
 

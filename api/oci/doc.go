@@ -34,6 +34,9 @@
 // accepted if the upload's revision is unchanged. One that continues proposes
 // TakeUpload first, which ends every earlier attempt.
 //
+// So a small blob costs two proposals, or three with a PATCH, and each PATCH and PUT one fresh view: the request before it may
+// have gone to another node. meta/DESIGN.md says why none of the proposals can wait for the next.
+//
 // A PUT that carries bytes without Content-Range and breaks off is not saved:
 // a client, or a proxy, that repeats such a PUT sends the same bytes again (containerd
 // does), and must find the offset it left from. A broken PATCH is saved.

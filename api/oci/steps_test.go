@@ -1,0 +1,117 @@
+package oci
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/mem"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// stepper is a handler without a network, which notes what it would ask of other nodes.
+type stepper struct {
+	meta.Ledger
+	t       testing.TB
+	handler *Handler
+	steps   []string
+}
+
+func newStepper(t testing.TB) *stepper {
+	store, err := kv.OpenMemory()
+	if err != nil {
+		t.Fatal(err)
+	}
+	solo, err := meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := errors.Join(solo.Close(), store.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	s := &stepper{Ledger: solo, t: t}
+	if s.handler, err = New(Config{Ledger: s, Store: mem.New(1 << 20), StoreName: "test", Access: &rules{}}); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func (s *stepper) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+	if !read.Local {
+		s.steps = append(s.steps, "read")
+	}
+	return s.Ledger.View(ctx, read, fn)
+}
+
+func (s *stepper) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	m := c.ProtoReflect()
+	s.steps = append(s.steps, string(m.WhichOneof(m.Descriptor().Oneofs().ByName("kind")).Name()))
+	return s.Ledger.Propose(ctx, c)
+}
+
+// send answers the Location.
+func (s *stepper) send(method, path string, body []byte, status int) string {
+	w := httptest.NewRecorder()
+	s.handler.ServeHTTP(w, httptest.NewRequest(method, path, bytes.NewReader(body)))
+	if w.Code != status {
+		s.t.Fatalf("%s %s: got %d %s, want %d", method, path, w.Code, w.Body, status)
+	}
+	return w.Header().Get("Location")
+}
+
+// upload pushes a blob by the methods that way names.
+func (s *stepper) upload(way string, blob []byte) {
+	const uploads = "/v2/a/blobs/uploads/"
+	digest := fmt.Sprintf("digest=sha256:%x", sha256.Sum256(blob))
+	if way == "POST" {
+		s.send(http.MethodPost, uploads+"?"+digest, blob, http.StatusCreated)
+		return
+	}
+	at := s.send(http.MethodPost, uploads, nil, http.StatusAccepted)
+	if way == "POST-PATCH-PUT" {
+		at, blob = s.send(http.MethodPatch, at, blob, http.StatusAccepted), nil
+	}
+	s.send(http.MethodPut, at+"&"+digest, blob, http.StatusCreated)
+}
+
+func TestASmallUploadTakesTheseStepsAndNoMore(t *testing.T) {
+	for way, want := range map[string]string{
+		"POST":           "open_upload commit_upload",
+		"POST-PUT":       "open_upload read commit_upload",
+		"POST-PATCH-PUT": "open_upload read save_upload read commit_upload",
+	} {
+		s := newStepper(t)
+		s.upload(way, []byte("a small layer"))
+		if got := strings.Join(s.steps, " "); got != want {
+			t.Errorf("%s: got %s, want %s", way, got, want)
+		}
+	}
+}
+
+// BenchmarkUpload is a new layer of 4 KiB through the handler and Apply, with state and store in memory.
+func BenchmarkUpload(b *testing.B) {
+	for _, way := range []string{"POST", "POST-PUT", "POST-PATCH-PUT"} {
+		b.Run(way, func(b *testing.B) {
+			s, blob := newStepper(b), make([]byte, 4<<10)
+			b.ReportAllocs()
+			for i := uint64(0); b.Loop(); i++ {
+				binary.BigEndian.PutUint64(blob, i)
+				s.steps = s.steps[:0]
+				s.upload(way, blob)
+			}
+			b.ReportMetric(float64(len(s.steps)), "steps/op")
+		})
+	}
+}
