@@ -16,7 +16,7 @@ const worldSteps = 2500
 // stays whose subject never came.
 var rules = []string{
 	"G1", "G2", "G3 blobs", "G3 manifests", "G4", "G5", "G6 index", "G6 opened", "G6 delay", "G7 order", "G7 epoch",
-	"G8 head", "G8 grace", "G8 manifests", "G8 left", "G9 owner", "G9 swept", "G9 point", "G9 halt", "B6", "never came",
+	"G8 commit", "G8 head", "G8 grace", "G8 manifests", "G8 left", "G9 owner", "G9 swept", "G9 point", "G9 halt", "B6", "never came",
 	"M4 needed", "M4 walk", "M4 first", "M4 subjects",
 }
 

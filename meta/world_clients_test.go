@@ -134,6 +134,10 @@ func (w *world) push() {
 	w.write(key, p.content)
 	w.commits = append(w.commits, &metav1.CommitUpload{Id: p.id, Repository: p.repository, Revision: r.GetUpload().GetRevision(),
 		Digest: digestOf(string(p.content)).Bytes(), Size: int64(len(p.content)), Key: key})
+	if w.broken == "G8 commit" {
+		// The pusher is told at once, and the commit is decided with whatever comes next.
+		w.promise(p.repository, digestOf(string(p.content)), false, w.clock+worldSettings().GetGrace())
+	}
 	if w.rng.IntN(3) > 0 {
 		w.commit()
 	}
