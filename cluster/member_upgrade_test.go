@@ -3,6 +3,8 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -90,6 +92,20 @@ func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 			t.Errorf("an old release that joins: %v", late.err)
 		}
 	})
+}
+
+func TestTheLogHasNoTailWhileAnOlderReleaseMayComeBack(t *testing.T) {
+	t.Parallel()
+	for version, want := range map[uint32]bool{versionOfTail - 1: false, versionOfTail: true} {
+		simulated(t, func(t testing.TB) {
+			nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.oldest, c.newest = 1, version }, func(*Node) {})
+			versionIs(t, nodes, version)
+			tail, err := os.ReadFile(filepath.Join(dataOf(nodes[0]), "raft", "log.tail"))
+			if used := slices.ContainsFunc(tail, func(b byte) bool { return b != 0 }); err != nil || used != want {
+				t.Errorf("version %d: the tail is used: %v, %v", version, used, err)
+			}
+		})
+	}
 }
 
 func TestAManualUpgradeWaitsForFinalize(t *testing.T) {
