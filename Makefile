@@ -314,10 +314,24 @@ dialects: servers ## every dialect of S3 that is documented of some service: the
 	go test -count=1 -timeout 2h ./blobs/s3 ./cmd/pontoon -dialects \
 		-run '^(TestTheSuiteOfAllStoresPassesInEachDialect|TestCollectionAndBackupsWorkOnEachService)$$'
 
+# What make bench runs beside the loads of chaos/bench_test.go: Go benchmarks as go/package/name, and tests of chaos.
+BENCH_GO    := go/meta/Apply go/meta/View go/meta/ReadManifest go/meta/Parse go/api/oci/Upload go/blobs/cache/HotRead
+BENCH_TESTS := $(addprefix TestFigures,BesideThePreviousRelease OfAuthorisedReads OfIdleNodes OfPullsBesideLogins OfRetention OfSilentLeaders)
+chosen = $$(printf '%s\n' $(1) | grep -E -- '$(value ONLY)' || true)
+# A name is looked for on the PATH; a path must hold in the folder chaos too.
+program = $(if $(findstring /,$(1)),$(abspath $(1)),$(1))
+
 .PHONY: bench
-bench: servers build faults previous ## the figures, side by side with plain servers and the previous release on this machine
-	go test -count=1 -v -timeout 1h ./chaos -run '^TestFigures(BesideThePreviousRelease|OfAuthorisedReads|OfIdleNodes|OfPullsBesideLogins|OfRetention|OfSilentLeaders)?$$' \
-		-figures $(BINARIES)
+bench: servers build faults previous ## the figures of this machine, and ratios to PEER_DISTRIBUTION, PEER_ZOT and PEER_NGINX (ONLY=regexp, ROUNDS=3, JSON=bin/bench.json; see CONTRIBUTING.md)
+	go test -c -o $(BIN)/chaos.test ./chaos
+	@for name in $(call chosen,$(BENCH_GO)); do \
+		go test ./$$(dirname $${name#go/}) -run '^$$' -bench "^Benchmark$${name##*/}" -benchtime 300ms -benchmem; \
+	done
+	@tests=$$(echo TestFiguresBesidePeers $(call chosen,$(BENCH_TESTS)) | tr ' ' '|'); \
+	cd chaos && exec $(BIN)/chaos.test -test.run "^($$tests)$$" -test.v -test.timeout 2h -figures $(BINARIES) \
+		-figures.only='$(value ONLY)' -figures.rounds=$(or $(ROUNDS),3) -figures.scale=$(or $(SCALE),1) \
+		-figures.json='$(abspath $(or $(JSON),$(BIN)/bench.json))' -peer.distribution='$(call program,$(PEER_DISTRIBUTION))' \
+		-peer.zot='$(call program,$(PEER_ZOT))' -peer.nginx='$(call program,$(PEER_NGINX))' -peer.s3='$(call program,$(PEER_S3))'
 
 .PHONY: bench-million
 bench-million: servers build ## the figures with MILLION (1000000) manifests: compaction, restart, a new node, GC, snapshot, restore (PREPARED=folder keeps the filled state)

@@ -47,6 +47,13 @@
 // folder, which the first line names: history.jsonl, report.html, the logs and disks of the nodes. RECORD.md tells which faults,
 // rules and clients there are, and when all was last run.
 //
+// # TestFiguresBesidePeers
+//
+// TestFiguresBesidePeers (make bench) puts the loads of package bench on three nodes, and on those of distribution, zot and nginx
+// whose programs are given. bench_test.go lists the loads. -figures.scale=0.02 tries them all in a tiny form.
+//
+// # Other long tests
+//
 // Some tests are too long for every change: make soak runs those that the Makefile names in SOAK. Others run shorter there, or are
 // asked for by flags of the test binary, which the Makefile sets: -long (make e2e, make drill), -cycles and -seed (make churn),
 // -conformance, -restarting and -rules (make conformance), -figures (make bench), -million (make bench-million), -chaos.duration,

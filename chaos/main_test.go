@@ -54,6 +54,9 @@ func TestMain(m *testing.M) {
 			os.RemoveAll(b.dir)
 		}
 	}
+	if len(compared.Results) > 0 {
+		fmt.Print("\n", compared.Markdown())
+	}
 	if verdict.ran { // the last line of all
 		if !verdict.Passed() {
 			code = max(code, 1)

@@ -62,12 +62,18 @@ const (
 // newBucket starts versitygw over a temporary folder and makes one bucket on it.
 func newBucket(t testing.TB, env ...string) *bucket {
 	t.Helper()
+	return newBucketOn(t, need(t, "versitygw"), env...)
+}
+
+// newBucketOn is newBucket with this build of versitygw.
+func newBucketOn(t testing.TB, program string, env ...string) *bucket {
+	t.Helper()
 	root, logs, addr := t.TempDir(), scratch(t), freeAddr(t)
 	b := &bucket{endpoint: "http://" + addr, name: "layers", root: root}
 	if err := os.Mkdir(filepath.Join(root, b.name), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	b.server = start(t, logs, "versitygw", env, need(t, "versitygw"),
+	b.server = start(t, logs, "versitygw", env, program,
 		"--port", addr, "--access", accessKey, "--secret", secretKey, "--quiet", "--keep-alive", "posix", root)
 	b.client = s3.New(s3.Options{
 		Region:       "us-east-1",

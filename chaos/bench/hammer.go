@@ -1,0 +1,110 @@
+package bench
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Hammer is one GET of a small answer, sent over and over on connections that are kept. It writes and reads the bytes itself:
+// on a machine that runs server and client alike, net/http's client would be what is measured.
+type Hammer struct {
+	Path        string
+	Headers     []string // whole lines
+	Want        []byte   // the body; nil: any
+	Connections int
+	During      time.Duration
+}
+
+// patience is how long after the end of a hammer's time an answer may come.
+const patience = 10 * time.Second
+
+// Hammer spreads the connections over the client's addresses. They are made before the time begins.
+func (c *Client) Hammer(ctx context.Context, h Hammer) Work {
+	conns, requests := make([]net.Conn, h.Connections), make([][]byte, h.Connections)
+	for i := range conns {
+		addr := c.addr()
+		conn, err := c.dial(ctx, addr)
+		if err != nil {
+			return Work{Failed: 1, Err: err, Took: h.During}
+		}
+		defer conn.Close()
+		lines := append([]string{"GET " + h.Path + " HTTP/1.1", "Host: " + addr}, h.Headers...)
+		conns[i], requests[i] = conn, []byte(strings.Join(lines, "\r\n")+"\r\n\r\n")
+	}
+	end := time.Now().Add(h.During)
+	return together(h.Connections, func(i int, w *Work) {
+		if err := h.drive(conns[i], requests[i], end, w); err != nil {
+			w.note(Done{}, 0, err)
+		}
+	})
+}
+
+func (c *Client) dial(ctx context.Context, addr string) (net.Conn, error) {
+	if c.trust != nil {
+		return (&tls.Dialer{Config: c.trust}).DialContext(ctx, "tcp", addr)
+	}
+	return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+}
+
+// drive repeats the request on one connection until the end. Its error is one that ends the connection.
+func (h Hammer) drive(conn net.Conn, request []byte, end time.Time, w *Work) error {
+	if err := conn.SetDeadline(end.Add(patience)); err != nil {
+		return err
+	}
+	in := bufio.NewReaderSize(conn, 16<<10)
+	for at := time.Now(); at.Before(end); {
+		if _, err := conn.Write(request); err != nil {
+			return err
+		}
+		status, body, err := ReadAnswer(in)
+		if err != nil {
+			return err
+		}
+		if status != 200 || h.Want != nil && !bytes.Equal(body, h.Want) {
+			err = fmt.Errorf("GET %s: answered %d: %.300s", h.Path, status, body)
+		}
+		now := time.Now()
+		w.note(Done{Bytes: int64(len(body))}, now.Sub(at), err)
+		at = now
+	}
+	return nil
+}
+
+// ReadAnswer reads one HTTP/1.1 answer that tells its length and fits into the reader's buffer. The body holds until the next read.
+func ReadAnswer(in *bufio.Reader) (status int, body []byte, err error) {
+	line, err := in.ReadSlice('\n')
+	if err != nil {
+		return 0, nil, err
+	}
+	if len(line) > 12 {
+		status, _ = strconv.Atoi(string(line[9:12])) // 0 is no status that anybody wants
+	}
+	length := -1
+	for len(line) > 2 {
+		if line, err = in.ReadSlice('\n'); err != nil {
+			return 0, nil, err
+		}
+		const name = "content-length:"
+		if len(line) > len(name) && strings.EqualFold(string(line[:len(name)]), name) {
+			if length, err = strconv.Atoi(string(bytes.TrimSpace(line[len(name):]))); err != nil {
+				return 0, nil, fmt.Errorf("content length: %w", err)
+			}
+		}
+	}
+	if length < 0 {
+		return 0, nil, errors.New("answer without a content length")
+	}
+	if body, err = in.Peek(length); err != nil {
+		return 0, nil, err
+	}
+	_, err = in.Discard(length)
+	return status, body, err
+}

@@ -1,0 +1,109 @@
+package bench
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+)
+
+// Settings tells how the configurations below treat the peers.
+const Settings = "The peers are one process each, log errors only, keep no access log, and send the bytes themselves. " +
+	"distribution has its cache of descriptors in memory. zot has `commit: true`, and neither `dedupe` nor `gc`. nginx uses `sendfile`."
+
+// Peer is where another server listens and keeps its files.
+type Peer struct {
+	Addr        string
+	Dir         string // for its configuration and what else it needs
+	Root        string // of what it stores; with a bucket, the S3 server's folder of that
+	Certificate string // the path of both files without .crt and .key; empty: no TLS
+	Bucket      *Bucket
+}
+
+// Bucket is one on an S3 server without TLS.
+type Bucket struct{ Endpoint, Name, AccessKey, SecretKey string }
+
+// fields are the keys of distribution's driver, which zot uses too.
+func (b *Bucket) fields() string {
+	return fmt.Sprintf(`"region": "us-east-1", "regionendpoint": %q, "bucket": %q, "accesskey": %q, "secretkey": %q, "forcepathstyle": true, "secure": false`,
+		b.Endpoint, b.Name, b.AccessKey, b.SecretKey)
+}
+
+// Environment is that of a peer. Without it distribution sends traces to a collector that it expects on this host.
+func Environment() []string {
+	return []string{"OTEL_TRACES_EXPORTER=none", "AWS_EC2_METADATA_DISABLED=true"}
+}
+
+// Distribution writes the configuration of distribution 3, and returns its arguments.
+func (p Peer) Distribution() ([]string, error) {
+	driver := fmt.Sprintf("filesystem: {rootdirectory: %q}", p.Root)
+	if p.Bucket != nil {
+		driver = "s3: {" + p.Bucket.fields() + "}"
+	}
+	file, err := p.write("distribution.yml", fmt.Sprintf(`version: 0.1
+log: {level: error, accesslog: {disabled: true}}
+http: {addr: %q, secret: bench, draintimeout: 10s%s}
+catalog: {maxentries: %d}
+storage:
+  %s
+  redirect: {disable: true}
+  cache: {blobdescriptor: inmemory}
+  maintenance: {uploadpurging: {enabled: false}}
+`, p.Addr, p.tls(`, tls: {certificate: %q, key: %q}`), largestPage, driver))
+	return []string{"serve", file}, err
+}
+
+// Zot writes the configuration of zot 2, and returns its arguments.
+func (p Peer) Zot() ([]string, error) {
+	host, port, err := net.SplitHostPort(p.Addr)
+	if err != nil {
+		return nil, err
+	}
+	storage, root := fmt.Sprintf(`"rootDirectory": %q`, p.Root), p.Root
+	if p.Bucket != nil {
+		storage = fmt.Sprintf(`"rootDirectory": %q, "storageDriver": {"name": "s3", "rootdirectory": "/zot", %s}`, p.Dir, p.Bucket.fields())
+		root = filepath.Join(root, "zot")
+	}
+	// Without this mark zot looks through all blobs soon after its start, in the time of whichever side has its turn then.
+	if err := os.MkdirAll(root, 0o755); err != nil {
+		return nil, err
+	}
+	if err := os.WriteFile(filepath.Join(root, "_restore_complete"), []byte("1"), 0o644); err != nil {
+		return nil, err
+	}
+	file, err := p.write("zot.json", fmt.Sprintf(`{
+ "storage": {%s, "commit": true, "dedupe": false, "gc": false},
+ "http": {"address": %q, "port": %q, "readTimeout": "10m", "writeTimeout": "10m"%s},
+ "log": {"level": "error"}
+}`, storage, host, port, p.tls(`, "tls": {"cert": %q, "key": %q}`)))
+	return []string{"serve", file}, err
+}
+
+// Nginx writes the configuration of an nginx that serves Root, and returns its arguments.
+func (p Peer) Nginx() ([]string, error) {
+	file, err := p.write("nginx.conf", fmt.Sprintf(`daemon off;
+master_process off;
+pid nginx.pid;
+events {}
+http {
+  access_log off;
+  sendfile on;
+  client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
+  server { root %q; listen %s%s; }
+}
+`, p.Root, p.Addr, p.tls(" ssl; ssl_protocols TLSv1.3; ssl_certificate %q; ssl_certificate_key %q")))
+	return []string{"-e", "stderr", "-p", p.Dir, "-c", file}, err
+}
+
+// tls puts the certificate and its key into a text, or is empty.
+func (p Peer) tls(format string) string {
+	if p.Certificate == "" {
+		return ""
+	}
+	return fmt.Sprintf(format, p.Certificate+".crt", p.Certificate+".key")
+}
+
+func (p Peer) write(name, content string) (string, error) {
+	file := filepath.Join(p.Dir, name)
+	return file, os.WriteFile(file, []byte(content), 0o600)
+}
