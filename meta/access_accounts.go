@@ -26,10 +26,7 @@ func (a Access) Elsewhere() error { return needsVersion(versionOfElsewhere, a.sy
 func (a Access) Account(subject string) *metav1.Account { return a.r.account(subject) }
 
 func (r *rows) account(subject string) *metav1.Account {
-	if row := (&metav1.Account{}); r.read(nameKey(r.key[:0], rangeAccount, subject), row) {
-		return row
-	}
-	return nil
+	return lookup[metav1.Account](r, nameKey(r.key[:0], rangeAccount, subject))
 }
 
 // Accounts are the subjects that have one, sorted.
@@ -159,7 +156,7 @@ func (t accounts) rename(subject string, row *metav1.Account) error {
 
 // IsDisabled says whether somebody has disabled a subject.
 func (a Access) IsDisabled(subject string) bool {
-	return a.r.has(nameKey(a.r.key[:0], rangeDisabled, subject))
+	return lookup[metav1.Disabled](a.r, nameKey(a.r.key[:0], rangeDisabled, subject)) != nil
 }
 
 func (t accounts) forgetAccount(c *metav1.ForgetAccount) (*metav1.Result, error) {

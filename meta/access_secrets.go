@@ -44,11 +44,11 @@ func secretKey(k []byte, subject, id string) []byte {
 
 // Secret looks a secret up, a job's too; nil if there is none.
 func (a Access) Secret(subject, id string) (*metav1.Secret, error) {
-	row := &metav1.Secret{}
-	if !a.r.read(secretKey(a.r.key[:0], subject, id), row) && !a.r.read(jobKey(a.r.key[:0], subject, id), row) {
-		return nil, a.r.err
+	row := lookup[metav1.Secret](a.r, secretKey(a.r.key[:0], subject, id))
+	if row == nil {
+		row = lookup[metav1.Secret](a.r, jobKey(a.r.key[:0], subject, id))
 	}
-	return row, nil
+	return row, a.r.err
 }
 
 // EachSecret calls fn with the secrets of a subject, or of all for an empty one, in the order of subjects, until it answers false.

@@ -8,31 +8,26 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// BenchmarkReadManifestByTag is what a GET of a manifest by tag asks of the state.
-func BenchmarkReadManifestByTag(b *testing.B) {
-	s := newState(b)
+// BenchmarkViewOfAManifestByTag is what a GET of a manifest by tag asks of the state: of one image again and again, and of more
+// than stay decoded.
+func BenchmarkViewOfAManifestByTag(b *testing.B) {
+	s, names := newState(b), make([]string, 10_000)
 	mustApply(b, s, entryOf(b, 1, begun()...))
-	for i := range uint64(200) {
-		mustApply(b, s, entryOf(b, 2+i, &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
-			Repository: fmt.Sprintf("p/r%d", i), Digest: digestOf(fmt.Sprint(i)).Bytes(), MediaType: MediaTypeImage,
-			Body: make([]byte, 1500), Size: 1500, Tags: []string{"latest"},
-		}}}))
+	for i := range names {
+		names[i] = fmt.Sprint("p/r", i)
+		mustApply(b, s, entryOf(b, 2+uint64(i), tagging(names[i], "latest", names[i], 1500)))
 	}
-	b.ReportAllocs()
-	for b.Loop() {
-		v := s.View()
-		tag, err := v.Tag("p/r7", "latest")
-		if err != nil {
-			b.Fatal(err)
-		}
-		d := Digest(tag.GetDigest())
-		if _, err := v.Manifest("p/r7", d); err != nil {
-			b.Fatal(err)
-		}
-		if _, err := v.ManifestBody(d); err != nil {
-			b.Fatal(err)
-		}
-		v.Close()
+	for _, images := range []int{1, len(names)} {
+		b.Run(fmt.Sprint("images=", images), func(b *testing.B) {
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				v := s.View()
+				if _, _, err := pull(v, names[i%images], "latest"); err != nil {
+					b.Fatal(err)
+				}
+				v.Close()
+			}
+		})
 	}
 }
 

@@ -7,11 +7,7 @@ import (
 )
 
 func (r *rows) blob(d Digest) *metav1.Blob {
-	row := &metav1.Blob{}
-	if !r.read(digestKey(r.key[:0], rangeBlob, d), row) {
-		return nil
-	}
-	return row
+	return lookup[metav1.Blob](r, digestKey(r.key[:0], rangeBlob, d))
 }
 
 // mountBlob links a blob that is live in one repository to another.

@@ -2,10 +2,11 @@ package meta
 
 import (
 	"encoding/hex"
+	"strings"
 
 	// The digest's grammar and its registered algorithms, as the OCI specs publish them.
 	_ "crypto/sha256"
-	_ "crypto/sha512"
+	"crypto/sha512"
 
 	godigest "github.com/opencontainers/go-digest"
 
@@ -55,20 +56,19 @@ func ParseAlgorithm(name string) (byte, error) {
 // ParseDigest reads "algorithm:hex", the form of the OCI specs. Upper-case hex,
 // a wrong length and unregistered algorithms are refused (KIND_INVALID).
 func ParseDigest(s string) (Digest, error) {
-	d, err := godigest.Parse(s)
-	if err != nil {
+	name, encoded, _ := strings.Cut(s, ":")
+	algorithm, unregistered := ParseAlgorithm(name)
+	if unregistered == nil && len(encoded) == 2*algorithmOf(algorithm).Size() && !strings.ContainsAny(encoded, "ABCDEF") {
+		var room [1 + sha512.Size]byte
+		if packed, err := hex.AppendDecode(append(room[:0], algorithm), []byte(encoded)); err == nil {
+			return Digest(packed), nil
+		}
+	}
+	if _, err := godigest.Parse(s); err != nil { // it says best what is wrong, but its patterns are too slow for each pull
 		return "", Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_DIGEST,
 			"digest: got %q, expected <algorithm>:<lowercase hex>: %s", clip(s), err)
 	}
-	b, err := ParseAlgorithm(d.Algorithm().String())
-	if err != nil {
-		return "", err
-	}
-	raw, err := hex.DecodeString(d.Encoded())
-	if err != nil {
-		return "", Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_DIGEST, "digest: got %q: %s", clip(s), err)
-	}
-	return Digest(append([]byte{b}, raw...)), nil
+	return "", unregistered
 }
 
 // UnpackDigest checks packed bytes as they stand in a command or a key.
@@ -100,7 +100,8 @@ func (d Digest) String() string {
 	if d == "" {
 		return ""
 	}
-	return algorithmOf(d[0]).String() + ":" + hex.EncodeToString([]byte(d[1:]))
+	var room [len("sha512:") + 2*sha512.Size]byte
+	return string(hex.AppendEncode(append(append(room[:0], algorithmOf(d[0])...), ':'), []byte(d[1:])))
 }
 
 // Bytes answers the packed form.

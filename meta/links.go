@@ -27,11 +27,7 @@ import (
 const namesBound = 10
 
 func (r *rows) grace(repository string, d Digest) *metav1.Grace {
-	row := &metav1.Grace{}
-	if !r.read(ofBlob(r.key[:0], rangeGrace, d, repository), row) {
-		return nil
-	}
-	return row
+	return lookup[metav1.Grace](r, ofBlob(r.key[:0], rangeGrace, d, repository))
 }
 
 // liveBlob answers the blob if it is live in the repository at cluster time clock.

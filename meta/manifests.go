@@ -7,11 +7,7 @@ import (
 )
 
 func (r *rows) manifest(repository string, d Digest) *metav1.Manifest {
-	row := &metav1.Manifest{}
-	if !r.read(inRepository(r.key[:0], rangeManifest, repository, d), row) {
-		return nil
-	}
-	return row
+	return lookup[metav1.Manifest](r, inRepository(r.key[:0], rangeManifest, repository, d))
 }
 
 // parents answers at most n indexes of the repository that name a child.

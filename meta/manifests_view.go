@@ -40,9 +40,11 @@ func (v *View) Manifests(repository string, after Digest, n int) (rows []Manifes
 // ManifestBody is the body of a manifest at most 64 KiB long; a larger one is
 // the blob of its digest (BlobLocation), and its body is unknown here. It says nothing of who may read it.
 func (v *View) ManifestBody(d Digest) ([]byte, error) {
-	var row metav1.ManifestBody
-	found := v.read(digestKey(v.key[:0], rangeManifestBody, d), &row)
-	return answer(v, row.GetBody(), found && len(row.GetBody()) > 0, metav1.Noun_NOUN_MANIFEST, "manifest %s: has no body in the ledger", d)
+	body := lookup[metav1.ManifestBody](&v.rows, digestKey(v.key[:0], rangeManifestBody, d)).GetBody()
+	if v.err == nil && len(body) == 0 {
+		return nil, unknown(metav1.Noun_NOUN_MANIFEST, "manifest %s: has no body in the ledger", d)
+	}
+	return body, v.err
 }
 
 // ReferrerCursor names the last item of a page; zero begins.

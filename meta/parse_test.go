@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	godigest "github.com/opencontainers/go-digest"
+
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -289,12 +291,13 @@ func FuzzParseRepository(f *testing.F) {
 
 // FuzzParseDigest: what is accepted comes back as it was.
 func FuzzParseDigest(f *testing.F) {
-	for _, s := range []string{"sha256:" + strings.Repeat("0", 64), "sha512:x", "sha256:", ":", "sha256+b64u:abc"} {
+	for _, s := range []string{"sha256:" + strings.Repeat("0", 64), "sha512:x", "sha256:", ":", "sha256+b64u:abc",
+		"sha256:" + strings.Repeat("A", 64), "sha256:" + strings.Repeat("g", 64), "sha512:" + strings.Repeat("0", 64)} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		d, err := ParseDigest(s)
-		if err == nil && d.String() != s {
+		if err == nil && (d.String() != s || godigest.Digest(s).Validate() != nil) {
 			t.Errorf("%q came back as %q", s, d)
 		}
 		if err != nil && KindOf(err) != metav1.Kind_KIND_INVALID {

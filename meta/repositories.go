@@ -21,11 +21,7 @@ import (
 // is not counted; absent blobs are not counted, lost ones are.
 
 func (r *rows) repository(name string) *metav1.Repository {
-	row := &metav1.Repository{}
-	if !r.read(nameKey(r.key[:0], rangeRepository, name), row) {
-		return nil
-	}
-	return row
+	return lookup[metav1.Repository](r, nameKey(r.key[:0], rangeRepository, name))
 }
 
 func (r *rows) usage(project string) *metav1.Usage {

@@ -49,6 +49,9 @@ type rows struct {
 	err error
 	// key and val are reused: a key made in key is valid until the next lookup.
 	key, val []byte
+	// hot serves lookup with what holds at the index hotAt; nil for all but Views.
+	hot   *hotRows
+	hotAt uint64
 }
 
 // read reads the row at key into m; false when there is none.

@@ -42,6 +42,7 @@ type State struct {
 // home is a store that the state is in, or was in before a Swap.
 type home struct {
 	store *kv.Store
+	hot   hotRows
 	// moments counts those that are open; guarded by State.mu.
 	moments int
 	// retired is called when the last moment of a home that was left is closed; nil while the state is in it.
@@ -146,7 +147,9 @@ func (s *State) View() *View {
 		return &View{audit: audit{rows{err: ErrClosed}}, moment: s.at}
 	}
 	s.at.refs++
-	return &View{audit: audit{rows{src: stored{s.at.snap}}}, moment: s.at, state: s}
+	v := &View{moment: s.at, state: s}
+	v.rows = rows{src: stored{s.at.snap}, key: v.keys[:0], hot: &s.at.home.hot, hotAt: s.at.index}
+	return v
 }
 
 // release gives back one reference of a view.

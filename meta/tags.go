@@ -7,11 +7,7 @@ import (
 )
 
 func (r *rows) tag(repository, tag string) *metav1.Tag {
-	row := &metav1.Tag{}
-	if !r.read(tagKey(r.key[:0], repository, tag), row) {
-		return nil
-	}
-	return row
+	return lookup[metav1.Tag](r, tagKey(r.key[:0], repository, tag))
 }
 
 // tagsOf answers at most n tags that name a manifest; all if n is negative.

@@ -60,6 +60,8 @@ type View struct {
 	// shown and hidden remember the last repository that was asked about, so
 	// that a request pays for the check once.
 	shown, hidden string
+	// keys is where the keys of most lookups fit.
+	keys [96]byte
 }
 
 // Stale is true when the view was not proven fresh (the fallback of Read.Content).
@@ -88,8 +90,7 @@ func (v *View) Close() {
 // nothing in it either, but is not refused here: each lookup names its own noun.
 func (v *View) visible(repository string, noun metav1.Noun) error {
 	if repository != v.shown && repository != v.hidden {
-		var row metav1.Repository
-		if v.read(nameKey(v.key[:0], rangeRepository, repository), &row) && row.GetDeleting() {
+		if v.repository(repository).GetDeleting() {
 			v.hidden = repository
 		} else {
 			v.shown = repository
