@@ -17,7 +17,7 @@ type reading struct {
 	state   *meta.State
 	applied func() uint64
 	// index proves a read fresh: it is Ledger.Index.
-	index func(context.Context) (uint64, time.Time, error)
+	index func(ctx context.Context, until time.Time) (uint64, time.Time, error)
 	fresh *freshness
 	// trusted refuses while this node's state is known to be wrong (M9).
 	trusted func() error
@@ -111,20 +111,25 @@ func (r *reading) mayFallBack(allowed time.Duration, minIndex uint64) bool {
 
 // catchUp waits until the state contains what was acknowledged before the call.
 func (r *reading) catchUp(ctx context.Context, patience time.Duration, minIndex uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	index, closed, err := r.index(ctx)
+	until := time.Now().Add(patience)
+	index, closed, err := r.index(ctx, until)
 	if err != nil {
 		return err
 	}
 	if minIndex > index {
 		return meta.Refuse(preconditionKind, clusterNoun, "the state asked for is that of index %d, the leader knows %d", minIndex, index)
 	}
-	if err := r.state.Wait(ctx, index); err != nil {
-		return refusal.Unavailable("this node has not reached index %d in time: %v", index, err)
+	if r.applied() < index {
+		ctx, cancel := context.WithDeadline(ctx, until)
+		defer cancel()
+		if err := r.state.Wait(ctx, index); err != nil {
+			return refusal.Unavailable("this node has not reached index %d in time: %v", index, err)
+		}
 	}
 	r.fresh.prove(closed)
-	r.alone.Store(false)
+	if r.alone.Load() { // a store by each read would pass the word from core to core
+		r.alone.Store(false)
+	}
 	return nil
 }
 

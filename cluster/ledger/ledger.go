@@ -100,8 +100,10 @@ func (l *Ledger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result
 }
 
 // Index answers how far the state must have come for a read that begins now, and the instant for which that is proven;
-// it tries again until ctx ends. The error is KIND_UNAVAILABLE.
-func (l *Ledger) Index(ctx context.Context) (uint64, time.Time, error) { return l.reader.index(ctx) }
+// it tries again until ctx ends, or until then. The error is KIND_UNAVAILABLE.
+func (l *Ledger) Index(ctx context.Context, until time.Time) (uint64, time.Time, error) {
+	return l.reader.index(ctx, until)
+}
 
 // Waiting is the bytes of the commands that wait on this node, for the log or for the leader.
 func (l *Ledger) Waiting() int64 { return l.commit.queue.size() + l.forward.queue.size() }

@@ -18,6 +18,10 @@ const (
 	roundTimeout = time.Second
 	// hedgeAfter is when a further voter is asked although the first may yet answer.
 	hedgeAfter = 25 * time.Millisecond
+	// From the crowd-th read of a batch on, reads share one timer of promptly. Only then each looks at its context and sets a
+	// timer of its own, so it may end that much too late.
+	crowd    = 4
+	promptly = 20 * time.Millisecond
 )
 
 // ReadIndex is what a leader knows: its term, the last index that any state may
@@ -60,6 +64,9 @@ type readBatch struct {
 	closed time.Time
 	index  uint64
 	err    error
+	// prompt is closed after done, or by late, which the crowd-th read sets.
+	prompt chan struct{}
+	late   *time.Timer
 }
 
 func newReadBatch() *readBatch { return &readBatch{done: make(chan struct{})} }
@@ -100,27 +107,48 @@ func (r *reader) close() *readBatch {
 func (r *reader) finish(b *readBatch, index uint64, err error) {
 	b.index, b.err = index, err
 	close(b.done)
+	if b.late != nil && b.late.Stop() {
+		close(b.prompt)
+	}
 }
 
-// join adds a read to the batch that is forming.
-func (r *reader) join() *readBatch {
+// join adds a read to the batch that is forming, and says whether it is one of a crowd.
+func (r *reader) join() (b *readBatch, crowded bool) {
 	r.mu.Lock()
-	b := r.forming
+	b = r.forming
 	b.reads++
-	r.mu.Unlock()
-	select {
-	case r.wake <- struct{}{}:
-	default:
+	place := b.reads
+	if place == crowd {
+		prompt := make(chan struct{})
+		b.prompt, b.late = prompt, time.AfterFunc(promptly, func() { close(prompt) })
 	}
-	return b
+	r.mu.Unlock()
+	if place == 1 {
+		select {
+		case r.wake <- struct{}{}:
+		default:
+		}
+	}
+	return b, place >= crowd
 }
 
 // index answers R of a batch that closed after the call began, and the instant
-// it closed; it tries again until ctx ends. The error is KIND_UNAVAILABLE.
-func (r *reader) index(ctx context.Context) (uint64, time.Time, error) {
-	var last error
-	for {
-		b := r.join()
+// it closed; it tries again until ctx ends, or until then. The error is KIND_UNAVAILABLE.
+func (r *reader) index(ctx context.Context, until time.Time) (uint64, time.Time, error) {
+	b, crowded := r.join()
+	if crowded {
+		<-b.prompt
+		select {
+		case <-b.done:
+			if b.err == nil {
+				return b.index, b.closed, nil
+			}
+		default:
+		}
+	}
+	ctx, cancel := context.WithDeadline(ctx, until)
+	defer cancel()
+	for last := error(nil); ; b, _ = r.join() {
 		select {
 		case <-b.done:
 		case <-ctx.Done():

@@ -113,7 +113,7 @@ func shareRounds(t *testing.T) {
 	var reads sync.WaitGroup
 	read := func() {
 		reads.Go(func() {
-			if _, _, err := r.index(t.Context()); err != nil {
+			if _, _, err := r.index(t.Context(), time.Now().Add(time.Hour)); err != nil {
 				t.Error(err)
 			}
 		})
@@ -155,4 +155,38 @@ func TestARoundEndsWithTheLeadersTenure(t *testing.T) {
 			t.Errorf("a read index of a leader that is gone: %v, after %v", err, time.Since(began))
 		}
 	})
+}
+
+// TestAReadInACrowdEndsAsOneThatIsAlone: with its patience or its context while the leader is silent, and never with a round
+// that failed.
+func TestAReadInACrowdEndsAsOneThatIsAlone(t *testing.T) {
+	for name, leader := range map[string]func() *fakePeer{
+		"silent":  func() *fakePeer { return &fakePeer{hold: make(chan struct{})} },
+		"failing": func() *fakePeer { return &fakePeer{err: errors.New("down")} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := fakeReader("b", 1, "a", map[string]*fakePeer{"a": leader()})
+				running, stop := context.WithCancel(t.Context())
+				var reads, rounds sync.WaitGroup
+				began := time.Now()
+				for i := range 4 * crowd {
+					reads.Go(func() {
+						ends := 100 * time.Millisecond << (i % 2)
+						ctx, cancel := context.WithTimeout(t.Context(), ends)
+						defer cancel()
+						_, _, err := r.index(ctx, began.Add(150*time.Millisecond))
+						if took := time.Since(began); err == nil || took != min(ends, 150*time.Millisecond) {
+							t.Errorf("a read ended after %v: %v", took, err)
+						}
+					})
+				}
+				synctest.Wait() // all are in one batch
+				rounds.Go(func() { _ = r.run(running) })
+				reads.Wait()
+				stop()
+				rounds.Wait()
+			})
+		})
+	}
 }
