@@ -17,6 +17,9 @@ import (
 // fileMode lets a log shipper in the group read.
 const fileMode = 0o640
 
+// writeBytes is about how much is written at once, from one buffer.
+const writeBytes = 128 << 10
+
 // Config names a journal.
 type Config struct {
 	// Dir must be there. Stream is a word of lowercase letters.
@@ -122,15 +125,16 @@ func (j *Journal) Last() []byte {
 func (j *Journal) Append(entries ...Entry) (written int, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	lines := make([]byte, 0, min(room(entries), writeBytes+maxLine))
 	for written < len(entries) {
 		if j.open.Size >= segmentBytes {
 			if err := j.seal(); err != nil {
 				return written, err
 			}
 		}
-		var lines []byte
+		lines = lines[:0]
 		open, head, n, last := j.open, j.head, written, 0
-		for ; n < len(entries) && open.Size+int64(len(lines)) < segmentBytes; n++ {
+		for ; n < len(entries) && len(lines) < writeBytes && open.Size+int64(len(lines)) < segmentBytes; n++ {
 			if len(entries[n].Object) > maxLine {
 				return written, fmt.Errorf("an entry has %d bytes, expected at most %d", len(entries[n].Object), maxLine)
 			}
@@ -148,6 +152,14 @@ func (j *Journal) Append(entries ...Entry) (written int, err error) {
 		j.open, j.head, j.last, j.unsynced, written = open, head, bytes.Clone(lines[last:]), true, n
 	}
 	return written, nil
+}
+
+// room answers how many bytes the lines of entries have at most.
+func room(entries []Entry) (bytes int) {
+	for _, e := range entries {
+		bytes += len(e.Object) + len(seqKey) + len("18446744073709551615") + prevSize + hashSize
+	}
+	return bytes
 }
 
 func (j *Journal) empty() bool  { return j.open.Last < j.open.First }
