@@ -21,39 +21,42 @@ func (s *Server) logRequest(r *http.Request, res *response, total time.Duration)
 		level = slog.LevelDebug
 	}
 	if !s.cfg.AccessLogOff && s.cfg.Log.Enabled(ctx, level) {
-		s.cfg.Log.Log(ctx, level, "response completed", append(s.requestAttrs(r, x),
-			"http.response.status", res.code(),
-			"http.response.duration", total.String(),
-			"http.response.written", res.written)...)
+		line := slog.NewRecord(time.Now(), level, "response completed", 0) // Logger.Log would look up who calls, which no line shows
+		line.AddAttrs(append(requestAttrs(make([]slog.Attr, 0, 12), r, x),
+			slog.Int("http.response.status", res.code()),
+			slog.String("http.response.duration", total.String()),
+			slog.Int64("http.response.written", res.written))...)
+		_ = s.cfg.Log.Handler().Handle(ctx, line) // nowhere to say it
 	}
 	own := x.own(total)
 	if s.cfg.SlowRequest > 0 && own >= s.cfg.SlowRequest {
 		s.cfg.Metrics.slow.WithLabelValues(x.route.handler).Inc()
-		attrs := append(s.requestAttrs(r, x), "http.response.status", res.code(), "duration", total.String(), "own", own.String())
+		attrs := append(requestAttrs(nil, r, x),
+			slog.Int("http.response.status", res.code()), slog.String("duration", total.String()), slog.String("own", own.String()))
 		for _, p := range x.timing.snapshot() {
-			attrs = append(attrs, "phase."+p.name, p.total.String())
+			attrs = append(attrs, slog.String("phase."+p.name, p.total.String()))
 		}
-		s.cfg.Log.WarnContext(ctx, "slow request", attrs...)
+		s.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "slow request", attrs...)
 	}
 }
 
-func (s *Server) requestAttrs(r *http.Request, x *exchange) []any {
-	attrs := make([]any, 0, 26)
+// requestAttrs appends what every line about a request has.
+func requestAttrs(attrs []slog.Attr, r *http.Request, x *exchange) []slog.Attr {
 	attrs = append(attrs,
-		"http.request.id", x.id,
-		"http.request.method", bounded(r.Method),
-		"http.request.uri", bounded(loggedURI(r)),
-		"http.request.remoteaddr", r.RemoteAddr,
-		"http.request.useragent", bounded(r.UserAgent()),
-		"http.request.host", bounded(r.Host))
+		slog.String("http.request.id", x.id),
+		slog.String("http.request.method", bounded(r.Method)),
+		slog.String("http.request.uri", bounded(loggedURI(r))),
+		slog.String("http.request.remoteaddr", r.RemoteAddr),
+		slog.String("http.request.useragent", bounded(r.UserAgent())),
+		slog.String("http.request.host", bounded(r.Host)))
 	if x.route.name != "" {
-		attrs = append(attrs, "vars.name", bounded(x.route.name))
+		attrs = append(attrs, slog.String("vars.name", bounded(x.route.name)))
 	}
 	if x.route.reference != "" {
-		attrs = append(attrs, "vars.reference", bounded(x.route.reference))
+		attrs = append(attrs, slog.String("vars.reference", bounded(x.route.reference)))
 	}
 	if user := x.userName(); user != "" {
-		attrs = append(attrs, "auth.user.name", user)
+		attrs = append(attrs, slog.String("auth.user.name", user))
 	}
 	return attrs
 }

@@ -106,7 +106,6 @@ func (s *Server) audit(r *http.Request, res *response) {
 
 // action is the audit trail's name for a request; empty for one that it does not know, or that api/admin records.
 func (rt route) action(method string) string {
-	noun := "blob"
 	switch rt.handler {
 	case handlerBase, handlerToken:
 		return "login"
@@ -119,22 +118,26 @@ func (rt route) action(method string) string {
 	case handlerUpload, handlerChunk:
 		return "blob.push"
 	case handlerManifest:
-		if noun = "manifest"; rt.byTag() && (method == http.MethodPut || method == http.MethodDelete) {
-			noun = "tag"
+		if rt.byTag() {
+			return byMethod(method, "manifest.pull", "manifest.head", "tag.push", "tag.delete")
 		}
+		return byMethod(method, "manifest.pull", "manifest.head", "manifest.push", "manifest.delete")
 	case handlerBlob:
-	default:
-		return ""
+		return byMethod(method, "blob.pull", "blob.head", "blob.push", "blob.delete")
 	}
+	return ""
+}
+
+func byMethod(method, get, head, put, del string) string {
 	switch method {
 	case http.MethodGet:
-		return noun + ".pull"
+		return get
 	case http.MethodHead:
-		return noun + ".head"
+		return head
 	case http.MethodPut:
-		return noun + ".push"
+		return put
 	case http.MethodDelete:
-		return noun + ".delete"
+		return del
 	}
 	return ""
 }

@@ -34,10 +34,12 @@ func NewLogger(w io.Writer, c LogConfig) (*slog.Logger, error) {
 	}
 	opts := &slog.HandlerOptions{Level: level, ReplaceAttr: redactAttr}
 	var write func(io.Writer) slog.Handler
+	var plain plainLines
 	switch c.Formatter {
 	case "", "text":
 		write = func(w io.Writer) slog.Handler { return slog.NewTextHandler(w, opts) }
 	case "json", "logstash":
+		plain.json = true
 		write = func(w io.Writer) slog.Handler { return slog.NewJSONHandler(w, opts) }
 	default:
 		return nil, fmt.Errorf("log.formatter %q: expected text, json or logstash", c.Formatter)
@@ -47,7 +49,7 @@ func NewLogger(w io.Writer, c LogConfig) (*slog.Logger, error) {
 		attrs = append(attrs, slog.String(k, c.Fields[k]))
 	}
 	if q, ok := w.(*LogQueue); ok {
-		return q.logger(write, attrs), nil
+		return q.logger(write, &plain, attrs), nil
 	}
 	return slog.New(write(w).WithAttrs(attrs)), nil
 }

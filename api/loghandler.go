@@ -12,6 +12,8 @@ import (
 type queueHandler struct {
 	queue *LogQueue
 	ranks [logRanks]slog.Handler
+	// plain is nil where every line needs care.
+	plain *plainLines
 }
 
 // rankedLines are the lines of one rank.
@@ -35,8 +37,8 @@ func rankOf(level slog.Level) int {
 }
 
 // logger makes a logger over the queue, in which the queue says when lines are missing.
-func (q *LogQueue) logger(write func(io.Writer) slog.Handler, attrs []slog.Attr) *slog.Logger {
-	h := &queueHandler{queue: q}
+func (q *LogQueue) logger(write func(io.Writer) slog.Handler, plain *plainLines, attrs []slog.Attr) *slog.Logger {
+	h := &queueHandler{queue: q, plain: plain.with(attrs)}
 	for rank := range h.ranks {
 		h.ranks[rank] = write(rankedLines{q, rank}).WithAttrs(attrs)
 	}
@@ -56,12 +58,18 @@ func (h *queueHandler) Enabled(ctx context.Context, level slog.Level) bool {
 
 // Handle is slog.Handler's.
 func (h *queueHandler) Handle(ctx context.Context, r slog.Record) error {
+	if line, ok := h.plain.appendLine(make([]byte, 0, 1024), &r); ok {
+		_, err := h.queue.add(rankOf(r.Level), line)
+		return err
+	}
 	return h.ranks[rankOf(r.Level)].Handle(ctx, r)
 }
 
 // WithAttrs is slog.Handler's.
 func (h *queueHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return h.each(func(one slog.Handler) slog.Handler { return one.WithAttrs(attrs) })
+	changed := h.each(func(one slog.Handler) slog.Handler { return one.WithAttrs(attrs) })
+	changed.plain = h.plain.with(attrs)
+	return changed
 }
 
 // WithGroup is slog.Handler's.
@@ -69,7 +77,7 @@ func (h *queueHandler) WithGroup(name string) slog.Handler {
 	return h.each(func(one slog.Handler) slog.Handler { return one.WithGroup(name) })
 }
 
-func (h *queueHandler) each(change func(slog.Handler) slog.Handler) slog.Handler {
+func (h *queueHandler) each(change func(slog.Handler) slog.Handler) *queueHandler {
 	changed := &queueHandler{queue: h.queue}
 	for rank, one := range h.ranks {
 		changed.ranks[rank] = change(one)

@@ -48,6 +48,8 @@ const (
 	// writeBytes is how much is written at once: so much (PIPE_BUF) is never mixed with what another process writes to the same
 	// pipe. With more than backlogBytes waiting, as much as that is written at once, or a busy node's log would fall behind.
 	writeBytes, backlogBytes = 4 << 10, 64 << 10
+	// gatherTime is how long after a write the next waits for lines to fill it: else a busy node makes one for each request.
+	gatherTime = 2 * time.Millisecond
 	// retryEvery is the pause after a write that failed.
 	retryEvery = 50 * time.Millisecond
 	// stuckAfter is how long a write may take before operators are told, and how long Close waits for a reader that takes nothing.
@@ -169,8 +171,8 @@ func (q *LogQueue) untold() (lines, errs uint64) {
 func (q *LogQueue) run() {
 	defer close(q.ended)
 	buf := make([]byte, 0, backlogBytes) // a longer line has one of its own
-	for {
-		text, size := q.take(buf)
+	for wrote := (time.Time{}); ; wrote = time.Now() {
+		text, size := q.take(buf, wrote.Add(gatherTime))
 		if size == 0 || !q.write(text) {
 			return
 		}
@@ -178,11 +180,17 @@ func (q *LogQueue) run() {
 	}
 }
 
-// take waits for lines and answers the oldest, as many as are written at once, and what they hold; 0 is the end.
-func (q *LogQueue) take(buf []byte) (text []byte, size int) {
+// take waits for lines and answers the oldest, as many as are written at once, and what they hold; 0 is the end. Few lines wait
+// for more until gathered.
+func (q *LogQueue) take(buf []byte, gathered time.Time) (text []byte, size int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for {
+		if left := time.Until(gathered); left > 0 && q.held > 0 && q.held < writeBytes && !q.closing {
+			q.mu.Unlock()
+			time.Sleep(left)
+			q.mu.Lock()
+		}
 		most := writeBytes
 		if q.held > backlogBytes {
 			most = backlogBytes

@@ -2,7 +2,6 @@ package api
 
 import (
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,6 +14,8 @@ import (
 type Metrics struct {
 	registry *prometheus.Registry
 
+	// routes are the series of requests, by handler and label of the method. The map never changes.
+	routes   map[[2]string]*routeSeries
 	requests *prometheus.CounterVec
 	seconds  *prometheus.HistogramVec
 	inflight *prometheus.GaugeVec
@@ -44,7 +45,8 @@ type Metrics struct {
 	storageOpen     *prometheus.GaugeVec
 	overQuota       prometheus.Counter
 	lostBlobs       prometheus.Counter
-	pulls           *prometheus.CounterVec
+	pulls           map[[2]string]prometheus.Counter
+	otherPulls      *prometheus.CounterVec
 	pushes          *prometheus.CounterVec
 	logins          *prometheus.CounterVec
 
@@ -68,19 +70,16 @@ func NewMetrics() *Metrics {
 	m := &Metrics{registry: prometheus.NewRegistry()}
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.registerHTTP()
+	m.findRoutes()
 	m.registerStorage()
 	m.registerCluster()
 	m.registerBackups()
 	m.registerCollection()
 	for _, h := range handlers() {
-		m.inflight.WithLabelValues(h)
 		m.requests.WithLabelValues(h, "get", "200")
 	}
 	for _, what := range things() {
 		m.pushes.WithLabelValues(what)
-		for _, r := range pullResults() {
-			m.pulls.WithLabelValues(what, r)
-		}
 	}
 	for _, result := range loginResults() {
 		m.logins.WithLabelValues(result)
@@ -136,64 +135,6 @@ func (m *Metrics) registerHTTP() {
 	m.silentCut = m.counter("pontoon_http_silent_cut_total", "Clients that were cut after a minute of silence, because too many others were silent.").WithLabelValues()
 	m.logins = m.counter("pontoon_logins_total", "Logins judged, by result (ok, failed, braked, busy).", "result")
 	m.reloads = m.counter("pontoon_tls_reloads_total", "Reads of changed certificate files, by result (ok, failed).", "result")
-}
-
-// request counts one request from now until the function it answers is called.
-func (m *Metrics) request(handler, method string) func(code int, took time.Duration, received, sent int64) {
-	method = methodLabel(method)
-	inflight := m.inflight.WithLabelValues(handler)
-	inflight.Inc()
-	return func(code int, took time.Duration, received, sent int64) {
-		inflight.Dec()
-		m.requests.WithLabelValues(handler, method, codeLabel(code)).Inc()
-		m.seconds.WithLabelValues(handler, method).Observe(took.Seconds())
-		m.requestSize.WithLabelValues(handler).Observe(float64(received))
-		m.responseSize.WithLabelValues(handler).Observe(float64(sent))
-		if received > 0 {
-			m.received.WithLabelValues(handler).Add(float64(received))
-		}
-		if sent > 0 {
-			m.sent.WithLabelValues(handler).Add(float64(sent))
-		}
-	}
-}
-
-// answered counts how long a pull waited for its answer to begin. Refusals do not count: some are slow on purpose.
-func (m *Metrics) answered(handler, method string, code int, waited time.Duration) {
-	switch {
-	case method != http.MethodGet || code >= http.StatusBadRequest:
-	case handler == handlerManifest:
-		m.manifestWait.Observe(waited.Seconds())
-	case handler == handlerBlob:
-		m.blobWait.Observe(waited.Seconds())
-	}
-}
-
-func codeLabel(code int) string {
-	if code < 100 || code > 599 {
-		return other
-	}
-	return strconv.Itoa(code)
-}
-
-func methodLabel(method string) string {
-	switch method {
-	case http.MethodGet:
-		return "get"
-	case http.MethodHead:
-		return "head"
-	case http.MethodPut:
-		return "put"
-	case http.MethodPost:
-		return "post"
-	case http.MethodPatch:
-		return "patch"
-	case http.MethodDelete:
-		return "delete"
-	case http.MethodOptions:
-		return "options"
-	}
-	return other
 }
 
 // Registerer is for further collectors of cmd.

@@ -47,8 +47,14 @@ func (m *Metrics) registerStorage() {
 		"What was asked of the store again after it had failed: calls, and streams that broke (read).", "driver", "action")
 	m.storageOpen = m.gauge("pontoon_storage_breaker_open", "1 while the store does not answer and is left alone; layers answer 503.", "driver")
 	m.lostBlobs = m.counter("pontoon_blobs_lost_total", "Blobs that this node found missing or damaged in the store and marked lost.").WithLabelValues()
-	m.pulls = m.counter("registry_pulls_total",
+	m.otherPulls = m.counter("registry_pulls_total",
 		"GETs of manifests and blobs, by result. Refused are unauthenticated, denied, not_found and refused; failed is error.", "what", "result")
+	m.pulls = map[[2]string]prometheus.Counter{}
+	for _, what := range things() {
+		for _, result := range pullResults() {
+			m.pulls[[2]string{what, result}] = m.otherPulls.WithLabelValues(what, result)
+		}
+	}
 	m.pushes = m.counter("pontoon_pushes_total", "Manifests and blobs committed.", "what")
 	m.overQuota = m.counter("pontoon_quota_refusals_total", "Requests of pushes that the quota of a project refused.").WithLabelValues()
 	m.layerBytes = m.counter("pontoon_blob_bytes_total", "Bytes of blobs that clients sent or took.", "direction")
@@ -89,7 +95,11 @@ func things() []string { return []string{"manifests", "blobs"} }
 
 // Pulled counts a GET of "manifests" or "blobs": ok, denied, unauthenticated, not_found, refused, client_gone or error.
 func (m *Metrics) Pulled(what, result string) {
-	m.pulls.WithLabelValues(oneOf(things(), what), oneOf(pullResults(), result)).Inc()
+	if known := m.pulls[[2]string{what, result}]; known != nil {
+		known.Inc()
+		return
+	}
+	m.otherPulls.WithLabelValues(oneOf(things(), what), oneOf(pullResults(), result)).Inc()
 }
 
 // Pushed counts a commit of "manifests" or "blobs".

@@ -104,7 +104,7 @@ func TestScrapeHasTheNamesThatDashboardsKnow(t *testing.T) {
 func TestLabelsAreBounded(t *testing.T) {
 	m := NewMetrics()
 	for i := range 1000 {
-		m.request(handlerBlob, fmt.Sprintf("METHOD%d", i))(i, 0, 0, 0)
+		m.request(handlerBlob, fmt.Sprintf("METHOD%d", i)).done(i, 0, 0, 0)
 	}
 	if got := len(series(t, m, "registry_http_requests_total")); got > 600 {
 		t.Errorf("%d series", got)

@@ -1,9 +1,9 @@
 package api
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"runtime/debug"
 	"strings"
@@ -23,21 +23,17 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.requests.enter()
 	defer s.requests.leave()
 	x := newExchange(r)
-	res := &response{inner: w, ctl: http.NewResponseController(w), x: x, idle: s.cfg.IdleBody, closing: s.draining.Load}
+	res := &response{inner: w, ctl: http.NewResponseController(w), x: x, idle: s.cfg.IdleBody, closing: &s.draining}
+	ctx := &requestContext{Context: r.Context(), x: x}
+	defer ctx.end()
 	if x.route.mayLast() {
 		res.silence = silence{of: s.silent, cut: func() { _ = res.ctl.SetWriteDeadline(past()) }}
 	} else {
-		res.idle = min(s.cfg.IdleBody, s.cfg.RequestTimeout)
-	}
-	ctx := context.WithValue(r.Context(), exchangeKey{}, x)
-	if !x.route.mayLast() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, s.cfg.RequestTimeout, ErrDeadline)
-		defer cancel()
+		res.idle, ctx.until = min(s.cfg.IdleBody, s.cfg.RequestTimeout), x.begin.Add(s.cfg.RequestTimeout)
 	}
 	r = s.fromClient(r.WithContext(ctx))
 	s.boundBody(res, r)
-	done := s.cfg.Metrics.request(x.route.handler, r.Method)
+	counted := s.cfg.Metrics.request(x.route.handler, r.Method)
 	s.setHeaders(w.Header(), x)
 
 	defer func() {
@@ -46,7 +42,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		res.finish()
 		total := time.Since(x.begin)
-		done(res.code(), total, res.read(), res.written)
+		counted.done(res.code(), total, res.read(), res.written)
 		s.cfg.Metrics.answered(x.route.handler, r.Method, res.code(), res.waited)
 		s.cfg.Metrics.refused(x.refusal.Load())
 		s.logRequest(r, res, total)
@@ -117,8 +113,8 @@ func (s *Server) recovered(res *response, r *http.Request, p any) {
 		return
 	}
 	s.cfg.Metrics.panics.Inc()
-	s.cfg.Log.ErrorContext(r.Context(), "request panicked", append(s.requestAttrs(r, res.x),
-		"panic", withoutLogin(fmt.Sprint(p), r), "stack", string(debug.Stack()))...)
+	s.cfg.Log.LogAttrs(r.Context(), slog.LevelError, "request panicked", append(requestAttrs(nil, r, res.x),
+		slog.String("panic", withoutLogin(fmt.Sprint(p), r)), slog.String("stack", string(debug.Stack())))...)
 	if res.status != 0 {
 		res.cut = true
 		return

@@ -1,7 +1,7 @@
 package api
 
 import (
-	"crypto/rand"
+	"math/rand/v2"
 	"net/http"
 
 	"github.com/pontoon-registry/pontoon/api/redact"
@@ -18,7 +18,17 @@ func requestID(h http.Header) string {
 	if id := h.Get(requestIDHeader); validRequestID(id) && !redact.Finds(id) {
 		return id
 	}
-	return rand.Text()
+	// As crypto/rand.Text, but without asking the kernel: an id must be unique, and is no secret.
+	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"
+	var id [26]byte
+	var bits uint64
+	for i := range id {
+		if i%12 == 0 {
+			bits = rand.Uint64()
+		}
+		id[i], bits = alphabet[bits%32], bits/32
+	}
+	return string(id[:])
 }
 
 // validRequestID: 1 to 128 letters, digits and - _ . : / + = @, which covers UUIDs, ULIDs, W3C trace

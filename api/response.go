@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,7 +19,7 @@ type response struct {
 	// idle is how long one write may stand still.
 	idle time.Duration
 	// closing says whether clients are told to go elsewhere (A4).
-	closing func() bool
+	closing *atomic.Bool
 
 	// body is the request's, nil without one.
 	body *body
@@ -49,8 +50,8 @@ func (w *response) WriteHeader(status int) {
 	if w.status == 0 && status >= 200 || status == http.StatusSwitchingProtocols {
 		w.status, w.waited = status, time.Since(w.x.begin)
 		h := w.inner.Header()
-		h.Set("Server-Timing", w.x.timing.header(w.waited))
-		if w.closing() {
+		h["Server-Timing"] = []string{w.x.timing.header(w.waited)}
+		if w.closing.Load() {
 			h.Set("Connection", "close") // HTTP/2: net/http makes it a GOAWAY
 		}
 	}
@@ -171,7 +172,11 @@ func (w *response) SetReadDeadline(t time.Time) error {
 // reads what is left of the body. Both are bounded.
 func (w *response) finish() {
 	now := time.Now()
-	_ = w.ctl.SetWriteDeadline(now.Add(min(w.idle, silentEnough)))
+	w.mu.Lock()
+	if w.idle > silentEnough || now.Sub(w.extended) >= w.idle/8 { // else that of the last write will do, as in extend
+		_ = w.ctl.SetWriteDeadline(now.Add(min(w.idle, silentEnough)))
+	}
+	w.mu.Unlock()
 	if w.body != nil && !w.body.ended.Load() {
 		_ = w.ctl.SetReadDeadline(now.Add(min(w.idle, 5*time.Second)))
 	}

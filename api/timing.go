@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 )
@@ -25,6 +24,8 @@ const maxPhases = 8
 type timing struct {
 	mu     sync.Mutex // guards phases
 	phases []phase
+	// first is where the phases of a pull fit.
+	first [2]phase
 }
 
 type phase struct {
@@ -41,6 +42,9 @@ func (t *timing) add(name string, d time.Duration) {
 			return
 		}
 	}
+	if t.phases == nil {
+		t.phases = t.first[:0]
+	}
 	if len(t.phases) < maxPhases && validPhase(name) {
 		t.phases = append(t.phases, phase{name, d})
 	}
@@ -54,19 +58,20 @@ func (t *timing) snapshot() []phase {
 
 // header answers the value of Server-Timing (W3C Server Timing, section 3): durations in milliseconds.
 func (t *timing) header(total time.Duration) string {
-	var b strings.Builder
-	for _, p := range t.snapshot() {
-		writeMetric(&b, p.name, p.total)
-		b.WriteString(", ")
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	b := make([]byte, 0, 128)
+	for _, p := range t.phases {
+		b = append(appendMetric(b, p.name, p.total), ", "...)
 	}
-	writeMetric(&b, "total", total)
-	return b.String()
+	return string(appendMetric(b, "total", total))
 }
 
-func writeMetric(b *strings.Builder, name string, d time.Duration) {
-	b.WriteString(name)
-	b.WriteString(";dur=")
-	b.WriteString(strconv.FormatFloat(float64(d)/float64(time.Millisecond), 'f', 2, 64))
+func appendMetric(b []byte, name string, d time.Duration) []byte {
+	const hundredth = time.Millisecond / 100
+	n := int64((max(d, 0) + hundredth/2) / hundredth)
+	b = strconv.AppendInt(append(append(b, name...), ";dur="...), n/100, 10)
+	return append(b, '.', byte('0'+n/10%10), byte('0'+n%10))
 }
 
 // validPhase: lower-case letters, so that the name is a token of the header.

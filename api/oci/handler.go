@@ -56,6 +56,9 @@ type call struct {
 	min uint64
 	// sent is true once the header of the answer is out; stale once a View was.
 	sent, stale bool
+	// values has room for those of a pull's headers; so many are taken.
+	values [7]string
+	taken  int
 }
 
 // New makes a Handler. It starts nothing; Run may be called to propose pull counts.
@@ -102,7 +105,7 @@ func New(c Config) (*Handler, error) {
 // ServeHTTP answers one request: it is the only place where errors are written.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{Handler: h, w: w, r: r, query: parameters(r.URL)}
-	w.Header().Set("Docker-Distribution-Api-Version", "registry/2.0")
+	c.set("Docker-Distribution-Api-Version", "registry/2.0")
 	for _, text := range h.Warnings {
 		w.Header().Add("Warning", warning(text))
 	}
@@ -122,6 +125,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // parameters reads a query, in which a second "?" begins one more: scripts append "?digest=" to the address of an upload,
 // whether it has a query or not.
 func parameters(u *url.URL) url.Values {
+	if u.RawQuery == "" {
+		return nil
+	}
 	query, _ := url.ParseQuery(strings.ReplaceAll(u.RawQuery, "?", "&")) // what cannot be read is left out, as by URL.Query
 	return query
 }
@@ -265,7 +271,25 @@ func (c *call) lasting(d time.Duration) (context.Context, context.CancelFunc) {
 }
 
 func (c *call) revision(index uint64) {
-	c.w.Header().Set(headerRevision, strconv.FormatUint(index, 10))
+	c.set(headerRevision, strconv.FormatUint(index, 10))
+}
+
+// set is Header.Set for a name in its canonical form, without an allocation for the first few.
+func (c *call) set(name, value string) {
+	if c.taken == len(c.values) {
+		c.w.Header()[name] = []string{value}
+		return
+	}
+	c.values[c.taken] = value
+	c.taken++
+	c.w.Header()[name] = c.values[c.taken-1 : c.taken : c.taken]
+}
+
+// identify names the content of the answer.
+func (c *call) identify(d meta.Digest) {
+	quoted := etag(d)
+	c.set(headerDigest, quoted[1:len(quoted)-1])
+	c.set("Etag", quoted)
 }
 
 // location makes a Location: a path only, since a client that sees another
@@ -297,8 +321,8 @@ func (c *call) empty(status int) error {
 
 // writeJSON answers with a body that is at hand.
 func (c *call) writeJSON(status int, mediaType string, body []byte) error {
-	c.w.Header().Set("Content-Type", mediaType)
-	c.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	c.set("Content-Type", mediaType)
+	c.set("Content-Length", strconv.Itoa(len(body)))
 	c.sent = true
 	c.w.WriteHeader(status)
 	if c.r.Method == http.MethodHead {

@@ -49,9 +49,7 @@ func (c *call) getManifest() error {
 			return err
 		}
 	}
-	header := c.w.Header()
-	header.Set(headerDigest, f.digest.String())
-	header.Set("ETag", etag(f.digest))
+	c.identify(f.digest)
 	if notModified(c.r.Header, f.digest) {
 		c.notePull(f.digest)
 		return c.notChanged()
@@ -60,8 +58,8 @@ func (c *call) getManifest() error {
 		if tag != "" { // all that a client asks which has the image; by digest, pushers ask what they can leave out
 			c.notePull(f.digest)
 		}
-		header.Set("Content-Type", f.row.GetMediaType())
-		header.Set("Content-Length", strconv.FormatInt(f.row.GetSize(), 10))
+		c.set("Content-Type", f.row.GetMediaType())
+		c.set("Content-Length", strconv.FormatInt(f.row.GetSize(), 10))
 		c.sent = true
 		c.w.WriteHeader(http.StatusOK)
 		return nil

@@ -34,7 +34,7 @@ var shapes = []struct {
 
 // Text answers s with Mark in place of each secret that has a shape.
 func Text(s string) string {
-	if !strings.ContainsAny(s, "YJ$@z=") && !strings.Contains(s, "pontoon") { // every other hint has one of these
+	if !hinted(s) {
 		return s
 	}
 	for _, shape := range shapes {
@@ -43,6 +43,23 @@ func Text(s string) string {
 		}
 	}
 	return s
+}
+
+// hinted is false for most texts that have no hint, by two letters of each.
+func hinted(s string) bool {
+	for i := range len(s) {
+		if s[i] == '@' {
+			return true
+		}
+		if i == 0 {
+			continue
+		}
+		switch s[i-1 : i+1] {
+		case "Y-", "oo", "yJ", "$2", "iz", "e=", "z-":
+			return true
+		}
+	}
+	return false
 }
 
 // Finds says whether Text would change s.
