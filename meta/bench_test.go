@@ -31,6 +31,28 @@ func BenchmarkViewOfAManifestByTag(b *testing.B) {
 	}
 }
 
+// BenchmarkViewOfAThousandTags is one step of a list of tags, with their rows and without.
+func BenchmarkViewOfAThousandTags(b *testing.B) {
+	s := newState(b)
+	mustApply(b, s, entryOf(b, 1, begun()...))
+	for i := range uint64(1000) {
+		mustApply(b, s, entryOf(b, 2+i, tagging("r", fmt.Sprint("v", i), "m", 1)))
+	}
+	v := s.View()
+	defer v.Close()
+	for name, read := range map[string]func() error{
+		"rows":  func() error { _, _, err := v.Tags("r", "", 1000); return err },
+		"names": func() error { _, _, err := v.TagNames("r", "", 1000); return err },
+	} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				closed(b, read())
+			}
+		})
+	}
+}
+
 // BenchmarkApplyTagWrites applies entries of 64 manifest pushes with a tag each.
 func BenchmarkApplyTagWrites(b *testing.B) {
 	s := newState(b)

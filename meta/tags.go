@@ -145,6 +145,18 @@ func (v *View) Tags(repository, after string, n int) (rows []TagItem, more bool,
 	})
 }
 
+// TagNames is Tags without the rows, whose decoding is most of the cost of a long list.
+func (v *View) TagNames(repository, after string, n int) (names []string, more bool, err error) {
+	if err := v.visible(repository, metav1.Noun_NOUN_REPOSITORY); err != nil {
+		return nil, false, err
+	}
+	prefix := nameKey(nil, rangeTag, repository)
+	return list(&v.rows, prefix, afterName(prefix, after), n, func(rest, _ []byte) (string, bool) {
+		name, _ := cutName(rest)
+		return name, true
+	})
+}
+
 // TagsOf lists the tags that name a manifest, at most n.
 func (v *View) TagsOf(repository string, d Digest, n int) ([]string, error) {
 	if err := v.visible(repository, metav1.Noun_NOUN_REPOSITORY); err != nil {

@@ -72,11 +72,8 @@ func (l *nameList) readTags() error {
 		if _, err := v.Repository(l.name); err != nil || l.n == 0 {
 			return err
 		}
-		rows, more, err := v.Tags(l.name, l.last, l.n)
-		for _, row := range rows {
-			l.names = append(l.names, row.Name)
-		}
-		l.more = more
+		names, more, err := v.TagNames(l.name, l.last, l.n)
+		l.names, l.more = append(l.names, names...), more
 		return err
 	})
 }
@@ -93,7 +90,7 @@ func (l *nameList) streamTags() error {
 	body, comma := fmt.Appendf(nil, `{"name":%q,"tags":[`, l.name), ""
 	for {
 		for _, tag := range l.names {
-			body = strconv.AppendQuote(append(body, comma...), tag) // a tag has nothing that JSON escapes
+			body = append(append(append(append(body, comma...), '"'), tag...), '"') // a tag has nothing that JSON escapes
 			comma = ","
 		}
 		if !l.more {
