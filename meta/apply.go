@@ -219,17 +219,16 @@ func (g *group) keep() error {
 	g.head = g.head.extend(writes)
 	for _, w := range writes {
 		var err error
-		key := []byte(w.key)
-		g.state.home.hot.written(key, g.index+1)
 		if w.del {
-			err = g.batch.Delete(key)
+			err = g.batch.Delete([]byte(w.key))
 		} else {
-			err = g.batch.Set(key, w.value)
+			err = g.batch.Set([]byte(w.key), w.value)
 		}
 		if err != nil {
 			return err
 		}
 	}
+	g.state.home.hot.written(writes, g.index+1)
 	return nil
 }
 

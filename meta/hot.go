@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"hash/crc32"
 	"sync"
 	"sync/atomic"
 
@@ -42,10 +41,21 @@ type hotRow struct {
 	bytes int
 }
 
-func slotOf(key []byte) uint32 { return crc32.ChecksumIEEE(key) % hotSlots }
+// slotOf hashes a key by FNV-1a.
+func slotOf[Key string | []byte](key Key) uint32 {
+	sum := uint32(2166136261)
+	for i := range len(key) {
+		sum = (sum ^ uint32(key[i])) * 16777619
+	}
+	return (sum ^ sum>>16) % hotSlots
+}
 
-// written is told by Apply of each key that a command writes, with an index above that of every View.
-func (h *hotRows) written(key []byte, index uint64) { h.slots[slotOf(key)].written.Store(index) }
+// written is told by Apply what a command writes, with an index above that of every View.
+func (h *hotRows) written(writes []write, index uint64) {
+	for _, w := range writes {
+		h.slots[slotOf(w.key)].written.Store(index)
+	}
+}
 
 // get answers the row that key has at index, if that is known.
 func (h *hotRows) get(key []byte, index uint64) (proto.Message, bool) {
