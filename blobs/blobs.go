@@ -43,6 +43,8 @@
 // before Meter, so that its queue does not count as the store's time. A refusal
 // of Limit tells Breaker nothing: it is this node that is busy.
 //
+// Before them all, S3 has package ahead, each of whose ranges is a stream like any other to them.
+//
 // An Archive has RetryArchive alone: the one backup that runs at a time is no
 // load to limit, and nobody waits for it who would be served sooner by a refusal.
 //

@@ -104,6 +104,7 @@ var floors = map[string][]string{
 var testFloors = map[string][]string{
 	"meta":              {"blobs", "blobs/mem"},
 	"blobs/*":           {"blobs/blobstest", "blobs/mem"},
+	"blobs/ahead":       {"blobs/*"},
 	"cluster/transport": {"meta", "meta/kv"},
 	"cluster/ledger":    {"meta/kv"},
 	"cluster/acme":      {"cluster/trust", "meta/kv"},

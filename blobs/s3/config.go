@@ -50,7 +50,8 @@ type Config struct {
 	// Checksums [checksums] is supported (checksums sent and verified wherever S3 has them) or required (only
 	// where S3 demands them; for servers that refuse the headers). Default supported.
 	Checksums string
-	// Memory [memory] bounds the bytes of all uploads that are in memory, in bytes; besides, each upload has 32 KiB.
+	// Memory [memory] bounds the bytes of all uploads that are in memory, in bytes; besides, each upload has 32 KiB. Store.Lend
+	// gives of it too.
 	// Default 256 MiB, at least 8 MiB. Danger: a little one makes many uploads at once slower, through the store.
 	Memory int64
 	// MaxCalls [maxcalls] bounds calls in flight, streams being read excepted. Default 256, 1 to 10,000.

@@ -264,6 +264,31 @@ func (p *pool) victim(anyone bool) *account {
 	return far
 }
 
+// Lend lets others hold so many bytes of Config.Memory until TakeBack, if no upload needs them now. The caller leaves enough
+// for uploads, since they cannot ask for it back.
+func (s *Store) Lend(bytes int64) bool {
+	p := s.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.free < slabsOf(bytes) {
+		return false
+	}
+	p.free -= slabsOf(bytes)
+	p.spare = slices.Delete(p.spare, min(len(p.spare), p.free), len(p.spare)) // the borrower brings its own
+	return true
+}
+
+// TakeBack ends a loan, or a part of one that is a multiple of 256 KiB.
+func (s *Store) TakeBack(bytes int64) {
+	p := s.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.free += slabsOf(bytes)
+	p.deal()
+}
+
+func slabsOf(bytes int64) int { return int((bytes + slabSize - 1) / slabSize) }
+
 // touch notes that bytes came.
 func (p *pool) touch(a *account, missing int64) {
 	p.mu.Lock()

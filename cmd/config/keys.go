@@ -108,7 +108,7 @@ func storageKeys(c *Config) []key {
 			doc: "for stores that need parts of one size and without gaps also beyond 8,000 MiB; an upload then cannot change nodes"},
 		{path: "storage.s3.checksums", into: text{&s3.Checksums, oneOf("supported", "required")}, def: "supported",
 			doc: "required: only where S3 demands them, for servers that refuse the headers"},
-		{path: "storage.s3.memory", into: amount{&s3.Memory, 8 << 20, 1 << 40}, def: "256MiB", doc: "bytes of all uploads together"},
+		{path: "storage.s3.memory", into: amount{&s3.Memory, 8 << 20, 1 << 40}, def: "256MiB", doc: "bytes of all uploads together; pulls from a distant store borrow up to a quarter"},
 		{path: "storage.s3.maxcalls", into: number{&s3.MaxCalls, 1, 10_000}, def: "256",
 			doc: "calls in flight, and 16 times as many that wait; beyond them layers answer 503"},
 		{path: "storage.s3.maxattempts", into: number{&s3.MaxAttempts, 1, 20}, def: "4", doc: "how often a call that may be repeated is made"},

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/ahead"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
@@ -29,8 +30,9 @@ func openS3(ctx context.Context, c config.S3Config, watch storageMetrics, log *s
 	limited := blobs.Limit(blobs.Meter(s, observers{watch, health}), config.MaxCalls, storeWait, watch)
 	watch.Opened(false)
 	breaker := blobs.NewBreaker(limited, s.Probe, watch)
+	reading := ahead.New(blobs.Retry(breaker, watch), s, config.Memory/4) // uploads always have the rest
 	return &store{
-		blobs: blobs.Retry(breaker, watch), objects: s, name: storeName, where: "s3 " + c.RegionEndpoint + "/" + c.Bucket,
+		blobs: reading, objects: s, name: storeName, where: "s3 " + c.RegionEndpoint + "/" + c.Bucket,
 		place: c.Place(), hint: "is its bucket the right one?",
 		ask:   fmt.Sprintf("is the bucket %s right (storage.s3.bucket), and are regionendpoint and rootdirectory?", c.Bucket),
 		alive: breaker.Check, check: s.Check, close: s.Close, inspect: s.Inspect,
