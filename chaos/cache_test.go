@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -24,6 +25,8 @@ type cached struct {
 }
 
 const cachedRepo = "cached/app"
+
+var coldSize = flag.Int64("coldsize", 4, "MiB of each layer in TestTwoHundredClientsHaveS3SendEachColdLayerOnce, below 32")
 
 func newCached(t *testing.T, o options) *cached {
 	t.Helper()
@@ -139,7 +142,7 @@ func TestNodesShareTheirReadsOfLayers(t *testing.T) {
 
 func TestTwoHundredClientsHaveS3SendEachColdLayerOnce(t *testing.T) {
 	c := newCached(t, options{})
-	layers, began := c.push("cold", 20, 4*mebibyte), time.Now()
+	layers, began := c.push("cold", 20, *coldSize*mebibyte), time.Now()
 	c.once(200, layers)
 	t.Logf("%v; of all nodes together %v hits, %v joins, %v fallbacks, %.0f MiB of memory", time.Since(began).Round(time.Millisecond),
 		c.sum("pontoon_cache_hits_total", c.nodes...), c.sum("pontoon_cache_joins_total", c.nodes...),

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// patience is how long a disk or a peer may take over one call, and over all calls for paceBytes together.
+	// patience is how long a disk or a peer may take over one call, and a disk over all calls for paceBytes together.
 	patience  = 3 * time.Second
 	paceBytes = 3 << 20
 	// stall is how long a fill may bring nothing before its readers leave it: longer than it waits for a peer.
@@ -19,6 +19,9 @@ const (
 	// crawl is how long a reader waits for a fill over paceBytes. It is long, since a store that is slow for all is no faster when each
 	// reader asks it itself; one connection that is so slow is broken.
 	crawl = 30 * time.Second
+	// peerCrawl is how long a fill waits for a peer over paceBytes. It is long, since a peer is slowest when most clients pull, which is when
+	// the source must be spared. It ends before the fill's readers leave.
+	peerCrawl = crawl / 2
 	// restTime is how long a disk or a peer that failed is left alone, distrustTime a peer whose bytes were wrong.
 	restTime     = 10 * time.Second
 	distrustTime = time.Minute

@@ -26,7 +26,12 @@ const (
 	// a stream would fill its window of many MiB while the disk of its reader is slow.
 	pieceBlocks = 4
 	maxAnswers  = 128
+	// maxAgain is how often in a row a late answer is asked for again, from a peer that gives other fills their bytes meanwhile.
+	maxAgain = 3
 )
+
+// errLate is a question that a peer has not answered in time.
+var errLate = errors.New("no answer in time")
 
 // ErrNotHere is the answer of a node that works, and does not give the layer.
 var ErrNotHere = errors.New("the layer is not in this node's cache")
@@ -114,6 +119,8 @@ type loan struct {
 	// piece is what is left of the last answer.
 	piece []byte
 	pace  pace
+	// again counts the questions that were repeated since the last answer.
+	again int
 }
 
 type candidate struct {
@@ -158,11 +165,16 @@ func (l *loan) read(ctx context.Context, p []byte, offset int64) int {
 		if within <= 0 {
 			break
 		}
+		given := l.c.givenBy(peer.node)
 		err := l.ask(ctx, peer, offset, within)
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, ErrNotHere) && ctx.Err() == nil && (fair || !errors.Is(err, errSlow)) {
+		if errors.Is(err, errLate) && fair && l.again < maxAgain && l.c.givenBy(peer.node) > given {
+			l.bear()
+			continue
+		}
+		if !errors.Is(err, ErrNotHere) && ctx.Err() == nil && (fair || !errors.Is(err, errLate)) {
 			l.c.shun(ctx, peer.node, restTime, err)
 		}
 		if l.candidates = l.candidates[1:]; l.lender != "" {
@@ -172,6 +184,21 @@ func (l *loan) read(ctx context.Context, p []byte, offset int64) int {
 	n := copy(p, l.piece)
 	l.piece = l.piece[n:]
 	return n
+}
+
+// bear gives a peer that is busy its patience anew, and the readers of the fill theirs: at the source they would only add to the load.
+func (l *loan) bear() {
+	l.again, l.pace = l.again+1, pace{}
+	l.c.locked(func() {
+		if e := l.c.entries[l.digest]; e != nil {
+			e.progressed = time.Now()
+		}
+	})
+}
+
+func (c *Cache) givenBy(node string) (bytes int64) {
+	c.locked(func() { bytes = c.given[node] })
+	return bytes
 }
 
 // timeFor is how long a peer may take over its answer, and whether it has failed if it takes longer. Until the first byte all peers
@@ -195,7 +222,7 @@ func (l *loan) ask(ctx context.Context, peer candidate, offset int64, within tim
 	piece, err := l.c.cfg.Peers.Ask(ctx, peer.node, Question{Digest: l.digest, Offset: offset, Fill: peer.fill})
 	switch {
 	case err != nil && time.Since(began) >= within:
-		err = errSlow
+		err = errLate
 	case err == nil && (len(piece) == 0 || int64(len(piece)) > l.size-offset):
 		err = fmt.Errorf("got %d bytes, expected 1 to %d", len(piece), l.size-offset)
 	}
@@ -209,12 +236,12 @@ func (l *loan) ask(ctx context.Context, peer candidate, offset int64, within tim
 		l.c.given[peer.node] += int64(len(piece))
 		l.candidates[0].given = l.c.given[peer.node]
 	})
-	l.piece = piece
+	l.piece, l.again = piece, 0
 	if l.lender == "" { // the wait for the first byte says nothing of the pace
 		l.lender, l.pace = peer.node, pace{}
 		return nil
 	}
-	if err := l.pace.note(began, int(max(l.candidates[0].given-seen, 0)), patience); err != nil && offset+int64(len(piece)) < l.size {
+	if err := l.pace.note(began, int(max(l.candidates[0].given-seen, 0)), peerCrawl); err != nil && offset+int64(len(piece)) < l.size {
 		return err // the piece counts all the same
 	}
 	return nil

@@ -63,8 +63,11 @@ func TestNoHarmToAPeerFailsAPull(t *testing.T) {
 		"refuses": {func(context.Context, []byte) ([]byte, error) { return nil, ErrNotHere }, piece, 0, 0},
 		"hangs":   {func(ctx context.Context, _ []byte) ([]byte, error) { return nil, sleep(ctx, time.Hour) }, piece, patience, 1},
 		"trickles": {func(ctx context.Context, p []byte) ([]byte, error) {
-			return p[:10], sleep(ctx, patience*2/5)
-		}, piece + 30, patience * 6 / 5, 1},
+			return p[:blockSize], sleep(ctx, peerCrawl/6)
+		}, piece + 6*blockSize, peerCrawl, 1},
+		"is slow": {func(ctx context.Context, p []byte) ([]byte, error) {
+			return p[:blockSize], sleep(ctx, time.Second/2)
+		}, size, 4 * time.Second, 0},
 		"says nothing":  {func(context.Context, []byte) ([]byte, error) { return nil, nil }, piece, 0, 1},
 		"says too much": {func(context.Context, []byte) ([]byte, error) { return make([]byte, size), nil }, piece, 0, 1},
 		"lies": {func(ctx context.Context, p []byte) ([]byte, error) {
@@ -110,6 +113,26 @@ func TestFillsThatShareANarrowWayKeepTheirPeer(t *testing.T) {
 		for _, s := range all {
 			equal(t, "reads of the source", s.opens.Load(), 1)
 		}
+	})
+}
+
+func TestALateAnswerOfAPeerThatServesOtherFillsIsWaitedForAWhile(t *testing.T) {
+	each(t, map[string]struct{ late, reads int64 }{"it comes": {maxAgain, 0}, "it never does": {maxAgain + 1, 1}}, func(t *testing.T, c struct{ late, reads int64 }) {
+		s := newSource(1, some)
+		m := newMesh(t, 2, s)
+		order := m.order(s)
+		order[0].warm(s)
+		lender, _ := order[0].cfg.Peers.Nodes()
+		var asked int64
+		m.between = func(ctx context.Context, _ Question, answer func() ([]byte, error)) ([]byte, error) {
+			if asked++; asked > c.late {
+				return answer()
+			}
+			order[1].locked(func() { order[1].given[lender]++ }) // as another fill does
+			return nil, sleep(ctx, time.Hour)
+		}
+		equal(t, "time of the pull", order[1].pull(s), time.Duration(c.late)*patience)
+		equal(t, "further reads of the source", s.opens.Load()-1, c.reads)
 	})
 }
 

@@ -47,6 +47,10 @@ var _ grpc.ClientConnInterface = (*lane)(nil)
 // the connection to choose it, by a ping and its answer for each call.
 const answerWindow = mib
 
+// bulkWindow is that of large answers, and the most that gRPC would choose. It would begin at 64 KiB, and between busy nodes, whose
+// round trips are long, stay small for seconds.
+const bulkWindow = 16 * mib
+
 func (l *lane) newLine() (*line, error) {
 	cfg := &l.host.cfg
 	n := &line{lane: l}
@@ -66,9 +70,11 @@ func (l *lane) newLine() (*line, error) {
 		grpc.WithUnaryInterceptor(n.unary),
 		grpc.WithStreamInterceptor(n.stream),
 	}
-	if !l.bulk {
-		options = append(options, grpc.WithStaticStreamWindowSize(answerWindow), grpc.WithStaticConnWindowSize(answerWindow))
+	window := int32(answerWindow)
+	if l.bulk {
+		window = bulkWindow
 	}
+	options = append(options, grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window))
 	cc, err := grpc.NewClient("passthrough:///"+l.target, options...)
 	if err != nil {
 		return nil, err
