@@ -141,15 +141,20 @@ func (b *body) Read(p []byte) (int, error) {
 		}
 		offset -= piece.Size
 	}
-	for _, slab := range append(b.c.slabs[:len(b.c.slabs):len(b.c.slabs)], b.c.stage) {
+	from := b.c.stage
+	for _, slab := range b.c.slabs {
 		if offset < int64(len(slab)) {
-			n := copy(p, slab[offset:])
-			b.at += int64(n)
-			return n, nil
+			from = slab
+			break
 		}
 		offset -= int64(len(slab))
 	}
-	return 0, io.EOF
+	if offset >= int64(len(from)) {
+		return 0, io.EOF
+	}
+	n := copy(p, from[offset:])
+	b.at += int64(n)
+	return n, nil
 }
 
 // readPiece reads on in a spilled object. Its last bytes are handed out only when all of them were right.

@@ -41,6 +41,8 @@ const (
 	ballast = 64 << 20
 	// heapRoom is what a node needs beside ballast and the buffers of uploads, in bytes; the cache of the state is part of it.
 	heapRoom = 144 << 20
+	// programRoom is the part of heapRoom that the pages of the program itself take, which Go's limit does not count.
+	programRoom = 48 << 20
 )
 
 // mostWindows is what windows of HTTP/2 take at most, in bytes, for whom there is room.
@@ -87,6 +89,9 @@ func (p *portions) divideFiles(files int64, c *Config) {
 func (p *portions) divideMemory(memory int64, c *Config) {
 	plenty := p.uploads + heapRoom + ballast
 	p.heap, p.ballast, p.windows = plenty, ballast, mostWindows
+	if c.Storage.Driver == "s3" { // only there do uploads fill the heap up to its limit
+		p.heap -= programRoom
+	}
 	if memory == 0 {
 		return
 	}
