@@ -7,8 +7,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// condemnedVisit bounds the rows that one call of Condemned looks at.
-const condemnedVisit = 100_000
+// condemnedVisit bounds the rows that one call of Condemned looks at: its caller rests between two.
+const condemnedVisit = 1000
 
 // Stay says why a condemned key must not be deleted yet (G6); zero: it is due.
 type Stay struct {
@@ -107,23 +107,33 @@ func (v *View) Condemned(store, after string, n int) (rows []CondemnedKey, next 
 	must := v.stays(v.ClusterTime())
 	prefix := nameKey(nil, rangeObject, store)
 	visited := 0
-	next, done = after, true
+	last := []byte(after)
+	done = true
 	v.scan(prefix, afterName(prefix, after), func(k, value []byte) bool {
 		if done = len(rows) < n && visited < condemnedVisit; !done {
 			return false
 		}
 		visited++
-		next, _ = cutName(k[len(prefix):])
+		last = append(last[:0], k[len(prefix):len(k)-1]...)
+		if isLive(value) {
+			return true
+		}
 		var row metav1.Object
 		if v.decode(k, value, &row) && row.GetCondemned() != nil {
-			rows = append(rows, CondemnedKey{Key: next, Condemned: row.GetCondemned(), Stay: must.judge(row.GetCondemned())})
+			rows = append(rows, CondemnedKey{Key: string(last), Condemned: row.GetCondemned(), Stay: must.judge(row.GetCondemned())})
 		}
 		return true
 	})
 	if v.err != nil {
 		return nil, after, false, v.err
 	}
-	return rows, next, done, nil
+	return rows, string(last), done, nil
+}
+
+// isLive says without decoding it that the row of an object is nothing but Object.live, as nearly all are.
+func isLive(value []byte) bool {
+	const live = 2<<3 | 2 // the field's number, and that a length follows
+	return len(value) >= 2 && value[0] == live && int(value[1]) == len(value)-2 && value[1] < 0x80
 }
 
 // ObjectItem is a storage key with its life.

@@ -77,7 +77,7 @@ func fillBlobs(b *testing.B, store *kv.Store, blobs int) {
 	closed(b, batch.Commit())
 }
 
-// BenchmarkMark looks at a million blobs in views of a hundred thousand: the whole phase MARK of a cycle but its commands.
+// BenchmarkMark looks at a million blobs in steps of five hundred: the whole phase MARK of a cycle but its commands.
 func BenchmarkMark(b *testing.B) {
 	const blobs = 1_000_000
 	s := marked(b, blobs)
@@ -90,15 +90,17 @@ func BenchmarkMark(b *testing.B) {
 		var at Digest
 		for done := false; !done; {
 			v := s.View()
-			rows, next, end, n, err := v.Unneeded(at, 1000, 100_000)
+			rows, next, end, n, err := v.Unneeded(at, 1000, 500)
 			v.Close()
 			if err != nil {
 				b.Fatal(err)
 			}
 			at, done = next, end
 			found, visited = found+len(rows), visited+n
-			runtime.ReadMemStats(&after)
-			peak = max(peak, after.HeapAlloc)
+			if visited%100_000 == 0 {
+				runtime.ReadMemStats(&after)
+				peak = max(peak, after.HeapAlloc)
+			}
 		}
 		if found != blobs/10 || visited != blobs {
 			b.Fatalf("found %d of %d blobs, expected a tenth of %d", found, visited, blobs)

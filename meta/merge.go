@@ -29,6 +29,27 @@ func newCursor(v *View, low, high []byte) *cursor {
 	return &cursor{view: v, it: it, ok: it.First()}
 }
 
+// ahead answers the first n keys from low on in its range, without the range's byte, and whether others follow.
+func ahead(v *View, low []byte, n int) (keys []string, more bool) {
+	v.walk(low, oneRow(nil, low[0]+1), func(k, _ []byte) bool {
+		if more = len(keys) >= n; !more {
+			keys = append(keys, string(k[1:]))
+		}
+		return !more
+	})
+	return keys, more
+}
+
+// alongside is a cursor over the rows of a range that begin with one of the keys, or lie between them. It must end where they do:
+// rows that were deleted are stepped over one by one until a compaction drops them, and a cursor that looks for its next row would
+// pass all of them at each step of a search.
+func alongside(v *View, r byte, keys []string) *cursor {
+	if len(keys) == 0 {
+		return &cursor{view: v}
+	}
+	return newCursor(v, append(oneRow(nil, r), keys[0]...), beyond(append(oneRow(nil, r), keys[len(keys)-1]...)))
+}
+
 func (c *cursor) next() { c.ok = c.it.Next() }
 
 // to goes on to the first row at or above key.

@@ -13,7 +13,7 @@ type UnneededBlob struct {
 
 // Unneeded finds the blobs that nothing needs, in digest order above after: at most limit of them, among at most visit
 // blobs, so that no view is held for long. next is where to go on unless done; visited is how many were looked at.
-// The blob, reference, grace and hold ranges are merged: memory holds none of them. While manifests still get their links
+// The blob, reference, grace and hold ranges are merged: memory holds the digests of one visit. While manifests still get their links
 // (linking.go) there are none.
 func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, next Digest, done bool, visited int64, err error) {
 	if v.linking(v.system, v.collection()) {
@@ -23,28 +23,21 @@ func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, ne
 	if after != "" {
 		low = append(low, beyond([]byte(after))...)
 	}
+	blobs, more := ahead(v, low, visit)
 	m := marking{
 		view:       v,
-		blobs:      newCursor(v, low, oneRow(nil, rangeBlob+1)),
-		references: newCursor(v, digestKey(nil, rangeReference, Digest(low[1:])), oneRow(nil, rangeReference+1)),
-		graces:     newCursor(v, digestKey(nil, rangeGrace, Digest(low[1:])), oneRow(nil, rangeGrace+1)),
-		holds:      newCursor(v, digestKey(nil, rangeHold, Digest(low[1:])), oneRow(nil, rangeHold+1)),
-		clock:      v.ClusterTime(), grace: v.settings().GetGrace(),
+		references: alongside(v, rangeReference, blobs), graces: alongside(v, rangeGrace, blobs), holds: alongside(v, rangeHold, blobs),
+		clock: v.ClusterTime(), grace: v.settings().GetGrace(),
 	}
 	next = after
-	for ; m.blobs.ok && v.err == nil; m.blobs.next() {
-		if len(rows) >= limit || visited >= int64(visit) {
-			break
-		}
-		visited++
-		d, _ := cutDigest(m.blobs.it.Key()[1:])
-		next = d
-		if row, ok := m.judge(d); ok {
+	for ; int(visited) < len(blobs) && len(rows) < limit && v.err == nil; visited++ {
+		next = Digest(blobs[visited])
+		if row, ok := m.judge(next); ok {
 			rows = append(rows, row)
 		}
 	}
-	done = !m.blobs.ok
-	for _, c := range []*cursor{m.blobs, m.references, m.graces, m.holds} {
+	done = !more && int(visited) == len(blobs)
+	for _, c := range []*cursor{m.references, m.graces, m.holds} {
 		c.close()
 	}
 	if v.err != nil {
@@ -53,11 +46,11 @@ func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, ne
 	return rows, next, done, visited, nil
 }
 
-// marking merges the four ranges.
+// marking merges the blobs with what needs them.
 type marking struct {
-	view                             *View
-	blobs, references, graces, holds *cursor
-	clock, grace                     int64
+	view                      *View
+	references, graces, holds *cursor
+	clock, grace              int64
 	// prefix is reused.
 	prefix []byte
 }
@@ -84,8 +77,8 @@ func (m *marking) judge(d Digest) (out UnneededBlob, ok bool) {
 	if !out.Why.over(m.clock, m.grace) || m.holds.within(digestKey(m.prefix[:0], rangeHold, d)) {
 		return out, false
 	}
-	out.Digest, out.Blob = d, &metav1.Blob{}
-	return out, m.view.decode(m.blobs.it.Key(), m.blobs.it.Value(), out.Blob)
+	out.Digest, out.Blob = d, m.view.blob(d)
+	return out, out.Blob != nil
 }
 
 // NeededBy answers the repositories, at most n, in which a live or held manifest needs the blob or a grace of it runs: none for a

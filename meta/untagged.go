@@ -1,6 +1,8 @@
 package meta
 
 import (
+	"strings"
+
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -167,34 +169,23 @@ type UntaggedManifest struct {
 // among at most visit manifests. next is where to go on unless done; visited is how many were looked at. Repositories
 // that are being deleted are passed over.
 func (v *View) Untagged(after UntaggedCursor, limit, visit int) (rows []UntaggedManifest, next UntaggedCursor, done bool, visited int64, err error) {
-	from := func(r byte) []byte {
-		if after == (UntaggedCursor{}) {
-			return oneRow(nil, r)
-		}
-		return beyond(inRepository(nil, r, after.Repository, after.Digest))
+	low := oneRow(nil, rangeManifest)
+	if after != (UntaggedCursor{}) {
+		low = beyond(inRepository(nil, rangeManifest, after.Repository, after.Digest))
 	}
-	s := keeping{
-		view:      v,
-		manifests: newCursor(v, from(rangeManifest), oneRow(nil, rangeManifest+1)),
-		tagged:    newCursor(v, from(rangeTagged), oneRow(nil, rangeTagged+1)),
-		children:  newCursor(v, from(rangeChild), oneRow(nil, rangeChild+1)),
-	}
+	manifests, more := ahead(v, low, visit)
+	s := keeping{view: v, tagged: alongside(v, rangeTagged, manifests), children: alongside(v, rangeChild, manifests)}
 	next = after
-	for ; s.manifests.ok && v.err == nil; s.manifests.next() {
-		if len(rows) >= limit || visited >= int64(visit) {
-			break
-		}
-		visited++
-		row, goes := s.judge()
+	for ; int(visited) < len(manifests) && len(rows) < limit && v.err == nil; visited++ {
+		row, goes := s.judge(manifests[visited])
 		next = UntaggedCursor{row.Repository, row.Digest}
 		if goes {
 			rows = append(rows, row)
 		}
 	}
-	done = !s.manifests.ok
-	for _, c := range []*cursor{s.manifests, s.tagged, s.children} {
-		c.close()
-	}
+	done = !more && int(visited) == len(manifests)
+	s.tagged.close()
+	s.children.close()
 	if v.err != nil {
 		return nil, after, false, 0, v.err
 	}
@@ -203,24 +194,22 @@ func (v *View) Untagged(after UntaggedCursor, limit, visit int) (rows []Untagged
 
 // keeping merges the manifests with what keeps them.
 type keeping struct {
-	view                        *View
-	manifests, tagged, children *cursor
+	view             *View
+	tagged, children *cursor
 	// prefix is reused.
 	prefix []byte
 }
 
-// judge is the decision of DeleteUntagged on the next manifest; the cursors spare it most lookups.
-func (s *keeping) judge() (out UntaggedManifest, goes bool) {
-	v, key := s.view, s.manifests.it.Key()
-	var digest []byte
-	out.Repository, digest = cutName(key[1:])
-	out.Digest, _ = cutDigest(digest)
+// judge is the decision of DeleteUntagged on the manifest with that key; the cursors spare it most lookups.
+func (s *keeping) judge(key string) (out UntaggedManifest, goes bool) {
+	v := s.view
+	repository, digest, _ := strings.Cut(key, "\x00")
+	out.Repository, out.Digest = repository, Digest(digest)
 	if s.kept(s.tagged, rangeTagged, key) || s.kept(s.children, rangeChild, key) ||
 		v.visible(out.Repository, metav1.Noun_NOUN_REPOSITORY) != nil {
 		return out, false
 	}
-	out.Manifest = &metav1.Manifest{}
-	if !v.decode(key, s.manifests.it.Value(), out.Manifest) {
+	if out.Manifest = v.manifest(out.Repository, out.Digest); out.Manifest == nil {
 		return out, false
 	}
 	out.Why, goes = v.untagged(out.Repository, out.Digest, out.Manifest, v.ClusterTime(), v.system)
@@ -233,7 +222,7 @@ func (s *keeping) judge() (out UntaggedManifest, goes bool) {
 }
 
 // kept says whether the range has a row of the manifest whose key is given.
-func (s *keeping) kept(c *cursor, r byte, key []byte) bool {
-	s.prefix = append(append(s.prefix[:0], r), key[1:]...)
+func (s *keeping) kept(c *cursor, r byte, key string) bool {
+	s.prefix = append(append(s.prefix[:0], r), key...)
 	return c.within(s.prefix)
 }
