@@ -29,6 +29,9 @@ type sizes struct {
 	// visit bounds the rows that one view of a marking phase looks at; find those that one command takes, and forget the
 	// keys that one forgets: pushes wait while it is applied.
 	visit, find, forget int
+	// glance is how many of those rows are looked at without a rest, and rests how many times as long the rest is; 0: there is none.
+	// With longer rests the mark of a million blobs would take more than ten seconds.
+	glance, rests int
 	// record is how often a phase that changes nothing records how far it is: so much is done again after a crash.
 	record time.Duration
 }
@@ -53,7 +56,8 @@ func New(cfg Config) (*Collector, error) {
 		return nil, err
 	}
 	return &Collector{
-		cfg: cfg, schedule: schedule, sizes: sizes{page: 1000, visit: 2500, find: 10, forget: 100, record: time.Second},
+		cfg: cfg, schedule: schedule,
+		sizes:   sizes{page: 1000, visit: 25_000, find: 10, forget: 100, glance: 500, rests: 3, record: time.Second},
 		deletes: rate.NewLimiter(rate.Limit(cfg.DeletesPerSecond), cfg.DeletesPerSecond),
 	}, nil
 }

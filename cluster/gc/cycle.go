@@ -42,18 +42,23 @@ type turn struct {
 	// recorded is when the last record was made.
 	recorded time.Time
 	rhythm   pace.Rhythm
+	// took is how long each phase has lasted on this node.
+	took map[metav1.CyclePhase]time.Duration
 }
 
 // run does what is left of the cycle.
 func (t *turn) run(ctx context.Context) error {
 	id := t.row.GetBegun().GetIndex()
 	t.clear()
+	t.took = map[metav1.CyclePhase]time.Duration{}
 	for t.row.GetOutcome() == metav1.CycleOutcome_CYCLE_OUTCOME_UNSPECIFIED {
-		t.cfg.Watcher.Running(t.row.GetPhase())
+		phase, began := t.row.GetPhase(), time.Now()
+		t.cfg.Watcher.Running(phase)
 		t.refused = 0
 		if err := t.phase(ctx); err != nil {
 			return fmt.Errorf("cycle %d, %s: %w", id, t.row.GetPhase(), err)
 		}
+		t.took[phase] = time.Since(began)
 	}
 	return t.report(ctx, id)
 }
@@ -85,7 +90,9 @@ func (t *turn) report(ctx context.Context, id uint64) error {
 	t.cfg.Log.Info("garbage collection: a cycle ended", "cycle", id, "outcome", s.last.GetOutcome().String(),
 		"untagged", n.GetUntaggedManifests(), "condemned", n.GetCondemnedBlobs(), "deleted", n.GetDeletedKeys(),
 		"orphans", n.GetOrphanKeys(), "bytes", n.GetDeletedBytes()+n.GetOrphanBytes(), "failed", n.GetFailed(),
-		"kept", kept.GetKeys(), "kept_bytes", kept.GetBytes(), "trouble", s.last.GetTrouble())
+		"kept", kept.GetKeys(), "kept_bytes", kept.GetBytes(), "trouble", s.last.GetTrouble(),
+		"untagged_took", t.took[metav1.CyclePhase_CYCLE_PHASE_UNTAGGED], "mark_took", t.took[metav1.CyclePhase_CYCLE_PHASE_MARK],
+		"sweep_took", t.took[metav1.CyclePhase_CYCLE_PHASE_SWEEP], "orphans_took", t.took[metav1.CyclePhase_CYCLE_PHASE_ORPHANS])
 	t.cfg.Watcher.Ended(s.last)
 	return nil
 }
@@ -202,15 +209,18 @@ func clip(s string) string {
 
 func (t *turn) rest(ctx context.Context) error { return t.rhythm.Rest(ctx) }
 
-// newRhythm rests after each step for as long as that was, so that pushes have at least half of the node.
+// newRhythm rests after each step that is no scan for as long as that was, so that pushes have at least half of the node.
 func newRhythm() pace.Rhythm {
-	return pace.Rhythm{Times: 1, Most: 50 * time.Millisecond, Begun: time.Now()}
+	return pace.Rhythm{Times: 1, Most: restMost, Begun: time.Now()}
 }
 
-// decide proposes what Apply decides again. A refusal of the command as such is trouble, and no reason to stop.
+// decide proposes what Apply decides again. A refusal of the command as such is trouble, and no reason to stop. Pushes wait
+// while it is applied, so it rests for as long as that took.
 func (t *turn) decide(ctx context.Context, what string, c *metav1.Command) (*metav1.Result, error) {
+	began := time.Now()
 	result, err := t.propose(ctx, c)
 	if err == nil {
+		pace.Sleep(ctx, min(time.Since(began), restMost))
 		return result, nil
 	}
 	if passing(err) {

@@ -57,7 +57,9 @@ const (
 // Holds answers what keeps bytes that no tag needs; partial when there was more than it could count in time. It runs on any
 // node, and changes nothing.
 func (c *Collector) Holds(ctx context.Context) (holds []Hold, partial bool, err error) {
-	w := &weighing{Collector: c, sums: map[Holder]*Hold{}, untagged: map[manifestAt]*metav1.Manifest{}}
+	hurried := *c
+	hurried.sizes.rests = 0 // rests would use up holdsTime
+	w := &weighing{Collector: &hurried, sums: map[Holder]*Hold{}, untagged: map[manifestAt]*metav1.Manifest{}}
 	counting, cancel := context.WithTimeout(ctx, holdsTime)
 	defer cancel()
 	for _, count := range []func(context.Context) error{w.backups, w.uploads, w.condemned, w.trash, w.unneeded, w.findTagless, w.weighTagless, w.windows} {

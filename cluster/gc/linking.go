@@ -14,6 +14,8 @@ const (
 	// linkBodies is how many bodies are read in one view, linkManifests how many manifests one command links.
 	linkBodies    = 100
 	linkManifests = 100
+	// linkVisit bounds the rows that such a view looks at, without a rest.
+	linkVisit = 2500
 )
 
 // linking is the walk that gives manifests of before version 4 their links to layers that may be absent
@@ -65,7 +67,7 @@ func (w *linking) step(ctx context.Context) (done bool, err error) {
 	var next meta.Digest
 	var visited int64
 	err = w.view(ctx, func(v *meta.View) error {
-		found, next, done, visited, err = v.Unlinked(w.at, linkBodies, w.sizes.visit)
+		found, next, done, visited, err = v.Unlinked(w.at, linkBodies, min(w.sizes.visit, linkVisit))
 		return err
 	})
 	if err != nil {

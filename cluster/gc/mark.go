@@ -30,18 +30,12 @@ func (t *turn) untagged(ctx context.Context) error {
 		if err := t.recordNowAndThen(ctx, place{Repository: at.Repository, Digest: at.Digest.String()}); err != nil {
 			return err
 		}
-		if err := t.rest(ctx); err != nil {
-			return err
-		}
 	}
 }
 
 func (c *Collector) findUntagged(ctx context.Context, at meta.UntaggedCursor) (found []meta.UntaggedManifest, next meta.UntaggedCursor, done bool, err error) {
-	err = c.view(ctx, func(v *meta.View) error {
-		found, next, done, _, err = v.Untagged(at, c.sizes.find, c.sizes.visit)
-		return err
-	})
-	return found, next, done, err
+	f, err := find(ctx, c, at, c.sizes.find, (*meta.View).Untagged)
+	return f.rows, f.next, f.done, err
 }
 
 // deleteUntagged proposes one command for each repository, until it is done with all of the list.
@@ -88,18 +82,12 @@ func (t *turn) mark(ctx context.Context) error {
 		if err := t.recordNowAndThen(ctx, place{Digest: at.String()}); err != nil {
 			return err
 		}
-		if err := t.rest(ctx); err != nil {
-			return err
-		}
 	}
 }
 
 func (c *Collector) findUnneeded(ctx context.Context, at meta.Digest) (found []meta.UnneededBlob, next meta.Digest, done bool, visited int64, err error) {
-	err = c.view(ctx, func(v *meta.View) error {
-		found, next, done, visited, err = v.Unneeded(at, min(c.sizes.find, c.batch()), c.sizes.visit)
-		return err
-	})
-	return found, next, done, visited, err
+	f, err := find(ctx, c, at, min(c.sizes.find, c.batch()), (*meta.View).Unneeded)
+	return f.rows, f.next, f.done, f.visited, err
 }
 
 // condemn proposes to take the blobs away; Apply decides each again (G3) and counts those that go.

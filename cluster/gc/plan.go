@@ -102,9 +102,6 @@ func (p *planning) untagged(ctx context.Context) error {
 			}
 		}
 		at, done = next, last
-		if err := p.rest(ctx); err != nil {
-			return err
-		}
 	}
 	return nil
 }
@@ -122,9 +119,6 @@ func (p *planning) blobs(ctx context.Context) error {
 			}
 		}
 		at, done = next, last
-		if err := p.rest(ctx); err != nil {
-			return err
-		}
 	}
 	return nil
 }
@@ -149,9 +143,6 @@ func (p *planning) keys(ctx context.Context) error {
 			}
 		}
 		at, done = page.next, page.done
-		if err := p.rest(ctx); err != nil {
-			return err
-		}
 	}
 	return nil
 }

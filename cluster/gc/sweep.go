@@ -48,9 +48,6 @@ func (t *turn) sweep(ctx context.Context) error {
 		if err := t.recordNowAndThen(ctx, place{Key: []byte(at)}); err != nil {
 			return err
 		}
-		if err := t.rest(ctx); err != nil {
-			return err
-		}
 	}
 }
 
@@ -66,13 +63,18 @@ type condemnedPage struct {
 }
 
 func (c *Collector) findCondemned(ctx context.Context, at string) (p condemnedPage, err error) {
-	err = c.view(ctx, func(v *meta.View) error {
-		p.clock = v.ClusterTime()
-		if p.foreign, err = foreignOf(v); err != nil {
-			return err
+	p.next = at
+	glances := 0
+	err = c.scan(ctx, func(v *meta.View) (more bool, err error) {
+		if glances++; glances == 1 {
+			p.clock = v.ClusterTime()
+			if p.foreign, err = foreignOf(v); err != nil {
+				return false, err
+			}
 		}
-		p.rows, p.next, p.done, err = v.Condemned(c.cfg.StoreName, at, c.sizes.page)
-		return err
+		rows, next, done, err := v.Condemned(c.cfg.StoreName, p.next, c.sizes.page-len(p.rows))
+		p.rows, p.next, p.done = append(p.rows, rows...), next, done
+		return !done && len(p.rows) < c.sizes.page && glances < keyGlances, err
 	})
 	return p, err
 }
