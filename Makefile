@@ -93,7 +93,7 @@ FUZZTIME ?= 30s
 TIMES    ?= 20
 KILLS    ?= 20
 CYCLES   ?= 25
-MILLION  ?= 1000000
+MILLION  ?= 10000 100000 1000000
 
 .PHONY: help
 help: ## list the targets
@@ -334,9 +334,13 @@ bench: servers build faults previous ## the figures of this machine, and ratios 
 		-peer.zot='$(call program,$(PEER_ZOT))' -peer.nginx='$(call program,$(PEER_NGINX))' -peer.s3='$(call program,$(PEER_S3))'
 
 .PHONY: bench-million
-bench-million: servers build ## the figures with MILLION (1000000) manifests: compaction, restart, a new node, GC, snapshot, restore (PREPARED=folder keeps the filled state)
-	go test -count=1 -v -timeout 3h ./chaos -run '^TestFiguresOf(ManyManifests|ForgettingAndRemembering)$$' \
-		-binary=$(BIN)/pontoon -million=$(MILLION) -prepared=$(PREPARED)
+bench-million: servers build ## deploy/CAPACITY.md for each number of manifests in MILLION: reads, pushes, restart, a new node, GC, snapshot, restore (PREPARED=folder keeps the filled states)
+	for n in $(MILLION); do go test -count=1 -v -timeout 3h ./chaos -run '^TestFiguresOf(ManyManifests|ForgettingAndRemembering)$$' \
+		-binary=$(BIN)/pontoon -million=$$n -prepared=$(PREPARED) || exit; done
+
+.PHONY: bench-nodes
+bench-nodes: servers build ## deploy/CAPACITY.md for 3 to 50 nodes: joins, idle cost, pushes
+	go test -count=1 -v -timeout 1h ./chaos -run '^TestFiguresOfManyNodes$$' -binary=$(BIN)/pontoon -figures
 
 .PHONY: drill
 drill: servers build ## lose all nodes under load and restore them; restore beside a cluster that runs; GC under load, 10 minutes each

@@ -2,8 +2,9 @@ package chaos
 
 import (
 	"context"
-	"errors"
+	"encoding/json"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,127 +17,149 @@ import (
 )
 
 // TestFiguresOfForgettingAndRemembering measures what garbage collection and backups cost with so many manifests in the
-// state as -million says, each with a tag and a blob of its own, and a tenth as many blobs that nothing needs: cycles, the
-// pushes meanwhile, a snapshot, a restore until the first pull, and the memory of each. The state is filled without requests,
-// by a test of cmd/pontoon, and no file of those layers exists; the image that is pulled is pushed here. It judges nothing
-// but that nothing is lost.
+// state as -million says: cycles, the pushes meanwhile, a snapshot, a restore until the first pull, and the memory of each. It judges
+// nothing but that nothing is lost.
 func TestFiguresOfForgettingAndRemembering(t *testing.T) {
 	if *million == 0 {
 		t.Log("NOT RUN: make bench-million asks for it")
 		return
 	}
-	backups := t.TempDir()
-	// With the shortest delay and little retention, so that there is something to sweep too; the schedules stay out of the way.
-	extra := "gc:\n  schedule: never\n  unsafeshort: true\n  grace: 10s\n  delay: 3s\n" +
-		"backup:\n  enabled: true\n  schedule: \"@yearly\"\n  keep: 1\n  keepfor: 1s\n  directory: " + backups + "\n"
-	over := newDirectory(t)
-	began := time.Now()
-	d := newDeployment(t, over, options{drain: "0s", first: 1, quiet: true, extra: extra, before: func(d *deployment) { prefilled(d, over) }})
+	d := filled(t, options{})
 	n := d.nodes[0]
-	t.Logf("filled and ready after %v", time.Since(began).Round(time.Second))
-	f := &forgettingFigures{T: t, d: d, node: n, memory: watchMemory(t, n.proc)}
-	began = time.Now()
-	eventually(t, 10*time.Minute, "the first snapshot", func() error { return f.snapshots(1) })
-	t.Logf("the first snapshot was complete %v after the start", time.Since(began).Round(time.Millisecond))
-	f.sizes("started")
-	if err := pushSmall(t.Context(), at(n.url()), millionRepo, "pulled"); err != nil {
-		t.Fatal(err)
-	}
-	// The probes' config; within the grace the first of them needs it.
-	if err := at(n.url()).pushBlob(t.Context(), millionRepo, []byte("{}")); err != nil {
-		t.Fatal(err)
-	}
-	f.cycles("one blob in eleven is garbage", 1)
-	f.cycles("next to nothing is garbage", 6)
-	f.during("a snapshot was written and verified", 1, func() {
-		if _, err := n.cli("snapshot", "save"); err != nil {
-			t.Fatal(err)
-		}
+	f := &forgettingFigures{d: d, node: n}
+	must(t, pushSmall(t.Context(), at(n.url()), millionRepo, "pulled"))
+	t.Run("garbage", func(t *testing.T) {
+		f.T = t
+		f.during("a cycle that condemns and deletes one blob in a hundred", 1, f.cycle)
+		f.during("cycles that find nothing", sized(6, 4), f.cycle)
 	})
-	eventually(t, time.Minute, "the older snapshot to be retired", func() error { return f.snapshots(1) })
-	f.cycles("the condemned keys are due", 1)
-	if out, err := n.cli("gc", "history"); err != nil {
-		t.Error(err)
-	} else {
-		t.Logf("gc history:\n%s", out)
-	}
-	eventually(t, time.Minute, "the log to be archived", func() error { return f.archived() })
-	n.proc.kill()
-	restoreFigures(t, d.beside("restored", extra))
+	t.Run("backup", func(t *testing.T) {
+		f.T = t
+		backups := t.TempDir()
+		d.options.extra += "backup:\n  enabled: true\n  schedule: \"@yearly\"\n  directory: " + backups + "\n"
+		d.stop(n)
+		d.comeBack(n)
+		f.during("a snapshot that is written and verified", 1, f.firstSnapshot)
+		rowsOf(t, backups)
+		eventually(t, time.Minute, "the log to be archived", f.archived)
+		n.proc.kill()
+		restoreFigures(t, d.beside("restored", d.options.extra))
+	})
 }
 
 // forgettingFigures measures what a node does, and the pushes and the memory meanwhile.
 type forgettingFigures struct {
 	*testing.T
-	d      *deployment
-	node   *node
-	memory *memoryWatch
+	d    *deployment
+	node *node
+	// probes counts them: each has tags of its own.
+	probes int
 }
 
-// during measures one thing, done some times, and compares pushes meanwhile with those of quiet moments in between: what a
-// disk of a busy host takes drifts by the minute.
-func (f *forgettingFigures) during(what string, count int, do func()) {
+// spell is a stretch of time.
+type spell struct{ from, until time.Time }
+
+// during does one thing some times while a probe pushes without a break. Each time is followed by a quiet spell of its length, since what
+// a disk takes drifts by the minute. The two halves of the quiet spells are compared too: they show what chance alone does to a ratio.
+func (f *forgettingFigures) during(what string, count int, do func() spell) {
 	f.Helper()
-	var took time.Duration
-	quiet, busy := &probe{}, &probe{}
-	for i := range count {
-		name := fmt.Sprintf("%s-%d", strings.Map(onlyLetters, what), i)
-		quiet.join(probing(f.T, f.node, "quiet-"+name, func(*probe) { pause(f.Context(), 15*time.Second) }))
-		busy.join(probing(f.T, f.node, "busy-"+name, func(*probe) {
+	var busy, quiet, early, late []time.Duration
+	var rounds []string
+	memory := watchMemory(f.T, f.node.proc)
+	f.probes++
+	probing(f.T, f.node, fmt.Sprint("probe", f.probes), func(p *probe) {
+		for range count {
+			work := do()
 			began := time.Now()
-			do()
-			took += time.Since(began)
-		}))
-	}
-	all := func(p *probe) []time.Duration { return p.during(time.Time{}, time.Now()) }
-	f.Logf("%s in %v; pushes meanwhile: %v; in between: %v; p99 %.2f times that in between, p50 %.2f times", what, took.Round(time.Millisecond), busy, quiet,
-		float64(percentile(all(busy), 99))/float64(percentile(all(quiet), 99)), float64(percentile(all(busy), 50))/float64(percentile(all(quiet), 50)))
-	f.sizes("after that")
-}
-
-// join adds what another probe saw.
-func (p *probe) join(other *probe) {
-	p.done, p.err = append(p.done, other.done...), errors.Join(p.err, other.err)
-}
-
-// onlyLetters is strings.Map's, for tags.
-func onlyLetters(r rune) rune {
-	if r >= 'a' && r <= 'z' {
-		return r
-	}
-	return -1
-}
-
-// cycles runs some, one after the other.
-func (f *forgettingFigures) cycles(what string, count int) {
-	f.Helper()
-	f.during(fmt.Sprintf("%d cycles, %s,", count, what), count, func() {
-		began := time.Now()
-		out, _, err := f.node.measured("gc", "run", "--wait")
-		if err != nil {
-			f.Error(err)
+			pause(f.Context(), max(work.until.Sub(work.from), time.Second))
+			ended := time.Now()
+			half := began.Add(ended.Sub(began) / 2)
+			meanwhile, after := p.during(work.from, work.until), p.during(began, ended)
+			busy, quiet = append(busy, meanwhile...), append(quiet, after...)
+			early, late = append(early, p.during(began, half)...), append(late, p.during(half, ended)...)
+			rounds = append(rounds, fmt.Sprintf("%.2f", timesAsLong(meanwhile, after, 99)))
 		}
-		f.Logf("after %v: %s", time.Since(began).Round(time.Millisecond), strings.TrimSpace(out))
+	})
+	f.Logf("%s: the pushes' p99 is %.2f times that of quiet spells (%v of %d, %v of %d), p50 %.2f times; single rounds %v; quiet against quiet %.2f; %v",
+		what, timesAsLong(busy, quiet, 99), percentile(busy, 99), len(busy), percentile(quiet, 99), len(quiet), timesAsLong(busy, quiet, 50),
+		rounds, timesAsLong(early, late, 99), memory.take())
+}
+
+// timesAsLong divides a percentile of some latencies by that of others.
+func timesAsLong(these, those []time.Duration, p int) float64 {
+	return float64(percentile(these, p)) / float64(percentile(those, p))
+}
+
+// cycle runs one, as the schedule would. Its spell is the one that the node tells, without the start of the program that asks for it.
+func (f *forgettingFigures) cycle() spell {
+	f.Helper()
+	const ended = "garbage collection: a cycle ended"
+	seen := len(f.node.logLines(f, ended))
+	ran := f.node.cpu()
+	_, err := f.node.cli("gc", "run")
+	must(f, err)
+	var c struct {
+		Time               time.Time
+		Condemned, Deleted int
+		Mark               time.Duration `json:"mark_took"`
+		Sweep              time.Duration `json:"sweep_took"`
+	}
+	f.await(ended, seen, &c)
+	f.Logf("mark %v, sweep %v; %d condemned, %d deleted; the node computed for %v, pushes included",
+		c.Mark.Round(time.Millisecond), c.Sweep.Round(time.Millisecond), c.Condemned, c.Deleted, f.node.cpu()-ran)
+	return spell{c.Time.Add(-c.Mark - c.Sweep), c.Time}
+}
+
+// firstSnapshot waits for the one that a cluster without any takes by itself.
+func (f *forgettingFigures) firstSnapshot() spell {
+	f.Helper()
+	var due, complete struct{ Time time.Time }
+	f.await("a backup is due", 0, &due)
+	f.await("backup complete and verified", 0, &complete)
+	s := spell{due.Time, complete.Time}
+	f.Logf("a snapshot was written and verified in %v", s.until.Sub(s.from).Round(time.Millisecond))
+	return s
+}
+
+// await decodes the line with a message that follows so many others. It looks seldom, to leave the machine to the pushes.
+func (f *forgettingFigures) await(message string, seen int, into any) {
+	f.Helper()
+	eventually(f, time.Hour, "the log to say: "+message, func() error {
+		lines := f.node.logLines(f, message)
+		if len(lines) <= seen {
+			pause(f.Context(), time.Second/4)
+			return fmt.Errorf("%s has said it %d times", f.node.name, len(lines))
+		}
+		return json.Unmarshal([]byte(lines[seen]), into)
 	})
 }
 
-func (f *forgettingFigures) sizes(when string) {
-	f.Helper()
-	f.d.sizes(when)
-	f.Logf("%s: %v", when, f.memory.take())
-}
-
-// snapshots wants the ledger to know so many complete ones, and no others.
-func (f *forgettingFigures) snapshots(want int) error {
-	out, err := f.node.cli("snapshot", "list", "-o", "json")
-	if err != nil {
+// rowsOf tells what the snapshots in a folder hold.
+func rowsOf(t *testing.T, backups string) {
+	t.Helper()
+	must(t, filepath.WalkDir(backups, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.Name() != "manifest.json" {
+			return nil // segments of the log come and go
+		}
+		content, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		var m struct {
+			Rows   map[string]int64
+			Chunks []struct{ Size int64 }
+		}
+		err = json.Unmarshal(content, &m)
+		var rows, stored int64
+		for _, n := range m.Rows {
+			rows += n
+		}
+		for _, c := range m.Chunks {
+			stored += c.Size
+		}
+		t.Logf("the snapshot takes %d MiB and has %d rows: %v", stored/mib, rows, m.Rows)
 		return err
-	}
-	complete, all := strings.Count(out, "BACKUP_STATE_COMPLETE"), strings.Count(out, "BACKUP_STATE_")
-	if complete != want || all != want {
-		return fmt.Errorf("%d snapshots, %d of them complete, expected %d: %s", all, complete, want, out)
-	}
-	return nil
+	}))
 }
 
 // archived wants the archive of the log to be as far as the log.
@@ -167,49 +190,10 @@ func restoreFigures(t *testing.T, o *deployment) {
 	o.sizes("restored")
 	t.Logf("restored: %v", memory.take())
 	for _, i := range []int{0, *million / 2, *million - 1} {
-		path := fmt.Sprintf("/v2/bench/app-%d/manifests/n%d", i%1000, i)
+		path := filledPath(i)
 		a, err := at(o.nodes[0].url()).want(t.Context(), http.StatusOK, http.MethodGet, path, http.Header{"Accept": {mediaManifest}}, nil)
-		if err != nil || digestOf(a.body) != a.header.Get("Docker-Content-Digest") || !strings.Contains(string(a.body), fmt.Sprintf(`"number":"%d"`, i)) {
+		if err != nil || digestOf(a.body) != a.header.Get("Docker-Content-Digest") || !strings.Contains(string(a.body), fmt.Sprintf(`"number":"%09d"`, i)) {
 			t.Errorf("manifest %d: %v: %.300s", i, err, a.body)
-		}
-	}
-}
-
-// prefilled gives the first node the data directory that the test of cmd/pontoon fills, or a copy of the one that an earlier
-// run left in -prepared, and the store its owner mark.
-func prefilled(d *deployment, over *directory) {
-	d.t.Helper()
-	n := d.nodes[0]
-	kept := []string{filepath.Join(*prepared, "data"), filepath.Join(*prepared, "layers")}
-	used := []string{filepath.Join(d.data, n.name), over.root}
-	if _, err := os.Stat(kept[0]); *prepared != "" && err == nil {
-		copyAll(d.t, kept, used)
-		return
-	}
-	filler := filepath.Join(d.t.TempDir(), "filler")
-	build := exec.Command("go", "test", "-c", "-o", filler, "./cmd/pontoon")
-	build.Dir, build.Env = "..", append(os.Environ(), "CGO_ENABLED=0")
-	fill := exec.Command(filler, "-test.run", "^TestADataDirectoryIsFilledWithoutRequests$", "-test.timeout", "2h",
-		"-fill.config", n.config, "-fill.count", fmt.Sprint(*million))
-	for _, cmd := range []*exec.Cmd{build, fill} {
-		if out, err := cmd.CombinedOutput(); err != nil {
-			d.t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
-		}
-	}
-	if *prepared != "" {
-		copyAll(d.t, used, kept)
-	}
-}
-
-// copyAll copies folders into ones that need not exist.
-func copyAll(t testing.TB, from, to []string) {
-	t.Helper()
-	for i := range from {
-		if err := os.MkdirAll(to[i], 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if out, err := exec.Command("cp", "-a", from[i]+"/.", to[i]).CombinedOutput(); err != nil {
-			t.Fatalf("copy %s: %v\n%s", from[i], err, out)
 		}
 	}
 }

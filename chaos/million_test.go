@@ -16,39 +16,27 @@ import (
 	"time"
 )
 
-// TestFiguresOfManyManifests measures what grows with the state: the time and pause of a compaction, of a restart, and of a
-// new node that has to be sent everything, with as many manifests in the state as -million says. It judges nothing but that
-// all nodes hold the same in the end.
+// TestFiguresOfManyManifests measures what grows with the state, with as many manifests in it as -million says: disk, memory, reads
+// and pushes of one node, then the time and pause of a new node that has to be sent everything, of a restart and of a compaction. It
+// judges nothing but that all nodes hold the same in the end.
 func TestFiguresOfManyManifests(t *testing.T) {
 	if *million == 0 {
 		t.Log("NOT RUN: make bench-million asks for it")
 		return
 	}
-	// One node is filled alone, which is faster, and the others join; a small log is compacted often.
-	d := newDeployment(t, newDirectory(t), options{drain: "0s", first: 1, quiet: true, cluster: []string{"log:", "  size: 64MiB"}})
-	leader := d.leader(20 * time.Second)
-	if err := at(leader.url()).pushBlob(t.Context(), millionRepo, []byte("{}")); err != nil {
-		t.Fatal(err)
-	}
-	const lot = 100_000
-	for first := 0; first < *million; first += lot {
-		began, count := time.Now(), min(lot, *million-first)
-		fill(t, leader, first, count)
-		t.Logf("%d manifests: the last %d came at %.0f/s", first+count, count, float64(count)/time.Since(began).Seconds())
-	}
-	d.sizes("one node with all of them")
-	for range 2 {
-		began := time.Now()
-		d.caughtUp(d.join(), leader)
-		t.Logf("a node joined and caught up in %v, without load", time.Since(began).Round(10*time.Millisecond))
-	}
-	d.voting()
+	d := filled(t, options{cluster: []string{"log:", "  size: 16MiB"}}) // a small log is soon compacted
+	leader := d.nodes[0]
+	d.sizes("started")
+	serving(t, leader)
+	d.sizes("after reads and pushes")
+	idleMemory(t, leader)
 
+	newcomer(t, d)
+	d.caughtUp(d.join(), leader)
+	d.voting()
 	restarts(t, d)
 	compaction(t, d)
-	d.sizes("after a compaction")
-	newcomer(t, d)
-	d.sizes("with a fourth node")
+	d.sizes("three nodes, after a compaction")
 	d.agree()
 }
 
@@ -162,6 +150,11 @@ func (p *probe) during(from, until time.Time) (took []time.Duration) {
 	return took
 }
 
+// join adds what another probe saw.
+func (p *probe) join(other *probe) {
+	p.done, p.err = append(p.done, other.done...), errors.Join(p.err, other.err)
+}
+
 func (p *probe) String() string {
 	took := p.during(time.Time{}, time.Now())
 	return fmt.Sprintf("%d writes, p50 %v, p99 %v, longest %v", len(took), percentile(took, 50), percentile(took, 99), percentile(took, 100))
@@ -188,14 +181,14 @@ func probing(t *testing.T, leader *node, name string, what func(p *probe)) *prob
 func compaction(t *testing.T, d *deployment) {
 	t.Helper()
 	leader := d.leader(20 * time.Second)
-	seen, next := len(compactions(t, leader)), *million
+	seen, next := len(compactions(t, leader)), 0
 	var last struct {
 		Time time.Time
 		Took time.Duration
 	}
 	p := probing(t, leader, "compaction", func(*probe) {
-		for end := time.Now().Add(20 * time.Minute); len(compactions(t, leader)) == seen && time.Now().Before(end); next += 20_000 {
-			fill(t, leader, next, 20_000)
+		for end := time.Now().Add(20 * time.Minute); len(compactions(t, leader)) == seen && time.Now().Before(end); next += 2000 {
+			fill(t, leader, next, 2000)
 		}
 	})
 	all := compactions(t, leader)
@@ -203,7 +196,7 @@ func compaction(t *testing.T, d *deployment) {
 		t.Logf("the leader compacted: %s", c)
 	}
 	if len(all) == seen {
-		t.Errorf("the leader did not compact its log while %d manifests more were pushed", next-*million)
+		t.Errorf("the leader did not compact its log while %d manifests more were pushed", next)
 		return
 	}
 	if err := json.Unmarshal([]byte(all[len(all)-1]), &last); err != nil {
@@ -212,29 +205,35 @@ func compaction(t *testing.T, d *deployment) {
 	busy := p.during(last.Time.Add(-last.Took), last.Time)
 	calm := p.during(time.Time{}, last.Time.Add(-last.Took))
 	t.Logf("compaction with %d manifests took %v; writes meanwhile: %d, p99 %v, longest %v; before, under the same load: p99 %v, longest %v",
-		next, last.Took.Round(time.Millisecond), len(busy), percentile(busy, 99), percentile(busy, 100), percentile(calm, 99), percentile(calm, 100))
+		*million+next, last.Took.Round(time.Millisecond), len(busy), percentile(busy, 99), percentile(busy, 100), percentile(calm, 99), percentile(calm, 100))
 }
 
 // compactions are the lines in which a node says that it compacted its log.
-func compactions(t testing.TB, n *node) (lines []string) {
+func compactions(t testing.TB, n *node) []string {
+	t.Helper()
+	return n.logLines(t, "the log was compacted")
+}
+
+// logLines are those of the node's log with a message.
+func (n *node) logLines(t testing.TB, message string) (lines []string) {
 	t.Helper()
 	content, err := os.ReadFile(filepath.Join(n.logs, n.name+".log"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(content)) {
-		if strings.Contains(line, `"the log was compacted"`) {
+		if strings.Contains(line, `"`+message+`"`) {
 			lines = append(lines, strings.TrimSpace(line))
 		}
 	}
 	return lines
 }
 
-// newcomer lets a fourth node join, which lacks everything, and measures the leader's writes before and meanwhile.
+// newcomer lets a node join, which lacks everything, and measures the leader's writes before and meanwhile.
 func newcomer(t *testing.T, d *deployment) {
 	t.Helper()
 	leader := d.leader(20 * time.Second)
-	calm := probing(t, leader, "calm", func(*probe) { pause(t.Context(), 20*time.Second) })
+	calm := probing(t, leader, "calm", func(*probe) { pause(t.Context(), 4*time.Second) })
 	t.Logf("the leader's writes before: %v", calm)
 	busy := probing(t, leader, "joining", func(*probe) {
 		began := time.Now()
@@ -269,20 +268,23 @@ func (d *deployment) sizes(when string) {
 	d.t.Helper()
 	var rows []string
 	for _, n := range d.nodes {
-		var disk int64
-		err := filepath.WalkDir(filepath.Join(d.data, n.name), func(_ string, e os.DirEntry, err error) error {
+		var disk, state int64
+		err := filepath.WalkDir(filepath.Join(d.data, n.name), func(path string, e os.DirEntry, err error) error {
 			if err != nil || e.IsDir() {
 				return nil // files come and go
 			}
 			if info, err := e.Info(); err == nil {
 				disk += info.Size()
+				if strings.HasSuffix(path, ".sst") {
+					state += info.Size()
+				}
 			}
 			return nil
 		})
 		if err != nil {
 			d.t.Error(err)
 		}
-		rows = append(rows, fmt.Sprintf("%s peak memory %d MiB, disk %d MiB", n.name, n.proc.peakMemory()/mib, disk/mib))
+		rows = append(rows, fmt.Sprintf("%s peak memory %d MiB, disk %d MiB, of which the state's tables %d MiB", n.name, n.proc.peakMemory()/mib, disk/mib, state/mib))
 		n.proc.forgetPeak()
 	}
 	slices.Sort(rows)

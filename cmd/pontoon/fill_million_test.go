@@ -28,12 +28,13 @@ import (
 
 var (
 	fillConfig = goflag.String("fill.config", "", "fill the data directory of the node with this configuration, and end; empty: a small one, which is then served")
-	fillCount  = goflag.Int("fill.count", 500, "how many manifests to fill it with, each with a tag and a blob of its own; a tenth as many blobs come that nothing needs")
+	fillCount  = goflag.Int("fill.count", 1500, "how many manifests to fill it with, each with a tag and a blob of its own; a hundredth as many blobs come that nothing needs")
 )
 
 // TestADataDirectoryIsFilledWithoutRequests applies the commands that push manifests and blobs to the state of a node that
-// alone is a cluster: without requests, log, and files of layers, so that a million are there in minutes instead of hours. The
-// figures of chaos are measured on such a directory. By itself it fills a small one, and sees that a node serves it.
+// alone is a cluster, one image for each repository, and copies their rows for all others: without requests, log, and files of layers,
+// so that a million are there in a minute. The figures of chaos are measured on such a directory. By itself it fills a small one, and
+// sees that a node serves it and collects its garbage.
 func TestADataDirectoryIsFilledWithoutRequests(t *testing.T) {
 	if *fillConfig != "" {
 		fillDirectory(t, *fillConfig, *fillCount)
@@ -42,7 +43,7 @@ func TestADataDirectoryIsFilledWithoutRequests(t *testing.T) {
 	dir := socketDir(t)
 	config := fmt.Sprintf("version: 0.1\nhttp:\n  addr: 127.0.0.1:0\n  debug:\n    addr: 127.0.0.1:0\ncluster:\n  name: filled\n  node: a\n  datadir: %s\n"+
 		"  addr: 127.0.0.1:0\n  gossip:\n    addr: 127.0.0.1:0\nstorage:\n  filesystem:\n    rootdirectory: %s\n"+
-		"gc:\n  schedule: never\n  unsafeshort: true\n  grace: 10s\n  delay: 1s\n", filepath.Join(dir, "data"), filepath.Join(dir, "layers"))
+		"gc:\n  schedule: never\n  unsafeshort: true\n  grace: 10s\n  uploads: 10s\n  delay: 1s\n", filepath.Join(dir, "data"), filepath.Join(dir, "layers"))
 	file := filepath.Join(dir, "fill.yml")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
@@ -54,7 +55,9 @@ func TestADataDirectoryIsFilledWithoutRequests(t *testing.T) {
 			t.Errorf("manifest %d: got %.300s, expected %s", i, got, want)
 		}
 	}
-	if out, err := s.verb(t.Context(), "gc", "run", "--wait"); err != nil || !strings.Contains(out, fmt.Sprintf("%d blobs looked at", filledBlobs(*fillCount))) {
+	garbage := filledBlobs(*fillCount) - *fillCount
+	out, err := s.verb(t.Context(), "gc", "run", "--wait")
+	if err != nil || !strings.Contains(out, fmt.Sprintf("%d blobs looked at, %d condemned", filledBlobs(*fillCount), garbage)) {
 		t.Errorf("%v: %s", err, out)
 	}
 }
@@ -85,7 +88,8 @@ func fillDirectory(t *testing.T, file string, count int) {
 		t.Fatal(err)
 	}
 	foundCluster(t, c.Config)
-	store, err := kv.Open(filepath.Join(c.Cluster.DataDir, "state"), kv.Options{Cache: 1 << 30, Memtable: 64 << 20})
+	dir := filepath.Join(c.Cluster.DataDir, "state")
+	store, err := kv.Open(dir, kv.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,8 +97,11 @@ func fillDirectory(t *testing.T, file string, count int) {
 	if err != nil {
 		t.Fatal(errors.Join(err, store.Close()))
 	}
-	filling := fillState(t, state, count)
-	if err := errors.Join(filling, state.Close(), store.Close()); err != nil {
+	filling := errors.Join(fillState(state, count), state.Close())
+	if filling == nil {
+		filling = multiply(store, dir+".new", count)
+	}
+	if err := errors.Join(filling, store.Close(), os.RemoveAll(dir), os.Rename(dir+".new", dir)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -148,42 +155,45 @@ func awaitFounded(ctx context.Context, node *cluster.Node) error {
 	}
 }
 
-// fillState applies entries of as many commands as the committer makes them.
-func fillState(t *testing.T, state *meta.State, count int) error {
+// fillState pushes the first image of each repository, and the garbage, in entries of as many commands as the committer makes them.
+func fillState(state *meta.State, count int) error {
 	const lot = 100 // blobs: each is opened, committed and then needed
 	v := state.View()
 	system, err := v.System()
-	f := filler{state: state, store: storeName, epoch: system.GetEpoch(), clock: v.ClusterTime(), witness: state.Witness()}
+	f := filler{state: state, store: storeName, epoch: system.GetEpoch(), clock: v.ClusterTime(), witness: state.Witness(),
+		lifetime: system.GetSettings().GetUploadLifetime()}
 	f.index = v.Index()
 	v.Close()
-	began, all := time.Now(), filledBlobs(count)
-	for first := 0; first < all && err == nil; first += lot {
-		err = f.fill(first, min(lot, all-first), count)
-		if done := first + lot; done%100_000 == 0 {
-			t.Logf("%d blobs, %d manifests after %v", done, min(done, count), time.Since(began).Round(time.Second))
+	for _, span := range [][2]int{{0, min(count, filledRepositories)}, {count, filledBlobs(count)}} {
+		for first := span[0]; first < span[1] && err == nil; first += lot {
+			err = f.fill(first, min(lot, span[1]-first), count)
 		}
 	}
 	return err
 }
 
-// filledBlobs is how many blobs come with so many manifests: one for each, and a tenth more that nothing needs.
-func filledBlobs(count int) int { return count + count/10 }
+// filledBlobs is how many blobs come with so many manifests: one for each, and a hundredth more that nothing needs.
+func filledBlobs(count int) int { return count + count/100 }
 
 // filler makes commands as the registry's door does, with contents that depend on a number alone.
 type filler struct {
 	state        *meta.State
 	store, epoch string
 	clock        int64
+	lifetime     int64 // of an upload
 	index        uint64
 	witness      *metav1.Witness
 }
 
-// fill commits blobs and, unless they are garbage, the manifests that need them.
+// fill commits blobs and, unless they are garbage, the manifests that need them. Then their uploads expire, as they do with
+// time: a leader that had a million of them to tidy would not be at rest.
 func (f *filler) fill(first, n, needed int) error {
 	var opens, rest []*metav1.Command
+	var ids []string
 	for i := first; i < first+n; i++ {
-		sum := sha256.Sum256(fmt.Append(nil, "upload ", i))
+		sum := filledUpload(i)
 		id, blob, repository := hex.EncodeToString(sum[:16]), filledConfig(i), filledRepository(i)
+		ids = append(ids, id)
 		opens = append(opens, &metav1.Command{Kind: &metav1.Command_OpenUpload{OpenUpload: &metav1.OpenUpload{
 			Repository: repository, Id: id, Algorithm: uint32(meta.SHA256), Store: f.store}}})
 		rest = append(rest, &metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: &metav1.CommitUpload{
@@ -194,10 +204,14 @@ func (f *filler) fill(first, n, needed int) error {
 			rest = append(rest, &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
 				Repository: repository, Digest: packed(body), MediaType: meta.MediaTypeImage, Body: body, Size: int64(len(body)),
 				Blobs: [][]byte{packed(blob)}, ArtifactType: filledType, Tags: []string{filledTag(i)},
-				Annotations: []*metav1.Annotation{{Key: "number", Value: fmt.Sprint(i)}, {Key: "padding", Value: filledPadding}}}}})
+				Annotations: []*metav1.Annotation{{Key: "number", Value: filledNumber(i)}, {Key: "padding", Value: filledPadding}}}}})
 		}
 	}
-	return errors.Join(f.apply(opens), f.apply(rest))
+	if err := errors.Join(f.apply(opens), f.apply(rest)); err != nil {
+		return err
+	}
+	f.clock += f.lifetime
+	return f.apply([]*metav1.Command{{Kind: &metav1.Command_ExpireUploads{ExpireUploads: &metav1.ExpireUploads{Ids: ids}}}})
 }
 
 // apply applies one entry, which the witness names.
@@ -223,22 +237,31 @@ func (f *filler) apply(commands []*metav1.Command) error {
 	return nil
 }
 
-const filledType = "chaos/million"
+const (
+	filledType         = "chaos/million"
+	filledRepositories = 1000
+)
 
 // filledPadding makes a manifest one of about 500 bytes.
 var filledPadding = strings.Repeat("x", 150)
 
-func filledRepository(i int) string { return fmt.Sprintf("bench/app-%d", i%1000) }
+// Names and numbers are of one length for all images, so that one can be written over another.
 
-func filledTag(i int) string { return fmt.Sprint("n", i) }
+func filledNumber(i int) string { return fmt.Sprintf("%09d", i) }
 
-func filledConfig(i int) []byte { return fmt.Appendf(nil, `{"number":%d}`, i) }
+func filledRepository(i int) string { return fmt.Sprintf("bench/app-%03d", i%filledRepositories) }
+
+func filledUpload(i int) [sha256.Size]byte { return sha256.Sum256([]byte("upload " + filledNumber(i))) }
+
+func filledTag(i int) string { return "n" + filledNumber(i) }
+
+func filledConfig(i int) []byte { return []byte(`{"number":"` + filledNumber(i) + `"}`) }
 
 func filledManifest(i int) []byte {
 	config := filledConfig(i)
 	sum := sha256.Sum256(config)
 	return fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"artifactType":%q,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":"sha256:%x","size":%d},`+
-		`"layers":[],"annotations":{"number":"%d","padding":%q}}`, meta.MediaTypeImage, filledType, sum, len(config), i, filledPadding)
+		`"layers":[],"annotations":{"number":%q,"padding":%q}}`, meta.MediaTypeImage, filledType, sum, len(config), filledNumber(i), filledPadding)
 }
 
 // packed is a content's digest as the ledger has it.
