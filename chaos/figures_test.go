@@ -4,12 +4,16 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 )
 
 const (
 	mib = 1 << 20
 	gib = 1 << 30
 )
+
+// rate is in MB (10^6 bytes) per second.
+func rate(size int64, took time.Duration) float64 { return float64(size) / 1e6 / took.Seconds() }
 
 // pushToRead pushes a manifest of a usual size as latest.
 func pushToRead(t *testing.T, r *registry, repo string) []byte {
