@@ -179,7 +179,7 @@ func restoreFigures(t *testing.T, o *deployment) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	t.Logf("restored in %v, peak memory %d MiB: %s", time.Since(began).Round(time.Millisecond), peak/mib, out)
+	t.Logf("restored in %v, peak memory %d MiB", time.Since(began).Round(time.Millisecond), peak/mib)
 	o.nodes[0].start()
 	memory := watchMemory(t, o.nodes[0].proc)
 	eventually(t, 5*time.Minute, "the first pull", func() error {

@@ -13,7 +13,8 @@ func TestFiguresOfManyNodes(t *testing.T) {
 		t.Log("NOT RUN: make bench-nodes asks for it")
 		return
 	}
-	d := newDeployment(t, newDirectory(t), options{drain: "0s", quiet: true})
+	// Each node lists all others, which would else be how many found the cluster.
+	d := newDeployment(t, newDirectory(t), options{drain: "0s", quiet: true, cluster: []string{"expect: 3"}})
 	must(t, pushSmall(t.Context(), at(d.nodes[0].url()), millionRepo, "pulled"))
 	for _, size := range []int{3, 5, 10, 25, 50} {
 		var joins []time.Duration
