@@ -33,6 +33,7 @@ type Handler struct {
 	pulls     pulls
 	ignored   ignored
 	buffers   sync.Pool
+	wide      wideBuffers
 }
 
 // endpoint is one method of a target: what it asks of Access, and what it does.

@@ -127,10 +127,15 @@ func (b stored) stream(status int, in io.Reader, length int64) error {
 	if sent < length {
 		_ = ctl.Flush() // the client hears the header, however long the store takes; the next write meets the error too
 	}
+	middle := *buffer
+	if wide := b.wide.take(length); wide != nil {
+		defer b.wide.give(wide)
+		middle = wide[:]
+	}
 	for err == nil && sent < length {
 		var m int64
 		if left := length - sent; left > int64(len(*buffer)) {
-			m, err = b.next(ctl, in, *buffer)
+			m, err = b.next(ctl, in, middle[:min(int64(len(middle)), left-1)]) // the last byte is for last
 		} else {
 			m, err = b.last(ctl, in, (*buffer)[:left])
 		}
