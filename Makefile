@@ -315,8 +315,8 @@ dialects: servers ## every dialect of S3 that is documented of some service: the
 		-run '^(TestTheSuiteOfAllStoresPassesInEachDialect|TestCollectionAndBackupsWorkOnEachService)$$'
 
 # What make bench runs beside the loads of chaos/bench_test.go: Go benchmarks as go/package/name, and tests of chaos.
-BENCH_GO    := go/meta/Apply go/meta/View go/meta/Parse go/api/oci/Upload go/blobs/cache/HotRead
-BENCH_TESTS := $(addprefix TestFigures,BesideThePreviousRelease OfAuthorisedReads OfIdleNodes OfPullsBesideLogins OfRetention OfSilentLeaders)
+BENCH_GO    := go/meta/Apply go/meta/View go/meta/Parse go/api/oci/Upload go/cmd/pontoon/Read go/blobs/cache/HotRead go/blobs/ahead/PullFromAfar
+BENCH_TESTS := $(addprefix TestFigures,BesideThePreviousRelease OfAHundredLargePushes OfAuthorisedReads OfIdleNodes OfPullsBesideLogins OfRetention OfSilentLeaders)
 chosen = $$(printf '%s\n' $(1) | grep -E -- '$(value ONLY)' || true)
 # A name is looked for on the PATH; a path must hold in the folder chaos too.
 program = $(if $(findstring /,$(1)),$(abspath $(1)),$(1))
