@@ -18,19 +18,22 @@ const lapKey = "PontoonTailLap"
 // twice for each append; the file takes one block and one sync.
 //
 //	StoreLogs ─► a record in the file ─ file full, deletion, Close, or Open after a crash ─► settle
-//	settle:      all its entries into the database ─► another lap in the database ─► the file is written from its start
+//	settle:      all its entries into the database ─► lap 0 in the database
+//	a new lap:   its first record at the start of the file ─► its number in the database
 //
-// Only records of the lap that the database names count. A crash between the two writes of a settling stores the same
-// entries again; nothing is deleted or replaced before the second, so nothing that was deleted comes back. Lap 0 says
-// that the database is the whole log, as it is after Close.
+// Only records of the lap that the database names count, and there is at least one: so a file that was emptied or exchanged
+// shows. A crash between the two writes of a settling stores the same entries again; nothing is deleted or replaced before
+// the second, so nothing that was deleted comes back. Lap 0 says that the database is the whole log, as it is after Close.
 type tailed struct {
 	Disk
 	allowed func() bool
 
-	// writing is held by who changes entries. It guards file and lap.
+	// writing is held by who changes entries. It guards file, lap and failed.
 	writing sync.Mutex
 	file    *tailFile
 	lap     uint64
+	// failed is the first error of a change. It may have landed, so nobody knows which lap the database names.
+	failed error
 
 	// mu guards entries: those of this lap, without a gap.
 	mu      sync.Mutex
@@ -53,7 +56,7 @@ func openTail(db Disk, path string, allowed func() bool) (t *tailed, left []*raf
 		return nil, nil, err
 	}
 	t = &tailed{Disk: db, allowed: allowed, file: file, lap: lap, entries: left}
-	if err := t.settle(0); err != nil {
+	if err := t.settle(); err != nil {
 		return nil, nil, errors.Join(err, file.close())
 	}
 	return t, left, nil
@@ -64,21 +67,31 @@ func (t *tailed) StoreLog(l *raft.Log) error { return t.StoreLogs([]*raft.Log{l}
 
 // StoreLogs implements raft.LogStore.
 func (t *tailed) StoreLogs(logs []*raft.Log) error {
+	return t.change(func() error { return t.store(logs) })
+}
+
+// change runs one change of entries, unless an earlier one has failed.
+func (t *tailed) change(do func() error) error {
 	t.writing.Lock()
 	defer t.writing.Unlock()
+	if t.failed == nil {
+		t.failed = do()
+	}
+	return t.failed
+}
+
+func (t *tailed) store(logs []*raft.Log) error {
 	size := recordSize(logs)
-	if size > tailBytes || t.allowed == nil || !t.allowed() || !consecutive(logs) {
-		if err := t.settle(0); err != nil {
+	direct := size > tailBytes || t.allowed == nil || !t.allowed() || !consecutive(logs)
+	if _, last := t.ends(); direct || !t.file.fits(size) || logs[0].Index != last+1 {
+		if err := t.settle(); err != nil {
 			return err
 		}
+	}
+	if direct {
 		return t.Disk.StoreLogs(logs)
 	}
-	if _, last := t.ends(); t.lap == 0 || !t.file.fits(size) || last != 0 && logs[0].Index != last+1 {
-		if err := t.settle(newLap()); err != nil {
-			return err
-		}
-	}
-	if err := t.file.add(t.lap, logs); err != nil {
+	if err := t.record(logs); err != nil {
 		return err
 	}
 	t.mu.Lock()
@@ -103,20 +116,34 @@ func newLap() uint64 {
 	return binary.BigEndian.Uint64(b[:]) | 1
 }
 
-// settle moves the entries of this lap into the database, and begins the next.
-func (t *tailed) settle(next uint64) error {
-	if next == t.lap {
+// record makes entries durable in the file, and begins a lap with them if there is none.
+func (t *tailed) record(logs []*raft.Log) error {
+	if t.lap != 0 {
+		return t.file.add(t.lap, logs)
+	}
+	lap := newLap()
+	if err := t.file.add(lap, logs); err != nil {
+		return err
+	}
+	if err := t.SetUint64([]byte(lapKey), lap); err != nil {
+		return fmt.Errorf("begin a lap of the tail: %w", err)
+	}
+	t.lap = lap
+	return nil
+}
+
+// settle moves the entries of this lap into the database, and ends it.
+func (t *tailed) settle() error {
+	if t.lap == 0 {
 		return nil
 	}
-	if len(t.entries) > 0 {
-		if err := t.Disk.StoreLogs(t.entries); err != nil {
-			return fmt.Errorf("settle the tail: %w", err)
-		}
-	}
-	if err := t.SetUint64([]byte(lapKey), next); err != nil {
+	if err := t.Disk.StoreLogs(t.entries); err != nil {
 		return fmt.Errorf("settle the tail: %w", err)
 	}
-	t.lap = next
+	if err := t.SetUint64([]byte(lapKey), 0); err != nil {
+		return fmt.Errorf("settle the tail: %w", err)
+	}
+	t.lap = 0
 	t.file.rewind()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -126,14 +153,14 @@ func (t *tailed) settle(next uint64) error {
 
 // DeleteRange implements raft.LogStore.
 func (t *tailed) DeleteRange(low, high uint64) error {
-	t.writing.Lock()
-	defer t.writing.Unlock()
-	if first, _ := t.ends(); first != 0 && high >= first {
-		if err := t.settle(0); err != nil {
-			return err
+	return t.change(func() error {
+		if first, _ := t.ends(); high >= first {
+			if err := t.settle(); err != nil {
+				return err
+			}
 		}
-	}
-	return t.Disk.DeleteRange(low, high)
+		return t.Disk.DeleteRange(low, high)
+	})
 }
 
 // ends answers the first and the last index of this lap, 0 without entries. Readers ask it before the database: entries
@@ -180,5 +207,5 @@ func (t *tailed) GetLog(index uint64, out *raft.Log) error {
 func (t *tailed) Close() error {
 	t.writing.Lock()
 	defer t.writing.Unlock()
-	return errors.Join(t.settle(0), t.file.close(), t.Disk.Close())
+	return errors.Join(t.settle(), t.file.close(), t.Disk.Close())
 }

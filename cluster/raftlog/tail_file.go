@@ -115,7 +115,7 @@ func appendRecord(b []byte, lap uint64, logs []*raft.Log) []byte {
 }
 
 // readTail answers the entries of a lap. Its last record may be torn: nobody was told of that one. A record behind one
-// that cannot be read shows that the disk has lost what it had synced.
+// that cannot be read, or a lap without any, shows that the disk has lost what it had synced.
 func readTail(path string, lap uint64) (logs []*raft.Log, err error) {
 	file, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -136,6 +136,9 @@ func readTail(path string, lap uint64) (logs []*raft.Log, err error) {
 			return nil, damaged(path, fmt.Errorf("the record at byte %d cannot be read", end))
 		}
 		end += wholeBlocks(recordHead + len(body))
+	}
+	if len(logs) == 0 {
+		return nil, damaged(path, errors.New("it has nothing of the lap that log.db names, so acknowledged entries were lost from the log"))
 	}
 	return logs, nil
 }

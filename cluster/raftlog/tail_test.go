@@ -135,8 +135,31 @@ func TestSmallAppendsWriteTheDatabaseOnceALap(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if db.writes != 3 {
-		t.Errorf("got %d writes, want the first lap, its entries, and the second", db.writes)
+	if db.writes != 4 {
+		t.Errorf("got %d writes, want the first lap, its entries, its end, and the second", db.writes)
+	}
+}
+
+// TestNothingIsChangedAfterAWriteThatFailed: it may have landed, and Raft goes on for a moment while the node ends.
+func TestNothingIsChangedAfterAWriteThatFailed(t *testing.T) {
+	db := &mortal{memoryStore: memoryStore{raft.NewInmemStore()}, left: -1}
+	log, _, err := openTail(db, filepath.Join(t.TempDir(), tailName), always)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	if err := log.StoreLog(entry(1, 1, tailBytes/2)); err != nil {
+		t.Fatal(err)
+	}
+	db.left = 3 // the database has ended the lap, and says that it could not
+	if err := log.StoreLog(entry(2, 1, tailBytes/2)); !errors.Is(err, errCrash) {
+		t.Fatal(err)
+	}
+	if err := log.StoreLog(entry(2, 2, 100)); !errors.Is(err, errCrash) {
+		t.Errorf("an entry for a lap that no start would read: got %v", err)
+	}
+	if err := log.DeleteRange(1, 1); !errors.Is(err, errCrash) {
+		t.Errorf("a deletion: got %v", err)
 	}
 }
 
@@ -160,6 +183,11 @@ func crashed(t *testing.T, tail func() bool) (image, closed string) {
 func TestATornLastRecordIsDroppedAndAllOtherLossIsRefused(t *testing.T) {
 	image, closed := crashed(t, always)
 	untailed, _ := crashed(t, func() bool { return false })
+	other, _ := crashed(t, always)
+	foreign, err := os.ReadFile(filepath.Join(other, tailName))
+	if err != nil {
+		t.Fatal(err)
+	}
 	flip := func(at int) func([]byte) []byte { return func(b []byte) []byte { b[at]++; return b } }
 	gone := func([]byte) []byte { return nil }
 	for name, c := range map[string]struct {
@@ -172,6 +200,8 @@ func TestATornLastRecordIsDroppedAndAllOtherLossIsRefused(t *testing.T) {
 		"its length is torn":             {image, flip(2*blockBytes + 12), 2},
 		"an earlier record has changed":  {image, flip(blockBytes + 100), 0},
 		"the file is cut short":          {image, func(b []byte) []byte { return b[:blockBytes] }, 0},
+		"the file is all zeros":          {image, func(b []byte) []byte { return make([]byte, len(b)) }, 0},
+		"it is of another lap":           {image, func([]byte) []byte { return foreign }, 0},
 		"the file is gone":               {image, gone, 0},
 		"it is gone after Close":         {closed, gone, 3},
 		"it is gone and was not allowed": {untailed, gone, 3},
