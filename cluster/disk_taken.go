@@ -32,8 +32,11 @@ const (
 // howCopied marks the copy of a directory that was put in the place of the one in use.
 const howCopied = "ended when this copy, which may lack what the node has acknowledged, took the place of its data directory"
 
-// logFile is where votes and entries are, in the data directory.
-const logFile = "raft/log.db"
+// logFile is where votes and entries are, in the data directory, and tailFile where the newest entries are.
+const (
+	logFile  = "raft/log.db"
+	tailFile = "raft/log.tail"
+)
 
 // takenWatch looks whether the data directory is still this node's.
 type takenWatch struct {
@@ -81,7 +84,7 @@ func (t *takenWatch) missing() string {
 	if lock, err := t.dir.lock.Stat(); err == nil {
 		t.dir.known.Store("LOCK", lock)
 	}
-	names := []string{"LOCK", "node.json", logFile}
+	names := []string{"LOCK", "node.json", logFile, tailFile}
 	if t.cfg.stateMemory == nil {
 		state := filepath.Base(t.stores.At())
 		names = append(names, state, filepath.Join(state, "LOCK"))

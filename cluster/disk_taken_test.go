@@ -57,6 +57,7 @@ func TestANodeEndsWhenItsDataDirectoryIsTakenAway(t *testing.T) {
 			return errors.Join(os.CopyFS(dir+".copy", os.DirFS(dir)), os.RemoveAll(filepath.Join(dir, "raft")), os.Rename(filepath.Join(dir+".copy", "raft"), filepath.Join(dir, "raft")))
 		}, "let the node join as a new one", "took the place of its data directory"},
 		"the log removed":         {func(dir string) error { return os.Remove(filepath.Join(dir, "raft", "log.db")) }, "raft/log.db", "log was lost"},
+		"the log's tail removed":  {func(dir string) error { return os.Remove(filepath.Join(dir, "raft", "log.tail")) }, "raft/log.tail", again},
 		"the state removed":       {func(dir string) error { return os.RemoveAll(filepath.Join(dir, "state")) }, "state", again},
 		"the identity removed":    {func(dir string) error { return os.Remove(filepath.Join(dir, "node.json")) }, "node.json", "no node.json"},
 		"the lock's file removed": {func(dir string) error { return os.Remove(filepath.Join(dir, "LOCK")) }, "LOCK", again},
