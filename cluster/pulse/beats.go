@@ -65,10 +65,20 @@ func (b *beats) rest(done <-chan struct{}) {
 	}
 }
 
-// beat sends a heartbeat, unless too many are without an answer, and says whether the peer is there: no error when any of them is
+// beat is send, for as long as the term lasts. Raft hands a refusal to the VerifyLeader that waits for it, and steps down
+// for that even from a later term.
+func (b *beats) beat(ask func() (raft.AppendEntriesResponse, error)) (raft.AppendEntriesResponse, error) {
+	answer, err := b.send(ask)
+	if err == nil && !answer.Success && !b.pulse.leads(b.term) {
+		return raft.AppendEntriesResponse{}, errDeposed
+	}
+	return answer, err
+}
+
+// send sends a heartbeat, unless too many are without an answer, and says whether the peer is there: no error when any of them is
 // answered in time, or when the peer has been as late before. Raft gets the last answer again then: its VerifyLeader, which reads
 // must never rely on, would take it for a new one.
-func (b *beats) beat(send func() (raft.AppendEntriesResponse, error)) (raft.AppendEntriesResponse, error) {
+func (b *beats) send(ask func() (raft.AppendEntriesResponse, error)) (raft.AppendEntriesResponse, error) {
 	now := time.Now()
 	b.mu.Lock()
 	if now.Before(b.mute) {
@@ -79,7 +89,7 @@ func (b *beats) beat(send func() (raft.AppendEntriesResponse, error)) (raft.Appe
 	if b.open < openBeats {
 		b.open, b.sent = b.open+1, now
 		b.pulse.calls.Go(func() {
-			answer, err := send()
+			answer, err := ask()
 			b.end(now, answer, err)
 		})
 	}

@@ -108,6 +108,20 @@ func TestSilenceIsNoRefusal(t *testing.T) {
 	})
 }
 
+// TestARefusalOfATermThatIsOverDoesNotReachRaft: it would count against whatever term the node leads by then.
+func TestARefusalOfATermThatIsOverDoesNotReachRaft(t *testing.T) {
+	var now atomic.Pointer[raft.Raft]
+	p := New(Config{Timeout: 800 * time.Millisecond, Raft: now.Load})
+	defer p.Wait()
+	answer, err := newBeats(p, 1).beat(func() (raft.AppendEntriesResponse, error) {
+		now.Store(&raft.Raft{}) // it does not lead term 1
+		return raft.AppendEntriesResponse{Term: 2}, nil
+	})
+	if !errors.Is(err, errDeposed) {
+		t.Errorf("got %+v, %v", answer, err)
+	}
+}
+
 func TestALeaderThatHearsNobodyFallsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * time.Millisecond, Raft: func() *raft.Raft { return nil }})
