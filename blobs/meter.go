@@ -139,10 +139,15 @@ func (r *meteredReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// SendFile implements FileSender. Its time and its error may be the client's, so only the bytes count.
+// SendFile implements FileSender. Its time may be the client's, and so may its error: a read tells whether the file has one.
 func (r *meteredReader) SendFile(w io.Writer, n int64) (int64, error) {
 	n, err := SendFile(w, r.ReadCloser, n)
 	r.bytes += n
+	if err != nil {
+		if _, own := r.ReadCloser.Read(make([]byte, 1)); !errors.Is(own, io.EOF) {
+			r.err = own
+		}
+	}
 	return n, err
 }
 
