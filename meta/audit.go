@@ -112,7 +112,7 @@ func (v *audit) EachBlob(fn func(d Digest, row *metav1.Blob) error) error {
 }
 
 // StoredBlob is a blob's row, also when it is lost; nil when there is none.
-func (v *audit) StoredBlob(d Digest) (*metav1.Blob, error) { return v.storedBlob(d), v.err }
+func (v *audit) StoredBlob(d Digest) (*metav1.Blob, error) { return v.blob(d), v.err }
 
 // EachTag walks the tags of all repositories.
 func (v *audit) EachTag(fn func(repository, tag string, d Digest) error) error {

@@ -10,14 +10,6 @@ func (r *rows) blob(d Digest) *metav1.Blob {
 	return lookup[metav1.Blob](r, digestKey(r.key[:0], rangeBlob, d))
 }
 
-// storedBlob is blob as the store has it, for who collects or verifies: a hot row would hide damage to the store.
-func (r *rows) storedBlob(d Digest) *metav1.Blob {
-	if row := (&metav1.Blob{}); r.read(digestKey(r.key[:0], rangeBlob, d), row) {
-		return row
-	}
-	return nil
-}
-
 // mountBlob links a blob that is live in one repository to another.
 func (t *txn) mountBlob(c *metav1.MountBlob) (*metav1.Result, error) {
 	d, err := UnpackDigest(c.GetDigest())
@@ -173,7 +165,7 @@ func (v *View) Layer(repository string, d Digest) (*metav1.Blob, error) {
 // BlobLocation is where a digest's bytes are, whatever repository holds it: for
 // large manifest bodies and for GC, never to answer who may read. A lost one is unknown.
 func (v *View) BlobLocation(d Digest) (*metav1.Blob, error) {
-	row := v.storedBlob(d)
+	row := v.blob(d)
 	return answer(v, row, row != nil && !row.GetLost(), metav1.Noun_NOUN_BLOB, "blob %s: is not there", d)
 }
 

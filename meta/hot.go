@@ -102,6 +102,10 @@ func weigh(key []byte, row proto.Message, encoded int) int {
 	return structs + (len(key)+encoded)*5/4 + items*item
 }
 
+// SkipHotRows has the view read every row from the store. It is for who verifies or collects: a hot row would hide damage to
+// the store, and a pass over all rows would push out those of pulls.
+func (v *View) SkipHotRows() { v.hot = nil }
+
 // lookup answers the row at key, nil when there is none. A View's is shared with other Views; Apply gets one of its own. It is
 // for rows that only commands write.
 func lookup[T any, Row interface {

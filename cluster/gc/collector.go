@@ -166,6 +166,7 @@ func (c *Collector) viewAs(ctx context.Context, read meta.Read, fn func(*meta.Vi
 	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
 	defer cancel()
 	return c.cfg.Ledger.View(ctx, read, func(v *meta.View) error {
+		v.SkipHotRows()
 		if v.Stale() {
 			return errStale()
 		}

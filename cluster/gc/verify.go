@@ -83,6 +83,7 @@ func (c *Collector) Verify(ctx context.Context, o VerifyOptions, report func(Dif
 		if v.Stale() {
 			return errStale()
 		}
+		v.SkipHotRows()
 		sum.Index = v.Index()
 		return w.ledger(v)
 	})
