@@ -29,8 +29,9 @@ const (
 	leastClients = 16
 	// leastMemory is the least memory that a node works with, in bytes: with its layers in a directory, and in S3.
 	leastMemory, leastMemoryS3 = 96 << 20, 128 << 20
-	// clientMemory is what an idle client takes, in bytes: over TLS twice what it is without.
-	clientMemory = 48 << 10
+	// clientMemory is what a client may take, in bytes: 48 KiB for a connection over TLS, and 160 KiB for as long as it pulls a
+	// layer, which a client that has stopped reading does for minutes.
+	clientMemory = (48 + 160) << 10
 )
 
 const (
@@ -97,12 +98,16 @@ func (p *portions) divideMemory(memory int64, c *Config) {
 	}
 	room := memory / 100 * 85
 	p.windows = min(mostWindows, room/8)
-	p.clients = min(p.clients, max(max(room-heapRoom, room/4)/clientMemory, leastClients))
+	left := room - heapRoom
+	if c.Storage.Driver == "s3" {
+		if room < plenty {
+			p.uploads = min(p.uploads, max(room/4, 8<<20))
+		}
+		left -= p.uploads
+	}
+	p.clients = min(p.clients, max(max(left, room/4)/clientMemory, leastClients))
 	if room >= plenty {
 		return
-	}
-	if c.Storage.Driver == "s3" {
-		p.uploads = min(p.uploads, max(room/4, 8<<20))
 	}
 	// The ballast takes no memory, so it is on top.
 	p.ballast = min(ballast, room/8)

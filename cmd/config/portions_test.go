@@ -10,6 +10,9 @@ import (
 
 const s3Config = "version: 0.1\nstorage: {s3: {bucket: layers, region: eu-1}}\n"
 
+// stalledPull is what a client was seen to take that had stopped reading a layer.
+const stalledPull = 160 << 10
+
 // TestPortionsFitIntoWhatIsGiven, whatever that is, from the least on.
 func TestPortionsFitIntoWhatIsGiven(t *testing.T) {
 	for name, text := range map[string]string{"directory": "", "s3": s3Config} {
@@ -31,7 +34,7 @@ func TestPortionsFitIntoWhatIsGiven(t *testing.T) {
 				if c.Storage.Driver == "s3" {
 					parts += p.uploads
 				}
-				if real := p.heap - p.ballast; real > memory*85/100 || parts > real*3/4 || p.windows > memory/8 || p.clients < leastClients || p.clients*clientMemory > memory {
+				if real := p.heap - p.ballast; real > memory*85/100 || parts > real*3/4 || p.windows > memory/8 || p.clients < leastClients || parts+p.clients*stalledPull > memory*85/100 {
 					t.Errorf("%s: of %d MiB %+v takes %d MiB, and the parts of it %d", name, memory>>20, p, real>>20, parts>>20)
 				}
 			}
@@ -39,11 +42,11 @@ func TestPortionsFitIntoWhatIsGiven(t *testing.T) {
 	}
 }
 
-// TestWhereThereIsPlentyNothingIsLowered: the limits of the shipped service, and a machine of 2 GiB.
+// TestWhereThereIsPlentyNothingIsLowered: the limits of the shipped service, and a machine of 2.5 GiB.
 func TestWhereThereIsPlentyNothingIsLowered(t *testing.T) {
 	for text, heap := range map[string]int64{"": 256 + 144 + 64, s3Config: 256 + 96 + 64} {
 		c := mustParse(t, text).Config
-		for _, g := range []Given{{}, {files: 65536, memory: 2 << 30}} {
+		for _, g := range []Given{{}, {files: 65536, memory: 2560 << 20}} {
 			p := divide(g, c)
 			if p.clients != 8192 || p.calls != 256 || p.uploads != 256<<20 || p.heap != heap<<20 || p.ballast != 64<<20 || p.windows != 128<<20 || p.node.Cache != 0 || p.node.WriteBuffer != 0 {
 				t.Errorf("of %+v: %+v", g, p)
