@@ -161,6 +161,9 @@ type NodeTLSConfig struct {
 	Names                []string
 }
 
+// mostFounders is the highest cluster.expect.
+const mostFounders = 9
+
 // Alone is true for a node that is meant to be the only one.
 func (c ClusterConfig) Alone() bool { return len(c.Join) == 0 && c.Expect <= 1 }
 

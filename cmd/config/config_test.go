@@ -136,6 +136,8 @@ func TestWhatIsWrongIsNamedWithPlaceKeyAndRemedy(t *testing.T) {
 			"p.yml:2: http.addr :5000 can be reached from other machines, so anybody there could push and delete"},
 		"join without secret": {"version: 0.1\nstorage: {s3: {bucket: x}}\ncluster: {join: [a, b]}\n", nil,
 			"cluster.secretfile: is missing: nodes trust each other by a shared secret"},
+		"ten to join": {"version: 0.1\nstorage: {s3: {bucket: x}}\ncluster: {join: [a, b, c, d, e, f, g, h, i, j], secretfile: s}\n", nil,
+			"cluster.join: has 10 addresses, and at most 9 nodes found a cluster: say in cluster.expect"},
 		"join without shared store": {"version: 0.1\ncluster: {join: [a, b], secretfile: s}\n", nil,
 			"storage: a directory of this node alone"},
 		"one to join":         {"version: 0.1\nstorage: {s3: {bucket: x}}\ncluster: {join: [a], secretfile: s}\n", nil, "cluster.expect: is 1 beside a join list"},

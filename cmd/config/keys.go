@@ -167,7 +167,7 @@ func clusterKeys(c *Config, h Host) []key {
 		{path: "cluster.node", into: text{&n.NodeName, label}, def: labelOf(h.Name), doc: "what people call this node"},
 		{path: "cluster.id", into: text{&n.ID, nil}, doc: "join only the cluster with this id"},
 		{path: "cluster.join", into: list{&n.Join, hostPortOptional}, doc: "gossip addresses of nodes, this one may be among them; port 7946 unless said"},
-		{path: "cluster.expect", into: number{&n.Expect, 0, 9}, def: "0",
+		{path: "cluster.expect", into: number{&n.Expect, 0, mostFounders}, def: "0",
 			doc: "how many nodes found the cluster; default: the number of join addresses, or 1 without any"},
 		{path: "cluster.secretfile", into: text{&n.SecretFile, nil}, file: "make it once with `pontoon cluster secret FILE` and copy it to every node", doc: "the secret that all nodes share; see `pontoon cluster secret`"},
 		{path: "cluster.tls.certificate", into: text{&n.TLS.Certificate, nil}, file: fileCertificate,

@@ -24,7 +24,7 @@ func otherKeys() []key {
 func needlessKeys() map[string]string {
 	const (
 		copies = "a commit copies nothing here"
-		inTree = "descriptors are in the cluster's state, nothing has to be cached beside it"
+		inTree = "descriptors are in the cluster's state, nothing has to be cached beside it; cache.size keeps layers on a node's disk"
 	)
 	return map[string]string{
 		"http.secret":      "uploads are in the cluster's state, nodes share no cookie",

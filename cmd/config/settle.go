@@ -226,6 +226,9 @@ func (c *Config) checkCluster(k *keyring) {
 	if len(n.Join) == 0 {
 		k.problem("cluster.join", "is missing: cluster.expect is %d, so name the nodes to join", n.Expect)
 	}
+	if n.Expect > mostFounders {
+		k.problem("cluster.join", "has %d addresses, and at most %d nodes found a cluster: say in cluster.expect how many do, such as 3", n.Expect, mostFounders)
+	}
 	if n.Expect == 1 {
 		k.problem("cluster.expect", "is 1 beside a join list: say how many nodes found the cluster, such as 3")
 	}
