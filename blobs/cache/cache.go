@@ -134,7 +134,7 @@ func (c *Cache) Open(ctx context.Context, layer blobs.Layer, offset, length int6
 	}
 	r := &reader{c: c, ctx: ctx, layer: layer, at: offset, end: offset + length, whole: length == layer.Size}
 	if length > 0 {
-		e, confirm := c.enter(layer, offset, r.whole)
+		e, confirm := c.enter(layer, offset, length)
 		if confirm && lost(ctx, layer) { // K6: its reader meets what the source has to say
 			c.locked(func() { e.readers--; c.drop(e, &c.figures.Purged) })
 		} else if e != nil {
@@ -148,7 +148,7 @@ func (c *Cache) Open(ctx context.Context, layer blobs.Layer, offset, length int6
 }
 
 const (
-	// nearBlocks is how far ahead of a fill a read may begin and wait for it.
+	// nearBlocks is how far ahead of a fill a read may begin and wait for it. A short one waits for about its own length.
 	nearBlocks = 32
 	// partsToFill is how often parts of a layer are asked for before all of it is fetched.
 	partsToFill = 3
@@ -156,16 +156,16 @@ const (
 
 // enter answers the entry for a read, of which the caller is then a reader; nil: it goes to the source. confirm says that it is the
 // caller's turn to ask whether the source has the layer.
-func (c *Cache) enter(layer blobs.Layer, offset int64, whole bool) (e *entry, confirm bool) {
+func (c *Cache) enter(layer blobs.Layer, offset, length int64) (e *entry, confirm bool) {
 	reads, fills := c.disk.usable()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.asked.count(layer.Digest, len(c.entries))
 	e, how := c.entries[layer.Digest], &c.figures.Joined
-	if e == nil && fills && (whole || c.asked.of(layer.Digest) >= partsToFill) {
+	if e == nil && fills && (length == layer.Size || c.asked.of(layer.Digest) >= partsToFill) {
 		e, how = c.begin(layer), &c.figures.Filled
 	}
-	if e == nil || !reads || !c.running || e.size != layer.Size || offset/blockSize > e.ready+nearBlocks {
+	if e == nil || !reads || !c.running || e.size != layer.Size || offset/blockSize > e.ready+min(nearBlocks, length/blockSize+1) {
 		c.figures.Passed++
 		return nil, false
 	}

@@ -115,6 +115,18 @@ func TestPartsFetchALayerOnlyWhenAskedForOftenAndDoNotWaitForAFarFill(t *testing
 	})
 }
 
+func TestAShortPartDoesNotWaitForAFillThatIsNear(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, s := newNode(t, nil), newSource(1, nearBlocks/2*blockSize)
+		s.delay = tick
+		for i := range partsToFill {
+			began := time.Now()
+			n.part(s, len(s.content)-10-i, 10)
+			equal(t, "time of the end", time.Since(began), tick)
+		}
+	})
+}
+
 func TestNoHarmToTheDiskFailsAPull(t *testing.T) {
 	type harm struct {
 		verb  string
