@@ -22,8 +22,9 @@ func (p *plainLines) with(attrs []slog.Attr) *plainLines {
 	if p == nil {
 		return nil
 	}
-	fields, ok := append([]byte(nil), p.fields...), true
+	fields := append([]byte(nil), p.fields...)
 	for _, a := range attrs {
+		var ok bool
 		if fields, ok = p.appendAttr(fields, a); !ok {
 			return nil
 		}

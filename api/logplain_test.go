@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,10 +40,11 @@ func FuzzALineIsTheSameThroughTheQueue(f *testing.F) {
 	})
 }
 
-type countedWrites struct{ writes, bytes int }
+type countedWrites struct{ writes, bytes atomic.Int64 }
 
 func (c *countedWrites) Write(p []byte) (int, error) {
-	c.writes, c.bytes = c.writes+1, c.bytes+len(p)
+	c.writes.Add(1)
+	c.bytes.Add(int64(len(p)))
 	return len(p), nil
 }
 
@@ -53,13 +55,13 @@ func TestLinesThatFollowEachOtherShareAWriteAndALoneOneWaitsForNone(t *testing.T
 		defer q.Close()
 		for range 10 {
 			_, _ = q.Write([]byte("line\n"))
-			if synctest.Wait(); to.writes != 1 {
-				t.Fatalf("%d writes at once", to.writes)
+			if synctest.Wait(); to.writes.Load() != 1 {
+				t.Fatalf("%d writes at once", to.writes.Load())
 			}
 		}
 		time.Sleep(gatherTime)
-		if synctest.Wait(); to != (countedWrites{2, 50}) {
-			t.Errorf("ten lines: %+v", to)
+		if synctest.Wait(); to.writes.Load() != 2 || to.bytes.Load() != 50 {
+			t.Errorf("ten lines came as %d writes of %d bytes", to.writes.Load(), to.bytes.Load())
 		}
 	})
 }

@@ -119,7 +119,7 @@ func read(ctx context.Context, s *store, offset, length int, pace func(has int) 
 	for p := make([]byte, 1500); ; {
 		n, err := in.Read(p)
 		got = append(got, p[:n]...)
-		if err == io.EOF { //nolint:errorlint // one that is wrapped is no end
+		if err == io.EOF { // one that is wrapped is no end
 			return got, nil
 		} else if err != nil {
 			return got, err
