@@ -35,6 +35,7 @@ type options struct {
 	idle  string // http.idlebody; empty: the default
 	tls   bool   // the registry speaks TLS with a certificate that the cluster issues
 	quiet bool   // no line in the log for each request
+	bare  bool   // no balancer stands before the nodes
 	first int    // so many nodes found the cluster; 0: three
 	disk  int    // MiB of a volume of its own under each node's data, where this machine has volumes; 0: a folder
 	slots int    // so many nodes at most, which come and go; 0: the three that start stay
@@ -77,6 +78,9 @@ func newDeployment(t testing.TB, over store, o options) *deployment {
 		o.before(d)
 	}
 	d.start()
+	if o.bare {
+		return d
+	}
 	if o.slots == 0 {
 		d.balancer = newBalancer(t, d.logs, d.addrs(), o.tls)
 		return d

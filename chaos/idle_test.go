@@ -11,14 +11,20 @@ import (
 // userHz is in what part of a second Linux tells the time that a process has run.
 const userHz = 100
 
-// TestFiguresOfIdleNodes measures what each node costs its machine while nobody asks it for anything but its readiness.
+// TestFiguresOfIdleNodes measures what each node costs its machine while nobody asks it for anything, and while a balancer asks
+// for its readiness every second.
 func TestFiguresOfIdleNodes(t *testing.T) {
 	if !*figures {
 		t.Log("NOT RUN: make bench asks for it")
 		return
 	}
+	t.Run("unasked", func(t *testing.T) { idleNodes(t, newDeployment(t, newBucket(t), options{bare: true})) })
+	t.Run("behind HAProxy", func(t *testing.T) { idleNodes(t, newDeployment(t, newBucket(t), options{})) })
+}
+
+func idleNodes(t *testing.T, d *deployment) {
+	t.Helper()
 	const during = time.Minute
-	d := newDeployment(t, newBucket(t), options{})
 	leader := d.leader(20 * time.Second)
 	time.Sleep(15 * time.Second) // what a start leaves to do
 	type cost struct {
