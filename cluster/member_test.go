@@ -189,6 +189,7 @@ func TestTheNameOfAMemberThatAnswersIsRefused(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		unlessBusy(t, "the holder answers in time", func() error { // a busy machine may be too slow for askHealth
 			nodes := trio(t)
+			crewed(t, nodes, nil) // a founder votes before the address book has its name
 			second := newcomer(t, nodes[0], func(c *Config) { c.Name = nodes[1].cfg.Name })
 			joined := false
 			eventually(t, "it ends, or joins", func() error {
