@@ -19,6 +19,7 @@ import (
 //	6  history (history.go), what it holds (trash.go), retention (runs.go), quotas and pins
 //	7  people and machines who are known elsewhere (access_accounts.go, access_trades.go); events say what their
 //	   consumers need (events_content.go); freezes and promotions
+//	8  other registries: remotes, proxies, mirrors and adopted stores
 const (
 	versionOfRaises    = 2
 	versionOfGC        = 3
@@ -26,6 +27,7 @@ const (
 	versionOfAccess    = 5
 	versionOfHistory   = 6
 	versionOfElsewhere = 7
+	versionOfRemotes   = 8
 )
 
 // NeededVersion is the version from which on a cluster may log a command of this
