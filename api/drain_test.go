@@ -158,6 +158,42 @@ func TestHTTP2ClientsAreSentAway(t *testing.T) {
 	})
 }
 
+func TestADrainWaitsForTheFirstRequestAfterThePrefaceOfHTTP2(t *testing.T) {
+	ca := newAuthority(t)
+	pair, err := tls.X509KeyPair(ca.issue(t, "r"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, scheme := range []string{"https", "http"} {
+		t.Run(scheme, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, p := startPipes(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.Proto) }, func(c *Config) {
+					if c.H2C = scheme == "http"; !c.H2C {
+						c.TLS = &TLSConfig{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &pair, nil }}
+					}
+				})
+				tr := &http.Transport{
+					Protocols: new(http.Protocols), TLSClientConfig: &tls.Config{RootCAs: ca.pool()},
+					DialContext: func(context.Context, string, string) (net.Conn, error) { return p.dial() },
+				}
+				tr.Protocols.SetHTTP2(true)
+				tr.Protocols.SetUnencryptedHTTP2(true)
+				c, err := tr.NewClientConn(t.Context(), scheme, "registry.test:5000")
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer c.Close()
+				synctest.Wait()
+				r.stop()
+				time.Sleep(arrivalGrace / 2)
+				if _, body := get(t, &http.Client{Transport: c}, scheme+"://registry.test:5000/v2/"); body != "HTTP/2.0" {
+					t.Errorf("the first request got %q", body)
+				}
+			})
+		})
+	}
+}
+
 func TestListenerThatFailsEndsTheServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, p := startPipes(t, ok, nil)
