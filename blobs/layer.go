@@ -18,7 +18,7 @@ type Layer struct {
 }
 
 // LayerIn is the layer that store has under key.
-func LayerIn(store Store, key, digest string, size int64) Layer {
+func LayerIn(store Source, key, digest string, size int64) Layer {
 	return Layer{
 		Digest: digest, Size: size,
 		Open: func(ctx context.Context, offset, length int64) (io.ReadCloser, error) {

@@ -111,6 +111,11 @@ func (s *Store) Open(_ context.Context, key string, offset, length int64) (io.Re
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", key, err)
 	}
+	return streamOf(f, key, size, offset, length)
+}
+
+// streamOf answers a part of an open file of size bytes, or closes it.
+func streamOf(f *os.File, key string, size, offset, length int64) (io.ReadCloser, error) {
 	if offset < 0 || offset > size {
 		_ = f.Close() // only read
 		return nil, fmt.Errorf("open %s: offset %d is outside its %d bytes", key, offset, size)

@@ -1,0 +1,164 @@
+package fs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	iofs "io/fs"
+	"iter"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+)
+
+// Old implements blobs.Old over the directory of distribution. It follows symbolic links as distribution does, and holds nothing open,
+// so it sees a mount as soon as that is there.
+type Old struct{ root string }
+
+// OpenOld answers the directory that distribution calls its rootdirectory. It makes nothing, and looks at nothing.
+func OpenOld(root string) *Old { return &Old{root} }
+
+func (o *Old) path(key string) (string, error) {
+	return filepath.Join(o.root, filepath.FromSlash(key)), blobs.ValidateOldKey(key)
+}
+
+// known tells a file that is missing from a directory that is: what is not mounted has lost nothing.
+func (o *Old) known(err error) error {
+	if errors.Is(err, iofs.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(o.root, blobs.OldFolder)); err != nil {
+			return fmt.Errorf("%w: %s has no %s: %w", blobs.ErrUnavailable, o.root, blobs.OldFolder, ErrMissing)
+		}
+	}
+	return known(err)
+}
+
+// Open implements blobs.Source.
+func (o *Old) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+	size, err := o.Stat(ctx, key) // first: to open a pipe would wait for ever
+	if err != nil {
+		return nil, err
+	}
+	path, _ := o.path(key) // Stat has judged it
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", key, o.known(err))
+	}
+	return streamOf(f, key, size, offset, length)
+}
+
+// Stat implements blobs.Source.
+func (o *Old) Stat(_ context.Context, key string) (int64, error) {
+	path, err := o.path(key)
+	if err != nil {
+		return 0, fmt.Errorf("stat: %w", err)
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return 0, fmt.Errorf("stat %s: %w", key, o.known(err))
+	}
+	if !info.Mode().IsRegular() {
+		return 0, fmt.Errorf("stat %s: not a regular file: %w", key, blobs.ErrNotFound)
+	}
+	return info.Size(), nil
+}
+
+// Presign implements blobs.Source.
+func (o *Old) Presign(_ context.Context, key string, _ time.Duration) (string, error) {
+	return "", fmt.Errorf("presign %s: %w", key, blobs.ErrUnsupported)
+}
+
+// Delete implements blobs.Old. A folder that becomes empty goes with its file.
+func (o *Old) Delete(ctx context.Context, keys ...string) error {
+	var failed []error
+	for _, key := range keys {
+		if ctx.Err() != nil {
+			return errors.Join(append(failed, fmt.Errorf("delete: %w", context.Cause(ctx)))...)
+		}
+		path, err := o.path(key)
+		if err == nil {
+			err = o.known(os.Remove(path))
+		}
+		if err != nil && !errors.Is(err, blobs.ErrNotFound) {
+			failed = append(failed, fmt.Errorf("delete %s: %w", key, err))
+			continue
+		}
+		if folder, err := os.Lstat(filepath.Dir(path)); err == nil && folder.IsDir() {
+			_ = os.Remove(filepath.Dir(path)) // refused by the system unless empty
+		}
+	}
+	return errors.Join(failed...)
+}
+
+// List implements blobs.Source. It reads one folder at a time, and none that has no key to yield.
+func (o *Old) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
+	return func(yield func(blobs.Object, error) bool) {
+		if _, err := o.walk(ctx, blobs.OldFolder, prefix, after, func(f blobs.Object) bool { return yield(f, nil) }); err != nil {
+			yield(blobs.Object{}, fmt.Errorf("list %q: %w", prefix, err))
+		}
+	}
+}
+
+func (o *Old) walk(ctx context.Context, folder, prefix, after string, yield func(blobs.Object) bool) (more bool, err error) {
+	keys, err := o.children(folder, prefix)
+	if err != nil {
+		return false, err
+	}
+	for _, key := range keys {
+		switch {
+		case ctx.Err() != nil:
+			return false, context.Cause(ctx)
+		case strings.HasSuffix(key, "/"):
+			if !overlap(key, prefix) || key < after && !strings.HasPrefix(after, key) {
+				continue
+			}
+			if more, err := o.walk(ctx, key, prefix, after, yield); err != nil || !more {
+				return more, err
+			}
+		case strings.HasPrefix(key, prefix) && key > after:
+			info, err := os.Stat(filepath.Join(o.root, key))
+			if err = o.known(err); err != nil && !errors.Is(err, blobs.ErrNotFound) {
+				return false, err
+			}
+			if err == nil && info.Mode().IsRegular() && !yield(blobs.Object{Key: key, Size: info.Size(), Modified: info.ModTime()}) {
+				return false, nil
+			}
+		}
+	}
+	return true, nil
+}
+
+// children answers what a folder has, in the order of keys: folders with their slash. Where prefix names a folder in it, that is
+// all, so that a look at one tag does not read the names of all repositories.
+func (o *Old) children(folder, prefix string) (keys []string, err error) {
+	if rest, below := strings.CutPrefix(prefix, folder); below {
+		if name, _, deeper := strings.Cut(rest, "/"); deeper && name != "" && name != "." && name != ".." {
+			return []string{folder + name + "/"}, nil
+		}
+	}
+	entries, err := os.ReadDir(filepath.Join(o.root, folder))
+	if err = o.known(err); err != nil && !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, syscall.ENOTDIR) {
+		return nil, err
+	}
+	for _, e := range entries {
+		key, isDir := folder+e.Name(), e.IsDir()
+		if e.Type()&iofs.ModeSymlink != 0 {
+			info, err := os.Stat(filepath.Join(o.root, key))
+			if err != nil { // a loop, or a disk that is not there: to pass it over would hide what is below
+				return nil, fmt.Errorf("follow the link %s: %w: %v", key, blobs.ErrUnavailable, err) //nolint:errorlint // it is no missing key
+			}
+			isDir = info.IsDir()
+		}
+		if isDir {
+			key += "/"
+		}
+		keys = append(keys, key)
+	}
+	slices.Sort(keys)
+	return keys, nil
+}
