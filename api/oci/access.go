@@ -63,11 +63,11 @@ func (c *call) mayPush() bool {
 // mayErase refuses a placeholder over a tag that the caller may not delete. When a DELETE fails, regctl pushes one over the tag
 // and deletes that: it would be refused again, and leave the tag ruined. This prevents an accident; who may push may ruin a tag.
 func (m pushedManifest) mayErase() error {
-	if len(m.put.GetTags()) != 1 || !isPlaceholder(m.body) {
+	if len(m.tagged) != 1 || !isPlaceholder(m.Body) {
 		return nil
 	}
 	return m.view(false, func(v *meta.View) error {
-		tag := m.put.GetTags()[0]
+		tag := m.tagged[0]
 		if _, err := v.Tag(m.name, tag); meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 			return nil
 		}

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -146,14 +147,22 @@ func (c *Config) Validate() error {
 	return nil
 }
 
+// ForPush answers what a Pusher needs to push as the handler does.
+func (c *Config) ForPush() push.Config {
+	return push.Config{
+		Ledger: c.Ledger, Store: c.Store, StoreName: c.StoreName, Admit: c.Admit, Log: c.Log, Metrics: c.Metrics, Timing: c.Timing,
+		ProposeTimeout: c.ProposeTimeout, SaveBytes: c.SaveBytes, SaveInterval: c.SaveInterval,
+	}
+}
+
 func (c *Config) defaults() {
 	orDefault(&c.RedirectLifetime, 20*time.Minute)
 	orDefault(&c.CatalogMax, 1000)
 	orDefault(&c.TagsMax, 10_000)
 	orDefault(&c.IdleTimeout, Silence)
-	orDefault(&c.ProposeTimeout, 10*time.Second)
-	orDefault(&c.SaveBytes, 64<<20)
-	orDefault(&c.SaveInterval, 30*time.Second)
+	orDefault(&c.ProposeTimeout, push.DefaultProposeTimeout)
+	orDefault(&c.SaveBytes, push.DefaultSaveBytes)
+	orDefault(&c.SaveInterval, push.DefaultSaveInterval)
 	orDefault(&c.PullsInterval, time.Minute)
 	if c.RequestID == nil {
 		c.RequestID = func(context.Context) string { return "" }

@@ -1,6 +1,6 @@
 // Package oci answers /v2/: the whole of the OCI distribution specification
 // v1.1 and what its main branch has added, on every node alike. A handler is a
-// few functions between meta.Ledger (what is true) and blobs.Store (what is heavy).
+// few functions between meta.Ledger (what is true) and blobs.Store (what is heavy); it writes through package push.
 //
 // It promises:
 //

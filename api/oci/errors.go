@@ -69,24 +69,10 @@ func unsupportedManifest(err error) error {
 	return &fault{answer{http.StatusBadRequest, "MANIFEST_INVALID"}, err}
 }
 
-// digestMismatch is content that is not what its digest says.
-func digestMismatch(claimed, computed meta.Digest) error {
-	return invalid(metav1.Noun_NOUN_DIGEST, "digest: expected %s, got content of %s", claimed, computed)
-}
-
 // outOfOrder is a chunk that does not continue the upload: the specification's 416.
 func outOfOrder(format string, args ...any) error {
 	return &fault{answer{http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID"},
 		invalid(metav1.Noun_NOUN_RANGE, format, args...)}
-}
-
-// lostUpload is an upload whose saved bytes the store no longer has, or cannot
-// continue: the client starts over (B6).
-func lostUpload(id string, err error) error {
-	if errors.Is(err, blobs.ErrCorrupt) || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrTakeover) {
-		return unknown(metav1.Noun_NOUN_UPLOAD, "upload %s: it cannot be continued, start over", id)
-	}
-	return err
 }
 
 // tooManyTags is the specification's 414.

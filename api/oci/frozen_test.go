@@ -2,6 +2,7 @@ package oci
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 	"time"
 
@@ -33,7 +34,7 @@ func TestAReadOnlyNodeAnswersWritesAsDistributionDoes(t *testing.T) {
 	r := newRig(t, func(c *Config) {
 		c.ReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FREEZE, "read-only")
 	})
-	for method, path := range map[string]string{"POST": "blobs/uploads/", "PUT": "manifests/v", "DELETE": "blobs/" + sha(nil), "PATCH": "blobs/uploads/" + randomName()} {
+	for method, path := range map[string]string{"POST": "blobs/uploads/", "PUT": "manifests/v", "DELETE": "blobs/" + sha(nil), "PATCH": "blobs/uploads/" + strings.Repeat("a", 32)} {
 		r.wantError(r.do(method, "/v2/a/"+path, nil), 405, "UNSUPPORTED")
 	}
 	r.want(r.do("GET", "/v2/_catalog", nil), 200)

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/api/redact"
+	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -29,6 +29,7 @@ const (
 type Handler struct {
 	Config
 	endpoints map[target]map[string]endpoint
+	pushes    *push.Pusher
 	writers   writers
 	pulls     pulls
 	ignored   ignored
@@ -67,7 +68,11 @@ func New(c Config) (*Handler, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	h := &Handler{Config: c, pulls: pulls{some: make(chan struct{}, 1)}}
+	pushes, err := push.New(c.ForPush())
+	if err != nil {
+		return nil, err
+	}
+	h := &Handler{Config: c, pushes: pushes, pulls: pulls{some: make(chan struct{}, 1)}}
 	for _, entry := range c.PullsIgnore {
 		if err := h.ignored.add(entry); err != nil {
 			return nil, fmt.Errorf("oci: PullsIgnore: %w", err)
@@ -82,7 +87,7 @@ func New(c Config) (*Handler, error) {
 		return table
 	}
 	uploading := func(do func(uploader) error) func(*call) error {
-		return func(c *call) error { return do(uploader{c}) }
+		return func(c *call) error { return do(uploader{c, c.pusher(meta.ActorOf(c.who))}) }
 	}
 	h.endpoints = map[target]map[string]endpoint{
 		base:      read("", (*call).ping),
@@ -113,7 +118,6 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	guardBody(w, r, h.IdleTimeout)
 	err := c.unproven(c.serve())
 	c.countPull(err)
-	c.forgiveIfOver(err)
 	switch {
 	case err == nil:
 	case turnedAway(err) && c.target != manifests && r.ProtoMajor == 1 && r.ContentLength != 0:
@@ -165,7 +169,9 @@ func (c *call) serve() error {
 func writes(method string) bool { return method != http.MethodGet && method != http.MethodHead }
 
 // turnedAway says whether a quota, a freeze or Config.ReadOnly has refused, which may be before the body was read.
-func turnedAway(err error) bool { return overQuota(err) || meta.NounOf(err) == metav1.Noun_NOUN_FREEZE }
+func turnedAway(err error) bool {
+	return push.OverQuota(err) || meta.NounOf(err) == metav1.Noun_NOUN_FREEZE
+}
 
 func (c *call) wrongMethod() error {
 	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED,
@@ -242,27 +248,7 @@ func (c *call) unproven(err error) error {
 
 // propose commits one command as the caller's act, which Apply judges.
 func (c *call) propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
-	return c.proposeAs(ctx, meta.ActorOf(c.who), cmd)
-}
-
-// proposeAs gives each command an envelope and a deadline of its own.
-func (c *call) proposeAs(ctx context.Context, actor *metav1.Actor, cmd *metav1.Command) (*metav1.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.ProposeTimeout)
-	defer cancel()
-	cmd.Envelope = &metav1.Envelope{
-		Actor:         actor,
-		ClientAddress: c.r.RemoteAddr,
-		Host:          meta.ClientText(c.r.Host),
-		UserAgent:     meta.ClientText(redact.Text(c.r.UserAgent())),
-		RequestId:     c.RequestID(c.r.Context()),
-	}
-	began := time.Now()
-	res, err := c.Ledger.Propose(ctx, cmd)
-	c.Timing(c.r.Context(), "ledger", time.Since(began))
-	if err == nil {
-		c.revision(res.GetIndex())
-	}
-	return res, err
+	return c.pusher(meta.ActorOf(c.who)).Propose(ctx, cmd)
 }
 
 // lasting answers a context that survives the client's for at most d: for

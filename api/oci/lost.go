@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -32,7 +33,7 @@ func (b stored) markLost(why string) error {
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "blob %s: the store is not the one that it was pushed to", b.digest)
 	}
 	repositories := b.repositoriesOf(ctx)
-	_, err := b.proposeAs(ctx, bookkeeper(), &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{
+	_, err := b.pusher(bookkeeper()).Propose(ctx, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{
 		Digest: b.digest.Bytes(), Store: b.row.GetStore(), Key: b.row.GetKey(),
 	}}})
 	b.Log.ErrorContext(ctx, "blob is lost: push it again, to any repository", "why", why, "digest", b.digest.String(), "size", b.row.GetSize(),
@@ -131,7 +132,7 @@ func (b stored) reread(ctx context.Context) (computed meta.Digest, err error) {
 		return computed, err
 	}
 	defer func() { _ = in.Close() }() // only read
-	s := newSum(b.digest.Algorithm())
+	s := push.NewSum(b.digest.Algorithm())
 	n, err := io.Copy(s, in)
 	if err != nil && !errors.Is(err, blobs.ErrCorrupt) {
 		return computed, err
@@ -139,5 +140,5 @@ func (b stored) reread(ctx context.Context) (computed meta.Digest, err error) {
 	if n != b.row.GetSize() {
 		return computed, io.ErrUnexpectedEOF
 	}
-	return s.digest()
+	return s.Digest()
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -135,9 +136,9 @@ func (b stored) manifest() ([]byte, error) {
 
 // isOf answers blobs.ErrCorrupt unless a body is what its digest says.
 func isOf(d meta.Digest, body []byte) error {
-	s := newSum(d.Algorithm())
+	s := push.NewSum(d.Algorithm())
 	_, _ = s.Write(body) // a hash takes all
-	computed, err := s.digest()
+	computed, err := s.Digest()
 	if err == nil && computed != d {
 		err = fmt.Errorf("%w: its digest is %s", blobs.ErrCorrupt, computed)
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/pontoon-registry/pontoon/api/push"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -70,41 +71,41 @@ func (c uploader) patchUpload() error {
 	if err != nil {
 		return err
 	}
-	if err := u.mustBeOpen(); err != nil {
+	if err := mustBeOpen(u); err != nil {
 		return err
 	}
-	a := c.newAttempt(u, c.r.ContentLength)
+	a := c.into.Attempt(u, c.r.ContentLength)
 	if err := s.inOrder(u); err != nil {
 		return err
 	}
-	if err := a.admit(c.r.Context(), "", a.end); err != nil {
+	if err := a.Admit(c.r.Context(), ""); err != nil {
 		return err
 	}
-	a.saves, a.chunk = true, s.ranged
-	if err := a.receive(s.held, s.limited()); err != nil {
+	a.Saves, a.Chunk = true, s.ranged
+	if err := a.Receive(s.held, s.limited()); err != nil {
 		return s.breakOff(a, err, true)
 	}
 	// All bytes are here: what remains is not for a later request to cut.
 	ctx, cancel := c.lasting(c.ProposeTimeout + settle)
 	defer cancel()
-	if err := a.finish(ctx); err != nil {
-		a.abandon()
+	if err := a.Keep(ctx); err != nil {
+		a.Abandon()
 		return err
 	}
 	if err := s.checkChunk(); err != nil {
 		return err
 	}
-	c.uploadHeaders(u.id, a.offset)
+	c.uploadHeaders(u.ID, a.Offset())
 	return c.empty(http.StatusAccepted)
 }
 
 // inOrder answers 416 for a chunk that does not begin where the upload ends.
-func (s *session) inOrder(u *openUpload) error {
-	if !s.ranged || s.chunk.offset == u.row.GetOffset() {
+func (s *session) inOrder(u *push.Upload) error {
+	if !s.ranged || s.chunk.offset == u.GetOffset() {
 		return nil
 	}
-	s.uploadHeaders(u.id, u.row.GetOffset())
-	return outOfOrder("Content-Range: got a chunk that begins at %d, expected %d", s.chunk.offset, u.row.GetOffset())
+	s.uploadHeaders(u.ID, u.GetOffset())
+	return outOfOrder("Content-Range: got a chunk that begins at %d, expected %d", s.chunk.offset, u.GetOffset())
 }
 
 // limited keeps a chunk without Content-Length within its Content-Range.
@@ -134,27 +135,28 @@ func (s *session) checkChunk() error {
 // breakOff ends an attempt that did not end well. What a client sent before it
 // broke off or stalled is saved if keep says so; what a later request interrupts, or the
 // store refuses, is left at its last save.
-func (s *session) breakOff(a *attempt, err error, keep bool) error {
-	b, bodyBroke := isBroken(err)
-	if context.Cause(s.held) != nil || (bodyBroke && errors.Is(b.err, errTakenOver)) {
-		a.abandon()
+func (s *session) breakOff(a *push.Attempt, err error, keep bool) error {
+	var b *push.ReadError
+	bodyBroke := errors.As(err, &b)
+	if context.Cause(s.held) != nil || (bodyBroke && errors.Is(b.Err, errTakenOver)) {
+		a.Abandon()
 		return takenOver()
 	}
 	if !bodyBroke || !keep {
-		a.abandon()
+		a.Abandon()
 	} else {
 		ctx, cancel := s.lasting(settle)
 		defer cancel()
-		if serr := a.finish(ctx); serr != nil {
-			a.abandon()
-			s.Log.InfoContext(ctx, "upload not saved after its client broke off", "upload", a.id, "error", serr)
+		if serr := a.Keep(ctx); serr != nil {
+			a.Abandon()
+			s.Log.InfoContext(ctx, "upload not saved after its client broke off", "upload", s.ref, "error", serr)
 		}
 	}
 	switch {
 	case !bodyBroke:
 		return err
-	case errors.Is(b.err, errStalled):
-		return stalled(fmt.Errorf("upload %s: %w", a.id, errStalled))
+	case errors.Is(b.Err, errStalled):
+		return stalled(fmt.Errorf("upload %s: %w", s.ref, errStalled))
 	}
-	return s.bodyError(b.err)
+	return s.bodyError(b.Err)
 }

@@ -41,11 +41,11 @@ func (m pushedManifest) platforms() error {
 
 // needed are the manifests of an index whose platform must be there.
 func (m pushedManifest) needed() (digests []meta.Digest, err error) {
-	if len(m.Platforms) == 0 || len(m.put.GetChildren()) == 0 {
+	if len(m.Platforms) == 0 || len(m.Children) == 0 {
 		return nil, nil
 	}
 	var index ocispec.Index
-	if err := json.Unmarshal(m.body, &index); err != nil {
+	if err := json.Unmarshal(m.Body, &index); err != nil {
 		return nil, invalid(metav1.Noun_NOUN_MANIFEST, "manifest: %v", err)
 	}
 	for _, one := range index.Manifests {

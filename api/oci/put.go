@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -34,28 +34,20 @@ func (c *call) putManifest() error {
 	if err != nil {
 		return err
 	}
-	if d, err = checkDigest(d, body); err != nil {
-		return err
-	}
-	facts, err := meta.ParseManifest(mediaType(c.r.Header.Get("Content-Type")), body)
+	parsed, err := push.ParseManifest(d, c.r.Header.Get("Content-Type"), body)
 	if err != nil {
 		return unsupportedManifest(err)
 	}
-	m := pushedManifest{
-		call: c, digest: d, subject: facts.Subject, body: body,
-		put: putCommand(c.name, d, facts, int64(len(body))),
-	}
-	m.put.Tags, m.put.Condition = tags, condition
+	m := pushedManifest{c, parsed, tags}
 	if err := m.mayErase(); err != nil {
 		return err
 	}
 	if err := m.platforms(); err != nil {
 		return missingContent(err)
 	}
-	if err := m.commit(); err != nil {
+	if err := c.pusher(meta.ActorOf(c.who)).Put(c.r.Context(), parsed, tags, condition); err != nil {
 		return missingContent(err)
 	}
-	c.Metrics.Pushed("manifests")
 	c.warnOfQuota()
 	return m.created()
 }
@@ -63,20 +55,19 @@ func (c *call) putManifest() error {
 // pushedManifest is a manifest that was read and found well, on its way into the ledger.
 type pushedManifest struct {
 	*call
-	digest  meta.Digest
-	subject meta.Digest
-	body    []byte
-	put     *metav1.PutManifest
+	*push.Manifest
+	// tagged are the tags that it gets.
+	tagged []string
 }
 
 // created answers 201.
 func (m pushedManifest) created() error {
 	header := m.w.Header()
-	m.location("/v2/"+m.name+"/manifests/"+m.digest.String(), url.Values{})
-	header.Set(headerDigest, m.digest.String())
-	header.Set("ETag", etag(m.digest))
-	if m.subject != "" {
-		header.Set("OCI-Subject", m.subject.String())
+	m.location("/v2/"+m.name+"/manifests/"+m.Digest.String(), url.Values{})
+	header.Set(headerDigest, m.Digest.String())
+	header.Set("ETag", etag(m.Digest))
+	if m.Subject != "" {
+		header.Set("OCI-Subject", m.Subject.String())
 	}
 	for _, tag := range m.query["tag"] {
 		header.Add("OCI-Tag", tag)
@@ -123,82 +114,4 @@ func (c *call) manifestBody() ([]byte, error) {
 		return nil, invalid(metav1.Noun_NOUN_MANIFEST, "manifest: got an empty body")
 	}
 	return body, nil
-}
-
-// checkDigest computes the digest by the algorithm that is claimed; a tag claims sha256.
-func checkDigest(claimed meta.Digest, body []byte) (meta.Digest, error) {
-	algorithm := meta.SHA256
-	if claimed != "" {
-		algorithm = claimed.Algorithm()
-	}
-	s := newSum(algorithm)
-	_, _ = s.Write(body) // a hash never fails
-	computed, err := s.digest()
-	if err == nil && claimed != "" && claimed != computed {
-		err = digestMismatch(claimed, computed)
-	}
-	return computed, err
-}
-
-// mediaType takes the parameters off a Content-Type, as the specification says.
-func mediaType(contentType string) string {
-	base, _, _ := strings.Cut(contentType, ";")
-	return strings.TrimSpace(base)
-}
-
-func putCommand(repository string, d meta.Digest, facts *meta.Facts, size int64) *metav1.PutManifest {
-	put := &metav1.PutManifest{
-		Repository: repository, Digest: d.Bytes(), MediaType: facts.MediaType, Size: size,
-		Blobs: packed(facts.Blobs), Children: packed(facts.Children),
-		ArtifactType: facts.ArtifactType, OptionalBlobs: packed(facts.Optional),
-	}
-	if facts.Subject != "" {
-		put.Subject = facts.Subject.Bytes()
-	}
-	if size <= meta.MaxInlineBody {
-		put.Annotations = facts.Annotations
-	}
-	return put
-}
-
-func packed(digests []meta.Digest) [][]byte {
-	var out [][]byte
-	for _, d := range digests {
-		out = append(out, d.Bytes())
-	}
-	return out
-}
-
-// commit proposes the manifest. A body too large for the log is an
-// upload like any other, which the same command commits.
-func (m pushedManifest) commit() error {
-	if len(m.body) <= meta.MaxInlineBody {
-		m.put.Body = m.body
-		return m.proposePut()
-	}
-	a, err := uploader{m.call}.ownUpload(m.digest, int64(len(m.body)))
-	if err != nil {
-		return err
-	}
-	if err := a.write(m.r.Context(), m.body); err != nil {
-		a.abandon()
-		a.drop()
-		return err
-	}
-	if m.put.Upload, err = a.finishBytes(m.r.Context(), m.digest); err != nil {
-		a.drop()
-		return err
-	}
-	if err = m.proposePut(); overQuota(err) {
-		return a.endIfOver(err, m.put.GetUpload().GetKey())
-	}
-	if err != nil && meta.KindOf(err) != metav1.Kind_KIND_OUTCOME_UNKNOWN {
-		a.drop()
-	}
-	return err
-}
-
-func (m pushedManifest) proposePut() error {
-	_, err := m.propose(m.r.Context(), &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: m.put}})
-	return err
 }

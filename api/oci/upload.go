@@ -1,58 +1,39 @@
 package oci
 
 import (
-	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/api/push"
+	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// openUpload is an upload as one View saw it.
-type openUpload struct {
-	id    string
-	epoch string
-	row   *metav1.Upload
-	// metered: the project has a quota.
-	metered bool
-}
-
-// surroundings fills in what an upload's row does not say.
-func (c uploader) surroundings(v *meta.View, u *openUpload) error {
-	system, err := v.System()
-	if err != nil {
-		return err
-	}
-	s, err := c.standing(v)
-	u.epoch, u.metered = system.GetEpoch(), s.Quota != nil
-	return err
-}
-
-// lookUpload reads the upload of this request. One of another repository is
-// unknown, as is an id that cannot be one.
-func (c uploader) lookUpload() (*openUpload, error) {
-	u := &openUpload{id: c.ref}
-	notHere := unknown(metav1.Noun_NOUN_UPLOAD, "upload: got %q, expected an open upload of %s", clip(c.ref), c.name)
-	if !isUploadID(c.ref) {
-		return nil, notHere
-	}
-	err := c.view(false, func(v *meta.View) error {
-		row, err := v.Upload(c.ref)
-		if err != nil {
-			return err
-		}
-		u.row = row
-		return c.surroundings(v, u)
+// pusher is the caller as package push knows them.
+func (c *call) pusher(actor *metav1.Actor) *push.Repository {
+	return c.pushes.Into(c.name, push.Caller{
+		Envelope: &metav1.Envelope{
+			Actor:         actor,
+			ClientAddress: c.r.RemoteAddr,
+			Host:          meta.ClientText(c.r.Host),
+			UserAgent:     meta.ClientText(redact.Text(c.r.UserAgent())),
+			RequestId:     c.RequestID(c.r.Context()),
+		},
+		Applied: func(res *metav1.Result) { c.revision(res.GetIndex()) },
 	})
-	if err != nil {
-		return nil, err
+}
+
+// Pusher answers the Pusher that the handler pushes with.
+func (h *Handler) Pusher() *push.Pusher { return h.pushes }
+
+// lookUpload reads the upload of this request. An id that cannot be one is unknown.
+func (c uploader) lookUpload() (u *push.Upload, err error) {
+	if !isUploadID(c.ref) {
+		return nil, unknown(metav1.Noun_NOUN_UPLOAD, "upload: got %q, expected an open upload of %s", clip(c.ref), c.name)
 	}
-	if u.row.GetRepository() != c.name {
-		return nil, notHere
-	}
-	if u.row.GetStore() != c.StoreName {
-		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
-			"upload %s is in store %q, this node has %q", c.ref, u.row.GetStore(), c.StoreName)
-	}
-	return u, nil
+	err = c.view(false, func(v *meta.View) error {
+		u, err = c.into.Upload(v, c.ref)
+		return err
+	})
+	return u, err
 }
 
 func isUploadID(id string) bool {
@@ -65,43 +46,4 @@ func isUploadID(id string) bool {
 		}
 	}
 	return true
-}
-
-// progressOf answers what the ledger has of an upload, as the store speaks of it.
-func progressOf(row *metav1.Upload) blobs.Progress {
-	p := blobs.Progress{
-		Size: row.GetOffset(), MultipartKey: row.GetMultipartKey(), MultipartID: row.GetMultipartId(), Next: row.GetNextPart(),
-	}
-	for _, part := range row.GetParts() {
-		p.Parts = append(p.Parts, blobs.Part{
-			Number: part.GetNumber(), Size: part.GetSize(), ETag: part.GetEtag(), Checksum: part.GetChecksum(),
-		})
-	}
-	for _, piece := range row.GetPieces() {
-		p.Pieces = append(p.Pieces, blobs.Piece{Key: piece.GetKey(), Size: piece.GetSize(), CRC32C: piece.GetCrc32C()})
-	}
-	return p
-}
-
-// newParts answers the parts of now that are above those of before; numbers rise.
-func newParts(before, now []blobs.Part) []*metav1.Part {
-	last := int32(0)
-	if len(before) > 0 {
-		last = before[len(before)-1].Number
-	}
-	var parts []*metav1.Part
-	for _, p := range now {
-		if p.Number > last {
-			parts = append(parts, &metav1.Part{Number: p.Number, Size: p.Size, Etag: p.ETag, Checksum: p.Checksum})
-		}
-	}
-	return parts
-}
-
-func pieces(now []blobs.Piece) []*metav1.Piece {
-	var out []*metav1.Piece
-	for _, p := range now {
-		out = append(out, &metav1.Piece{Key: p.Key, Size: p.Size, Crc32C: p.CRC32C})
-	}
-	return out
 }

@@ -1,26 +1,28 @@
 package oci
 
 import (
-	"context"
 	"net/http"
 	"net/url"
 	"strconv"
+	"time"
 
+	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // uploader answers the requests that begin, continue, end or look at an upload.
-type uploader struct{ *call }
+type uploader struct {
+	*call
+	into *push.Repository
+}
+
+// settle bounds what is done for a client that has gone: saving what arrived.
+const settle = 10 * time.Second
 
 // postUpload is end-4 and end-11: a mount, a whole blob in one request, or an open upload.
 func (c uploader) postUpload() error {
-	if c.Admit != nil {
-		if err := c.Admit(c.r.Context()); err != nil {
-			return err
-		}
-	}
 	if c.query.Has("mount") {
 		if done, err := c.mount(); done || err != nil {
 			return err
@@ -36,21 +38,12 @@ func (c uploader) postUpload() error {
 			return err
 		}
 	}
-	id, _, err := c.open(algorithm)
+	id, _, err := c.into.Open(c.r.Context(), algorithm)
 	if err != nil {
 		return err
 	}
 	c.uploadHeaders(id, 0)
 	return c.empty(http.StatusAccepted)
-}
-
-// open proposes an upload: it is in the ledger before its bytes exist (G1).
-func (c uploader) open(algorithm byte) (id string, revision uint64, err error) {
-	id = randomName()
-	res, err := c.propose(c.r.Context(), &metav1.Command{Kind: &metav1.Command_OpenUpload{OpenUpload: &metav1.OpenUpload{
-		Repository: c.name, Id: id, Algorithm: uint32(algorithm), Store: c.StoreName,
-	}}})
-	return id, res.GetUpload().GetRevision(), err
 }
 
 // uploadHeaders say where the upload goes on. For no bytes at all the range is
@@ -80,14 +73,8 @@ func (c uploader) mount() (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	_, err = c.propose(c.r.Context(), &metav1.Command{Kind: &metav1.Command_MountBlob{MountBlob: &metav1.MountBlob{
-		Repository: c.name, From: source, Digest: d.Bytes(),
-	}}})
-	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-		return false, nil // deleted since the View: the client uploads
-	}
-	if err != nil {
-		return false, err
+	if mounted, err := c.into.Mount(c.r.Context(), d, source); !mounted {
+		return false, err // none if it was deleted since the View: the client uploads
 	}
 	c.blobLocation(d)
 	return true, c.empty(http.StatusCreated)
@@ -126,18 +113,18 @@ func (c uploader) getUpload() error {
 	if err != nil {
 		return err
 	}
-	if err := u.mustBeOpen(); err != nil {
+	if err := mustBeOpen(u); err != nil {
 		return err
 	}
-	c.uploadHeaders(u.id, u.row.GetOffset())
+	c.uploadHeaders(u.ID, u.GetOffset())
 	return c.empty(http.StatusNoContent)
 }
 
-func (u *openUpload) mustBeOpen() error {
-	if u.row.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED {
+func mustBeOpen(u *push.Upload) error {
+	if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED {
 		return nil
 	}
-	return unknown(metav1.Noun_NOUN_UPLOAD, "upload %s: it has ended", u.id)
+	return unknown(metav1.Noun_NOUN_UPLOAD, "upload %s: it has ended", u.ID)
 }
 
 // deleteUpload is end-14; repeated, it answers the same.
@@ -151,30 +138,14 @@ func (c uploader) deleteUpload() error {
 	if err != nil {
 		return err
 	}
-	if u.row.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_CANCELLED {
+	if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_CANCELLED {
 		return c.empty(http.StatusNoContent)
 	}
-	if err := u.mustBeOpen(); err != nil {
+	if err := mustBeOpen(u); err != nil {
 		return err
 	}
-	if err := c.cancel(c.r.Context(), u.id); err != nil {
+	if err := c.into.Cancel(c.r.Context(), u.ID); err != nil {
 		return err
 	}
 	return c.empty(http.StatusNoContent)
-}
-
-func (c uploader) cancel(ctx context.Context, id string) error {
-	_, err := c.propose(ctx, &metav1.Command{Kind: &metav1.Command_CancelUpload{CancelUpload: &metav1.CancelUpload{
-		Id: id, Repository: c.name,
-	}}})
-	return err
-}
-
-// drop cancels an upload that is of no use any more. If that fails it expires by itself.
-func (a *attempt) drop() {
-	ctx, cancel := a.lasting(settle)
-	defer cancel()
-	if err := a.cancel(ctx, a.id); err != nil {
-		a.Log.DebugContext(ctx, "upload left to expire", "upload", a.id, "error", err)
-	}
 }

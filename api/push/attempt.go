@@ -1,31 +1,30 @@
-package oci
+package push
 
 import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
-	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// settle bounds what is done for a client that has gone: saving what arrived.
-const settle = 10 * time.Second
-
-// attempt is one request that writes an upload (B6):
+// Attempt is one request that writes an upload (B6):
 //
-//	first byte ──► begin (take if offset > 0, Writer) ──► write … save … write ──► finish or abandon
+//	first byte ──► begin (take if offset > 0, Writer) ──► write … save … write ──► Keep, Commit or Abandon
 //
 // Nothing is proposed or opened before the first byte. Used by one goroutine.
-type attempt struct {
-	uploader
+type Attempt struct {
+	// Saves has the ledger hear of progress on the way, not only at the end. A store takes only so much of an unknown length
+	// unsaved. Chunk says that other attempts will probably go on from the end of this one. Set both before the first byte.
+	Saves, Chunk bool
+
+	*target
 	id       string
-	name     blobs.Name
+	keys     blobs.Name
 	revision uint64
 	// saved is what the ledger has, written what the store last said to be durable.
 	saved, written blobs.Progress
@@ -36,16 +35,14 @@ type attempt struct {
 	// end is where the body will end, -1 when unknown.
 	end int64
 	// sum hashes all bytes from 0; nil when that is not possible, and at the end they are read again.
-	sum *sum
+	sum *Sum
 	// marks are hash states at boundaries above saved.Size, ascending; next is where the next is due.
 	marks []mark
 	next  int64
 	// out is nil before the first byte and after the end.
 	out blobs.Writer
-	// chunk: the body is one of several, as its Content-Range says.
-	chunk bool
-	// saves: the ledger hears of progress on the way, not only at the end.
-	saves   bool
+	// dropped: the upload's cancellation was proposed.
+	dropped bool
 	savedAt time.Time
 	savedTo int64
 }
@@ -56,24 +53,27 @@ type mark struct {
 	state  []byte
 }
 
-// newAttempt prepares to write the upload at its offset. length is how many bytes will come, -1 when unknown.
-func (c uploader) newAttempt(u *openUpload, length int64) *attempt {
-	a := &attempt{
-		uploader: c, id: u.id, revision: u.row.GetRevision(), saved: progressOf(u.row), end: -1,
-		name:   blobs.Name{Epoch: u.epoch, Upload: u.id, Attempt: randomName()},
-		offset: u.row.GetOffset(), metered: u.metered,
+// Attempt prepares to write an upload at its offset. length is how many bytes will come, -1 when unknown.
+func (r *Repository) Attempt(u *Upload, length int64) *Attempt {
+	a := &Attempt{
+		target: &r.target, id: u.ID, revision: u.GetRevision(), saved: progressOf(u.Upload), end: -1,
+		keys:   blobs.Name{Epoch: u.epoch, Upload: u.ID, Attempt: randomName()},
+		offset: u.GetOffset(), metered: u.metered,
 	}
 	if length >= 0 {
 		a.end = a.offset + length
 	}
-	algorithm := byte(u.row.GetAlgorithm())
+	algorithm := byte(u.GetAlgorithm())
 	if a.offset == 0 {
-		a.sum = newSum(algorithm)
+		a.sum = NewSum(algorithm)
 	} else {
-		a.sum = resumeSum(algorithm, u.row.GetHashState())
+		a.sum = resumeSum(algorithm, u.GetHashState())
 	}
 	return a
 }
+
+// Offset answers the end of what was written, in bytes from the start of the blob.
+func (a *Attempt) Offset() int64 { return a.offset }
 
 // randomName answers 32 lowercase hexadecimal digits, for uploads and attempts.
 func randomName() string {
@@ -83,54 +83,61 @@ func randomName() string {
 }
 
 // begin opens the writer. ctx must outlive the request: it ends with the attempt.
-func (a *attempt) begin(ctx context.Context) error {
+func (a *Attempt) begin(ctx context.Context) error {
 	base := int32(0)
 	if a.offset > 0 {
 		res, err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_TakeUpload{TakeUpload: &metav1.TakeUpload{
-			Id: a.id, Repository: a.route.name, Revision: a.revision, Attempt: a.name.Attempt,
-			Reserve: a.Store.Reserve(a.saved, a.remaining(a.offset)),
+			Id: a.id, Repository: a.repository, Revision: a.revision, Attempt: a.keys.Attempt,
+			Reserve: a.cfg.Store.Reserve(a.saved, a.remaining(a.offset)),
 		}}})
 		if err != nil {
 			return err
 		}
 		a.revision, base = res.GetUpload().GetRevision(), res.GetUpload().GetPartBase()
 	}
-	w, err := a.Store.Writer(ctx, blobs.Attempt{Name: a.name, From: a.saved, PartBase: base, Length: a.remaining(a.offset), Chunk: a.chunk})
+	w, err := a.cfg.Store.Writer(ctx, blobs.Attempt{Name: a.keys, From: a.saved, PartBase: base, Length: a.remaining(a.offset), Chunk: a.Chunk})
 	if err != nil {
 		return lostUpload(a.id, fmt.Errorf("open writer of upload %s: %w", a.id, err))
 	}
-	a.out, a.next = w, a.Store.Boundary(a.offset)
+	a.out, a.next = w, a.cfg.Store.Boundary(a.offset)
 	a.savedAt, a.savedTo = time.Now(), a.offset
 	return nil
 }
 
 // remaining answers how many bytes come after offset, -1 when unknown.
-func (a *attempt) remaining(offset int64) int64 {
+func (a *Attempt) remaining(offset int64) int64 {
 	if a.end < 0 {
 		return -1
 	}
 	return a.end - offset
 }
 
-// receive writes the body to the store until it ends. The error of the body itself comes as *broken.
-func (a *attempt) receive(ctx context.Context, in io.Reader) error {
+// Receive writes in to the store until it ends. Its own error comes as *ReadError. After an error, call Keep or Abandon.
+func (a *Attempt) Receive(ctx context.Context, in io.Reader) error {
 	buffer := a.buffers.Get().(*[]byte)
 	defer a.buffers.Put(buffer)
 	for {
 		n, err := in.Read(*buffer)
+		if a.end >= 0 && int64(n) > a.end-a.offset {
+			return invalid(metav1.Noun_NOUN_SIZE, "blob: expected %d bytes, got more", a.end)
+		}
 		if n > 0 {
 			if werr := a.write(ctx, (*buffer)[:n]); werr != nil {
 				return werr
 			}
-			a.Metrics.Received(int64(n))
+			a.cfg.Metrics.Received(int64(n))
 		}
 		switch {
+		case err == io.EOF && a.offset < a.end:
+			return invalid(metav1.Noun_NOUN_SIZE, "blob: expected %d bytes, got %d", a.end, a.offset)
 		case err == io.EOF:
 			return nil
 		case err != nil:
-			return &broken{err}
+			return &ReadError{err}
+		case ctx.Err() != nil:
+			return fmt.Errorf("write upload %s: %w", a.id, context.Cause(ctx))
 		}
-		if a.out != nil && time.Since(a.savedAt) >= a.SaveInterval {
+		if a.out != nil && time.Since(a.savedAt) >= a.cfg.SaveInterval {
 			if err := a.save(ctx); err != nil {
 				return err
 			}
@@ -140,23 +147,17 @@ func (a *attempt) receive(ctx context.Context, in io.Reader) error {
 
 // atBoundary keeps the hash state where a save may end, and saves every
 // SaveBytes, or sooner while parts are small: a store takes only so many unsaved ones.
-func (a *attempt) atBoundary(ctx context.Context) error {
+func (a *Attempt) atBoundary(ctx context.Context) error {
 	a.marks = append(a.marks, mark{a.offset, a.sum.state()})
-	a.next = a.Store.Boundary(a.offset)
-	if a.offset-a.savedTo < a.SaveBytes && len(a.marks) < blobs.MaxUnsaved/4 {
+	a.next = a.cfg.Store.Boundary(a.offset)
+	if a.offset-a.savedTo < a.cfg.SaveBytes && len(a.marks) < blobs.MaxUnsaved/4 {
 		return nil
 	}
 	return a.save(ctx)
 }
 
-// broken is a body that did not end well: stalled, interrupted or cut.
-type broken struct{ err error }
-
-func (b *broken) Error() string { return "read body: " + b.err.Error() }
-func (b *broken) Unwrap() error { return b.err }
-
 // write passes bytes on and hashes them, keeping the hash state wherever a save may end.
-func (a *attempt) write(ctx context.Context, p []byte) error {
+func (a *Attempt) write(ctx context.Context, p []byte) error {
 	if a.out == nil {
 		if err := a.begin(ctx); err != nil {
 			return err
@@ -188,8 +189,8 @@ func (a *attempt) write(ctx context.Context, p []byte) error {
 }
 
 // save tells the ledger what is durable now, if that is more than before and saves are wanted.
-func (a *attempt) save(ctx context.Context) error {
-	if !a.saves {
+func (a *Attempt) save(ctx context.Context) error {
+	if !a.Saves {
 		a.marks = nil // they serve saves only
 		return nil
 	}
@@ -201,19 +202,19 @@ func (a *attempt) save(ctx context.Context) error {
 	if p.Size <= a.saved.Size {
 		return nil
 	}
-	return a.record(ctx, p, a.Store.Reserve(p, a.remaining(p.Size)))
+	return a.record(ctx, p, a.cfg.Store.Reserve(p, a.remaining(p.Size)))
 }
 
 // closeOut makes all bytes durable and ends the writer; without one it answers what the ledger has.
-func (a *attempt) closeOut(ctx context.Context) (blobs.Progress, error) {
+func (a *Attempt) closeOut(ctx context.Context) (blobs.Progress, error) {
 	if a.out == nil {
 		return a.saved, nil
 	}
 	began := time.Now()
 	p, err := a.out.Close(ctx)
-	a.Timing(a.r.Context(), "store", time.Since(began))
+	a.cfg.Timing(ctx, "store", time.Since(began))
 	if err != nil {
-		a.abandon()
+		a.Abandon()
 		return p, a.lost(fmt.Errorf("close upload %s: %w", a.id, err))
 	}
 	a.out, a.written = nil, p
@@ -225,35 +226,15 @@ func (a *attempt) closeOut(ctx context.Context) (blobs.Progress, error) {
 
 // lost says so if what is missing or wrong in the store is what the ledger has of the
 // upload, such as a multipart upload that a PUT ended whose commit did not arrive: no repetition mends that.
-func (a *attempt) lost(err error) error {
+func (a *Attempt) lost(err error) error {
 	if a.saved.Size == 0 {
 		return err
 	}
 	return lostUpload(a.id, err)
 }
 
-// share saves p before it is finished, if other attempts may finish the same multipart
-// upload. A Finish whose answer was lost is known by its length alone: so only what the ledger
-// accepted may be finished, of which there is one of each length. Without this, two requests that
-// end one upload with other bytes of one length would commit the digest of the one with the bytes of the other.
-func (a *attempt) share(ctx context.Context, p blobs.Progress) error {
-	if a.saved.MultipartID == "" || p.Size == a.saved.Size {
-		return nil
-	}
-	return a.record(ctx, p, 0)
-}
-
-// holds says whether what is saved is d already.
-func (a *attempt) holds(d meta.Digest) bool {
-	if a.sum == nil || a.offset == 0 {
-		return false
-	}
-	computed, err := a.sum.digest()
-	return err == nil && computed == d
-}
-
-// finish closes the writer and saves all of it.
-func (a *attempt) finish(ctx context.Context) error {
+// Keep closes the writer and saves all of it, for a later attempt.
+func (a *Attempt) Keep(ctx context.Context) error {
 	if a.out == nil {
 		return nil
 	}
@@ -264,8 +245,8 @@ func (a *attempt) finish(ctx context.Context) error {
 	return a.record(ctx, p, 0)
 }
 
-// abandon ends the writer; what was not saved is garbage.
-func (a *attempt) abandon() {
+// Abandon ends the writer; what was not saved is garbage. Idempotent.
+func (a *Attempt) Abandon() {
 	if a.out != nil {
 		a.out.Abandon()
 		a.out = nil
@@ -273,19 +254,19 @@ func (a *attempt) abandon() {
 }
 
 // record proposes the save of p.
-func (a *attempt) record(ctx context.Context, p blobs.Progress, reserve int32) error {
+func (a *Attempt) record(ctx context.Context, p blobs.Progress, reserve int32) error {
 	a.written = p
 	if err := a.admit(ctx, "", p.Size); err != nil {
 		return err
 	}
 	res, err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_SaveUpload{SaveUpload: &metav1.SaveUpload{
-		Id: a.id, Repository: a.route.name, Revision: a.revision, Attempt: a.name.Attempt,
+		Id: a.id, Repository: a.repository, Revision: a.revision, Attempt: a.keys.Attempt,
 		Offset: p.Size, HashState: a.stateAt(p.Size),
 		MultipartKey: p.MultipartKey, MultipartId: p.MultipartID,
 		Parts: newParts(a.saved.Parts, p.Parts), Pieces: pieces(p.Pieces), Reserve: reserve,
 	}}})
 	if err != nil {
-		return a.endIfOver(err)
+		return a.endIfOver(ctx, err)
 	}
 	a.revision, a.saved = res.GetUpload().GetRevision(), p
 	for len(a.marks) > 0 && a.marks[0].offset <= p.Size {
@@ -295,7 +276,7 @@ func (a *attempt) record(ctx context.Context, p blobs.Progress, reserve int32) e
 }
 
 // stateAt answers the hash state at offset; none means that the bytes are read again at the end.
-func (a *attempt) stateAt(offset int64) []byte {
+func (a *Attempt) stateAt(offset int64) []byte {
 	if offset == a.offset {
 		return a.sum.state()
 	}
@@ -305,10 +286,4 @@ func (a *attempt) stateAt(offset int64) []byte {
 		}
 	}
 	return nil
-}
-
-// isBroken answers the body's own error in err's chain.
-func isBroken(err error) (*broken, bool) {
-	var b *broken
-	return b, errors.As(err, &b)
 }

@@ -1,0 +1,118 @@
+package push
+
+import (
+	"context"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Manifest is a manifest whose bytes were found well.
+type Manifest struct {
+	Digest meta.Digest
+	Body   []byte
+	*meta.Facts
+}
+
+// ParseManifest checks a body against the digest that is claimed; without one, its digest is the SHA-256. A manifest of a kind that is
+// not taken is refused as KIND_UNSUPPORTED. The body must not change afterwards.
+func ParseManifest(claimed meta.Digest, mediaType string, body []byte) (*Manifest, error) {
+	if len(body) > meta.MaxManifest {
+		return nil, meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_MANIFEST,
+			"manifest: expected at most %d bytes, got %d", meta.MaxManifest, len(body))
+	}
+	m := &Manifest{Digest: claimed, Body: body}
+	var err error
+	if claimed == "" {
+		m.Digest, err = digestOf(meta.SHA256, body)
+	} else {
+		err = Verify(claimed, body)
+	}
+	if err != nil {
+		return nil, err
+	}
+	// The specification has the parameters of a Content-Type ignored.
+	mediaType, _, _ = strings.Cut(mediaType, ";")
+	if m.Facts, err = meta.ParseManifest(strings.TrimSpace(mediaType), body); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// Manifest is ParseManifest and Put. It checks the names of the tags, and answers the digest.
+func (r *Repository) Manifest(ctx context.Context, d meta.Digest, mediaType string, body []byte, tags []string, condition *metav1.TagCondition) (meta.Digest, error) {
+	if err := meta.ParseRepository(r.repository); err != nil {
+		return "", err
+	}
+	for _, tag := range tags {
+		if err := meta.ParseTag(tag); err != nil {
+			return "", err
+		}
+	}
+	m, err := ParseManifest(d, mediaType, body)
+	if err != nil {
+		return "", err
+	}
+	return m.Digest, r.Put(ctx, m, tags, condition)
+}
+
+// Put commits a manifest, and sets all its tags or none. condition holds for each of them, and may be nil. What the manifest names
+// must be there, or the refusal is of KIND_UNKNOWN (M4).
+func (r *Repository) Put(ctx context.Context, m *Manifest, tags []string, condition *metav1.TagCondition) (err error) {
+	put := putCommand(r.repository, m.Digest, m.Facts, int64(len(m.Body)))
+	put.Tags, put.Condition = tags, condition
+	cmd := &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: put}}
+	if len(m.Body) > meta.MaxInlineBody {
+		err = r.putLarge(ctx, m, cmd)
+	} else {
+		put.Body = m.Body
+		_, err = r.propose(ctx, cmd)
+		r.forgiveIfOver(ctx, err)
+	}
+	if err == nil {
+		r.cfg.Metrics.Pushed("manifests")
+	}
+	return err
+}
+
+// putLarge stores a body that is too large for the log as an upload like any other, which the manifest's command commits.
+func (r *Repository) putLarge(ctx context.Context, m *Manifest, cmd *metav1.Command) error {
+	a, err := r.own(ctx, m.Digest, int64(len(m.Body)))
+	if err != nil {
+		return err
+	}
+	if err := a.write(ctx, m.Body); err != nil {
+		return a.conclude(ctx, err)
+	}
+	commit, err := a.finishBytes(ctx, m.Digest)
+	if err != nil {
+		return a.conclude(ctx, err)
+	}
+	cmd.GetPutManifest().Upload = commit
+	_, err = r.propose(ctx, cmd)
+	return a.conclude(ctx, a.endIfOver(ctx, err, commit.GetKey()))
+}
+
+func putCommand(repository string, d meta.Digest, facts *meta.Facts, size int64) *metav1.PutManifest {
+	put := &metav1.PutManifest{
+		Repository: repository, Digest: d.Bytes(), MediaType: facts.MediaType, Size: size,
+		Blobs: packed(facts.Blobs), Children: packed(facts.Children),
+		ArtifactType: facts.ArtifactType, OptionalBlobs: packed(facts.Optional),
+	}
+	if facts.Subject != "" {
+		put.Subject = facts.Subject.Bytes()
+	}
+	if size <= meta.MaxInlineBody {
+		put.Annotations = facts.Annotations
+	}
+	return put
+}
+
+func packed(digests []meta.Digest) [][]byte {
+	var out [][]byte
+	for _, d := range digests {
+		out = append(out, d.Bytes())
+	}
+	return out
+}
