@@ -106,6 +106,7 @@ var testFloors = map[string][]string{
 	"meta":              {"blobs", "blobs/mem"},
 	"blobs/*":           {"blobs/blobstest", "blobs/mem"},
 	"blobs/ahead":       {"blobs/*"},
+	"blobs/remote":      {"blobs/remotetest"},
 	"cluster/transport": {"meta", "meta/kv"},
 	"cluster/ledger":    {"meta/kv"},
 	"cluster/acme":      {"cluster/trust", "meta/kv"},

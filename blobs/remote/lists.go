@@ -1,0 +1,117 @@
+package remote
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"iter"
+	"net/http"
+	"regexp"
+	"strings"
+)
+
+const (
+	// pageSize is asked for. maxPage bounds the bytes of a page, also of a registry that sends all at once.
+	pageSize, maxPage = "1000", 32 << 20
+	// A list has at most so many pages, and names.
+	maxPages, maxNames = 100_000, 10_000_000
+)
+
+var nextPattern = regexp.MustCompile(`<([^>]*)>[^<]*?;\s*rel="?next\b`)
+
+// errEnough ends a list whose reader has stopped.
+var errEnough = errors.New("enough")
+
+// Tags yields the tags of a repository in the registry's order. An error is the last element.
+func (c *Client) Tags(ctx context.Context, repository string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		r, err := c.at(http.MethodGet, repository, "tags", "list")
+		if err == nil {
+			err = c.names(ctx, r, "tags", tagPattern, func(tag string) bool { return yield(tag, nil) })
+		}
+		if c.about(&err, "list the tags of %s", repository); err != nil {
+			yield("", err)
+		}
+	}
+}
+
+// Catalog yields the repositories, if the registry tells them; many do not. An error is the last element.
+func (c *Client) Catalog(ctx context.Context) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		r := &request{method: http.MethodGet, url: c.root.JoinPath("_catalog"), scope: "registry:catalog:*"}
+		err := c.names(ctx, r, "repositories", namePattern, func(name string) bool {
+			name, ours := strings.CutPrefix(name, c.under)
+			return !ours || yield(name, nil)
+		})
+		if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrNotFound {
+			e.Kind = ErrUnsupported
+		}
+		if c.about(&err, "list the repositories"); err != nil {
+			yield("", err)
+		}
+	}
+}
+
+// names leaves out what is not of the grammar: it could not be asked for, and must not reach a terminal.
+func (c *Client) names(ctx context.Context, r *request, field string, grammar *regexp.Regexp, yield func(string) bool) error {
+	count := 0
+	read := func(_ *answer, body []byte) error {
+		var page map[string]json.RawMessage
+		var names []string
+		if json.Unmarshal(body, &page) != nil || json.Unmarshal(page[field], &names) != nil {
+			return failure(ErrUnavailable, "the answer is no list of %s", field)
+		}
+		if count += len(names); count > maxNames {
+			return failure(ErrUnsupported, "the list has more than %d names", maxNames)
+		}
+		for _, name := range names {
+			if len(name) <= maxName && grammar.MatchString(name) && !yield(name) {
+				return errEnough
+			}
+		}
+		return nil
+	}
+	r.url.RawQuery = "n=" + pageSize
+	err := c.pages(ctx, *r, read)
+	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && count == 0 { // its pages are smaller
+		r.url.RawQuery = ""
+		err = c.pages(ctx, *r, read)
+	}
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return err
+}
+
+// pages follows the header Link (RFC 8288).
+func (c *Client) pages(ctx context.Context, r request, read func(*answer, []byte) error) error {
+	seen := map[string]bool{}
+	for len(seen) < maxPages {
+		a, err := c.do(ctx, &r)
+		if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrNotFound && len(seen) > 0 {
+			return failure(ErrUnavailable, "the list's next page is not there")
+		}
+		if err != nil {
+			return err
+		}
+		body, err := a.read(maxPage)
+		if err == nil {
+			err = read(a, body)
+		}
+		link := nextPattern.FindStringSubmatch(strings.Join(a.Header.Values("Link"), ","))
+		if err != nil || link == nil {
+			return err
+		}
+		next, err := a.from.Parse(link[1])
+		if err != nil || len(link[1]) > 4*maxURL || seen[link[1]] {
+			return failure(ErrUnavailable, "the list's next page cannot be read, or was read before")
+		}
+		seen[link[1]] = true
+		if strings.HasSuffix(r.url.Path, next.Path) { // a registry behind a proxy may know neither its public host nor its path
+			same := *r.url
+			same.RawQuery, next = next.RawQuery, &same
+		}
+		r.url = next
+	}
+	return failure(ErrUnsupported, "the list has more than %d pages", maxPages)
+}
