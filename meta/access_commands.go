@@ -69,6 +69,9 @@ func (t accounts) needs(c *metav1.Command) error {
 	case *metav1.Command_PutManifest:
 		return t.may(policy.Push, k.PutManifest.GetRepository(), k.PutManifest.GetTags()...)
 
+	case *metav1.Command_AdoptStore, *metav1.Command_DecideStore:
+		return t.may(policy.Administer, policy.Everything)
+
 	case *metav1.Command_DeleteBlob:
 		return t.may(policy.Delete, k.DeleteBlob.GetRepository())
 	case *metav1.Command_DeleteManifest:

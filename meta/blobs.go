@@ -124,9 +124,7 @@ func (t *txn) markLost(c *metav1.MarkLost) (*metav1.Result, error) {
 	if blob.GetLost() {
 		return nil, nil
 	}
-	blob.Lost = true
-	t.put(digestKey(nil, rangeBlob, d), blob)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_LOSE_BLOB, Before: d.Bytes()})
+	t.lose(d, blob, metav1.BlobFault_BLOB_FAULT_MISSING)
 	return nil, nil
 }
 

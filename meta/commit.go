@@ -27,16 +27,20 @@ func (t uploads) commitUpload(c *metav1.CommitUpload) (*metav1.Result, error) {
 	}
 	how := ended{digest: d, size: c.GetSize(), key: c.GetKey(), completed: c.GetCompleted()}
 	blob := t.blob(d)
+	adopted := blob != nil && blob.GetStore() != u.GetStore() && t.adoptedStore(blob.GetStore()) != nil
+	if adopted && blob.GetSize() != c.GetSize() && !t.neededAnywhere(d) {
+		// Its length was only read from a list, and this one comes with the digest.
+		graces, _ := t.graces(d)
+		cycles(t).condemnAll([]doomed{{d, blob, graces}})
+		blob = nil
+	}
 	switch {
 	case blob != nil && blob.GetSize() != c.GetSize():
 		return nil, invalid(metav1.Noun_NOUN_SIZE, "blob %s: got %d bytes, it has %d", d, c.GetSize(), blob.GetSize())
-	case blob == nil || blob.GetLost():
-		if blob != nil {
-			// The bytes were found missing (B7): this push heals them everywhere.
-			t.condemn(blob.GetStore(), blob.GetKey(), blob.GetSize(), "")
-		}
-		t.put(digestKey(nil, rangeBlob, d), &metav1.Blob{Size: c.GetSize(), Store: u.GetStore(), Key: c.GetKey()})
-		t.putLive(u.GetStore(), c.GetKey(), d)
+	case blob == nil || blob.GetLost() || adopted:
+		// This push heals bytes that were found missing (B7), everywhere. It also replaces adopted ones, which may be wrong,
+		// or be deleted by the registry that wrote them.
+		t.locate(d, blob, &metav1.Blob{Size: c.GetSize(), Store: u.GetStore(), Key: c.GetKey()})
 		how.kept = true
 	}
 	t.endUpload(c.GetId(), u.Upload, metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED, how)

@@ -124,7 +124,7 @@ func (t cycles) condemnAll(gone []doomed) *metav1.Result {
 			t.dropGrace(repository, b.Digest)
 			freed[repository] += b.GetSize()
 		}
-		t.condemn(b.GetStore(), b.GetKey(), b.GetSize(), "")
+		t.leave(b.Digest, b.Blob, false)
 		result.GetCount().Bytes += b.GetSize()
 	}
 	for repository, n := range freed { // sums: their order is nothing

@@ -70,6 +70,9 @@ func (t cycles) forgetKeys(c *metav1.ForgetKeys) (*metav1.Result, error) {
 		result.GetCount().Rows++
 		result.GetCount().Bytes += row.GetCondemned().GetSize()
 	}
+	if err := t.forgotten(c.GetStore(), result.GetCount()); err != nil {
+		return nil, err
+	}
 	if row := t.collection(); c.GetCycle() != 0 && row.GetRunning().GetBegun().GetIndex() == c.GetCycle() {
 		t.countInCycle(row, &metav1.CycleCount{DeletedKeys: result.GetCount().GetRows(), DeletedBytes: result.GetCount().GetBytes()})
 	}

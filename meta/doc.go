@@ -37,7 +37,8 @@
 //	G2  A commit needs its upload open at the revision that the caller saw.
 //	G3  What a view found to be unneeded or untagged is decided again when it is to go.
 //	G4  is M4.
-//	G5  A storage key is never given to a second upload or digest.
+//	G5  A storage key is never given to a second upload or digest. One of an adopted store may be given to its own digest
+//	    again; it is not forgotten before that store is given up, and not adopted after.
 //	G6  A condemned key is due only once its delay is over and no backup reaches back to its
 //	    condemnation; the row of one that is not due is not forgotten. Who deletes keys asks
 //	    View.Condemned.

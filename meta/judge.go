@@ -85,6 +85,17 @@ func (t *txn) dispatch(c *metav1.Command) (*metav1.Result, error) {
 	case *metav1.Command_ExpireUploads:
 		return uploads{&t.contents}.expireUploads(k.ExpireUploads)
 
+	case *metav1.Command_AdoptStore:
+		return adoptions{&t.contents}.adoptStore(k.AdoptStore)
+	case *metav1.Command_NoteVerified:
+		return adoptions{&t.contents}.noteVerified(k.NoteVerified)
+	case *metav1.Command_DecideStore:
+		return adoptions{&t.contents}.decideStore(k.DecideStore)
+	case *metav1.Command_OpenCopies:
+		return adoptions{&t.contents}.openCopies(k.OpenCopies)
+	case *metav1.Command_CommitCopies:
+		return adoptions{&t.contents}.commitCopies(k.CommitCopies)
+
 	case *metav1.Command_MountBlob:
 		return t.mountBlob(k.MountBlob)
 	case *metav1.Command_ConfirmContent:

@@ -86,6 +86,10 @@ import (
 //	0x55  set aside         name webhook, name id             SetAside
 //	0x56  resumed           -                                 Stamp: of the last ResumeWebhooks
 //	0x5c  acme              -                                 Acme
+//	0x60  adopted store     name store                        AdoptedStore
+//	0x61  served            name store, digest blob           nothing: its bytes are in that store, and not lost
+//	0x62  unverified        name store, digest blob           nothing: served, and its digest was not computed yet
+//	0x63  faulty            name store, digest blob           FaultyBlob
 const (
 	rangeSystem       byte = 0x01
 	rangeClock        byte = 0x02
@@ -159,6 +163,11 @@ const (
 	rangeResumed  byte = 0x56
 
 	rangeAcme byte = 0x5c
+
+	rangeAdoptedStore byte = 0x60
+	rangeServed       byte = 0x61
+	rangeUnverified   byte = 0x62
+	rangeFaulty       byte = 0x63
 )
 
 // part is what a key is made of.
@@ -286,6 +295,7 @@ func rangeName(r byte) string {
 		rangePolicyHistory: "policy history", rangePolicy: "policy", rangeDisabled: "disabled", rangeSecret: "secret", rangeTombstone: "tombstone",
 		rangeCursor: "cursor", rangeTrimmed: "trimmed", rangeAuditRetention: "audit retention", rangeFreeze: "freeze",
 		rangeWebhook: "webhook", rangeSetAside: "set aside", rangeResumed: "resumed",
+		rangeAdoptedStore: "adopted store", rangeServed: "served", rangeUnverified: "unverified", rangeFaulty: "faulty",
 		rangeHistory: "history", rangeClaim: "claim", rangeHeld: "held", rangeHold: "hold", rangeAttached: "attached",
 		rangeLife: "life", rangeDue: "due", rangeMoved: "moved", rangeShare: "share", rangeMeter: "meter",
 		rangeQuota: "quota", rangePin: "pin", rangeRetention: "retention", rangeRetentionState: "retention state", rangeRun: "run",

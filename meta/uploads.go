@@ -36,11 +36,10 @@ func (r *rows) upload(id string) *metav1.Upload {
 	return row
 }
 
-// openUpload makes an upload known before its bytes exist (G1). An id that was
-// ever seen is refused, as long as anything remembers it.
+// openUpload makes an upload known before its bytes exist (G1).
 func (t uploads) openUpload(c *metav1.OpenUpload) (*metav1.Result, error) {
-	if !isUploadID(c.GetId()) {
-		return nil, invalid(metav1.Noun_NOUN_UPLOAD, "upload id: got %q, expected %d lowercase hexadecimal digits", clip(c.GetId()), idLength)
+	if err := checkUploadID(c.GetId()); err != nil {
+		return nil, err
 	}
 	if c.GetAlgorithm() > 0xff || algorithmOf(byte(c.GetAlgorithm())) == "" {
 		return nil, invalid(metav1.Noun_NOUN_DIGEST, "digest algorithm: got byte %d, expected that of sha256, sha512 or sha384", c.GetAlgorithm())
@@ -51,16 +50,25 @@ func (t uploads) openUpload(c *metav1.OpenUpload) (*metav1.Result, error) {
 	if err := t.pushable(c.GetRepository()); err != nil {
 		return nil, err
 	}
-	seen := append(nameKey(nil, rangeObject, c.GetStore()), t.system.GetEpoch()+"/"+c.GetId()+"/"...)
-	if t.upload(c.GetId()) != nil || t.any(seen) {
-		return nil, conflict(metav1.Noun_NOUN_UPLOAD, "upload %s: the id was used before", c.GetId())
+	return t.begin(c.GetId(), &metav1.Upload{Repository: c.GetRepository(), Store: c.GetStore(), Algorithm: c.GetAlgorithm()})
+}
+
+// begin writes the first row of an upload. An id that was ever seen is refused, as long as anything remembers it.
+func (t uploads) begin(id string, u *metav1.Upload) (*metav1.Result, error) {
+	seen := append(nameKey(nil, rangeObject, u.GetStore()), t.system.GetEpoch()+"/"+id+"/"...)
+	if t.upload(id) != nil || t.any(seen) {
+		return nil, conflict(metav1.Noun_NOUN_UPLOAD, "upload %s: the id was used before", id)
 	}
-	u := &metav1.Upload{
-		Repository: c.GetRepository(), Store: c.GetStore(), Opened: t.stamp(),
-		Algorithm: c.GetAlgorithm(), NextPart: 1, PartBase: 1,
-	}
+	u.Opened, u.NextPart, u.PartBase = t.stamp(), 1, 1
 	t.countUploads(1)
-	return t.stepped(c.GetId(), u), nil
+	return t.stepped(id, u), nil
+}
+
+func checkUploadID(id string) error {
+	if !isUploadID(id) {
+		return invalid(metav1.Noun_NOUN_UPLOAD, "upload id: got %q, expected %d lowercase hexadecimal digits", clip(id), idLength)
+	}
+	return nil
 }
 
 // takeUpload ends every earlier attempt: their revision is stale from now on,

@@ -34,6 +34,9 @@ func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 	for _, name := range []string{"create_webhook", "remove_webhook", "resend_notices", "resume_webhooks", "advance_webhooks"} {
 		later[name] = 7
 	}
+	for _, name := range []string{"adopt_store", "note_verified", "decide_store", "open_copies", "commit_copies"} {
+		later[name] = 8
+	}
 	for _, name := range []string{"note_account", "forget_account", "trade_token"} {
 		later[name] = 7
 	}

@@ -40,6 +40,12 @@ var changeActions = map[metav1.Action]string{
 	metav1.Action_ACTION_ISSUE_CERTIFICATE: "certificate.issue",
 	metav1.Action_ACTION_RENEW_CERTIFICATE: "certificate.renew",
 
+	metav1.Action_ACTION_ADOPT_STORE:   "store.adopt",
+	metav1.Action_ACTION_SETTLE_STORE:  "store.settle",
+	metav1.Action_ACTION_STOP_SETTLING: "store.stop",
+	metav1.Action_ACTION_GIVE_UP_STORE: "store.giveup",
+	metav1.Action_ACTION_LOSE_STORE:    "store.lose",
+
 	metav1.Action_ACTION_CREATE_ROBOT: "robot.create",
 	metav1.Action_ACTION_REMOVE_ROBOT: "robot.remove",
 

@@ -168,6 +168,11 @@ type Command struct {
 	//	*Command_AdvanceWebhooks
 	//	*Command_PutAcme
 	//	*Command_RenewCertificate
+	//	*Command_AdoptStore
+	//	*Command_NoteVerified
+	//	*Command_DecideStore
+	//	*Command_OpenCopies
+	//	*Command_CommitCopies
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -829,6 +834,51 @@ func (x *Command) GetRenewCertificate() *RenewCertificate {
 	return nil
 }
 
+func (x *Command) GetAdoptStore() *AdoptStore {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AdoptStore); ok {
+			return x.AdoptStore
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteVerified() *NoteVerified {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_NoteVerified); ok {
+			return x.NoteVerified
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDecideStore() *DecideStore {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DecideStore); ok {
+			return x.DecideStore
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetOpenCopies() *OpenCopies {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_OpenCopies); ok {
+			return x.OpenCopies
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCommitCopies() *CommitCopies {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CommitCopies); ok {
+			return x.CommitCopies
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1111,6 +1161,27 @@ type Command_RenewCertificate struct {
 	RenewCertificate *RenewCertificate `protobuf:"bytes,156,opt,name=renew_certificate,json=renewCertificate,proto3,oneof"`
 }
 
+type Command_AdoptStore struct {
+	// From version 8 on.
+	AdoptStore *AdoptStore `protobuf:"bytes,160,opt,name=adopt_store,json=adoptStore,proto3,oneof"`
+}
+
+type Command_NoteVerified struct {
+	NoteVerified *NoteVerified `protobuf:"bytes,161,opt,name=note_verified,json=noteVerified,proto3,oneof"`
+}
+
+type Command_DecideStore struct {
+	DecideStore *DecideStore `protobuf:"bytes,162,opt,name=decide_store,json=decideStore,proto3,oneof"`
+}
+
+type Command_OpenCopies struct {
+	OpenCopies *OpenCopies `protobuf:"bytes,163,opt,name=open_copies,json=openCopies,proto3,oneof"`
+}
+
+type Command_CommitCopies struct {
+	CommitCopies *CommitCopies `protobuf:"bytes,164,opt,name=commit_copies,json=commitCopies,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_OpenTerm) isCommand_Kind() {}
@@ -1246,6 +1317,16 @@ func (*Command_AdvanceWebhooks) isCommand_Kind() {}
 func (*Command_PutAcme) isCommand_Kind() {}
 
 func (*Command_RenewCertificate) isCommand_Kind() {}
+
+func (*Command_AdoptStore) isCommand_Kind() {}
+
+func (*Command_NoteVerified) isCommand_Kind() {}
+
+func (*Command_DecideStore) isCommand_Kind() {}
+
+func (*Command_OpenCopies) isCommand_Kind() {}
+
+func (*Command_CommitCopies) isCommand_Kind() {}
 
 // Envelope says who asks. Every command has one from the first log entry, for events name who did it.
 type Envelope struct {
@@ -4844,12 +4925,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xbc$\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x90'\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -4938,7 +5019,14 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x0fresume_webhooks\x18\x94\x01 \x01(\v2\x1f.pontoon.meta.v1.ResumeWebhooksH\x00R\x0eresumeWebhooks\x12N\n" +
 	"\x10advance_webhooks\x18\x95\x01 \x01(\v2 .pontoon.meta.v1.AdvanceWebhooksH\x00R\x0fadvanceWebhooks\x126\n" +
 	"\bput_acme\x18\x9b\x01 \x01(\v2\x18.pontoon.meta.v1.PutAcmeH\x00R\aputAcme\x12Q\n" +
-	"\x11renew_certificate\x18\x9c\x01 \x01(\v2!.pontoon.meta.v1.RenewCertificateH\x00R\x10renewCertificateB\x06\n" +
+	"\x11renew_certificate\x18\x9c\x01 \x01(\v2!.pontoon.meta.v1.RenewCertificateH\x00R\x10renewCertificate\x12?\n" +
+	"\vadopt_store\x18\xa0\x01 \x01(\v2\x1b.pontoon.meta.v1.AdoptStoreH\x00R\n" +
+	"adoptStore\x12E\n" +
+	"\rnote_verified\x18\xa1\x01 \x01(\v2\x1d.pontoon.meta.v1.NoteVerifiedH\x00R\fnoteVerified\x12B\n" +
+	"\fdecide_store\x18\xa2\x01 \x01(\v2\x1c.pontoon.meta.v1.DecideStoreH\x00R\vdecideStore\x12?\n" +
+	"\vopen_copies\x18\xa3\x01 \x01(\v2\x1b.pontoon.meta.v1.OpenCopiesH\x00R\n" +
+	"openCopies\x12E\n" +
+	"\rcommit_copies\x18\xa4\x01 \x01(\v2\x1d.pontoon.meta.v1.CommitCopiesH\x00R\fcommitCopiesB\x06\n" +
 	"\x04kind\"\xfb\x01\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
@@ -5332,17 +5420,22 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*AdvanceWebhooks)(nil),   // 80: pontoon.meta.v1.AdvanceWebhooks
 	(*PutAcme)(nil),           // 81: pontoon.meta.v1.PutAcme
 	(*RenewCertificate)(nil),  // 82: pontoon.meta.v1.RenewCertificate
-	(*Refusal)(nil),           // 83: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 84: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 85: pontoon.meta.v1.Node
-	(*Part)(nil),              // 86: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 87: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 88: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),         // 89: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 90: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 91: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 92: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 93: pontoon.meta.v1.CycleOutcome
+	(*AdoptStore)(nil),        // 83: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),      // 84: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),       // 85: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),        // 86: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),      // 87: pontoon.meta.v1.CommitCopies
+	(*Refusal)(nil),           // 88: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 89: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 90: pontoon.meta.v1.Node
+	(*Part)(nil),              // 91: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 92: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 93: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),         // 94: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 95: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 96: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 97: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 98: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,  // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -5415,35 +5508,40 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	80, // 67: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
 	81, // 68: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
 	82, // 69: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	3,  // 70: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,  // 71: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	4,  // 72: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	83, // 73: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,  // 74: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,  // 75: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,  // 76: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10, // 77: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11, // 78: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	84, // 79: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	85, // 80: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	86, // 81: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	87, // 82: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22, // 83: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	88, // 84: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30, // 85: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30, // 86: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	35, // 87: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	89, // 88: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	90, // 89: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	91, // 90: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	92, // 91: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	93, // 92: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52, // 93: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	94, // [94:94] is the sub-list for method output_type
-	94, // [94:94] is the sub-list for method input_type
-	94, // [94:94] is the sub-list for extension type_name
-	94, // [94:94] is the sub-list for extension extendee
-	0,  // [0:94] is the sub-list for field type_name
+	83, // 70: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	84, // 71: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	85, // 72: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	86, // 73: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	87, // 74: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	3,  // 75: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,  // 76: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	4,  // 77: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	88, // 78: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,  // 79: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,  // 80: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,  // 81: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10, // 82: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11, // 83: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	89, // 84: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	90, // 85: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	91, // 86: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	92, // 87: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22, // 88: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	93, // 89: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30, // 90: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30, // 91: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	35, // 92: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	94, // 93: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	95, // 94: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	96, // 95: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	97, // 96: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	98, // 97: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52, // 98: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	99, // [99:99] is the sub-list for method output_type
+	99, // [99:99] is the sub-list for method input_type
+	99, // [99:99] is the sub-list for extension type_name
+	99, // [99:99] is the sub-list for extension extendee
+	0,  // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -5454,6 +5552,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_access_proto_init()
 	file_pontoon_meta_v1_account_proto_init()
 	file_pontoon_meta_v1_acme_proto_init()
+	file_pontoon_meta_v1_adopted_proto_init()
 	file_pontoon_meta_v1_care_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
@@ -5528,6 +5627,11 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_AdvanceWebhooks)(nil),
 		(*Command_PutAcme)(nil),
 		(*Command_RenewCertificate)(nil),
+		(*Command_AdoptStore)(nil),
+		(*Command_NoteVerified)(nil),
+		(*Command_DecideStore)(nil),
+		(*Command_OpenCopies)(nil),
+		(*Command_CommitCopies)(nil),
 	}
 	file_pontoon_meta_v1_command_proto_msgTypes[6].OneofWrappers = []any{
 		(*Result_Upload)(nil),
