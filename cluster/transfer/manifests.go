@@ -1,0 +1,212 @@
+package transfer
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	godigest "github.com/opencontainers/go-digest"
+
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// manifest is one that was read and checked.
+type manifest struct {
+	Manifest
+	facts *meta.Facts
+	// sizes are those that its descriptors give.
+	sizes map[meta.Digest]int64
+	// there says that the Target has it in the repository of the job.
+	there bool
+	// gone are its children that neither side has.
+	gone []meta.Digest
+}
+
+// prepare reads a manifest, and copies all that it names. The caller has its turn.
+func (j *job) prepare(ctx context.Context, d meta.Digest, depth int) (*manifest, error) {
+	if depth > maxDepth {
+		return nil, fmt.Errorf("%w: indexes and referrers are nested more than %d deep", ErrBounds, maxDepth)
+	}
+	m, err := j.read(ctx, d)
+	if err != nil {
+		return nil, fmt.Errorf("read manifest %s: %w", d, err)
+	}
+	if err := j.count(len(m.facts.Children)); err != nil {
+		return nil, err
+	}
+	if err := j.blobsOf(ctx, m); err != nil {
+		return nil, err
+	}
+	for _, child := range m.facts.Children {
+		switch err := j.child(ctx, child, depth+1); {
+		case errors.Is(err, ErrGone):
+			m.gone = append(m.gone, child)
+		case err != nil:
+			return nil, err
+		}
+	}
+	if len(m.gone) > 0 {
+		j.note("%s", m.lack())
+	}
+	if !j.seen[d] {
+		j.seen[d], j.fresh = true, append(j.fresh, d)
+	}
+	return m, nil
+}
+
+func (m *manifest) lack() string {
+	return fmt.Sprintf("the source lacks %d of the %d manifests of index %s, the first is %s", len(m.gone), len(m.facts.Children), m.Digest, m.gone[0])
+}
+
+func (j *job) child(ctx context.Context, d meta.Digest, depth int) error {
+	if j.seen[d] {
+		return nil
+	}
+	leave, err := j.turns.take(ctx, d)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	m, err := j.prepare(ctx, d, depth)
+	if err != nil {
+		return err
+	}
+	return j.put(ctx, m, Tag{})
+}
+
+// read asks the Target first: Docker Hub counts each manifest that it gives out.
+func (j *job) read(ctx context.Context, d meta.Digest) (*manifest, error) {
+	m, err := j.readAt(ctx, j.config.Target, j.To, d)
+	if err == nil {
+		m.there = true
+		j.places.note(d, j.To)
+	}
+	if !Absent(err) {
+		return m, err
+	}
+	place := j.places.of(d)
+	if place != "" && place != j.To {
+		if m, err := j.readAt(ctx, j.config.Target, place, d); err == nil {
+			return m, nil
+		}
+	}
+	switch m, err = j.readAt(ctx, j.config.Source, j.From, d); {
+	case Absent(err):
+		return nil, ErrGone
+	case err == nil:
+		m.there = j.config.Dry && place == j.To // another call has counted it
+	}
+	return m, err
+}
+
+func (j *job) readAt(ctx context.Context, side Reader, repository string, d meta.Digest) (*manifest, error) {
+	var got Manifest
+	err := j.insist(ctx, func() (err error) {
+		got, err = side.Manifest(ctx, repository, d)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	got.Digest = d
+	return parse(got)
+}
+
+// outline is what meta.Facts do not tell, or need to be told.
+type outline struct {
+	SchemaVersion            int
+	MediaType                string
+	Config                   *sized
+	Layers, Blobs, Manifests []sized
+}
+
+type sized struct {
+	Digest string
+	Size   int64
+}
+
+// parse checks a manifest against its digest, and by the rules of a push.
+func parse(got Manifest) (*manifest, error) {
+	var o outline
+	_ = json.Unmarshal(got.Body, &o) // meta.ParseManifest says better what is wrong
+	// The digest of a signed schema 1 is not that of its bytes: it is refused below, by its name.
+	if is := algorithm(got.Digest).FromBytes(got.Body); o.SchemaVersion != 1 && is.String() != got.Digest.String() {
+		return nil, fmt.Errorf("%w: the digest of what came is %s", remote.ErrCorrupt, is)
+	}
+	got.MediaType = o.mediaType(got.MediaType)
+	facts, err := meta.ParseManifest(got.MediaType, got.Body)
+	if err != nil {
+		return nil, err
+	}
+	m := &manifest{Manifest: got, facts: facts, sizes: map[meta.Digest]int64{}}
+	if o.Config != nil {
+		o.Layers = append(o.Layers, *o.Config)
+	}
+	for _, list := range [][]sized{o.Layers, o.Blobs, o.Manifests} {
+		for _, s := range list {
+			if d, err := meta.ParseDigest(s.Digest); err == nil {
+				m.sizes[d] = s.Size
+			}
+		}
+	}
+	return m, nil
+}
+
+// mediaType believes the body before the Source. Early OCI manifests do not say what they are, nor do files or plain web servers.
+func (o outline) mediaType(said string) string {
+	switch {
+	case o.MediaType != "":
+		return o.MediaType
+	case said == meta.MediaTypeDockerManifest, said == meta.MediaTypeDockerList, said == meta.MediaTypeArtifact:
+		return said
+	case o.Config == nil:
+		return meta.MediaTypeIndex
+	}
+	return meta.MediaTypeImage
+}
+
+func algorithm(d meta.Digest) godigest.Algorithm { return godigest.Digest(d.String()).Algorithm() }
+
+// put writes the manifest unless it is there, and the tag if that has a name.
+func (j *job) put(ctx context.Context, m *manifest, tag Tag) error {
+	if m.there && tag.Name == "" {
+		return nil
+	}
+	if !j.config.Dry {
+		err := j.insist(ctx, func() error { return j.config.Target.PutManifest(ctx, j.To, m.Manifest, tag) })
+		if err = j.explain(ctx, m, tag, err); err != nil {
+			return fmt.Errorf("put manifest %s: %w", m.Digest, err)
+		}
+	}
+	if !m.there {
+		j.result.Manifests++
+	}
+	if tag.Name != "" {
+		j.result.Tags++
+	}
+	m.there = true
+	j.places.note(m.Digest, j.To)
+	return nil
+}
+
+// explain looks for the cause of a refusal. A condition fails too after a write whose answer was lost, which is no error.
+func (j *job) explain(ctx context.Context, m *manifest, tag Tag, refusal error) error {
+	if refusal == nil || Passing(refusal) || ctx.Err() != nil {
+		return refusal
+	}
+	if tag.Name != "" {
+		switch now, err := j.resolve(ctx, j.config.Target, j.To, tag.Name); {
+		case err != nil:
+		case now == m.Digest:
+			return nil
+		case now != tag.Was:
+			return fmt.Errorf("%w: %s was changed there during the copy", ErrDiffers, tag.Name)
+		}
+	}
+	if len(m.gone) > 0 && !m.there {
+		return fmt.Errorf("%w: %s, and the target refuses it: %w", ErrIncomplete, m.lack(), refusal)
+	}
+	return refusal
+}

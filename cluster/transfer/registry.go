@@ -1,0 +1,87 @@
+package transfer
+
+import (
+	"context"
+	"io"
+
+	godigest "github.com/opencontainers/go-digest"
+
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// Registry is a Source and a Target behind /v2/. Its errors are those of package remote.
+type Registry struct{ client *remote.Client }
+
+// Remote makes a side of a registry. As a Target it is given the condition of a tag, which few registries heed.
+func Remote(c *remote.Client) Registry { return Registry{c} }
+
+func spelled(d meta.Digest) godigest.Digest { return godigest.Digest(d.String()) }
+
+// Resolve implements Reader, by a HEAD.
+func (r Registry) Resolve(ctx context.Context, repository, tag string) (meta.Digest, error) {
+	found, err := r.client.HeadManifest(ctx, repository, tag)
+	if err != nil {
+		return "", err
+	}
+	return meta.ParseDigest(found.Digest.String())
+}
+
+// Manifest implements Reader.
+func (r Registry) Manifest(ctx context.Context, repository string, d meta.Digest) (Manifest, error) {
+	m, err := r.client.GetManifest(ctx, repository, d.String())
+	return Manifest{d, m.MediaType, m.Body}, err
+}
+
+// Referrers implements Source, by the API or else by the fallback tag.
+func (r Registry) Referrers(ctx context.Context, repository string, subject meta.Digest) (all []meta.Digest, err error) {
+	found, err := r.client.Referrers(ctx, repository, spelled(subject))
+	if err != nil {
+		return nil, err
+	}
+	for _, one := range found {
+		d, err := meta.ParseDigest(one.Digest.String())
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, d)
+	}
+	return all, nil
+}
+
+// OpenBlob implements Source.
+func (r Registry) OpenBlob(ctx context.Context, repository string, d meta.Digest, offset int64) (io.ReadCloser, error) {
+	in, _, err := r.client.OpenBlob(ctx, repository, spelled(d), offset)
+	return in, err
+}
+
+// HasBlob implements Target.
+func (r Registry) HasBlob(ctx context.Context, repository string, d meta.Digest) (bool, error) {
+	_, err := r.client.StatBlob(ctx, repository, spelled(d))
+	if Absent(err) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// MountBlob implements Target. Without from it does not ask: most registries would begin an upload instead.
+func (r Registry) MountBlob(ctx context.Context, repository string, d meta.Digest, from string) (bool, error) {
+	if from == "" {
+		return false, nil
+	}
+	return r.client.MountBlob(ctx, repository, from, spelled(d))
+}
+
+// PutBlob implements Target.
+func (r Registry) PutBlob(ctx context.Context, repository string, d meta.Digest, size int64, content io.Reader) error {
+	return r.client.PushBlob(ctx, repository, spelled(d), size, content)
+}
+
+// PutManifest implements Target. Where there is no referrers API, a referrer is added to its subject's fallback tag.
+func (r Registry) PutManifest(ctx context.Context, repository string, m Manifest, tag Tag) error {
+	put := remote.Manifest{MediaType: m.MediaType, Digest: spelled(m.Digest), Body: m.Body}
+	if tag.Name == "" {
+		return r.client.PutManifest(ctx, repository, m.Digest.String(), put)
+	}
+	return r.client.PutTag(ctx, repository, tag.Name, put, spelled(tag.Was))
+}
