@@ -122,10 +122,11 @@ As a service: systemctl restart pontoon, one node after the other.`},
   pontoon cluster leave       # this node, for good
   pontoon cluster remove      # another one that will not be back
   pontoon cluster finalize    # end an upgrade, where cluster.upgrade is manual`},
-	{[]string{"migrate", "import", "copy", "mirror", "proxy", "replicate", "sync"}, "tools such as skopeo sync and crane copy", `No verb copies images from another registry, and there is no pull-through cache. Tools for any registry do it:
+	{[]string{"migrate", "copy", "load", "replicate", "sync"}, "import registry, import layout", `  pontoon import registry old.example.com             # all that another registry has
+  pontoon import registry docker.io alpine:3 nginx:1  # some images
+  pontoon import layout images.tar                    # what docker save, skopeo or oras wrote
 
-  skopeo sync --src docker --dest docker OLD/team/app NEW/team
-  crane copy OLD/team/app:v1 NEW/team/app:v1`},
+Digests stay, and signatures come along. To copy within this registry, see pontoon help retag.`},
 }
 
 // addTopics lets the help of pontoon, and whoever types such a word, find the verb.
