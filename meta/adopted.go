@@ -118,6 +118,7 @@ func (t adoptions) decideStore(c *metav1.DecideStore) (*metav1.Result, error) {
 		row.Settling, e.Action = nil, metav1.Action_ACTION_STOP_SETTLING
 	case metav1.StoreVerdict_STORE_VERDICT_GIVE_UP:
 		row.GivenUp = now
+		t.soon(nameKey(nil, rangeSeen, c.GetName()))
 	case metav1.StoreVerdict_STORE_VERDICT_GONE:
 		row.Gone, e.Action = now, metav1.Action_ACTION_LOSE_STORE
 	default:
@@ -127,14 +128,22 @@ func (t adoptions) decideStore(c *metav1.DecideStore) (*metav1.Result, error) {
 	return nil, t.putWithPlaces(c.GetName(), row, c.GetPlaces())
 }
 
+// adopting refuses a store in which nothing can be adopted.
+func (t *contents) adopting(store string) error {
+	switch row := t.adoptedStore(store); {
+	case row == nil || decided(row.GetGone(), t.system):
+		return notAdopted(store)
+	case decided(row.GetGivenUp(), t.system):
+		return givenUp(store)
+	}
+	return nil
+}
+
 // adoptBlob makes an object of an adopted store the blob of a digest, unless that has bytes already. It answers the row that counts
 // now, and links it to no repository. One that is answered as lost was found wrong there, or has another size.
 func (t *contents) adoptBlob(store string, d Digest, key string, size int64) (*metav1.Blob, error) {
-	switch row := t.adoptedStore(store); {
-	case row == nil || decided(row.GetGone(), t.system):
-		return nil, notAdopted(store)
-	case decided(row.GetGivenUp(), t.system):
-		return nil, givenUp(store)
+	if err := t.adopting(store); err != nil {
+		return nil, err
 	}
 	if _, hex, _ := strings.Cut(d.String(), ":"); size < 0 || len(key) > maxKey || hasNUL(key) || !strings.Contains(key, hex) {
 		return nil, invalid(metav1.Noun_NOUN_STORE, "blob %s: got key %q of %d bytes, expected one that is named after the digest", d, clip(key), size)

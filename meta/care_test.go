@@ -67,7 +67,7 @@ func TestEachCommandAboutARepositoryIsFrozenOrSaysWhyNot(t *testing.T) {
 	goOn := strings.Fields("take_upload save_upload cancel_upload confirm_content set_pin " + // they change nothing that is served
 		"delete_untagged expire_tags") // they pass over what is frozen: testdata/freezes.txt
 	s := newTeller(t)
-	s.must("init version=7\nterm n=1\nput repo=a/x digest=@m\nfreeze repos=a/* ttl=1h why=audit")
+	s.must("init version=8\nterm n=1\nput repo=a/x digest=@m\nfreeze repos=a/* ttl=1h why=audit")
 	kinds := (&metav1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {
 		kind, c := kinds.Get(i), &metav1.Command{}

@@ -125,8 +125,7 @@ func (t trash) end(l Life, tag string, v *metav1.FormerValue, how metav1.Ending)
 		v.Until = t.formerLife(l).GetUntil()
 		keep = max(0, v.GetUntil()-t.now())
 	}
-	key := addName(l.key(rangeHistory, ""), cmp.Or(tag, "@"+d.String()))
-	key = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(key, ^t.index), ^t.events)
+	key := historyKey(l, cmp.Or(tag, "@"+d.String()), t.index, t.events)
 	switch {
 	case t.cause.GetForEver():
 		v.Release = metav1.Release_RELEASE_EMPTIED
@@ -140,6 +139,10 @@ func (t trash) end(l Life, tag string, v *metav1.FormerValue, how metav1.Ending)
 	if tag != "" || claims(v) {
 		t.put(key, v)
 	}
+}
+
+func historyKey(l Life, name string, index uint64, n uint32) []byte {
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(addName(l.key(rangeHistory, ""), name), ^index), ^n)
 }
 
 func claims(v *metav1.FormerValue) bool {

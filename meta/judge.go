@@ -25,13 +25,13 @@ func (t *txn) judge(c *metav1.Command) (*metav1.Result, error) {
 	}
 	// A mount adds to what is used where a manifest has been waiting for the blob.
 	return result, t.settle(cmp.Or(c.GetPutManifest().GetRepository(), c.GetRestoreContent().GetRepository(), c.GetMountBlob().GetRepository(),
-		c.GetPromoteContent().GetRepository()))
+		c.GetPromoteContent().GetRepository(), c.GetAdoptContent().GetRepository()))
 }
 
 // causeOf says how the values end that a command removes.
 func (t *change) causeOf(c *metav1.Command) *metav1.Cause {
 	switch c.GetKind().(type) {
-	case *metav1.Command_DeleteTag, *metav1.Command_DeleteManifest:
+	case *metav1.Command_DeleteTag, *metav1.Command_DeleteManifest, *metav1.Command_AdoptContent:
 		forEver := c.GetDeleteTag().GetForEver() || c.GetDeleteManifest().GetForEver()
 		return &metav1.Cause{Ending: metav1.Ending_ENDING_DELETED, ForEver: forEver && t.remembers()}
 	case *metav1.Command_DeleteRepository:
@@ -87,6 +87,8 @@ func (t *txn) dispatch(c *metav1.Command) (*metav1.Result, error) {
 
 	case *metav1.Command_AdoptStore:
 		return adoptions{&t.contents}.adoptStore(k.AdoptStore)
+	case *metav1.Command_AdoptContent:
+		return t.adoptContent(k.AdoptContent)
 	case *metav1.Command_NoteVerified:
 		return adoptions{&t.contents}.noteVerified(k.NoteVerified)
 	case *metav1.Command_DecideStore:

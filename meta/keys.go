@@ -90,6 +90,8 @@ import (
 //	0x61  served            name store, digest blob           nothing: its bytes are in that store, and not lost
 //	0x62  unverified        name store, digest blob           nothing: served, and its digest was not computed yet
 //	0x63  faulty            name store, digest blob           FaultyBlob
+//	0x76  seen              name store, name repository,
+//	                        name tag, or 0x00 and digest      SeenTag, or nothing for a manifest: as the last pass found it there
 const (
 	rangeSystem       byte = 0x01
 	rangeClock        byte = 0x02
@@ -168,6 +170,7 @@ const (
 	rangeServed       byte = 0x61
 	rangeUnverified   byte = 0x62
 	rangeFaulty       byte = 0x63
+	rangeSeen         byte = 0x76
 )
 
 // part is what a key is made of.
@@ -295,7 +298,7 @@ func rangeName(r byte) string {
 		rangePolicyHistory: "policy history", rangePolicy: "policy", rangeDisabled: "disabled", rangeSecret: "secret", rangeTombstone: "tombstone",
 		rangeCursor: "cursor", rangeTrimmed: "trimmed", rangeAuditRetention: "audit retention", rangeFreeze: "freeze",
 		rangeWebhook: "webhook", rangeSetAside: "set aside", rangeResumed: "resumed",
-		rangeAdoptedStore: "adopted store", rangeServed: "served", rangeUnverified: "unverified", rangeFaulty: "faulty",
+		rangeAdoptedStore: "adopted store", rangeServed: "served", rangeUnverified: "unverified", rangeFaulty: "faulty", rangeSeen: "seen",
 		rangeHistory: "history", rangeClaim: "claim", rangeHeld: "held", rangeHold: "hold", rangeAttached: "attached",
 		rangeLife: "life", rangeDue: "due", rangeMoved: "moved", rangeShare: "share", rangeMeter: "meter",
 		rangeQuota: "quota", rangePin: "pin", rangeRetention: "retention", rangeRetentionState: "retention state", rangeRun: "run",

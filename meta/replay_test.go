@@ -271,6 +271,7 @@ var oldLogs = []oldLog{
 	{"testdata/log-version5.bin", "28 cab143cb6806d03669dc84763693c7014cd48e3430167ce2dfcdb2adafe5d0ba", accessLog},
 	{"testdata/log-version6.bin", "50 7a273915436ff536bab485d6f9be3e2877f3d9c1deb55c99e1f0a14e69355623", trashLog},
 	{"testdata/log-version7-care.bin", "12 129e2e49a4da27bee51d171689614873b2b22caddcb0a1b0b01409c57c0a821d", careLog},
+	{"testdata/log-version8-passes.bin", "5 9f38f78aad02116ed5839a717c5c31de64c5c79860df91e463b3ade696b09931", adoptedContentLog},
 	{"testdata/log-version7.bin", "16 153bb7a4fb283f604a0f3398301a8a222b50c4e9dbfd4b10f6a5719c42da2829", elsewhereLog},
 	{"testdata/log-version7-acme.bin", "6 0c92e361355f7a03791e10c33394e805887ffacb2c65aa5e3daf7141d9bd2972", acmeLog},
 	{"testdata/log-version7-webhooks.bin", "10 411c1ec0ca9a100ae281bf0403253403b27d224eda1e61c0007f6fd0701a8d61", webhookLog},

@@ -138,7 +138,7 @@ func (r *restorer) confirms() {
 	row := &metav1.Manifest{}
 	r.each(rangeManifest, row, func(key []byte) {
 		if r.within(row.GetConfirmed()) {
-			row.Confirmed = r.clock
+			row.Confirmed = r.clock + max(0, row.GetConfirmed()-r.old) // what was adopted keeps the rest of its stay
 			r.put(key, row)
 		}
 	})

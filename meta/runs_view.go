@@ -217,6 +217,7 @@ func (s *survey) verdicts(skippedSince func(index uint64) int64) (out []*Verdict
 			out = append(out, &Verdict{WallTime: row.GetPushed().GetWallTime(), Tag: retention.Tag{
 				Name: name, Image: string(row.GetDigest()), Revision: row.GetRevision(), Restored: row.GetRestored(),
 				Pushed: row.GetPushed().GetClusterTime() + skippedSince(row.GetRevision()), Pulled: retention.Never,
+				Adopted: row.GetAdopted(), Date: row.GetPushed().GetWallTime(),
 			}})
 		}
 	})
@@ -261,6 +262,8 @@ func (r Retention) spare(repository string, t *retention.Tag, pinned bool, froze
 		t.Verdict = retention.Verdict{Reason: frozen.Error()}
 	case t.Restored && !r.once && (unscheduled || r.v.ClusterTime()-t.Pushed < units.Day):
 		t.Verdict = retention.Verdict{Reason: "restored lately"}
+	case t.Adopted && !r.once && r.v.ClusterTime()-t.Pushed < AdoptedStay:
+		t.Verdict = retention.Verdict{Reason: "adopted within " + units.Duration(AdoptedStay)}
 	case pinned:
 		if err := (pins{&r.v.rows, repository, r.v.now()}).keep(false, Digest(t.Image)); err != nil {
 			t.Verdict = retention.Verdict{Reason: err.Error()}

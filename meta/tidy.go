@@ -19,6 +19,7 @@ import (
 //	life       the window of a deleted repository is over
 //	pin        it has ended
 //	freeze     one of the row may have ended
+//	seen       its store was given up
 type chore struct {
 	key   []byte
 	cause *metav1.Cause
@@ -78,6 +79,8 @@ func (t *txn) do(c chore) (work int) {
 		return t.trash().forgetLife(l)
 	case rangeFreeze:
 		t.expireFreezes(name)
+	case rangeSeen:
+		return t.forgetSeen(name)
 	case rangePin:
 		t.buf.del(c.key)
 	}

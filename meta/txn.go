@@ -44,6 +44,8 @@ type errand struct {
 	restoring bool
 	// promotedFrom is the source of a promotion.
 	promotedFrom string
+	// adoptedFrom is the store of an adoption.
+	adoptedFrom string
 	// tagless is the manifest that somebody deletes while it has no tag.
 	tagless Digest
 	// chores are still to do, and work is what those before them made.
@@ -58,6 +60,8 @@ func (e errand) purpose() string {
 		return "restore"
 	case e.promotedFrom != "":
 		return "promoted from " + e.promotedFrom
+	case e.adoptedFrom != "":
+		return "adopted from " + e.adoptedFrom
 	case e.cause.GetForEver():
 		return "for ever"
 	case e.cause.GetRun() > 0:

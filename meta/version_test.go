@@ -15,6 +15,7 @@ func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 		"raise_version":     1, // how a cluster of version 1 gets out of it; who proposes it sees to it that all know it
 		"raise_incarnation": 2,
 		"set_freeze":        7,
+		"adopt_content":     8,
 		"promote_content":   7,
 		"link_manifests":    4,
 		"put_acme":          7,

@@ -48,6 +48,8 @@ type Config struct {
 	Audit Audit
 	// Notifier is nil where the node has no webhooks: their calls are answered as unimplemented.
 	Notifier Notifier
+	// Adopter is nil where the node adopts nothing: the call is answered as unimplemented.
+	Adopter Adopter
 	// Holds fills in what keeps bytes that no tag needs. Nil: nobody is told.
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
 	// Users answers the names in this node's htpasswd file, sorted. Nil: the node asks for no login.
@@ -137,6 +139,7 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(adminv1connect.NewRetentionServiceHandler(retainer{past}, opts...))
 	mux.Handle(adminv1connect.NewQuotaServiceHandler(quotas{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewFeedServiceHandler(newFeed(c, past.rest), opts...))
+	mux.Handle(adminv1connect.NewAdoptServiceHandler(newAdopting(c), opts...))
 	mux.Handle(adminv1connect.NewPinServiceHandler(pins{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewLockServiceHandler(&locks{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewWebhookServiceHandler(newWebhooks(c), opts...))

@@ -63,6 +63,7 @@ var callActions = map[string]string{
 	adminv1connect.CollectionServiceGiveUpRestoreProcedure:  "gc.giveup",
 	adminv1connect.CollectionServiceAdoptStoreProcedure:     "gc.adopt",
 	adminv1connect.CollectionServiceVerifyStoreProcedure:    "gc.verify",
+	adminv1connect.AdoptServiceAdoptProcedure:               "store.adopt",
 	adminv1connect.SnapshotServiceReadSnapshotProcedure:     "snapshot.read",
 	adminv1connect.AuditServiceSearchAuditProcedure:         "audit.read",
 	adminv1connect.AuditServiceVerifyAuditProcedure:         "audit.verify",

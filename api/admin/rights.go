@@ -101,6 +101,8 @@ var rights = map[string]right{
 	adminv1connect.QuotaServiceListQuotasProcedure: {onNamed, policy.List},
 	adminv1connect.QuotaServiceSetQuotaProcedure:   {onCluster, policy.Administer},
 
+	adminv1connect.AdoptServiceAdoptProcedure: {onCluster, policy.Administer},
+
 	adminv1connect.FeedServiceWatchEventsProcedure: {onNamed, policy.Pull},
 
 	adminv1connect.PinServiceListPinsProcedure: {onNamed, policy.List},

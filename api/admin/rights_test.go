@@ -77,6 +77,7 @@ func officeUsers() []string { return []string{"auditor", "clerk", "dev", "lead",
 func (o *office) serve(change func(*Config)) {
 	c := Config{Ledger: o.ledger, Members: known{}, Membership: &o.crew, Trust: &o.crew, Collector: &o.gc, Backups: &o.saver, Users: officeUsers}
 	c.Doctor, c.Audit = o, &o.trail
+	c.Adopter = idleAdopter{}
 	c.Notifier, c.Applied = mute{}, o.ledger.State().Wait
 	change(&c)
 	var err error
@@ -171,6 +172,7 @@ func permitted() []struct{ methods, body, who string } {
 		{"AcquireLock RenewLock ReleaseLock", "{'name':'l','ttl':'60s','force':true}", "root"},
 		{"SaveSnapshot ReadSnapshot CompleteSnapshot RetireSnapshot", "", "root"},
 		{"Examine", "", "root"},
+		{"Adopt", "{'store':'old','repositories':'pay/**'}", "root"},
 		{"SearchAudit GetAuditRetention", "", reviewers},
 		{"SearchAudit", "{'repository':'hidden/**'}", "root auditor"},
 		{"VerifyAudit", "", "root auditor"},

@@ -28,6 +28,10 @@ type Tag struct {
 	Revision uint64
 	Pushed   int64
 	Restored bool
+	// Adopted says that it came from another registry's store. Revision and Pushed are then those of the adoption, and only
+	// Date, the wall time of the last push wherever that was, tells how new it is.
+	Adopted bool
+	Date    int64
 	// Pulled is when the image was pulled last, or Never.
 	Pulled int64
 	Verdict
@@ -44,6 +48,22 @@ type Verdict struct {
 
 // used counts what was never pulled as pulled when it came.
 func (t *Tag) used() int64 { return max(t.Pushed, t.Pulled) }
+
+// usedHere is used, but an adoption is no use: it would oust what was pushed or pulled before it.
+func (t *Tag) usedHere() int64 {
+	if t.Adopted {
+		return max(0, t.Pulled)
+	}
+	return t.used()
+}
+
+// written orders the tags that were written here.
+func (t *Tag) written() int64 {
+	if t.Adopted {
+		return Never
+	}
+	return int64(t.Revision)
+}
 
 // For answers the rules that name a repository.
 func For(p *metav1.RetentionPolicy, repository string) (rules []*metav1.RetentionRule) {
@@ -117,12 +137,15 @@ func keepers(r *metav1.RetentionRule, named []*Tag, now int64) (out []keeper) {
 	if r.GetKeepAlways() {
 		out = append(out, keeper{"kept always", func(*Tag) bool { return true }})
 	}
-	among("newest", r.GetKeepNewest(), func(t *Tag) int64 { return int64(t.Revision) })
+	among("newest", r.GetKeepNewest(), (*Tag).written)
+	if slices.ContainsFunc(named, func(t *Tag) bool { return t.Adopted }) {
+		among("newest by date", r.GetKeepNewest(), func(t *Tag) int64 { return t.Date })
+	}
 	within("pushed within ", r.GetKeepPushed(), pushed)
 	within("pulled or pushed within ", r.GetKeepPulled(), (*Tag).used)
 	// Two orders: by the first alone a new build would go before its first pull, by the second it would oust what runs.
 	among("pulled last", r.GetKeepLastPulled(), func(t *Tag) int64 { return t.Pulled })
-	among("pulled or pushed last", r.GetKeepLastPulled(), (*Tag).used)
+	among("pulled or pushed last", r.GetKeepLastPulled(), (*Tag).usedHere)
 	within("younger than ", r.GetDeleteAfter(), pushed)
 	return out
 }

@@ -173,6 +173,7 @@ type Command struct {
 	//	*Command_DecideStore
 	//	*Command_OpenCopies
 	//	*Command_CommitCopies
+	//	*Command_AdoptContent
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -879,6 +880,15 @@ func (x *Command) GetCommitCopies() *CommitCopies {
 	return nil
 }
 
+func (x *Command) GetAdoptContent() *AdoptContent {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AdoptContent); ok {
+			return x.AdoptContent
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1182,6 +1192,10 @@ type Command_CommitCopies struct {
 	CommitCopies *CommitCopies `protobuf:"bytes,164,opt,name=commit_copies,json=commitCopies,proto3,oneof"`
 }
 
+type Command_AdoptContent struct {
+	AdoptContent *AdoptContent `protobuf:"bytes,193,opt,name=adopt_content,json=adoptContent,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_OpenTerm) isCommand_Kind() {}
@@ -1327,6 +1341,8 @@ func (*Command_DecideStore) isCommand_Kind() {}
 func (*Command_OpenCopies) isCommand_Kind() {}
 
 func (*Command_CommitCopies) isCommand_Kind() {}
+
+func (*Command_AdoptContent) isCommand_Kind() {}
 
 // Envelope says who asks. Every command has one from the first log entry, for events name who did it.
 type Envelope struct {
@@ -4925,12 +4941,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x90'\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xd7'\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5026,7 +5042,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\fdecide_store\x18\xa2\x01 \x01(\v2\x1c.pontoon.meta.v1.DecideStoreH\x00R\vdecideStore\x12?\n" +
 	"\vopen_copies\x18\xa3\x01 \x01(\v2\x1b.pontoon.meta.v1.OpenCopiesH\x00R\n" +
 	"openCopies\x12E\n" +
-	"\rcommit_copies\x18\xa4\x01 \x01(\v2\x1d.pontoon.meta.v1.CommitCopiesH\x00R\fcommitCopiesB\x06\n" +
+	"\rcommit_copies\x18\xa4\x01 \x01(\v2\x1d.pontoon.meta.v1.CommitCopiesH\x00R\fcommitCopies\x12E\n" +
+	"\radopt_content\x18\xc1\x01 \x01(\v2\x1d.pontoon.meta.v1.AdoptContentH\x00R\fadoptContentB\x06\n" +
 	"\x04kind\"\xfb\x01\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
@@ -5425,123 +5442,125 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*DecideStore)(nil),       // 85: pontoon.meta.v1.DecideStore
 	(*OpenCopies)(nil),        // 86: pontoon.meta.v1.OpenCopies
 	(*CommitCopies)(nil),      // 87: pontoon.meta.v1.CommitCopies
-	(*Refusal)(nil),           // 88: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 89: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 90: pontoon.meta.v1.Node
-	(*Part)(nil),              // 91: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 92: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 93: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),         // 94: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 95: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 96: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 97: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 98: pontoon.meta.v1.CycleOutcome
+	(*AdoptContent)(nil),      // 88: pontoon.meta.v1.AdoptContent
+	(*Refusal)(nil),           // 89: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 90: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 91: pontoon.meta.v1.Node
+	(*Part)(nil),              // 92: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 93: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 94: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),         // 95: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 96: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 97: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 98: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 99: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
-	1,  // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
-	2,  // 1: pontoon.meta.v1.Command.envelope:type_name -> pontoon.meta.v1.Envelope
-	12, // 2: pontoon.meta.v1.Command.init_cluster:type_name -> pontoon.meta.v1.InitCluster
-	13, // 3: pontoon.meta.v1.Command.open_term:type_name -> pontoon.meta.v1.OpenTerm
-	14, // 4: pontoon.meta.v1.Command.register_origin:type_name -> pontoon.meta.v1.RegisterOrigin
-	17, // 5: pontoon.meta.v1.Command.put_node:type_name -> pontoon.meta.v1.PutNode
-	18, // 6: pontoon.meta.v1.Command.remove_node:type_name -> pontoon.meta.v1.RemoveNode
-	19, // 7: pontoon.meta.v1.Command.open_upload:type_name -> pontoon.meta.v1.OpenUpload
-	20, // 8: pontoon.meta.v1.Command.take_upload:type_name -> pontoon.meta.v1.TakeUpload
-	21, // 9: pontoon.meta.v1.Command.save_upload:type_name -> pontoon.meta.v1.SaveUpload
-	22, // 10: pontoon.meta.v1.Command.commit_upload:type_name -> pontoon.meta.v1.CommitUpload
-	23, // 11: pontoon.meta.v1.Command.cancel_upload:type_name -> pontoon.meta.v1.CancelUpload
-	24, // 12: pontoon.meta.v1.Command.expire_uploads:type_name -> pontoon.meta.v1.ExpireUploads
-	25, // 13: pontoon.meta.v1.Command.mount_blob:type_name -> pontoon.meta.v1.MountBlob
-	26, // 14: pontoon.meta.v1.Command.confirm_content:type_name -> pontoon.meta.v1.ConfirmContent
-	27, // 15: pontoon.meta.v1.Command.delete_blob:type_name -> pontoon.meta.v1.DeleteBlob
-	28, // 16: pontoon.meta.v1.Command.mark_lost:type_name -> pontoon.meta.v1.MarkLost
-	29, // 17: pontoon.meta.v1.Command.put_manifest:type_name -> pontoon.meta.v1.PutManifest
-	31, // 18: pontoon.meta.v1.Command.delete_manifest:type_name -> pontoon.meta.v1.DeleteManifest
-	32, // 19: pontoon.meta.v1.Command.delete_tag:type_name -> pontoon.meta.v1.DeleteTag
-	33, // 20: pontoon.meta.v1.Command.delete_repository:type_name -> pontoon.meta.v1.DeleteRepository
-	34, // 21: pontoon.meta.v1.Command.add_pulls:type_name -> pontoon.meta.v1.AddPulls
-	36, // 22: pontoon.meta.v1.Command.acquire_lock:type_name -> pontoon.meta.v1.AcquireLock
-	37, // 23: pontoon.meta.v1.Command.renew_lock:type_name -> pontoon.meta.v1.RenewLock
-	38, // 24: pontoon.meta.v1.Command.release_lock:type_name -> pontoon.meta.v1.ReleaseLock
-	39, // 25: pontoon.meta.v1.Command.expire_locks:type_name -> pontoon.meta.v1.ExpireLocks
-	40, // 26: pontoon.meta.v1.Command.trim_events:type_name -> pontoon.meta.v1.TrimEvents
-	15, // 27: pontoon.meta.v1.Command.raise_version:type_name -> pontoon.meta.v1.RaiseVersion
-	16, // 28: pontoon.meta.v1.Command.raise_incarnation:type_name -> pontoon.meta.v1.RaiseIncarnation
-	41, // 29: pontoon.meta.v1.Command.request_cycle:type_name -> pontoon.meta.v1.RequestCycle
-	42, // 30: pontoon.meta.v1.Command.begin_cycle:type_name -> pontoon.meta.v1.BeginCycle
-	43, // 31: pontoon.meta.v1.Command.advance_cycle:type_name -> pontoon.meta.v1.AdvanceCycle
-	44, // 32: pontoon.meta.v1.Command.condemn_blobs:type_name -> pontoon.meta.v1.CondemnBlobs
-	45, // 33: pontoon.meta.v1.Command.delete_untagged:type_name -> pontoon.meta.v1.DeleteUntagged
-	46, // 34: pontoon.meta.v1.Command.forget_keys:type_name -> pontoon.meta.v1.ForgetKeys
-	47, // 35: pontoon.meta.v1.Command.open_backup:type_name -> pontoon.meta.v1.OpenBackup
-	48, // 36: pontoon.meta.v1.Command.complete_backup:type_name -> pontoon.meta.v1.CompleteBackup
-	49, // 37: pontoon.meta.v1.Command.retire_backup:type_name -> pontoon.meta.v1.RetireBackup
-	50, // 38: pontoon.meta.v1.Command.forget_backup:type_name -> pontoon.meta.v1.ForgetBackup
-	51, // 39: pontoon.meta.v1.Command.link_manifests:type_name -> pontoon.meta.v1.LinkManifests
-	55, // 40: pontoon.meta.v1.Command.apply_policy:type_name -> pontoon.meta.v1.ApplyPolicy
-	56, // 41: pontoon.meta.v1.Command.issue_secret:type_name -> pontoon.meta.v1.IssueSecret
-	57, // 42: pontoon.meta.v1.Command.revoke_secret:type_name -> pontoon.meta.v1.RevokeSecret
-	58, // 43: pontoon.meta.v1.Command.disable_subject:type_name -> pontoon.meta.v1.DisableSubject
-	59, // 44: pontoon.meta.v1.Command.note_password:type_name -> pontoon.meta.v1.NotePassword
-	60, // 45: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
-	53, // 46: pontoon.meta.v1.Command.move_cursor:type_name -> pontoon.meta.v1.MoveCursor
-	54, // 47: pontoon.meta.v1.Command.keep_audit:type_name -> pontoon.meta.v1.KeepAudit
-	61, // 48: pontoon.meta.v1.Command.restore_content:type_name -> pontoon.meta.v1.RestoreContent
-	62, // 49: pontoon.meta.v1.Command.restore_repository:type_name -> pontoon.meta.v1.RestoreRepository
-	63, // 50: pontoon.meta.v1.Command.empty_trash:type_name -> pontoon.meta.v1.EmptyTrash
-	64, // 51: pontoon.meta.v1.Command.tidy:type_name -> pontoon.meta.v1.Tidy
-	65, // 52: pontoon.meta.v1.Command.set_retention:type_name -> pontoon.meta.v1.SetRetention
-	66, // 53: pontoon.meta.v1.Command.begin_run:type_name -> pontoon.meta.v1.BeginRun
-	67, // 54: pontoon.meta.v1.Command.expire_tags:type_name -> pontoon.meta.v1.ExpireTags
-	68, // 55: pontoon.meta.v1.Command.end_run:type_name -> pontoon.meta.v1.EndRun
-	69, // 56: pontoon.meta.v1.Command.set_quota:type_name -> pontoon.meta.v1.SetQuota
-	70, // 57: pontoon.meta.v1.Command.set_pin:type_name -> pontoon.meta.v1.SetPin
-	71, // 58: pontoon.meta.v1.Command.note_account:type_name -> pontoon.meta.v1.NoteAccount
-	72, // 59: pontoon.meta.v1.Command.forget_account:type_name -> pontoon.meta.v1.ForgetAccount
-	73, // 60: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
-	74, // 61: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	75, // 62: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	76, // 63: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	77, // 64: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	78, // 65: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	79, // 66: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	80, // 67: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	81, // 68: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	82, // 69: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	83, // 70: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	84, // 71: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	85, // 72: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	86, // 73: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	87, // 74: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	3,  // 75: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,  // 76: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	4,  // 77: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	88, // 78: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,  // 79: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,  // 80: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,  // 81: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10, // 82: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11, // 83: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	89, // 84: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	90, // 85: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	91, // 86: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	92, // 87: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22, // 88: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	93, // 89: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30, // 90: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30, // 91: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	35, // 92: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	94, // 93: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	95, // 94: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	96, // 95: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	97, // 96: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	98, // 97: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52, // 98: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	99, // [99:99] is the sub-list for method output_type
-	99, // [99:99] is the sub-list for method input_type
-	99, // [99:99] is the sub-list for extension type_name
-	99, // [99:99] is the sub-list for extension extendee
-	0,  // [0:99] is the sub-list for field type_name
+	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
+	2,   // 1: pontoon.meta.v1.Command.envelope:type_name -> pontoon.meta.v1.Envelope
+	12,  // 2: pontoon.meta.v1.Command.init_cluster:type_name -> pontoon.meta.v1.InitCluster
+	13,  // 3: pontoon.meta.v1.Command.open_term:type_name -> pontoon.meta.v1.OpenTerm
+	14,  // 4: pontoon.meta.v1.Command.register_origin:type_name -> pontoon.meta.v1.RegisterOrigin
+	17,  // 5: pontoon.meta.v1.Command.put_node:type_name -> pontoon.meta.v1.PutNode
+	18,  // 6: pontoon.meta.v1.Command.remove_node:type_name -> pontoon.meta.v1.RemoveNode
+	19,  // 7: pontoon.meta.v1.Command.open_upload:type_name -> pontoon.meta.v1.OpenUpload
+	20,  // 8: pontoon.meta.v1.Command.take_upload:type_name -> pontoon.meta.v1.TakeUpload
+	21,  // 9: pontoon.meta.v1.Command.save_upload:type_name -> pontoon.meta.v1.SaveUpload
+	22,  // 10: pontoon.meta.v1.Command.commit_upload:type_name -> pontoon.meta.v1.CommitUpload
+	23,  // 11: pontoon.meta.v1.Command.cancel_upload:type_name -> pontoon.meta.v1.CancelUpload
+	24,  // 12: pontoon.meta.v1.Command.expire_uploads:type_name -> pontoon.meta.v1.ExpireUploads
+	25,  // 13: pontoon.meta.v1.Command.mount_blob:type_name -> pontoon.meta.v1.MountBlob
+	26,  // 14: pontoon.meta.v1.Command.confirm_content:type_name -> pontoon.meta.v1.ConfirmContent
+	27,  // 15: pontoon.meta.v1.Command.delete_blob:type_name -> pontoon.meta.v1.DeleteBlob
+	28,  // 16: pontoon.meta.v1.Command.mark_lost:type_name -> pontoon.meta.v1.MarkLost
+	29,  // 17: pontoon.meta.v1.Command.put_manifest:type_name -> pontoon.meta.v1.PutManifest
+	31,  // 18: pontoon.meta.v1.Command.delete_manifest:type_name -> pontoon.meta.v1.DeleteManifest
+	32,  // 19: pontoon.meta.v1.Command.delete_tag:type_name -> pontoon.meta.v1.DeleteTag
+	33,  // 20: pontoon.meta.v1.Command.delete_repository:type_name -> pontoon.meta.v1.DeleteRepository
+	34,  // 21: pontoon.meta.v1.Command.add_pulls:type_name -> pontoon.meta.v1.AddPulls
+	36,  // 22: pontoon.meta.v1.Command.acquire_lock:type_name -> pontoon.meta.v1.AcquireLock
+	37,  // 23: pontoon.meta.v1.Command.renew_lock:type_name -> pontoon.meta.v1.RenewLock
+	38,  // 24: pontoon.meta.v1.Command.release_lock:type_name -> pontoon.meta.v1.ReleaseLock
+	39,  // 25: pontoon.meta.v1.Command.expire_locks:type_name -> pontoon.meta.v1.ExpireLocks
+	40,  // 26: pontoon.meta.v1.Command.trim_events:type_name -> pontoon.meta.v1.TrimEvents
+	15,  // 27: pontoon.meta.v1.Command.raise_version:type_name -> pontoon.meta.v1.RaiseVersion
+	16,  // 28: pontoon.meta.v1.Command.raise_incarnation:type_name -> pontoon.meta.v1.RaiseIncarnation
+	41,  // 29: pontoon.meta.v1.Command.request_cycle:type_name -> pontoon.meta.v1.RequestCycle
+	42,  // 30: pontoon.meta.v1.Command.begin_cycle:type_name -> pontoon.meta.v1.BeginCycle
+	43,  // 31: pontoon.meta.v1.Command.advance_cycle:type_name -> pontoon.meta.v1.AdvanceCycle
+	44,  // 32: pontoon.meta.v1.Command.condemn_blobs:type_name -> pontoon.meta.v1.CondemnBlobs
+	45,  // 33: pontoon.meta.v1.Command.delete_untagged:type_name -> pontoon.meta.v1.DeleteUntagged
+	46,  // 34: pontoon.meta.v1.Command.forget_keys:type_name -> pontoon.meta.v1.ForgetKeys
+	47,  // 35: pontoon.meta.v1.Command.open_backup:type_name -> pontoon.meta.v1.OpenBackup
+	48,  // 36: pontoon.meta.v1.Command.complete_backup:type_name -> pontoon.meta.v1.CompleteBackup
+	49,  // 37: pontoon.meta.v1.Command.retire_backup:type_name -> pontoon.meta.v1.RetireBackup
+	50,  // 38: pontoon.meta.v1.Command.forget_backup:type_name -> pontoon.meta.v1.ForgetBackup
+	51,  // 39: pontoon.meta.v1.Command.link_manifests:type_name -> pontoon.meta.v1.LinkManifests
+	55,  // 40: pontoon.meta.v1.Command.apply_policy:type_name -> pontoon.meta.v1.ApplyPolicy
+	56,  // 41: pontoon.meta.v1.Command.issue_secret:type_name -> pontoon.meta.v1.IssueSecret
+	57,  // 42: pontoon.meta.v1.Command.revoke_secret:type_name -> pontoon.meta.v1.RevokeSecret
+	58,  // 43: pontoon.meta.v1.Command.disable_subject:type_name -> pontoon.meta.v1.DisableSubject
+	59,  // 44: pontoon.meta.v1.Command.note_password:type_name -> pontoon.meta.v1.NotePassword
+	60,  // 45: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
+	53,  // 46: pontoon.meta.v1.Command.move_cursor:type_name -> pontoon.meta.v1.MoveCursor
+	54,  // 47: pontoon.meta.v1.Command.keep_audit:type_name -> pontoon.meta.v1.KeepAudit
+	61,  // 48: pontoon.meta.v1.Command.restore_content:type_name -> pontoon.meta.v1.RestoreContent
+	62,  // 49: pontoon.meta.v1.Command.restore_repository:type_name -> pontoon.meta.v1.RestoreRepository
+	63,  // 50: pontoon.meta.v1.Command.empty_trash:type_name -> pontoon.meta.v1.EmptyTrash
+	64,  // 51: pontoon.meta.v1.Command.tidy:type_name -> pontoon.meta.v1.Tidy
+	65,  // 52: pontoon.meta.v1.Command.set_retention:type_name -> pontoon.meta.v1.SetRetention
+	66,  // 53: pontoon.meta.v1.Command.begin_run:type_name -> pontoon.meta.v1.BeginRun
+	67,  // 54: pontoon.meta.v1.Command.expire_tags:type_name -> pontoon.meta.v1.ExpireTags
+	68,  // 55: pontoon.meta.v1.Command.end_run:type_name -> pontoon.meta.v1.EndRun
+	69,  // 56: pontoon.meta.v1.Command.set_quota:type_name -> pontoon.meta.v1.SetQuota
+	70,  // 57: pontoon.meta.v1.Command.set_pin:type_name -> pontoon.meta.v1.SetPin
+	71,  // 58: pontoon.meta.v1.Command.note_account:type_name -> pontoon.meta.v1.NoteAccount
+	72,  // 59: pontoon.meta.v1.Command.forget_account:type_name -> pontoon.meta.v1.ForgetAccount
+	73,  // 60: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
+	74,  // 61: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	75,  // 62: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	76,  // 63: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	77,  // 64: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	78,  // 65: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	79,  // 66: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	80,  // 67: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	81,  // 68: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	82,  // 69: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	83,  // 70: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	84,  // 71: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	85,  // 72: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	86,  // 73: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	87,  // 74: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	88,  // 75: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	3,   // 76: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 77: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	4,   // 78: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	89,  // 79: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 80: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 81: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 82: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 83: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 84: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	90,  // 85: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	91,  // 86: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	92,  // 87: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	93,  // 88: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 89: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	94,  // 90: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 91: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30,  // 92: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	35,  // 93: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	95,  // 94: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	96,  // 95: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	97,  // 96: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	98,  // 97: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	99,  // 98: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 99: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	100, // [100:100] is the sub-list for method output_type
+	100, // [100:100] is the sub-list for method input_type
+	100, // [100:100] is the sub-list for extension type_name
+	100, // [100:100] is the sub-list for extension extendee
+	0,   // [0:100] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -5552,6 +5571,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_access_proto_init()
 	file_pontoon_meta_v1_account_proto_init()
 	file_pontoon_meta_v1_acme_proto_init()
+	file_pontoon_meta_v1_adopt_content_proto_init()
 	file_pontoon_meta_v1_adopted_proto_init()
 	file_pontoon_meta_v1_care_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_init()
@@ -5632,6 +5652,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_DecideStore)(nil),
 		(*Command_OpenCopies)(nil),
 		(*Command_CommitCopies)(nil),
+		(*Command_AdoptContent)(nil),
 	}
 	file_pontoon_meta_v1_command_proto_msgTypes[6].OneofWrappers = []any{
 		(*Result_Upload)(nil),

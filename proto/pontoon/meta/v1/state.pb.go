@@ -1574,7 +1574,9 @@ type Tag struct {
 	// From version 6 on: when it got this digest, if that was pushed again since.
 	Since *Stamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	// The last write was a restore.
-	Restored      bool `protobuf:"varint,5,opt,name=restored,proto3" json:"restored,omitempty"`
+	Restored bool `protobuf:"varint,5,opt,name=restored,proto3" json:"restored,omitempty"`
+	// From version 8 on: the last write was an adoption, and the wall time of pushed is the old registry's.
+	Adopted       bool `protobuf:"varint,9,opt,name=adopted,proto3" json:"adopted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1640,6 +1642,13 @@ func (x *Tag) GetSince() *Stamp {
 func (x *Tag) GetRestored() bool {
 	if x != nil {
 		return x.Restored
+	}
+	return false
+}
+
+func (x *Tag) GetAdopted() bool {
+	if x != nil {
+		return x.Adopted
 	}
 	return false
 }
@@ -4161,13 +4170,14 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\bchildren\x18\t \x03(\fR\bchildren\x12\x14\n" +
 	"\x05large\x18\n" +
 	" \x01(\bR\x05large\x12%\n" +
-	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\"\xb3\x01\n" +
+	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\"\xcd\x01\n" +
 	"\x03Tag\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
 	"\x06pushed\x18\x03 \x01(\v2\x16.pontoon.meta.v1.StampR\x06pushed\x12,\n" +
 	"\x05since\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\x05since\x12\x1a\n" +
-	"\brestored\x18\x05 \x01(\bR\brestored\"V\n" +
+	"\brestored\x18\x05 \x01(\bR\brestored\x12\x18\n" +
+	"\aadopted\x18\t \x01(\bR\aadopted\"V\n" +
 	"\x04Blob\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x10\n" +

@@ -1,0 +1,27 @@
+package fs
+
+import (
+	"context"
+	"fmt"
+	iofs "io/fs"
+	"os"
+)
+
+// Glance answers the paths of at most n files from the root on, whoever wrote them. It passes over folders that it may not read, such as lost+found.
+func (o *Old) Glance(ctx context.Context, n int) (names []string, err error) {
+	err = iofs.WalkDir(os.DirFS(o.root), ".", func(name string, e iofs.DirEntry, err error) error {
+		switch {
+		case err != nil && name == ".":
+			return err
+		case len(names) >= n:
+			return iofs.SkipAll
+		case err == nil && !e.IsDir():
+			names = append(names, name)
+		}
+		return context.Cause(ctx)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list %s: %w", o.root, known(err))
+	}
+	return names, nil
+}

@@ -1,0 +1,377 @@
+package adopt
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func TestAPassAdoptsAllKindsOfManifestsAndReadsNoLayer(t *testing.T) {
+	s := newSite(t)
+	amd, arm := s.image(app, "", "amd"), s.image(app, "", "arm", doc{"mediaType": ""})
+	list := s.index(app, "v1", amd, arm)
+	docker := s.image(app, "_layers", "amd", doc{"mediaType": meta.MediaTypeDockerManifest})
+	large := s.image(app, "large", "large", doc{"annotations": doc{"pad": strings.Repeat("x", meta.MaxInlineBody)}})
+	alone := s.image(app, "", "alone")
+	sbom := s.image(app, "", "sbom", doc{"subject": describe(meta.MediaTypeIndex, list), "artifactType": "x/sbom"})
+	fallbackTag := strings.Replace(digestOfText(list).String(), ":", "-", 1)
+	fallback := s.index(app, fallbackTag, sbom)
+	var deep string
+	for _, name := range []string{"team", app + "/0/tags", app + "/z", app + "-x"} {
+		deep = s.image(name, "v1", "amd")
+	}
+	s.write(repositories+app+"/_uploads/1/data", "half")
+	s.write(repositories+app+"/_uploads/1/startedat", "then")
+
+	const counts, uploaded = "manifests: 12 blobs: 6 new_tags: 8", "uploads team/app|: 1"
+	before := s.logIndex()
+	s.pass("dry_run: true", counts, uploaded)
+	if s.logIndex() != before {
+		t.Error("a dry run has written")
+	}
+	if n := s.pass("", counts, uploaded).GetCounts(); n.GetRepositories() != 5 || n.GetBytes() != int64(len("{}amdarmlargealonesbom")) {
+		t.Errorf("got %v", n)
+	}
+	s.has(app, map[string]string{"v1": list, "_layers": docker, "large": large, fallbackTag: fallback})
+	s.has(app+"/0/tags", map[string]string{"v1": deep})
+	for body, want := range map[string]string{arm: meta.MediaTypeImage, list: meta.MediaTypeIndex, docker: meta.MediaTypeDockerManifest, alone: meta.MediaTypeImage} {
+		if got := s.manifest(body).GetMediaType(); got != want {
+			t.Errorf("%s is %q, expected %s", body, got, want)
+		}
+	}
+	for _, content := range []string{"amd", large} {
+		if b := s.layer(app, content); b.GetStore() != "old" || b.GetKey() != dataKey(digestOfText(content)) || b.GetSize() != int64(len(content)) {
+			t.Errorf("%.20s lies at %v", content, b)
+		}
+	}
+	if slices.Contains(s.reads, "open "+dataKey(digestOfText("amd"))) {
+		t.Error("a layer was read")
+	}
+	s.view(func(v *meta.View) {
+		found, _, err := v.Referrers(app, digestOfText(list), "x/sbom", meta.ReferrerCursor{}, 10)
+		if err != nil || len(found) != 1 || found[0].Digest != digestOfText(sbom) {
+			t.Errorf("referrers: got %v, %v", found, err)
+		}
+	})
+	before = s.logIndex()
+	if s.pass("", "unchanged_tags: 8", uploaded); len(s.reads) > 0 || s.logIndex() != before+1 {
+		t.Errorf("a pass without changes has read %q, and proposed %d commands", s.reads, s.logIndex()-before)
+	}
+}
+
+func TestDatesAndHistoriesComeAlong(t *testing.T) {
+	s := newSite(t)
+	var bodies []string
+	var dates []int64
+	move := func(n int) {
+		for range n {
+			bodies, dates = append(bodies, s.image(app, "latest", fmt.Sprint(len(bodies)))), append(dates, s.date.UnixNano())
+		}
+	}
+	move(4)
+	s.remove(linkKey(app, inRevisions, digestOfText(bodies[0])))
+	s.pass("", "manifests: 3 blobs: 4 new_tags: 1 former_values: 2")
+	move(2)
+	s.pass("", "manifests: 2 blobs: 2 moved_tags: 1 former_values: 1")
+	s.view(func(v *meta.View) {
+		life, _, err := v.History().Life(nobody(), app, meta.Point{})
+		must(t, err)
+		values, _, err := v.History().Of(life, "latest", "", 10)
+		if must(t, err); len(values) != 5 {
+			t.Fatalf("got %v", values)
+		}
+		for i, value := range values {
+			if meta.Digest(value.GetDigest()) != digestOfText(bodies[5-i]) || value.GetSince().GetWallTime() != dates[5-i] || !v.History().Restorable(value) {
+				t.Errorf("value %d: got %v, expected %s since %d", i, value.FormerValue, bodies[5-i], dates[5-i])
+			}
+		}
+		if got := values[4].GetEnded().GetWallTime(); got != dates[2] {
+			t.Errorf("the first ended at %d, expected %d", got, dates[2])
+		}
+	})
+	if got := s.manifest(bodies[1]).GetPushed().GetWallTime(); got != dates[1] {
+		t.Errorf("a manifest was pushed at %d, expected %d", got, dates[1])
+	}
+}
+
+func TestWhatIsBrokenIsToldAndTheRestAdopted(t *testing.T) {
+	s := newSite(t)
+	good := s.image(app, "good", "good")
+	s.write(tagKey(app, "mended"), "\ufeff"+digestOfText(good).String()+"\r\n")
+	liar := s.image(app, "liar", "x", doc{"layers": []doc{{"digest": s.blob(app, "whole")["digest"], "size": 1}}})
+	gone, zero, short := s.image(app, "gone", "gone"), s.image(app, "zero", "zero"), s.image(app, "short", "short")
+	s.remove(dataKey(digestOfText("gone")))
+	s.write(dataKey(digestOfText("zero")), "")
+	s.write(dataKey(digestOfText("short")), "sho")
+	child := s.image(app, "", "child")
+	orphaned := s.index(app, "orphaned", good, child)
+	s.remove(linkKey(app, inRevisions, digestOfText(child)))
+	bodiless, altered := s.image(app, "", "bodiless"), s.image(app, "", "altered")
+	s.remove(dataKey(digestOfText(bodiless)))
+	s.write(dataKey(digestOfText(altered)), good)
+	ancient, garbage := s.put(app, "ancient", `{"schemaVersion":1,"fsLayers":[]}`), s.put(app, "", "<html>")
+	s.write(tagKey(app, "empty"), "")
+	s.write(tagKey(app, "dangling"), digestOfText("nothing").String())
+	s.write(tagKey(app, "a\x1b[2J\xff"), digestOfText(good).String())
+	s.image("Team/App", "v1", "good")
+
+	res := s.pass("", "manifests: 2 blobs: 3 new_tags: 3 failed_tags: 8 failed_manifests: 8 failed_repositories: 1",
+		about(missing, gone, "its object is gone"), "missing team/app gone|its blob "+digestOfText("gone").String(),
+		about(damaged, zero, "has 0 bytes"), "damaged team/app zero", about(damaged, short, "3 bytes of another digest, expected 5"), "damaged team/app short",
+		about(missing, orphaned, digestOfText(child).String()), "missing team/app orphaned|validation.manifests.sparse",
+		about(missing, bodiless, "its object is gone"), about(damaged, altered, "another digest"), about(damaged, garbage, "JSON"),
+		about(schema1, ancient, ""), "schema1 team/app ancient", "damaged team/app empty|expected a digest", "missing team/app dangling",
+		`name team/app "a\x1b[2J\xff"`, "name Team/App|lowercase")
+	s.has(app, map[string]string{"good": good, "mended": good, "liar": liar})
+	if s.layer(app, "whole").GetSize() != 5 || !strings.Contains(fmt.Sprint(res.GetWarnings()), "--harbor") {
+		t.Errorf("got %v, and warnings %q", s.layer(app, "whole"), res.GetWarnings())
+	}
+
+	settings := meta.DefaultSettings()
+	settings.SparseIndexes, settings.SparseImages = true, true
+	must(t, s.solo.Configure(t.Context(), settings))
+	_, err := s.try("")
+	must(t, err)
+	s.has(app, map[string]string{"good": good, "mended": good, "liar": liar, "orphaned": orphaned, "gone": gone, "zero": zero, "short": short})
+	if b := s.layer(app, "short"); b != nil {
+		t.Errorf("a damaged layer is served: %v", b)
+	}
+}
+
+func TestNamingALayerOfAnotherRepositoryGrantsNothing(t *testing.T) {
+	s := newSite(t)
+	s.image("secret/app", "v1", "secret")
+	thief := s.image(app, "", "x", doc{"layers": []doc{describe("x/y", "secret")}})
+	const foreign = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip"
+	s.blob(app, "own")
+	s.image(app, "foreign", "x", doc{"layers": []doc{describe(foreign, "secret"), describe(foreign, "own")}})
+	s.pass("", "manifests: 2 blobs: 3 new_tags: 2 failed_manifests: 1", about(missing, thief, "does not have it"))
+	if s.layer(app, "secret") != nil || s.layer(app, "own") == nil {
+		t.Errorf("got %v and %v", s.layer(app, "secret"), s.layer(app, "own"))
+	}
+}
+
+func TestALaterPassFollowsTheOldRegistryAndUndoesNothing(t *testing.T) {
+	s := newSite(t)
+	v1 := s.image(app, "", "1")
+	for _, tag := range []string{"same", "moved", "deleted", "renewed", "ours", "both", "ours-deleted", "removed", "removed-moved", "confirmed"} {
+		s.put(app, tag, v1)
+	}
+	s.image("team/whole", "v1", "1")
+	unwanted, retracted := s.image(app, "", "unwanted"), s.image(app, "", "retracted")
+	earlier := s.push(app, "earlier", "pushed before the first pass")
+	s.put(app, "earlier", v1)
+	s.pass("", "manifests: 4 blobs: 4 new_tags: 11 kept_tags: 1", "kept team/app earlier")
+
+	v2, ours := s.image(app, "new", "2"), "pushed here"
+	for _, tag := range []string{"moved", "both", "removed-moved"} {
+		s.put(app, tag, v2)
+	}
+	s.put(app, "renewed", v1)
+	for _, tag := range []string{"deleted", "ours-deleted", "confirmed"} {
+		s.untag(app, tag)
+	}
+	s.remove(repositories + "team/whole")
+	s.remove(linkKey(app, inRevisions, digestOfText(retracted)))
+	for _, tag := range []string{"ours", "both", "ours-deleted"} {
+		s.push(app, tag, ours)
+	}
+	s.push(app, "confirmed", v1)
+	s.do(`delete_tag {repository: %q tag: "removed"}`, app)
+	s.do(`delete_tag {repository: %q tag: "removed-moved"}`, app)
+	s.do(`delete_manifest {repository: %q digest: %+q}`, app, digestOfText(unwanted).Bytes())
+
+	s.pass("", "manifests: 1 blobs: 1 new_tags: 2 moved_tags: 2 deleted_tags: 2 unchanged_tags: 5 kept_tags: 2",
+		"kept team/app earlier", "kept team/app both|"+digestOfText(v2).String(), about(deleted, retracted, ""), "deleted team/whole "+digestOfText(v1).String())
+	want := map[string]string{
+		"same": v1, "moved": v2, "renewed": v1, "ours": ours, "both": ours, "ours-deleted": ours, "removed-moved": v2, "new": v2, "earlier": earlier, "confirmed": v1,
+	}
+	s.has(app, want)
+	s.has("team/whole", nil)
+	if s.manifest(unwanted) != nil || slices.Contains(s.reads, "open "+tagKey(app, "same")) {
+		t.Errorf("what was deleted here is %v; it has read %q", s.manifest(unwanted), s.reads)
+	}
+
+	s.do(`delete_tag {repository: %q tag: "both"}`, app)
+	s.pass("again: true", "manifests: 1 new_tags: 2 unchanged_tags: 6 kept_tags: 1", "kept team/app earlier")
+	want["both"], want["removed"] = v2, v1
+	s.has(app, want)
+}
+
+func TestAPushBetweenViewAndCommandStays(t *testing.T) {
+	s := newSite(t)
+	s.image(app, "raced", "1")
+	other := s.image(app, "other", "2")
+	s.beforePropose = func(*metav1.Command) error {
+		s.push(app, "raced", "ours")
+		return nil
+	}
+	s.pass("", "manifests: 2 blobs: 3 new_tags: 1 kept_tags: 1", "kept team/app raced")
+	s.has(app, map[string]string{"raced": "ours", "other": other})
+}
+
+func TestASlowPassDoesNotUndoALaterOne(t *testing.T) {
+	s := newSite(t)
+	s.image(app, "latest", "1")
+	var newer string
+	s.beforePropose = func(*metav1.Command) error {
+		s.beforePropose, newer = nil, s.image(app, "latest", "2")
+		_, err := s.try("")
+		return err
+	}
+	s.pass("", "manifests: 1 blobs: 2 failed_tags: 1", "refused team/app latest|another pass")
+	s.has(app, map[string]string{"latest": newer})
+}
+
+func TestTwoWritesWithOneDateAreToldApart(t *testing.T) {
+	s := newSite(t)
+	s.date = time.Now().Add(-time.Hour)
+	s.image(app, "latest", "1")
+	s.pass("", "manifests: 1 blobs: 2 new_tags: 1")
+	s.date = s.date.Add(-time.Hour)
+	second := s.image(app, "latest", "2")
+	s.pass("", "manifests: 1 blobs: 1 moved_tags: 1")
+	s.has(app, map[string]string{"latest": second})
+}
+
+func TestWhatTheListingMissesIsNotAbsent(t *testing.T) {
+	s := newSite(t)
+	v1 := s.image(app, "v1", "1")
+	s.pass("", "manifests: 1 blobs: 2 new_tags: 1")
+	v2 := s.image(app, "v2", "2")
+	s.hidden = func(key string) bool {
+		return strings.Contains(key, "/tags/v1/") || strings.Contains(key, "/_layers/") || key == linkKey(app, inRevisions, digestOfText(v2))
+	}
+	s.pass("", "manifests: 1 blobs: 1 new_tags: 1 unchanged_tags: 1")
+	s.has(app, map[string]string{"v1": v1, "v2": v2})
+}
+
+func TestAStoreThatFailsOrVanishesDeletesNoTag(t *testing.T) {
+	s := newSite(t)
+	want := map[string]string{"v1": s.image(app, "v1", "1"), "v2": s.image(app, "v2", "2")}
+	s.pass("", "manifests: 2 blobs: 3 new_tags: 2")
+	s.untag(app, "v1")
+	s.beforeRead = func(verb, _ string) error {
+		if verb == "open" {
+			return blobs.ErrUnavailable
+		}
+		return nil
+	}
+	if _, err := s.try(""); !errors.Is(err, blobs.ErrUnavailable) {
+		t.Errorf("got %v", err)
+	}
+	s.beforeRead = func(verb, _ string) error {
+		if verb == "open" {
+			s.remove(repositories)
+		}
+		return nil
+	}
+	if _, err := s.try(""); err == nil || !strings.Contains(err.Error(), "has become empty") {
+		t.Errorf("got %v", err)
+	}
+	s.has(app, want)
+}
+
+func TestAPassThatIsCutAnywhereGoesOn(t *testing.T) {
+	s, want := newSite(t), map[string]string{}
+	for i := range 60 {
+		tag := fmt.Sprint("v", i)
+		want[tag] = s.index(app, tag, s.image(app, "", tag))
+	}
+	passes := 0
+	for err := errors.New("not begun"); err != nil; passes++ {
+		taken := false
+		s.beforePropose = func(c *metav1.Command) error {
+			if n := len(c.GetAdoptContent().GetManifests()) + len(c.GetAdoptContent().GetTags()); n > batchWork {
+				t.Errorf("a command has %d items", n)
+			}
+			if !taken {
+				_, err := s.solo.Propose(t.Context(), c)
+				taken = err == nil
+			}
+			return meta.Refuse(metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Noun_NOUN_CLUSTER, "the leader has died")
+		}
+		if _, err = s.try(""); passes > 20 {
+			t.Fatalf("it does not end: %v", err)
+		}
+	}
+	if s.has(app, want); passes < 5 {
+		t.Errorf("it took %d passes", passes)
+	}
+}
+
+func TestAPassWaitsForLedgerAndStore(t *testing.T) {
+	s := newSite(t)
+	s.Patience = time.Hour
+	s.image(app, "latest", "1")
+	latest := s.image(app, "latest", "2")
+	s.image("team/next", "v1", "1")
+	failed := map[string]bool{}
+	s.beforeRead = func(verb, key string) error {
+		if verb == "list" && key != tagKey("team/next", "v1") || failed[verb] {
+			return nil
+		}
+		failed[verb] = true
+		return blobs.ErrUnavailable
+	}
+	s.beforePropose = func(c *metav1.Command) error {
+		if c.GetAdoptContent().GetRepository() != app {
+			return nil
+		}
+		s.beforePropose = nil
+		_, err := s.solo.Propose(t.Context(), c)
+		return errors.Join(err, meta.Refuse(metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Noun_NOUN_CLUSTER, "the leader has died"))
+	}
+	s.pass("", "manifests: 3 blobs: 3 new_tags: 2 former_values: 1")
+	s.has(app, map[string]string{"latest": latest})
+	s.view(func(v *meta.View) {
+		life, _, _ := v.History().Life(nobody(), app, meta.Point{})
+		if values, _, _ := v.History().Of(life, "latest", "", 10); len(values) != 2 || len(failed) != 3 {
+			t.Errorf("the history is %v, after failures of %v", values, failed)
+		}
+	})
+}
+
+func TestAPatternLeavesOtherRepositoriesAlone(t *testing.T) {
+	s := newSite(t)
+	v1 := s.image(app, "v1", "1")
+	s.image("teams/app", "v1", "1")
+	s.pass(`repositories: "team/**"`, "manifests: 1 blobs: 2 new_tags: 1")
+	s.untag(app, "v1")
+	s.pass(`repositories: "teams/app"`, "manifests: 1 new_tags: 1")
+	s.has(app, map[string]string{"v1": v1})
+	if _, err := s.try(`repositories: "Team/["`); meta.KindOf(err) != metav1.Kind_KIND_INVALID {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestOtherStoresAreRecognised(t *testing.T) {
+	hex := strings.Repeat("ab", 32)
+	for key, want := range map[string]string{
+		"zot/team/app/blobs/sha256/" + hex:                 "as zot writes them",
+		"app/oci-layout":                                   "pontoon import layout",
+		"datastorage/registry/sha256/ab/" + hex:            "is Quay's",
+		"prod/" + dataKey(digestOfText("x")):               `add "prod" to its rootdirectory`,
+		"blobs/sha256/ab/" + hex + "/data":                 "must end before docker/registry/v2/",
+		"notes.txt":                                        "has no docker/registry/v2/",
+		dataKey(digestOfText("x")):                         "has nothing under",
+		linkKey(app, inRevisions, digestOfText("tagless")): "So has Harbor's",
+	} {
+		s := newSite(t)
+		s.write(key, "")
+		before := s.logIndex()
+		if _, err := s.try(""); meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED || !strings.Contains(err.Error(), want) || s.logIndex() != before {
+			t.Errorf("%s: got %v, expected %q", key, err, want)
+		}
+	}
+	s := newSite(t)
+	s.image(app, "", "1")
+	s.pass("without_tags: true", "manifests: 1 blobs: 2")
+}

@@ -1,0 +1,156 @@
+package adopt
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// standIn is no Harbor. It answers listProjects, listArtifacts and getArtifact as api/v2.0/swagger.yaml of Harbor 2.16 describes
+// them, and leaves out of its lists what Harbor's src/pkg/artifact/dao does: accessories, and children without a tag.
+type standIn struct {
+	repositories map[string][]*stoodIn
+	// status is answered for every repository, unless it is 0.
+	status int
+}
+
+type stoodIn struct {
+	body     string
+	tags     []string
+	children []string
+	unlisted bool
+}
+
+const pushedThere = "2024-03-01T10:00:00.123Z"
+
+func (a *stoodIn) json() doc {
+	var tags, references []doc // null when there are none
+	for _, name := range a.tags {
+		tags = append(tags, doc{"name": name, "push_time": pushedThere, "pull_time": "0001-01-01T00:00:00.000Z", "immutable": false})
+	}
+	for _, child := range a.children {
+		references = append(references, doc{"child_digest": digestOfText(child).String()})
+	}
+	return doc{"digest": digestOfText(a.body).String(), "type": "IMAGE", "tags": tags, "references": references}
+}
+
+func (h *standIn) handler() http.Handler {
+	refuse := func(w http.ResponseWriter, status int) {
+		w.WriteHeader(status)
+		fmt.Fprintf(w, `{"errors":[{"code":%q,"message":"no"}]}`, strings.ToUpper(strings.ReplaceAll(http.StatusText(status), " ", "_")))
+	}
+	artifacts := func(w http.ResponseWriter, r *http.Request) {
+		name, _ := url.PathUnescape(r.PathValue("repository")) // encoded twice
+		all, there := h.repositories[r.PathValue("project")+"/"+name]
+		n, _ := strconv.Atoi(r.FormValue("page"))
+		size, _ := strconv.Atoi(r.FormValue("page_size"))
+		reference := r.PathValue("reference")
+		i := slices.IndexFunc(all, func(a *stoodIn) bool {
+			return slices.Contains(a.tags, reference) || digestOfText(a.body).String() == reference
+		})
+		switch {
+		case h.status != 0:
+			refuse(w, h.status)
+		case size > 100:
+			refuse(w, http.StatusUnprocessableEntity)
+		case !there || reference != "" && i < 0:
+			refuse(w, http.StatusNotFound)
+		case reference != "":
+			json.NewEncoder(w).Encode(all[i].json())
+		default:
+			list := []doc{}
+			for _, a := range all {
+				if !a.unlisted {
+					list = append(list, a.json())
+				}
+			}
+			json.NewEncoder(w).Encode(list[min(len(list), (n-1)*size):min(len(list), n*size)])
+		}
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /api/v2.0/projects", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `[{"name":"team"}]`) })
+	mux.HandleFunc("GET /api/v2.0/projects/{project}/repositories/{repository}/artifacts", artifacts)
+	mux.HandleFunc("GET /api/v2.0/projects/{project}/repositories/{repository}/artifacts/{reference}", artifacts)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		if user, password, _ := r.BasicAuth(); user != "admin" || password != "Harbor12345" {
+			refuse(w, http.StatusUnauthorized)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})
+}
+
+func (s *site) remote(h http.Handler) {
+	server := httptest.NewServer(h)
+	s.t.Cleanup(server.Close)
+	s.Remote = func(context.Context, string) (*remote.Client, error) {
+		return remote.New(remote.Config{URL: server.URL, Transport: server.Client().Transport, Login: remote.Password("admin", "Harbor12345")})
+	}
+}
+
+func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
+	s := newSite(t)
+	child, removed := s.image(app, "", "child"), s.image(app, "stale", "removed")
+	list, signature := s.index(app, "", child), s.image(app, "", "signature")
+	signed := strings.Replace(digestOfText(list).String(), ":", "-", 1) + ".sig"
+	s.put(app, "latest", removed)
+	s.image("team/dropped", "v1", "removed")
+	latest := &stoodIn{body: list, tags: []string{"latest", "soon-gone"}, children: []string{child}}
+	h := &standIn{repositories: map[string][]*stoodIn{app: {
+		latest, {body: child, unlisted: true}, {body: signature, tags: []string{signed}, unlisted: true},
+	}}}
+	many := map[string]string{}
+	for i := range harborPage + 1 {
+		tag := fmt.Sprint("v", i)
+		many[tag] = s.image("team/a/b", "", "child", doc{"annotations": doc{"tag": tag}})
+		h.repositories["team/a/b"] = append(h.repositories["team/a/b"], &stoodIn{body: many[tag], tags: []string{tag}})
+	}
+	s.remote(h.handler())
+	const harbor = `harbor: "harbor"`
+	left := []string{"deleted team/app|left out: 1", "deleted team/dropped|left out: 1"}
+	if got := s.pass(harbor, "manifests: 104 blobs: 3 new_tags: 104", left...).GetWarnings(); !strings.Contains(fmt.Sprint(got), "no longer has, and which were left out: 2") {
+		t.Errorf("got %q", got)
+	}
+	want := map[string]string{"latest": list, "soon-gone": list, signed: signature}
+	s.has(app, want)
+	s.has("team/a/b", many)
+	s.view(func(v *meta.View) {
+		date, _ := time.Parse(time.RFC3339, pushedThere)
+		if row, _ := v.Tag(app, "latest"); row.GetPushed().GetWallTime() != date.UnixNano() || s.manifest(removed) != nil {
+			t.Errorf("latest is %v, and what Harbor has deleted %v", row, s.manifest(removed))
+		}
+	})
+
+	only := ` repositories: "team/app"`
+	s.pass(only, "failed_repositories: 1", "refused team/app|--harbor harbor")
+	h.status = http.StatusForbidden
+	s.pass(harbor+only, "failed_repositories: 1", "refused team/app|Harbor does not tell")
+	h.status = http.StatusBadGateway
+	if _, err := s.try(harbor); !passing(err) {
+		t.Errorf("got %v", err)
+	}
+	h.status, latest.unlisted = 0, true // as if it had slipped between two pages
+	s.pass(harbor+only, "unchanged_tags: 3", left[0])
+	s.has(app, want)
+
+	latest.tags = latest.tags[:1]
+	s.pass(harbor+only, "deleted_tags: 1 unchanged_tags: 2", left[0])
+	delete(want, "soon-gone")
+	s.remote(http.NotFoundHandler())
+	if _, err := s.try(harbor); err == nil || !strings.Contains(err.Error(), "expected Harbor 2") {
+		t.Errorf("got %v", err)
+	}
+	s.has(app, want)
+}

@@ -1,0 +1,311 @@
+package adopt
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"iter"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/fs"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const app = "team/app"
+
+// site is a directory as distribution writes it, and a ledger that adopts it as the store "old". Tests in chaos have the real one.
+type site struct {
+	*Adopter
+	t    *testing.T
+	dir  string
+	solo *meta.Solo
+	// date is that of the next file; each manifest moves it on by an hour. ahead is added to the ledger's clock.
+	date  time.Time
+	ahead atomic.Int64
+	by    *metav1.Envelope
+	// beforeRead and beforePropose may be nil. Their errors are the answer; hidden keys are in no listing.
+	beforeRead    func(verb, key string) error
+	beforePropose func(*metav1.Command) error
+	hidden        func(key string) bool
+
+	mu    sync.Mutex // guards reads
+	reads []string
+}
+
+func newSite(t *testing.T) *site {
+	s := &site{t: t, dir: t.TempDir(), date: time.Now().AddDate(-2, 0, 0).Truncate(time.Second), by: &metav1.Envelope{}}
+	store, err := kv.OpenMemory()
+	must(t, err)
+	s.solo, err = meta.NewSolo(store, func() int64 { return time.Now().UnixNano() + s.ahead.Load() })
+	must(t, err)
+	t.Cleanup(func() {
+		s.solo.Close()
+		store.Close()
+	})
+	s.Adopter = &Adopter{Ledger: watched{s.solo, s}, Stores: stores{s}}
+	return s
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+type watched struct {
+	meta.Ledger
+	s *site
+}
+
+func (w watched) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	if w.s.beforePropose != nil {
+		if err := w.s.beforePropose(c); err != nil {
+			return nil, err
+		}
+	}
+	return w.Ledger.Propose(ctx, c)
+}
+
+type stores struct{ s *site }
+
+func (o stores) Source(string) (blobs.Source, error) { return source{fs.OpenOld(o.s.dir), o.s}, nil }
+
+func (o stores) Glance(ctx context.Context, _ string, n int) ([]string, error) {
+	return fs.OpenOld(o.s.dir).Glance(ctx, n)
+}
+
+func (o stores) Adopt(ctx context.Context, by *metav1.Envelope, name string) error {
+	_, err := o.s.solo.Propose(ctx, &metav1.Command{Envelope: by, Kind: &metav1.Command_AdoptStore{AdoptStore: &metav1.AdoptStore{Name: name}}})
+	return err
+}
+
+type source struct {
+	blobs.Source
+	s *site
+}
+
+func (o source) note(verb, key string) error {
+	o.s.mu.Lock()
+	defer o.s.mu.Unlock()
+	if verb != "list" {
+		o.s.reads = append(o.s.reads, verb+" "+key)
+	}
+	if o.s.beforeRead == nil {
+		return nil
+	}
+	return o.s.beforeRead(verb, key)
+}
+
+func (o source) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+	if err := o.note("open", key); err != nil {
+		return nil, err
+	}
+	return o.Source.Open(ctx, key, offset, length)
+}
+
+func (o source) Stat(ctx context.Context, key string) (int64, error) {
+	if err := o.note("stat", key); err != nil {
+		return 0, err
+	}
+	return o.Source.Stat(ctx, key)
+}
+
+func (o source) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
+	return func(yield func(blobs.Object, error) bool) {
+		for object, err := range o.Source.List(ctx, prefix, after) {
+			if err == nil {
+				err = o.note("list", object.Key)
+			}
+			if (o.s.hidden == nil || !o.s.hidden(object.Key)) && !yield(object, err) {
+				return
+			}
+		}
+	}
+}
+
+func (s *site) write(key, content string) {
+	s.t.Helper()
+	path := filepath.Join(s.dir, key)
+	must(s.t, os.MkdirAll(filepath.Dir(path), 0o755))
+	must(s.t, os.WriteFile(path, []byte(content), 0o644))
+	must(s.t, os.Chtimes(path, s.date, s.date))
+}
+
+func (s *site) remove(key string) { must(s.t, os.RemoveAll(filepath.Join(s.dir, key))) }
+
+func digestOfText(content string) meta.Digest {
+	d, _ := meta.ParseDigest(digest.FromString(content).String())
+	return d
+}
+
+type doc = map[string]any
+
+func describe(mediaType, content string) doc {
+	return doc{"mediaType": mediaType, "digest": digest.FromString(content), "size": len(content)}
+}
+
+func encode(m doc) string {
+	body, _ := json.Marshal(m)
+	return string(body)
+}
+
+func (s *site) blob(repository, content string) doc {
+	d := digestOfText(content)
+	s.write(dataKey(d), content)
+	s.write(linkKey(repository, inLayers, d), d.String())
+	return describe("application/vnd.oci.image.layer.v1.tar", content)
+}
+
+// put pushes a manifest there, and answers its body.
+func (s *site) put(repository, tag, body string) string {
+	d := digestOfText(body)
+	s.date = s.date.Add(time.Hour)
+	s.write(dataKey(d), body)
+	s.write(linkKey(repository, inRevisions, d), d.String())
+	if tag != "" {
+		s.write(linkKey(repository, inManifests+"/tags/"+tag+"/index", d), d.String())
+		s.write(tagKey(repository, tag), d.String())
+	}
+	return body
+}
+
+// image has a shared config and one layer.
+func (s *site) image(repository, tag, layer string, more ...doc) string {
+	m := doc{"schemaVersion": 2, "mediaType": meta.MediaTypeImage, "config": s.blob(repository, "{}"), "layers": []doc{s.blob(repository, layer)}}
+	for _, fields := range more {
+		maps.Copy(m, fields)
+	}
+	return s.put(repository, tag, encode(m))
+}
+
+func (s *site) index(repository, tag string, children ...string) string {
+	var list []doc
+	for _, child := range children {
+		list = append(list, describe(meta.MediaTypeImage, child))
+	}
+	return s.put(repository, tag, encode(doc{"schemaVersion": 2, "manifests": list}))
+}
+
+func (s *site) untag(repository, tag string) {
+	s.remove(repositories + repository + "/_manifests/tags/" + tag)
+}
+
+// try makes a pass. Its request is in text format.
+func (s *site) try(request string) (*adminv1.AdoptResponse, error) {
+	req, all := &adminv1.AdoptRequest{}, &adminv1.AdoptResponse{}
+	must(s.t, prototext.Unmarshal([]byte(`store: "old" `+request), req))
+	s.reads = nil
+	return all, s.Adopt(s.t.Context(), req, s.by, func(m *adminv1.AdoptResponse) error {
+		all.Counts = nil
+		proto.Merge(all, m)
+		_, err := proto.Marshal(m)
+		return err
+	})
+}
+
+// pass expects counts, but for those of keys, repositories and bytes, and notes that begin with "kind name" and hold what follows a |.
+func (s *site) pass(request, counts string, notes ...string) *adminv1.AdoptResponse {
+	s.t.Helper()
+	res, err := s.try(request)
+	must(s.t, err)
+	got, want := proto.CloneOf(res.GetCounts()), &adminv1.AdoptCounts{}
+	must(s.t, prototext.Unmarshal([]byte(counts), want))
+	if got.Keys, got.Repositories, got.Bytes = 0, 0, 0; !proto.Equal(got, want) {
+		s.t.Errorf("counts: got %v, expected %v", got, want)
+	}
+	left := slices.Clone(res.GetNotes())
+	for _, note := range notes {
+		name, reason, _ := strings.Cut(note, "|")
+		i := slices.IndexFunc(left, func(n *adminv1.AdoptNote) bool {
+			return strings.TrimSpace(n.GetKind()+" "+n.GetRepository()+" "+n.GetReference()) == name && strings.Contains(n.GetReason(), reason)
+		})
+		if i < 0 {
+			s.t.Errorf("no note %q among %v", note, res.GetNotes())
+			continue
+		}
+		left = slices.Delete(left, i, i+1)
+	}
+	if len(left) > 0 {
+		s.t.Errorf("further notes: %v", left)
+	}
+	return res
+}
+
+func about(kind, body, reason string) string {
+	return fmt.Sprintf("%s %s %s|%s", kind, app, digestOfText(body), reason)
+}
+
+func (s *site) view(fn func(v *meta.View)) {
+	s.t.Helper()
+	must(s.t, s.solo.View(s.t.Context(), meta.Read{}, func(v *meta.View) error {
+		fn(v)
+		return nil
+	}))
+}
+
+func (s *site) do(format string, args ...any) *metav1.Result {
+	s.t.Helper()
+	c := &metav1.Command{}
+	must(s.t, prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
+	result, err := s.solo.Propose(s.t.Context(), c)
+	must(s.t, err)
+	return result
+}
+
+// push makes a tag here, of a manifest that names nothing.
+func (s *site) push(repository, tag, body string) string {
+	s.t.Helper()
+	s.do(`put_manifest {repository: %q tags: %q body: %q size: %d digest: %+q media_type: %q}`,
+		repository, tag, body, len(body), digestOfText(body).Bytes(), meta.MediaTypeImage)
+	return body
+}
+
+// has expects exactly these tags, by the bodies that they name.
+func (s *site) has(repository string, want map[string]string) {
+	s.t.Helper()
+	s.view(func(v *meta.View) {
+		tags, _, err := v.Tags(repository, "", 1000)
+		must(s.t, err)
+		for _, tag := range tags {
+			if body, ok := want[tag.Name]; !ok || meta.Digest(tag.GetDigest()) != digestOfText(body) {
+				s.t.Errorf("%s:%s is %s, expected %q", repository, tag.Name, meta.Digest(tag.GetDigest()), body)
+			}
+		}
+		if len(tags) != len(want) {
+			s.t.Errorf("%s has %d tags, expected %q", repository, len(tags), slices.Sorted(maps.Keys(want)))
+		}
+	})
+}
+
+func (s *site) manifest(body string) (row *metav1.Manifest) {
+	s.view(func(v *meta.View) { row, _ = v.Manifest(app, digestOfText(body)) })
+	return row
+}
+
+func (s *site) layer(repository, content string) (row *metav1.Blob) {
+	s.view(func(v *meta.View) { row, _ = v.Blob(repository, digestOfText(content)) })
+	return row
+}
+
+func (s *site) logIndex() (index uint64) {
+	s.view(func(v *meta.View) { index = v.Index() })
+	return index
+}

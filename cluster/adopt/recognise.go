@@ -1,0 +1,79 @@
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"regexp"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// glance is how many keys are looked at to tell whose a store is.
+const glance = 5000
+
+var (
+	zotKey  = regexp.MustCompile(`(^|/)blobs/sha256/[0-9a-f]{64}$`)
+	quayKey = regexp.MustCompile(`(^|/)sha256/[0-9a-f]{2}/[0-9a-f]{64}$`)
+	deepKey = regexp.MustCompile(`^((registry/)?v2/)?blobs/sha256/[0-9a-f]{2}/[0-9a-f]{64}/data$`)
+)
+
+// recognise refuses a store that is not distribution's, and one without any tag. Mostly the first repository tells.
+func (p *pass) recognise(ctx context.Context) error {
+	found := false
+	for o, err := range p.store.source.List(ctx, repositories, "") {
+		if err != nil && found {
+			return fmt.Errorf("list store %s: %w", p.req.GetStore(), err)
+		}
+		if err != nil {
+			return p.other(ctx, err)
+		}
+		_, below := splitKey(o.Key)
+		if found = true; currentOf(below) != "" || p.harbor != nil || p.req.GetWithoutTags() {
+			return nil
+		}
+	}
+	if !found {
+		return p.other(ctx, nil)
+	}
+	return p.refuse("has repositories and not one tag. So has Harbor's, which keeps tags in its database: " +
+		"add Harbor as a remote (pontoon remote add), and name that with --harbor. If it is not Harbor's, --without-tags goes on")
+}
+
+// other says what a store is whose listing had no repository, or failed at once.
+func (p *pass) other(ctx context.Context, failed error) error {
+	keys, err := p.Stores.Glance(ctx, p.req.GetStore(), glance)
+	for _, key := range keys {
+		if what := whose(key); what != "" {
+			return p.refuse(what)
+		}
+	}
+	if err = cmp.Or(failed, err); err != nil {
+		return p.refuse(fmt.Sprintf("cannot be listed: %v", err))
+	}
+	return p.refuse("has nothing under " + repositories + ": expected the bucket and rootdirectory of distribution's own configuration")
+}
+
+// whose says what a key tells of its store, and what to do; nothing for most.
+func whose(key string) string {
+	above, _, nested := strings.Cut(key, "/"+root)
+	switch {
+	case nested:
+		return fmt.Sprintf("has distribution's keys further down: add %q to its rootdirectory", above)
+	case deepKey.MatchString(key):
+		return "begins inside distribution's keys: its rootdirectory must end before " + root
+	case path.Base(key) == "oci-layout", zotKey.MatchString(key):
+		return "holds OCI layouts, as zot writes them. Where zot shares a layer, all copies but one may be empty, so it cannot be adopted: " +
+			"copy from the running zot with pontoon import registry, or a directory with pontoon import layout"
+	case quayKey.MatchString(key):
+		return "is Quay's, which has manifests and tags in its database only: copy from the running Quay with pontoon import registry"
+	}
+	return ""
+}
+
+func (p *pass) refuse(what string) error {
+	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE, "store %s %s", p.req.GetStore(), what)
+}

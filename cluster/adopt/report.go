@@ -1,0 +1,161 @@
+package adopt
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// maxNotes are in one message. A pass that has more waits for its caller.
+const maxNotes = 200
+
+// report tells the caller how a pass goes. It is safe for concurrent use.
+type report struct {
+	listed atomic.Int64
+	// tagless counts repositories, dangling the tags of manifests that are gone, and stale those that Harbor has not so.
+	tagless, dangling, stale atomic.Int64
+
+	mu       sync.Mutex // guards what follows
+	send     func(*adminv1.AdoptResponse) error
+	counts   adminv1.AdoptCounts
+	projects map[string]growth
+	notes    []*adminv1.AdoptNote
+	warnings []string
+}
+
+// growth is what a pass adds to a project.
+type growth struct{ bytes, tags int64 }
+
+func (r *report) run(ctx context.Context) error {
+	for pace.Sleep(ctx, time.Second) {
+		if err := r.tell(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// add takes nil for none.
+func (r *report) add(repository string, n *adminv1.AdoptCounts) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	sum(&r.counts, n)
+	if n.GetBytes()+n.GetNewTags()+n.GetDeletedTags() > 0 {
+		if r.projects == nil {
+			r.projects = map[string]growth{}
+		}
+		g := r.projects[meta.ProjectOf(repository)]
+		r.projects[meta.ProjectOf(repository)] = growth{g.bytes + n.GetBytes(), g.tags + n.GetNewTags() - n.GetDeletedTags()}
+	}
+}
+
+func sum(into, n *adminv1.AdoptCounts) {
+	m := into.ProtoReflect()
+	n.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		m.Set(f, protoreflect.ValueOfInt64(m.Get(f).Int()+v.Int()))
+		return true
+	})
+}
+
+func (r *report) note(repository, reference string, f *flaw) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.notes = append(r.notes, &adminv1.AdoptNote{Repository: plain(repository), Reference: plain(reference), Kind: f.kind, Reason: plain(f.reason)})
+	if len(r.notes) < maxNotes {
+		return nil
+	}
+	return r.flush()
+}
+
+// plain keeps a name of the old store from being more than text.
+func plain(text string) string {
+	if strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) {
+		return strconv.QuoteToASCII(text)
+	}
+	return text
+}
+
+func (r *report) tell() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.flush()
+}
+
+// flush is for whoever holds mu.
+func (r *report) flush() error {
+	m := &adminv1.AdoptResponse{Counts: &adminv1.AdoptCounts{Keys: r.listed.Load()}, Notes: r.notes, Warnings: r.warnings}
+	sum(m.GetCounts(), &r.counts)
+	r.notes, r.warnings = nil, nil
+	return r.send(m)
+}
+
+// warn ends a pass with what its operator should look at.
+func (p *pass) warn(ctx context.Context) error {
+	r := &p.report
+	r.mu.Lock()
+	projects, wrote := r.projects, r.counts.GetManifests()+r.counts.GetNewTags() > 0
+	r.mu.Unlock()
+	var warnings []string
+	err := p.view(ctx, func(v *meta.View) error {
+		warnings = p.aboutHarbor()
+		retention, err := v.Retention()
+		if stay := units.Duration(meta.AdoptedStay); wrote {
+			if len(retention.Policy.GetRules()) > 0 {
+				warnings = append(warnings, "retention spares adopted tags for "+stay+", and judges them from then on: see pontoon retention plan before that")
+			}
+			if p.Untagged {
+				warnings = append(warnings, "gc.untagged is on: adopted manifests without a tag go after "+stay+", unless they are tagged or pinned by then")
+			}
+		}
+		if err != nil || !p.req.GetDryRun() {
+			return err
+		}
+		over, err := overQuota(v, projects)
+		warnings = append(warnings, over...)
+		return err
+	})
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.warnings = warnings
+	return err
+}
+
+func (p *pass) aboutHarbor() []string {
+	tagless, dangling, stale := p.report.tagless.Load(), p.report.dangling.Load(), p.report.stale.Load()
+	switch {
+	case stale > 0:
+		return []string{fmt.Sprintf("tags in the store that Harbor no longer has, and which were left out: %d", stale)}
+	case p.harbor == nil && tagless+dangling > 0 && !p.req.GetWithoutTags():
+		return []string{fmt.Sprintf("repositories without a tag: %d; tags whose manifest is gone: %d. If this is Harbor's store, "+
+			"its tags are stale or missing, and deleted images are still in it: use --harbor", tagless, dangling)}
+	}
+	return nil
+}
+
+func overQuota(v *meta.View, projects map[string]growth) (warnings []string, err error) {
+	for _, project := range slices.Sorted(maps.Keys(projects)) {
+		s, err := v.Quotas().Of(project)
+		if err != nil {
+			return nil, err
+		}
+		g, q := projects[project], s.Quota
+		if q.GetBytes() > 0 && s.Used+g.bytes > q.GetBytes() || q.GetTags() > 0 && s.Tags+g.tags > q.GetTags() {
+			warnings = append(warnings, fmt.Sprintf("project %s would have at least %s and %d tags, which is beyond its quota: raise that first, with pontoon quota set",
+				project, units.Bytes(s.Used+g.bytes), s.Tags+g.tags))
+		}
+	}
+	return warnings, nil
+}

@@ -1,0 +1,191 @@
+package adopt
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/prototext"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func nobody() policy.Identity { return policy.Identity{} }
+
+func (s *site) rules() {
+	s.do(`apply_policy {end_initial: true sections: ["rules", "protect"] policy {
+		rules {name: "ann" who: "user:ann" role: "admin" repositories: "**"}
+		rules {name: "ben" who: "user:ben" role: "admin" repositories: "team/**"}
+		protections {name: "releases" repositories: "**" tags: "v*" move: "nobody" delete: "nobody"}}}`)
+}
+
+// wait lets time pass in the ledger.
+func (s *site) wait(d int64) {
+	s.ahead.Add(d)
+	s.do(`tidy {}`)
+}
+
+func TestOnlyAnAdminOfAllAdopts(t *testing.T) {
+	s := newSite(t)
+	s.rules()
+	s.image(app, "v1", "1")
+	s.by.Actor = &metav1.Actor{Subject: "user:ann"}
+	s.pass("", "manifests: 1 blobs: 2 new_tags: 1")
+	_, err := s.solo.Propose(t.Context(), &metav1.Command{
+		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Subject: "user:ben"}},
+		Kind:     &metav1.Command_AdoptContent{AdoptContent: &metav1.AdoptContent{Store: "old", Repository: app}},
+	})
+	if meta.KindOf(err) != metav1.Kind_KIND_DENIED {
+		t.Errorf("the admin of the project: got %v", err)
+	}
+}
+
+func TestProtectionsAndFreezesHold(t *testing.T) {
+	s := newSite(t)
+	s.rules()
+	v1, v2 := s.image(app, "v1", "1"), s.image(app, "v2", "2")
+	s.pass("", "manifests: 2 blobs: 3 new_tags: 2")
+	v3 := s.image(app, "v3", "3")
+	s.put(app, "v1", v3)
+	s.untag(app, "v2")
+	s.image("cold/app", "v1", "1")
+	s.do(`set_freeze {repositories: "cold/**" reason: "audit" ttl: %d}`, units.Day)
+	for _, request := range []string{"dry_run: true", ""} {
+		s.pass(request, "manifests: 1 blobs: 1 new_tags: 1 failed_tags: 2 failed_repositories: 1",
+			"refused team/app v1|releases", "refused team/app v2|releases", "refused cold/app|frozen")
+	}
+	s.has(app, map[string]string{"v1": v1, "v2": v2, "v3": v3})
+	s.has("cold/app", nil)
+}
+
+func TestQuotasHoldAndADryRunSaysSo(t *testing.T) {
+	s := newSite(t)
+	want := map[string]string{"a": s.image(app, "a", "1")}
+	b, c := s.image(app, "b", "2"), s.image(app, "c", "3")
+	s.do(`set_quota {project: "team" quota {tags: 1}}`)
+	if got := s.pass("dry_run: true", "manifests: 3 blobs: 4 new_tags: 3").GetWarnings(); !strings.Contains(fmt.Sprint(got), "3 tags, which is beyond its quota") {
+		t.Errorf("got %q", got)
+	}
+	s.pass("", "manifests: 3 blobs: 4 new_tags: 1 failed_repositories: 1", "refused team/app|quota of project team")
+	s.has(app, want)
+	s.do(`set_quota {project: "team"}`)
+	s.pass("", "new_tags: 2 unchanged_tags: 1")
+	want["b"], want["c"] = b, c
+	s.has(app, want)
+}
+
+// doomed answers the tags that a rule would remove now.
+func (s *site) doomed(rule string) (tags []string) {
+	s.view(func(v *meta.View) {
+		r, err := v.Retention()
+		must(s.t, err)
+		r.Policy = &metav1.RetentionPolicy{}
+		must(s.t, prototext.Unmarshal([]byte(`rules {name: "r" repositories: "**" tags: "*" `+rule+`}`), r.Policy))
+		j, err := r.Judge(app, func() error { return nil })
+		must(s.t, err)
+		for _, verdict := range j.Verdicts {
+			if verdict.Remove {
+				tags = append(tags, verdict.Name)
+			}
+		}
+	})
+	return tags
+}
+
+func TestNothingGoesTheNightAfter(t *testing.T) {
+	s := newSite(t)
+	s.Untagged = true
+	s.push(app, "here", "pushed before the adoption")
+	for _, tag := range []string{"z-oldest", "m-older", "a-old"} {
+		s.image(app, tag, tag)
+	}
+	alone := s.image(app, "", "pulled by its digest")
+	s.wait(units.Hour)
+	if got := s.pass("", "manifests: 4 blobs: 5 new_tags: 3").GetWarnings(); !strings.Contains(fmt.Sprint(got), "gc.untagged is on") {
+		t.Errorf("got %q", got)
+	}
+	month := fmt.Sprint("delete_after: ", 30*units.Day)
+	for _, step := range []struct {
+		wait     int64
+		rule     string
+		want     []string
+		untagged int
+	}{
+		{units.Day, "keep_newest: 2 delete_after: 0", nil, 0},
+		{meta.AdoptedStay, "keep_newest: 2 delete_after: 0", []string{"m-older", "z-oldest"}, 1},
+		{0, "keep_last_pulled: 2 delete_after: 0", nil, 1},
+		{0, month, nil, 1},
+		{30 * units.Day, month, []string{"a-old", "here", "m-older", "z-oldest"}, 1},
+	} {
+		s.wait(step.wait)
+		if got := s.doomed(step.rule); !slices.Equal(got, step.want) {
+			t.Errorf("%s after %s: got %q, expected %q", step.rule, units.Duration(s.ahead.Load()), got, step.want)
+		}
+		s.view(func(v *meta.View) {
+			rows, _, _, _, err := v.Untagged(meta.UntaggedCursor{}, 10, 100)
+			if err != nil || len(rows) != step.untagged || len(rows) > 0 && rows[0].Digest != digestOfText(alone) {
+				t.Errorf("untagged after %s: got %v, %v", units.Duration(s.ahead.Load()), rows, err)
+			}
+		})
+	}
+}
+
+// upload commits a layer as a push does.
+func (s *site) upload(repository, content string) {
+	id := digestOfText(repository + content).String()[7:39]
+	opened := s.do(`open_upload {repository: %q id: %q algorithm: 1 store: "main"}`, repository, id)
+	s.do(`commit_upload {repository: %q id: %q revision: %d digest: %+q size: %d key: "solo/%[2]s/a"}`,
+		repository, id, opened.GetUpload().GetRevision(), digestOfText(content).Bytes(), len(content))
+}
+
+func TestAnUnverifiedLayerPoisonsNoPush(t *testing.T) {
+	s := newSite(t)
+	for _, content := range []string{"before", "after", "short", "found"} {
+		s.image(app, content, content)
+		s.write(dataKey(digestOfText(content)), strings.ToUpper(content))
+	}
+	s.write(dataKey(digestOfText("short")), "s")
+	s.upload("other/app", "before")
+	_, err := s.try("")
+	must(t, err)
+	s.upload("other/app", "after")
+	s.upload("other/app", "short")
+	for _, content := range []string{"before", "after", "short"} {
+		if b := s.layer("other/app", content); b.GetStore() != "main" {
+			t.Errorf("%s is read from %v", content, b)
+		}
+	}
+	s.do(`note_verified {store: "old" blobs {digest: %+q fault: BLOB_FAULT_WRONG}}`, digestOfText("found").Bytes())
+	again := s.image(app, "", "found", doc{"annotations": doc{"a": "b"}})
+	s.pass("", "manifests: 1 new_tags: 1 unchanged_tags: 3 failed_manifests: 1", about(damaged, again, "found lost or wrong"))
+	if b := s.layer(app, "found"); b != nil {
+		t.Errorf("what was found wrong is served again: %v", b)
+	}
+}
+
+func TestGivingUpForgetsThePassesAndEndsThem(t *testing.T) {
+	s := newSite(t)
+	v1 := s.image(app, "", "1")
+	for i := range 450 {
+		s.write(tagKey(app, fmt.Sprint(i)), digestOfText(v1).String())
+	}
+	s.pass("", "manifests: 1 blobs: 2 new_tags: 450")
+	s.do(`decide_store {name: "old" verdict: STORE_VERDICT_GIVE_UP}`)
+	for range 3 {
+		s.do(`tidy {}`)
+	}
+	s.view(func(v *meta.View) {
+		if names, err := v.Seen("old").Repositories("", 10); len(names) > 0 || err != nil {
+			t.Errorf("got %q, %v", names, err)
+		}
+	})
+	for _, request := range []string{"dry_run: true", ""} {
+		if _, err := s.try(request); err == nil || !strings.Contains(err.Error(), "given up") {
+			t.Errorf("got %v", err)
+		}
+	}
+}
