@@ -50,6 +50,8 @@ type Config struct {
 	Notifier Notifier
 	// Adopter is nil where the node adopts nothing: the call is answered as unimplemented.
 	Adopter Adopter
+	// Stores is nil where the node knows no adopted stores: their calls are answered as unimplemented.
+	Stores Stores
 	// Holds fills in what keeps bytes that no tag needs. Nil: nobody is told.
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
 	// Users answers the names in this node's htpasswd file, sorted. Nil: the node asks for no login.
@@ -144,6 +146,7 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(adminv1connect.NewLockServiceHandler(&locks{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewWebhookServiceHandler(newWebhooks(c), opts...))
 	mux.Handle(adminv1connect.NewCertificateServiceHandler(certificate{c.Ledger, c.NoACME}, opts...))
+	mux.Handle(adminv1connect.NewOldStoreServiceHandler(newOldStores(c), opts...))
 	mux.Handle(adminv1connect.NewTrustServiceHandler(&trust{c.Trust}, opts...))
 	mux.Handle(adminv1connect.NewMemberServiceHandler(&membership{c.Members, c.Membership}, opts...))
 	mux.Handle(adminv1connect.NewCollectionServiceHandler(&collection{c.Ledger, c.Collector, c.Holds, cyclePoll, cycleBegin}, opts...))

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,6 +51,7 @@ var changeActions = map[string]string{
 	adminv1connect.HistoryServiceEmptyTrashProcedure:          "trash.empty",
 	adminv1connect.RetentionServiceSetRetentionProcedure:      "retention.set",
 	adminv1connect.RetentionServiceApplyRetentionProcedure:    "retention.run",
+	adminv1connect.OldStoreServiceDecideOldStoreProcedure:     "store.settle",
 	adminv1connect.CareServiceSetFreezeProcedure:              "freeze.set",
 	adminv1connect.CareServicePromoteProcedure:                "tag.push",
 	adminv1connect.QuotaServiceSetQuotaProcedure:              "quota.set",
@@ -123,6 +125,8 @@ func describeCall(r *auditv1.Record, request any) {
 		r.Repository, r.Digest = q.GetRepository(), q.GetDigest()
 	case *adminv1.PromoteRequest:
 		r.Repository, r.Tags = q.GetRepository(), []string{q.GetTag()}
+	case *adminv1.DecideOldStoreRequest:
+		r.Action = cmp.Or(map[string]string{"stop": "store.stop", "give-up": "store.giveup", "gone": "store.lose"}[q.GetDecision()], r.Action)
 	case *adminv1.SetFreezeRequest:
 		if q.GetTtl() == nil {
 			r.Action = "freeze.end"

@@ -74,6 +74,11 @@ func advice(v *meta.View) (out []string, err error) {
 	if out, err = freezeAdvice(v); err != nil {
 		return nil, err
 	}
+	adopted, err := storeAdvice(v)
+	if err != nil {
+		return nil, err
+	}
+	out = append(out, adopted...)
 	if system.GetSettings().GetTrash().GetIsDefault() && !system.GetFoundedWithTrash() {
 		out = append(out, "what is deleted cannot be restored, since this cluster was upgraded: set trash.keep to 14d, or to 0 to go on without a trash")
 	}

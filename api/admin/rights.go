@@ -70,6 +70,9 @@ var rights = map[string]right{
 	adminv1connect.CollectionServiceVerifyStoreProcedure:   {onCluster, policy.Administer},
 	adminv1connect.CollectionServiceAdoptStoreProcedure:    {onCluster, policy.Administer},
 
+	adminv1connect.OldStoreServiceListOldStoresProcedure:  {onCluster, policy.Review},
+	adminv1connect.OldStoreServiceDecideOldStoreProcedure: {onCluster, policy.Administer},
+
 	adminv1connect.SnapshotServiceListSnapshotsProcedure:    {onCluster, policy.Review},
 	adminv1connect.SnapshotServiceSaveSnapshotProcedure:     {onCluster, policy.Administer},
 	adminv1connect.SnapshotServiceReadSnapshotProcedure:     {onCluster, policy.Administer},

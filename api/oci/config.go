@@ -50,6 +50,8 @@ type Config struct {
 	Access Access
 	// StoreName is the name by which the ledger knows Store. Required.
 	StoreName string
+	// Adopted has the other stores that rows of blobs name. Nil: there are none.
+	Adopted Adopted
 	// Cache stands before Store for what is sent to clients. Nil: there is none.
 	Cache Cache
 

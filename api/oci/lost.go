@@ -36,6 +36,9 @@ func (b stored) markLost(why string) error {
 	_, err := b.pusher(bookkeeper()).Propose(ctx, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{
 		Digest: b.digest.Bytes(), Store: b.row.GetStore(), Key: b.row.GetKey(),
 	}}})
+	if meta.KindOf(err) == metav1.Kind_KIND_CONFLICT {
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "blob %s: it was stored anew a moment ago; ask again", b.digest)
+	}
 	b.Log.ErrorContext(ctx, "blob is lost: push it again, to any repository", "why", why, "digest", b.digest.String(), "size", b.row.GetSize(),
 		"store", b.row.GetStore(), "key", b.row.GetKey(), "repositories", repositories, "repository", b.name, "marked", err == nil)
 	if err == nil {
@@ -49,6 +52,9 @@ func (b stored) markLost(why string) error {
 
 // mayBeLost answers why bytes that are missing here do not count as lost.
 func (b stored) mayBeLost(ctx context.Context) error {
+	if b.row.GetStore() != b.StoreName {
+		return b.Adopted.MayBeLost(ctx, b.row.GetStore(), b.row.GetKey(), b.row.GetSize())
+	}
 	if b.Owned != nil {
 		if err := b.Owned(ctx); err != nil {
 			return err
@@ -77,7 +83,11 @@ func (b stored) suspect(err error) error {
 	}
 	ctx, cancel := b.lasting(settle)
 	defer cancel()
-	size, serr := b.Store.Stat(ctx, b.row.GetKey())
+	store, serr := b.source()
+	if serr != nil {
+		return err
+	}
+	size, serr := store.Stat(ctx, b.row.GetKey())
 	why := ""
 	switch {
 	case serr != nil:
@@ -86,7 +96,7 @@ func (b stored) suspect(err error) error {
 		why = fmt.Sprintf("the store has %d bytes of it", size)
 	case !errors.Is(err, blobs.ErrCorrupt):
 		return err
-	case !b.damaged(ctx, err):
+	case !b.damaged(ctx, store, err):
 		if b.sent {
 			return err
 		}
@@ -106,10 +116,10 @@ const looks = 3
 
 // damaged reads a blob again, as far as ctx allows, and says whether it came whole and wrong, each time in the same way. If
 // not, the log is told why it is not marked. found is what made it suspect.
-func (b stored) damaged(ctx context.Context, found error) bool {
+func (b stored) damaged(ctx context.Context, store blobs.Source, found error) bool {
 	var wrong meta.Digest
 	for i := range looks {
-		computed, err := b.reread(ctx)
+		computed, err := b.reread(ctx, store)
 		if err != nil {
 			b.Log.WarnContext(ctx, "blob came damaged from the store, and could not be read again: it is not marked lost now, the next pull looks again",
 				"digest", b.digest.String(), "key", b.row.GetKey(), "found", found, "error", err)
@@ -126,8 +136,8 @@ func (b stored) damaged(ctx context.Context, found error) bool {
 }
 
 // reread answers the digest of what the store has, which must be as long as the ledger says.
-func (b stored) reread(ctx context.Context) (computed meta.Digest, err error) {
-	in, err := b.Store.Open(ctx, b.row.GetKey(), 0, b.row.GetSize())
+func (b stored) reread(ctx context.Context, store blobs.Source) (computed meta.Digest, err error) {
+	in, err := store.Open(ctx, b.row.GetKey(), 0, b.row.GetSize())
 	if err != nil {
 		return computed, err
 	}

@@ -1,6 +1,7 @@
 package oci
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -22,16 +23,42 @@ type stored struct {
 	row *metav1.Blob
 }
 
+// Adopted are the stores of registries that were there before, from which layers are served where they lie. Safe for concurrent use.
+type Adopted interface {
+	// Source answers one by its name.
+	Source(name string) (blobs.Source, error)
+	// MayBeLost answers why an object of size bytes that is missing or wrong there does not count as lost.
+	MayBeLost(ctx context.Context, name, key string, size int64) error
+}
+
+// source answers the store that the row names.
+func (b stored) source() (blobs.Source, error) {
+	if b.row.GetStore() == b.StoreName {
+		return b.Store, nil
+	}
+	if b.Adopted != nil {
+		if store, err := b.Adopted.Source(b.row.GetStore()); err == nil { // why not is for the operator, who hears it from the node's health
+			return store, nil
+		}
+	}
+	return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
+		"blob %s is in store %q, which this node does not have", b.digest, b.row.GetStore())
+}
+
 // presign answers a URL of the store, if redirects are on and the store can make one. Who asks for several ranges is
 // answered here: S3 serves one range a request, and the whole object for more.
 func (b stored) presign() (url string, ok bool) {
-	if !b.Redirect || b.row.GetStore() != b.StoreName || b.row.GetSize() == 0 {
+	if !b.Redirect || b.row.GetSize() == 0 {
 		return "", false
 	}
 	if parts, _ := b.requestedRanges(); len(parts) > 1 {
 		return "", false
 	}
-	url, err := b.Store.Presign(b.r.Context(), b.row.GetKey(), b.RedirectLifetime)
+	store, err := b.source()
+	if err != nil {
+		return "", false
+	}
+	url, err = store.Presign(b.r.Context(), b.row.GetKey(), b.RedirectLifetime)
 	if err != nil && !errors.Is(err, blobs.ErrUnsupported) {
 		b.Log.InfoContext(b.r.Context(), "presign failed, blob is streamed", "key", b.row.GetKey(), "error", err)
 	}
@@ -78,15 +105,15 @@ func (b stored) requestedRanges() ([]span, verdict) {
 // open opens a part of a blob. Bytes that the store does not have any more
 // are reported, so that HEAD says 404 and the next push heals the blob (B7).
 func (b stored) open(part span) (io.ReadCloser, error) {
-	if b.row.GetStore() != b.StoreName {
-		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
-			"blob %s is in store %q, this node has %q", b.digest, b.row.GetStore(), b.StoreName)
+	store, err := b.source()
+	if err != nil {
+		return nil, err
 	}
 	if part.length == 0 {
 		return http.NoBody, nil
 	}
 	began := time.Now()
-	in, err := b.read(part)
+	in, err := b.read(store, part)
 	b.Timing(b.r.Context(), "store", time.Since(began))
 	if errors.Is(err, blobs.ErrNotFound) {
 		return nil, b.markLost("the store has no such object")
@@ -98,11 +125,11 @@ func (b stored) open(part span) (io.ReadCloser, error) {
 }
 
 // read asks the cache, or without one the store.
-func (b stored) read(part span) (io.ReadCloser, error) {
+func (b stored) read(store blobs.Source, part span) (io.ReadCloser, error) {
 	if b.Cache == nil {
-		return b.Store.Open(b.r.Context(), b.row.GetKey(), part.offset, part.length)
+		return store.Open(b.r.Context(), b.row.GetKey(), part.offset, part.length)
 	}
-	return b.Cache.Open(b.r.Context(), blobs.LayerIn(b.Store, b.row.GetKey(), b.digest.String(), b.row.GetSize()), part.offset, part.length)
+	return b.Cache.Open(b.r.Context(), blobs.LayerIn(store, b.row.GetKey(), b.digest.String(), b.row.GetSize()), part.offset, part.length)
 }
 
 // stream sends length bytes of in. The first of them are read before the header

@@ -1,6 +1,7 @@
 package fs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -161,4 +162,35 @@ func (o *Old) children(folder, prefix string) (keys []string, err error) {
 	}
 	slices.Sort(keys)
 	return keys, nil
+}
+
+// Link gives a file of size bytes a second name, the first key of an attempt, and answers that key once it is durable. No byte
+// is written, and the file keeps its owner and mode. It fails between two file systems, and where the system allows links only
+// to a user's own files.
+func (s *Store) Link(ctx context.Context, from *Old, key string, size int64, to blobs.Name) (string, error) {
+	if err := s.link(ctx, from, key, size, to); err != nil {
+		return "", fmt.Errorf("link %s: %w", key, err)
+	}
+	return to.Key(0), nil
+}
+
+func (s *Store) link(ctx context.Context, from *Old, key string, size int64, to blobs.Name) error {
+	if has, err := from.Stat(ctx, key); err != nil || has != size {
+		return cmp.Or(err, fmt.Errorf("it has %d bytes, the ledger says %d: %w", has, size, blobs.ErrCorrupt))
+	}
+	source, err := filepath.EvalSymlinks(filepath.Join(from.root, key))
+	if err := cmp.Or(err, to.Validate()); err != nil {
+		return known(err)
+	}
+	if err := cmp.Or(s.mkdir(to.Epoch), s.mkdir(to.Epoch+"/"+to.Upload)); err != nil {
+		return known(err)
+	}
+	if err := os.Link(source, filepath.Join(s.path, to.Key(0))); err != nil {
+		return known(err)
+	}
+	f, _, err := s.openKey(to.Key(0)) // by the directory that is in use, which the path may no longer name
+	if err != nil {
+		return err
+	}
+	return known(errors.Join(f.Sync(), f.Close(), s.syncFolders(to.Key(0))))
 }

@@ -25,11 +25,17 @@ type bucket struct {
 	// even is set once the server has refused an upload whose parts differ in size.
 	even       *atomic.Bool
 	addressing *addressing
+	// old: keys are those of a blobs.Old.
+	old bool
 }
 
 // key answers a blob's key as the bucket has it, or that it is none.
 func (b *bucket) key(key string) (*string, error) {
-	if err := isBlob(key); err != nil {
+	valid := isBlob
+	if b.old {
+		valid = blobs.ValidateOldKey
+	}
+	if err := valid(key); err != nil {
 		return nil, err
 	}
 	return aws.String(b.prefix + key), nil

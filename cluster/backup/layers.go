@@ -139,6 +139,9 @@ func (c *comparison) ask(key string) (size int64, found bool, err error) {
 // seek moves the list on to the key.
 func (c *comparison) seek(key string) (blobs.Object, bool, error) {
 	epoch, _, _ := strings.Cut(key, "/")
+	if strings.HasPrefix(key, blobs.OldFolder) {
+		epoch = blobs.OldFolder + "blobs" // an adopted store has many more links than layers
+	}
 	if c.next == nil || c.epoch != epoch {
 		c.end()
 		c.epoch, c.some = epoch, false

@@ -43,6 +43,8 @@ type Collector struct {
 	sizes    sizes
 	// deletes is the budget of keys that are deleted.
 	deletes *rate.Limiter
+	// adopted: the store of cfg is an adopted one; see in.
+	adopted bool
 }
 
 // New answers a Collector; it starts nothing.

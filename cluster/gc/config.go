@@ -47,9 +47,11 @@ const (
 // Config of a Collector.
 type Config struct {
 	Ledger meta.Ledger
-	// Store is what StoreName in the ledger's rows stands for. Keys of other stores are left alone.
+	// Store is what StoreName in the ledger's rows stands for.
 	Store     blobs.Store
 	StoreName string
+	// Adopted has the other stores that rows name. Their keys are left alone until they are given up. May be nil.
+	Adopted Adopted
 	// Mark guards every delete. Danger: one that always answers nil lets two clusters on one bucket delete each other's layers.
 	Mark Mark
 	// Schedule is when a cycle is due, counted from the end of the one before: a text of package schedule, by the
@@ -90,6 +92,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Poll == 0 {
 		c.Poll = defaultPoll
+	}
+	if c.Adopted == nil {
+		c.Adopted = noneAdopted{}
 	}
 	if c.Watcher == nil {
 		c.Watcher = nobody{}

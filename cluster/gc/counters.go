@@ -172,7 +172,7 @@ func (w *verification) blobs(v *meta.View) error {
 			return err
 		}
 		w.sum.Blobs++
-		if row.GetStore() != w.cfg.StoreName {
+		if _, err := w.source(row.GetStore()); err != nil && !row.GetLost() {
 			return w.differ(Difference{Kind: Key, Blob: d, Key: row.GetKey(), Detail: "the blob is in store " + row.GetStore() + ", which this node does not have"})
 		}
 		object, err := v.Object(row.GetStore(), row.GetKey())

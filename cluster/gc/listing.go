@@ -14,15 +14,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// stored compares the ledger's keys with all that the store lists, page by page, the ledger after each. Both are in key
+// stored compares the ledger's keys with all that the store lists under prefix, page by page, the ledger after each. Both are in key
 // order.
-func (w *verification) stored() error {
+func (w *verification) stored(prefix string) error {
 	swept, err := w.lastSwept()
 	if err != nil {
 		return err
 	}
 	after := ""
-	everything := func(ctx context.Context) iter.Seq2[blobs.Object, error] { return w.cfg.Store.List(ctx, "", "") }
+	everything := func(ctx context.Context) iter.Seq2[blobs.Object, error] { return w.cfg.Store.List(ctx, prefix, "") }
 	err = pages(w.ctx, w.sizes.page, everything, func(listed []blobs.Object) error {
 		last := listed[len(listed)-1].Key
 		if err := w.between(after, last, listed); err != nil {
@@ -104,7 +104,7 @@ func (w *verification) suspect(v *meta.View, row meta.ObjectItem, listed []blobs
 		return nil, nil
 	}
 	blob, err := v.StoredBlob(d)
-	if err != nil || blob.GetKey() != row.Key || blob.GetLost() {
+	if err != nil || blob.GetKey() != row.Key || blob.GetStore() != w.cfg.StoreName || blob.GetLost() {
 		return nil, err
 	}
 	i, found := slices.BinarySearchFunc(listed, row.Key, func(o blobs.Object, key string) int { return strings.Compare(o.Key, key) })
@@ -151,6 +151,11 @@ func (w *verification) confirm(s live) error {
 func (w *verification) markLost(s live) error {
 	if !w.options.MarkLost {
 		return nil
+	}
+	if w.adopted {
+		if err := w.cfg.Adopted.MayBeLost(w.ctx, w.cfg.StoreName, s.key, s.size); err != nil {
+			return fmt.Errorf("%s is not marked lost: %w", s.digest, err)
+		}
 	}
 	_, err := w.propose(w.ctx, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{
 		Digest: s.digest.Bytes(), Store: w.cfg.StoreName, Key: s.key}}})

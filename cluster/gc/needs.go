@@ -105,11 +105,15 @@ func (w *verification) body(v *meta.View, d meta.Digest, row *metav1.Manifest, i
 
 // readBody reads a manifest's body that is a blob, and checks its digest.
 func (c *Collector) readBody(ctx context.Context, d meta.Digest, blob *metav1.Blob) (body []byte, err error) {
-	if blob.GetStore() != c.cfg.StoreName || blob.GetSize() > meta.MaxManifest {
+	if blob.GetSize() > meta.MaxManifest {
 		return nil, fmt.Errorf("body of %d bytes in store %s: %w", blob.GetSize(), blob.GetStore(), blobs.ErrCorrupt)
 	}
+	store, err := c.source(blob.GetStore())
+	if err != nil {
+		return nil, err
+	}
 	err = c.asked(ctx, "open", func(ctx context.Context) error {
-		r, err := c.cfg.Store.Open(ctx, blob.GetKey(), 0, blob.GetSize())
+		r, err := store.Open(ctx, blob.GetKey(), 0, blob.GetSize())
 		if err != nil {
 			return err
 		}

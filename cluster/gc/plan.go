@@ -65,6 +65,9 @@ func (c *Collector) Plan(ctx context.Context, o PlanOptions, report func(Item) e
 	if err := p.keys(ctx); err != nil {
 		return fmt.Errorf("plan condemned keys: %w", err)
 	}
+	if err := p.givenUpStores(ctx); err != nil {
+		return fmt.Errorf("plan adopted stores: %w", err)
+	}
 	epochs, err := c.epochs(ctx, o.ForgetEpochs)
 	if err != nil {
 		return fmt.Errorf("plan orphans: %w", err)

@@ -40,6 +40,11 @@ func (t *turn) sweep(ctx context.Context) error {
 		if err := s.step(ctx, page.rows, page.foreign); err != nil {
 			return err
 		}
+		if page.done {
+			if err := s.givenUpStores(ctx); err != nil {
+				return err
+			}
+		}
 		t.kept = proto.CloneOf(s.kept)
 		if page.done {
 			return t.next(ctx, metav1.CyclePhase_CYCLE_PHASE_ORPHANS)
@@ -71,8 +76,12 @@ func (c *Collector) findCondemned(ctx context.Context, at string) (p condemnedPa
 			if p.foreign, err = foreignOf(v); err != nil {
 				return false, err
 			}
+			p.foreign.none = c.adopted
 		}
 		rows, next, done, err := v.Condemned(c.cfg.StoreName, p.next, c.sizes.page-len(p.rows))
+		if err == nil {
+			rows, err = c.unshared(v, rows)
+		}
 		p.rows, p.next, p.done = append(p.rows, rows...), next, done
 		return !done && len(p.rows) < c.sizes.page && glances < keyGlances, err
 	})
@@ -85,6 +94,8 @@ func (c *Collector) findCondemned(ctx context.Context, at string) (p condemnedPa
 type foreignKeys struct {
 	own       string
 	forgotten []string
+	// none: the keys are of an adopted store, and have no epochs.
+	none bool
 }
 
 func foreignOf(v *meta.View) (f foreignKeys, err error) {
@@ -98,7 +109,7 @@ func foreignOf(v *meta.View) (f foreignKeys, err error) {
 
 func (f foreignKeys) has(key string) bool {
 	epoch, _, _ := strings.Cut(key, "/")
-	return epoch != f.own && !slices.Contains(f.forgotten, epoch)
+	return !f.none && epoch != f.own && !slices.Contains(f.forgotten, epoch)
 }
 
 // step deletes those of a page that are due, and counts the others.

@@ -90,8 +90,11 @@ func (c *Collector) Verify(ctx context.Context, o VerifyOptions, report func(Dif
 	if err != nil {
 		return sum, fmt.Errorf("verify the ledger: %w", err)
 	}
-	if err := w.stored(); err != nil {
+	if err := w.stored(""); err != nil {
 		return sum, fmt.Errorf("verify the store: %w", err)
+	}
+	if err := w.adoptedLayers(); err != nil {
+		return sum, fmt.Errorf("verify adopted layers: %w", err)
 	}
 	return sum, nil
 }
@@ -126,7 +129,7 @@ func (w *verification) ledger(v *meta.View) error {
 	for _, step := range []func(*meta.View) error{
 		w.manifests, w.held, w.tags, w.graces, // what is true
 		w.references, w.absents, w.children, w.referrers, w.tagged, w.graced, w.holds, w.claims, // what follows from it
-		w.links, w.repositories, w.projects, w.meters, w.bodies, w.blobs, w.uploads,
+		w.links, w.repositories, w.projects, w.meters, w.bodies, w.blobs, w.uploads, w.adoptedSums,
 	} {
 		if err := step(v); err != nil {
 			return err

@@ -25,6 +25,8 @@ type Layers struct {
 	Store  blobs.Store
 	// StoreName is the name by which the ledger knows Store.
 	StoreName string
+	// Other answers a store of another name.
+	Other func(name string) (blobs.Source, error)
 }
 
 // New makes the cache of a node. Call it before the node runs.
@@ -78,10 +80,13 @@ func (l Layers) find(ctx context.Context, digest string) (blobs.Layer, error) {
 	if err != nil {
 		return blobs.Layer{}, err
 	}
+	var store blobs.Source = l.Store
 	if row.GetStore() != l.StoreName {
-		return blobs.Layer{}, fmt.Errorf("blob %s is in store %q, this node has %q", d, row.GetStore(), l.StoreName)
+		if store, err = l.Other(row.GetStore()); err != nil {
+			return blobs.Layer{}, fmt.Errorf("blob %s: %w", d, err)
+		}
 	}
-	return blobs.LayerIn(l.Store, row.GetKey(), d.String(), row.GetSize()), nil
+	return blobs.LayerIn(store, row.GetKey(), d.String(), row.GetSize()), nil
 }
 
 // unneeded answers the layers that were collected or are lost. The look is a fresh one: after a crash a node's own state lacks the

@@ -32,6 +32,7 @@ import (
 type Config struct {
 	Log        LogConfig
 	Storage    StorageConfig
+	Stores     []OldStoreConfig
 	Cache      CacheConfig
 	HTTP       HTTPConfig
 	Auth       AuthConfig

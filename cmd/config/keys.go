@@ -18,7 +18,8 @@ func keysOf(c *Config, h Host) []key {
 	table = append(table, ldapKeys(c)...)
 	table = append(table, oidcKeys()...)
 	table = append(table, tokenKeys(c)...)
-	table = append(table, storageKeys(c)...)
+	table = append(table, storageKeys(&c.Storage)...)
+	table = append(table, storesKeys()...)
 	table = append(table, cacheKeys(c)...)
 	table = append(table, httpKeys(c)...)
 	table = append(table, acmeKeys(c)...)
@@ -80,13 +81,13 @@ func generalKeys(c *Config) []key {
 	}
 }
 
-func storageKeys(c *Config) []key {
-	s3 := &c.Storage.S3
+func storageKeys(c *StorageConfig) []key {
+	s3 := &c.S3
 	return []key{
-		{path: "storage", into: text{&c.Storage.Driver, oneOf("filesystem", "s3")}, doc: "where layers are kept"},
-		{path: "storage.filesystem.rootdirectory", into: text{&c.Storage.Filesystem.RootDirectory, nil},
+		{path: "storage", into: text{&c.Driver, oneOf("filesystem", "s3")}, doc: "where layers are kept"},
+		{path: "storage.filesystem.rootdirectory", into: text{&c.Filesystem.RootDirectory, nil},
 			doc: "default: storage in the data directory"},
-		{path: "storage.filesystem.shared", into: flag{&c.Storage.Filesystem.Shared}, def: "false",
+		{path: "storage.filesystem.shared", into: flag{&c.Filesystem.Shared}, def: "false",
 			doc: "every node mounts this same directory"},
 
 		{path: "storage.s3.region", into: text{&s3.Region, nil}, doc: "required without regionendpoint"},
@@ -117,9 +118,9 @@ func storageKeys(c *Config) []key {
 		{path: "storage.s3.readtimeout", into: span{&s3.ReadTimeout, time.Second, 10 * time.Minute}, def: "1m",
 			doc: "how long the store may be silent within a layer that is read"},
 
-		{path: "storage.maintenance.readonly.enabled", into: flag{&c.Storage.ReadOnly}, def: "false", doc: "whether this node refuses pushes and deletions; pontoon freeze does that on all"},
-		{path: "storage.delete.enabled", into: flag{&c.Storage.Delete}, def: "true", doc: "whether clients may delete; unsaid, distribution refuses"},
-		{path: "storage.redirect.disable", into: flag{&c.Storage.RedirectDisable}, def: "true",
+		{path: "storage.maintenance.readonly.enabled", into: flag{&c.ReadOnly}, def: "false", doc: "whether this node refuses pushes and deletions; pontoon freeze does that on all"},
+		{path: "storage.delete.enabled", into: flag{&c.Delete}, def: "true", doc: "whether clients may delete; unsaid, distribution refuses"},
+		{path: "storage.redirect.disable", into: flag{&c.RedirectDisable}, def: "true",
 			doc: "false: layers are answered with a redirect to the store"},
 	}
 }

@@ -153,19 +153,22 @@ func (c *Config) check(k *keyring) {
 }
 
 func (c *Config) checkStorage(k *keyring) {
-	s3 := c.Storage.S3
-	if c.Storage.Driver != "s3" {
-		return
+	if c.Storage.Driver == "s3" {
+		c.Storage.S3.check(k, "storage.s3")
 	}
-	if s3.Bucket == "" {
-		k.problem("storage.s3.bucket", "is missing: name the bucket that holds the layers")
+	c.readStores(k)
+}
+
+func (c S3Config) check(k *keyring, section string) {
+	if c.Bucket == "" {
+		k.problem(section+".bucket", "is missing: name the bucket that holds the layers")
 	}
-	if (s3.AccessKey == "") != (s3.SecretKey == "") {
-		k.problem("storage.s3.accesskey", "accesskey and secretkey go together: set both, or none for the SDK's own chain")
+	if (c.AccessKey == "") != (c.SecretKey == "") {
+		k.problem(section+".accesskey", "accesskey and secretkey go together: set both, or none for the SDK's own chain")
 	}
-	if s3.Bucket != "" && (s3.AccessKey == "") == (s3.SecretKey == "") {
-		for _, err := range flatten(s3.ForDriver().Validate()) {
-			k.problem("storage.s3", "%s", strings.TrimPrefix(err.Error(), "s3: ")) // the driver owns its rules
+	if c.Bucket != "" && (c.AccessKey == "") == (c.SecretKey == "") {
+		for _, err := range flatten(c.ForDriver().Validate()) {
+			k.problem(section, "%s", strings.TrimPrefix(err.Error(), "s3: ")) // the driver owns its rules
 		}
 	}
 }

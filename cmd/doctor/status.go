@@ -56,7 +56,7 @@ func judgeStatus(s *adminv1.GetStatusResponse) (out findings) {
 // classify places a check of the node's health that fails.
 func classify(name string) (level, check string) {
 	switch name {
-	case "store", "same-store":
+	case "store", "same-store", "stores":
 		return levelProblem, "store"
 	case "certificate", "disk", "issuers":
 		return levelProblem, name

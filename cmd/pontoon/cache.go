@@ -11,7 +11,7 @@ import (
 func (r *registry) openCache(registry *oci.Config, f *faults.Faults, metrics *api.Metrics) (err error) {
 	c := r.cfg.ForCache(r.log)
 	c.Disk = f.CacheDisk()
-	r.cache, err = caching.New(c, r.node, caching.Layers{Ledger: registry.Ledger, Store: registry.Store, StoreName: registry.StoreName})
+	r.cache, err = caching.New(c, r.node, caching.Layers{Ledger: registry.Ledger, Store: registry.Store, StoreName: registry.StoreName, Other: r.stores.Source})
 	if err != nil || c.Size == 0 {
 		return err
 	}

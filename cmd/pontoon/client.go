@@ -36,6 +36,7 @@ type client struct {
 	webhooks     adminv1connect.WebhookServiceClient
 	certificate  adminv1connect.CertificateServiceClient
 	members      adminv1connect.MemberServiceClient
+	oldStores    adminv1connect.OldStoreServiceClient
 	collection   adminv1connect.CollectionServiceClient
 	snapshots    adminv1connect.SnapshotServiceClient
 	access       adminv1connect.AccessServiceClient
@@ -115,6 +116,7 @@ func newClient(hc connect.HTTPClient, base string) *client {
 		webhooks:     adminv1connect.NewWebhookServiceClient(hc, base),
 		certificate:  adminv1connect.NewCertificateServiceClient(hc, base, connect.WithProtoJSON()),
 		members:      adminv1connect.NewMemberServiceClient(hc, base, connect.WithProtoJSON()),
+		oldStores:    adminv1connect.NewOldStoreServiceClient(hc, base, connect.WithProtoJSON()),
 		collection:   adminv1connect.NewCollectionServiceClient(hc, base, connect.WithProtoJSON()),
 		snapshots:    adminv1connect.NewSnapshotServiceClient(hc, base), // binary: it carries files
 		access:       adminv1connect.NewAccessServiceClient(hc, base),   // and whole policies

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
@@ -170,7 +171,7 @@ func (a *app) markMissing(ctx context.Context, into *cluster.Restoration, s *sto
 		return err
 	}
 	looked := int64(0)
-	err := backup.Layers(ctx, v, s.blobs, s.name, func(l backup.Layer) error {
+	each := func(l backup.Layer) error {
 		looked++
 		m.count("looking for layers", looked, 0, decimal)
 		if l.Wrong == nil {
@@ -182,7 +183,12 @@ func (a *app) markMissing(ctx context.Context, into *cluster.Restoration, s *sto
 			return nil
 		}
 		return mark()
-	})
+	}
+	err := s.eachStore(ctx, v, func(name string, store blobs.Store) error { return backup.Layers(ctx, v, store, name, each) },
+		func(why error) error { // no reason to go without a cluster: its pulls of them fail until the store is back, or is called gone
+			_, err := fmt.Fprintf(a.err, "warning: %v\n", why)
+			return err
+		})
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta/units"
@@ -100,13 +101,15 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *looking, de
 		}
 		return nil
 	}
-	if !deep {
-		v := l.View()
-		defer v.Close()
-		return backup.Layers(ctx, v, s.blobs, s.name, each)
-	}
+	v := l.View()
+	defer v.Close()
 	var read atomic.Int64
-	return backup.DeepLayers(ctx, l.State, s.blobs, s.name, each, func(n int64) { m.count("reading layers", read.Add(n), 0, units.Bytes) })
+	return s.eachStore(ctx, v, func(name string, store blobs.Store) error {
+		if !deep {
+			return backup.Layers(ctx, v, store, name, each)
+		}
+		return backup.DeepLayers(ctx, l.State, store, name, each, func(n int64) { m.count("reading layers", read.Add(n), 0, units.Bytes) })
+	}, func(why error) error { return why })
 }
 
 func (f *verification) describe(w io.Writer, l *backup.Loaded) {

@@ -70,7 +70,7 @@ func newCollection(c *config.Config, ledger meta.Ledger, s *store, between *faul
 	f.mark = owner.NewHeldMark(s.objects, f.we, log)
 	var err error
 	f.collector, err = gc.New(gc.Config{
-		Ledger: ledger, Store: between.Store("gc", s.blobs), StoreName: s.name, Mark: f, Schedule: c.GC.Schedule, Untagged: c.GC.Untagged,
+		Ledger: ledger, Store: between.Store("gc", s.blobs), StoreName: s.name, Adopted: s.adopted, Mark: f, Schedule: c.GC.Schedule, Untagged: c.GC.Untagged,
 		DeletesPerSecond: int(c.GC.DeletesPerSecond), OrphanAge: c.GC.Orphans, UnsafeShort: c.GC.UnsafeShort, Watcher: collectionMetrics{m}, Log: log, Now: between.Now(),
 	})
 	if err != nil {

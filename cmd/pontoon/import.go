@@ -10,5 +10,6 @@ import (
 func newImport(a *app) *cobra.Command {
 	return group("import", "Bring images here from another registry, its storage, or a file", slices.Concat(
 		[]*cobra.Command{},
+		storeVerbs(a),
 	)...)
 }

@@ -11,8 +11,10 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
+	"github.com/pontoon-registry/pontoon/cluster/gc"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/stores"
 )
 
 // store is where the bytes are, as configured.
@@ -22,6 +24,10 @@ type store struct {
 	objects blobs.Objects
 	// bucket is the driver below blobs; nil for a directory.
 	bucket *s3.Store
+	// old are the stores of registries that were there before.
+	old *stores.Opened
+	// adopted looks after their layers, on a node.
+	adopted gc.Adopted
 	// name is how the ledger knows the store: rows hold it, so it never changes.
 	name string
 	// where is for people.
@@ -48,8 +54,7 @@ type store struct {
 }
 
 const (
-	// storeName is the name of the one store that a registry has now.
-	storeName = "main"
+	storeName = config.OwnStore
 	// storeCalls is how many calls to a directory may be in flight, storeWait how long one more waits for its turn (B5).
 	storeCalls = 512
 	storeWait  = 10 * time.Second
@@ -61,13 +66,19 @@ func openStore(ctx context.Context, c *config.Config, m *api.Metrics) (*store, e
 }
 
 // openStoreOf opens the store for a node. existing: a directory must be there already; see fs.Config.
-func openStoreOf(ctx context.Context, c *config.Config, m *api.Metrics, existing bool, log *slog.Logger) (*store, error) {
-	watch := storageMetrics{m, "fs"}
+func openStoreOf(ctx context.Context, c *config.Config, m *api.Metrics, existing bool, log *slog.Logger) (s *store, err error) {
 	if c.Storage.Driver == "s3" {
-		watch.driver = "s3"
-		return openS3(ctx, c.Storage.S3, watch, log)
+		s, err = openS3(ctx, c.Storage.S3, storageMetrics{m, "s3"}, log)
+	} else {
+		s, err = openMount(ctx, c.Storage.Filesystem, storageMetrics{m, "fs"}, existing, log)
 	}
-	return openMount(ctx, c.Storage.Filesystem, watch, existing, log)
+	if err == nil {
+		err = s.openOld(ctx, c, m)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
 }
 
 // mark is the owner mark in the store, which has objects.

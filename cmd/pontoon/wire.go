@@ -25,6 +25,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/cache"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/acme"
+	"github.com/pontoon-registry/pontoon/cluster/adopted"
 	"github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/cluster/notify"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
@@ -41,6 +42,7 @@ type registry struct {
 	log     *slog.Logger
 	started time.Time
 	store   *store
+	stores  *adopted.Stores
 	cache   *cache.Cache
 	// same watches whether that is the store which the cluster's other nodes have.
 	same *owner.Watch
@@ -130,6 +132,9 @@ func open(ctx context.Context, c *config.Config, p process, f *faults.Faults, lo
 	}
 	ledger := f.Ledger(r.node)
 	if err := r.checkStore(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.openStores(ledger, metrics); err != nil {
 		return nil, err
 	}
 	if r.gc, err = newCollection(c, ledger, r.store, f, metrics, log); err != nil {
@@ -242,7 +247,7 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	registry.Ledger, registry.StoreName, registry.Access = ledger, r.store.name, r.auth
 	registry.Store = &storeFront{f.Store("store", r.store.blobs), r.same.Admit, r.store.explain}
 	registry.Owned, registry.Admit, registry.Elsewhere = r.gc.owned, r.same.Admit, r.same.Elsewhere
-	registry.Limit = r.auth.Limiter()
+	registry.Limit, registry.Adopted = r.auth.Limiter(), r.stores
 	if err := r.openCache(&registry, f, metrics); err != nil {
 		return err
 	}
@@ -257,6 +262,7 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 		Checks: []api.Check{
 			{Name: "store", Advisory: true, Timeout: storeCheckTime, Run: r.store.ready},
 			{Name: "same-store", Run: r.same.Ready},
+			{Name: "stores", Advisory: true, Run: r.stores.Check},
 			{Name: "address", Advisory: true, Run: r.node.Placed},
 			{Name: "certificate", Advisory: true, Run: r.certificates},
 			{Name: "files", Advisory: true, Timeout: storeCheckTime, Run: r.files},
@@ -316,6 +322,7 @@ func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler)
 		Doctor: r.doctor, Audit: r.audit, Lifecycle: lifecycleOf(r.cfg), Draining: r.draining, Notifier: r.notifier,
 	}
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait
+	c.Stores = r.stores
 	if r.cfg.Auth.Login() {
 		c.Users, c.Elsewhere = r.auth.Users, r.auth
 	}
@@ -383,6 +390,7 @@ func (r *registry) run(ctx context.Context) error {
 	sides.Go(func() error { return r.acme.Run(serving) })
 	sides.Go(func() error { return r.auth.Run(serving) })
 	sides.Go(func() error { return r.same.Run(serving) })
+	sides.Go(func() error { return r.stores.Run(serving) })
 	sides.Go(func() error { return r.store.health.run(serving) })
 	sides.Go(func() error { return r.doctor.Run(serving) })
 	sides.Go(func() error { return r.gc.watch(serving) })

@@ -1,0 +1,116 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Stores are those of registries that were there before: cluster/adopted. It judges no caller.
+type Stores interface {
+	// Problems asks the nodes about a store.
+	Problems(ctx context.Context, name string) []string
+	Decide(ctx context.Context, by *metav1.Envelope, name string, verdict metav1.StoreVerdict) error
+}
+
+// oldStores serves OldStoreService.
+type oldStores struct {
+	ledger meta.Ledger
+	stores Stores
+}
+
+func newOldStores(c Config) adminv1connect.OldStoreServiceHandler {
+	if c.Stores == nil {
+		return adminv1connect.UnimplementedOldStoreServiceHandler{}
+	}
+	return oldStores{c.Ledger, c.Stores}
+}
+
+// faultsListed bounds the lost layers that one answer names for a store.
+const faultsListed = 100
+
+func (h oldStores) ListOldStores(ctx context.Context, req *adminv1.ListOldStoresRequest) (*adminv1.ListOldStoresResponse, error) {
+	out := &adminv1.ListOldStoresResponse{}
+	err := look(ctx, h.ledger, policy.Everything, func(v sight) error {
+		rows, err := v.AdoptedStores()
+		if name := req.GetName(); name != "" {
+			rows = make([]meta.Adopted, 1)
+			rows[0], err = v.AdoptedStore(name)
+		}
+		for i := 0; i < len(rows) && err == nil; i++ {
+			s := oldStoreOf(rows[i])
+			if out.Stores = append(out.Stores, s); !req.GetBrief() {
+				s.Faults, err = faultsOf(v.View, s.GetName())
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	var asking sync.WaitGroup
+	for _, s := range out.GetStores() {
+		if !req.GetBrief() && !s.GetGone() && (s.GetServed().GetLayers() > 0 || s.GetGivenUp() && s.GetUnused().GetLayers() > 0) {
+			asking.Go(func() { s.Problems = h.stores.Problems(ctx, s.GetName()) })
+		}
+	}
+	asking.Wait()
+	return out, nil
+}
+
+func oldStoreOf(row meta.Adopted) *adminv1.OldStore {
+	count := func(sum *metav1.BlobSum) *adminv1.LayerCount {
+		return &adminv1.LayerCount{Layers: sum.GetBlobs(), Bytes: sum.GetBytes()}
+	}
+	return &adminv1.OldStore{
+		Name: row.Name, Places: row.GetPlaces(), Adopted: wallTime(row.GetAdopted().GetWallTime()),
+		Served: count(row.GetServed()), Unverified: count(row.GetUnverified()), Lost: count(row.GetFaulty()),
+		Settled: count(row.GetSettled()), Unused: count(row.GetUnused()),
+		Settling: row.IsSettling, GivenUp: row.IsGivenUp, Gone: row.IsGone, NeededByBackup: row.Stay.Backup,
+	}
+}
+
+func faultsOf(v *meta.View, store string) (out []*adminv1.LostLayer, err error) {
+	rows, _, err := v.FaultyIn(store, "", faultsListed)
+	for i := 0; i < len(rows) && err == nil; i++ {
+		l := &adminv1.LostLayer{Digest: rows[i].Digest.String(), Size: rows[i].GetSize(), Fault: "missing"}
+		if rows[i].Faulty.GetFault() == metav1.BlobFault_BLOB_FAULT_WRONG {
+			l.Fault = "wrong"
+		}
+		l.Repositories, err = v.NeededBy(rows[i].Digest, namedBound)
+		out = append(out, l)
+	}
+	return out, err
+}
+
+func (h oldStores) DecideOldStore(ctx context.Context, req *adminv1.DecideOldStoreRequest) (*adminv1.DecideOldStoreResponse, error) {
+	verdict, ok := map[string]metav1.StoreVerdict{
+		"settle": metav1.StoreVerdict_STORE_VERDICT_SETTLE, "stop": metav1.StoreVerdict_STORE_VERDICT_STOP_SETTLING,
+		"give-up": metav1.StoreVerdict_STORE_VERDICT_GIVE_UP, "gone": metav1.StoreVerdict_STORE_VERDICT_GONE,
+	}[req.GetDecision()]
+	if !ok {
+		return nil, invalid(metav1.Noun_NOUN_STORE, "decision: got %.80q, expected settle, stop, give-up or gone", req.GetDecision())
+	}
+	return &adminv1.DecideOldStoreResponse{}, h.stores.Decide(ctx, envelope(ctx), req.GetName(), verdict)
+}
+
+// storeAdvice warns of layers that another registry could delete, and of those that are lost.
+func storeAdvice(v *meta.View) (out []string, err error) {
+	rows, err := v.AdoptedStores()
+	for _, s := range rows {
+		if n := s.GetServed().GetBlobs(); n > 0 && !s.IsGivenUp && !s.IsGone {
+			out = append(out, fmt.Sprintf("%d layers are served from the adopted store %s, and new images may share them: "+
+				"do not run the old registry's garbage-collect before `pontoon import settle %[2]s` has copied them", n, s.Name))
+		}
+		if n := s.GetFaulty().GetBlobs(); n > 0 {
+			out = append(out, fmt.Sprintf("%d layers of the adopted store %s are missing or wrong: `pontoon import status` names them", n, s.Name))
+		}
+	}
+	return out, err
+}

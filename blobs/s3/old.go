@@ -1,0 +1,149 @@
+package s3
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+)
+
+// Old implements blobs.Old over the bucket of distribution.
+type Old struct{ s *Store }
+
+// Old answers what distribution keeps in the bucket, below the same root directory. It lives as long as s.
+func (s *Store) Old() *Old {
+	old := *s
+	old.old = true
+	return &Old{&old}
+}
+
+// Open implements blobs.Source.
+func (o *Old) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+	return o.s.Open(ctx, key, offset, length)
+}
+
+// Stat implements blobs.Source.
+func (o *Old) Stat(ctx context.Context, key string) (int64, error) { return o.s.Stat(ctx, key) }
+
+// Presign implements blobs.Source.
+func (o *Old) Presign(ctx context.Context, key string, lifetime time.Duration) (string, error) {
+	return o.s.Presign(ctx, key, lifetime)
+}
+
+// Delete implements blobs.Old.
+func (o *Old) Delete(ctx context.Context, keys ...string) error { return o.s.Delete(ctx, keys...) }
+
+// List implements blobs.Source. What else the bucket holds is not asked for.
+func (o *Old) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
+	if strings.HasPrefix(blobs.OldFolder, prefix) {
+		prefix = blobs.OldFolder
+	}
+	return o.s.list(ctx, prefix, after, blobs.ValidateOldKey)
+}
+
+// mostCopied is S3's bound on the bytes of one CopyObject, and of one part that is copied. copiedPart is the size of such a part,
+// which suits servers that want parts of one size too.
+const (
+	mostCopied = 5 << 30
+	copiedPart = 1 << 30
+)
+
+// Copy has the server copy an object of size bytes to the first key of an attempt, and answers that key once it has this length. No
+// byte passes this node. The old bucket must be at the same endpoint, or the error is blobs.ErrUnsupported, and the credentials of s
+// must be allowed to read it.
+func (s *Store) Copy(ctx context.Context, from *Old, key string, size int64, to blobs.Name) (string, error) {
+	if err := s.copy(ctx, from, key, size, to, mostCopied, copiedPart); err != nil {
+		return "", fmt.Errorf("copy %s: %w", key, err)
+	}
+	return to.Key(0), nil
+}
+
+func (s *Store) copy(ctx context.Context, from *Old, key string, size int64, to blobs.Name, most, part int64) error {
+	if strings.TrimRight(from.s.config.endpoint(), "/") != strings.TrimRight(s.config.endpoint(), "/") {
+		return fmt.Errorf("it is at another endpoint: %w", blobs.ErrUnsupported)
+	}
+	full, err := from.s.key(key)
+	if err != nil {
+		return err
+	}
+	source := aws.String((&url.URL{Path: from.s.config.Bucket + "/" + *full}).EscapedPath())
+	*source = strings.ReplaceAll(*source, "+", "%2B") // servers take it for a space
+	if size <= most {
+		err = s.copyWhole(ctx, source, size, to.Key(0))
+	} else {
+		err = s.copyParts(ctx, source, size, to.Key(0), part)
+	}
+	if err != nil {
+		return err
+	}
+	return s.verifyLength(ctx, to.Key(0), size)
+}
+
+// copyWhole may be repeated: key and bytes are the same.
+func (s *Store) copyWhole(ctx context.Context, source *string, size int64, key string) error {
+	full, err := s.key(key)
+	if err != nil {
+		return err
+	}
+	in := &s3.CopyObjectInput{
+		Bucket: &s.config.Bucket, Key: full, CopySource: source,
+		MetadataDirective: types.MetadataDirectiveReplace, StorageClass: types.StorageClass(s.config.StorageClass),
+	}
+	in.ServerSideEncryption, in.SSEKMSKeyId = s.encryption()
+	return s.call(ctx, size/16, func(ctx context.Context) error {
+		_, err := s.client.CopyObject(ctx, in)
+		return err
+	})
+}
+
+// copyParts aborts its multipart upload if it fails. One that a killed node leaves is an orphan.
+func (s *Store) copyParts(ctx context.Context, source *string, size int64, key string, part int64) (err error) {
+	full, err := s.key(key)
+	if err != nil {
+		return err
+	}
+	id, err := s.create(ctx, key)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, s.abort(context.WithoutCancel(ctx), full, id))
+		}
+	}()
+	var parts []blobs.Part
+	for offset := int64(0); offset < size; offset += part {
+		p := blobs.Part{Number: int32(len(parts) + 1), Size: min(part, size-offset)}
+		in := &s3.UploadPartCopyInput{
+			Bucket: &s.config.Bucket, Key: full, UploadId: &id, PartNumber: &p.Number, CopySource: source, CopySourceRange: rangeOf(offset, p.Size),
+		}
+		err := s.call(ctx, p.Size/16, func(ctx context.Context) error {
+			out, err := s.client.UploadPartCopy(ctx, in)
+			if err != nil {
+				return err
+			}
+			if out.CopyPartResult == nil {
+				return fmt.Errorf("the answer names no part: %w", blobs.ErrUnsupported)
+			}
+			if p.ETag = aws.ToString(out.CopyPartResult.ETag); out.CopyPartResult.ChecksumCRC32C != nil {
+				p.Checksum = checksumName + *out.CopyPartResult.ChecksumCRC32C
+			}
+			return nil
+		})
+		if err != nil {
+			return fmt.Errorf("part %d: %w", p.Number, err)
+		}
+		parts = append(parts, p)
+	}
+	return s.complete(ctx, key, id, parts)
+}

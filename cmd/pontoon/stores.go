@@ -1,0 +1,58 @@
+package main
+
+import (
+	"context"
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/fs"
+	"github.com/pontoon-registry/pontoon/cluster/adopted"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/stores"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+func storeVerbs(a *app) []*cobra.Command {
+	return stores.Verbs(stores.Program{Frame: a.frame(), Dial: func(ctx context.Context) (adminv1connect.OldStoreServiceClient, error) {
+		c, err := a.dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return c.oldStores, nil
+	}})
+}
+
+// openOld opens the stores of registries that were there before. They are closed with s.
+func (s *store) openOld(ctx context.Context, c *config.Config, m *api.Metrics) (err error) {
+	directory, _ := s.objects.(*fs.Store)
+	s.old, err = stores.Open(ctx, c.Stores, stores.Own{Bucket: s.bucket, Directory: directory},
+		func(name string) stores.Watcher { return storageMetrics{m, "adopted-" + name} })
+	if err != nil {
+		return errors.Join(err, s.close())
+	}
+	own := s.close
+	s.close = func() error { return errors.Join(s.old.Close(), own()) }
+	return nil
+}
+
+// openStores gives the node its adopted stores. Nothing is copied before r.same is there.
+func (r *registry) openStores(ledger meta.Ledger, metrics *api.Metrics) error {
+	r.stores = stores.Join(adopted.Config{
+		Ledger: ledger, Stores: r.store.old.Stores, Own: r.store.blobs, OwnName: r.store.name, Node: r.cfg.Cluster.NodeName, Log: r.log,
+		Admit: func(ctx context.Context) error { return r.same.Admit(ctx) },
+	}, r.node)
+	r.store.adopted = r.stores
+	return metrics.WatchAdopted(func() api.AdoptedFigures { return api.AdoptedFigures(r.stores.Figures()) })
+}
+
+// eachStore calls fn for the cluster's own store, and for the adopted ones that the state of v needs; see stores.Opened.Each.
+func (s *store) eachStore(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, away func(error) error) error {
+	if err := fn(s.name, s.blobs); err != nil {
+		return err
+	}
+	return s.old.Each(ctx, v, fn, away)
+}

@@ -1,0 +1,280 @@
+package stores
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+// Program is what the verbs share with all others. All fields are required.
+type Program struct {
+	verb.Frame
+	Dial func(context.Context) (adminv1connect.OldStoreServiceClient, error)
+}
+
+// Verbs builds those of `pontoon import` that are about adopted stores.
+func Verbs(p Program) []*cobra.Command {
+	return []*cobra.Command{p.status(), p.settle(), p.giveUp()}
+}
+
+func (p Program) list(ctx context.Context, req *adminv1.ListOldStoresRequest) (*adminv1.ListOldStoresResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, p.CallTime)
+	defer cancel()
+	c, err := p.Dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c.ListOldStores(ctx, req)
+}
+
+// one answers the store that an argument names.
+func (p Program) one(cmd *cobra.Command, name string, brief bool) (*adminv1.OldStore, error) {
+	if name == "" {
+		return nil, p.Usage(cmd, "STORE is empty")
+	}
+	res, err := p.list(cmd.Context(), &adminv1.ListOldStoresRequest{Name: name, Brief: brief})
+	if err != nil {
+		return nil, err
+	}
+	if len(res.GetStores()) != 1 {
+		return nil, fmt.Errorf("the node answered with %d stores, expected %s", len(res.GetStores()), name)
+	}
+	return res.GetStores()[0], nil
+}
+
+func (p Program) decide(ctx context.Context, name, decision string) error {
+	ctx, cancel := context.WithTimeout(ctx, p.CallTime)
+	defer cancel()
+	c, err := p.Dial(ctx)
+	if err == nil {
+		_, err = c.DecideOldStore(ctx, &adminv1.DecideOldStoreRequest{Name: name, Decision: decision})
+	}
+	return err
+}
+
+// show writes how a store is now.
+func (p Program) show(cmd *cobra.Command, name string) error {
+	s, err := p.one(cmd, name, false)
+	if err != nil {
+		return err
+	}
+	return p.Show(s, func(w io.Writer) { p.describe(w, s) })
+}
+
+func (p Program) status() *cobra.Command {
+	return &cobra.Command{
+		Use: "status [STORE]", Short: "Show how many adopted layers are verified, lost, and copied to the cluster's own store",
+		Example: "  pontoon import status\n  pontoon import status old -o json",
+		Args:    func(cmd *cobra.Command, args []string) error { return p.Exactly(min(len(args), 1))(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			res, err := p.list(cmd.Context(), &adminv1.ListOldStoresRequest{Name: cmp.Or(args...)})
+			if err != nil {
+				return err
+			}
+			return p.Show(res, func(w io.Writer) {
+				if len(res.GetStores()) == 0 {
+					verb.Say(w, "no store is adopted")
+				}
+				for i, s := range res.GetStores() {
+					if i > 0 {
+						verb.Say(w, "")
+					}
+					p.describe(w, s)
+				}
+			})
+		},
+	}
+}
+
+func amount(c *adminv1.LayerCount, noun string) string {
+	return verb.Count(c.GetLayers(), noun) + ", " + units.Bytes(c.GetBytes())
+}
+
+func (p Program) describe(w io.Writer, s *adminv1.OldStore) {
+	verb.Say(w, "store       %s (%s), adopted %s", s.GetName(), verb.Cell(s.GetPlaces()...), p.When(s.GetAdopted()))
+	verb.Say(w, "served      %s", amount(s.GetServed(), "layer"))
+	verb.Say(w, "unverified  %s", amount(s.GetUnverified(), "layer"))
+	verb.Say(w, "settled     %s", amount(s.GetSettled(), "layer"))
+	verb.Say(w, "lost        %s", amount(s.GetLost(), "layer"))
+	verb.Say(w, "unused      %s", amount(s.GetUnused(), "object"))
+	verb.Say(w, "state       %s", stateOf(s))
+	verb.Warn(w, s.GetProblems())
+	if len(s.GetFaults()) == 0 {
+		return
+	}
+	var rows [][]string
+	for _, f := range s.GetFaults() {
+		rows = append(rows, []string{f.GetDigest(), units.Bytes(f.GetSize()), f.GetFault(), verb.Cell(f.GetRepositories()...)})
+	}
+	verb.Say(w, "")
+	p.Columns(w, "LOST\tSIZE\tFAULT\tREPOSITORIES", rows)
+	if int64(len(rows)) < s.GetLost().GetLayers() {
+		verb.Say(w, "`pontoon gc verify` names all that images need.")
+	}
+	verb.Say(w, "These are answered as absent. A push of each, to any repository, heals it for all.")
+}
+
+// stateOf says how a store is, and what to do next.
+func stateOf(s *adminv1.OldStore) string {
+	served, unused := s.GetServed().GetLayers() > 0, s.GetUnused().GetLayers() > 0
+	switch {
+	case s.GetGone() && served:
+		return "gone; its layers are being marked lost"
+	case s.GetGone():
+		return "gone"
+	case served && s.GetSettling():
+		return "settling: its layers are being copied to the cluster's own store"
+	case served && s.GetGivenUp():
+		return "given up: layers are served from it, and garbage collection deletes those that nothing needs"
+	case served:
+		return fmt.Sprintf("in use: the old registry's garbage-collect could delete layers, until `pontoon import settle %s` has copied them", s.GetName())
+	case unused && s.GetNeededByBackup() != "":
+		return fmt.Sprintf("no layer is served from it, but backup %s still needs it", s.GetNeededByBackup())
+	case unused && s.GetGivenUp():
+		return "given up: no layer is served from it, and garbage collection deletes the unused objects"
+	}
+	return "not needed any more: it may be deleted, and taken out of the setting stores"
+}
+
+func (p Program) settle() *cobra.Command {
+	var consent verb.Consent
+	var wait, stop bool
+	cmd := &cobra.Command{
+		Use: "settle STORE", Short: "Copy adopted layers to the cluster's own store, so that the old one is no longer needed",
+		Long: "Copy adopted layers to the cluster's own store, so that the old one is no longer needed. The leader does it in the background,\n" +
+			"beside pulls and pushes, and a new leader goes on. Buckets at one endpoint copy by themselves, and on one file system each layer\n" +
+			"gets a hard link. Otherwise the bytes pass the leader, at the store's bandwidth. The old store is left as it is.",
+		Example: "  pontoon import settle old --wait\n  pontoon import settle old --stop", Args: p.Exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if stop && wait {
+				return p.Usage(cmd, "got --stop and --wait, expected one of them")
+			}
+			s, err := p.one(cmd, args[0], true)
+			if err != nil {
+				return err
+			}
+			decision, preview := "settle", fmt.Sprintf("would copy %s, to the cluster's own store, which needs that much room unless they are hard links\n", amount(s.GetServed(), "layer"))
+			if stop {
+				decision, preview, consent.Yes = "stop", "would stop copying; what is copied stays\n", true
+			}
+			if yes, err := p.agreed(cmd, consent, s, preview); !yes {
+				return err
+			}
+			if err := p.decide(cmd.Context(), args[0], decision); err != nil {
+				return err
+			}
+			if wait {
+				if err := p.await(cmd, args[0]); err != nil {
+					return err
+				}
+			}
+			return p.show(cmd, args[0])
+		},
+	}
+	cmd.Flags().BoolVar(&wait, "wait", false, "end when no layer is served from the old store; the copying goes on if this command is interrupted")
+	cmd.Flags().BoolVar(&stop, "stop", false, "stop copying, after the batch that is under way")
+	consent.Flags(cmd)
+	return cmd
+}
+
+const (
+	// silentLooks is how many looks in a row may fail, as they do during an election.
+	silentLooks = 60
+	// tellEvery is after how many looks the progress is told, a second each.
+	tellEvery = 10
+)
+
+// await tells on standard error how settling goes, until it is done.
+func (p Program) await(cmd *cobra.Command, name string) error {
+	for looks, silent := 1, 0; ; looks++ {
+		tell := looks%tellEvery == 0
+		s, err := p.one(cmd, name, !tell)
+		switch {
+		case err != nil && (connect.CodeOf(err) != connect.CodeUnavailable || silent == silentLooks):
+			return fmt.Errorf("the copying goes on, see `pontoon import status`: %w", err)
+		case err != nil:
+			silent++
+		case s.GetServed().GetLayers() == 0:
+			return nil
+		case !s.GetSettling():
+			return fmt.Errorf("somebody has stopped the copying, with %s left", amount(s.GetServed(), "layer"))
+		case tell:
+			verb.Say(cmd.ErrOrStderr(), "still to copy: %s", amount(s.GetServed(), "layer"))
+			verb.Warn(cmd.ErrOrStderr(), s.GetProblems())
+			fallthrough
+		default:
+			silent = 0
+		}
+		if !pace.Sleep(cmd.Context(), time.Second) {
+			return context.Cause(cmd.Context())
+		}
+	}
+}
+
+// agreed shows a preview, and says whether to go on.
+func (p Program) agreed(cmd *cobra.Command, consent verb.Consent, s *adminv1.OldStore, preview string) (bool, error) {
+	switch {
+	case consent.Dry:
+		return false, p.Show(s, func(w io.Writer) { _, _ = io.WriteString(w, preview) })
+	case consent.Yes:
+		return true, nil
+	}
+	err := p.Confirm(cmd, preview)
+	return err == nil, err
+}
+
+func (p Program) giveUp() *cobra.Command {
+	var consent verb.Consent
+	var gone bool
+	cmd := &cobra.Command{
+		Use: "give-up STORE", Short: "Say that the old registry never runs again: garbage collection may then delete adopted objects",
+		Long: "Say that the old registry never runs again. From then on garbage collection treats adopted objects as the cluster's own: it deletes\n" +
+			"those that no layer uses, once their delay is over and no backup needs them. It deletes nothing that was not adopted.\n" +
+			"This cannot be taken back, and nothing more can be adopted there. Whoever deletes the old store by hand needs only settle.",
+		Example: "  pontoon import give-up old --dry-run\n  pontoon import give-up old --gone   # the bucket was deleted too early", Args: p.Exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			s, err := p.one(cmd, args[0], true)
+			if err != nil {
+				return err
+			}
+			decision, preview := "give-up", givingUp(s)
+			if gone {
+				decision, preview = "gone", fmt.Sprintf("would mark %s, lost: images that need them cannot be pulled until they are pushed again, "+
+					"or adopted again\n", amount(s.GetServed(), "layer"))
+			}
+			if yes, err := p.agreed(cmd, consent, s, preview); !yes {
+				return err
+			}
+			if err := p.decide(cmd.Context(), args[0], decision); err != nil {
+				return err
+			}
+			return p.show(cmd, args[0])
+		},
+	}
+	cmd.Flags().BoolVar(&gone, "gone", false, "the store does not exist any more: mark its layers lost, so that pushes heal them; nothing is deleted")
+	consent.Flags(cmd)
+	return cmd
+}
+
+func givingUp(s *adminv1.OldStore) string {
+	var b strings.Builder
+	verb.Say(&b, "would give up the registry in %s, for good:", verb.Cell(s.GetPlaces()...))
+	verb.Say(&b, "  - garbage collection deletes %s, there, once their delay is over and no backup needs them", amount(s.GetUnused(), "unused object"))
+	verb.Say(&b, "  - %s, are still served from there; each is deleted when no image needs it, or it is settled", amount(s.GetServed(), "layer"))
+	verb.Say(&b, "  - the old registry, and any other cluster that has adopted this store, then lack these layers")
+	verb.Say(&b, "  - what was not adopted stays: links, uploads, and layers that no adopted image names")
+	verb.Say(&b, "  - nothing more can be adopted there")
+	return b.String()
+}
