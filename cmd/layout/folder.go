@@ -1,0 +1,76 @@
+package layout
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"strings"
+	"syscall"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+)
+
+// errFolder is a folder in the place of a file.
+var errFolder = errors.New("expected a file, got a folder")
+
+// folder is a directory. os.Root follows links only while they stay inside.
+type folder struct{ *os.Root }
+
+func (d folder) open(name string) (*content, error) {
+	f, err := d.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a named pipe would block
+	if errors.Is(err, syscall.ENOTDIR) {
+		err = fs.ErrNotExist
+	}
+	if err != nil {
+		return nil, d.explain(name, err)
+	}
+	info, err := f.Stat()
+	switch {
+	case err != nil:
+	case info.IsDir():
+		err = fmt.Errorf("%q: %w", name, errFolder)
+	case !info.Mode().IsRegular():
+		err = fmt.Errorf("%q: expected a regular file", name)
+	default:
+		return &content{io.NewSectionReader(f, 0, info.Size()), f}, nil
+	}
+	return nil, errors.Join(err, f.Close())
+}
+
+func (d folder) explain(name string, err error) error {
+	if info, lerr := d.Lstat(name); lerr == nil && info.Mode()&fs.ModeSymlink != 0 && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: links that leave the folder are not followed. If you trust them: `tar -chC FOLDER . | pontoon import layout -`", err)
+	}
+	return err
+}
+
+// layouts does not look among blobs, nor into what zot hides: its uploads, and what it is fetching.
+func (d folder) layouts(ctx context.Context) (found []string, err error) {
+	err = fs.WalkDir(d.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case name == "lost+found", entry != nil && entry.IsDir() && (hidden(name) || d.holdsBlobs(name)):
+			return fs.SkipDir
+		case err == nil && entry.Name() == ocispec.ImageLayoutFile && !entry.IsDir():
+			found = append(found, path.Dir(name))
+		}
+		return err
+	})
+	return found, err
+}
+
+// holdsBlobs is for blobs/sha256 and its like, and not for blobs itself, which may be a repository too.
+func (d folder) holdsBlobs(name string) bool {
+	if path.Base(path.Dir(name)) != ocispec.ImageBlobsDir || !strings.HasPrefix(path.Base(name), "sha") {
+		return false
+	}
+	_, err := d.Lstat(path.Join(name, "../..", ocispec.ImageLayoutFile))
+	return err == nil
+}
+
+func hidden(name string) bool { return name != "." && strings.Contains("/"+name, "/.") }

@@ -1,0 +1,222 @@
+package layout
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+const (
+	// maxIndex bounds an index.json, in bytes: about 250,000 tags.
+	maxIndex = 64 << 20
+	// containerdName is where docker and containerd keep the whole name of an image.
+	containerdName = "io.containerd.image.name"
+)
+
+// entry is a manifest that an index.json lists. Repository and tag are empty where it does not say them.
+type entry struct {
+	repository, tag string
+	digest          meta.Digest
+}
+
+// load reads the layout at the root, or else all below it.
+func (l *Layout) load(ctx context.Context, c Config) (err error) {
+	if l.folders = []string{"."}; !l.has(ocispec.ImageIndexFile) {
+		if l.folders, err = l.foreignOrLayouts(ctx); err != nil {
+			return err
+		}
+	}
+	for _, folder := range l.folders {
+		entries, err := l.entries(folder)
+		if err != nil {
+			return fmt.Errorf("%q: %w", path.Join(folder, ocispec.ImageIndexFile), err)
+		}
+		if c.Tag != "" && (len(entries) != 1 || len(l.folders) > 1) {
+			return fmt.Errorf("a tag can be given to a layout of one image, and %q lists %d: name only the repository", folder, len(entries))
+		}
+		if err := l.enter(c, folder, entries); err != nil {
+			return err
+		}
+	}
+	for _, r := range l.repositories {
+		r.tidy()
+	}
+	if err := l.placeStrays(); err != nil {
+		return err
+	}
+	if len(l.repositories) == 0 {
+		return errors.New("the layout lists no image. docker save lists only those that it was given by name, not by ID")
+	}
+	return nil
+}
+
+func (l *Layout) has(name string) bool {
+	f, err := l.files.open(name)
+	if err == nil {
+		_ = f.Close() // nothing was read
+	}
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// foreignOrLayouts names what else it is, before it walks through that.
+func (l *Layout) foreignOrLayouts(ctx context.Context) ([]string, error) {
+	const noDigest = ", which has no OCI layout. Convert it: `skopeo copy %s oci-archive:new.tar:NAME:TAG`"
+	switch {
+	case l.has("manifest.json") && l.has("version"):
+		return nil, fmt.Errorf("this is skopeo's format dir"+noDigest, "--all dir:FOLDER")
+	case l.has("manifest.json"), l.has("repositories") && !l.isFolder("repositories"):
+		return nil, fmt.Errorf("this is the archive of docker save before Docker 25, and of podman save and crane pull by default"+noDigest+
+			", or write it anew with `podman save --format oci-archive` or `crane pull --format oci --annotate-ref`", "docker-archive:FILE")
+	case l.isFolder("docker/registry/v2"):
+		return nil, errors.New("this is the storage of distribution, and no OCI layout: `pontoon import --help` names the verb that adopts it")
+	}
+	folders, err := l.files.layouts(ctx)
+	if err == nil && len(folders) == 0 {
+		err = errors.New("expected an OCI layout, with index.json and oci-layout at its top or in folders below; found none")
+	}
+	return folders, err
+}
+
+func (l *Layout) isFolder(name string) bool {
+	f, err := l.files.open(name)
+	if err == nil {
+		_ = f.Close() // nothing was read
+	}
+	return errors.Is(err, errFolder)
+}
+
+// entries reads an index.json. It leaves out what is no manifest, as the specification asks.
+func (l *Layout) entries(folder string) (all []entry, err error) {
+	f, err := l.files.open(path.Join(folder, ocispec.ImageIndexFile))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if f.Size() > maxIndex {
+		return nil, fmt.Errorf("got %d bytes, expected at most %d", f.Size(), maxIndex)
+	}
+	text, err := io.ReadAll(transform.NewReader(f, unicode.BOMOverride(transform.Nop))) // no digest covers it, so editors may have been at it
+	if err != nil {
+		return nil, err
+	}
+	var index struct {
+		Manifests []struct {
+			MediaType, Digest string
+			Annotations       map[string]string
+		}
+	}
+	if err := json.Unmarshal(text, &index); err != nil {
+		return nil, fmt.Errorf("expected an OCI index in JSON: %w", err)
+	}
+	for i, m := range index.Manifests {
+		if m.MediaType != "" && !strings.Contains(m.MediaType, ".manifest.") && m.MediaType != meta.MediaTypeIndex {
+			continue
+		}
+		e := named(cmp.Or(m.Annotations[containerdName], m.Annotations[ocispec.AnnotationRefName]))
+		if tag := m.Annotations[ocispec.AnnotationRefName]; e.tag == "" && meta.ParseTag(tag) == nil {
+			e.tag = tag
+		}
+		if e.digest, err = meta.ParseDigest(m.Digest); err != nil {
+			return nil, fmt.Errorf("manifests[%d]: %w", i, err)
+		}
+		all = append(all, e)
+	}
+	return all, nil
+}
+
+// named reads a tag, or the whole name of an image. That loses its registry, and becomes what `docker images` shows of Docker Hub's.
+func named(name string) (e entry) {
+	name, _, pinned := strings.Cut(strings.TrimSpace(name), "@")
+	if _, err := meta.ParseDigest(name); err == nil {
+		return entry{}
+	}
+	if !pinned && !strings.ContainsAny(name, "/:") {
+		return entry{tag: name}
+	}
+	if host, rest, ok := strings.Cut(name, "/"); ok && (host == "localhost" || strings.ContainsAny(host, ".:")) {
+		if name = rest; host == "docker.io" || host == "index.docker.io" {
+			name = strings.TrimPrefix(name, "library/")
+		}
+	}
+	e.repository, e.tag, _ = strings.Cut(name, ":")
+	return e
+}
+
+// enter gives each entry its repository: the one that was asked for, its own, that of its folder, or the only one that others name.
+// Among several, one without any name is not imported by itself: containerd lists referrers so, which come with their subjects.
+func (l *Layout) enter(c Config, folder string, entries []entry) error {
+	others, some := folder, true
+	if folder == "." {
+		others, some = onlyName(entries)
+	}
+	for _, e := range entries {
+		name := cmp.Or(c.Repository, e.repository, others)
+		switch {
+		case name == "" && (!some || e.tag != ""):
+			return ErrNameless
+		case name == "":
+			l.strays = append(l.strays, e.digest)
+			continue
+		}
+		r := l.repository(name)
+		if len(r.folders) == 0 || r.folders[len(r.folders)-1] != folder {
+			r.folders = append(r.folders, folder)
+		}
+		if tag := cmp.Or(c.Tag, e.tag); tag != "" {
+			r.tags[tag] = append(r.tags[tag], e.digest)
+		} else {
+			r.untagged = append(r.untagged, e.digest)
+		}
+	}
+	return nil
+}
+
+// onlyName is empty if the entries name no repository, or several; some tells which.
+func onlyName(entries []entry) (name string, some bool) {
+	for _, e := range entries {
+		if name != "" && e.repository != "" && e.repository != name {
+			return "", true
+		}
+		name = cmp.Or(name, e.repository)
+	}
+	return name, name != ""
+}
+
+// tidy lists each digest once, and none as untagged that has a tag.
+func (r *repository) tidy() {
+	tagged := map[meta.Digest]bool{}
+	for tag, all := range r.tags {
+		slices.Sort(all)
+		r.tags[tag] = slices.Compact(all)
+		tagged[all[0]] = len(r.tags[tag]) == 1 || tagged[all[0]]
+	}
+	slices.Sort(r.untagged)
+	r.untagged = slices.DeleteFunc(slices.Compact(r.untagged), func(d meta.Digest) bool { return tagged[d] })
+}
+
+// placeStrays insists that what has no name among several repositories is a referrer: an image must not be left out in silence.
+func (l *Layout) placeStrays() error {
+	l.shared = l.subjects(&repository{folders: l.folders, untagged: l.strays})
+	placed := 0
+	slices.Sort(l.strays)
+	for _, referrers := range l.shared {
+		placed += len(referrers)
+	}
+	if placed < len(slices.Compact(l.strays)) {
+		return ErrNameless
+	}
+	return nil
+}
