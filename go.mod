@@ -49,7 +49,7 @@ require (
 	google.golang.org/protobuf v1.36.12 // commands and rows
 )
 
-require github.com/klauspost/compress v1.20.3 // backups: zstd
+require github.com/klauspost/compress v1.20.3 // backups and imported archives: zstd
 
 require (
 	cel.dev/expr v0.25.3 // indirect

@@ -195,7 +195,7 @@ func identify(c net.Conn) (policy.Identity, error) {
 	if err := permit(uid, os.Geteuid()); err != nil {
 		return policy.Identity{}, err
 	}
-	return policy.Identity{Name: nameOf(uid), Method: "socket"}, nil
+	return policy.Identity{Name: nameOf(uid), Method: methodSocket}, nil
 }
 
 // permit lets root in, and the user that runs the node.

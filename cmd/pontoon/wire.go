@@ -56,6 +56,7 @@ type registry struct {
 	audit  *audit.Trail
 	auth   *auth.Authenticator
 	oci    *oci.Handler
+	ownOCI *oci.Handler // on the operators' socket
 	server *api.Server
 	health *api.Health
 	doctor *doctor.Node
@@ -251,7 +252,7 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	if err := r.openCache(&registry, f, metrics); err != nil {
 		return err
 	}
-	if r.oci, err = oci.New(registry); err != nil {
+	if err := r.openRegistries(registry); err != nil {
 		return err
 	}
 	health := api.HealthConfig{
@@ -309,7 +310,7 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 		return err
 	}
 	r.last = lastResort{log: r.log, exit: p.exit, drain: r.server.DrainBound(), end: endTime}
-	r.admin = operatorsServer(handler, r.log)
+	r.admin = operatorsServer(admin.WithRegistry(handler, r.ownOCI), r.log)
 	r.door, err = admin.Listen(ctx, filepath.Join(r.cfg.Cluster.DataDir, config.SocketName), r.log)
 	return err
 }
@@ -379,6 +380,7 @@ func (r *registry) run(ctx context.Context) error {
 		return nil
 	})
 	pulls.Go(func() error { return r.oci.Run(pulling) })
+	pulls.Go(func() error { return r.ownOCI.Run(pulling) })
 	pulls.Go(func() error { return r.cache.Run(pulling) })
 	pulls.Go(func() error { return r.notifier.Run(pulling) })
 	pulls.Go(func() error { return r.elsewhere.issuers.Run(pulling) }) // logins need keys during the drain too

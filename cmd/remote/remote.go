@@ -123,19 +123,12 @@ type registry string
 func (r registry) String() string      { return string(r) }
 func (r registry) RegistryStr() string { return string(r) }
 
-// credentials asks docker's config.json and the helpers that it names; where there is no such file, podman's auth.json.
+// credentials insists on a name and a password.
 func credentials(ctx context.Context, host string) (*authn.AuthConfig, error) {
-	var login *authn.AuthConfig
-	err := WithHelper(ctx, func() error {
-		found, err := authn.Resolve(ctx, authn.DefaultKeychain, registry(host))
-		if err == nil {
-			login, err = authn.Authorization(ctx, found)
-		}
-		return err
-	})
+	login, err := Stored(ctx, host)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("read docker's credentials for %s: %w", host, err)
+		return nil, err
 	case login.Username == "" || login.Password == "":
 		return nil, fmt.Errorf("no name and password are stored for %s: run `docker login %[1]s`", host)
 	}

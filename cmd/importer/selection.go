@@ -1,0 +1,125 @@
+package importer
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+)
+
+// selector is NAME, NAME:TAG or NAME@DIGEST; name and tag may be patterns.
+type selector struct {
+	text, name, tag string
+	digest          meta.Digest
+}
+
+// parseSelectors answers the selector of all for none.
+func parseSelectors(texts []string) (all []selector, err error) {
+	if len(texts) == 0 {
+		texts = []string{policy.Everything}
+	}
+	for _, text := range texts {
+		s, err := parseSelector(text)
+		if err != nil {
+			return nil, fmt.Errorf("IMAGES: %w", err)
+		}
+		all = append(all, s)
+	}
+	return all, nil
+}
+
+func parseExclusions(texts []string) (all []selector, err error) {
+	for _, text := range texts {
+		s, err := parseSelector(text)
+		if err == nil && s.digest != "" {
+			err = fmt.Errorf("got %q, expected NAME or NAME:TAG", text)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("--exclude: %w", err)
+		}
+		all = append(all, s)
+	}
+	return all, nil
+}
+
+func parseSelector(text string) (s selector, err error) {
+	s.text = strings.TrimSpace(text) // as xargs passes a line of a list from Windows
+	name, digest, pinned := strings.Cut(s.text, "@")
+	var tagged bool
+	s.name, s.tag, tagged = strings.Cut(name, ":")
+	// A pattern of rights names its project. Here it may be any: what stands before it changes no rule of its grammar.
+	switch {
+	case policy.CheckPattern("x/"+s.name) != nil:
+		return s, fmt.Errorf("got %q, expected the name of a repository in lower case, in which * stands for any characters but a slash, "+
+			"and a last ** for all that is below", text)
+	case pinned && (tagged || s.pattern()):
+		return s, fmt.Errorf("got %q, expected a digest after one repository, without a tag", text)
+	case pinned:
+		s.digest, err = meta.ParseDigest(digest)
+	case tagged:
+		err = policy.CheckTagPattern(s.tag)
+	}
+	return s, err
+}
+
+func (s selector) pattern() bool { return strings.Contains(s.name, "*") }
+
+// lists says whether the tags of a repository must be listed for it.
+func (s selector) lists() bool {
+	return s.digest == "" && (s.tag == "" || strings.Contains(s.tag, "*") || s.pattern())
+}
+
+func (s selector) covers(repository string) bool { return policy.Covers([]string{s.name}, repository) }
+
+// takes is true for all tags if the selector names none, and then for the empty one too.
+func (s selector) takes(tag string) bool {
+	return s.digest == "" && (s.tag == "" || tag != "" && policy.MatchesTag([]string{s.tag}, tag))
+}
+
+// names says what a repository of the source is called here.
+type names struct {
+	prefix string
+	// renames are longest first.
+	renames [][2]string
+}
+
+func parseNames(prefix string, renames []string) (n names, err error) {
+	if n.prefix = strings.TrimSuffix(prefix, "/"); prefix != "" {
+		if err := meta.ParseRepository(n.prefix); err != nil {
+			return n, fmt.Errorf("--prefix: %w", err)
+		}
+	}
+	bare := func(name string) string { return strings.TrimSuffix(strings.TrimSuffix(name, "/**"), "/") }
+	for _, text := range renames {
+		old, next, ok := strings.Cut(text, "=")
+		old, next = bare(old), bare(next)
+		if !ok || old == "" || strings.Contains(old, "*") || next != "" && meta.ParseRepository(next) != nil {
+			return n, fmt.Errorf("--rename: got %q, expected OLD=NEW, both the beginning of a repository's name; an empty NEW drops OLD", text)
+		}
+		if slices.ContainsFunc(n.renames, func(r [2]string) bool { return r[0] == old }) {
+			return n, fmt.Errorf("--rename: got %q twice", old)
+		}
+		n.renames = append(n.renames, [2]string{old, next})
+	}
+	slices.SortFunc(n.renames, func(a, b [2]string) int { return cmp.Compare(len(b[0]), len(a[0])) })
+	return n, nil
+}
+
+func (n names) of(repository string) (string, error) {
+	for _, r := range n.renames {
+		if rest, ok := strings.CutPrefix(repository+"/", r[0]+"/"); ok {
+			repository = strings.Trim(r[1]+"/"+rest, "/")
+			break
+		}
+	}
+	// Before the prefix is joined, so that no name of an archive climbs out of it.
+	if err := meta.ParseRepository(repository); err != nil {
+		return "", fmt.Errorf("%w; --rename can give it another", err)
+	}
+	repository = path.Join(n.prefix, repository)
+	return repository, meta.ParseRepository(repository)
+}
