@@ -231,7 +231,7 @@ func mendAWebhook(s *site, p *taskPage) {
 	h.says(p.quoted("pontoon webhook test", name...), "200 OK")
 	h.must(p.command(2, name...))
 	h.says(p.command(1, name...), "active 0s 0")
-	h.says(p.quoted("pontoon webhook resume"), "were not paused")
+	h.says(p.quoted("pontoon cluster resume"), "is not paused")
 	h.must("pontoon webhook remove team/ci --dry-run && pontoon webhook remove team/ci --yes")
 	h.says(p.command(1, name...), "none of yours")
 }

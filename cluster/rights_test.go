@@ -20,9 +20,9 @@ var whoMayCause = map[string]string{
 	"maintainer admin pinner root":    "set_pin",
 	"admin root":                      "delete_repository issue_secret revoke_secret disable_subject restore_repository empty_trash begin_run expire_tags set_freeze create_webhook",
 	"admin root stranger":             "apply_policy set_retention end_run remove_webhook resend_notices",
-	"root": "remove_node raise_version request_cycle mark_lost acquire_lock renew_lock release_lock resume_webhooks renew_certificate " +
+	"root": "remove_node raise_version request_cycle mark_lost acquire_lock renew_lock release_lock resume_webhooks put_remote remove_remote renew_certificate " +
 		"open_backup complete_backup retire_backup forget_backup keep_audit set_quota forget_account",
-	"": "init_cluster open_term register_origin put_node expire_uploads add_pulls expire_locks trim_events raise_incarnation advance_webhooks put_acme " +
+	"": "init_cluster open_term register_origin put_node expire_uploads add_pulls expire_locks trim_events raise_incarnation advance_webhooks reseal_remote put_acme " +
 		"begin_cycle advance_cycle condemn_blobs delete_untagged forget_keys link_manifests note_password note_uses move_cursor tidy note_account trade_token",
 }
 

@@ -112,6 +112,10 @@ func (t accounts) needs(c *metav1.Command) error {
 		return t.may(policy.Administer, k.CreateWebhook.GetWebhook().GetRepositories())
 	case *metav1.Command_RemoveWebhook, *metav1.Command_ResendNotices:
 		return t.may(policy.Administer, "") // and the webhook's own
+	case *metav1.Command_PutRemote:
+		return t.may(policy.Administer, RemoteOwners(k.PutRemote.GetRemote().GetName()))
+	case *metav1.Command_RemoveRemote:
+		return t.may(policy.Administer, RemoteOwners(k.RemoveRemote.GetName()))
 	case *metav1.Command_ResumeWebhooks:
 		return t.may(policy.Administer, policy.Everything)
 

@@ -141,9 +141,16 @@ func (t *txn) dispatch(c *metav1.Command) (*metav1.Result, error) {
 	case *metav1.Command_ResendNotices:
 		return webhooks{&t.change}.resend(k.ResendNotices)
 	case *metav1.Command_ResumeWebhooks:
-		return webhooks{&t.change}.resume()
+		return t.resume()
 	case *metav1.Command_AdvanceWebhooks:
 		return webhooks{&t.change}.advance(k.AdvanceWebhooks)
+
+	case *metav1.Command_PutRemote:
+		return remotes{&t.change}.put(k.PutRemote)
+	case *metav1.Command_RemoveRemote:
+		return remotes{&t.change}.remove(k.RemoveRemote)
+	case *metav1.Command_ResealRemote:
+		return remotes{&t.change}.reseal(k.ResealRemote)
 
 	case *metav1.Command_PutAcme:
 		return t.putAcme(k.PutAcme)

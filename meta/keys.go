@@ -10,7 +10,8 @@ import (
 // Key grammar. A key is one range byte and its parts. A name is its bytes and
 // 0x00 (no name holds one); a digest is its algorithm byte and raw bytes, so its
 // length follows from its first byte; a number is 8 bytes (u64) or 4 (u32),
-// big-endian. The numbers below are the format: append only (M7).
+// big-endian. The numbers below are the format: append only (M7). Each range has
+// a line in restore_ranges.go, which says what a restore does with it.
 //
 //	byte  range             key after the range byte          value
 //	0x01  system            -                                 System
@@ -84,12 +85,13 @@ import (
 //	0x50  freeze            name first component, or **       Freezes
 //	0x54  webhook           name webhook                      Webhook
 //	0x55  set aside         name webhook, name id             SetAside
-//	0x56  resumed           -                                 Stamp: of the last ResumeWebhooks
 //	0x5c  acme              -                                 Acme
 //	0x60  adopted store     name store                        AdoptedStore
 //	0x61  served            name store, digest blob           nothing: its bytes are in that store, and not lost
 //	0x62  unverified        name store, digest blob           nothing: served, and its digest was not computed yet
 //	0x63  faulty            name store, digest blob           FaultyBlob
+//	0x64  remote            name remote                       Remote
+//	0x65  remote user       name remote, name user            nothing: a proxy or a mirror that needs it
 //	0x76  seen              name store, name repository,
 //	                        name tag, or 0x00 and digest      SeenTag, or nothing for a manifest: as the last pass found it there
 const (
@@ -162,7 +164,6 @@ const (
 
 	rangeWebhook  byte = 0x54
 	rangeSetAside byte = 0x55
-	rangeResumed  byte = 0x56
 
 	rangeAcme byte = 0x5c
 
@@ -170,7 +171,10 @@ const (
 	rangeServed       byte = 0x61
 	rangeUnverified   byte = 0x62
 	rangeFaulty       byte = 0x63
-	rangeSeen         byte = 0x76
+
+	rangeRemote     byte = 0x64
+	rangeRemoteUser byte = 0x65
+	rangeSeen       byte = 0x76
 )
 
 // part is what a key is made of.
@@ -297,7 +301,7 @@ func rangeName(r byte) string {
 		rangeLock: "lock", rangeCollection: "collection", rangeCycle: "cycle", rangeBackup: "backup", rangeDeparted: "departed",
 		rangePolicyHistory: "policy history", rangePolicy: "policy", rangeDisabled: "disabled", rangeSecret: "secret", rangeTombstone: "tombstone",
 		rangeCursor: "cursor", rangeTrimmed: "trimmed", rangeAuditRetention: "audit retention", rangeFreeze: "freeze",
-		rangeWebhook: "webhook", rangeSetAside: "set aside", rangeResumed: "resumed",
+		rangeWebhook: "webhook", rangeSetAside: "set aside", rangeRemote: "remote", rangeRemoteUser: "remote user",
 		rangeAdoptedStore: "adopted store", rangeServed: "served", rangeUnverified: "unverified", rangeFaulty: "faulty", rangeSeen: "seen",
 		rangeHistory: "history", rangeClaim: "claim", rangeHeld: "held", rangeHold: "hold", rangeAttached: "attached",
 		rangeLife: "life", rangeDue: "due", rangeMoved: "moved", rangeShare: "share", rangeMeter: "meter",

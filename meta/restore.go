@@ -39,7 +39,8 @@ type Restoration struct {
 
 // Restore makes the state in store, as Import and Apply left it, that of a new cluster. What was pushed stays. What
 // belonged to the old cluster's nodes goes: nodes, origins, locks, uploads (their keys are condemned), cycles of
-// collection, backups. Index, term and clock move on; the state's own witness says where to. Memory does not grow with the state.
+// collection, backups (restore_ranges.go has the list). Index, term and clock move on; the state's own witness says where to. The
+// new cluster is paused (View.Paused). Memory does not grow with the state.
 //
 // It is not resumed: a store in which it was cut short opens nowhere (ErrUnrestored).
 func Restore(store *kv.Store, to Restoration) (err error) {
@@ -111,14 +112,9 @@ func newRestorer(store *kv.Store, snap *kv.Snapshot, to Restoration) (*restorer,
 func (r *restorer) steps() []func() {
 	return []func(){
 		func() { r.set(oneRow(nil, rangeRestoring), nil) },
-		func() {
-			for _, gone := range []byte{rangeChainNote, rangeDefect, rangeNode, rangeOrigin, rangeOriginResult} {
-				r.drop(gone)
-			}
-		},
 		r.confirms, r.graces, r.objects,
-		func() {
-			for _, gone := range []byte{rangeUpload, rangeLock, rangeCollection, rangeCycle, rangeBackup} {
+		func() { // after objects, which reads the uploads
+			for _, gone := range rangesThatAre(fateDropped) {
 				r.drop(gone)
 			}
 		},
@@ -230,7 +226,7 @@ func (r *restorer) rights() {
 		r.fail(fmt.Errorf("the rights are of cluster %q, the state is of %s", id, r.system.GetClusterId()))
 		return
 	}
-	for _, taken := range []byte{rangePolicyHistory, rangePolicy, rangeDisabled, rangeSecret, rangeAuditRetention, rangeAccount, rangePerson, rangeJob, rangeTrade, rangeAcme} {
+	for _, taken := range rangesThatAre(fateNewest) {
 		r.drop(taken)
 		newest.scan(oneRow(nil, taken), nil, func(k, value []byte) bool {
 			r.version = versionOfAccess // Apply judges from there on. Without rights the way back to a release before stays open.
@@ -269,7 +265,7 @@ func (r *restorer) begin() {
 	row := proto.CloneOf(r.system)
 	row.Restored = &metav1.Restored{
 		ClusterId: row.GetClusterId(), Epoch: row.GetEpoch(), Incarnation: row.GetIncarnation(),
-		Index: r.from, WallTime: r.wall, RestoredWallTime: r.to.WallTime,
+		Index: r.from, WallTime: r.wall, RestoredWallTime: r.to.WallTime, Paused: true,
 	}
 	row.ClusterId, row.Epoch, row.Life, row.Incarnation = r.to.ClusterID, r.to.Epoch, r.to.Life, row.GetIncarnation()+1
 	row.Term, row.Leader, row.Uploads = r.term, "", 0

@@ -57,7 +57,10 @@ func upheaval(then, now *metav1.Era) string {
 }
 
 // doubt refuses scheduled runs where ages, pulls and pins may not be what people believe.
-func doubt(s *metav1.RetentionState, now *metav1.Era) error {
+func doubt(system *metav1.System, s *metav1.RetentionState, now *metav1.Era) error {
+	if paused(system) {
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the cluster was restored: the schedule of retention waits for pontoon cluster resume")
+	}
 	why := upheaval(eraOf(s.GetIncarnation(), s.GetTrusted().GetClusterTime(), s.GetTrusted().GetWallTime()), now)
 	if s.GetTrusted() == nil || why == "" {
 		return nil
@@ -105,7 +108,7 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 	if why := upheaval(c.GetEra(), t.era()); why != "" && c.GetEra() != nil {
 		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan is from before %s: make another", why)
 	}
-	if err := doubt(s, t.era()); err != nil && c.GetScheduled() {
+	if err := doubt(t.system, s, t.era()); err != nil && c.GetScheduled() {
 		return nil, err
 	}
 	if t.has(indexKey(nil, rangeRun, t.index)) {
@@ -163,7 +166,7 @@ func (t runs) expireTags(c *metav1.ExpireTags) (*metav1.Result, error) {
 	if row.GetEnded() != nil || !policy.Covers([]string{row.GetRepositories()}, repository) {
 		return nil, conflict(metav1.Noun_NOUN_RETENTION, "run %d: has ended, or is not about %s", c.GetRun(), clip(repository))
 	}
-	if err := doubt(s, t.era()); err != nil && row.GetScheduled() {
+	if err := doubt(t.system, s, t.era()); err != nil && row.GetScheduled() {
 		return nil, err
 	}
 	result := counted(0, false)

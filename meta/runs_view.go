@@ -64,7 +64,7 @@ func (r Retention) Once(rule *metav1.RetentionRule) (Retention, error) {
 }
 
 // Doubt is the refusal that a scheduled run would get, or nil.
-func (s Schedule) Doubt() error { return doubt(s.State, s.Era()) }
+func (s Schedule) Doubt() error { return doubt(s.v.system, s.State, s.Era()) }
 
 // Era is what a plan that is made now tells BeginRun.
 func (s Schedule) Era() *metav1.Era {

@@ -546,6 +546,7 @@ var storyCommands = map[string]func(*metav1.Command, args){
 			Name: a.str("name"), NodeId: a.str("on"), Index: uint64(a.num("to")), Forget: a.flag("forget"),
 		}}
 	},
+	"remote": putRemoteVerb, "remove-remote": removeRemoteVerb, "reseal-remote": resealRemoteVerb,
 	"put-acme": func(c *metav1.Command, a args) {
 		row := &metav1.Acme{Revision: uint64(a.num("revision")), Sealed: make([]byte, a.num("bytes"))}
 		c.Kind = &metav1.Command_PutAcme{PutAcme: &metav1.PutAcme{Acme: row, Issued: a.str("issued")}}

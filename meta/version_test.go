@@ -38,6 +38,9 @@ func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 	for _, name := range []string{"adopt_store", "note_verified", "decide_store", "open_copies", "commit_copies"} {
 		later[name] = 8
 	}
+	for _, name := range []string{"put_remote", "remove_remote", "reseal_remote"} {
+		later[name] = 8
+	}
 	for _, name := range []string{"note_account", "forget_account", "trade_token"} {
 		later[name] = 7
 	}

@@ -152,15 +152,6 @@ func (t webhooks) recount(w *metav1.Webhook) {
 	}
 }
 
-func (t webhooks) resume() (*metav1.Result, error) {
-	if !t.webhooksPaused(t.system) {
-		return counted(0, false), nil
-	}
-	t.put(oneRow(nil, rangeResumed), t.stamp())
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_RESUME_WEBHOOKS})
-	return counted(1, false), nil
-}
-
 func (t webhooks) advance(c *metav1.AdvanceWebhooks) (*metav1.Result, error) {
 	if err := bounded("steps", len(c.GetSteps())); err != nil {
 		return nil, err

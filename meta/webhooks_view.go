@@ -48,11 +48,10 @@ func (h Webhooks) SetAside(name string) ([]*metav1.SetAside, error) {
 	return all, h.v.err
 }
 
-// Paused says whether one waits for ResumeWebhooks. A restored cluster may be a drill beside the living one, with its webhooks
-// and its configuration. What an admin has made since is meant for this cluster.
+// Paused says whether one waits for the end of View.Paused. What an admin has made since the restore is meant for this cluster.
 func (h Webhooks) Paused(w *metav1.Webhook) bool {
 	inherited := w.GetCreated().GetIndex() <= h.v.system.GetRestored().GetIndex() || strings.HasPrefix(w.GetName(), ConfiguredWebhook)
-	return inherited && h.v.webhooksPaused(h.v.system)
+	return inherited && paused(h.v.system)
 }
 
 // Rights answers what the maker of one may do now. It refuses if they could no longer log in, or not make it again.
@@ -75,6 +74,12 @@ func (v *View) Sealed() (values [][]byte, err error) {
 	for _, w := range v.webhooksUnder("") {
 		if len(w.GetSealed()) > 0 {
 			values = append(values, w.GetSealed())
+		}
+	}
+	all, _ := v.Remotes() // its error sticks
+	for _, r := range all {
+		if len(r.GetSealed()) > 0 {
+			values = append(values, r.GetSealed())
 		}
 	}
 	if sealed := v.acme().GetSealed(); len(sealed) > 0 {
@@ -111,9 +116,4 @@ func (r *rows) setAside(name string) (all []*metav1.SetAside) {
 		return r.decode(k, value, all[len(all)-1])
 	})
 	return all
-}
-
-func (r *rows) webhooksPaused(system *metav1.System) bool {
-	resumed := &metav1.Stamp{}
-	return system.GetRestored() != nil && (!r.read(oneRow(nil, rangeResumed), resumed) || resumed.GetIndex() <= system.GetRestored().GetIndex())
 }

@@ -52,6 +52,10 @@ type Config struct {
 	Adopter Adopter
 	// Stores is nil where the node knows no adopted stores: their calls are answered as unimplemented.
 	Stores Stores
+	// Remotes is nil where the node knows no other registries: their calls are answered as unimplemented.
+	Remotes Remotes
+	// Sides is nil where the node has no mirrors.
+	Sides Sides
 	// Holds fills in what keeps bytes that no tag needs. Nil: nobody is told.
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
 	// Users answers the names in this node's htpasswd file, sorted. Nil: the node asks for no login.
@@ -134,7 +138,7 @@ func New(c Config) (http.Handler, error) {
 	mux, past := http.NewServeMux(), history{c.Ledger, c.NoDelete, c.Lifecycle}
 	mux.Handle(adminv1connect.NewAuditServiceHandler(trail, opts...))
 	mux.Handle(adminv1connect.NewDoctorServiceHandler(c.Doctor, opts...))
-	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger, c.Notifier, c.ReadOnly}, opts...))
+	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger, c.Notifier, c.Remotes, c.ReadOnly}, opts...))
 	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{past}, opts...))
 	mux.Handle(adminv1connect.NewHistoryServiceHandler(past, opts...))
 	mux.Handle(adminv1connect.NewCareServiceHandler(care{past, &scales{busy: map[string]bool{}}, c.ReadOnly}, opts...))
@@ -145,6 +149,8 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(adminv1connect.NewPinServiceHandler(pins{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewLockServiceHandler(&locks{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewWebhookServiceHandler(newWebhooks(c), opts...))
+	mux.Handle(adminv1connect.NewRemoteServiceHandler(newRemotes(c), opts...))
+	mux.Handle(adminv1connect.NewResumeServiceHandler(resume{c.Ledger, c.Sides}, opts...))
 	mux.Handle(adminv1connect.NewCertificateServiceHandler(certificate{c.Ledger, c.NoACME}, opts...))
 	mux.Handle(adminv1connect.NewOldStoreServiceHandler(newOldStores(c), opts...))
 	mux.Handle(adminv1connect.NewTrustServiceHandler(&trust{c.Trust}, opts...))

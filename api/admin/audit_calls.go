@@ -46,7 +46,10 @@ var changeActions = map[string]string{
 	adminv1connect.WebhookServiceCreateWebhookProcedure:       "webhook.create",
 	adminv1connect.WebhookServiceRemoveWebhookProcedure:       "webhook.remove",
 	adminv1connect.WebhookServiceResendEventsProcedure:        "webhook.resend",
-	adminv1connect.WebhookServiceResumeWebhooksProcedure:      "webhook.resume",
+	adminv1connect.ResumeServiceResumeClusterProcedure:        "cluster.resume",
+	adminv1connect.RemoteServiceAddRemoteProcedure:            "remote.add",
+	adminv1connect.RemoteServiceChangeRemoteProcedure:         "remote.change",
+	adminv1connect.RemoteServiceRemoveRemoteProcedure:         "remote.remove",
 	adminv1connect.HistoryServiceRestoreProcedure:             "repository.restore",
 	adminv1connect.HistoryServiceEmptyTrashProcedure:          "trash.empty",
 	adminv1connect.RetentionServiceSetRetentionProcedure:      "retention.set",
@@ -70,6 +73,7 @@ var callActions = map[string]string{
 	adminv1connect.AuditServiceSearchAuditProcedure:         "audit.read",
 	adminv1connect.AuditServiceVerifyAuditProcedure:         "audit.verify",
 	adminv1connect.WebhookServiceTestWebhookProcedure:       "webhook.test",
+	adminv1connect.RemoteServiceCheckRemoteProcedure:        "remote.check",
 }
 
 // heard is a stream that remembers its request.

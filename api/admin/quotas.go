@@ -79,6 +79,7 @@ func advice(v *meta.View) (out []string, err error) {
 		return nil, err
 	}
 	out = append(out, adopted...)
+	out = append(out, pauseAdvice(v)...)
 	if system.GetSettings().GetTrash().GetIsDefault() && !system.GetFoundedWithTrash() {
 		out = append(out, "what is deleted cannot be restored, since this cluster was upgraded: set trash.keep to 14d, or to 0 to go on without a trash")
 	}

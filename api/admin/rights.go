@@ -44,12 +44,20 @@ var rights = map[string]right{
 
 	adminv1connect.TrustServiceGetTrustProcedure: {onCluster, policy.Review},
 
-	adminv1connect.WebhookServiceCreateWebhookProcedure:  {onNamed, policy.Administer},
-	adminv1connect.WebhookServiceListWebhooksProcedure:   {onNamed, policy.Administer},
-	adminv1connect.WebhookServiceRemoveWebhookProcedure:  {onNamed, policy.Administer},
-	adminv1connect.WebhookServiceTestWebhookProcedure:    {onNamed, policy.Administer},
-	adminv1connect.WebhookServiceResendEventsProcedure:   {onNamed, policy.Administer},
-	adminv1connect.WebhookServiceResumeWebhooksProcedure: {onCluster, policy.Administer},
+	adminv1connect.WebhookServiceCreateWebhookProcedure: {onNamed, policy.Administer},
+	adminv1connect.WebhookServiceListWebhooksProcedure:  {onNamed, policy.Administer},
+	adminv1connect.WebhookServiceRemoveWebhookProcedure: {onNamed, policy.Administer},
+	adminv1connect.WebhookServiceTestWebhookProcedure:   {onNamed, policy.Administer},
+	adminv1connect.WebhookServiceResendEventsProcedure:  {onNamed, policy.Administer},
+
+	adminv1connect.RemoteServiceAddRemoteProcedure:    {onNamed, policy.Administer},
+	adminv1connect.RemoteServiceChangeRemoteProcedure: {onNamed, policy.Administer},
+	adminv1connect.RemoteServiceListRemotesProcedure:  {onNamed, policy.Administer},
+	adminv1connect.RemoteServiceCheckRemoteProcedure:  {onNamed, policy.Administer},
+	adminv1connect.RemoteServiceRemoveRemoteProcedure: {onNamed, policy.Administer},
+
+	adminv1connect.ResumeServiceGetPauseProcedure:      {onCluster, policy.Administer},
+	adminv1connect.ResumeServiceResumeClusterProcedure: {onCluster, policy.Administer},
 
 	adminv1connect.MemberServiceListMembersProcedure:        {onCluster, policy.Review},
 	adminv1connect.MemberServiceRemoveMemberProcedure:       {onCluster, policy.Administer},

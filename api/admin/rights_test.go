@@ -78,6 +78,7 @@ func (o *office) serve(change func(*Config)) {
 	c := Config{Ledger: o.ledger, Members: known{}, Membership: &o.crew, Trust: &o.crew, Collector: &o.gc, Backups: &o.saver, Users: officeUsers}
 	c.Doctor, c.Audit = o, &o.trail
 	c.Adopter = idleAdopter{}
+	c.Remotes = nowhere{}
 	c.Notifier, c.Applied = mute{}, o.ledger.State().Wait
 	change(&c)
 	var err error
@@ -207,7 +208,9 @@ func permitted() []struct{ methods, body, who string } {
 		{"SetPin", "{'repository':'pay/api','reference':'old','endAll':true}", "root lead"},
 		{"RemoveRepository", "{'name':'pay/api'}", "root lead"},
 		{"CreateWebhook ListWebhooks TestWebhook ResendEvents RemoveWebhook", "{'name':'pay/w','repositories':'pay/**'}", "root lead"},
-		{"CreateWebhook ResumeWebhooks", "{'name':'w','repositories':'**'}", "root"},
+		{"CreateWebhook GetPause ResumeCluster", "{'name':'w','repositories':'**'}", "root"},
+		{"AddRemote ChangeRemote ListRemotes CheckRemote RemoveRemote", "{'name':'pay/r'}", "root lead"},
+		{"AddRemote ChangeRemote CheckRemote RemoveRemote", "{'name':'r'}", "root"},
 		{"GetPolicy ListRevisions ListRobots ListGrants", "{'repository':'pay/api'}", reviewers},
 		{"CheckAccess", "{'verb':'pull','repository':'hidden/app'}", all},
 		{"CheckAccess", "{'subject':'user:dev','verb':'pull','repository':'pay/api'}", reviewers + " dev"},

@@ -12,6 +12,7 @@ type status struct {
 	members  Members
 	ledger   meta.Ledger
 	notifier Notifier
+	remotes  Remotes
 	readOnly error
 }
 
@@ -31,6 +32,9 @@ func (s *status) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*a
 			var more []string
 			more, err = s.notifier.Advice(v)
 			out.Advice = append(out.Advice, more...)
+		}
+		if err == nil && s.remotes != nil {
+			out.Advice = append(out.Advice, s.remotes.Advice(v)...)
 		}
 		return err
 	})

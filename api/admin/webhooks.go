@@ -120,8 +120,3 @@ func (h webhooks) ResendEvents(ctx context.Context, req *adminv1.ResendEventsReq
 	result, err := h.change(ctx, &metav1.Command{Kind: &metav1.Command_ResendNotices{ResendNotices: c}})
 	return &adminv1.ResendEventsResponse{Events: int32(result.GetCount().GetRows())}, err
 }
-
-func (h webhooks) ResumeWebhooks(ctx context.Context, _ *adminv1.ResumeWebhooksRequest) (*adminv1.ResumeWebhooksResponse, error) {
-	result, err := cause(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}})
-	return &adminv1.ResumeWebhooksResponse{Resumed: result.GetCount().GetRows() > 0}, err
-}

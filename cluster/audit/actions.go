@@ -54,7 +54,11 @@ var changeActions = map[metav1.Action]string{
 	metav1.Action_ACTION_SET_ASIDE:       "webhook.setaside",
 	metav1.Action_ACTION_RESEND_NOTICES:  "webhook.resend",
 	metav1.Action_ACTION_DROP_NOTICES:    "webhook.drop",
-	metav1.Action_ACTION_RESUME_WEBHOOKS: "webhook.resume",
+	metav1.Action_ACTION_RESUME_WEBHOOKS: "cluster.resume",
+
+	metav1.Action_ACTION_ADD_REMOTE:    "remote.add",
+	metav1.Action_ACTION_CHANGE_REMOTE: "remote.change",
+	metav1.Action_ACTION_REMOVE_REMOTE: "remote.remove",
 
 	metav1.Action_ACTION_EMPTY_TRASH:    "trash.empty",
 	metav1.Action_ACTION_SET_RETENTION:  "retention.set",
@@ -85,7 +89,7 @@ var pullActions = []string{"manifest.pull", "manifest.head", "blob.pull"}
 func Actions() []string {
 	all := slices.Concat(slices.Collect(maps.Values(changeActions)), meta.ContentActions(), pullActions, []string{
 		actionLogin, actionStart, actionStop, actionGap, actionExpire, actionDrop,
-		"blob.head", "tag.list", "referrer.list", "repository.list", "webhook.test",
+		"blob.head", "tag.list", "referrer.list", "repository.list", "webhook.test", "remote.check",
 		"admin.read", "audit.read", "audit.verify", "snapshot.read", "node.leave", "cluster.transfer", "gc.adopt", "gc.giveup", "gc.verify",
 	})
 	slices.Sort(all)

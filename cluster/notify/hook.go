@@ -23,7 +23,7 @@ import (
 const requestTime = 10 * time.Second
 
 var (
-	errPaused  = errors.New("the cluster was restored: unless this is a drill, run `pontoon webhook resume`")
+	errPaused  = errors.New("the cluster was restored: unless this is a drill, run `pontoon cluster resume`")
 	errUnnamed = errors.New("the configuration lacks this endpoint or disables it: its events wait until it is back, or until `pontoon webhook remove`")
 )
 

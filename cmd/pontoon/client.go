@@ -21,6 +21,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/lifecycle"
 	"github.com/pontoon-registry/pontoon/cmd/remote"
+	"github.com/pontoon-registry/pontoon/cmd/remotes"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
@@ -44,6 +45,7 @@ type client struct {
 	audit        adminv1connect.AuditServiceClient
 	feed         adminv1connect.FeedServiceClient
 	lifecycle    *lifecycle.Client
+	remotes      *remotes.Client
 }
 
 // dial finds the node. It says at once when nobody is there.
@@ -123,6 +125,7 @@ func newClient(hc connect.HTTPClient, base string) *client {
 		audit:        adminv1connect.NewAuditServiceClient(hc, base),    // and millions of records
 		feed:         adminv1connect.NewFeedServiceClient(hc, base),
 		lifecycle:    lifecycle.NewClient(hc, base),
+		remotes:      remotes.NewClient(hc, base),
 	}
 }
 

@@ -18,6 +18,7 @@ func newCluster(a *app) *cobra.Command {
 	return group("cluster", "Secret and authority of the cluster, and who belongs to it",
 		newClusterSecret(a), newClusterCA(a), newClusterTrust(a),
 		newClusterMembers(a), newClusterLeave(a), newClusterRemove(a), newClusterTransfer(a), newClusterFinalize(a), newClusterRecover(a),
+		a.remotes().Resume(),
 		pod.Verb(pod.Program{Dial: a.dialMembers, Getenv: a.process.Getenv, Usage: usage}),
 	)
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/cluster"
-	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/cluster/notify"
 	"github.com/pontoon-registry/pontoon/cmd/webhook"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -30,13 +29,8 @@ func newWebhook(a *app) *cobra.Command {
 
 // openWebhooks needs r.auth.
 func (r *registry) openWebhooks(ledger meta.Ledger, metrics *api.Metrics) error {
-	guard, err := r.cfg.ForEgress()
-	if err != nil {
-		return err
-	}
-	guard.Own = r.ownHosts
 	r.notifier = notify.New(notify.Config{
-		Ledger: ledger, Keys: r.trust, Log: r.log, NodeID: r.node.ID(), Dialer: egress.New(guard), HasUser: r.auth.HasUser,
+		Ledger: ledger, Keys: r.trust, Log: r.log, NodeID: r.node.ID(), Dialer: r.egress, HasUser: r.auth.HasUser,
 		Endpoints: r.cfg.Notifications.Endpoints, Patience: r.cfg.Notifications.Patience,
 		Host: r.cfg.HTTP.Host, Own: func() string { return *cmp.Or(r.url.Load(), new(string)) },
 	})

@@ -27,8 +27,10 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/acme"
 	"github.com/pontoon-registry/pontoon/cluster/adopted"
 	"github.com/pontoon-registry/pontoon/cluster/audit"
+	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/cluster/notify"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cluster/remotes"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/doctor"
@@ -64,6 +66,9 @@ type registry struct {
 	elsewhere *elsewhere
 	// notifier sends for webhooks.
 	notifier *notify.Notifier
+	// remotes has the clients of other registries. They and webhooks connect by egress.
+	egress  *egress.Dialer
+	remotes *remotes.Remotes
 	// door is the operators' socket.
 	door  net.Listener
 	admin *http.Server
@@ -154,6 +159,9 @@ func open(ctx context.Context, c *config.Config, p process, f *faults.Faults, lo
 		return nil, err
 	}
 	if err := r.openAudit(p, ledger, owns, metrics); err != nil {
+		return nil, err
+	}
+	if err := r.openRemotes(ledger, metrics); err != nil {
 		return nil, err
 	}
 	if err := r.openDoors(ctx, p, ledger, f, metrics); err != nil {
@@ -322,6 +330,7 @@ func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler)
 		NoDelete: !r.cfg.Storage.Delete, ReadOnly: r.cfg.ReadOnly(),
 		Doctor: r.doctor, Audit: r.audit, Lifecycle: lifecycleOf(r.cfg), Draining: r.draining, Notifier: r.notifier,
 	}
+	c.Remotes = r.remotes
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait
 	c.Stores = r.stores
 	if r.cfg.Auth.Login() {
@@ -466,6 +475,9 @@ func (r *registry) close() error {
 		if err := r.door.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 			errs = append(errs, fmt.Errorf("close the operators' socket: %w", err))
 		}
+	}
+	if r.remotes != nil {
+		r.remotes.Close()
 	}
 	if r.node != nil {
 		errs = append(errs, r.node.Close())

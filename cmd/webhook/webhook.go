@@ -29,7 +29,7 @@ type Program struct {
 
 // Verb builds the group.
 func Verb(p Program) *cobra.Command {
-	return p.Group("webhook", "Tell other programs of pushes, pulls and deletions", p.create(), p.list(), p.remove(), p.test(), p.resend(), p.resume())
+	return p.Group("webhook", "Tell other programs of pushes, pulls and deletions", p.create(), p.list(), p.remove(), p.test(), p.resend())
 }
 
 func call[Req, Res any](cmd *cobra.Command, p Program, method func(client, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
@@ -177,21 +177,4 @@ func (p Program) resend() *cobra.Command {
 	cmd.Flags().BoolVar(&req.Drop, "drop", false, "forget them instead")
 	consent.Flags(cmd)
 	return cmd
-}
-
-func (p Program) resume() *cobra.Command {
-	return &cobra.Command{
-		Use: "resume", Short: "Let the webhooks of a restored cluster send; never in a drill",
-		Example: "  pontoon webhook resume", Args: p.Exactly(0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			res, err := call(cmd, p, client.ResumeWebhooks, &adminv1.ResumeWebhooksRequest{})
-			switch {
-			case err != nil:
-				return err
-			case res.GetResumed():
-				return p.say(res, "webhooks are resumed")
-			}
-			return p.say(res, "webhooks were not paused")
-		},
-	}
 }

@@ -819,87 +819,6 @@ func (x *ResendEventsResponse) GetEvents() int32 {
 	return 0
 }
 
-type ResumeWebhooksRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ResumeWebhooksRequest) Reset() {
-	*x = ResumeWebhooksRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ResumeWebhooksRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ResumeWebhooksRequest) ProtoMessage() {}
-
-func (x *ResumeWebhooksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ResumeWebhooksRequest.ProtoReflect.Descriptor instead.
-func (*ResumeWebhooksRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{13}
-}
-
-type ResumeWebhooksResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// False if there was no pause.
-	Resumed       bool `protobuf:"varint,1,opt,name=resumed,proto3" json:"resumed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ResumeWebhooksResponse) Reset() {
-	*x = ResumeWebhooksResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ResumeWebhooksResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ResumeWebhooksResponse) ProtoMessage() {}
-
-func (x *ResumeWebhooksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ResumeWebhooksResponse.ProtoReflect.Descriptor instead.
-func (*ResumeWebhooksResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{14}
-}
-
-func (x *ResumeWebhooksResponse) GetResumed() bool {
-	if x != nil {
-		return x.Resumed
-	}
-	return false
-}
-
 var File_pontoon_admin_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
@@ -959,17 +878,13 @@ const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
 	"\x03ids\x18\x02 \x03(\tR\x03ids\x12\x12\n" +
 	"\x04drop\x18\x03 \x01(\bR\x04drop\".\n" +
 	"\x14ResendEventsResponse\x12\x16\n" +
-	"\x06events\x18\x01 \x01(\x05R\x06events\"\x17\n" +
-	"\x15ResumeWebhooksRequest\"2\n" +
-	"\x16ResumeWebhooksResponse\x12\x18\n" +
-	"\aresumed\x18\x01 \x01(\bR\aresumed2\xd8\x04\n" +
+	"\x06events\x18\x01 \x01(\x05R\x06events2\xf3\x03\n" +
 	"\x0eWebhookService\x12`\n" +
 	"\rCreateWebhook\x12&.pontoon.admin.v1.CreateWebhookRequest\x1a'.pontoon.admin.v1.CreateWebhookResponse\x12b\n" +
 	"\fListWebhooks\x12%.pontoon.admin.v1.ListWebhooksRequest\x1a&.pontoon.admin.v1.ListWebhooksResponse\"\x03\x90\x02\x01\x12`\n" +
 	"\rRemoveWebhook\x12&.pontoon.admin.v1.RemoveWebhookRequest\x1a'.pontoon.admin.v1.RemoveWebhookResponse\x12Z\n" +
 	"\vTestWebhook\x12$.pontoon.admin.v1.TestWebhookRequest\x1a%.pontoon.admin.v1.TestWebhookResponse\x12]\n" +
-	"\fResendEvents\x12%.pontoon.admin.v1.ResendEventsRequest\x1a&.pontoon.admin.v1.ResendEventsResponse\x12c\n" +
-	"\x0eResumeWebhooks\x12'.pontoon.admin.v1.ResumeWebhooksRequest\x1a(.pontoon.admin.v1.ResumeWebhooksResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
+	"\fResendEvents\x12%.pontoon.admin.v1.ResendEventsRequest\x1a&.pontoon.admin.v1.ResendEventsResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_pontoon_admin_v1_webhook_proto_rawDescOnce sync.Once
@@ -983,48 +898,44 @@ func file_pontoon_admin_v1_webhook_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_webhook_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_pontoon_admin_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_pontoon_admin_v1_webhook_proto_goTypes = []any{
-	(*CreateWebhookRequest)(nil),   // 0: pontoon.admin.v1.CreateWebhookRequest
-	(*WebhookTarget)(nil),          // 1: pontoon.admin.v1.WebhookTarget
-	(*CreateWebhookResponse)(nil),  // 2: pontoon.admin.v1.CreateWebhookResponse
-	(*ListWebhooksRequest)(nil),    // 3: pontoon.admin.v1.ListWebhooksRequest
-	(*ListWebhooksResponse)(nil),   // 4: pontoon.admin.v1.ListWebhooksResponse
-	(*Webhook)(nil),                // 5: pontoon.admin.v1.Webhook
-	(*SetAsideEvent)(nil),          // 6: pontoon.admin.v1.SetAsideEvent
-	(*RemoveWebhookRequest)(nil),   // 7: pontoon.admin.v1.RemoveWebhookRequest
-	(*RemoveWebhookResponse)(nil),  // 8: pontoon.admin.v1.RemoveWebhookResponse
-	(*TestWebhookRequest)(nil),     // 9: pontoon.admin.v1.TestWebhookRequest
-	(*TestWebhookResponse)(nil),    // 10: pontoon.admin.v1.TestWebhookResponse
-	(*ResendEventsRequest)(nil),    // 11: pontoon.admin.v1.ResendEventsRequest
-	(*ResendEventsResponse)(nil),   // 12: pontoon.admin.v1.ResendEventsResponse
-	(*ResumeWebhooksRequest)(nil),  // 13: pontoon.admin.v1.ResumeWebhooksRequest
-	(*ResumeWebhooksResponse)(nil), // 14: pontoon.admin.v1.ResumeWebhooksResponse
-	(*timestamppb.Timestamp)(nil),  // 15: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 16: google.protobuf.Duration
+	(*CreateWebhookRequest)(nil),  // 0: pontoon.admin.v1.CreateWebhookRequest
+	(*WebhookTarget)(nil),         // 1: pontoon.admin.v1.WebhookTarget
+	(*CreateWebhookResponse)(nil), // 2: pontoon.admin.v1.CreateWebhookResponse
+	(*ListWebhooksRequest)(nil),   // 3: pontoon.admin.v1.ListWebhooksRequest
+	(*ListWebhooksResponse)(nil),  // 4: pontoon.admin.v1.ListWebhooksResponse
+	(*Webhook)(nil),               // 5: pontoon.admin.v1.Webhook
+	(*SetAsideEvent)(nil),         // 6: pontoon.admin.v1.SetAsideEvent
+	(*RemoveWebhookRequest)(nil),  // 7: pontoon.admin.v1.RemoveWebhookRequest
+	(*RemoveWebhookResponse)(nil), // 8: pontoon.admin.v1.RemoveWebhookResponse
+	(*TestWebhookRequest)(nil),    // 9: pontoon.admin.v1.TestWebhookRequest
+	(*TestWebhookResponse)(nil),   // 10: pontoon.admin.v1.TestWebhookResponse
+	(*ResendEventsRequest)(nil),   // 11: pontoon.admin.v1.ResendEventsRequest
+	(*ResendEventsResponse)(nil),  // 12: pontoon.admin.v1.ResendEventsResponse
+	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 14: google.protobuf.Duration
 }
 var file_pontoon_admin_v1_webhook_proto_depIdxs = []int32{
 	1,  // 0: pontoon.admin.v1.CreateWebhookRequest.target:type_name -> pontoon.admin.v1.WebhookTarget
 	5,  // 1: pontoon.admin.v1.ListWebhooksResponse.webhooks:type_name -> pontoon.admin.v1.Webhook
-	15, // 2: pontoon.admin.v1.Webhook.created:type_name -> google.protobuf.Timestamp
-	16, // 3: pontoon.admin.v1.Webhook.lag:type_name -> google.protobuf.Duration
-	15, // 4: pontoon.admin.v1.Webhook.delivered:type_name -> google.protobuf.Timestamp
+	13, // 2: pontoon.admin.v1.Webhook.created:type_name -> google.protobuf.Timestamp
+	14, // 3: pontoon.admin.v1.Webhook.lag:type_name -> google.protobuf.Duration
+	13, // 4: pontoon.admin.v1.Webhook.delivered:type_name -> google.protobuf.Timestamp
 	6,  // 5: pontoon.admin.v1.Webhook.events:type_name -> pontoon.admin.v1.SetAsideEvent
-	15, // 6: pontoon.admin.v1.SetAsideEvent.time:type_name -> google.protobuf.Timestamp
+	13, // 6: pontoon.admin.v1.SetAsideEvent.time:type_name -> google.protobuf.Timestamp
 	0,  // 7: pontoon.admin.v1.WebhookService.CreateWebhook:input_type -> pontoon.admin.v1.CreateWebhookRequest
 	3,  // 8: pontoon.admin.v1.WebhookService.ListWebhooks:input_type -> pontoon.admin.v1.ListWebhooksRequest
 	7,  // 9: pontoon.admin.v1.WebhookService.RemoveWebhook:input_type -> pontoon.admin.v1.RemoveWebhookRequest
 	9,  // 10: pontoon.admin.v1.WebhookService.TestWebhook:input_type -> pontoon.admin.v1.TestWebhookRequest
 	11, // 11: pontoon.admin.v1.WebhookService.ResendEvents:input_type -> pontoon.admin.v1.ResendEventsRequest
-	13, // 12: pontoon.admin.v1.WebhookService.ResumeWebhooks:input_type -> pontoon.admin.v1.ResumeWebhooksRequest
-	2,  // 13: pontoon.admin.v1.WebhookService.CreateWebhook:output_type -> pontoon.admin.v1.CreateWebhookResponse
-	4,  // 14: pontoon.admin.v1.WebhookService.ListWebhooks:output_type -> pontoon.admin.v1.ListWebhooksResponse
-	8,  // 15: pontoon.admin.v1.WebhookService.RemoveWebhook:output_type -> pontoon.admin.v1.RemoveWebhookResponse
-	10, // 16: pontoon.admin.v1.WebhookService.TestWebhook:output_type -> pontoon.admin.v1.TestWebhookResponse
-	12, // 17: pontoon.admin.v1.WebhookService.ResendEvents:output_type -> pontoon.admin.v1.ResendEventsResponse
-	14, // 18: pontoon.admin.v1.WebhookService.ResumeWebhooks:output_type -> pontoon.admin.v1.ResumeWebhooksResponse
-	13, // [13:19] is the sub-list for method output_type
-	7,  // [7:13] is the sub-list for method input_type
+	2,  // 12: pontoon.admin.v1.WebhookService.CreateWebhook:output_type -> pontoon.admin.v1.CreateWebhookResponse
+	4,  // 13: pontoon.admin.v1.WebhookService.ListWebhooks:output_type -> pontoon.admin.v1.ListWebhooksResponse
+	8,  // 14: pontoon.admin.v1.WebhookService.RemoveWebhook:output_type -> pontoon.admin.v1.RemoveWebhookResponse
+	10, // 15: pontoon.admin.v1.WebhookService.TestWebhook:output_type -> pontoon.admin.v1.TestWebhookResponse
+	12, // 16: pontoon.admin.v1.WebhookService.ResendEvents:output_type -> pontoon.admin.v1.ResendEventsResponse
+	12, // [12:17] is the sub-list for method output_type
+	7,  // [7:12] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
 	7,  // [7:7] is the sub-list for extension extendee
 	0,  // [0:7] is the sub-list for field type_name
@@ -1041,7 +952,7 @@ func file_pontoon_admin_v1_webhook_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_webhook_proto_rawDesc), len(file_pontoon_admin_v1_webhook_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

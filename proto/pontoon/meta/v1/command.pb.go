@@ -173,6 +173,9 @@ type Command struct {
 	//	*Command_DecideStore
 	//	*Command_OpenCopies
 	//	*Command_CommitCopies
+	//	*Command_PutRemote
+	//	*Command_RemoveRemote
+	//	*Command_ResealRemote
 	//	*Command_AdoptContent
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
@@ -880,6 +883,33 @@ func (x *Command) GetCommitCopies() *CommitCopies {
 	return nil
 }
 
+func (x *Command) GetPutRemote() *PutRemote {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_PutRemote); ok {
+			return x.PutRemote
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveRemote() *RemoveRemote {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RemoveRemote); ok {
+			return x.RemoveRemote
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetResealRemote() *ResealRemote {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ResealRemote); ok {
+			return x.ResealRemote
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetAdoptContent() *AdoptContent {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_AdoptContent); ok {
@@ -1192,6 +1222,18 @@ type Command_CommitCopies struct {
 	CommitCopies *CommitCopies `protobuf:"bytes,164,opt,name=commit_copies,json=commitCopies,proto3,oneof"`
 }
 
+type Command_PutRemote struct {
+	PutRemote *PutRemote `protobuf:"bytes,165,opt,name=put_remote,json=putRemote,proto3,oneof"`
+}
+
+type Command_RemoveRemote struct {
+	RemoveRemote *RemoveRemote `protobuf:"bytes,166,opt,name=remove_remote,json=removeRemote,proto3,oneof"`
+}
+
+type Command_ResealRemote struct {
+	ResealRemote *ResealRemote `protobuf:"bytes,167,opt,name=reseal_remote,json=resealRemote,proto3,oneof"`
+}
+
 type Command_AdoptContent struct {
 	AdoptContent *AdoptContent `protobuf:"bytes,193,opt,name=adopt_content,json=adoptContent,proto3,oneof"`
 }
@@ -1341,6 +1383,12 @@ func (*Command_DecideStore) isCommand_Kind() {}
 func (*Command_OpenCopies) isCommand_Kind() {}
 
 func (*Command_CommitCopies) isCommand_Kind() {}
+
+func (*Command_PutRemote) isCommand_Kind() {}
+
+func (*Command_RemoveRemote) isCommand_Kind() {}
+
+func (*Command_ResealRemote) isCommand_Kind() {}
 
 func (*Command_AdoptContent) isCommand_Kind() {}
 
@@ -4941,12 +4989,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xd7'\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xa3)\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5042,7 +5090,11 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\fdecide_store\x18\xa2\x01 \x01(\v2\x1c.pontoon.meta.v1.DecideStoreH\x00R\vdecideStore\x12?\n" +
 	"\vopen_copies\x18\xa3\x01 \x01(\v2\x1b.pontoon.meta.v1.OpenCopiesH\x00R\n" +
 	"openCopies\x12E\n" +
-	"\rcommit_copies\x18\xa4\x01 \x01(\v2\x1d.pontoon.meta.v1.CommitCopiesH\x00R\fcommitCopies\x12E\n" +
+	"\rcommit_copies\x18\xa4\x01 \x01(\v2\x1d.pontoon.meta.v1.CommitCopiesH\x00R\fcommitCopies\x12<\n" +
+	"\n" +
+	"put_remote\x18\xa5\x01 \x01(\v2\x1a.pontoon.meta.v1.PutRemoteH\x00R\tputRemote\x12E\n" +
+	"\rremove_remote\x18\xa6\x01 \x01(\v2\x1d.pontoon.meta.v1.RemoveRemoteH\x00R\fremoveRemote\x12E\n" +
+	"\rreseal_remote\x18\xa7\x01 \x01(\v2\x1d.pontoon.meta.v1.ResealRemoteH\x00R\fresealRemote\x12E\n" +
 	"\radopt_content\x18\xc1\x01 \x01(\v2\x1d.pontoon.meta.v1.AdoptContentH\x00R\fadoptContentB\x06\n" +
 	"\x04kind\"\xfb\x01\n" +
 	"\bEnvelope\x12,\n" +
@@ -5442,18 +5494,21 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*DecideStore)(nil),       // 85: pontoon.meta.v1.DecideStore
 	(*OpenCopies)(nil),        // 86: pontoon.meta.v1.OpenCopies
 	(*CommitCopies)(nil),      // 87: pontoon.meta.v1.CommitCopies
-	(*AdoptContent)(nil),      // 88: pontoon.meta.v1.AdoptContent
-	(*Refusal)(nil),           // 89: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 90: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 91: pontoon.meta.v1.Node
-	(*Part)(nil),              // 92: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 93: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 94: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),         // 95: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 96: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 97: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 98: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 99: pontoon.meta.v1.CycleOutcome
+	(*PutRemote)(nil),         // 88: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),      // 89: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),      // 90: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),      // 91: pontoon.meta.v1.AdoptContent
+	(*Refusal)(nil),           // 92: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 93: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 94: pontoon.meta.v1.Node
+	(*Part)(nil),              // 95: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 96: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 97: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),         // 98: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 99: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 100: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 101: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 102: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -5531,36 +5586,39 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	85,  // 72: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
 	86,  // 73: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
 	87,  // 74: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	88,  // 75: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	3,   // 76: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 77: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	4,   // 78: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	89,  // 79: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 80: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 81: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 82: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 83: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 84: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	90,  // 85: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	91,  // 86: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	92,  // 87: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	93,  // 88: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 89: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	94,  // 90: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 91: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30,  // 92: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	35,  // 93: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	95,  // 94: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	96,  // 95: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	97,  // 96: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	98,  // 97: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	99,  // 98: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 99: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	100, // [100:100] is the sub-list for method output_type
-	100, // [100:100] is the sub-list for method input_type
-	100, // [100:100] is the sub-list for extension type_name
-	100, // [100:100] is the sub-list for extension extendee
-	0,   // [0:100] is the sub-list for field type_name
+	88,  // 75: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	89,  // 76: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	90,  // 77: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	91,  // 78: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	3,   // 79: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 80: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	4,   // 81: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	92,  // 82: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 83: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 84: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 85: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 86: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 87: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	93,  // 88: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	94,  // 89: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	95,  // 90: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	96,  // 91: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 92: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	97,  // 93: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 94: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30,  // 95: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	35,  // 96: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	98,  // 97: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	99,  // 98: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	100, // 99: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	101, // 100: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	102, // 101: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 102: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	103, // [103:103] is the sub-list for method output_type
+	103, // [103:103] is the sub-list for method input_type
+	103, // [103:103] is the sub-list for extension type_name
+	103, // [103:103] is the sub-list for extension extendee
+	0,   // [0:103] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -5576,6 +5634,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_care_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
+	file_pontoon_meta_v1_remote_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
 	file_pontoon_meta_v1_webhook_proto_init()
 	file_pontoon_meta_v1_command_proto_msgTypes[1].OneofWrappers = []any{
@@ -5652,6 +5711,9 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_DecideStore)(nil),
 		(*Command_OpenCopies)(nil),
 		(*Command_CommitCopies)(nil),
+		(*Command_PutRemote)(nil),
+		(*Command_RemoveRemote)(nil),
+		(*Command_ResealRemote)(nil),
 		(*Command_AdoptContent)(nil),
 	}
 	file_pontoon_meta_v1_command_proto_msgTypes[6].OneofWrappers = []any{

@@ -151,36 +151,38 @@ const (
 	Noun_NOUN_PIN         Noun = 22
 	Noun_NOUN_FREEZE      Noun = 23
 	Noun_NOUN_WEBHOOK     Noun = 24
+	Noun_NOUN_REMOTE      Noun = 105
 )
 
 // Enum value maps for Noun.
 var (
 	Noun_name = map[int32]string{
-		0:  "NOUN_UNSPECIFIED",
-		1:  "NOUN_REPOSITORY",
-		2:  "NOUN_MANIFEST",
-		3:  "NOUN_TAG",
-		4:  "NOUN_BLOB",
-		5:  "NOUN_UPLOAD",
-		6:  "NOUN_LOCK",
-		7:  "NOUN_NODE",
-		8:  "NOUN_DIGEST",
-		9:  "NOUN_NAME",
-		10: "NOUN_SIZE",
-		11: "NOUN_RANGE",
-		12: "NOUN_CURSOR",
-		13: "NOUN_ORIGIN",
-		14: "NOUN_CLUSTER",
-		15: "NOUN_STORE",
-		16: "NOUN_CYCLE",
-		17: "NOUN_BACKUP",
-		18: "NOUN_POLICY",
-		19: "NOUN_SECRET",
-		20: "NOUN_PROJECT",
-		21: "NOUN_RETENTION",
-		22: "NOUN_PIN",
-		23: "NOUN_FREEZE",
-		24: "NOUN_WEBHOOK",
+		0:   "NOUN_UNSPECIFIED",
+		1:   "NOUN_REPOSITORY",
+		2:   "NOUN_MANIFEST",
+		3:   "NOUN_TAG",
+		4:   "NOUN_BLOB",
+		5:   "NOUN_UPLOAD",
+		6:   "NOUN_LOCK",
+		7:   "NOUN_NODE",
+		8:   "NOUN_DIGEST",
+		9:   "NOUN_NAME",
+		10:  "NOUN_SIZE",
+		11:  "NOUN_RANGE",
+		12:  "NOUN_CURSOR",
+		13:  "NOUN_ORIGIN",
+		14:  "NOUN_CLUSTER",
+		15:  "NOUN_STORE",
+		16:  "NOUN_CYCLE",
+		17:  "NOUN_BACKUP",
+		18:  "NOUN_POLICY",
+		19:  "NOUN_SECRET",
+		20:  "NOUN_PROJECT",
+		21:  "NOUN_RETENTION",
+		22:  "NOUN_PIN",
+		23:  "NOUN_FREEZE",
+		24:  "NOUN_WEBHOOK",
+		105: "NOUN_REMOTE",
 	}
 	Noun_value = map[string]int32{
 		"NOUN_UNSPECIFIED": 0,
@@ -208,6 +210,7 @@ var (
 		"NOUN_PIN":         22,
 		"NOUN_FREEZE":      23,
 		"NOUN_WEBHOOK":     24,
+		"NOUN_REMOTE":      105,
 	}
 )
 
@@ -346,7 +349,7 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"\rKIND_INTERNAL\x10\v\x12\x14\n" +
 	"\x10KIND_UNAVAILABLE\x10\f\x12\x18\n" +
 	"\x14KIND_OUTCOME_UNKNOWN\x10\r\x12\x18\n" +
-	"\x14KIND_UNAUTHENTICATED\x10\x0e*\xad\x03\n" +
+	"\x14KIND_UNAUTHENTICATED\x10\x0e*\xbe\x03\n" +
 	"\x04Noun\x12\x14\n" +
 	"\x10NOUN_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fNOUN_REPOSITORY\x10\x01\x12\x11\n" +
@@ -376,7 +379,8 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"\x0eNOUN_RETENTION\x10\x15\x12\f\n" +
 	"\bNOUN_PIN\x10\x16\x12\x0f\n" +
 	"\vNOUN_FREEZE\x10\x17\x12\x10\n" +
-	"\fNOUN_WEBHOOK\x10\x18BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\fNOUN_WEBHOOK\x10\x18\x12\x0f\n" +
+	"\vNOUN_REMOTE\x10iBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_refusal_proto_rawDescOnce sync.Once

@@ -180,6 +180,9 @@ const (
 	Action_ACTION_STOP_SETTLING      Action = 102
 	Action_ACTION_GIVE_UP_STORE      Action = 103
 	Action_ACTION_LOSE_STORE         Action = 104
+	Action_ACTION_ADD_REMOTE         Action = 105
+	Action_ACTION_CHANGE_REMOTE      Action = 106
+	Action_ACTION_REMOVE_REMOTE      Action = 107
 )
 
 // Enum value maps for Action.
@@ -243,6 +246,9 @@ var (
 		102: "ACTION_STOP_SETTLING",
 		103: "ACTION_GIVE_UP_STORE",
 		104: "ACTION_LOSE_STORE",
+		105: "ACTION_ADD_REMOTE",
+		106: "ACTION_CHANGE_REMOTE",
+		107: "ACTION_REMOVE_REMOTE",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":        0,
@@ -303,6 +309,9 @@ var (
 		"ACTION_STOP_SETTLING":      102,
 		"ACTION_GIVE_UP_STORE":      103,
 		"ACTION_LOSE_STORE":         104,
+		"ACTION_ADD_REMOTE":         105,
+		"ACTION_CHANGE_REMOTE":      106,
+		"ACTION_REMOVE_REMOTE":      107,
 	}
 )
 
@@ -780,8 +789,10 @@ type Restored struct {
 	// The wall time of that entry, and of the restore.
 	WallTime         int64 `protobuf:"varint,5,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
 	RestoredWallTime int64 `protobuf:"varint,6,opt,name=restored_wall_time,json=restoredWallTime,proto3" json:"restored_wall_time,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Until it is resumed. A restore by the first release has paused nothing.
+	Paused        bool `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Restored) Reset() {
@@ -854,6 +865,13 @@ func (x *Restored) GetRestoredWallTime() int64 {
 		return x.RestoredWallTime
 	}
 	return 0
+}
+
+func (x *Restored) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
 }
 
 // Settings are what Apply needs of the configuration; the leader's count, from its OpenTerm on.
@@ -4101,7 +4119,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\brestored\x18\v \x01(\v2\x19.pontoon.meta.v1.RestoredR\brestored\x12,\n" +
 	"\x12founded_with_trash\x18\f \x01(\bR\x10foundedWithTrash\x12\x18\n" +
 	"\askipped\x18\r \x01(\x03R\askipped\x12\x1c\n" +
-	"\tunmetered\x18\x0e \x01(\fR\tunmetered\"\xc2\x01\n" +
+	"\tunmetered\x18\x0e \x01(\fR\tunmetered\"\xda\x01\n" +
 	"\bRestored\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -4109,7 +4127,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x1b\n" +
 	"\twall_time\x18\x05 \x01(\x03R\bwallTime\x12,\n" +
-	"\x12restored_wall_time\x18\x06 \x01(\x03R\x10restoredWallTime\"\xa4\x02\n" +
+	"\x12restored_wall_time\x18\x06 \x01(\x03R\x10restoredWallTime\x12\x16\n" +
+	"\x06paused\x18\a \x01(\bR\x06paused\"\xa4\x02\n" +
 	"\bSettings\x12\x14\n" +
 	"\x05grace\x18\x01 \x01(\x03R\x05grace\x12'\n" +
 	"\x0fupload_lifetime\x18\x02 \x01(\x03R\x0euploadLifetime\x12#\n" +
@@ -4400,7 +4419,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xba\v\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\x85\f\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -4461,7 +4480,10 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x13ACTION_SETTLE_STORE\x10e\x12\x18\n" +
 	"\x14ACTION_STOP_SETTLING\x10f\x12\x18\n" +
 	"\x14ACTION_GIVE_UP_STORE\x10g\x12\x15\n" +
-	"\x11ACTION_LOSE_STORE\x10h*d\n" +
+	"\x11ACTION_LOSE_STORE\x10h\x12\x15\n" +
+	"\x11ACTION_ADD_REMOTE\x10i\x12\x18\n" +
+	"\x14ACTION_CHANGE_REMOTE\x10j\x12\x18\n" +
+	"\x14ACTION_REMOVE_REMOTE\x10k*d\n" +
 	"\fCycleTrigger\x12\x1d\n" +
 	"\x19CYCLE_TRIGGER_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CYCLE_TRIGGER_SCHEDULE\x10\x01\x12\x19\n" +

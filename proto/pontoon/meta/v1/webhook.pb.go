@@ -689,7 +689,7 @@ func (x *ResendNotices) GetDrop() bool {
 	return false
 }
 
-// ResumeWebhooks ends the pause with which a restored cluster begins.
+// ResumeWebhooks ends the pause with which a restored cluster begins: of mirrors, retention and eviction too.
 type ResumeWebhooks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields

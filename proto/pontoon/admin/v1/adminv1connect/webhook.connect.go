@@ -48,9 +48,6 @@ const (
 	// WebhookServiceResendEventsProcedure is the fully-qualified name of the WebhookService's
 	// ResendEvents RPC.
 	WebhookServiceResendEventsProcedure = "/pontoon.admin.v1.WebhookService/ResendEvents"
-	// WebhookServiceResumeWebhooksProcedure is the fully-qualified name of the WebhookService's
-	// ResumeWebhooks RPC.
-	WebhookServiceResumeWebhooksProcedure = "/pontoon.admin.v1.WebhookService/ResumeWebhooks"
 )
 
 // WebhookServiceClient is a client for the pontoon.admin.v1.WebhookService service.
@@ -62,8 +59,6 @@ type WebhookServiceClient interface {
 	TestWebhook(context.Context, *v1.TestWebhookRequest) (*v1.TestWebhookResponse, error)
 	// Has the leader try once more what was set aside.
 	ResendEvents(context.Context, *v1.ResendEventsRequest) (*v1.ResendEventsResponse, error)
-	// Ends the pause with which a restored cluster begins. For admins of **.
-	ResumeWebhooks(context.Context, *v1.ResumeWebhooksRequest) (*v1.ResumeWebhooksResponse, error)
 }
 
 // NewWebhookServiceClient constructs a client for the pontoon.admin.v1.WebhookService service. By
@@ -108,23 +103,16 @@ func NewWebhookServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 			connect.WithSchema(webhookServiceMethods.ByName("ResendEvents")),
 			connect.WithClientOptions(opts...),
 		),
-		resumeWebhooks: connect.NewClient[v1.ResumeWebhooksRequest, v1.ResumeWebhooksResponse](
-			httpClient,
-			baseURL+WebhookServiceResumeWebhooksProcedure,
-			connect.WithSchema(webhookServiceMethods.ByName("ResumeWebhooks")),
-			connect.WithClientOptions(opts...),
-		),
 	}
 }
 
 // webhookServiceClient implements WebhookServiceClient.
 type webhookServiceClient struct {
-	createWebhook  *connect.Client[v1.CreateWebhookRequest, v1.CreateWebhookResponse]
-	listWebhooks   *connect.Client[v1.ListWebhooksRequest, v1.ListWebhooksResponse]
-	removeWebhook  *connect.Client[v1.RemoveWebhookRequest, v1.RemoveWebhookResponse]
-	testWebhook    *connect.Client[v1.TestWebhookRequest, v1.TestWebhookResponse]
-	resendEvents   *connect.Client[v1.ResendEventsRequest, v1.ResendEventsResponse]
-	resumeWebhooks *connect.Client[v1.ResumeWebhooksRequest, v1.ResumeWebhooksResponse]
+	createWebhook *connect.Client[v1.CreateWebhookRequest, v1.CreateWebhookResponse]
+	listWebhooks  *connect.Client[v1.ListWebhooksRequest, v1.ListWebhooksResponse]
+	removeWebhook *connect.Client[v1.RemoveWebhookRequest, v1.RemoveWebhookResponse]
+	testWebhook   *connect.Client[v1.TestWebhookRequest, v1.TestWebhookResponse]
+	resendEvents  *connect.Client[v1.ResendEventsRequest, v1.ResendEventsResponse]
 }
 
 // CreateWebhook calls pontoon.admin.v1.WebhookService.CreateWebhook.
@@ -172,15 +160,6 @@ func (c *webhookServiceClient) ResendEvents(ctx context.Context, req *v1.ResendE
 	return nil, err
 }
 
-// ResumeWebhooks calls pontoon.admin.v1.WebhookService.ResumeWebhooks.
-func (c *webhookServiceClient) ResumeWebhooks(ctx context.Context, req *v1.ResumeWebhooksRequest) (*v1.ResumeWebhooksResponse, error) {
-	response, err := c.resumeWebhooks.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
 // WebhookServiceHandler is an implementation of the pontoon.admin.v1.WebhookService service.
 type WebhookServiceHandler interface {
 	CreateWebhook(context.Context, *v1.CreateWebhookRequest) (*v1.CreateWebhookResponse, error)
@@ -190,8 +169,6 @@ type WebhookServiceHandler interface {
 	TestWebhook(context.Context, *v1.TestWebhookRequest) (*v1.TestWebhookResponse, error)
 	// Has the leader try once more what was set aside.
 	ResendEvents(context.Context, *v1.ResendEventsRequest) (*v1.ResendEventsResponse, error)
-	// Ends the pause with which a restored cluster begins. For admins of **.
-	ResumeWebhooks(context.Context, *v1.ResumeWebhooksRequest) (*v1.ResumeWebhooksResponse, error)
 }
 
 // NewWebhookServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -232,12 +209,6 @@ func NewWebhookServiceHandler(svc WebhookServiceHandler, opts ...connect.Handler
 		connect.WithSchema(webhookServiceMethods.ByName("ResendEvents")),
 		connect.WithHandlerOptions(opts...),
 	)
-	webhookServiceResumeWebhooksHandler := connect.NewUnaryHandlerSimple(
-		WebhookServiceResumeWebhooksProcedure,
-		svc.ResumeWebhooks,
-		connect.WithSchema(webhookServiceMethods.ByName("ResumeWebhooks")),
-		connect.WithHandlerOptions(opts...),
-	)
 	return "/pontoon.admin.v1.WebhookService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case WebhookServiceCreateWebhookProcedure:
@@ -250,8 +221,6 @@ func NewWebhookServiceHandler(svc WebhookServiceHandler, opts ...connect.Handler
 			webhookServiceTestWebhookHandler.ServeHTTP(w, r)
 		case WebhookServiceResendEventsProcedure:
 			webhookServiceResendEventsHandler.ServeHTTP(w, r)
-		case WebhookServiceResumeWebhooksProcedure:
-			webhookServiceResumeWebhooksHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -279,8 +248,4 @@ func (UnimplementedWebhookServiceHandler) TestWebhook(context.Context, *v1.TestW
 
 func (UnimplementedWebhookServiceHandler) ResendEvents(context.Context, *v1.ResendEventsRequest) (*v1.ResendEventsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.WebhookService.ResendEvents is not implemented"))
-}
-
-func (UnimplementedWebhookServiceHandler) ResumeWebhooks(context.Context, *v1.ResumeWebhooksRequest) (*v1.ResumeWebhooksResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.WebhookService.ResumeWebhooks is not implemented"))
 }

@@ -1,0 +1,83 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Sides compares mirrors with their remotes, and changes nothing.
+type Sides interface {
+	// Newer has a sentence for each mirror that is paused, which says which side is newer. It takes 20 s at most.
+	Newer(context.Context) ([]string, error)
+}
+
+// resume serves ResumeService.
+type resume struct {
+	ledger meta.Ledger
+	sides  Sides
+}
+
+func (h resume) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest) (*adminv1.GetPauseResponse, error) {
+	out := &adminv1.GetPauseResponse{}
+	err := look(ctx, h.ledger, policy.Everything, func(v sight) (err error) {
+		if out.Paused, err = v.Paused(); !out.GetPaused() {
+			return err
+		}
+		system, err := v.System()
+		if err != nil {
+			return err
+		}
+		out.RestoredFrom, out.Moment = system.GetRestored().GetClusterId(), wallTime(system.GetRestored().GetWallTime())
+		out.Waiting, err = pausedDuties(v.View)
+		return err
+	})
+	if err != nil || !out.GetPaused() || h.sides == nil {
+		return out, err
+	}
+	mirrors, err := h.sides.Newer(ctx)
+	out.Waiting = append(mirrors, out.GetWaiting()...)
+	return out, err
+}
+
+// pausedDuties has a sentence for all that waits, but for mirrors.
+func pausedDuties(v *meta.View) (out []string, err error) {
+	hooks, err := v.Webhooks().All()
+	var names []string
+	for _, w := range hooks {
+		if v.Webhooks().Paused(w) {
+			names = append(names, w.GetName())
+		}
+	}
+	if len(names) > namedBound {
+		names = slices.Replace(names, namedBound, len(names), fmt.Sprintf("and %d more", len(names)-namedBound))
+	}
+	if len(names) > 0 {
+		out = append(out, "webhooks "+strings.Join(names, ", ")+": they send what they had not sent at the restored moment, and all since")
+	}
+	s, unread := v.Schedule()
+	if schedule := s.State.GetSchedule(); schedule != "" {
+		out = append(out, "retention, on the schedule "+schedule+": pins and pulls after the restored moment are lost, so read `pontoon retention plan` first")
+	}
+	return append(out, "proxies, if there are any: they evict again"), cmp.Or(err, unread)
+}
+
+func (h resume) ResumeCluster(ctx context.Context, _ *adminv1.ResumeClusterRequest) (*adminv1.ResumeClusterResponse, error) {
+	result, err := cause(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}})
+	return &adminv1.ResumeClusterResponse{Resumed: result.GetCount().GetRows() > 0}, err
+}
+
+// pauseAdvice leaves a state that fails to its caller, who reads on.
+func pauseAdvice(v *meta.View) []string {
+	if paused, _ := v.Paused(); paused {
+		return []string{"the cluster was restored, and mirrors, webhooks, retention and eviction are paused: unless this is a drill, run `pontoon cluster resume`"}
+	}
+	return nil
+}

@@ -1,0 +1,186 @@
+package remotes
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// checkTime bounds Check, within the patience of the command line.
+	checkTime = 20 * time.Second
+	// adviceMost is of how many remotes Advice tells.
+	adviceMost = 10
+	maxUser    = 255
+)
+
+// Prepare answers a row with the settings applied and its password sealed, or KIND_INVALID. Apply judges the name.
+func (r *Remotes) Prepare(ctx context.Context, was *metav1.Remote, s *adminv1.RemoteSettings) (*metav1.Remote, error) {
+	row := proto.CloneOf(was)
+	if s == nil {
+		s = &adminv1.RemoteSettings{}
+	}
+	take(&row.Url, s.Url)
+	take(&row.User, s.User)
+	take(&row.Ca, s.Ca)
+	take(&row.RequestsPerSecond, s.RequestsPerSecond)
+	take(&row.BytesPerSecond, s.BytesPerSecond)
+	take(&row.Shared, s.Shared)
+	err := r.tidy(ctx, row)
+	switch {
+	case err != nil:
+	case s.Password == nil && len(was.GetSealed()) > 0 && purpose(row) != purpose(was):
+		err = errors.New("its password does not go along to another URL or user: give one with --password-file, or say --anonymous")
+	case s.GetPassword() != "":
+		row.Sealed, err = r.cfg.Keys.Seal(purpose(row), []byte(s.GetPassword()))
+	case s.Password != nil:
+		row.Sealed = nil
+	}
+	if err == nil && (row.GetUser() == "") != (len(row.GetSealed()) == 0) {
+		err = errors.New("a login takes both --user and --password-file")
+	}
+	if err != nil {
+		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_REMOTE, "remote %s: %v", was.GetName(), err)
+	}
+	return row, nil
+}
+
+func take[T any](into, given *T) {
+	if given != nil {
+		*into = *given
+	}
+}
+
+// tidy judges all of a row but its password, and spells it in one way.
+func (r *Remotes) tidy(ctx context.Context, row *metav1.Remote) error {
+	u, err := remote.ParseURL(row.GetUrl())
+	if err := cmp.Or(err, limitsOf(row).Validate()); err != nil {
+		return err
+	}
+	row.Url = u.String()
+	if len(row.GetUser()) > maxUser || strings.ContainsFunc(row.GetUser(), func(c rune) bool { return c == ':' || !unicode.IsPrint(c) }) {
+		return fmt.Errorf("user: expected up to %d bytes without a colon or a control character; the password goes into --password-file", maxUser)
+	}
+	if row.Ca, err = certificates(row.GetCa()); err != nil {
+		return err
+	}
+	return r.forbidden(ctx, u.Hostname())
+}
+
+// certificates keeps nothing else of a file, so that no key gets into the ledger by a slip.
+func certificates(text string) (string, error) {
+	var kept []byte
+	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		if _, err := x509.ParseCertificate(block.Bytes); err != nil {
+			return "", fmt.Errorf("the authority's file: %w", err)
+		}
+		kept = append(kept, pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: block.Bytes})...)
+	}
+	if text != "" && kept == nil {
+		return "", errors.New("the authority's file has no -----BEGIN CERTIFICATE-----: expected certificates as PEM")
+	}
+	return string(kept), nil
+}
+
+// Check logs in, or looks up an image, REPOSITORY[:TAG], if one is named.
+func (r *Remotes) Check(ctx context.Context, row *metav1.Remote, image string) *adminv1.CheckRemoteResponse {
+	ctx, cancel := context.WithTimeout(ctx, checkTime)
+	defer cancel()
+	c, err := r.clientOf(ctx, row)
+	if err != nil {
+		return &adminv1.CheckRemoteResponse{Problem: err.Error()}
+	}
+	out := &adminv1.CheckRemoteResponse{}
+	if out.Digest, err = look(ctx, c, image); err != nil {
+		out.Problem = explain(row, err)
+	}
+	if b := c.Budget(); b.Limit > 0 {
+		out.PullLimit, out.PullsRemaining, out.PullWindow = b.Limit, b.Remaining, durationpb.New(b.Window)
+	}
+	return out
+}
+
+func look(ctx context.Context, c *remote.Client, image string) (digest string, err error) {
+	if image == "" {
+		return "", c.Ping(ctx)
+	}
+	repository, ref, byDigest := strings.Cut(image, "@")
+	if !byDigest {
+		repository, ref, _ = strings.Cut(image, ":")
+	}
+	d, err := c.HeadManifest(ctx, repository, cmp.Or(ref, "latest"))
+	return d.Digest.String(), err
+}
+
+// explain adds what to do.
+func explain(row *metav1.Remote, err error) string {
+	_, unknown := errors.AsType[x509.UnknownAuthorityError](err)
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return fmt.Sprintf("no answer within %v", checkTime)
+	case unknown:
+		return fmt.Sprintf("%v; name its authority with `pontoon remote set %s --ca-file FILE`", err, row.GetName())
+	case errors.Is(err, remote.ErrDenied):
+		return fmt.Sprintf("%v; a login is given with `pontoon remote set %s --user USER --password-file FILE`", err, row.GetName())
+	}
+	return err.Error()
+}
+
+// Problem says why this node cannot use a remote; empty if it can.
+func (r *Remotes) Problem(row *metav1.Remote) string {
+	if _, err := r.password(row); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+func (r *Remotes) problems(v *meta.View) (out []string) {
+	rows, _ := v.Remotes() // the node's checks tell of a state that fails
+	for _, row := range rows {
+		if problem := r.Problem(row); problem != "" {
+			out = append(out, problem)
+		}
+	}
+	return out
+}
+
+// Advice has a sentence for each of the first remotes that an operator should look at.
+func (r *Remotes) Advice(v *meta.View) []string {
+	out := r.problems(v)
+	if more := len(out) - adviceMost; more > 0 {
+		out = append(out[:adviceMost], fmt.Sprintf("more remotes need their passwords (%d): see `pontoon remote list`", more))
+	}
+	return out
+}
+
+// Figures are for metrics.
+type Figures = struct {
+	// Locked counts the remotes whose password this node cannot open.
+	Locked int
+	// Logins and Refused are this node's, since its start: tokens that it asked for, and requests that the budget did not allow.
+	Logins, Refused uint64
+}
+
+// Figures reads this node's state.
+func (r *Remotes) Figures() Figures {
+	f := Figures{Logins: r.accounts.logins.Load(), Refused: r.accounts.refused.Load()}
+	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { f.Locked = len(r.problems(v)); return nil }) // as above
+	return f
+}

@@ -1,0 +1,74 @@
+package remotes
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// resealEvery is how often the leader looks at its own state for passwords under a secret that no longer signs.
+const resealEvery = 15 * time.Second
+
+// purpose binds a password to where it goes (E2).
+func purpose(row *metav1.Remote) string {
+	return fmt.Sprintf("remote %q %q %q", row.GetName(), row.GetUrl(), row.GetUser())
+}
+
+func (r *Remotes) password(row *metav1.Remote) (string, error) {
+	if len(row.GetSealed()) == 0 {
+		return "", nil
+	}
+	plain, _, err := r.cfg.Keys.Unseal(purpose(row), row.GetSealed())
+	if err != nil {
+		return "", fmt.Errorf("the password of remote %s is sealed with another cluster secret: give it again with "+
+			"`pontoon remote set %[1]s --password-file FILE`, or add that secret as a line of cluster.secretfile", row.GetName())
+	}
+	return string(plain), nil
+}
+
+// Lead seals passwords anew through a rotation of the secret, until ctx ends. It is a duty.
+func (r *Remotes) Lead(ctx context.Context) error {
+	for warned := false; pace.Wait(ctx, resealEvery); {
+		err := r.reseal(ctx)
+		if err != nil && !warned && ctx.Err() == nil {
+			r.cfg.Log.Warn("the passwords of remotes cannot be sealed anew; trying again", "error", err)
+		}
+		warned = err != nil
+	}
+	return nil
+}
+
+func (r *Remotes) reseal(ctx context.Context) error {
+	var rows []*metav1.Remote
+	if err := r.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) { rows, err = v.Remotes(); return err }); err != nil {
+		return err
+	}
+	for _, row := range rows {
+		plain, stale, _ := r.cfg.Keys.Unseal(purpose(row), row.GetSealed()) // Advice tells of one that does not open
+		if !stale {
+			continue
+		}
+		sealed, err := r.cfg.Keys.Seal(purpose(row), plain)
+		if err == nil {
+			err = r.propose(ctx, &metav1.ResealRemote{Name: row.GetName(), Revision: row.GetChanged().GetIndex(), Sealed: sealed})
+		}
+		if err != nil {
+			return fmt.Errorf("remote %s: %w", row.GetName(), err)
+		}
+	}
+	return nil
+}
+
+func (r *Remotes) propose(ctx context.Context, c *metav1.ResealRemote) error {
+	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	defer cancel()
+	_, err := r.cfg.Ledger.Propose(ctx, &metav1.Command{
+		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:remotes", Method: "system"}},
+		Kind:     &metav1.Command_ResealRemote{ResealRemote: c},
+	})
+	return err
+}

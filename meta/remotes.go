@@ -1,0 +1,156 @@
+package meta
+
+import (
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// Remotes are bounded for the cluster and for each project, and so are the bytes of one.
+	maxRemotes, maxProjectRemotes, maxRemoteBytes = 1000, 20, 32 << 10
+	// usersNamed is how many users of a remote are told.
+	usersNamed = 10
+)
+
+// RemoteOwners is the pattern whose admins own the remote of a name.
+func RemoteOwners(name string) string {
+	return name[:strings.IndexByte(name, '/')+1] + policy.Everything
+}
+
+// ParseRemoteName refuses what is neither NAME nor PROJECT/NAME. It repeats no URL, which may hold a password.
+func ParseRemoteName(name string) error {
+	project, own, ok := strings.Cut(name, "/")
+	switch {
+	case strings.ContainsAny(name, ":@"):
+		return invalid(metav1.Noun_NOUN_REMOTE, "name of the remote: got a URL or an image, expected NAME or PROJECT/NAME")
+	case len(name) > maxName, !isComponent(project), ok && !isComponent(own):
+		return invalid(metav1.Noun_NOUN_REMOTE, "name of the remote: got %.80q, expected NAME or PROJECT/NAME, of lower-case letters and digits with . _ or - between them", name)
+	}
+	return nil
+}
+
+// Remote looks one up; KIND_UNKNOWN if it is not there.
+func (v *View) Remote(name string) (*metav1.Remote, error) {
+	if row := v.remote(name); row != nil || v.err != nil {
+		return row, v.err
+	}
+	return nil, noRemote(name)
+}
+
+// Remotes answers all, by name.
+func (v *View) Remotes() (all []*metav1.Remote, err error) {
+	v.scan(oneRow(nil, rangeRemote), nil, func(k, value []byte) bool {
+		all = append(all, &metav1.Remote{})
+		return v.decode(k, value, all[len(all)-1])
+	})
+	return all, v.err
+}
+
+// RemoteUsers answers the first that need a remote, such as "mirror team/dr".
+func (v *View) RemoteUsers(name string) ([]string, error) { return v.remoteUsers(name), v.err }
+
+func noRemote(name string) error {
+	return unknown(metav1.Noun_NOUN_REMOTE, "remote %.80q: is not there: see `pontoon remote list`", name)
+}
+
+func (r *rows) remote(name string) *metav1.Remote {
+	if row := (&metav1.Remote{}); r.read(nameKey(nil, rangeRemote, name), row) {
+		return row
+	}
+	return nil
+}
+
+func (r *rows) remoteUsers(name string) (users []string) {
+	prefix := nameKey(nil, rangeRemoteUser, name)
+	r.scan(prefix, nil, func(k, _ []byte) bool {
+		user, _ := cutName(k[len(prefix):])
+		users = append(users, user)
+		return len(users) < usersNamed
+	})
+	return users
+}
+
+// mayUseRemote judges whether the actor may make a proxy or a mirror of a project, or for an empty one of the cluster, that uses
+// a remote. A project's serves that project alone, whoever asks: its admins can point it anywhere.
+func (t *change) mayUseRemote(name, project string) error {
+	row, owners := t.remote(name), RemoteOwners(name)
+	switch own := t.rights.Allows(policy.Administer, owners); {
+	case row == nil, !own && !row.GetShared():
+		return noRemote(name)
+	case owners != policy.Everything && owners != project+"/"+policy.Everything:
+		return invalid(metav1.Noun_NOUN_REMOTE, "remote %s: is a project's, and serves only %s: add another", name, owners)
+	case project == "" && !own:
+		return noRemote(name)
+	}
+	return nil
+}
+
+// useRemote keeps a remote from being removed until leaveRemote. user is for people too: "mirror team/dr".
+func (t *change) useRemote(name, user string) { t.mark(remoteUserKey(name, user)) }
+
+func (t *change) leaveRemote(name, user string) { t.del(remoteUserKey(name, user)) }
+
+func remoteUserKey(name, user string) []byte {
+	return addName(nameKey(nil, rangeRemoteUser, name), user)
+}
+
+// remotes are the rules of their commands.
+type remotes struct{ *change }
+
+func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
+	row := &metav1.Remote{}
+	proto.Merge(row, c.GetRemote())
+	name, action := row.GetName(), metav1.Action_ACTION_CHANGE_REMOTE
+	if err := ParseRemoteName(name); err != nil {
+		return nil, err
+	}
+	switch was, owners := t.remote(name), RemoteOwners(name); {
+	case proto.Size(row) > maxRemoteBytes:
+		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "remote %s: has more than %d bytes with its password and its certificates", name, maxRemoteBytes)
+	case row.GetShared() && owners != policy.Everything:
+		return nil, invalid(metav1.Noun_NOUN_REMOTE, "remote %s: is a project's, and only one of the cluster can be shared", name)
+	case was != nil && c.GetRevision() == 0:
+		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: is there already: change it with `pontoon remote set`, or take another name", name)
+	case was.GetChanged().GetIndex() != c.GetRevision(), was.GetChanged().GetIndex() == t.index:
+		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: was changed or removed meanwhile: try again", name)
+	case was != nil:
+	case t.count("") >= maxRemotes, owners != policy.Everything && t.count(strings.TrimSuffix(owners, policy.Everything)) >= maxProjectRemotes:
+		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "a project may have %d remotes, and the cluster %d: remove one", maxProjectRemotes, maxRemotes)
+	default:
+		action = metav1.Action_ACTION_ADD_REMOTE
+	}
+	row.Changed = t.stamp()
+	t.change.put(nameKey(nil, rangeRemote, name), row)
+	t.event(&metav1.Event{Action: action, Repository: RemoteOwners(name), Subject: name + " " + clip(row.GetUrl())})
+	return nil, nil
+}
+
+func (t remotes) count(prefix string) (n int) {
+	t.scan(append(oneRow(nil, rangeRemote), prefix...), nil, func(_, _ []byte) bool { n++; return true })
+	return n
+}
+
+func (t remotes) remove(c *metav1.RemoveRemote) (*metav1.Result, error) {
+	name := c.GetName()
+	if t.remote(name) == nil {
+		return nil, noRemote(name)
+	}
+	if users := t.remoteUsers(name); len(users) > 0 {
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REMOTE, "remote %s: is used by %s: remove those first", name, strings.Join(users, ", "))
+	}
+	t.del(nameKey(nil, rangeRemote, name))
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_REMOTE, Repository: RemoteOwners(name), Subject: name})
+	return nil, nil
+}
+
+func (t remotes) reseal(c *metav1.ResealRemote) (*metav1.Result, error) {
+	if row := t.remote(c.GetName()); row != nil && row.GetChanged().GetIndex() == c.GetRevision() {
+		row.Sealed = c.GetSealed()
+		t.change.put(nameKey(nil, rangeRemote, row.GetName()), row)
+	}
+	return nil, nil
+}
