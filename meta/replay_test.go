@@ -272,6 +272,7 @@ var oldLogs = []oldLog{
 	{"testdata/log-version6.bin", "50 7a273915436ff536bab485d6f9be3e2877f3d9c1deb55c99e1f0a14e69355623", trashLog},
 	{"testdata/log-version7-care.bin", "12 129e2e49a4da27bee51d171689614873b2b22caddcb0a1b0b01409c57c0a821d", careLog},
 	{"testdata/log-version8-passes.bin", "5 9f38f78aad02116ed5839a717c5c31de64c5c79860df91e463b3ade696b09931", adoptedContentLog},
+	{"testdata/log-version8-stores.bin", "13 188f17a240e09475b2a7ed11574f18fcdb928f62598c8d2e79bfcdd4ab209479", settledLog},
 	{"testdata/log-version7.bin", "16 153bb7a4fb283f604a0f3398301a8a222b50c4e9dbfd4b10f6a5719c42da2829", elsewhereLog},
 	{"testdata/log-version7-acme.bin", "6 0c92e361355f7a03791e10c33394e805887ffacb2c65aa5e3daf7141d9bd2972", acmeLog},
 	{"testdata/log-version8-remotes.bin", "7 bff1a5f33b29a63fce45bcca2192cfbea234ff5d2412b2c08a8e0afdb31cd780", remoteLog},

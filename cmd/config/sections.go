@@ -70,6 +70,9 @@ func (v *sections) keep(k *keyring, section string, one *keyring) {
 	k.source, k.problems = one.source, append(k.problems, one.problems...)
 	entry := map[string]any{}
 	for _, key := range one.keys {
+		if key.class != honoured {
+			continue
+		}
 		value, into := printable(key.into.plain()), entry
 		if isZero(value) {
 			continue

@@ -1,0 +1,328 @@
+package push
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	"github.com/pontoon-registry/pontoon/blobs/mem"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// rig is a Pusher over the real ledger and a store in memory, with parts of 8 bytes.
+type rig struct {
+	*meta.Solo
+	t     *testing.T
+	store *blobstest.Faulty
+	into  *Repository
+	// proposed are the kinds of the commands so far. around stands in for the ledger's Propose; nil: nothing does.
+	proposed []string
+	around   func(*metav1.Command) (*metav1.Result, error)
+	// later is added to the clock.
+	later  time.Duration
+	closed error
+}
+
+func newRig(t *testing.T) *rig {
+	t.Helper()
+	state, err := kv.OpenMemory()
+	must(t, err)
+	r := &rig{t: t, store: blobstest.NewFaulty(mem.New(8))}
+	r.Solo, err = meta.NewSolo(state, func() int64 { return int64(r.later) })
+	must(t, err)
+	t.Cleanup(func() { must(t, errors.Join(r.Close(), state.Close())) })
+	p, err := New(Config{Ledger: r, Store: r.store, StoreName: "main", Admit: func(context.Context) error { return r.closed }})
+	must(t, err)
+	r.into = p.Into("team/app", Caller{Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:test"}}})
+	return r
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (r *rig) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	m := c.ProtoReflect()
+	r.proposed = append(r.proposed, string(m.WhichOneof(m.Descriptor().Oneofs().ByName("kind")).Name()))
+	if r.around != nil {
+		return r.around(c)
+	}
+	return r.Solo.Propose(ctx, c)
+}
+
+// cost demands that these were the commands since its last call.
+func (r *rig) cost(want string) {
+	r.t.Helper()
+	if got := strings.Join(r.proposed, " "); got != want {
+		r.t.Errorf("proposed %q, expected %q", got, want)
+	}
+	r.proposed = nil
+}
+
+func sumOf(content string) meta.Digest {
+	d, _ := digestOf(meta.SHA256, []byte(content))
+	return d
+}
+
+func (r *rig) push(content string) error {
+	return r.into.Blob(r.t.Context(), sumOf(content), int64(len(content)), strings.NewReader(content))
+}
+
+// serves says whether the repository has the blob, and demands that the store has its bytes then.
+func (r *rig) serves(content string) bool {
+	r.t.Helper()
+	var row *metav1.Blob
+	has, err := found(r.View(r.t.Context(), meta.Read{}, func(v *meta.View) (err error) {
+		row, err = v.Blob("team/app", sumOf(content))
+		return err
+	}))
+	if must(r.t, err); !has {
+		return false
+	}
+	in, err := r.store.Open(r.t.Context(), row.GetKey(), 0, -1)
+	must(r.t, err)
+	defer in.Close()
+	if got, err := io.ReadAll(in); err != nil || string(got) != content {
+		r.t.Errorf("the store has %d other bytes, %v", len(got), err)
+	}
+	return true
+}
+
+func (r *rig) openUploads() (n int) {
+	must(r.t, r.View(r.t.Context(), meta.Read{}, func(v *meta.View) error {
+		rows, _, err := v.Uploads("", 100)
+		for _, u := range rows {
+			if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED {
+				n++
+			}
+		}
+		return err
+	}))
+	return n
+}
+
+func (r *rig) stored() (n int) {
+	for range r.store.List(r.t.Context(), "", "") {
+		n++
+	}
+	for range r.store.ListMultiparts(r.t.Context(), "") {
+		n++
+	}
+	return n
+}
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+const layer = "twenty-seven bytes of layer"
+
+func TestABlobIsKnownBeforeItsBytesAndCommittedAfterThem(t *testing.T) {
+	for _, content := range []string{"", "short", layer} {
+		r := newRig(t)
+		r.around = func(c *metav1.Command) (*metav1.Result, error) {
+			if c.GetOpenUpload() != nil && r.store.Calls("writer") > 0 {
+				t.Error("bytes were written before the upload was known")
+			}
+			if commit := c.GetCommitUpload(); commit != nil {
+				if size, err := r.store.Stat(t.Context(), commit.GetKey()); err != nil || size != int64(len(content)) {
+					t.Errorf("at the commit the store has %d bytes, %v", size, err)
+				}
+			}
+			return r.Solo.Propose(t.Context(), c)
+		}
+		must(t, r.push(content))
+		if r.cost("open_upload commit_upload"); !r.serves(content) {
+			t.Errorf("%q is not served", content)
+		}
+	}
+}
+
+func TestABlobOfUnknownLengthIsSavedOnItsWay(t *testing.T) {
+	r, content := newRig(t), strings.Repeat(layer, 4*blobs.MaxUnsaved)
+	must(t, r.into.Blob(t.Context(), sumOf(content), -1, iotest.HalfReader(strings.NewReader(content))))
+	if !r.serves(content) || !slices.Contains(r.proposed, "save_upload") {
+		t.Errorf("proposed %v", r.proposed)
+	}
+}
+
+func TestASourceThatLiesOrBreaksLeavesNothingToPull(t *testing.T) {
+	// The source may be another ledger, whose refusal says nothing of this one.
+	broke := meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "the source broke")
+	for name, c := range map[string]struct {
+		size int64
+		in   io.Reader
+		noun metav1.Noun
+	}{
+		"other bytes":         {27, strings.NewReader(strings.ToUpper(layer)), metav1.Noun_NOUN_DIGEST},
+		"fewer, of no length": {-1, strings.NewReader(layer[:20]), metav1.Noun_NOUN_DIGEST},
+		"fewer than said":     {28, strings.NewReader(layer), metav1.Noun_NOUN_SIZE},
+		"more than said":      {26, strings.NewReader(layer), metav1.Noun_NOUN_SIZE},
+		"half":                {27, io.MultiReader(strings.NewReader(layer[:13]), iotest.ErrReader(broke)), broke.Noun},
+	} {
+		r := newRig(t)
+		err := r.into.Blob(t.Context(), sumOf(layer), c.size, c.in)
+		if _, source := errors.AsType[*ReadError](err); meta.NounOf(err) != c.noun || source != (name == "half") {
+			t.Errorf("%s: got %v", name, err)
+		}
+		if r.serves(layer) || r.openUploads() > 0 || c.noun == metav1.Noun_NOUN_DIGEST && r.stored() > 0 {
+			t.Errorf("%s: %d uploads are open, %d objects are left", name, r.openUploads(), r.stored())
+		}
+		r.cost("open_upload cancel_upload")
+	}
+}
+
+func TestACancelledPushStopsReadingAndEndsItsUpload(t *testing.T) {
+	r, reads := newRig(t), 0
+	ctx, cancel := context.WithCancel(t.Context())
+	err := r.into.Blob(ctx, sumOf(layer), 27, readerFunc(func(p []byte) (int, error) {
+		cancel()
+		reads++
+		return copy(p, "x"), nil
+	}))
+	if !errors.Is(err, context.Canceled) || reads != 1 || r.openUploads() > 0 {
+		t.Errorf("got %v after %d reads, with %d uploads open", err, reads, r.openUploads())
+	}
+}
+
+func TestAPushThatTheStoreFailsCanBeRepeated(t *testing.T) {
+	for _, action := range []string{"writer", "write", "close", "finish"} {
+		r := newRig(t)
+		r.store.Set(blobstest.Fault{Action: action, N: 1, Before: blobs.ErrNoRoom})
+		if err := r.push(layer); !errors.Is(err, blobs.ErrNoRoom) || r.serves(layer) || r.openUploads() > 0 {
+			t.Errorf("%s: got %v, with %d uploads open", action, err, r.openUploads())
+		}
+		if must(t, r.push(layer)); !r.serves(layer) {
+			t.Errorf("%s: the second push is not served", action)
+		}
+	}
+}
+
+func TestACommitWhoseLeaderDiedIsNotUndone(t *testing.T) {
+	r := newRig(t)
+	var late *metav1.Command
+	r.around = func(c *metav1.Command) (*metav1.Result, error) {
+		if c.GetCommitUpload() == nil {
+			return r.Solo.Propose(t.Context(), c)
+		}
+		late = c
+		return nil, meta.Refuse(metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Noun_NOUN_CLUSTER, "the leader has gone")
+	}
+	if err := r.push(layer); meta.KindOf(err) != metav1.Kind_KIND_OUTCOME_UNKNOWN {
+		t.Errorf("got %v", err)
+	}
+	_, err := r.Solo.Propose(t.Context(), late) // the next leader has it
+	if must(t, err); !r.serves(layer) {
+		t.Error("the blob is not served")
+	}
+}
+
+func TestAQuotaOrAnotherStoreRefusesBeforeAByteIsRead(t *testing.T) {
+	r := newRig(t)
+	unread := readerFunc(func([]byte) (int, error) { t.Error("it was read"); return 0, io.EOF })
+	r.closed = errors.New("this is not the cluster's store")
+	if err := r.into.Blob(t.Context(), sumOf(layer), 27, unread); !errors.Is(err, r.closed) {
+		t.Errorf("got %v", err)
+	}
+	r.cost("")
+	r.closed = nil
+	_, err := r.Solo.Propose(t.Context(), &metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: &metav1.SetQuota{Project: "team", Quota: &metav1.Quota{Bytes: 10}}}})
+	must(t, err)
+	if err := r.into.Blob(t.Context(), sumOf(layer), 27, unread); !OverQuota(err) {
+		t.Errorf("got %v", err)
+	}
+	if err := r.into.Blob(t.Context(), sumOf(layer), -1, strings.NewReader(layer)); !OverQuota(err) || r.stored()+r.openUploads() > 0 {
+		t.Errorf("of unknown length: got %v, with %d objects and %d uploads left", err, r.stored(), r.openUploads())
+	}
+}
+
+const mediaImage = "application/vnd.oci.image.manifest.v1+json"
+
+func imageOf(config string, padding int) []byte {
+	return fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":"a/b","digest":%q,"size":%d},"layers":[]%s}`,
+		mediaImage, sumOf(config), len(config), strings.Repeat(" ", padding))
+}
+
+func TestAManifestSetsItsTagsOnItsCondition(t *testing.T) {
+	for padding, cost := range map[int]string{0: "put_manifest", meta.MaxInlineBody: "open_upload put_manifest"} {
+		r, body := newRig(t), imageOf(layer, padding)
+		put := func(d meta.Digest, tag string) error {
+			got, err := r.into.Manifest(t.Context(), d, mediaImage+"; charset=utf-8", body, []string{tag, "latest"}, &metav1.TagCondition{Absent: true})
+			if err == nil && got != sumOf(string(body)) {
+				t.Errorf("got digest %s", got)
+			}
+			return err
+		}
+		refused := func(kind metav1.Kind, err error) {
+			t.Helper()
+			if meta.KindOf(err) != kind || r.openUploads() > 0 {
+				t.Errorf("got %v with %d uploads open, expected %v", err, r.openUploads(), kind)
+			}
+			r.proposed = nil
+		}
+		refused(metav1.Kind_KIND_UNKNOWN, put("", "v1"))
+		must(t, r.push(layer))
+		refused(metav1.Kind_KIND_INVALID, put(sumOf("another"), "v1"))
+		refused(metav1.Kind_KIND_INVALID, put("", "no tag"))
+		must(t, put("", "v1"))
+		r.cost(cost)
+		refused(metav1.Kind_KIND_PRECONDITION, put("", "v2"))
+		if has, err := r.into.HasManifest(t.Context(), sumOf(string(body))); !has || err != nil || r.serves(string(body)) != (padding > 0) {
+			t.Errorf("padding %d: has %v, %v", padding, has, err)
+		}
+	}
+}
+
+func TestWhatIsSaidToBeThereStaysForTheGrace(t *testing.T) {
+	r := newRig(t)
+	must(t, r.push(layer))
+	r.later += 50 * time.Minute
+	must(t, r.push("the clock moves with a command"))
+	if has, err := r.into.HasBlob(t.Context(), sumOf(layer)); !has || err != nil {
+		t.Fatalf("has %v, %v", has, err)
+	}
+	r.later += 50 * time.Minute
+	must(t, r.push("and with another"))
+	if !r.serves(layer) {
+		t.Error("it has gone within the grace")
+	}
+	other := r.into.Into("team/other", Caller{})
+	for from, want := range map[string]bool{"team/app": true, "team/none": false} {
+		if mounted, err := other.Mount(t.Context(), sumOf(layer), from); mounted != want || err != nil {
+			t.Errorf("from %s: mounted %v, %v", from, mounted, err)
+		}
+	}
+}
+
+func TestACallerSeesEachCommandWithAnEnvelopeOfItsOwn(t *testing.T) {
+	r := newRig(t)
+	by, applied := Caller{Envelope: &metav1.Envelope{RequestId: "r"}}, 0
+	by.Applied = func(*metav1.Result) { applied++ }
+	by.Wrap = func(c *metav1.Command) *metav1.Command {
+		c.Envelope.RequestId += "+"
+		return &metav1.Command{Envelope: &metav1.Envelope{RequestId: c.GetEnvelope().GetRequestId() + "w"}, Kind: c.GetKind()}
+	}
+	r.into = r.into.Into("team/app", by)
+	r.around = func(c *metav1.Command) (*metav1.Result, error) {
+		if got := c.GetEnvelope().GetRequestId(); got != "r+w" {
+			t.Errorf("the ledger got request %q", got)
+		}
+		return r.Solo.Propose(t.Context(), c)
+	}
+	if must(t, r.push(layer)); applied != 2 {
+		t.Errorf("heard of %d results", applied)
+	}
+}

@@ -1,0 +1,333 @@
+package stores
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/api/push"
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	"github.com/pontoon-registry/pontoon/blobs/fs"
+	"github.com/pontoon-registry/pontoon/cluster/adopted"
+	"github.com/pontoon-registry/pontoon/cluster/gc"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// world is a cluster without Raft, in a directory that it shares with an old registry. Its clock is the bubble's.
+type world struct {
+	*meta.Solo
+	t      *testing.T
+	root   string
+	own    *fs.Store
+	faulty *blobstest.Faulty
+	nodes  []*node
+	// before hears each command before the ledger does, and may refuse it. Set it while no duty runs.
+	before func(*metav1.Command) error
+	// mark is the answer of the owner mark.
+	mark error
+}
+
+// node is what one node has of the stores, wired as in the program.
+type node struct {
+	*adopted.Stores
+	name    string
+	handler *oci.Handler
+	service clusterv1.AdoptedServiceServer
+	grpc.ClientConnInterface
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func inWorld(t *testing.T, test func(*world, *node)) {
+	synctest.Test(t, func(t *testing.T) {
+		state, err := kv.OpenMemory()
+		must(t, err)
+		w := &world{t: t, root: t.TempDir()}
+		w.Solo, err = meta.NewSolo(state, func() int64 { return time.Now().UnixNano() })
+		must(t, err)
+		w.own, err = fs.Open(t.Context(), fs.Config{Root: w.root})
+		must(t, err)
+		w.faulty = blobstest.NewFaulty(w.own)
+		t.Cleanup(func() { must(t, errors.Join(w.own.Close(), w.Close(), state.Close())) })
+		test(w, w.node("a", "[{name: old}]", true))
+	})
+}
+
+func (w *world) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	if w.before != nil {
+		if err := w.before(c); err != nil {
+			return nil, err
+		}
+	}
+	return w.Solo.Propose(ctx, c)
+}
+
+func (w *world) Raise(context.Context, uint64) error { return w.mark }
+
+func (w *world) do(c *metav1.Command) {
+	w.t.Helper()
+	_, err := w.Solo.Propose(w.t.Context(), c)
+	must(w.t, err)
+}
+
+type unwatched struct{}
+
+func (unwatched) Observe(blobs.Call) {}
+func (unwatched) Refused(string)     {}
+func (unwatched) Repeated(string)    {}
+func (unwatched) Opened(bool)        {}
+
+type anybody struct{}
+
+func (anybody) Allows(policy.Identity, policy.Access) bool { return true }
+func (anybody) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
+	return policy.Identity{}, nil
+}
+
+// node adds one with that setting of stores. links: it can make hard links.
+func (w *world) node(name, stores string, links bool) *node {
+	w.t.Helper()
+	c, err := config.Parse("config.yml", fmt.Appendf(nil, "version: 0.1\nstorage: {filesystem: {rootdirectory: %q}}\nstores: %s\n", w.root, stores), config.Host{Name: name})
+	must(w.t, err)
+	own := Own{}
+	if links {
+		own.Directory = w.own
+	}
+	opened, err := Open(w.t.Context(), c.Stores, own, func(string) Watcher { return unwatched{} })
+	must(w.t, err)
+	n := &node{name: name}
+	n.Stores = adopted.New(adopted.Config{
+		Ledger: w, Stores: opened.Stores, Own: w.faulty, OwnName: config.OwnStore, Node: name, Log: slog.New(slog.DiscardHandler),
+		Admit: func(context.Context) error { return nil },
+		Peers: func(context.Context) (peers []adopted.Peer) {
+			for _, other := range w.nodes {
+				if other != n {
+					peers = append(peers, adopted.Peer{Name: other.name, Conn: other})
+				}
+			}
+			return peers
+		},
+	})
+	n.Serve(n)
+	n.handler, err = oci.New(oci.Config{Ledger: w, Store: w.own, StoreName: config.OwnStore, Adopted: n.Stores, Access: anybody{}, Delete: true})
+	must(w.t, err)
+	w.nodes = append(w.nodes, n)
+	return n
+}
+
+// alone is node, in place of all that there were.
+func (w *world) alone(stores string, links bool) *node {
+	w.nodes = nil
+	return w.node("a", stores, links)
+}
+
+func at(root string) string {
+	return fmt.Sprintf("[{name: old, filesystem: {rootdirectory: %q}}]", root)
+}
+
+func (n *node) RegisterService(_ *grpc.ServiceDesc, service any) {
+	n.service = service.(clusterv1.AdoptedServiceServer)
+}
+
+func (n *node) Invoke(ctx context.Context, _ string, req, reply any, _ ...grpc.CallOption) error {
+	seen, err := n.service.LookAtAdopted(ctx, req.(*clusterv1.LookAtAdoptedRequest))
+	proto.Merge(reply.(proto.Message), seen)
+	return err
+}
+
+func digestOf(content string) meta.Digest {
+	sum := sha256.Sum256([]byte(content))
+	d, _ := meta.PackDigest(meta.SHA256, sum[:])
+	return d
+}
+
+func keyOf(content string) string {
+	name := strings.TrimPrefix(digestOf(content).String(), "sha256:")
+	return blobs.OldFolder + "blobs/sha256/" + name[:2] + "/" + name + "/data"
+}
+
+func (w *world) write(root, key, content string) {
+	w.t.Helper()
+	path := filepath.Join(root, key)
+	must(w.t, os.MkdirAll(filepath.Dir(path), 0o755))
+	must(w.t, os.WriteFile(path, []byte(content), 0o644))
+}
+
+func (w *world) remove(layer string) { must(w.t, os.Remove(filepath.Join(w.root, keyOf(layer)))) }
+
+func (w *world) oldHas(layer string) bool {
+	content, _ := os.ReadFile(filepath.Join(w.root, keyOf(layer)))
+	return string(content) == layer
+}
+
+// adopt gives the old registry an image for each layer, and adopts them.
+func (w *world) adopt(layers ...string) {
+	w.t.Helper()
+	w.write(w.root, blobs.OldFolder+"repositories/app/_layers/link", "a link")
+	for _, layer := range layers {
+		w.write(w.root, keyOf(layer), layer)
+	}
+	w.pass(layers...)
+}
+
+// pass adopts layers as the store has them. Each time their image is another.
+func (w *world) pass(layers ...string) {
+	w.t.Helper()
+	must(w.t, w.nodes[0].Adopt(w.t.Context(), nil, "old"))
+	for _, layer := range layers {
+		d, body := digestOf(layer).Bytes(), rand.Text()
+		_, err := w.Solo.Propose(w.t.Context(), &metav1.Command{Kind: &metav1.Command_AdoptContent{AdoptContent: &metav1.AdoptContent{
+			Store: "old", Repository: "app", Manifests: []*metav1.AdoptManifest{image(body, layer, &metav1.AdoptBlob{Digest: d, Key: keyOf(layer), Size: int64(len(layer))})},
+		}}})
+		if meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN { // of a layer that stays lost
+			must(w.t, err)
+		}
+	}
+}
+
+func image(salt, layer string, blob *metav1.AdoptBlob) *metav1.AdoptManifest {
+	const mediaType = "application/vnd.oci.image.manifest.v1+json"
+	body := fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":"a/b","digest":%q,"size":%d},"layers":[],"salt":%q}`,
+		mediaType, digestOf(layer), len(layer), salt)
+	return &metav1.AdoptManifest{
+		Digest: digestOf(body).Bytes(), Body: []byte(body), Blobs: []*metav1.AdoptBlob{blob},
+		Facts: &metav1.Manifest{MediaType: mediaType, Size: int64(len(body)), ArtifactType: "a/b", Blobs: [][]byte{blob.GetDigest()}},
+	}
+}
+
+// drop deletes the images that need a layer.
+func (w *world) drop(layer string) {
+	w.t.Helper()
+	var users []meta.Digest
+	w.view(func(v *meta.View) (err error) { users, err = v.Users("app", digestOf(layer), 10); return err })
+	for _, d := range users {
+		w.do(&metav1.Command{Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: "app", Digest: d.Bytes()}}})
+	}
+}
+
+func (w *world) view(fn func(*meta.View) error) {
+	w.t.Helper()
+	must(w.t, w.View(w.t.Context(), meta.Read{}, fn))
+}
+
+// counts demands the layers that are served, unverified, lost and settled, and the unused objects.
+func (w *world) counts(want string) {
+	w.t.Helper()
+	w.view(func(v *meta.View) error {
+		s, err := v.AdoptedStore("old")
+		got := fmt.Sprintf("served %d unverified %d lost %d settled %d unused %d",
+			s.GetServed().GetBlobs(), s.GetUnverified().GetBlobs(), s.GetFaulty().GetBlobs(), s.GetSettled().GetBlobs(), s.GetUnused().GetBlobs())
+		if got != want {
+			w.t.Errorf("got %s, expected %s", got, want)
+		}
+		return err
+	})
+}
+
+// answers demands the status of a request for each layer, and its bytes with a GET that succeeds.
+func (w *world) answers(n *node, method string, status int, layers ...string) {
+	w.t.Helper()
+	for _, layer := range layers {
+		got := httptest.NewRecorder()
+		n.handler.ServeHTTP(got, httptest.NewRequest(method, "/v2/app/blobs/"+digestOf(layer).String(), nil))
+		if got.Code != status || method == "GET" && status == 200 && got.Body.String() != layer {
+			w.t.Errorf("%s of %.20q on %s: got %d %.200s, expected %d", method, layer, n.name, got.Code, got.Body, status)
+		}
+	}
+}
+
+func (w *world) push(n *node, layer string) {
+	w.t.Helper()
+	must(w.t, n.handler.Pusher().Into("other", push.Caller{}).Blob(w.t.Context(), digestOf(layer), -1, strings.NewReader(layer)))
+}
+
+func (w *world) decide(n *node, verdict metav1.StoreVerdict) {
+	w.t.Helper()
+	must(w.t, n.Decide(w.t.Context(), nil, "old", verdict))
+}
+
+// start runs a duty until stop is called.
+func (w *world) start(duty func(context.Context) error) (stop func()) {
+	ctx, cancel := context.WithCancel(w.t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { _ = duty(ctx) })
+	return func() { cancel(); running.Wait() }
+}
+
+func (w *world) run(duty func(context.Context) error, d time.Duration) {
+	defer w.start(duty)()
+	time.Sleep(d)
+}
+
+func (w *world) collector(n *node) *gc.Collector {
+	c, err := gc.New(gc.Config{Ledger: w, Store: w.own, StoreName: config.OwnStore, Adopted: n.Stores, Mark: w, Schedule: "never",
+		Now: func() time.Time { return time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC) }}) // all files are old
+	must(w.t, err)
+	return c
+}
+
+// collect runs two cycles, each after all graces and delays are over.
+func (w *world) collect(n *node) {
+	for range 2 {
+		time.Sleep(26 * time.Hour)
+		w.cycle(n)
+	}
+}
+
+func (w *world) cycle(n *node) {
+	w.do(&metav1.Command{Kind: &metav1.Command_RequestCycle{RequestCycle: &metav1.RequestCycle{}}})
+	w.run(w.collector(n).Run, 5*time.Second)
+}
+
+// verify answers the kinds of the differences that gc verify finds.
+func (w *world) verify(n *node, mark bool) (kinds string) {
+	w.t.Helper()
+	_, err := w.collector(n).Verify(w.t.Context(), gc.VerifyOptions{Folder: w.t.TempDir(), MarkLost: mark}, func(d gc.Difference) error {
+		w.t.Logf("%+v", d)
+		kinds += string(d.Kind) + " "
+		return nil
+	})
+	must(w.t, err)
+	return strings.TrimSpace(kinds)
+}
+
+func (w *world) sound(n *node) {
+	w.t.Helper()
+	if kinds := w.verify(n, false); kinds != "" {
+		w.t.Errorf("gc verify finds: %s", kinds)
+	}
+}
+
+func (w *world) ownObjects() (n int) {
+	for range w.own.List(w.t.Context(), "", "") {
+		n++
+	}
+	return n
+}
