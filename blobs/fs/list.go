@@ -57,7 +57,7 @@ func (s *Store) walk(ctx context.Context, folder string, depth int, prefix, afte
 			continue
 		}
 		info, err := s.dir().Lstat(full)
-		if errors.Is(err, iofs.ErrNotExist) {
+		if errors.Is(err, iofs.ErrNotExist) || err == nil && info.IsDir() { // blobs.OldFolder has the form of a key
 			continue
 		}
 		if err != nil {

@@ -33,7 +33,7 @@ func layers(n int) (all []string) {
 }
 
 func TestWhatIsWrongOrMissingIsAbsentUntilAPushHealsIt(t *testing.T) {
-	inWorld(t, func(w *world, a *node) {
+	inWorld(t, func(t *testing.T, w *world, a *node) {
 		w.adopt("good", "", "wrong", "short", "missing")
 		w.answers(a, "GET", 200, "good", "")
 		w.write(w.root, keyOf("wrong"), "WRONG")
@@ -57,7 +57,7 @@ func TestWhatIsWrongOrMissingIsAbsentUntilAPushHealsIt(t *testing.T) {
 }
 
 func TestPushedBytesReplaceAdoptedOnesThatNobodyHasVerified(t *testing.T) {
-	inWorld(t, func(w *world, a *node) {
+	inWorld(t, func(t *testing.T, w *world, a *node) {
 		w.adopt("layer")
 		w.write(w.root, keyOf("layer"), "LAYER")
 		w.push(a, "layer")
@@ -69,7 +69,7 @@ func TestPushedBytesReplaceAdoptedOnesThatNobodyHasVerified(t *testing.T) {
 }
 
 func TestVerificationIsPacedAndANewLeaderGoesOn(t *testing.T) {
-	inWorld(t, func(w *world, _ *node) {
+	inWorld(t, func(t *testing.T, w *world, _ *node) {
 		a, all := w.alone("[{name: old, bandwidth: 1MiB}]", true), layers(130)
 		w.adopt(all...)
 		noted := 0
@@ -100,7 +100,7 @@ func TestVerificationIsPacedAndANewLeaderGoesOn(t *testing.T) {
 }
 
 func TestANodeThatCannotReadTheStoreSaysSoAndLosesNothing(t *testing.T) {
-	inWorld(t, func(w *world, a *node) {
+	inWorld(t, func(t *testing.T, w *world, a *node) {
 		w.adopt("one", "two")
 		another := t.TempDir()
 		w.write(another, keyOf("else"), "else")
@@ -126,7 +126,7 @@ func TestANodeThatCannotReadTheStoreSaysSoAndLosesNothing(t *testing.T) {
 }
 
 func TestALayerIsLostOnlyIfNoNodeHasIt(t *testing.T) {
-	inWorld(t, func(w *world, a *node) {
+	inWorld(t, func(t *testing.T, w *world, a *node) {
 		w.adopt("one", "two", "three")
 		stale := t.TempDir()
 		w.write(stale, keyOf("one"), "one")
@@ -149,7 +149,7 @@ func TestALayerIsLostOnlyIfNoNodeHasIt(t *testing.T) {
 }
 
 func TestNothingIsDeletedInAnOldStoreUntilItIsGivenUp(t *testing.T) {
-	inWorld(t, func(w *world, a *node) {
+	inWorld(t, func(t *testing.T, w *world, a *node) {
 		w.adopt("kept", "dropped", "back")
 		w.write(w.root, keyOf("never adopted"), "never adopted")
 		w.drop("dropped")
@@ -189,7 +189,7 @@ func TestNothingIsDeletedInAnOldStoreUntilItIsGivenUp(t *testing.T) {
 }
 
 func TestOneDirectoryUnderTwoNamesLosesNothingToTheOneThatIsGivenUp(t *testing.T) {
-	inWorld(t, func(w *world, _ *node) {
+	inWorld(t, func(t *testing.T, w *world, _ *node) {
 		alias := filepath.Join(t.TempDir(), "alias")
 		must(t, os.Symlink(w.root, alias))
 		a := w.alone(fmt.Sprintf("[{name: old}, {name: alias, filesystem: {rootdirectory: %q}}]", alias), true)
@@ -207,7 +207,7 @@ func TestOneDirectoryUnderTwoNamesLosesNothingToTheOneThatIsGivenUp(t *testing.T
 
 func TestSettledLayersOutliveTheOldStore(t *testing.T) {
 	for _, links := range []bool{true, false} {
-		inWorld(t, func(w *world, _ *node) {
+		inWorld(t, func(t *testing.T, w *world, _ *node) {
 			a, all := w.alone("[{name: old}]", links), append(layers(70), "")
 			w.adopt(all...)
 			w.run(a.Lead, time.Minute)
@@ -233,7 +233,7 @@ func TestSettledLayersOutliveTheOldStore(t *testing.T) {
 }
 
 func TestCopiesAreSafeBesideTheCollectorAndUnderADeadLeader(t *testing.T) {
-	inWorld(t, func(w *world, a *node) {
+	inWorld(t, func(t *testing.T, w *world, a *node) {
 		w.adopt("one", "two", "pushed")
 		w.decide(a, settle)
 		w.before = func(c *metav1.Command) error {
@@ -264,7 +264,7 @@ func TestCopiesAreSafeBesideTheCollectorAndUnderADeadLeader(t *testing.T) {
 }
 
 func TestAFullDiskStopsSettlingWithoutLossAndIsTold(t *testing.T) {
-	inWorld(t, func(w *world, _ *node) {
+	inWorld(t, func(t *testing.T, w *world, _ *node) {
 		a := w.alone("[{name: old}]", false)
 		w.adopt("one", "two")
 		w.decide(a, settle)
@@ -287,7 +287,7 @@ func TestAFullDiskStopsSettlingWithoutLossAndIsTold(t *testing.T) {
 }
 
 func TestABackupKeepsTheOldObjectsThatItNames(t *testing.T) {
-	inWorld(t, func(w *world, a *node) {
+	inWorld(t, func(t *testing.T, w *world, a *node) {
 		w.adopt("one", "two")
 		id := strings.Repeat("b", 32)
 		w.do(&metav1.Command{Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: id, Place: "file", Hold: true}}})
@@ -322,7 +322,7 @@ func TestABackupKeepsTheOldObjectsThatItNames(t *testing.T) {
 }
 
 func TestTheLayersOfAStoreThatIsGoneCanBePushedAgain(t *testing.T) {
-	inWorld(t, func(w *world, a *node) {
+	inWorld(t, func(t *testing.T, w *world, a *node) {
 		w.adopt("one", "two")
 		if err := a.Decide(t.Context(), nil, "old", gone); meta.KindOf(err) != metav1.Kind_KIND_PRECONDITION {
 			t.Errorf("while it is there: got %v", err)

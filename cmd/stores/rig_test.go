@@ -65,7 +65,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func inWorld(t *testing.T, test func(*world, *node)) {
+func inWorld(t *testing.T, test func(*testing.T, *world, *node)) {
 	synctest.Test(t, func(t *testing.T) {
 		state, err := kv.OpenMemory()
 		must(t, err)
@@ -76,7 +76,7 @@ func inWorld(t *testing.T, test func(*world, *node)) {
 		must(t, err)
 		w.faulty = blobstest.NewFaulty(w.own)
 		t.Cleanup(func() { must(t, errors.Join(w.own.Close(), w.Close(), state.Close())) })
-		test(w, w.node("a", "[{name: old}]", true))
+		test(t, w, w.node("a", "[{name: old}]", true))
 	})
 }
 

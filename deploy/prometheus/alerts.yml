@@ -133,6 +133,27 @@ groups:
         annotations:
           summary: "The store of layers refuses {{ $value }} of the nodes."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/STORAGE.md#the-store-refuses-or-is-another-one
+      - alert: PontoonOldStoreUnreadable
+        expr: count by (job) (pontoon_adopted_unreadable_stores{job=~"pontoon.*"} > 0)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} of the nodes cannot read an adopted store: pulls of its layers fail there."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/STORAGE.md#an-adopted-store-is-in-trouble
+      - alert: PontoonOldStoreStuck
+        expr: max by (job) (pontoon_adopted_stuck_stores{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Adopted layers cannot be verified or copied."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/STORAGE.md#an-adopted-store-is-in-trouble
+      - alert: PontoonAdoptedLayersLost
+        expr: max by (job) (pontoon_adopted_lost_layers{job=~"pontoon.*"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} of the adopted layers are missing or wrong."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/STORAGE.md#an-adopted-store-is-in-trouble
       - alert: PontoonWrongStore
         expr: sum by (job) (pontoon_storage_other{job=~"pontoon.*"}) > 0
         for: 2m

@@ -265,6 +265,12 @@ tests:
       - {series: 'pontoon_storage_refusing{job="pontoon-well"}', values: 0x15}
       - {series: 'pontoon_storage_other{job="pontoon-bad"}', values: 1x15}
       - {series: 'pontoon_storage_other{job="pontoon-well"}', values: 0x15}
+      - {series: 'pontoon_adopted_unreadable_stores{job="pontoon-bad"}', values: 1x15}
+      - {series: 'pontoon_adopted_unreadable_stores{job="pontoon-well"}', values: 0x15}
+      - {series: 'pontoon_adopted_stuck_stores{job="pontoon-bad"}', values: 1x15}
+      - {series: 'pontoon_adopted_stuck_stores{job="pontoon-well"}', values: 0x15}
+      - {series: 'pontoon_adopted_lost_layers{job="pontoon-bad"}', values: 1x15}
+      - {series: 'pontoon_adopted_lost_layers{job="pontoon-well"}', values: 0x15}
       - {series: 'pontoon_retention_waiting{job="pontoon-bad"}', values: 1x15}
       - {series: 'pontoon_retention_waiting{job="pontoon-well"}', values: 0x15}
       - {series: 'pontoon_ldap_recheck_failing{job="pontoon-bad"}', values: 1x15}
@@ -289,6 +295,9 @@ tests:
           - {labels: '{alertname="PontoonStoreDown", severity="critical", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonStoreRefuses", severity="critical", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonWrongStore", severity="critical", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonOldStoreUnreadable", severity="critical", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonOldStoreStuck", severity="warning", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonAdoptedLayersLost", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonRetentionWaits", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonLDAPFails", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonIssuerFails", severity="warning", job="pontoon-bad"}', value: 1}
