@@ -4,14 +4,11 @@ import (
 	"container/list"
 	"context"
 	"errors"
-	"fmt"
 	"hash/maphash"
 	"io"
 	"path/filepath"
 	"sync"
 	"time"
-
-	godigest "github.com/opencontainers/go-digest"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 )
@@ -94,6 +91,7 @@ func New(cfg Config) (*Cache, error) {
 		disk: disk{before: cfg.Disk, log: cfg.Log, slots: make(chan struct{}, cfg.Fills+readSlots)},
 	}
 	c.entries, c.asked.seed, c.limit, c.most = map[string]*entry{}, maphash.MakeSeed(), cfg.Size, maxEntries
+	c.arrivals = map[*entry]string{}
 	c.buffers.New = func() any { return new(block) }
 	return c, nil
 }
@@ -126,13 +124,10 @@ func (c *Cache) Run(ctx context.Context) error {
 // Open reads length bytes of a layer from offset, as blobs.Store does; the stream is a blobs.Checked. It answers when the first bytes
 // are there. Its errors, and those of the stream, are the source's, or blobs.ErrCorrupt for a layer with another digest.
 func (c *Cache) Open(ctx context.Context, layer blobs.Layer, offset, length int64) (io.ReadCloser, error) {
-	if err := godigest.Digest(layer.Digest).Validate(); err != nil {
-		return nil, fmt.Errorf("open %q: %w", layer.Digest, err)
+	r, err := c.newReader(ctx, layer, offset, length)
+	if err != nil {
+		return nil, err
 	}
-	if offset < 0 || length < 0 || length > layer.Size-offset {
-		return nil, fmt.Errorf("open %s: %d bytes from %d are outside its %d", layer.Digest, length, offset, layer.Size)
-	}
-	r := &reader{c: c, ctx: ctx, layer: layer, at: offset, end: offset + length, whole: length == layer.Size}
 	if length > 0 {
 		e, confirm := c.enter(layer, offset, length)
 		if confirm && lost(ctx, layer) { // K6: its reader meets what the source has to say
@@ -141,10 +136,7 @@ func (c *Cache) Open(ctx context.Context, layer blobs.Layer, offset, length int6
 			r.file = &file{c: c, entry: e}
 		}
 	}
-	if err := r.Ready(); err != nil && length > 0 {
-		return nil, errors.Join(err, r.Close())
-	}
-	return r, nil
+	return r.begin()
 }
 
 const (

@@ -48,6 +48,8 @@ type Config struct {
 	Dir string
 	// Size is what the files may take, in bytes. With 0 nothing is kept, and what an earlier process kept is removed.
 	Size int64
+	// Transit is what arrivals may take besides, in bytes. With 0 there are none.
+	Transit int64
 	// Keep is what must stay free on the file system, in bytes.
 	Keep int64
 	// Fills is how many layers may be filled at once; each takes two file descriptors and about 1 MiB. Default and at most 64.
@@ -71,8 +73,8 @@ func (c *Config) Validate() error {
 	switch {
 	case c.Dir == "":
 		return errors.New("cache: Dir is required")
-	case c.Size < 0 || c.Keep < 0 || c.Fills < 0:
-		return fmt.Errorf("cache: Size, Keep and Fills are %d, %d and %d, expected 0 or more", c.Size, c.Keep, c.Fills)
+	case c.Size < 0 || c.Transit < 0 || c.Keep < 0 || c.Fills < 0:
+		return fmt.Errorf("cache: Size, Transit, Keep and Fills are %d, %d, %d and %d, expected 0 or more", c.Size, c.Transit, c.Keep, c.Fills)
 	case c.Peers != nil && c.Find == nil:
 		return errors.New("cache: Find is required with Peers")
 	}

@@ -19,6 +19,8 @@ var (
 type file struct {
 	c *Cache
 	*entry
+	// arrival says that it began as one, and is waited for without end.
+	arrival bool
 	// in is opened for the first block.
 	in   *os.File
 	pace pace
@@ -47,6 +49,8 @@ func (f *file) await(ctx context.Context, i int64) error {
 			return errGone
 		case i < ready:
 			return nil
+		case f.arrival:
+			left = stall
 		case left <= 0:
 			return errStalled
 		}
@@ -111,7 +115,7 @@ func (f *file) spoilt(ctx context.Context, why error) {
 }
 
 func (f *file) close() {
-	f.c.locked(func() { f.readers-- })
+	f.c.locked(func() { f.c.leave(f.entry) })
 	if f.in != nil {
 		f.c.disk.close(f.in)
 	}

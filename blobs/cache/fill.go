@@ -22,6 +22,8 @@ type fill struct {
 	layer blobs.Layer
 	// victims make room for it.
 	victims []*entry
+	// arrival says that it is an Arrival's: no peer is asked, and its source is not the store.
+	arrival bool
 
 	loan loan
 	// in is the source, once no peer gives more; at is the offset of the next byte from either.
@@ -38,7 +40,11 @@ func (f *fill) run(ctx context.Context) {
 	c := f.c
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.locked(func() { f.stop = cancel })
+	c.locked(func() {
+		if f.stop = cancel; f.gone {
+			cancel()
+		}
+	})
 	err := f.write(ctx)
 	wanted := ctx.Err() == nil
 	if f.out != nil {
@@ -68,7 +74,9 @@ func (f *fill) write(ctx context.Context) error {
 		return err
 	}
 	began := time.Now()
-	f.loan = f.c.newLoan(f.layout)
+	if !f.arrival {
+		f.loan = f.c.newLoan(f.layout)
+	}
 	b := new(block) // not of the pool: a write that hangs keeps it
 	for i := range f.blocks() {
 		bytes := b[:f.bytesOf(i)]
@@ -158,7 +166,9 @@ func (f *fill) fetch(ctx context.Context, p []byte) error {
 		return nil
 	}
 	n, err := io.ReadFull(f.in, p)
-	f.c.locked(func() { f.c.figures.FromSource += uint64(n) })
+	if !f.arrival {
+		f.c.locked(func() { f.c.figures.FromSource += uint64(n) })
+	}
 	return err
 }
 

@@ -11,6 +11,8 @@ import (
 // Cache.mu.
 type index struct {
 	entries map[string]*entry
+	// arrivals are none of the entries, and no part of used. Each has the name under which it is lent, or none.
+	arrivals map[*entry]string
 	// recent has the entries, the one that was used last in front.
 	recent list.List
 	asked  frequency
@@ -21,6 +23,8 @@ type index struct {
 	// limit and most bound used and the number of entries, as the file system was seen last.
 	limit int64
 	most  int
+	// spare is what could be written then, if all entries gave way.
+	spare int64
 }
 
 func (x *index) add(e *entry) {
@@ -30,7 +34,9 @@ func (x *index) add(e *entry) {
 
 // wrote notes that the fill of e has that many bytes less to write.
 func (x *index) wrote(e *entry, bytes int64) {
-	if !e.gone {
+	if x.arriving(e) {
+		e.reserved -= bytes
+	} else if !e.gone {
 		e.reserved, x.unwritten = e.reserved-bytes, x.unwritten-bytes
 	}
 }
@@ -43,9 +49,13 @@ func (x *index) use(e *entry) {
 
 // take takes an entry out, and ends its fill. Its file is the caller's to remove.
 func (x *index) take(e *entry) {
-	delete(x.entries, e.digest)
-	x.recent.Remove(e.place)
-	x.used, x.unwritten = x.used-e.takes(), x.unwritten-e.reserved
+	if x.arriving(e) {
+		delete(x.arrivals, e)
+	} else {
+		delete(x.entries, e.digest)
+		x.recent.Remove(e.place)
+		x.used, x.unwritten = x.used-e.takes(), x.unwritten-e.reserved
+	}
 	e.gone = true
 	e.tell()
 	if e.stop != nil {
@@ -119,6 +129,11 @@ func (c *Cache) begin(layer blobs.Layer) *entry {
 
 // shrink drops layers, in use or not, until the rest is within the bounds.
 func (c *Cache) shrink() {
+	for e := range c.arrivals {
+		if c.spare < 0 {
+			c.drop(e, &c.figures.GivenWay)
+		}
+	}
 	over := c.used - c.limit
 	for _, e := range c.doomed {
 		over -= e.written()

@@ -50,6 +50,8 @@ type Question struct {
 	Offset int64  `json:"offset"`
 	// Fill says that the asker waits for a fill, and wants one begun.
 	Fill bool `json:"fill"`
+	// Arrival asks for what is lent under this name, in the place of a digest.
+	Arrival string `json:"arrival,omitempty"`
 }
 
 // Answer gives a peer at least one byte, and as many more of a piece as are there.
@@ -64,7 +66,7 @@ func (c *Cache) Answer(ctx context.Context, q Question) ([]byte, error) {
 	if e == nil {
 		return nil, ErrNotHere
 	}
-	f := &file{c: c, entry: e}
+	f := &file{c: c, entry: e, arrival: q.Arrival != ""}
 	defer f.close()
 	var piece []byte
 	for first, i := q.Offset/blockSize, q.Offset/blockSize; i == first || i < first+pieceBlocks && f.has(i); i++ {
@@ -89,7 +91,15 @@ func (c *Cache) offer(ctx context.Context, q Question) *entry {
 	if !reads || !c.running {
 		return nil
 	}
-	wanted := q.Fill && q.Offset == 0
+	if q.Arrival != "" {
+		e := c.lent(q.Arrival)
+		if e == nil || q.Offset < 0 || q.Offset >= e.size {
+			return nil
+		}
+		e.readers++
+		return e
+	}
+	wanted := q.Fill && q.Offset == 0 && c.cfg.Size > 0
 	if wanted {
 		c.asked.count(q.Digest, len(c.entries))
 	}

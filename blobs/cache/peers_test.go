@@ -191,7 +191,8 @@ func TestAPeerIsGivenOnlyWhatIsThereAndChecked(t *testing.T) {
 		n.warm(s)
 		flip(t, n.files()[0], 5)
 		for _, q := range []Question{
-			{s.digest, -1, true}, {s.digest, some, true}, {"../x", 0, true}, {cold.digest, 0, false}, {cold.digest, 1, true}, {s.digest, 0, true},
+			{s.digest, -1, true, ""}, {s.digest, some, true, ""}, {"../x", 0, true, ""}, {cold.digest, 0, false, ""}, {cold.digest, 1, true, ""},
+			{s.digest, 0, true, "not lent"}, {s.digest, 0, true, ""},
 		} {
 			if piece, err := n.Answer(t.Context(), q); !errors.Is(err, ErrNotHere) {
 				t.Errorf("%v: got %d bytes: %v", q, len(piece), err)

@@ -8,6 +8,8 @@ import (
 	"os"
 	"time"
 
+	godigest "github.com/opencontainers/go-digest"
+
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
@@ -16,9 +18,9 @@ type reader struct {
 	c     *Cache
 	ctx   context.Context // of the stream, as that of blobs.Store.Open is
 	layer blobs.Layer
-	// at is the offset of the next byte to fetch, end that after the last. whole says that all of the layer is read.
-	at, end int64
-	whole   bool
+	// first and at are the offsets of the first and the next byte to fetch, end that after the last. whole says that all of the layer is read.
+	first, at, end int64
+	whole          bool
 
 	// ready are bytes that were fetched and may be given; err comes after them.
 	ready []byte
@@ -37,6 +39,24 @@ type reader struct {
 }
 
 var _ blobs.Checked = (*reader)(nil)
+
+func (c *Cache) newReader(ctx context.Context, layer blobs.Layer, offset, length int64) (*reader, error) {
+	if err := godigest.Digest(layer.Digest).Validate(); err != nil {
+		return nil, fmt.Errorf("open %q: %w", layer.Digest, err)
+	}
+	if offset < 0 || length < 0 || length > layer.Size-offset {
+		return nil, fmt.Errorf("open %s: %d bytes from %d are outside its %d", layer.Digest, length, offset, layer.Size)
+	}
+	return &reader{c: c, ctx: ctx, layer: layer, first: offset, at: offset, end: offset + length, whole: length == layer.Size}, nil
+}
+
+// begin answers the reader when its first bytes are there.
+func (r *reader) begin() (io.ReadCloser, error) {
+	if err := r.Ready(); err != nil && r.first < r.end {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
 
 // Ready implements blobs.Checked.
 func (r *reader) Ready() error {
@@ -59,13 +79,12 @@ func (r *reader) Ready() error {
 
 // fromFile answers the next bytes, or none when it has left the file.
 func (r *reader) fromFile() ([]byte, error) {
-	began := time.Now()
-	bytes, state, err := r.file.read(r.ctx, r.at/blockSize)
-	if err == nil {
-		err = r.following.note(began, len(bytes), crawl)
-	}
+	bytes, state, err := r.nextBlock()
 	if r.ctx.Err() != nil {
 		return nil, context.Cause(r.ctx)
+	}
+	if err != nil && r.file.arrival && !r.whole && r.at > r.first { // K8: nothing can vouch for the bytes that it has given
+		return nil, fmt.Errorf("read %s: %w: %w", r.layer.Digest, blobs.ErrUnavailable, err)
 	}
 	if err != nil {
 		r.c.cfg.Log.DebugContext(r.ctx, "layer comes from the store, not from the cache", "digest", r.layer.Digest, "offset", r.at, "why", err)
@@ -79,6 +98,20 @@ func (r *reader) fromFile() ([]byte, error) {
 	r.state = append(r.state[:0], state...)
 	r.c.locked(func() { r.c.figures.Served += uint64(len(bytes)) })
 	return bytes, nil
+}
+
+// nextBlock reads the block of the next byte.
+func (r *reader) nextBlock() (bytes, state []byte, err error) {
+	i, began := r.at/blockSize, time.Now()
+	if r.file.arrival && i == (r.end-1)/blockSize { // K8
+		if err := r.file.await(r.ctx, r.file.blocks()-1); err != nil {
+			return nil, nil, err
+		}
+	}
+	if bytes, state, err = r.file.read(r.ctx, i); err == nil && !r.file.arrival {
+		err = r.following.note(began, len(bytes), crawl)
+	}
+	return bytes, state, err
 }
 
 // fromSource answers the next bytes, also those that came before an error: a client goes on from there.

@@ -18,7 +18,7 @@ func (c *Cache) Tick(free int64, revision uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.unsure, c.revision = c.unsure || revision != c.revision, revision
-	if !c.loaded || len(c.doomed) > 0 && !time.Now().Before(c.sweepAgain) || len(c.entries) > 0 && (free < c.cfg.Keep || c.purgeDue()) {
+	if !c.loaded || len(c.doomed) > 0 && !time.Now().Before(c.sweepAgain) || len(c.entries)+len(c.arrivals) > 0 && free < c.cfg.Keep || c.purgeDue() {
 		c.nudge()
 	}
 }
@@ -72,7 +72,8 @@ func (c *Cache) tidy(ctx context.Context) {
 	if c.swept(err) { // such files count, and the rest of the room is used
 		c.cfg.Log.WarnContext(ctx, "files of the cache cannot be removed", "error", err)
 	}
-	if c.cfg.Size == 0 {
+	var arrivals int
+	if c.locked(func() { arrivals = len(c.arrivals) }); c.cfg.Size == 0 && arrivals == 0 {
 		return
 	}
 	if err := c.look(); err != nil { // what it drops asks for the next round
@@ -152,7 +153,9 @@ func (c *Cache) look() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.looked, c.most = time.Now(), maxEntries
-	c.limit = max(0, min(c.cfg.Size, min(written, c.used-c.unwritten)+free.bytes-c.cfg.Keep))
+	_, arriving := c.inTransit()
+	c.spare = min(written, c.used-c.unwritten) + free.bytes - c.cfg.Keep
+	c.limit = max(0, min(c.cfg.Size, c.spare-arriving))
 	if free.inodes >= 0 {
 		c.most = int(max(0, min(maxEntries, int64(files)+free.inodes-spareInodes)))
 	}

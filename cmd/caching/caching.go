@@ -33,7 +33,7 @@ type Layers struct {
 func New(c cache.Config, node *cluster.Node, layers Layers) (*cache.Cache, error) {
 	c.Find, c.Unneeded = layers.find, layers.unneeded
 	host := node.Transport()
-	shared := host != nil && c.Size > 0
+	shared := host != nil && (c.Size > 0 || c.Transit > 0)
 	if shared {
 		c.Peers = peers{
 			nodes: func() (string, []string) { return node.ID(), alive(node) },

@@ -10,13 +10,15 @@ import (
 
 // CacheConfig is section cache.
 type CacheConfig struct {
-	Directory     string
-	Size, MinFree int64
+	Directory              string
+	Size, Transit, MinFree int64
 }
 
 func cacheKeys(c *Config) []key {
 	return []key{
 		{path: "cache.size", into: amount{&c.Cache.Size, 0, 1 << 50}, def: "0", doc: "what copies of hot layers may take on this node's disk; 0: there are none"},
+		{path: "cache.transit", into: amount{&c.Cache.Transit, 0, 1 << 50}, def: "16GiB",
+			doc: "what layers may take there besides while a proxy fetches them; with 0 their clients wait until they are in the store"},
 		{path: "cache.directory", into: text{&c.Cache.Directory, nil}, doc: "where they are; default: cache in cluster.datadir"},
 		{path: "cache.minfree", into: amount{&c.Cache.MinFree, 0, 1 << 50}, def: "1GiB",
 			doc: "what the cache leaves free on its file system; at least twice cluster.disk.minfree, and the ballast"},
@@ -32,7 +34,7 @@ func (c *Config) checkCache(k *keyring) {
 // ForCache is what package cache is told. Who calls it adds the peers and the ledger.
 func (c *Config) ForCache(log *slog.Logger) cache.Config {
 	return cache.Config{
-		Dir: cmp.Or(c.Cache.Directory, filepath.Join(c.Cluster.DataDir, "cache")), Size: c.Cache.Size,
+		Dir: cmp.Or(c.Cache.Directory, filepath.Join(c.Cluster.DataDir, "cache")), Size: c.Cache.Size, Transit: c.Cache.Transit,
 		Keep:  max(c.Cache.MinFree, 2*c.Cluster.MinFree+c.Cluster.Ballast),
 		Fills: int(max(c.HTTP.MaxConnections/8, 1)), // which is fitted to the process's files and memory
 		Log:   log,

@@ -1,0 +1,82 @@
+package cache
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// arrive reads a layer through an arrival of s, and what that does not give from rest.
+func (n *node) arrive(s, rest *source) (got []byte, alive bool, err error) {
+	a := n.Arrive(s.layer())
+	defer a.Close()
+	alive = a.Alive()
+	in, err := a.Open(n.t.Context(), rest.layer(), 0, int64(len(s.content)))
+	if err != nil {
+		return nil, alive, err
+	}
+	defer in.Close()
+	got, err = io.ReadAll(in)
+	return got, alive, err
+}
+
+func TestAnArrivalNeedsItsOwnRoomAndStaysOnlyInACache(t *testing.T) {
+	type world struct {
+		size, transit, volume int64
+		alive, stays          bool
+	}
+	each(t, map[string]world{
+		"a cache":     {8 << 20, 2 << 20, 1 << 30, true, true},
+		"no cache":    {0, 2 << 20, 1 << 30, true, false},
+		"a small one": {1 << 20, 2 << 20, 1 << 30, true, false},
+		"no transit":  {8 << 20, 1 << 19, 1 << 30, false, false},
+		"a full disk": {8 << 20, 2 << 20, 1 << 19, false, false},
+	}, func(t *testing.T, c world) {
+		n := newNode(t, func(cfg *Config) { cfg.Size, cfg.Transit = c.size, c.transit })
+		n.volume.Store(c.volume)
+		s := newSource(1, 1<<20)
+		s.delay = time.Minute // any other fill would be left
+		got, alive, err := n.arrive(s, s)
+		equal(t, "whole", err == nil && bytes.Equal(got, s.content), true)
+		equal(t, "alive", alive, c.alive)
+		equal(t, "reads of the source", s.opens.Load(), 1)
+		equal(t, "stays", n.holds(s), c.stays)
+		equal(t, "counted", n.Figures().Bytes > 0, c.stays)
+	})
+}
+
+// TestAnArrivalAndTheCacheDoNotMeetByDigest (K8).
+func TestAnArrivalAndTheCacheDoNotMeetByDigest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, func(cfg *Config) { cfg.Transit = 8 << 20 })
+		s, liar := newSource(1, 1<<20), newSource(1, 1<<20)
+		liar.spoil(0)
+		liar.delay = time.Second
+		a := n.Arrive(liar.layer())
+		time.Sleep(3 * time.Second)
+		n.part(s, 0, 100)
+		a.Close()
+		n.warm(s)
+		_, _, err := n.arrive(liar, liar)
+		equal(t, "refused", err != nil, true)
+	})
+}
+
+func TestArrivalsGiveWayAndTheirReadersGoOn(t *testing.T) {
+	each(t, map[string]func(*node){
+		"the disk fills": func(n *node) { n.volume.Store(0); n.Tick(0, 0) },
+		"the disk fails": func(n *node) { n.harms("write", 0, func() error { return errors.New("broken") }) },
+	}, func(t *testing.T, harm func(*node)) {
+		n := newNode(t, func(cfg *Config) { cfg.Size, cfg.Transit, cfg.Keep = 0, 8<<20, 1 })
+		s, rest := newSource(1, 1<<20), newSource(1, 1<<20)
+		s.delay = time.Second
+		time.AfterFunc(3500*time.Millisecond, func() { harm(n) })
+		got, _, err := n.arrive(s, rest)
+		equal(t, "whole", err == nil && bytes.Equal(got, s.content), true)
+		equal(t, "bytes from the rest", rest.sent.Load(), 5*blockSize)
+		equal(t, "a file", n.holds(s), false)
+	})
+}
