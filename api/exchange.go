@@ -51,6 +51,14 @@ func NoteUser(ctx context.Context, name string) {
 	}
 }
 
+// NoteRepository tells the audit trail and webhooks which repository a request means, where its path has another name. It is for the
+// goroutine that serves the request.
+func NoteRepository(ctx context.Context, name string) {
+	if x := exchangeOf(ctx); x != nil {
+		x.route.name = name
+	}
+}
+
 func (x *exchange) userName() string {
 	if p := x.user.Load(); p != nil {
 		return *p

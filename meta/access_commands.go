@@ -108,6 +108,10 @@ func (t accounts) needs(c *metav1.Command) error {
 		return t.mayRevoke(k.RevokeSecret)
 	case *metav1.Command_DisableSubject:
 		return t.mayDisable(k.DisableSubject)
+	case *metav1.Command_SetProxy:
+		return t.may(policy.Administer, k.SetProxy.GetProxy().GetRepositories())
+	case *metav1.Command_RemoveProxy:
+		return t.may(policy.Administer, k.RemoveProxy.GetRepositories())
 	case *metav1.Command_CreateWebhook:
 		return t.may(policy.Administer, k.CreateWebhook.GetWebhook().GetRepositories())
 	case *metav1.Command_RemoveWebhook, *metav1.Command_ResendNotices:

@@ -14,7 +14,7 @@
 //	    KIND_INTERNAL, a defect row, and State.Panics.
 //	M3  A command is applied whole or not at all, and sees the commands before it.
 //	M4  A manifest is in a repository only if everything that it names was live
-//	    there at that index, unless the settings allow sparse ones; what a sparse one
+//	    there at that index, unless the settings allow sparse ones or a proxy fetched it; what a sparse one
 //	    names without being live grants nothing. The same holds for layers that clients may fetch elsewhere. What may be
 //	    absent and is there is needed as anything else, also when it came later (from version 4 on).
 //	M5  A command with an origin takes effect once, however often it arrives.
@@ -33,6 +33,7 @@
 //	M13 No command deletes a pinned image, its tags or its signatures. A tag may move away from it.
 //	M14 Retention removes a tag only as it was judged: at that digest and revision, by those rules, and unpulled since.
 //	M15 No command changes the tags or manifests of a frozen repository, or adds or deletes a blob there.
+//	M16 A repository holds what a proxy fetched or what was pushed, never both. Eviction takes only the first, and only as it was judged.
 //	G1  An upload is known before its bytes exist.
 //	G2  A commit needs its upload open at the revision that the caller saw.
 //	G3  What a view found to be unneeded or untagged is decided again when it is to go.

@@ -31,6 +31,7 @@ func Changes(c *metav1.Command) string {
 	return cmp.Or(
 		c.GetOpenUpload().GetRepository(), c.GetCommitUpload().GetRepository(), c.GetMountBlob().GetRepository(),
 		c.GetPutManifest().GetRepository(), c.GetPromoteContent().GetRepository(), c.GetAdoptContent().GetRepository(),
+		c.GetFollowTag().GetRepository(), c.GetEvictImage().GetRepository(),
 		c.GetDeleteBlob().GetRepository(), c.GetDeleteManifest().GetRepository(), c.GetDeleteTag().GetRepository(), c.GetDeleteRepository().GetRepository(),
 		c.GetRestoreContent().GetRepository(), c.GetRestoreRepository().GetRepository(), c.GetEmptyTrash().GetRepository())
 }

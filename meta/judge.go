@@ -15,7 +15,7 @@ func (t *txn) judge(c *metav1.Command) (*metav1.Result, error) {
 	if needed := NeededVersion(c); needed >= versionOfHistory && t.system.GetVersion() < needed {
 		return nil, needsVersion(needed, t.system)
 	}
-	if err := t.thawed(c); err != nil {
+	if err := cmp.Or(t.unmixed(c), t.thawed(c)); err != nil {
 		return nil, err
 	}
 	t.errand = errand{cause: t.causeOf(c)}
@@ -25,7 +25,7 @@ func (t *txn) judge(c *metav1.Command) (*metav1.Result, error) {
 	}
 	// A mount adds to what is used where a manifest has been waiting for the blob.
 	return result, t.settle(cmp.Or(c.GetPutManifest().GetRepository(), c.GetRestoreContent().GetRepository(), c.GetMountBlob().GetRepository(),
-		c.GetPromoteContent().GetRepository(), c.GetAdoptContent().GetRepository()))
+		c.GetPromoteContent().GetRepository(), c.GetAdoptContent().GetRepository(), c.GetFollowTag().GetRepository()))
 }
 
 // causeOf says how the values end that a command removes.
@@ -151,6 +151,14 @@ func (t *txn) dispatch(c *metav1.Command) (*metav1.Result, error) {
 		return remotes{&t.change}.remove(k.RemoveRemote)
 	case *metav1.Command_ResealRemote:
 		return remotes{&t.change}.reseal(k.ResealRemote)
+	case *metav1.Command_SetProxy:
+		return proxies{&t.change}.set(k.SetProxy)
+	case *metav1.Command_RemoveProxy:
+		return proxies{&t.change}.remove(k.RemoveProxy)
+	case *metav1.Command_FollowTag:
+		return t.followUpstream(k.FollowTag)
+	case *metav1.Command_EvictImage:
+		return t.evictImage(k.EvictImage)
 
 	case *metav1.Command_PutAcme:
 		return t.putAcme(k.PutAcme)

@@ -92,6 +92,8 @@ import (
 //	0x63  faulty            name store, digest blob           FaultyBlob
 //	0x64  remote            name remote                       Remote
 //	0x65  remote user       name remote, name user            nothing: a proxy or a mirror that needs it
+//	0x68  proxy             name prefix, with its slash       Proxy
+//	0x69  namespace         name registry                     ProxyNamespace
 //	0x76  seen              name store, name repository,
 //	                        name tag, or 0x00 and digest      SeenTag, or nothing for a manifest: as the last pass found it there
 const (
@@ -174,6 +176,8 @@ const (
 
 	rangeRemote     byte = 0x64
 	rangeRemoteUser byte = 0x65
+	rangeProxy      byte = 0x68
+	rangeNamespace  byte = 0x69
 	rangeSeen       byte = 0x76
 )
 
@@ -306,7 +310,7 @@ func rangeName(r byte) string {
 		rangeHistory: "history", rangeClaim: "claim", rangeHeld: "held", rangeHold: "hold", rangeAttached: "attached",
 		rangeLife: "life", rangeDue: "due", rangeMoved: "moved", rangeShare: "share", rangeMeter: "meter",
 		rangeQuota: "quota", rangePin: "pin", rangeRetention: "retention", rangeRetentionState: "retention state", rangeRun: "run",
-		rangeDoomed: "doomed",
+		rangeDoomed: "doomed", rangeProxy: "proxy", rangeNamespace: "namespace",
 	}
 	if name := names[r]; name != "" {
 		return name

@@ -94,7 +94,7 @@ func (t *txn) present(repository string, m named) (absent map[Digest]bool, err e
 			missing = append(missing, d)
 		}
 	}
-	if len(missing) > 0 && !t.settings().GetSparseImages() {
+	if len(missing) > 0 && !t.settings().GetSparseImages() && !t.fetching() {
 		return nil, refuseMissing(metav1.Noun_NOUN_BLOB, repository, missing)
 	}
 	absent = make(map[Digest]bool, len(missing))
@@ -107,7 +107,7 @@ func (t *txn) present(repository string, m named) (absent map[Digest]bool, err e
 			missing = append(missing, d)
 		}
 	}
-	if len(missing) > 0 && !t.settings().GetSparseIndexes() {
+	if len(missing) > 0 && !t.settings().GetSparseIndexes() && !t.fetching() {
 		return nil, refuseMissing(metav1.Noun_NOUN_MANIFEST, repository, missing)
 	}
 	return absent, nil

@@ -276,6 +276,7 @@ var oldLogs = []oldLog{
 	{"testdata/log-version7.bin", "16 153bb7a4fb283f604a0f3398301a8a222b50c4e9dbfd4b10f6a5719c42da2829", elsewhereLog},
 	{"testdata/log-version7-acme.bin", "6 0c92e361355f7a03791e10c33394e805887ffacb2c65aa5e3daf7141d9bd2972", acmeLog},
 	{"testdata/log-version8-remotes.bin", "7 bff1a5f33b29a63fce45bcca2192cfbea234ff5d2412b2c08a8e0afdb31cd780", remoteLog},
+	{"testdata/log-version8-proxies.bin", "14 4f277b4de59f682ab14e6dd655644a66182c3cbf116593cfa3faf420e1ab3503", proxyLog},
 	{"testdata/log-version7-webhooks.bin", "10 411c1ec0ca9a100ae281bf0403253403b27d224eda1e61c0007f6fd0701a8d61", webhookLog},
 }
 

@@ -52,9 +52,11 @@ func (t *contents) ensureRepository(name string) {
 	if t.repository(name) != nil {
 		return
 	}
-	t.put(nameKey(nil, rangeRepository, name), &metav1.Repository{
-		Created: t.stamp(), Kind: metav1.RepositoryKind_REPOSITORY_KIND_HOSTED,
-	})
+	kind := metav1.RepositoryKind_REPOSITORY_KIND_HOSTED
+	if t.fetching() {
+		kind = metav1.RepositoryKind_REPOSITORY_KIND_PROXY
+	}
+	t.put(nameKey(nil, rangeRepository, name), &metav1.Repository{Created: t.stamp(), Kind: kind})
 	project := ProjectOf(name)
 	use := t.usage(project)
 	if use == nil {

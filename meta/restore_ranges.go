@@ -52,7 +52,7 @@ func fates() map[byte]fate {
 		rangeAdoptedStore: fateKept, rangeServed: fateKept, rangeUnverified: fateKept, rangeFaulty: fateKept, rangeSeen: fateKept,
 
 		// Remotes go with the rules that use them.
-		rangeRemote: fateKept, rangeRemoteUser: fateKept,
+		rangeRemote: fateKept, rangeRemoteUser: fateKept, rangeProxy: fateKept, rangeNamespace: fateKept,
 	}
 }
 

@@ -384,6 +384,9 @@ func (s *teller) command(line string) *metav1.Command {
 	if a.flag("as") {
 		c.Envelope.Actor = ActorOf(a.identity())
 	}
+	if a.flag("fetched") {
+		c.Envelope.Actor = Fetcher()
+	}
 	make, ok := storyCommands[name]
 	if !ok {
 		make, ok = accessCommands[name]
@@ -547,6 +550,7 @@ var storyCommands = map[string]func(*metav1.Command, args){
 		}}
 	},
 	"remote": putRemoteVerb, "remove-remote": removeRemoteVerb, "reseal-remote": resealRemoteVerb,
+	"proxy": setProxyVerb, "remove-proxy": removeProxyVerb, "follow": followTagVerb, "evict": evictImageVerb,
 	"put-acme": func(c *metav1.Command, a args) {
 		row := &metav1.Acme{Revision: uint64(a.num("revision")), Sealed: make([]byte, a.num("bytes"))}
 		c.Kind = &metav1.Command_PutAcme{PutAcme: &metav1.PutAcme{Acme: row, Issued: a.str("issued")}}

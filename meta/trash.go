@@ -48,7 +48,7 @@ func (t trash) take(repository string, d Digest, row *metav1.Manifest) {
 		return
 	}
 	held := t.pack(repository, d, row)
-	held.Dropped = t.stamp()
+	held.Dropped, held.Fetched = t.stamp(), fetched(t.repository(repository))
 	t.put(l.key(rangeHeld, d), held)
 	t.rowsOfHeld(l, d, held, t.mark, 1)
 	t.enqueue(l, d)

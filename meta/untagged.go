@@ -89,7 +89,8 @@ func (r *rows) untagged(repository string, d Digest, row *metav1.Manifest, clock
 	if clock-row.GetConfirmed() < grace ||
 		r.any(inRepository(nil, rangeTagged, repository, d)) || r.any(inRepository(nil, rangeChild, repository, d)) ||
 		system.GetVersion() >= versionOfLinks && r.followed(repository, d, 1) ||
-		(pins{r, repository, clock - system.GetSkipped()}).keep(false, d) != nil || r.freeze(repository, clock-system.GetSkipped()) != nil {
+		(pins{r, repository, clock - system.GetSkipped()}).keep(false, d) != nil || r.freeze(repository, clock-system.GetSkipped()) != nil ||
+		r.proxyOf(repository) != nil { // which evicts by last use, and is often pulled from by digest
 		return why, false
 	}
 	if why.Subject == "" {

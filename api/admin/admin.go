@@ -56,6 +56,8 @@ type Config struct {
 	Remotes Remotes
 	// Sides is nil where the node has no mirrors.
 	Sides Sides
+	// Fetcher is nil where the node fetches for no proxy: nobody is told how upstreams are.
+	Fetcher Fetcher
 	// Holds fills in what keeps bytes that no tag needs. Nil: nobody is told.
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
 	// Users answers the names in this node's htpasswd file, sorted. Nil: the node asks for no login.
@@ -138,7 +140,7 @@ func New(c Config) (http.Handler, error) {
 	mux, past := http.NewServeMux(), history{c.Ledger, c.NoDelete, c.Lifecycle}
 	mux.Handle(adminv1connect.NewAuditServiceHandler(trail, opts...))
 	mux.Handle(adminv1connect.NewDoctorServiceHandler(c.Doctor, opts...))
-	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger, c.Notifier, c.Remotes, c.ReadOnly}, opts...))
+	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.ReadOnly}, opts...))
 	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{past}, opts...))
 	mux.Handle(adminv1connect.NewHistoryServiceHandler(past, opts...))
 	mux.Handle(adminv1connect.NewCareServiceHandler(care{past, &scales{busy: map[string]bool{}}, c.ReadOnly}, opts...))
@@ -146,6 +148,7 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(adminv1connect.NewQuotaServiceHandler(quotas{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewFeedServiceHandler(newFeed(c, past.rest), opts...))
 	mux.Handle(adminv1connect.NewAdoptServiceHandler(newAdopting(c), opts...))
+	mux.Handle(adminv1connect.NewProxyServiceHandler(proxies{c.Ledger, c.Fetcher}, opts...))
 	mux.Handle(adminv1connect.NewPinServiceHandler(pins{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewLockServiceHandler(&locks{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewWebhookServiceHandler(newWebhooks(c), opts...))

@@ -22,6 +22,9 @@ import (
 var changeActions = map[string]string{
 	adminv1connect.CertificateServiceRenewCertificateProcedure: "certificate.renew",
 
+	adminv1connect.ProxyServiceSetProxyProcedure:    "proxy.set",
+	adminv1connect.ProxyServiceRemoveProxyProcedure: "proxy.remove",
+
 	adminv1connect.MemberServiceRemoveMemberProcedure:         "node.remove",
 	adminv1connect.MemberServiceFinalizeUpgradeProcedure:      "cluster.upgrade",
 	adminv1connect.LockServiceAcquireLockProcedure:            "lock.acquire",

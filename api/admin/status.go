@@ -13,6 +13,7 @@ type status struct {
 	ledger   meta.Ledger
 	notifier Notifier
 	remotes  Remotes
+	fetcher  Fetcher
 	readOnly error
 }
 
@@ -35,6 +36,11 @@ func (s *status) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*a
 		}
 		if err == nil && s.remotes != nil {
 			out.Advice = append(out.Advice, s.remotes.Advice(v)...)
+		}
+		if err == nil && s.fetcher != nil {
+			var more []string
+			more, err = s.fetcher.Advice(v)
+			out.Advice = append(out.Advice, more...)
 		}
 		return err
 	})

@@ -16,6 +16,9 @@ func (c *call) getBlob() error {
 	}
 	head := c.r.Method == http.MethodHead
 	row, renew, err := c.lookBlob(d, head)
+	if c.from != nil {
+		row, err = c.throughBlob(d, row, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -43,7 +46,7 @@ func (c *call) getBlob() error {
 		header.Set("Location", url)
 		return c.empty(http.StatusTemporaryRedirect)
 	}
-	return b.serve()
+	return c.refetchable(b.serve())
 }
 
 // lookBlob finds where a blob is, and whether a pusher's HEAD must renew its grace (G8).

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/proxy"
 	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -54,6 +55,8 @@ type Config struct {
 	Adopted Adopted
 	// Cache stands before Store for what is sent to clients. Nil: there is none.
 	Cache Cache
+	// Proxy fetches what the repositories of proxies lack. Nil: they serve what they have.
+	Proxy *proxy.Proxy
 
 	// Delete allows DELETE of tags, manifests and blobs; without it they answer 405.
 	Delete bool
@@ -107,11 +110,13 @@ type Config struct {
 	Log *slog.Logger
 	// Metrics may be nil.
 	Metrics Metrics
-	// Timing hears how long the request with this context waited for "ledger" or "store", before
+	// Timing hears how long the request with this context waited for "ledger", "store" or "upstream", before
 	// the header of the answer is written. May be nil.
 	Timing func(ctx context.Context, phase string, took time.Duration)
 	// OnError hears why the request with this context is not served. May be nil; must not block.
 	OnError func(context.Context, error)
+	// OnRename hears the repository that ?ns= has led the request with this context to. May be nil; must not block.
+	OnRename func(ctx context.Context, repository string)
 }
 
 // Validate fills the defaults in and names the first field that is out of bounds.

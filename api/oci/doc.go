@@ -17,6 +17,7 @@
 //   - A pull reaches the ledger, or the ledger hears that pulls were lost (Run).
 //   - An upload that a quota refuses is cancelled, before its body is read if its length tells.
 //   - Every error is an OCI error body that says what was expected and what came.
+//   - Nothing is asked of a proxy's upstream before a View has judged the caller's right, under the name that ?ns= leads to.
 //
 // It needs a ResponseWriter whose read and write deadlines can be set through
 // http.ResponseController; a middleware's wrapper must have Unwrap.

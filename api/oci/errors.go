@@ -228,7 +228,7 @@ func worded(code string, e *meta.Error) string {
 	case "BLOB_UPLOAD_UNKNOWN":
 		words = "blob upload unknown to registry"
 	default:
-		if e.Kind != metav1.Kind_KIND_DENIED || e.Noun == metav1.Noun_NOUN_PIN { // no other login helps against a pin
+		if e.Kind != metav1.Kind_KIND_DENIED || e.Noun == metav1.Noun_NOUN_PIN || e.Noun == metav1.Noun_NOUN_PROXY { // no other login helps
 			return e.Message
 		}
 		words = "requested access to the resource is denied"

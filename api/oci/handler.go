@@ -3,6 +3,7 @@ package oci
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -58,6 +59,10 @@ type call struct {
 	min uint64
 	// sent is true once the header of the answer is out; stale once a View was.
 	sent, stale bool
+	// from is what fills the repository, once a View has shown that; nil for all but reads through a proxy.
+	from *meta.Proxied
+	// arriving reads the blob while it is fetched; nil for one that is stored.
+	arriving func(ctx context.Context, offset, length int64) (io.ReadCloser, error)
 	// values has room for those of a pull's headers; so many are taken.
 	values [7]string
 	taken  int
@@ -149,6 +154,9 @@ func (c *call) serve() error {
 	if !ok {
 		return c.wrongMethod()
 	}
+	if err := c.rename(); err != nil {
+		return err
+	}
 	if err := c.authorize(e.verb); err != nil {
 		return err
 	}
@@ -168,9 +176,9 @@ func (c *call) serve() error {
 
 func writes(method string) bool { return method != http.MethodGet && method != http.MethodHead }
 
-// turnedAway says whether a quota, a freeze or Config.ReadOnly has refused, which may be before the body was read.
+// turnedAway says whether a quota, a freeze, a proxy or Config.ReadOnly has refused, which may be before the body was read.
 func turnedAway(err error) bool {
-	return push.OverQuota(err) || meta.NounOf(err) == metav1.Noun_NOUN_FREEZE
+	return push.OverQuota(err) || meta.NounOf(err) == metav1.Noun_NOUN_FREEZE || meta.NounOf(err) == metav1.Noun_NOUN_PROXY
 }
 
 func (c *call) wrongMethod() error {
@@ -225,7 +233,11 @@ func (c *call) view(content bool, fn func(*meta.View) error) error {
 			c.stale = true
 			c.w.Header().Add("Warning", staleWarning)
 		}
-		if err := c.judge(v); err != nil {
+		err := c.judge(v)
+		if err == nil && c.pullsThrough() {
+			c.from, err = v.Proxies().Of(c.name)
+		}
+		if err != nil {
 			return err
 		}
 		return fn(v)

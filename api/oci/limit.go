@@ -44,9 +44,11 @@ func (c *call) readsReferrer(read meta.Read) (is bool) {
 	}
 	err = c.Ledger.View(c.r.Context(), read, func(v *meta.View) (err error) {
 		if tag != "" {
-			if d, err = tagged(v, c.name, tag); err != nil {
+			row, err := v.Tag(c.name, tag)
+			if err != nil {
 				return err
 			}
+			d = meta.Digest(row.GetDigest())
 		}
 		is, err = partOfReferrer(v, c.name, d)
 		return err

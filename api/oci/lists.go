@@ -54,7 +54,10 @@ func (c *call) listTags() error {
 	if all {
 		l.n = tagsAtOnce
 	}
-	if err := l.readTags(); err != nil {
+	if err = l.readTags(); c.from != nil {
+		err = l.throughTags(all, err)
+	}
+	if err != nil {
 		return err
 	}
 	if all && l.more {

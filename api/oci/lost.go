@@ -78,7 +78,7 @@ func (b stored) repositoriesOf(ctx context.Context) (n int) {
 // suspect looks at a blob whose stream failed for another reason than its client, and marks it lost if what is stored
 // is not what the ledger says. It answers the error to go on with.
 func (b stored) suspect(err error) error {
-	if errors.Is(err, blobs.ErrUnavailable) || answerOf(err).status == statusClientClosed {
+	if b.arriving != nil || errors.Is(err, blobs.ErrUnavailable) || answerOf(err).status == statusClientClosed {
 		return err
 	}
 	ctx, cancel := b.lasting(settle)

@@ -25,7 +25,9 @@ func reference(ref string) (tag string, d meta.Digest, err error) {
 // found is a manifest as one View saw it.
 type found struct {
 	digest meta.Digest
-	row    *metav1.Manifest
+	// tag is the row of the one that was asked for.
+	tag *metav1.Tag
+	row *metav1.Manifest
 	// body is there for a GET of a manifest that the ledger holds; blob says where a larger one is.
 	body []byte
 	blob *metav1.Blob
@@ -42,6 +44,9 @@ func (c *call) getManifest() error {
 	}
 	head := c.r.Method == http.MethodHead
 	f, err := c.lookManifest(tag, d, head)
+	if c.from != nil {
+		f, err = c.throughManifest(tag, f, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -67,7 +72,7 @@ func (c *call) getManifest() error {
 	}
 	if f.blob != nil {
 		if f.body, err = (stored{c, f.digest, f.blob}).manifest(); err != nil {
-			return err
+			return c.refetchable(err)
 		}
 	}
 	c.notePull(f.digest)
@@ -79,7 +84,10 @@ func (c *call) lookManifest(tag string, d meta.Digest, head bool) (*found, error
 	f := &found{digest: d}
 	err := c.view(tag == "", func(v *meta.View) (err error) {
 		if tag != "" {
-			if f.digest, err = tagged(v, c.name, tag); err != nil {
+			if f.tag, err = v.Tag(c.name, tag); err != nil {
+				return err
+			}
+			if f.digest, err = meta.UnpackDigest(f.tag.GetDigest()); err != nil {
 				return err
 			}
 		}
@@ -101,14 +109,6 @@ func (c *call) lookManifest(tag string, d meta.Digest, head bool) (*found, error
 		return err
 	})
 	return f, err
-}
-
-func tagged(v *meta.View, repository, tag string) (meta.Digest, error) {
-	row, err := v.Tag(repository, tag)
-	if err != nil {
-		return "", err
-	}
-	return meta.UnpackDigest(row.GetDigest())
 }
 
 // manifest reads the body of a manifest that is a blob.

@@ -64,6 +64,11 @@ func (c *call) listReferrers() error {
 			return err
 		}
 	}
+	if c.from != nil {
+		if err := l.throughReferrers(at); err != nil {
+			return err
+		}
+	}
 	return l.write()
 }
 

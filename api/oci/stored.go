@@ -48,7 +48,7 @@ func (b stored) source() (blobs.Source, error) {
 // presign answers a URL of the store, if redirects are on and the store can make one. Who asks for several ranges is
 // answered here: S3 serves one range a request, and the whole object for more.
 func (b stored) presign() (url string, ok bool) {
-	if !b.Redirect || b.row.GetSize() == 0 {
+	if !b.Redirect || b.arriving != nil || b.row.GetSize() == 0 {
 		return "", false
 	}
 	if parts, _ := b.requestedRanges(); len(parts) > 1 {
@@ -105,6 +105,9 @@ func (b stored) requestedRanges() ([]span, verdict) {
 // open opens a part of a blob. Bytes that the store does not have any more
 // are reported, so that HEAD says 404 and the next push heals the blob (B7).
 func (b stored) open(part span) (io.ReadCloser, error) {
+	if b.arriving != nil {
+		return b.arriving(b.r.Context(), part.offset, part.length)
+	}
 	store, err := b.source()
 	if err != nil {
 		return nil, err

@@ -49,6 +49,9 @@ var changeActions = map[metav1.Action]string{
 	metav1.Action_ACTION_CREATE_ROBOT: "robot.create",
 	metav1.Action_ACTION_REMOVE_ROBOT: "robot.remove",
 
+	metav1.Action_ACTION_SET_PROXY:    "proxy.set",
+	metav1.Action_ACTION_REMOVE_PROXY: "proxy.remove",
+
 	metav1.Action_ACTION_CREATE_WEBHOOK:  "webhook.create",
 	metav1.Action_ACTION_REMOVE_WEBHOOK:  "webhook.remove",
 	metav1.Action_ACTION_SET_ASIDE:       "webhook.setaside",

@@ -40,7 +40,7 @@ func heldNeeds(d meta.Digest, row *metav1.HeldManifest, facts *meta.Facts, spars
 		had[meta.Digest(b)] = true
 	}
 	needs := slices.DeleteFunc(slices.Concat(facts.Blobs, facts.Optional), func(b meta.Digest) bool { return !had[b] })
-	if !sparse {
+	if !sparse && !row.GetFetched() {
 		needs = append(needs, facts.Blobs...)
 	}
 	if row.GetManifest().GetLarge() {

@@ -34,6 +34,7 @@ type Config struct {
 	Storage    StorageConfig
 	Stores     []OldStoreConfig
 	Cache      CacheConfig
+	Proxy      ProxyConfig
 	HTTP       HTTPConfig
 	Auth       AuthConfig
 	Access     AccessConfig

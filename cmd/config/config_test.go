@@ -121,7 +121,7 @@ func TestWhatIsWrongIsNamedWithPlaceKeyAndRemedy(t *testing.T) {
 		"wrong scalar":        {"version: 0.1\nauth: silly\n", nil, `p.yml:2: auth: got "silly", expected none or htpasswd`},
 		"refused":             {"version: 0.1\nmiddleware:\n  storage: [{name: x}]\n", nil, "p.yml:2: middleware: not supported: nothing can be loaded into Pontoon"},
 		"refused driver":      {"version: 0.1\nstorage: {gcs: {bucket: x}}\n", nil, "p.yml:2: storage.gcs: not supported: use storage.filesystem"},
-		"refused by variable": {"", []string{"REGISTRY_PROXY_REMOTEURL=https://x"}, "$REGISTRY_PROXY_REMOTEURL: proxy: not supported"},
+		"refused by variable": {"", []string{"REGISTRY_HTTP_PREFIX=/x/"}, "$REGISTRY_HTTP_PREFIX: http.prefix: not supported"},
 		"bad variable":        {"", []string{"REGISTRY_HTTP_ADDR=5000"}, `$REGISTRY_HTTP_ADDR: http.addr: got "5000", expected host:port`},
 		"gap in a list":       {"", []string{"REGISTRY_CLUSTER_JOIN_1=b"}, "$REGISTRY_CLUSTER_JOIN_1: cluster.join: got entry 1 of a list with 0 entries"},
 		"value and file":      {"", []string{"REGISTRY_HTTP_HOST=x", "REGISTRY_HTTP_HOST_FILE=/x"}, "$REGISTRY_HTTP_HOST_FILE: both it and $REGISTRY_HTTP_HOST are set"},
@@ -187,7 +187,7 @@ func TestAnOperatorsOwnAuthorityIsNamedWholeOrNotAtAll(t *testing.T) {
 }
 
 func TestEveryProblemIsNamedNotOnlyTheFirst(t *testing.T) {
-	got := problems(t, "version: 0.1\nhttp: {adr: x, addr: y}\nredis: {addr: z}\nproxy: {remoteurl: x}\n")
+	got := problems(t, "version: 0.1\nhttp: {adr: x, addr: y}\nredis: {addr: z}\nstorage: {gcs: {bucket: x}}\n")
 	if n := strings.Count(got, "\n") + 1; n != 3 {
 		t.Errorf("got %d problems, expected 3:\n%s", n, got)
 	}

@@ -86,7 +86,6 @@ func TestWhatIsAskedForAndNotThereIsRefused(t *testing.T) {
 		"log: {hooks: [{disabled: true, type: a}, {type: b}]}":      "log.hooks",
 		"x-a: &a {type: b}\nlog: {hooks: [{<<: *a, levels: c}]}":    "log.hooks",
 		"health: {tcp: [{addr: 'redis:6379'}]}":                     "health.tcp",
-		"proxy: {remoteurl: 'https://registry-1.docker.io'}":        "proxy",
 		"validation: {manifests: {urls: {deny: [a]}}}":              "validation.manifests.urls",
 		"validation: {manifests: {urls: {allow: ['^https://']}}}":   "validation.manifests.urls",
 		"validation: {manifests: {urls: {allow: [.*], deny: [a]}}}": "validation.manifests.urls",

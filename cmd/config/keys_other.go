@@ -33,6 +33,8 @@ func needlessKeys() map[string]string {
 		"storage.tag":      "tags are looked up in the cluster's state",
 		"log.reportcaller": "lines name their part of the program",
 
+		"proxy.cachewritetimeout": "a layer is fetched for as long as its bytes come",
+
 		"storage.maintenance.uploadpurging":      "uploads expire by themselves; see gc.uploads",
 		"storage.filesystem.maxthreads":          "the number of open requests is bounded by http.maxconnections",
 		"storage.s3.v4auth":                      "requests are always signed with version 4",
@@ -63,7 +65,6 @@ func refusedKeys() map[string]refusal {
 	return map[string]refusal{
 		"audit.keep":                  {"it is set for all nodes at once, and recorded: `pontoon audit keep 400d`", chosen},
 		"log.hooks":                   {"let a log collector send mail", wish{by: "type"}},
-		"proxy":                       {"the pull-through cache comes later", wish{by: "remoteurl"}},
 		"middleware":                  {"nothing can be loaded into Pontoon", wish{}},
 		"reporting.bugsnag":           {reporting, wish{by: "apikey"}},
 		"reporting.newrelic":          {reporting, wish{by: "licensekey"}},

@@ -141,6 +141,7 @@ func (k *keyring) chooseTLS(addr string) string {
 func (c *Config) check(k *keyring) {
 	c.checkStorage(k)
 	c.checkCache(k)
+	c.checkProxy(k)
 	c.checkHTTP(k)
 	c.checkProxies(k)
 	c.checkCluster(k)

@@ -34,6 +34,7 @@ type client struct {
 	repositories adminv1connect.RepositoryServiceClient
 	locks        adminv1connect.LockServiceClient
 	trust        adminv1connect.TrustServiceClient
+	proxies      adminv1connect.ProxyServiceClient
 	webhooks     adminv1connect.WebhookServiceClient
 	certificate  adminv1connect.CertificateServiceClient
 	members      adminv1connect.MemberServiceClient
@@ -116,6 +117,7 @@ func newClient(hc connect.HTTPClient, base string) *client {
 		locks:        adminv1connect.NewLockServiceClient(hc, base, connect.WithProtoJSON()),
 		trust:        adminv1connect.NewTrustServiceClient(hc, base, connect.WithProtoJSON()),
 		webhooks:     adminv1connect.NewWebhookServiceClient(hc, base),
+		proxies:      adminv1connect.NewProxyServiceClient(hc, base),
 		certificate:  adminv1connect.NewCertificateServiceClient(hc, base, connect.WithProtoJSON()),
 		members:      adminv1connect.NewMemberServiceClient(hc, base, connect.WithProtoJSON()),
 		oldStores:    adminv1connect.NewOldStoreServiceClient(hc, base, connect.WithProtoJSON()),

@@ -112,6 +112,10 @@ http.tls.letsencrypt orders one by ACME.`},
   pontoon events --follow                 # or read the changes yourself
 
 The section notifications of a configuration for distribution works here too.`},
+	{[]string{"pull-through", "pullthrough", "upstream", "edge"}, "proxy add", `  pontoon remote add hub docker.io                          # name the upstream
+  pontoon proxy add hub --remote hub --allow 'library/*'    # hub/library/alpine is fetched from there
+
+The section proxy of a configuration for distribution works here too.`},
 	{[]string{"start", "run", "stop", "restart"}, "serve; SIGTERM ends a node", `  pontoon serve    # run a node until SIGTERM or Ctrl-C
   pontoon demo     # three nodes on this machine, to try
 

@@ -20,6 +20,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/api/proxy"
 	"github.com/pontoon-registry/pontoon/api/reread"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/cache"
@@ -46,6 +47,7 @@ type registry struct {
 	store   *store
 	stores  *adopted.Stores
 	cache   *cache.Cache
+	proxy   *proxy.Proxy
 	// same watches whether that is the store which the cluster's other nodes have.
 	same *owner.Watch
 	// trust issues the public certificate; the node has one of its own for other nodes.
@@ -260,6 +262,9 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	if err := r.openCache(&registry, f, metrics); err != nil {
 		return err
 	}
+	if err := r.openProxy(&registry, metrics); err != nil {
+		return err
+	}
 	if err := r.openRegistries(registry); err != nil {
 		return err
 	}
@@ -328,7 +333,7 @@ func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler)
 	c := admin.Config{
 		Ledger: ledger, Members: r, Membership: r, Trust: r, Collector: r.gc, Backups: r.backup, Holds: r.gc.holds, NoRules: r.cfg.NoTokens(),
 		NoDelete: !r.cfg.Storage.Delete, ReadOnly: r.cfg.ReadOnly(),
-		Doctor: r.doctor, Audit: r.audit, Lifecycle: lifecycleOf(r.cfg), Draining: r.draining, Notifier: r.notifier,
+		Doctor: r.doctor, Audit: r.audit, Lifecycle: lifecycleOf(r.cfg), Draining: r.draining, Notifier: r.notifier, Fetcher: r.proxy,
 	}
 	c.Remotes = r.remotes
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait
@@ -391,6 +396,7 @@ func (r *registry) run(ctx context.Context) error {
 	pulls.Go(func() error { return r.oci.Run(pulling) })
 	pulls.Go(func() error { return r.ownOCI.Run(pulling) })
 	pulls.Go(func() error { return r.cache.Run(pulling) })
+	pulls.Go(func() error { return r.proxy.Run(pulling) })
 	pulls.Go(func() error { return r.notifier.Run(pulling) })
 	pulls.Go(func() error { return r.elsewhere.issuers.Run(pulling) }) // logins need keys during the drain too
 	trail.Go(func() error { return r.audit.Run(recording) })

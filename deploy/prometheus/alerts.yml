@@ -287,6 +287,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost audit records."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/AUDIT.md#how-long-it-stays
+      - alert: PontoonUpstreamFails
+        expr: increase(pontoon_proxy_failures_total{job=~"pontoon.*"}[10m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not get what it asks the upstream of a proxy for."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/PROXY.md#when-an-upstream-fails
       - alert: PontoonWebhookLags
         expr: max by (job) (pontoon_webhook_lag_seconds{job=~"pontoon.*"}) > 60
         for: 10m

@@ -219,6 +219,17 @@ tests:
           - {labels: '{alertname="PontoonAuditLags", severity="warning", job="pontoon-syslog"}', value: 1}
           - {labels: '{alertname="PontoonAuditFails", severity="warning", job="pontoon-disk"}', value: 1}
 
+  - name: an upstream that goes on failing, and one that has failed once
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_proxy_failures_total{job="pontoon-bad"}', values: 0+1x20}
+      - {series: 'pontoon_proxy_failures_total{job="pontoon-well"}', values: 0 1x19}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="PontoonUpstreamFails", severity="warning", job="pontoon-bad"}', value: 1}
+
   - name: a webhook over a minute behind, across a change of leader
     interval: 1m
     input_series:

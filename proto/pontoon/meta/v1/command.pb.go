@@ -177,6 +177,10 @@ type Command struct {
 	//	*Command_RemoveRemote
 	//	*Command_ResealRemote
 	//	*Command_AdoptContent
+	//	*Command_SetProxy
+	//	*Command_RemoveProxy
+	//	*Command_FollowTag
+	//	*Command_EvictImage
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -919,6 +923,42 @@ func (x *Command) GetAdoptContent() *AdoptContent {
 	return nil
 }
 
+func (x *Command) GetSetProxy() *SetProxy {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetProxy); ok {
+			return x.SetProxy
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveProxy() *RemoveProxy {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RemoveProxy); ok {
+			return x.RemoveProxy
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetFollowTag() *FollowTag {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_FollowTag); ok {
+			return x.FollowTag
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEvictImage() *EvictImage {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_EvictImage); ok {
+			return x.EvictImage
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1238,6 +1278,22 @@ type Command_AdoptContent struct {
 	AdoptContent *AdoptContent `protobuf:"bytes,193,opt,name=adopt_content,json=adoptContent,proto3,oneof"`
 }
 
+type Command_SetProxy struct {
+	SetProxy *SetProxy `protobuf:"bytes,170,opt,name=set_proxy,json=setProxy,proto3,oneof"`
+}
+
+type Command_RemoveProxy struct {
+	RemoveProxy *RemoveProxy `protobuf:"bytes,171,opt,name=remove_proxy,json=removeProxy,proto3,oneof"`
+}
+
+type Command_FollowTag struct {
+	FollowTag *FollowTag `protobuf:"bytes,172,opt,name=follow_tag,json=followTag,proto3,oneof"`
+}
+
+type Command_EvictImage struct {
+	EvictImage *EvictImage `protobuf:"bytes,173,opt,name=evict_image,json=evictImage,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_OpenTerm) isCommand_Kind() {}
@@ -1391,6 +1447,14 @@ func (*Command_RemoveRemote) isCommand_Kind() {}
 func (*Command_ResealRemote) isCommand_Kind() {}
 
 func (*Command_AdoptContent) isCommand_Kind() {}
+
+func (*Command_SetProxy) isCommand_Kind() {}
+
+func (*Command_RemoveProxy) isCommand_Kind() {}
+
+func (*Command_FollowTag) isCommand_Kind() {}
+
+func (*Command_EvictImage) isCommand_Kind() {}
 
 // Envelope says who asks. Every command has one from the first log entry, for events name who did it.
 type Envelope struct {
@@ -4989,12 +5053,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xa3)\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xa1+\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5095,7 +5159,13 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"put_remote\x18\xa5\x01 \x01(\v2\x1a.pontoon.meta.v1.PutRemoteH\x00R\tputRemote\x12E\n" +
 	"\rremove_remote\x18\xa6\x01 \x01(\v2\x1d.pontoon.meta.v1.RemoveRemoteH\x00R\fremoveRemote\x12E\n" +
 	"\rreseal_remote\x18\xa7\x01 \x01(\v2\x1d.pontoon.meta.v1.ResealRemoteH\x00R\fresealRemote\x12E\n" +
-	"\radopt_content\x18\xc1\x01 \x01(\v2\x1d.pontoon.meta.v1.AdoptContentH\x00R\fadoptContentB\x06\n" +
+	"\radopt_content\x18\xc1\x01 \x01(\v2\x1d.pontoon.meta.v1.AdoptContentH\x00R\fadoptContent\x129\n" +
+	"\tset_proxy\x18\xaa\x01 \x01(\v2\x19.pontoon.meta.v1.SetProxyH\x00R\bsetProxy\x12B\n" +
+	"\fremove_proxy\x18\xab\x01 \x01(\v2\x1c.pontoon.meta.v1.RemoveProxyH\x00R\vremoveProxy\x12<\n" +
+	"\n" +
+	"follow_tag\x18\xac\x01 \x01(\v2\x1a.pontoon.meta.v1.FollowTagH\x00R\tfollowTag\x12?\n" +
+	"\vevict_image\x18\xad\x01 \x01(\v2\x1b.pontoon.meta.v1.EvictImageH\x00R\n" +
+	"evictImageB\x06\n" +
 	"\x04kind\"\xfb\x01\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
@@ -5498,17 +5568,21 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*RemoveRemote)(nil),      // 89: pontoon.meta.v1.RemoveRemote
 	(*ResealRemote)(nil),      // 90: pontoon.meta.v1.ResealRemote
 	(*AdoptContent)(nil),      // 91: pontoon.meta.v1.AdoptContent
-	(*Refusal)(nil),           // 92: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 93: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 94: pontoon.meta.v1.Node
-	(*Part)(nil),              // 95: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 96: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 97: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),         // 98: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 99: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 100: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 101: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 102: pontoon.meta.v1.CycleOutcome
+	(*SetProxy)(nil),          // 92: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),       // 93: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),         // 94: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),        // 95: pontoon.meta.v1.EvictImage
+	(*Refusal)(nil),           // 96: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 97: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 98: pontoon.meta.v1.Node
+	(*Part)(nil),              // 99: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 100: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 101: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),         // 102: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 103: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 104: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 105: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 106: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -5590,35 +5664,39 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	89,  // 76: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
 	90,  // 77: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
 	91,  // 78: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	3,   // 79: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 80: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	4,   // 81: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	92,  // 82: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 83: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 84: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 85: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 86: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 87: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	93,  // 88: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	94,  // 89: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	95,  // 90: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	96,  // 91: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 92: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	97,  // 93: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 94: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30,  // 95: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	35,  // 96: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	98,  // 97: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	99,  // 98: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	100, // 99: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	101, // 100: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	102, // 101: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 102: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	103, // [103:103] is the sub-list for method output_type
-	103, // [103:103] is the sub-list for method input_type
-	103, // [103:103] is the sub-list for extension type_name
-	103, // [103:103] is the sub-list for extension extendee
-	0,   // [0:103] is the sub-list for field type_name
+	92,  // 79: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	93,  // 80: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	94,  // 81: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	95,  // 82: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	3,   // 83: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 84: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	4,   // 85: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	96,  // 86: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 87: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 88: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 89: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 90: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 91: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	97,  // 92: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	98,  // 93: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	99,  // 94: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	100, // 95: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 96: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	101, // 97: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 98: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30,  // 99: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	35,  // 100: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	102, // 101: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	103, // 102: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	104, // 103: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	105, // 104: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	106, // 105: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 106: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	107, // [107:107] is the sub-list for method output_type
+	107, // [107:107] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -5633,6 +5711,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_adopted_proto_init()
 	file_pontoon_meta_v1_care_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_init()
+	file_pontoon_meta_v1_proxy_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
 	file_pontoon_meta_v1_remote_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
@@ -5715,6 +5794,10 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_RemoveRemote)(nil),
 		(*Command_ResealRemote)(nil),
 		(*Command_AdoptContent)(nil),
+		(*Command_SetProxy)(nil),
+		(*Command_RemoveProxy)(nil),
+		(*Command_FollowTag)(nil),
+		(*Command_EvictImage)(nil),
 	}
 	file_pontoon_meta_v1_command_proto_msgTypes[6].OneofWrappers = []any{
 		(*Result_Upload)(nil),

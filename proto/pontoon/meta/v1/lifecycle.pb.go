@@ -271,8 +271,10 @@ type HeldManifest struct {
 	// Empty when it is a blob.
 	Body []byte `protobuf:"bytes,2,opt,name=body,proto3" json:"body,omitempty"`
 	// Those that it had references to; the others were absent.
-	Blobs         [][]byte `protobuf:"bytes,3,rep,name=blobs,proto3" json:"blobs,omitempty"`
-	Dropped       *Stamp   `protobuf:"bytes,4,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	Blobs   [][]byte `protobuf:"bytes,3,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	Dropped *Stamp   `protobuf:"bytes,4,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	// A proxy had fetched it, so any of its blobs may have been absent.
+	Fetched       bool `protobuf:"varint,5,opt,name=fetched,proto3" json:"fetched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -333,6 +335,13 @@ func (x *HeldManifest) GetDropped() *Stamp {
 		return x.Dropped
 	}
 	return nil
+}
+
+func (x *HeldManifest) GetFetched() bool {
+	if x != nil {
+		return x.Fetched
+	}
+	return false
 }
 
 // FormerLife is a repository that was deleted.
@@ -1930,12 +1939,13 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\x04rule\x18\t \x01(\tR\x04rule\x12\x14\n" +
 	"\x05until\x18\n" +
 	" \x01(\x03R\x05until\x122\n" +
-	"\arelease\x18\v \x01(\x0e2\x18.pontoon.meta.v1.ReleaseR\arelease\"\xa1\x01\n" +
+	"\arelease\x18\v \x01(\x0e2\x18.pontoon.meta.v1.ReleaseR\arelease\"\xbb\x01\n" +
 	"\fHeldManifest\x125\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x19.pontoon.meta.v1.ManifestR\bmanifest\x12\x12\n" +
 	"\x04body\x18\x02 \x01(\fR\x04body\x12\x14\n" +
 	"\x05blobs\x18\x03 \x03(\fR\x05blobs\x120\n" +
-	"\adropped\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\adropped\"\x9e\x01\n" +
+	"\adropped\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\adropped\x12\x18\n" +
+	"\afetched\x18\x05 \x01(\bR\afetched\"\x9e\x01\n" +
 	"\n" +
 	"FormerLife\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x120\n" +

@@ -26,6 +26,8 @@ type RepositoryKind int32
 const (
 	RepositoryKind_REPOSITORY_KIND_UNSPECIFIED RepositoryKind = 0
 	RepositoryKind_REPOSITORY_KIND_HOSTED      RepositoryKind = 1
+	// All that it holds was fetched by a proxy, and may name what is absent. From version 8 on.
+	RepositoryKind_REPOSITORY_KIND_PROXY RepositoryKind = 2
 )
 
 // Enum value maps for RepositoryKind.
@@ -33,10 +35,12 @@ var (
 	RepositoryKind_name = map[int32]string{
 		0: "REPOSITORY_KIND_UNSPECIFIED",
 		1: "REPOSITORY_KIND_HOSTED",
+		2: "REPOSITORY_KIND_PROXY",
 	}
 	RepositoryKind_value = map[string]int32{
 		"REPOSITORY_KIND_UNSPECIFIED": 0,
 		"REPOSITORY_KIND_HOSTED":      1,
+		"REPOSITORY_KIND_PROXY":       2,
 	}
 )
 
@@ -183,6 +187,8 @@ const (
 	Action_ACTION_ADD_REMOTE         Action = 105
 	Action_ACTION_CHANGE_REMOTE      Action = 106
 	Action_ACTION_REMOVE_REMOTE      Action = 107
+	Action_ACTION_SET_PROXY          Action = 110
+	Action_ACTION_REMOVE_PROXY       Action = 111
 )
 
 // Enum value maps for Action.
@@ -249,6 +255,8 @@ var (
 		105: "ACTION_ADD_REMOTE",
 		106: "ACTION_CHANGE_REMOTE",
 		107: "ACTION_REMOVE_REMOTE",
+		110: "ACTION_SET_PROXY",
+		111: "ACTION_REMOVE_PROXY",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":        0,
@@ -312,6 +320,8 @@ var (
 		"ACTION_ADD_REMOTE":         105,
 		"ACTION_CHANGE_REMOTE":      106,
 		"ACTION_REMOVE_REMOTE":      107,
+		"ACTION_SET_PROXY":          110,
+		"ACTION_REMOVE_PROXY":       111,
 	}
 )
 
@@ -1594,7 +1604,9 @@ type Tag struct {
 	// The last write was a restore.
 	Restored bool `protobuf:"varint,5,opt,name=restored,proto3" json:"restored,omitempty"`
 	// From version 8 on: the last write was an adoption, and the wall time of pushed is the old registry's.
-	Adopted       bool `protobuf:"varint,9,opt,name=adopted,proto3" json:"adopted,omitempty"`
+	Adopted bool `protobuf:"varint,9,opt,name=adopted,proto3" json:"adopted,omitempty"`
+	// Of a fetched tag: the wall time at which the upstream last confirmed it; 0 if it has not since the write.
+	Confirmed     int64 `protobuf:"varint,6,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1669,6 +1681,13 @@ func (x *Tag) GetAdopted() bool {
 		return x.Adopted
 	}
 	return false
+}
+
+func (x *Tag) GetConfirmed() int64 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
 }
 
 // Blob says where a digest's bytes are.
@@ -4189,14 +4208,15 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\bchildren\x18\t \x03(\fR\bchildren\x12\x14\n" +
 	"\x05large\x18\n" +
 	" \x01(\bR\x05large\x12%\n" +
-	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\"\xcd\x01\n" +
+	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\"\xeb\x01\n" +
 	"\x03Tag\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
 	"\x06pushed\x18\x03 \x01(\v2\x16.pontoon.meta.v1.StampR\x06pushed\x12,\n" +
 	"\x05since\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\x05since\x12\x1a\n" +
 	"\brestored\x18\x05 \x01(\bR\brestored\x12\x18\n" +
-	"\aadopted\x18\t \x01(\bR\aadopted\"V\n" +
+	"\aadopted\x18\t \x01(\bR\aadopted\x12\x1c\n" +
+	"\tconfirmed\x18\x06 \x01(\x03R\tconfirmed\"V\n" +
 	"\x04Blob\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x10\n" +
@@ -4411,15 +4431,16 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\tcompleted\x18\f \x01(\v2\x16.pontoon.meta.v1.StampR\tcompleted\x120\n" +
 	"\aretired\x18\r \x01(\v2\x16.pontoon.meta.v1.StampR\aretired\" \n" +
 	"\bDeparted\x12\x14\n" +
-	"\x05since\x18\x01 \x01(\x03R\x05since*M\n" +
+	"\x05since\x18\x01 \x01(\x03R\x05since*h\n" +
 	"\x0eRepositoryKind\x12\x1f\n" +
 	"\x1bREPOSITORY_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
-	"\x16REPOSITORY_KIND_HOSTED\x10\x01*\x87\x01\n" +
+	"\x16REPOSITORY_KIND_HOSTED\x10\x01\x12\x19\n" +
+	"\x15REPOSITORY_KIND_PROXY\x10\x02*\x87\x01\n" +
 	"\rUploadOutcome\x12\x1e\n" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\x85\f\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xb4\f\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -4483,7 +4504,9 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x11ACTION_LOSE_STORE\x10h\x12\x15\n" +
 	"\x11ACTION_ADD_REMOTE\x10i\x12\x18\n" +
 	"\x14ACTION_CHANGE_REMOTE\x10j\x12\x18\n" +
-	"\x14ACTION_REMOVE_REMOTE\x10k*d\n" +
+	"\x14ACTION_REMOVE_REMOTE\x10k\x12\x14\n" +
+	"\x10ACTION_SET_PROXY\x10n\x12\x17\n" +
+	"\x13ACTION_REMOVE_PROXY\x10o*d\n" +
 	"\fCycleTrigger\x12\x1d\n" +
 	"\x19CYCLE_TRIGGER_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CYCLE_TRIGGER_SCHEDULE\x10\x01\x12\x19\n" +

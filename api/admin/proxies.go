@@ -1,0 +1,83 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Fetcher is who fetches for proxies on this node: api/proxy.
+type Fetcher interface {
+	// Trouble says why the upstream of a proxy fails; empty if it does not.
+	Trouble(pattern string) string
+	Advice(*meta.View) ([]string, error)
+}
+
+// proxies serves ProxyService.
+type proxies struct {
+	ledger meta.Ledger
+	// fetcher may be nil.
+	fetcher Fetcher
+}
+
+func (h proxies) ListProxies(ctx context.Context, _ *adminv1.ListProxiesRequest) (*adminv1.ListProxiesResponse, error) {
+	out := &adminv1.ListProxiesResponse{}
+	return out, look(ctx, h.ledger, "", func(v sight) error {
+		all, err := v.Proxies().All()
+		for i := 0; i < len(all) && err == nil; i++ {
+			if v.rights.Allows(policy.Review, all[i].GetRepositories()) {
+				var p *adminv1.Proxy
+				p, err = h.describe(v, all[i])
+				out.Proxies = append(out.Proxies, p)
+			}
+		}
+		return err
+	})
+}
+
+func (h proxies) describe(v sight, row *metav1.Proxy) (*adminv1.Proxy, error) {
+	span := func(n int64) *durationpb.Duration { return durationpb.New(time.Duration(n)) }
+	p := &adminv1.Proxy{
+		Repositories: row.GetRepositories(), Remote: row.GetRemote(), Upstream: row.GetUpstream(), Allow: row.GetAllow(), Namespaces: row.GetNamespaces(),
+		Fresh: span(row.GetFresh()), Stale: span(row.GetStale()), Keep: span(row.GetKeep()), Size: row.GetSize(),
+		Revision: row.GetSet().GetIndex(), Set: actOf(row.GetSet()),
+	}
+	if h.fetcher != nil {
+		p.Trouble = h.fetcher.Trouble(row.GetRepositories())
+	}
+	return p, v.Proxies().Each(row, func(_ string, repository *metav1.Repository) bool {
+		p.FetchedRepositories++
+		p.FetchedTags += repository.GetTags()
+		return true
+	})
+}
+
+func (h proxies) SetProxy(ctx context.Context, req *adminv1.SetProxyRequest) (*adminv1.SetProxyResponse, error) {
+	p := req.GetProxy()
+	row := &metav1.Proxy{
+		Repositories: p.GetRepositories(), Remote: p.GetRemote(), Upstream: p.GetUpstream(), Allow: p.GetAllow(), Namespaces: p.GetNamespaces(),
+		Fresh: int64(p.GetFresh().AsDuration()), Stale: int64(p.GetStale().AsDuration()), Keep: int64(p.GetKeep().AsDuration()), Size: p.GetSize(),
+	}
+	result, err := h.change(ctx, row.GetRepositories(), &metav1.Command{Kind: &metav1.Command_SetProxy{SetProxy: &metav1.SetProxy{Proxy: row, Revision: p.GetRevision()}}})
+	return &adminv1.SetProxyResponse{Revision: result.GetIndex()}, err
+}
+
+func (h proxies) RemoveProxy(ctx context.Context, req *adminv1.RemoveProxyRequest) (*adminv1.RemoveProxyResponse, error) {
+	remove := &metav1.RemoveProxy{Repositories: req.GetRepositories()}
+	_, err := h.change(ctx, remove.GetRepositories(), &metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: remove}})
+	return &adminv1.RemoveProxyResponse{}, err
+}
+
+// change tries a command first: what is refused stays out of the log.
+func (h proxies) change(ctx context.Context, pattern string, c *metav1.Command) (*metav1.Result, error) {
+	if err := look(ctx, h.ledger, pattern, func(v sight) error { _, err := v.try(ctx, c); return err }); err != nil {
+		return nil, err
+	}
+	return cause(ctx, h.ledger, c)
+}

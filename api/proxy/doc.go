@@ -1,0 +1,26 @@
+// Package proxy fetches what the repositories of a proxy lack from their upstream, for package oci, and evicts it again.
+//
+// It promises:
+//
+//	P1  A manifest or layer is fetched once for the cluster. On a node all requests share one job. Among nodes a lock of the ledger
+//	    says who asks the upstream. The lock only spares work: whatever two holders write, Apply decides.
+//	P2  The first bytes of a layer are served while it arrives, on every node. A job goes on when its clients have gone.
+//	P3  Nothing is kept, and no read ends well, before the digest is right.
+//	P4  "Not there" is said only when the upstream has said so, or refuses to say. One that is down, slow, limited or wrong is
+//	    KIND_UNAVAILABLE, or an error with RetryAfter. What is here is then served with a Doubt.
+//	P5  A digest that the cluster has elsewhere is not served for being named. It is fetched, or linked from a repository of the same
+//	    proxy once the upstream has shown it in this one.
+//	P6  A fresh tag costs no call and no write. A known digest never comes here.
+//
+// A layer on its way, on the node that holds the lock and on another:
+//
+//	upstream ─► feed ─► arrival (a fill of blobs/cache) ─┬─► Pusher ─► store, then ledger
+//	                                                     ├─► clients
+//	                                                     └─► feed ─► arrival ─► clients
+//
+// If the first node dies, the second gets the lock and its feed goes on at the upstream, from the byte that it has reached. Without
+// room for an arrival the Pusher reads the feed itself, and clients wait until the layer is in the store.
+//
+// It does not judge the client's rights: its caller has, in the View that found something missing. It does not log in or count
+// requests (blobs/remote does). Clients hear what kind of trouble the upstream has, and never its address or its words.
+package proxy

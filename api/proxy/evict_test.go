@@ -1,0 +1,166 @@
+package proxy_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func digestOf(w *world, image remotetest.Image) meta.Digest {
+	d, err := meta.ParseDigest(image.Digest.String())
+	w.must(err)
+	return d
+}
+
+func TestEvictionGoesByLastUseAndLeavesASharedLayer(t *testing.T) {
+	run(t, func(w *world) {
+		n := w.nodes[0]
+		n.lead()
+		used, amd := w.up.AddImage("app", "used", []byte("shared")), w.up.AddImage("app", "", []byte("shared"), []byte("own"))
+		index := w.up.AddIndex("app", "v1", amd.Descriptor)
+		signature, cosign := w.up.AddReferrer("app", amd.Descriptor, "application/signature", []byte("a")), w.up.AddImage("app", "sha256-"+used.Digest.Encoded()+".sig", []byte("b"))
+		n.pull("used", used)
+		n.pull("sha256-"+used.Digest.Encoded()+".sig", cosign)
+		n.get(v1)
+		n.pull(amd.Digest.String(), amd)
+		n.get(manifestPath(signature.Descriptor))
+		held := func() string {
+			return fmt.Sprint(w.has(used.Descriptor), w.has(cosign.Descriptor), w.has(index.Descriptor), w.has(amd.Descriptor), w.has(signature.Descriptor))
+		}
+
+		time.Sleep(40 * time.Minute)
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Hour) })) // it counts for what is there
+		n.get("hub/app/manifests/used")
+		n.want(200, http.MethodHead, v1) // all that a host asks which has the image
+		time.Sleep(40 * time.Minute)
+		w.equal("after 80 minutes", held(), "true true true true true")
+		n.get("hub/app/manifests/used")
+		time.Sleep(30 * time.Minute)
+		w.equal("after 110 minutes", held(), "true true false false false")
+		w.view(func(v *meta.View) {
+			v.Foresee(int64(100 * time.Hour))
+			untagged, _, _, _, _ := v.Untagged(meta.UntaggedCursor{}, 10, 10)
+			_, err := v.Tag("hub/app", "v1")
+			w.equal("what is left", fmt.Sprint(len(untagged), meta.KindOf(err)), "0 KIND_UNKNOWN")
+			w.must(v.History().EachHeld(func(_ meta.Life, d meta.Digest, _ *metav1.HeldManifest) error {
+				return fmt.Errorf("the trash keeps %s", d)
+			}))
+		})
+		w.up.Fail("", "", 0, remotetest.Down())
+		n.pull("used", used)
+	})
+}
+
+func TestGarbageCollectionLeavesWhatIsPulledByDigest(t *testing.T) {
+	run(t, func(w *world) {
+		image := w.up.AddImage("app", "")
+		w.nodes[0].pull(image.Digest.String(), image)
+		w.view(func(v *meta.View) {
+			v.Foresee(int64(100 * time.Hour))
+			untagged, _, _, _, _ := v.Untagged(meta.UntaggedCursor{}, 10, 10)
+			w.equal("untagged", len(untagged), 0)
+		})
+	})
+}
+
+func TestNothingGoesForItsAgeWhileTheUpstreamIsAwayOrItIsPinned(t *testing.T) {
+	run(t, func(w *world) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Hour) }))
+		image, pinned, n := w.up.AddImage("app", "v1"), w.up.AddImage("app", "v2", []byte("pinned")), w.nodes[0]
+		n.lead()
+		n.pull("v1", image)
+		n.pull("v2", pinned)
+		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetPin{SetPin: &metav1.SetPin{
+			Repository: "hub/app", Digest: digestOf(w, pinned).Bytes(), Name: "runs", Ttl: int64(24 * time.Hour),
+		}}}))
+		mend, writes := w.up.Fail("", "", 0, remotetest.Down()), w.writes.Load()
+		time.Sleep(3 * time.Hour)
+		w.equal("in the outage", fmt.Sprint(w.has(image.Descriptor), w.writes.Load()-writes), "true 0")
+		mend()
+		time.Sleep(time.Hour)
+		w.equal("after it", fmt.Sprint(w.has(image.Descriptor), w.has(pinned.Descriptor), w.writes.Load()-writes), "false true 1")
+	})
+}
+
+func TestBeyondItsSizeAProxyEvictsWhatWasPulledLongestAgo(t *testing.T) {
+	run(t, func(w *world) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Size = 7 << 19 })) // three layers and a half
+		n := w.nodes[0]
+		n.lead()
+		var images []remotetest.Image
+		for i := range 3 {
+			images = append(images, w.up.AddImage("app", fmt.Sprint("v", i), noise(9), noise(byte(i))))
+		}
+		held := func() string {
+			return fmt.Sprint(w.has(images[0].Descriptor), w.has(images[1].Descriptor), w.has(images[2].Descriptor))
+		}
+		for _, i := range []int{0, 1, 0, 2} {
+			n.pull(fmt.Sprint("v", i), images[i])
+			time.Sleep(2 * time.Minute)
+		}
+		w.equal("while all are in use", held(), "true true true")
+		time.Sleep(time.Hour)
+		w.equal("later", held(), "true false true")
+	})
+}
+
+func TestAnImageThatWasPulledSinceItWasJudgedStays(t *testing.T) {
+	run(t, func(w *world) {
+		amd, n := w.up.AddImage("app", ""), w.nodes[0]
+		index := w.up.AddIndex("app", "v1", amd.Descriptor)
+		n.get(v1)
+		n.get(manifestPath(amd.Descriptor))
+		time.Sleep(time.Hour)
+		evict := func(image remotetest.Image, judged uint64) metav1.Kind {
+			return meta.KindOf(w.propose(&metav1.Command{Envelope: &metav1.Envelope{Actor: meta.Fetcher()}, Kind: &metav1.Command_EvictImage{
+				EvictImage: &metav1.EvictImage{Repository: "hub/app", Digest: digestOf(w, image).Bytes(), Judged: judged},
+			}}))
+		}
+		var judged uint64
+		w.view(func(v *meta.View) { judged = v.Index() })
+		w.equal("a platform alone", evict(amd, judged), metav1.Kind_KIND_CONFLICT)
+		n.get(manifestPath(amd.Descriptor))
+		time.Sleep(time.Hour)
+		w.equal("after a pull of its platform", evict(index, judged), metav1.Kind_KIND_CONFLICT)
+		w.view(func(v *meta.View) { judged = v.Index() })
+		w.equal("judged anew", evict(index, judged), metav1.Kind_KIND_UNSPECIFIED)
+	})
+}
+
+func TestTheLeadersSettingsDecideWhatTheirProxyIs(t *testing.T) {
+	run(t, func(w *world) {
+		image := w.up.AddImage("app", "v1", []byte("layer"))
+		w.nodes[0].pull("v1", image)
+		w.nodes[0].want(201, http.MethodPost, "team/app/blobs/uploads/?from=hub/app&mount="+image.Layers[0].Digest.String())
+		for _, step := range [][3]string{{"**", "hub/**", "covers team/app"}, {"a/**", "a/** hub/**"}, {"b/**", "b/** hub/**"}, {"", "hub/**"}} {
+			var configured *metav1.Proxy
+			if step[0] != "" {
+				configured = &metav1.Proxy{Repositories: step[0], Allow: []string{"**"}}
+			}
+			leader := w.start("leader", configured)
+			leader.lead()
+			time.Sleep(time.Second)
+			writes := w.writes.Load()
+			time.Sleep(time.Minute)
+			w.equal("writes of an idle leader", w.writes.Load(), writes)
+			w.view(func(v *meta.View) {
+				all, _ := v.Proxies().All()
+				var patterns []string
+				for _, p := range all {
+					patterns = append(patterns, p.GetRepositories())
+				}
+				advice, _ := leader.proxy.Advice(v)
+				if strings.Join(patterns, " ") != step[1] || (len(advice) == 0) != (step[2] == "") || !strings.Contains(fmt.Sprint(advice), step[2]) {
+					w.Errorf("with %q: %v, %v", step[0], patterns, advice)
+				}
+			})
+			leader.stop()
+		}
+	})
+}

@@ -1,0 +1,269 @@
+package proxy_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// stalling adds a layer of which the first GET stops in the middle until it is released.
+func (w *world) stalling() (d ocispec.Descriptor, content []byte, release func()) {
+	content, released := noise(1), make(chan struct{})
+	w.up.Fail(http.MethodGet, "/blobs/", 1, remotetest.Stall(released))
+	return w.up.AddBlob("app", content), content, func() { close(released) }
+}
+
+// follow begins a pull and reads a quarter. end reads the rest.
+func (n *node) follow(repository string, d ocispec.Descriptor) (end func() answer) {
+	res, first := n.begin(http.MethodGet, blobPath(repository, d), nil), make([]byte, d.Size/4) //nolint:bodyclose // finish does
+	_, err := io.ReadFull(res.Body, first)
+	n.w.must(err)
+	return func() answer { return finish(res, first) }
+}
+
+// isKept demands that a layer is served with no upstream.
+func (w *world) isKept(repository string, d ocispec.Descriptor) {
+	w.Helper()
+	time.Sleep(time.Minute)
+	defer w.up.Fail("", "", 0, remotetest.Down())()
+	w.nodes[2].layer(repository, d)
+}
+
+func TestEachNodeServesALayerWhileItArrivesOnce(t *testing.T) {
+	run(t, func(w *world) {
+		d, content, release := w.stalling()
+		w.up.AddBlob("other", content)
+		ends := []func() answer{w.nodes[0].follow("hub/app", d), w.nodes[0].follow("hub/other", d), w.nodes[1].follow("hub/app", d), w.nodes[2].follow("hub/other", d)}
+		time.Sleep(20 * time.Second) // longer than a lock lasts, and than readers wait for any other fill
+		release()
+		for i, end := range ends {
+			w.equal(fmt.Sprint("whole for client ", i), bytes.Equal(end().body, content), true)
+		}
+		w.isKept("hub/app", d)
+		w.isKept("hub/other", d)
+		w.equal("downloads", w.up.Count(http.MethodGet, "/blobs/"), 1)
+	})
+}
+
+func TestThirtyClientsAtOnceCauseOneDownloadWithAndWithoutRoomOnTheDisk(t *testing.T) {
+	for _, transit := range []int64{1 << 30, 1 << 10, 0} {
+		run(t, func(w *world) {
+			w.up.Fail(http.MethodGet, "/blobs/", 0, remotetest.Slow(10*time.Second))
+			for _, content := range [][]byte{noise(1), {}} {
+				d := w.up.AddBlob("app", content)
+				w.atOnce(10, func(n *node) { n.layer("hub/app", d) })
+				w.isKept("hub/app", d)
+				w.equal("downloads", w.up.Count(http.MethodGet, d.Digest.String()), min(len(content), 1))
+			}
+		}, func(w *world) { w.transit = transit })
+	}
+}
+
+func TestAClientThatHangsUpDoesNotEndTheDownload(t *testing.T) {
+	run(t, func(w *world) {
+		d, _, release := w.stalling()
+		w.nodes[0].begin(http.MethodGet, blobPath("hub/app", d), nil).Body.Close()
+		synctest.Wait()
+		release()
+		w.isKept("hub/app", d)
+	})
+}
+
+func TestAHeadFetchesNothing(t *testing.T) {
+	run(t, func(w *world) {
+		d := w.up.AddBlob("app", noise(1))
+		w.equal("length", w.nodes[0].want(200, http.MethodHead, blobPath("hub/app", d)).Header.Get("Content-Length"), d.Size)
+		time.Sleep(time.Minute)
+		w.equal("downloads", w.up.Count(http.MethodGet, "/blobs/"), 0)
+	})
+}
+
+// ranges collects the Range of each GET of a layer that no earlier fault answers.
+func (w *world) ranges() *[]string {
+	all := new([]string)
+	w.up.Fail(http.MethodGet, "/blobs/", 0, func(out http.ResponseWriter, r *http.Request, next http.Handler) {
+		*all = append(*all, r.Header.Get("Range"))
+		next.ServeHTTP(out, r)
+	})
+	return all
+}
+
+func TestWhenTheFetchingNodeDiesAnotherGoesOnFromItsByte(t *testing.T) {
+	run(t, func(w *world) {
+		d, content, _ := w.stalling()
+		asked := w.ranges()
+		first, second := w.nodes[0].follow("hub/app", d), w.nodes[1].follow("hub/app", d)
+		time.Sleep(time.Second)
+		began := time.Now()
+		w.nodes[0].kill()
+		w.equal("cut on the dead node", first().cut, true)
+		w.equal("whole on the other", bytes.Equal(second().body, content), true)
+		if took := time.Since(began); took > 7*time.Second {
+			w.Errorf("the dead node has held it up for %v", took)
+		}
+		w.isKept("hub/app", d)
+		w.equal("further requests", *asked, "[bytes=524288-]")
+	})
+}
+
+func TestHalfALayerIsContinued(t *testing.T) {
+	run(t, func(w *world) {
+		d := w.up.AddBlob("app", noise(1))
+		w.up.Fail(http.MethodGet, "/blobs/", 1, remotetest.Half())
+		w.up.Fail(http.MethodGet, "/blobs/", 3, remotetest.Down())
+		asked := w.ranges()
+		w.nodes[0].layer("hub/app", d)
+		w.isKept("hub/app", d)
+		w.equal("the last request", *asked, fmt.Sprintf("[bytes=%d-]", d.Size/2))
+	})
+}
+
+func TestAnUpstreamThatStaysAwayCutsItsClientsAndLeavesNothingBehind(t *testing.T) {
+	run(t, func(w *world) {
+		d, _, _ := w.stalling()
+		ends := []func() answer{w.nodes[0].follow("hub/app", d), w.nodes[1].follow("hub/app", d)}
+		mend := w.up.Fail("", "", 0, remotetest.Down())
+		for _, end := range ends {
+			w.equal("cut", end().cut, true)
+		}
+		mend()
+		time.Sleep(2 * time.Second)
+		w.atOnce(1, func(n *node) { n.layer("hub/app", d) })
+	})
+}
+
+// TestWrongBytesNeverEndAsASuccess (P3): neither whole nor in part, on no node, however the download has gone.
+func TestWrongBytesNeverEndAsASuccess(t *testing.T) {
+	for _, transit := range []int64{1 << 30, 0} {
+		for _, resumed := range []bool{false, true} {
+			run(t, func(w *world) {
+				d := w.up.AddBlob("app", noise(1))
+				mend := w.up.Fail(http.MethodGet, "/blobs/", 0, func(out http.ResponseWriter, r *http.Request, next http.Handler) {
+					lie := http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) { remotetest.Lie()(out, r, next) })
+					if resumed && r.Header.Get("Range") == "" {
+						remotetest.Half()(out, r, next)
+					}
+					late := make(chan struct{})
+					time.AfterFunc(time.Second, func() { close(late) })
+					remotetest.Stall(late)(out, r, lie)
+				})
+				for _, part := range []string{"", "bytes=0-9", "bytes=100-800000", "bytes=100-", "bytes=0-9,700000-800000"} {
+					w.atOnce(1, func(n *node) {
+						if a := n.do(http.MethodGet, blobPath("hub/app", d), "Range", part); !a.cut && a.StatusCode != 503 {
+							w.Errorf("transit %d, resumed %v, %q on %s: %d", transit, resumed, part, n.id, a.StatusCode)
+						}
+					})
+					time.Sleep(time.Minute)
+				}
+				mend()
+				w.nodes[0].layer("hub/app", d)
+			}, func(w *world) { w.transit = transit })
+		}
+	}
+}
+
+func TestRangesOfAColdLayerAreRight(t *testing.T) {
+	run(t, func(w *world) {
+		for i, span := range [][2]int{{0, 0}, {5, 300_000}, {900_000, 1<<20 + 76}} {
+			content := noise(byte(i))
+			d := w.up.AddBlob("app", content)
+			w.atOnce(1, func(n *node) {
+				a := n.want(206, http.MethodGet, blobPath("hub/app", d), "Range", fmt.Sprintf("bytes=%d-%d", span[0], span[1]))
+				w.equal(fmt.Sprint(span), bytes.Equal(a.body, content[span[0]:span[1]+1]), true)
+			})
+		}
+		w.equal("downloads", w.up.Count(http.MethodGet, "/blobs/"), 3)
+	})
+}
+
+// TestADigestIsNotServedForBeingNamed (P5), also by an upstream that claims to have it.
+func TestADigestIsNotServedForBeingNamed(t *testing.T) {
+	run(t, func(w *world) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories = "team/**" }))
+		image, n := w.up.AddImage("app", "v1", noise(1)), w.nodes[0]
+		n.pull("v1", image)
+		w.up.AddManifest("other", "v1", image.MediaType, image.Body)
+		for _, repository := range []string{"hub/other", "team/other"} {
+			n.get(repository + "/manifests/v1")
+			n.want(404, http.MethodGet, blobPath(repository, image.Layers[0]))
+		}
+		n.want(404, http.MethodGet, "hub/third/manifests/"+image.Digest.String())
+
+		time.Sleep(time.Minute)
+		w.up.AddBlob("other", noise(1))
+		w.up.Fail(http.MethodGet, "/blobs/", 0, remotetest.Status(500))
+		n.want(503, http.MethodGet, blobPath("team/other", image.Layers[0]))
+		n.layer("hub/other", image.Layers[0])
+	})
+}
+
+func TestALayerThatCannotBeKeptIsServedFromOneDownload(t *testing.T) {
+	for name, hinder := range map[string]func(*world){
+		"a full store": func(w *world) { w.store.Set(blobstest.Fault{Action: "write", Before: blobs.ErrNoRoom}) },
+		"a dead store": func(w *world) { w.store.Set(blobstest.Fault{Action: "writer", Before: blobs.ErrUnavailable}) },
+		"a quota": func(w *world) {
+			w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: &metav1.SetQuota{Project: "hub", Quota: &metav1.Quota{Bytes: 1000, Tags: 1}}}}))
+			w.up.AddImage("app", "v0")
+			w.nodes[0].get("hub/app/manifests/v0")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(w *world) {
+				hinder(w)
+				image := w.up.AddImage("app", "v1", noise(1))
+				w.atOnce(3, func(n *node) { n.get(v1); n.layer("hub/app", image.Layers[0]) })
+				w.equal("downloads", w.up.Count(http.MethodGet, image.Layers[0].Digest.String()), 1)
+				time.Sleep(time.Minute)
+				var unkept uint64
+				for _, n := range w.nodes {
+					unkept += n.proxy.Figures().Unkept
+				}
+				w.equal("counted", unkept > 0, true)
+			})
+		})
+	}
+}
+
+func TestALeaderThatDiesAtTheCommitCostsNoSecondDownload(t *testing.T) {
+	run(t, func(w *world) {
+		var commits atomic.Int64
+		refuse := func(c *metav1.Command) error {
+			if c.GetCommitUpload() != nil && commits.Add(1) == 1 {
+				return meta.Refuse(metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Noun_NOUN_CLUSTER, "the leader is gone")
+			}
+			return nil
+		}
+		w.refuse.Store(&refuse)
+		d := w.up.AddBlob("app", noise(1))
+		w.nodes[0].layer("hub/app", d)
+		w.isKept("hub/app", d)
+		w.equal("downloads", w.up.Count(http.MethodGet, "/blobs/"), 1)
+	})
+}
+
+func TestALayerThatTheStoreHasLostIsFetchedAgain(t *testing.T) {
+	run(t, func(w *world) {
+		d := w.up.AddBlob("app", noise(1))
+		w.nodes[0].layer("hub/app", d)
+		synctest.Wait()
+		for object := range w.store.List(w.Context(), "", "") {
+			w.must(w.store.Delete(w.Context(), object.Key))
+		}
+		w.nodes[0].want(503, http.MethodGet, blobPath("hub/app", d))
+		w.nodes[0].layer("hub/app", d)
+		w.isKept("hub/app", d)
+	})
+}

@@ -1,0 +1,362 @@
+package proxy_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const v1 = "hub/app/manifests/v1"
+
+func TestAFreshTagAndAKnownDigestCostNothing(t *testing.T) {
+	run(t, func(w *world) {
+		image := w.up.AddImage("app", "v1", []byte("layer"))
+		w.nodes[0].pull("v1", image)
+		calls, writes := len(w.up.Requests()), w.writes.Load()
+		time.Sleep(fresh - time.Second)
+		w.nodes[1].pull("v1", image)
+		time.Sleep(24 * time.Hour)
+		w.nodes[2].pull(image.Digest.String(), image)
+		w.equal("calls", len(w.up.Requests()), calls)
+		w.equal("writes", w.writes.Load(), writes)
+	})
+}
+
+func TestAnOldTagCostsOneHeadAndFollowsTheUpstream(t *testing.T) {
+	run(t, func(w *world) {
+		first := w.up.AddImage("app", "v1", []byte("first"))
+		w.up.Fail(http.MethodHead, "/manifests/", 0, remotetest.Slow(time.Second))
+		w.atOnce(10, func(n *node) { w.equal("cold", n.get(v1).digest(), first.Digest) })
+		w.equal("GETs for thirty clients on three nodes", w.up.Count(http.MethodGet, "/manifests/"), 1)
+
+		time.Sleep(fresh)
+		heads := w.up.Count(http.MethodHead, "")
+		w.atOnce(10, func(*node) { w.equal("marked", w.nodes[0].get(v1).marked(), false) })
+		w.nodes[1].get(v1)
+		w.equal("HEADs", w.up.Count(http.MethodHead, "")-heads, 1)
+		w.equal("GETs", w.up.Count(http.MethodGet, "/manifests/"), 1)
+
+		second := w.up.AddImage("app", "v1", []byte("second"))
+		time.Sleep(fresh)
+		w.equal("after a move", w.nodes[2].want(http.StatusOK, http.MethodHead, v1).digest(), second.Digest)
+		w.nodes[0].get(manifestPath(first.Descriptor))
+		w.equal("layers that a HEAD has fetched", w.up.Count("", "/blobs/"), 0)
+	})
+}
+
+func TestAProxyThatAsksAtEveryPullSeldomWrites(t *testing.T) {
+	run(t, func(w *world) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Fresh = 0 }))
+		w.up.AddImage("app", "v1")
+		w.nodes[0].get(v1)
+		time.Sleep(time.Second)
+		writes := w.writes.Load()
+		for range 10 {
+			time.Sleep(10 * time.Second)
+			w.nodes[0].get(v1)
+		}
+		w.equal("HEADs", w.up.Count(http.MethodHead, ""), 11)
+		w.equal("writes", w.writes.Load()-writes, 1)
+	})
+}
+
+// TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404, but where it refuses the login (P4).
+func TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault  remotetest.Fault
+		status int
+	}{
+		"down": {remotetest.Down(), 503}, "silent": {remotetest.Hang(), 503}, "500": {remotetest.Status(500), 503},
+		"a page": {remotetest.HTML(200), 503}, "a balancer's 404": {remotetest.HTML(404), 503},
+		"429": {remotetest.Limit(time.Hour), 429}, "401": {remotetest.Status(401), 404},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(w *world) {
+				image, other, n := w.up.AddImage("app", "v1", []byte("here")), w.up.AddImage("app", "v2", []byte("there")), w.nodes[0]
+				n.pull("v1", image)
+				w.up.Fail("", "", 0, c.fault)
+				time.Sleep(time.Hour)
+				began := time.Now()
+				a := n.get(v1)
+				if !a.marked() || a.Header.Get("Age") != "3600" || time.Since(began) > 2*time.Second {
+					w.Errorf("after %v: %v", time.Since(began), a.Header)
+				}
+				began = time.Now()
+				n.pull("v1", image)
+				w.equal("the wait of the next pull", time.Since(began), "0s")
+				for _, path := range []string{"hub/app/manifests/v2", manifestPath(other.Descriptor), blobPath("hub/app", other.Layers[0]), "hub/other/tags/list"} {
+					a := n.want(c.status, http.MethodGet, path)
+					if (a.Header.Get("Retry-After") == "") != (c.status == 404) || strings.Contains(string(a.body), strings.TrimPrefix(remotetest.URL, "https://")) {
+						w.Errorf("%s: %v %s", path, a.Header, a.body)
+					}
+				}
+				a = n.get("hub/app/tags/list")
+				w.equal("tags", fmt.Sprint(a.marked(), " ", string(a.body)), `true {"name":"hub/app","tags":["v1"]}`+"\n")
+				w.equal("trouble", n.proxy.Trouble("hub/**") != "", c.status != 404)
+			})
+		})
+	}
+}
+
+func TestATagIsServedUnconfirmedOnlyForAsLongAsTheProxySays(t *testing.T) {
+	run(t, func(w *world) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Stale = int64(time.Hour) }))
+		image, n := w.up.AddImage("app", "v1"), w.nodes[0]
+		n.pull("v1", image)
+		time.Sleep(50 * time.Minute)
+		n.get(v1)
+		mend := w.up.Fail("", "", 0, remotetest.Status(401))
+		time.Sleep(59 * time.Minute)
+		n.get(v1)
+		time.Sleep(time.Minute)
+		n.want(503, http.MethodGet, v1)
+		n.pull(image.Digest.String(), image)
+		mend()
+		time.Sleep(10 * time.Second)
+		w.equal("marked", n.get(v1).marked(), false)
+	})
+}
+
+func TestWhatTheUpstreamLacksIs404ForSecondsAndDoesNotComeBackInAnOutage(t *testing.T) {
+	run(t, func(w *world) {
+		n := w.nodes[0]
+		w.up.AddImage("app", "other")
+		n.want(404, http.MethodGet, v1)
+		image := w.up.AddImage("app", "v1")
+		n.want(404, http.MethodGet, v1)
+		w.equal("calls", w.up.Count("", "/manifests/"), 1)
+		time.Sleep(5 * time.Second)
+		n.pull("v1", image)
+
+		w.up.Remove("app", "v1")
+		time.Sleep(fresh)
+		n.want(404, http.MethodGet, v1)
+		w.up.Fail("", "", 0, remotetest.Down())
+		time.Sleep(fresh)
+		n.want(503, http.MethodGet, v1)
+		n.pull(image.Digest.String(), image)
+	})
+}
+
+func TestATagThatMovesWhileItIsFetchedGivesAWholeImage(t *testing.T) {
+	run(t, func(w *world) {
+		first := w.up.AddImage("app", "v1", []byte("first"))
+		var second remotetest.Image
+		w.up.Fail(http.MethodGet, "/manifests/", 1, remotetest.Before(func() {
+			second = w.up.AddImage("app", "v1", []byte("second"))
+			w.up.Remove("app", first.Digest.String())
+		}))
+		w.equal("digest", w.nodes[0].get(v1).digest(), second.Digest)
+	})
+}
+
+func TestAManifestThatLiesOrIsNoneIsNotKept(t *testing.T) {
+	run(t, func(w *world) {
+		image := w.up.AddImage("app", "v1")
+		w.up.AddManifest("app", "junk", ocispec.MediaTypeImageManifest, []byte(`{"schemaVersion":2,"layers":7}`))
+		w.up.Fail(http.MethodGet, image.Digest.String(), 1, remotetest.Lie())
+		w.nodes[0].want(503, http.MethodGet, v1)
+		w.nodes[0].want(503, http.MethodGet, "hub/app/manifests/junk")
+		w.equal("kept", w.has(image.Descriptor), false)
+		time.Sleep(2 * time.Second)
+		w.nodes[0].pull("v1", image)
+	})
+}
+
+func TestAnIndexIsKeptWholeAndOnlyThePlatformsThatArePulledAreFetched(t *testing.T) {
+	run(t, func(w *world) {
+		n := w.nodes[0]
+		amd, arm, gone := w.up.AddImage("app", "", []byte("amd")), w.up.AddImage("app", "", []byte("arm")), w.up.AddImage("app", "", []byte("gone"))
+		index := w.up.AddIndex("app", "v1", amd.Descriptor, arm.Descriptor, gone.Descriptor)
+		w.up.Remove("app", gone.Digest.String())
+		w.equal("index", string(n.get(v1).body), string(index.Body))
+		n.pull(amd.Digest.String(), amd)
+		n.want(404, http.MethodGet, manifestPath(gone.Descriptor))
+		w.equal("calls for another platform", w.up.Count("", arm.Digest.String())+w.up.Count("", arm.Layers[0].Digest.String()), 0)
+
+		// What a proxy may lack, a push still may not.
+		a := finish(n.begin(http.MethodPut, "team/app/manifests/v1", index.Body, "Content-Type", index.MediaType), nil) //nolint:bodyclose // finish does
+		w.equal("push of the index", fmt.Sprint(a.StatusCode, strings.Contains(string(a.body), "MANIFEST_BLOB_UNKNOWN")), "404 true")
+	})
+}
+
+func TestAManifestTooLargeForTheLogIsFetchedToo(t *testing.T) {
+	run(t, func(w *world) {
+		body := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"manifests":[],"annotations":{"a":%q}}`, ocispec.MediaTypeImageIndex, strings.Repeat("x", 100_000))
+		w.up.AddManifest("app", "v1", ocispec.MediaTypeImageIndex, body)
+		w.equal("whole", string(w.nodes[0].get(v1).body) == string(body), true)
+	})
+}
+
+func TestRulesOfThisClusterHoldAgainstTheUpstream(t *testing.T) {
+	for name, c := range map[string]struct {
+		rule   func(*world)
+		status int
+	}{
+		"a protection": {func(w *world) {
+			w.govern(&metav1.Policy{Protections: []*metav1.Protection{
+				{Name: "releases", Repositories: []string{"hub/**"}, Tags: []string{"v1"}, Move: []string{"nobody"}, Delete: []string{"nobody"}},
+			}})
+		}, 200},
+		"a freeze": {func(w *world) {
+			w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: &metav1.SetFreeze{Repositories: "**", Reason: "audit", Ttl: int64(time.Hour)}}}))
+		}, 403},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(w *world) {
+				w.must(w.setProxy(func(p *metav1.Proxy) { p.Stale = p.GetFresh() }))
+				image, n := w.up.AddImage("app", "v1", []byte("first")), w.nodes[0]
+				n.pull("v1", image)
+				c.rule(w)
+				w.up.AddImage("app", "v2", []byte("other"))
+				for _, change := range []func(){func() { w.up.AddImage("app", "v1", []byte("second")) }, func() { w.up.Remove("app", "v1") }} {
+					change()
+					time.Sleep(fresh)
+					a := n.get(v1)
+					w.equal("answer", fmt.Sprint(a.marked(), " ", a.digest()), "true "+image.Digest)
+				}
+				n.want(c.status, http.MethodGet, "hub/app/manifests/v2")
+			})
+		})
+	}
+}
+
+func TestWithoutAQuorumNothingIsFetchedAndNothingIs404(t *testing.T) {
+	run(t, func(w *world) {
+		image, other, n := w.up.AddImage("app", "v1", []byte("here")), w.up.AddImage("app", "v2", []byte("there")), w.nodes[0]
+		n.pull("v1", image)
+		calls := len(w.up.Requests())
+		w.alone.Store(true)
+		n.pull(image.Digest.String(), image)
+		for _, path := range []string{v1, manifestPath(other.Descriptor), blobPath("hub/app", other.Layers[0])} {
+			n.want(503, http.MethodGet, path)
+		}
+		w.equal("calls", len(w.up.Requests()), calls)
+	})
+}
+
+func TestListsAreTheUpstreamsAndInAnOutageWhatWasFetched(t *testing.T) {
+	run(t, func(w *world) {
+		n, image := w.nodes[0], w.up.AddImage("app", "v1")
+		for _, tag := range []string{"c", "a", "b"} {
+			w.up.AddImage("app", tag)
+		}
+		w.equal("all", string(n.get("hub/app/tags/list").body), `{"name":"hub/app","tags":["a","b","c","v1"]}`+"\n")
+		page := w.nodes[0].get("hub/app/tags/list?n=2&last=a")
+		w.equal("page", string(page.body)+page.Header.Get("Link"), `{"name":"hub/app","tags":["b","c"]}`+"\n"+`</v2/hub/app/tags/list?last=c&n=2>; rel="next"`)
+		w.equal("lists that were asked for", w.up.Count("", "/tags/list"), 1)
+		n.want(404, http.MethodGet, "hub/none/tags/list")
+
+		signature := w.up.AddReferrer("app", image.Descriptor, "application/signature", []byte("signed"))
+		w.up.AddReferrer("app", image.Descriptor, "application/sbom", []byte("parts"))
+		path := "hub/app/referrers/" + image.Digest.String()
+		referrers := func(query string) string {
+			a := n.get(path + query)
+			var index ocispec.Index
+			w.must(json.Unmarshal(a.body, &index))
+			return fmt.Sprint(len(index.Manifests), a.marked(), strings.Contains(string(a.body), signature.Digest.String()))
+		}
+		w.equal("referrers", referrers(""), "2 false true")
+		w.equal("of a type", referrers("?artifactType=application/sbom"), "1 false false")
+
+		mend := w.up.Fail("", "", 0, remotetest.Down())
+		time.Sleep(fresh)
+		n.want(503, http.MethodGet, path) // an empty list would say that it is not signed
+		mend()
+		n.get(manifestPath(signature.Descriptor))
+		w.up.Fail("", "", 0, remotetest.Down())
+		time.Sleep(fresh)
+		w.equal("in an outage", referrers(""), "1 true true")
+	})
+}
+
+func TestRightsAreJudgedUnderTheMappedNameBeforeTheUpstreamIsAsked(t *testing.T) {
+	run(t, func(w *world) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Namespaces, p.Allow = []string{"docker.io"}, []string{"library/*"} }))
+		w.govern(&metav1.Policy{Rules: []*metav1.Rule{
+			{Name: "a", Who: []string{"user:ann"}, Role: "viewer", Repositories: []string{"hub/**"}},
+			{Name: "b", Who: []string{"user:bob"}, Role: "viewer", Repositories: []string{"library/**"}},
+		}})
+		image, n := w.up.AddImage("library/app", "v1", []byte("layer")), w.nodes[0]
+		w.up.AddImage("private/app", "v1", []byte("layer"))
+		paths := []string{"manifests/v1", "manifests/" + image.Digest.String(), "blobs/" + image.Layers[0].Digest.String(), "tags/list", "referrers/" + image.Digest.String()}
+		for _, path := range paths {
+			n.want(403, http.MethodGet, "library/app/"+path+"?ns=docker.io", "As", "user:bob")
+			n.want(403, http.MethodHead, "hub/library/app/"+path, "As", "user:bob")
+			n.want(403, http.MethodGet, "hub/private/app/"+path, "As", "user:ann")
+		}
+		n.want(404, http.MethodGet, "library/app/manifests/v1?ns=ghcr.io", "As", "user:bob")
+		w.equal("calls", w.up.Requests(), "[]")
+		for _, path := range paths {
+			n.get("library/app/"+path+"?ns=docker.io", "As", "user:ann")
+			n.get("hub/library/app/"+path+"?ns=docker.io", "As", "user:ann")
+		}
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Allow = []string{"other/*"} }))
+		for _, path := range paths {
+			n.want(403, http.MethodGet, "hub/library/app/"+path, "As", "user:ann")
+		}
+	})
+}
+
+func TestTheLongestPrefixCountsAndAnotherRegistrysImageIsNotFetched(t *testing.T) {
+	run(t, func(w *world) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories, p.Upstream = "hub/base/**", "library" }))
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories, p.Namespaces = "**", []string{"docker.io"} }))
+		for i, name := range [][2]string{{"hub/base/app", "library/app"}, {"hub/based", "based"}, {"hub", "hub"}, {"team/app", "team/app"}} {
+			image := w.up.AddImage(name[1], "v1", []byte{byte(i)})
+			w.equal(name[0], w.nodes[0].get(name[0]+"/manifests/v1").digest(), image.Digest)
+		}
+		w.nodes[0].get("team/app/manifests/v1?ns=docker.io")
+		w.nodes[0].want(404, http.MethodGet, "team/app/manifests/v1?ns=ghcr.io")
+	})
+}
+
+func TestWhatIsFetchedAndWhatIsPushedStayApart(t *testing.T) {
+	run(t, func(w *world) {
+		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]
+		n.pull("v1", image)
+		refused := func(words string) {
+			for _, request := range []string{
+				"POST hub/app/blobs/uploads/", "PUT " + v1, "POST hub/app/blobs/uploads/?from=hub/app&mount=" + image.Layers[0].Digest.String(),
+			} {
+				method, path, _ := strings.Cut(request, " ")
+				var body []byte
+				if method == http.MethodPut {
+					body = image.Body
+				}
+				a := finish(n.begin(method, path, body, "Content-Type", image.MediaType), nil) //nolint:bodyclose // finish does
+				if a.StatusCode != 403 || !strings.Contains(string(a.body), words) {
+					w.Errorf("%s: %d %s", request, a.StatusCode, a.body)
+				}
+			}
+		}
+		refused("hub/app is filled by the proxy hub/**")
+		for _, c := range []*metav1.Command{
+			{Kind: &metav1.Command_PromoteContent{PromoteContent: &metav1.PromoteContent{Repository: "hub/new", From: "hub/app"}}},
+			{Kind: &metav1.Command_RestoreContent{RestoreContent: &metav1.RestoreContent{Repository: "hub/app"}}},
+			{Kind: &metav1.Command_RestoreRepository{RestoreRepository: &metav1.RestoreRepository{Repository: "hub/new"}}},
+		} {
+			w.equal(c.String(), meta.NounOf(w.propose(c)), metav1.Noun_NOUN_PROXY)
+		}
+
+		n.want(201, http.MethodPost, "team/app/blobs/uploads/?from=hub/app&mount="+image.Layers[0].Digest.String())
+		for _, pattern := range []string{"team/**", "**"} {
+			err := w.setProxy(func(p *metav1.Proxy) { p.Repositories = pattern })
+			w.equal(pattern, err, pattern+" covers team/app, which holds what was pushed: give the proxy a prefix of its own")
+		}
+
+		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: &metav1.RemoveProxy{Repositories: "hub/**"}}}))
+		refused("remove the repository first")
+		n.pull("v1", image)
+		w.must(w.setProxy(func(*metav1.Proxy) {}))
+	})
+}

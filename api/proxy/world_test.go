@@ -1,0 +1,356 @@
+package proxy_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/api/proxy"
+	"github.com/pontoon-registry/pontoon/api/push"
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	"github.com/pontoon-registry/pontoon/blobs/cache"
+	"github.com/pontoon-registry/pontoon/blobs/mem"
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const fresh = 30 * time.Second
+
+// world is three nodes on one ledger and one store, whose proxy hub/** has an upstream in memory. It lives in a bubble.
+type world struct {
+	*testing.T
+	solo  *meta.Solo
+	store *blobstest.Faulty
+	up    *remotetest.Registry
+	nodes []*node
+	// transit is that of each node's cache.
+	transit int64
+	// writes counts proposals but those of pulls. alone says that there is no quorum.
+	writes atomic.Int64
+	alone  atomic.Bool
+	// refuse may answer a proposal in the place of the ledger.
+	refuse atomic.Pointer[func(*metav1.Command) error]
+}
+
+type node struct {
+	w      *world
+	id     string
+	cache  *cache.Cache
+	proxy  *proxy.Proxy
+	client *http.Client
+	// dead nodes neither answer, nor renew or release a lock.
+	dead atomic.Bool
+	ctx  context.Context
+	stop func()
+	runs sync.WaitGroup
+}
+
+func run(t *testing.T, test func(w *world), changes ...func(*world)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{T: t, store: blobstest.NewFaulty(mem.New(1 << 20)), up: remotetest.New(remotetest.Options{}), transit: 1 << 30}
+		for _, change := range changes {
+			change(w)
+		}
+		rows, err := kv.OpenMemory()
+		w.must(err)
+		w.solo, err = meta.NewSolo(rows, func() int64 { return time.Now().UnixNano() })
+		w.must(err)
+		defer func() { w.must(errors.Join(w.solo.Close(), rows.Close())) }()
+		for i := range 3 {
+			w.nodes = append(w.nodes, w.start(fmt.Sprint("n", i), nil))
+		}
+		defer func() {
+			for _, n := range w.nodes {
+				n.stop()
+			}
+		}()
+		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: &metav1.Remote{Name: "hub", Url: remotetest.URL}}}}))
+		w.must(w.setProxy(func(*metav1.Proxy) {}))
+		test(w)
+	})
+}
+
+func (w *world) must(err error) {
+	w.Helper()
+	if err != nil {
+		w.Fatal(err)
+	}
+}
+
+func (w *world) start(id string, configured *metav1.Proxy) *node {
+	n := &node{w: w, id: id}
+	var err error
+	n.cache, err = cache.New(cache.Config{
+		Dir: filepath.Join(w.TempDir(), "cache"), Transit: w.transit, Peers: n,
+		Find: func(context.Context, string) (blobs.Layer, error) { return blobs.Layer{}, blobs.ErrNotFound },
+	})
+	w.must(err)
+	client, err := remote.New(remote.Config{URL: remotetest.URL, Transport: w.up.Transport()})
+	w.must(err)
+	c := oci.Config{Ledger: n, Store: w.store, StoreName: "main", Access: door{}, Delete: true}
+	pusher, err := push.New(c.ForPush())
+	w.must(err)
+	n.proxy, err = proxy.New(proxy.Config{
+		Ledger: n, Locks: n, Pusher: pusher, Cache: n.cache, Configured: configured,
+		Source:   func(string) (blobs.Source, error) { return w.store, nil },
+		Upstream: func(context.Context, string) (*remote.Client, error) { return client, nil },
+	})
+	w.must(err)
+	c.Proxy = n.proxy
+	handler, err := oci.New(c)
+	w.must(err)
+	n.client = &http.Client{Transport: remotetest.Transport(handler)}
+	ctx, cancel := context.WithCancel(context.Background())
+	n.ctx, n.stop = ctx, func() { cancel(); n.runs.Wait() }
+	for _, part := range []func(context.Context) error{n.cache.Run, n.proxy.Run, handler.Run} {
+		n.runs.Go(func() { _ = part(ctx) })
+	}
+	synctest.Wait()
+	return n
+}
+
+func (n *node) kill() { n.dead.Store(true); n.stop() }
+
+func (n *node) lead() { n.runs.Go(func() { _ = n.proxy.Lead(n.ctx) }) }
+
+var errNoQuorum = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum")
+
+// View implements meta.Ledger.
+func (n *node) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+	alone := n.w.alone.Load() && !read.Local
+	if alone && !read.Content {
+		return errNoQuorum
+	}
+	return n.w.solo.View(ctx, read, func(v *meta.View) error {
+		if alone {
+			v.MarkStale()
+		}
+		return fn(v)
+	})
+}
+
+// Propose implements meta.Ledger.
+func (n *node) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	if n.dead.Load() || n.w.alone.Load() {
+		return nil, errNoQuorum
+	}
+	if refuse := n.w.refuse.Load(); refuse != nil {
+		if err := (*refuse)(c); err != nil {
+			return nil, err
+		}
+	}
+	if c.GetAddPulls() == nil {
+		n.w.writes.Add(1)
+	}
+	return n.w.solo.Propose(ctx, c)
+}
+
+// Lock implements proxy.Locks by the ledger's own rules.
+func (n *node) Lock(ctx context.Context, name string, ttl time.Duration) (context.Context, uint64, func() error, error) {
+	granted, err := n.Propose(ctx, &metav1.Command{Kind: &metav1.Command_AcquireLock{AcquireLock: &metav1.AcquireLock{Name: name, Holder: n.id + "/x", Ttl: int64(ttl)}}})
+	if err != nil {
+		return nil, 0, nil, err
+	}
+	token := granted.GetLock().GetToken()
+	held, end := context.WithCancel(ctx)
+	var renewing sync.WaitGroup
+	renewing.Go(func() {
+		for {
+			select {
+			case <-held.Done():
+				return
+			case <-time.After(ttl / 3):
+				n.Propose(held, &metav1.Command{Kind: &metav1.Command_RenewLock{RenewLock: &metav1.RenewLock{Name: name, Token: token, Ttl: int64(ttl)}}})
+			}
+		}
+	})
+	return held, token, func() error {
+		end()
+		renewing.Wait()
+		_, err := n.Propose(context.WithoutCancel(ctx), &metav1.Command{Kind: &metav1.Command_ReleaseLock{ReleaseLock: &metav1.ReleaseLock{Name: name, Token: token}}})
+		return err
+	}, nil
+}
+
+// Nodes implements cache.Peers.
+func (n *node) Nodes() (string, []string) { return n.id, nil }
+
+// Ask implements cache.Peers.
+func (n *node) Ask(ctx context.Context, id string, q cache.Question) ([]byte, error) {
+	other := n.w.nodes[slices.IndexFunc(n.w.nodes, func(n *node) bool { return n.id == id })]
+	if other.dead.Load() {
+		return nil, errors.New("connection refused")
+	}
+	return other.cache.Answer(ctx, q)
+}
+
+// door leaves all judging to the ledger. The header As names the subject; without it no rule limits the caller.
+type door struct{}
+
+func (door) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
+	return policy.Identity{Name: r.Header.Get("As"), Subject: r.Header.Get("As")}, nil
+}
+
+func (door) Allows(_ policy.Identity, a policy.Access) bool { return a.Verb == policy.Pull }
+
+func (w *world) propose(c *metav1.Command) error {
+	_, err := w.solo.Propose(w.Context(), c)
+	return err
+}
+
+func (w *world) view(fn func(*meta.View)) {
+	w.must(w.solo.View(w.Context(), meta.Read{}, func(v *meta.View) error { fn(v); return nil }))
+}
+
+// setProxy changes hub/**, or makes another proxy like it if the change is of the pattern.
+func (w *world) setProxy(change func(*metav1.Proxy)) error {
+	p := &metav1.Proxy{Repositories: "hub/**", Remote: "hub", Allow: []string{"**"}, Fresh: int64(fresh)}
+	change(p)
+	set := &metav1.SetProxy{Proxy: p}
+	w.view(func(v *meta.View) {
+		all, _ := v.Proxies().All()
+		for _, old := range all {
+			if old.GetRepositories() == p.GetRepositories() {
+				set.Proxy, set.Revision = proto.CloneOf(old), old.GetSet().GetIndex()
+				change(set.Proxy)
+			}
+		}
+	})
+	return w.propose(&metav1.Command{Kind: &metav1.Command_SetProxy{SetProxy: set}})
+}
+
+func (w *world) govern(p *metav1.Policy) {
+	w.must(w.propose(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{Policy: p, Sections: []string{"rules", "protect"}, EndInitial: true}}}))
+}
+
+// has says whether the ledger has a manifest in hub/app.
+func (w *world) has(d ocispec.Descriptor) (has bool) {
+	digest, err := meta.ParseDigest(d.Digest.String())
+	w.must(err)
+	w.view(func(v *meta.View) { _, err := v.Manifest("hub/app", digest); has = err == nil })
+	return has
+}
+
+func (w *world) equal(what string, got, want any) {
+	w.Helper()
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		w.Errorf("%s: got %v, want %v", what, got, want)
+	}
+}
+
+// noise is a layer of several blocks of the cache.
+func noise(seed byte) []byte {
+	content := make([]byte, 1<<20+77)
+	rand.NewChaCha8([32]byte{seed}).Read(content)
+	return content
+}
+
+type answer struct {
+	*http.Response
+	body []byte
+	// cut says that the body was not as long as its header said.
+	cut bool
+}
+
+func (a answer) digest() string { return a.Header.Get("Docker-Content-Digest") }
+
+// begin answers when the header is there. path lies below /v2/.
+func (n *node) begin(method, path string, body []byte, header ...string) *http.Response {
+	req, err := http.NewRequestWithContext(n.w.Context(), method, "http://here/v2/"+path, bytes.NewReader(body))
+	n.w.must(err)
+	for i := 0; i < len(header); i += 2 {
+		req.Header.Set(header[i], header[i+1])
+	}
+	res, err := n.client.Do(req)
+	n.w.must(err)
+	return res
+}
+
+func finish(res *http.Response, first []byte) answer {
+	defer res.Body.Close()
+	rest, err := io.ReadAll(res.Body)
+	a := answer{Response: res, body: append(first, rest...)}
+	length := res.Header.Get("Content-Length")
+	a.cut = err != nil || res.Request.Method != http.MethodHead && length != "" && length != fmt.Sprint(len(a.body))
+	return a
+}
+
+func (n *node) do(method, path string, header ...string) answer {
+	return finish(n.begin(method, path, nil, header...), nil) //nolint:bodyclose // finish does
+}
+
+// want demands a status, and a whole answer.
+func (n *node) want(status int, method, path string, header ...string) answer {
+	n.w.Helper()
+	a := n.do(method, path, header...)
+	if a.StatusCode != status || a.cut {
+		n.w.Errorf("%s %s on %s: got %d (cut: %v) %.200q, want %d", method, path, n.id, a.StatusCode, a.cut, a.body, status)
+	}
+	return a
+}
+
+func (n *node) get(path string, header ...string) answer {
+	n.w.Helper()
+	return n.want(http.StatusOK, http.MethodGet, path, header...)
+}
+
+func blobPath(repository string, d ocispec.Descriptor) string {
+	return repository + "/blobs/" + d.Digest.String()
+}
+
+func manifestPath(d ocispec.Descriptor) string { return "hub/app/manifests/" + d.Digest.String() }
+
+// pull demands all of an image of hub/app, and waits until it is kept.
+func (n *node) pull(reference string, image remotetest.Image) {
+	n.w.Helper()
+	if a := n.get("hub/app/manifests/" + reference); !bytes.Equal(a.body, image.Body) {
+		n.w.Errorf("%s: got the manifest %s, want %s", reference, a.digest(), image.Digest)
+	}
+	for _, d := range append([]ocispec.Descriptor{image.Config}, image.Layers...) {
+		n.layer("hub/app", d)
+	}
+	synctest.Wait()
+}
+
+func (n *node) layer(repository string, d ocispec.Descriptor) {
+	n.w.Helper()
+	if a := n.get(blobPath(repository, d)); d.Digest.Algorithm().FromBytes(a.body) != d.Digest {
+		n.w.Errorf("layer %s on %s: got other bytes, %d of them", d.Digest, n.id, len(a.body))
+	}
+}
+
+func (a answer) marked() bool {
+	return strings.Contains(a.Header.Get("Warning"), "Response is Stale: ")
+}
+
+// atOnce calls fn so many times on each node.
+func (w *world) atOnce(times int, fn func(*node)) {
+	var group sync.WaitGroup
+	for i := range times * len(w.nodes) {
+		group.Go(func() { fn(w.nodes[i%len(w.nodes)]) })
+	}
+	group.Wait()
+	synctest.Wait()
+}

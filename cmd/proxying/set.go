@@ -1,0 +1,130 @@
+package proxying
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// wishes are the flags of add and set.
+type wishes struct {
+	remote, upstream, fresh, stale, keep, size string
+	allow, namespaces                          []string
+}
+
+// flags begins with the values that w has, which are then the defaults.
+func (w *wishes) flags(p Program, cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&w.remote, "remote", "", "the `NAME` of the upstream, as in pontoon remote list")
+	f.StringVar(&w.upstream, "upstream", "", "what stands there in the place of the prefix: a `PATH` such as library")
+	f.StringSliceVar(&w.allow, "allow", nil, "a `PATTERN` of the upstream's repositories that may be fetched; '**' is all that the remote may read")
+	f.StringSliceVar(&w.namespaces, "ns", nil, "stand in for this `REGISTRY` when containerd names it, such as docker.io")
+	f.StringVar(&w.fresh, "fresh", w.fresh, "for this `DURATION` a confirmed tag is served without asking; 0 asks at every pull")
+	f.StringVar(&w.stale, "stale", w.stale, "for this `DURATION` after its confirmation a tag is served while the upstream fails; 0 is no limit")
+	f.StringVar(&w.keep, "keep", w.keep, "for this `DURATION` after its last pull an image stays; 0 is for ever")
+	f.StringVar(&w.size, "size", w.size, "above this `SIZE` the images go that were pulled longest ago; 0 is no limit")
+	cmd.PreRunE = p.Filled("remote", "allow", "fresh", "stale", "keep", "size")
+}
+
+// into changes what has a value. An empty --upstream or --ns takes those away.
+func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
+	f := cmd.Flags()
+	if f.Changed("remote") {
+		p.Remote = w.remote
+	}
+	if f.Changed("upstream") {
+		p.Upstream = strings.Trim(w.upstream, "/")
+	}
+	if f.Changed("allow") {
+		p.Allow = words(w.allow, strings.TrimSpace)
+	}
+	if f.Changed("ns") {
+		p.Namespaces = words(w.namespaces, func(s string) string { return strings.ToLower(strings.TrimSpace(s)) })
+	}
+	for _, one := range []struct {
+		flag, text string
+		into       **durationpb.Duration
+	}{{"fresh", w.fresh, &p.Fresh}, {"stale", w.stale, &p.Stale}, {"keep", w.keep, &p.Keep}} {
+		if one.text == "" {
+			continue
+		}
+		d, err := config.ParseDuration(one.text)
+		if err != nil {
+			return fmt.Errorf("--%s: got %q, expected a duration such as 30s, 12h or 7d, or 0", one.flag, one.text)
+		}
+		*one.into = durationpb.New(d)
+	}
+	if w.size != "" {
+		var ok bool
+		if p.Size, ok = units.ParseBytes(w.size); !ok || p.GetSize() != 0 && p.GetSize() < 1<<20 {
+			return fmt.Errorf("--size: got %q, expected a size from 1MiB, such as 500GiB, or 0", w.size)
+		}
+	}
+	return nil
+}
+
+func words(given []string, clean func(string) string) (out []string) {
+	for _, word := range given {
+		if word = clean(word); word != "" {
+			out = append(out, word)
+		}
+	}
+	return out
+}
+
+func (p Program) add() *cobra.Command {
+	w := &wishes{fresh: "30s", keep: "7d"}
+	cmd := &cobra.Command{
+		Use: "add PREFIX --remote NAME --allow PATTERN", Short: "Let the repositories below a prefix fetch what they lack from a remote",
+		Long: "Let the repositories below a prefix fetch what they lack from a remote; '**' is all repositories. They take no pushes.\n" +
+			"Whoever may pull there reads what --allow matches, with the login of the remote.",
+		Example: "  pontoon proxy add hub --remote hub --allow 'library/*' --ns docker.io\n" +
+			"  pontoon proxy add team/vendor --remote team/vendor --upstream releases --allow 'releases/**' --size 200GiB",
+		Args: p.Exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if w.remote == "" || len(w.allow) == 0 {
+				return p.Usage(cmd, "expected --remote, and --allow with the upstream's repositories that may be fetched; '**' is all that the remote may read")
+			}
+			return p.send(cmd, w, &adminv1.Proxy{Repositories: patternOf(args[0])})
+		},
+	}
+	w.flags(p, cmd)
+	return cmd
+}
+
+func (p Program) set() *cobra.Command {
+	w := &wishes{}
+	cmd := &cobra.Command{
+		Use: "set PREFIX", Short: "Change a proxy; what is not given stays as it is",
+		Long:    "Change a proxy; what is not given stays as it is. --allow and --ns replace their lists. A change counts for what was fetched before it too.",
+		Example: "  pontoon proxy set hub --keep 30d --size 500GiB\n  pontoon proxy set hub --allow 'library/*,grafana/*'",
+		Args:    p.Exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			one, err := p.find(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			return p.send(cmd, w, one)
+		},
+	}
+	w.flags(p, cmd)
+	return cmd
+}
+
+func (p Program) send(cmd *cobra.Command, w *wishes, one *adminv1.Proxy) error {
+	if err := w.into(cmd, one); err != nil {
+		return p.Usage(cmd, "%v", err)
+	}
+	res, err := call(cmd, p, client.SetProxy, &adminv1.SetProxyRequest{Proxy: one})
+	if err != nil {
+		return err
+	}
+	return p.Show(res, func(w io.Writer) { p.table(w, one) })
+}

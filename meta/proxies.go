@@ -1,0 +1,275 @@
+package meta
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// A proxy fills the repositories below a prefix from another registry. Such a repository has a kind of its own from its first
+// content on, and only Fetcher adds to it; Fetcher adds to no other. So all that it holds was fetched, and can be fetched again (M16).
+
+const (
+	maxProxies, maxProjectProxies = 200, 20
+	// maxProxyEntries bounds the patterns that one proxy allows, and its namespaces.
+	maxProxyEntries = 100
+	// MaxProxyTime bounds the durations of a proxy, in nanoseconds.
+	MaxProxyTime = 3650 * units.Day
+)
+
+// namespace is a registry as references name it.
+var namespace = regexp.MustCompile(`^([a-z0-9]([a-z0-9.-]*[a-z0-9])?|\[[0-9a-f:]+\])(:[0-9]{1,5})?$`)
+
+// Fetcher is the actor of all that proxies write.
+func Fetcher() *metav1.Actor { return &metav1.Actor{Name: "system:proxy", Method: "system"} }
+
+func (t *change) fetching() bool {
+	a := t.env.GetActor()
+	return a.GetMethod() == "system" && a.GetName() == "system:proxy"
+}
+
+func fetched(row *metav1.Repository) bool {
+	return row.GetKind() == metav1.RepositoryKind_REPOSITORY_KIND_PROXY
+}
+
+// prefixOf is what the names begin with that the pattern of a proxy matches.
+func prefixOf(pattern string) string { return strings.TrimSuffix(pattern, policy.Everything) }
+
+func (r *rows) proxyAt(prefix string) *metav1.Proxy {
+	return lookup[metav1.Proxy](r, nameKey(r.key[:0], rangeProxy, prefix))
+}
+
+// proxyOf answers the proxy with the longest prefix of a name, nil if there is none.
+func (r *rows) proxyOf(repository string) *metav1.Proxy {
+	for end := len(repository); end >= 0; {
+		end = strings.LastIndexByte(repository[:end], '/')
+		if p := r.proxyAt(repository[:end+1]); p != nil {
+			return p
+		}
+	}
+	return nil
+}
+
+func (r *rows) proxiesUnder(prefix string) (all []*metav1.Proxy) {
+	r.scan(append(oneRow(nil, rangeProxy), prefix...), nil, func(k, value []byte) bool {
+		all = append(all, &metav1.Proxy{})
+		return r.decode(k, value, all[len(all)-1])
+	})
+	return all
+}
+
+// repositoriesUnder calls fn with those whose names begin with prefix, until it answers false.
+func (r *rows) repositoriesUnder(prefix string, fn func(name string, row *metav1.Repository) bool) {
+	r.scan(append(oneRow(nil, rangeRepository), prefix...), nil, func(k, value []byte) bool {
+		name, _ := cutName(k[1:])
+		row := &metav1.Repository{}
+		return r.decode(k, value, row) && fn(name, row)
+	})
+}
+
+// unmixed keeps what is fetched and what is pushed apart (M16). Whoever may delete does so in both.
+func (t *change) unmixed(c *metav1.Command) error {
+	repository := Changes(c)
+	switch c.GetKind().(type) {
+	case *metav1.Command_DeleteBlob, *metav1.Command_DeleteManifest, *metav1.Command_DeleteTag, *metav1.Command_DeleteRepository,
+		*metav1.Command_EmptyTrash:
+		return nil
+	}
+	if repository == "" || t.system.GetVersion() < versionOfRemotes {
+		return nil
+	}
+	row := t.repository(repository)
+	var p *metav1.Proxy
+	if row == nil || fetched(row) {
+		p = t.proxyOf(repository)
+	}
+	switch {
+	case t.fetching() && p == nil:
+		return conflict(metav1.Noun_NOUN_PROXY, "repository %s: no proxy fills it", clip(repository))
+	case t.fetching():
+		return nil
+	case p != nil:
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
+			"%s is filled by the proxy %s, and takes no pushes: push to its upstream, or to a repository outside it", clip(repository), p.GetRepositories())
+	case fetched(row):
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
+			"%s holds what a proxy has fetched, and takes no pushes: remove the repository first", clip(repository))
+	}
+	return nil
+}
+
+// CheckProxy refuses what is no proxy, whatever the state.
+func CheckProxy(p *metav1.Proxy) error {
+	bad := func(format string, args ...any) error { return invalid(metav1.Noun_NOUN_PROXY, format, args...) }
+	pattern := p.GetRepositories()
+	if prefix, ok := strings.CutSuffix(pattern, "/**"); pattern != policy.Everything && (!ok || ParseRepository(prefix) != nil || len(pattern) > maxName) {
+		return bad("repositories of a proxy: got %q, expected all below a prefix, such as hub/**, or **", clip(pattern))
+	}
+	if p.GetUpstream() != "" && ParseRepository(p.GetUpstream()) != nil {
+		return bad("upstream: got %q, expected what the names of repositories begin with there, such as library", clip(p.GetUpstream()))
+	}
+	if n := len(p.GetAllow()); n == 0 || n > maxProxyEntries {
+		return bad("allow: got %d patterns, expected 1 to %d of the upstream's repositories that may be fetched; ** is all that the remote may read", n, maxProxyEntries)
+	}
+	for _, allowed := range p.GetAllow() {
+		if err := policy.CheckPattern(allowed); err != nil {
+			return bad("allow: %v", err)
+		}
+	}
+	if n := len(p.GetNamespaces()); n > maxProxyEntries {
+		return bad("namespaces: got %d, at most %d are accepted", n, maxProxyEntries)
+	}
+	for _, ns := range p.GetNamespaces() {
+		if len(ns) > maxName || !namespace.MatchString(ns) {
+			return bad("namespaces: got %q, expected a registry in lower case as images name it, such as docker.io or registry.example.com:5000", clip(ns))
+		}
+	}
+	switch times := []int64{p.GetFresh(), p.GetStale(), p.GetKeep()}; {
+	case slices.Min(times) < 0 || slices.Max(times) > MaxProxyTime:
+		return bad("fresh, stale and keep: expected durations from 0 to %s", units.Duration(MaxProxyTime))
+	case p.GetStale() > 0 && p.GetStale() < p.GetFresh():
+		return bad("stale: got %s, expected 0 or at least fresh, %s: both count from the upstream's last answer", units.Duration(p.GetStale()), units.Duration(p.GetFresh()))
+	case p.GetSize() < 0 || p.GetSize() > maxLimit:
+		return bad("size: expected bytes from 0, which is no limit, to 2^60")
+	}
+	return nil
+}
+
+// proxies are the rules of the commands that make and remove them.
+type proxies struct{ *change }
+
+func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
+	if err := CheckProxy(c.GetProxy()); err != nil {
+		return nil, err
+	}
+	p := proto.CloneOf(c.GetProxy())
+	old := t.proxyAt(prefixOf(p.GetRepositories()))
+	switch now := old.GetSet().GetIndex(); {
+	case c.GetRevision() == 0 && old != nil:
+		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: is there already: pontoon proxy set changes it", p.GetRepositories())
+	case c.GetRevision() != now:
+		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: was changed or removed meanwhile: look at it again", p.GetRepositories())
+	}
+	if err := t.mayChange(old, p); err != nil {
+		return nil, err
+	}
+	if old == nil {
+		if err := t.vacant(p.GetRepositories()); err != nil {
+			return nil, err
+		}
+	}
+	t.forget(old)
+	for _, ns := range p.GetNamespaces() {
+		if other := (&metav1.ProxyNamespace{}); t.read(nameKey(nil, rangeNamespace, ns), other) && other.GetRepositories() != p.GetRepositories() {
+			return nil, conflict(metav1.Noun_NOUN_PROXY, "namespace %s: leads to the proxy %s already", ns, other.GetRepositories())
+		}
+		t.put(nameKey(nil, rangeNamespace, ns), &metav1.ProxyNamespace{Repositories: p.GetRepositories()})
+	}
+	if p.GetRemote() != "" {
+		t.useRemote(p.GetRemote(), "proxy "+p.GetRepositories())
+	}
+	p.Set = t.stamp()
+	t.put(nameKey(nil, rangeProxy, prefixOf(p.GetRepositories())), p)
+	t.event(&metav1.Event{
+		Action: metav1.Action_ACTION_SET_PROXY, Repository: p.GetRepositories(),
+		Subject: fmt.Sprintf("remote=%s upstream=%s allow=%s ns=%s", p.GetRemote(), p.GetUpstream(), strings.Join(p.GetAllow(), ","), strings.Join(p.GetNamespaces(), ",")),
+	})
+	return nil, nil
+}
+
+// mayChange judges what takes more than an admin of the pattern. Either proxy may be nil.
+func (t proxies) mayChange(old, p *metav1.Proxy) error {
+	switch {
+	case old != nil && old.GetRemote() == "" && !t.fetching():
+		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_PROXY, "proxy %s: comes from the section proxy of the nodes' settings: change it there", old.GetRepositories())
+	case p != nil && p.GetRemote() == "" && !t.fetching():
+		return invalid(metav1.Noun_NOUN_PROXY, "proxy %s: expected the name of a remote: see pontoon remote list", p.GetRepositories())
+	case !slices.Equal(old.GetNamespaces(), p.GetNamespaces()) && !t.rights.Allows(policy.Administer, policy.Everything):
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "a namespace decides what all hosts get for the images of a registry: only an admin of ** gives or takes one")
+	case p.GetRemote() == "":
+		return nil
+	}
+	project, _, _ := strings.Cut(prefixOf(p.GetRepositories()), "/")
+	return t.mayUseRemote(p.GetRemote(), project)
+}
+
+// vacant refuses a new proxy that is one too many, or covers what was pushed.
+func (t proxies) vacant(pattern string) (err error) {
+	project, _, _ := strings.Cut(pattern, "/")
+	if len(t.proxiesUnder("")) >= maxProxies || len(t.proxiesUnder(project+"/")) >= maxProjectProxies {
+		return tooLarge(metav1.Noun_NOUN_PROXY, "a project may have %d proxies, and the cluster %d: remove one", maxProjectProxies, maxProxies)
+	}
+	t.repositoriesUnder(prefixOf(pattern), func(name string, row *metav1.Repository) bool {
+		if !fetched(row) {
+			err = conflict(metav1.Noun_NOUN_PROXY, "%s covers %s, which holds what was pushed: give the proxy a prefix of its own", pattern, name)
+		}
+		return err == nil
+	})
+	return err
+}
+
+// forget removes the rows of a proxy, which may be nil.
+func (t proxies) forget(p *metav1.Proxy) {
+	if p == nil {
+		return
+	}
+	for _, ns := range p.GetNamespaces() {
+		t.del(nameKey(nil, rangeNamespace, ns))
+	}
+	if p.GetRemote() != "" {
+		t.leaveRemote(p.GetRemote(), "proxy "+p.GetRepositories())
+	}
+	t.del(nameKey(nil, rangeProxy, prefixOf(p.GetRepositories())))
+}
+
+func (t proxies) remove(c *metav1.RemoveProxy) (*metav1.Result, error) {
+	old := t.proxyAt(prefixOf(c.GetRepositories()))
+	if old == nil || old.GetRepositories() != c.GetRepositories() {
+		return nil, unknown(metav1.Noun_NOUN_PROXY, "no proxy has the pattern %q: pontoon proxy list shows them", clip(c.GetRepositories()))
+	}
+	if err := t.mayChange(old, nil); err != nil {
+		return nil, err
+	}
+	t.forget(old)
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_PROXY, Repository: old.GetRepositories()})
+	return nil, nil
+}
+
+// followUpstream lets a tag do what it has done upstream. One that has not moved gets no event and no history.
+func (t *txn) followUpstream(c *metav1.FollowTag) (*metav1.Result, error) {
+	repository, tag, d := c.GetRepository(), c.GetTag(), Digest(c.GetDigest())
+	if err := cmp.Or(t.pushable(repository), checkName(metav1.Noun_NOUN_TAG, "tag", tag)); err != nil {
+		return nil, err
+	}
+	row := t.tag(repository, tag)
+	now := Digest(row.GetDigest())
+	if now == d {
+		if row != nil {
+			row.Confirmed = t.wall
+			t.put(tagKey(nil, repository, tag), row)
+		}
+		return nil, nil
+	}
+	if err := t.holds(repository, tag, &metav1.TagCondition{Absent: len(c.GetBefore()) == 0, Digest: c.GetBefore()}); err != nil {
+		return nil, err
+	}
+	if d == "" {
+		t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_DELETED}
+		return nil, t.dropTag(repository, tag, now)
+	}
+	if _, err := UnpackDigest(c.GetDigest()); err != nil {
+		return nil, err
+	}
+	if t.manifest(repository, d) == nil {
+		return nil, noManifest(repository, d)
+	}
+	return nil, t.setTag(repository, tag, d)
+}
