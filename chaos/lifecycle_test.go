@@ -115,17 +115,19 @@ func (n *node) outlivesAWindow(b *bucket, flags ...string) {
 	})
 }
 
-// waitsForApproval: a tag that is due stays until somebody applies a plan of this cluster, and then the schedule runs again.
+// waitsForApproval: a tag that is due stays until somebody applies a plan of this cluster. Once that is resumed, the schedule runs again.
 func (n *node) waitsForApproval(due, oldPlan string) {
 	t := n.t
 	t.Helper()
 	if _, err := n.cli("retention", "apply", "--plan", oldPlan, "--yes"); !strings.Contains(fmt.Sprint(err), "make another") {
 		t.Errorf("a plan from before the restore: %v, want a refusal", err)
 	}
-	n.prints("retention waits", "status")
+	n.prints("retention waits for pontoon cluster resume", "status")
 	n.replies(http.StatusOK, due)
 	n.operate("retention", "apply", "--yes")
 	n.replies(http.StatusNotFound, due)
+	n.prints("retention, on the schedule", "cluster", "resume", "--dry-run")
+	n.operate("cluster", "resume", "--yes")
 	next, r := n.takes("team/other", "dev-4"), at(n.url())
 	eventually(t, time.Minute, "a scheduled run", func() error {
 		pause(t.Context(), 200*time.Millisecond)

@@ -99,16 +99,17 @@ func certificates(text string) (string, error) {
 	return string(kept), nil
 }
 
-// Check logs in, or looks up an image, REPOSITORY[:TAG], if one is named.
+// Check logs in, and looks up an image, REPOSITORY[:TAG], if one is named.
 func (r *Remotes) Check(ctx context.Context, row *metav1.Remote, image string) *adminv1.CheckRemoteResponse {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
 	defer cancel()
-	c, err := r.clientOf(ctx, row)
+	c, err := r.build(row, afresh{r.accountOf(row)})
 	if err != nil {
 		return &adminv1.CheckRemoteResponse{Problem: err.Error()}
 	}
+	defer c.transport.CloseIdleConnections()
 	out := &adminv1.CheckRemoteResponse{}
-	if out.Digest, err = look(ctx, c, image); err != nil {
+	if out.Digest, err = look(ctx, c.Client, image); err != nil {
 		out.Problem = explain(row, err)
 	}
 	if b := c.Budget(); b.Limit > 0 {
@@ -116,6 +117,14 @@ func (r *Remotes) Check(ctx context.Context, row *metav1.Remote, image string) *
 	}
 	return out
 }
+
+// afresh keeps to an account's budget and leaves its tokens alone, which say nothing of whether the password is still right.
+type afresh struct{ remote.Shared }
+
+func (afresh) Token(context.Context, string, string) (remote.Token, error) {
+	return remote.Token{}, nil
+}
+func (afresh) Offer(context.Context, string, remote.Token) {}
 
 func look(ctx context.Context, c *remote.Client, image string) (digest string, err error) {
 	if image == "" {

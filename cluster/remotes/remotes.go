@@ -124,27 +124,39 @@ func (r *Remotes) view(ctx context.Context, read meta.Read, fn func(*meta.View) 
 }
 
 func (r *Remotes) clientOf(ctx context.Context, row *metav1.Remote) (*remote.Client, error) {
-	name, revision := row.GetName(), row.GetChanged().GetIndex()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if m := r.clients[name]; m != nil && m.revision == revision {
+	if m := r.clients[row.GetName()]; m != nil && m.revision == row.GetChanged().GetIndex() {
 		return m.Client, nil
 	}
+	m, err := r.build(row, r.accountOf(row))
+	if err != nil {
+		return nil, err
+	}
+	r.forgetOutdated(ctx)
+	r.clients[row.GetName()] = m
+	return m.Client, nil
+}
+
+// accountOf has the revision in its name, so that no token outlasts the URL or the password that it was given for.
+func (r *Remotes) accountOf(row *metav1.Remote) shared {
+	return shared{r.accounts, fmt.Sprintf("%s@%d", row.GetName(), row.GetChanged().GetIndex())}
+}
+
+func (r *Remotes) build(row *metav1.Remote, account remote.Shared) (*made, error) {
 	password, err := r.password(row)
 	if err != nil {
 		return nil, &remote.Error{Kind: remote.ErrDenied, Message: err.Error()}
 	}
-	m := &made{revision: revision, transport: r.guarded(row)}
+	m := &made{revision: row.GetChanged().GetIndex(), transport: r.guarded(row)}
 	m.Client, err = remote.New(remote.Config{
 		URL: row.GetUrl(), Transport: m.transport, Login: remote.Password(row.GetUser(), password), Limits: limitsOf(row),
-		Shared: shared{r.accounts, fmt.Sprintf("%s@%d", name, revision)}, UserAgent: r.cfg.UserAgent,
+		Shared: account, UserAgent: r.cfg.UserAgent,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("remote %s: %w", name, err)
+		return nil, fmt.Errorf("remote %s: %w", row.GetName(), err)
 	}
-	r.forgetOutdated(ctx)
-	r.clients[name] = m
-	return m.Client, nil
+	return m, nil
 }
 
 // forgetOutdated lets go of the clients whose rows have changed or are gone. Jobs that have one end with it.

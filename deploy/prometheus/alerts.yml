@@ -315,3 +315,17 @@ groups:
         annotations:
           summary: "Webhooks have set {{ $value }} of their events aside."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/webhook.md
+      - alert: PontoonRemoteLocked
+        expr: max by (job) (pontoon_remotes_locked{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The passwords of {{ $value }} of the remotes must be given again."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/REMOTES.md#passwords
+      - alert: PontoonPausedSinceRestore
+        expr: max by (job) (pontoon_restore_paused{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster was restored, and its mirrors, webhooks, retention and eviction wait."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/BACKUP.md#a-restored-cluster-is-paused

@@ -292,6 +292,10 @@ tests:
       - {series: 'pontoon_webhook_halted{job="pontoon-well"}', values: 0x15}
       - {series: 'pontoon_webhook_set_aside{job="pontoon-bad"}', values: 1x15}
       - {series: 'pontoon_webhook_set_aside{job="pontoon-well"}', values: 0x15}
+      - {series: 'pontoon_remotes_locked{job="pontoon-bad"}', values: 1x15}
+      - {series: 'pontoon_remotes_locked{job="pontoon-well"}', values: 0x15}
+      - {series: 'pontoon_restore_paused{job="pontoon-bad"}', values: 1x15}
+      - {series: 'pontoon_restore_paused{job="pontoon-well"}', values: 0x15}
       - {series: 'pontoon_ldap_servers_failing{job="pontoon-bad"}', values: 0x15}
       - {series: 'pontoon_ldap_servers_failing{job="pontoon-well"}', values: 0x15}
       - {series: 'pontoon_storage_breaker_open{job="pontoon-well", driver="backup"}', values: 1x15}
@@ -314,6 +318,8 @@ tests:
           - {labels: '{alertname="PontoonIssuerFails", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonWebhookHalted", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonEventsSetAside", severity="warning", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonRemoteLocked", severity="warning", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonPausedSinceRestore", severity="warning", job="pontoon-bad"}', value: 1}
 
   - name: tasks that are six hours late
     interval: 1m

@@ -1,0 +1,251 @@
+package remotes
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/cluster/egress"
+	"github.com/pontoon-registry/pontoon/cluster/trust"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func TestTheClusterLogsInOnceAndWritesNothing(t *testing.T) {
+	inWorld(t, remotetest.Options{Tokens: true}, func(w *world) {
+		w.must(w.set("hub", hub))
+		before, _ := w.State().Applied()
+		w.up.Fail("GET", "/token", 0, remotetest.Slow(3*time.Second))
+		w.burst(nil)
+		w.logins(1, "at first")
+		w.up.ExpireTokens()
+		w.burst(nil)
+		w.logins(2, "after a revocation")
+		w.leader.Store(2)
+		w.burst(nil)
+		w.logins(2, "under a new leader")
+		w.up.SetPassword("another")
+		w.burst(remote.ErrDenied)
+		w.logins(3, "with a wrong password")
+		if after, _ := w.State().Applied(); after != before {
+			t.Errorf("%d entries were written", after-before)
+		}
+		w.must(w.set("hub", `password: "another"`))
+		w.burst(nil)
+		w.logins(4, "at once with the right one")
+	})
+}
+
+func TestNodesGoOnWithoutTheLeader(t *testing.T) {
+	inWorld(t, remotetest.Options{Tokens: true}, func(w *world) {
+		w.must(w.set("hub", hub))
+		w.wires[0].silent.Store(true)
+		if took := w.burst(nil); took > askTime {
+			t.Errorf("took %v", took)
+		}
+		w.logins(3, "each by itself")
+		w.wires[0].silent.Store(false)
+		time.Sleep(5 * time.Minute)
+		w.burst(nil)
+		w.logins(4, "together again")
+	})
+}
+
+func TestTheClusterHasOneBudget(t *testing.T) {
+	inWorld(t, remotetest.Options{PullLimit: 1}, func(w *world) {
+		w.must(w.set("hub", hub+" requests_per_second: 1"))
+		if took := w.burst(nil); took != 17*time.Second {
+			t.Errorf("15 requests and one of each node for /v2/ took %v", took)
+		}
+		for node, want := range []error{nil, remote.ErrLimited} { // the two that do not lead
+			c, err := w.nodes[node+1].Client(w.t.Context(), "hub")
+			w.must(err)
+			if _, err := c.GetManifest(w.t.Context(), "a/b", "1"); !errors.Is(err, want) || w.up.Count("GET", "/manifests/") != 1 {
+				t.Errorf("got %v, want %v, after %v", err, want, w.up.Requests())
+			}
+		}
+		w.up.Fail("HEAD", "", 1, remotetest.Limit(time.Minute))
+		w.look(1, "hub")
+		w.burst(remote.ErrLimited)
+		w.leader.Store(2)
+		w.burst(remote.ErrLimited)
+		time.Sleep(time.Minute)
+		w.burst(nil)
+	})
+}
+
+func TestNoWayLeadsToAClosedAddress(t *testing.T) {
+	inWorld(t, remotetest.Options{}, func(w *world) {
+		for _, to := range []string{"http://inner.test", "127.0.0.1:5000", "http://[fe80::1]"} {
+			if err := w.set("a/r", fmt.Sprintf("url: %q", to)); !strings.Contains(fmt.Sprint(err), "egress.allow") {
+				t.Errorf("%s: %v", to, err)
+			}
+		}
+		w.must(w.set("a/r", hub))
+		closed := func(how string) {
+			if err := w.look(0, "a/r"); !errors.Is(err, egress.ErrForbidden) || !slices.Equal(w.dialed, []string{"192.0.2.1:80"}) {
+				t.Errorf("%s: %v, after connections to %v", how, err, w.dialed)
+			}
+		}
+		answer := func(status int, header, value string) {
+			w.up.Fail("HEAD", "/manifests/", 1, func(res http.ResponseWriter, _ *http.Request, _ http.Handler) {
+				res.Header().Set(header, value)
+				res.WriteHeader(status)
+			})
+		}
+		answer(http.StatusTemporaryRedirect, "Location", "http://inner.test/")
+		closed("a redirect")
+		answer(http.StatusUnauthorized, "Www-Authenticate", `Bearer realm="http://inner.test/token"`)
+		closed("a token server")
+		w.must(w.set("a/r", "bytes_per_second: 0"))
+		w.names["up.test"] = "127.0.0.1"
+		closed("a change of DNS")
+	})
+}
+
+func TestOnlyTheClustersRemotesGoThroughAProxy(t *testing.T) {
+	inWorld(t, remotetest.Options{}, func(w *world) {
+		w.nodes[0].cfg.Proxy = http.ProxyURL(&url.URL{Scheme: "http", Host: "proxy.test:3128"})
+		for name, want := range map[string]string{"hub": "192.0.2.3:3128", "a/r": "192.0.2.1:80"} {
+			w.dialed = nil
+			w.must(w.set(name, hub))
+			if err := w.look(0, name); err != nil || !slices.Equal(w.dialed, []string{want}) {
+				t.Errorf("%s: %v, by %v", name, err, w.dialed)
+			}
+		}
+		w.names["up.test"] = "127.0.0.1"
+		if err := w.look(0, "hub"); !errors.Is(err, egress.ErrForbidden) {
+			t.Errorf("a closed address behind the proxy: %v", err)
+		}
+	})
+}
+
+func TestAPasswordStaysWithItsURLAndUser(t *testing.T) {
+	inWorld(t, remotetest.Options{}, func(w *world) {
+		w.must(w.set("hub", hub))
+		for settings, want := range map[string]string{
+			`url: "http://other.test"`: "does not go along", `url: "http://up.test/v2/x"`: "does not go along", `user: "bob"`: "does not go along",
+			`password: ""`: "takes both", `user: "" password: "x"`: "takes both", `user: "a:b" password: "x"`: "colon",
+			`ca: "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----"`: "expected certificates", `requests_per_second: nan`: "0.1 or more",
+			`url: "http://ada:` + password + `@up.test"`: "apart from it",
+		} {
+			if err := w.set("hub", settings); meta.KindOf(err) != metav1.Kind_KIND_INVALID || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), password) {
+				t.Errorf("%s: got %v, want %s", settings, err, want)
+			}
+		}
+		w.must(w.set("hub", `url: "http://UP.test/v2/" shared: true`))
+		w.must(w.look(1, "hub"))
+		row := w.row("hub")
+		if row.Url = "http://other.test"; bytes.Contains(row.GetSealed(), []byte(password)) || w.nodes[0].Problem(row) == "" {
+			t.Error("the password can be had without its URL")
+		}
+		w.must(w.set("hub", `url: "http://other.test" user: "" password: ""`))
+		if err := w.look(1, "hub"); !errors.Is(err, remote.ErrDenied) {
+			t.Errorf("without a login: %v", err)
+		}
+	})
+}
+
+func TestAPasswordOutlastsARotationAndIsAskedForAfterASkippedOne(t *testing.T) {
+	inWorld(t, remotetest.Options{}, func(w *world) {
+		w.must(w.set("hub", hub))
+		before, _ := w.State().Applied()
+		next := trust.GenerateSecret()
+		w.keys.Reload([]string{next, w.secret})
+		ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
+		defer cancel()
+		w.must(w.nodes[0].Lead(ctx))
+		if after, _ := w.State().Applied(); after != before+1 {
+			t.Errorf("%d entries were written", after-before)
+		}
+		w.keys.Reload([]string{next})
+		w.must(w.look(1, "hub"))
+
+		w.keys.Reload([]string{trust.GenerateSecret()})
+		const command = "pontoon remote set hub --password-file FILE"
+		asked, v := len(w.up.Requests()), w.State().View()
+		defer v.Close()
+		err, advice := w.look(2, "hub"), w.nodes[2].Advice(v)
+		if !errors.Is(err, remote.ErrDenied) || strings.Count(fmt.Sprint(err, advice), command) != 2 || w.nodes[2].Figures().Locked != 1 || len(w.up.Requests()) != asked {
+			t.Errorf("got %v, and the advice %q", err, advice)
+		}
+		w.must(w.set("hub", `password: "`+password+`"`))
+		w.must(w.look(2, "hub"))
+	})
+}
+
+func TestACheckTriesThePasswordAndCostsNoPull(t *testing.T) {
+	inWorld(t, remotetest.Options{Tokens: true, PullLimit: 100}, func(w *world) {
+		w.must(w.set("hub", hub))
+		for i := range 2 {
+			got := w.nodes[1].Check(w.t.Context(), w.row("hub"), "a/b:1")
+			if got.GetProblem() != "" || got.GetDigest() != w.up.Tag("a/b", "1").String() || got.GetPullsRemaining() != 100 {
+				t.Errorf("got %v", got)
+			}
+			w.logins(i+1, "for each check")
+		}
+		w.up.SetPassword("another")
+		if got := w.nodes[1].Check(w.t.Context(), w.row("hub"), ""); !strings.Contains(got.GetProblem(), "--password-file") {
+			t.Errorf("got %v", got)
+		}
+	})
+}
+
+func TestTheOperatorsRemoteIsSharedAndNotGuarded(t *testing.T) {
+	inWorld(t, remotetest.Options{Tokens: true}, func(w *world) {
+		for _, n := range w.nodes {
+			c, err := n.FromSettings(Settings{URL: "http://inner.test", User: "ada", Password: password})
+			w.must(err)
+			w.must(c.Ping(w.t.Context()))
+		}
+		w.logins(1, "three nodes")
+	})
+}
+
+func TestACommandGivesThePasswordForItsLifetime(t *testing.T) {
+	dir := t.TempDir()
+	command := func(name, body string) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, []byte("#!/bin/sh\necho >> $0.runs\n"+body), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	const answer = `test "$1 $(cat)" = "get up.test" && echo '{"Username":"ada","Secret":"` + password + `"}'`
+	for name, c := range map[string]struct {
+		body     string
+		lifetime time.Duration
+		runs     int
+		problem  string
+	}{
+		"once": {answer, -1, 1, ""}, "always": {answer, 0, 3, ""}, "hourly": {answer, time.Hour, 2, ""},
+		"fails": {"echo " + password + "; exit 3", -1, 2, "exit status 3"}, "babbles": {"echo " + password, -1, 2, "expected JSON"},
+	} {
+		h := &helper{Settings: Settings{Command: command(name, c.body), Lifetime: c.lifetime}, host: "up.test", turn: make(chan struct{}, 1)}
+		for i := range 3 {
+			l, err := h.login(t.Context())
+			if got := fmt.Sprint(err); c.problem == "" && l.Password != password || !strings.Contains(got, c.problem) || strings.Contains(got, password) {
+				t.Errorf("%s: %v", name, err)
+			}
+			if i == 0 { // two hours pass
+				h.ran = h.ran.Add(-2 * time.Hour)
+			} else if err != nil { // and then less than failedRest, however slow the machine
+				h.ran = h.ran.Add(time.Hour)
+			}
+		}
+		if runs, _ := os.ReadFile(h.Command + ".runs"); len(runs) != c.runs {
+			t.Errorf("%s: ran %d times, want %d", name, len(runs), c.runs)
+		}
+	}
+}
