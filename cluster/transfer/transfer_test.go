@@ -1,0 +1,472 @@
+package transfer_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/cluster/transfer"
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// pair is two registries in memory, in simulated time.
+type pair struct {
+	*testing.T
+	from, to *remotetest.Registry
+	config   transfer.Config
+}
+
+func between(t *testing.T, from, to remotetest.Options, test func(p *pair)) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pair{T: t, from: remotetest.New(from), to: remotetest.New(to)}
+		p.config = transfer.Config{Source: side(t, p.from), Target: side(t, p.to)}
+		test(p)
+	})
+}
+
+func plainly(t *testing.T, test func(p *pair)) {
+	between(t, remotetest.Options{}, remotetest.Options{}, test)
+}
+
+func side(t *testing.T, r *remotetest.Registry) transfer.Registry {
+	c, err := remote.New(remote.Config{URL: remotetest.URL, Transport: r.Transport()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return transfer.Remote(c)
+}
+
+var appV1 = transfer.Image{From: "app", To: "app", Tag: "v1"}
+
+func (p *pair) try(im transfer.Image) (transfer.Result, error) {
+	return transfer.New(p.config).Copy(p.Context(), im)
+}
+
+// copies app:v1, which must arrive.
+func (p *pair) copies() transfer.Result {
+	p.Helper()
+	result, err := p.try(appV1)
+	if err != nil || p.to.Tag("app", "v1").String() != result.Digest.String() {
+		p.Fatalf("got %+v, %v, and the tag at %q", result, err, p.to.Tag("app", "v1"))
+	}
+	return result
+}
+
+// refuses app:v1, and sets no tag.
+func (p *pair) refuses(want error, words string) {
+	p.Helper()
+	if _, err := p.try(appV1); err == nil || want != nil && !errors.Is(err, want) || !strings.Contains(err.Error(), words) || p.to.Tag("app", "v1") != "" {
+		p.Errorf("got %v and the tag at %q, want %v with %q", err, p.to.Tag("app", "v1"), want, words)
+	}
+}
+
+func (p *pair) image(tag string, layers ...v1.Descriptor) v1.Descriptor {
+	m := v1.Manifest{MediaType: v1.MediaTypeImageManifest, Config: p.from.AddBlob("app", []byte("{}")), Layers: layers}
+	m.SchemaVersion = 2
+	body, _ := json.Marshal(m)
+	return p.from.AddManifest("app", tag, m.MediaType, body)
+}
+
+func layer(name string) []byte { return bytes.Repeat([]byte(name), 100_000) }
+
+func cosign(d v1.Descriptor, suffix string) string { return remote.FallbackTag(d.Digest) + suffix }
+
+func TestAllThatIsAttachedArrivesBeforeTheTag(t *testing.T) {
+	for _, c := range [][2]bool{{false, false}, {false, true}, {true, false}, {true, true}} {
+		t.Run(fmt.Sprint("without the API ", c), func(t *testing.T) {
+			between(t, remotetest.Options{NoReferrers: c[0]}, remotetest.Options{NoReferrers: c[1]}, func(p *pair) {
+				child := p.from.AddImage("app", "", layer("a"))
+				index := p.from.AddIndex("app", "v1", child.Descriptor)
+				sbom := p.from.AddReferrer("app", child.Descriptor, "application/sbom", []byte("sbom"))
+				seal := p.from.AddReferrer("app", sbom.Descriptor, "application/seal", []byte("seal"))
+				tags := []string{cosign(index.Descriptor, ".sig"), cosign(child.Descriptor, ".att"), cosign(sbom.Descriptor, ".sbom")}
+				for _, tag := range tags {
+					p.from.AddImage("app", tag, []byte(tag))
+				}
+				result := p.copies()
+				for subject, want := range map[digest.Digest]digest.Digest{child.Digest: sbom.Digest, sbom.Digest: seal.Digest} {
+					if got, err := side(p.T, p.to).Referrers(p.Context(), "app", packed(subject)); err != nil || !slices.Equal(got, []meta.Digest{packed(want)}) {
+						p.Errorf("referrers of %s: %v, %v", subject, got, err)
+					}
+				}
+				for _, tag := range tags {
+					if p.to.Tag("app", tag) != p.from.Tag("app", tag) {
+						p.Errorf("%s is %q", tag, p.to.Tag("app", tag))
+					}
+				}
+				writes := slices.DeleteFunc(p.to.Requests(), func(r string) bool { return !strings.HasPrefix(r, "PUT") })
+				at := func(d digest.Digest) int { return slices.Index(writes, "PUT /v2/app/manifests/"+d.String()) }
+				if writes[len(writes)-1] != "PUT /v2/app/manifests/v1" || at(index.Digest) < 0 || at(index.Digest) > at(sbom.Digest) || result.Manifests != 7 || result.Tags != 4 {
+					p.Errorf("%+v, by\n%s", result, strings.Join(writes, "\n"))
+				}
+
+				if again := p.copies(); again.Changed() || p.from.Count("GET", "/manifests/sha256:") != 7 {
+					p.Errorf("a second copy: %+v, and %d manifests fetched in all", again, p.from.Count("GET", "/manifests/sha256:"))
+				}
+				late := p.from.AddReferrer("app", index.Descriptor, "application/seal", []byte("late"))
+				if p.copies(); !p.to.Has("app", late.Digest) {
+					p.Error("a signature that came later did not travel")
+				}
+			})
+		})
+	}
+}
+
+func packed(d digest.Digest) meta.Digest {
+	got, _ := meta.ParseDigest(d.String())
+	return got
+}
+
+func TestATagThatMovesMeanwhileMixesNothing(t *testing.T) {
+	plainly(t, func(p *pair) {
+		first := p.from.AddImage("app", "v1", layer("a"))
+		p.from.Fail("GET", "/manifests/", 1, remotetest.Before(func() { p.from.AddImage("app", "v1", layer("b")) }))
+		if got := p.copies(); got.Digest != packed(first.Digest) || p.from.Count("", "/manifests/v1") != 1 || p.to.Count("PUT", "/manifests/") != 1 {
+			p.Errorf("%+v, by %q", got, p.from.Requests())
+		}
+	})
+}
+
+func TestATagThatDiffersIsMovedOnlyIfAsked(t *testing.T) {
+	plainly(t, func(p *pair) {
+		theirs, ours := p.from.AddImage("app", "v1", layer("a")), p.to.AddImage("app", "v1", layer("b"))
+		if _, err := p.try(appV1); !errors.Is(err, transfer.ErrDiffers) || p.to.Tag("app", "v1") != ours.Digest || p.from.Count("GET", "/app/") > 0 {
+			p.Errorf("got %v, after %q", err, p.from.Requests())
+		}
+		signature := cosign(theirs.Descriptor, ".sig")
+		p.from.AddImage("app", signature, []byte("theirs"))
+		kept := p.to.AddImage("app", signature, []byte("ours"))
+		if got, err := p.try(transfer.Image{From: "app", To: "app", Tag: "v1", ToTag: "v2"}); err != nil || len(got.Notes) != 1 ||
+			p.to.Tag("app", signature) != kept.Digest || p.to.Tag("app", "v2") != theirs.Digest {
+			p.Errorf("with a signature that differs: %+v, %v", got, err)
+		}
+		got, err := p.try(transfer.Image{From: "app", To: "app", Tag: "v1", Overwrite: true})
+		if err != nil || got.Was != packed(ours.Digest) || p.to.Tag("app", "v1") != theirs.Digest || p.to.Tag("app", signature) == kept.Digest {
+			p.Errorf("with Overwrite: %+v, %v", got, err)
+		}
+	})
+}
+
+func TestARefusedConditionIsToldFromALostAnswer(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		plainly(t, func(p *pair) {
+			p.from.AddImage("app", "v1", layer("a"))
+			other := map[bool]string{false: "b", true: "a"}[lost]
+			p.to.Fail("PUT", "/manifests/v1", 1, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+				p.to.AddImage("app", "v1", layer(other))
+				if r.Header.Get("If-None-Match") != "*" {
+					p.Errorf("the write has no condition: %v", r.Header)
+				}
+				remotetest.Status(http.StatusPreconditionFailed)(w, r, next)
+			})
+			if _, err := p.try(appV1); lost != (err == nil) || !lost && !errors.Is(err, transfer.ErrDiffers) {
+				p.Errorf("lost %v: got %v", lost, err)
+			}
+		})
+	}
+}
+
+func TestWhatManyNeedAtOnceIsFetchedOnce(t *testing.T) {
+	plainly(t, func(p *pair) {
+		var shared remotetest.Image
+		for i := range 3 {
+			for _, tag := range []string{"v1", "v2"} {
+				shared = p.from.AddImage(fmt.Sprint("app", i), tag, layer("a"))
+			}
+			p.from.AddImage(fmt.Sprint("app", i), "v3", layer("a"), layer(fmt.Sprint(i)))
+		}
+		p.from.Fail("GET", "/blobs/", 0, remotetest.Slow(time.Second))
+		copier := transfer.New(p.config)
+		var all sync.WaitGroup
+		for i := range 9 {
+			all.Go(func() {
+				repo := fmt.Sprint("app", i%3)
+				if _, err := copier.Copy(p.Context(), transfer.Image{From: repo, To: repo, Tag: fmt.Sprint("v", 1+i/3)}); err != nil {
+					p.Error(err)
+				}
+			})
+		}
+		all.Wait()
+		if l, m := p.from.Count("GET", shared.Layers[0].Digest.String()), p.from.Count("GET", "/manifests/"+shared.Digest.String()); l != 1 || m != 1 {
+			p.Errorf("the layer was fetched %d times, the manifest %d times", l, m)
+		}
+	})
+}
+
+func TestNoMoreLayersTravelThanAllowed(t *testing.T) {
+	plainly(t, func(p *pair) {
+		release := make(chan struct{})
+		p.from.Fail("GET", "/blobs/", 0, remotetest.Stall(release))
+		p.config.Parallel = 2
+		copier := transfer.New(p.config)
+		var all sync.WaitGroup
+		for _, tag := range []string{"a", "b", "c"} {
+			p.from.AddImage("app", tag, layer(tag), layer(tag+"2"))
+			all.Go(func() { copier.Copy(p.Context(), transfer.Image{From: "app", To: "app", Tag: tag}) })
+		}
+		synctest.Wait()
+		during := p.from.Count("GET", "/blobs/")
+		close(release)
+		if all.Wait(); during != 2 || len(p.to.Tags("app")) != 3 {
+			p.Errorf("%d layers travelled at once, and %q arrived", during, p.to.Tags("app"))
+		}
+	})
+}
+
+func TestHalfALayerGoesOnWhereItBrokeOff(t *testing.T) {
+	for name, fault := range map[string]remotetest.Fault{"broken": remotetest.Half(), "stalled": remotetest.Stall(nil)} {
+		plainly(t, func(p *pair) {
+			d := p.from.AddImage("app", "v1", layer("abcd")).Layers[0].Digest.String()
+			var ranges []string
+			p.from.Fail("GET", d, 0, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+				if ranges = append(ranges, r.Header.Get("Range")); len(ranges) < 3 {
+					fault(w, r, next)
+					return
+				}
+				next.ServeHTTP(w, r)
+			})
+			if p.copies(); !slices.Equal(ranges, []string{"", "bytes=200000-", "bytes=300000-"}) {
+				p.Errorf("%s: asked for %q", name, ranges)
+			}
+		})
+	}
+}
+
+// credulous takes whatever it is given.
+type credulous struct {
+	transfer.Target
+	whole *sync.Map
+}
+
+func (c credulous) PutBlob(ctx context.Context, repo string, d meta.Digest, size int64, r io.Reader) error {
+	body := make([]byte, size)
+	if _, err := io.ReadFull(r, body); err != nil {
+		return err
+	}
+	c.whole.Store(d, true)
+	return c.Target.PutBlob(ctx, repo, d, size, bytes.NewReader(body))
+}
+
+// forger is a Source that checks nothing, as a file is.
+type forger struct {
+	transfer.Source
+	of     meta.Digest
+	change func([]byte) []byte
+}
+
+func (f forger) OpenBlob(ctx context.Context, repo string, d meta.Digest, offset int64) (io.ReadCloser, error) {
+	in, err := f.Source.OpenBlob(ctx, repo, d, offset)
+	if err != nil || d != f.of {
+		return in, err
+	}
+	defer in.Close()
+	body, err := io.ReadAll(in)
+	return io.NopCloser(bytes.NewReader(f.change(body))), err
+}
+
+func (f forger) Manifest(ctx context.Context, repo string, d meta.Digest) (transfer.Manifest, error) {
+	m, err := f.Source.Manifest(ctx, repo, d)
+	if d == f.of {
+		m.Body = f.change(m.Body)
+	}
+	return m, err
+}
+
+func TestALieNeverArrivesWhole(t *testing.T) {
+	for words, change := range map[string]func([]byte) []byte{
+		"the digest of what came": bytes.ToUpper,
+		"more than the 100000":    func(b []byte) []byte { return append(b, ' ') },
+		"got 50000 bytes":         func(b []byte) []byte { return b[:len(b)/2] },
+	} {
+		plainly(t, func(p *pair) {
+			im, source, whole := p.from.AddImage("app", "v1", layer("a")), p.config.Source, new(sync.Map)
+			p.config.Source, p.config.Target = forger{source, packed(im.Layers[0].Digest), change}, credulous{p.config.Target, whole}
+			p.refuses(remote.ErrCorrupt, words)
+			if _, ok := whole.Load(packed(im.Layers[0].Digest)); ok {
+				p.Errorf("%s: the target got all bytes", words)
+			}
+			p.config.Source = forger{source, packed(im.Digest), change}
+			p.refuses(remote.ErrCorrupt, "read manifest")
+		})
+	}
+}
+
+func TestPatienceOutlastsOutagesOfBothSides(t *testing.T) {
+	for name, fault := range map[string]remotetest.Fault{
+		"500": remotetest.Status(500), "HTML": remotetest.HTML(200), "down": remotetest.Down(), "429": remotetest.Limit(20 * time.Second),
+	} {
+		for _, step := range []string{"from HEAD /manifests/v1", "from GET /manifests/", "from GET /referrers/", "from GET /blobs/", "to HEAD /blobs/", "to PUT /uploads/", "to PUT /manifests/"} {
+			plainly(t, func(p *pair) {
+				p.Log(name, step)
+				p.from.AddImage("app", "v1", layer("a"))
+				words := strings.Fields(step)
+				undo := map[string]*remotetest.Registry{"from": p.from, "to": p.to}[words[0]].Fail(words[1], words[2], 0, fault)
+				p.config.Patience = 10 * time.Second
+				began := time.Now()
+				if _, err := p.try(appV1); !transfer.Passing(err) || time.Since(began) > 30*time.Second {
+					p.Errorf("got %v after %v", err, time.Since(began))
+				}
+				p.config.Patience = 2 * time.Minute
+				time.AfterFunc(30*time.Second, undo)
+				p.copies()
+			})
+		}
+	}
+}
+
+func TestAFullTargetIsNotAskedAgain(t *testing.T) {
+	plainly(t, func(p *pair) {
+		p.image("v1")
+		p.to.Fail("PUT", "/uploads/", 0, remotetest.Full())
+		p.config.Patience = time.Minute
+		if p.refuses(remote.ErrNoRoom, "no space"); p.to.Count("PUT", "") != 1 {
+			p.Errorf("asked %q", p.to.Requests())
+		}
+	})
+}
+
+func TestWhatTheSourceLacksIsNamed(t *testing.T) {
+	plainly(t, func(p *pair) {
+		p.refuses(transfer.ErrGone, "tag v1")
+		kept, gone := p.from.AddImage("app", "", layer("a")), p.from.AddImage("app", "v1", layer("b"))
+		p.from.Remove("app", gone.Layers[0].Digest.String())
+		p.refuses(transfer.ErrIncomplete, gone.Layers[0].Digest.String())
+
+		p.from.Remove("app", gone.Digest.String())
+		p.from.AddIndex("app", "v1", gone.Descriptor, kept.Descriptor)
+		p.refuses(transfer.ErrIncomplete, "lacks 1 of the 2 manifests")
+		p.to.Fail("PUT", "/manifests/", 0, func(w http.ResponseWriter, r *http.Request, _ http.Handler) { // a target that takes it
+			if strings.HasSuffix(r.URL.Path, "/v1") {
+				p.to.AddIndex("app", "v1", gone.Descriptor, kept.Descriptor)
+			}
+			w.WriteHeader(http.StatusCreated)
+		})
+		broken := p.from.AddReferrer("app", kept.Descriptor, "application/seal", []byte("seal"))
+		p.from.Remove("app", broken.Layers[0].Digest.String())
+		if got := p.copies(); len(got.Notes) != 2 || !strings.Contains(got.Notes[0], gone.Digest.String()) || !strings.Contains(got.Notes[1], broken.Digest.String()) {
+			p.Errorf("notes: %q", got.Notes)
+		}
+	})
+}
+
+func TestASignatureThatTheTargetRefusesKeepsTheTagBack(t *testing.T) {
+	plainly(t, func(p *pair) {
+		seal := p.from.AddReferrer("app", p.image("v1"), "application/seal", []byte("seal"))
+		p.to.Fail("PUT", seal.Digest.String(), 0, remotetest.Status(http.StatusForbidden))
+		p.refuses(remote.ErrDenied, "attachment "+seal.Digest.String())
+	})
+}
+
+func TestALayerThatTheTargetHasLostIsSentAgain(t *testing.T) {
+	plainly(t, func(p *pair) {
+		d := p.from.AddImage("app", "v1", layer("a")).Layers[0].Digest
+		p.copies()
+		p.to.Remove("app", d.String())
+		if got := p.copies(); got.Blobs != 1 || got.Manifests != 0 || !p.to.Has("app", d) {
+			p.Errorf("%+v", got)
+		}
+	})
+}
+
+func TestNonDistributableLayersTravelOnlyIfTheSourceHasThem(t *testing.T) {
+	plainly(t, func(p *pair) {
+		held, elsewhere := p.from.AddBlob("app", layer("a")), v1.Descriptor{Digest: digest.FromString("b"), Size: 1, URLs: []string{remotetest.URL + "/foreign"}}
+		held.MediaType, elsewhere.MediaType = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip", "application/vnd.oci.image.layer.nondistributable.v1.tar"
+		p.image("v1", held, elsewhere)
+		p.config.Dry = true
+		if _, err := p.try(appV1); err != nil {
+			p.Error(err)
+		}
+		p.config.Dry = false
+		if p.copies(); !p.to.Has("app", held.Digest) || p.from.Count("", "/foreign") > 0 {
+			p.Errorf("asked %q", p.from.Requests())
+		}
+	})
+}
+
+func TestSchema1IsRefusedByName(t *testing.T) {
+	for _, mediaType := range []string{"application/vnd.docker.distribution.manifest.v1+prettyjws", "application/json"} {
+		plainly(t, func(p *pair) {
+			p.from.AddManifest("app", "v1", mediaType, []byte(`{"schemaVersion":1,"fsLayers":[]}`))
+			p.refuses(nil, "schema 1")
+		})
+	}
+}
+
+func TestDepthAndCountAreBounded(t *testing.T) {
+	plainly(t, func(p *pair) {
+		d := p.image("")
+		for range 16 {
+			d = p.from.AddIndex("app", "deep", d, d).Descriptor
+		}
+		if _, err := p.try(transfer.Image{From: "app", To: "app", Tag: "deep"}); err != nil {
+			p.Errorf("at the bound: %v", err)
+		}
+		p.from.AddIndex("app", "v1", d)
+		p.refuses(transfer.ErrBounds, "nested")
+
+		var many []v1.Descriptor
+		for i := range 10_001 {
+			many = append(many, v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString(fmt.Sprint(i)), Size: 1})
+		}
+		p.from.AddIndex("app", "v1", many...)
+		p.refuses(transfer.ErrBounds, "more than 10000")
+	})
+}
+
+func TestSignaturesThatNameEachOtherEnd(t *testing.T) {
+	plainly(t, func(p *pair) {
+		a := p.from.AddImage("app", "v1", layer("a"))
+		b := p.from.AddImage("app", cosign(a.Descriptor, ".sig"), layer("b"))
+		p.from.AddIndex("app", cosign(b.Descriptor, ".sig"), a.Descriptor, b.Descriptor)
+		p.from.AddImage("app", cosign(b.Descriptor, ".att"), layer("a"))
+		if p.copies(); !slices.Equal(p.to.Tags("app"), p.from.Tags("app")) {
+			p.Errorf("got %q", p.to.Tags("app"))
+		}
+	})
+}
+
+func TestADryCopyCountsWhatARealOneWrites(t *testing.T) {
+	plainly(t, func(p *pair) {
+		index := p.from.AddIndex("app", "v1", p.from.AddImage("app", "", layer("a")).Descriptor, p.from.AddImage("app", "", layer("a"), layer("b")).Descriptor)
+		p.from.AddReferrer("app", index.Descriptor, "application/seal", []byte("seal"))
+		p.config.Dry = true
+		dry, err := p.try(appV1)
+		if touched := p.to.Count("PUT", "") + p.to.Count("POST", "") + p.from.Count("", "/blobs/"); err != nil || touched > 0 {
+			p.Errorf("%v, and %d requests that write or read a layer", err, touched)
+		}
+		p.config.Dry = false
+		if written := p.copies(); fmt.Sprint(written) != fmt.Sprint(dry) {
+			p.Errorf("dry %+v, written %+v", dry, written)
+		}
+	})
+}
+
+func TestACopyEndsWithItsContext(t *testing.T) {
+	plainly(t, func(p *pair) {
+		p.from.AddImage("app", "v1", layer("a"))
+		p.from.Fail("GET", "/blobs/", 0, remotetest.Stall(nil))
+		p.config.Patience = time.Hour
+		ctx, cancel := context.WithTimeout(p.Context(), time.Second)
+		defer cancel()
+		began := time.Now()
+		if _, err := transfer.New(p.config).Copy(ctx, appV1); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != time.Second {
+			p.Errorf("got %v after %v", err, time.Since(began))
+		}
+	})
+}
