@@ -11,7 +11,8 @@
 //  4. status answers without a quorum, on the socket;
 //  5. a call that streams passes the same door as all others, and who hangs up ends the call, never a cycle
 //     of garbage collection;
-//  6. whoever comes another way (Remote) has logged in, and has the right that rights.go names for the method, by a fresh state.
+//  6. whoever comes another way (Remote) has logged in, and has the right that rights.go names for the method, by a fresh state;
+//  7. /v2/ on the socket (WithRegistry) takes nobody who came another way.
 //
 // It does not end a call under way when its caller loses a right, decides no rule (meta does), frees
 // no storage, and keeps no state of its own. Between a preview and

@@ -71,7 +71,7 @@ type outcome struct {
 func outcomes() []outcome {
 	return []outcome{
 		{kindFailed, connect.CodeUnknown, "failed"},
-		{kindIncomplete, connect.CodeUnknown, "incomplete at the source (an index that lacks platforms is taken with validation.manifests.sparse; " +
+		{kindIncomplete, connect.CodeUnknown, "incomplete at the source (an index that lacks platforms is taken with validation.manifests.sparse.indexes; " +
 			"`docker save --platform` writes an image that lacks none)"},
 		{kindUnavailable, connect.CodeUnavailable, "unavailable (run this again)"},
 		{kindMissing, connect.CodeNotFound, "not at the source"},

@@ -81,7 +81,7 @@ func (l *Layout) foreignOrLayouts(ctx context.Context) ([]string, error) {
 		return nil, fmt.Errorf("this is the archive of docker save before Docker 25, and of podman save and crane pull by default"+noDigest+
 			", or write it anew with `podman save --format oci-archive` or `crane pull --format oci --annotate-ref`", "docker-archive:FILE")
 	case l.isFolder("docker/registry/v2"):
-		return nil, errors.New("this is the storage of distribution, and no OCI layout: `pontoon import --help` names the verb that adopts it")
+		return nil, errors.New("this is the storage of distribution, and no OCI layout: `pontoon import adopt` reads it")
 	}
 	folders, err := l.files.layouts(ctx)
 	if err == nil && len(folders) == 0 {
