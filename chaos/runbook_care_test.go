@@ -147,7 +147,7 @@ func moveFromDistribution(s *site, p *taskPage) {
 	s.found()
 	const old = "127.0.0.1:5002"
 	h := s.front
-	h.write("home/old.yml", "version: 0.1\nhttp: {relativeurls: true, addr: '"+old+"'}\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}\n", 0o644)
+	h.write("home/old.yml", "version: 0.1\nhttp: {relativeurls: true, addr: ':5002'}\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}\n", 0o644)
 	h.unit("distribution", "exec "+need(s.t, "docker-registry")+" serve old.yml")
 	h.must("systemctl start distribution")
 	h.says("curl -s http://"+old+"/v2/", "{}")
@@ -162,19 +162,17 @@ func moveFromDistribution(s *site, p *taskPage) {
 	h.must(strings.ReplaceAll("crane index append -m OLD/app:v1 -m OLD/app:v2 -t OLD/app:all; crane tag OLD/app:v1 moved", "OLD", old))
 	newer := s.push("app", "moved") // by a client that uses Pontoon already
 
-	h.write("home/ca.crt", s.hosts[0].must(p.quoted("pontoon cluster ca")), 0o644)
-	trust := p.quoted("export SSL_CERT_FILE") + "\n"
-	values := []string{"OLD", old, "NEW", siteName, "USER", "ann", "NAME", "app", "DIGEST", untagged}
-	h.must(trust + p.command(1, values...))
-	h.must(trust + p.command(2, values...))
-	h.says(trust+p.command(2, values...), p.quoted("Skipping"))
-	h.must(trust + p.quoted("crane copy OLD/NAME", values...))
+	node, values := s.hosts[0], []string{"OLD", "http://" + h.addr + ":5002", "NAME", "app", "DIGEST", untagged}
+	node.says(p.command(1, values...)+" 2>&1; test $? = 4", p.quoted("left as they are"))
+	node.must(p.quoted("pontoon import registry OLD NAME", values...))
 	for _, image := range append(images, [2]string{"app", "all"}, [2]string{"app", untagged}) {
 		digest, err := from.image(s.t.Context(), image[0], image[1])
 		s.check(err)
 		s.pulls(s.balancer, image[0], image[1], digest)
 	}
 	s.pulls(s.balancer, "app", "moved", newer)
+	node.must(p.command(1, values...) + " " + p.quoted("--overwrite"))
+	node.says(p.command(1, values...), p.quoted("equal on both"))
 	s.serves(3, s.hosts...)
 }
 
