@@ -59,7 +59,7 @@ func newRig(t *testing.T, o remotetest.Options) *rig {
 	must(t, err)
 	solo, err := meta.NewSolo(store, func() int64 { return 1 })
 	must(t, err)
-	images, err := oci.New(oci.Config{Ledger: solo, Store: mem.New(1<<20), StoreName: "mem", Access: admin.Operator{}})
+	images, err := oci.New(oci.Config{Ledger: solo, Store: mem.New(1 << 20), StoreName: "mem", Access: admin.Operator{}})
 	must(t, err)
 	r.handler = admin.WithRegistry(http.NotFoundHandler(), images)
 	l, err := admin.Listen(t.Context(), r.socket, slog.New(slog.DiscardHandler))
