@@ -124,6 +124,6 @@ func (e *examination) member() bool {
 }
 
 func (e *examination) legacy(key, where string) {
-	e.tell(key, "%s holds images of distribution in %s, which are not read: run the old registry on another port and copy each repository, "+
-		"`crane copy --all-tags --no-clobber OLD-HOST:PORT/NAME NEW-HOST:PORT/NAME`, and remove that folder when all are here", where, legacy)
+	e.tell(key, "%s holds images of distribution in %s, which are not read unless `pontoon import adopt` has taken them over. "+
+		"Or run the old registry on another port and copy them, `pontoon import registry OLD-HOST:PORT`: only then remove that folder", where, legacy)
 }
