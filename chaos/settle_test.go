@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,7 +20,8 @@ type adoptedStatus struct {
 	Served, Unverified, Settled, Lost, Unused struct {
 		Layers int `json:"layers,string"`
 	}
-	Problems []string
+	Problems       []string
+	NeededByBackup string
 }
 
 func (n *node) adopted() (s adoptedStatus, err error) {
@@ -71,7 +73,7 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 	for i := range images {
 		m := manifest{MediaType: mediaManifest}
 		for j := range layers / images {
-			content := noise(fmt.Sprint(i, "-", j), 8<<10)
+			content := noise(fmt.Sprintf("%d-%d", i, j), 8<<10)
 			must(t, old.direct().pushBlob(ctx, repo, content))
 			if j == 0 {
 				m.Config = new(describe(mediaConfig, content))
@@ -84,7 +86,10 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 	old.kill()
 	before := oldFiles(t, opt.root)
 
-	d := newDeployment(t, b, options{quiet: true, bare: true, drain: "0s", extra: "stores: [" + entry + "]\n" +
+	storage := func(n *node) string { // one node sends its clients to the stores
+		return fmt.Sprintf("%s\n  redirect: {disable: %v}\n", strings.TrimRight(b.yaml(), "\n"), n.name != "node1")
+	}
+	d := newDeployment(t, b, options{quiet: true, bare: true, drain: "0s", storage: storage, extra: "stores: [" + entry + "]\n" +
 		"cache: {size: 64MiB, minfree: 0}\ngc: {unsafeshort: true, grace: 10m, delay: 2s, schedule: never}\nbackup: {enabled: false}\n"})
 	says := func(words string, args ...string) {
 		t.Helper()
@@ -100,9 +105,21 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 		return err
 	}
 	says("", "import", "adopt", "old")
-	must(t, pulls(d.nodes[0], 0))
+	for _, n := range d.nodes {
+		must(t, pulls(n, 0))
+		r, want := at(n.url()), http.StatusOK
+		r.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+		if n.name == "node1" && !inDirectory {
+			want = http.StatusTemporaryRedirect
+		}
+		_, err := r.want(ctx, want, http.MethodGet, "/v2/"+repo+"/blobs/"+digestOf(noise("0-1", 8<<10)), nil, nil)
+		must(t, err)
+	}
 	says("do not run the old registry's garbage-collect", "status")
 	says("", "gc", "verify")
+	saved := filepath.Join(t.TempDir(), "adopted.tar")
+	says("", "snapshot", "save", saved)
+	says("layers: 155, ", "snapshot", "verify", saved, "--deep")
 	says("would copy 155 layers", "import", "settle", "old", "--dry-run")
 	says("settling", "import", "settle", "old", "--yes")
 
@@ -120,7 +137,11 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 		t.Logf("the leader is killed with %d layers left", left)
 		must(t, pulls(d.loseLeader(), kills+2))
 	}
-	says("not needed any more", "import", "settle", "old", "--yes", "--wait")
+	says("still needs it", "import", "settle", "old", "--yes", "--wait")
+	status, err := d.leader(time.Minute).adopted()
+	must(t, err)
+	says("", "snapshot", "retire", status.NeededByBackup)
+	says("not needed any more", "import", "status")
 	time.Sleep(2 * time.Second) // gc.delay, after which a collector that may would delete
 	says("", "gc", "run", "--yes")
 	if !maps.Equal(before, oldFiles(t, opt.root)) {

@@ -98,11 +98,12 @@ func (a *Attempt) drop(ctx context.Context) {
 // conclude ends the attempt of an own upload with its result, and answers that. Where the ledger does not answer, the upload is
 // left to expire: a cancellation would wait as long again, and could overtake a commit that is under way.
 func (a *Attempt) conclude(ctx context.Context, err error) error {
-	a.Abandon()
+	if a.Abandon(); err == nil {
+		return nil
+	}
 	kind := meta.KindOf(err)
 	silent := kind == metav1.Kind_KIND_OUTCOME_UNKNOWN || kind == metav1.Kind_KIND_UNAVAILABLE && meta.NounOf(err) == metav1.Noun_NOUN_CLUSTER
-	var source *ReadError // whose error may be of another ledger
-	if err != nil && (!silent || errors.As(err, &source)) {
+	if _, source := errors.AsType[*ReadError](err); source || !silent { // a source's error may be of another ledger
 		a.drop(ctx)
 	}
 	return err
