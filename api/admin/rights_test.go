@@ -77,6 +77,7 @@ func officeUsers() []string { return []string{"auditor", "clerk", "dev", "lead",
 func (o *office) serve(change func(*Config)) {
 	c := Config{Ledger: o.ledger, Members: known{}, Membership: &o.crew, Trust: &o.crew, Collector: &o.gc, Backups: &o.saver, Users: officeUsers}
 	c.Doctor, c.Audit = o, &o.trail
+	c.Stores = readable{o.ledger}
 	c.Adopter = idleAdopter{}
 	c.Remotes = nowhere{}
 	c.Notifier, c.Applied = mute{}, o.ledger.State().Wait
@@ -196,6 +197,8 @@ func permitted() []struct{ methods, body, who string } {
 		{"EmptyTrash SetRetention ApplyRetention", "{'project':'pay','plan':{'repositories':'pay/**','clusterId':'solo'}}", "root lead"},
 		{"SetQuota ApplyRetention", "{'project':'pay','plan':{'repositories':'**','clusterId':'solo'}}", "root"},
 		{"GetRetention PlanRetention", "{'repositories':'pay/**'}", reviewers},
+		{"ListOldStores", "", "root auditor"},
+		{"DecideOldStore", "{'name':'old','decision':'settle'}", "root"},
 		{"ListFreezes", "", all},
 		{"SetFreeze", "{'repositories':'pay/**'}", "root lead"},
 		{"SetFreeze", "{'repositories':'**'}", "root"},
