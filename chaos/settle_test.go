@@ -50,11 +50,11 @@ func oldFiles(t *testing.T, root string) map[string]string {
 	return files
 }
 
-// TestAdoptedLayersAreSettledUnderKillsAndThenGivenUp adopts what a real distribution has written: in the cluster's own bucket, which
+// TestSettlingSurvivesKills adopts what a real distribution has written: in the cluster's own bucket, which
 // copies by itself, and in a directory, from which the bytes pass the leader. Leaders die while a client pulls.
-func TestAdoptedLayersAreSettledUnderKillsAndThenGivenUp(t *testing.T) {
-	for _, where := range []string{"the same bucket", "a directory"} {
-		t.Run(where, func(t *testing.T) { settleUnderKills(t, where == "a directory") })
+func TestSettlingSurvivesKills(t *testing.T) {
+	for _, where := range []string{"bucket", "directory"} {
+		t.Run(where, func(t *testing.T) { settleUnderKills(t, where == "directory") })
 	}
 }
 
