@@ -120,6 +120,11 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 	saved := filepath.Join(t.TempDir(), "adopted.tar")
 	says("", "snapshot", "save", saved)
 	says("layers: 155, ", "snapshot", "verify", saved, "--deep")
+	drill := d.beside("drill", "stores: ["+entry+"]\nbackup: {enabled: false}\n")
+	drill.restore(saved, "--accept-missing")
+	drill.begin()
+	must(t, pulls(drill.nodes[0], 1))
+	drill.nodes[0].proc.kill()
 	says("would copy 155 layers", "import", "settle", "old", "--dry-run")
 	says("settling", "import", "settle", "old", "--yes")
 
@@ -143,7 +148,7 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 	says("", "snapshot", "retire", status.NeededByBackup)
 	says("not needed any more", "import", "status")
 	time.Sleep(2 * time.Second) // gc.delay, after which a collector that may would delete
-	says("", "gc", "run", "--yes")
+	says("", "gc", "run", "--wait")
 	if !maps.Equal(before, oldFiles(t, opt.root)) {
 		t.Fatal("the old store has changed before it was given up")
 	}
@@ -151,7 +156,7 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 	says("deletes 155 unused objects", "import", "give-up", "old", "--dry-run")
 	says("given up", "import", "give-up", "old", "--yes")
 	eventually(t, time.Minute, "the adopted objects to be deleted", func() error {
-		_, err := d.leader(time.Minute).cli("gc", "run", "--yes")
+		_, err := d.leader(time.Minute).cli("gc", "run", "--wait")
 		if left := len(oldFiles(t, opt.root)); left != len(before)-layers {
 			return errors.Join(err, fmt.Errorf("%d files of %d are left", left, len(before)))
 		}

@@ -99,7 +99,7 @@ func (p Program) status() *cobra.Command {
 }
 
 func amount(c *adminv1.LayerCount, noun string) string {
-	return verb.Count(c.GetLayers(), noun) + ", " + units.Bytes(c.GetBytes())
+	return fmt.Sprintf("%s (%s)", verb.Count(c.GetLayers(), noun), units.Bytes(c.GetBytes()))
 }
 
 func (p Program) describe(w io.Writer, s *adminv1.OldStore) {
@@ -145,7 +145,7 @@ func stateOf(s *adminv1.OldStore) string {
 	case unused && s.GetGivenUp():
 		return "given up: no layer is served from it, and garbage collection deletes the unused objects"
 	}
-	return "not needed any more: it may be deleted, and taken out of the setting stores"
+	return "not needed any more: the folder docker/ in it may be deleted, and its entry in the setting stores" // the rest may be the cluster's own
 }
 
 func (p Program) settle() *cobra.Command {
@@ -165,7 +165,7 @@ func (p Program) settle() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			decision, preview := "settle", fmt.Sprintf("would copy %s, to the cluster's own store, which needs that much room unless they are hard links\n", amount(s.GetServed(), "layer"))
+			decision, preview := "settle", fmt.Sprintf("would copy %s to the cluster's own store, which needs that much room unless they are hard links\n", amount(s.GetServed(), "layer"))
 			if stop {
 				decision, preview, consent.Yes = "stop", "would stop copying; what is copied stays\n", true
 			}
@@ -242,7 +242,7 @@ func (p Program) giveUp() *cobra.Command {
 		Use: "give-up STORE", Short: "Say that the old registry never runs again: garbage collection may then delete adopted objects",
 		Long: "Say that the old registry never runs again. From then on garbage collection treats adopted objects as the cluster's own: it deletes\n" +
 			"those that no layer uses, once their delay is over and no backup needs them. It deletes nothing that was not adopted.\n" +
-			"This cannot be taken back, and nothing more can be adopted there. Whoever deletes the old store by hand needs only settle.",
+			"This cannot be taken back, and nothing more can be adopted there. To delete the old files by hand, settle is enough.",
 		Example: "  pontoon import give-up old --dry-run\n  pontoon import give-up old --gone   # the bucket was deleted too early", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := p.one(cmd, args[0], true)
@@ -251,7 +251,7 @@ func (p Program) giveUp() *cobra.Command {
 			}
 			decision, preview := "give-up", givingUp(s)
 			if gone {
-				decision, preview = "gone", fmt.Sprintf("would mark %s, lost: images that need them cannot be pulled until they are pushed again, "+
+				decision, preview = "gone", fmt.Sprintf("would mark %s lost: images that need them cannot be pulled until they are pushed again, "+
 					"or adopted again\n", amount(s.GetServed(), "layer"))
 			}
 			if yes, err := p.agreed(cmd, consent, s, preview); !yes {
@@ -271,8 +271,8 @@ func (p Program) giveUp() *cobra.Command {
 func givingUp(s *adminv1.OldStore) string {
 	var b strings.Builder
 	verb.Say(&b, "would give up the registry in %s, for good:", verb.Cell(s.GetPlaces()...))
-	verb.Say(&b, "  - garbage collection deletes %s, there, once their delay is over and no backup needs them", amount(s.GetUnused(), "unused object"))
-	verb.Say(&b, "  - %s, are still served from there; each is deleted when no image needs it, or it is settled", amount(s.GetServed(), "layer"))
+	verb.Say(&b, "  - garbage collection deletes %s there, once their delay is over and no backup needs them", amount(s.GetUnused(), "unused object"))
+	verb.Say(&b, "  - %s are still served from there; each is deleted when no image needs it, or it is settled", amount(s.GetServed(), "layer"))
 	verb.Say(&b, "  - the old registry, and any other cluster that has adopted this store, then lack these layers")
 	verb.Say(&b, "  - what was not adopted stays: links, uploads, and layers that no adopted image names")
 	verb.Say(&b, "  - nothing more can be adopted there")
