@@ -116,6 +116,10 @@ func (t accounts) needs(c *metav1.Command) error {
 		return t.may(policy.Administer, k.CreateWebhook.GetWebhook().GetRepositories())
 	case *metav1.Command_RemoveWebhook, *metav1.Command_ResendNotices:
 		return t.may(policy.Administer, "") // and the webhook's own
+	case *metav1.Command_CreateMirror:
+		return t.may(policy.Administer, k.CreateMirror.GetRule().GetRepositories())
+	case *metav1.Command_RemoveMirror, *metav1.Command_SteerMirror:
+		return t.may(policy.Administer, "") // and the mirror's own
 	case *metav1.Command_PutRemote:
 		return t.may(policy.Administer, RemoteOwners(k.PutRemote.GetRemote().GetName()))
 	case *metav1.Command_RemoveRemote:

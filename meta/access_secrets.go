@@ -280,6 +280,7 @@ func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, erro
 func (t accounts) forget(subject string) {
 	t.revokeJobs(subject, "")
 	webhooks(t).orphan(subject)
+	mirrors(t).orphan(subject)
 	for _, s := range t.secretsOf(subject) {
 		t.del(secretKey(nil, subject, s.ID))
 	}

@@ -34,6 +34,7 @@
 //	M14 Retention removes a tag only as it was judged: at that digest and revision, by those rules, and unpulled since.
 //	M15 No command changes the tags or manifests of a frozen repository, or adds or deletes a blob there.
 //	M16 A repository holds what a proxy fetched or what was pushed, never both. Eviction takes only the first, and only as it was judged.
+//	M17 Each write of a tag has a later time than the one before (from version 8 on). What a mirror causes stays in its repositories.
 //	G1  An upload is known before its bytes exist.
 //	G2  A commit needs its upload open at the revision that the caller saw.
 //	G3  What a view found to be unneeded or untagged is decided again when it is to go.

@@ -99,7 +99,7 @@ func (r *rows) valueOf(repository string, row *metav1.Tag) *metav1.FormerValue {
 
 // nextValue is the row of a tag that is written, and ends the value that it replaces.
 func (t trash) nextValue(repository, tag string, old *metav1.Tag, d Digest) *metav1.Tag {
-	row := &metav1.Tag{Digest: d.Bytes(), Revision: t.index, Pushed: t.stamp(), Restored: t.restoring}
+	row := &metav1.Tag{Digest: d.Bytes(), Revision: t.index, Pushed: t.stamp(), Restored: t.restoring, Provenance: t.provenance(old)}
 	switch {
 	case old == nil || !t.remembers():
 	case Digest(old.GetDigest()) == d:

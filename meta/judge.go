@@ -9,7 +9,7 @@ import (
 
 // judge applies one command: it answers the result, or a refusal (*Error).
 func (t *txn) judge(c *metav1.Command) (*metav1.Result, error) {
-	if err := (accounts{&t.change}).permit(c); err != nil {
+	if err := cmp.Or(accounts{&t.change}.permit(c), mirrors{&t.change}.fence(c)); err != nil {
 		return nil, err
 	}
 	if needed := NeededVersion(c); needed >= versionOfHistory && t.system.GetVersion() < needed {
@@ -144,6 +144,15 @@ func (t *txn) dispatch(c *metav1.Command) (*metav1.Result, error) {
 		return t.resume()
 	case *metav1.Command_AdvanceWebhooks:
 		return webhooks{&t.change}.advance(k.AdvanceWebhooks)
+
+	case *metav1.Command_CreateMirror:
+		return mirrors{&t.change}.create(k.CreateMirror)
+	case *metav1.Command_RemoveMirror:
+		return mirrors{&t.change}.remove(k.RemoveMirror)
+	case *metav1.Command_SteerMirror:
+		return mirrors{&t.change}.steer(k.SteerMirror)
+	case *metav1.Command_AdvanceMirror:
+		return mirrors{&t.change}.advance(k.AdvanceMirror)
 
 	case *metav1.Command_PutRemote:
 		return remotes{&t.change}.put(k.PutRemote)

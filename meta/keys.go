@@ -96,6 +96,9 @@ import (
 //	0x69  namespace         name registry                     ProxyNamespace
 //	0x76  seen              name store, name repository,
 //	                        name tag, or 0x00 and digest      SeenTag, or nothing for a manifest: as the last pass found it there
+//	0x6e  mirror            name mirror                       Mirror
+//	0x6f  setback           name mirror, name repository,
+//	                        name reference                    Setback
 const (
 	rangeSystem       byte = 0x01
 	rangeClock        byte = 0x02
@@ -178,6 +181,8 @@ const (
 	rangeRemoteUser byte = 0x65
 	rangeProxy      byte = 0x68
 	rangeNamespace  byte = 0x69
+	rangeMirror     byte = 0x6e
+	rangeSetback    byte = 0x6f
 	rangeSeen       byte = 0x76
 )
 
@@ -310,6 +315,7 @@ func rangeName(r byte) string {
 		rangeHistory: "history", rangeClaim: "claim", rangeHeld: "held", rangeHold: "hold", rangeAttached: "attached",
 		rangeLife: "life", rangeDue: "due", rangeMoved: "moved", rangeShare: "share", rangeMeter: "meter",
 		rangeQuota: "quota", rangePin: "pin", rangeRetention: "retention", rangeRetentionState: "retention state", rangeRun: "run",
+		rangeMirror: "mirror", rangeSetback: "setback",
 		rangeDoomed: "doomed", rangeProxy: "proxy", rangeNamespace: "namespace",
 	}
 	if name := names[r]; name != "" {

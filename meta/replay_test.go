@@ -271,12 +271,13 @@ var oldLogs = []oldLog{
 	{"testdata/log-version5.bin", "28 cab143cb6806d03669dc84763693c7014cd48e3430167ce2dfcdb2adafe5d0ba", accessLog},
 	{"testdata/log-version6.bin", "50 7a273915436ff536bab485d6f9be3e2877f3d9c1deb55c99e1f0a14e69355623", trashLog},
 	{"testdata/log-version7-care.bin", "12 129e2e49a4da27bee51d171689614873b2b22caddcb0a1b0b01409c57c0a821d", careLog},
-	{"testdata/log-version8-passes.bin", "5 9f38f78aad02116ed5839a717c5c31de64c5c79860df91e463b3ade696b09931", adoptedContentLog},
-	{"testdata/log-version8-stores.bin", "13 188f17a240e09475b2a7ed11574f18fcdb928f62598c8d2e79bfcdd4ab209479", settledLog},
+	{"testdata/log-version8-passes.bin", "5 a260eec9ef6648aecb174c87fd60480c3f547f95b874c718bcc71c561beb9eb1", adoptedContentLog},
+	{"testdata/log-version8-stores.bin", "13 ee35c8bc8aa7bbdee109cdf74829079fbd8842694281e694507acc4893fa59e4", settledLog},
 	{"testdata/log-version7.bin", "16 153bb7a4fb283f604a0f3398301a8a222b50c4e9dbfd4b10f6a5719c42da2829", elsewhereLog},
 	{"testdata/log-version7-acme.bin", "6 0c92e361355f7a03791e10c33394e805887ffacb2c65aa5e3daf7141d9bd2972", acmeLog},
 	{"testdata/log-version8-remotes.bin", "7 bff1a5f33b29a63fce45bcca2192cfbea234ff5d2412b2c08a8e0afdb31cd780", remoteLog},
-	{"testdata/log-version8-proxies.bin", "14 4f277b4de59f682ab14e6dd655644a66182c3cbf116593cfa3faf420e1ab3503", proxyLog},
+	{"testdata/log-version8-proxies.bin", "14 1028b1c91de2fcfd7ccc6ca70725de169df1f9714215b7337dece0006938a32e", proxyLog},
+	{"testdata/log-version8-mirrors.bin", "13 ceb6a3f829d74fdc9e628d14ebb8785b6b4531bf205507110dc4abd1ff146403", mirrorLog},
 	{"testdata/log-version7-webhooks.bin", "10 411c1ec0ca9a100ae281bf0403253403b27d224eda1e61c0007f6fd0701a8d61", webhookLog},
 }
 

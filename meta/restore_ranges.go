@@ -51,6 +51,9 @@ func fates() map[byte]fate {
 		// Adopted stores go with the blobs that lie in them.
 		rangeAdoptedStore: fateKept, rangeServed: fateKept, rangeUnverified: fateKept, rangeFaulty: fateKept, rangeSeen: fateKept,
 
+		// Mirrors go on from the restored moment, once the pause has ended.
+		rangeMirror: fateKept, rangeSetback: fateKept,
+
 		// Remotes go with the rules that use them.
 		rangeRemote: fateKept, rangeRemoteUser: fateKept, rangeProxy: fateKept, rangeNamespace: fateKept,
 	}

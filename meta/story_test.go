@@ -550,6 +550,7 @@ var storyCommands = map[string]func(*metav1.Command, args){
 		}}
 	},
 	"remote": putRemoteVerb, "remove-remote": removeRemoteVerb, "reseal-remote": resealRemoteVerb,
+	"mirror": createMirrorVerb, "remove-mirror": removeMirrorVerb, "steer-mirror": steerMirrorVerb, "advance-mirror": advanceMirrorVerb,
 	"proxy": setProxyVerb, "remove-proxy": removeProxyVerb, "follow": followTagVerb, "evict": evictImageVerb,
 	"put-acme": func(c *metav1.Command, a args) {
 		row := &metav1.Acme{Revision: uint64(a.num("revision")), Sealed: make([]byte, a.num("bytes"))}

@@ -99,13 +99,14 @@ func (t *txn) dropTag(repository, tag string, d Digest) error {
 			return err
 		}
 	}
+	deletion := t.provenance(t.tag(repository, tag))
 	t.bury(repository, tag, d)
 	t.trash().endTag(repository, tag)
 	t.del(tagKey(nil, repository, tag))
 	t.del(taggedKey(nil, repository, d, tag))
 	t.count(repository, tally{tags: -1})
 	if !withRepository || t.system.GetVersion() >= versionOfAccess {
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_TAG, Repository: repository, Tag: tag, Before: d.Bytes()})
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_TAG, Repository: repository, Tag: tag, Before: d.Bytes(), Provenance: deletion})
 	}
 	return nil
 }

@@ -38,6 +38,9 @@ func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 	for _, name := range []string{"adopt_store", "note_verified", "decide_store", "open_copies", "commit_copies"} {
 		later[name] = 8
 	}
+	for _, name := range []string{"create_mirror", "remove_mirror", "steer_mirror", "advance_mirror"} {
+		later[name] = 8
+	}
 	for _, name := range []string{"put_remote", "remove_remote", "reseal_remote", "set_proxy", "remove_proxy", "follow_tag", "evict_image"} {
 		later[name] = 8
 	}

@@ -56,7 +56,11 @@ func (h Webhooks) Paused(w *metav1.Webhook) bool {
 
 // Rights answers what the maker of one may do now. It refuses if they could no longer log in, or not make it again.
 func (h Webhooks) Rights(w *metav1.Webhook) (policy.Rights, error) {
-	a, m := h.v.Access(), w.GetMaker()
+	return h.v.Access().ofMaker(w.GetMaker(), w.GetRepositories())
+}
+
+// ofMaker answers the rights of who has made a webhook or a mirror for these repositories.
+func (a Access) ofMaker(m *metav1.WebhookMaker, repositories string) (policy.Rights, error) {
 	id := identityOf(&metav1.Actor{Subject: m.GetSubject(), Source: m.GetSource(), Issued: m.GetAccount(), Trust: m.GetTrust(), Address: m.GetAddress()})
 	_, err := a.Rights(id)
 	if m.GetGone() {
@@ -66,7 +70,7 @@ func (h Webhooks) Rights(w *metav1.Webhook) (policy.Rights, error) {
 		return a.rules.For(policy.Identity{Subject: policy.Anonymous}, nil), err
 	}
 	rights := a.rules.For(id, m.GetLimit())
-	return rights, refused(rights, rights.Judge(policy.Access{Repository: w.GetRepositories(), Verb: policy.Administer}, ""))
+	return rights, refused(rights, rights.Judge(policy.Access{Repository: repositories, Verb: policy.Administer}, ""))
 }
 
 // Sealed answers all values of the state that are sealed with a cluster secret.

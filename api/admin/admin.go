@@ -54,6 +54,8 @@ type Config struct {
 	Stores Stores
 	// Remotes is nil where the node knows no other registries: their calls are answered as unimplemented.
 	Remotes Remotes
+	// Mirrors is nil where the node has none: their calls are answered as unimplemented.
+	Mirrors Mirrors
 	// Sides is nil where the node has no mirrors.
 	Sides Sides
 	// Fetcher is nil where the node fetches for no proxy: nobody is told how upstreams are.
@@ -140,7 +142,7 @@ func New(c Config) (http.Handler, error) {
 	mux, past := http.NewServeMux(), history{c.Ledger, c.NoDelete, c.Lifecycle}
 	mux.Handle(adminv1connect.NewAuditServiceHandler(trail, opts...))
 	mux.Handle(adminv1connect.NewDoctorServiceHandler(c.Doctor, opts...))
-	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.ReadOnly}, opts...))
+	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}, opts...))
 	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{past}, opts...))
 	mux.Handle(adminv1connect.NewHistoryServiceHandler(past, opts...))
 	mux.Handle(adminv1connect.NewCareServiceHandler(care{past, &scales{busy: map[string]bool{}}, c.ReadOnly}, opts...))
@@ -153,6 +155,7 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(adminv1connect.NewLockServiceHandler(&locks{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewWebhookServiceHandler(newWebhooks(c), opts...))
 	mux.Handle(adminv1connect.NewRemoteServiceHandler(newRemotes(c), opts...))
+	mux.Handle(adminv1connect.NewMirrorServiceHandler(newMirrors(c), opts...))
 	mux.Handle(adminv1connect.NewResumeServiceHandler(resume{c.Ledger, c.Sides}, opts...))
 	mux.Handle(adminv1connect.NewCertificateServiceHandler(certificate{c.Ledger, c.NoACME}, opts...))
 	mux.Handle(adminv1connect.NewOldStoreServiceHandler(newOldStores(c), opts...))

@@ -50,6 +50,9 @@ var changeActions = map[string]string{
 	adminv1connect.WebhookServiceRemoveWebhookProcedure:       "webhook.remove",
 	adminv1connect.WebhookServiceResendEventsProcedure:        "webhook.resend",
 	adminv1connect.ResumeServiceResumeClusterProcedure:        "cluster.resume",
+	adminv1connect.MirrorServiceCreateMirrorProcedure:         "mirror.create",
+	adminv1connect.MirrorServiceRemoveMirrorProcedure:         "mirror.remove",
+	adminv1connect.MirrorServiceSteerMirrorProcedure:          "mirror.steer",
 	adminv1connect.RemoteServiceAddRemoteProcedure:            "remote.add",
 	adminv1connect.RemoteServiceChangeRemoteProcedure:         "remote.change",
 	adminv1connect.RemoteServiceRemoveRemoteProcedure:         "remote.remove",
@@ -76,6 +79,7 @@ var callActions = map[string]string{
 	adminv1connect.AuditServiceSearchAuditProcedure:         "audit.read",
 	adminv1connect.AuditServiceVerifyAuditProcedure:         "audit.verify",
 	adminv1connect.WebhookServiceTestWebhookProcedure:       "webhook.test",
+	adminv1connect.MirrorServiceVerifyMirrorProcedure:       "mirror.verify",
 	adminv1connect.RemoteServiceCheckRemoteProcedure:        "remote.check",
 }
 

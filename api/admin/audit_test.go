@@ -62,7 +62,7 @@ func TestCallsAreRecordedUnlessAnEventTellsOfThem(t *testing.T) {
 	}
 	for name, m := range methods() {
 		p := procedure(m)
-		if verb := rights[p].verb; (verb == policy.Administer || verb == policy.Delete) && name != "Examine" && name != "ListWebhooks" && name != "ListRemotes" && name != "GetPause" && changeActions[p]+callActions[p] == "" {
+		if verb := rights[p].verb; (verb == policy.Administer || verb == policy.Delete) && name != "Examine" && name != "ListWebhooks" && name != "ListMirrors" && name != "ListRemotes" && name != "GetPause" && changeActions[p]+callActions[p] == "" {
 			t.Errorf("%s needs an action", name)
 		}
 	}

@@ -50,6 +50,12 @@ var rights = map[string]right{
 	adminv1connect.WebhookServiceTestWebhookProcedure:   {onNamed, policy.Administer},
 	adminv1connect.WebhookServiceResendEventsProcedure:  {onNamed, policy.Administer},
 
+	adminv1connect.MirrorServiceCreateMirrorProcedure: {onNamed, policy.Administer},
+	adminv1connect.MirrorServiceListMirrorsProcedure:  {onNamed, policy.Administer},
+	adminv1connect.MirrorServiceRemoveMirrorProcedure: {onNamed, policy.Administer},
+	adminv1connect.MirrorServiceSteerMirrorProcedure:  {onNamed, policy.Administer},
+	adminv1connect.MirrorServiceVerifyMirrorProcedure: {onNamed, policy.Administer},
+
 	adminv1connect.RemoteServiceAddRemoteProcedure:    {onNamed, policy.Administer},
 	adminv1connect.RemoteServiceChangeRemoteProcedure: {onNamed, policy.Administer},
 	adminv1connect.RemoteServiceListRemotesProcedure:  {onNamed, policy.Administer},

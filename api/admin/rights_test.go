@@ -80,6 +80,7 @@ func (o *office) serve(change func(*Config)) {
 	c.Stores = readable{o.ledger}
 	c.Adopter = idleAdopter{}
 	c.Remotes = nowhere{}
+	c.Mirrors = idle{}
 	c.Notifier, c.Applied = mute{}, o.ledger.State().Wait
 	change(&c)
 	var err error
@@ -212,6 +213,8 @@ func permitted() []struct{ methods, body, who string } {
 		{"RemoveRepository", "{'name':'pay/api'}", "root lead"},
 		{"CreateWebhook ListWebhooks TestWebhook ResendEvents RemoveWebhook", "{'name':'pay/w','repositories':'pay/**'}", "root lead"},
 		{"CreateWebhook GetPause ResumeCluster", "{'name':'w','repositories':'**'}", "root"},
+		{"CreateMirror ListMirrors SteerMirror VerifyMirror RemoveMirror", "{'name':'pay/m','rule':{'repositories':'pay/**'}}", "root lead"},
+		{"CreateMirror", "{'name':'m','rule':{'repositories':'**'}}", "root"},
 		{"AddRemote ChangeRemote ListRemotes CheckRemote RemoveRemote", "{'name':'pay/r'}", "root lead"},
 		{"AddRemote ChangeRemote CheckRemote RemoveRemote", "{'name':'r'}", "root"},
 		{"SetProxy RemoveProxy", "{'proxy':{'repositories':'pay/x/**'},'repositories':'pay/x/**'}", "root lead"},

@@ -14,6 +14,7 @@ type status struct {
 	notifier Notifier
 	remotes  Remotes
 	fetcher  Fetcher
+	mirrors  Mirrors
 	readOnly error
 }
 
@@ -32,6 +33,11 @@ func (s *status) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*a
 		if err == nil && s.notifier != nil {
 			var more []string
 			more, err = s.notifier.Advice(v)
+			out.Advice = append(out.Advice, more...)
+		}
+		if err == nil && s.mirrors != nil {
+			var more []string
+			more, err = s.mirrors.Advice(v)
 			out.Advice = append(out.Advice, more...)
 		}
 		if err == nil && s.remotes != nil {

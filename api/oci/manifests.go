@@ -61,7 +61,7 @@ func (c *call) getManifest() error {
 		return c.notChanged()
 	}
 	if head {
-		if tag != "" { // all that a client asks which has the image; by digest, pushers ask what they can leave out
+		if tag != "" && !c.tellWritten(f.tag) { // all that a client asks which has the image; by digest, pushers ask what they can leave out
 			c.notePull(f.digest)
 		}
 		c.set("Content-Type", f.row.GetMediaType())

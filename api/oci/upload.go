@@ -16,6 +16,7 @@ func (c *call) pusher(actor *metav1.Actor) *push.Repository {
 			Host:          meta.ClientText(c.r.Host),
 			UserAgent:     meta.ClientText(redact.Text(c.r.UserAgent())),
 			RequestId:     c.RequestID(c.r.Context()),
+			Provenance:    c.provenance(),
 		},
 		Applied: func(res *metav1.Result) { c.revision(res.GetIndex()) },
 	})

@@ -59,6 +59,11 @@ var changeActions = map[metav1.Action]string{
 	metav1.Action_ACTION_DROP_NOTICES:    "webhook.drop",
 	metav1.Action_ACTION_RESUME_WEBHOOKS: "cluster.resume",
 
+	metav1.Action_ACTION_CREATE_MIRROR: "mirror.create",
+	metav1.Action_ACTION_REMOVE_MIRROR: "mirror.remove",
+	metav1.Action_ACTION_RUN_MIRROR:    "mirror.run",
+	metav1.Action_ACTION_STEER_MIRROR:  "mirror.steer",
+
 	metav1.Action_ACTION_ADD_REMOTE:    "remote.add",
 	metav1.Action_ACTION_CHANGE_REMOTE: "remote.change",
 	metav1.Action_ACTION_REMOVE_REMOTE: "remote.remove",
@@ -92,7 +97,7 @@ var pullActions = []string{"manifest.pull", "manifest.head", "blob.pull"}
 func Actions() []string {
 	all := slices.Concat(slices.Collect(maps.Values(changeActions)), meta.ContentActions(), pullActions, []string{
 		actionLogin, actionStart, actionStop, actionGap, actionExpire, actionDrop,
-		"blob.head", "tag.list", "referrer.list", "repository.list", "webhook.test", "remote.check",
+		"blob.head", "tag.list", "referrer.list", "repository.list", "webhook.test", "remote.check", "mirror.verify",
 		"admin.read", "audit.read", "audit.verify", "snapshot.read", "node.leave", "cluster.transfer", "gc.adopt", "gc.giveup", "gc.verify",
 	})
 	slices.Sort(all)

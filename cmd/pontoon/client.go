@@ -46,6 +46,7 @@ type client struct {
 	audit        adminv1connect.AuditServiceClient
 	feed         adminv1connect.FeedServiceClient
 	lifecycle    *lifecycle.Client
+	mirrors      adminv1connect.MirrorServiceClient
 	remotes      *remotes.Client
 }
 
@@ -127,6 +128,7 @@ func newClient(hc connect.HTTPClient, base string) *client {
 		audit:        adminv1connect.NewAuditServiceClient(hc, base),    // and millions of records
 		feed:         adminv1connect.NewFeedServiceClient(hc, base),
 		lifecycle:    lifecycle.NewClient(hc, base),
+		mirrors:      adminv1connect.NewMirrorServiceClient(hc, base),
 		remotes:      remotes.NewClient(hc, base),
 	}
 }

@@ -78,7 +78,7 @@ func newRoot(a *app) *cobra.Command {
 	root.AddCommand(setup.Verb(setup.Program{Usage: usage, JSON: a.json, ShowJSON: a.showJSON}))
 	root.AddCommand(login.Verbs(login.Program{Frame: a.frame(), JSON: a.json, ShowJSON: a.showJSON})...)
 	root.AddCommand(newCertificate(a), newDoctor(a), newAudit(a), newEvents(a), newWebhook(a))
-	root.AddCommand(a.remotes().Verb(), newProxy(a))
+	root.AddCommand(a.remotes().Verb(), newProxy(a), newMirror(a))
 	root.AddCommand(newImport(a))
 	addTopics(root)
 	refuseUnknownHelp(root)

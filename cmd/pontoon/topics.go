@@ -107,6 +107,9 @@ Clients log in with docker login HOST, and pontoon --registry HOST uses that log
 
 http.tls.certificate and http.tls.key take your own. A running node reads them again when they change.
 http.tls.letsencrypt orders one by ACME.`},
+	{[]string{"replicate", "replication", "sync"}, "mirror create", `  pontoon remote add standby https://standby.example.com   # name the other registry
+  pontoon mirror create dr '**' standby:                   # send it all images, and follow each push
+  pontoon mirror status                                    # how far behind it is`},
 	{[]string{"notify", "notifications", "notification", "hook", "trigger"}, "webhook create; events --follow", `  pontoon webhook create team/flux URL    # tell a receiver of each pushed tag
   pontoon webhook list                    # lag, failures, events that are set aside
   pontoon events --follow                 # or read the changes yourself
@@ -126,7 +129,7 @@ As a service: systemctl restart pontoon, one node after the other.`},
   pontoon cluster leave       # this node, for good
   pontoon cluster remove      # another one that will not be back
   pontoon cluster finalize    # end an upgrade, where cluster.upgrade is manual`},
-	{[]string{"migrate", "copy", "load", "replicate", "sync"}, "import registry, import layout", `  pontoon import registry old.example.com             # all that another registry has
+	{[]string{"migrate", "copy", "load"}, "import registry, import layout", `  pontoon import registry old.example.com             # all that another registry has
   pontoon import registry docker.io alpine:3 nginx:1  # some images
   pontoon import layout images.tar                    # what docker save, skopeo or oras wrote
 

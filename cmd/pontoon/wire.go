@@ -29,6 +29,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/adopted"
 	"github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/cluster/egress"
+	"github.com/pontoon-registry/pontoon/cluster/mirror"
 	"github.com/pontoon-registry/pontoon/cluster/notify"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/remotes"
@@ -71,6 +72,7 @@ type registry struct {
 	// remotes has the clients of other registries. They and webhooks connect by egress.
 	egress  *egress.Dialer
 	remotes *remotes.Remotes
+	mirrors *mirror.Mirrors
 	// door is the operators' socket.
 	door  net.Listener
 	admin *http.Server
@@ -95,12 +97,6 @@ const stepDownTime = 3 * time.Second
 
 // storeCheckTime is how long readiness waits to hear of the store; the question itself goes on.
 const storeCheckTime = 500 * time.Millisecond
-
-// doorConnections bounds the connections to the operators' socket.
-const doorConnections = 16
-
-// doorTime is how long calls of operators that are under way at the end may take.
-const doorTime = time.Second
 
 // open introduces everybody to everybody, from the bytes up, with f between them (nothing in a release). On an error nothing
 // stays open.
@@ -268,6 +264,9 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	if err := r.openRegistries(registry); err != nil {
 		return err
 	}
+	if err := r.openMirrors(ledger, registry.Store, metrics); err != nil {
+		return err
+	}
 	health := api.HealthConfig{
 		Node: healthOf{r.node, new(atomic.Bool)},
 		// A dead store stops layers and nothing else, and it is dead for every node: unready ones would serve nothing at all.
@@ -336,6 +335,7 @@ func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler)
 		Doctor: r.doctor, Audit: r.audit, Lifecycle: lifecycleOf(r.cfg), Draining: r.draining, Notifier: r.notifier, Fetcher: r.proxy,
 	}
 	c.Remotes = r.remotes
+	c.Mirrors, c.Sides = r.mirrors, r.mirrors
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait
 	c.Stores = r.stores
 	if r.cfg.Auth.Login() {
@@ -350,17 +350,6 @@ func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler)
 		mounts[admin.PathPrefix] = api.AllowFrom(allowed, admin.Remote(handler, r.auth))
 	}
 	return handler, err
-}
-
-// operatorsServer serves the operators' socket.
-func operatorsServer(handler http.Handler, log *slog.Logger) *http.Server {
-	var protocols http.Protocols
-	protocols.SetHTTP1(true)
-	protocols.SetUnencryptedHTTP2(true) // gRPC clients, over the socket only
-	return &http.Server{
-		Handler: handler, ConnContext: admin.ConnContext, Protocols: &protocols,
-		ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
-	}
 }
 
 // run serves until ctx ends or something fails for good, and then takes the node
@@ -451,27 +440,6 @@ func (r *registry) stepDown(ctx context.Context) {
 	if err := r.node.StepDown(ctx); err != nil {
 		r.log.Warn("leadership was not handed over; the others will elect", "error", err)
 	}
-}
-
-// closeDoor closes the operators' door: a call that has its answer may take it home.
-func (r *registry) closeDoor(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, doorTime)
-	defer cancel()
-	if r.admin.Shutdown(ctx) == nil {
-		return nil
-	}
-	return r.admin.Close()
-}
-
-// serveSocket serves the operators' door until it is closed.
-func (r *registry) serveSocket(fail context.CancelCauseFunc) error {
-	err := r.admin.Serve(api.Bound(r.admin, r.door, doorConnections, nil))
-	if errors.Is(err, http.ErrServerClosed) {
-		return nil
-	}
-	err = fmt.Errorf("operators' socket: %w", err)
-	fail(err)
-	return err
 }
 
 // close lets go of what open made, from the top down. What was not opened is skipped.

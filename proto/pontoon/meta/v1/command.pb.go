@@ -181,6 +181,10 @@ type Command struct {
 	//	*Command_RemoveProxy
 	//	*Command_FollowTag
 	//	*Command_EvictImage
+	//	*Command_CreateMirror
+	//	*Command_RemoveMirror
+	//	*Command_SteerMirror
+	//	*Command_AdvanceMirror
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -959,6 +963,42 @@ func (x *Command) GetEvictImage() *EvictImage {
 	return nil
 }
 
+func (x *Command) GetCreateMirror() *CreateMirror {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CreateMirror); ok {
+			return x.CreateMirror
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveMirror() *RemoveMirror {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RemoveMirror); ok {
+			return x.RemoveMirror
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSteerMirror() *SteerMirror {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SteerMirror); ok {
+			return x.SteerMirror
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAdvanceMirror() *AdvanceMirror {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AdvanceMirror); ok {
+			return x.AdvanceMirror
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1294,6 +1334,22 @@ type Command_EvictImage struct {
 	EvictImage *EvictImage `protobuf:"bytes,173,opt,name=evict_image,json=evictImage,proto3,oneof"`
 }
 
+type Command_CreateMirror struct {
+	CreateMirror *CreateMirror `protobuf:"bytes,180,opt,name=create_mirror,json=createMirror,proto3,oneof"`
+}
+
+type Command_RemoveMirror struct {
+	RemoveMirror *RemoveMirror `protobuf:"bytes,181,opt,name=remove_mirror,json=removeMirror,proto3,oneof"`
+}
+
+type Command_SteerMirror struct {
+	SteerMirror *SteerMirror `protobuf:"bytes,182,opt,name=steer_mirror,json=steerMirror,proto3,oneof"`
+}
+
+type Command_AdvanceMirror struct {
+	AdvanceMirror *AdvanceMirror `protobuf:"bytes,183,opt,name=advance_mirror,json=advanceMirror,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_OpenTerm) isCommand_Kind() {}
@@ -1456,6 +1512,14 @@ func (*Command_FollowTag) isCommand_Kind() {}
 
 func (*Command_EvictImage) isCommand_Kind() {}
 
+func (*Command_CreateMirror) isCommand_Kind() {}
+
+func (*Command_RemoveMirror) isCommand_Kind() {}
+
+func (*Command_SteerMirror) isCommand_Kind() {}
+
+func (*Command_AdvanceMirror) isCommand_Kind() {}
+
 // Envelope says who asks. Every command has one from the first log entry, for events name who did it.
 type Envelope struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1468,8 +1532,12 @@ type Envelope struct {
 	// Absent for commands that need no deduplication (M5).
 	Origin *Origin `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`
 	// As the client sent them, for events from version 7 on.
-	Host          string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
-	UserAgent     string `protobuf:"bytes,7,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
+	Host      string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
+	UserAgent string `protobuf:"bytes,7,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
+	// From version 8 on: of the tags that the command writes or deletes for a mirror, ours or another cluster's.
+	Provenance *Provenance `protobuf:"bytes,8,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	// The name of our mirror that causes it.
+	Mirror        string `protobuf:"bytes,9,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1549,6 +1617,20 @@ func (x *Envelope) GetHost() string {
 func (x *Envelope) GetUserAgent() string {
 	if x != nil {
 		return x.UserAgent
+	}
+	return ""
+}
+
+func (x *Envelope) GetProvenance() *Provenance {
+	if x != nil {
+		return x.Provenance
+	}
+	return nil
+}
+
+func (x *Envelope) GetMirror() string {
+	if x != nil {
+		return x.Mirror
 	}
 	return ""
 }
@@ -5053,12 +5135,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xa1+\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xbd-\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5165,8 +5247,12 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"follow_tag\x18\xac\x01 \x01(\v2\x1a.pontoon.meta.v1.FollowTagH\x00R\tfollowTag\x12?\n" +
 	"\vevict_image\x18\xad\x01 \x01(\v2\x1b.pontoon.meta.v1.EvictImageH\x00R\n" +
-	"evictImageB\x06\n" +
-	"\x04kind\"\xfb\x01\n" +
+	"evictImage\x12E\n" +
+	"\rcreate_mirror\x18\xb4\x01 \x01(\v2\x1d.pontoon.meta.v1.CreateMirrorH\x00R\fcreateMirror\x12E\n" +
+	"\rremove_mirror\x18\xb5\x01 \x01(\v2\x1d.pontoon.meta.v1.RemoveMirrorH\x00R\fremoveMirror\x12B\n" +
+	"\fsteer_mirror\x18\xb6\x01 \x01(\v2\x1c.pontoon.meta.v1.SteerMirrorH\x00R\vsteerMirror\x12H\n" +
+	"\x0eadvance_mirror\x18\xb7\x01 \x01(\v2\x1e.pontoon.meta.v1.AdvanceMirrorH\x00R\radvanceMirrorB\x06\n" +
+	"\x04kind\"\xd0\x02\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12\x1d\n" +
@@ -5176,7 +5262,11 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06origin\x18\x05 \x01(\v2\x17.pontoon.meta.v1.OriginR\x06origin\x12\x12\n" +
 	"\x04host\x18\x06 \x01(\tR\x04host\x12\x1d\n" +
 	"\n" +
-	"user_agent\x18\a \x01(\tR\tuserAgent\"\xa1\x02\n" +
+	"user_agent\x18\a \x01(\tR\tuserAgent\x12;\n" +
+	"\n" +
+	"provenance\x18\b \x01(\v2\x1b.pontoon.meta.v1.ProvenanceR\n" +
+	"provenance\x12\x16\n" +
+	"\x06mirror\x18\t \x01(\tR\x06mirror\"\xa1\x02\n" +
 	"\x05Actor\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x16\n" +
@@ -5572,17 +5662,22 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*RemoveProxy)(nil),       // 93: pontoon.meta.v1.RemoveProxy
 	(*FollowTag)(nil),         // 94: pontoon.meta.v1.FollowTag
 	(*EvictImage)(nil),        // 95: pontoon.meta.v1.EvictImage
-	(*Refusal)(nil),           // 96: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 97: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 98: pontoon.meta.v1.Node
-	(*Part)(nil),              // 99: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 100: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 101: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),         // 102: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 103: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 104: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 105: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 106: pontoon.meta.v1.CycleOutcome
+	(*CreateMirror)(nil),      // 96: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),      // 97: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),       // 98: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),     // 99: pontoon.meta.v1.AdvanceMirror
+	(*Provenance)(nil),        // 100: pontoon.meta.v1.Provenance
+	(*Refusal)(nil),           // 101: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 102: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 103: pontoon.meta.v1.Node
+	(*Part)(nil),              // 104: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 105: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 106: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),         // 107: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 108: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 109: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 110: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 111: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -5668,35 +5763,40 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	93,  // 80: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
 	94,  // 81: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
 	95,  // 82: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	3,   // 83: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 84: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	4,   // 85: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	96,  // 86: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 87: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 88: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 89: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 90: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 91: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	97,  // 92: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	98,  // 93: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	99,  // 94: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	100, // 95: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 96: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	101, // 97: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 98: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30,  // 99: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	35,  // 100: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	102, // 101: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	103, // 102: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	104, // 103: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	105, // 104: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	106, // 105: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 106: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	107, // [107:107] is the sub-list for method output_type
-	107, // [107:107] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	96,  // 83: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	97,  // 84: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	98,  // 85: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	99,  // 86: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	3,   // 87: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 88: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	100, // 89: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	4,   // 90: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	101, // 91: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 92: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 93: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 94: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 95: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 96: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	102, // 97: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	103, // 98: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	104, // 99: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	105, // 100: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 101: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	106, // 102: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 103: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30,  // 104: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	35,  // 105: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	107, // 106: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	108, // 107: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	109, // 108: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	110, // 109: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	111, // 110: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 111: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	112, // [112:112] is the sub-list for method output_type
+	112, // [112:112] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -5711,6 +5811,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_adopted_proto_init()
 	file_pontoon_meta_v1_care_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_init()
+	file_pontoon_meta_v1_mirror_proto_init()
 	file_pontoon_meta_v1_proxy_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
 	file_pontoon_meta_v1_remote_proto_init()
@@ -5798,6 +5899,10 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_RemoveProxy)(nil),
 		(*Command_FollowTag)(nil),
 		(*Command_EvictImage)(nil),
+		(*Command_CreateMirror)(nil),
+		(*Command_RemoveMirror)(nil),
+		(*Command_SteerMirror)(nil),
+		(*Command_AdvanceMirror)(nil),
 	}
 	file_pontoon_meta_v1_command_proto_msgTypes[6].OneofWrappers = []any{
 		(*Result_Upload)(nil),

@@ -153,6 +153,7 @@ const (
 	Noun_NOUN_WEBHOOK     Noun = 24
 	Noun_NOUN_REMOTE      Noun = 105
 	Noun_NOUN_PROXY       Noun = 110
+	Noun_NOUN_MIRROR      Noun = 115
 )
 
 // Enum value maps for Noun.
@@ -185,6 +186,7 @@ var (
 		24:  "NOUN_WEBHOOK",
 		105: "NOUN_REMOTE",
 		110: "NOUN_PROXY",
+		115: "NOUN_MIRROR",
 	}
 	Noun_value = map[string]int32{
 		"NOUN_UNSPECIFIED": 0,
@@ -214,6 +216,7 @@ var (
 		"NOUN_WEBHOOK":     24,
 		"NOUN_REMOTE":      105,
 		"NOUN_PROXY":       110,
+		"NOUN_MIRROR":      115,
 	}
 )
 
@@ -352,7 +355,7 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"\rKIND_INTERNAL\x10\v\x12\x14\n" +
 	"\x10KIND_UNAVAILABLE\x10\f\x12\x18\n" +
 	"\x14KIND_OUTCOME_UNKNOWN\x10\r\x12\x18\n" +
-	"\x14KIND_UNAUTHENTICATED\x10\x0e*\xce\x03\n" +
+	"\x14KIND_UNAUTHENTICATED\x10\x0e*\xdf\x03\n" +
 	"\x04Noun\x12\x14\n" +
 	"\x10NOUN_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fNOUN_REPOSITORY\x10\x01\x12\x11\n" +
@@ -385,7 +388,8 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"\fNOUN_WEBHOOK\x10\x18\x12\x0f\n" +
 	"\vNOUN_REMOTE\x10i\x12\x0e\n" +
 	"\n" +
-	"NOUN_PROXY\x10nBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"NOUN_PROXY\x10n\x12\x0f\n" +
+	"\vNOUN_MIRROR\x10sBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_refusal_proto_rawDescOnce sync.Once

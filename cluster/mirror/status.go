@@ -1,0 +1,159 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/cluster/schedule"
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// lagNoted is the lag from which Advice tells, and adviceMost of how many mirrors.
+	lagNoted, adviceMost = 30 * time.Second, 10
+
+	stateActive, stateFailing, statePaused, stateStopped = "active", "failing", "paused", "stopped"
+)
+
+// Check refuses, as KIND_INVALID, what Apply cannot judge of a rule.
+func (m *Mirrors) Check(rule *metav1.MirrorRule) error {
+	if rule.GetSchedule() == "" {
+		return nil
+	}
+	if _, err := schedule.Parse(rule.GetSchedule()); err != nil {
+		return refuse(metav1.Kind_KIND_INVALID, "schedule: %v", err)
+	}
+	return nil
+}
+
+func timeOf(wall int64) *timestamppb.Timestamp {
+	if wall == 0 {
+		return nil
+	}
+	return timestamppb.New(time.Unix(0, wall))
+}
+
+func describeRun(run *metav1.MirrorRun) *adminv1.MirrorRun {
+	if run == nil {
+		return nil
+	}
+	return &adminv1.MirrorRun{
+		Reason: strings.ToLower(strings.TrimPrefix(run.GetReason().String(), "RUN_REASON_")), Answers: run.GetAnswers(),
+		Begun: timeOf(run.GetBegun()), Ended: timeOf(run.GetEnded()), Repository: run.GetRepository(), Count: run.GetCount(),
+	}
+}
+
+// Describe tells how a mirror is. What waits is counted in the events, so it is right whatever the leader is busy with.
+func (m *Mirrors) Describe(v *meta.View, row *metav1.Mirror) (*adminv1.Mirror, error) {
+	return m.describe(v, row, true)
+}
+
+// describe without all stops at the first event that waits.
+func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, all bool) (out *adminv1.Mirror, err error) {
+	p := row.GetProgress()
+	out = &adminv1.Mirror{
+		Name: row.GetName(), Rule: row.GetRule(), Maker: row.GetMaker().GetSubject(), Created: timeOf(row.GetCreated().GetWallTime()), State: stateActive,
+		Changed: timeOf(p.GetChanged()), NextRun: timeOf(nextRun(row)), Running: describeRun(p.GetRunning()), LastRun: describeRun(p.GetLast()),
+		Count: p.GetCount(), Failed: row.GetSetbacks(), MoreFailed: p.GetOwed() != 0,
+	}
+	switch halt := m.halted(v, row); {
+	case meta.KindOf(halt) == metav1.Kind_KIND_PRECONDITION:
+		out.State, out.Reason = statePaused, halt.Error()
+	case halt != nil:
+		out.State, out.Reason = stateStopped, halt.Error()
+	case p.GetFailing() != 0:
+		out.State, out.Reason = stateFailing, p.GetFailure()
+	}
+	now := time.Now().UnixNano()
+	since := cmp.Or(p.GetFailing(), now)
+	if reason := p.GetRunning().GetReason(); reason == metav1.RunReason_RUN_REASON_FIRST || reason == metav1.RunReason_RUN_REASON_TRIMMED {
+		since, out.MoreBehind = min(since, p.GetRunning().GetBegun()), reason == metav1.RunReason_RUN_REASON_TRIMMED
+	}
+	if row.GetRule().GetEvents() {
+		var f feed
+		if f.at, err = v.Mirrors().Cursor(row.GetName()); err != nil {
+			return nil, err
+		}
+		err = f.each(v, row, func(e meta.EventItem, _ *metav1.MirrorTask) bool {
+			since, out.EventsBehind = min(since, e.GetWallTime()), out.GetEventsBehind()+1
+			return all
+		})
+		if _, last, _ := v.Followers().Trimmed(); f.trimmed {
+			since = min(since, last)
+		}
+		out.MoreBehind = out.GetMoreBehind() || f.more || f.trimmed
+	}
+	out.Lag = durationpb.New(time.Duration(now - since))
+	return out, err
+}
+
+// Advice has a sentence for each of the first mirrors that an operator should look at.
+func (m *Mirrors) Advice(v *meta.View) (out []string, err error) {
+	rows, err := v.Mirrors().All()
+	for _, row := range rows {
+		d, err := m.describe(v, row, false)
+		if err != nil {
+			return nil, err
+		}
+		var parts []string
+		if lag := d.GetLag().AsDuration(); lag >= lagNoted {
+			parts = append(parts, fmt.Sprintf("is %v behind", lag.Round(time.Second)))
+		}
+		if d.GetRunning().GetReason() == "trimmed" {
+			parts = append(parts, "compares all tags, since events were trimmed before it saw them")
+		}
+		if d.GetFailed() > 0 {
+			parts = append(parts, fmt.Sprintf("has tags that fail (%d): see `pontoon mirror status %s`", d.GetFailed(), d.GetName()))
+		}
+		if d.GetState() != stateActive {
+			parts = append(parts, "is "+d.GetState()+": "+d.GetReason())
+		}
+		if len(parts) > 0 {
+			out = append(out, "mirror "+d.GetName()+" "+strings.Join(parts, "; it "))
+		}
+	}
+	if more := len(out) - adviceMost; more > 0 {
+		out = append(out[:adviceMost], fmt.Sprintf("more mirrors need a look (%d): see `pontoon mirror status`", more))
+	}
+	return out, err
+}
+
+// Figures are for metrics.
+type Figures = struct {
+	// Lag is the longest of the mirrors that are not halted. Halted counts those that are, but for a pause that somebody asked
+	// for. These and Failed, which counts setbacks, are 0 but on the leader.
+	Lag            time.Duration
+	Failed, Halted int
+	// What this node did as leader: tags, failures of a tag or of a round, and bytes of layers.
+	Copied, Failures, Bytes uint64
+}
+
+// Figures reads this node's state.
+func (m *Mirrors) Figures() Figures {
+	f := Figures{Copied: m.copied.Load(), Failures: m.failures.Load(), Bytes: m.bytes.Load()}
+	if !m.leading.Load() {
+		return f
+	}
+	_ = m.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { // the node's checks tell of a state that fails
+		rows, err := v.Mirrors().All()
+		for _, row := range rows {
+			switch d, _ := m.describe(v, row, false); {
+			case row.GetPaused():
+			case d.GetState() == statePaused || d.GetState() == stateStopped:
+				f.Halted++
+			default:
+				f.Lag, f.Failed = max(f.Lag, d.GetLag().AsDuration()), f.Failed+int(d.GetFailed())
+			}
+		}
+		return err
+	})
+	return f
+}

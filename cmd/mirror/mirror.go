@@ -1,0 +1,126 @@
+// Package mirror has the verbs of `pontoon mirror`. They judge nothing: the node does.
+package mirror
+
+import (
+	"context"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+type client = adminv1connect.MirrorServiceClient
+
+// Program is what the verbs share with all others. All fields are required.
+type Program struct {
+	verb.Frame
+	Dial func(context.Context) (adminv1connect.MirrorServiceClient, error)
+}
+
+// Verb builds the group.
+func Verb(p Program) *cobra.Command {
+	return p.Group("mirror", "Replicate images to and from other registries", p.create(), p.status(), p.run(), p.verify(),
+		p.switcher("pause", "Let a mirror copy nothing; its events wait", metav1.Steering_STEERING_PAUSE),
+		p.switcher("resume", "Let a paused mirror go on where it was", metav1.Steering_STEERING_RESUME),
+		p.forget(), p.remove())
+}
+
+func call[Req, Res any](cmd *cobra.Command, p Program, method func(client, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), p.CallTime)
+	defer cancel()
+	c, err := p.Dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return method(c, ctx, req)
+}
+
+func (p Program) say(res proto.Message, format string, args ...any) error {
+	return p.Show(res, func(w io.Writer) { verb.Say(w, format, args...) })
+}
+
+// named takes one name. An empty one, as of a variable that is not set, would mean all mirrors.
+func (p Program) named(cmd *cobra.Command, args []string) error {
+	if len(args) == 1 && args[0] == "" {
+		return p.Usage(cmd, "NAME is empty")
+	}
+	return p.Exactly(1)(cmd, args)
+}
+
+func (p Program) steer(cmd *cobra.Command, name string, how metav1.Steering) (*adminv1.SteerMirrorResponse, error) {
+	return call(cmd, p, client.SteerMirror, &adminv1.SteerMirrorRequest{Name: name, Steering: how})
+}
+
+func (p Program) switcher(word, short string, how metav1.Steering) *cobra.Command {
+	return &cobra.Command{
+		Use: word + " NAME", Short: short, Example: "  pontoon mirror " + word + " team/dr", Args: p.named,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			res, err := p.steer(cmd, args[0], how)
+			if err != nil {
+				return err
+			}
+			return p.say(res, "%sd mirror %s", word, args[0])
+		},
+	}
+}
+
+// agreed shows a mirror, and says whether to go on.
+func (p Program) agreed(cmd *cobra.Command, consent verb.Consent, name, what string) (bool, error) {
+	res, err := call(cmd, p, client.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
+	if err != nil || consent.Yes && !consent.Dry {
+		return err == nil, err
+	}
+	var preview strings.Builder
+	if p.table(&preview, res); consent.Dry {
+		return false, p.say(res, "%swould %s", &preview, what)
+	}
+	err = p.Confirm(cmd, preview.String()+"would "+what+"\n")
+	return err == nil, err
+}
+
+func (p Program) forget() *cobra.Command {
+	var consent verb.Consent
+	cmd := &cobra.Command{
+		Use: "forget NAME", Short: "Stop trying the tags and deletions that a mirror fails on",
+		Long:    "Stop trying the tags and deletions that a mirror fails on. The next run meets the tags again, unless they are gone.",
+		Example: "  pontoon mirror forget team/dr", Args: p.named,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if yes, err := p.agreed(cmd, consent, args[0], "forget what this mirror fails on"); !yes {
+				return err
+			}
+			res, err := p.steer(cmd, args[0], metav1.Steering_STEERING_FORGET)
+			if err != nil {
+				return err
+			}
+			return p.say(res, "forgot %s", verb.Count(res.GetForgotten(), "failure"))
+		},
+	}
+	consent.Flags(cmd)
+	return cmd
+}
+
+func (p Program) remove() *cobra.Command {
+	var consent verb.Consent
+	cmd := &cobra.Command{
+		Use: "remove NAME", Short: "Remove a mirror; the images stay on both sides",
+		Example: "  pontoon mirror remove team/dr", Args: p.named,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if yes, err := p.agreed(cmd, consent, args[0], "remove this mirror; the images stay on both sides"); !yes {
+				return err
+			}
+			res, err := call(cmd, p, client.RemoveMirror, &adminv1.RemoveMirrorRequest{Name: args[0]})
+			if err != nil {
+				return err
+			}
+			return p.say(res, "removed mirror %s", args[0])
+		},
+	}
+	consent.Flags(cmd)
+	return cmd
+}

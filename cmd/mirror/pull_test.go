@@ -1,0 +1,196 @@
+package mirror
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api/push"
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func TestAPullRunsOnItsScheduleComparesByHEADAndDeletesNothing(t *testing.T) {
+	for _, o := range []remotetest.Options{{PageSize: 2}, {NoReferrers: true}} {
+		inWorld(t, o, func(w *world) {
+			first := w.far.AddImage("library/a", "1", []byte("base"), []byte("a"))
+			w.far.AddImage("library/b", "1", []byte("base"), []byte("b"))
+			w.far.AddImage("library/b", "edge", []byte("edge"))
+			w.far.AddImage("private/c", "1", []byte("c"))
+			w.says("create team/in far:library/** team/up/** --except-tag edge --schedule @hourly")
+			settle()
+			w.equal(w.tag("team/up/a", "1"), first.Digest)
+			w.equal(w.tag("team/up/b", "edge"), "")
+			w.equal(w.far.Count("", "private"), 0)
+			w.equal(w.far.Count("GET", first.Layers[0].Digest.String()), 1)
+
+			fetched := w.far.Count("GET", "/manifests/sha256:") + w.far.Count("GET", "/manifests/1")
+			time.Sleep(time.Hour)
+			w.says("status team/in", "(schedule): 0 copied (0 B), 2 the same")
+			w.equal(w.far.Count("GET", "/manifests/sha256:")+w.far.Count("GET", "/manifests/1"), fetched)
+
+			referrer := w.far.AddReferrer("library/a", first.Descriptor, "application/x", []byte("late"))
+			signature := w.far.AddImage("library/a", signatureTag(first), []byte("signature"))
+			w.far.Remove("library/b", "1")
+			time.Sleep(time.Hour)
+			w.equal(w.tag("team/up/a", referrer.Digest.String()), referrer.Digest)
+			w.equal(w.tag("team/up/a", signatureTag(first)), signature.Digest)
+			w.says("verify team/in", "team/up/b 1 extra", "1 the same, 0 not")
+		})
+	}
+}
+
+func TestASourceThatLiesOrLacksOrIsLimitedCostsOnlyThoseTags(t *testing.T) {
+	inWorld(t, remotetest.Options{PullLimit: 3}, func(w *world) {
+		liar, half := w.far.AddImage("app", "a-liar", []byte("lies")), w.far.AddImage("app", "half", []byte("half of it"))
+		child := w.far.AddImage("app", "", []byte("child"))
+		w.far.AddIndex("app", "hollow", child.Descriptor)
+		w.far.Remove("app", child.Digest.String())
+		good := w.far.AddImage("app", "z-good", []byte("good"))
+		mend := w.far.Fail("GET", liar.Layers[0].Digest.String(), 0, remotetest.Lie())
+		w.far.Fail("GET", half.Layers[0].Digest.String(), 1, remotetest.Half())
+		w.says("create team/in far:app team/app")
+		w.says("run team/in --detach")
+		time.Sleep(time.Minute)
+		w.says("status", "failing", "too many requests")
+		for range 12 {
+			w.far.Refill()
+			time.Sleep(5 * time.Minute)
+		}
+		w.equal(w.tag("team/app", "z-good"), good.Digest)
+		w.equal(w.tag("team/app", "half"), half.Digest)
+		w.equal(w.tag("team/app", "a-liar")+w.tag("team/app", "hollow"), "")
+		w.says("status team/in", "corrupt", "incomplete at the source")
+		mend()
+	})
+}
+
+func TestAPullSaysWhenTheSourceHasNoCatalogOrNoSuchRepository(t *testing.T) {
+	inWorld(t, plain, func(w *world) {
+		w.far.Fail("GET", "_catalog", 0, remotetest.Status(403))
+		w.says("create team/all far: team/**")
+		w.fails("run team/all", "name one repository instead")
+		w.says("create team/one far:alpine team/alpine")
+		w.fails("run team/one", "1 tag failed")
+		w.says("status team/one", "its list of tags", "not found")
+		im := w.far.AddImage("alpine", "3", []byte("3"))
+		time.Sleep(5 * time.Minute)
+		w.equal(w.tag("team/alpine", "3"), im.Digest)
+	})
+}
+
+func TestProtectionsFreezesAndQuotasHoldForWhatIsPulled(t *testing.T) {
+	inWorld(t, plain, func(w *world) {
+		ours := w.push("team/app:v1", "ours")
+		w.do(`apply_policy {revision: 1 sections: "protect" policy {protections {name: "releases" repositories: "team/**" tags: "v*" move: "user:ann"}}}`)
+		w.do(`set_freeze {repositories: "team/cold" reason: "audit" ttl: %d}`, time.Hour)
+		theirs := w.far.AddImage("team/app", "v1", []byte("theirs"))
+		cold := w.far.AddImage("team/cold", "v1", []byte("cold"))
+		w.far.AddImage("team/app", "v2", []byte("new"))
+		w.as = "ann"
+		w.says("create team/in team/far: team/** --overwrite always")
+		w.fails("run team/in", "1 copied", "2 tags failed")
+		w.says("status team/in", "protected by rule releases", "frozen")
+		w.equal(w.tag("team/app", "v1"), ours.Digest)
+		w.equal(w.far.Count("GET", theirs.Digest.String())+w.far.Count("GET", cold.Digest.String()), 0)
+
+		w.do(`set_quota {project: "team" quota {bytes: 10000}}`)
+		w.far.AddImage("team/app", "large", []byte(strings.Repeat("x", 20000)))
+		w.fails("run team/in")
+		w.says("status team/in", "quota")
+		w.equal(w.tag("team/app", "large"), "")
+		w.do(`set_freeze {repositories: "team/cold"}`)
+		time.Sleep(20 * time.Minute)
+		w.equal(w.tag("team/cold", "v1"), cold.Digest)
+	})
+}
+
+func TestNoMirrorWritesIntoAProxyOrSendsWhatItHasFetched(t *testing.T) {
+	inWorld(t, plain, func(w *world) {
+		w.do(`set_proxy {proxy {repositories: "team/hub/**" remote: "far" allow: "**"}}`)
+		w.fails("create team/in far:app team/hub/app", "proxy")
+		w.far.AddImage("team/hub/app", "v1", []byte("1"))
+		w.far.AddImage("team/app", "v1", []byte("2"))
+		w.says("create team/in far: team/**")
+		w.fails("run team/in", "1 copied", "1 tag failed")
+		w.says("status team/in", "takes no pushes")
+
+		im := w.image("fetched")
+		w.says("create team/out team/** far:out/**")
+		settle()
+		into := w.v2.Pusher().Into("team/hub/fetched", push.Caller{Envelope: &metav1.Envelope{Actor: meta.Fetcher()}})
+		_, err := into.Manifest(w.t.Context(), "", im.MediaType, im.Body, []string{"v1"}, nil)
+		w.must(err)
+		settle()
+		w.says("run team/out", "1 the same")
+		w.equal(w.far.Count("", "out/hub"), 0)
+	})
+}
+
+func TestTheMirrorOfAProjectStaysInIt(t *testing.T) {
+	inWorld(t, plain, func(w *world) {
+		secret := w.push("hr/app:v1", "salaries")
+		w.says("create all ** far:copy/** --no-events")
+		w.as = "ann"
+		w.fails("create hr/x hr/** team/far:", "may not")
+		w.fails("create x ** team/far:", "may not")
+		w.fails("create team/x team/** far:", "only an admin of ** pushes")
+		for _, line := range []string{"status all", "run all", "verify all", "pause all", "remove all --yes"} {
+			w.fails(line, "none of yours")
+		}
+		out, _ := w.cli("status")
+		w.equal(out, "")
+
+		// The remote names a layer of another project, and does not have it.
+		w.far.AddImage("app", "v1", []byte("salaries"))
+		w.far.Remove("app", secret.Layers[0].Digest.String())
+		w.says("create team/in far:app team/app")
+		w.fails("run team/in")
+		if _, err := w.door.StatBlob(w.t.Context(), "team/app", secret.Layers[0].Digest); err == nil {
+			t.Error("the mirror has fetched a layer from another project")
+		}
+		for _, command := range []string{
+			`mount_blob {repository: "team/app" from: "hr/app" digest: "` + escaped(packed(secret.Layers[0].Digest).Bytes()) + `"}`,
+			`delete_tag {repository: "hr/app" tag: "v1"}`,
+		} {
+			if _, err := w.try(`envelope {mirror: "team/in"} %s`, command); meta.KindOf(err) != metav1.Kind_KIND_DENIED {
+				t.Errorf("%s: %v", command, err)
+			}
+		}
+
+		w.says("create team/out team/** team/far:out/**")
+		w.as = "root"
+		w.do(`disable_subject {subject: "user:ann" disabled: true}`)
+		w.push("team/web:v1", "1")
+		w.arrive("out/web", "")
+		w.says("status team/out", "stopped", "its maker's rights have ended")
+		w.do(`disable_subject {subject: "user:ann"}`)
+		w.arrive("out/web", "v1")
+	})
+}
+
+func TestARobotOfTheSameNameInheritsNoMirror(t *testing.T) {
+	inWorld(t, plain, func(w *world) {
+		const rules = `sections: "rules" policy {rules {name: "root" who: ["user:root", "robot:ci"] role: "admin" repositories: "**"}}`
+		w.do(`apply_policy {revision: 1 %s}`, rules)
+		w.do(`envelope {actor {subject: "robot:ci"}} create_mirror {name: "ci" rule {repositories: "**" remote: "far" remote_repositories: "**"}}`)
+		w.says("status ci", "active")
+		w.do(`apply_policy {revision: 2 %s forget_robots: "ci"}`, strings.Replace(rules, `, "robot:ci"`, "", 1))
+		w.do(`apply_policy {revision: 3 %s}`, rules)
+		w.says("status ci", "stopped", "was removed")
+	})
+}
+
+func TestTheReportOfADeposedLeaderChangesNothing(t *testing.T) {
+	inWorld(t, plain, func(w *world) {
+		w.says("create dr ** far:")
+		v := w.State().View()
+		made := v.Index()
+		v.Close()
+		settle()
+		if _, err := w.try(`advance_mirror {name: "dr" revision: %d progress {failing: 1}}`, made); meta.KindOf(err) != metav1.Kind_KIND_CONFLICT {
+			t.Errorf("got %v, expected a conflict", err)
+		}
+	})
+}

@@ -1,0 +1,120 @@
+package mirror
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func (p Program) status() *cobra.Command {
+	return &cobra.Command{
+		Use: "status [NAME]", Aliases: []string{"list"}, Short: "Show how far behind each mirror is, or one with its rule and what it fails on",
+		Example: "  pontoon mirror status\n  pontoon mirror status team/dr -o json",
+		Args:    func(cmd *cobra.Command, args []string) error { return p.Exactly(min(len(args), 1))(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			res, err := call(cmd, p, client.ListMirrors, &adminv1.ListMirrorsRequest{Name: cmp.Or(args...)})
+			if err != nil {
+				return err
+			}
+			return p.Show(res, func(w io.Writer) {
+				if p.table(w, res); cmp.Or(args...) != "" {
+					p.details(w, res.GetMirrors()[0])
+				}
+			})
+		},
+	}
+}
+
+func atLeast[N int32 | int64](n N, more bool) string {
+	if more {
+		return fmt.Sprint(n, "+")
+	}
+	return fmt.Sprint(n)
+}
+
+func (p Program) table(w io.Writer, list *adminv1.ListMirrorsResponse) {
+	var rows, failures [][]string
+	var warnings []string
+	for _, m := range list.GetMirrors() {
+		r, events, run := m.GetRule(), "-", p.When(m.GetLastRun().GetEnded())
+		source, target := r.GetRepositories(), r.GetRemote()+":"+r.GetRemoteRepositories()
+		if r.GetPull() {
+			source, target = target, source
+		}
+		if r.GetEvents() {
+			events = atLeast(m.GetEventsBehind(), m.GetMoreBehind())
+		}
+		if m.GetRunning() != nil {
+			run = "running"
+		}
+		rows = append(rows, []string{
+			m.GetName(), source, target, deletions(r), m.GetState(), events, m.GetLag().AsDuration().Round(time.Second).String(), atLeast(m.GetFailed(), m.GetMoreFailed()), run,
+		})
+		if m.GetReason() != "" {
+			warnings = append(warnings, m.GetName()+": "+m.GetReason())
+		}
+		if last := cmp.Or(m.GetRunning(), m.GetLastRun()); last.GetReason() == "trimmed" {
+			warnings = append(warnings, m.GetName()+": events were trimmed before it saw them, so its run of "+p.When(last.GetBegun())+
+				" compares all tags. Deletions among them do not travel")
+		}
+		for _, f := range m.GetFailures() {
+			what := cmp.Or(f.GetReference(), "(its list of tags)")
+			if f.GetDeletion() {
+				what += " (deletion)"
+			}
+			failures = append(failures, []string{f.GetRepository(), what, p.When(f.GetSince()), p.When(f.GetNextTry()), f.GetReason()})
+		}
+	}
+	p.Columns(w, "NAME\tSOURCE\tTARGET\tDELETES\tSTATE\tEVENTS BEHIND\tLAG\tFAILED\tLAST RUN", rows)
+	if verb.Warn(w, warnings); len(failures) > 0 {
+		verb.Say(w, "")
+		p.Columns(w, "FAILED\tTAG\tSINCE\tNEXT TRY\tWHY", failures)
+	}
+}
+
+func deletions(r *metav1.MirrorRule) string {
+	if r.GetDeletes() {
+		return "YES"
+	}
+	return "no"
+}
+
+func (p Program) details(w io.Writer, m *adminv1.Mirror) {
+	r := m.GetRule()
+	line := func(shown bool, name, format string, args ...any) {
+		if shown {
+			verb.Say(w, "%-11s%s", name, fmt.Sprintf(format, args...))
+		}
+	}
+	verb.Say(w, "")
+	line(true, "made", "%s by %s", p.When(m.GetCreated()), cmp.Or(m.GetMaker(), "an operator"))
+	line(true, "tags", "%s", cmp.Or(strings.Join(r.GetTags(), ", "), "all"))
+	line(len(r.GetExceptTags()) > 0, "except", "%s", verb.Cell(r.GetExceptTags()...))
+	if i := int(r.GetOverwrite()); i < len(overwrites) {
+		line(true, "overwrite", "%s", overwrites[i])
+	}
+	line(r.GetSchedule() != "", "schedule", "%s, next at %s", r.GetSchedule(), p.When(m.GetNextRun()))
+	line(r.GetBytesPerSecond() > 0, "bandwidth", "%s a second", units.Bytes(r.GetBytesPerSecond()))
+	line(r.GetRequestsPerSecond() > 0, "requests", "%v a second", r.GetRequestsPerSecond())
+	line(m.GetChanged() != nil, "changed", "%s", p.When(m.GetChanged()))
+	line(true, "in all", "%s", counted(m.GetCount()))
+	run := func(name string, r *adminv1.MirrorRun) {
+		line(r != nil, name, "begun %s (%s): %s", p.When(r.GetBegun()), r.GetReason(), counted(r.GetCount()))
+	}
+	run("running", m.GetRunning())
+	run("last run", m.GetLastRun())
+}
+
+func counted(c *metav1.MirrorCount) string {
+	return fmt.Sprintf("%d copied (%s), %d the same, %d kept although they differ, %d deleted, %d failed",
+		c.GetCopied(), units.Bytes(c.GetBytes()), c.GetSame(), c.GetKept(), c.GetDeleted(), c.GetFailed())
+}

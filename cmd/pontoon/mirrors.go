@@ -1,0 +1,49 @@
+package main
+
+import (
+	"context"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/push"
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/mirror"
+	mirrorverbs "github.com/pontoon-registry/pontoon/cmd/mirror"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func newMirror(a *app) *cobra.Command {
+	return mirrorverbs.Verb(mirrorverbs.Program{Frame: a.frame(), Dial: func(ctx context.Context) (adminv1connect.MirrorServiceClient, error) {
+		c, err := a.dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return c.mirrors, nil
+	}})
+}
+
+// openMirrors needs r.oci. Layers are read past the cache, which a first run would fill with what nobody pulls.
+func (r *registry) openMirrors(ledger meta.Ledger, own blobs.Source, metrics *api.Metrics) error {
+	r.mirrors = mirror.New(mirror.Config{
+		Ledger: ledger, Log: r.log, Remote: r.remotes.Client, HasUser: r.auth.HasUser, ReadOnly: r.cfg.ReadOnly(),
+		Into: func(repository string, by *metav1.Envelope) mirror.Pusher {
+			return r.oci.Pusher().Into(repository, push.Caller{Envelope: by})
+		},
+		Open: func(ctx context.Context, blob *metav1.Blob, offset int64) (_ io.ReadCloser, err error) {
+			store := own
+			if blob.GetStore() != r.store.name {
+				if store, err = r.stores.Source(blob.GetStore()); err != nil {
+					return nil, err
+				}
+			}
+			return store.Open(ctx, blob.GetKey(), offset, blob.GetSize()-offset)
+		},
+	})
+	r.node.Lead(cluster.Duty{Name: "mirrors", Run: func(ctx context.Context, _ cluster.Leadership) error { return r.mirrors.Lead(ctx) }})
+	return metrics.WatchMirrors(r.mirrors.Figures)
+}

@@ -1,0 +1,233 @@
+package meta
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// MaxSetbacks bounds the failed tasks that one mirror keeps by name.
+	MaxSetbacks = 1000
+	// Mirrors are bounded for the cluster and for each project, and so are the bytes of a rule.
+	maxMirrors, maxProjectMirrors, maxMirrorBytes = 200, 20, 8 << 10
+)
+
+// mirrors are the rules of their commands.
+type mirrors struct{ *change }
+
+func mirrorCursor(name string) []byte { return cursorKey("", "mirror "+name) }
+
+func setbackKey(name string, task *metav1.MirrorTask) []byte {
+	return addName(addName(nameKey(nil, rangeSetback, name), task.GetRepository()), task.GetReference())
+}
+
+func badMirror(format string, args ...any) error {
+	return invalid(metav1.Noun_NOUN_MIRROR, format, args...)
+}
+
+func checkMirrorRule(r *metav1.MirrorRule) error {
+	if proto.Size(r) > maxMirrorBytes {
+		return tooLarge(metav1.Noun_NOUN_MIRROR, "mirror: has more than %d bytes with its patterns", maxMirrorBytes)
+	}
+	_, err := policy.NewRename(r.GetRepositories(), r.GetRemoteRepositories())
+	for _, pattern := range slices.Concat(r.GetTags(), r.GetExceptTags()) {
+		err = cmp.Or(err, policy.CheckTagPattern(pattern))
+	}
+	switch requests := r.GetRequestsPerSecond(); {
+	case err != nil:
+		return badMirror("%v", err)
+	case r.GetPull() && r.GetEvents():
+		return badMirror("a mirror that pulls cannot follow events, since other registries have no feed: give it a schedule")
+	case r.GetDeletes() && !r.GetEvents():
+		return badMirror("deletions travel only by their events, never because a list lacks a tag: that takes a mirror that pushes and follows events")
+	case r.GetOverwrite() < 0 || r.GetOverwrite() > metav1.Overwrite_OVERWRITE_NEVER:
+		return badMirror("overwrite: got %d, expected older, always or never", r.GetOverwrite())
+	case r.GetBytesPerSecond() != 0 && r.GetBytesPerSecond() < 1<<10:
+		return badMirror("bandwidth: got %d bytes a second, expected at least 1 KiB", r.GetBytesPerSecond())
+	case requests != 0 && !(requests >= 1 && requests <= 1e6): // also NaN
+		return badMirror("requests a second: got %v, expected 1 to a million", requests)
+	}
+	return nil
+}
+
+// admit keeps each project to names and remotes of its own.
+func (t mirrors) admit(name string, r *metav1.MirrorRule) error {
+	if err := checkMirrorRule(r); err != nil {
+		return err
+	}
+	prefix, project := "", ""
+	if r.GetRepositories() != policy.Everything {
+		project, _, _ = strings.Cut(r.GetRepositories(), "/")
+		prefix = project + "/"
+	}
+	switch own, ok := strings.CutPrefix(name, prefix); {
+	case !ok || ParseTag(own) != nil:
+		return badMirror("name of a mirror for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", r.GetRepositories(), name, prefix)
+	case t.mirror(name) != nil:
+		return conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: is there already: remove it, or take another name", name)
+	case len(t.mirrorsUnder("")) >= maxMirrors, prefix != "" && len(t.mirrorsUnder(prefix)) >= maxProjectMirrors:
+		return tooLarge(metav1.Noun_NOUN_MIRROR, "a project may have %d mirrors, and the cluster %d: remove one", maxProjectMirrors, maxMirrors)
+	case strings.HasPrefix(t.rights.Subject(), policy.KindForeign):
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "the rights of a token server's token cannot be judged later: make the mirror as a user or robot")
+	}
+	if p := t.proxyOf(r.GetRepositories()); p != nil {
+		return conflict(metav1.Noun_NOUN_MIRROR, "%s is filled by the proxy %s: no mirror writes there, or sends what it has fetched", r.GetRepositories(), p.GetRepositories())
+	}
+	if err := t.mayUseRemote(r.GetRemote(), project); err != nil {
+		return err
+	}
+	if !r.GetPull() && !strings.HasPrefix(r.GetRemote(), prefix) && !t.rights.Allows(policy.Administer, policy.Everything) {
+		// Its login may write wherever the cluster's own mirrors do.
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
+			"remote %s is the cluster's, and only an admin of ** pushes with its login: add a remote %sNAME with a login of your own", r.GetRemote(), prefix)
+	}
+	return nil
+}
+
+func (t mirrors) create(c *metav1.CreateMirror) (*metav1.Result, error) {
+	if err := t.admit(c.GetName(), c.GetRule()); err != nil {
+		return nil, err
+	}
+	m := &metav1.Mirror{Name: c.GetName(), Rule: c.GetRule(), Paused: c.GetPaused(), Created: t.stamp(), Maker: webhooks(t).maker(), Revision: t.index}
+	t.keep(m)
+	if m.GetRule().GetEvents() {
+		t.put(mirrorCursor(m.GetName()), &metav1.Cursor{Index: t.index, N: t.events})
+	}
+	t.useRemote(m.GetRule().GetRemote(), "mirror "+m.GetName())
+	t.note(metav1.Action_ACTION_CREATE_MIRROR, m, " "+MirrorRoute(m.GetRule()))
+	return nil, nil
+}
+
+// MirrorRoute says from where to where a rule copies. These words are part of the state.
+func MirrorRoute(r *metav1.MirrorRule) string {
+	here, there := r.GetRepositories(), r.GetRemote()+":"+r.GetRemoteRepositories()
+	switch {
+	case r.GetPull():
+		return there + " to " + here
+	case r.GetDeletes():
+		return here + " to " + there + " with deletions"
+	}
+	return here + " to " + there
+}
+
+func (t mirrors) keep(m *metav1.Mirror) { t.put(nameKey(nil, rangeMirror, m.GetName()), m) }
+
+func (t mirrors) note(action metav1.Action, m *metav1.Mirror, more string) {
+	t.event(&metav1.Event{Action: action, Repository: m.GetRule().GetRepositories(), Subject: m.GetName() + more})
+}
+
+func (t mirrors) remove(c *metav1.RemoveMirror) (*metav1.Result, error) {
+	m, err := t.ownMirror(t.rights, c.GetName())
+	if err != nil {
+		return nil, err
+	}
+	t.forget(m)
+	t.del(mirrorCursor(m.GetName()))
+	t.del(nameKey(nil, rangeMirror, m.GetName()))
+	t.leaveRemote(m.GetRule().GetRemote(), "mirror "+m.GetName())
+	t.note(metav1.Action_ACTION_REMOVE_MIRROR, m, "")
+	return nil, nil
+}
+
+func (t mirrors) forget(m *metav1.Mirror) {
+	for _, s := range t.setbacks(m.GetName()) {
+		t.del(setbackKey(m.GetName(), s.GetTask()))
+	}
+	if m.Setbacks, m.Revision = 0, t.index; m.GetProgress() != nil {
+		m.Progress.Owed = 0
+	}
+}
+
+// orphan stops for good those of a subject whose name is given up.
+func (t mirrors) orphan(subject string) {
+	for _, m := range t.mirrorsUnder("") {
+		if m.GetMaker().GetSubject() == subject {
+			m.Maker.Gone = true
+			t.keep(m)
+		}
+	}
+}
+
+func (t mirrors) steer(c *metav1.SteerMirror) (*metav1.Result, error) {
+	m, err := t.ownMirror(t.rights, c.GetName())
+	if err != nil {
+		return nil, err
+	}
+	had := m.GetSetbacks()
+	switch c.GetSteering() {
+	case metav1.Steering_STEERING_RUN:
+		if err := t.access().halted(m); err != nil {
+			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "mirror %s: %v", m.GetName(), err)
+		}
+		m.Asked = t.stamp()
+		t.note(metav1.Action_ACTION_RUN_MIRROR, m, "")
+	case metav1.Steering_STEERING_PAUSE:
+		m.Paused = true
+		t.note(metav1.Action_ACTION_STEER_MIRROR, m, " paused")
+	case metav1.Steering_STEERING_RESUME:
+		m.Paused = false
+		t.note(metav1.Action_ACTION_STEER_MIRROR, m, " resumed")
+	case metav1.Steering_STEERING_FORGET:
+		t.forget(m)
+		t.note(metav1.Action_ACTION_STEER_MIRROR, m, " failures forgotten")
+	default:
+		return nil, badMirror("steering: got %d, expected run, pause, resume or forget", c.GetSteering())
+	}
+	t.keep(m)
+	return counted(int64(had-m.GetSetbacks()), false), nil
+}
+
+// advance moves the cursor together with the rows of what it passed and failed, so that no change of leader forgets one.
+func (t mirrors) advance(c *metav1.AdvanceMirror) (*metav1.Result, error) {
+	m := t.mirror(c.GetName())
+	if m == nil || m.GetRevision() != c.GetRevision() {
+		return nil, conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: has changed since revision %d", clip(c.GetName()), c.GetRevision())
+	}
+	if err := bounded("tasks", len(c.GetDone())+len(c.GetSetbacks())); err != nil {
+		return nil, err
+	}
+	for _, task := range c.GetDone() {
+		if key := setbackKey(m.GetName(), task); t.has(key) {
+			t.del(key)
+			m.Setbacks--
+		}
+	}
+	m.Progress, m.Revision = cmp.Or(proto.CloneOf(c.GetProgress()), &metav1.MirrorProgress{}), t.index
+	for _, s := range c.GetSetbacks() {
+		switch key := setbackKey(m.GetName(), s.GetTask()); {
+		case t.has(key):
+			t.put(key, s)
+		case m.GetSetbacks() < MaxSetbacks:
+			t.put(key, s)
+			m.Setbacks++
+		case m.GetProgress().GetOwed() == 0:
+			m.Progress.Owed = t.wall + hour
+		}
+	}
+	was := &metav1.Cursor{}
+	if to := c.GetCursor(); t.read(mirrorCursor(m.GetName()), was) && to.GetIndex() < t.index && placeOf(to).Compare(placeOf(was)) > 0 {
+		t.put(mirrorCursor(m.GetName()), to)
+	}
+	t.keep(m)
+	return nil, nil
+}
+
+// fence refuses what a mirror would write beyond its repositories, or after it was removed, paused or stopped.
+func (t mirrors) fence(c *metav1.Command) error {
+	name, repository := t.env.GetMirror(), Changes(c)
+	if name == "" || repository == "" {
+		return nil
+	}
+	m := t.mirror(name)
+	own := []string{m.GetRule().GetRepositories()}
+	if !m.GetRule().GetPull() || !policy.Covers(own, repository) || !policy.Covers(own, cmp.Or(c.GetMountBlob().GetFrom(), repository)) {
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "mirror %s: is gone, or is not for %s", clip(name), clip(repository))
+	}
+	return t.access().halted(m)
+}
