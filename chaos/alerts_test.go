@@ -75,8 +75,12 @@ func (w *monitored) webhooksFail() (mend func()) {
 	maker := n.issue("maker", "robot", "create", "maker", "--role", "admin", "--repositories", "web/**")
 	replaceFile(w.t, w.file("config.json"), fmt.Sprintf(`{"auths": {%q: {"auth": %q}}}`, w.cluster.balancer, strings.TrimPrefix(maker.basic(), "Basic ")))
 	remote.env = append(remote.env, "DOCKER_CONFIG="+w.files)
-	_, err := remote.run(w.t.Context(), "webhook", "create", "web/orphan", receiver.URL, "--registry", w.cluster.balancer, "--registry-ca", w.file("ca.crt"))
-	must(w.t, err)
+	asMaker := func(args ...string) {
+		_, err := remote.run(w.t.Context(), append(args, "--registry", w.cluster.balancer, "--registry-ca", w.file("ca.crt"))...)
+		must(w.t, err)
+	}
+	asMaker("webhook", "create", "web/orphan", receiver.URL)
+	mendMirrors := w.mirrorsFail(asMaker)
 
 	w.expect("WebhookLags", "EventsSetAside", "WebhookHalted")
 	resume := w.later()
@@ -85,6 +89,7 @@ func (w *monitored) webhooksFail() (mend func()) {
 		resume()
 		w.fire()
 		mended.Store(true)
+		mendMirrors()
 		n.operate("webhook", "resend", "team/picky")
 		n.operate("robot", "enable", "maker")
 	}

@@ -28,7 +28,7 @@ func plannedTasks() scenarios {
 
 		"bootstrap": bootstrapACluster, "join": addTwoNodes, "leave": removeTheLeader, "upgrade": upgradeAndGoBack, "disk": moveToAnotherDisk,
 		"freeze": freezeAndLoseTheLeader, "promote": promoteAnImage, "du": findWhatTakesTheSpace, "old-tags": removeManyTags,
-		"events": followWhatChanges, "receiver": tellAReceiver, "webhook": mendAWebhook,
+		"events": followWhatChanges, "receiver": tellAReceiver, "webhook": mendAWebhook, "mirror": mendAMirror,
 		"secret": rotateTheSecret, "certificates": rotateTheCertificate, "space": freeSpace, "slow-push": explainASlowPush,
 		"distribution": moveFromDistribution, "balancer": moveToNginx, "undelete": bringAnImageBack,
 	}

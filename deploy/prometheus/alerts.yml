@@ -294,6 +294,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not get what it asks the upstream of a proxy for."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/PROXY.md#when-an-upstream-fails
+      - alert: PontoonMirrorLags
+        expr: max by (job) (pontoon_mirror_lag_seconds{job=~"pontoon.*"}) > 60
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A mirror is {{ $value | humanizeDuration }} behind."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/mirror.md
+      - alert: PontoonMirrorHalted
+        expr: max by (job) (pontoon_mirror_halted{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nothing is copied for {{ $value }} of the mirrors."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/mirror.md
+      - alert: PontoonMirrorFailsOnTags
+        expr: max by (job) (pontoon_mirror_failed_tags{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirrors fail on {{ $value }} of their tags."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/mirror.md
       - alert: PontoonWebhookLags
         expr: max by (job) (pontoon_webhook_lag_seconds{job=~"pontoon.*"}) > 60
         for: 10m

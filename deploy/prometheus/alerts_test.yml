@@ -230,6 +230,24 @@ tests:
         exp_samples:
           - {labels: '{alertname="PontoonUpstreamFails", severity="warning", job="pontoon-bad"}', value: 1}
 
+  - name: mirrors that are behind, halted or fail, across a change of leader
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_mirror_lag_seconds{job="pontoon-bad", instance="1"}', values: 61x7 0x7}
+      - {series: 'pontoon_mirror_lag_seconds{job="pontoon-bad", instance="2"}', values: 0x7 61x7}
+      - {series: 'pontoon_mirror_lag_seconds{job="pontoon-well", instance="1"}', values: 60x15}
+      - {series: 'pontoon_mirror_halted{job="pontoon-bad"}', values: 1x15}
+      - {series: 'pontoon_mirror_halted{job="pontoon-well"}', values: 0x15}
+      - {series: 'pontoon_mirror_failed_tags{job="pontoon-bad"}', values: 1x15}
+      - {series: 'pontoon_mirror_failed_tags{job="pontoon-well"}', values: 1x9 0x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="PontoonMirrorLags", severity="warning", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonMirrorHalted", severity="warning", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonMirrorFailsOnTags", severity="warning", job="pontoon-bad"}', value: 1}
+
   - name: a webhook over a minute behind, across a change of leader
     interval: 1m
     input_series:
