@@ -24,6 +24,7 @@ func TestEveryAlertFiresByItsCauseAndClears(t *testing.T) {
 	w := newMonitored(t)
 	w.largeLayersAlarmNobody()
 	w.recordsAreLost()
+	w.anUpstreamLimits()
 	mendWebhooks, mendFeeds := w.webhooksFail(), w.feedsStall()
 	w.spaceAndLoginsGoWrong()
 	w.storeGoesWrong()

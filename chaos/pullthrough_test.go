@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -267,4 +268,14 @@ func TestAnEdgeServesWhileCutOff(t *testing.T) {
 	centre.start()
 	centre.waitReady()
 	eventually(t, time.Minute, "the centre to be asked again", func() error { _, err := door.image(ctx, "prod/app", "unpulled"); return err })
+}
+
+// anUpstreamLimits is the cause of an alert. Its clients get 429, which is no error of the server.
+func (w *monitored) anUpstreamLimits() {
+	upstream := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) { rw.WriteHeader(http.StatusTooManyRequests) }))
+	defer upstream.Close()
+	w.nodes[0].operate("remote", "add", "limited", upstream.URL)
+	w.nodes[0].operate("proxy", "add", "hub", "--remote", "limited", "--allow", "**")
+	w.expect("UpstreamFails")
+	w.fire(func() { w.olga().do(w.t.Context(), http.MethodGet, "/v2/hub/app/manifests/v1", nil, nil) })
 }

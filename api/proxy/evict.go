@@ -169,7 +169,7 @@ func (s *survey) answers(ctx context.Context) bool {
 }
 
 func (s *survey) remove(ctx context.Context, one image) error {
-	_, err := s.cfg.Pusher.Into(one.repository, fetcher()).Propose(ctx, &metav1.Command{Kind: &metav1.Command_EvictImage{
+	_, err := s.pusher.Into(one.repository, fetcher()).Propose(ctx, &metav1.Command{Kind: &metav1.Command_EvictImage{
 		EvictImage: &metav1.EvictImage{Repository: one.repository, Digest: one.Digest.Bytes(), Judged: s.index},
 	}})
 	if err == nil {

@@ -88,6 +88,24 @@ func TestNothingGoesForItsAgeWhileTheUpstreamIsAwayOrItIsPinned(t *testing.T) {
 	})
 }
 
+func TestARestoredClusterEvictsNothingUntilItIsResumed(t *testing.T) {
+	run(t, func(w *world) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Minute) }))
+		image := w.up.AddImage("app", "v1")
+		w.nodes[0].pull("v1", image)
+		w.nodes[0].stop()
+		w.must(w.solo.Close())
+		w.must(meta.Restore(w.rows, meta.Restoration{ClusterID: "drill", Epoch: "drill", Life: "drill", NodeID: "drill", Configuration: []byte("drill")}))
+		w.openLedger()
+		w.nodes[1].lead()
+		time.Sleep(time.Hour)
+		w.equal("while it is paused", w.has(image.Descriptor), true)
+		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}}))
+		time.Sleep(time.Minute)
+		w.equal("after that", w.has(image.Descriptor), false)
+	})
+}
+
 func TestBeyondItsSizeAProxyEvictsWhatWasPulledLongestAgo(t *testing.T) {
 	run(t, func(w *world) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Size = 7 << 19 })) // three layers and a half

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -101,7 +103,7 @@ func TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404(t *testing.
 				}
 				a = n.get("hub/app/tags/list")
 				w.equal("tags", fmt.Sprint(a.marked(), " ", string(a.body)), `true {"name":"hub/app","tags":["v1"]}`+"\n")
-				w.equal("trouble", n.proxy.Trouble("hub/**") != "", c.status != 404)
+				w.equal("trouble", n.proxy.Trouble("hub/**") != "", true)
 			})
 		})
 	}
@@ -134,6 +136,9 @@ func TestWhatTheUpstreamLacksIs404ForSecondsAndDoesNotComeBackInAnOutage(t *test
 		image := w.up.AddImage("app", "v1")
 		n.want(404, http.MethodGet, v1)
 		w.equal("calls", w.up.Count("", "/manifests/"), 1)
+		w.up.Fail("", "/typo/", 0, remotetest.Status(401))
+		n.want(404, http.MethodGet, "hub/typo/manifests/v1")
+		w.equal("failures", n.proxy.Figures().Failures, 0)
 		time.Sleep(5 * time.Second)
 		n.pull("v1", image)
 
@@ -276,6 +281,47 @@ func TestListsAreTheUpstreamsAndInAnOutageWhatWasFetched(t *testing.T) {
 		w.up.Fail("", "", 0, remotetest.Down())
 		time.Sleep(fresh)
 		w.equal("in an outage", referrers(""), "1 true true")
+	})
+}
+
+func TestALongListOfReferrersHasPages(t *testing.T) {
+	run(t, func(w *world) {
+		subject, want := w.up.AddImage("app", "v1"), 3
+		next := 0
+		w.up.Fail(http.MethodGet, "/referrers/", 0, func(out http.ResponseWriter, r *http.Request, _ http.Handler) {
+			d := ocispec.Descriptor{MediaType: subject.MediaType, Digest: subject.Digest.Algorithm().FromString(fmt.Sprint(next)), Size: 1}
+			d.Annotations = map[string]string{"long": strings.Repeat("x", 1500<<10)}
+			if next++; next < want {
+				out.Header().Set("Link", fmt.Sprintf(`<%s?page=%d>; rel="next"`, r.URL.Path, next))
+			}
+			out.Header().Set("Content-Type", ocispec.MediaTypeImageIndex)
+			json.NewEncoder(out).Encode(map[string]any{"schemaVersion": 2, "mediaType": ocispec.MediaTypeImageIndex, "manifests": []ocispec.Descriptor{d}})
+		})
+		var pages []int
+		for path := "hub/app/referrers/" + subject.Digest.String(); path != "" && len(pages) <= want; {
+			a, index := w.nodes[0].get(path), ocispec.Index{}
+			w.must(json.Unmarshal(a.body, &index))
+			pages = append(pages, len(index.Manifests))
+			path, _, _ = strings.Cut(strings.TrimPrefix(a.Header.Get("Link"), "</v2/"), ">")
+		}
+		w.equal("pages", pages, "[2 1]")
+	})
+}
+
+func TestAnUpstreamThatHangsTakesBoundedRoomAndLeavesOtherProxiesTheirs(t *testing.T) {
+	run(t, func(w *world) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories = "other/**" }))
+		w.up.AddImage("app", "v1")
+		w.up.Fail("", "/silent/", 0, remotetest.Hang())
+		var asking sync.WaitGroup
+		var answered atomic.Int64
+		for i := range 300 {
+			asking.Go(func() { w.nodes[0].want(503, http.MethodGet, fmt.Sprint("hub/silent/manifests/", i)); answered.Add(1) })
+		}
+		time.Sleep(time.Second)
+		w.equal("refused at once", answered.Load(), 300-256)
+		w.nodes[0].get("other/app/manifests/v1")
+		asking.Wait()
 	})
 }
 

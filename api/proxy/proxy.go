@@ -27,7 +27,8 @@ type Locks interface {
 type Config struct {
 	Ledger meta.Ledger
 	Locks  Locks
-	Pusher *push.Pusher
+	// Push says how what is fetched is kept.
+	Push push.Config
 	// Cache holds layers while they arrive. It must run, whatever its size.
 	Cache *cache.Cache
 	// Source answers the store of that name.
@@ -45,7 +46,8 @@ type Config struct {
 
 // Proxy serves all proxies on one node. Safe for concurrent use. It fetches only during Run.
 type Proxy struct {
-	cfg Config
+	cfg    Config
+	pusher *push.Pusher
 	// admitted is work that Run has still to start. It has room for all that there may be.
 	admitted chan func(context.Context)
 
@@ -66,14 +68,18 @@ type Proxy struct {
 
 // New makes a Proxy. It starts nothing.
 func New(c Config) (*Proxy, error) {
-	if c.Ledger == nil || c.Locks == nil || c.Pusher == nil || c.Cache == nil || c.Source == nil || c.Upstream == nil {
-		return nil, errors.New("proxy: Ledger, Locks, Pusher, Cache, Source and Upstream are required")
+	if c.Ledger == nil || c.Locks == nil || c.Cache == nil || c.Source == nil || c.Upstream == nil {
+		return nil, errors.New("proxy: Ledger, Locks, Cache, Source and Upstream are required")
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
+	pusher, err := push.New(c.Push)
+	if err != nil {
+		return nil, err
+	}
 	const kindsOfJobs = 6
-	p := &Proxy{cfg: c, admitted: make(chan func(context.Context), kindsOfJobs*maxJobs), troubles: map[string]trouble{}}
+	p := &Proxy{cfg: c, pusher: pusher, admitted: make(chan func(context.Context), kindsOfJobs*maxJobs), troubles: map[string]trouble{}}
 	p.tagLists.weigh = func(tags []string) int { return len(tags) }
 	p.referrers.weigh = weighReferrers
 	return p, nil
@@ -119,7 +125,7 @@ func (p *Proxy) errand(ctx context.Context, from *meta.Proxied) (*errand, error)
 		p.heard(ctx, from.Proxy, err)
 		return nil, unavailable(from, "cannot be asked: pontoon proxy list says why")
 	}
-	return &errand{p, from, client, p.cfg.Pusher.Into(from.Repository, fetcher())}, nil
+	return &errand{p, from, client, p.pusher.Into(from.Repository, fetcher())}, nil
 }
 
 // look reads this node's own state, which is no older than the View of the request that began the job.

@@ -22,7 +22,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/api/proxy"
-	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 	"github.com/pontoon-registry/pontoon/blobs/cache"
@@ -40,6 +39,7 @@ const fresh = 30 * time.Second
 // world is three nodes on one ledger and one store, whose proxy hub/** has an upstream in memory. It lives in a bubble.
 type world struct {
 	*testing.T
+	rows  *kv.Store
 	solo  *meta.Solo
 	store *blobstest.Faulty
 	up    *remotetest.Registry
@@ -73,11 +73,11 @@ func run(t *testing.T, test func(w *world), changes ...func(*world)) {
 		for _, change := range changes {
 			change(w)
 		}
-		rows, err := kv.OpenMemory()
+		var err error
+		w.rows, err = kv.OpenMemory()
 		w.must(err)
-		w.solo, err = meta.NewSolo(rows, func() int64 { return time.Now().UnixNano() })
-		w.must(err)
-		defer func() { w.must(errors.Join(w.solo.Close(), rows.Close())) }()
+		w.openLedger()
+		defer func() { w.must(errors.Join(w.solo.Close(), w.rows.Close())) }()
 		for i := range 3 {
 			w.nodes = append(w.nodes, w.start(fmt.Sprint("n", i), nil))
 		}
@@ -90,6 +90,12 @@ func run(t *testing.T, test func(w *world), changes ...func(*world)) {
 		w.must(w.setProxy(func(*metav1.Proxy) {}))
 		test(w)
 	})
+}
+
+func (w *world) openLedger() {
+	var err error
+	w.solo, err = meta.NewSolo(w.rows, func() int64 { return time.Now().UnixNano() })
+	w.must(err)
 }
 
 func (w *world) must(err error) {
@@ -110,10 +116,8 @@ func (w *world) start(id string, configured *metav1.Proxy) *node {
 	client, err := remote.New(remote.Config{URL: remotetest.URL, Transport: w.up.Transport()})
 	w.must(err)
 	c := oci.Config{Ledger: n, Store: w.store, StoreName: "main", Access: door{}, Delete: true}
-	pusher, err := push.New(c.ForPush())
-	w.must(err)
 	n.proxy, err = proxy.New(proxy.Config{
-		Ledger: n, Locks: n, Pusher: pusher, Cache: n.cache, Configured: configured,
+		Ledger: n, Locks: n, Push: c.ForPush(), Cache: n.cache, Configured: configured,
 		Source:   func(string) (blobs.Source, error) { return w.store, nil },
 		Upstream: func(context.Context, string) (*remote.Client, error) { return client, nil },
 	})

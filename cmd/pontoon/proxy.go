@@ -10,7 +10,6 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/api/proxy"
-	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/cluster"
@@ -32,7 +31,7 @@ func newProxy(a *app) *cobra.Command {
 // openProxy lets the registry pull through. It needs r.cache and r.remotes.
 func (r *registry) openProxy(registry *oci.Config, metrics *api.Metrics) (err error) {
 	c := proxy.Config{
-		Ledger: registry.Ledger, Locks: r.node, Cache: r.cache,
+		Ledger: registry.Ledger, Locks: r.node, Push: registry.ForPush(), Cache: r.cache,
 		Configured: r.cfg.ForProxy(), ReadOnly: registry.ReadOnly, Log: r.log,
 	}
 	c.Source = func(name string) (blobs.Source, error) {
@@ -44,11 +43,7 @@ func (r *registry) openProxy(registry *oci.Config, metrics *api.Metrics) (err er
 	if c.Upstream, err = r.upstreams(); err != nil {
 		return err
 	}
-	pushes := registry.ForPush()
-	pushes.Metrics = nil // they count what clients push
-	if c.Pusher, err = push.New(pushes); err != nil {
-		return err
-	}
+	c.Push.Metrics = nil // they count what clients push
 	if r.proxy, err = proxy.New(c); err != nil {
 		return err
 	}
