@@ -69,7 +69,7 @@ func (t accounts) needs(c *metav1.Command) error {
 	case *metav1.Command_PutManifest:
 		return t.may(policy.Push, k.PutManifest.GetRepository(), k.PutManifest.GetTags()...)
 
-	case *metav1.Command_AdoptStore, *metav1.Command_DecideStore, *metav1.Command_AdoptContent:
+	case *metav1.Command_AdoptStore, *metav1.Command_DecideStore, *metav1.Command_AdoptContent, *metav1.Command_RegainBlobs:
 		return t.may(policy.Administer, policy.Everything)
 
 	case *metav1.Command_DeleteBlob:

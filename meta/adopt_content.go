@@ -95,6 +95,21 @@ func (t *txn) linkAdopted(store, repository string, b *metav1.AdoptBlob) error {
 	return err
 }
 
+func (t *contents) regainBlobs(c *metav1.RegainBlobs) (*metav1.Result, error) {
+	digests, err := unpackAll(c.GetDigests())
+	if err := cmp.Or(err, bounded("blobs", len(digests))); err != nil {
+		return nil, err
+	}
+	for _, d := range digests {
+		if was := t.blob(d); was.GetLost() && was.GetStore() == c.GetStore() {
+			if _, err := t.adoptBlob(was.GetStore(), d, was.GetKey(), was.GetSize()); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return nil, nil
+}
+
 // dated is the command's stamp with a date of the old registry, if there is one.
 func (t *change) dated(date int64) *metav1.Stamp {
 	s := t.stamp()

@@ -27,6 +27,7 @@ func twoPasses() []string {
 		`raise_version {version: 8}`, `adopt_store {name: "old"}`,
 		fill(content + manifest("1") + manifest("2") + `tags {name: "t" now {digest: @2 date: 9} former {digest: @1 date: 5}} tags {name: "u" now {digest: @2}}}`),
 		fill(content + `tags {name: "t" was: @2 now {digest: @1 date: 11 settled: true}} tags {name: "u" was: @2} forget: @2}`),
+		fill(`mark_lost {digest: @l store: "old" key: KEY}`), fill(`regain_blobs {store: "old" digests: @l digests: @1}`),
 	}
 }
 

@@ -89,6 +89,8 @@ func (t *txn) dispatch(c *metav1.Command) (*metav1.Result, error) {
 		return adoptions{&t.contents}.adoptStore(k.AdoptStore)
 	case *metav1.Command_AdoptContent:
 		return t.adoptContent(k.AdoptContent)
+	case *metav1.Command_RegainBlobs:
+		return t.regainBlobs(k.RegainBlobs)
 	case *metav1.Command_NoteVerified:
 		return adoptions{&t.contents}.noteVerified(k.NoteVerified)
 	case *metav1.Command_DecideStore:

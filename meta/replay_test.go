@@ -271,7 +271,7 @@ var oldLogs = []oldLog{
 	{"testdata/log-version5.bin", "28 cab143cb6806d03669dc84763693c7014cd48e3430167ce2dfcdb2adafe5d0ba", accessLog},
 	{"testdata/log-version6.bin", "50 7a273915436ff536bab485d6f9be3e2877f3d9c1deb55c99e1f0a14e69355623", trashLog},
 	{"testdata/log-version7-care.bin", "12 129e2e49a4da27bee51d171689614873b2b22caddcb0a1b0b01409c57c0a821d", careLog},
-	{"testdata/log-version8-passes.bin", "5 a260eec9ef6648aecb174c87fd60480c3f547f95b874c718bcc71c561beb9eb1", adoptedContentLog},
+	{"testdata/log-version8-passes.bin", "7 6c244819ff047c1cb9aaa0a3d7ee51c3f0608453d4322ca0d88ad88af89fe17f", adoptedContentLog},
 	{"testdata/log-version8-stores.bin", "13 ee35c8bc8aa7bbdee109cdf74829079fbd8842694281e694507acc4893fa59e4", settledLog},
 	{"testdata/log-version7.bin", "16 153bb7a4fb283f604a0f3398301a8a222b50c4e9dbfd4b10f6a5719c42da2829", elsewhereLog},
 	{"testdata/log-version7-acme.bin", "6 0c92e361355f7a03791e10c33394e805887ffacb2c65aa5e3daf7141d9bd2972", acmeLog},

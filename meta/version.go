@@ -44,7 +44,7 @@ func NeededVersion(c *metav1.Command) uint32 {
 		*metav1.Command_CondemnBlobs, *metav1.Command_DeleteUntagged, *metav1.Command_ForgetKeys,
 		*metav1.Command_OpenBackup, *metav1.Command_CompleteBackup, *metav1.Command_RetireBackup, *metav1.Command_ForgetBackup:
 		return versionOfGC
-	case *metav1.Command_AdoptContent:
+	case *metav1.Command_AdoptContent, *metav1.Command_RegainBlobs:
 		return versionOfRemotes
 	case *metav1.Command_AdoptStore, *metav1.Command_NoteVerified, *metav1.Command_DecideStore, *metav1.Command_OpenCopies, *metav1.Command_CommitCopies:
 		return versionOfRemotes

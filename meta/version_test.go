@@ -16,6 +16,7 @@ func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 		"raise_incarnation": 2,
 		"set_freeze":        7,
 		"adopt_content":     8,
+		"regain_blobs":      8,
 		"promote_content":   7,
 		"link_manifests":    4,
 		"put_acme":          7,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -20,7 +21,7 @@ import (
 )
 
 const (
-	// atOnce repositories are worked on. Together they have at most readers requests to the old store or to Harbor under way.
+	// atOnce repositories are listed, and as many worked on. These have at most readers requests to the old store or to Harbor under way.
 	atOnce, readers = 8, 32
 	// page is how many rows one View looks up.
 	page = 500
@@ -87,22 +88,30 @@ func (p *pass) run(ctx context.Context) error {
 	if err := p.begin(ctx); err != nil {
 		return err
 	}
+	if err := p.regain(ctx); err != nil {
+		return err
+	}
+	seen, err := p.seenRepositories(ctx)
+	if err != nil {
+		return err
+	}
 	g, working := errgroup.WithContext(ctx)
 	g.SetLimit(1 + atOnce)
 	g.Go(func() error {
-		listed := map[string]bool{}
+		var listed sync.Map
 		start := func(in *inventory) {
-			listed[in.name] = true
+			listed.Store(in.name, true)
 			g.Go(func() error { return p.adoptRepository(working, in) })
 		}
-		if err := p.list(working, start); err != nil {
+		if err := each(working, stretches(seen), func(ctx context.Context, s stretch) error { return p.list(ctx, s, start) }); err != nil {
 			return err
 		}
-		return p.seenRepositories(working, func(name string) {
-			if !listed[name] && p.covers(name) {
+		for _, name := range seen {
+			if _, ok := listed.Load(name); !ok {
 				start(newInventory(name))
 			}
-		})
+		}
+		return nil
 	})
 	if err := g.Wait(); err != nil {
 		return err
@@ -133,8 +142,8 @@ func (p *pass) covers(repository string) bool {
 	return p.pattern == policy.Everything || policy.Covers([]string{p.pattern}, repository)
 }
 
-// seenRepositories calls fn with each repository that a pass has seen.
-func (p *pass) seenRepositories(ctx context.Context, fn func(name string)) error {
+// seenRepositories answers those of the pattern that a pass has seen.
+func (p *pass) seenRepositories(ctx context.Context) (all []string, err error) {
 	for after := ""; ; {
 		var names []string
 		err := p.view(ctx, func(v *meta.View) (err error) {
@@ -142,10 +151,12 @@ func (p *pass) seenRepositories(ctx context.Context, fn func(name string)) error
 			return err
 		})
 		if err != nil || len(names) == 0 {
-			return err
+			return all, err
 		}
 		for _, after = range names {
-			fn(after)
+			if p.covers(after) {
+				all = append(all, after)
+			}
 		}
 	}
 }

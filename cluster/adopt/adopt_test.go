@@ -36,8 +36,9 @@ func TestAPassAdoptsAllKindsOfManifestsAndReadsNoLayer(t *testing.T) {
 	if s.logIndex() != before {
 		t.Error("a dry run has written")
 	}
-	if n := s.pass("", counts, uploaded).GetCounts(); n.GetRepositories() != 5 || n.GetBytes() != int64(len("{}amdarmlargealonesbom")) {
-		t.Errorf("got %v", n)
+	first := s.pass("", counts, uploaded).GetCounts()
+	if first.GetRepositories() != 5 || first.GetBytes() != int64(len("{}amdarmlargealonesbom")) {
+		t.Errorf("got %v", first)
 	}
 	s.has(app, map[string]string{"v1": list, "_layers": docker, "large": large, fallbackTag: fallback})
 	s.has(app+"/0/tags", map[string]string{"v1": deep})
@@ -61,7 +62,10 @@ func TestAPassAdoptsAllKindsOfManifestsAndReadsNoLayer(t *testing.T) {
 		}
 	})
 	before = s.logIndex()
-	if s.pass("", "unchanged_tags: 8", uploaded); len(s.reads) > 0 || s.logIndex() != before+1 {
+	if n := s.pass("", "unchanged_tags: 8", uploaded).GetCounts(); n.GetRepositories() != 5 || n.GetKeys() != first.GetKeys() {
+		t.Errorf("a listing in stretches has %v, the whole one %v", n, first)
+	}
+	if len(s.reads) > 0 || s.logIndex() != before+1 {
 		t.Errorf("a pass without changes has read %q, and proposed %d commands", s.reads, s.logIndex()-before)
 	}
 }

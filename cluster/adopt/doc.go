@@ -13,7 +13,8 @@
 //	A5  What was written here since stays (meta.TagCourse).
 //	A6  What is missing, damaged or refused is told and passed over. What does not answer ends the pass, and is never taken for absent.
 //	A7  A pass keeps no state but in the ledger. It may be cut anywhere, repeated on any node, and run beside another.
-//	A8  Memory grows with the largest repositories and with the names of all, not with the store. One small command is under way at a time.
+//	A8  Memory grows with the largest repositories and with the names of all, not with the store. One small command is under way at
+//	    a time.
 //
 // # What it does not promise
 //

@@ -3,8 +3,10 @@ package adopt
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -57,35 +59,59 @@ func (in *inventory) add(below []string, date int64) {
 	}
 }
 
-// list makes the one listing of a pass, and calls found with each repository. The keys of one stand side by side, since no
-// element of a name below it begins with an underscore.
-func (p *pass) list(ctx context.Context, found func(*inventory)) error {
+// stretch is a part of the listing: the keys above after and below before. Either may be empty.
+type stretch struct{ after, before string }
+
+// stretches divides the listing at repositories that are known, since a store answers the pages of one listing in turn. No cut
+// falls among the keys of a repository: these stand side by side, and no element of a name begins with an underscore.
+func stretches(known []string) []stretch {
+	var cuts []string
+	for i, n := 1, min(atOnce, len(known)); i < n; i++ {
+		cuts = append(cuts, repositories+known[i*len(known)/n]+"/")
+	}
+	slices.Sort(cuts)
+	all, after := []stretch{}, ""
+	for _, cut := range append(cuts, "") {
+		all, after = append(all, stretch{after, cut}), cut
+	}
+	return all
+}
+
+// list calls found with each repository of a stretch. A listing that breaks goes on where it was.
+func (p *pass) list(ctx context.Context, s stretch, found func(*inventory)) error {
 	begin, _, _ := strings.Cut(p.pattern, "*")
-	prefix, after := repositories+strings.TrimSuffix(begin, "/"), ""
+	prefix := repositories + strings.TrimSuffix(begin, "/")
 	var in *inventory
+	take := func(o blobs.Object) {
+		p.report.listed.Add(1)
+		name, below := splitKey(o.Key)
+		if below == nil || (in == nil || name != in.name) && !p.covers(name) {
+			return
+		}
+		if in != nil && name != in.name {
+			found(in)
+			in = nil
+		}
+		if in == nil {
+			in = newInventory(name)
+		}
+		in.add(below, o.Modified.UnixNano())
+	}
 	for more := true; more; {
-		from := after
+		from := s.after
 		err := p.patiently(ctx, func() error {
-			for o, err := range p.store.source.List(ctx, prefix, after) {
-				if passing(err) && after != from { // it has come further: patience begins anew
+			for o, err := range p.store.source.List(ctx, prefix, s.after) {
+				if passing(err) && s.after != from { // it has come further: patience begins anew
 					return nil
 				}
 				if err != nil {
 					return err
 				}
-				after = o.Key
-				p.report.listed.Add(1)
-				name, below := splitKey(o.Key)
-				if in != nil && below != nil && name != in.name {
-					found(in)
-					in = nil
+				if s.before != "" && o.Key > s.before {
+					break
 				}
-				if in == nil && below != nil && p.covers(name) {
-					in = newInventory(name)
-				}
-				if in != nil && below != nil {
-					in.add(below, o.Modified.UnixNano())
-				}
+				s.after = o.Key
+				take(o)
 			}
 			more = false
 			return context.Cause(ctx)

@@ -44,7 +44,7 @@ func TestOnlyAnAdminOfAllAdopts(t *testing.T) {
 	}
 }
 
-func TestProtectionsAndFreezesHold(t *testing.T) {
+func TestProtectionsFreezesAndProxiesHold(t *testing.T) {
 	s := newSite(t)
 	s.rules()
 	v1, v2 := s.image(app, "v1", "1"), s.image(app, "v2", "2")
@@ -54,8 +54,11 @@ func TestProtectionsAndFreezesHold(t *testing.T) {
 	s.untag(app, "v2")
 	s.image("cold/app", "v1", "1")
 	s.do(`set_freeze {repositories: "cold/**" reason: "audit" ttl: %d}`, units.Day)
+	s.image("hub/app", "v1", "1")
+	s.do(`put_remote {remote {name: "hub" url: "https://hub.example"}}`)
+	s.do(`set_proxy {proxy {repositories: "hub/**" remote: "hub" allow: "**"}}`)
 	for _, request := range []string{"dry_run: true", ""} {
-		s.pass(request, "manifests: 1 blobs: 1 new_tags: 1 failed_tags: 2 failed_repositories: 1",
+		s.pass(request, "manifests: 1 blobs: 1 new_tags: 1 failed_tags: 2 failed_repositories: 2", "refused hub/app|filled by the proxy",
 			"refused team/app v1|releases", "refused team/app v2|releases", "refused cold/app|frozen")
 	}
 	s.has(app, map[string]string{"v1": v1, "v2": v2, "v3": v3})
@@ -164,6 +167,25 @@ func TestAnUnverifiedLayerPoisonsNoPush(t *testing.T) {
 	s.pass("", "manifests: 1 new_tags: 1 unchanged_tags: 3 failed_manifests: 1", about(damaged, again, "found lost or wrong"))
 	if b := s.layer(app, "found"); b != nil {
 		t.Errorf("what was found wrong is served again: %v", b)
+	}
+}
+
+func TestALostLayerThatIsPutBackIsServedAgain(t *testing.T) {
+	s := newSite(t)
+	s.image(app, "a", "back")
+	s.image(app, "b", "half")
+	s.pass("", "manifests: 2 blobs: 3 new_tags: 2")
+	for _, content := range []string{"back", "half"} {
+		s.remove(dataKey(digestOfText(content)))
+		s.do(`mark_lost {digest: %+q store: "old" key: %q}`, digestOfText(content).Bytes(), dataKey(digestOfText(content)))
+	}
+	s.pass("", "unchanged_tags: 2")
+	s.write(dataKey(digestOfText("back")), "back")
+	s.write(dataKey(digestOfText("half")), "ha")
+	s.pass("dry_run: true", "unchanged_tags: 2 regained_blobs: 1")
+	s.pass("", "unchanged_tags: 2 regained_blobs: 1")
+	if s.layer(app, "back") == nil || s.layer(app, "half") != nil {
+		t.Errorf("got %v and %v", s.layer(app, "back"), s.layer(app, "half"))
 	}
 }
 

@@ -41,6 +41,8 @@ type Store struct {
 	// Name is how the ledger knows it; Place names the bucket or directory, for people and to tell it from another.
 	Name, Place string
 	Blobs       blobs.Old
+	// Glance answers at most n keys of the whole place, also outside blobs.OldFolder.
+	Glance func(ctx context.Context, n int) ([]string, error)
 	// Copy puts an object of size bytes under the first key of an attempt in the cluster's own store, without reading it, and answers
 	// that key. Nil, or any error: the bytes go through this node.
 	Copy func(ctx context.Context, key string, size int64, to blobs.Name) (string, error)
@@ -107,6 +109,15 @@ func (s *Stores) Source(name string) (blobs.Source, error) {
 		return nil, err
 	}
 	return front{store.Blobs, store, s}, nil
+}
+
+// Glance answers at most n keys of the place of that name, which tell whose it is.
+func (s *Stores) Glance(ctx context.Context, name string, n int) ([]string, error) {
+	store, err := s.named(name)
+	if err != nil {
+		return nil, err
+	}
+	return store.Glance(ctx, n)
 }
 
 // front is a store as its readers meet it.

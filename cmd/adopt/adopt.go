@@ -100,6 +100,9 @@ func describe(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.AdoptResponse
 		units.Bytes(n.GetBytes()), verb.Count(n.GetFormerValues(), "former value"))
 	verb.Say(w, "tags: %d new, %d moved, %d deleted, %d unchanged, %d kept as they were written here",
 		n.GetNewTags(), n.GetMovedTags(), n.GetDeletedTags(), n.GetUnchangedTags(), n.GetKeptTags())
+	if n.GetRegainedBlobs() > 0 {
+		verb.Say(w, "back in the store: %s", verb.Count(n.GetRegainedBlobs(), "lost blob"))
+	}
 	if n.GetFailedTags()+n.GetFailedManifests()+n.GetFailedRepositories() > 0 {
 		verb.Say(w, "passed over: %s, %s, %s", verb.Count(n.GetFailedTags(), "tag"), verb.Count(n.GetFailedManifests(), "manifest"),
 			repositories(n.GetFailedRepositories()))

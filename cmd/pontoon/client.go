@@ -44,6 +44,7 @@ type client struct {
 	access       adminv1connect.AccessServiceClient
 	doctor       adminv1connect.DoctorServiceClient
 	audit        adminv1connect.AuditServiceClient
+	adopt        adminv1connect.AdoptServiceClient
 	feed         adminv1connect.FeedServiceClient
 	lifecycle    *lifecycle.Client
 	mirrors      adminv1connect.MirrorServiceClient
@@ -126,6 +127,7 @@ func newClient(hc connect.HTTPClient, base string) *client {
 		snapshots:    adminv1connect.NewSnapshotServiceClient(hc, base), // binary: it carries files
 		access:       adminv1connect.NewAccessServiceClient(hc, base),   // and whole policies
 		audit:        adminv1connect.NewAuditServiceClient(hc, base),    // and millions of records
+		adopt:        adminv1connect.NewAdoptServiceClient(hc, base),
 		feed:         adminv1connect.NewFeedServiceClient(hc, base),
 		lifecycle:    lifecycle.NewClient(hc, base),
 		mirrors:      adminv1connect.NewMirrorServiceClient(hc, base),

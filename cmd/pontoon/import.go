@@ -18,6 +18,7 @@ import (
 func newImport(a *app) *cobra.Command {
 	return group("import", "Bring images here from another registry, its storage, or a file", slices.Concat(
 		importer.Verbs(a.importer()),
+		[]*cobra.Command{newAdopt(a)},
 		storeVerbs(a),
 	)...)
 }

@@ -337,7 +337,7 @@ func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler)
 	c.Remotes = r.remotes
 	c.Mirrors, c.Sides = r.mirrors, r.mirrors
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait
-	c.Stores = r.stores
+	c.Stores, c.Adopter = r.stores, r.adopter(ledger)
 	if r.cfg.Auth.Login() {
 		c.Users, c.Elsewhere = r.auth.Users, r.auth
 	}

@@ -66,6 +66,7 @@ func Open(ctx context.Context, all []config.OldStoreConfig, own Own, watch func(
 
 func directory(s *adopted.Store, c config.OldStoreConfig, own Own, w Watcher) {
 	old := fs.OpenOld(c.Storage.Filesystem.RootDirectory)
+	s.Glance = old.Glance
 	s.Blobs = blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), calls, wait, w) // no Retry: a directory that is not mounted stays so
 	if own.Directory != nil {
 		s.Copy = func(ctx context.Context, key string, size int64, to blobs.Name) (string, error) {
@@ -84,6 +85,7 @@ func (o *Opened) bucket(ctx context.Context, s *adopted.Store, c config.OldStore
 		o.buckets = append(o.buckets, bucket)
 	}
 	old := bucket.Old()
+	s.Glance = old.Glance
 	w.Opened(false)
 	limited := blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), driver.MaxCalls, wait, w)
 	// Ranges that are read ahead count against the memory of the cluster's own bucket, where there is one: the node's limits allow for that.

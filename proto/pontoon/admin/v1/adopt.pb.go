@@ -195,8 +195,10 @@ type AdoptCounts struct {
 	FailedTags         int64 `protobuf:"varint,12,opt,name=failed_tags,json=failedTags,proto3" json:"failed_tags,omitempty"`
 	FailedManifests    int64 `protobuf:"varint,13,opt,name=failed_manifests,json=failedManifests,proto3" json:"failed_manifests,omitempty"`
 	FailedRepositories int64 `protobuf:"varint,14,opt,name=failed_repositories,json=failedRepositories,proto3" json:"failed_repositories,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Blobs that were lost, and whose objects are back.
+	RegainedBlobs int64 `protobuf:"varint,15,opt,name=regained_blobs,json=regainedBlobs,proto3" json:"regained_blobs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AdoptCounts) Reset() {
@@ -327,6 +329,13 @@ func (x *AdoptCounts) GetFailedRepositories() int64 {
 	return 0
 }
 
+func (x *AdoptCounts) GetRegainedBlobs() int64 {
+	if x != nil {
+		return x.RegainedBlobs
+	}
+	return 0
+}
+
 // AdoptNote tells of something that was passed over.
 type AdoptNote struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -413,7 +422,7 @@ const file_pontoon_admin_v1_adopt_proto_rawDesc = "" +
 	"\rAdoptResponse\x125\n" +
 	"\x06counts\x18\x01 \x01(\v2\x1d.pontoon.admin.v1.AdoptCountsR\x06counts\x121\n" +
 	"\x05notes\x18\x02 \x03(\v2\x1b.pontoon.admin.v1.AdoptNoteR\x05notes\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xd2\x03\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xf9\x03\n" +
 	"\vAdoptCounts\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x03R\x04keys\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\x03R\frepositories\x12\x1c\n" +
@@ -431,7 +440,8 @@ const file_pontoon_admin_v1_adopt_proto_rawDesc = "" +
 	"\vfailed_tags\x18\f \x01(\x03R\n" +
 	"failedTags\x12)\n" +
 	"\x10failed_manifests\x18\r \x01(\x03R\x0ffailedManifests\x12/\n" +
-	"\x13failed_repositories\x18\x0e \x01(\x03R\x12failedRepositories\"u\n" +
+	"\x13failed_repositories\x18\x0e \x01(\x03R\x12failedRepositories\x12%\n" +
+	"\x0eregained_blobs\x18\x0f \x01(\x03R\rregainedBlobs\"u\n" +
 	"\tAdoptNote\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +

@@ -100,6 +100,59 @@ func (x *AdoptContent) GetForget() [][]byte {
 	return nil
 }
 
+// RegainBlobs serves lost blobs of the store again, unverified: their objects are back. Others are passed over. At most 1,000.
+type RegainBlobs struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Store         string                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
+	Digests       [][]byte               `protobuf:"bytes,2,rep,name=digests,proto3" json:"digests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegainBlobs) Reset() {
+	*x = RegainBlobs{}
+	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegainBlobs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegainBlobs) ProtoMessage() {}
+
+func (x *RegainBlobs) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegainBlobs.ProtoReflect.Descriptor instead.
+func (*RegainBlobs) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_adopt_content_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RegainBlobs) GetStore() string {
+	if x != nil {
+		return x.Store
+	}
+	return ""
+}
+
+func (x *RegainBlobs) GetDigests() [][]byte {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
 // AdoptManifest is a manifest of the old registry. Of one that is here already the digest is enough.
 type AdoptManifest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -116,7 +169,7 @@ type AdoptManifest struct {
 
 func (x *AdoptManifest) Reset() {
 	*x = AdoptManifest{}
-	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[1]
+	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -128,7 +181,7 @@ func (x *AdoptManifest) String() string {
 func (*AdoptManifest) ProtoMessage() {}
 
 func (x *AdoptManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[1]
+	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -141,7 +194,7 @@ func (x *AdoptManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptManifest.ProtoReflect.Descriptor instead.
 func (*AdoptManifest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_adopt_content_proto_rawDescGZIP(), []int{1}
+	return file_pontoon_meta_v1_adopt_content_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *AdoptManifest) GetDigest() []byte {
@@ -191,7 +244,7 @@ type AdoptBlob struct {
 
 func (x *AdoptBlob) Reset() {
 	*x = AdoptBlob{}
-	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[2]
+	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -203,7 +256,7 @@ func (x *AdoptBlob) String() string {
 func (*AdoptBlob) ProtoMessage() {}
 
 func (x *AdoptBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[2]
+	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -216,7 +269,7 @@ func (x *AdoptBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptBlob.ProtoReflect.Descriptor instead.
 func (*AdoptBlob) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_adopt_content_proto_rawDescGZIP(), []int{2}
+	return file_pontoon_meta_v1_adopt_content_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AdoptBlob) GetDigest() []byte {
@@ -258,7 +311,7 @@ type AdoptTag struct {
 
 func (x *AdoptTag) Reset() {
 	*x = AdoptTag{}
-	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[3]
+	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -270,7 +323,7 @@ func (x *AdoptTag) String() string {
 func (*AdoptTag) ProtoMessage() {}
 
 func (x *AdoptTag) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[3]
+	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -283,7 +336,7 @@ func (x *AdoptTag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptTag.ProtoReflect.Descriptor instead.
 func (*AdoptTag) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_adopt_content_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_meta_v1_adopt_content_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AdoptTag) GetName() string {
@@ -336,7 +389,7 @@ type SeenTag struct {
 
 func (x *SeenTag) Reset() {
 	*x = SeenTag{}
-	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -348,7 +401,7 @@ func (x *SeenTag) String() string {
 func (*SeenTag) ProtoMessage() {}
 
 func (x *SeenTag) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_adopt_content_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -361,7 +414,7 @@ func (x *SeenTag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeenTag.ProtoReflect.Descriptor instead.
 func (*SeenTag) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_adopt_content_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_meta_v1_adopt_content_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SeenTag) GetDigest() []byte {
@@ -404,7 +457,10 @@ const file_pontoon_meta_v1_adopt_content_proto_rawDesc = "" +
 	"repository\x12<\n" +
 	"\tmanifests\x18\x03 \x03(\v2\x1e.pontoon.meta.v1.AdoptManifestR\tmanifests\x12-\n" +
 	"\x04tags\x18\x04 \x03(\v2\x19.pontoon.meta.v1.AdoptTagR\x04tags\x12\x16\n" +
-	"\x06forget\x18\x05 \x03(\fR\x06forget\"\xb2\x01\n" +
+	"\x06forget\x18\x05 \x03(\fR\x06forget\"=\n" +
+	"\vRegainBlobs\x12\x14\n" +
+	"\x05store\x18\x01 \x01(\tR\x05store\x12\x18\n" +
+	"\adigests\x18\x02 \x03(\fR\adigests\"\xb2\x01\n" +
 	"\rAdoptManifest\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12/\n" +
 	"\x05facts\x18\x02 \x01(\v2\x19.pontoon.meta.v1.ManifestR\x05facts\x12\x12\n" +
@@ -439,22 +495,23 @@ func file_pontoon_meta_v1_adopt_content_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_adopt_content_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_adopt_content_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_pontoon_meta_v1_adopt_content_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_pontoon_meta_v1_adopt_content_proto_goTypes = []any{
 	(*AdoptContent)(nil),  // 0: pontoon.meta.v1.AdoptContent
-	(*AdoptManifest)(nil), // 1: pontoon.meta.v1.AdoptManifest
-	(*AdoptBlob)(nil),     // 2: pontoon.meta.v1.AdoptBlob
-	(*AdoptTag)(nil),      // 3: pontoon.meta.v1.AdoptTag
-	(*SeenTag)(nil),       // 4: pontoon.meta.v1.SeenTag
-	(*Manifest)(nil),      // 5: pontoon.meta.v1.Manifest
+	(*RegainBlobs)(nil),   // 1: pontoon.meta.v1.RegainBlobs
+	(*AdoptManifest)(nil), // 2: pontoon.meta.v1.AdoptManifest
+	(*AdoptBlob)(nil),     // 3: pontoon.meta.v1.AdoptBlob
+	(*AdoptTag)(nil),      // 4: pontoon.meta.v1.AdoptTag
+	(*SeenTag)(nil),       // 5: pontoon.meta.v1.SeenTag
+	(*Manifest)(nil),      // 6: pontoon.meta.v1.Manifest
 }
 var file_pontoon_meta_v1_adopt_content_proto_depIdxs = []int32{
-	1, // 0: pontoon.meta.v1.AdoptContent.manifests:type_name -> pontoon.meta.v1.AdoptManifest
-	3, // 1: pontoon.meta.v1.AdoptContent.tags:type_name -> pontoon.meta.v1.AdoptTag
-	5, // 2: pontoon.meta.v1.AdoptManifest.facts:type_name -> pontoon.meta.v1.Manifest
-	2, // 3: pontoon.meta.v1.AdoptManifest.blobs:type_name -> pontoon.meta.v1.AdoptBlob
-	4, // 4: pontoon.meta.v1.AdoptTag.now:type_name -> pontoon.meta.v1.SeenTag
-	4, // 5: pontoon.meta.v1.AdoptTag.former:type_name -> pontoon.meta.v1.SeenTag
+	2, // 0: pontoon.meta.v1.AdoptContent.manifests:type_name -> pontoon.meta.v1.AdoptManifest
+	4, // 1: pontoon.meta.v1.AdoptContent.tags:type_name -> pontoon.meta.v1.AdoptTag
+	6, // 2: pontoon.meta.v1.AdoptManifest.facts:type_name -> pontoon.meta.v1.Manifest
+	3, // 3: pontoon.meta.v1.AdoptManifest.blobs:type_name -> pontoon.meta.v1.AdoptBlob
+	5, // 4: pontoon.meta.v1.AdoptTag.now:type_name -> pontoon.meta.v1.SeenTag
+	5, // 5: pontoon.meta.v1.AdoptTag.former:type_name -> pontoon.meta.v1.SeenTag
 	6, // [6:6] is the sub-list for method output_type
 	6, // [6:6] is the sub-list for method input_type
 	6, // [6:6] is the sub-list for extension type_name
@@ -474,7 +531,7 @@ func file_pontoon_meta_v1_adopt_content_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_adopt_content_proto_rawDesc), len(file_pontoon_meta_v1_adopt_content_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

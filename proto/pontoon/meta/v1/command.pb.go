@@ -177,6 +177,7 @@ type Command struct {
 	//	*Command_RemoveRemote
 	//	*Command_ResealRemote
 	//	*Command_AdoptContent
+	//	*Command_RegainBlobs
 	//	*Command_SetProxy
 	//	*Command_RemoveProxy
 	//	*Command_FollowTag
@@ -927,6 +928,15 @@ func (x *Command) GetAdoptContent() *AdoptContent {
 	return nil
 }
 
+func (x *Command) GetRegainBlobs() *RegainBlobs {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RegainBlobs); ok {
+			return x.RegainBlobs
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetProxy() *SetProxy {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_SetProxy); ok {
@@ -1318,6 +1328,10 @@ type Command_AdoptContent struct {
 	AdoptContent *AdoptContent `protobuf:"bytes,193,opt,name=adopt_content,json=adoptContent,proto3,oneof"`
 }
 
+type Command_RegainBlobs struct {
+	RegainBlobs *RegainBlobs `protobuf:"bytes,194,opt,name=regain_blobs,json=regainBlobs,proto3,oneof"`
+}
+
 type Command_SetProxy struct {
 	SetProxy *SetProxy `protobuf:"bytes,170,opt,name=set_proxy,json=setProxy,proto3,oneof"`
 }
@@ -1503,6 +1517,8 @@ func (*Command_RemoveRemote) isCommand_Kind() {}
 func (*Command_ResealRemote) isCommand_Kind() {}
 
 func (*Command_AdoptContent) isCommand_Kind() {}
+
+func (*Command_RegainBlobs) isCommand_Kind() {}
 
 func (*Command_SetProxy) isCommand_Kind() {}
 
@@ -5140,7 +5156,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xbd-\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x81.\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5241,7 +5257,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"put_remote\x18\xa5\x01 \x01(\v2\x1a.pontoon.meta.v1.PutRemoteH\x00R\tputRemote\x12E\n" +
 	"\rremove_remote\x18\xa6\x01 \x01(\v2\x1d.pontoon.meta.v1.RemoveRemoteH\x00R\fremoveRemote\x12E\n" +
 	"\rreseal_remote\x18\xa7\x01 \x01(\v2\x1d.pontoon.meta.v1.ResealRemoteH\x00R\fresealRemote\x12E\n" +
-	"\radopt_content\x18\xc1\x01 \x01(\v2\x1d.pontoon.meta.v1.AdoptContentH\x00R\fadoptContent\x129\n" +
+	"\radopt_content\x18\xc1\x01 \x01(\v2\x1d.pontoon.meta.v1.AdoptContentH\x00R\fadoptContent\x12B\n" +
+	"\fregain_blobs\x18\xc2\x01 \x01(\v2\x1c.pontoon.meta.v1.RegainBlobsH\x00R\vregainBlobs\x129\n" +
 	"\tset_proxy\x18\xaa\x01 \x01(\v2\x19.pontoon.meta.v1.SetProxyH\x00R\bsetProxy\x12B\n" +
 	"\fremove_proxy\x18\xab\x01 \x01(\v2\x1c.pontoon.meta.v1.RemoveProxyH\x00R\vremoveProxy\x12<\n" +
 	"\n" +
@@ -5658,26 +5675,27 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*RemoveRemote)(nil),      // 89: pontoon.meta.v1.RemoveRemote
 	(*ResealRemote)(nil),      // 90: pontoon.meta.v1.ResealRemote
 	(*AdoptContent)(nil),      // 91: pontoon.meta.v1.AdoptContent
-	(*SetProxy)(nil),          // 92: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),       // 93: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),         // 94: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),        // 95: pontoon.meta.v1.EvictImage
-	(*CreateMirror)(nil),      // 96: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),      // 97: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),       // 98: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),     // 99: pontoon.meta.v1.AdvanceMirror
-	(*Provenance)(nil),        // 100: pontoon.meta.v1.Provenance
-	(*Refusal)(nil),           // 101: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 102: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 103: pontoon.meta.v1.Node
-	(*Part)(nil),              // 104: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 105: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 106: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),         // 107: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 108: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 109: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 110: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 111: pontoon.meta.v1.CycleOutcome
+	(*RegainBlobs)(nil),       // 92: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),          // 93: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),       // 94: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),         // 95: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),        // 96: pontoon.meta.v1.EvictImage
+	(*CreateMirror)(nil),      // 97: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),      // 98: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),       // 99: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),     // 100: pontoon.meta.v1.AdvanceMirror
+	(*Provenance)(nil),        // 101: pontoon.meta.v1.Provenance
+	(*Refusal)(nil),           // 102: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 103: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 104: pontoon.meta.v1.Node
+	(*Part)(nil),              // 105: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 106: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 107: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),         // 108: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 109: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 110: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 111: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 112: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -5759,44 +5777,45 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	89,  // 76: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
 	90,  // 77: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
 	91,  // 78: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	92,  // 79: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	93,  // 80: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	94,  // 81: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	95,  // 82: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	96,  // 83: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	97,  // 84: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	98,  // 85: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	99,  // 86: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	3,   // 87: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 88: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	100, // 89: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	4,   // 90: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	101, // 91: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 92: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 93: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 94: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 95: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 96: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	102, // 97: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	103, // 98: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	104, // 99: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	105, // 100: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 101: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	106, // 102: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 103: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30,  // 104: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	35,  // 105: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	107, // 106: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	108, // 107: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	109, // 108: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	110, // 109: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	111, // 110: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 111: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	112, // [112:112] is the sub-list for method output_type
-	112, // [112:112] is the sub-list for method input_type
-	112, // [112:112] is the sub-list for extension type_name
-	112, // [112:112] is the sub-list for extension extendee
-	0,   // [0:112] is the sub-list for field type_name
+	92,  // 79: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	93,  // 80: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	94,  // 81: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	95,  // 82: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	96,  // 83: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	97,  // 84: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	98,  // 85: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	99,  // 86: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	100, // 87: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	3,   // 88: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 89: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	101, // 90: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	4,   // 91: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	102, // 92: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 93: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 94: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 95: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 96: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 97: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	103, // 98: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	104, // 99: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	105, // 100: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	106, // 101: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 102: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	107, // 103: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 104: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30,  // 105: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	35,  // 106: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	108, // 107: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	109, // 108: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	110, // 109: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	111, // 110: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	112, // 111: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 112: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	113, // [113:113] is the sub-list for method output_type
+	113, // [113:113] is the sub-list for method input_type
+	113, // [113:113] is the sub-list for extension type_name
+	113, // [113:113] is the sub-list for extension extendee
+	0,   // [0:113] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -5895,6 +5914,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_RemoveRemote)(nil),
 		(*Command_ResealRemote)(nil),
 		(*Command_AdoptContent)(nil),
+		(*Command_RegainBlobs)(nil),
 		(*Command_SetProxy)(nil),
 		(*Command_RemoveProxy)(nil),
 		(*Command_FollowTag)(nil),
