@@ -16,7 +16,7 @@ var (
 	pageLink    = regexp.MustCompile(`\]\(([^)#\s]*)(?:#([^)\s]+))?\)`)
 	pageHeading = regexp.MustCompile(`(?m)^#+ (.+)$`)
 	pageCode    = regexp.MustCompile("`([^`\n]+)`")
-	pageCommand = regexp.MustCompile(`(?:^|[^/\w]|bin/)pontoon ([a-z][a-z-]*)(?: ([a-z]+)\b)?(.*)`)
+	pageCommand = regexp.MustCompile(`(?:^|[^/\w]|bin/)pontoon ([a-z][a-z-]*)(?: ([a-z][a-z-]*)\b)?(.*)`)
 	pageFlag    = regexp.MustCompile(`--[a-z][a-z-]+`)
 	pageSetting = regexp.MustCompile(`^([a-z][a-z0-9]*)(?:\.[a-z0-9]+)+`)
 	pagePath    = regexp.MustCompile(`^(?:api|blobs|chaos|cluster|cmd|deploy|meta|proto)/[\w./-]*$`)
