@@ -111,11 +111,15 @@ func (t *txn) followTag(repository string, c *metav1.AdoptTag) error {
 	if t.manifest(repository, d) == nil {
 		return noManifest(repository, d)
 	}
+	before := ProvenanceOf(t.tag(repository, c.GetName())).GetTime()
 	if err := t.setTag(repository, c.GetName(), d); err != nil {
 		return err
 	}
 	row := t.tag(repository, c.GetName())
 	row.Adopted, row.Pushed = true, t.dated(c.GetNow().GetDate())
+	if before > 0 && ProvenanceOf(row).GetTime() <= before { // two writes there may share a date (M17)
+		row.Provenance = &metav1.Provenance{Time: before + 1}
+	}
 	t.put(tagKey(nil, repository, c.GetName()), row)
 	t.adoptHistory(repository, c)
 	return nil

@@ -243,6 +243,11 @@ func TestTwoWritesWithOneDateAreToldApart(t *testing.T) {
 	second := s.image(app, "latest", "2")
 	s.pass("", "manifests: 1 blobs: 1 moved_tags: 1")
 	s.has(app, map[string]string{"latest": second})
+	s.view(func(v *meta.View) {
+		if row, _ := v.Tag(app, "latest"); meta.ProvenanceOf(row).GetTime() <= row.GetPushed().GetWallTime() {
+			t.Errorf("a mirror would not take the second for later: %v", row)
+		}
+	})
 }
 
 func TestWhatTheListingMissesIsNotAbsent(t *testing.T) {
