@@ -22,7 +22,7 @@ func TestAnOldBucketIsReadAndCopiedInsideTheServer(t *testing.T) {
 	t.Cleanup(server.Stop)
 	own, beside := open(t, against(server.S3Server, Config{})), open(t, against(server.S3Server, Config{RootDirectory: "/old regi+stry/"}))
 	const key = blobs.OldFolder + "blobs/sha256/ab/abc/data"
-	content := bytes.Repeat([]byte("0123456789"), 1<<20+1)
+	content := bytes.Repeat([]byte("0123456789a"), 1<<20)
 	for _, root := range []string{"", "old regi+stry"} {
 		path := filepath.Join(dir, server.Bucket, root, key)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644)); err != nil {
