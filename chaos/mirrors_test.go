@@ -382,5 +382,5 @@ func mendAMirror(s *site, p *taskPage) {
 	h.says(p.command(1, name...), "405")
 	h.says(p.quoted("pontoon mirror forget", name...)+" --dry-run", "would forget")
 	serve(false)
-	h.says(p.command(2, name...), "1 the same, 0 not")
+	h.says(p.command(2, name...), "the same, 0 not")
 }

@@ -93,13 +93,13 @@ func (t *txn) deleteTag(c *metav1.DeleteTag) (*metav1.Result, error) {
 
 // dropTag removes a tag that is there, if the actor may. Nothing else does (M10).
 func (t *txn) dropTag(repository, tag string, d Digest) error {
+	deletion := t.provenance(t.tag(repository, tag))
 	withRepository := t.repository(repository).GetDeleting() // its tags were judged when that began
 	if !withRepository {
 		if err := t.guard(repository).DropTag(tag); err != nil {
 			return err
 		}
 	}
-	deletion := t.provenance(t.tag(repository, tag))
 	t.bury(repository, tag, d)
 	t.trash().endTag(repository, tag)
 	t.del(tagKey(nil, repository, tag))

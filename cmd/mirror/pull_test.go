@@ -31,10 +31,11 @@ func TestAPullRunsOnItsScheduleComparesByHEADAndDeletesNothing(t *testing.T) {
 			w.equal(w.far.Count("GET", "/manifests/sha256:")+w.far.Count("GET", "/manifests/1"), fetched)
 
 			referrer := w.far.AddReferrer("library/a", first.Descriptor, "application/x", []byte("late"))
+			time.Sleep(time.Hour)
+			w.equal(w.tag("team/up/a", referrer.Digest.String()), referrer.Digest)
 			signature := w.far.AddImage("library/a", signatureTag(first), []byte("signature"))
 			w.far.Remove("library/b", "1")
 			time.Sleep(time.Hour)
-			w.equal(w.tag("team/up/a", referrer.Digest.String()), referrer.Digest)
 			w.equal(w.tag("team/up/a", signatureTag(first)), signature.Digest)
 			w.says("verify team/in", "team/up/b 1 extra", "1 the same, 0 not")
 		})

@@ -139,6 +139,7 @@ func (w *world) lead() {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	leader.Go(func() { w.m.Lead(ctx) })
 	w.stop = func() { cancel(); leader.Wait() }
+	synctest.Wait()
 }
 
 func (w *world) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
