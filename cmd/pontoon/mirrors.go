@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/api"
-	"github.com/pontoon-registry/pontoon/api/push"
+	apipush "github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/mirror"
@@ -32,7 +32,7 @@ func (r *registry) openMirrors(ledger meta.Ledger, own blobs.Source, metrics *ap
 	r.mirrors = mirror.New(mirror.Config{
 		Ledger: ledger, Log: r.log, Remote: r.remotes.Client, HasUser: r.auth.HasUser, ReadOnly: r.cfg.ReadOnly(),
 		Into: func(repository string, by *metav1.Envelope) mirror.Pusher {
-			return r.oci.Pusher().Into(repository, push.Caller{Envelope: by})
+			return r.oci.Pusher().Into(repository, apipush.Caller{Envelope: by})
 		},
 		Open: func(ctx context.Context, blob *metav1.Blob, offset int64) (_ io.ReadCloser, err error) {
 			store := own
