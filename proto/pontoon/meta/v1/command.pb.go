@@ -186,6 +186,15 @@ type Command struct {
 	//	*Command_RemoveMirror
 	//	*Command_SteerMirror
 	//	*Command_AdvanceMirror
+	//	*Command_SetVerdictPolicy
+	//	*Command_PutVerdict
+	//	*Command_WantExaminations
+	//	*Command_SetRevocation
+	//	*Command_PutScanner
+	//	*Command_RemoveScanner
+	//	*Command_ResealScanner
+	//	*Command_PutReport
+	//	*Command_SetExemption
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1009,6 +1018,87 @@ func (x *Command) GetAdvanceMirror() *AdvanceMirror {
 	return nil
 }
 
+func (x *Command) GetSetVerdictPolicy() *SetVerdictPolicy {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetVerdictPolicy); ok {
+			return x.SetVerdictPolicy
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPutVerdict() *PutVerdict {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_PutVerdict); ok {
+			return x.PutVerdict
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetWantExaminations() *WantExaminations {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_WantExaminations); ok {
+			return x.WantExaminations
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetRevocation() *SetRevocation {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetRevocation); ok {
+			return x.SetRevocation
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPutScanner() *PutScanner {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_PutScanner); ok {
+			return x.PutScanner
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveScanner() *RemoveScanner {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RemoveScanner); ok {
+			return x.RemoveScanner
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetResealScanner() *ResealScanner {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ResealScanner); ok {
+			return x.ResealScanner
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPutReport() *PutReport {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_PutReport); ok {
+			return x.PutReport
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetExemption() *SetExemption {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetExemption); ok {
+			return x.SetExemption
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1364,6 +1454,42 @@ type Command_AdvanceMirror struct {
 	AdvanceMirror *AdvanceMirror `protobuf:"bytes,183,opt,name=advance_mirror,json=advanceMirror,proto3,oneof"`
 }
 
+type Command_SetVerdictPolicy struct {
+	SetVerdictPolicy *SetVerdictPolicy `protobuf:"bytes,200,opt,name=set_verdict_policy,json=setVerdictPolicy,proto3,oneof"`
+}
+
+type Command_PutVerdict struct {
+	PutVerdict *PutVerdict `protobuf:"bytes,201,opt,name=put_verdict,json=putVerdict,proto3,oneof"`
+}
+
+type Command_WantExaminations struct {
+	WantExaminations *WantExaminations `protobuf:"bytes,202,opt,name=want_examinations,json=wantExaminations,proto3,oneof"`
+}
+
+type Command_SetRevocation struct {
+	SetRevocation *SetRevocation `protobuf:"bytes,203,opt,name=set_revocation,json=setRevocation,proto3,oneof"`
+}
+
+type Command_PutScanner struct {
+	PutScanner *PutScanner `protobuf:"bytes,204,opt,name=put_scanner,json=putScanner,proto3,oneof"`
+}
+
+type Command_RemoveScanner struct {
+	RemoveScanner *RemoveScanner `protobuf:"bytes,205,opt,name=remove_scanner,json=removeScanner,proto3,oneof"`
+}
+
+type Command_ResealScanner struct {
+	ResealScanner *ResealScanner `protobuf:"bytes,206,opt,name=reseal_scanner,json=resealScanner,proto3,oneof"`
+}
+
+type Command_PutReport struct {
+	PutReport *PutReport `protobuf:"bytes,207,opt,name=put_report,json=putReport,proto3,oneof"`
+}
+
+type Command_SetExemption struct {
+	SetExemption *SetExemption `protobuf:"bytes,208,opt,name=set_exemption,json=setExemption,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_OpenTerm) isCommand_Kind() {}
@@ -1535,6 +1661,24 @@ func (*Command_RemoveMirror) isCommand_Kind() {}
 func (*Command_SteerMirror) isCommand_Kind() {}
 
 func (*Command_AdvanceMirror) isCommand_Kind() {}
+
+func (*Command_SetVerdictPolicy) isCommand_Kind() {}
+
+func (*Command_PutVerdict) isCommand_Kind() {}
+
+func (*Command_WantExaminations) isCommand_Kind() {}
+
+func (*Command_SetRevocation) isCommand_Kind() {}
+
+func (*Command_PutScanner) isCommand_Kind() {}
+
+func (*Command_RemoveScanner) isCommand_Kind() {}
+
+func (*Command_ResealScanner) isCommand_Kind() {}
+
+func (*Command_PutReport) isCommand_Kind() {}
+
+func (*Command_SetExemption) isCommand_Kind() {}
 
 // Envelope says who asks. Every command has one from the first log entry, for events name who did it.
 type Envelope struct {
@@ -5151,12 +5295,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x81.\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x8d3\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5268,7 +5412,19 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\rcreate_mirror\x18\xb4\x01 \x01(\v2\x1d.pontoon.meta.v1.CreateMirrorH\x00R\fcreateMirror\x12E\n" +
 	"\rremove_mirror\x18\xb5\x01 \x01(\v2\x1d.pontoon.meta.v1.RemoveMirrorH\x00R\fremoveMirror\x12B\n" +
 	"\fsteer_mirror\x18\xb6\x01 \x01(\v2\x1c.pontoon.meta.v1.SteerMirrorH\x00R\vsteerMirror\x12H\n" +
-	"\x0eadvance_mirror\x18\xb7\x01 \x01(\v2\x1e.pontoon.meta.v1.AdvanceMirrorH\x00R\radvanceMirrorB\x06\n" +
+	"\x0eadvance_mirror\x18\xb7\x01 \x01(\v2\x1e.pontoon.meta.v1.AdvanceMirrorH\x00R\radvanceMirror\x12R\n" +
+	"\x12set_verdict_policy\x18\xc8\x01 \x01(\v2!.pontoon.meta.v1.SetVerdictPolicyH\x00R\x10setVerdictPolicy\x12?\n" +
+	"\vput_verdict\x18\xc9\x01 \x01(\v2\x1b.pontoon.meta.v1.PutVerdictH\x00R\n" +
+	"putVerdict\x12Q\n" +
+	"\x11want_examinations\x18\xca\x01 \x01(\v2!.pontoon.meta.v1.WantExaminationsH\x00R\x10wantExaminations\x12H\n" +
+	"\x0eset_revocation\x18\xcb\x01 \x01(\v2\x1e.pontoon.meta.v1.SetRevocationH\x00R\rsetRevocation\x12?\n" +
+	"\vput_scanner\x18\xcc\x01 \x01(\v2\x1b.pontoon.meta.v1.PutScannerH\x00R\n" +
+	"putScanner\x12H\n" +
+	"\x0eremove_scanner\x18\xcd\x01 \x01(\v2\x1e.pontoon.meta.v1.RemoveScannerH\x00R\rremoveScanner\x12H\n" +
+	"\x0ereseal_scanner\x18\xce\x01 \x01(\v2\x1e.pontoon.meta.v1.ResealScannerH\x00R\rresealScanner\x12<\n" +
+	"\n" +
+	"put_report\x18\xcf\x01 \x01(\v2\x1a.pontoon.meta.v1.PutReportH\x00R\tputReport\x12E\n" +
+	"\rset_exemption\x18\xd0\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemptionB\x06\n" +
 	"\x04kind\"\xd0\x02\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
@@ -5684,18 +5840,27 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*RemoveMirror)(nil),      // 98: pontoon.meta.v1.RemoveMirror
 	(*SteerMirror)(nil),       // 99: pontoon.meta.v1.SteerMirror
 	(*AdvanceMirror)(nil),     // 100: pontoon.meta.v1.AdvanceMirror
-	(*Provenance)(nil),        // 101: pontoon.meta.v1.Provenance
-	(*Refusal)(nil),           // 102: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 103: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 104: pontoon.meta.v1.Node
-	(*Part)(nil),              // 105: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 106: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 107: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),         // 108: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 109: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 110: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 111: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 112: pontoon.meta.v1.CycleOutcome
+	(*SetVerdictPolicy)(nil),  // 101: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),        // 102: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),  // 103: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),     // 104: pontoon.meta.v1.SetRevocation
+	(*PutScanner)(nil),        // 105: pontoon.meta.v1.PutScanner
+	(*RemoveScanner)(nil),     // 106: pontoon.meta.v1.RemoveScanner
+	(*ResealScanner)(nil),     // 107: pontoon.meta.v1.ResealScanner
+	(*PutReport)(nil),         // 108: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),      // 109: pontoon.meta.v1.SetExemption
+	(*Provenance)(nil),        // 110: pontoon.meta.v1.Provenance
+	(*Refusal)(nil),           // 111: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 112: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 113: pontoon.meta.v1.Node
+	(*Part)(nil),              // 114: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 115: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 116: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),         // 117: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 118: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 119: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 120: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 121: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -5786,36 +5951,45 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	98,  // 85: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
 	99,  // 86: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
 	100, // 87: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	3,   // 88: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 89: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	101, // 90: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	4,   // 91: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	102, // 92: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 93: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 94: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 95: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 96: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 97: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	103, // 98: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	104, // 99: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	105, // 100: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	106, // 101: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 102: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	107, // 103: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 104: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30,  // 105: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	35,  // 106: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	108, // 107: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	109, // 108: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	110, // 109: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	111, // 110: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	112, // 111: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 112: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	113, // [113:113] is the sub-list for method output_type
-	113, // [113:113] is the sub-list for method input_type
-	113, // [113:113] is the sub-list for extension type_name
-	113, // [113:113] is the sub-list for extension extendee
-	0,   // [0:113] is the sub-list for field type_name
+	101, // 88: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	102, // 89: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	103, // 90: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	104, // 91: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	105, // 92: pontoon.meta.v1.Command.put_scanner:type_name -> pontoon.meta.v1.PutScanner
+	106, // 93: pontoon.meta.v1.Command.remove_scanner:type_name -> pontoon.meta.v1.RemoveScanner
+	107, // 94: pontoon.meta.v1.Command.reseal_scanner:type_name -> pontoon.meta.v1.ResealScanner
+	108, // 95: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	109, // 96: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	3,   // 97: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 98: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	110, // 99: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	4,   // 100: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	111, // 101: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 102: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 103: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 104: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 105: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 106: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	112, // 107: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	113, // 108: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	114, // 109: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	115, // 110: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 111: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	116, // 112: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 113: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30,  // 114: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	35,  // 115: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	117, // 116: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	118, // 117: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	119, // 118: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	120, // 119: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	121, // 120: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 121: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	122, // [122:122] is the sub-list for method output_type
+	122, // [122:122] is the sub-list for method input_type
+	122, // [122:122] is the sub-list for extension type_name
+	122, // [122:122] is the sub-list for extension extendee
+	0,   // [0:122] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -5834,7 +6008,9 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_proxy_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
 	file_pontoon_meta_v1_remote_proto_init()
+	file_pontoon_meta_v1_scanner_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
+	file_pontoon_meta_v1_verdict_proto_init()
 	file_pontoon_meta_v1_webhook_proto_init()
 	file_pontoon_meta_v1_command_proto_msgTypes[1].OneofWrappers = []any{
 		(*Command_InitCluster)(nil),
@@ -5923,6 +6099,15 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_RemoveMirror)(nil),
 		(*Command_SteerMirror)(nil),
 		(*Command_AdvanceMirror)(nil),
+		(*Command_SetVerdictPolicy)(nil),
+		(*Command_PutVerdict)(nil),
+		(*Command_WantExaminations)(nil),
+		(*Command_SetRevocation)(nil),
+		(*Command_PutScanner)(nil),
+		(*Command_RemoveScanner)(nil),
+		(*Command_ResealScanner)(nil),
+		(*Command_PutReport)(nil),
+		(*Command_SetExemption)(nil),
 	}
 	file_pontoon_meta_v1_command_proto_msgTypes[6].OneofWrappers = []any{
 		(*Result_Upload)(nil),

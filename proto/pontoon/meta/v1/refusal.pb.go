@@ -55,6 +55,8 @@ const (
 	Kind_KIND_OUTCOME_UNKNOWN Kind = 13
 	// The caller must log in first.
 	Kind_KIND_UNAUTHENTICATED Kind = 14
+	// An image is not examined yet: nothing was changed, try again.
+	Kind_KIND_PENDING Kind = 15
 )
 
 // Enum value maps for Kind.
@@ -75,6 +77,7 @@ var (
 		12: "KIND_UNAVAILABLE",
 		13: "KIND_OUTCOME_UNKNOWN",
 		14: "KIND_UNAUTHENTICATED",
+		15: "KIND_PENDING",
 	}
 	Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":     0,
@@ -92,6 +95,7 @@ var (
 		"KIND_UNAVAILABLE":     12,
 		"KIND_OUTCOME_UNKNOWN": 13,
 		"KIND_UNAUTHENTICATED": 14,
+		"KIND_PENDING":         15,
 	}
 )
 
@@ -154,6 +158,8 @@ const (
 	Noun_NOUN_REMOTE      Noun = 105
 	Noun_NOUN_PROXY       Noun = 110
 	Noun_NOUN_MIRROR      Noun = 115
+	Noun_NOUN_VERDICT     Noun = 130
+	Noun_NOUN_SCANNER     Noun = 131
 )
 
 // Enum value maps for Noun.
@@ -187,6 +193,8 @@ var (
 		105: "NOUN_REMOTE",
 		110: "NOUN_PROXY",
 		115: "NOUN_MIRROR",
+		130: "NOUN_VERDICT",
+		131: "NOUN_SCANNER",
 	}
 	Noun_value = map[string]int32{
 		"NOUN_UNSPECIFIED": 0,
@@ -217,6 +225,8 @@ var (
 		"NOUN_REMOTE":      105,
 		"NOUN_PROXY":       110,
 		"NOUN_MIRROR":      115,
+		"NOUN_VERDICT":     130,
+		"NOUN_SCANNER":     131,
 	}
 )
 
@@ -337,7 +347,7 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"\x04noun\x18\x02 \x01(\x0e2\x15.pontoon.meta.v1.NounR\x04noun\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x14\n" +
 	"\x05names\x18\x04 \x03(\tR\x05names\x12\x18\n" +
-	"\acurrent\x18\x05 \x01(\tR\acurrent*\xb7\x02\n" +
+	"\acurrent\x18\x05 \x01(\tR\acurrent*\xc9\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_INVALID\x10\x01\x12\x10\n" +
@@ -355,7 +365,8 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"\rKIND_INTERNAL\x10\v\x12\x14\n" +
 	"\x10KIND_UNAVAILABLE\x10\f\x12\x18\n" +
 	"\x14KIND_OUTCOME_UNKNOWN\x10\r\x12\x18\n" +
-	"\x14KIND_UNAUTHENTICATED\x10\x0e*\xdf\x03\n" +
+	"\x14KIND_UNAUTHENTICATED\x10\x0e\x12\x10\n" +
+	"\fKIND_PENDING\x10\x0f*\x85\x04\n" +
 	"\x04Noun\x12\x14\n" +
 	"\x10NOUN_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fNOUN_REPOSITORY\x10\x01\x12\x11\n" +
@@ -389,7 +400,9 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"\vNOUN_REMOTE\x10i\x12\x0e\n" +
 	"\n" +
 	"NOUN_PROXY\x10n\x12\x0f\n" +
-	"\vNOUN_MIRROR\x10sBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\vNOUN_MIRROR\x10s\x12\x11\n" +
+	"\fNOUN_VERDICT\x10\x82\x01\x12\x11\n" +
+	"\fNOUN_SCANNER\x10\x83\x01BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_refusal_proto_rawDescOnce sync.Once
