@@ -11,6 +11,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -28,6 +29,9 @@ func (s *Server) tellPull(r *http.Request, res *response) {
 		r.Method != http.MethodGet && r.Method != http.MethodHead,
 		x.route.handler != handlerManifest && x.route.handler != handlerBlob,
 		status != http.StatusOK && status != http.StatusPartialContent && status != http.StatusTemporaryRedirect:
+		return
+	}
+	if who := x.caller.Load(); who != nil && who.method == policy.MethodScan { // a scan is no use of the image
 		return
 	}
 	d, err := meta.ParseDigest(cmp.Or(res.Header().Get("Docker-Content-Digest"), x.route.reference))

@@ -43,6 +43,9 @@ type login struct {
 // A yes to what is asked may be that of an old state: judge the identity again, by meta.Access in the View that reads or by
 // meta.ActorOf in the command.
 func (a *Authenticator) Authorize(r *http.Request, asked ...policy.Access) (policy.Identity, error) {
+	if token := a.scannerToken(r.Header); token != "" {
+		return a.authorizeScanner(r, token, asked)
+	}
 	begin := time.Now()
 	l, err := a.identify(r)
 	if err == nil {
@@ -66,6 +69,9 @@ func (a *Authenticator) Authorize(r *http.Request, asked ...policy.Access) (poli
 // Allows says whether rules allow id, as Authorize answered it, one thing; its token's scopes are not asked. It reads this
 // node's own state, which is never older than a View that is open.
 func (a *Authenticator) Allows(id policy.Identity, access policy.Access) bool {
+	if id.Method == policy.MethodScan { // it has no repository, only an image
+		return false
+	}
 	if a.users == nil || a.cfg.Ledger == nil {
 		return a.users == nil || id.Method == ModeHtpasswd
 	}

@@ -54,6 +54,7 @@ type claims struct {
 	Scope  string `json:"scope,omitempty"`
 	Source string `json:"source,omitempty"`
 	Trust  string `json:"trust,omitempty"`
+	Image  string `json:"image,omitempty"`
 }
 
 // verified is a token whose signature is right.
@@ -99,7 +100,9 @@ func (t *tokens) sign(c claims) (string, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.signed[keys[0].ID] = c.Expiry.Time()
+	if until := c.Expiry.Time(); until.After(t.signed[keys[0].ID]) {
+		t.signed[keys[0].ID] = until
+	}
 	return token, nil
 }
 
@@ -167,6 +170,9 @@ func bearerToken(h http.Header) (token string, ok bool) {
 
 func (a *Authenticator) byToken(token string) (*login, error) {
 	v, err := a.tokens.verify(token)
+	if err == nil && v.Method == policy.MethodScan {
+		err = unauthenticated("the token is a part of a scanner's: send all of it")
+	}
 	if err != nil {
 		return claimed(methodToken), err
 	}

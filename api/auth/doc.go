@@ -2,7 +2,8 @@
 //
 // Each way in has a file: passwords.go for the htpasswd file, secrets.go for robots' secrets and personal tokens, bearer.go
 // for the registry tokens that they are traded for at TokenPath, directory.go for LDAP, workloads.go for ID tokens, session.go
-// for their trade at LoginPath, foreign.go for another token server's. Who sends nothing is anonymous. brakes.go limits wrong
+// for their trade at LoginPath, foreign.go for another token server's, scanners.go for the right to one image.
+// Who sends nothing is anonymous. brakes.go limits wrong
 // passwords, judge.go the cores that hashes take, and requests.go the requests of an identity.
 //
 // # What it promises
@@ -28,6 +29,8 @@
 //	U11 An ID token that no mapping names is a failed login. One is traded once.
 //	U12 The directory is asked last, and never with an empty password or what looks like a token. Logins that wait for it keep
 //	    no others waiting, and nothing that it fails to say ends a token.
+//	U13 A scanner's token is known in every mode. It reads in one repository at /v2/, buys no other token, and ends only by its
+//	    time. api/oci keeps it to its image.
 //
 // # What it does not
 //

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -69,6 +70,9 @@ func (a *Authenticator) grant(r *http.Request) (any, error) {
 	scopes, err := parseScopes(r.Form["scope"])
 	if err != nil {
 		return nil, err
+	}
+	if token := cmp.Or(a.scannerToken(r.Header), scannerPassword(r.PostForm.Get("username"), r.PostForm.Get("password"))); token != "" {
+		return a.grantScanner(r, token)
 	}
 	l, err := a.applicant(r)
 	if err == nil {

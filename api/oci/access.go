@@ -42,6 +42,9 @@ func (c *call) authorize(verb policy.Verb) (err error) {
 
 // judge asks the state that is read (M8), unless the door has asked this very one.
 func (c *call) judge(v *meta.View) error {
+	if c.scanning() {
+		return c.judgeScanner(v)
+	}
 	if c.who.Judged != 0 && c.who.Judged == v.Index() {
 		return nil
 	}

@@ -17,7 +17,7 @@ const maxAbove = 32
 // signature that they cannot fetch for none. So are the ping before those, and an upload that has begun: clients cannot send
 // a layer twice.
 func (c *call) limit() error {
-	if c.Limit == nil || c.target == base || c.target == referrers || c.target == upload {
+	if c.Limit == nil || c.scanning() || c.target == base || c.target == referrers || c.target == upload {
 		return nil
 	}
 	if c.r.Method != http.MethodGet && c.r.Method != http.MethodHead || c.target != manifests && c.target != blobsOf {

@@ -21,7 +21,7 @@ import (
 
 // pullsThrough says whether a proxy may have to do with the request.
 func (c *call) pullsThrough() bool {
-	return c.Proxy != nil && !writes(c.r.Method) && (c.target == manifests || c.target == blobsOf || c.target == tagList || c.target == referrers)
+	return c.Proxy != nil && !c.scanning() && !writes(c.r.Method) && (c.target == manifests || c.target == blobsOf || c.target == tagList || c.target == referrers)
 }
 
 // rename gives the request the name that ?ns= leads to, before any right is judged.

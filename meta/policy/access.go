@@ -18,7 +18,7 @@ import (
 type Identity struct {
 	// Name is what logs and events call them; empty for anonymous.
 	Name string
-	// Method is how: anonymous, htpasswd, ldap, oidc, personal, robot, workload, foreign, socket.
+	// Method is how: anonymous, htpasswd, ldap, oidc, personal, robot, workload, foreign, socket, scan.
 	Method string
 	// Groups are those that the way in knows of, beside the policy's own.
 	Groups []string
@@ -47,6 +47,8 @@ type Identity struct {
 	Rule string
 	// Warning is what the caller should be told with each answer: that their secret expires soon.
 	Warning string
+	// Image is the digest of the one image that a login of MethodScan may pull.
+	Image string
 }
 
 // InScope says whether the caller's token, if there is one, was asked for this.
@@ -57,6 +59,12 @@ func (id Identity) InScope(a Access) bool { return id.Scopes == nil || slices.Co
 const (
 	SourceLDAP = "ldap"
 	MethodOIDC = "oidc"
+)
+
+// MethodScan is the login of a scanner with the right to one image, and KindScanner begins its Subject. No rule can name one.
+const (
+	MethodScan  = "scan"
+	KindScanner = "scanner:"
 )
 
 // Verb is what somebody wants to do with a repository.

@@ -1,0 +1,18 @@
+package meta
+
+// Attached answers what is attached to a manifest: what its fallback tags name, and at most n referrers.
+func (v *View) Attached(repository string, subject Digest, n int) (out []Digest, err error) {
+	for _, tag := range tagsOfSubject(subject) {
+		if d := v.tag(repository, tag).GetDigest(); len(d) > 0 {
+			out = append(out, Digest(d))
+		}
+	}
+	referrers, _, err := v.Referrers(repository, subject, "", ReferrerCursor{}, n)
+	for _, r := range referrers {
+		out = append(out, r.Digest)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return out, v.err
+}
