@@ -124,7 +124,11 @@ func (t accounts) needs(c *metav1.Command) error {
 		return t.may(policy.Administer, RemoteOwners(k.PutRemote.GetRemote().GetName()))
 	case *metav1.Command_RemoveRemote:
 		return t.may(policy.Administer, RemoteOwners(k.RemoveRemote.GetName()))
-	case *metav1.Command_ResumeWebhooks:
+	case *metav1.Command_SetRevocation:
+		return t.may(policy.Administer, k.SetRevocation.GetRevocation().GetRepositories())
+	case *metav1.Command_SetExemption:
+		return t.may(policy.Administer, k.SetExemption.GetExemption().GetRepositories())
+	case *metav1.Command_ResumeWebhooks, *metav1.Command_SetVerdictPolicy:
 		return t.may(policy.Administer, policy.Everything)
 
 	case *metav1.Command_RemoveNode, *metav1.Command_RaiseVersion, *metav1.Command_RequestCycle, *metav1.Command_MarkLost, *metav1.Command_ForgetAccount,

@@ -42,6 +42,8 @@ type group struct {
 	clock  *metav1.Clock
 	system *metav1.System
 	rules  *policy.Rules
+	// verdicts is nil until a policy was set.
+	verdicts *metav1.VerdictPolicy
 	// events of the current log entry.
 	events uint32
 	panics uint64
@@ -62,7 +64,7 @@ func (s *State) Apply(entries []LogEntry) ([][]*metav1.Result, error) {
 	at := s.now.Load()
 	g := &group{
 		state: s, batch: s.home.store.Batch(), index: at.index, term: at.term, head: at.head,
-		clock: proto.CloneOf(at.clock), system: at.system, rules: at.rules,
+		clock: proto.CloneOf(at.clock), system: at.system, rules: at.rules, verdicts: at.verdicts,
 	}
 	g.txn.buf = overlay{base: g.batch, writes: make(map[string]write)}
 	g.txn.src = &g.txn.buf
@@ -211,7 +213,7 @@ func (g *group) judge(index uint64, n uint32, c *metav1.Command) (*metav1.Result
 // keep moves the command's writes from the buffer into the batch and the chain.
 func (g *group) keep() error {
 	t := &g.txn
-	g.events, g.system, g.rules = t.events, t.system, t.rules
+	g.events, g.system, g.rules, g.verdicts = t.events, t.system, t.rules, t.verdicts
 	if len(t.buf.writes) == 0 {
 		return nil
 	}
@@ -277,5 +279,6 @@ func (g *group) commit() error {
 	g.state.panics.Add(g.panics)
 	return g.state.publish(&moment{
 		snap: snap, home: home, refs: 1, index: g.index, term: g.term, head: g.head, clock: g.clock, system: g.system, rules: g.rules,
+		verdicts: g.verdicts,
 	})
 }

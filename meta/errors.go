@@ -18,6 +18,8 @@ type Error struct {
 	Names []string
 	// Current is the digest that the tag has now; only for KIND_PRECONDITION.
 	Current string
+	// wanted is what KIND_PENDING waits for. It crosses no wire: see View.Unasked.
+	wanted []*metav1.Wanted
 }
 
 func (e *Error) Error() string { return e.Message }

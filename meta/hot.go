@@ -96,6 +96,14 @@ func weigh(key []byte, row proto.Message, encoded int) int {
 		items = len(row.GetAnnotations()) + len(row.GetBlobs()) + len(row.GetOptionalBlobs()) + len(row.GetChildren())
 	case *metav1.Secret:
 		items = len(row.GetLimit().GetRepositories())
+	case *metav1.Verdict:
+		items = 4*(len(row.GetJudgements())+len(row.GetFormer())) + len(row.GetSeen()) + len(row.GetSigners())
+	case *metav1.Report:
+		items = len(row.GetCounts()) + len(row.GetCovered()) + 2*len(row.GetDocuments())
+	case *metav1.Exemptions:
+		items = 3 * len(row.GetExemptions())
+	case *metav1.Revocations:
+		items = 3 * len(row.GetRevocations())
 	case *metav1.Account:
 		items = len(row.GetGroups())
 	}

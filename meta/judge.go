@@ -42,8 +42,12 @@ func (t *change) causeOf(c *metav1.Command) *metav1.Cause {
 	return nil
 }
 
-// settle ends a command that was accepted: its chores, the meters, and the quota of the repository that it pushes to, if any.
+// settle ends a command that was accepted: the gates of the tags that it moved, its chores, the meters, and the quota of the
+// repository that it pushes to, if any.
 func (t *txn) settle(pushed string) (err error) {
+	if err := t.passGates(); err != nil {
+		return err
+	}
 	t.doChores()
 	before, q := &rows{src: stored{t.buf.base}}, quotas{&t.contents}
 	if q.meterWrites(before); pushed != "" {
@@ -171,6 +175,21 @@ func (t *txn) dispatch(c *metav1.Command) (*metav1.Result, error) {
 	case *metav1.Command_EvictImage:
 		return t.evictImage(k.EvictImage)
 
+	case *metav1.Command_SetVerdictPolicy:
+		return t.setVerdictPolicy(k.SetVerdictPolicy)
+	case *metav1.Command_PutVerdict:
+		return t.putVerdict(k.PutVerdict)
+	case *metav1.Command_WantExaminations:
+		return t.wantExaminations(k.WantExaminations)
+	case *metav1.Command_SetRevocation:
+		return t.setRevocation(k.SetRevocation)
+	case *metav1.Command_SetScanners:
+		return reports{&t.change}.setScanners(k.SetScanners)
+	case *metav1.Command_PutReport:
+		return reports{&t.change}.putReport(k.PutReport)
+	case *metav1.Command_SetExemption:
+		return t.setExemption(k.SetExemption)
+
 	case *metav1.Command_PutAcme:
 		return t.putAcme(k.PutAcme)
 	case *metav1.Command_RenewCertificate:
@@ -262,6 +281,7 @@ func (v *View) Try(commands ...*metav1.Command) (result *metav1.Result, err erro
 	t := &txn{}
 	t.buf = overlay{base: v.snap, writes: map[string]write{}}
 	t.src, t.index, t.clock, t.wall, t.system, t.rules = &t.buf, v.index+1, v.ClusterTime(), v.WallTime(), v.system, v.rules
+	t.verdicts = v.verdicts
 	for i := 0; i < len(commands) && err == nil; i++ {
 		t.env = commands[i].GetEnvelope()
 		result, err = t.judge(commands[i])

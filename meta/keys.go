@@ -99,6 +99,18 @@ import (
 //	0x6e  mirror            name mirror                       Mirror
 //	0x6f  setback           name mirror, name repository,
 //	                        name reference                    Setback
+//	0x80  verdict policy    -                                 VerdictPolicy
+//	0x81  verdict           name repository, digest           Verdict
+//	0x82  wanted            byte examination,
+//	                        name repository, digest           Wanted
+//	0x83  revocation        byte what, id                     Revocations
+//	0x84  scanners          -                                 Scanners
+//	0x85  report            digest, name scanner              Report
+//	0x86  finding           digest, name scanner, byte
+//	                        ^severity, byte class, name id,
+//	                        name package, name version        Finding
+//	0x87  sighting          name id                           Sighting
+//	0x88  exemption         name first component, or **       Exemptions
 const (
 	rangeSystem       byte = 0x01
 	rangeClock        byte = 0x02
@@ -184,6 +196,16 @@ const (
 	rangeMirror     byte = 0x6e
 	rangeSetback    byte = 0x6f
 	rangeSeen       byte = 0x76
+
+	rangeVerdictPolicy byte = 0x80
+	rangeVerdict       byte = 0x81
+	rangeWanted        byte = 0x82
+	rangeRevocation    byte = 0x83
+	rangeScanners      byte = 0x84
+	rangeReport        byte = 0x85
+	rangeFinding       byte = 0x86
+	rangeSighting      byte = 0x87
+	rangeExemption     byte = 0x88
 )
 
 // part is what a key is made of.
@@ -317,6 +339,8 @@ func rangeName(r byte) string {
 		rangeQuota: "quota", rangePin: "pin", rangeRetention: "retention", rangeRetentionState: "retention state", rangeRun: "run",
 		rangeMirror: "mirror", rangeSetback: "setback",
 		rangeDoomed: "doomed", rangeProxy: "proxy", rangeNamespace: "namespace",
+		rangeVerdictPolicy: "verdict policy", rangeVerdict: "verdict", rangeWanted: "wanted", rangeRevocation: "revocation",
+		rangeScanners: "scanners", rangeReport: "report", rangeFinding: "finding", rangeSighting: "sighting", rangeExemption: "exemption",
 	}
 	if name := names[r]; name != "" {
 		return name

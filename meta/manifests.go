@@ -219,6 +219,7 @@ func (t *txn) releaseBody(d Digest) {
 	t.read(digestKey(nil, rangeManifestBody, d), body)
 	if body.Repositories--; body.Repositories <= 0 {
 		t.del(digestKey(nil, rangeManifestBody, d))
+		reports{&t.change}.orphan(d)
 		return
 	}
 	t.put(digestKey(nil, rangeManifestBody, d), body)
@@ -270,6 +271,7 @@ func (t *txn) dropManifest(repository string, d Digest, row *metav1.Manifest, gr
 	t.trash().take(repository, d, row)
 	t.del(inRepository(nil, rangeManifest, repository, d))
 	t.del(inRepository(nil, rangePulls, repository, d))
+	t.forgetVerdict(repository, d)
 	t.dropLinks(repository, d, row, graced)
 	if row.GetLarge() {
 		t.unrefer(repository, d, d, graced)

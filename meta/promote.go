@@ -26,6 +26,7 @@ func (t *txn) promoteContent(c *metav1.PromoteContent) (*metav1.Result, error) {
 			}
 		}
 		t.ensureRepository(to)
+		t.copyVerdict(from, to, d)
 		return t.unpack(to, d, t.pack(from, d, row), old)
 	}
 	rest := c.GetManifests()

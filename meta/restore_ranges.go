@@ -56,6 +56,10 @@ func fates() map[byte]fate {
 
 		// Remotes go with the rules that use them.
 		rangeRemote: fateKept, rangeRemoteUser: fateKept, rangeProxy: fateKept, rangeNamespace: fateKept,
+
+		// What gates ask for is a right of sorts. What was examined goes with the images, and names its signers by their content.
+		rangeVerdictPolicy: fateNewest, rangeRevocation: fateNewest, rangeExemption: fateNewest, rangeWanted: fateDropped,
+		rangeVerdict: fateKept, rangeScanners: fateKept, rangeReport: fateKept, rangeFinding: fateKept, rangeSighting: fateKept,
 	}
 }
 

@@ -85,7 +85,7 @@ func load(h *home) (*moment, *metav1.Witness, error) {
 	r.read(oneRow(nil, rangeSystem), m.system)
 	r.read(oneRow(nil, rangeChain), &chain)
 	r.read(oneRow(nil, rangeWitness), w)
-	m.rules = loadRules(&r)
+	m.rules, m.verdicts = loadRules(&r), lookup[metav1.VerdictPolicy](&r, oneRow(nil, rangeVerdictPolicy))
 	m.index, m.term = applied.GetIndex(), applied.GetTerm()
 	copy(m.head[:], chain.GetSha256())
 	if r.has(oneRow(nil, rangeRestoring)) {

@@ -46,13 +46,16 @@ func orNothing(d Digest) string {
 	return d.String()
 }
 
-// setTag points a tag at a manifest of the repository, if the actor may. Nothing else does (M10).
+// setTag points a tag at a manifest of the repository, if the actor may and its gates let it. Nothing else does (M10, M18).
 func (t *txn) setTag(repository, tag string, d Digest) error {
 	if err := t.guard(repository).SetTag(tag, d); err != nil {
 		return err
 	}
 	old := t.tag(repository, tag)
 	before := Digest(old.GetDigest())
+	if before != d {
+		t.noteMove(repository, tag, d)
+	}
 	if old == nil {
 		t.count(repository, tally{tags: 1})
 		t.noteTag(repository, tag)

@@ -20,6 +20,7 @@ import (
 //	pin        it has ended
 //	freeze     one of the row may have ended
 //	seen       its store was given up
+//	report     its image has left the last repository
 type chore struct {
 	key   []byte
 	cause *metav1.Cause
@@ -81,6 +82,8 @@ func (t *txn) do(c chore) (work int) {
 		t.expireFreezes(name)
 	case rangeSeen:
 		return t.forgetSeen(name)
+	case rangeReport:
+		return reports{&t.change}.forget(Digest(c.key[1:]))
 	case rangePin:
 		t.buf.del(c.key)
 	}

@@ -49,6 +49,7 @@ func (t trash) take(repository string, d Digest, row *metav1.Manifest) {
 	}
 	held := t.pack(repository, d, row)
 	held.Dropped, held.Fetched = t.stamp(), fetched(t.repository(repository))
+	held.Vouched = vouched(t.verdict(repository, d), nil)
 	t.put(l.key(rangeHeld, d), held)
 	t.rowsOfHeld(l, d, held, t.mark, 1)
 	t.enqueue(l, d)
@@ -115,6 +116,7 @@ func (t trash) back(repository string, d Digest) {
 	if !t.remembers() {
 		return
 	}
+	t.recallVerdict(repository, d)
 	t.unhold(t.life(repository), d)
 	if key := inRepository(nil, rangeDoomed, repository, d); t.has(key) {
 		t.del(key)

@@ -32,6 +32,8 @@ type change struct {
 	// rules are the policy as this command sees it, rights what they allow its actor.
 	rules  *policy.Rules
 	rights policy.Rights
+	// verdicts is the policy of gates, nil until one was set; never changed in place.
+	verdicts *metav1.VerdictPolicy
 	// events is how many events the log entry has written so far.
 	events uint32
 	errand
@@ -48,6 +50,8 @@ type errand struct {
 	adoptedFrom string
 	// tagless is the manifest that somebody deletes while it has no tag.
 	tagless Digest
+	// moves are those of tags that have a gate.
+	moves []move
 	// chores are still to do, and work is what those before them made.
 	chores []chore
 	work   int
@@ -104,7 +108,7 @@ func (t *change) del(key []byte) {
 func (t *change) reset(g *group) {
 	clear(t.buf.writes)
 	t.events = g.events
-	t.system, t.rules = g.system, g.rules
+	t.system, t.rules, t.verdicts = g.system, g.rules, g.verdicts
 }
 
 func (t *change) settings() *metav1.Settings { return t.system.GetSettings() }

@@ -19,7 +19,7 @@ import (
 //	6  history (history.go), what it holds (trash.go), retention (runs.go), quotas and pins
 //	7  people and machines who are known elsewhere (access_accounts.go, access_trades.go); events say what their
 //	   consumers need (events_content.go); freezes and promotions
-//	8  other registries: remotes, proxies, mirrors and adopted stores
+//	8  other registries: remotes, proxies, mirrors and adopted stores; verdicts, reports and gates (gates.go)
 const (
 	versionOfRaises    = 2
 	versionOfGC        = 3
@@ -68,6 +68,9 @@ func NeededVersion(c *metav1.Command) uint32 {
 		return versionOfRemotes
 	case *metav1.Command_PutRemote, *metav1.Command_RemoveRemote, *metav1.Command_ResealRemote,
 		*metav1.Command_SetProxy, *metav1.Command_RemoveProxy, *metav1.Command_FollowTag, *metav1.Command_EvictImage:
+		return versionOfRemotes
+	case *metav1.Command_SetVerdictPolicy, *metav1.Command_PutVerdict, *metav1.Command_WantExaminations, *metav1.Command_SetRevocation,
+		*metav1.Command_SetScanners, *metav1.Command_PutReport, *metav1.Command_SetExemption:
 		return versionOfRemotes
 	case *metav1.Command_PutAcme, *metav1.Command_RenewCertificate:
 		return versionOfElsewhere

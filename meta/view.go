@@ -17,6 +17,8 @@ type moment struct {
 	clock  *metav1.Clock
 	system *metav1.System
 	rules  *policy.Rules
+	// verdicts is nil until a policy was set.
+	verdicts *metav1.VerdictPolicy
 }
 
 // Index is the log index of the state (Pontoon-Revision).

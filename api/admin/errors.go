@@ -47,7 +47,7 @@ func codeOfKind(k metav1.Kind) connect.Code {
 	case metav1.Kind_KIND_UNAUTHENTICATED:
 		return connect.CodeUnauthenticated
 	case metav1.Kind_KIND_UNSUPPORTED, metav1.Kind_KIND_IMMUTABLE,
-		metav1.Kind_KIND_PRECONDITION, metav1.Kind_KIND_FROZEN:
+		metav1.Kind_KIND_PRECONDITION, metav1.Kind_KIND_FROZEN, metav1.Kind_KIND_PENDING:
 		return connect.CodeFailedPrecondition
 	case metav1.Kind_KIND_CONFLICT:
 		return connect.CodeAborted

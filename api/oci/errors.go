@@ -177,6 +177,8 @@ func answerOfRefusal(e *meta.Error) answer {
 		return answer{http.StatusConflict, "DENIED"}
 	case metav1.Kind_KIND_TOO_LARGE:
 		return answer{http.StatusRequestEntityTooLarge, "SIZE_INVALID"}
+	case metav1.Kind_KIND_PENDING: // clients try again, and no balancer takes the node for broken
+		return answer{http.StatusTooManyRequests, "TOOMANYREQUESTS"}
 	case metav1.Kind_KIND_UNAVAILABLE, metav1.Kind_KIND_OUTCOME_UNKNOWN:
 		return answer{http.StatusServiceUnavailable, "UNAVAILABLE"}
 	}
@@ -228,7 +230,8 @@ func worded(code string, e *meta.Error) string {
 	case "BLOB_UPLOAD_UNKNOWN":
 		words = "blob upload unknown to registry"
 	default:
-		if e.Kind != metav1.Kind_KIND_DENIED || e.Noun == metav1.Noun_NOUN_PIN || e.Noun == metav1.Noun_NOUN_PROXY { // no other login helps
+		if e.Kind != metav1.Kind_KIND_DENIED || e.Noun == metav1.Noun_NOUN_PIN || e.Noun == metav1.Noun_NOUN_PROXY ||
+			e.Noun == metav1.Noun_NOUN_VERDICT { // no other login helps
 			return e.Message
 		}
 		words = "requested access to the resource is denied"

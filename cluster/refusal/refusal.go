@@ -29,7 +29,7 @@ func codeOf(kind metav1.Kind) codes.Code {
 		return codes.Unauthenticated
 	case metav1.Kind_KIND_UNSUPPORTED:
 		return codes.Unimplemented
-	case metav1.Kind_KIND_PRECONDITION, metav1.Kind_KIND_FROZEN:
+	case metav1.Kind_KIND_PRECONDITION, metav1.Kind_KIND_FROZEN, metav1.Kind_KIND_PENDING:
 		return codes.FailedPrecondition
 	case metav1.Kind_KIND_QUOTA:
 		return codes.ResourceExhausted

@@ -190,9 +190,7 @@ type Command struct {
 	//	*Command_PutVerdict
 	//	*Command_WantExaminations
 	//	*Command_SetRevocation
-	//	*Command_PutScanner
-	//	*Command_RemoveScanner
-	//	*Command_ResealScanner
+	//	*Command_SetScanners
 	//	*Command_PutReport
 	//	*Command_SetExemption
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
@@ -1054,28 +1052,10 @@ func (x *Command) GetSetRevocation() *SetRevocation {
 	return nil
 }
 
-func (x *Command) GetPutScanner() *PutScanner {
+func (x *Command) GetSetScanners() *SetScanners {
 	if x != nil {
-		if x, ok := x.Kind.(*Command_PutScanner); ok {
-			return x.PutScanner
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetRemoveScanner() *RemoveScanner {
-	if x != nil {
-		if x, ok := x.Kind.(*Command_RemoveScanner); ok {
-			return x.RemoveScanner
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetResealScanner() *ResealScanner {
-	if x != nil {
-		if x, ok := x.Kind.(*Command_ResealScanner); ok {
-			return x.ResealScanner
+		if x, ok := x.Kind.(*Command_SetScanners); ok {
+			return x.SetScanners
 		}
 	}
 	return nil
@@ -1470,24 +1450,16 @@ type Command_SetRevocation struct {
 	SetRevocation *SetRevocation `protobuf:"bytes,203,opt,name=set_revocation,json=setRevocation,proto3,oneof"`
 }
 
-type Command_PutScanner struct {
-	PutScanner *PutScanner `protobuf:"bytes,204,opt,name=put_scanner,json=putScanner,proto3,oneof"`
-}
-
-type Command_RemoveScanner struct {
-	RemoveScanner *RemoveScanner `protobuf:"bytes,205,opt,name=remove_scanner,json=removeScanner,proto3,oneof"`
-}
-
-type Command_ResealScanner struct {
-	ResealScanner *ResealScanner `protobuf:"bytes,206,opt,name=reseal_scanner,json=resealScanner,proto3,oneof"`
+type Command_SetScanners struct {
+	SetScanners *SetScanners `protobuf:"bytes,204,opt,name=set_scanners,json=setScanners,proto3,oneof"`
 }
 
 type Command_PutReport struct {
-	PutReport *PutReport `protobuf:"bytes,207,opt,name=put_report,json=putReport,proto3,oneof"`
+	PutReport *PutReport `protobuf:"bytes,205,opt,name=put_report,json=putReport,proto3,oneof"`
 }
 
 type Command_SetExemption struct {
-	SetExemption *SetExemption `protobuf:"bytes,208,opt,name=set_exemption,json=setExemption,proto3,oneof"`
+	SetExemption *SetExemption `protobuf:"bytes,206,opt,name=set_exemption,json=setExemption,proto3,oneof"`
 }
 
 func (*Command_InitCluster) isCommand_Kind() {}
@@ -1670,11 +1642,7 @@ func (*Command_WantExaminations) isCommand_Kind() {}
 
 func (*Command_SetRevocation) isCommand_Kind() {}
 
-func (*Command_PutScanner) isCommand_Kind() {}
-
-func (*Command_RemoveScanner) isCommand_Kind() {}
-
-func (*Command_ResealScanner) isCommand_Kind() {}
+func (*Command_SetScanners) isCommand_Kind() {}
 
 func (*Command_PutReport) isCommand_Kind() {}
 
@@ -5300,7 +5268,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x8d3\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xfc1\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5417,14 +5385,11 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\vput_verdict\x18\xc9\x01 \x01(\v2\x1b.pontoon.meta.v1.PutVerdictH\x00R\n" +
 	"putVerdict\x12Q\n" +
 	"\x11want_examinations\x18\xca\x01 \x01(\v2!.pontoon.meta.v1.WantExaminationsH\x00R\x10wantExaminations\x12H\n" +
-	"\x0eset_revocation\x18\xcb\x01 \x01(\v2\x1e.pontoon.meta.v1.SetRevocationH\x00R\rsetRevocation\x12?\n" +
-	"\vput_scanner\x18\xcc\x01 \x01(\v2\x1b.pontoon.meta.v1.PutScannerH\x00R\n" +
-	"putScanner\x12H\n" +
-	"\x0eremove_scanner\x18\xcd\x01 \x01(\v2\x1e.pontoon.meta.v1.RemoveScannerH\x00R\rremoveScanner\x12H\n" +
-	"\x0ereseal_scanner\x18\xce\x01 \x01(\v2\x1e.pontoon.meta.v1.ResealScannerH\x00R\rresealScanner\x12<\n" +
+	"\x0eset_revocation\x18\xcb\x01 \x01(\v2\x1e.pontoon.meta.v1.SetRevocationH\x00R\rsetRevocation\x12B\n" +
+	"\fset_scanners\x18\xcc\x01 \x01(\v2\x1c.pontoon.meta.v1.SetScannersH\x00R\vsetScanners\x12<\n" +
 	"\n" +
-	"put_report\x18\xcf\x01 \x01(\v2\x1a.pontoon.meta.v1.PutReportH\x00R\tputReport\x12E\n" +
-	"\rset_exemption\x18\xd0\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemptionB\x06\n" +
+	"put_report\x18\xcd\x01 \x01(\v2\x1a.pontoon.meta.v1.PutReportH\x00R\tputReport\x12E\n" +
+	"\rset_exemption\x18\xce\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemptionB\x06\n" +
 	"\x04kind\"\xd0\x02\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
@@ -5844,23 +5809,21 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*PutVerdict)(nil),        // 102: pontoon.meta.v1.PutVerdict
 	(*WantExaminations)(nil),  // 103: pontoon.meta.v1.WantExaminations
 	(*SetRevocation)(nil),     // 104: pontoon.meta.v1.SetRevocation
-	(*PutScanner)(nil),        // 105: pontoon.meta.v1.PutScanner
-	(*RemoveScanner)(nil),     // 106: pontoon.meta.v1.RemoveScanner
-	(*ResealScanner)(nil),     // 107: pontoon.meta.v1.ResealScanner
-	(*PutReport)(nil),         // 108: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),      // 109: pontoon.meta.v1.SetExemption
-	(*Provenance)(nil),        // 110: pontoon.meta.v1.Provenance
-	(*Refusal)(nil),           // 111: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 112: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 113: pontoon.meta.v1.Node
-	(*Part)(nil),              // 114: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 115: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 116: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),         // 117: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 118: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 119: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 120: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 121: pontoon.meta.v1.CycleOutcome
+	(*SetScanners)(nil),       // 105: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),         // 106: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),      // 107: pontoon.meta.v1.SetExemption
+	(*Provenance)(nil),        // 108: pontoon.meta.v1.Provenance
+	(*Refusal)(nil),           // 109: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 110: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 111: pontoon.meta.v1.Node
+	(*Part)(nil),              // 112: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 113: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 114: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),         // 115: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 116: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 117: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 118: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 119: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -5955,41 +5918,39 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	102, // 89: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
 	103, // 90: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
 	104, // 91: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	105, // 92: pontoon.meta.v1.Command.put_scanner:type_name -> pontoon.meta.v1.PutScanner
-	106, // 93: pontoon.meta.v1.Command.remove_scanner:type_name -> pontoon.meta.v1.RemoveScanner
-	107, // 94: pontoon.meta.v1.Command.reseal_scanner:type_name -> pontoon.meta.v1.ResealScanner
-	108, // 95: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	109, // 96: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	3,   // 97: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 98: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	110, // 99: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	4,   // 100: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	111, // 101: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 102: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 103: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 104: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 105: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 106: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	112, // 107: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	113, // 108: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	114, // 109: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	115, // 110: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 111: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	116, // 112: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 113: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30,  // 114: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	35,  // 115: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	117, // 116: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	118, // 117: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	119, // 118: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	120, // 119: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	121, // 120: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 121: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	122, // [122:122] is the sub-list for method output_type
-	122, // [122:122] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	105, // 92: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	106, // 93: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	107, // 94: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	3,   // 95: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 96: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	108, // 97: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	4,   // 98: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	109, // 99: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 100: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 101: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 102: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 103: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 104: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	110, // 105: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	111, // 106: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	112, // 107: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	113, // 108: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 109: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	114, // 110: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 111: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30,  // 112: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	35,  // 113: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	115, // 114: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	116, // 115: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	117, // 116: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	118, // 117: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	119, // 118: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 119: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	120, // [120:120] is the sub-list for method output_type
+	120, // [120:120] is the sub-list for method input_type
+	120, // [120:120] is the sub-list for extension type_name
+	120, // [120:120] is the sub-list for extension extendee
+	0,   // [0:120] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6103,9 +6064,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_PutVerdict)(nil),
 		(*Command_WantExaminations)(nil),
 		(*Command_SetRevocation)(nil),
-		(*Command_PutScanner)(nil),
-		(*Command_RemoveScanner)(nil),
-		(*Command_ResealScanner)(nil),
+		(*Command_SetScanners)(nil),
 		(*Command_PutReport)(nil),
 		(*Command_SetExemption)(nil),
 	}

@@ -274,7 +274,9 @@ type HeldManifest struct {
 	Blobs   [][]byte `protobuf:"bytes,3,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	Dropped *Stamp   `protobuf:"bytes,4,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	// A proxy had fetched it, so any of its blobs may have been absent.
-	Fetched       bool `protobuf:"varint,5,opt,name=fetched,proto3" json:"fetched,omitempty"`
+	Fetched bool `protobuf:"varint,5,opt,name=fetched,proto3" json:"fetched,omitempty"`
+	// What had vouched for it: going back to it must find what was revoked.
+	Vouched       []*Judgement `protobuf:"bytes,6,rep,name=vouched,proto3" json:"vouched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -342,6 +344,13 @@ func (x *HeldManifest) GetFetched() bool {
 		return x.Fetched
 	}
 	return false
+}
+
+func (x *HeldManifest) GetVouched() []*Judgement {
+	if x != nil {
+		return x.Vouched
+	}
+	return nil
 }
 
 // FormerLife is a repository that was deleted.
@@ -1925,7 +1934,7 @@ var File_pontoon_meta_v1_lifecycle_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\n" +
-	"\x1fpontoon/meta/v1/lifecycle.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xf1\x02\n" +
+	"\x1fpontoon/meta/v1/lifecycle.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xf1\x02\n" +
 	"\vFormerValue\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1d\n" +
 	"\n" +
@@ -1939,13 +1948,14 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\x04rule\x18\t \x01(\tR\x04rule\x12\x14\n" +
 	"\x05until\x18\n" +
 	" \x01(\x03R\x05until\x122\n" +
-	"\arelease\x18\v \x01(\x0e2\x18.pontoon.meta.v1.ReleaseR\arelease\"\xbb\x01\n" +
+	"\arelease\x18\v \x01(\x0e2\x18.pontoon.meta.v1.ReleaseR\arelease\"\xf1\x01\n" +
 	"\fHeldManifest\x125\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x19.pontoon.meta.v1.ManifestR\bmanifest\x12\x12\n" +
 	"\x04body\x18\x02 \x01(\fR\x04body\x12\x14\n" +
 	"\x05blobs\x18\x03 \x03(\fR\x05blobs\x120\n" +
 	"\adropped\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\adropped\x12\x18\n" +
-	"\afetched\x18\x05 \x01(\bR\afetched\"\x9e\x01\n" +
+	"\afetched\x18\x05 \x01(\bR\afetched\x124\n" +
+	"\avouched\x18\x06 \x03(\v2\x1a.pontoon.meta.v1.JudgementR\avouched\"\x9e\x01\n" +
 	"\n" +
 	"FormerLife\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x120\n" +
@@ -2138,6 +2148,7 @@ var file_pontoon_meta_v1_lifecycle_proto_goTypes = []any{
 	(*SetPin)(nil),            // 25: pontoon.meta.v1.SetPin
 	(*Stamp)(nil),             // 26: pontoon.meta.v1.Stamp
 	(*Manifest)(nil),          // 27: pontoon.meta.v1.Manifest
+	(*Judgement)(nil),         // 28: pontoon.meta.v1.Judgement
 }
 var file_pontoon_meta_v1_lifecycle_proto_depIdxs = []int32{
 	26, // 0: pontoon.meta.v1.FormerValue.since:type_name -> pontoon.meta.v1.Stamp
@@ -2146,28 +2157,29 @@ var file_pontoon_meta_v1_lifecycle_proto_depIdxs = []int32{
 	1,  // 3: pontoon.meta.v1.FormerValue.release:type_name -> pontoon.meta.v1.Release
 	27, // 4: pontoon.meta.v1.HeldManifest.manifest:type_name -> pontoon.meta.v1.Manifest
 	26, // 5: pontoon.meta.v1.HeldManifest.dropped:type_name -> pontoon.meta.v1.Stamp
-	26, // 6: pontoon.meta.v1.FormerLife.created:type_name -> pontoon.meta.v1.Stamp
-	26, // 7: pontoon.meta.v1.FormerLife.deleted:type_name -> pontoon.meta.v1.Stamp
-	0,  // 8: pontoon.meta.v1.Cause.ending:type_name -> pontoon.meta.v1.Ending
-	7,  // 9: pontoon.meta.v1.RestoreContent.tags:type_name -> pontoon.meta.v1.TagValue
-	12, // 10: pontoon.meta.v1.RetentionPolicy.rules:type_name -> pontoon.meta.v1.RetentionRule
-	26, // 11: pontoon.meta.v1.RetentionState.set:type_name -> pontoon.meta.v1.Stamp
-	26, // 12: pontoon.meta.v1.RetentionState.trusted:type_name -> pontoon.meta.v1.Stamp
-	26, // 13: pontoon.meta.v1.RetentionState.scheduled:type_name -> pontoon.meta.v1.Stamp
-	26, // 14: pontoon.meta.v1.RetentionState.pulls_lost:type_name -> pontoon.meta.v1.Stamp
-	26, // 15: pontoon.meta.v1.Run.begun:type_name -> pontoon.meta.v1.Stamp
-	26, // 16: pontoon.meta.v1.Run.ended:type_name -> pontoon.meta.v1.Stamp
-	26, // 17: pontoon.meta.v1.Run.undone:type_name -> pontoon.meta.v1.Stamp
-	11, // 18: pontoon.meta.v1.SetRetention.policy:type_name -> pontoon.meta.v1.RetentionPolicy
-	14, // 19: pontoon.meta.v1.BeginRun.era:type_name -> pontoon.meta.v1.Era
-	7,  // 20: pontoon.meta.v1.ExpireTags.tags:type_name -> pontoon.meta.v1.TagValue
-	20, // 21: pontoon.meta.v1.SetQuota.quota:type_name -> pontoon.meta.v1.Quota
-	26, // 22: pontoon.meta.v1.Pin.set:type_name -> pontoon.meta.v1.Stamp
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	28, // 6: pontoon.meta.v1.HeldManifest.vouched:type_name -> pontoon.meta.v1.Judgement
+	26, // 7: pontoon.meta.v1.FormerLife.created:type_name -> pontoon.meta.v1.Stamp
+	26, // 8: pontoon.meta.v1.FormerLife.deleted:type_name -> pontoon.meta.v1.Stamp
+	0,  // 9: pontoon.meta.v1.Cause.ending:type_name -> pontoon.meta.v1.Ending
+	7,  // 10: pontoon.meta.v1.RestoreContent.tags:type_name -> pontoon.meta.v1.TagValue
+	12, // 11: pontoon.meta.v1.RetentionPolicy.rules:type_name -> pontoon.meta.v1.RetentionRule
+	26, // 12: pontoon.meta.v1.RetentionState.set:type_name -> pontoon.meta.v1.Stamp
+	26, // 13: pontoon.meta.v1.RetentionState.trusted:type_name -> pontoon.meta.v1.Stamp
+	26, // 14: pontoon.meta.v1.RetentionState.scheduled:type_name -> pontoon.meta.v1.Stamp
+	26, // 15: pontoon.meta.v1.RetentionState.pulls_lost:type_name -> pontoon.meta.v1.Stamp
+	26, // 16: pontoon.meta.v1.Run.begun:type_name -> pontoon.meta.v1.Stamp
+	26, // 17: pontoon.meta.v1.Run.ended:type_name -> pontoon.meta.v1.Stamp
+	26, // 18: pontoon.meta.v1.Run.undone:type_name -> pontoon.meta.v1.Stamp
+	11, // 19: pontoon.meta.v1.SetRetention.policy:type_name -> pontoon.meta.v1.RetentionPolicy
+	14, // 20: pontoon.meta.v1.BeginRun.era:type_name -> pontoon.meta.v1.Era
+	7,  // 21: pontoon.meta.v1.ExpireTags.tags:type_name -> pontoon.meta.v1.TagValue
+	20, // 22: pontoon.meta.v1.SetQuota.quota:type_name -> pontoon.meta.v1.Quota
+	26, // 23: pontoon.meta.v1.Pin.set:type_name -> pontoon.meta.v1.Stamp
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_lifecycle_proto_init() }
@@ -2176,6 +2188,7 @@ func file_pontoon_meta_v1_lifecycle_proto_init() {
 		return
 	}
 	file_pontoon_meta_v1_state_proto_init()
+	file_pontoon_meta_v1_verdict_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -21,26 +21,21 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Scanner finds vulnerabilities in images. It has a URL or a command.
+// Scanner is what gates must know of one that the leader's settings name. The state never says what a node runs or calls.
 type Scanner struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Patterns of what it scans.
+	// Patterns of what it scans. Empty: all.
 	Repositories []string `protobuf:"bytes,2,rep,name=repositories,proto3" json:"repositories,omitempty"`
-	// Of an adapter with Harbor's API.
-	Url string `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`
-	// The adapter's Authorization header. Empty: none.
-	Sealed []byte `protobuf:"bytes,4,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	// Certificates as PEM, which are trusted beside the system's.
-	Ca string `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
-	// The name of a command in the nodes' settings. The state never says what a node runs.
-	Command string `protobuf:"bytes,6,opt,name=command,proto3" json:"command,omitempty"`
-	// Nanoseconds; 0 is the default. For one scan, between two of an image in use, and until a database counts as old.
-	Timeout     int64 `protobuf:"varint,7,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	Every       int64 `protobuf:"varint,8,opt,name=every,proto3" json:"every,omitempty"`
-	DatabaseAge int64 `protobuf:"varint,9,opt,name=database_age,json=databaseAge,proto3" json:"database_age,omitempty"`
-	// Set by Apply. Its index is the scanner's revision.
-	Changed       *Stamp `protobuf:"bytes,10,opt,name=changed,proto3" json:"changed,omitempty"`
+	// As of a Report.
+	Program      string `protobuf:"bytes,3,opt,name=program,proto3" json:"program,omitempty"`
+	DatabaseTime int64  `protobuf:"varint,4,opt,name=database_time,json=databaseTime,proto3" json:"database_time,omitempty"`
+	// Nanoseconds after which its database counts as old; 0: never.
+	DatabaseAge int64 `protobuf:"varint,5,opt,name=database_age,json=databaseAge,proto3" json:"database_age,omitempty"`
+	// Why it does not answer, at most 500 bytes. No move waits for it meanwhile.
+	Trouble string `protobuf:"bytes,6,opt,name=trouble,proto3" json:"trouble,omitempty"`
+	// Set by Apply: since when it has had trouble, or none.
+	Since         *Stamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -89,44 +84,16 @@ func (x *Scanner) GetRepositories() []string {
 	return nil
 }
 
-func (x *Scanner) GetUrl() string {
+func (x *Scanner) GetProgram() string {
 	if x != nil {
-		return x.Url
+		return x.Program
 	}
 	return ""
 }
 
-func (x *Scanner) GetSealed() []byte {
+func (x *Scanner) GetDatabaseTime() int64 {
 	if x != nil {
-		return x.Sealed
-	}
-	return nil
-}
-
-func (x *Scanner) GetCa() string {
-	if x != nil {
-		return x.Ca
-	}
-	return ""
-}
-
-func (x *Scanner) GetCommand() string {
-	if x != nil {
-		return x.Command
-	}
-	return ""
-}
-
-func (x *Scanner) GetTimeout() int64 {
-	if x != nil {
-		return x.Timeout
-	}
-	return 0
-}
-
-func (x *Scanner) GetEvery() int64 {
-	if x != nil {
-		return x.Every
+		return x.DatabaseTime
 	}
 	return 0
 }
@@ -138,9 +105,16 @@ func (x *Scanner) GetDatabaseAge() int64 {
 	return 0
 }
 
-func (x *Scanner) GetChanged() *Stamp {
+func (x *Scanner) GetTrouble() string {
 	if x != nil {
-		return x.Changed
+		return x.Trouble
+	}
+	return ""
+}
+
+func (x *Scanner) GetSince() *Stamp {
+	if x != nil {
+		return x.Since
 	}
 	return nil
 }
@@ -190,30 +164,28 @@ func (x *Scanners) GetScanners() []*Scanner {
 	return nil
 }
 
-// PutScanner adds a scanner, or replaces all of it.
-type PutScanner struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Scanner *Scanner               `protobuf:"bytes,1,opt,name=scanner,proto3" json:"scanner,omitempty"`
-	// The revision that the caller has seen; 0 adds.
-	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+// SetScanners replaces them. The reports of one that is gone count no longer, and go with their images. At most 8.
+type SetScanners struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Scanners      []*Scanner             `protobuf:"bytes,1,rep,name=scanners,proto3" json:"scanners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *PutScanner) Reset() {
-	*x = PutScanner{}
+func (x *SetScanners) Reset() {
+	*x = SetScanners{}
 	mi := &file_pontoon_meta_v1_scanner_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *PutScanner) String() string {
+func (x *SetScanners) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*PutScanner) ProtoMessage() {}
+func (*SetScanners) ProtoMessage() {}
 
-func (x *PutScanner) ProtoReflect() protoreflect.Message {
+func (x *SetScanners) ProtoReflect() protoreflect.Message {
 	mi := &file_pontoon_meta_v1_scanner_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -225,127 +197,14 @@ func (x *PutScanner) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use PutScanner.ProtoReflect.Descriptor instead.
-func (*PutScanner) Descriptor() ([]byte, []int) {
+// Deprecated: Use SetScanners.ProtoReflect.Descriptor instead.
+func (*SetScanners) Descriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_scanner_proto_rawDescGZIP(), []int{2}
 }
 
-func (x *PutScanner) GetScanner() *Scanner {
+func (x *SetScanners) GetScanners() []*Scanner {
 	if x != nil {
-		return x.Scanner
-	}
-	return nil
-}
-
-func (x *PutScanner) GetRevision() uint64 {
-	if x != nil {
-		return x.Revision
-	}
-	return 0
-}
-
-// RemoveScanner removes one. Its reports count no longer, and go with their images.
-type RemoveScanner struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *RemoveScanner) Reset() {
-	*x = RemoveScanner{}
-	mi := &file_pontoon_meta_v1_scanner_proto_msgTypes[3]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RemoveScanner) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RemoveScanner) ProtoMessage() {}
-
-func (x *RemoveScanner) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_scanner_proto_msgTypes[3]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RemoveScanner.ProtoReflect.Descriptor instead.
-func (*RemoveScanner) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_scanner_proto_rawDescGZIP(), []int{3}
-}
-
-func (x *RemoveScanner) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-// ResealScanner has the same header under another secret. It passes over a scanner that has changed or is gone.
-type ResealScanner struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ResealScanner) Reset() {
-	*x = ResealScanner{}
-	mi := &file_pontoon_meta_v1_scanner_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ResealScanner) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ResealScanner) ProtoMessage() {}
-
-func (x *ResealScanner) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_scanner_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ResealScanner.ProtoReflect.Descriptor instead.
-func (*ResealScanner) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_scanner_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *ResealScanner) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-func (x *ResealScanner) GetRevision() uint64 {
-	if x != nil {
-		return x.Revision
-	}
-	return 0
-}
-
-func (x *ResealScanner) GetSealed() []byte {
-	if x != nil {
-		return x.Sealed
+		return x.Scanners
 	}
 	return nil
 }
@@ -354,31 +213,19 @@ var File_pontoon_meta_v1_scanner_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_scanner_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/scanner.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\x9a\x02\n" +
+	"\x1dpontoon/meta/v1/scanner.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xeb\x01\n" +
 	"\aScanner\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
-	"\frepositories\x18\x02 \x03(\tR\frepositories\x12\x10\n" +
-	"\x03url\x18\x03 \x01(\tR\x03url\x12\x16\n" +
-	"\x06sealed\x18\x04 \x01(\fR\x06sealed\x12\x0e\n" +
-	"\x02ca\x18\x05 \x01(\tR\x02ca\x12\x18\n" +
-	"\acommand\x18\x06 \x01(\tR\acommand\x12\x18\n" +
-	"\atimeout\x18\a \x01(\x03R\atimeout\x12\x14\n" +
-	"\x05every\x18\b \x01(\x03R\x05every\x12!\n" +
-	"\fdatabase_age\x18\t \x01(\x03R\vdatabaseAge\x120\n" +
-	"\achanged\x18\n" +
-	" \x01(\v2\x16.pontoon.meta.v1.StampR\achanged\"@\n" +
+	"\frepositories\x18\x02 \x03(\tR\frepositories\x12\x18\n" +
+	"\aprogram\x18\x03 \x01(\tR\aprogram\x12#\n" +
+	"\rdatabase_time\x18\x04 \x01(\x03R\fdatabaseTime\x12!\n" +
+	"\fdatabase_age\x18\x05 \x01(\x03R\vdatabaseAge\x12\x18\n" +
+	"\atrouble\x18\x06 \x01(\tR\atrouble\x12,\n" +
+	"\x05since\x18\a \x01(\v2\x16.pontoon.meta.v1.StampR\x05since\"@\n" +
 	"\bScanners\x124\n" +
-	"\bscanners\x18\x01 \x03(\v2\x18.pontoon.meta.v1.ScannerR\bscanners\"\\\n" +
-	"\n" +
-	"PutScanner\x122\n" +
-	"\ascanner\x18\x01 \x01(\v2\x18.pontoon.meta.v1.ScannerR\ascanner\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"#\n" +
-	"\rRemoveScanner\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"W\n" +
-	"\rResealScanner\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
-	"\x06sealed\x18\x03 \x01(\fR\x06sealedBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\bscanners\x18\x01 \x03(\v2\x18.pontoon.meta.v1.ScannerR\bscanners\"C\n" +
+	"\vSetScanners\x124\n" +
+	"\bscanners\x18\x01 \x03(\v2\x18.pontoon.meta.v1.ScannerR\bscannersBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_scanner_proto_rawDescOnce sync.Once
@@ -392,19 +239,17 @@ func file_pontoon_meta_v1_scanner_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_scanner_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_scanner_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_pontoon_meta_v1_scanner_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_pontoon_meta_v1_scanner_proto_goTypes = []any{
-	(*Scanner)(nil),       // 0: pontoon.meta.v1.Scanner
-	(*Scanners)(nil),      // 1: pontoon.meta.v1.Scanners
-	(*PutScanner)(nil),    // 2: pontoon.meta.v1.PutScanner
-	(*RemoveScanner)(nil), // 3: pontoon.meta.v1.RemoveScanner
-	(*ResealScanner)(nil), // 4: pontoon.meta.v1.ResealScanner
-	(*Stamp)(nil),         // 5: pontoon.meta.v1.Stamp
+	(*Scanner)(nil),     // 0: pontoon.meta.v1.Scanner
+	(*Scanners)(nil),    // 1: pontoon.meta.v1.Scanners
+	(*SetScanners)(nil), // 2: pontoon.meta.v1.SetScanners
+	(*Stamp)(nil),       // 3: pontoon.meta.v1.Stamp
 }
 var file_pontoon_meta_v1_scanner_proto_depIdxs = []int32{
-	5, // 0: pontoon.meta.v1.Scanner.changed:type_name -> pontoon.meta.v1.Stamp
+	3, // 0: pontoon.meta.v1.Scanner.since:type_name -> pontoon.meta.v1.Stamp
 	0, // 1: pontoon.meta.v1.Scanners.scanners:type_name -> pontoon.meta.v1.Scanner
-	0, // 2: pontoon.meta.v1.PutScanner.scanner:type_name -> pontoon.meta.v1.Scanner
+	0, // 2: pontoon.meta.v1.SetScanners.scanners:type_name -> pontoon.meta.v1.Scanner
 	3, // [3:3] is the sub-list for method output_type
 	3, // [3:3] is the sub-list for method input_type
 	3, // [3:3] is the sub-list for extension type_name
@@ -424,7 +269,7 @@ func file_pontoon_meta_v1_scanner_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_scanner_proto_rawDesc), len(file_pontoon_meta_v1_scanner_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

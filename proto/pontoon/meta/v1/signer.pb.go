@@ -29,6 +29,8 @@ type Signer struct {
 	Id []byte `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// Patterns. It vouches only there, whatever a requirement says. Empty: everywhere.
 	Repositories []string `protobuf:"bytes,3,rep,name=repositories,proto3" json:"repositories,omitempty"`
+	// And not there.
+	Except []string `protobuf:"bytes,8,rep,name=except,proto3" json:"except,omitempty"`
 	// Types that are valid to be assigned to Kind:
 	//
 	//	*Signer_Key
@@ -87,6 +89,13 @@ func (x *Signer) GetId() []byte {
 func (x *Signer) GetRepositories() []string {
 	if x != nil {
 		return x.Repositories
+	}
+	return nil
+}
+
+func (x *Signer) GetExcept() []string {
+	if x != nil {
+		return x.Except
 	}
 	return nil
 }
@@ -454,11 +463,12 @@ var File_pontoon_meta_v1_signer_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_signer_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/meta/v1/signer.proto\x12\x0fpontoon.meta.v1\"\xcb\x02\n" +
+	"\x1cpontoon/meta/v1/signer.proto\x12\x0fpontoon.meta.v1\"\xe3\x02\n" +
 	"\x06Signer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\"\n" +
-	"\frepositories\x18\x03 \x03(\tR\frepositories\x12.\n" +
+	"\frepositories\x18\x03 \x03(\tR\frepositories\x12\x16\n" +
+	"\x06except\x18\b \x03(\tR\x06except\x12.\n" +
 	"\x03key\x18\x04 \x01(\v2\x1a.pontoon.meta.v1.KeySignerH\x00R\x03key\x12F\n" +
 	"\vcertificate\x18\x05 \x01(\v2\".pontoon.meta.v1.CertificateSignerH\x00R\vcertificate\x12:\n" +
 	"\akeyless\x18\x06 \x01(\v2\x1e.pontoon.meta.v1.KeylessSignerH\x00R\akeyless\x12=\n" +

@@ -196,11 +196,9 @@ const (
 	Action_ACTION_SET_VERDICT_POLICY Action = 130
 	Action_ACTION_REVOKE_SIGNATURES  Action = 131
 	Action_ACTION_LIFT_REVOCATION    Action = 132
-	Action_ACTION_SET_SCANNER        Action = 133
-	Action_ACTION_REMOVE_SCANNER     Action = 134
-	Action_ACTION_NEW_FINDINGS       Action = 135
-	Action_ACTION_EXEMPT             Action = 136
-	Action_ACTION_END_EXEMPTION      Action = 137
+	Action_ACTION_NEW_FINDINGS       Action = 133
+	Action_ACTION_EXEMPT             Action = 134
+	Action_ACTION_END_EXEMPTION      Action = 135
 )
 
 // Enum value maps for Action.
@@ -276,11 +274,9 @@ var (
 		130: "ACTION_SET_VERDICT_POLICY",
 		131: "ACTION_REVOKE_SIGNATURES",
 		132: "ACTION_LIFT_REVOCATION",
-		133: "ACTION_SET_SCANNER",
-		134: "ACTION_REMOVE_SCANNER",
-		135: "ACTION_NEW_FINDINGS",
-		136: "ACTION_EXEMPT",
-		137: "ACTION_END_EXEMPTION",
+		133: "ACTION_NEW_FINDINGS",
+		134: "ACTION_EXEMPT",
+		135: "ACTION_END_EXEMPTION",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":        0,
@@ -353,11 +349,9 @@ var (
 		"ACTION_SET_VERDICT_POLICY": 130,
 		"ACTION_REVOKE_SIGNATURES":  131,
 		"ACTION_LIFT_REVOCATION":    132,
-		"ACTION_SET_SCANNER":        133,
-		"ACTION_REMOVE_SCANNER":     134,
-		"ACTION_NEW_FINDINGS":       135,
-		"ACTION_EXEMPT":             136,
-		"ACTION_END_EXEMPTION":      137,
+		"ACTION_NEW_FINDINGS":       133,
+		"ACTION_EXEMPT":             134,
+		"ACTION_END_EXEMPTION":      135,
 	}
 )
 
@@ -2672,7 +2666,8 @@ type Event struct {
 	MediaType string `protobuf:"bytes,19,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size      int64  `protobuf:"varint,20,opt,name=size,proto3" json:"size,omitempty"`
 	// From version 8 on, of a deleted tag, where wall_time does not say all.
-	Provenance    *Provenance `protobuf:"bytes,21,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	Provenance    *Provenance  `protobuf:"bytes,21,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	Findings      *NewFindings `protobuf:"bytes,30,opt,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2854,6 +2849,153 @@ func (x *Event) GetProvenance() *Provenance {
 	return nil
 }
 
+func (x *Event) GetFindings() *NewFindings {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+// NewFindings are those that a step of a report added to an image.
+type NewFindings struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Scanner string                 `protobuf:"bytes,1,opt,name=scanner,proto3" json:"scanner,omitempty"`
+	Count   int32                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	// The ten most severe.
+	Worst         []*NewFinding `protobuf:"bytes,3,rep,name=worst,proto3" json:"worst,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewFindings) Reset() {
+	*x = NewFindings{}
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewFindings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewFindings) ProtoMessage() {}
+
+func (x *NewFindings) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewFindings.ProtoReflect.Descriptor instead.
+func (*NewFindings) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *NewFindings) GetScanner() string {
+	if x != nil {
+		return x.Scanner
+	}
+	return ""
+}
+
+func (x *NewFindings) GetCount() int32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *NewFindings) GetWorst() []*NewFinding {
+	if x != nil {
+		return x.Worst
+	}
+	return nil
+}
+
+// NewFinding is the gist of a Finding.
+type NewFinding struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Package string                 `protobuf:"bytes,2,opt,name=package,proto3" json:"package,omitempty"`
+	Version string                 `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
+	Fixed   string                 `protobuf:"bytes,4,opt,name=fixed,proto3" json:"fixed,omitempty"`
+	// Such as critical.
+	Severity      string `protobuf:"bytes,5,opt,name=severity,proto3" json:"severity,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewFinding) Reset() {
+	*x = NewFinding{}
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewFinding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewFinding) ProtoMessage() {}
+
+func (x *NewFinding) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewFinding.ProtoReflect.Descriptor instead.
+func (*NewFinding) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *NewFinding) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *NewFinding) GetPackage() string {
+	if x != nil {
+		return x.Package
+	}
+	return ""
+}
+
+func (x *NewFinding) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *NewFinding) GetFixed() string {
+	if x != nil {
+		return x.Fixed
+	}
+	return ""
+}
+
+func (x *NewFinding) GetSeverity() string {
+	if x != nil {
+		return x.Severity
+	}
+	return ""
+}
+
 // Cursor is the place of an event: the last that a follower has dealt with, or the last that was trimmed.
 type Cursor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2867,7 +3009,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2879,7 +3021,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2892,7 +3034,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Cursor) GetIndex() uint64 {
@@ -2929,7 +3071,7 @@ type AuditRetention struct {
 
 func (x *AuditRetention) Reset() {
 	*x = AuditRetention{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3083,7 @@ func (x *AuditRetention) String() string {
 func (*AuditRetention) ProtoMessage() {}
 
 func (x *AuditRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3096,7 @@ func (x *AuditRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRetention.ProtoReflect.Descriptor instead.
 func (*AuditRetention) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AuditRetention) GetKeep() int64 {
@@ -3000,7 +3142,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3012,7 +3154,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3025,7 +3167,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Node) GetId() string {
@@ -3104,7 +3246,7 @@ type OriginRow struct {
 
 func (x *OriginRow) Reset() {
 	*x = OriginRow{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3116,7 +3258,7 @@ func (x *OriginRow) String() string {
 func (*OriginRow) ProtoMessage() {}
 
 func (x *OriginRow) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3129,7 +3271,7 @@ func (x *OriginRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OriginRow.ProtoReflect.Descriptor instead.
 func (*OriginRow) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *OriginRow) GetBootId() string {
@@ -3173,7 +3315,7 @@ type Pulls struct {
 
 func (x *Pulls) Reset() {
 	*x = Pulls{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3185,7 +3327,7 @@ func (x *Pulls) String() string {
 func (*Pulls) ProtoMessage() {}
 
 func (x *Pulls) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3198,7 +3340,7 @@ func (x *Pulls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pulls.ProtoReflect.Descriptor instead.
 func (*Pulls) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Pulls) GetCount() int64 {
@@ -3240,7 +3382,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3252,7 +3394,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3265,7 +3407,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -3296,7 +3438,7 @@ type Witness struct {
 
 func (x *Witness) Reset() {
 	*x = Witness{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3308,7 +3450,7 @@ func (x *Witness) String() string {
 func (*Witness) ProtoMessage() {}
 
 func (x *Witness) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3321,7 +3463,7 @@ func (x *Witness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Witness.ProtoReflect.Descriptor instead.
 func (*Witness) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Witness) GetIndex() uint64 {
@@ -3363,7 +3505,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3375,7 +3517,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3388,7 +3530,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Chain) GetIndex() uint64 {
@@ -3418,7 +3560,7 @@ type Defect struct {
 
 func (x *Defect) Reset() {
 	*x = Defect{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3430,7 +3572,7 @@ func (x *Defect) String() string {
 func (*Defect) ProtoMessage() {}
 
 func (x *Defect) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3443,7 +3585,7 @@ func (x *Defect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Defect.ProtoReflect.Descriptor instead.
 func (*Defect) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Defect) GetIndex() uint64 {
@@ -3494,7 +3636,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3506,7 +3648,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3519,7 +3661,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Collection) GetRequested() *CycleRequest {
@@ -3573,7 +3715,7 @@ type Linking struct {
 
 func (x *Linking) Reset() {
 	*x = Linking{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3585,7 +3727,7 @@ func (x *Linking) String() string {
 func (*Linking) ProtoMessage() {}
 
 func (x *Linking) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3598,7 +3740,7 @@ func (x *Linking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Linking.ProtoReflect.Descriptor instead.
 func (*Linking) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Linking) GetAfter() []byte {
@@ -3641,7 +3783,7 @@ type CycleRequest struct {
 
 func (x *CycleRequest) Reset() {
 	*x = CycleRequest{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3795,7 @@ func (x *CycleRequest) String() string {
 func (*CycleRequest) ProtoMessage() {}
 
 func (x *CycleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3808,7 @@ func (x *CycleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleRequest.ProtoReflect.Descriptor instead.
 func (*CycleRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CycleRequest) GetFirst() *Stamp {
@@ -3715,7 +3857,7 @@ type Cycle struct {
 
 func (x *Cycle) Reset() {
 	*x = Cycle{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3727,7 +3869,7 @@ func (x *Cycle) String() string {
 func (*Cycle) ProtoMessage() {}
 
 func (x *Cycle) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3740,7 +3882,7 @@ func (x *Cycle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cycle.ProtoReflect.Descriptor instead.
 func (*Cycle) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Cycle) GetBegun() *Stamp {
@@ -3855,7 +3997,7 @@ type CycleCount struct {
 
 func (x *CycleCount) Reset() {
 	*x = CycleCount{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3867,7 +4009,7 @@ func (x *CycleCount) String() string {
 func (*CycleCount) ProtoMessage() {}
 
 func (x *CycleCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3880,7 +4022,7 @@ func (x *CycleCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleCount.ProtoReflect.Descriptor instead.
 func (*CycleCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CycleCount) GetMarked() int64 {
@@ -3970,7 +4112,7 @@ type CycleKept struct {
 
 func (x *CycleKept) Reset() {
 	*x = CycleKept{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3982,7 +4124,7 @@ func (x *CycleKept) String() string {
 func (*CycleKept) ProtoMessage() {}
 
 func (x *CycleKept) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3995,7 +4137,7 @@ func (x *CycleKept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleKept.ProtoReflect.Descriptor instead.
 func (*CycleKept) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CycleKept) GetKeys() int64 {
@@ -4065,7 +4207,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4077,7 +4219,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4090,7 +4232,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Backup) GetState() BackupState {
@@ -4195,7 +4337,7 @@ type Departed struct {
 
 func (x *Departed) Reset() {
 	*x = Departed{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4207,7 +4349,7 @@ func (x *Departed) String() string {
 func (*Departed) ProtoMessage() {}
 
 func (x *Departed) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4220,7 +4362,7 @@ func (x *Departed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Departed.ProtoReflect.Descriptor instead.
 func (*Departed) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{42}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Departed) GetSince() int64 {
@@ -4409,7 +4551,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x18\n" +
 	"\aexpires\x18\x03 \x01(\x03R\aexpires\x12\x10\n" +
 	"\x03ttl\x18\x04 \x01(\x03R\x03ttl\x122\n" +
-	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\xee\x04\n" +
+	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\xa8\x05\n" +
 	"\x05Event\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.pontoon.meta.v1.ActionR\x06action\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
@@ -4441,7 +4583,19 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x04size\x18\x14 \x01(\x03R\x04size\x12;\n" +
 	"\n" +
 	"provenance\x18\x15 \x01(\v2\x1b.pontoon.meta.v1.ProvenanceR\n" +
-	"provenance\"I\n" +
+	"provenance\x128\n" +
+	"\bfindings\x18\x1e \x01(\v2\x1c.pontoon.meta.v1.NewFindingsR\bfindings\"p\n" +
+	"\vNewFindings\x12\x18\n" +
+	"\ascanner\x18\x01 \x01(\tR\ascanner\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x05R\x05count\x121\n" +
+	"\x05worst\x18\x03 \x03(\v2\x1b.pontoon.meta.v1.NewFindingR\x05worst\"\x82\x01\n" +
+	"\n" +
+	"NewFinding\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
+	"\apackage\x18\x02 \x01(\tR\apackage\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\tR\aversion\x12\x14\n" +
+	"\x05fixed\x18\x04 \x01(\tR\x05fixed\x12\x1a\n" +
+	"\bseverity\x18\x05 \x01(\tR\bseverity\"I\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\f\n" +
 	"\x01n\x18\x02 \x01(\rR\x01n\x12\x1b\n" +
@@ -4569,7 +4723,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xf2\x0e\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xbd\x0e\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -4642,12 +4796,10 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x13ACTION_STEER_MIRROR\x10v\x12\x1e\n" +
 	"\x19ACTION_SET_VERDICT_POLICY\x10\x82\x01\x12\x1d\n" +
 	"\x18ACTION_REVOKE_SIGNATURES\x10\x83\x01\x12\x1b\n" +
-	"\x16ACTION_LIFT_REVOCATION\x10\x84\x01\x12\x17\n" +
-	"\x12ACTION_SET_SCANNER\x10\x85\x01\x12\x1a\n" +
-	"\x15ACTION_REMOVE_SCANNER\x10\x86\x01\x12\x18\n" +
-	"\x13ACTION_NEW_FINDINGS\x10\x87\x01\x12\x12\n" +
-	"\rACTION_EXEMPT\x10\x88\x01\x12\x19\n" +
-	"\x14ACTION_END_EXEMPTION\x10\x89\x01*d\n" +
+	"\x16ACTION_LIFT_REVOCATION\x10\x84\x01\x12\x18\n" +
+	"\x13ACTION_NEW_FINDINGS\x10\x85\x01\x12\x12\n" +
+	"\rACTION_EXEMPT\x10\x86\x01\x12\x19\n" +
+	"\x14ACTION_END_EXEMPTION\x10\x87\x01*d\n" +
 	"\fCycleTrigger\x12\x1d\n" +
 	"\x19CYCLE_TRIGGER_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CYCLE_TRIGGER_SCHEDULE\x10\x01\x12\x19\n" +
@@ -4682,7 +4834,7 @@ func file_pontoon_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(RepositoryKind)(0),    // 0: pontoon.meta.v1.RepositoryKind
 	(UploadOutcome)(0),     // 1: pontoon.meta.v1.UploadOutcome
@@ -4717,24 +4869,26 @@ var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(*Upload)(nil),         // 30: pontoon.meta.v1.Upload
 	(*Lock)(nil),           // 31: pontoon.meta.v1.Lock
 	(*Event)(nil),          // 32: pontoon.meta.v1.Event
-	(*Cursor)(nil),         // 33: pontoon.meta.v1.Cursor
-	(*AuditRetention)(nil), // 34: pontoon.meta.v1.AuditRetention
-	(*Node)(nil),           // 35: pontoon.meta.v1.Node
-	(*OriginRow)(nil),      // 36: pontoon.meta.v1.OriginRow
-	(*Pulls)(nil),          // 37: pontoon.meta.v1.Pulls
-	(*Applied)(nil),        // 38: pontoon.meta.v1.Applied
-	(*Witness)(nil),        // 39: pontoon.meta.v1.Witness
-	(*Chain)(nil),          // 40: pontoon.meta.v1.Chain
-	(*Defect)(nil),         // 41: pontoon.meta.v1.Defect
-	(*Collection)(nil),     // 42: pontoon.meta.v1.Collection
-	(*Linking)(nil),        // 43: pontoon.meta.v1.Linking
-	(*CycleRequest)(nil),   // 44: pontoon.meta.v1.CycleRequest
-	(*Cycle)(nil),          // 45: pontoon.meta.v1.Cycle
-	(*CycleCount)(nil),     // 46: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),      // 47: pontoon.meta.v1.CycleKept
-	(*Backup)(nil),         // 48: pontoon.meta.v1.Backup
-	(*Departed)(nil),       // 49: pontoon.meta.v1.Departed
-	(Kind)(0),              // 50: pontoon.meta.v1.Kind
+	(*NewFindings)(nil),    // 33: pontoon.meta.v1.NewFindings
+	(*NewFinding)(nil),     // 34: pontoon.meta.v1.NewFinding
+	(*Cursor)(nil),         // 35: pontoon.meta.v1.Cursor
+	(*AuditRetention)(nil), // 36: pontoon.meta.v1.AuditRetention
+	(*Node)(nil),           // 37: pontoon.meta.v1.Node
+	(*OriginRow)(nil),      // 38: pontoon.meta.v1.OriginRow
+	(*Pulls)(nil),          // 39: pontoon.meta.v1.Pulls
+	(*Applied)(nil),        // 40: pontoon.meta.v1.Applied
+	(*Witness)(nil),        // 41: pontoon.meta.v1.Witness
+	(*Chain)(nil),          // 42: pontoon.meta.v1.Chain
+	(*Defect)(nil),         // 43: pontoon.meta.v1.Defect
+	(*Collection)(nil),     // 44: pontoon.meta.v1.Collection
+	(*Linking)(nil),        // 45: pontoon.meta.v1.Linking
+	(*CycleRequest)(nil),   // 46: pontoon.meta.v1.CycleRequest
+	(*Cycle)(nil),          // 47: pontoon.meta.v1.Cycle
+	(*CycleCount)(nil),     // 48: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),      // 49: pontoon.meta.v1.CycleKept
+	(*Backup)(nil),         // 50: pontoon.meta.v1.Backup
+	(*Departed)(nil),       // 51: pontoon.meta.v1.Departed
+	(Kind)(0),              // 52: pontoon.meta.v1.Kind
 }
 var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	10, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
@@ -4760,31 +4914,33 @@ var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	7,  // 20: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
 	2,  // 21: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
 	20, // 22: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
-	7,  // 23: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
-	50, // 24: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	44, // 25: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	45, // 26: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	43, // 27: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	7,  // 28: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	7,  // 29: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	7,  // 30: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	7,  // 31: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	3,  // 32: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	4,  // 33: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	46, // 34: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	47, // 35: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	5,  // 36: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	7,  // 37: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	44, // 38: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	6,  // 39: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	7,  // 40: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	7,  // 41: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	7,  // 42: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	33, // 23: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
+	34, // 24: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
+	7,  // 25: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	52, // 26: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	46, // 27: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	47, // 28: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	45, // 29: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	7,  // 30: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	7,  // 31: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	7,  // 32: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	7,  // 33: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	3,  // 34: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	4,  // 35: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	48, // 36: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	49, // 37: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	5,  // 38: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	7,  // 39: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	46, // 40: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	6,  // 41: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	7,  // 42: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	7,  // 43: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	7,  // 44: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }
@@ -4804,7 +4960,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_state_proto_rawDesc), len(file_pontoon_meta_v1_state_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

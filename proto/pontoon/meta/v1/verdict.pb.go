@@ -711,13 +711,15 @@ type Judgement struct {
 	// Signer.id.
 	Signer []byte          `protobuf:"bytes,4,opt,name=signer,proto3" json:"signer,omitempty"`
 	Result SignatureResult `protobuf:"varint,5,opt,name=result,proto3,enum=pontoon.meta.v1.SignatureResult" json:"result,omitempty"`
-	// When it stops being valid; 0: never.
+	// When it must be judged again, since something expires; 0: never.
 	Until int64 `protobuf:"varint,6,opt,name=until,proto3" json:"until,omitempty"`
 	// SHA-256 of the DER of its public key, and of those of the certificates above it.
 	Keys [][]byte `protobuf:"bytes,7,rep,name=keys,proto3" json:"keys,omitempty"`
 	// For people, at most 300 bytes each: the subject of its certificate, and why it is not valid.
-	Identity      string `protobuf:"bytes,8,opt,name=identity,proto3" json:"identity,omitempty"`
-	Reason        string `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`
+	Identity string `protobuf:"bytes,8,opt,name=identity,proto3" json:"identity,omitempty"`
+	Reason   string `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Set by Apply: what the signer was called.
+	SignerName    string `protobuf:"bytes,10,opt,name=signer_name,json=signerName,proto3" json:"signer_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -811,6 +813,13 @@ func (x *Judgement) GetIdentity() string {
 func (x *Judgement) GetReason() string {
 	if x != nil {
 		return x.Reason
+	}
+	return ""
+}
+
+func (x *Judgement) GetSignerName() string {
+	if x != nil {
+		return x.SignerName
 	}
 	return ""
 }
@@ -997,11 +1006,12 @@ type Revocation struct {
 	What  Revoked                `protobuf:"varint,1,opt,name=what,proto3,enum=pontoon.meta.v1.Revoked" json:"what,omitempty"`
 	// Judgement.signature, the packed digest of an image, or one of Judgement.keys.
 	Id []byte `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// A name or a pattern: where it holds, and whose admins lift it.
+	// A name or a pattern: where it holds.
 	Repositories string `protobuf:"bytes,3,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Reason       string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Set by Apply.
+	// Set by Apply. Only an admin of the authority, the widest pattern that its author administered, lifts it.
 	Set           *Stamp `protobuf:"bytes,5,opt,name=set,proto3" json:"set,omitempty"`
+	Authority     string `protobuf:"bytes,6,opt,name=authority,proto3" json:"authority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1069,6 +1079,13 @@ func (x *Revocation) GetSet() *Stamp {
 		return x.Set
 	}
 	return nil
+}
+
+func (x *Revocation) GetAuthority() string {
+	if x != nil {
+		return x.Authority
+	}
+	return ""
 }
 
 // Revocations is the row with those of one thing.
@@ -1181,9 +1198,11 @@ type Finding struct {
 	Severity Severity `protobuf:"varint,5,opt,name=severity,proto3,enum=pontoon.meta.v1.Severity" json:"severity,omitempty"`
 	Title    string   `protobuf:"bytes,6,opt,name=title,proto3" json:"title,omitempty"`
 	Link     string   `protobuf:"bytes,7,opt,name=link,proto3" json:"link,omitempty"`
-	// Set by Apply: when any image of this registry was first found to have this id, and the log index of this row.
-	FirstSeen     int64  `protobuf:"varint,8,opt,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty"`
-	Index         uint64 `protobuf:"varint,9,opt,name=index,proto3" json:"index,omitempty"`
+	// What a VEX statement says of it, and whether the operator believes that: then it counts nowhere.
+	Vex         string `protobuf:"bytes,8,opt,name=vex,proto3" json:"vex,omitempty"`
+	VexHonoured bool   `protobuf:"varint,9,opt,name=vex_honoured,json=vexHonoured,proto3" json:"vex_honoured,omitempty"`
+	// Set by Apply: when any image of this registry was first found to have this id.
+	FirstSeen     int64 `protobuf:"varint,10,opt,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1267,16 +1286,23 @@ func (x *Finding) GetLink() string {
 	return ""
 }
 
+func (x *Finding) GetVex() string {
+	if x != nil {
+		return x.Vex
+	}
+	return ""
+}
+
+func (x *Finding) GetVexHonoured() bool {
+	if x != nil {
+		return x.VexHonoured
+	}
+	return false
+}
+
 func (x *Finding) GetFirstSeen() int64 {
 	if x != nil {
 		return x.FirstSeen
-	}
-	return 0
-}
-
-func (x *Finding) GetIndex() uint64 {
-	if x != nil {
-		return x.Index
 	}
 	return 0
 }
@@ -1339,18 +1365,20 @@ type Report struct {
 	DatabaseTime int64  `protobuf:"varint,5,opt,name=database_time,json=databaseTime,proto3" json:"database_time,omitempty"`
 	// Nanoseconds that the last scan took.
 	Duration int64 `protobuf:"varint,6,opt,name=duration,proto3" json:"duration,omitempty"`
-	// What the scanner recognised, such as "debian 12.5" or "gobinary"; at most 20.
-	Covered []string `protobuf:"bytes,7,rep,name=covered,proto3" json:"covered,omitempty"`
-	// Findings that a VEX statement took away, and those of the lowest severities that were beyond the bound.
-	Suppressed int32 `protobuf:"varint,8,opt,name=suppressed,proto3" json:"suppressed,omitempty"`
-	Omitted    int32 `protobuf:"varint,9,opt,name=omitted,proto3" json:"omitted,omitempty"`
+	// What the scanner recognised, such as "debian 12.5" or "gobinary". At most 32, and as many documents.
+	Covered   []string    `protobuf:"bytes,7,rep,name=covered,proto3" json:"covered,omitempty"`
+	Documents []*Document `protobuf:"bytes,8,rep,name=documents,proto3" json:"documents,omitempty"`
+	// Findings of the lowest severities that were beyond the bound.
+	Omitted int32 `protobuf:"varint,9,opt,name=omitted,proto3" json:"omitted,omitempty"`
 	// The rest is set by Apply: the end of the last scan, and of the last that was done.
 	Tried   *Stamp `protobuf:"bytes,10,opt,name=tried,proto3" json:"tried,omitempty"`
 	Scanned *Stamp `protobuf:"bytes,11,opt,name=scanned,proto3" json:"scanned,omitempty"`
 	// Most severe first.
 	Counts []*FindingCount `protobuf:"bytes,12,rep,name=counts,proto3" json:"counts,omitempty"`
-	// The log index of the last command that wrote it.
-	Revision      uint64 `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Findings with vex_honoured, which are in no count.
+	Suppressed int32 `protobuf:"varint,13,opt,name=suppressed,proto3" json:"suppressed,omitempty"`
+	// Scans that have failed in a row.
+	Failures      int32 `protobuf:"varint,14,opt,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1434,11 +1462,11 @@ func (x *Report) GetCovered() []string {
 	return nil
 }
 
-func (x *Report) GetSuppressed() int32 {
+func (x *Report) GetDocuments() []*Document {
 	if x != nil {
-		return x.Suppressed
+		return x.Documents
 	}
-	return 0
+	return nil
 }
 
 func (x *Report) GetOmitted() int32 {
@@ -1469,11 +1497,89 @@ func (x *Report) GetCounts() []*FindingCount {
 	return nil
 }
 
-func (x *Report) GetRevision() uint64 {
+func (x *Report) GetSuppressed() int32 {
 	if x != nil {
-		return x.Revision
+		return x.Suppressed
 	}
 	return 0
+}
+
+func (x *Report) GetFailures() int32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+// Document is an SBOM or a VEX statement that is attached to an image.
+type Document struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// sbom or vex; spdx, cyclonedx or openvex; referrer, tag or index.
+	Kind   string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Format string `protobuf:"bytes,2,opt,name=format,proto3" json:"format,omitempty"`
+	Place  string `protobuf:"bytes,3,opt,name=place,proto3" json:"place,omitempty"`
+	// The manifest that holds it.
+	Manifest      []byte `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Document) Reset() {
+	*x = Document{}
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Document) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Document) ProtoMessage() {}
+
+func (x *Document) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Document.ProtoReflect.Descriptor instead.
+func (*Document) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Document) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Document) GetFormat() string {
+	if x != nil {
+		return x.Format
+	}
+	return ""
+}
+
+func (x *Document) GetPlace() string {
+	if x != nil {
+		return x.Place
+	}
+	return ""
+}
+
+func (x *Document) GetManifest() []byte {
+	if x != nil {
+		return x.Manifest
+	}
+	return nil
 }
 
 // FindingCount sums the findings of one severity that have a fix, or those that have none.
@@ -1490,7 +1596,7 @@ type FindingCount struct {
 
 func (x *FindingCount) Reset() {
 	*x = FindingCount{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1502,7 +1608,7 @@ func (x *FindingCount) String() string {
 func (*FindingCount) ProtoMessage() {}
 
 func (x *FindingCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1515,7 +1621,7 @@ func (x *FindingCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingCount.ProtoReflect.Descriptor instead.
 func (*FindingCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FindingCount) GetSeverity() Severity {
@@ -1564,7 +1670,7 @@ type PutReport struct {
 
 func (x *PutReport) Reset() {
 	*x = PutReport{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1576,7 +1682,7 @@ func (x *PutReport) String() string {
 func (*PutReport) ProtoMessage() {}
 
 func (x *PutReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1589,7 +1695,7 @@ func (x *PutReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutReport.ProtoReflect.Descriptor instead.
 func (*PutReport) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PutReport) GetRepository() string {
@@ -1656,7 +1762,7 @@ type Exemption struct {
 
 func (x *Exemption) Reset() {
 	*x = Exemption{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1668,7 +1774,7 @@ func (x *Exemption) String() string {
 func (*Exemption) ProtoMessage() {}
 
 func (x *Exemption) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1681,7 +1787,7 @@ func (x *Exemption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemption.ProtoReflect.Descriptor instead.
 func (*Exemption) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Exemption) GetName() string {
@@ -1750,7 +1856,7 @@ type Exemptions struct {
 
 func (x *Exemptions) Reset() {
 	*x = Exemptions{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1868,7 @@ func (x *Exemptions) String() string {
 func (*Exemptions) ProtoMessage() {}
 
 func (x *Exemptions) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1881,7 @@ func (x *Exemptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemptions.ProtoReflect.Descriptor instead.
 func (*Exemptions) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Exemptions) GetExemptions() []*Exemption {
@@ -1795,7 +1901,7 @@ type SetExemption struct {
 
 func (x *SetExemption) Reset() {
 	*x = SetExemption{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +1913,7 @@ func (x *SetExemption) String() string {
 func (*SetExemption) ProtoMessage() {}
 
 func (x *SetExemption) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +1926,7 @@ func (x *SetExemption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExemption.ProtoReflect.Descriptor instead.
 func (*SetExemption) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SetExemption) GetExemption() *Exemption {
@@ -1868,7 +1974,7 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"judgements\x12\x16\n" +
 	"\x06policy\x18\x04 \x01(\x04R\x06policy\x122\n" +
 	"\bexamined\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bexamined\x122\n" +
-	"\x06former\x18\x06 \x03(\v2\x1a.pontoon.meta.v1.JudgementR\x06former\"\x8d\x02\n" +
+	"\x06former\x18\x06 \x03(\v2\x1a.pontoon.meta.v1.JudgementR\x06former\"\xae\x02\n" +
 	"\tJudgement\x12\x1a\n" +
 	"\bmanifest\x18\x01 \x01(\fR\bmanifest\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12\x16\n" +
@@ -1878,7 +1984,10 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x05until\x18\x06 \x01(\x03R\x05until\x12\x12\n" +
 	"\x04keys\x18\a \x03(\fR\x04keys\x12\x1a\n" +
 	"\bidentity\x18\b \x01(\tR\bidentity\x12\x16\n" +
-	"\x06reason\x18\t \x01(\tR\x06reason\"x\n" +
+	"\x06reason\x18\t \x01(\tR\x06reason\x12\x1f\n" +
+	"\vsigner_name\x18\n" +
+	" \x01(\tR\n" +
+	"signerName\"x\n" +
 	"\n" +
 	"PutVerdict\x12\x1e\n" +
 	"\n" +
@@ -1894,21 +2003,22 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x06digest\x18\x03 \x01(\fR\x06digest\x12,\n" +
 	"\x05asked\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\x05asked\"C\n" +
 	"\x10WantExaminations\x12/\n" +
-	"\x06wanted\x18\x01 \x03(\v2\x17.pontoon.meta.v1.WantedR\x06wanted\"\xb0\x01\n" +
+	"\x06wanted\x18\x01 \x03(\v2\x17.pontoon.meta.v1.WantedR\x06wanted\"\xce\x01\n" +
 	"\n" +
 	"Revocation\x12,\n" +
 	"\x04what\x18\x01 \x01(\x0e2\x18.pontoon.meta.v1.RevokedR\x04what\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\"\n" +
 	"\frepositories\x18\x03 \x01(\tR\frepositories\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12(\n" +
-	"\x03set\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\"L\n" +
+	"\x03set\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\x12\x1c\n" +
+	"\tauthority\x18\x06 \x01(\tR\tauthority\"L\n" +
 	"\vRevocations\x12=\n" +
 	"\vrevocations\x18\x01 \x03(\v2\x1b.pontoon.meta.v1.RevocationR\vrevocations\"`\n" +
 	"\rSetRevocation\x12;\n" +
 	"\n" +
 	"revocation\x18\x01 \x01(\v2\x1b.pontoon.meta.v1.RevocationR\n" +
 	"revocation\x12\x12\n" +
-	"\x04lift\x18\x02 \x01(\bR\x04lift\"\xf9\x01\n" +
+	"\x04lift\x18\x02 \x01(\bR\x04lift\"\x98\x02\n" +
 	"\aFinding\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\apackage\x18\x02 \x01(\tR\apackage\x12\x18\n" +
@@ -1916,13 +2026,15 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x05fixed\x18\x04 \x01(\tR\x05fixed\x125\n" +
 	"\bseverity\x18\x05 \x01(\x0e2\x19.pontoon.meta.v1.SeverityR\bseverity\x12\x14\n" +
 	"\x05title\x18\x06 \x01(\tR\x05title\x12\x12\n" +
-	"\x04link\x18\a \x01(\tR\x04link\x12\x1d\n" +
+	"\x04link\x18\a \x01(\tR\x04link\x12\x10\n" +
+	"\x03vex\x18\b \x01(\tR\x03vex\x12!\n" +
+	"\fvex_honoured\x18\t \x01(\bR\vvexHonoured\x12\x1d\n" +
 	"\n" +
-	"first_seen\x18\b \x01(\x03R\tfirstSeen\x12\x14\n" +
-	"\x05index\x18\t \x01(\x04R\x05index\")\n" +
+	"first_seen\x18\n" +
+	" \x01(\x03R\tfirstSeen\")\n" +
 	"\bSighting\x12\x1d\n" +
 	"\n" +
-	"first_seen\x18\x01 \x01(\x03R\tfirstSeen\"\xd6\x03\n" +
+	"first_seen\x18\x01 \x01(\x03R\tfirstSeen\"\x8f\x04\n" +
 	"\x06Report\x12\x18\n" +
 	"\ascanner\x18\x01 \x01(\tR\ascanner\x126\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x1c.pontoon.meta.v1.ScanOutcomeR\aoutcome\x12\x18\n" +
@@ -1930,16 +2042,22 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\aprogram\x18\x04 \x01(\tR\aprogram\x12#\n" +
 	"\rdatabase_time\x18\x05 \x01(\x03R\fdatabaseTime\x12\x1a\n" +
 	"\bduration\x18\x06 \x01(\x03R\bduration\x12\x18\n" +
-	"\acovered\x18\a \x03(\tR\acovered\x12\x1e\n" +
-	"\n" +
-	"suppressed\x18\b \x01(\x05R\n" +
-	"suppressed\x12\x18\n" +
+	"\acovered\x18\a \x03(\tR\acovered\x127\n" +
+	"\tdocuments\x18\b \x03(\v2\x19.pontoon.meta.v1.DocumentR\tdocuments\x12\x18\n" +
 	"\aomitted\x18\t \x01(\x05R\aomitted\x12,\n" +
 	"\x05tried\x18\n" +
 	" \x01(\v2\x16.pontoon.meta.v1.StampR\x05tried\x120\n" +
 	"\ascanned\x18\v \x01(\v2\x16.pontoon.meta.v1.StampR\ascanned\x125\n" +
-	"\x06counts\x18\f \x03(\v2\x1d.pontoon.meta.v1.FindingCountR\x06counts\x12\x1a\n" +
-	"\brevision\x18\r \x01(\x04R\brevision\"\x8d\x01\n" +
+	"\x06counts\x18\f \x03(\v2\x1d.pontoon.meta.v1.FindingCountR\x06counts\x12\x1e\n" +
+	"\n" +
+	"suppressed\x18\r \x01(\x05R\n" +
+	"suppressed\x12\x1a\n" +
+	"\bfailures\x18\x0e \x01(\x05R\bfailures\"h\n" +
+	"\bDocument\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06format\x18\x02 \x01(\tR\x06format\x12\x14\n" +
+	"\x05place\x18\x03 \x01(\tR\x05place\x12\x1a\n" +
+	"\bmanifest\x18\x04 \x01(\fR\bmanifest\"\x8d\x01\n" +
 	"\fFindingCount\x125\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x19.pontoon.meta.v1.SeverityR\bseverity\x12\x18\n" +
 	"\afixable\x18\x02 \x01(\bR\afixable\x12\x14\n" +
@@ -2011,7 +2129,7 @@ func file_pontoon_meta_v1_verdict_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_verdict_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pontoon_meta_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_pontoon_meta_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_pontoon_meta_v1_verdict_proto_goTypes = []any{
 	(SignatureResult)(0),     // 0: pontoon.meta.v1.SignatureResult
 	(Examination)(0),         // 1: pontoon.meta.v1.Examination
@@ -2033,50 +2151,52 @@ var file_pontoon_meta_v1_verdict_proto_goTypes = []any{
 	(*Finding)(nil),          // 17: pontoon.meta.v1.Finding
 	(*Sighting)(nil),         // 18: pontoon.meta.v1.Sighting
 	(*Report)(nil),           // 19: pontoon.meta.v1.Report
-	(*FindingCount)(nil),     // 20: pontoon.meta.v1.FindingCount
-	(*PutReport)(nil),        // 21: pontoon.meta.v1.PutReport
-	(*Exemption)(nil),        // 22: pontoon.meta.v1.Exemption
-	(*Exemptions)(nil),       // 23: pontoon.meta.v1.Exemptions
-	(*SetExemption)(nil),     // 24: pontoon.meta.v1.SetExemption
-	(*Signer)(nil),           // 25: pontoon.meta.v1.Signer
-	(*Stamp)(nil),            // 26: pontoon.meta.v1.Stamp
+	(*Document)(nil),         // 20: pontoon.meta.v1.Document
+	(*FindingCount)(nil),     // 21: pontoon.meta.v1.FindingCount
+	(*PutReport)(nil),        // 22: pontoon.meta.v1.PutReport
+	(*Exemption)(nil),        // 23: pontoon.meta.v1.Exemption
+	(*Exemptions)(nil),       // 24: pontoon.meta.v1.Exemptions
+	(*SetExemption)(nil),     // 25: pontoon.meta.v1.SetExemption
+	(*Signer)(nil),           // 26: pontoon.meta.v1.Signer
+	(*Stamp)(nil),            // 27: pontoon.meta.v1.Stamp
 }
 var file_pontoon_meta_v1_verdict_proto_depIdxs = []int32{
-	25, // 0: pontoon.meta.v1.VerdictPolicy.signers:type_name -> pontoon.meta.v1.Signer
+	26, // 0: pontoon.meta.v1.VerdictPolicy.signers:type_name -> pontoon.meta.v1.Signer
 	6,  // 1: pontoon.meta.v1.VerdictPolicy.requirements:type_name -> pontoon.meta.v1.Requirement
 	7,  // 2: pontoon.meta.v1.VerdictPolicy.gates:type_name -> pontoon.meta.v1.Gate
-	26, // 3: pontoon.meta.v1.VerdictPolicy.applied:type_name -> pontoon.meta.v1.Stamp
+	27, // 3: pontoon.meta.v1.VerdictPolicy.applied:type_name -> pontoon.meta.v1.Stamp
 	3,  // 4: pontoon.meta.v1.Gate.severity:type_name -> pontoon.meta.v1.Severity
 	5,  // 5: pontoon.meta.v1.SetVerdictPolicy.policy:type_name -> pontoon.meta.v1.VerdictPolicy
 	10, // 6: pontoon.meta.v1.Verdict.judgements:type_name -> pontoon.meta.v1.Judgement
-	26, // 7: pontoon.meta.v1.Verdict.examined:type_name -> pontoon.meta.v1.Stamp
+	27, // 7: pontoon.meta.v1.Verdict.examined:type_name -> pontoon.meta.v1.Stamp
 	10, // 8: pontoon.meta.v1.Verdict.former:type_name -> pontoon.meta.v1.Judgement
 	0,  // 9: pontoon.meta.v1.Judgement.result:type_name -> pontoon.meta.v1.SignatureResult
 	9,  // 10: pontoon.meta.v1.PutVerdict.verdict:type_name -> pontoon.meta.v1.Verdict
 	1,  // 11: pontoon.meta.v1.Wanted.examination:type_name -> pontoon.meta.v1.Examination
-	26, // 12: pontoon.meta.v1.Wanted.asked:type_name -> pontoon.meta.v1.Stamp
+	27, // 12: pontoon.meta.v1.Wanted.asked:type_name -> pontoon.meta.v1.Stamp
 	12, // 13: pontoon.meta.v1.WantExaminations.wanted:type_name -> pontoon.meta.v1.Wanted
 	2,  // 14: pontoon.meta.v1.Revocation.what:type_name -> pontoon.meta.v1.Revoked
-	26, // 15: pontoon.meta.v1.Revocation.set:type_name -> pontoon.meta.v1.Stamp
+	27, // 15: pontoon.meta.v1.Revocation.set:type_name -> pontoon.meta.v1.Stamp
 	14, // 16: pontoon.meta.v1.Revocations.revocations:type_name -> pontoon.meta.v1.Revocation
 	14, // 17: pontoon.meta.v1.SetRevocation.revocation:type_name -> pontoon.meta.v1.Revocation
 	3,  // 18: pontoon.meta.v1.Finding.severity:type_name -> pontoon.meta.v1.Severity
 	4,  // 19: pontoon.meta.v1.Report.outcome:type_name -> pontoon.meta.v1.ScanOutcome
-	26, // 20: pontoon.meta.v1.Report.tried:type_name -> pontoon.meta.v1.Stamp
-	26, // 21: pontoon.meta.v1.Report.scanned:type_name -> pontoon.meta.v1.Stamp
-	20, // 22: pontoon.meta.v1.Report.counts:type_name -> pontoon.meta.v1.FindingCount
-	3,  // 23: pontoon.meta.v1.FindingCount.severity:type_name -> pontoon.meta.v1.Severity
-	17, // 24: pontoon.meta.v1.PutReport.remove:type_name -> pontoon.meta.v1.Finding
-	17, // 25: pontoon.meta.v1.PutReport.add:type_name -> pontoon.meta.v1.Finding
-	19, // 26: pontoon.meta.v1.PutReport.report:type_name -> pontoon.meta.v1.Report
-	26, // 27: pontoon.meta.v1.Exemption.set:type_name -> pontoon.meta.v1.Stamp
-	22, // 28: pontoon.meta.v1.Exemptions.exemptions:type_name -> pontoon.meta.v1.Exemption
-	22, // 29: pontoon.meta.v1.SetExemption.exemption:type_name -> pontoon.meta.v1.Exemption
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	20, // 20: pontoon.meta.v1.Report.documents:type_name -> pontoon.meta.v1.Document
+	27, // 21: pontoon.meta.v1.Report.tried:type_name -> pontoon.meta.v1.Stamp
+	27, // 22: pontoon.meta.v1.Report.scanned:type_name -> pontoon.meta.v1.Stamp
+	21, // 23: pontoon.meta.v1.Report.counts:type_name -> pontoon.meta.v1.FindingCount
+	3,  // 24: pontoon.meta.v1.FindingCount.severity:type_name -> pontoon.meta.v1.Severity
+	17, // 25: pontoon.meta.v1.PutReport.remove:type_name -> pontoon.meta.v1.Finding
+	17, // 26: pontoon.meta.v1.PutReport.add:type_name -> pontoon.meta.v1.Finding
+	19, // 27: pontoon.meta.v1.PutReport.report:type_name -> pontoon.meta.v1.Report
+	27, // 28: pontoon.meta.v1.Exemption.set:type_name -> pontoon.meta.v1.Stamp
+	23, // 29: pontoon.meta.v1.Exemptions.exemptions:type_name -> pontoon.meta.v1.Exemption
+	23, // 30: pontoon.meta.v1.SetExemption.exemption:type_name -> pontoon.meta.v1.Exemption
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_verdict_proto_init() }
@@ -2092,7 +2212,7 @@ func file_pontoon_meta_v1_verdict_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_verdict_proto_rawDesc), len(file_pontoon_meta_v1_verdict_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

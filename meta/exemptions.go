@@ -1,0 +1,123 @@
+package meta
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// MaxExemption is for how many nanoseconds one may be set: what somebody forgets must end by itself.
+	MaxExemption = 400 * units.Day
+	// maxExemptions bounds those of one project, and those of everything: each is one row.
+	maxExemptions = 500
+)
+
+func exemptionKey(k []byte, pattern string) []byte {
+	first, _, _ := strings.Cut(pattern, "/")
+	return nameKey(k, rangeExemption, first)
+}
+
+// exemptions are those in the row of a name or pattern, sorted by byVulnerability. Some may be over.
+func (r *rows) exemptions(pattern string) []*metav1.Exemption {
+	return lookup[metav1.Exemptions](r, exemptionKey(r.key[:0], pattern)).GetExemptions()
+}
+
+func byVulnerability(e *metav1.Exemption, id string) int {
+	return strings.Compare(strings.ToUpper(e.GetId()), strings.ToUpper(id))
+}
+
+// exemption answers one of a row that covers a finding in a platform of an image, nil if none does.
+func (r *rows) exemption(all []*metav1.Exemption, repository string, image, platform Digest, f *metav1.Finding, now int64) *metav1.Exemption {
+	i, _ := slices.BinarySearchFunc(all, f.GetId(), byVulnerability)
+	for ; i < len(all) && byVulnerability(all[i], f.GetId()) == 0; i++ {
+		e, only := all[i], Digest(all[i].GetDigest())
+		if now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, repository) && cmp.Or(e.GetPackage(), f.GetPackage()) == f.GetPackage() &&
+			(only == "" || only == image || only == platform || r.has(childKey(nil, repository, platform, only))) {
+			return e
+		}
+	}
+	return nil
+}
+
+// Exemption answers one that covers a finding in a platform of an image at a wall time, nil if none does.
+func (v *View) Exemption(repository string, image, platform Digest, f *metav1.Finding, now int64) (*metav1.Exemption, error) {
+	return cmp.Or(
+		v.exemption(v.exemptions(repository), repository, image, platform, f, now),
+		v.exemption(v.exemptions(policy.Everything), repository, image, platform, f, now)), v.err
+}
+
+// Exemptions lists those that are not over at a wall time, by project and vulnerability.
+func (v *View) Exemptions(now int64) (all []*metav1.Exemption, err error) {
+	v.scan(oneRow(nil, rangeExemption), nil, func(k, value []byte) bool {
+		row := &metav1.Exemptions{}
+		v.decode(k, value, row)
+		all = append(all, row.GetExemptions()...)
+		return true
+	})
+	return slices.DeleteFunc(all, func(e *metav1.Exemption) bool { return e.GetUntil() <= now }), v.err
+}
+
+func checkExemption(e *metav1.Exemption, now int64) error {
+	if len(e.GetDigest()) > 0 {
+		if _, err := UnpackDigest(e.GetDigest()); err != nil {
+			return err
+		}
+	}
+	switch id := e.GetId(); {
+	case id == "" || len(id) > maxName || strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r > '~' || r == '*' }):
+		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: got %.80q, expected the id of one vulnerability, such as CVE-2024-3094", id)
+	case len(e.GetPackage()) > maxName:
+		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: got a package of %d bytes, at most %d are accepted", len(e.GetPackage()), maxName)
+	case e.GetUntil() <= now || e.GetUntil() > now+MaxExemption:
+		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: expected an end in the future, within %s", units.Duration(MaxExemption))
+	}
+	return checkReason(e.GetReason())
+}
+
+// setExemption also forgets those of its row that are over.
+func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
+	e := &metav1.Exemption{}
+	proto.Merge(e, c.GetExemption())
+	name, pattern := e.GetName(), e.GetRepositories()
+	if err := policy.CheckPattern(pattern); err != nil {
+		return nil, invalid(metav1.Noun_NOUN_VERDICT, "exemption: %v", err)
+	}
+	if err := checkName(metav1.Noun_NOUN_VERDICT, "name of the exemption", name); err != nil {
+		return nil, err
+	}
+	all := slices.DeleteFunc(t.exemptions(pattern), func(o *metav1.Exemption) bool { return o.GetUntil() <= t.wall })
+	before := len(all)
+	all = slices.DeleteFunc(all, func(o *metav1.Exemption) bool { return o.GetName() == name && o.GetRepositories() == pattern })
+	switch err := checkExemption(e, t.wall); {
+	case e.GetUntil() == 0 && len(all) == before:
+		return nil, unknown(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: is not there, or over", name, pattern)
+	case e.GetUntil() == 0:
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_EXEMPTION, Repository: pattern, Subject: name})
+	case err != nil:
+		return nil, err
+	case len(all) >= maxExemptions:
+		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "exemption: the project has %d, and no more are accepted: end some, and exempt for a pattern", len(all))
+	default:
+		e.Set = t.stamp()
+		i, _ := slices.BinarySearchFunc(all, e.GetId(), byVulnerability)
+		all = slices.Insert(all, i, e)
+		t.event(&metav1.Event{
+			Action: metav1.Action_ACTION_EXEMPT, Repository: pattern, After: e.GetDigest(),
+			Subject: fmt.Sprintf("%s: %s for %ds: %s", name, strings.TrimSpace(e.GetId()+" "+e.GetPackage()), (e.GetUntil()-t.wall)/units.Second, e.GetReason()),
+		})
+	}
+	if key := exemptionKey(nil, pattern); len(all) == 0 {
+		t.del(key)
+	} else {
+		t.put(key, &metav1.Exemptions{Exemptions: all})
+	}
+	return nil, nil
+}

@@ -1,0 +1,291 @@
+package meta
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Gates judge the move of a tag by rows alone (M18). setTag notes the move, and it is judged when its command has done all else:
+// a promotion or a restore brings signatures after their image.
+//
+//	no rule matches, or all are met ─────────────────────────────► the tag moves
+//	it had this digest within its window, and nothing is revoked ► the tag moves
+//	a rule is not met ───────────────────────────────────────────► KIND_DENIED
+//	an examination is missing, of what came with this command ───► KIND_DENIED: a refusal takes it away again
+//	an examination is missing ───────────────────────────────────► KIND_PENDING: the door asks for it, and waits
+
+// Compliance is how an image stands to a rule. The higher is the worse.
+type Compliance int
+
+// The degrees of compliance.
+const (
+	Met Compliance = iota
+	// Pending: an examination will tell.
+	Pending
+	Unmet
+)
+
+// Ruling is what one requirement or gate says of an image.
+type Ruling struct {
+	Rule string
+	// Gate is false for a requirement.
+	Gate        bool
+	RefusePulls bool
+	Standing    Compliance
+	// Why is for people, and empty if the rule is met.
+	Why string
+	// Signers are those of a requirement who do not vouch. Revoked is true if it is not met, and what had vouched is revoked.
+	Signers []string
+	Revoked bool
+	// Findings are the first ten that count at a gate. Exempt and InGrace count those that were passed over until then.
+	Findings        []*metav1.Finding
+	Exempt, InGrace int
+	// wanted would end Pending. Without any, the image is nowhere that an examination could find it.
+	wanted []*metav1.Wanted
+}
+
+func (r Ruling) String() string {
+	if r.Gate {
+		return "gate " + r.Rule + ": " + r.Why
+	}
+	return "requirement " + r.Rule + ": " + r.Why
+}
+
+// judging is one judgement under way, of any images in one repository.
+type judging struct {
+	*rows
+	policy     *metav1.VerdictPolicy
+	system     *metav1.System
+	repository string
+	// from is the source of a promotion: what was examined there counts.
+	from string
+	// index is that of the command, now a wall time.
+	index uint64
+	now   int64
+	// pulling leaves out what only a move needs.
+	pulling bool
+	// budget is how many findings may still be read.
+	budget int
+	// ruled and dossiers keep a command with many tags and rules from asking twice.
+	ruled    map[ruleOn]Ruling
+	dossiers map[Digest]*dossier
+}
+
+type ruleOn struct {
+	rule  gateRule
+	image Digest
+}
+
+// findingsRead bounds those that one command reads: some tens of milliseconds.
+const findingsRead = 20_000
+
+func (v *View) judging(repository string, now int64) *judging {
+	return &judging{rows: &v.rows, policy: v.verdicts, system: v.system, repository: repository, index: v.index + 1, now: now, budget: findingsRead}
+}
+
+// gateRules answers the requirements and gates of a repository. A restore may have brought a policy to a version that knows none.
+func gateRules(p *metav1.VerdictPolicy, system *metav1.System, repository string) (rules []gateRule) {
+	if system.GetVersion() < versionOfRemotes {
+		return nil
+	}
+	for _, r := range p.GetRequirements() {
+		if policy.Covers(r.GetRepositories(), repository) {
+			rules = append(rules, r)
+		}
+	}
+	for _, g := range p.GetGates() {
+		if policy.Covers(g.GetRepositories(), repository) {
+			rules = append(rules, g)
+		}
+	}
+	return rules
+}
+
+// onTag says whether a rule is about a tag. None is about those of signatures, or nothing could be signed.
+func onTag(r gateRule, tag string) bool {
+	return (len(r.GetTags()) == 0 || policy.MatchesTag(r.GetTags(), tag)) && SubjectOfTag(tag) == ""
+}
+
+func gated(p *metav1.VerdictPolicy, system *metav1.System, repository, tag string) bool {
+	return slices.ContainsFunc(gateRules(p, system, repository), func(r gateRule) bool { return onTag(r, tag) })
+}
+
+// Gated says whether a requirement or a gate is about a tag. It reads no row.
+func (v *View) Gated(repository, tag string) bool {
+	return gated(v.verdicts, v.system, repository, tag)
+}
+
+// Rulings answers what each rule about a tag says of an image at a wall time; without a tag, each rule of the repository.
+func (v *View) Rulings(repository, tag string, d Digest, now int64) ([]Ruling, error) {
+	return v.judging(repository, now).rulings(tag, d), v.err
+}
+
+// MayMove answers the refusal that gates would give a move of a tag at a wall time, or nil.
+func (v *View) MayMove(repository, tag string, d Digest, now int64) error {
+	if Digest(v.tag(repository, tag).GetDigest()) == d {
+		return v.err
+	}
+	err := v.judging(repository, now).move(tag, d, v.now())
+	return cmp.Or(v.err, err)
+}
+
+func (j *judging) rulings(tag string, d Digest) (all []Ruling) {
+	for _, r := range gateRules(j.policy, j.system, j.repository) {
+		if tag == "" || onTag(r, tag) {
+			all = append(all, j.ruling(r, d))
+		}
+	}
+	return all
+}
+
+func (j *judging) ruling(rule gateRule, d Digest) Ruling {
+	r, ok := j.ruled[ruleOn{rule, d}]
+	if ok {
+		return r
+	}
+	switch rule := rule.(type) {
+	case *metav1.Requirement:
+		r = j.requirement(rule, d)
+	case *metav1.Gate:
+		r = j.gate(rule, d)
+	}
+	r.Rule, r.RefusePulls = rule.GetName(), rule.GetRefusePulls()
+	if j.ruled == nil {
+		j.ruled = map[ruleOn]Ruling{}
+	}
+	j.ruled[ruleOn{rule, d}] = r
+	return r
+}
+
+// stays says whether a manifest is in the repository even if the command is refused.
+func (j *judging) stays(d Digest) bool {
+	row := j.manifest(j.repository, d)
+	return row != nil && row.GetPushed().GetIndex() < j.index
+}
+
+// move is that of a tag onto another digest.
+type move struct {
+	repository, tag string
+	to              Digest
+}
+
+// noteMove passes over what a proxy fetches: its tags say what the upstream's do, and move within a pull, which never waits.
+func (t *change) noteMove(repository, tag string, d Digest) {
+	if gated(t.verdicts, t.system, repository, tag) && !t.fetching() {
+		t.moves = append(t.moves, move{repository, tag, d})
+	}
+}
+
+// passGates judges the moves of a command, which are all in one repository. A refusal counts before a wait.
+func (t *change) passGates() error {
+	if len(t.moves) == 0 {
+		return nil
+	}
+	j := &judging{
+		rows: &t.rows, policy: t.verdicts, system: t.system, repository: t.moves[0].repository, from: t.promotedFrom,
+		index: t.index, now: t.wall, budget: findingsRead,
+	}
+	var pending *Error
+	for _, m := range t.moves {
+		switch e := j.refusal(m.tag, m.to, t.now()); {
+		case e == nil:
+		case e.Kind != metav1.Kind_KIND_PENDING:
+			return e
+		case pending == nil:
+			pending = e
+		default:
+			pending.wanted = append(pending.wanted, e.wanted...)
+		}
+	}
+	if pending != nil {
+		return pending
+	}
+	return nil
+}
+
+func (j *judging) move(tag string, d Digest, clock int64) error {
+	if e := j.refusal(tag, d, clock); e != nil {
+		return e
+	}
+	return nil
+}
+
+// refusal judges one move. clock is what the windows of history are compared with.
+func (j *judging) refusal(tag string, d Digest, clock int64) *Error {
+	against := slices.DeleteFunc(j.rulings(tag, d), func(r Ruling) bool { return r.Standing == Met })
+	if len(against) > 0 && j.had(tag, d, clock) {
+		against = slices.DeleteFunc(against, func(r Ruling) bool { return !r.Revoked })
+	}
+	if len(against) == 0 {
+		return nil
+	}
+	var wanted []*metav1.Wanted
+	unmet, unseen := false, false
+	for _, r := range against {
+		wanted = append(wanted, r.wanted...)
+		unmet, unseen = unmet || r.Standing == Unmet, unseen || r.Standing == Pending && len(r.wanted) == 0
+	}
+	if unmet {
+		against = slices.DeleteFunc(against, func(r Ruling) bool { return r.Standing != Unmet })
+	}
+	if unmet || unseen {
+		e := Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%s:%s may not move onto %s: %s. %s", j.repository, tag, d, reasons(against), j.advice(tag, d, against))
+		e.Names = []string{tag}
+		return e
+	}
+	e := Refuse(metav1.Kind_KIND_PENDING, metav1.Noun_NOUN_VERDICT, "%s:%s: %s is not examined yet, try again (%s)", j.repository, tag, d, reasons(against))
+	e.Names, e.wanted = []string{tag}, wanted
+	return e
+}
+
+// had says whether a tag has had a digest within the window of its history.
+func (j *judging) had(tag string, d Digest, clock int64) (found bool) {
+	n := 0
+	j.scan(addName(j.life(j.repository).key(rangeHistory, ""), tag), nil, func(k, value []byte) bool {
+		v := &metav1.FormerValue{}
+		found = j.decode(k, value, v) && Digest(v.GetDigest()) == d && clock < v.GetUntil() && v.GetRelease() != metav1.Release_RELEASE_EMPTIED
+		n++
+		return !found && n < maxStep
+	})
+	return found
+}
+
+// reasons has those of the first three rules.
+func reasons(against []Ruling) string {
+	const told = 3
+	var all []string
+	for _, r := range against[:min(len(against), told)] {
+		all = append(all, r.String())
+	}
+	if len(against) > told {
+		all = append(all, fmt.Sprintf("and %d more", len(against)-told))
+	}
+	return strings.Join(all, "; ")
+}
+
+// advice names the commands that help.
+func (j *judging) advice(tag string, d Digest, against []Ruling) string {
+	image := cmp.Or(j.from, j.repository) + "@" + d.String()
+	var steps []string
+	if !j.stays(d) && (j.from == "" || against[0].Standing == Pending) {
+		image = j.repository + "@" + d.String()
+		steps = append(steps, "nothing is signed or scanned before it is here, so push it by its digest or under a tag without a gate")
+	}
+	if slices.ContainsFunc(against, func(r Ruling) bool { return !r.Gate && r.Standing == Unmet && !r.Revoked }) {
+		steps = append(steps, "sign it with `cosign sign` or `notation sign`")
+	}
+	if i := slices.IndexFunc(against, func(r Ruling) bool { return len(r.Findings) > 0 }); i >= 0 {
+		steps = append(steps, fmt.Sprintf("build it with the fixes, or have an admin run `pontoon verdict exempt %s %s --for 30d --reason TEXT`",
+			against[i].Findings[0].GetId(), j.repository))
+	}
+	explain := fmt.Sprintf("`pontoon verdict explain %s --tag %s` says more", image, tag)
+	if len(steps) == 0 {
+		return explain
+	}
+	return fmt.Sprintf("What helps: %s; then `pontoon promote %s %s:%s`. %s", strings.Join(steps, "; "), image, j.repository, tag, explain)
+}

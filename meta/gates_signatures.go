@@ -1,0 +1,234 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// maxCovering bounds the indexes above a platform whose signatures are looked at.
+const maxCovering = 16
+
+// dossier is what is known of the signatures of one manifest.
+type dossier struct {
+	digest Digest
+	// verdicts are of the repository and of a promotion's source; either may be nil.
+	verdicts []*metav1.Verdict
+	revoked  *metav1.Revocation
+	// signatures are those that are there, once listed. above are the indexes that cover it, once found.
+	signatures    []Digest
+	above         []Digest
+	listed, found bool
+	// words are by the name of the signer.
+	words map[string]word
+}
+
+// word is whether one signer vouches for one manifest.
+type word struct {
+	standing Compliance
+	why      string
+	wanted   []*metav1.Wanted
+}
+
+func (j *judging) dossier(d Digest) *dossier {
+	if j.dossiers[d] == nil {
+		s := &dossier{
+			digest: d, verdicts: []*metav1.Verdict{j.verdict(j.repository, d)}, words: map[string]word{},
+			revoked: j.revoked(j.repository, metav1.Revoked_REVOKED_IMAGE, d.Bytes()),
+		}
+		if j.from != "" && j.from != j.repository {
+			s.verdicts = append(s.verdicts, j.verdict(j.from, d))
+		}
+		if j.dossiers == nil {
+			j.dossiers = map[Digest]*dossier{}
+		}
+		j.dossiers[d] = s
+	}
+	return j.dossiers[d]
+}
+
+// requirement judges the signatures of an image.
+func (j *judging) requirement(rule *metav1.Requirement, d Digest) Ruling {
+	r := Ruling{Standing: Unmet}
+	if rule.GetAll() {
+		r.Standing = Met
+	}
+	var whys []string
+	for _, name := range rule.GetSigners() {
+		w := j.covered(signerNamed(j.policy, name), d)
+		if rule.GetAll() {
+			r.Standing = max(r.Standing, w.standing)
+		} else if r.Standing = min(r.Standing, w.standing); r.Standing == Met {
+			break
+		}
+		if w.standing != Met {
+			r.Signers, r.wanted = append(r.Signers, name), append(r.wanted, w.wanted...)
+		}
+		if w.standing == Unmet && !slices.Contains(whys, w.why) && len(whys) < 3 {
+			whys = append(whys, w.why)
+		}
+	}
+	if r.Standing == Met {
+		return Ruling{}
+	}
+	who, revocation := strings.Join(r.Signers, " or "), j.takenBack(d)
+	if rule.GetAll() {
+		who = strings.Join(r.Signers, " and ")
+	}
+	if r.Revoked = revocation != nil; r.Revoked && !slices.Contains(whys, revokedWhy(revocation)) {
+		whys = append(whys, revokedWhy(revocation))
+	}
+	if r.Why = "whether " + who + " signed it"; r.Standing == Unmet {
+		r.Why, r.wanted = fmt.Sprintf("it needs a signature of %s, and %s", who, strings.Join(whys, ", and ")), nil
+	}
+	return r
+}
+
+func revokedWhy(r *metav1.Revocation) string {
+	return fmt.Sprintf("%s was revoked (%s)", RevokedName(r), r.GetReason())
+}
+
+// covered is a signer's word on an image, or on an index that it is a platform of.
+func (j *judging) covered(s *metav1.Signer, d Digest) word {
+	own := j.dossier(d)
+	w := j.word(s, own)
+	if w.standing == Met || own.revoked != nil {
+		return w
+	}
+	for _, index := range j.covering(own) {
+		switch above := j.word(s, j.dossier(index)); above.standing {
+		case Met:
+			return above
+		case Pending:
+			w = word{standing: Pending, wanted: slices.Concat(w.wanted, above.wanted)}
+		case Unmet:
+		}
+	}
+	return w
+}
+
+// covering answers the indexes above a platform, the nearest first.
+func (j *judging) covering(s *dossier) []Digest {
+	if s.found {
+		return s.above
+	}
+	all := []Digest{s.digest}
+	for i := 0; i < len(all) && len(all) <= maxCovering; i++ {
+		all = append(all, j.parents(j.repository, all[i], 1+maxCovering-len(all))...)
+	}
+	if s.found = true; len(all) > 1 && j.nature(s.digest) != natureStatement {
+		s.above = all[1:]
+	}
+	return s.above
+}
+
+func (j *judging) word(s *metav1.Signer, on *dossier) word {
+	w, ok := on.words[s.GetName()]
+	if !ok {
+		w = j.hear(s, on)
+		on.words[s.GetName()] = w
+	}
+	return w
+}
+
+// hear believes a judgement only while its signature is there, and says no only of signatures that were all examined (M19).
+func (j *judging) hear(s *metav1.Signer, on *dossier) word {
+	switch {
+	case on.revoked != nil:
+		return word{standing: Unmet, why: revokedWhy(on.revoked)}
+	case !reaches(s.GetRepositories(), j.repository), policy.Covers(s.GetExcept(), j.repository):
+		return word{standing: Unmet, why: s.GetName() + " does not vouch in this repository"}
+	}
+	why, stale := "", make([]bool, len(on.verdicts))
+	for i, verdict := range on.verdicts {
+		for _, one := range verdict.GetJudgements() {
+			stale[i] = stale[i] || outdated(one, j.now)
+			if !bytes.Equal(one.GetSigner(), s.GetId()) || !j.attached(j.repository, on.digest, Digest(one.GetManifest())) {
+				continue
+			}
+			switch revocation := j.revokedSignature(j.repository, one); {
+			case revocation != nil:
+				why = revokedWhy(revocation)
+			case !valid(one):
+				why = cmp.Or(why, refusedWhy(s, one))
+			case !outdated(one, j.now):
+				return word{}
+			}
+		}
+	}
+	if !on.listed {
+		on.signatures, on.listed = j.signatures(j.repository, on.digest), true
+	}
+	if len(on.signatures) == 0 {
+		return word{standing: Unmet, why: "it has no signature"}
+	}
+	if w := j.unheard(s, on, stale); w.standing == Pending {
+		return w
+	}
+	return word{standing: Unmet, why: cmp.Or(why, "the signatures that it has are of others, or not valid")}
+}
+
+func refusedWhy(s *metav1.Signer, one *metav1.Judgement) string {
+	if one.GetResult() == metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED {
+		return "that of " + s.GetName() + " has expired"
+	}
+	return "that of " + s.GetName() + " is not valid"
+}
+
+// unheard is Pending if there is a signature that no verdict, but a stale one, has held against a signer.
+func (j *judging) unheard(s *metav1.Signer, on *dossier, stale []bool) (w word) {
+	for _, signature := range on.signatures {
+		heard := false
+		for i, verdict := range on.verdicts {
+			heard = heard || !stale[i] && among(verdict.GetSigners(), s.GetId()) && among(verdict.GetSeen(), signature.Bytes())
+		}
+		want := &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SIGNATURES, Digest: on.digest.Bytes()}
+		switch {
+		case heard:
+			continue
+		case j.from != "" && j.manifest(j.from, on.digest) != nil && j.attached(j.from, on.digest, signature):
+			want.Repository = j.from
+		case j.stays(on.digest):
+			want.Repository = j.repository
+		}
+		w.standing = Pending
+		if want.GetRepository() != "" && !slices.ContainsFunc(w.wanted, func(o *metav1.Wanted) bool { return o.GetRepository() == want.GetRepository() }) {
+			w.wanted = append(w.wanted, want)
+		}
+	}
+	return w
+}
+
+// takenBack answers a revocation of anything that vouches or has vouched for an image, nil if there is none.
+func (j *judging) takenBack(d Digest) *metav1.Revocation {
+	for _, each := range append([]Digest{d}, j.covering(j.dossier(d))...) {
+		on := j.dossier(each)
+		if on.revoked != nil {
+			return on.revoked
+		}
+		for _, one := range slices.Concat(on.verdicts[0].GetJudgements(), on.verdicts[0].GetFormer()) {
+			if revocation := j.revokedSignature(j.repository, one); revocation != nil && len(one.GetSigner()) > 0 {
+				return revocation
+			}
+		}
+	}
+	return nil
+}
+
+// known says whether a signer of one of these names has ever vouched for an image.
+func (j *judging) known(names []string, d Digest) bool {
+	for _, each := range append([]Digest{d}, j.covering(j.dossier(d))...) {
+		verdict := j.dossier(each).verdicts[0]
+		for _, one := range slices.Concat(verdict.GetJudgements(), verdict.GetFormer()) {
+			if valid(one) && slices.Contains(names, one.GetSignerName()) {
+				return true
+			}
+		}
+	}
+	return false
+}
