@@ -1,0 +1,148 @@
+package signature
+
+import (
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+
+	"github.com/opencontainers/go-digest"
+	bundlev1 "github.com/sigstore/protobuf-specs/gen/pb-go/bundle/v1"
+	commonv1 "github.com/sigstore/protobuf-specs/gen/pb-go/common/v1"
+	rekorv1 "github.com/sigstore/protobuf-specs/gen/pb-go/rekor/v1"
+	"google.golang.org/protobuf/encoding/protojson"
+)
+
+const (
+	// signingPredicate is what cosign sign states. Any other is an attestation, which may as well say that the image is bad.
+	signingPredicate = "https://sigstore.dev/cosign/sign/v1"
+	inTotoType       = "application/vnd.in-toto+json"
+	// maxChain bounds the certificates that come with a signature.
+	maxChain = 10
+)
+
+// claim is a signature of cosign in either format, whose payload names the image (S1). Who made it is not known yet.
+type claim struct {
+	message, signature []byte
+	// bundle has what came with it: certificates, the log's entry, timestamps.
+	bundle *bundlev1.Bundle
+}
+
+// chain answers the certificates that came with it, the signer's first. Without any it is errStranger.
+func (c claim) chain() (all []*x509.Certificate, err error) {
+	material := c.bundle.GetVerificationMaterial()
+	given := material.GetX509CertificateChain().GetCertificates()
+	if one := material.GetCertificate(); one != nil {
+		given = []*commonv1.X509Certificate{one}
+	}
+	if len(given) == 0 {
+		return nil, errStranger
+	}
+	for _, one := range given[:min(len(given), maxChain)] {
+		parsed, err := x509.ParseCertificate(one.GetRawBytes())
+		if err != nil {
+			return nil, fmt.Errorf("has a damaged certificate: %w", err)
+		}
+		all = append(all, parsed)
+	}
+	return all, nil
+}
+
+func readBundle(body []byte, image digest.Digest) (claim, error) {
+	b := &bundlev1.Bundle{}
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(body, b); err != nil {
+		return claim{}, fmt.Errorf("is no bundle: %w", err)
+	}
+	envelope := b.GetDsseEnvelope()
+	var statement struct {
+		PredicateType string
+		Subject       []struct{ Digest map[string]string }
+	}
+	if envelope.GetPayloadType() != inTotoType || len(envelope.GetSignatures()) != 1 || json.Unmarshal(envelope.GetPayload(), &statement) != nil {
+		return claim{}, errors.New("has no in-toto statement with one signature")
+	}
+	if statement.PredicateType != signingPredicate {
+		return claim{}, fmt.Errorf("is an attestation of %s, and no signature", statement.PredicateType)
+	}
+	for _, subject := range statement.Subject {
+		if subject.Digest[image.Algorithm().String()] == image.Encoded() {
+			// DSSE's "pre-authentication encoding".
+			message := fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(inTotoType), inTotoType, len(envelope.GetPayload()), envelope.GetPayload())
+			return claim{message, envelope.GetSignatures()[0].GetSig(), b}, nil
+		}
+	}
+	return claim{}, errors.New("is of another image")
+}
+
+// readLayer reads cosign 2's form, and puts its annotations into the bundle that sigstore-go verifies.
+func readLayer(annotations map[string]string, body []byte, image digest.Digest) (claim, error) {
+	var payload struct {
+		Critical struct {
+			Type  string
+			Image struct {
+				Digest digest.Digest `json:"docker-manifest-digest"`
+			}
+		}
+	}
+	signature, err := base64.StdEncoding.DecodeString(annotations["dev.cosignproject.cosign/signature"])
+	if err != nil || json.Unmarshal(body, &payload) != nil || payload.Critical.Type != "cosign container image signature" {
+		return claim{}, errors.New("is not written as cosign writes one")
+	}
+	if payload.Critical.Image.Digest != image {
+		return claim{}, fmt.Errorf("is of another image, %s", payload.Critical.Image.Digest)
+	}
+	chain := &commonv1.X509CertificateChain{}
+	rest := []byte(annotations["dev.sigstore.cosign/certificate"] + "\n" + annotations["dev.sigstore.cosign/chain"])
+	for block, rest := pem.Decode(rest); block != nil && len(chain.Certificates) < maxChain; block, rest = pem.Decode(rest) {
+		chain.Certificates = append(chain.Certificates, &commonv1.X509Certificate{RawBytes: block.Bytes})
+	}
+	sum := sha256.Sum256(body)
+	return claim{body, signature, &bundlev1.Bundle{
+		MediaType: "application/vnd.dev.sigstore.bundle+json;version=0.1", // the last that takes a log's promise for a proof
+		Content: &bundlev1.Bundle_MessageSignature{MessageSignature: &commonv1.MessageSignature{
+			MessageDigest: &commonv1.HashOutput{Algorithm: commonv1.HashAlgorithm_SHA2_256, Digest: sum[:]}, Signature: signature,
+		}},
+		VerificationMaterial: &bundlev1.VerificationMaterial{
+			Content:                   &bundlev1.VerificationMaterial_X509CertificateChain{X509CertificateChain: chain},
+			TlogEntries:               logEntries(annotations["dev.sigstore.cosign/bundle"]),
+			TimestampVerificationData: timestamps(annotations["dev.sigstore.cosign/rfc3161timestamp"]),
+		},
+	}}, nil
+}
+
+// logEntries and timestamps take what cannot be read for absent: a signer who needs it says that it lacks.
+func logEntries(annotation string) []*rekorv1.TransparencyLogEntry {
+	var promise struct {
+		SignedEntryTimestamp []byte
+		Payload              struct {
+			Body                     []byte
+			IntegratedTime, LogIndex int64
+			LogID                    string
+		}
+	}
+	var kind struct{ Kind, APIVersion string }
+	if json.Unmarshal([]byte(annotation), &promise) != nil || json.Unmarshal(promise.Payload.Body, &kind) != nil {
+		return nil
+	}
+	id, err := hex.DecodeString(promise.Payload.LogID)
+	if err != nil {
+		return nil
+	}
+	return []*rekorv1.TransparencyLogEntry{{
+		LogId: &commonv1.LogId{KeyId: id}, LogIndex: promise.Payload.LogIndex, IntegratedTime: promise.Payload.IntegratedTime,
+		KindVersion: &rekorv1.KindVersion{Kind: kind.Kind, Version: kind.APIVersion}, CanonicalizedBody: promise.Payload.Body,
+		InclusionPromise: &rekorv1.InclusionPromise{SignedEntryTimestamp: promise.SignedEntryTimestamp},
+	}}
+}
+
+func timestamps(annotation string) *bundlev1.TimestampVerificationData {
+	var stamp struct{ SignedRFC3161Timestamp []byte }
+	if json.Unmarshal([]byte(annotation), &stamp) != nil {
+		return nil
+	}
+	return &bundlev1.TimestampVerificationData{Rfc3161Timestamps: []*commonv1.RFC3161SignedTimestamp{{SignedTimestamp: stamp.SignedRFC3161Timestamp}}}
+}

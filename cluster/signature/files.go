@@ -1,0 +1,142 @@
+package signature
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+const (
+	pemKey, pemCertificate = "PUBLIC KEY", "CERTIFICATE"
+	// maxFile bounds a file of keys, certificates or trust, in bytes.
+	maxFile = 256 << 10
+)
+
+// errPrivate repeats nothing of what was given.
+var errPrivate = errors.New("has a private key, which is not stored: give only the public one, such as cosign.pub")
+
+// pemBlock is more lenient than package pem: YAML indents, forms join lines, and variables have "\n" for their ends.
+var pemBlock = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]{1,40})-----(.*?)-----END ([A-Z0-9 ]{1,40})-----`)
+
+// Text answers a file as a signer holds it: UTF-8 without a mark, and PEM where the file has DER or PEM in base64. It refuses a
+// private key, so that a client does not even send one.
+func Text(file []byte) (string, error) {
+	if len(file) > maxFile {
+		return "", fmt.Errorf("has more than the %d bytes that are accepted", maxFile)
+	}
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), file) // PowerShell's > writes UTF-16
+	if err != nil {
+		return "", fmt.Errorf("is not text: %w", err)
+	}
+	der := file
+	if plain, err := decode(string(text)); err == nil && bytes.Contains(plain, []byte("-----BEGIN ")) {
+		text = plain // as a Secret of Kubernetes has it
+	} else if err == nil {
+		der = plain // PEM without its first and last line
+	}
+	if bytes.Contains(text, []byte("PRIVATE KEY")) || isPrivate(der) {
+		return "", errPrivate
+	}
+	if _, err := x509.ParsePKIXPublicKey(der); err == nil {
+		return writePEM(pemKey, der), nil
+	}
+	if _, err := x509.ParseCertificate(der); err == nil {
+		return writePEM(pemCertificate, der), nil
+	}
+	if !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0 {
+		return "", errors.New("is neither UTF-8 nor one certificate or public key in DER: save it as UTF-8, or export it as PEM")
+	}
+	return string(text), nil
+}
+
+func isPrivate(der []byte) bool {
+	_, pkcs8 := x509.ParsePKCS8PrivateKey(der)
+	_, pkcs1 := x509.ParsePKCS1PrivateKey(der)
+	_, ec := x509.ParseECPrivateKey(der)
+	return pkcs8 == nil || pkcs1 == nil || ec == nil
+}
+
+func decode(s string) ([]byte, error) {
+	s = strings.NewReplacer(`\n`, "", `\r`, "").Replace(s)
+	return base64.StdEncoding.DecodeString(strings.Join(strings.Fields(s), ""))
+}
+
+// readPEM answers the blocks of a text, all of which must be of one kind. What stands between them is a comment.
+func readPEM(text, kind string) (all [][]byte, err error) {
+	if text, err = Text([]byte(text)); err != nil {
+		return nil, err
+	}
+	blocks := pemBlock.FindAllStringSubmatch(text, -1)
+	for i, block := range blocks {
+		der, err := decode(block[2])
+		switch got := block[1]; {
+		case err != nil || got != block[3]:
+			return nil, fmt.Errorf("block %d is damaged between its BEGIN and END: copy the file anew", i+1)
+		case got == "RSA PUBLIC KEY" && kind == pemKey:
+			key, err := x509.ParsePKCS1PublicKey(der)
+			if err == nil {
+				der, err = x509.MarshalPKIXPublicKey(key)
+			}
+			if err != nil {
+				return nil, fmt.Errorf("key %d is damaged: %w", i+1, err)
+			}
+		case got == pemCertificate && kind == pemKey:
+			return nil, fmt.Errorf("block %d is a CERTIFICATE, expected a PUBLIC KEY: `openssl x509 -pubkey -noout` prints its key", i+1)
+		case got != kind:
+			return nil, fmt.Errorf("block %d is a %s, expected a %s", i+1, got, kind)
+		}
+		all = append(all, der)
+	}
+	switch {
+	case strings.Count(text, "-----BEGIN") != len(blocks) || strings.Count(text, "-----END") != len(blocks):
+		return nil, errors.New("has a block without its BEGIN or END line: copy the file anew")
+	case strings.TrimSpace(text) == "":
+		return nil, fmt.Errorf("is empty, expected -----BEGIN %s-----", kind)
+	case len(all) == 0:
+		return nil, fmt.Errorf("has no line -----BEGIN %s-----: give the content of a PEM file", kind)
+	}
+	return all, nil
+}
+
+func writePEM(kind string, der []byte) string {
+	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
+}
+
+func readCertificates(text string) (all []*x509.Certificate, err error) {
+	blocks, err := readPEM(text, pemCertificate)
+	for i, der := range blocks {
+		c, err := x509.ParseCertificate(der)
+		if err != nil {
+			return nil, fmt.Errorf("certificate %d is damaged: %w", i+1, err)
+		}
+		all = append(all, c)
+	}
+	return all, err
+}
+
+// readJSON is Text for JSON. It names the line of a fault, which the libraries do not.
+func readJSON(file []byte) (string, error) {
+	text, err := Text(file)
+	if err != nil {
+		return "", err
+	}
+	if strings.TrimSpace(text) == "" {
+		return "", errors.New("is empty, expected JSON")
+	}
+	err = json.Unmarshal([]byte(text), &json.RawMessage{})
+	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) {
+		line := 1 + strings.Count(text[:max(syntax.Offset-1, 0)], "\n")
+		return "", fmt.Errorf("line %d is not JSON, which has plain quotes, no comments and no comma before a closing bracket: %w", line, err)
+	}
+	return text, err
+}

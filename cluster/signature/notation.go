@@ -1,0 +1,159 @@
+package signature
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/notaryproject/notation-core-go/revocation"
+	"github.com/notaryproject/notation-core-go/revocation/result"
+	envelope "github.com/notaryproject/notation-core-go/signature"
+	"github.com/notaryproject/notation-go"
+	"github.com/notaryproject/notation-go/verifier"
+	"github.com/notaryproject/notation-go/verifier/trustpolicy"
+	"github.com/notaryproject/notation-go/verifier/truststore"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// notary is a signer whom a statement of notation's trust policy describes. It answers as `notation verify` does, but for
+// revocation and plugins (S2).
+type notary struct {
+	statement trustpolicy.TrustPolicy
+	verifier  notation.Verifier
+}
+
+func readNotary(s *metav1.NotationSigner) (*notary, error) {
+	n := &notary{}
+	text, err := readJSON([]byte(s.GetStatement()))
+	if err == nil {
+		err = json.Unmarshal([]byte(text), &n.statement)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("statement: %w", err)
+	}
+	n.statement.RegistryScopes = []string{"*"} // gates compare Signer.repositories
+	stores := trustStores{}
+	for _, store := range s.GetStores() {
+		certificates, err := readCertificates(store.GetPem())
+		if err == nil {
+			err = truststore.ValidateCertificates(certificates)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("trust store %q: %w", store.GetName(), err)
+		}
+		stores[store.GetName()] = append(stores[store.GetName()], certificates...)
+	}
+	policy := &trustpolicy.Document{Version: "1.0", TrustPolicies: []trustpolicy.TrustPolicy{n.statement}}
+	n.verifier, err = verifier.NewWithOptions(policy, stores, nil, verifier.VerifierOptions{
+		RevocationCodeSigningValidator: offline{}, RevocationTimestampingValidator: offline{},
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range n.statement.TrustStores {
+		if stores[name] == nil {
+			return nil, fmt.Errorf("trust store %q: is named by statement %q, and has no certificates", name, n.statement.Name)
+		}
+	}
+	return n, checkAuthentic(n.statement)
+}
+
+// checkAuthentic refuses a statement under which anybody's image passes.
+func checkAuthentic(s trustpolicy.TrustPolicy) error {
+	level, err := s.SignatureVerification.GetVerificationLevel()
+	if err == nil && level.Enforcement[trustpolicy.TypeAuthenticity] != trustpolicy.ActionEnforce {
+		return fmt.Errorf("statement %q does not enforce authenticity (level %s), so it is no signer: leave its repositories out of the requirement",
+			s.Name, s.SignatureVerification.VerificationLevel)
+	}
+	return err
+}
+
+// checkEnvelope finds what is wrong with a signature of notation whoever made it. The library would compare the digest last, and the
+// expired signature of another image is not this one's (S1).
+func checkEnvelope(mediaType string, body []byte, image ocispec.Descriptor) error {
+	parsed, err := envelope.ParseEnvelope(mediaType, body)
+	if err != nil {
+		return fmt.Errorf("is damaged: %w", err)
+	}
+	content, err := parsed.Verify()
+	if err != nil {
+		return fmt.Errorf("is damaged: %w", err)
+	}
+	var payload struct{ TargetArtifact ocispec.Descriptor }
+	if json.Unmarshal(content.Payload.Content, &payload) != nil || payload.TargetArtifact.Digest != image.Digest {
+		return fmt.Errorf("is of another image, %s", payload.TargetArtifact.Digest)
+	}
+	return nil
+}
+
+func (n *notary) vouch(ctx context.Context, s *signed) (proof, error) {
+	if s.format != notationFormat {
+		return proof{}, errStranger
+	}
+	began := time.Now()
+	outcome, err := n.verifier.Verify(ctx, s.image, s.body, notation.VerifierVerifyOptions{
+		ArtifactReference: "any/repository@" + s.image.Digest.String(), SignatureMediaType: s.mediaType,
+	})
+	if outcome == nil || outcome.EnvelopeContent == nil {
+		return proof{}, fmt.Errorf("is damaged: %w", err)
+	}
+	info, now := outcome.EnvelopeContent.SignerInfo, time.Now()
+	leaf := info.CertificateChain[0]
+	p := proof{
+		identity: leaf.Subject.String(), keys: idsOf(info.CertificateChain),
+		said: fmt.Appendf(nil, "%d %d %s", info.SignedAttributes.SigningTime.Unix(), info.SignedAttributes.Expiry.Unix(), outcome.EnvelopeContent.Payload.Content),
+	}
+	for _, r := range outcome.VerificationResults {
+		switch end := endOfCheck(r.Type, info, n.statement); {
+		case r.Action != trustpolicy.ActionEnforce:
+			if r.Error != nil {
+				p.remark = fmt.Sprintf("passes, since the statement only logs that %s fails: %v", r.Type, r.Error)
+			}
+		case r.Error == nil:
+			if !end.Before(began) { // else it has outlived that by a timestamp
+				p.until = earlier(p.until, end)
+			}
+		case !end.IsZero() && !now.Before(end):
+			return p.ended(end), nil
+		case r.Type == trustpolicy.TypeAuthenticTimestamp && now.Before(leaf.NotBefore):
+			return proof{}, early{leaf.NotBefore}
+		}
+	}
+	if err != nil {
+		return proof{}, fmt.Errorf("does not hold: %w", err)
+	}
+	return p, nil
+}
+
+// endOfCheck answers when a check may begin to fail; zero: never. Certificates outlive their end by a timestamp.
+func endOfCheck(check trustpolicy.ValidationType, info envelope.SignerInfo, s trustpolicy.TrustPolicy) time.Time {
+	stamped := s.SignatureVerification.VerifyTimestamp != trustpolicy.OptionAfterCertExpiry &&
+		slices.ContainsFunc(s.TrustStores, func(name string) bool { return strings.HasPrefix(name, "tsa:") })
+	switch {
+	case check == trustpolicy.TypeExpiry:
+		return info.SignedAttributes.Expiry
+	case check == trustpolicy.TypeAuthenticTimestamp && info.SignedAttributes.SigningScheme == envelope.SigningSchemeX509 && !stamped:
+		return endOf(info.CertificateChain)
+	}
+	return time.Time{}
+}
+
+// trustStores has certificates by names such as "ca:acme".
+type trustStores map[string][]*x509.Certificate
+
+func (s trustStores) GetCertificates(_ context.Context, kind truststore.Type, name string) ([]*x509.Certificate, error) {
+	return s[string(kind)+":"+name], nil
+}
+
+// offline stands where the library would ask the addresses that a certificate names (S2).
+type offline struct{}
+
+func (offline) ValidateContext(_ context.Context, o revocation.ValidateContextOptions) ([]*result.CertRevocationResult, error) {
+	return slices.Repeat([]*result.CertRevocationResult{{Result: result.ResultNonRevokable}}, len(o.CertChain)), nil
+}

@@ -1,0 +1,268 @@
+// Package signtest has a registry without doors and a key that signs as cosign does, for tests of cluster/signature and
+// cluster/examine. It stands in for cosign, whose own signatures are in the testdata of the first. No product code uses it.
+package signtest
+
+import (
+	"bytes"
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/specs-go"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"google.golang.org/protobuf/encoding/prototext"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Media types of cosign's layers, and of its experimental referrers.
+const (
+	CosignLayer    = "application/vnd.dev.cosign.simplesigning.v1+json"
+	CosignArtifact = "application/vnd.dev.cosign.artifact.sig.v1+json"
+	Bundle         = "application/vnd.dev.sigstore.bundle.v0.3+json"
+)
+
+// Must ends the test on an error.
+func Must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Registry is a ledger with blobs in memory. Open is safe for concurrent use.
+type Registry struct {
+	*meta.Solo
+	// Blobs has the bytes by their digest as a string. A test may lose or spoil them.
+	Blobs sync.Map
+
+	t       testing.TB
+	uploads int
+}
+
+// NewRegistry answers an empty one, which ends with the test.
+func NewRegistry(t testing.TB) *Registry {
+	t.Helper()
+	store, err := kv.OpenMemory()
+	Must(t, err)
+	solo, err := meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
+	Must(t, err)
+	t.Cleanup(func() { Must(t, errors.Join(solo.Close(), store.Close())) })
+	return &Registry{Solo: solo, t: t}
+}
+
+// Open reads a blob.
+func (r *Registry) Open(_ context.Context, b *metav1.Blob) (io.ReadCloser, error) {
+	body, ok := r.Blobs.Load(b.GetKey()[strings.LastIndex(b.GetKey(), "/")+1:])
+	if !ok {
+		return nil, errors.New("the store has lost it")
+	}
+	return io.NopCloser(bytes.NewReader(body.([]byte))), nil
+}
+
+// Do proposes a command in protobuf's text format, which must succeed.
+func (r *Registry) Do(format string, args ...any) *metav1.Result {
+	r.t.Helper()
+	c := &metav1.Command{}
+	Must(r.t, prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
+	result, err := r.Propose(r.t.Context(), c)
+	Must(r.t, err)
+	return result
+}
+
+// Packed is a digest as the ledger has it.
+func Packed(d digest.Digest) meta.Digest {
+	packed, _ := meta.ParseDigest(d.String()) // empty for what is none
+	return packed
+}
+
+func (r *Registry) upload(repository string, body []byte) *metav1.CommitUpload {
+	r.uploads++
+	id, d := fmt.Sprintf("%032d", r.uploads), digest.FromBytes(body)
+	r.Blobs.Store(d.String(), body)
+	opened := r.Do(`open_upload {repository: %q id: %q store: "s" algorithm: 1}`, repository, id)
+	return &metav1.CommitUpload{
+		Repository: repository, Id: id, Revision: opened.GetUpload().GetRevision(), Digest: Packed(d).Bytes(), Size: int64(len(body)),
+		Key: "solo/" + id + "/" + d.String(),
+	}
+}
+
+// Put pushes a manifest without its blobs, with a tag unless that is empty.
+func (r *Registry) Put(repository, tag string, body []byte) ocispec.Descriptor {
+	r.t.Helper()
+	facts, err := meta.ParseManifest("", body)
+	Must(r.t, err)
+	d := ocispec.Descriptor{MediaType: facts.MediaType, Digest: digest.FromBytes(body), Size: int64(len(body))}
+	c := &metav1.PutManifest{
+		Repository: repository, Digest: Packed(d.Digest).Bytes(), MediaType: d.MediaType, Size: d.Size, Body: body,
+		Subject: facts.Subject.Bytes(), ArtifactType: facts.ArtifactType, Annotations: facts.Annotations, Tags: strings.Fields(tag),
+	}
+	if len(body) > 64<<10 {
+		c.Body, c.Annotations, c.Upload = nil, nil, r.upload(repository, body)
+	}
+	for _, b := range facts.Blobs {
+		if _, pushed := r.Blobs.Load(b.String()); pushed {
+			c.Blobs = append(c.Blobs, b.Bytes())
+		}
+	}
+	_, err = r.Propose(r.t.Context(), &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: c}})
+	Must(r.t, err)
+	return d
+}
+
+// Image pushes an image that is tagged with its name. Equal names make equal digests.
+func (r *Registry) Image(repository, name string) ocispec.Descriptor {
+	r.t.Helper()
+	return r.Put(repository, name, fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"manifests":[],"annotations":{"name":%q}}`, meta.MediaTypeIndex, name))
+}
+
+// Layer is a signature.
+type Layer struct {
+	MediaType   string
+	Body        []byte
+	Annotations map[string]string
+}
+
+// Blob pushes a blob.
+func (r *Registry) Blob(repository string, body []byte) {
+	r.t.Helper()
+	_, err := r.Propose(r.t.Context(), &metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: r.upload(repository, body)}})
+	Must(r.t, err)
+}
+
+// Attach pushes signatures in one manifest: a referrer, or without an artifact type what cosign's tag names.
+func (r *Registry) Attach(repository string, image ocispec.Descriptor, artifactType string, layers ...Layer) ocispec.Descriptor {
+	r.t.Helper()
+	m, tag := ocispec.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: meta.MediaTypeImage, Config: ocispec.DescriptorEmptyJSON}, TagOf(image)
+	if artifactType != "" {
+		m.ArtifactType, m.Subject, tag = artifactType, &image, ""
+	}
+	pushed := map[digest.Digest]bool{}
+	for _, l := range layers {
+		d := digest.FromBytes(l.Body)
+		if !pushed[d] {
+			r.Blob(repository, l.Body)
+		}
+		pushed[d] = true
+		m.Layers = append(m.Layers, ocispec.Descriptor{MediaType: l.MediaType, Digest: d, Size: int64(len(l.Body)), Annotations: l.Annotations})
+	}
+	body, err := json.Marshal(m)
+	Must(r.t, err)
+	return r.Put(repository, tag, body)
+}
+
+// TagOf is cosign's tag for the signatures of an image.
+func TagOf(image ocispec.Descriptor) string { return "sha256-" + image.Digest.Encoded() + ".sig" }
+
+// Key signs as cosign 2 does.
+type Key struct {
+	*ecdsa.PrivateKey
+	t testing.TB
+}
+
+// NewKey answers a random one.
+func NewKey(t testing.TB) Key {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	Must(t, err)
+	return Key{key, t}
+}
+
+// PEM is its public key.
+func (k Key) PEM() string {
+	der, err := x509.MarshalPKIXPublicKey(k.Public())
+	Must(k.t, err)
+	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
+}
+
+// Signer is who holds it.
+func (k Key) Signer(name string) *metav1.Signer {
+	return &metav1.Signer{Name: name, Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: k.PEM()}}}
+}
+
+// Payload is what cosign 2 signs.
+func Payload(image ocispec.Descriptor) []byte {
+	return fmt.Appendf(nil, `{"critical":{"image":{"docker-manifest-digest":%q},"type":"cosign container image signature"}}`, image.Digest)
+}
+
+// Signs answers a signature of an image, with the key's certificate and those above it if any are given.
+func (k Key) Signs(image ocispec.Descriptor, chain ...*x509.Certificate) Layer {
+	sum := sha256.Sum256(Payload(image))
+	signature, err := ecdsa.SignASN1(rand.Reader, k.PrivateKey, sum[:])
+	Must(k.t, err)
+	l := Layer{CosignLayer, Payload(image), map[string]string{"dev.cosignproject.cosign/signature": base64.StdEncoding.EncodeToString(signature)}}
+	if len(chain) > 0 {
+		l.Annotations["dev.sigstore.cosign/certificate"], l.Annotations["dev.sigstore.cosign/chain"] = PEM(chain[0]), PEM(chain[1:]...)
+	}
+	return l
+}
+
+// PEM writes certificates.
+func PEM(all ...*x509.Certificate) (text string) {
+	for _, c := range all {
+		text += string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}))
+	}
+	return text
+}
+
+// Authority certifies keys for signing code.
+type Authority struct {
+	Certificate *x509.Certificate
+	key         Key
+}
+
+// NewAuthority answers a root that does not end.
+func NewAuthority(t testing.TB) Authority {
+	a := Authority{key: NewKey(t), Certificate: &x509.Certificate{
+		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+	}}
+	a.Certificate.Subject.CommonName = "root"
+	a.Certificate = a.issue(a.Certificate, a.key)
+	return a
+}
+
+// Certify answers a certificate of builds@example.com, "CN=builds,O=Acme,ST=WA,C=US", for the time that is given. change may
+// alter it first.
+func (a Authority) Certify(k Key, from, to time.Time, change ...func(*x509.Certificate)) *x509.Certificate {
+	c := &x509.Certificate{
+		NotBefore: from, NotAfter: to, EmailAddresses: []string{"builds@example.com"},
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning},
+	}
+	c.Subject.CommonName, c.Subject.Organization, c.Subject.Province, c.Subject.Country = "builds", []string{"Acme"}, []string{"WA"}, []string{"US"}
+	for _, f := range change {
+		f(c)
+	}
+	return a.issue(c, k)
+}
+
+func (a Authority) issue(c *x509.Certificate, k Key) *x509.Certificate {
+	der, err := x509.CreateCertificate(rand.Reader, c, a.Certificate, k.Public(), a.key.PrivateKey)
+	Must(k.t, err)
+	c, err = x509.ParseCertificate(der)
+	Must(k.t, err)
+	return c
+}
+
+// Signer is who holds a certificate of builds@example.com from it.
+func (a Authority) Signer(name string) *metav1.Signer {
+	return &metav1.Signer{Name: name, Kind: &metav1.Signer_Certificate{
+		Certificate: &metav1.CertificateSigner{Roots: PEM(a.Certificate), Subject: "builds@example.com"},
+	}}
+}
