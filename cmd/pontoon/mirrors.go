@@ -34,16 +34,21 @@ func (r *registry) openMirrors(ledger meta.Ledger, own blobs.Source, metrics *ap
 		Into: func(repository string, by *metav1.Envelope) mirror.Pusher {
 			return r.oci.Pusher().Into(repository, apipush.Caller{Envelope: by})
 		},
-		Open: func(ctx context.Context, blob *metav1.Blob, offset int64) (_ io.ReadCloser, err error) {
-			store := own
-			if blob.GetStore() != r.store.name {
-				if store, err = r.stores.Source(blob.GetStore()); err != nil {
-					return nil, err
-				}
-			}
-			return store.Open(ctx, blob.GetKey(), offset, blob.GetSize()-offset)
-		},
+		Open: r.blobReader(own),
 	})
 	r.node.Lead(cluster.Duty{Name: "mirrors", Run: func(ctx context.Context, _ cluster.Leadership) error { return r.mirrors.Lead(ctx) }})
 	return metrics.WatchMirrors(r.mirrors.Figures)
+}
+
+// blobReader opens blobs from an offset, in whichever store they are.
+func (r *registry) blobReader(own blobs.Source) func(context.Context, *metav1.Blob, int64) (io.ReadCloser, error) {
+	return func(ctx context.Context, blob *metav1.Blob, offset int64) (_ io.ReadCloser, err error) {
+		store := own
+		if blob.GetStore() != r.store.name {
+			if store, err = r.stores.Source(blob.GetStore()); err != nil {
+				return nil, err
+			}
+		}
+		return store.Open(ctx, blob.GetKey(), offset, blob.GetSize()-offset)
+	}
 }

@@ -29,6 +29,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/adopted"
 	"github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/cluster/egress"
+	"github.com/pontoon-registry/pontoon/cluster/examine"
 	"github.com/pontoon-registry/pontoon/cluster/mirror"
 	"github.com/pontoon-registry/pontoon/cluster/notify"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
@@ -67,6 +68,8 @@ type registry struct {
 	doctor *doctor.Node
 	// elsewhere are the issuers and servers that auth believes.
 	elsewhere *elsewhere
+	// examiner writes the verdicts on signatures.
+	examiner *examine.Examiner
 	// notifier sends for webhooks.
 	notifier *notify.Notifier
 	// remotes has the clients of other registries. They and webhooks connect by egress.
@@ -264,6 +267,7 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	if err := r.openRegistries(registry); err != nil {
 		return err
 	}
+	r.openExaminer(ledger, registry.Store)
 	if err := r.openMirrors(ledger, registry.Store, metrics); err != nil {
 		return err
 	}
