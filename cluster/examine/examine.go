@@ -17,7 +17,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -200,7 +199,13 @@ func (e *Examiner) record(ctx context.Context, i image, wanted bool) (until time
 }
 
 // same keeps a signature that stays unreadable from being a write at each try.
-func same(a, b *metav1.Verdict) bool {
-	return b != nil && slices.EqualFunc(a.GetSeen(), b.GetSeen(), slices.Equal) && slices.EqualFunc(a.GetSigners(), b.GetSigners(), slices.Equal) &&
-		slices.EqualFunc(a.GetJudgements(), b.GetJudgements(), func(x, y *metav1.Judgement) bool { return proto.Equal(x, y) })
+func same(next, row *metav1.Verdict) bool {
+	said := func(v *metav1.Verdict) *metav1.Verdict { // without what Apply adds
+		v = proto.CloneOf(&metav1.Verdict{Seen: v.GetSeen(), Signers: v.GetSigners(), Judgements: v.GetJudgements()})
+		for _, j := range v.GetJudgements() {
+			j.SignerName = ""
+		}
+		return v
+	}
+	return row != nil && proto.Equal(said(next), said(row))
 }
