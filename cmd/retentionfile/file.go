@@ -7,7 +7,6 @@ package retentionfile
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -64,46 +63,8 @@ func (r *reader) warn(format string, args ...any) {
 	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
 
-// section is the values of a mapping by their keys.
-type section map[string]*yaml.Node
-
-// section refuses all keys but the known ones. At the top, those that begin with x- are a place for anchors.
-func (r *reader) section(where string, n *yaml.Node, known ...string) section {
-	out := section{}
-	r.Pairs(where, n, func(key, value *yaml.Node) {
-		if slices.Contains(known, key.Value) {
-			out[key.Value] = value
-		} else if n != r.Root || !strings.HasPrefix(key.Value, "x-") {
-			r.Unexpected(key, "unknown key", "one of "+strings.Join(known, ", "))
-		}
-	})
-	return out
-}
-
-// items are those of a list, which may be left out.
-func (r *reader) items(s section, key string) (out []*yaml.Node) {
-	if s[key] == nil {
-		return nil
-	}
-	if s[key].Kind != yaml.SequenceNode {
-		r.Unexpected(s[key], key, "a list, which is [] if it has nothing")
-		return nil
-	}
-	for _, item := range s[key].Content {
-		out = append(out, config.Resolve(item))
-	}
-	return out
-}
-
-func (r *reader) word(s section, key string) string {
-	if s[key] == nil {
-		return ""
-	}
-	return r.Text(key, s[key])
-}
-
 func (r *reader) policy() {
-	top := r.section("", r.Root, "schedule", "approve_above", "rules")
+	top := r.Section("", r.Root, "schedule", "approve_above", "rules")
 	if top["rules"] == nil && r.Err() == nil {
 		r.Fail(0, "", "has no key rules: is it cut? Write `rules: []` to remove them all")
 	}
@@ -118,7 +79,7 @@ func (r *reader) policy() {
 		}
 	}
 	first := map[string]int{}
-	for _, n := range r.items(top, "rules") {
+	for _, n := range r.Items(top, "rules") {
 		rule := r.rule(n)
 		if line := first[rule.GetName()]; line > 0 && rule.GetName() != "" {
 			r.Fail(n.Line, "name", "%.80q is there twice, first in line %d", rule.GetName(), line)
@@ -144,13 +105,13 @@ func (r *reader) add(n *yaml.Node, rule *metav1.RetentionRule) {
 }
 
 func (r *reader) rule(n *yaml.Node) *metav1.RetentionRule {
-	s := r.section("rules", n, "name", "repositories", "except_repositories", "tags", "except_tags", "keep", "delete")
+	s := r.Section("rules", n, "name", "repositories", "except_repositories", "tags", "except_tags", "keep", "delete")
 	rule := &metav1.RetentionRule{
-		Name:               r.word(s, "name"),
-		Repositories:       r.patterns(s, "repositories", policy.CheckPattern),
-		ExceptRepositories: r.patterns(s, "except_repositories", policy.CheckPattern),
-		Tags:               r.patterns(s, "tags", policy.CheckTagPattern),
-		ExceptTags:         r.patterns(s, "except_tags", policy.CheckTagPattern),
+		Name:               r.Word(s, "name"),
+		Repositories:       r.Patterns(s, "repositories", policy.CheckPattern),
+		ExceptRepositories: r.Patterns(s, "except_repositories", policy.CheckPattern),
+		Tags:               r.Patterns(s, "tags", policy.CheckTagPattern),
+		ExceptTags:         r.Patterns(s, "except_tags", policy.CheckTagPattern),
 	}
 	if s["keep"] != nil {
 		r.keep(s["keep"], rule)
@@ -162,9 +123,9 @@ func (r *reader) rule(n *yaml.Node) *metav1.RetentionRule {
 }
 
 // either reads a value that is one word, for which it answers nil, or has at least one of the keys.
-func (r *reader) either(where string, n *yaml.Node, word, example string, keys ...string) (s section) {
+func (r *reader) either(where string, n *yaml.Node, word, example string, keys ...string) (s yamlfile.Section) {
 	if n.Kind == yaml.MappingNode && len(config.Entries(n)) > 0 {
-		return r.section(where, n, keys...)
+		return r.Section(where, n, keys...)
 	}
 	if n.Value != word || r.Text(where, n) != word {
 		r.Fail(n.Line, where, "expected %s, or a value such as %s", word, example)
@@ -188,25 +149,7 @@ func (r *reader) keep(n *yaml.Node, rule *metav1.RetentionRule) {
 	}
 }
 
-func (r *reader) patterns(s section, key string, check func(string) error) []string {
-	n := s[key]
-	if n == nil {
-		return nil
-	}
-	if yamlfile.Null(n) || n.Value == "" && len(n.Content) == 0 {
-		r.Fail(n.Line, key, "is empty, which could mean all or none: name at least one")
-		return nil
-	}
-	list := r.List(key, n)
-	for _, pattern := range list {
-		if err := check(pattern); err != nil {
-			r.Fail(n.Line, key, "%v", err)
-		}
-	}
-	return list
-}
-
-func (r *reader) number(s section, key string, least int64) int32 {
+func (r *reader) number(s yamlfile.Section, key string, least int64) int32 {
 	if s[key] == nil {
 		return 0
 	}
@@ -219,7 +162,7 @@ func (r *reader) number(s section, key string, least int64) int32 {
 
 var minutes = regexp.MustCompile(`^\d+m$`)
 
-func (r *reader) age(s section, key string) int64 {
+func (r *reader) age(s yamlfile.Section, key string) int64 {
 	n := s[key]
 	if n == nil {
 		return 0

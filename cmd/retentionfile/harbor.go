@@ -63,18 +63,18 @@ func (f *File) Onto(now *metav1.RetentionPolicy, maySchedule bool) (*metav1.Rete
 }
 
 // object is a section of JSON, in which null is as good as left out.
-func (r *reader) object(where string, n *yaml.Node, known ...string) section {
+func (r *reader) object(where string, n *yaml.Node, known ...string) yamlfile.Section {
 	if n == nil {
 		return nil
 	}
-	s := r.section(where, n, known...)
+	s := r.Section(where, n, known...)
 	maps.DeleteFunc(s, func(_ string, value *yaml.Node) bool { return yamlfile.Null(value) })
 	return s
 }
 
 // oneOf reads a key that the object at n must have.
-func (r *reader) oneOf(n *yaml.Node, s section, key string, words ...string) string {
-	got := r.word(s, key)
+func (r *reader) oneOf(n *yaml.Node, s yamlfile.Section, key string, words ...string) string {
+	got := r.Word(s, key)
 	if !slices.Contains(words, got) {
 		r.Fail(cmp.Or(s[key], n).Line, key, "got %.80q, expected %s", got, strings.Join(words, " or "))
 	}
@@ -88,8 +88,8 @@ func (r *reader) harbor() {
 	}
 	top := r.object("", r.Root, "id", "algorithm", "rules", "trigger", "scope")
 	r.oneOf(r.Root, top, "algorithm", "or")
-	system := r.word(r.object("scope", top["scope"], "level", "ref"), "level") == "system"
-	for i, n := range r.items(top, "rules") {
+	system := r.Word(r.object("scope", top["scope"], "level", "ref"), "level") == "system"
+	for i, n := range r.Items(top, "rules") {
 		r.harborRule(i+1, n, system)
 	}
 	r.trigger(top["trigger"])
@@ -126,7 +126,7 @@ func (r *reader) harborRule(number int, n *yaml.Node, system bool) {
 }
 
 // template fills in what a rule keeps, and says whether that is anything.
-func (r *reader) template(n *yaml.Node, s section, keep *metav1.RetentionRule) bool {
+func (r *reader) template(n *yaml.Node, s yamlfile.Section, keep *metav1.RetentionRule) bool {
 	counting := []string{"latestPushedK", "latestPulledN", "latestActiveK", "nDaysSinceLastPush", "nDaysSinceLastPull", "lastXDays"}
 	name := r.oneOf(n, s, "template", append(counting, "always", "nothing")...)
 	if keep.KeepAlways = name == "always"; !slices.Contains(counting, name) {
@@ -156,7 +156,7 @@ func (r *reader) template(n *yaml.Node, s section, keep *metav1.RetentionRule) b
 func (r *reader) trigger(n *yaml.Node) {
 	trigger := r.object("trigger", n, "kind", "settings", "references")
 	settings := r.object("settings", trigger["settings"], "cron", "next_scheduled_time")
-	cron := strings.Fields(strings.ReplaceAll(r.word(settings, "cron"), "?", "*"))
+	cron := strings.Fields(strings.ReplaceAll(r.Word(settings, "cron"), "?", "*"))
 	if len(cron) == 0 {
 		return
 	}

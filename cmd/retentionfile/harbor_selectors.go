@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -63,7 +64,7 @@ func alternatives(group string) ([]string, error) {
 func (r *reader) selector(n *yaml.Node, matches, excludes string, convert func(string) (string, error)) ([]string, bool) {
 	s := r.object("selector", n, "kind", "decoration", "pattern", "extras")
 	r.oneOf(n, s, "kind", "doublestar")
-	pattern := cmp.Or(r.word(s, "pattern"), "**") // as in Harbor
+	pattern := cmp.Or(r.Word(s, "pattern"), "**") // as in Harbor
 	list, err := expand(pattern)
 	for i := 0; i < len(list) && err == nil; i++ {
 		list[i], err = convert(list[i])
@@ -92,8 +93,8 @@ func (r *reader) repositoryPattern(pattern string) (string, error) {
 }
 
 // tags takes one selector only: of several, each may be met by another tag of an image.
-func (r *reader) tags(n *yaml.Node, rule section) (tags, except []string) {
-	all := r.items(rule, "tag_selectors")
+func (r *reader) tags(n *yaml.Node, rule yamlfile.Section) (tags, except []string) {
+	all := r.Items(rule, "tag_selectors")
 	if len(all) != 1 {
 		r.Fail(n.Line, "tag_selectors", "got %d, and only exactly one can be said here", len(all))
 		return nil, nil
@@ -106,10 +107,10 @@ func (r *reader) tags(n *yaml.Node, rule section) (tags, except []string) {
 }
 
 // repositories are those that pass all selectors.
-func (r *reader) repositories(scope section) (names, except []string) {
+func (r *reader) repositories(scope yamlfile.Section) (names, except []string) {
 	all := r.Project + "/**"
 	names = []string{all}
-	for _, n := range r.items(scope, "repository") {
+	for _, n := range r.Items(scope, "repository") {
 		switch list, excludes := r.selector(n, "repoMatches", "repoExcludes", r.repositoryPattern); {
 		case excludes:
 			except = append(except, list...)
@@ -123,8 +124,8 @@ func (r *reader) repositories(scope section) (names, except []string) {
 }
 
 // namesProject says whether a rule of a policy for the whole system is about the project.
-func (r *reader) namesProject(scope section) bool {
-	return !slices.ContainsFunc(r.items(scope, "project"), func(n *yaml.Node) bool {
+func (r *reader) namesProject(scope yamlfile.Section) bool {
+	return !slices.ContainsFunc(r.Items(scope, "project"), func(n *yaml.Node) bool {
 		list, excludes := r.selector(n, "nsMatches", "nsExcludes", tagPattern)
 		return policy.MatchesTag(list, r.Project) == excludes
 	})

@@ -1,0 +1,68 @@
+package yamlfile
+
+import (
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+)
+
+// Section is the values of a mapping by their keys.
+type Section map[string]*yaml.Node
+
+// Section refuses all keys but the known ones. At the top, those that begin with x- are a place for anchors.
+func (r *Reader) Section(where string, n *yaml.Node, known ...string) Section {
+	out := Section{}
+	r.Pairs(where, n, func(key, value *yaml.Node) {
+		if slices.Contains(known, key.Value) {
+			out[key.Value] = value
+		} else if n != r.Root || !strings.HasPrefix(key.Value, "x-") {
+			r.Unexpected(key, "unknown key", "one of "+strings.Join(known, ", "))
+		}
+	})
+	return out
+}
+
+// Items are those of a list, which may be left out.
+func (r *Reader) Items(s Section, key string) (out []*yaml.Node) {
+	if s[key] == nil {
+		return nil
+	}
+	if s[key].Kind != yaml.SequenceNode {
+		r.Unexpected(s[key], key, "a list, which is [] if it has nothing")
+		return nil
+	}
+	for _, item := range s[key].Content {
+		out = append(out, config.Resolve(item))
+	}
+	return out
+}
+
+// Word is the Text of a key, which may be left out.
+func (r *Reader) Word(s Section, key string) string {
+	if s[key] == nil {
+		return ""
+	}
+	return r.Text(key, s[key])
+}
+
+// Patterns is the List of a key, which may be left out but not empty. check judges each.
+func (r *Reader) Patterns(s Section, key string, check func(string) error) []string {
+	n := s[key]
+	if n == nil {
+		return nil
+	}
+	if Null(n) || n.Value == "" && len(n.Content) == 0 {
+		r.Fail(n.Line, key, "is empty, which could mean all or none: name at least one")
+		return nil
+	}
+	list := r.List(key, n)
+	for _, pattern := range list {
+		if err := check(pattern); err != nil {
+			r.Fail(n.Line, key, "%v", err)
+		}
+	}
+	return list
+}
