@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// contentActions change what can be pulled.
+// contentActions change what can be pulled, or what is known of it.
 var contentActions = map[metav1.Action]string{
 	metav1.Action_ACTION_PUSH_MANIFEST:      "manifest.push",
 	metav1.Action_ACTION_DELETE_MANIFEST:    "manifest.delete",
@@ -23,9 +23,10 @@ var contentActions = map[metav1.Action]string{
 	metav1.Action_ACTION_CREATE_REPOSITORY:  "repository.create",
 	metav1.Action_ACTION_DELETE_REPOSITORY:  "repository.delete",
 	metav1.Action_ACTION_RESTORE_REPOSITORY: "repository.restore",
+	metav1.Action_ACTION_NEW_FINDINGS:       "finding.new",
 }
 
-// ContentAction is the name, such as tag.push, of an action that changes what can be pulled; empty for any other.
+// ContentAction is the name, such as tag.push, of an action that changes what can be pulled or is known of it; empty for any other.
 func ContentAction(a metav1.Action) string { return contentActions[a] }
 
 // ContentActions are all these names, sorted.

@@ -278,7 +278,13 @@ func counted(rows int64, more bool) *metav1.Result {
 // Try answers the result that a command would have as the next of the log, and changes nothing. With several, each sees those
 // before it, and the first refusal is the answer; quotas are then right only if none of them removes.
 func (v *View) Try(commands ...*metav1.Command) (result *metav1.Result, err error) {
-	t := &txn{}
+	_, result, err = v.try(commands)
+	return result, err
+}
+
+// try also answers what holds the writes.
+func (v *View) try(commands []*metav1.Command) (t *txn, result *metav1.Result, err error) {
+	t = &txn{}
 	t.buf = overlay{base: v.snap, writes: map[string]write{}}
 	t.src, t.index, t.clock, t.wall, t.system, t.rules = &t.buf, v.index+1, v.ClusterTime(), v.WallTime(), v.system, v.rules
 	t.verdicts = v.verdicts
@@ -286,5 +292,5 @@ func (v *View) Try(commands ...*metav1.Command) (result *metav1.Result, err erro
 		t.env = commands[i].GetEnvelope()
 		result, err = t.judge(commands[i])
 	}
-	return result, cmp.Or(t.err, err)
+	return t, result, cmp.Or(t.err, err)
 }

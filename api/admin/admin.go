@@ -60,6 +60,8 @@ type Config struct {
 	Sides Sides
 	// Fetcher is nil where the node fetches for no proxy: nobody is told how upstreams are.
 	Fetcher Fetcher
+	// Signatures is nil where the node verifies none: the calls about verdicts are answered as unimplemented.
+	Signatures *Signatures
 	// Holds fills in what keeps bytes that no tag needs. Nil: nobody is told.
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
 	// Users answers the names in this node's htpasswd file, sorted. Nil: the node asks for no login.
@@ -156,6 +158,7 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(adminv1connect.NewWebhookServiceHandler(newWebhooks(c), opts...))
 	mux.Handle(adminv1connect.NewRemoteServiceHandler(newRemotes(c), opts...))
 	mux.Handle(adminv1connect.NewMirrorServiceHandler(newMirrors(c), opts...))
+	mux.Handle(adminv1connect.NewVerdictServiceHandler(newVerdicts(c, past), opts...))
 	mux.Handle(adminv1connect.NewResumeServiceHandler(resume{c.Ledger, c.Sides}, opts...))
 	mux.Handle(adminv1connect.NewCertificateServiceHandler(certificate{c.Ledger, c.NoACME}, opts...))
 	mux.Handle(adminv1connect.NewOldStoreServiceHandler(newOldStores(c), opts...))
@@ -168,6 +171,8 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(door.beforeBody(adminv1connect.AccessServiceApplyPolicyProcedure, large))
 	_, large = adminv1connect.NewRetentionServiceHandler(retainer{past}, append(opts, connect.WithReadMaxBytes(planBound))...)
 	mux.Handle(door.beforeBody(adminv1connect.RetentionServiceApplyRetentionProcedure, large))
+	_, large = adminv1connect.NewVerdictServiceHandler(newVerdicts(c, past), append(opts, connect.WithReadMaxBytes(policyBound))...)
+	mux.Handle(door.beforeBody(adminv1connect.VerdictServiceSetVerdictPolicyProcedure, large))
 	return mux, nil
 }
 

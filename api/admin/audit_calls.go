@@ -22,6 +22,10 @@ import (
 var changeActions = map[string]string{
 	adminv1connect.CertificateServiceRenewCertificateProcedure: "certificate.renew",
 
+	adminv1connect.VerdictServiceSetVerdictPolicyProcedure: "verdict.apply",
+	adminv1connect.VerdictServiceSetExemptionProcedure:     "exemption.set",
+	adminv1connect.VerdictServiceSetRevocationProcedure:    "revocation.set",
+
 	adminv1connect.ProxyServiceSetProxyProcedure:    "proxy.set",
 	adminv1connect.ProxyServiceRemoveProxyProcedure: "proxy.remove",
 
@@ -141,6 +145,14 @@ func describeCall(r *auditv1.Record, request any) {
 	case *adminv1.SetFreezeRequest:
 		if q.GetTtl() == nil {
 			r.Action = "freeze.end"
+		}
+	case *adminv1.SetExemptionRequest:
+		if request = q.GetExemption(); q.GetExemption().GetUntil() == nil {
+			r.Action = "exemption.end"
+		}
+	case *adminv1.SetRevocationRequest:
+		if request = q.GetRevocation(); q.GetLift() {
+			r.Action = "revocation.end"
 		}
 	case *adminv1.DisableSubjectRequest:
 		if q.GetEnable() {

@@ -204,6 +204,7 @@ func changeOf(e meta.EventItem, rights policy.Rights) *adminv1.Change {
 	c := &adminv1.Change{
 		Id: e.ID(), Time: wallTime(e.GetWallTime()), Action: meta.ContentAction(e.GetAction()), Repository: e.GetRepository(), Tag: e.GetTag(),
 		MediaType: e.GetMediaType(), Size: e.GetSize(), User: e.GetActor(), Host: e.GetHost(), UserAgent: e.GetUserAgent(), RequestId: e.GetRequestId(),
+		Findings: e.GetFindings(),
 	}
 	if len(e.GetBefore()) > 0 {
 		c.Digest = meta.Digest(e.GetBefore()).String()

@@ -123,6 +123,14 @@ var rights = map[string]right{
 	adminv1connect.ProxyServiceSetProxyProcedure:    {onNamed, policy.Administer},
 	adminv1connect.ProxyServiceRemoveProxyProcedure: {onNamed, policy.Administer},
 
+	adminv1connect.VerdictServiceGetVerdictPolicyProcedure: {onCluster, policy.Review},
+	adminv1connect.VerdictServiceSetVerdictPolicyProcedure: {onCluster, policy.Administer},
+	adminv1connect.VerdictServiceListVerdictsProcedure:     {onNamed, policy.Pull},
+	adminv1connect.VerdictServiceExplainVerdictProcedure:   {onNamed, policy.Pull},
+	adminv1connect.VerdictServiceListExceptionsProcedure:   {onNamed, policy.Pull},
+	adminv1connect.VerdictServiceSetExemptionProcedure:     {onNamed, policy.Administer},
+	adminv1connect.VerdictServiceSetRevocationProcedure:    {onNamed, policy.Administer},
+
 	adminv1connect.FeedServiceWatchEventsProcedure: {onNamed, policy.Pull},
 
 	adminv1connect.PinServiceListPinsProcedure: {onNamed, policy.List},

@@ -81,6 +81,7 @@ func (o *office) serve(change func(*Config)) {
 	c.Adopter = idleAdopter{}
 	c.Remotes = nowhere{}
 	c.Mirrors = idle{}
+	c.Signatures = &Signatures{Check: func(*metav1.Signer) error { return nil }}
 	c.Notifier, c.Applied = mute{}, o.ledger.State().Wait
 	change(&c)
 	var err error
@@ -219,6 +220,13 @@ func permitted() []struct{ methods, body, who string } {
 		{"AddRemote ChangeRemote CheckRemote RemoveRemote", "{'name':'r'}", "root"},
 		{"SetProxy RemoveProxy", "{'proxy':{'repositories':'pay/x/**'},'repositories':'pay/x/**'}", "root lead"},
 		{"SetProxy RemoveProxy", "{'proxy':{'repositories':'**'},'repositories':'**'}", "root"},
+		{"GetVerdictPolicy", "", "root auditor"},
+		{"SetVerdictPolicy", "{'policy':{},'preview':true}", "root"},
+		{"ListVerdicts ListExceptions", "", "root auditor lead dev token robot"},
+		{"ListVerdicts ExplainVerdict", "{'repositories':'pay/b','repository':'pay/b','reference':'v1'}", "root lead dev token robot"},
+		{"ListVerdicts ExplainVerdict", "{'repositories':'hidden/app','repository':'hidden/app','reference':'old'}", "root auditor"},
+		{"SetExemption SetRevocation", "{'exemption':{'repositories':'pay/**'},'revocation':{'repositories':'pay/**','what':'image','id':'$digest'}}", "root lead"},
+		{"SetExemption SetRevocation", "{'exemption':{'repositories':'**'},'revocation':{'repositories':'**','what':'image','id':'$digest'}}", "root"},
 		{"ListProxies", "", reviewers},
 		{"GetPolicy ListRevisions ListRobots ListGrants", "{'repository':'pay/api'}", reviewers},
 		{"CheckAccess", "{'verb':'pull','repository':'hidden/app'}", all},

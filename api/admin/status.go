@@ -40,6 +40,11 @@ func (s *status) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*a
 			more, err = s.mirrors.Advice(v)
 			out.Advice = append(out.Advice, more...)
 		}
+		if err == nil {
+			var more []string
+			more, err = verdictAdvice(v)
+			out.Advice = append(out.Advice, more...)
+		}
 		if err == nil && s.remotes != nil {
 			out.Advice = append(out.Advice, s.remotes.Advice(v)...)
 		}

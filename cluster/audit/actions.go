@@ -64,6 +64,12 @@ var changeActions = map[metav1.Action]string{
 	metav1.Action_ACTION_RUN_MIRROR:    "mirror.run",
 	metav1.Action_ACTION_STEER_MIRROR:  "mirror.steer",
 
+	metav1.Action_ACTION_SET_VERDICT_POLICY: "verdict.apply",
+	metav1.Action_ACTION_EXEMPT:             "exemption.set",
+	metav1.Action_ACTION_END_EXEMPTION:      "exemption.end",
+	metav1.Action_ACTION_REVOKE_SIGNATURES:  "revocation.set",
+	metav1.Action_ACTION_LIFT_REVOCATION:    "revocation.end",
+
 	metav1.Action_ACTION_ADD_REMOTE:    "remote.add",
 	metav1.Action_ACTION_CHANGE_REMOTE: "remote.change",
 	metav1.Action_ACTION_REMOVE_REMOTE: "remote.remove",

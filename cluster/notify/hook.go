@@ -137,10 +137,29 @@ func (n *Notifier) message(v *meta.View, h *hook, notice *metav1.Notice) payload
 		m.Created = row.GetCreated().GetWallTime() / int64(time.Second)
 		m.Public = v.Access().Rules().For(policy.Identity{Subject: policy.Anonymous}, nil).Allows(policy.Pull, m.Repository)
 	}
+	if e.GetFindings() != nil {
+		m.Findings = findings(v, e)
+	}
 	if h.References && m.MediaType != "" {
 		m.References = references(v, meta.Digest(e.GetAfter()))
 	}
 	return m
+}
+
+// findings has the totals of the report as it is now, or none if it has gone with its image.
+func findings(v *meta.View, e *metav1.Event) *payload.Findings {
+	out := &payload.Findings{Scanner: e.GetFindings().GetScanner(), Count: e.GetFindings().GetCount(), Totals: map[string]int32{}}
+	for _, f := range e.GetFindings().GetWorst() {
+		out.Worst = append(out.Worst, payload.Finding{ID: f.GetId(), Severity: f.GetSeverity(), Package: f.GetPackage(), Version: f.GetVersion(), Fixed: f.GetFixed()})
+	}
+	report, _ := v.Report(meta.Digest(e.GetAfter()), out.Scanner)
+	out.Took = time.Duration(report.GetDuration())
+	for _, c := range report.GetCounts() {
+		if out.Totals[meta.SeverityName(c.GetSeverity())] += c.GetCount(); c.GetFixable() {
+			out.Fixable += c.GetCount()
+		}
+	}
+	return out
 }
 
 func references(v *meta.View, d meta.Digest) (all []v1.Descriptor) {

@@ -48,6 +48,8 @@ type Message struct {
 	User       string `json:"user,omitempty"`
 	UserAgent  string `json:"userAgent,omitempty"`
 	RequestID  string `json:"requestId,omitempty"`
+	// Findings is nil but for NewFindings.
+	Findings *Findings `json:"findings,omitempty"`
 	Marks
 	// Address is the client's. It, Node and References are for distribution's format.
 	Address, Node string          `json:"-"`
@@ -89,9 +91,9 @@ func Tells(format, action string) bool {
 	noun, verb, _ := strings.Cut(action, ".")
 	switch format {
 	case Distribution:
-		return noun != "repository" || verb == "delete"
+		return action != NewFindings && (noun != "repository" || verb == "delete")
 	case Harbor: // its DELETE_ARTIFACT says that the image is gone, which it is not with a tag
-		return noun == "manifest" || action == "tag.push"
+		return noun == "manifest" || action == "tag.push" || action == NewFindings
 	}
 	return format == CloudEvents
 }
@@ -150,10 +152,14 @@ func harborEvent(m Message) any {
 	if m.Public {
 		kind = "public"
 	}
+	event, resource := strings.ToUpper(verb)+"_ARTIFACT", object{"digest": m.Digest, "tag": cmp.Or(m.Tag, m.Digest), "resource_url": m.Registry + "/" + m.image()}
+	if m.Findings != nil {
+		event, resource["scan_overview"], resource["new_findings"] = "SCANNING_COMPLETED", overview(m), m.Findings
+	}
 	return object{
-		"type": strings.ToUpper(verb) + "_ARTIFACT", "occur_at": m.Time.Unix(), "operator": cmp.Or(m.User, "anonymous"),
+		"type": event, "occur_at": m.Time.Unix(), "operator": cmp.Or(m.User, "anonymous"),
 		"event_data": object{
-			"resources":  []object{{"digest": m.Digest, "tag": cmp.Or(m.Tag, m.Digest), "resource_url": m.Registry + "/" + m.image()}},
+			"resources":  []object{resource},
 			"repository": object{"date_created": m.Created, "name": name, "namespace": project, "repo_full_name": m.Repository, "repo_type": kind},
 		},
 		"id": m.ID(), "pontoon": m.Marks,

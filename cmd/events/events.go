@@ -104,7 +104,17 @@ func (p Program) write(w io.Writer, res *adminv1.WatchEventsResponse) (err error
 	}
 	for _, e := range res.GetEvents() {
 		line(e, e.GetId(), e.GetTime().AsTime().Format(time.RFC3339), e.GetAction(), strings.TrimSuffix(e.GetRepository()+":"+e.GetTag(), ":"),
-			verb.Cell(e.GetDigest()), verb.Cell(e.GetUser()))
+			verb.Cell(e.GetDigest()), verb.Cell(e.GetUser())+found(e))
 	}
 	return err
+}
+
+// found tells of new findings, if an event has some.
+func found(e *adminv1.Change) string {
+	f := e.GetFindings()
+	if len(f.GetWorst()) == 0 {
+		return ""
+	}
+	worst := f.GetWorst()[0]
+	return fmt.Sprintf("  %d new by %s, the worst %q (%s) in %q", f.GetCount(), f.GetScanner(), worst.GetId(), worst.GetSeverity(), worst.GetPackage())
 }

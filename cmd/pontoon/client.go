@@ -49,6 +49,7 @@ type client struct {
 	lifecycle    *lifecycle.Client
 	mirrors      adminv1connect.MirrorServiceClient
 	remotes      *remotes.Client
+	verdicts     adminv1connect.VerdictServiceClient
 }
 
 // dial finds the node. It says at once when nobody is there.
@@ -132,6 +133,7 @@ func newClient(hc connect.HTTPClient, base string) *client {
 		lifecycle:    lifecycle.NewClient(hc, base),
 		mirrors:      adminv1connect.NewMirrorServiceClient(hc, base),
 		remotes:      remotes.NewClient(hc, base),
+		verdicts:     adminv1connect.NewVerdictServiceClient(hc, base),
 	}
 }
 

@@ -79,7 +79,7 @@ func newRoot(a *app) *cobra.Command {
 	root.AddCommand(login.Verbs(login.Program{Frame: a.frame(), JSON: a.json, ShowJSON: a.showJSON})...)
 	root.AddCommand(newCertificate(a), newDoctor(a), newAudit(a), newEvents(a), newWebhook(a))
 	root.AddCommand(a.remotes().Verb(), newProxy(a), newMirror(a))
-	root.AddCommand(newImport(a))
+	root.AddCommand(newImport(a), newVerdict(a))
 	addTopics(root)
 	refuseUnknownHelp(root)
 	root.CompletionOptions.HiddenDefaultCmd = false

@@ -271,6 +271,9 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	if err := r.openMirrors(ledger, registry.Store, metrics); err != nil {
 		return err
 	}
+	if err := r.leadCensus(ledger, metrics); err != nil {
+		return err
+	}
 	health := api.HealthConfig{
 		Node: healthOf{r.node, new(atomic.Bool)},
 		// A dead store stops layers and nothing else, and it is dead for every node: unready ones would serve nothing at all.
@@ -339,6 +342,7 @@ func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler)
 		Doctor: r.doctor, Audit: r.audit, Lifecycle: lifecycleOf(r.cfg), Draining: r.draining, Notifier: r.notifier, Fetcher: r.proxy,
 	}
 	c.Remotes = r.remotes
+	c.Signatures = r.signatures()
 	c.Mirrors, c.Sides = r.mirrors, r.mirrors
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait
 	c.Stores, c.Adopter = r.stores, r.adopter(ledger)

@@ -7,6 +7,7 @@
 package adminv1
 
 import (
+	v1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
@@ -230,9 +231,11 @@ type Change struct {
 	FromRepository string `protobuf:"bytes,10,opt,name=from_repository,json=fromRepository,proto3" json:"from_repository,omitempty"`
 	User           string `protobuf:"bytes,11,opt,name=user,proto3" json:"user,omitempty"`
 	// As the client sent them.
-	Host          string `protobuf:"bytes,12,opt,name=host,proto3" json:"host,omitempty"`
-	UserAgent     string `protobuf:"bytes,13,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
-	RequestId     string `protobuf:"bytes,14,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Host      string `protobuf:"bytes,12,opt,name=host,proto3" json:"host,omitempty"`
+	UserAgent string `protobuf:"bytes,13,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
+	RequestId string `protobuf:"bytes,14,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Of finding.new, whose digest is that of the platform that was scanned.
+	Findings      *v1.NewFindings `protobuf:"bytes,15,opt,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,11 +368,18 @@ func (x *Change) GetRequestId() string {
 	return ""
 }
 
+func (x *Change) GetFindings() *v1.NewFindings {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
 var File_pontoon_admin_v1_feed_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_feed_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpontoon/admin/v1/feed.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x80\x01\n" +
+	"\x1bpontoon/admin/v1/feed.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bpontoon/meta/v1/state.proto\"\x80\x01\n" +
 	"\x12WatchEventsRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\tR\x05after\x12\"\n" +
 	"\frepositories\x18\x02 \x03(\tR\frepositories\x12\x18\n" +
@@ -381,7 +391,7 @@ const file_pontoon_admin_v1_feed_proto_rawDesc = "" +
 	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"K\n" +
 	"\x03Gap\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x84\x03\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xbe\x03\n" +
 	"\x06Change\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
@@ -402,7 +412,8 @@ const file_pontoon_admin_v1_feed_proto_rawDesc = "" +
 	"\n" +
 	"user_agent\x18\r \x01(\tR\tuserAgent\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x0e \x01(\tR\trequestId2p\n" +
+	"request_id\x18\x0e \x01(\tR\trequestId\x128\n" +
+	"\bfindings\x18\x0f \x01(\v2\x1c.pontoon.meta.v1.NewFindingsR\bfindings2p\n" +
 	"\vFeedService\x12a\n" +
 	"\vWatchEvents\x12$.pontoon.admin.v1.WatchEventsRequest\x1a%.pontoon.admin.v1.WatchEventsResponse\"\x03\x90\x02\x010\x01BDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
@@ -425,19 +436,21 @@ var file_pontoon_admin_v1_feed_proto_goTypes = []any{
 	(*Gap)(nil),                   // 2: pontoon.admin.v1.Gap
 	(*Change)(nil),                // 3: pontoon.admin.v1.Change
 	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
+	(*v1.NewFindings)(nil),        // 5: pontoon.meta.v1.NewFindings
 }
 var file_pontoon_admin_v1_feed_proto_depIdxs = []int32{
 	2, // 0: pontoon.admin.v1.WatchEventsResponse.gap:type_name -> pontoon.admin.v1.Gap
 	3, // 1: pontoon.admin.v1.WatchEventsResponse.events:type_name -> pontoon.admin.v1.Change
 	4, // 2: pontoon.admin.v1.Gap.time:type_name -> google.protobuf.Timestamp
 	4, // 3: pontoon.admin.v1.Change.time:type_name -> google.protobuf.Timestamp
-	0, // 4: pontoon.admin.v1.FeedService.WatchEvents:input_type -> pontoon.admin.v1.WatchEventsRequest
-	1, // 5: pontoon.admin.v1.FeedService.WatchEvents:output_type -> pontoon.admin.v1.WatchEventsResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5, // 4: pontoon.admin.v1.Change.findings:type_name -> pontoon.meta.v1.NewFindings
+	0, // 5: pontoon.admin.v1.FeedService.WatchEvents:input_type -> pontoon.admin.v1.WatchEventsRequest
+	1, // 6: pontoon.admin.v1.FeedService.WatchEvents:output_type -> pontoon.admin.v1.WatchEventsResponse
+	6, // [6:7] is the sub-list for method output_type
+	5, // [5:6] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_feed_proto_init() }

@@ -301,8 +301,10 @@ type VerdictPolicy struct {
 	Requirements []*Requirement         `protobuf:"bytes,2,rep,name=requirements,proto3" json:"requirements,omitempty"`
 	Gates        []*Gate                `protobuf:"bytes,3,rep,name=gates,proto3" json:"gates,omitempty"`
 	// Set by Apply. Rises by one with each change; 0 has no row, and asks for nothing.
-	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
-	Applied       *Stamp `protobuf:"bytes,5,opt,name=applied,proto3" json:"applied,omitempty"`
+	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	Applied  *Stamp `protobuf:"bytes,5,opt,name=applied,proto3" json:"applied,omitempty"`
+	// The file as its author wrote it, for showing. Apply does not read it.
+	Source        string `protobuf:"bytes,6,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -370,6 +372,13 @@ func (x *VerdictPolicy) GetApplied() *Stamp {
 		return x.Applied
 	}
 	return nil
+}
+
+func (x *VerdictPolicy) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
 }
 
 // Requirement lets tags move only onto what is signed. Each one that matches a tag must be met.
@@ -1940,13 +1949,14 @@ var File_pontoon_meta_v1_verdict_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/verdict.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1bpontoon/meta/v1/state.proto\"\xff\x01\n" +
+	"\x1dpontoon/meta/v1/verdict.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1bpontoon/meta/v1/state.proto\"\x97\x02\n" +
 	"\rVerdictPolicy\x121\n" +
 	"\asigners\x18\x01 \x03(\v2\x17.pontoon.meta.v1.SignerR\asigners\x12@\n" +
 	"\frequirements\x18\x02 \x03(\v2\x1c.pontoon.meta.v1.RequirementR\frequirements\x12+\n" +
 	"\x05gates\x18\x03 \x03(\v2\x15.pontoon.meta.v1.GateR\x05gates\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x04R\brevision\x120\n" +
-	"\aapplied\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\aapplied\"\xa8\x01\n" +
+	"\aapplied\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\aapplied\x12\x16\n" +
+	"\x06source\x18\x06 \x01(\tR\x06source\"\xa8\x01\n" +
 	"\vRequirement\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x03(\tR\frepositories\x12\x12\n" +

@@ -1,0 +1,165 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// verdicts serves VerdictService: the list here, the rest in the files verdicts_*.go.
+type verdicts struct {
+	history
+	signatures *Signatures
+}
+
+func newVerdicts(c Config, past history) adminv1connect.VerdictServiceHandler {
+	if c.Signatures == nil {
+		return adminv1connect.UnimplementedVerdictServiceHandler{}
+	}
+	return verdicts{past, c.Signatures}
+}
+
+func (s verdicts) ListVerdicts(ctx context.Context, req *adminv1.ListVerdictsRequest) (*adminv1.ListVerdictsResponse, error) {
+	in, bad := selectionOf(cmp.Or(req.GetRepositories(), policy.Everything))
+	n, tooLarge := pageSize(req.GetPageSize())
+	least, err := severityOf(req.GetSeverity())
+	if err := cmp.Or(bad, tooLarge, err); err != nil {
+		return nil, err
+	}
+	var at meta.TagCursor
+	at.Repository, at.Tag, _ = strings.Cut(req.GetPageToken(), ":")
+	out, now, rest := &adminv1.ListVerdictsResponse{}, time.Now().UnixNano(), s.rest(ctx)
+	return out, look(ctx, s.ledger, in.name(), func(v sight) error {
+		takes := func(name string) bool { return in.has(name) && v.rights.Allows(policy.Pull, name) }
+		each := func(repository string, tag meta.TagItem) error {
+			d := meta.Digest(tag.GetDigest())
+			line, err := tagVerdict(v.View, repository, tag.Name, d, now)
+			keep := err == nil && wanted(req, least, line)
+			if keep && req.GetVulnerability() != "" {
+				keep, err = hasFinding(v.View, repository, d, req.GetVulnerability(), rest)
+			}
+			if keep {
+				out.Tags = append(out.Tags, line)
+			}
+			return cmp.Or(err, rest())
+		}
+		done, err := v.WalkTags(&at, in.prefix(), takes, n, each)
+		for !done && err == nil && !takes(at.Repository) { // a token must not name what the caller may not know of
+			done, err = v.WalkTags(&at, in.prefix(), takes, 1, each)
+		}
+		if !done {
+			out.NextPageToken = at.Repository + ":" + at.Tag
+		}
+		if err == nil && req.GetPageToken() == "" && v.rights.Allows(policy.Pull, string(in)) {
+			return in.found(v.View) // an empty answer would pass for an all-clear
+		}
+		return err
+	})
+}
+
+// severityOf reads the least that a caller asks for. Empty is the lowest.
+func severityOf(word string) (metav1.Severity, error) {
+	severity, ok := meta.ParseSeverity(cmp.Or(word, "unknown"))
+	if !ok {
+		return 0, invalid(metav1.Noun_NOUN_VERDICT, "severity: got %.40q, expected critical, high, medium, low, negligible or unknown", word)
+	}
+	return severity, nil
+}
+
+func wanted(req *adminv1.ListVerdictsRequest, least metav1.Severity, line *adminv1.TagVerdict) bool {
+	severe := req.GetSeverity() == ""
+	for s := least; s <= metav1.Severity_SEVERITY_CRITICAL; s++ {
+		severe = severe || line.GetFindings()[meta.SeverityName(s)] > 0
+	}
+	return severe && (!req.GetUnsigned() || line.GetSigned() != meta.Signed) && (!req.GetFailing() || worst(line.GetRulings()) == unmet)
+}
+
+func hasFinding(v *meta.View, repository string, d meta.Digest, id string, rest func() error) (found bool, err error) {
+	err = eachReport(v, repository, d, func(platform meta.Digest, scanner string) error {
+		for after, more := (*metav1.Finding)(nil), true; more && !found; {
+			page, next, err := v.Findings(platform, scanner, after, pageBound)
+			if err := cmp.Or(err, rest()); err != nil {
+				return err
+			}
+			for _, after = range page {
+				found = found || strings.EqualFold(after.GetId(), id)
+			}
+			more = next
+		}
+		return nil
+	})
+	return found, err
+}
+
+// eachReport names those that an image has or is to get.
+func eachReport(v *meta.View, repository string, d meta.Digest, each func(platform meta.Digest, scanner string) error) error {
+	scanners, unread := v.ScannersOf(repository)
+	platforms, err := v.Platforms(repository, d)
+	if err := cmp.Or(unread, err); err != nil {
+		return err
+	}
+	for _, platform := range platforms {
+		for _, scanner := range scanners {
+			if err := each(platform, scanner.GetName()); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// tagVerdict has the rulings for a tag, or for an empty one those of all rules of the repository.
+func tagVerdict(v *meta.View, repository, tag string, d meta.Digest, now int64) (*adminv1.TagVerdict, error) {
+	sum, unread := v.Summary(repository, d, now)
+	rulings, err := v.Rulings(repository, tag, d, now)
+	out := &adminv1.TagVerdict{
+		Repository: repository, Tag: tag, Digest: d.String(), Signed: sum.Signatures, Signers: sum.Signers,
+		Platforms: int32(sum.Platforms), Scanned: int32(sum.Scanned), Findings: map[string]int32{}, Rulings: rulingsOf(rulings),
+	}
+	for severity, n := range sum.Findings {
+		if n > 0 {
+			out.Findings[meta.SeverityName(metav1.Severity(severity))] = n
+		}
+	}
+	return out, cmp.Or(unread, err)
+}
+
+// The words for a meta.Compliance.
+const met, pending, unmet = "met", "pending", "unmet"
+
+func rulingsOf(all []meta.Ruling) (out []*adminv1.Ruling) {
+	for _, r := range all {
+		ruling := &adminv1.Ruling{
+			Rule: r.Rule, Kind: "require", Standing: [...]string{meta.Met: met, meta.Pending: pending, meta.Unmet: unmet}[r.Standing], Why: r.Why,
+			RefusesPulls: r.RefusePulls, Exempt: int32(r.Exempt), InGrace: int32(r.InGrace), Signers: r.Signers,
+		}
+		if r.Gate {
+			ruling.Kind = "gate"
+		}
+		for _, f := range r.Findings {
+			if !slices.Contains(ruling.GetFindings(), f.GetId()) {
+				ruling.Findings = append(ruling.Findings, f.GetId())
+			}
+		}
+		out = append(out, ruling)
+	}
+	return out
+}
+
+func worst(rulings []*adminv1.Ruling) string {
+	standing := met
+	for _, r := range rulings {
+		if r.GetStanding() != met && standing != unmet {
+			standing = r.GetStanding()
+		}
+	}
+	return standing
+}

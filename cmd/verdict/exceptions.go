@@ -1,0 +1,198 @@
+package verdict
+
+import (
+	"cmp"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/verdictfile"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func (p Program) exempt() *cobra.Command {
+	var span, until string
+	e := &adminv1.Exemption{}
+	cmd := &cobra.Command{
+		Use: "exempt ID REPOSITORY|PATTERN|IMAGE", Short: "Keep a vulnerability from counting at gates, for a time",
+		Long: "Keep a vulnerability from counting at the gates of repositories that you administer, or only for one image there. For a\n" +
+			"promotion, name its target. Exempting again under the same name replaces the exemption.",
+		Example: "  pontoon verdict exempt CVE-2024-3094 'team/**' --for 30d --reason 'xz is not run, ticket 4711'\n" +
+			"  pontoon verdict exempt CVE-2024-3094 team/app@sha256:... --until 2027-03-01 --reason 'hotfix'",
+		Args: p.between(2, 2), PreRunE: p.Filled("for", "until", "name", "package"),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if e.Repositories, e.Digest, err = p.place(cmd, args[1], false); err != nil {
+				return err
+			}
+			if e.Until, err = p.end(cmd, span, until); err != nil {
+				return err
+			}
+			if e.GetReason() == "" {
+				return p.Usage(cmd, "--reason is missing: say why it need not count")
+			}
+			e.Id, e.Name = args[0], cmp.Or(e.GetName(), nameOf(args[0]))
+			res, err := call(cmd.Context(), p, client.SetExemption, &adminv1.SetExemptionRequest{Exemption: e})
+			if err != nil {
+				return err
+			}
+			return p.Show(res, func(w io.Writer) {
+				verb.Say(w, "exempted %s in %s as %s until %s", plain(e.GetId()), scope(res.GetExemption()), e.GetName(), p.When(e.GetUntil()))
+			})
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&span, "for", "", "how long, such as 30d or 12h")
+	f.StringVar(&until, "until", "", "a day or a time, local unless it has a zone")
+	f.StringVar(&e.Reason, "reason", "", "why, for all who may pull there")
+	f.StringVar(&e.Name, "name", "", "tells several exemptions of one place apart (default: the ID in lower case)")
+	f.StringVar(&e.Package, "package", "", "only in the package of this name")
+	return cmd
+}
+
+// nameOf makes a name of an id such as RHSA-2024:1234.
+func nameOf(id string) string { return strings.ToLower(strings.ReplaceAll(id, ":", "-")) }
+
+func scope(e *adminv1.Exemption) string {
+	return strings.TrimSuffix(e.GetRepositories()+"@"+e.GetDigest(), "@")
+}
+
+func (p Program) end(cmd *cobra.Command, span, until string) (*timestamppb.Timestamp, error) {
+	if (span == "") == (until == "") {
+		return nil, p.Usage(cmd, "an exemption has an end: expected either --for or --until")
+	}
+	if ttl, err := config.ParseDuration(span); err == nil && ttl > 0 {
+		return timestamppb.New(time.Now().Add(ttl)), nil
+	}
+	if end, ok := verb.ParseTime(until, time.Local); ok && time.Until(end) > 0 {
+		return timestamppb.New(end), nil
+	}
+	return nil, p.Usage(cmd, "got %q, expected an end in the future, as in --for 30d or --until 2027-03-01", span+until)
+}
+
+func (p Program) unexempt() *cobra.Command {
+	return &cobra.Command{
+		Use: "unexempt NAME REPOSITORY|PATTERN", Short: "End an exemption before its time",
+		Example: "  pontoon verdict unexempt cve-2024-3094 'team/**'",
+		Args:    p.between(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			e := &adminv1.Exemption{Name: nameOf(args[0])}
+			if e.Repositories, _, err = p.place(cmd, args[1], false); err != nil {
+				return err
+			}
+			res, err := call(cmd.Context(), p, client.SetExemption, &adminv1.SetExemptionRequest{Exemption: e})
+			if err != nil {
+				return err
+			}
+			return p.Show(res, func(w io.Writer) { verb.Say(w, "ended exemption %s of %s", e.GetName(), e.GetRepositories()) })
+		},
+	}
+}
+
+func (p Program) exemptions() *cobra.Command {
+	return &cobra.Command{
+		Use: "exemptions", Short: "List the exemptions that have not ended", Example: "  pontoon verdict exemptions", Args: p.Exactly(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			res, err := call(cmd.Context(), p, client.ListExceptions, &adminv1.ListExceptionsRequest{})
+			if err != nil {
+				return err
+			}
+			res.Revocations = nil
+			return p.Show(res, func(w io.Writer) {
+				var rows [][]string
+				for _, e := range res.GetExemptions() {
+					rows = append(rows, []string{
+						e.GetName(), scope(e), plain(e.GetId()), plain(e.GetPackage()), p.When(e.GetUntil()), plain(e.GetSet().GetBy()), plain(e.GetReason()),
+					})
+				}
+				p.Columns(w, "NAME\tIN\tFINDING\tPACKAGE\tUNTIL\tBY\tREASON", rows)
+			})
+		},
+	}
+}
+
+func (p Program) revoke() *cobra.Command {
+	var key, signature string
+	req := &adminv1.SetRevocationRequest{Revocation: &adminv1.Revocation{}}
+	cmd := &cobra.Command{
+		Use: "revoke IMAGE|REPOSITORY|PATTERN", Short: "Take back the signatures of an image, one signature, or all of a key",
+		Long: "Take back the signatures of an image, later ones too, or with --image, --key or --signature those in repositories that you\n" +
+			"administer. No tag that needs such a signature moves onto the image, not even back. Tags that name it stay.",
+		Example: "  pontoon verdict revoke team/app:v1 --reason 'built from a bad commit'\n" +
+			"  pontoon verdict revoke '**' --key cosign.pub --reason 'the key has leaked'\n  pontoon verdict revoke '**' --key cosign.pub --lift",
+		Args: p.between(1, 1), PreRunE: p.Filled("image", "key", "signature"),
+	}
+	r, f := req.GetRevocation(), cmd.Flags()
+	f.StringVar(&r.Id, "image", "", "the `DIGEST` of an image, in all repositories of a pattern")
+	f.StringVar(&key, "key", "", "a `FILE` with a public key or a certificate, or the key as explain shows it")
+	f.StringVar(&signature, "signature", "", "the `ID` of one signature, as explain shows it")
+	f.StringVar(&r.Reason, "reason", "", "why, for all who may pull there")
+	f.BoolVar(&req.Lift, "lift", false, "end the revocation")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		var image string
+		if r.Repositories, image, err = p.place(cmd, args[0], false); err != nil {
+			return err
+		}
+		if err := p.revoked(cmd, r, [][2]string{{"image", image}, {"image", r.GetId()}, {"key", key}, {"signature", signature}}); err != nil {
+			return err
+		}
+		if r.GetReason() == "" && !req.GetLift() {
+			return p.Usage(cmd, "--reason is missing: those who are refused will read it")
+		}
+		res, err := call(cmd.Context(), p, client.SetRevocation, req)
+		if err != nil {
+			return err
+		}
+		return p.Show(res, func(w io.Writer) {
+			what := r.GetWhat() + " " + res.GetRevocation().GetId() + " in " + r.GetRepositories()
+			if req.GetLift() {
+				verb.Say(w, "lifted the revocation of %s", what)
+			} else {
+				verb.Say(w, "revoked %s; `pontoon verdict list --failing` shows the tags that needed it", what)
+			}
+		})
+	}
+	return cmd
+}
+
+// revoked fills in the one of the kinds that has an id.
+func (p Program) revoked(cmd *cobra.Command, r *adminv1.Revocation, kinds [][2]string) (err error) {
+	given := 0
+	for _, kind := range kinds {
+		if kind[1] != "" {
+			r.What, r.Id, given = kind[0], kind[1], given+1
+		}
+	}
+	if given != 1 {
+		return p.Usage(cmd, "expected an image, or repositories with one of --image, --key and --signature")
+	}
+	if _, absent := os.Stat(r.GetId()); r.GetWhat() == "key" && (absent == nil || len(strings.TrimPrefix(r.GetId(), "sha256:")) != 64) {
+		r.Id, err = verdictfile.KeyID(r.GetId())
+	}
+	return err
+}
+
+func (p Program) revocations() *cobra.Command {
+	return &cobra.Command{
+		Use: "revocations", Short: "List what is revoked", Example: "  pontoon verdict revocations", Args: p.Exactly(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			res, err := call(cmd.Context(), p, client.ListExceptions, &adminv1.ListExceptionsRequest{})
+			if err != nil {
+				return err
+			}
+			res.Exemptions = nil
+			return p.Show(res, func(w io.Writer) {
+				var rows [][]string
+				for _, r := range res.GetRevocations() {
+					rows = append(rows, []string{r.GetWhat(), r.GetId(), r.GetRepositories(), p.When(r.GetSet().GetTime()), plain(r.GetSet().GetBy()), plain(r.GetReason())})
+				}
+				p.Columns(w, "WHAT\tID\tIN\tSINCE\tBY\tREASON", rows)
+			})
+		},
+	}
+}

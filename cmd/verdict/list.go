@@ -1,0 +1,103 @@
+package verdict
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// How an image stands with a rule.
+const met, pending, unmet = "met", "pending", "unmet"
+
+const severityUsage = "critical, high, medium, low, negligible or unknown"
+
+func (p Program) list() *cobra.Command {
+	req := &adminv1.ListVerdictsRequest{PageSize: 1000}
+	cmd := &cobra.Command{
+		Use: "list [REPOSITORY|PATTERN]", Short: "List tags with who signed them, their findings, and what the policy says",
+		Example: "  pontoon verdict list 'team/**' --failing\n  pontoon verdict list --id CVE-2024-3094 -o json",
+		Args:    p.between(0, 1), PreRunE: p.Filled("severity", "id"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, err := p.Dial(cmd.Context())
+			if err != nil {
+				return err
+			}
+			if req.Repositories = cmp.Or(args...); req.GetVulnerability() != "" { // each tag has its findings read
+				req.PageSize = 50
+			}
+			all := &adminv1.ListVerdictsResponse{}
+			err = p.Pages(cmd.Context(), func(ctx context.Context, token string) (string, error) {
+				req.PageToken = token
+				page, err := c.ListVerdicts(ctx, req)
+				all.Tags = append(all.Tags, page.GetTags()...)
+				return page.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return p.Show(all, func(w io.Writer) {
+				var rows [][]string
+				for _, t := range all.GetTags() {
+					rows = append(rows, []string{t.GetRepository() + ":" + t.GetTag(), short(t.GetDigest()), signed(t), findings(t), standing(t)})
+				}
+				p.Columns(w, "IMAGE\tDIGEST\tSIGNED\tFINDINGS\tPOLICY", rows)
+			})
+		},
+	}
+	f := cmd.Flags()
+	f.BoolVar(&req.Unsigned, "unsigned", false, "only tags that no signer of the policy vouches for")
+	f.BoolVar(&req.Failing, "failing", false, "only tags that do not meet a rule")
+	f.StringVar(&req.Severity, "severity", "", "only tags with a finding of at least this: "+severityUsage)
+	f.StringVar(&req.Vulnerability, "id", "", "only tags with this finding, such as CVE-2024-3094")
+	return cmd
+}
+
+// short is enough of a digest to tell it from others.
+func short(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
+
+func signed(t *adminv1.TagVerdict) string {
+	if t.GetSigned() == meta.Signed {
+		return "by " + strings.Join(t.GetSigners(), ", ")
+	}
+	return t.GetSigned()
+}
+
+// findings says "none" only of what was scanned whole.
+func findings(t *adminv1.TagVerdict) string {
+	var counts []string
+	for s := metav1.Severity_SEVERITY_CRITICAL; s >= 0; s-- {
+		if n := t.GetFindings()[meta.SeverityName(s)]; n > 0 {
+			counts = append(counts, fmt.Sprint(n, " ", meta.SeverityName(s)))
+		}
+	}
+	switch text := cmp.Or(strings.Join(counts, ", "), "none"); {
+	case t.GetScanned() == 0:
+		return "not scanned"
+	case t.GetScanned() < t.GetPlatforms():
+		return fmt.Sprintf("%s in %d of %d platforms", text, t.GetScanned(), t.GetPlatforms())
+	default:
+		return text
+	}
+}
+
+func standing(t *adminv1.TagVerdict) string {
+	var words []string
+	for _, r := range t.GetRulings() {
+		if r.GetStanding() != met {
+			words = append(words, r.GetRule()+" "+r.GetStanding())
+		}
+	}
+	if len(words) == 0 && len(t.GetRulings()) > 0 {
+		return met
+	}
+	return verb.Cell(words...)
+}

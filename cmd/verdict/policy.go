@@ -1,0 +1,151 @@
+package verdict
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/verdictfile"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// previewTime bounds the look at all tags.
+const previewTime = 10 * time.Minute
+
+func (p Program) show() *cobra.Command {
+	return &cobra.Command{
+		Use: "show", Short: "Print the policy as it was given",
+		Long:    "Print the policy as it was given. With -o json the answer has the content of the files that it names too.",
+		Example: "  pontoon verdict policy show > policy.yml",
+		Args:    p.Exactly(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			res, err := call(cmd.Context(), p, client.GetVerdictPolicy, &adminv1.GetVerdictPolicyRequest{})
+			if err != nil {
+				return err
+			}
+			return p.Show(res, func(w io.Writer) {
+				switch now := res.GetPolicy(); {
+				case now.GetRevision() == 0:
+					verb.Say(w, "signers: []\nrequire: []\ngates: []")
+				case now.GetSource() == "":
+					verb.Say(w, "# revision %d was set without a file: see -o json", now.GetRevision())
+				default:
+					fmt.Fprint(w, strings.Map(printable, strings.ReplaceAll(now.GetSource(), "\r\n", "\n")))
+				}
+			})
+		},
+	}
+}
+
+func printable(r rune) rune {
+	if unicode.IsControl(r) && r != '\n' && r != '\t' {
+		return '\n' // of those, YAML has only line ends
+	}
+	return r
+}
+
+func (p Program) apply() *cobra.Command {
+	var c verb.Consent
+	cmd := &cobra.Command{
+		Use: "apply FILE", Short: "Make the policy what a file says, after showing the difference and which tags would not pass",
+		Long: "Make the policy what a file says. FILE may be - for standard input; the files that it names are looked for beside it.\n" +
+			"No tag moves or goes by this. A rule is asked when a tag is to move.\n\n" +
+			"  signers:\n    - {name: release, key: cosign.pub}\n" +
+			"  require:\n    - {name: signed, repositories: team/**, tags: prod-*, signed_by: release}\n" +
+			"  gates:\n    - {name: sound, repositories: team/**, tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d}\n\n" +
+			"Exit code 4: the policy has changed since the preview.",
+		Example: "  pontoon verdict policy apply policy.yml --dry-run",
+		Args:    p.between(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			body, err := yamlfile.Read(args[0], cmd.InOrStdin(), yamlfile.MaxBytes)
+			if err != nil {
+				return err
+			}
+			file, err := verdictfile.Parse(args[0], body)
+			if err != nil {
+				return err
+			}
+			verb.Warn(cmd.ErrOrStderr(), file.Warnings)
+			return p.save(cmd, c, args[0], file)
+		},
+	}
+	c.Flags(cmd)
+	return cmd
+}
+
+func (p Program) save(cmd *cobra.Command, c verb.Consent, path string, file *verdictfile.File) error {
+	ctx := cmd.Context()
+	now, err := call(ctx, p, client.GetVerdictPolicy, &adminv1.GetVerdictPolicyRequest{})
+	if err != nil {
+		return err
+	}
+	difference, lacks := verdictfile.Difference(now.GetPolicy(), file.Policy)
+	if lacks && file.Ragged > 0 {
+		return &config.Error{Problems: []config.Problem{config.ProblemAt(path, file.Ragged, "",
+			"ends in the middle of a line, and lacks something that the policy has now: is it cut? If it is whole, end the line")}}
+	}
+	req := &adminv1.SetVerdictPolicyRequest{Policy: file.Policy, Revision: now.GetPolicy().GetRevision(), Preview: true}
+	p.CallTime = previewTime
+	preview, err := call(ctx, p, client.SetVerdictPolicy, req)
+	if err != nil {
+		return err
+	}
+	verb.Warn(cmd.ErrOrStderr(), preview.GetWarnings())
+	text := difference + p.effect(preview)
+	switch {
+	case preview.GetRevision() == req.GetRevision():
+		return p.Show(preview, func(w io.Writer) {
+			verb.Say(w, "%snothing to change: the policy stays at revision %d", text, req.GetRevision())
+		})
+	case c.Dry:
+		return p.Show(preview, func(w io.Writer) { verb.Say(w, "%swould change revision %d", text, req.GetRevision()) })
+	case !c.Yes:
+		if err := p.Confirm(cmd, text); err != nil {
+			return err
+		}
+		text = "" // it is shown once
+	}
+	req.Preview = false
+	res, err := call(ctx, p, client.SetVerdictPolicy, req)
+	if err != nil {
+		return err
+	}
+	preview.Revision = res.GetRevision()
+	return p.Show(preview, func(w io.Writer) { verb.Say(w, "%sset as revision %d", text, res.GetRevision()) })
+}
+
+// effect says how the present tags stand under a policy.
+func (p Program) effect(preview *adminv1.SetVerdictPolicyResponse) string {
+	w := &strings.Builder{}
+	var rows [][]string
+	for _, line := range preview.GetExamples() {
+		for _, r := range line.GetRulings() {
+			if r.GetStanding() == unmet {
+				rows = append(rows, []string{line.GetRepository() + ":" + line.GetTag(), r.GetRule(), plain(r.GetWhy())})
+			}
+		}
+	}
+	if len(rows) > 0 {
+		p.Columns(w, "TAG\tRULE\tWHY", rows)
+	}
+	fmt.Fprintf(w, "the rules are about %s, of which %d would not pass", verb.Count(preview.GetTags(), "present tag"), preview.GetUnmet())
+	if n := len(preview.GetExamples()); int64(n) < preview.GetUnmet() {
+		fmt.Fprintf(w, " (the first %d are shown)", n)
+	}
+	if preview.GetPending() > 0 {
+		fmt.Fprintf(w, "; %d must be examined first", preview.GetPending())
+	}
+	if verb.Say(w, ""); preview.GetPullsRefused() > 0 {
+		verb.Say(w, "PULLS OF %d OF THEM WOULD BE REFUSED, also to what runs now", preview.GetPullsRefused())
+	} else if preview.GetUnmet() > 0 {
+		verb.Say(w, "those stay where they are, and can be pulled with a warning")
+	}
+	return w.String()
+}

@@ -1,0 +1,81 @@
+package verdictfile
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Difference says for people how two policies differ, and whether the second lacks anything that the first has. A key file that
+// has changed shows, also where the text of the policy has not.
+func Difference(from, to *metav1.VerdictPolicy) (text string, lacks bool) {
+	was, is := entries(from), entries(to)
+	both := maps.Clone(was)
+	maps.Copy(both, is)
+	var out strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(both)) {
+		sign := "~"
+		if was[name] == nil {
+			sign = "+"
+		} else if is[name] == nil {
+			sign = "-"
+		}
+		gone, come := without(was[name], is[name], "-"), without(is[name], was[name], "+")
+		if lacks = lacks || gone != ""; gone+come != "" {
+			out.WriteString(sign + " " + name + "\n" + gone + come)
+		}
+	}
+	return out.String(), lacks
+}
+
+func without(lines, others []string, sign string) (text string) {
+	for _, line := range lines {
+		if !slices.Contains(others, line) {
+			text += "    " + sign + " " + line + "\n"
+		}
+	}
+	return text
+}
+
+// entries has the lines of each signer and rule, by what it is called.
+func entries(p *metav1.VerdictPolicy) map[string][]string {
+	all := map[string][]string{}
+	add := func(entry string, given bool, key string, words ...string) {
+		if given && len(words) > 0 {
+			all[entry] = append(all[entry], key+": "+strings.Join(slices.Sorted(slices.Values(words)), ", "))
+		}
+	}
+	for _, s := range p.GetSigners() {
+		entry, m := "signer "+s.GetName(), s.ProtoReflect()
+		if kind := m.WhichOneof(m.Descriptor().Oneofs().ByName("kind")); kind != nil {
+			add(entry, true, string(kind.Name()), fmt.Sprintf("content %.6x", meta.SignerID(s)))
+		}
+		who := cmp.Or(s.GetKeyless().GetSubject(), s.GetKeyless().GetSubjectPattern(), s.GetCertificate().GetSubject(), s.GetCertificate().GetSubjectPattern())
+		add(entry, who != "", "subject", meta.Line(who, 300))
+		add(entry, true, "repositories", s.GetRepositories()...)
+		add(entry, true, "except", s.GetExcept()...)
+	}
+	for _, q := range p.GetRequirements() {
+		entry := "requirement " + q.GetName()
+		add(entry, true, "repositories", q.GetRepositories()...)
+		add(entry, true, "tags", q.GetTags()...)
+		add(entry, !q.GetAll(), "signed_by", q.GetSigners()...)
+		add(entry, q.GetAll(), "signed_by_all", q.GetSigners()...)
+		add(entry, q.GetRefusePulls(), "pulls", "refuse")
+	}
+	for _, g := range p.GetGates() {
+		entry := "gate " + g.GetName()
+		add(entry, true, "repositories", g.GetRepositories()...)
+		add(entry, true, "tags", g.GetTags()...)
+		add(entry, true, "severity", meta.SeverityName(g.GetSeverity()))
+		add(entry, g.GetIgnoreUnfixed(), "ignore_unfixed", "true")
+		add(entry, g.GetGraceDays() > 0, "grace", fmt.Sprintf("%dd", g.GetGraceDays()))
+		add(entry, g.GetRefusePulls(), "pulls", "refuse")
+	}
+	return all
+}

@@ -1,0 +1,165 @@
+// Package verdictfile reads the policy of signers, requirements and gates from a YAML file, and the files that it names.
+//
+// It promises that each fault has its line, and that no value which is empty, misspelled or cut off loosens a rule unnoticed. It
+// asks no node.
+package verdictfile
+
+import (
+	"errors"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	kind yamlfile.Kind = "verdict policy"
+	day                = 24 * time.Hour
+)
+
+// File is what a file says.
+type File struct {
+	Policy *metav1.VerdictPolicy
+	// Ragged is the number of its last line if that has no end, as in a file that was cut; else 0.
+	Ragged   int
+	Warnings []string
+}
+
+type reader struct {
+	*yamlfile.Reader
+	// folder is where relative paths begin.
+	folder string
+	// lines has where each entry begins, by its section and name.
+	lines map[[2]string]int
+	// signers has the names in the policy that a name in the file stands for.
+	signers  map[string][]string
+	warnings []string
+}
+
+// Parse reads the file at path, whose bytes are body. Paths in it begin at its folder. The error is a *config.Error.
+func Parse(path string, body []byte) (*File, error) {
+	r := &reader{folder: filepath.Dir(path), lines: map[[2]string]int{}, signers: map[string][]string{}}
+	r.Reader = kind.Parse(path, body, "the keys signers, require and gates")
+	if r.refusesPrivateKeys(); r.Err() != nil {
+		return nil, r.Err()
+	}
+	p, top := &metav1.VerdictPolicy{Source: string(r.Body)}, r.Section("", r.Root, "signers", "require", "gates")
+	if top["require"] == nil && top["gates"] == nil && r.Err() == nil {
+		r.Fail(0, "", "has neither require nor gates: is it cut? Write `require: []` for a policy that asks for nothing")
+	}
+	for _, n := range r.Items(top, "signers") {
+		p.Signers = append(p.Signers, r.signer(n)...)
+	}
+	for _, n := range r.Items(top, "require") {
+		p.Requirements = append(p.Requirements, r.requirement(n))
+	}
+	for _, n := range r.Items(top, "gates") {
+		p.Gates = append(p.Gates, r.gate(n))
+	}
+	if r.Err() == nil { // else it would tell the same again
+		r.check(p)
+	}
+	if err := r.Err(); err != nil {
+		return nil, err
+	}
+	return &File{p, r.OpenLine, r.warnings}, nil
+}
+
+func (r *reader) check(p *metav1.VerdictPolicy) {
+	err := meta.CheckVerdictPolicy(p)
+	if entry, ok := errors.AsType[*meta.PolicyError](err); ok {
+		r.Fail(r.lines[[2]string{entry.Section, entry.Name}], "", "%v", err)
+	} else if err != nil {
+		r.Fail(0, "", "%v", err)
+	}
+}
+
+// entry reads one of a list, and answers its name too.
+func (r *reader) entry(section string, n *yaml.Node, known ...string) (yamlfile.Section, string) {
+	s := r.Section(section, n, append([]string{"name"}, known...)...)
+	r.needs(n, s, "name")
+	name := r.Word(s, "name")
+	if first := r.lines[[2]string{section, name}]; first > 0 && name != "" {
+		r.Fail(n.Line, "name", "%.80q is there twice, first in line %d", name, first)
+	}
+	r.lines[[2]string{section, name}] = n.Line
+	return s, name
+}
+
+// needs notes the keys that a mapping lacks.
+func (r *reader) needs(n *yaml.Node, s yamlfile.Section, keys ...string) {
+	for _, key := range keys {
+		if s[key] == nil && n.Kind == yaml.MappingNode {
+			r.Fail(n.Line, key, "is missing")
+		}
+	}
+}
+
+func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
+	s, name := r.entry("require", n, "repositories", "tags", "signed_by", "signed_by_all", "pulls")
+	r.needs(n, s, "repositories")
+	q := &metav1.Requirement{
+		Name: name, Repositories: r.Patterns(s, "repositories", policy.CheckPattern), Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
+		RefusePulls: r.choice(s, "pulls", "warn", "refuse"),
+	}
+	key := r.oneOf(n, s, "signed_by", "signed_by_all")
+	q.All = key == "signed_by_all"
+	for _, signer := range r.Patterns(s, key, func(string) error { return nil }) {
+		names, known := r.signers[signer]
+		switch q.Signers = append(q.Signers, names...); {
+		case !known:
+			r.Fail(s[key].Line, key, "got %.80q, expected the name of one of the signers", signer)
+		case q.GetAll() && len(names) > 1:
+			r.Fail(s[key].Line, key, "%s has several statements, and each would have to pass: give that signer the key statement", signer)
+		}
+	}
+	return q
+}
+
+func (r *reader) gate(n *yaml.Node) *metav1.Gate {
+	s, name := r.entry("gates", n, "repositories", "tags", "severity", "ignore_unfixed", "grace", "pulls")
+	r.needs(n, s, "repositories", "severity")
+	g := &metav1.Gate{
+		Name: name, Repositories: r.Patterns(s, "repositories", policy.CheckPattern), Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
+		IgnoreUnfixed: r.choice(s, "ignore_unfixed", "false", "true"), RefusePulls: r.choice(s, "pulls", "warn", "refuse"),
+	}
+	if g.Severity, _ = meta.ParseSeverity(r.Word(s, "severity")); g.GetSeverity() == 0 && s["severity"] != nil {
+		r.Unexpected(s["severity"], "severity", "the lowest that counts: critical, high, medium, low or negligible")
+	}
+	if n := s["grace"]; n != nil {
+		grace, err := config.ParseDuration(n.Value)
+		if g.GraceDays = uint32(grace / day); err != nil || grace < 0 || grace%day != 0 {
+			r.Unexpected(n, "grace", "whole days, such as 7d")
+		}
+	}
+	return g
+}
+
+// choice says whether a key has the second of two words. Left out, it has the first.
+func (r *reader) choice(s yamlfile.Section, key, usual, other string) bool {
+	word := strings.ToLower(r.Word(s, key))
+	if s[key] != nil && word != usual && word != other {
+		r.Unexpected(s[key], key, usual+" or "+other)
+	}
+	return word == other
+}
+
+// oneOf answers the one of these keys that a mapping has.
+func (r *reader) oneOf(n *yaml.Node, s yamlfile.Section, keys ...string) string {
+	has := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return s[key] == nil })
+	if len(has) == 1 {
+		return has[0]
+	}
+	if n.Kind == yaml.MappingNode {
+		r.Fail(n.Line, "", "has %d of the keys %s, expected one", len(has), strings.Join(keys, ", "))
+	}
+	return ""
+}

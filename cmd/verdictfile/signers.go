@@ -1,0 +1,150 @@
+package verdictfile
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/hex"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pontoon-registry/pontoon/cluster/signature"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// fileBound is how long a file that a policy names may be, in bytes.
+const fileBound = 1 << 20
+
+// signer answers several for a trust policy of notation with several statements.
+func (r *reader) signer(n *yaml.Node) []*metav1.Signer {
+	kinds := []string{"key", "certificate", "keyless", "notation"}
+	s, name := r.entry("signers", n, append(kinds, "repositories")...)
+	all := []*metav1.Signer{{Name: name, Repositories: r.Patterns(s, "repositories", policy.CheckPattern)}}
+	switch kind := r.oneOf(n, s, kinds...); kind {
+	case "key":
+		all[0].Kind = &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: r.contents(s, kind)}}
+	case "certificate":
+		c := r.identity(kind, s[kind], "roots")
+		all[0].Kind = &metav1.Signer_Certificate{Certificate: &metav1.CertificateSigner{
+			Roots: r.contents(c, "roots"), Subject: r.Word(c, "subject"), SubjectPattern: r.Word(c, "subject_pattern"),
+		}}
+	case "keyless":
+		c := r.identity(kind, s[kind], "trusted_root", "issuer")
+		all[0].Kind = &metav1.Signer_Keyless{Keyless: &metav1.KeylessSigner{
+			TrustedRoot: r.contents(c, "trusted_root"), Issuer: r.Word(c, "issuer"), Subject: r.Word(c, "subject"), SubjectPattern: r.Word(c, "subject_pattern"),
+		}}
+	case "notation":
+		if s["repositories"] != nil {
+			r.Fail(s["repositories"].Line, "repositories", "those of a signer with notation are its registryScopes: leave this out")
+		}
+		all = r.notation(name, s[kind])
+	}
+	r.signers[name] = nil
+	for _, one := range all {
+		r.signers[name], r.lines[[2]string{"signers", one.GetName()}] = append(r.signers[name], one.GetName()), n.Line
+		if r.Err() != nil { // it would tell the same again
+			continue
+		}
+		if err := signature.Check(one); err != nil {
+			r.Fail(n.Line, "", "signer %.100s: %v", one.GetName(), err)
+		}
+	}
+	return all
+}
+
+// identity reads a mapping with these keys and a subject.
+func (r *reader) identity(where string, n *yaml.Node, keys ...string) yamlfile.Section {
+	s := r.Section(where, n, append(keys, "subject", "subject_pattern")...)
+	r.needs(n, s, keys...)
+	r.oneOf(n, s, "subject", "subject_pattern")
+	return s
+}
+
+// contents joins the files that a key names. A value that is PEM stands for itself.
+func (r *reader) contents(s yamlfile.Section, key string) string {
+	var all []string
+	for _, value := range r.Patterns(s, key, func(string) error { return nil }) {
+		body, name, err := []byte(value), "the value", error(nil)
+		if !strings.Contains(value, "-----BEGIN ") {
+			name = r.path(value)
+			body, err = yamlfile.Read(name, nil, fileBound)
+		}
+		if err != nil {
+			r.Fail(s[key].Line, key, "%.300v", err)
+			continue
+		}
+		text, err := signature.Text(body)
+		if err != nil {
+			r.Fail(s[key].Line, key, "%s %v", name, err)
+		}
+		// Where it was saved must make no new signer, for whom all images would be examined again.
+		all = append(all, strings.TrimSpace(strings.ReplaceAll(text, "\r\n", "\n"))+"\n")
+	}
+	return strings.Join(all, "")
+}
+
+func (r *reader) path(name string) string {
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return r.folder + string(filepath.Separator) + name // not cleaned, so that it is never "-"
+}
+
+var noName = regexp.MustCompile(`[^a-z0-9]+`)
+
+func (r *reader) notation(name string, n *yaml.Node) []*metav1.Signer {
+	s := r.Section("notation", n, "trust_policy", "trust_store", "statement")
+	r.needs(n, s, "trust_policy")
+	text := r.contents(s, "trust_policy")
+	if r.Err() != nil {
+		return nil
+	}
+	store := cmp.Or(r.Word(s, "trust_store"), filepath.Join(filepath.Dir(r.Word(s, "trust_policy")), "truststore"))
+	all, notes, err := signature.ReadNotation([]byte(text), os.DirFS(r.path(store)))
+	if err != nil {
+		r.Fail(s["trust_policy"].Line, "trust_policy", "%v", err)
+		return nil
+	}
+	if s["statement"] == nil {
+		r.warnings = append(r.warnings, notes...)
+	} else if all = slices.DeleteFunc(all, func(one *metav1.Signer) bool { return one.GetName() != r.Word(s, "statement") }); len(all) == 0 {
+		r.Unexpected(s["statement"], "statement", "the name of one in the trust policy that verifies signatures")
+	}
+	for _, one := range all {
+		statement := strings.Trim(noName.ReplaceAllString(strings.ToLower(one.GetName()), "-"), "-")
+		if one.Name = name; len(all) > 1 {
+			one.Name += "-" + statement
+		}
+	}
+	return all
+}
+
+// refusesPrivateKeys looks at comments and anchors too: the cluster keeps the text, and shows it to reviewers.
+func (r *reader) refusesPrivateKeys() {
+	if before, _, found := bytes.Cut(r.Body, []byte("PRIVATE KEY-----")); found {
+		r.Fail(1+bytes.Count(before, []byte("\n")), "", "has a private key, which must not leave this machine: name the public one")
+	}
+}
+
+// KeyID answers, in hex, what a revocation calls the one public key or certificate in a file.
+func KeyID(path string) (string, error) {
+	body, err := yamlfile.Read(path, os.Stdin, fileBound)
+	if err != nil {
+		return "", err
+	}
+	ids, err := signature.KeyIDs(body)
+	if err == nil && len(ids) != 1 {
+		err = fmt.Errorf("has %d keys or certificates, expected only the one to revoke", len(ids))
+	}
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", path, err)
+	}
+	return hex.EncodeToString(ids[0]), nil
+}
