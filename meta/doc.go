@@ -35,6 +35,10 @@
 //	M15 No command changes the tags or manifests of a frozen repository, or adds or deletes a blob there.
 //	M16 A repository holds what a proxy fetched or what was pushed, never both. Eviction takes only the first, and only as it was judged.
 //	M17 Each write of a tag has a later time than the one before (from version 8 on). What a mirror causes stays in its repositories.
+//	M18 No tag moves onto a digest against a requirement or a gate, judged by rows alone; but back to one that it had within its window
+//	    and of which nothing is revoked, and as a proxy's upstream says. Tags of signatures have no gates.
+//	M19 A verdict counts for the signatures that it saw, while they are there, and for signers as they were then. What it does not
+//	    cover is KIND_PENDING, and never unsigned. A scanner that is away or has failed refuses nothing.
 //	G1  An upload is known before its bytes exist.
 //	G2  A commit needs its upload open at the revision that the caller saw.
 //	G3  What a view found to be unneeded or untagged is decided again when it is to go.
@@ -63,4 +67,6 @@
 //	N5  A bound on one command's cost by the number of manifests that name one
 //	    absent blob, of tags that name one deleted manifest, or of repositories that one
 //	    unneeded blob was pushed to: all are changed in one step. Nor by the referrers and former values of one that goes.
+//	N6  That a signature is sound or a finding true: Apply believes examiners and scanners. Nor that findings stop a hostile pusher,
+//	    who can make a scan fail, or add a platform to a sparse index later. Signatures do.
 package meta

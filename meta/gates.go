@@ -122,7 +122,8 @@ func (v *View) Gated(repository, tag string) bool {
 
 // Rulings answers what each rule about a tag says of an image at a wall time; without a tag, each rule of the repository.
 func (v *View) Rulings(repository, tag string, d Digest, now int64) ([]Ruling, error) {
-	return v.judging(repository, now).rulings(tag, d), v.err
+	all := v.judging(repository, now).rulings(tag, d)
+	return all, v.err
 }
 
 // MayMove answers the refusal that gates would give a move of a tag at a wall time, or nil.
@@ -130,8 +131,10 @@ func (v *View) MayMove(repository, tag string, d Digest, now int64) error {
 	if Digest(v.tag(repository, tag).GetDigest()) == d {
 		return v.err
 	}
-	err := v.judging(repository, now).move(tag, d, v.now())
-	return cmp.Or(v.err, err)
+	if e := v.judging(repository, now).refusal(tag, d, v.now()); e != nil && v.err == nil {
+		return e
+	}
+	return v.err
 }
 
 func (j *judging) rulings(tag string, d Digest) (all []Ruling) {
@@ -208,13 +211,6 @@ func (t *change) passGates() error {
 	return nil
 }
 
-func (j *judging) move(tag string, d Digest, clock int64) error {
-	if e := j.refusal(tag, d, clock); e != nil {
-		return e
-	}
-	return nil
-}
-
 // refusal judges one move. clock is what the windows of history are compared with.
 func (j *judging) refusal(tag string, d Digest, clock int64) *Error {
 	against := slices.DeleteFunc(j.rulings(tag, d), func(r Ruling) bool { return r.Standing == Met })
@@ -233,15 +229,25 @@ func (j *judging) refusal(tag string, d Digest, clock int64) *Error {
 	if unmet {
 		against = slices.DeleteFunc(against, func(r Ruling) bool { return r.Standing != Unmet })
 	}
-	if unmet || unseen {
-		e := Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%s:%s may not move onto %s: %s. %s", j.repository, tag, d, reasons(against), j.advice(tag, d, against))
-		e.Names = []string{tag}
-		return e
+	e := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_VERDICT}
+	switch {
+	case unmet:
+		e.Message = fmt.Sprintf("%s:%s may not move onto %s: %s. %s", j.repository, tag, d, reasons(against), j.advice(tag, d, against))
+	case unseen:
+		e.Message = fmt.Sprintf("%s %s:%s (%s). %s", newAtGate, j.repository, tag, reasons(against), j.advice(tag, d, against))
+	default:
+		e.Kind, e.wanted = metav1.Kind_KIND_PENDING, wanted
+		e.Message = fmt.Sprintf("%s:%s: %s is not examined yet, try again (%s)", j.repository, tag, d, reasons(against))
 	}
-	e := Refuse(metav1.Kind_KIND_PENDING, metav1.Noun_NOUN_VERDICT, "%s:%s: %s is not examined yet, try again (%s)", j.repository, tag, d, reasons(against))
-	e.Names, e.wanted = []string{tag}, wanted
 	return e
 }
+
+// newAtGate begins the refusal of content that might pass once it is here. Other clusters look for these words: keep them.
+const newAtGate = "new content cannot be examined on its way to"
+
+// IsNewAtGate says whether a push with a tag might pass if the content came first, and the tag after it. It goes by the words,
+// which are all that a refusal keeps on its way through another registry's API.
+func IsNewAtGate(err error) bool { return err != nil && strings.Contains(err.Error(), newAtGate) }
 
 // had says whether a tag has had a digest within the window of its history.
 func (j *judging) had(tag string, d Digest, clock int64) (found bool) {

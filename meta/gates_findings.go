@@ -28,7 +28,7 @@ func (j *judging) gate(rule *metav1.Gate, d Digest) Ruling {
 	if j.pulling {
 		w.enough = 1
 	}
-	leaves, whole := j.leaves(j.repository, d)
+	leaves, all := j.leaves(j.repository, d)
 	unseen := false
 	for _, s := range j.scanners() {
 		for i := 0; i < len(leaves) && reaches(s.GetRepositories(), j.repository); i++ {
@@ -43,8 +43,10 @@ func (j *judging) gate(rule *metav1.Gate, d Digest) Ruling {
 	case len(w.Findings) > 0:
 		w.Standing, w.Why = Unmet, w.listing()
 	case j.pulling:
-	case !whole:
+	case len(all) > maxPlatforms:
 		w.Standing, w.Why = Unmet, fmt.Sprintf("it has more than %d manifests, too many to judge", maxPlatforms)
+	case slices.ContainsFunc(all, func(each Digest) bool { return ambiguous(j.body(each)) }):
+		w.Standing, w.Why = Unmet, "its manifest has keys with odd capitals, so a runtime may run other content than was scanned"
 	case j.budget < 0:
 		w.Standing, w.Why = Unmet, fmt.Sprintf("more than %d of its findings are exempt or within their grace, too many to judge", findingsRead)
 	}

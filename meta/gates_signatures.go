@@ -83,7 +83,7 @@ func (j *judging) requirement(rule *metav1.Requirement, d Digest) Ruling {
 	if r.Revoked = revocation != nil; r.Revoked && !slices.Contains(whys, revokedWhy(revocation)) {
 		whys = append(whys, revokedWhy(revocation))
 	}
-	if r.Why = "whether " + who + " signed it"; r.Standing == Unmet {
+	if r.Why = "it is still to be seen whether " + who + " signed it"; r.Standing == Unmet {
 		r.Why, r.wanted = fmt.Sprintf("it needs a signature of %s, and %s", who, strings.Join(whys, ", and ")), nil
 	}
 	return r

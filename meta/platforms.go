@@ -11,9 +11,10 @@ import (
 // maxPlatforms bounds the manifests of one index that a gate looks at.
 const maxPlatforms = 256
 
-// leaves are the manifests below one that are there and no indexes, or that one. whole is false beyond maxPlatforms.
-func (r *rows) leaves(repository string, d Digest) (out []Digest, whole bool) {
-	all := []Digest{d}
+// leaves are the manifests below one that are there and no indexes, or that one. all has the indexes too, and is cut
+// above maxPlatforms.
+func (r *rows) leaves(repository string, d Digest) (out, all []Digest) {
+	all = []Digest{d}
 	for i := 0; i < len(all); i++ {
 		row := r.manifest(repository, all[i])
 		if row != nil && len(row.GetChildren()) == 0 {
@@ -21,14 +22,14 @@ func (r *rows) leaves(repository string, d Digest) (out []Digest, whole bool) {
 		}
 		for _, child := range row.GetChildren() {
 			if len(all) > maxPlatforms {
-				return out, false
+				return out, all
 			}
 			if !slices.Contains(all, Digest(child)) {
 				all = append(all, Digest(child))
 			}
 		}
 	}
-	return out, true
+	return out, all
 }
 
 // nature is what a manifest is that is no index.
@@ -43,24 +44,53 @@ const (
 	natureArtifact
 )
 
-// nature goes by what a runtime goes by. An artifact type or an annotation would let a pusher hide an image from gates.
+func (r *rows) body(d Digest) []byte {
+	return lookup[metav1.ManifestBody](r, digestKey(r.key[:0], rangeManifestBody, d)).GetBody()
+}
+
+// nature goes by what a runtime goes by. An artifact type or an annotation would let a pusher hide an image from gates. So what
+// any of them might run is an image, and so is a body that lies in the store: the scanner will say.
 func (r *rows) nature(d Digest) nature {
-	type descriptor struct{ MediaType string }
+	type outlined struct{ MediaType string }
 	var m struct {
-		Config descriptor
-		Layers []descriptor
+		Config outlined
+		Layers []outlined
 	}
-	if json.Unmarshal(lookup[metav1.ManifestBody](r, digestKey(r.key[:0], rangeManifestBody, d)).GetBody(), &m) != nil {
-		return natureImage // its body is in the store: the scanner will say
+	body := r.body(d)
+	if json.Unmarshal(body, &m) != nil || ambiguous(body) {
+		return natureImage
 	}
 	switch {
 	case !slices.Contains(imageConfigs, m.Config.MediaType):
 		return natureArtifact
-	case len(m.Layers) > 0 && !slices.ContainsFunc(m.Layers, func(l descriptor) bool { return !isStatement(l.MediaType) }):
+	case len(m.Layers) > 0 && !slices.ContainsFunc(m.Layers, func(l outlined) bool { return !isStatement(l.MediaType) }):
 		return natureStatement
 	}
 	return natureImage
 }
+
+// ambiguous says whether a manifest or a descriptor of it spells a key that matters with other capitals. Clients in Go take
+// "Layers" for "layers"; others do not, nor does ParseManifest.
+func ambiguous(body []byte) bool {
+	var top map[string]any
+	_ = json.Unmarshal(body, &top) // of one in the store nothing is known
+	all := []any{top, top["config"]}
+	for _, list := range []string{"layers", "manifests"} {
+		descriptors, _ := top[list].([]any)
+		all = append(all, descriptors...)
+	}
+	for _, each := range all {
+		fields, _ := each.(map[string]any)
+		for key := range fields {
+			if slices.ContainsFunc(keysThatMatter, func(k string) bool { return k != key && strings.EqualFold(k, key) }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+var keysThatMatter = []string{"config", "layers", "manifests", "mediaType", "digest"}
 
 // imageConfigs are the media types of what runtimes take for an image's config; the last is of early Docker.
 var imageConfigs = []string{"application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json", "application/octet-stream"}

@@ -126,8 +126,8 @@ func (t reports) setScanners(c *metav1.SetScanners) (*metav1.Result, error) {
 
 // answer ends the wish for a scan that nobody owes any more.
 func (t reports) answer(repository string, d Digest) {
-	if key := wantedKey(metav1.Examination_EXAMINATION_SCAN, repository, d); t.has(key) && !t.awaitsScan(repository, d) {
-		t.del(key)
+	if !t.awaitsScan(repository, d) {
+		t.delIfThere(wantedKey(metav1.Examination_EXAMINATION_SCAN, repository, d))
 	}
 }
 

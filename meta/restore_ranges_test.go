@@ -37,8 +37,8 @@ func TestARestoreDoesWhatTheRangesSay(t *testing.T) {
 	to.Newest = imported(t, l.State)
 	for r, f := range fates() {
 		if f != fateRewritten {
-			closed(t, moment.Set([]byte(string(r)+"\xffthen"), nil))
-			closed(t, to.Newest.Set([]byte(string(r)+"\xffnewest"), nil))
+			closed(t, moment.Set(append([]byte{r}, "\xffthen"...), nil))
+			closed(t, to.Newest.Set(append([]byte{r}, "\xffnewest"...), nil))
 		}
 	}
 	v := restored(t, moment, to).View()

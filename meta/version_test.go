@@ -45,6 +45,9 @@ func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 	for _, name := range []string{"put_remote", "remove_remote", "reseal_remote", "set_proxy", "remove_proxy", "follow_tag", "evict_image"} {
 		later[name] = 8
 	}
+	for _, name := range []string{"set_verdict_policy", "put_verdict", "want_examinations", "set_revocation", "set_scanners", "put_report", "set_exemption"} {
+		later[name] = 8
+	}
 	for _, name := range []string{"note_account", "forget_account", "trade_token"} {
 		later[name] = 7
 	}
