@@ -11,6 +11,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/pontoon-registry/pontoon/api/await"
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -128,6 +129,9 @@ func New(c Config) (http.Handler, error) {
 	}
 	if c.ReadOnly != nil && c.Ledger != nil {
 		c.Ledger = readOnly{c.Ledger, c.ReadOnly}
+	}
+	if c.Ledger != nil {
+		c.Ledger = await.Ledger(c.Ledger)
 	}
 	door, rules := admission{c.Closed, c.Ledger, c.Audit}, newAccess(c)
 	opts := []connect.HandlerOption{

@@ -35,6 +35,9 @@ func (c care) Promote(ctx context.Context, req *adminv1.PromoteRequest) (*adminv
 			return err
 		}
 		_, err = v.try(ctx, promotions(plan.Steps[:min(len(plan.Steps), stepsTried)])...)
+		if meta.KindOf(err) == metav1.Kind_KIND_PENDING && !req.GetPreview() { // the last step waits for the examination
+			return nil
+		}
 		return err
 	})
 	steps, rest := promotions(plan.Steps), c.rest(ctx)

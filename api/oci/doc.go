@@ -16,6 +16,7 @@
 //   - What was confirmed to a caller who may push stays for the grace (G8).
 //   - A pull reaches the ledger, or the ledger hears that pulls were lost (Run).
 //   - An upload that a quota refuses is cancelled, before its body is read if its length tells.
+//   - A gate never refuses a HEAD, a scanner, or a pull by a caller who may push there.
 //   - Every error is an OCI error body that says what was expected and what came.
 //   - Nothing is asked of a proxy's upstream before a View has judged the caller's right, under the name that ?ns= leads to.
 //

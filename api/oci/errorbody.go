@@ -1,6 +1,7 @@
 package oci
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -72,7 +73,7 @@ func (c *call) errorHeaders(a answer, err error) {
 	case http.StatusServiceUnavailable:
 		header.Set("Retry-After", "1")
 	case http.StatusTooManyRequests:
-		header.Set("Retry-After", retryAfter(err))
+		header.Set("Retry-After", cmp.Or(retryAfter(err), "1"))
 	case http.StatusRequestTimeout:
 		header.Set("Connection", "close")
 	}

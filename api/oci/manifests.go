@@ -33,6 +33,8 @@ type found struct {
 	blob *metav1.Blob
 	// renew: a pusher's HEAD must renew the grace (G8).
 	renew bool
+	// gates is what those of its repository say.
+	gates meta.Pull
 }
 
 // getManifest is end-3. The stored media type is served whatever Accept says:
@@ -48,6 +50,9 @@ func (c *call) getManifest() error {
 		f, err = c.throughManifest(tag, f, err)
 	}
 	if err != nil {
+		return err
+	}
+	if err := c.heed(f.gates); err != nil {
 		return err
 	}
 	if f.renew {
@@ -99,6 +104,9 @@ func (c *call) lookManifest(tag string, d meta.Digest, head bool) (*found, error
 			if f.blob, err = v.BlobLocation(f.digest); err != nil {
 				return lostManifest(f.digest, err)
 			}
+		}
+		if f.gates, err = c.judgePull(v, f.digest); err != nil {
+			return err
 		}
 		switch {
 		case head && c.mayPush():

@@ -58,7 +58,7 @@ func (r *Repository) Manifest(ctx context.Context, d meta.Digest, mediaType stri
 }
 
 // Put commits a manifest, and sets all its tags or none. condition holds for each of them, and may be nil. What the manifest names
-// must be there, or the refusal is of KIND_UNKNOWN (M4).
+// must be there, or the refusal is of KIND_UNKNOWN (M4). A tag with a gate may wait for await.Longest.
 func (r *Repository) Put(ctx context.Context, m *Manifest, tags []string, condition *metav1.TagCondition) (err error) {
 	put := putCommand(r.repository, m.Digest, m.Facts, int64(len(m.Body)))
 	put.Tags, put.Condition = tags, condition
@@ -67,7 +67,7 @@ func (r *Repository) Put(ctx context.Context, m *Manifest, tags []string, condit
 		err = r.putLarge(ctx, m, cmd)
 	} else {
 		put.Body = m.Body
-		_, err = r.propose(ctx, cmd)
+		_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.propose)
 		r.forgiveIfOver(ctx, err)
 	}
 	if err == nil {
@@ -90,7 +90,7 @@ func (r *Repository) putLarge(ctx context.Context, m *Manifest, cmd *metav1.Comm
 		return a.conclude(ctx, err)
 	}
 	cmd.GetPutManifest().Upload = commit
-	_, err = r.propose(ctx, cmd)
+	_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.propose)
 	return a.conclude(ctx, a.endIfOver(ctx, err, commit.GetKey()))
 }
 

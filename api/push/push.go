@@ -26,6 +26,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/api/await"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -37,6 +38,8 @@ const settle = 10 * time.Second
 type Pusher struct {
 	cfg     Config
 	buffers sync.Pool
+	// waiting are the pushes whose tags wait for an examination.
+	waiting await.Room
 }
 
 // New makes a Pusher. It starts nothing.

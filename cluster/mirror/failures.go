@@ -30,7 +30,7 @@ var (
 func waitFor(err error) backoff {
 	switch kind := meta.KindOf(err); {
 	case transfer.Passing(err), errors.Is(err, errMoved), errors.Is(err, transfer.ErrGone),
-		kind == metav1.Kind_KIND_OUTCOME_UNKNOWN, kind == metav1.Kind_KIND_FROZEN:
+		kind == metav1.Kind_KIND_OUTCOME_UNKNOWN, kind == metav1.Kind_KIND_FROZEN, kind == metav1.Kind_KIND_PENDING:
 		return passingWait
 	}
 	return lastingWait

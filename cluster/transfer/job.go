@@ -106,6 +106,13 @@ func (j *job) whole(ctx context.Context, d meta.Digest, tag Tag, depth int) erro
 			return err
 		}
 	}
+	if err := j.put(ctx, m, tag); m.there || !meta.IsNewAtGate(err) {
+		return err
+	}
+	// A gate scans only what is there, and waits for that when the tag comes by itself.
+	if err := j.put(ctx, m, Tag{}); err != nil {
+		return err
+	}
 	return j.put(ctx, m, tag)
 }
 

@@ -1,0 +1,42 @@
+package admin
+
+import (
+	"context"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// examining stands in for an examiner, which answers what is wanted at once.
+type examining struct {
+	meta.Ledger
+	verdict *metav1.Verdict
+}
+
+func (e examining) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	for _, w := range c.GetWantExaminations().GetWanted() {
+		c = &metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: w.GetRepository(), Digest: w.GetDigest(), Verdict: e.verdict}}}
+	}
+	return e.Ledger.Propose(ctx, c)
+}
+
+func TestAPromotionWaitsForItsVerdictAndAPreviewDoesNot(t *testing.T) {
+	a := newAttic(t)
+	signer := &metav1.Signer{Name: "ci", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: "key"}}}
+	a.do(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: &metav1.VerdictPolicy{
+		Signers: []*metav1.Signer{signer}, Requirements: []*metav1.Requirement{{Name: "r", Repositories: []string{"pay/live"}, Signers: []string{"ci"}}},
+	}}}})
+	const promotion = "{'from':'pay/app','reference':'dev','repository':'pay/live','tag':'prod'"
+	d := a.push("dev")
+	a.want("root", "Promote", promotion+"}", "permission_denied", "it has no signature")
+	signature, id := a.push(signatureOf(d)).Bytes(), meta.SignerID(signer)
+	a.serve(func(c *Config) {
+		c.Ledger = examining{c.Ledger, &metav1.Verdict{Seen: [][]byte{signature}, Signers: [][]byte{id}, Judgements: []*metav1.Judgement{
+			{Manifest: signature, Signer: id, Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID},
+		}}}
+	})
+	a.want("root", "Promote", promotion+",'preview':true}", "failed_precondition", "not examined yet")
+	a.want("root", "Promote", promotion+"}", d.String())
+	a.want("root", "Promote", promotion+"}", "'before':'"+d.String())
+}

@@ -1,0 +1,104 @@
+package oci
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// gate gives a:prod one, and a scanner for which the test writes the reports.
+func (r *rig) gate(revision uint64, refusePulls bool) {
+	r.operate(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "s"}}}}})
+	r.operate(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Revision: revision, Policy: &metav1.VerdictPolicy{
+		Gates: []*metav1.Gate{{Name: "g", Repositories: []string{"a"}, Tags: []string{"prod"}, Severity: metav1.Severity_SEVERITY_HIGH, RefusePulls: refusePulls}},
+	}}}})
+}
+
+func (r *rig) runnable(note string) []byte {
+	config := map[string]any{"mediaType": "application/vnd.oci.image.config.v1+json", "digest": sha([]byte("{}")), "size": 2}
+	return r.image("a", map[string]any{"config": config, "annotations": map[string]string{"note": note}})
+}
+
+func (r *rig) scanned(image []byte, found ...*metav1.Finding) {
+	r.operate(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
+		Repository: "a", Digest: r.parse(sha(image)).Bytes(), Scanner: "s", Add: found, Report: &metav1.Report{Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE},
+	}}})
+}
+
+func TestAPushOfATagWaitsForTheScanOfWhatIsHere(t *testing.T) {
+	for _, note := range []string{"small", strings.Repeat("large", meta.MaxInlineBody)} {
+		r := newRig(t, nil)
+		r.gate(0, false)
+		image := r.runnable(note)
+		r.denied(r.offer("a", "prod", image), http.StatusForbidden, "pontoon promote a@"+sha(image)+" a:prod")
+		r.putManifest("a", "dev", image)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		w := httptest.NewRecorder()
+		r.handler.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "PUT", "/v2/a/manifests/prod", bytes.NewReader(image)))
+		if late := ctx.Err() != nil; !late && (w.Code != http.StatusTooManyRequests || w.Header().Get("Retry-After") != "1" || !strings.Contains(w.Body.String(), "not examined yet")) {
+			t.Errorf("a wait in vain: %d %v %s", w.Code, w.Header(), w.Body)
+		}
+		cancel()
+
+		next := r.runnable(note + "er")
+		r.putManifest("a", "dev", next)
+		r.ledger.refuse = func(c *metav1.Command) error {
+			if c.GetWantExaminations() != nil {
+				r.scanned(next)
+			}
+			return nil
+		}
+		r.putManifest("a", sha(next)+"?tag=v1&tag=prod", next)
+		r.want(r.do("GET", "/v2/a/manifests/prod", nil), http.StatusOK)
+	}
+}
+
+// scannerAccess lets in the scanner of one image.
+type scannerAccess struct {
+	Access
+	image string
+}
+
+func (a scannerAccess) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
+	return policy.Identity{Name: "s", Method: policy.MethodScan, Image: a.image}, nil
+}
+
+func TestAGateWarnsAPullAndRefusesOnlyWhomItMustWhenAsked(t *testing.T) {
+	r := newRig(t, nil)
+	image := r.runnable("")
+	d := r.putManifest("a", "prod", image)
+	r.scanned(image, &metav1.Finding{Id: "CVE-1", Package: "xz", Fixed: "2", Severity: metav1.Severity_SEVERITY_HIGH})
+	warned := func(method, reference string, want bool) {
+		t.Helper()
+		if got := r.want(r.do(method, "/v2/a/manifests/"+reference, nil), http.StatusOK).Header.Get("Warning"); strings.HasPrefix(got, `299 - "gate g: it has CVE-1`) != want {
+			t.Errorf("%s %s: Warning is %q", method, reference, got)
+		}
+	}
+	r.gate(0, true)
+	warned("GET", d, true) // a signer, or a builder that looks for its cache
+	r.access.refuse = func(a policy.Access) error {
+		if a.Verb == policy.Push {
+			return meta.Refuse(metav1.Kind_KIND_DENIED, 0, "no")
+		}
+		return nil
+	}
+	warned("HEAD", "prod", true)
+	warned("HEAD", d, false)
+	for _, reference := range []string{"prod", d} {
+		r.denied(r.do("GET", "/v2/a/manifests/"+reference, nil), http.StatusForbidden, "CVE-1 (high) in xz")
+	}
+	r.config.Access = scannerAccess{r.access, d}
+	_, scanners := r.node()
+	r.want(r.do("GET", scanners+"/v2/a/manifests/"+d, nil), http.StatusOK)
+	r.gate(1, false)
+	warned("GET", "prod", true)
+}
