@@ -16,3 +16,15 @@ func (v *View) Attached(repository string, subject Digest, n int) (out []Digest,
 	}
 	return out, v.err
 }
+
+// RepositoriesWith answers at most n repositories that have a manifest. It says nothing of who may know that.
+func (v *View) RepositoriesWith(d Digest, n int) (out []string, err error) {
+	prefix := digestKey(nil, rangeReference, d)
+	v.scan(prefix, nil, func(k, _ []byte) bool {
+		if repository, user := cutName(k[len(prefix):]); Digest(user) == d { // every manifest references itself
+			out = append(out, repository)
+		}
+		return len(out) < n
+	})
+	return out, v.err
+}

@@ -66,7 +66,11 @@ func pausedDuties(v *meta.View) (out []string, err error) {
 	if schedule := s.State.GetSchedule(); schedule != "" {
 		out = append(out, "retention, on the schedule "+schedule+": pins and pulls after the restored moment are lost, so read `pontoon retention plan` first")
 	}
-	return append(out, "proxies, if there are any: they evict again"), cmp.Or(err, unread)
+	scanners, unlisted := v.Scanners()
+	for _, s := range scanners {
+		out = append(out, "scans by "+s.GetName()+": it is asked about what was pushed since, and again about the images in use")
+	}
+	return append(out, "proxies, if there are any: they evict again"), cmp.Or(err, unread, unlisted)
 }
 
 func (h resume) ResumeCluster(ctx context.Context, _ *adminv1.ResumeClusterRequest) (*adminv1.ResumeClusterResponse, error) {
@@ -77,7 +81,7 @@ func (h resume) ResumeCluster(ctx context.Context, _ *adminv1.ResumeClusterReque
 // pauseAdvice leaves a state that fails to its caller, who reads on.
 func pauseAdvice(v *meta.View) []string {
 	if paused, _ := v.Paused(); paused {
-		return []string{"the cluster was restored, and mirrors, webhooks, retention and eviction are paused: unless this is a drill, run `pontoon cluster resume`"}
+		return []string{"the cluster was restored, and mirrors, webhooks, scans, retention and eviction are paused: unless this is a drill, run `pontoon cluster resume`"}
 	}
 	return nil
 }

@@ -51,6 +51,7 @@ type Config struct {
 
 	Notifications NotificationsConfig
 	Egress        EgressConfig
+	Scan          ScanConfig
 
 	// Limits is no key: how the rest was fitted into what the process is given.
 	Limits Limits

@@ -29,6 +29,7 @@ func keysOf(c *Config, h Host) []key {
 	table = append(table, trashKeys(c)...)
 	table = append(table, pullsKeys(c)...)
 	table = append(table, webhookKeys(c)...)
+	table = append(table, scanKeys(&c.Scan)...)
 	table = append(table, backupKeys(c)...)
 	table = append(table, auditKeys(c)...)
 	return append(table, otherKeys()...)

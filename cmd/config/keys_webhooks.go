@@ -34,7 +34,7 @@ func webhookKeys(c *Config) []key {
 		{path: "notifications.events.includereferences", into: flag{&c.Notifications.references}, def: "false", doc: "their events list what a manifest names"},
 		{path: "notifications.patience", into: span{&c.Notifications.Patience, time.Second, 30 * day}, def: "10m",
 			doc: "how long any webhook fails on an event before that may be set aside"},
-		{path: "egress.allow", into: list{&c.Egress.Allow, prefix}, doc: "ranges that webhooks and remotes may reach; the narrowest range decides"},
+		{path: "egress.allow", into: list{&c.Egress.Allow, prefix}, doc: "ranges that webhooks, remotes and scans may reach; the narrowest range decides"},
 		{path: "egress.deny", into: list{&c.Egress.Deny, prefix}, doc: "ranges that they may not, beside loopback, link-local and the cluster's own addresses"},
 	}
 }

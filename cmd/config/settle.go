@@ -158,6 +158,7 @@ func (c *Config) checkStorage(k *keyring) {
 		c.Storage.S3.check(k, "storage.s3")
 	}
 	c.readStores(k)
+	c.Scan.read(k)
 }
 
 func (c S3Config) check(k *keyring, section string) {

@@ -267,7 +267,7 @@ func nextSteps(w io.Writer, c *config.Config, d *restored) {
 		"     pontoon gc adopt --from %s\n"+
 		"     What the old one wrote and is deleted here goes with --forget-epoch %s, later: there is no way back from that.\n"+
 		"     Wrong moment? Stop, empty the data directories and restore to another: nothing is lost before step 3.\n"+
-		"  4. Mirrors, webhooks, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n", d.from.ClusterID, d.from.Epoch)
+		"  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n", d.from.ClusterID, d.from.Epoch)
 	if c.Cluster.ID != "" && c.Cluster.ID != d.system.GetClusterId() {
 		_, _ = fmt.Fprintf(w, "\nThe configuration says cluster.id: %s. Set it to %s, or take it out, on all nodes, or none starts.\n", c.Cluster.ID, d.system.GetClusterId())
 	}

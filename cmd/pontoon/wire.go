@@ -34,6 +34,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/notify"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/remotes"
+	"github.com/pontoon-registry/pontoon/cluster/scan"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/doctor"
@@ -76,6 +77,7 @@ type registry struct {
 	egress  *egress.Dialer
 	remotes *remotes.Remotes
 	mirrors *mirror.Mirrors
+	scans   *scan.Scans
 	// door is the operators' socket.
 	door  net.Listener
 	admin *http.Server
@@ -268,6 +270,9 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 		return err
 	}
 	r.openExaminer(ledger, registry.Store)
+	if err := r.openScans(ledger, registry.Store, metrics); err != nil {
+		return err
+	}
 	if err := r.openMirrors(ledger, registry.Store, metrics); err != nil {
 		return err
 	}
@@ -457,6 +462,9 @@ func (r *registry) close() error {
 		if err := r.door.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 			errs = append(errs, fmt.Errorf("close the operators' socket: %w", err))
 		}
+	}
+	if r.scans != nil {
+		r.scans.Close()
 	}
 	if r.remotes != nil {
 		r.remotes.Close()

@@ -17,7 +17,7 @@ func (p Program) Resume() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
 		Use: "resume", Short: "Let a restored cluster mirror, notify, retain and evict; never in a drill",
-		Long: "A restored cluster serves pulls and pushes. Its mirrors, webhooks, retention and eviction are paused, since its state is of\n" +
+		Long: "A restored cluster serves pulls and pushes. Its mirrors, webhooks, scans, retention and eviction are paused, since its state is of\n" +
 			"the past, and the cluster that it came from may still run. This shows what waits, and for each mirror which side is\n" +
 			"newer. Then it asks, and ends the pause.",
 		Example: "  pontoon cluster resume --dry-run\n  pontoon cluster resume", Args: p.Exactly(0),
@@ -32,7 +32,7 @@ func (p Program) Resume() *cobra.Command {
 			case !res.GetResumed():
 				return p.say(res, notPaused)
 			}
-			return p.say(res, "resumed: mirrors, webhooks, retention and eviction go on")
+			return p.say(res, "resumed: mirrors, webhooks, scans, retention and eviction go on")
 		},
 	}
 	consent.Flags(cmd)

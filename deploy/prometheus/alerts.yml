@@ -348,5 +348,5 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The cluster was restored, and its mirrors, webhooks, retention and eviction wait."
+          summary: "The cluster was restored, and its mirrors, webhooks, scans, retention and eviction wait."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/BACKUP.md#a-restored-cluster-is-paused

@@ -1,0 +1,25 @@
+// Package scan has scanners say what is in images, and writes that into the ledger. It is a duty of the leader.
+//
+// A scanner speaks Harbor's adapter API (adapter.go), or is Trivy (trivy.go) or any program that prints the adapter's report
+// (command.go). Each has a lane of its own:
+//
+//	moves that wait ──► wanted ─┐
+//	events ───────────► pushed ─┼─► workers ─► the scanner ─► VEX ─► reports
+//	images in use ────► again  ─┘
+//
+// # What it promises
+//
+//	S1  What is to be scanned follows from rows alone. A new leader finds what the last one left undone.
+//	S2  What a move waits for is scanned first. With more than one worker, old images never take the last one.
+//	S3  A scanner that is down, slow or wrong holds up no other, and changes no finding. It shows in its row, or as a report
+//	    that has failed. What is not recognisably a report about the image is never taken for one without findings.
+//	S4  Only the settings say what is run or called. A program gets no shell and no secret among its arguments; its time and
+//	    output are bounded, and its process group ends with it. Its right lasts as long as it is waited for.
+//	S5  A VEX statement takes a finding out of the count only if it lies in a repository of Config.HonourVEX.
+//	S6  It scans nothing while the cluster is paused, makes no proxy fetch, and proposes nothing while nothing changes.
+//
+// # What it does not
+//
+// It believes a well-formed report. It is no sandbox: a program runs as the node's user, and one that leaves its process
+// group is not found. It verifies no signature of a VEX statement, and makes no SBOM.
+package scan

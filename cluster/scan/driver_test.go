@@ -1,0 +1,240 @@
+package scan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func someTarget() target {
+	return target{registry: &url.URL{Scheme: "https", Host: "registry.test"}, repository: "a/x", digest: digestOf("image"), user: "u", token: "CANARY"}
+}
+
+const (
+	someMetadata = `{"scanner": {"name": "Test", "version": "1"}, "capabilities": [
+		{"type": "sbom", "consumes_mime_types": ["sboms"], "produces_mime_types": ["application/vnd.security.sbom.report+json; version=1.0"]},
+		{"consumes_mime_types": ["images"], "produces_mime_types": ["application/vnd.security.vulnerability.report;version=1.1"]}]}`
+	someReport = `{"vulnerabilities": [{"id": "CVE-1", "package": "drip", "fix_version": "1.1", "severity": "High", "links": ["javascript:x"]}]}`
+	someResult = "[CVE-1 drip 1.1 SEVERITY_HIGH ]"
+)
+
+func outcomeOf(r result, err error) (out string) {
+	if err != nil {
+		return err.Error()
+	}
+	for _, f := range r.findings {
+		out += fmt.Sprint([]any{f.GetId(), f.GetPackage(), f.GetFixed(), f.GetSeverity(), f.GetLink()})
+	}
+	return out + "(end)"
+}
+
+// pipes is a listener in memory.
+type pipes chan net.Conn
+
+func (p pipes) Addr() net.Addr { return &net.TCPAddr{} }
+func (p pipes) Close() error   { close(p); return nil }
+func (p pipes) Accept() (net.Conn, error) {
+	if c, ok := <-p; ok {
+		return c, nil
+	}
+	return nil, net.ErrClosed
+}
+
+// adapterAt has a handler answer in simulated time.
+func adapterAt(t *testing.T, handler http.HandlerFunc) *adapter {
+	listener := make(pipes)
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: handler, ReadHeaderTimeout: time.Hour}}
+	server.Start()
+	a := &adapter{Scanner: Scanner{URL: "http://scanner.test/api/v1/", Headers: map[string][]string{"x-key": {"k"}}}}
+	a.transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+		ours, theirs := net.Pipe()
+		listener <- theirs
+		return ours, nil
+	}}
+	t.Cleanup(func() { a.transport.CloseIdleConnections(); server.Close() })
+	return a
+}
+
+// scanWith answers the outcome of a scan by an adapter that gives this report.
+func scanWith(t *testing.T, report http.HandlerFunc) (outcome string) {
+	synctest.Test(t, func(t *testing.T) {
+		a := adapterAt(t, func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			switch r.Method + " " + r.URL.EscapedPath() + " " + r.Header.Get("X-Key") {
+			case "GET /api/v1/metadata k":
+				io.WriteString(w, someMetadata)
+			case "POST /api/v1/scan k":
+				if !strings.Contains(string(body), `"authorization":"Basic dTpDQU5BUlk=","url":"https://registry.test"`) {
+					t.Errorf("asked was %s", body)
+				}
+				w.WriteHeader(http.StatusAccepted)
+				io.WriteString(w, `{"id": "a/../b"}`)
+			case "GET /api/v1/scan/a%2F..%2Fb/report k":
+				report(w, r)
+			default:
+				t.Errorf("asked was %s %s", r.Method, r.URL)
+			}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		defer cancel()
+		is, err := a.about(ctx)
+		if err != nil || is.produces != typeReport || fmt.Sprint(is.consumes) != "[images]" {
+			t.Fatal(is, err)
+		}
+		outcome = outcomeOf(a.scan(ctx, is, someTarget()))
+	})
+	return outcome
+}
+
+func TestWhatIsNoReportAboutTheImageIsNotTakenForACleanOne(t *testing.T) {
+	for body, want := range map[string]string{
+		someReport: someResult, byteOrderMark + someReport + "\r\n": someResult,
+		`{"vulnerabilities": []}`: "(end)", `{"scanner": {"name": "s"}, "severity": "Unknown", "vulnerabilities": null}`: "(end)",
+		"": "got nothing", "{}": "no report", "null": "no report", "<html>": "got HTML", "\xff\xfe{\x00}\x00": "UTF-16", someReport[:40]: "unexpected end",
+		`{"artifact": {"digest": "sha256:0"}}`:            `about "sha256:0"`,
+		`{"severity": "Critical", "vulnerabilities": []}`: "lists no vulnerability",
+		`{"vulnerabilities": [{}]}`:                       "no name or id", `{"vulnerabilities": "none"}`: "expected a list",
+	} {
+		if got := scanWith(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) }); !strings.Contains(got, want) {
+			t.Errorf("%q: got %s, want %s", body, got, want)
+		}
+	}
+}
+
+func TestAnAdapterIsWaitedForWithinBounds(t *testing.T) {
+	var asked atomic.Int64
+	for want, report := range map[string]http.HandlerFunc{
+		someResult: func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Location", "/elsewhere")
+			w.Header().Set("Refresh-After", "99999999999")
+			if n := asked.Add(1); n < 6 {
+				w.WriteHeader([]int{http.StatusBadGateway, http.StatusFound}[n%2])
+				return
+			}
+			io.WriteString(w, someReport)
+		},
+		"deadline exceeded":       func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusFound) },
+		"report: context":         func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
+		"503 Service Unavailable": func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) },
+		"Error: disk full": func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, `{"error": {"message": "disk full"}}`, http.StatusInternalServerError)
+		},
+		"more than 65536 KiB": func(w http.ResponseWriter, _ *http.Request) {
+			for chunk, err := make([]byte, 1<<20), error(nil); err == nil; {
+				_, err = w.Write(chunk)
+			}
+		},
+	} {
+		if got := scanWith(t, report); !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestAServerThatIsNoAdapterIsDown(t *testing.T) {
+	for body, want := range map[string]string{"<html>": "got HTML", "{}": "offers no report", strings.Repeat(" ", maxMetadata+1): "more than 256 KiB"} {
+		synctest.Test(t, func(t *testing.T) {
+			_, err := adapterAt(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) }).about(t.Context())
+			if !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("got %v, want %s", err, want)
+			}
+		})
+	}
+}
+
+// script is a scanner whose program is the shell.
+func script(t *testing.T, lines string) *program {
+	dir := t.TempDir()
+	return &program{
+		runner{home: filepath.Join(dir, "home"), scratch: filepath.Join(dir, "runs"), env: map[string]string{"OWN": "own"}, authority: func() []byte { return []byte("PEM") }},
+		[]string{"sh", "-c", lines, "sh", "$(false); a b"},
+	}
+}
+
+func TestAProgramGetsItsImageAsAnArgumentAndItsRightAsNone(t *testing.T) {
+	t.Setenv("REGISTRY_SECRET", "of the node")
+	p := script(t, `printf '[%s]' "$@" "$OWN" "$REGISTRY_SECRET" "$PONTOON_SCAN_AUTHORIZATION" >"$HOME/got"
+		cat "$DOCKER_CONFIG/config.json" "$SSL_CERT_DIR"/* >>"$HOME/got"; touch "$TMPDIR/litter"; echo '`+someReport+`'`)
+	if got := outcomeOf(p.scan(t.Context(), about{}, someTarget())); got != someResult+"(end)" {
+		t.Error(got)
+	}
+	got, err := os.ReadFile(filepath.Join(p.home, "got"))
+	if want := "[$(false); a b][" + someTarget().reference() + `][own][][Bearer CANARY]{"auths":{"registry.test":{"registrytoken":"CANARY"}}}PEM`; string(got) != want {
+		t.Errorf("got %s, want %s: %v", got, want, err)
+	}
+	if left, err := os.ReadDir(p.scratch); len(left) > 0 || err != nil {
+		t.Error(left, err)
+	}
+}
+
+func TestAProgramThatFailsSaysWhy(t *testing.T) {
+	for lines, want := range map[string]string{
+		`echo '` + someReport + `'; printf 'noise\nfatal:\n\tno disk\n' >&2; exit 3`: "run sh: exit status 3 fatal: no disk",
+		`echo "$PONTOON_SCAN_AUTHORIZATION" >&2; exit 1`:                             "exit status 1 Bearer (hidden)",
+		"cat /dev/zero": "more than 65536 KiB",
+	} {
+		if _, err := script(t, lines).scan(t.Context(), about{}, someTarget()); err == nil || !strings.Contains(hide(err, []string{"CANARY"}), want) {
+			t.Errorf("%s: got %v, want %s", lines, err, want)
+		}
+	}
+}
+
+// TestNoChildOfAProgramOutlivesIt sees that by a named pipe, which ends when the last of them has.
+func TestNoChildOfAProgramOutlivesIt(t *testing.T) {
+	for _, ends := range []bool{true, false} {
+		pipe := filepath.Join(t.TempDir(), "pipe")
+		if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p := script(t, fmt.Sprintf(`exec 3>%q; sleep 120 >/dev/null 2>&1 & echo >&3; %t || wait`, pipe, ends))
+		ctx, cancel := context.WithCancel(t.Context())
+		over := make(chan error)
+		go func() { _, err := p.run(ctx, p.argv, nil); over <- err }()
+		held, err := os.Open(pipe)
+		if err == nil {
+			_, err = held.Read(make([]byte, 1))
+		}
+		if !ends {
+			cancel()
+		}
+		if ended := <-over; err != nil || errors.Is(ended, context.Canceled) == ends {
+			t.Fatal(err, ended)
+		}
+		_ = held.SetReadDeadline(time.Now().Add(30 * time.Second))
+		if _, err := io.ReadAll(held); err != nil {
+			t.Errorf("a child lives on: %v", err)
+		}
+		cancel()
+		held.Close()
+	}
+}
+
+func TestTrivysReportSaysWhatWasRecognised(t *testing.T) {
+	read := func(name string) (result, error) {
+		var r trivyReport
+		if err := decode(fmt.Appendf(nil, `{"SchemaVersion": 2, "ArtifactName": %q, "Results": [{"Target": "app", "Class": "lang-pkgs", "Type": "gobinary"},
+			{"Target": "%[1]s (debian 12.5)", "Class": "os-pkgs", "Vulnerabilities": [{"VulnerabilityID": "CVE-1", "PkgName": "drip", "FixedVersion": "1.1", "Severity": "HIGH"}]}]}`, name), &r); err != nil {
+			t.Fatal(err)
+		}
+		return r.result(someTarget())
+	}
+	if r, err := read(someTarget().reference()); outcomeOf(r, err) != someResult+"(end)" || fmt.Sprint(r.coverage) != "[gobinary app debian 12.5]" {
+		t.Error(r, err)
+	}
+	if _, err := read("another"); err == nil {
+		t.Error("a report about another image is taken")
+	}
+}

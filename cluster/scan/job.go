@@ -1,0 +1,214 @@
+package scan
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	done        = metav1.ScanOutcome_SCAN_OUTCOME_DONE
+	failed      = metav1.ScanOutcome_SCAN_OUTCOME_FAILED
+	unscannable = metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE
+)
+
+const (
+	// A scan that has failed is tried again after firstRetry, then after four times as long each time, up to a day. A report
+	// of a scanner that names no database lasts a day too.
+	firstRetry, day = time.Minute, 24 * time.Hour
+	// arrival is for how long after a manifest came its missing layers are looked for every firstRetry: a proxy gets them later.
+	arrival = time.Hour
+	// maxProduct bounds the name of a scanner's program, in bytes, and maxListed the documents of a report.
+	maxProduct, maxListed = 100, 32
+)
+
+// dueAt is when an image with this report, which may be nil, is to be scanned again, for all that is known now.
+func (l *lane) dueAt(r *metav1.Report, h *health) time.Time {
+	tried, never := time.Unix(0, r.GetTried().GetWallTime()), time.Now().Add(365*day)
+	switch outcome := r.GetOutcome(); {
+	case outcome == failed && tried.After(h.since):
+		return tried.Add(min(firstRetry<<(2*min(max(r.GetFailures()-1, 0), 6)), day))
+	case outcome == done && h.database.IsZero():
+		return time.Unix(0, r.GetScanned().GetWallTime()).Add(day)
+	case outcome == done && h.database.UnixNano() <= r.GetDatabaseTime(), outcome == unscannable && r.GetProgram() == meta.Line(h.product, maxProduct):
+		return never
+	}
+	return time.Time{}
+}
+
+// image is what one View says of a job.
+type image struct {
+	job
+	row    *metav1.Manifest
+	report *metav1.Report
+	// absent is a layer that is not here.
+	absent meta.Digest
+}
+
+func (l *lane) read(ctx context.Context, j job) (m image, err error) {
+	m.job = j
+	err = l.view(ctx, func(v *meta.View) (err error) {
+		if m.row, err = v.Manifest(j.repository, j.digest); err != nil {
+			return err
+		}
+		if m.report, err = v.Report(j.digest, l.Name); err != nil {
+			return err
+		}
+		m.absent, err = absentBlob(v, j, m.row)
+		return err
+	})
+	return m, err
+}
+
+// absentBlob goes by what the door has parsed: encoding/json would take "Layers" for "layers", and a scan that fails blocks nothing.
+func absentBlob(v *meta.View, j job, row *metav1.Manifest) (meta.Digest, error) {
+	body, err := v.ManifestBody(j.digest)
+	if err != nil { // too large for the ledger: the scanner will say
+		return "", unlessGone(err)
+	}
+	facts, err := meta.ParseManifest(row.GetMediaType(), body)
+	if err != nil {
+		return "", err
+	}
+	for _, d := range facts.Blobs {
+		if _, err := v.Blob(j.repository, d); err != nil {
+			return d, unlessGone(err)
+		}
+	}
+	return "", nil
+}
+
+// do brings the report of a job up to date. An error is the ledger's or the store's; the scanner's go into the report.
+func (l *lane) do(ctx context.Context, j job, u urgency) error {
+	m, err := l.read(ctx, j)
+	if err != nil {
+		return unlessGone(err)
+	}
+	h := l.health.Load()
+	switch due := l.dueAt(m.report, h); {
+	case due.After(time.Now()):
+		if m.report.GetOutcome() == failed {
+			l.queue.postpone(j, due)
+		}
+		return l.revise(ctx, m)
+	case m.absent != "" && u != wanted:
+		if time.Since(time.Unix(0, m.row.GetPushed().GetWallTime())) < arrival {
+			l.queue.postpone(j, time.Now().Add(firstRetry))
+		}
+		return nil
+	}
+	began := time.Now()
+	report, findings := l.examine(ctx, m, h)
+	if ctx.Err() != nil {
+		return nil // the next leader scans it
+	}
+	report.Duration = int64(time.Since(began))
+	l.Scanned(l.Name, strings.ToLower(strings.TrimPrefix(report.GetOutcome().String(), "SCAN_OUTCOME_")), time.Since(began))
+	if report.GetOutcome() == failed {
+		l.Log.Warn("a scan has failed", "scanner", l.Name, "repository", j.repository, "digest", j.digest.String(), "error", report.GetTrouble())
+		signal(l.doubt)
+		l.queue.postpone(j, time.Now().Add(firstRetry))
+	}
+	if report.Documents, err = l.annotate(ctx, j, findings); err != nil {
+		return err
+	}
+	return l.write(ctx, j, report, findings)
+}
+
+// examine answers a report whatever happens.
+func (l *lane) examine(ctx context.Context, m image, h *health) (*metav1.Report, []*metav1.Finding) {
+	r := &metav1.Report{Scanner: l.Name, Outcome: failed, Program: meta.Line(h.product, maxProduct)}
+	switch {
+	case h.trouble != "":
+		r.Trouble = h.trouble
+	case h.consumes != nil && !slices.Contains(h.consumes, m.row.GetMediaType()):
+		r.Outcome, r.Trouble = unscannable, "the scanner takes no "+m.row.GetMediaType()
+	case m.absent != "":
+		r.Trouble = fmt.Sprintf("layer %s is not in %s", m.absent, m.repository)
+	}
+	if r.GetTrouble() != "" {
+		return r, nil
+	}
+	t := target{repository: m.repository, digest: m.digest, mediaType: m.row.GetMediaType(), user: l.User}
+	found, err := l.scan(ctx, h.about, &t)
+	if err != nil {
+		r.Trouble = hide(err, append(l.secrets(), t.token, t.authorization(false)))
+		return r, nil
+	}
+	r.Outcome, r.Program, r.Covered = done, meta.Line(cmp.Or(found.product, h.product), maxProduct), found.coverage
+	if database := cmp.Or(h.database, believable(found.database)); !database.IsZero() {
+		r.DatabaseTime = database.UnixNano()
+		l.reported.Store(r.GetDatabaseTime())
+	}
+	return r, found.findings
+}
+
+// scan gives the target its right, for as long as the scanner is waited for.
+func (l *lane) scan(ctx context.Context, is about, t *target) (found result, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, l.Timeout, fmt.Errorf("no report within %v, which is the scanner's timeout", l.Timeout))
+	defer cancel()
+	if t.registry, err = url.Parse(l.Registry()); err != nil {
+		return found, errors.New("scan.registry is no URL")
+	}
+	if t.token, err = l.Token(l.Name, t.repository, t.digest, l.Timeout); err != nil {
+		return found, err
+	}
+	if found, err = l.driver.scan(ctx, is, *t); err != nil {
+		return found, cmp.Or(context.Cause(ctx), err)
+	}
+	return found, nil
+}
+
+// revise holds the findings of the last scan against the documents of now.
+func (l *lane) revise(ctx context.Context, m image) error {
+	var old, findings []*metav1.Finding
+	err := l.view(ctx, func(v *meta.View) error {
+		found, err := l.documents(v, m.job)
+		if err != nil || len(found)+len(m.report.GetDocuments()) == 0 {
+			return err
+		}
+		for last, more := (*metav1.Finding)(nil), true; more && err == nil; {
+			var rows []*metav1.Finding
+			if rows, more, err = v.Findings(m.digest, l.Name, last, page); len(rows) > 0 {
+				old, last = append(old, rows...), rows[len(rows)-1]
+			}
+		}
+		return err
+	})
+	if err != nil || m.report.GetOutcome() != done {
+		return unlessGone(err)
+	}
+	for _, f := range old {
+		findings = append(findings, proto.CloneOf(f))
+	}
+	report := proto.CloneOf(m.report)
+	if report.Documents, err = l.annotate(ctx, m.job, findings); err != nil {
+		return err
+	}
+	if sameDocuments(report.GetDocuments(), m.report.GetDocuments()) && slices.EqualFunc(old, findings, func(a, b *metav1.Finding) bool { return proto.Equal(a, b) }) {
+		return nil
+	}
+	return l.write(ctx, m.job, report, findings)
+}
+
+func (l *lane) write(ctx context.Context, j job, report *metav1.Report, findings []*metav1.Finding) error {
+	var steps []*metav1.PutReport
+	err := l.view(ctx, func(v *meta.View) (err error) {
+		steps, err = v.PlanReport(j.repository, j.digest, report, findings)
+		return err
+	})
+	for i := 0; i < len(steps) && err == nil; i++ {
+		err = l.propose(ctx, &metav1.Command{Kind: &metav1.Command_PutReport{PutReport: steps[i]}})
+	}
+	return unlessGone(err)
+}

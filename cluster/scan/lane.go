@@ -1,0 +1,158 @@
+package scan
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+)
+
+const (
+	// askTries is how often in a row a scanner fails to say how it is before it counts as down: gates do not wait for it then.
+	askTries = 3
+	// askSoon is the first pause after that; it doubles up to Scanner.Check.
+	askSoon = 2 * time.Second
+	// clockSlack is how far ahead the date of a database may be. One beyond it would never grow old, and is not believed.
+	clockSlack = 24 * time.Hour
+)
+
+// lane is the work of one scanner in one term.
+type lane struct {
+	*Config
+	Scanner
+	driver driver
+	queue  *queue
+	// health is nil until the scanner was asked. reported is the date of the database in its last report, in Unix nanoseconds.
+	health   atomic.Pointer[health]
+	reported atomic.Int64
+	// doubt has the scanner asked at once, and unswept asks for a sweep. Each has room for one.
+	doubt, unswept chan struct{}
+	// vouched has, by the manifest of a VEX statement, the jobs that it is about: the event of a deletion names no subject.
+	vouched vouched
+}
+
+// health is what was last heard of a scanner.
+type health struct {
+	about
+	// trouble is why it is down; about is then what it said before. since is when it came up.
+	trouble string
+	since   time.Time
+}
+
+func newLane(c *Config, s Scanner, d driver) *lane {
+	return &lane{Config: c, Scanner: s, driver: d, queue: newQueue(), doubt: make(chan struct{}, 1), unswept: make(chan struct{}, 1)}
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+func (l *lane) covers(repository string) bool {
+	return len(l.Repositories) == 0 || policy.Covers(l.Repositories, repository)
+}
+
+func (l *lane) database(h *health) time.Time {
+	if reported := l.reported.Load(); h.database.IsZero() && reported != 0 {
+		return time.Unix(0, reported)
+	}
+	return h.database
+}
+
+func believable(database time.Time) time.Time {
+	if database.Unix() <= 0 || time.Until(database) > clockSlack {
+		return time.Time{}
+	}
+	return database
+}
+
+func (l *lane) run(ctx context.Context) {
+	var all sync.WaitGroup
+	defer all.Wait()
+	for i := range l.Concurrency {
+		all.Go(func() { l.work(ctx, i == 0 && l.Concurrency > 1) })
+	}
+	all.Go(func() { l.sweeps(ctx) })
+	for pause := askSoon; ctx.Err() == nil; {
+		next := min(pause, l.Check)
+		if pause = 2 * next; l.ask(ctx) {
+			pause, next = askSoon, l.Check
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(next):
+		case <-l.doubt:
+		}
+	}
+}
+
+// ask finds out whether the scanner is up, and has images in use scanned again if its database is newer.
+func (l *lane) ask(ctx context.Context) (up bool) {
+	asking, cancel := context.WithTimeout(ctx, l.Timeout)
+	defer cancel()
+	is, err := l.driver.about(asking)
+	for try := 1; err != nil && try < askTries && pace.Sleep(asking, time.Second); try++ {
+		is, err = l.driver.about(asking)
+	}
+	if ctx.Err() != nil {
+		return false
+	}
+	was, now := l.health.Load(), health{}
+	if was != nil {
+		now = *was
+	}
+	if err != nil {
+		if now.trouble == "" {
+			l.Log.Warn("a scanner is down: tags move without its reports", "scanner", l.Name, "error", hide(err, l.secrets()))
+			now.trouble = hide(err, l.secrets()) // later ones may differ by a port or a time, and each would be a write
+		}
+	} else {
+		if was == nil || was.trouble != "" {
+			l.Log.Info("a scanner is up", "scanner", l.Name)
+			now.since = time.Now()
+		}
+		is.database = believable(is.database)
+		now.about, now.trouble = is, ""
+	}
+	l.health.Store(&now)
+	if err == nil && (was == nil || was.trouble != "" || now.database.After(was.database)) {
+		signal(l.unswept)
+	}
+	l.queue.wake()
+	return err == nil
+}
+
+// work does jobs until ctx ends. A reserved worker leaves old images to the others (S2).
+func (l *lane) work(ctx context.Context, reserved bool) {
+	limit := func() urgency {
+		switch h := l.health.Load(); {
+		case h == nil:
+			return 0
+		case h.trouble != "":
+			return wanted + 1 // they are told so; the others keep their place
+		case reserved:
+			return again
+		}
+		return urgencies
+	}
+	for ctx.Err() == nil {
+		j, u, wait := l.queue.take(limit)
+		if wait != nil {
+			select {
+			case <-wait:
+			case <-ctx.Done():
+			}
+			continue
+		}
+		if err := l.do(ctx, j, u); err != nil && ctx.Err() == nil {
+			l.Log.Warn("a report cannot be written, and is tried again", "scanner", l.Name, "repository", j.repository, "digest", j.digest.String(), "error", err)
+			l.queue.postpone(j, time.Now().Add(firstRetry))
+		}
+		l.queue.done(j)
+	}
+}

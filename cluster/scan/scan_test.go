@@ -1,0 +1,261 @@
+package scan
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+const soon = 10 * time.Second
+
+func TestPlatformsAreScannedOnceAndNothingElse(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.cfg.Scanners[0].Repositories = []string{"a/**"}
+		w.start()
+		w.set(func() { w.takes = 2 * time.Second })
+		amd, arm := w.image("a/x", "amd"), w.image("a/x", "arm")
+		provenance := w.put("a/x", "", object{"layers": []object{w.layer("a/x", "application/vnd.in-toto+json", "{ }")}})
+		w.put("a/x", "all", object{"manifests": []object{describe(meta.MediaTypeImage, amd), describe(meta.MediaTypeImage, arm), describe(meta.MediaTypeImage, provenance)}})
+		w.put("a/x", "chart", object{"config": w.layer("a/x", "application/vnd.cncf.helm.config.v1+json", "{}"), "layers": []object{}})
+		w.image("a/copy", "amd")
+		w.image("b/x", "uncovered")
+		w.scans(soon, "amd arm")
+		r := w.reports(amd, "DONE CVE-1")
+		if r.GetDuration() != int64(2*time.Second) || r.GetDatabaseTime() != w.database.UnixNano() || r.GetProgram() != "Test 1" || len(r.GetCovered()) != 1 {
+			t.Errorf("%v", r)
+		}
+		before := w.index()
+		w.start()
+		if w.scans(10*time.Minute, ""); w.index() != before {
+			t.Errorf("%d commands while nothing happened", w.index()-before)
+		}
+	})
+}
+
+func TestWhatAMoveWaitsForComesFirstAndANewLeaderGoesOn(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.set(func() { w.takes = time.Minute })
+		first := w.image("a/x", "1")
+		w.image("a/x", "2")
+		third := w.image("a/x", "3")
+		w.scans(soon, "1")
+		w.do(`want_examinations {wanted {examination: EXAMINATION_SCAN repository: "a/x" digest: %s}}`, text(third))
+		w.scans(2*time.Minute, "3 2")
+		w.start()
+		w.scans(5*time.Minute, "2")
+		w.reports(first, "DONE CVE-1")
+	})
+}
+
+func TestOldImagesLeaveAWorkerToNewOnes(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.stop()
+		w.image("a/x", "old")
+		w.image("a/y", "older")
+		w.set(func() { w.takes = time.Minute })
+		w.cfg.Scanners[0].Concurrency = 2
+		w.start()
+		w.scans(soon, "old")
+		w.image("a/x", "new")
+		w.image("a/x", "newer")
+		w.scans(soon, "new")
+	})
+}
+
+func TestANewDatabaseHasWhatIsInUseScannedAgain(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.image("a/forgotten", "forgotten")
+		w.image("a/gated", "gated")
+		pinned, pulled := w.image("a/pinned", "pinned"), w.image("a/pulled", "pulled")
+		w.do(`set_pin {repository: "a/pinned" digest: %s name: "runs" ttl: %d}`, text(pinned), day)
+		w.do(`set_verdict_policy {policy {gates {name: "g" repositories: "a/gated" severity: SEVERITY_CRITICAL}}}`)
+		w.scans(w.cfg.InUse+time.Minute, "forgotten gated pinned pulled")
+		w.do(`add_pulls {pulls {repository: "a/pulled" digest: %s count: 1}}`, text(pulled))
+		w.image("a/pushed", "pushed")
+		w.scans(2*time.Minute, "pushed")
+		w.set(func() { w.database = time.Now() })
+		w.scans(2*time.Minute, "gated pinned pulled pushed")
+		if s := w.scanners()[0]; s.GetDatabaseTime() != w.database.UnixNano() || s.GetDatabaseAge() != int64(day) {
+			t.Errorf("%v", s)
+		}
+	})
+}
+
+func TestADatabaseOfTheFutureIsNotBelievedAndAReportWithoutOneLastsADay(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.set(func() { w.database = time.Now().AddDate(1, 0, 0) })
+		w.cfg.InUse = 30 * day
+		w.start()
+		d := w.image("a/x", "v")
+		w.scans(soon, "v")
+		if r := w.reports(d, "DONE CVE-1"); r.GetDatabaseTime() != 0 {
+			t.Errorf("%v", r)
+		}
+		w.stop()
+		w.wait(day)
+		w.start()
+		w.scans(soon, "v")
+	})
+}
+
+func TestAScannerThatIsDownShowsAndLosesNothing(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.set(func() { w.down = errors.New("refused") })
+		w.wait(2 * time.Minute)
+		d := w.image("a/x", "v")
+		before := w.index()
+		w.set(func() { w.down = errors.New("refused in other words") })
+		if w.scans(5*time.Minute, ""); w.scanners()[0].GetTrouble() != "refused" || w.index() != before {
+			t.Errorf("%v, after %d commands", w.scanners(), w.index()-before)
+		}
+		w.set(func() { w.down = nil })
+		if w.scans(2*time.Minute, "v"); w.scanners()[0].GetTrouble() != "" {
+			t.Errorf("%v", w.scanners())
+		}
+		w.reports(d, "DONE CVE-1")
+		w.cfg.Scanners = nil
+		if w.start(); len(w.scanners()) != 0 {
+			t.Errorf("without scanners in the settings: %v", w.scanners())
+		}
+	})
+}
+
+func TestAScanThatFailsKeepsTheFindingsAndIsTriedEverLater(t *testing.T) {
+	inWorld(t, func(w *world) {
+		d := w.image("a/x", "v")
+		w.scans(soon, "v")
+		w.set(func() { w.database, w.fails = time.Now(), errors.New("no\x1b[2J") })
+		w.scans(10*time.Minute, "v v v")
+		w.reports(d, "FAILED no [2J, with (hidden) CVE-1")
+		w.set(func() { w.fails, w.takes = nil, time.Hour })
+		w.scans(25*time.Minute, "v")
+		w.reports(d, "FAILED no report within 10m0s, which is the scanner's timeout CVE-1")
+	})
+}
+
+func TestAnImageIsScannedWhenItsLayersAreHere(t *testing.T) {
+	inWorld(t, func(w *world) {
+		settings := meta.DefaultSettings()
+		settings.SparseImages = true
+		w.must(w.Configure(t.Context(), settings))
+		d := w.named("v", w.put("a/x", "v", object{"layers": []object{describe(typeLayer, digestOf("late"))}}))
+		w.scans(2*time.Minute, "")
+		w.reports(d, "UNSPECIFIED")
+		w.layer("a/x", typeLayer, "late")
+		w.scans(2*time.Minute, "v")
+	})
+}
+
+func TestARestoredClusterScansNothingUntilItIsResumed(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.stop()
+		w.must(w.Close())
+		w.must(meta.Restore(w.store, meta.Restoration{ClusterID: "2", Epoch: "solo2", Life: "2", NodeID: "2", Configuration: []byte("2")}))
+		w.openLedger()
+		w.start()
+		w.named("v", w.put("a/x", "v", object{"layers": []object{}}))
+		w.scans(time.Minute, "")
+		w.do(`resume_webhooks {}`)
+		w.scans(soon, "v")
+	})
+}
+
+func TestSBOMsAndVEXAreFoundWhereverToolsPutThem(t *testing.T) {
+	inWorld(t, func(w *world) {
+		d, other := w.image("a/x", "v"), w.image("a/x", "other")
+		w.scans(soon, "v other")
+		annotated := func(m object, key, value string) object { m["annotations"] = object{key: value}; return m }
+		attestation := w.put("a/x", "", object{"layers": []object{
+			annotated(w.layer("a/x", "application/vnd.in-toto+json", "1"), "in-toto.io/predicate-type", "https://spdx.dev/Document"),
+			annotated(w.layer("a/x", "application/vnd.in-toto+json", "2"), "in-toto.io/predicate-type", "https://slsa.dev/provenance/v0.2"),
+		}})
+		index := w.put("a/x", "all", object{"manifests": []object{
+			describe(meta.MediaTypeImage, d), annotated(describe(meta.MediaTypeImage, attestation), "vnd.docker.reference.digest", d.String()),
+		}})
+		w.put("a/x", strings.Replace(d.String(), ":", "-", 1)+".att", object{"layers": []object{
+			annotated(w.layer("a/x", "application/vnd.dsse.envelope.v1+json", "3"), "predicateType", "https://cyclonedx.org/vex"),
+		}})
+		w.attach("a/x", d, "application/vnd.cyclonedx+json", "4")
+		w.attach("a/x", d, "application/vnd.cncf.notary.signature+json", "5")
+		w.put("a/x", "", annotated(object{
+			"subject": describe(meta.MediaTypeIndex, index), "layers": []object{w.layer("a/x", "application/vnd.dev.sigstore.bundle.v0.3+json", "6")},
+		}, "dev.sigstore.bundle.predicateType", "https://openvex.dev/ns"))
+		w.scans(soon, "")
+		w.reports(d, "DONE CVE-1 vex/cyclonedx/tag sbom/cyclonedx/referrer vex/openvex/referrer sbom/spdx/index")
+		w.reports(other, "DONE CVE-1")
+	})
+}
+
+const typeVEX = "application/vnd.openvex+json"
+
+func vexOf(status, when string) string {
+	return `{"timestamp": "` + when + `-01-01T00:00:00Z", "statements": [{"vulnerability": {"name": "CVE-1"}, "status": "` + status + `"}]}`
+}
+
+func TestAVEXStatementOpensNoGateUnlessTheOperatorSaysSo(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.do(`set_verdict_policy {policy {gates {name: "g" repositories: "a/x" tags: "prod" severity: SEVERITY_HIGH}}}`)
+		d := w.image("a/x", "v")
+		passes := func(want bool, report string) {
+			t.Helper()
+			w.wait(soon)
+			w.reports(d, "DONE CVE-1 "+report)
+			w.look(func(v *meta.View) error {
+				if err := v.MayMove("a/x", "prod", d, time.Now().UnixNano()); (err == nil) != want {
+					t.Errorf("with %s the gate says %v", report, err)
+				}
+				return nil
+			})
+		}
+		const one, two = " vex/openvex/referrer", " vex/openvex/referrer vex/openvex/referrer"
+		own := w.attach("a/x", d, typeVEX, vexOf("not_affected", "2020"))
+		passes(false, "not_affected"+one)
+		w.cfg.HonourVEX = []string{"a/x"}
+		w.start()
+		passes(true, "not_affected honoured"+one)
+		later := w.attach("a/x", d, typeVEX, vexOf("affected", "2021"))
+		passes(false, two[1:])
+		w.do(`delete_manifest {repository: "a/x" digest: %s}`, text(later))
+		w.attach("b/anybody", w.image("b/anybody", "v"), typeVEX, vexOf("fixed", "2022"))
+		passes(true, "not_affected honoured"+two)
+		w.cfg.HonourVEX, w.cfg.InUse = nil, time.Second
+		w.start()
+		passes(false, "fixed"+two)
+		w.cfg.HonourVEX, w.cfg.InUse = []string{"a/x"}, time.Hour
+		w.start()
+		passes(true, "not_affected honoured"+two)
+		w.do(`delete_manifest {repository: "a/x" digest: %s}`, text(own))
+		passes(false, "fixed"+one)
+		w.scans(soon, "v")
+	})
+}
+
+func TestAStatementIsAboutItsProductsOnly(t *testing.T) {
+	image := digestOf("image")
+	here := strings.Replace(image.String(), ":", "%3A", 1)
+	f := finding("CVE-1", "drip", "1:1.0", "", "High", "")
+	for products, want := range map[string]bool{
+		`"pkg:oci/app"`: true, `{"@id": "pkg:oci/app@` + here + `"}`: true, `{"identifiers": {"purl": "pkg:deb/debian/drip@1%3A1.0?arch=amd64"}}`: true,
+		`{"@id": "pkg:oci/app", "subcomponents": [{"@id": "pkg:deb/debian/drip"}]}`:  true,
+		`{"@id": "pkg:oci/app", "subcomponents": [{"@id": "pkg:deb/debian/other"}]}`: false,
+		`"pkg:oci/app@` + digestOf("other").String() + `"`:                           false,
+		`"pkg:deb/debian/drip@2.0"`:                                                  false, `"pkg:npm/%40scope/drip"`: false, `"something"`: false,
+	} {
+		all := statementsIn([]byte(byteOrderMark + `{"predicate": {"statements": [{"vulnerability": "CVE-1", "products": [` + products + `]}]}}`))
+		if len(all) != 1 {
+			t.Fatalf("%s: %v", products, all)
+		}
+		if all[0].from = (&document{subjects: []meta.Digest{image}}); all[0].isAbout(f) != want {
+			t.Errorf("%s: want %t", products, want)
+		}
+	}
+	// The payload is {"predicate":{"statements":[{"vulnerability":{"name":"B","aliases":["A"]}}]}}.
+	all := statementsIn([]byte(`{"dsseEnvelope": {"payload": "eyJwcmVkaWNhdGUiOnsic3RhdGVtZW50cyI6W3sidnVsbmVyYWJpbGl0eSI6eyJuYW1lIjoiQiIsImFsaWFzZXMiOlsiQSJdfX1dfX0="}}`))
+	if len(all) != 1 || !slices.Equal(all[0].Vulnerability, names{"A", "B"}) {
+		t.Errorf("a bundle has %v", all)
+	}
+}

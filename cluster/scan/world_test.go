@@ -1,0 +1,260 @@
+package scan
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/encoding/prototext"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+type object = map[string]any
+
+// world is a ledger and a leader in simulated time, with a scanner that finds CVE-1 in the package drip of every image.
+type world struct {
+	*meta.Solo
+	t     *testing.T
+	store *kv.Store
+	cfg   Config
+	stop  func()
+
+	mu    sync.Mutex // guards all below
+	blobs map[string][]byte
+	names map[meta.Digest]string
+	// asked are the names of the images that the scanner was asked about.
+	asked       []string
+	database    time.Time
+	down, fails error
+	takes       time.Duration
+}
+
+func inWorld(t *testing.T, test func(*world)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{t: t, stop: func() {}, blobs: map[string][]byte{}, names: map[meta.Digest]string{}, database: time.Now()}
+		var err error
+		w.store, err = kv.OpenMemory()
+		w.must(err)
+		w.openLedger()
+		defer func() { w.stop(); w.must(errors.Join(w.Close(), w.store.Close())) }()
+		w.cfg = Config{
+			Scanners: []Scanner{{Name: "s", Command: []string{"none"}, Concurrency: 1, Timeout: 10 * time.Minute, Check: time.Minute, DatabaseAge: day}},
+			InUse:    time.Hour, Ledger: w, Log: slog.New(slog.DiscardHandler), Directory: t.TempDir(),
+			Registry: func() string { return "https://registry.test" }, Scanned: func(string, string, time.Duration) {},
+			Token: func(_, _ string, _ meta.Digest, lifetime time.Duration) (string, error) {
+				return "CANARY" + lifetime.String(), nil
+			},
+			Open: func(_ context.Context, blob *metav1.Blob, _ int64) (io.ReadCloser, error) {
+				w.mu.Lock()
+				defer w.mu.Unlock()
+				return io.NopCloser(bytes.NewReader(w.blobs[blob.GetKey()])), nil
+			},
+		}
+		w.start()
+		test(w)
+	})
+}
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *world) openLedger() {
+	var err error
+	w.Solo, err = meta.NewSolo(w.store, func() int64 { return time.Now().UnixNano() })
+	w.must(err)
+}
+
+// start ends the term, and begins another.
+func (w *world) start() {
+	w.stop()
+	s, err := Open(w.cfg)
+	w.must(err)
+	for i := range s.drivers {
+		s.drivers[i] = w
+	}
+	ctx, cancel := context.WithCancel(w.t.Context())
+	var leading sync.WaitGroup
+	leading.Go(func() { _ = s.Lead(ctx) })
+	w.stop = func() { cancel(); leading.Wait() }
+	w.wait(5 * time.Second)
+}
+
+func (w *world) wait(d time.Duration) { time.Sleep(d); synctest.Wait() }
+
+func (w *world) set(change func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	change()
+}
+
+func (w *world) about(context.Context) (about, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return about{product: "Test 1", database: w.database}, w.down
+}
+
+func (w *world) scan(ctx context.Context, _ about, t target) (result, error) {
+	w.mu.Lock()
+	w.asked = append(w.asked, w.names[t.digest])
+	takes, err := w.takes, w.fails
+	w.mu.Unlock()
+	select {
+	case <-time.After(takes):
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err != nil {
+		return result{}, fmt.Errorf("%w, with %s", err, t.token)
+	}
+	return result{findings: []*metav1.Finding{finding("CVE-1", "drip", "1.0", "1.1", "High", "")}, coverage: []string{"debian 12"}}, nil
+}
+
+// scans waits, and checks what the scanner was asked about since the last call.
+func (w *world) scans(within time.Duration, want string) {
+	w.t.Helper()
+	w.wait(within)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if got := strings.Join(w.asked, " "); got != want {
+		w.t.Errorf("scanned were %q, want %q", got, want)
+	}
+	w.asked = nil
+}
+
+func (w *world) do(format string, args ...any) uint64 {
+	w.t.Helper()
+	c := &metav1.Command{}
+	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
+	result, err := w.Propose(w.t.Context(), c)
+	w.must(err)
+	return result.GetIndex()
+}
+
+// text is a digest in the text format of commands.
+func text(d meta.Digest) (out string) {
+	for _, b := range d.Bytes() {
+		out += fmt.Sprintf(`\x%02x`, b)
+	}
+	return `"` + out + `"`
+}
+
+func digestOf(content string) meta.Digest {
+	d, _ := meta.ParseDigest(fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(content))))
+	return d
+}
+
+func describe(mediaType string, d meta.Digest) object {
+	return object{"mediaType": mediaType, "digest": d.String(), "size": 1}
+}
+
+// layer uploads a blob.
+func (w *world) layer(repository, mediaType, content string) object {
+	var id string
+	w.set(func() {
+		id = fmt.Sprintf("%032x", len(w.blobs))
+		w.blobs["solo/"+id+"/a"] = []byte(content)
+	})
+	revision := w.do(`open_upload {repository: %q id: %q store: "s" algorithm: 1}`, repository, id)
+	w.do(`commit_upload {repository: %q id: %q revision: %d digest: %s size: %d key: "solo/%[2]s/a"}`, repository, id, revision, text(digestOf(content)), len(content))
+	return describe(mediaType, digestOf(content))
+}
+
+// put pushes a manifest, with a tag unless that is empty.
+func (w *world) put(repository, tag string, m object) meta.Digest {
+	w.t.Helper()
+	if m["schemaVersion"], m["mediaType"] = 2, meta.MediaTypeImage; m["manifests"] != nil {
+		m["mediaType"] = meta.MediaTypeIndex
+	} else if m["config"] == nil {
+		m["config"] = w.layer(repository, "application/vnd.oci.image.config.v1+json", "{}")
+	}
+	body, err := json.Marshal(m)
+	w.must(err)
+	facts, err := meta.ParseManifest("", body)
+	w.must(err)
+	c := &metav1.PutManifest{
+		Repository: repository, Digest: digestOf(string(body)).Bytes(), MediaType: facts.MediaType, Body: body, Size: int64(len(body)),
+		Subject: facts.Subject.Bytes(), ArtifactType: facts.ArtifactType, Annotations: facts.Annotations, Tags: strings.Fields(tag),
+	}
+	for _, d := range facts.Blobs {
+		c.Blobs = append(c.Blobs, d.Bytes())
+	}
+	for _, d := range facts.Children {
+		c.Children = append(c.Children, d.Bytes())
+	}
+	_, err = w.Propose(w.t.Context(), &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: c}})
+	w.must(err)
+	return digestOf(string(body))
+}
+
+const typeLayer = "application/vnd.oci.image.layer.v1.tar"
+
+// image pushes one, with its name as its tag.
+func (w *world) image(repository, name string) meta.Digest {
+	return w.named(name, w.put(repository, name, object{"layers": []object{w.layer(repository, typeLayer, name)}}))
+}
+
+func (w *world) named(name string, d meta.Digest) meta.Digest {
+	w.set(func() { w.names[d] = name })
+	return d
+}
+
+func (w *world) attach(repository string, subject meta.Digest, mediaType, content string) meta.Digest {
+	return w.put(repository, "", object{
+		"subject": describe(meta.MediaTypeImage, subject), "artifactType": mediaType, "layers": []object{w.layer(repository, mediaType, content)},
+	})
+}
+
+func (w *world) look(fn func(*meta.View) error) {
+	w.t.Helper()
+	w.must(w.View(w.t.Context(), meta.Read{}, fn))
+}
+
+func (w *world) index() (index uint64) {
+	w.look(func(v *meta.View) error { index = v.Index(); return nil })
+	return index
+}
+
+func (w *world) scanners() (rows []*metav1.Scanner) {
+	w.look(func(v *meta.View) (err error) { rows, err = v.Scanners(); return err })
+	return rows
+}
+
+// reports checks the outcome of an image's report, its trouble, findings and documents.
+func (w *world) reports(d meta.Digest, want string) (r *metav1.Report) {
+	w.t.Helper()
+	w.look(func(v *meta.View) (err error) {
+		r, err = v.Report(d, "s")
+		findings, _, unread := v.Findings(d, "s", nil, 10)
+		got := strings.TrimPrefix(r.GetOutcome().String(), "SCAN_OUTCOME_") + " " + r.GetTrouble()
+		for _, f := range findings {
+			if got += " " + f.GetId() + " " + f.GetVex(); f.GetVexHonoured() {
+				got += " honoured"
+			}
+		}
+		for _, d := range r.GetDocuments() {
+			got += " " + d.GetKind() + "/" + d.GetFormat() + "/" + d.GetPlace()
+		}
+		if got = strings.Join(strings.Fields(got), " "); got != want {
+			w.t.Errorf("the report is %q, want %q", got, want)
+		}
+		return errors.Join(err, unread)
+	})
+	return r
+}

@@ -1,0 +1,52 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestScannersAreReadWithTheirDefaultsAndWithoutShowingSecrets(t *testing.T) {
+	c := mustParse(t, `version: 0.1
+scan:
+  scanners:
+    - {name: a, url: "https://a.test", headers: {Authorization: Bearer CANARY}, repositories: ["prod/**"]}
+    - {name: t, trivy: trivy, env: {TRIVY_USERNAME: u}, concurrency: 1}
+    - {name: c, command: [/bin/scan, "a, b"], timeout: 1h}
+`, "REGISTRY_SCAN_SCANNERS_1_ENV_TRIVY_PASSWORD=CANARY")
+	const want = "[{a https://a.test  map[Authorization:[Bearer CANARY]]  [] map[] [prod/**] 2 15m0s 1m0s 72h0m0s} " +
+		"{t   map[] trivy [] map[TRIVY_PASSWORD:CANARY TRIVY_USERNAME:u] [] 1 15m0s 1m0s 72h0m0s} " +
+		"{c   map[]  [/bin/scan a, b] map[] [] 2 1h0m0s 1m0s 72h0m0s}]"
+	if got := fmt.Sprint(c.Scan.Scanners); got != want {
+		t.Errorf("got %s", got)
+	}
+	if printed, err := c.YAML(); err != nil || strings.Contains(fmt.Sprint(string(printed), c.Shared()), "CANARY") {
+		t.Errorf("%s\n%v, %v", printed, c.Shared(), err)
+	}
+}
+
+func TestAScannerThatCannotBeMeantIsRefused(t *testing.T) {
+	for section, words := range map[string]string{
+		"scanners: [{trivy: t}]":                                        "needs a name",
+		"scanners: [{name: ../a, trivy: t}]":                            "needs a name",
+		"scanners: [{name: a}]":                                         "exactly one of",
+		"scanners: [{name: a, trivy: t, command: [c]}]":                 "exactly one of",
+		"scanners: [{name: a, trivy: t, url: 'http://a'}]":              "exactly one of",
+		"scanners: [{name: a, command: scan --all}]":                    "no shell reads it",
+		"scanners: [{name: a, trivy: bin/trivy}]":                       "absolute path",
+		"scanners: [{name: a, url: 'http://u:CANARY@a'}]":               "Authorization",
+		"scanners: [{name: a, url: a.test}]":                            "begins with https",
+		"scanners: [{name: a, url: 'http://a', env: {A: b}}]":           "does not belong",
+		"scanners: [{name: a, trivy: t, env: A=CANARY}]":                "names with their values",
+		"scanners: [{name: a, trivy: t, env: {A=CANARY: b}}]":           "letters, digits and underscores",
+		"scanners: [{name: a, trivy: t}, {name: a, trivy: t}]":          "that of another scanner",
+		"scanners: [{name: a, trivy: t, repositories: ['*/app']}]":      "a repository or a pattern",
+		"scanners: [" + strings.Repeat("{name: a, trivy: t},", 9) + "]": "at most 8",
+		"registry: https://r.test/v2":                                   "without a path",
+	} {
+		_, err := Parse("p.yml", []byte("version: 0.1\nscan: {"+section+"}"), laptop())
+		if !strings.Contains(fmt.Sprint(err), words) || strings.Contains(err.Error(), "CANARY") {
+			t.Errorf("%s: %v", section, err)
+		}
+	}
+}
