@@ -71,7 +71,8 @@ type judging struct {
 	pulling bool
 	// budget is how many findings may still be read.
 	budget int
-	// ruled and dossiers keep a command with many tags and rules from asking twice.
+	// These keep a command with many tags and rules from asking twice.
+	natures  map[Digest]nature
 	ruled    map[ruleOn]Ruling
 	dossiers map[Digest]*dossier
 }
@@ -163,6 +164,16 @@ func (j *judging) ruling(rule gateRule, d Digest) Ruling {
 	}
 	j.ruled[ruleOn{rule, d}] = r
 	return r
+}
+
+func (j *judging) nature(d Digest) nature {
+	if _, ok := j.natures[d]; !ok {
+		if j.natures == nil {
+			j.natures = map[Digest]nature{}
+		}
+		j.natures[d] = j.rows.nature(d)
+	}
+	return j.natures[d]
 }
 
 // stays says whether a manifest is in the repository even if the command is refused.

@@ -34,7 +34,7 @@ func (j *judging) gate(rule *metav1.Gate, d Digest) Ruling {
 		for i := 0; i < len(leaves) && reaches(s.GetRepositories(), j.repository); i++ {
 			report := j.report(leaves[i], s.GetName())
 			w.weigh(leaves[i], report)
-			if !j.pulling && owes(s, report) && !paused(j.system) && j.nature(leaves[i]) == natureImage {
+			if !j.pulling && owes(s, report) && !paused(j.system) && j.nature(leaves[i]).runs() {
 				w.Standing, w.Why, unseen = Pending, s.GetName()+" has not scanned it", !w.want(s, leaves[i]) || unseen
 			}
 		}
@@ -45,7 +45,7 @@ func (j *judging) gate(rule *metav1.Gate, d Digest) Ruling {
 	case j.pulling:
 	case len(all) > maxPlatforms:
 		w.Standing, w.Why = Unmet, fmt.Sprintf("it has more than %d manifests, too many to judge", maxPlatforms)
-	case slices.ContainsFunc(all, func(each Digest) bool { return ambiguous(j.body(each)) }):
+	case slices.ContainsFunc(all, func(each Digest) bool { return j.nature(each) == natureUnclear }):
 		w.Standing, w.Why = Unmet, "its manifest has keys with odd capitals, so a runtime may run other content than was scanned"
 	case j.budget < 0:
 		w.Standing, w.Why = Unmet, fmt.Sprintf("more than %d of its findings are exempt or within their grace, too many to judge", findingsRead)

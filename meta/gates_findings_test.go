@@ -134,7 +134,7 @@ func TestTheFindingsOfAnIndexAreThoseOfItsPlatforms(t *testing.T) {
 	c.expect(c.move(c.here(c.of(imageConfigs[0], tarLayer, "disguised", `,"artifactType":"application/x"`))), "pending")
 	twoFaced := c.manifest(MediaTypeIndex, `"manifests":[%s],"Manifests":[%s]`, describing(MediaTypeImage, amd), describing(MediaTypeImage, c.image("dirty")))
 	c.expect(c.move(c.here(twoFaced)), "denied", "capitals")
-	if masked := c.here(c.of(imageConfigs[0], tarLayer, "masked", `,"Config":{"mediaType":"x"}`)); c.view().nature(masked) != natureImage {
+	if masked := c.here(c.of(imageConfigs[0], tarLayer, "masked", `,"Config":{"mediaType":"x"}`)); !c.view().nature(masked).runs() {
 		t.Error("an image passes for an artifact")
 	}
 	var many []Digest

@@ -66,7 +66,7 @@ func (j *judging) attachment(d Digest) bool {
 		return slices.ContainsFunc(j.tagsOf(j.repository, d, 1), func(tag string) bool { return SubjectOfTag(tag) != "" }) &&
 			len(j.manifest(j.repository, Digest(row.GetChildren()[0])).GetSubject()) > 0
 	case len(row.GetSubject()) > 0:
-		return j.nature(d) != natureImage
+		return !j.nature(d).runs()
 	}
 	return j.nature(d) == natureStatement
 }

@@ -32,35 +32,36 @@ func (r *rows) leaves(repository string, d Digest) (out, all []Digest) {
 	return out, all
 }
 
-// nature is what a manifest is that is no index.
+// nature is what a manifest is.
 type nature int
 
 const (
 	// natureImage is what a node could run.
 	natureImage nature = iota
+	// natureUnclear is what runtimes read in different ways; an index may be so too.
+	natureUnclear
 	// natureStatement speaks of an image: BuildKit's attestations, cosign's signatures. It has an image's config, and only JSON for layers.
 	natureStatement
-	// natureArtifact is all else, such as a chart.
+	// natureArtifact is all else, such as a chart or an index.
 	natureArtifact
 )
 
-func (r *rows) body(d Digest) []byte {
-	return lookup[metav1.ManifestBody](r, digestKey(r.key[:0], rangeManifestBody, d)).GetBody()
-}
+func (n nature) runs() bool { return n == natureImage || n == natureUnclear }
 
-// nature goes by what a runtime goes by. An artifact type or an annotation would let a pusher hide an image from gates. So what
-// any of them might run is an image, and so is a body that lies in the store: the scanner will say.
+// nature goes by what a runtime goes by. An artifact type or an annotation would let a pusher hide an image from gates. A body
+// that lies in the store passes for an image: the scanner will say.
 func (r *rows) nature(d Digest) nature {
 	type outlined struct{ MediaType string }
 	var m struct {
 		Config outlined
 		Layers []outlined
 	}
-	body := r.body(d)
-	if json.Unmarshal(body, &m) != nil || ambiguous(body) {
-		return natureImage
-	}
+	body := lookup[metav1.ManifestBody](r, digestKey(r.key[:0], rangeManifestBody, d)).GetBody()
 	switch {
+	case ambiguous(body):
+		return natureUnclear
+	case json.Unmarshal(body, &m) != nil:
+		return natureImage
 	case !slices.Contains(imageConfigs, m.Config.MediaType):
 		return natureArtifact
 	case len(m.Layers) > 0 && !slices.ContainsFunc(m.Layers, func(l outlined) bool { return !isStatement(l.MediaType) }):
@@ -103,5 +104,5 @@ func isStatement(mediaType string) bool {
 // signatures and charts are none.
 func (v *View) Platforms(repository string, d Digest) ([]Digest, error) {
 	all, _ := v.leaves(repository, d)
-	return slices.DeleteFunc(all, func(leaf Digest) bool { return v.nature(leaf) != natureImage }), v.err
+	return slices.DeleteFunc(all, func(leaf Digest) bool { return !v.nature(leaf).runs() }), v.err
 }
