@@ -264,7 +264,9 @@ func TestALostSignatureBlocksOnlyWhoNeedsIt(t *testing.T) {
 		w.has(app, image, "VALID INVALID", moves)
 		w.trust(w.key.Signer("k"), other.Signer("other"))
 		w.has(app, image, "VALID INVALID", waits)
-		w.silent()
+		if w.silent(); w.Figures().Failing != 1 {
+			t.Errorf("got %+v, want an image that fails", w.Figures())
+		}
 		w.Blobs.Store(digest.FromString("lost").String(), []byte("lost"))
 		time.Sleep(retryMost + 2*lookEvery)
 		w.has(app, image, "VALID INVALID", refused)
@@ -279,6 +281,9 @@ func TestWhatAMoveWaitsForOvertakesAllElse(t *testing.T) {
 		idle, urgent := w.signed(app, "a"), w.signed(app, "b")
 		w.want(app, urgent)
 		w.want(app, w.Image(app, "unsigned"))
+		w.settle()
+		w.has(app, urgent, "VALID", moves)
+		w.want(app, urgent) // by a node that was behind
 		w.settle()
 		w.has(app, urgent, "VALID", moves)
 		w.has(app, idle, "no row", waits)
