@@ -21,8 +21,6 @@ const (
 	// signingPredicate is what cosign sign states. Any other is an attestation, which may as well say that the image is bad.
 	signingPredicate = "https://sigstore.dev/cosign/sign/v1"
 	inTotoType       = "application/vnd.in-toto+json"
-	// maxChain bounds the certificates that come with a signature.
-	maxChain = 10
 )
 
 // claim is a signature of cosign in either format, whose payload names the image (S1). Who made it is not known yet.
@@ -33,7 +31,7 @@ type claim struct {
 }
 
 // chain answers the certificates that came with it, the signer's first. Without any it is errStranger.
-func (c claim) chain() (all []*x509.Certificate, err error) {
+func (c claim) chain() ([]*x509.Certificate, error) {
 	material := c.bundle.GetVerificationMaterial()
 	given := material.GetX509CertificateChain().GetCertificates()
 	if one := material.GetCertificate(); one != nil {
@@ -42,14 +40,11 @@ func (c claim) chain() (all []*x509.Certificate, err error) {
 	if len(given) == 0 {
 		return nil, errStranger
 	}
-	for _, one := range given[:min(len(given), maxChain)] {
-		parsed, err := x509.ParseCertificate(one.GetRawBytes())
-		if err != nil {
-			return nil, fmt.Errorf("has a damaged certificate: %w", err)
-		}
-		all = append(all, parsed)
+	var ders [][]byte
+	for _, one := range given {
+		ders = append(ders, one.GetRawBytes())
 	}
-	return all, nil
+	return readChain(ders)
 }
 
 func readBundle(body []byte, image digest.Digest) (claim, error) {
@@ -97,7 +92,7 @@ func readLayer(annotations map[string]string, body []byte, image digest.Digest) 
 	}
 	chain := &commonv1.X509CertificateChain{}
 	rest := []byte(annotations["dev.sigstore.cosign/certificate"] + "\n" + annotations["dev.sigstore.cosign/chain"])
-	for block, rest := pem.Decode(rest); block != nil && len(chain.Certificates) < maxChain; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode(rest); block != nil && len(chain.Certificates) <= maxChain; block, rest = pem.Decode(rest) {
 		chain.Certificates = append(chain.Certificates, &commonv1.X509Certificate{RawBytes: block.Bytes})
 	}
 	sum := sha256.Sum256(body)

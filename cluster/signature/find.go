@@ -25,6 +25,8 @@ const (
 	notationFormat format = "notation"
 )
 
+const coseLayer = "application/cose"
+
 // formatOf knows the media types of cosign's SIGNATURE_SPEC and BUNDLE_SPEC, and of the Notary Project's specification.
 func formatOf(layerType string) format {
 	switch {
@@ -32,7 +34,7 @@ func formatOf(layerType string) format {
 		return cosignFormat
 	case strings.HasPrefix(layerType, "application/vnd.dev.sigstore.bundle"):
 		return bundleFormat
-	case layerType == "application/jose+json", layerType == "application/cose":
+	case layerType == "application/jose+json", layerType == coseLayer:
 		return notationFormat
 	}
 	return ""

@@ -78,6 +78,9 @@ func (k keyless) vouch(_ context.Context, s *signed) (proof, error) {
 	case !k.subject.matches(who.SubjectAlternativeName):
 		return proof{}, fmt.Errorf("names %q, expected %s", who.SubjectAlternativeName, k.subject)
 	}
+	if err := checkWitnesses(witnessesOf(s.bundle.GetVerificationMaterial())...); err != nil {
+		return proof{}, err
+	}
 	b, err := bundle.NewBundle(s.bundle)
 	if err != nil {
 		return proof{}, fmt.Errorf("is damaged: %w", err)

@@ -154,6 +154,9 @@ func TestAKeylessSignatureNeedsItsRootIssuerSubjectAndTime(t *testing.T) {
 			{swapped, private, fails},
 			{s.bundle(elsewhere, 2, func(b *bundlev1.Bundle) { b.GetDsseEnvelope().Payload = statementOf(image) }), private, fails},
 			{other.bundle(image, 1), ci, fails},
+			{s.bundle(image, 2, func(b *bundlev1.Bundle) {
+				b.VerificationMaterial.TlogEntries[0].CanonicalizedBody = make([]byte, maxWitness+1)
+			}), ci, "UNTRUSTED…log entry or timestamp of 16385 bytes"},
 			{s.bundle(image, 1), byIdentity(s.root(s.RekorLogs(), s.CTLogs()), issuer, builds, ""), "UNTRUSTED…signed certificate timestamp"},
 			{s.bundle(image, 1), byIdentity(logged, "https://else.example.com", builds, ""), `UNTRUSTED…names the issuer "https://ci.example.com"`},
 			{s.bundle(image, 1), byIdentity(logged, issuer, "ann@example.com", ""), `UNTRUSTED…names "builds@example.com", expected "ann@example.com"`},

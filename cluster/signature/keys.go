@@ -41,8 +41,8 @@ func readKeys(text string) (keys, error) {
 		switch key := key.(type) {
 		case *ecdsa.PublicKey, ed25519.PublicKey:
 		case *rsa.PublicKey:
-			if bits := key.N.BitLen(); bits < 2048 || bits > 8192 {
-				return nil, fmt.Errorf("key %d is RSA with %d bits, expected 2048 to 8192", i+1, bits)
+			if bits := key.N.BitLen(); bits < 2048 || bits > maxBits {
+				return nil, fmt.Errorf("key %d is RSA with %d bits, expected 2048 to %d", i+1, bits, maxBits)
 			}
 		default:
 			return nil, fmt.Errorf("key %d cannot sign: expected ECDSA, RSA or Ed25519", i+1)

@@ -77,6 +77,13 @@ func checkAuthentic(s trustpolicy.TrustPolicy) error {
 // checkEnvelope finds what is wrong with a signature of notation whoever made it. The library would compare the digest last, and the
 // expired signature of another image is not this one's (S1).
 func checkEnvelope(mediaType string, body []byte, image ocispec.Descriptor) error {
+	chain, err := chainOfEnvelope(mediaType, body)
+	if err != nil {
+		return fmt.Errorf("is damaged: %w", err)
+	}
+	if _, err := readChain(chain); err != nil {
+		return err
+	}
 	parsed, err := envelope.ParseEnvelope(mediaType, body)
 	if err != nil {
 		return fmt.Errorf("is damaged: %w", err)
@@ -89,7 +96,7 @@ func checkEnvelope(mediaType string, body []byte, image ocispec.Descriptor) erro
 	if json.Unmarshal(content.Payload.Content, &payload) != nil || payload.TargetArtifact.Digest != image.Digest {
 		return fmt.Errorf("is of another image, %s", payload.TargetArtifact.Digest)
 	}
-	return nil
+	return checkWitnesses(content.SignerInfo.UnsignedAttributes.TimestampSignature)
 }
 
 func (n *notary) vouch(ctx context.Context, s *signed) (proof, error) {

@@ -19,7 +19,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-const jws, cose, notationType = "application/jose+json", "application/cose", "application/vnd.cncf.notary.signature"
+const jws, notationType = "application/jose+json", "application/vnd.cncf.notary.signature"
 
 // notarize signs with notation's library and a certificate that lasts a day.
 func notarize(t *testing.T, ca st.Authority, image ocispec.Descriptor, mediaType string, expiry time.Duration, change ...func(*x509.Certificate)) st.Layer {
@@ -52,7 +52,7 @@ func byStatement(t *testing.T, ca st.Authority, level, identity string) []*metav
 }
 
 func TestNotationCountsByStoreIdentityLevelAndTime(t *testing.T) {
-	for _, mediaType := range []string{jws, cose} {
+	for _, mediaType := range []string{jws, coseLayer} {
 		synctest.Test(t, func(t *testing.T) {
 			ca, begun := st.NewAuthority(t), time.Now()
 			strict, permissive := byStatement(t, ca, "strict", "x509.subject: C=US, ST=WA, O=Acme"), byStatement(t, ca, "permissive", "*")
