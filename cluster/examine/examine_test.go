@@ -277,7 +277,8 @@ func TestWhatAMoveWaitsForOvertakesAllElse(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.trust(w.key.Signer("k"))
 		w.hangs.Store(digest.FromBytes(st.Payload(w.Image(app, "stuck"))))
-		w.signed(app, "stuck")
+		w.want(app, w.signed(app, "stuck"))
+		w.settle()
 		idle, urgent := w.signed(app, "a"), w.signed(app, "b")
 		w.want(app, urgent)
 		w.want(app, w.Image(app, "unsigned"))
@@ -287,8 +288,8 @@ func TestWhatAMoveWaitsForOvertakesAllElse(t *testing.T) {
 		w.settle()
 		w.has(app, urgent, "VALID", moves)
 		w.has(app, idle, "no row", waits)
-		if n := w.wanted(); n != 0 {
-			t.Errorf("%d examinations are still wanted", n)
+		if n := w.wanted(); n != 1 {
+			t.Errorf("%d examinations are still wanted, and one is stuck", n)
 		}
 		time.Sleep(examineTime)
 		w.has(app, idle, "VALID", moves)

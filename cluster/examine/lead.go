@@ -2,6 +2,8 @@ package examine
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -78,13 +80,16 @@ func (t *term) run(ctx context.Context) error {
 	var g errgroup.Group
 	g.Go(func() error { return t.feed.Run(ctx) })
 	g.Go(func() error { t.work(ctx); return nil })
-	t.serve(ctx)
+	err := t.serve(ctx)
 	stop()
-	return g.Wait()
+	return errors.Join(err, g.Wait())
 }
 
 // serve examines what moves wait for (E1), and watches the policy. It returns when that has no signer.
-func (t *term) serve(ctx context.Context) {
+func (t *term) serve(ctx context.Context) error {
+	var serving errgroup.Group
+	var underWay sync.Map // by image
+	serving.SetLimit(wantedAtOnce)
 	for revision := uint64(0); ctx.Err() == nil; pace.Wait(ctx, lookEvery) {
 		var policy *metav1.VerdictPolicy
 		var wanted []*metav1.Wanted
@@ -97,22 +102,27 @@ func (t *term) serve(ctx context.Context) {
 			continue
 		}
 		if len(policy.GetSigners()) == 0 {
-			return
+			break
 		}
 		if policy.GetRevision() != revision {
 			revision = policy.GetRevision()
 			t.todo.sweep(everything)
 		}
 		t.todo.ripen(time.Now())
-		var g errgroup.Group
-		g.SetLimit(wantedAtOnce)
 		for _, w := range wanted {
-			if i := (image{w.GetRepository(), meta.Digest(w.GetDigest())}); !t.todo.justFailed(i) {
-				g.Go(func() error { t.examine(ctx, i, true); return nil })
+			i := image{w.GetRepository(), meta.Digest(w.GetDigest())}
+			if _, busy := underWay.Load(i); busy || t.todo.justFailed(i) {
+				continue
 			}
+			underWay.Store(i, true)
+			serving.Go(func() error {
+				defer underWay.Delete(i)
+				t.examine(ctx, i, true)
+				return nil
+			})
 		}
-		_ = g.Wait() // examine handles its errors
 	}
+	return serving.Wait()
 }
 
 // work does all that nobody waits for (E5): images first, and between them a step of a sweep.
@@ -187,12 +197,20 @@ func (t *term) follow(v *meta.View, event *metav1.Event) error {
 	return nil
 }
 
+// consider leaves a proxy's image until a move asks: of its signatures only those parts are here that somebody has pulled.
 func (t *term) consider(v *meta.View, i image) error {
 	due, until, err := i.due(v)
-	if due {
+	if err != nil || !due && until.IsZero() {
+		return err
+	}
+	switch proxied, err := v.Proxies().Of(i.repository); {
+	case proxied != nil, meta.KindOf(err) == metav1.Kind_KIND_DENIED: // the latter of one that it may fetch no longer
+	case err != nil:
+		return err
+	case due:
 		t.todo.add(i)
-	} else if !until.IsZero() {
+	default:
 		t.todo.done(i, until)
 	}
-	return err
+	return nil
 }
