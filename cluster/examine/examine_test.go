@@ -316,6 +316,23 @@ func TestNothingIsLostWithEventsOrWithALeader(t *testing.T) {
 	})
 }
 
+func TestWhatAProxyFetchedIsExaminedOnlyForAMove(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.Do(`put_remote {remote {name: "hub" url: "https://hub.example"}}`)
+		w.Do(`set_proxy {proxy {repositories: "hub/**" remote: "hub" allow: "**"}}`)
+		w.Actor = meta.Fetcher()
+		image := w.Image("hub/app", "a")
+		w.Attach("hub/app", image, st.CosignArtifact, w.key.Signs(image))
+		w.Actor = nil
+		w.trust(w.key.Signer("k"))
+		before := w.Figures().Examined
+		w.want("hub/app", image)
+		if w.settle(); before != 0 || w.Figures().Examined != 1 {
+			t.Errorf("%d examinations before a move asked, and %d after", before, w.Figures().Examined)
+		}
+	})
+}
+
 func TestAPreviewWritesNothing(t *testing.T) {
 	inWorld(t, func(w *world) {
 		image, signers := w.signed(app, "a"), []*metav1.Signer{w.key.Signer("k")}

@@ -51,6 +51,8 @@ type Registry struct {
 	*meta.Solo
 	// Blobs has the bytes by their digest as a string. A test may lose or spoil them.
 	Blobs sync.Map
+	// Actor does all that goes through its Propose; nil: nobody, who may do everything.
+	Actor *metav1.Actor
 
 	t       testing.TB
 	uploads int
@@ -74,6 +76,12 @@ func (r *Registry) Open(_ context.Context, b *metav1.Blob) (io.ReadCloser, error
 		return nil, errors.New("the store has lost it")
 	}
 	return io.NopCloser(bytes.NewReader(body.([]byte))), nil
+}
+
+// Propose is that of Solo, as Actor.
+func (r *Registry) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	c.Envelope = &metav1.Envelope{Actor: r.Actor}
+	return r.Solo.Propose(ctx, c)
 }
 
 // Do proposes a command in protobuf's text format, which must succeed.
