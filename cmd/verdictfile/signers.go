@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/pontoon-registry/pontoon/cluster/signature"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -76,8 +78,8 @@ func (r *reader) contents(s yamlfile.Section, key string) string {
 			name = r.path(value)
 			body, err = yamlfile.Read(name, nil, fileBound)
 		}
-		if err != nil {
-			r.Fail(s[key].Line, key, "%.300v", err)
+		if unread, ok := errors.AsType[*config.Error](err); ok {
+			r.Fail(s[key].Line, key, "%.300s", unread.Problems[0].Text)
 			continue
 		}
 		text, err := signature.Text(body)
