@@ -34,7 +34,9 @@ func (w *monitored) dashboardShowsIt() {
 		"Lag":                           {`backups [.\d]+ min [.\d]+ m?s`, `webhooks [.\d]+ min 0 ms`, `audit trail [.\d]+ min [.\d]+ m?s`},
 	}
 	for _, r := range shippedAlerts(w.t) {
-		want["Alerts"] = append(want["Alerts"], r.Alert+" "+r.Labels["severity"])
+		if !ofVerdicts(r) {
+			want["Alerts"] = append(want["Alerts"], r.Alert+" "+r.Labels["severity"])
+		}
 	}
 	for title, patterns := range want {
 		for _, pattern := range patterns {

@@ -34,7 +34,7 @@ func TestEveryAlertFiresByItsCauseAndClears(t *testing.T) {
 	w.nodesFail()
 	w.quiet()
 	for _, r := range shippedAlerts(t) {
-		if name := alertName(r.Alert, r.Labels["severity"]); !w.fired[name] {
+		if name := alertName(r.Alert, r.Labels["severity"]); !w.fired[name] && !ofVerdicts(r) {
 			t.Errorf("this test has no cause for %s", name)
 		}
 	}

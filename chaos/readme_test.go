@@ -118,6 +118,8 @@ func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 			switch {
 			case strings.HasPrefix(block[1], "schedule:"):
 				acceptRules(t, path, "retention", "set")
+			case strings.HasPrefix(block[1], "signers:"):
+				// It names a key: TestAPlantedDefectGoesFromPushToExemption applies it.
 			case accessSection.MatchString(block[1]):
 				acceptRules(t, path, "access", "apply")
 			case strings.HasPrefix(block[1], "rule_files:"), strings.HasPrefix(block[1], " "):

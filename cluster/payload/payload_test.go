@@ -41,3 +41,24 @@ func TestEachFormatHasWhatItsReceiversRead(t *testing.T) {
 		t.Errorf("a deletion would be taken for a new image: %s", body)
 	}
 }
+
+func TestNewFindingsAreToldWhereAFormatHasWordsForThem(t *testing.T) {
+	m := Message{Event: "7.1", Action: NewFindings, Registry: "r.test", Repository: "a/b", Digest: "sha256:ab", Findings: &Findings{
+		Scanner: "trivy", Count: 1, Worst: []Finding{{ID: "CVE-1", Severity: "low", Package: "xz"}}, Totals: map[string]int32{"high": 2, "low": 1}, Fixable: 2,
+	}}
+	const findings = `{"scanner":"trivy","count":1,"worst":[{"id":"CVE-1","severity":"low","package":"xz"}]}`
+	for format, want := range map[string]string{
+		CloudEvents: `"type":"pontoon.finding.new" "subject":"a/b@sha256:ab" "findings":` + findings,
+		Harbor:      `"type":"SCANNING_COMPLETED" "severity":"High" "summary":{"fixable":2,"summary":{"High":2,"Low":1},"total":3} "new_findings":` + findings,
+	} {
+		_, body, err := Write(format, "", m)
+		for _, part := range strings.Fields(want) {
+			if !Tells(format, NewFindings) || !bytes.Contains(body, []byte(part)) {
+				t.Errorf("%s lacks %s: %s, %v", format, part, body, err)
+			}
+		}
+	}
+	if Tells(Distribution, NewFindings) {
+		t.Error("distribution's receivers would get an action that they do not know")
+	}
+}

@@ -99,8 +99,11 @@ func (p Program) reports(w io.Writer, res *adminv1.ExplainVerdictResponse) {
 	for _, r := range res.GetReports() {
 		verb.Say(w, "\nscan of %s by %s: %s", short(r.GetPlatform()), r.GetScanner(), strings.TrimSuffix(r.GetOutcome()+": "+plain(r.GetTrouble()), ": -"))
 		if r.GetScanned() != nil {
-			verb.Say(w, "last done %s by %s, database of %s, in %v; it read %s", p.When(r.GetScanned()), plain(r.GetProgram()), p.When(r.GetDatabaseTime()),
-				r.GetDuration().AsDuration().Round(time.Millisecond), plain(cmp.Or(strings.Join(r.GetCovered(), ", "), "nothing that it names")))
+			verb.Say(w, "last done %s in %v by %s, with a database of %s", p.When(r.GetScanned()), r.GetDuration().AsDuration().Round(time.Millisecond),
+				plain(r.GetProgram()), p.When(r.GetDatabaseTime()))
+		}
+		if len(r.GetCovered()) > 0 {
+			verb.Say(w, "it read %s", plain(strings.Join(r.GetCovered(), ", ")))
 		}
 		var rows [][]string
 		for _, f := range r.GetFindings() {
@@ -135,7 +138,7 @@ func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag s
 		verb.Say(w, "no rule is about it")
 	}
 	for _, r := range image.GetRulings() {
-		verb.Say(w, "%s %s: %s", r.GetKind(), r.GetRule(), strings.TrimSuffix(r.GetStanding()+": "+plain(r.GetWhy()), ": -"))
+		verb.Say(w, "%s %s: %s", strings.Replace(r.GetKind(), "require", "requirement", 1), r.GetRule(), strings.TrimSuffix(r.GetStanding()+": "+plain(r.GetWhy()), ": -"))
 		if r.GetExempt()+r.GetInGrace() > 0 {
 			verb.Say(w, "  not counted: %d exempt, %d in their days of grace", r.GetExempt(), r.GetInGrace())
 		}

@@ -129,7 +129,7 @@ func TestTheListSaysHowEachTagStands(t *testing.T) {
 func TestExplainEndsAsThePolicyWouldAndSaysWhatHelps(t *testing.T) {
 	inWorld(t, func(w *world) {
 		all := w.shelf()
-		w.says("explain team/app:prod-good", "signatures  by release", "valid     cosign signature", "subject: CN= [2Jmallory met\n", "require signed: met", "it read debian 12")
+		w.says("explain team/app:prod-good", "signatures  by release", "valid     cosign signature", "subject: CN= [2Jmallory met\n", "requirement signed: met", "it read debian 12")
 		w.says("explain team/app:prod-holed", "error: exit 4", "CVE-2024-3094|critical|xz|5.6.0|5.6.2|2000-01-01|back [31mdoor", "!\x1b",
 			"pontoon verdict exempt CVE-2024-3094 team/app --for")
 		w.says("explain team/app:prod-holed --severity high", "error: exit 4", "!CVE-2020-1", "1 more are not listed")

@@ -336,6 +336,55 @@ groups:
         annotations:
           summary: "Webhooks have set {{ $value }} of their events aside."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/webhook.md
+      - alert: PontoonScannerDown
+        expr: max by (job, scanner) (1 - pontoon_scanner_up{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The scanner {{ $labels.scanner }} does not answer, and gates let new images pass."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+      - alert: PontoonScannerDatabaseOld
+        expr: max by (job) (pontoon_verdict_old_databases{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The databases of {{ $value }} of the scanners are old."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+      - alert: PontoonGateWithoutScanner
+        expr: max by (job) (pontoon_verdict_unwatched_gates{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "No scanner is for the repositories of {{ $value }} of the gates."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+      - alert: PontoonImagesUnscanned
+        expr: max by (job) (pontoon_verdict_platforms{job=~"pontoon.*", scan="unscanned"}) / max by (job) (sum by (job, instance) (pontoon_verdict_platforms{job=~"pontoon.*"})) > 0.1
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the tagged images are not scanned."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+      - alert: PontoonUnsignedImages
+        expr: max by (job) (pontoon_verdict_failing_tags{job=~"pontoon.*", kind="require"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The images of {{ $value }} of the tags lack a signature that the policy requires."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+      - alert: PontoonVulnerableImages
+        expr: max by (job) (pontoon_verdict_failing_tags{job=~"pontoon.*", kind="gate"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The images of {{ $value }} of the tags have findings that count at their gate."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+      - alert: PontoonSignaturesUnreadable
+        expr: max by (job) (pontoon_examinations_failing{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The signatures of {{ $value }} of the images cannot be read."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
       - alert: PontoonRemoteLocked
         expr: max by (job) (pontoon_remotes_locked{job=~"pontoon.*"}) > 0
         for: 15m

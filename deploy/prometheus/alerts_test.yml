@@ -230,6 +230,52 @@ tests:
         exp_samples:
           - {labels: '{alertname="PontoonUpstreamFails", severity="warning", job="pontoon-bad"}', value: 1}
 
+  - name: scanners, gates and signatures, across a change of leader
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_scanner_up{job="pontoon-bad", instance="1", scanner="trivy"}', values: 0x7 stale}
+      - {series: 'pontoon_scanner_up{job="pontoon-bad", instance="2", scanner="trivy"}', values: _x8 0x7}
+      - {series: 'pontoon_scanner_up{job="pontoon-well", scanner="trivy"}', values: 0x9 1x5}
+      - {series: 'pontoon_verdict_old_databases{job="pontoon-bad", instance="1"}', values: 1x7 stale}
+      - {series: 'pontoon_verdict_old_databases{job="pontoon-bad", instance="2"}', values: _x8 1x7}
+      - {series: 'pontoon_verdict_old_databases{job="pontoon-well"}', values: 1x9 0x5}
+      - {series: 'pontoon_verdict_unwatched_gates{job="pontoon-bad", instance="1"}', values: 1x7 stale}
+      - {series: 'pontoon_verdict_unwatched_gates{job="pontoon-bad", instance="2"}', values: _x8 1x7}
+      - {series: 'pontoon_verdict_unwatched_gates{job="pontoon-well"}', values: 1x9 0x5}
+      - {series: 'pontoon_verdict_failing_tags{job="pontoon-bad", instance="1", kind="require"}', values: 1x7 stale}
+      - {series: 'pontoon_verdict_failing_tags{job="pontoon-bad", instance="2", kind="require"}', values: _x8 1x7}
+      - {series: 'pontoon_verdict_failing_tags{job="pontoon-well", kind="require"}', values: 1x9 0x5}
+      - {series: 'pontoon_verdict_failing_tags{job="pontoon-bad", instance="1", kind="gate"}', values: 1x7 stale}
+      - {series: 'pontoon_verdict_failing_tags{job="pontoon-bad", instance="2", kind="gate"}', values: _x8 1x7}
+      - {series: 'pontoon_verdict_failing_tags{job="pontoon-well", kind="gate"}', values: 1x9 0x5}
+      - {series: 'pontoon_examinations_failing{job="pontoon-bad", instance="1"}', values: 1x7 stale}
+      - {series: 'pontoon_examinations_failing{job="pontoon-bad", instance="2"}', values: _x8 1x7}
+      - {series: 'pontoon_examinations_failing{job="pontoon-well"}', values: 1x9 0x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="PontoonScannerDown", severity="warning", job="pontoon-bad", scanner="trivy"}', value: 1}
+          - {labels: '{alertname="PontoonScannerDatabaseOld", severity="warning", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonGateWithoutScanner", severity="warning", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonUnsignedImages", severity="warning", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonVulnerableImages", severity="warning", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonSignaturesUnreadable", severity="warning", job="pontoon-bad"}', value: 1}
+
+  - name: over a tenth of the images unscanned
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_verdict_platforms{job="pontoon-above", scan="scanned"}', values: 89x360}
+      - {series: 'pontoon_verdict_platforms{job="pontoon-above", scan="unscanned"}', values: 11x360}
+      - {series: 'pontoon_verdict_platforms{job="pontoon-at", scan="unscannable"}', values: 90x360}
+      - {series: 'pontoon_verdict_platforms{job="pontoon-at", scan="unscanned"}', values: 10x360}
+      - {series: 'pontoon_verdict_platforms{job="pontoon-empty", scan="unscanned"}', values: 0x360}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6h
+        exp_samples:
+          - {labels: '{alertname="PontoonImagesUnscanned", severity="warning", job="pontoon-above"}', value: 1}
+
   - name: mirrors that are behind, halted or fail, across a change of leader
     interval: 1m
     input_series:
