@@ -64,7 +64,7 @@ type verdictRule interface {
 	GetRepositories() []string
 }
 
-func rulesOf(p *metav1.VerdictPolicy) (all []verdictRule) {
+func verdictRules(p *metav1.VerdictPolicy) (all []verdictRule) {
 	for _, r := range p.GetRequirements() {
 		all = append(all, r)
 	}
@@ -80,7 +80,7 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
 	for i, gate := range out {
 		out[i] = unwatched(gate)
 	}
-	for _, r := range rulesOf(p) {
+	for _, r := range verdictRules(p) {
 		for _, pattern := range r.GetRepositories() {
 			if in := selection(pattern); in.name() != "" && meta.KindOf(in.meantAsProject(v)) == metav1.Kind_KIND_UNKNOWN {
 				out = append(out, fmt.Sprintf("rule %s: %v", r.GetName(), in.unknown()))

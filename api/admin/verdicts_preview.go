@@ -32,7 +32,7 @@ type rehearsal struct {
 // run takes a View for each page, so that none is held for long, nor while the store is read.
 func (r *rehearsal) run(ctx context.Context) (err error) {
 	var patterns []string
-	for _, rule := range rulesOf(r.set.GetSetVerdictPolicy().GetPolicy()) {
+	for _, rule := range verdictRules(r.set.GetSetVerdictPolicy().GetPolicy()) {
 		patterns = append(patterns, rule.GetRepositories()...)
 	}
 	takes, rest := func(name string) bool { return policy.Covers(patterns, name) }, r.rest(ctx)

@@ -152,8 +152,11 @@ func (p Program) revoke() *cobra.Command {
 			what := r.GetWhat() + " " + res.GetRevocation().GetId() + " in " + r.GetRepositories()
 			if req.GetLift() {
 				verb.Say(w, "lifted the revocation of %s", what)
-			} else {
-				verb.Say(w, "revoked %s; `pontoon verdict list --failing` shows the tags that needed it", what)
+				return
+			}
+			verb.Say(w, "revoked %s; `pontoon verdict list --failing` shows the tags that needed it", what)
+			if r.GetRepositories() != "**" {
+				verb.Say(w, "a copy elsewhere still passes. For all repositories: pontoon verdict revoke '**' --%s %s --reason TEXT", r.GetWhat(), res.GetRevocation().GetId())
 			}
 		})
 	}

@@ -104,7 +104,7 @@ func (w *world) shelf() map[string]meta.Digest {
 		w.examined("team/app", all[name])
 	}
 	w.examined("team/app", all["expired"], func(j *metav1.Judgement) { j.Result = metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED })
-	w.says("revoke team/app:prod-revoked --reason bad~commit", "revoked image "+all["revoked"].String())
+	w.says("revoke team/app:prod-revoked --reason bad~commit", "revoked image "+all["revoked"].String(), "revoke '**' --image sha256:")
 	w.scanned("team/app", all["good"], mild())
 	w.scanned("team/app", all["bare"])
 	w.scanned("team/app", all["holed"], critical(), mild())
