@@ -111,6 +111,10 @@ func (a *agenda) fail(i image) (warn bool) {
 	if again || len(a.failing) < maxNoted {
 		a.failing[i] = f
 	}
+	if a.queued[i] { // by an event that came meanwhile: it would hold up the others again
+		a.queue = slices.DeleteFunc(a.queue, func(other image) bool { return other == i })
+		delete(a.queued, i)
+	}
 	a.postpone(i, now.Add(f.pause))
 	if warn = !again && now.Sub(a.warned) >= warnEvery; warn {
 		a.warned = now
