@@ -171,7 +171,8 @@ func (c *customs) examine(repository string, d Digest) {
 	for _, s := range v.VerdictPolicy().GetSigners() {
 		verdict.Signers = append(verdict.Signers, s.GetId())
 	}
-	for _, signature := range v.signatures(repository, d) {
+	there, _ := v.signatures(repository, d)
+	for _, signature := range there {
 		j := c.signed[signature]
 		if !among(verdict.GetSigners(), j.GetSigner()) {
 			j = &metav1.Judgement{Manifest: signature.Bytes(), Keys: j.GetKeys(), Result: metav1.SignatureResult_SIGNATURE_RESULT_UNTRUSTED}

@@ -20,10 +20,10 @@ type dossier struct {
 	// verdicts are of the repository and of a promotion's source; either may be nil.
 	verdicts []*metav1.Verdict
 	revoked  *metav1.Revocation
-	// signatures are those that are there, once listed. above are the indexes that cover it, once found.
-	signatures    []Digest
-	above         []Digest
-	listed, found bool
+	// signatures are those that are there, once listed; cut if not all. above are the indexes that cover it, once found.
+	signatures         []Digest
+	above              []Digest
+	listed, cut, found bool
 	// words are by the name of the signer.
 	words map[string]word
 }
@@ -83,8 +83,11 @@ func (j *judging) requirement(rule *metav1.Requirement, d Digest) Ruling {
 	if r.Revoked = revocation != nil; r.Revoked && !slices.Contains(whys, revokedWhy(revocation)) {
 		whys = append(whys, revokedWhy(revocation))
 	}
-	if r.Why = "it is still to be seen whether " + who + " signed it"; r.Standing == Unmet {
-		r.Why, r.wanted = fmt.Sprintf("it needs a signature of %s, and %s", who, strings.Join(whys, ", and ")), nil
+	switch r.Why = "it is still to be seen whether " + who + " signed it"; {
+	case r.Standing == Unmet, r.Revoked && len(r.wanted) == 0 && !j.pulling: // no examination could outweigh the revocation
+		r.Standing, r.Why, r.wanted = Unmet, fmt.Sprintf("it needs a signature of %s, and %s", who, strings.Join(whys, ", and ")), nil
+	case r.Revoked:
+		r.Why = revokedWhy(revocation) + ", and " + r.Why
 	}
 	return r
 }
@@ -162,13 +165,16 @@ func (j *judging) hear(s *metav1.Signer, on *dossier) word {
 		}
 	}
 	if !on.listed {
-		on.signatures, on.listed = j.signatures(j.repository, on.digest), true
+		on.signatures, on.cut = j.signatures(j.repository, on.digest)
+		on.listed = true
 	}
-	if len(on.signatures) == 0 {
-		return word{standing: Unmet, why: "it has no signature"}
-	}
-	if w := j.unheard(s, on, stale); w.standing == Pending {
+	switch w := j.unheard(s, on, stale); {
+	case w.standing == Pending:
 		return w
+	case on.cut:
+		why = cmp.Or(why, "it has too many referrers for all to be examined: delete those that are junk")
+	case len(on.signatures) == 0:
+		why = "it has no signature"
 	}
 	return word{standing: Unmet, why: cmp.Or(why, "the signatures that it has are of others, or not valid")}
 }

@@ -133,7 +133,7 @@ func TestJunkHidesNeitherTheFirstNorTheLastSignature(t *testing.T) {
 		c.sign(d, fmt.Sprint(i))
 	}
 	c.examine(app, d)
-	c.expect(c.move(d), "denied", "signature of qa,")
+	c.expect(c.move(d), "denied", "signature of qa,", "too many referrers")
 	c.sign(d, "qa")
 	c.examine(app, d)
 	c.must(c.move(d))
@@ -227,7 +227,10 @@ func TestATagMayGoBackUnlessItsSignatureWasRevoked(t *testing.T) {
 				if c.remove(old); c.view().verdict(app, old) != nil {
 					t.Error("the verdict has outlived its image")
 				}
-				c.expect(c.restore(), after.want)
+				err := c.restore()
+				if c.expect(err, after.want); err != nil {
+					c.expect(err, after.want, "revoked (leaked)", "!"+newAtGate)
+				}
 			}
 		})
 	}

@@ -45,7 +45,7 @@ func (r *rows) cosigned(repository string, d Digest) Digest {
 }
 
 // signatures keeps the oldest and the newest of too many: junk then hides no release's signature, and signing again helps.
-func (r *rows) signatures(repository string, d Digest) (all []Digest) {
+func (r *rows) signatures(repository string, d Digest) (all []Digest, cut bool) {
 	tagged, prefix, read := r.cosigned(repository, d), inRepository(nil, rangeReferrer, repository, d), 0
 	for _, begin := range signatureTypes {
 		r.scan(append(bytes.Clone(prefix), begin...), nil, func(k, value []byte) bool {
@@ -57,6 +57,7 @@ func (r *rows) signatures(repository string, d Digest) (all []Digest) {
 			return read < maxStep
 		})
 	}
+	cut = read >= maxStep || len(all) >= MaxSignatures
 	if most := MaxSignatures - 1; len(all) > most {
 		pushed := map[Digest]uint64{}
 		for _, signature := range all {
@@ -68,7 +69,12 @@ func (r *rows) signatures(repository string, d Digest) (all []Digest) {
 	if tagged != "" {
 		all = slices.Insert(all, 0, tagged)
 	}
-	return all
+	return all, cut
+}
+
+func (r *rows) unsigned(repository string, d Digest) bool {
+	all, _ := r.signatures(repository, d)
+	return len(all) == 0
 }
 
 // isAttestation says whether a bundle says of itself that it is no signature. A daily one must not outdate the verdict.
@@ -86,7 +92,8 @@ func (r *rows) attached(repository string, d, signature Digest) bool {
 
 // Signatures are the manifests that a verdict must have seen: that of cosign's tag, and the referrers of the types of signatures.
 func (v *View) Signatures(repository string, d Digest) ([]Digest, error) {
-	return v.signatures(repository, d), v.err
+	all, _ := v.signatures(repository, d)
+	return all, v.err
 }
 
 func (r *rows) verdict(repository string, d Digest) *metav1.Verdict {
@@ -104,7 +111,8 @@ func (v *View) Examined(repository string, d Digest) (bool, error) {
 	if len(signers) == 0 {
 		return true, v.err
 	}
-	row, there := v.verdict(repository, d), v.signatures(repository, d)
+	row := v.verdict(repository, d)
+	there, _ := v.signatures(repository, d)
 	done := len(there) == len(row.GetSeen()) &&
 		!slices.ContainsFunc(row.GetJudgements(), func(j *metav1.Judgement) bool { return outdated(j, v.WallTime()) })
 	for _, signature := range there {

@@ -89,7 +89,7 @@ func (v *View) vouchedBy(repository string, d Digest, now int64) (state string, 
 		return "revoked", nil, v.err
 	case best == Pending:
 		return Unexamined, nil, v.err
-	case len(v.signatures(repository, d)) == 0:
+	case v.unsigned(repository, d):
 		return Unsigned, nil, v.err
 	}
 	judged, err := v.Judged(repository, d, now)

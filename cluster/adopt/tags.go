@@ -37,7 +37,19 @@ func (c *change) writes() bool {
 	return c.flaw == nil && (c.course == meta.TagNew || c.course == meta.TagMoved)
 }
 
-// changedTags answers the deleted ones first, which make room in a quota, and then the others by date.
+// rank puts deleted tags first, which make room in a quota, and then those of signatures, without which a gate would call a
+// signed image unsigned.
+func (c *change) rank() int {
+	switch {
+	case c.GetNow() == nil:
+		return 0
+	case meta.SubjectOfTag(c.GetName()) != "":
+		return 1
+	}
+	return 2
+}
+
+// changedTags answers them by rank and date.
 func (r *repository) changedTags(ctx context.Context) ([]*change, error) {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(r.tags)), maps.Keys(r.seenTags))
 	slices.Sort(names)
@@ -61,7 +73,9 @@ func (r *repository) changedTags(ctx context.Context) ([]*change, error) {
 		return c.flaw == nil && !c.GetAgain() && sameTag(c.GetNow(), r.seenTags[c.GetName()])
 	})
 	r.report.add(r.name, &adminv1.AdoptCounts{UnchangedTags: int64(len(names) - len(changes))})
-	slices.SortStableFunc(changes, func(a, b *change) int { return cmp.Compare(a.GetNow().GetDate(), b.GetNow().GetDate()) })
+	slices.SortStableFunc(changes, func(a, b *change) int {
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.GetNow().GetDate(), b.GetNow().GetDate()))
+	})
 	return changes, r.judge(ctx, changes)
 }
 
