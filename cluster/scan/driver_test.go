@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -56,8 +55,8 @@ func (p pipes) Accept() (net.Conn, error) {
 // adapterAt has a handler answer in simulated time.
 func adapterAt(t *testing.T, handler http.HandlerFunc) *adapter {
 	listener := make(pipes)
-	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: handler, ReadHeaderTimeout: time.Hour}}
-	server.Start()
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Hour}
+	go server.Serve(listener) // the bubble waits for it
 	a := &adapter{Scanner: Scanner{URL: "http://scanner.test/api/v1/", Headers: map[string][]string{"x-key": {"k"}}}}
 	a.transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
 		ours, theirs := net.Pipe()
