@@ -89,7 +89,7 @@ func TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage(t *testing.T) {
 			}
 		}
 	}
-	if _, err := at(next.url()).as(right).want(t.Context(), http.StatusForbidden, http.MethodPost, "/pontoon.admin.v1.ResumeService/GetPause",
+	if _, err := at(g.url()).as(right).want(t.Context(), http.StatusForbidden, http.MethodPost, "/pontoon.admin.v1.ResumeService/GetPause",
 		http.Header{"Content-Type": {"application/json"}}, []byte("{}")); err != nil {
 		t.Error(err)
 	}
@@ -156,6 +156,7 @@ func TestTrivyScansWithADatabaseThatLiesInPontoon(t *testing.T) {
 		m := readManual(t, "../SCANNERS", "registry.example.com", d.nodes[0].addr, "robot:trivy", ann.name, "SECRET", ann.password)
 		replaceFile(t, users, htpasswd(t, ann))
 		d.options.extra = m.block("TRIVY_DB_REPOSITORY:")
+		m.unused = nil // the next test has them, but for the one that needs the internet
 		d.configure(d.nodes[0])
 	}})
 	n, ctx := g.nodes[0], t.Context()
@@ -185,7 +186,66 @@ func TestTrivyScansWithADatabaseThatLiesInPontoon(t *testing.T) {
 	}
 	g.scanned("done", 1)
 	n.finds(t, image, plantedDefect().ID, "CVE-2026-0002")
+	n.prints("debian 12.5, gobinary app", "verdict", "explain", "team/app:v1")
 	if age, err := n.metric("pontoon_scanner_database_age_seconds"); age < 3600 || age > 7200 {
 		t.Errorf("the database is %v s old, want an hour: %v", age, err)
+	}
+}
+
+// TestWhatCosignAttestsIsListedAndVEXCountsOnlyWhereItIsHonoured has the page's adapter and a program that pulls with crane.
+func TestWhatCosignAttestsIsListedAndVEXCountsOnlyWhereItIsHonoured(t *testing.T) {
+	s, in, ctx := newStandIn(t, plantedDefect()), newInbox(t, func(string) int { return http.StatusOK }), t.Context()
+	m := readManual(t, "../SCANNERS", "https://scanner.example.com:8443", s.URL, "10.96.4.0/24", "127.0.0.1", `"prod/**"`, `"**"`,
+		"  registry: https://registry.example.com\n", "")
+	own := m.save("scan-image", "#!/bin/sh\ncrane validate --remote \"$2\" --fast >&2 && echo '{\"vulnerabilities\": []}'\n")
+	must(t, os.Chmod(own, 0o700))
+	extra := m.block("egress:") + m.block("scan-image", "scan:\n  scanners:\n", "", "scan-image", own) + m.block("honourvex", "scan:\n", "") +
+		"notifications: {endpoints: [{name: pulls, url: " + in.URL + "/pulls}]}\n"
+	m.unused = nil // those of Trivy
+	d := newDeployment(t, newBucket(t), options{first: 1, bare: true, extra: extra})
+	n, layer := d.nodes[0], leakyLayer(t, "v1.0.0")
+	vex := m.save("vex.json", asJSON(map[string]any{
+		"@context": "https://openvex.dev/ns/v0.2.0", "@id": "urn:test", "author": "a test", "timestamp": time.Now(), "version": 1,
+		"statements": []any{map[string]any{
+			"vulnerability": map[string]string{"name": plantedDefect().ID}, "status": "not_affected", "justification": "vulnerable_code_not_present",
+			"products": []any{map[string]string{"@id": "pkg:golang/" + leaky + "@v1.0.0"}},
+		}},
+	}))
+	sbom := m.save("sbom.json", `{"spdxVersion": "SPDX-2.3"}`)
+	for _, c := range []struct {
+		repo, says string
+		cosign     []string
+	}{
+		{"team/app", "counts, though VEX says", []string{"cosign2"}},
+		{"released/app", "does not count, by VEX", []string{"cosign", "--use-signing-config=false"}},
+	} {
+		image, err := pushLayers(ctx, at(n.url()), c.repo, "v1", c.repo, layer)
+		must(t, err)
+		tool := newProgram(t, c.cosign[0])
+		tool.env = append(tool.env, "COSIGN_PASSWORD=")
+		_, err = tool.run(ctx, "generate-key-pair")
+		must(t, err)
+		for kind, file := range map[string]string{"openvex": vex, "spdxjson": sbom} {
+			_, err := tool.run(ctx, append([]string{
+				"attest", "--yes", "--key", "cosign.key", "--tlog-upload=false", "--allow-http-registry", "--type", kind, "--predicate", file, n.addr + "/" + c.repo + "@" + image,
+			}, c.cosign[1:]...)...)
+			must(t, err)
+		}
+		eventually(t, time.Minute, "the documents of "+c.repo, func() error {
+			said := n.operate("verdict", "explain", c.repo+":v1")
+			if !strings.Contains(said, c.says+": not_affected: vulnerable_code_not_present") || !strings.Contains(said, "spdx") {
+				return errors.New(said)
+			}
+			return nil
+		})
+	}
+	d.scanned("done", 4)
+	_, err := at(n.url()).want(ctx, http.StatusOK, http.MethodGet, "/v2/team/app/manifests/v1", http.Header{"User-Agent": {"the last"}}, nil)
+	must(t, err)
+	in.await(t, "/pulls", "the last")
+	for _, l := range in.at("/pulls") {
+		if strings.Contains(l.body, "scanner:") {
+			t.Errorf("a scan is told as a pull: %s", l.body)
+		}
 	}
 }

@@ -69,7 +69,7 @@ func newFilter(q *adminv1.SearchAuditRequest) (*filter, error) {
 	return f, nil
 }
 
-var kinds = []string{"", policy.KindUser, policy.KindRobot, "system:", "uid:"}
+var kinds = []string{"", policy.KindUser, policy.KindRobot, policy.KindScanner, "system:", "uid:"}
 
 // bare is a name without its kind.
 func bare(user string) string { return user[strings.IndexByte(user, ':')+1:] }

@@ -153,11 +153,11 @@ func TestAnImageIsScannedWhenItsLayersAreHere(t *testing.T) {
 func TestARestoredClusterScansNothingUntilItIsResumed(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.stop()
+		w.image("a/x", "v")
 		w.must(w.Close())
-		w.must(meta.Restore(w.store, meta.Restoration{ClusterID: "2", Epoch: "solo2", Life: "2", NodeID: "2", Configuration: []byte("2")}))
+		w.must(meta.Restore(w.store, meta.Restoration{ClusterID: "2", Epoch: "2", Life: "2", NodeID: "2", Configuration: []byte("2")}))
 		w.openLedger()
 		w.start()
-		w.named("v", w.put("a/x", "v", object{"layers": []object{}}))
 		w.scans(time.Minute, "")
 		w.do(`resume_webhooks {}`)
 		w.scans(soon, "v")
