@@ -214,7 +214,7 @@ func (n *node) Ask(ctx context.Context, id string, q cache.Question) ([]byte, er
 type door struct{}
 
 func (door) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
-	return policy.Identity{Name: r.Header.Get("As"), Subject: r.Header.Get("As")}, nil
+	return policy.Identity{Name: r.Header.Get("As"), Subject: r.Header.Get("As"), Method: r.Header.Get("By"), Image: r.Header.Get("Image")}, nil
 }
 
 func (door) Allows(_ policy.Identity, a policy.Access) bool { return a.Verb == policy.Pull }

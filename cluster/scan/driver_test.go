@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -235,5 +236,27 @@ func TestTrivysReportSaysWhatWasRecognised(t *testing.T) {
 	}
 	if _, err := read("another"); err == nil {
 		t.Error("a report about another image is taken")
+	}
+}
+
+// TestTrivysLoginForItsDatabaseAndTheRightToAnImageNeverMeet has a script in the place of the program.
+func TestTrivysLoginForItsDatabaseAndTheRightToAnImageNeverMeet(t *testing.T) {
+	y := &trivy{runner: script(t, "").runner, path: filepath.Join(t.TempDir(), "trivy"), log: slog.New(slog.DiscardHandler)}
+	y.env["TRIVY_PASSWORD"] = "login"
+	err := os.WriteFile(y.path, []byte(`#!/bin/sh
+		case "$*" in
+		version*) echo '{"Version": "1", "VulnerabilityDB": {"UpdatedAt": "2020-01-01T00:00:00Z"}}'; exit;;
+		*download-db-only) printf update >>"$HOME/got";;
+		*) printf scan >>"$HOME/got";;
+		esac
+		echo " $TRIVY_PASSWORD$PONTOON_SCAN_AUTHORIZATION" >>"$HOME/got"; exit 1`), 0o700)
+	for range 2 { // an update that fails leaves it up, and is not tried again at once
+		if is, down := y.about(t.Context()); err != nil || down != nil || is.database.Year() != 2020 {
+			t.Fatal(is, err, down)
+		}
+	}
+	_, err = y.scan(t.Context(), about{}, someTarget())
+	if got, _ := os.ReadFile(filepath.Join(y.home, "got")); string(got) != "update login\nscan Bearer CANARY\n" {
+		t.Errorf("got %q: %v", got, err)
 	}
 }

@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// updateEvery is how often Trivy may look for a new database. It would not look more often by itself.
-const updateEvery = time.Hour
+// updateEvery is how often Trivy may look for a new database. It would not look more often by itself. Once that is overdue,
+// scans wait for it.
+const updateEvery, overdue = time.Hour, 6 * time.Hour
 
 // trivy is the program of that name. Its database is fetched by runs of their own, so that the login for that and the right
 // to an image never meet, and a scan does not wait for a download that fails.
@@ -28,9 +29,10 @@ type trivy struct {
 
 func (y *trivy) about(ctx context.Context) (about, error) {
 	var stale error
-	due := time.Since(y.updated) >= updateEvery
-	if due && y.env["TRIVY_SERVER"] == "" {
+	due := y.env["TRIVY_SERVER"] == "" && y.lockForUpdate()
+	if due {
 		stale = y.update(ctx)
+		y.database.Unlock()
 	}
 	var version struct {
 		Version         string
@@ -60,9 +62,18 @@ func (y *trivy) about(ctx context.Context) (about, error) {
 	return is, nil
 }
 
-func (y *trivy) update(ctx context.Context) (err error) {
+// lockForUpdate takes the database if an update is due. It looks for a moment without scans for a while: who waits for the lock
+// holds up each new scan until the longest running one has ended.
+func (y *trivy) lockForUpdate() bool {
+	since := time.Since(y.updated)
+	if since < overdue {
+		return since >= updateEvery && y.database.TryLock()
+	}
 	y.database.Lock()
-	defer y.database.Unlock()
+	return true
+}
+
+func (y *trivy) update(ctx context.Context) (err error) {
 	if y.env["TRIVY_SKIP_DB_UPDATE"] != "true" {
 		_, err = y.run(ctx, y.image("--download-db-only"), nil)
 	}
