@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	godigest "github.com/opencontainers/go-digest"
 
@@ -16,7 +17,7 @@ import (
 type manifest struct {
 	Manifest
 	facts *meta.Facts
-	// sizes are those that its descriptors give.
+	// sizes are those that the descriptors of its blobs give.
 	sizes map[meta.Digest]int64
 	// there says that the Target has it in the repository of the job.
 	there bool
@@ -114,25 +115,21 @@ func (j *job) readAt(ctx context.Context, side Reader, repository string, d meta
 	return parse(got)
 }
 
-// outline is what meta.Facts do not tell, or need to be told.
-type outline struct {
-	SchemaVersion            int
-	MediaType                string
-	Config                   *sized
-	Layers, Blobs, Manifests []sized
-}
+// fields is a JSON object by its exact keys, as meta.ParseManifest reads it. A struct would also take "Size", which nobody has checked.
+type fields map[string]json.RawMessage
 
-type sized struct {
-	Digest string
-	Size   int64
+// field is the zero value for one that is absent, or of another type: meta.ParseManifest says better what is wrong.
+func field[T any](of fields, key string) (value T) {
+	_ = json.Unmarshal(of[key], &value)
+	return value
 }
 
 // parse checks a manifest against its digest, and by the rules of a push.
 func parse(got Manifest) (*manifest, error) {
-	var o outline
-	_ = json.Unmarshal(got.Body, &o) // meta.ParseManifest says better what is wrong
+	var o fields
+	_ = json.Unmarshal(got.Body, &o) // as in field
 	// The digest of a signed schema 1 is not that of its bytes: it is refused below, by its name.
-	if is := algorithm(got.Digest).FromBytes(got.Body); o.SchemaVersion != 1 && is.String() != got.Digest.String() {
+	if is := algorithm(got.Digest).FromBytes(got.Body); field[int](o, "schemaVersion") != 1 && is.String() != got.Digest.String() {
 		return nil, fmt.Errorf("%w: the digest of what came is %s", remote.ErrCorrupt, is)
 	}
 	got.MediaType = o.mediaType(got.MediaType)
@@ -141,27 +138,22 @@ func parse(got Manifest) (*manifest, error) {
 		return nil, err
 	}
 	m := &manifest{Manifest: got, facts: facts, sizes: map[meta.Digest]int64{}}
-	if o.Config != nil {
-		o.Layers = append(o.Layers, *o.Config)
-	}
-	for _, list := range [][]sized{o.Layers, o.Blobs, o.Manifests} {
-		for _, s := range list {
-			if d, err := meta.ParseDigest(s.Digest); err == nil {
-				m.sizes[d] = s.Size
-			}
+	for _, blob := range slices.Concat(field[[]fields](o, "layers"), field[[]fields](o, "blobs"), []fields{field[fields](o, "config")}) {
+		if d, err := meta.ParseDigest(field[string](blob, "digest")); err == nil {
+			m.sizes[d] = max(0, field[int64](blob, "size"))
 		}
 	}
 	return m, nil
 }
 
 // mediaType believes the body before the Source. Early OCI manifests do not say what they are, nor do files or plain web servers.
-func (o outline) mediaType(said string) string {
-	switch {
-	case o.MediaType != "":
-		return o.MediaType
+func (o fields) mediaType(said string) string {
+	switch own := field[string](o, "mediaType"); {
+	case own != "":
+		return own
 	case said == meta.MediaTypeDockerManifest, said == meta.MediaTypeDockerList, said == meta.MediaTypeArtifact:
 		return said
-	case o.Config == nil:
+	case field[fields](o, "config") == nil:
 		return meta.MediaTypeIndex
 	}
 	return meta.MediaTypeImage

@@ -470,3 +470,27 @@ func TestACopyEndsWithItsContext(t *testing.T) {
 		}
 	})
 }
+
+func TestFieldsInAnotherCaseMisleadNoCopy(t *testing.T) {
+	plainly(t, func(p *pair) {
+		config := p.from.AddBlob("app", []byte("{}"))
+		p.from.AddManifest("app", "v1", v1.MediaTypeImageManifest, fmt.Appendf(nil,
+			`{"schemaVersion":2,"config":{"mediaType":"a/b","digest":%q,"size":2,"Size":-5},"layers":[]}`, config.Digest))
+		p.copies()
+	})
+	plainly(t, func(p *pair) {
+		p.from.AddImage("app", "v1", layer("a"))
+		p.config.Source = swapped{p.config.Source, `{"schemaVersion":2,"SchemaVersion":1,"manifests":[]}`}
+		p.refuses(remote.ErrCorrupt, "the digest of what came")
+	})
+}
+
+// swapped has one body under each digest, as a file of a layout may.
+type swapped struct {
+	transfer.Source
+	body string
+}
+
+func (s swapped) Manifest(context.Context, string, meta.Digest) (transfer.Manifest, error) {
+	return transfer.Manifest{Body: []byte(s.body)}, nil
+}
