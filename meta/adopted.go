@@ -302,6 +302,56 @@ func (t *contents) locate(d Digest, was, now *metav1.Blob) {
 	if was != nil {
 		t.leave(d, was, true)
 	}
+	if was != nil && was.GetSize() != now.GetSize() {
+		t.resize(d, was.GetSize(), now.GetSize())
+	}
 	t.put(digestKey(nil, rangeBlob, d), now)
 	t.putLive(now.GetStore(), now.GetKey(), d)
+}
+
+// resize corrects all that has counted a blob with the length of a damaged object. It costs a few rows for each repository that has it.
+func (t *contents) resize(d Digest, from, to int64) {
+	linked := t.namesAt(rangeGrace, d)
+	for _, repository := range t.namesAt(rangeReference, d) {
+		if t.needed(repository, d) && t.grace(repository, d) == nil {
+			linked = append(linked, repository)
+		}
+	}
+	for _, repository := range linked {
+		t.count(repository, tally{bytes: to - from})
+		quotas{t}.reweigh(ProjectOf(repository), d, to)
+	}
+	for _, name := range t.namesAt(rangeHold, d) {
+		l, _ := cutLife([]byte(name))
+		quotas{t}.reweigh(ProjectOf(l.Repository), d, to)
+	}
+}
+
+// namesAt answers the names that follow a blob in the keys of a range, each once.
+func (r *rows) namesAt(in byte, d Digest) (names []string) {
+	prefix := digestKey(nil, in, d)
+	for low := digestKey(nil, in, d); ; {
+		key := r.first(low, beyond(prefix))
+		if key == nil {
+			return names
+		}
+		name, _ := cutName(key[len(prefix):])
+		names, low = append(names, name), beyond(ofBlob(nil, in, d, name))
+	}
+}
+
+// reweigh gives a project's share of a blob another size.
+func (t quotas) reweigh(project string, blob Digest, size int64) {
+	row, m := t.shareOf(project, blob), t.meter(project)
+	switch {
+	case row.GetReferences() > 0:
+		m.Used += size - row.GetSize()
+	case row.GetHolds() > 0:
+		m.Held += size - row.GetSize()
+	default:
+		return
+	}
+	row.Size = size
+	t.put(inRepository(nil, rangeShare, project, blob), row)
+	t.putMeter(project, m)
 }

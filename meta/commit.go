@@ -28,14 +28,8 @@ func (t uploads) commitUpload(c *metav1.CommitUpload) (*metav1.Result, error) {
 	how := ended{digest: d, size: c.GetSize(), key: c.GetKey(), completed: c.GetCompleted()}
 	blob := t.blob(d)
 	adopted := blob != nil && blob.GetStore() != u.GetStore() && t.adoptedStore(blob.GetStore()) != nil
-	if adopted && blob.GetSize() != c.GetSize() && !t.neededAnywhere(d) {
-		// Its length was only read from a list, and this one comes with the digest.
-		graces, _ := t.graces(d)
-		cycles(t).condemnAll([]doomed{{d, blob, graces}})
-		blob = nil
-	}
 	switch {
-	case blob != nil && blob.GetSize() != c.GetSize():
+	case blob != nil && blob.GetSize() != c.GetSize() && !adopted: // the length of an adopted one did not come with its digest
 		return nil, invalid(metav1.Noun_NOUN_SIZE, "blob %s: got %d bytes, it has %d", d, c.GetSize(), blob.GetSize())
 	case blob == nil || blob.GetLost() || adopted:
 		// This push heals bytes that were found missing (B7), everywhere. It also replaces adopted ones, which may be wrong,

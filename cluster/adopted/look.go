@@ -86,6 +86,8 @@ func (s *Stores) look(ctx context.Context, name string) (*Store, error) {
 type signs struct {
 	places []string
 	served []meta.AdoptedBlob
+	// left are some objects that layers have left, once none is served.
+	left []meta.AdoptedBlob
 }
 
 func signsOf(v *meta.View, name string) (signs, error) {
@@ -94,7 +96,15 @@ func signsOf(v *meta.View, name string) (signs, error) {
 		return signs{}, nil
 	}
 	served, _, err := v.ServedFrom(name, "", witnesses) // an error of the store sticks
-	return signs{row.GetPlaces(), served}, err
+	known := signs{places: row.GetPlaces(), served: served}
+	if err != nil || len(served) > 0 {
+		return known, err
+	}
+	unused, _, _, err := v.Condemned(name, "", witnesses)
+	for _, o := range unused {
+		known.left = append(known.left, meta.AdoptedBlob{Blob: &metav1.Blob{Key: o.Key, Size: o.GetSize()}})
+	}
+	return known, err
 }
 
 // Right answers why the store cannot be read, or is not the one that the state of v means.
@@ -107,20 +117,23 @@ func (s *Store) Right(ctx context.Context, v *meta.View) error {
 }
 
 func (s *Store) judge(ctx context.Context, by signs) error {
-	served := by.served
+	served, known := by.served, slices.Contains(by.places, s.Place)
+	if len(served) == 0 && !known { // a pass over another registry's store would delete the tags that it lacks
+		served = by.left
+	}
 	ctx, cancel := context.WithTimeout(ctx, lookTime)
 	defer cancel()
 	for _, b := range served {
 		switch err := s.readable(ctx, b.GetKey(), b.GetSize()); {
 		case err == nil:
 			return nil
-		case !errors.Is(err, blobs.ErrNotFound) && b.Digest == served[len(served)-1].Digest, errors.Is(err, blobs.ErrUnavailable):
+		case !errors.Is(err, blobs.ErrNotFound) && b.GetKey() == served[len(served)-1].GetKey(), errors.Is(err, blobs.ErrUnavailable):
 			return fmt.Errorf("store %s (%s) cannot be read: %w", s.Name, s.Place, err)
 		}
 	}
-	known := slices.Contains(by.places, s.Place)
 	if len(served) > 0 && !known {
-		return fmt.Errorf("store %s (%s) has none of the layers that were adopted in %s: is it the right one?", s.Name, s.Place, strings.Join(by.places, ", "))
+		return fmt.Errorf("store %s (%s) has none of the layers that were adopted in %s: is it the right one? Another registry's needs another name",
+			s.Name, s.Place, strings.Join(by.places, ", "))
 	}
 	// Where the old registry, or the collector, has deleted every layer, links are left.
 	folder := layerFolder

@@ -341,3 +341,45 @@ func TestTheLayersOfAStoreThatIsGoneCanBePushedAgain(t *testing.T) {
 		w.sound(a)
 	})
 }
+
+func TestAPushHealsAnObjectWhoseWrongLengthItsManifestsShare(t *testing.T) {
+	for _, noticed := range []bool{false, true} {
+		inWorld(t, func(t *testing.T, w *world, a *node) {
+			w.adopt("good")
+			w.write(w.root, keyOf("layer"), "la")
+			for _, repository := range []string{"app", "team/one", "team/two", "trashed/app"} {
+				m := image("", "layer", &metav1.AdoptBlob{Digest: digestOf("layer").Bytes(), Key: keyOf("layer"), Size: 2})
+				w.do(&metav1.Command{Kind: &metav1.Command_AdoptContent{AdoptContent: &metav1.AdoptContent{
+					Store: "old", Repository: repository, Manifests: []*metav1.AdoptManifest{m},
+				}}})
+				if repository == "trashed/app" {
+					w.do(&metav1.Command{Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: repository, Digest: m.GetDigest()}}})
+				}
+			}
+			if noticed {
+				w.run(a.Lead, time.Minute)
+			}
+			w.push(a, "layer")
+			w.answers(a, "GET", 200, "layer")
+			w.sound(a)
+			w.drop("layer")
+			w.sound(a)
+		})
+	}
+}
+
+func TestTheNameOfASettledStoreIsNotTakenForAnother(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world, a *node) {
+		w.adopt("one")
+		w.decide(a, settle)
+		w.run(a.Lead, time.Minute)
+		w.counts("served 0 unverified 0 lost 0 settled 1 unused 1")
+		another := t.TempDir()
+		w.write(another, keyOf("else"), "else")
+		if err := w.alone(at(another), true).Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "another name") {
+			t.Errorf("got %v", err)
+		}
+		w.write(another, keyOf("one"), "one") // the same one, mounted elsewhere
+		must(t, w.alone(at(another), true).Adopt(t.Context(), nil, "old"))
+	})
+}
