@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -61,6 +62,10 @@ type pass struct {
 	reading, proposing *semaphore.Weighted
 	objects            objects
 	report             report
+	// index is that of the last command, met when another's was last before one; proposing guards both. crowded: that was lately.
+	index   uint64
+	met     time.Time
+	crowded atomic.Bool
 }
 
 // Adopt makes one pass in the name of by, whose right Apply judges. It calls send about once a second, from one goroutine at a

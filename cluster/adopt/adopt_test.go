@@ -192,19 +192,20 @@ func TestALaterPassFollowsTheOldRegistryAndUndoesNothing(t *testing.T) {
 	s.do(`delete_tag {repository: %q tag: "removed-moved"}`, app)
 	s.do(`delete_manifest {repository: %q digest: %+q}`, app, digestOfText(unwanted).Bytes())
 
-	s.pass("", "manifests: 1 blobs: 1 new_tags: 2 moved_tags: 2 deleted_tags: 2 unchanged_tags: 5 kept_tags: 2",
-		"kept team/app earlier", "kept team/app both|"+digestOfText(v2).String(), about(deleted, retracted, ""), "deleted team/whole "+digestOfText(v1).String())
+	s.pass("", "manifests: 1 blobs: 1 new_tags: 2 moved_tags: 2 deleted_tags: 1 unchanged_tags: 5 kept_tags: 3",
+		"kept team/whole v1|whole repository is gone", "kept team/app earlier", "kept team/app both|"+digestOfText(v2).String(), about(deleted, retracted, ""), "deleted team/whole "+digestOfText(v1).String())
 	want := map[string]string{
 		"same": v1, "moved": v2, "renewed": v1, "ours": ours, "both": ours, "ours-deleted": ours, "removed-moved": v2, "new": v2, "earlier": earlier, "confirmed": v1,
 	}
 	s.has(app, want)
-	s.has("team/whole", nil)
+	s.has("team/whole", map[string]string{"v1": v1})
+	s.do(`delete_tag {repository: "team/whole" tag: "v1"}`)
 	if s.manifest(unwanted) != nil || slices.Contains(s.reads, "open "+tagKey(app, "same")) {
 		t.Errorf("what was deleted here is %v; it has read %q", s.manifest(unwanted), s.reads)
 	}
 
 	s.do(`delete_tag {repository: %q tag: "both"}`, app)
-	s.pass("again: true", "manifests: 1 new_tags: 2 unchanged_tags: 6 kept_tags: 1", "kept team/app earlier")
+	s.pass("again: true", "manifests: 1 new_tags: 2 unchanged_tags: 7 kept_tags: 1", "kept team/app earlier")
 	want["both"], want["removed"] = v2, v1
 	s.has(app, want)
 }

@@ -2,9 +2,11 @@ package adopt
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -12,6 +14,9 @@ import (
 
 // A command has about batchWork manifests, links and tags, and batchBytes of bodies: pushes wait some milliseconds behind it.
 const batchWork, batchBytes = 64, 256 << 10
+
+// While others write too, a command has politeWork, and is followed by a rest as long as it took, of at most longestRest.
+const politeWork, longestRest = 16, 100 * time.Millisecond
 
 // item is one of manifest, tag and forget.
 type item struct {
@@ -34,7 +39,11 @@ func (r *repository) add(ctx context.Context, it item) error {
 	if b.bytes += len(it.manifest.GetBody()); it.tag != nil {
 		b.work += len(it.tag.GetFormer())
 	}
-	if b.work < batchWork && b.bytes < batchBytes {
+	most := batchWork
+	if r.crowded.Load() {
+		most = politeWork
+	}
+	if b.work < most && b.bytes < batchBytes {
 		return nil
 	}
 	return r.flush(ctx)
@@ -104,16 +113,30 @@ func (r *repository) write(ctx context.Context, items []item) (err error) {
 	if r.req.GetDryRun() {
 		err = r.try(ctx, r.command(nil))
 	} else if err = r.proposing.Acquire(ctx, 1); err == nil {
-		err = r.patiently(ctx, func() error {
-			_, err := r.Ledger.Propose(ctx, r.command(items))
-			return err
-		})
+		err = r.patiently(ctx, func() error { return r.propose(ctx, r.command(items)) })
 		r.proposing.Release(1)
 	}
 	for i := 0; i < len(items) && err == nil; i++ {
 		err = r.count(items[i])
 	}
 	return err
+}
+
+// propose is for whoever holds proposing. A gap in the log before its command tells that others write.
+func (p *pass) propose(ctx context.Context, c *metav1.Command) error {
+	began := time.Now()
+	result, err := p.Ledger.Propose(ctx, c)
+	if err != nil {
+		return err
+	}
+	if p.index != 0 && result.GetIndex() != p.index+1 {
+		p.met = time.Now()
+	}
+	p.index = result.GetIndex()
+	if p.crowded.Store(time.Since(p.met) < time.Second); p.crowded.Load() {
+		pace.Sleep(ctx, min(time.Since(began), longestRest))
+	}
+	return nil
 }
 
 // try answers the refusal that commands would get once the store is adopted.

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"google.golang.org/protobuf/encoding/prototext"
 
@@ -210,4 +212,27 @@ func TestGivingUpForgetsThePassesAndEndsThem(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}
+}
+
+func TestAPassMakesSmallCommandsWhileOthersWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, others := range []bool{false, true} {
+			s, commands, began := newSite(t), 0, time.Now()
+			v1 := s.image(app, "", "1")
+			for i := range 4 * batchWork {
+				s.put(app, fmt.Sprint("v", i), v1)
+			}
+			s.beforePropose = func(*metav1.Command) error {
+				time.Sleep(time.Millisecond)
+				if commands++; others {
+					s.push("other/app", "latest", "pushed")
+				}
+				return nil
+			}
+			s.pass("", fmt.Sprint("manifests: 1 blobs: 2 new_tags: ", 4*batchWork))
+			if rested := time.Since(began) > time.Duration(commands)*time.Millisecond; rested != others || commands > 8 != others {
+				t.Errorf("others write: %v; it made %d commands in %v", others, commands, time.Since(began))
+			}
+		}
+	})
 }

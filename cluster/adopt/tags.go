@@ -112,10 +112,14 @@ func (r *repository) judge(ctx context.Context, changes []*change) error {
 				if c.flaw == nil {
 					c.course, err = seen.Course(guard, c.AdoptTag)
 				}
-				if meta.KindOf(err) != metav1.Kind_KIND_UNSPECIFIED {
+				switch {
+				case meta.KindOf(err) != metav1.Kind_KIND_UNSPECIFIED:
 					c.flaw = refusal(err)
-				} else if err != nil {
+				case err != nil:
 					return err
+				case c.course == meta.TagDeleted && r.keys == 0 && r.harbor == nil:
+					// Distribution never removes the folder of a repository. Somebody has, as one does after moving its clients.
+					c.flaw = flawed(kept, "the whole repository is gone there, and its tags stay here; pontoon repo remove takes them")
 				}
 			}
 			return nil
