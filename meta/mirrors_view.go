@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -72,7 +73,10 @@ func AskedFor(e *metav1.Event) bool {
 }
 
 func (a Access) halted(m *metav1.Mirror) error {
-	_, ended := a.ofMaker(m.GetMaker(), m.GetRule().GetRepositories())
+	rights, ended := a.ofMaker(m.GetMaker(), m.GetRule().GetRepositories())
+	if owners := RemoteOwners(m.GetRule().GetRemote()); ended == nil && !m.GetRule().GetPull() && !rights.Allows(policy.Administer, owners) {
+		ended = fmt.Errorf("only an admin of %s pushes with the login of remote %s", owners, m.GetRule().GetRemote())
+	}
 	switch {
 	case paused(a.system):
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "the cluster was restored: unless this is a drill, run `pontoon cluster resume`")

@@ -13,7 +13,7 @@
 //	X3  A rule has one run at a time, beside its events. A new leader repeats at most one round, and sends nothing that has arrived.
 //	X4  For events that were trimmed, a run compares all tags. No run deletes.
 //	X5  A deletion travels only for a tag that somebody deleted, and only by that name.
-//	X6  Pontoons that mirror each other agree on the last write of a tag, and then rest (see replaces).
+//	X6  Pontoons that mirror each other agree on the last write of a tag, and then rest (see replaces and echo).
 //	X7  A rule reads and writes only its repositories, and only while its maker is their admin. No exception that a protection
 //	    makes for the maker holds for it.
 //

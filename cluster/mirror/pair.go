@@ -224,8 +224,10 @@ func (p *pair) carryTag(ctx context.Context, r route, t *metav1.MirrorTask, coun
 	if err == nil && !keep {
 		changed, err = p.copy(ctx, r, from.digest, count) // also where the tag is equal: it may have gained a signature
 	}
-	if err == nil && changed { // that may have taken long
-		to, keep, err = p.judge(ctx, r, tag, from)
+	if before := to; err == nil && changed { // that may have taken long
+		if to, keep, err = p.judge(ctx, r, tag, from); err == nil && to.digest != before.digest && to.digest != from.digest {
+			return errMoved // that write may have reached the source by now, and from would undo it
+		}
 	}
 	if err == nil && !keep && to.digest != from.digest {
 		changed, err = true, p.setTag(ctx, r, tag, from, to)
@@ -247,8 +249,11 @@ func (p *pair) judge(ctx context.Context, r route, tag string, from value) (to v
 	if to, err = p.target.look(ctx, r.to, tag); err != nil || to.digest == from.digest {
 		return to, false, err
 	}
-	if keep = to.digest != "" && !p.replaces(r, from, to); keep || !p.rule.GetPull() {
-		return to, keep, nil
+	if to.digest != "" && !p.replaces(r, from, to) {
+		return to, true, nil
+	}
+	if keep, err = p.echo(ctx, r, tag, from); keep || err != nil || !p.rule.GetPull() {
+		return to, keep, err
 	}
 	if to.digest != "" && from.written == nil && to.written.GetSource() != p.place(r) {
 		if keep, err = p.here.unsent(ctx, r.here, r.there, tag); keep || err != nil {

@@ -55,6 +55,9 @@ type round struct {
 // add answers the job of a task. One that the round has already keeps its task.
 func (r *round) add(t *metav1.MirrorTask) *job {
 	if r.byKey[keyOf(t)] == nil {
+		if was := r.setbacks[keyOf(t)]; was != nil { // the list of a run may still have a tag whose deletion waits
+			t = was.GetTask()
+		}
 		r.jobs = append(r.jobs, &job{task: t})
 		r.byKey[keyOf(t)] = r.jobs[len(r.jobs)-1]
 	}

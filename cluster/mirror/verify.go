@@ -180,6 +180,15 @@ func (s *survey) compareTag(ctx context.Context, r route, tag string) error {
 	if err != nil {
 		return err
 	}
+	from := ours
+	if s.rule.GetPull() {
+		from = theirs
+	}
+	if ours.digest != theirs.digest {
+		if echo, err := s.echo(ctx, r, tag, from); echo || err != nil { // it is not meant to travel
+			return err
+		}
+	}
 	d := &adminv1.MirrorDifference{Repository: r.here, Tag: tag, Here: ours.digest.String(), There: theirs.digest.String()}
 	switch {
 	case ours.digest == "" || theirs.digest == "":

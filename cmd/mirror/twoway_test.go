@@ -186,3 +186,96 @@ func TestTwoWaysWithARegistryThatTellsNoTimesLoseNoWrite(t *testing.T) {
 		w.equal(w.far.Tag("team/app", "latest"), ours.Digest)
 	})
 }
+
+func (w *world) repositories(of *remote.Client) (names []string) {
+	for name, err := range of.Catalog(w.t.Context()) {
+		w.must(err)
+		names = append(names, name)
+	}
+	return names
+}
+
+func TestPontoonsThatKeepEachOtherBelowAPrefixComeToRest(t *testing.T) {
+	for _, rules := range [][2]string{
+		{"** far:a/**", "** far:b/**"},
+		{"far:** b/** --schedule *~*~*~*~*", "far:** a/** --schedule *~*~*~*~*"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRing(t, 2)
+			a, b := r.all[0], r.all[1]
+			names := map[bool][2]string{false: {"m", "m"}, true: {"b/m", "a/m"}}[strings.HasPrefix(rules[0], "far:")]
+			a.says("create " + names[0] + " " + rules[0])
+			b.says("create " + names[1] + " " + rules[1])
+			a.push("team/app:v1", "1")
+			b.push("team/app:v1", "1")
+			time.Sleep(10 * time.Minute)
+			a.equal(a.repositories(a.door), "[b/a/team/app b/team/app team/app]")
+			b.equal(b.repositories(b.door), "[a/b/team/app a/team/app team/app]")
+			a.says("verify " + names[0])
+		})
+	}
+}
+
+func TestAPushAndAPullThatLengthenNamesComeToRest(t *testing.T) {
+	for rules, want := range map[[2]string]string{
+		{"** far:a/**", "far:** **"}:   "[a/app app]",
+		{"** far:**", "far:** b/**"}:   "[app b/app]",
+		{"** far:a/**", "far:** b/**"}: "[app b/a/app]",
+	} {
+		inWorld(t, plain, func(w *world) {
+			w.says("create out " + rules[0])
+			in := strings.TrimSuffix(strings.Fields(rules[1])[1], "**") + "in"
+			w.says("create " + in + " " + rules[1] + " --schedule *~*~*~*~*")
+			w.push("app:v1", "1")
+			time.Sleep(10 * time.Minute)
+			w.equal(w.repositories(w.door), want)
+			w.says("verify out")
+			w.says("verify " + in)
+		})
+	}
+}
+
+func TestASlowPullDoesNotUndoAPushThatHasOvertakenIt(t *testing.T) {
+	inWorld(t, plain, func(w *world) {
+		theirs := w.far.AddImage("team/app", "latest", []byte("theirs"))
+		w.far.Fail(http.MethodGet, theirs.Layers[0].Digest.String(), 1, remotetest.Slow(10*time.Second))
+		w.says("create out ** far:")
+		w.says("create in far: ** --schedule @daily")
+		time.Sleep(7 * time.Second)
+		ours := w.push("team/app:latest", "ours")
+		settle()
+		w.equal(w.far.Tag("team/app", "latest"), ours.Digest)
+		w.equal(w.tag("team/app", "latest"), ours.Digest)
+	})
+}
+
+func TestARunThatHasListedATagDoesNotForgetItsDeletion(t *testing.T) {
+	inWorld(t, plain, func(w *world) {
+		w.pushMany("team/app", "v", 80)
+		w.says("create dr ** far: --delete")
+		settle()
+		mend := w.far.Fail(http.MethodDelete, "", 0, remotetest.Status(http.StatusForbidden))
+		w.far.Fail(http.MethodHead, "/manifests/v0", 1, remotetest.Slow(5*time.Second))
+		w.do(`steer_mirror {name: "dr" steering: STEERING_RUN}`)
+		time.Sleep(3 * time.Second)
+		w.remove("team/app", "v9") // the last of the list
+		settle()
+		mend()
+		time.Sleep(5 * time.Minute)
+		w.equal(w.far.Tag("team/app", "v9"), "")
+	})
+}
+
+func TestAMakerWhoIsLeftWithAProjectNoLongerPushesWithTheLoginOfTheCluster(t *testing.T) {
+	inWorld(t, plain, func(w *world) {
+		w.says("create team/out team/** far:")
+		w.says("create team/own team/** team/far:own/**")
+		w.do(`apply_policy {sections: "rules" revision: 1 policy {
+			rules {name: "ann" who: "user:ann" role: "admin" repositories: "**"}
+			rules {name: "root" who: "user:root" role: "admin" repositories: "team/**"}}}`)
+		w.push("team/app:v1", "1")
+		w.arrive("own/app", "v1")
+		w.arrive("team/app", "")
+		w.says("status team/out", "stopped", "only an admin of ** pushes")
+	})
+}
