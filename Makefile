@@ -74,11 +74,20 @@ TestClientsTellOfAFreeze|TestAPromotionNeedsNoStore|$\
 TestOneNodeOrdersTheCertificateAndAllServeIt|TestSecretsAreFollowedWhereTheyLive|$\
 TestTheRunbookDoesPlannedWork|TestTheRunbookExplainsEachSymptom|$\
 TestPeopleOfADirectoryLogInAsThePagesSay|$\
+TestOutsidersAreCountedAndComeBack|TestRemotesShareABudgetAndOutlastLeadersAndSecrets|TestAProxyFetchesOnce|$\
+TestImportFetchesAllOfARegistryOnce|TestImportGoesOnUnderKills|TestImportReadsWhatToolsWrite|$\
+TestWhatDistributionWroteIsAdopted|TestWhatOthersLeftBehindIsExplained|TestAnAdoptionGoesOnAfterKills|TestTagsComeFromHarborsAPI|$\
+TestSettlingSurvivesKills|TestAMirrorPushesUnderKills|TestAMirrorPullsUnderKills|TestTwoWayMirrorsComeToRest|$\
 TestADrillBesideTheClusterCostsItNothing|TestLeadersStayOnABusyMachine|TestHostsAreRebuiltWithThisRelease|TestNodesAreUpgradedAndRollBack)$$
 
 # Nothing is handed on where make previous built nothing.
 BINARIES = -binary=$(BIN)/pontoon -faultsbinary=$(BIN)/pontoon-faults \
 	$$([ ! -x $(BIN)/pontoon-previous ] || echo -chaos.previous=$(BIN)/pontoon-previous)
+
+# Other servers, which are not installed here. A name is looked for on the PATH; a path must hold in the folder chaos too.
+program = $(if $(findstring /,$(1)),$(abspath $(1)),$(1))
+PEERS = -peer.distribution='$(call program,$(PEER_DISTRIBUTION))' -peer.zot='$(call program,$(PEER_ZOT))' \
+	-peer.zotsync='$(call program,$(PEER_ZOTSYNC))' -peer.nginx='$(call program,$(PEER_NGINX))' -peer.s3='$(call program,$(PEER_S3))'
 
 # What runs concurrently enough for the race detector to pay for its time.
 RACE := ./meta/... ./blobs/... ./cluster/... ./api/...
@@ -191,7 +200,7 @@ end-to-end: servers build faults previous
 
 .PHONY: soak
 soak: soak-tools build faults previous ## the end-to-end tests that need minutes of real time, one after the other; then make test and make race, of which make check has short forms
-	go test -count=1 -v -timeout 1h -parallel 1 ./chaos -run '$(SOAK)' $(BINARIES)
+	go test -count=1 -v -timeout 2h -parallel 1 ./chaos -run '$(SOAK)' $(BINARIES) $(PEERS)
 	@$(MAKE) test
 	@$(MAKE) race
 
@@ -275,7 +284,7 @@ conformance: servers build ## the official suite, TIMES (20) times on S3 and on 
 .PHONY: e2e
 e2e: e2e-tools build ## the long end-to-end tests, as root: every client, 1 GiB layers, KILLS (20) killed leaders, CYCLES (25) of churn, GC under load
 	go test -count=1 -v -timeout 3h -parallel 1 ./chaos \
-		-run '^(TestClients|TestPush|TestDoctorEnds|TestLeader|TestRolling|TestWritesPause|TestClusterChurns|TestGarbage|TestALostCluster|TestADrill)' \
+		-run '^(TestClients|TestContainerd|TestPush|TestDoctorEnds|TestLeader|TestRolling|TestWritesPause|TestClusterChurns|TestGarbage|TestALostCluster|TestADrill)' \
 		-binary=$(BIN)/pontoon -long -kills=$(KILLS) -cycles=$(CYCLES)
 	@$(MAKE) runbook
 	@$(MAKE) kube-e2e
@@ -316,10 +325,9 @@ dialects: servers ## every dialect of S3 that is documented of some service: the
 
 # What make bench runs beside the loads of chaos/bench_test.go: Go benchmarks as go/package/name, and tests of chaos.
 BENCH_GO    := go/meta/Apply go/meta/View go/meta/Parse go/api/oci/Upload go/cmd/pontoon/Read go/blobs/cache/HotRead go/blobs/ahead/PullFromAfar
-BENCH_TESTS := $(addprefix TestFigures,BesideThePreviousRelease OfAHundredLargePushes OfAuthorisedReads OfIdleNodes OfPullsBesideLogins OfRetention OfSilentLeaders)
+BENCH_TESTS := $(addprefix TestFigures,BesideThePreviousRelease OfAHundredLargePushes OfAdoption OfAnImport OfAuthorisedReads OfIdleNodes OfPullingThrough \
+	OfPullsBesideLogins OfRetention OfSilentLeaders)
 chosen = $$(printf '%s\n' $(1) | grep -E -- '$(value ONLY)' || true)
-# A name is looked for on the PATH; a path must hold in the folder chaos too.
-program = $(if $(findstring /,$(1)),$(abspath $(1)),$(1))
 
 .PHONY: bench
 bench: servers build faults previous ## the figures of this machine, and ratios to PEER_DISTRIBUTION, PEER_ZOT and PEER_NGINX (ONLY=regexp, ROUNDS=3, JSON=bin/bench.json; see CONTRIBUTING.md)
@@ -330,8 +338,7 @@ bench: servers build faults previous ## the figures of this machine, and ratios 
 	@tests=$$(echo TestFiguresBesidePeers $(call chosen,$(BENCH_TESTS)) | tr ' ' '|'); \
 	cd chaos && exec $(BIN)/chaos.test -test.run "^($$tests)$$" -test.v -test.timeout 2h -figures $(BINARIES) \
 		-figures.only='$(value ONLY)' -figures.rounds=$(or $(ROUNDS),3) -figures.scale=$(or $(SCALE),1) \
-		-figures.json='$(abspath $(or $(JSON),$(BIN)/bench.json))' -peer.distribution='$(call program,$(PEER_DISTRIBUTION))' \
-		-peer.zot='$(call program,$(PEER_ZOT))' -peer.nginx='$(call program,$(PEER_NGINX))' -peer.s3='$(call program,$(PEER_S3))'
+		-figures.json='$(abspath $(or $(JSON),$(BIN)/bench.json))' $(PEERS)
 
 .PHONY: bench-million
 bench-million: servers build ## deploy/CAPACITY.md for each number of manifests in MILLION: reads, pushes, restart, a new node, GC, snapshot, restore (PREPARED=folder keeps the filled states)

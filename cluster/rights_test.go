@@ -18,12 +18,13 @@ var whoMayCause = map[string]string{
 	"developer maintainer admin root": "open_upload take_upload save_upload commit_upload cancel_upload mount_blob confirm_content put_manifest restore_content promote_content",
 	"maintainer admin root":           "delete_blob delete_manifest delete_tag",
 	"maintainer admin pinner root":    "set_pin",
-	"admin root":                      "delete_repository issue_secret revoke_secret disable_subject restore_repository empty_trash begin_run expire_tags set_freeze create_mirror create_webhook",
+	"admin root":                      "delete_repository issue_secret revoke_secret disable_subject restore_repository empty_trash begin_run expire_tags set_freeze set_proxy remove_proxy create_mirror create_webhook",
 	"admin root stranger":             "apply_policy set_retention end_run remove_mirror steer_mirror remove_webhook resend_notices",
 	"root": "remove_node raise_version request_cycle mark_lost acquire_lock renew_lock release_lock resume_webhooks put_remote remove_remote renew_certificate " +
-		"open_backup complete_backup retire_backup forget_backup keep_audit set_quota forget_account",
+		"open_backup complete_backup retire_backup forget_backup keep_audit set_quota forget_account adopt_store decide_store adopt_content regain_blobs",
 	"": "init_cluster open_term register_origin put_node expire_uploads add_pulls expire_locks trim_events raise_incarnation advance_webhooks reseal_remote put_acme " +
-		"begin_cycle advance_cycle condemn_blobs delete_untagged forget_keys link_manifests advance_mirror note_password note_uses move_cursor tidy note_account trade_token",
+		"begin_cycle advance_cycle condemn_blobs delete_untagged forget_keys link_manifests advance_mirror note_password note_uses move_cursor tidy note_account trade_token " +
+		"note_verified open_copies commit_copies follow_tag evict_image",
 }
 
 // TestEveryCommandIsJudgedByWhoCausesIt, through the leader and through a follower (M8). The commands lack all else, so who
@@ -86,6 +87,9 @@ func bareCommand(kind protoreflect.FieldDescriptor, subject, node string) *metav
 	}
 	if create := c.GetCreateMirror(); create != nil {
 		create.Rule = &metav1.MirrorRule{Repositories: "pay/**"}
+	}
+	if set := c.GetSetProxy(); set != nil {
+		set.Proxy = &metav1.Proxy{Repositories: "pay/**"}
 	}
 	for name, value := range map[protoreflect.Name]string{"repository": "pay/api", "repositories": "pay/**", "from": "pay/base", "subject": "robot:ci", "node_id": node} {
 		if f := body.Descriptor().Fields().ByName(name); f != nil && f.Kind() == protoreflect.StringKind {
