@@ -126,8 +126,8 @@ func (p *pass) run(ctx context.Context) error {
 
 // begin refuses what cannot be adopted, before anything is written.
 func (p *pass) begin(ctx context.Context) (err error) {
-	if p.store.source, err = p.Stores.Source(p.req.GetStore()); err != nil {
-		return err
+	if p.store.source, err = p.Stores.Source(p.req.GetStore()); err != nil { // the settings lack it: to wait does not help
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_STORE, "%v", err)
 	}
 	if name := p.req.GetHarbor(); name != "" {
 		if p.harbor, err = p.openHarbor(ctx, name); err != nil {

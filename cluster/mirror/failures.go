@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"errors"
+	"net/http"
 	"strings"
 	"time"
 
@@ -36,7 +37,11 @@ func waitFor(err error) backoff {
 	return lastingWait
 }
 
+// noRoom says whether the target is full. A 413 is about one layer, which must not hold up the others (X2).
 func noRoom(err error) bool {
+	if e, ok := errors.AsType[*remote.Error](err); ok && e.Status == http.StatusRequestEntityTooLarge {
+		return false
+	}
 	return errors.Is(err, remote.ErrNoRoom) || errors.Is(err, blobs.ErrNoRoom) || meta.KindOf(err) == metav1.Kind_KIND_QUOTA
 }
 

@@ -3,12 +3,14 @@ package mirror
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/cluster/transfer"
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // landing is the target as the copier sees it. The only tags that the copier writes are cosign's, and they follow the rule too.
@@ -23,6 +25,30 @@ func (l landing) routeTo(repository string) route {
 		repository, _ = renameOf(l.p.rule).Reverse().Apply(repository)
 	}
 	return l.p.route(repository)
+}
+
+// mayLack says whether a remote's denial of a look is taken for a no, so that the write decides. Artifactory answers 403 for what
+// it does not have, and Quay 401 until the first upload has made the repository.
+func (p *pair) mayLack(err error) bool {
+	return errors.Is(err, remote.ErrDenied) && !p.rule.GetPull() && p.here.pinned == nil
+}
+
+// look is for what is written next if it is not there. A rule that never overwrites must know of a tag.
+func (l landing) look(ctx context.Context, repository, reference string) (value, error) {
+	v, err := l.side.look(ctx, repository, reference)
+	if _, byDigest := digestIn(reference); l.p.mayLack(err) && (byDigest || l.p.rule.GetOverwrite() != metav1.Overwrite_OVERWRITE_NEVER) {
+		return value{}, nil
+	}
+	return v, err
+}
+
+// HasBlob implements transfer.Target.
+func (l landing) HasBlob(ctx context.Context, repository string, d meta.Digest) (bool, error) {
+	has, err := l.side.HasBlob(ctx, repository, d)
+	if l.p.mayLack(err) {
+		return false, nil
+	}
+	return has, err
 }
 
 // Manifest asks a remote only whether it has one, since Docker Hub counts each that it gives out.

@@ -206,7 +206,10 @@ func (p *pair) transfer(ctx context.Context, r route, d meta.Digest) (transfer.R
 
 func (p *pair) copy(ctx context.Context, r route, d meta.Digest, count *metav1.MirrorCount) (changed bool, err error) {
 	result, err := p.transfer(ctx, r, d)
-	count.Bytes += result.Bytes
+	if count.Bytes += result.Bytes; result.Changed() && len(result.Notes) > 0 {
+		p.here.m.cfg.Log.Warn("a mirror has copied an image without some of its parts",
+			"mirror", p.here.row.GetName(), "repository", r.here, "digest", d.String(), "why", strings.Join(result.Notes, "; "))
+	}
 	return result.Changed(), err
 }
 
@@ -246,7 +249,7 @@ func (p *pair) carryTag(ctx context.Context, r route, t *metav1.MirrorTask, coun
 
 // judge looks at the target's tag, and says whether it stays although it differs.
 func (p *pair) judge(ctx context.Context, r route, tag string, from value) (to value, keep bool, err error) {
-	if to, err = p.target.look(ctx, r.to, tag); err != nil || to.digest == from.digest {
+	if to, err = (landing{p.target, p}).look(ctx, r.to, tag); err != nil || to.digest == from.digest {
 		return to, false, err
 	}
 	if to.digest != "" && !p.replaces(r, from, to) {

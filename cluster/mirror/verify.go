@@ -72,7 +72,10 @@ func (m *Mirrors) Verify(ctx context.Context, v *meta.View, row *metav1.Mirror, 
 		defer ended()
 		return s.compareAll(ctx)
 	})
-	if err = g.Wait(); err != nil {
+	switch err = g.Wait(); {
+	case errors.Is(err, remote.ErrDenied): // to ask again does not help
+		err = refuse(metav1.Kind_KIND_DENIED, "mirror %s: %v", row.GetName(), err)
+	case err != nil:
 		err = refuse(metav1.Kind_KIND_UNAVAILABLE, "mirror %s: %v", row.GetName(), err)
 	}
 	return cmp.Or(err, s.tell(err == nil))

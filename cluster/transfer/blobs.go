@@ -31,9 +31,10 @@ func (j *job) blobsOf(ctx context.Context, m *manifest) error {
 			if failed.Err() != nil {
 				return context.Cause(failed)
 			}
-			err := j.blob(ctx, d, m.sizes[d])
+			optional := i >= len(m.facts.Blobs)
+			err := j.blob(ctx, d, m.sizes[d], optional)
 			// A layer that is not distributable travels if the Source has it, as it may behind an air gap.
-			if err == nil || i >= len(m.facts.Blobs) && errors.Is(err, ErrIncomplete) {
+			if err == nil || optional && errors.Is(err, ErrIncomplete) {
 				return nil
 			}
 			return fmt.Errorf("copy blob %s: %w", d, err)
@@ -43,27 +44,34 @@ func (j *job) blobsOf(ctx context.Context, m *manifest) error {
 }
 
 // blob takes the turn before the slot: a caller that waits must hold no slot.
-func (j *job) blob(ctx context.Context, d meta.Digest, size int64) error {
+func (j *job) blob(ctx context.Context, d meta.Digest, size int64, optional bool) error {
 	leave, err := j.turns.take(ctx, d)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	if err := j.insist(ctx, func() error { return j.provide(ctx, d, size) }); err != nil {
+	if err := j.insist(ctx, func() error { return j.provide(ctx, d, size, optional) }); err != nil {
 		return err
 	}
 	j.places.note(d, j.To)
 	return nil
 }
 
-func (j *job) provide(ctx context.Context, d meta.Digest, size int64) error {
+func (j *job) provide(ctx context.Context, d meta.Digest, size int64, optional bool) error {
 	place := j.places.of(d)
 	if has, err := j.config.Target.HasBlob(ctx, j.To, d); has || err != nil || j.config.Dry && place == j.To {
 		return err
 	}
 	mounted, err := j.mount(ctx, d, place)
-	if err == nil && !mounted && !j.config.Dry {
+	switch {
+	case err != nil, mounted:
+	case !j.config.Dry:
 		err = j.send(ctx, d, size)
+	case optional: // it would travel only if the Source has it
+		var in io.ReadCloser
+		if in, err = j.open(ctx, d, 0); err == nil {
+			_ = in.Close() // nothing was read
+		}
 	}
 	if err != nil {
 		return err

@@ -125,5 +125,6 @@ func (e *examination) member() bool {
 
 func (e *examination) legacy(key, where string) {
 	e.tell(key, "%s holds images of distribution in %s, which are not read unless `pontoon import adopt` has taken them over. "+
-		"Or run the old registry on another port and copy them, `pontoon import registry OLD-HOST:PORT`: only then remove that folder", where, legacy)
+		"Or run the old registry on another port and copy them, `pontoon import registry OLD-HOST:PORT`: only then remove that folder. "+
+		"Never remove it after an adoption, unless `pontoon import status` says that it is not needed any more", where, legacy)
 }

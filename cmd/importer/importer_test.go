@@ -342,3 +342,11 @@ func TestTheRegistryOfTheSocketTakesNobodyElse(t *testing.T) {
 		t.Errorf("got %d: %s", w.Code, w.Body)
 	}
 }
+
+func TestATagThatIsOnlyListedFailsOnlyIfItWasNamed(t *testing.T) {
+	r := newRig(t, remotetest.Options{})
+	r.fill("app:v1", "app:dead")
+	r.old.Fail("", "/manifests/dead", 0, remotetest.Status(404))
+	r.ends(r.imports("\ufeffapp\r"), 0, "")
+	r.ends(r.imports("app:dead"), connect.CodeNotFound, "app:dead missing")
+}

@@ -108,7 +108,7 @@ type report struct {
 
 	mu sync.Mutex // guards what follows, and the streams
 	summary
-	// told has the names of the problems.
+	// told has the names of the problems, and of what was passed over.
 	told map[string]bool
 	// inARow counts the problems of unavailability since anything else happened to an image.
 	inARow                   int
@@ -183,6 +183,14 @@ func (r *report) copied(im transfer.Image, result transfer.Result, err error) {
 			line += fmt.Sprintf(", in place of %.19s", result.Was)
 		}
 		r.say(r.out, "%s", line)
+	})
+}
+
+// passOver warns of an image that is neither copied nor compared.
+func (r *report) passOver(im transfer.Image, why string) {
+	r.update(func() {
+		r.told[nameOf(im)], r.Notes = true, append(r.Notes, finding{Image: plain(nameOf(im)), Message: why})
+		r.say(r.err, "warning: %s: %s", nameOf(im), why)
 	})
 }
 

@@ -34,6 +34,10 @@ func (r *run) all(ctx context.Context) error {
 	})
 	err := r.walk(ctx, func(ctx context.Context, im transfer.Image) error {
 		result, err := copier.Copy(ctx, im)
+		if errors.Is(err, transfer.ErrGone) && result.Digest == "" && !r.named(im) {
+			r.report.passOver(im, "the source lists this tag, and does not have it")
+			return nil
+		}
 		r.report.copied(im, result, err)
 		return err
 	})
@@ -51,6 +55,11 @@ func (r *run) all(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// named says whether an image was asked for by its very name.
+func (r *run) named(im transfer.Image) bool {
+	return slices.ContainsFunc(r.wanted, func(s selector) bool { return s.name == im.From && s.tag == im.Tag })
 }
 
 // errChanged is what the comparison finds after a copy that went well.

@@ -47,7 +47,7 @@ func parseExclusions(texts []string) (all []selector, err error) {
 }
 
 func parseSelector(text string) (s selector, err error) {
-	s.text = strings.TrimSpace(text) // as xargs passes a line of a list from Windows
+	s.text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) // as xargs passes a line of a list from Windows
 	name, digest, pinned := strings.Cut(s.text, "@")
 	var tagged bool
 	s.name, s.tag, tagged = strings.Cut(name, ":")

@@ -164,7 +164,7 @@ func (r *registry) greet(ctx context.Context, flag, withoutTLS string) error {
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return fmt.Errorf("%s speaks no TLS: %s", r.client.Host(), withoutTLS)
 	case errors.Is(err, remote.ErrDenied):
-		return fmt.Errorf("%w: run `docker login %s`, as the user who runs this", err, r.client.Host())
+		return fmt.Errorf("%w: the login is missing or wrong; run `docker login %s`, as the user who runs this", err, r.client.Host())
 	case transfer.Passing(err):
 		return connect.NewError(connect.CodeUnavailable, err)
 	}

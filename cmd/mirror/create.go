@@ -30,6 +30,7 @@ func (p Program) create() *cobra.Command {
 		Long: "Make a rule that copies images to a remote, or from one, with their signatures and referrers.\n" +
 			"One of SOURCE and TARGET is a repository or a pattern of this cluster. The other is REMOTE:PATTERN, or REMOTE: for the same names.\n" +
 			"A mirror that pushes follows each push. One that pulls runs by its --schedule, or by `pontoon mirror run`.\n" +
+			"NAME begins with the project of its repositories here; only a mirror of ** has none.\n" +
 			"It stops when you are no longer an admin of its repositories.",
 		Example: "  pontoon mirror create team/dr 'team/**' team/standby:\n" +
 			"  pontoon mirror create team/releases 'team/**' 'team/quay:acme/**' --tag 'v*' --overwrite never\n" +
