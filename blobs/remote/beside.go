@@ -27,7 +27,7 @@ func (c *Client) GetJSON(ctx context.Context, pathAndQuery string, into any) (er
 	case err != nil:
 		return err
 	case a.StatusCode != http.StatusOK && !sameOrigin(a.from, c.root):
-		return elsewhere(a.refusal(proof.secrets...), a.from)
+		return a.elsewhere(a.refusal(proof.secrets...), to)
 	case isPage(a.Response) && a.StatusCode == http.StatusNotFound:
 		a.discard()
 		return pageError(a.Response)

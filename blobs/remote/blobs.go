@@ -22,13 +22,13 @@ const (
 	cancelTime = 5 * time.Second
 )
 
-func (c *Client) askBlob(ctx context.Context, method, repository string, d digest.Digest, offset int64) (*answer, error) {
+func (c *Client) askBlob(ctx context.Context, method, repository string, d digest.Digest, byteRange string) (*answer, error) {
 	r, err := c.at(method, repository, "blobs", d.String())
 	if err := cmp.Or(err, checkDigest(d)); err != nil {
 		return nil, err
 	}
-	if offset > 0 {
-		r.header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
+	if byteRange != "" {
+		r.header.Set("Range", "bytes="+byteRange)
 	}
 	a, err := c.do(ctx, r)
 	if err == nil && isPage(a.Response) && a.claimed() != d {
@@ -45,15 +45,34 @@ func checkDigest(d digest.Digest) error {
 	return nil
 }
 
-// StatBlob answers the bytes of a blob; -1 if the registry has it and does not say.
+// StatBlob answers the bytes of a blob; -1 if the registry has it and does not say. Where a HEAD does not tell, the first
+// byte is asked for: ECR Public denies it, a bucket's URL may be signed for GET alone, and some caches give it no length, or 0.
 func (c *Client) StatBlob(ctx context.Context, repository string, d digest.Digest) (size int64, err error) {
 	defer c.about(&err, "look up blob %s of %s", d, repository)
-	a, err := c.askBlob(ctx, http.MethodHead, repository, d, 0)
+	if err := checkDigest(d); err != nil {
+		return 0, err
+	}
+	if empty := d == d.Algorithm().FromBytes(nil); empty || !c.failsHeads.Load() {
+		a, err := c.askBlob(ctx, http.MethodHead, repository, d, "")
+		if err == nil {
+			if a.discard(); empty || a.ContentLength > 0 {
+				return a.ContentLength, nil
+			}
+		} else if empty || !isForeign(err) && !errors.Is(err, ErrDenied) && !errors.Is(err, ErrUnsupported) {
+			return 0, err
+		}
+	}
+	a, err := c.askBlob(ctx, http.MethodGet, repository, d, "0-0")
 	if err != nil {
 		return 0, err
 	}
-	a.discard()
-	return a.ContentLength, nil
+	c.failsHeads.Store(true)
+	if a.StatusCode == http.StatusPartialContent {
+		defer a.discard()
+	} else { // it sends all
+		defer a.Body.Close()
+	}
+	return a.seek(a.Body, 0)
 }
 
 // OpenBlob reads a blob from an offset to its end, and answers the bytes of the whole; -1 if the registry does not say, and
@@ -62,7 +81,11 @@ func (c *Client) StatBlob(ctx context.Context, repository string, d digest.Diges
 func (c *Client) OpenBlob(ctx context.Context, repository string, d digest.Digest, offset int64) (_ io.ReadCloser, size int64, err error) {
 	about := func(err *error) { c.about(err, "get blob %s of %s", d, repository) }
 	defer about(&err)
-	a, err := c.askBlob(ctx, http.MethodGet, repository, d, offset)
+	var rest string
+	if offset > 0 {
+		rest = fmt.Sprint(offset, "-")
+	}
+	a, err := c.askBlob(ctx, http.MethodGet, repository, d, rest)
 	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusRequestedRangeNotSatisfiable {
 		if size, err := c.StatBlob(ctx, repository, d); err == nil && size == offset {
 			return http.NoBody, size, nil

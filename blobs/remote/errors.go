@@ -49,6 +49,8 @@ type Error struct {
 	Wait time.Duration
 
 	cause error
+	// foreign says that a server to which the registry has sent us refuses, and not as a registry would.
+	foreign bool
 }
 
 func (e *Error) Error() string {
@@ -76,6 +78,12 @@ func RetryAfter(err error) time.Duration {
 		return e.Wait
 	}
 	return 0
+}
+
+// isForeign says whether the refusal is that of a bucket or a web site, which may have nothing against another request.
+func isForeign(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.foreign
 }
 
 func failure(kind error, format string, args ...any) *Error {

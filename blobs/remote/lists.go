@@ -1,18 +1,23 @@
 package remote
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"iter"
 	"net/http"
+	"net/url"
 	"regexp"
+	"strconv"
 	"strings"
 )
 
 const (
 	// pageSize is asked for. maxPage bounds the bytes of a page, also of a registry that sends all at once.
-	pageSize, maxPage = "1000", 32 << 20
+	pageSize, maxPage = 1000, 32 << 20
+	// maxPageNames bounds the names of a page, which take more memory than bytes if they are short.
+	maxPageNames = 1_000_000
 	// A list has at most so many pages, and names.
 	maxPages, maxNames = 100_000, 10_000_000
 )
@@ -54,13 +59,21 @@ func (c *Client) Catalog(ctx context.Context) iter.Seq2[string, error] {
 
 // names leaves out what is not of the grammar: it could not be asked for, and must not reach a terminal.
 func (c *Client) names(ctx context.Context, r *request, field string, grammar *regexp.Regexp, yield func(string) bool) error {
-	count := 0
+	var count int
+	var last string
 	read := func(_ *answer, body []byte) error {
+		if countValues(body) > maxPageNames {
+			return failure(ErrUnsupported, "a page of the list has more than %d names", maxPageNames)
+		}
 		var page map[string]json.RawMessage
 		var names []string
 		if json.Unmarshal(body, &page) != nil || json.Unmarshal(page[field], &names) != nil {
 			return failure(ErrUnavailable, "the answer is no list of %s", field)
 		}
+		if len(names) == 0 || names[len(names)-1] == last { // it has ignored ?last=
+			return nil
+		}
+		last = names[len(names)-1]
 		if count += len(names); count > maxNames {
 			return failure(ErrUnsupported, "the list has more than %d names", maxNames)
 		}
@@ -71,8 +84,17 @@ func (c *Client) names(ctx context.Context, r *request, field string, grammar *r
 		}
 		return nil
 	}
-	r.url.RawQuery = "n=" + pageSize
+	query := url.Values{"n": {strconv.Itoa(pageSize)}}
+	r.url.RawQuery = query.Encode()
 	err := c.pages(ctx, *r, read)
+	for before := 0; err == nil && count-before == pageSize; { // the specification lets a full page come without a Link
+		before = count
+		query.Set("last", last)
+		r.url.RawQuery = query.Encode()
+		if err = c.pages(ctx, *r, read); count == before && (errors.Is(err, ErrRejected) || errors.Is(err, ErrUnsupported)) {
+			return nil // ECR takes only a cursor of its own, which it would have sent
+		}
+	}
 	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && count == 0 { // its pages are smaller
 		r.url.RawQuery = ""
 		err = c.pages(ctx, *r, read)
@@ -82,6 +104,9 @@ func (c *Client) names(ctx context.Context, r *request, field string, grammar *r
 	}
 	return err
 }
+
+// countValues answers no less than the elements and members of JSON, without decoding them.
+func countValues(body []byte) int { return 1 + bytes.Count(body, []byte(",")) }
 
 // pages follows the header Link (RFC 8288).
 func (c *Client) pages(ctx context.Context, r request, read func(*answer, []byte) error) error {

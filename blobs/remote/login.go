@@ -115,8 +115,8 @@ func (c *Client) probe(ctx context.Context) (*challenge, error) {
 		return nil, pageError(a.Response)
 	case ok:
 		return &challenge{}, nil
-	case !own:
-		return nil, elsewhere(e, a.from)
+	case !own && e.Kind != ErrNotFound:
+		return nil, a.elsewhere(e, c.root)
 	case e.Kind == ErrLimited, e.Kind == ErrDenied, e.Kind == ErrUnavailable:
 		return nil, e
 	}
@@ -194,6 +194,9 @@ func (c *Client) fetchToken(ctx context.Context, how *challenge, scope string) (
 		return Token{}, failure(ErrUnavailable, "it asks for a token, and names no token server that can be read")
 	}
 	l, err := c.login(ctx)
+	if err == nil { // each name has a token of its own, and whoever pulls through a proxy can make names up
+		err = c.spend(ctx, Cost{Request: true})
+	}
 	if err != nil {
 		return Token{}, err
 	}
@@ -204,6 +207,9 @@ func (c *Client) fetchToken(ctx context.Context, how *challenge, scope string) (
 	a, err := c.follow(ctx, r, realm, proof.header)
 	if err != nil {
 		return Token{}, err
+	}
+	if a.StatusCode == http.StatusTooManyRequests {
+		c.hear(ctx, a.Response, false)
 	}
 	if a.StatusCode != http.StatusOK {
 		return Token{}, a.refusal(proof.secrets...)

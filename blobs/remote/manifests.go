@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -97,22 +98,63 @@ func (c *Client) HeadManifest(ctx context.Context, repository, ref string) (v1.D
 func (c *Client) InspectManifest(ctx context.Context, repository, ref string) (_ v1.Descriptor, _ http.Header, err error) {
 	defer c.about(&err, "look up %s %s", repository, ref)
 	a, err := c.askManifest(ctx, http.MethodHead, repository, ref)
-	if err != nil {
+	var header http.Header
+	switch {
+	case err == nil:
+		a.discard()
+		if d := a.claimed(); d != "" && (!isDigest(ref) || ref == d.String()) && a.typed() != "" && a.ContentLength > 0 {
+			c.recent.note(repository, d, ref)
+			return v1.Descriptor{MediaType: a.typed(), Digest: d, Size: a.ContentLength}, a.Header, nil
+		}
+		header = a.Header
+	case !isForeign(err): // else the URL may be signed for GET alone, or only a body would show that a 404 is a registry's
 		return v1.Descriptor{}, nil, err
 	}
-	a.discard()
-	if d := a.claimed(); d != "" && (!isDigest(ref) || ref == d.String()) && a.typed() != "" && a.ContentLength > 0 {
-		return v1.Descriptor{MediaType: a.typed(), Digest: d, Size: a.ContentLength}, a.Header, nil
-	}
 	m, err := c.getManifest(ctx, repository, ref)
-	return v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: int64(len(m.Body))}, a.Header, err
+	c.recent.note(repository, m.Digest, ref)
+	return v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: int64(len(m.Body))}, header, err
+}
+
+// recentTags are those that were looked up last, by what they named. Safe for concurrent use.
+type recentTags struct {
+	mu sync.Mutex // guards both
+	// young takes the place of old when it has maxRecent.
+	young, old map[[2]string]string
+}
+
+const maxRecent = 1024
+
+func (r *recentTags) note(repository string, d digest.Digest, ref string) {
+	if d == "" || isDigest(ref) {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.young == nil || len(r.young) == maxRecent {
+		r.young, r.old = map[[2]string]string{}, r.young
+	}
+	r.young[[2]string{repository, d.String()}] = ref
+}
+
+func (r *recentTags) of(repository, d string) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return cmp.Or(r.young[[2]string{repository, d}], r.old[[2]string{repository, d}])
 }
 
 // GetManifest fetches what a tag or a digest names. It is checked against the digest that was asked for, else against the one
-// that the registry names.
+// that the registry names. One that it does not give by digest is asked for by the tag under which it was just found: Ollama's
+// registry has no other way, nor has registry.k8s.io for signatures.
 func (c *Client) GetManifest(ctx context.Context, repository, ref string) (_ Manifest, err error) {
 	defer c.about(&err, "get %s %s", repository, ref)
-	return c.getManifest(ctx, repository, ref)
+	m, err := c.getManifest(ctx, repository, ref)
+	e, ok := errors.AsType[*Error](err)
+	if tag := c.recent.of(repository, ref); tag != "" && ok && (e.Kind == ErrNotFound || e.Status == http.StatusInternalServerError) {
+		if tagged, err := c.getManifest(ctx, repository, tag); err == nil && tagged.Digest.String() == ref {
+			return tagged, nil
+		}
+	}
+	return m, err
 }
 
 func (c *Client) getManifest(ctx context.Context, repository, ref string) (Manifest, error) {

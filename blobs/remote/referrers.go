@@ -16,6 +16,12 @@ import (
 // errNoAPI says that a registry keeps no referrers itself.
 var errNoAPI = errors.New("no referrers API")
 
+// maxValues bounds those of JSON in a list of referrers, where one has about ten. Bytes alone do not bound memory: the three of "{},"
+// become a descriptor of over a hundred.
+const maxValues = 200_000
+
+func tooMany() error { return failure(ErrUnsupported, "the list has more than %d values", maxValues) }
+
 // FallbackTag is where clients list the referrers of a valid digest in a registry that does not (distribution specification,
 // "Referrers Tag Schema").
 func FallbackTag(d digest.Digest) string {
@@ -40,8 +46,11 @@ func (c *Client) askReferrers(ctx context.Context, repository string, d digest.D
 	if err := cmp.Or(err, checkDigest(d)); err != nil {
 		return nil, err
 	}
-	size := 0
+	size, values := 0, 0
 	err = c.pages(ctx, *r, func(_ *answer, body []byte) error {
+		if values += countValues(body); values > maxValues {
+			return tooMany()
+		}
 		var page v1.Index
 		if json.Unmarshal(body, &page) != nil || page.SchemaVersion == 0 && page.Manifests == nil {
 			return failure(ErrUnavailable, "the answer is no index")
@@ -54,8 +63,8 @@ func (c *Client) askReferrers(ctx context.Context, repository string, d digest.D
 		return nil
 	})
 	// An unknown route is answered in many ways, with web pages too. Those are believed until the API has answered once.
-	if e, ok := errors.AsType[*Error](err); ok && size == 0 && (e.Kind == ErrNotFound || !c.hasReferrers.Load() &&
-		slices.Contains([]int{http.StatusNotFound, http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotAcceptable}, e.Status)) {
+	if e, ok := errors.AsType[*Error](err); ok && size == 0 && (e.Kind == ErrNotFound || !c.hasReferrers.Load() && (e.foreign ||
+		slices.Contains([]int{http.StatusNotFound, http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotAcceptable}, e.Status))) {
 		return nil, errNoAPI
 	}
 	return found, err
@@ -64,11 +73,13 @@ func (c *Client) askReferrers(ctx context.Context, repository string, d digest.D
 // listed reads the fallback tag.
 func (c *Client) listed(ctx context.Context, repository string, subject digest.Digest) ([]v1.Descriptor, error) {
 	m, err := c.getManifest(ctx, repository, FallbackTag(subject))
-	if errors.Is(err, ErrNotFound) {
+	switch {
+	case errors.Is(err, ErrNotFound), m.Digest == subject: // GitLab takes the tag for the digest
 		return nil, nil
-	}
-	if err != nil {
+	case err != nil:
 		return nil, err
+	case countValues(m.Body) > maxValues:
+		return nil, tooMany()
 	}
 	var index v1.Index
 	if m.MediaType != v1.MediaTypeImageIndex || json.Unmarshal(m.Body, &index) != nil {

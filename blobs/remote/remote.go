@@ -13,8 +13,9 @@
 //
 // # What it does not
 //
-// It repeats no request but one that was refused for its token: callers know whether somebody waits. It does not judge what a
-// manifest says. Two clients that add referrers to one subject at once, in a registry without the referrers API, may lose one
+// It repeats no request but one that was refused for its token, or that some registries take only in another form: callers know
+// whether somebody waits. It does not judge what a manifest says.
+// Two clients that add referrers to one subject at once, in a registry without the referrers API, may lose one
 // from the fallback tag, as the distribution specification warns.
 //
 // # Why no library
@@ -118,8 +119,9 @@ type registry struct {
 	challenge atomic.Pointer[challenge]
 	probing   chan struct{}
 	budget    atomic.Pointer[Budget]
-	// hasReferrers says that the referrers API has answered.
-	hasReferrers atomic.Bool
+	// hasReferrers says that the referrers API has answered, failsHeads that a GET has told of a blob what a HEAD did not.
+	hasReferrers, failsHeads atomic.Bool
+	recent                   recentTags
 	// listing is held while a fallback tag is read, changed and written.
 	listing sync.Mutex
 }

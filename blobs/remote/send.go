@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"path"
 	"strings"
 	"time"
 )
@@ -38,8 +39,9 @@ type request struct {
 type answer struct {
 	*http.Response
 	// from is who gave it, after redirects.
-	from  *url.URL
-	watch *watch
+	from   *url.URL
+	method string
+	watch  *watch
 }
 
 // do answers a success, whose Body the caller closes, or an error.
@@ -60,7 +62,7 @@ func (c *Client) do(ctx context.Context, r *request) (*answer, error) {
 		}
 		e := a.refusal(proof.secrets...)
 		if !sameOrigin(a.from, c.root) {
-			return nil, elsewhere(e, a.from)
+			return nil, a.elsewhere(e, r.url)
 		}
 		if now := challengeOf(a.Header); e.Status == http.StatusUnauthorized && now.scheme != "" {
 			c.challenge.Store(now)
@@ -70,6 +72,10 @@ func (c *Client) do(ctx context.Context, r *request) (*answer, error) {
 				continue
 			}
 		}
+		if again && proof.token != "" && a.mayRefuseToken(e) {
+			refused = proof.token
+			continue
+		}
 		if e.Kind == ErrNotFound {
 			return nil, c.believe(ctx, a, e)
 		}
@@ -77,19 +83,33 @@ func (c *Client) do(ctx context.Context, r *request) (*answer, error) {
 	}
 }
 
-// elsewhere is the refusal of a server to which the registry has sent us. It says nothing of what the registry has or allows.
-func elsewhere(e *Error, from *url.URL) *Error {
-	if e.Kind != ErrLimited && e.Kind != ErrNoRoom {
+// mayRefuseToken says whether an answer without a challenge may mean that a token has ended early. Docker Hub has said that with a
+// bare 401, and ECR Public says it with 400 DENIED.
+func (a *answer) mayRefuseToken(e *Error) bool {
+	return e.Status == http.StatusUnauthorized && challengeOf(a.Header).scheme == "" ||
+		e.Status == http.StatusBadRequest && (e.Code == "DENIED" || a.method == http.MethodHead)
+}
+
+// elsewhere is the refusal of a server to which the registry has sent us. It says nothing of what the registry has or allows, but
+// for the 404 of another registry that was passed the same question: registry.k8s.io answers none itself.
+func (a *answer) elsewhere(e *Error, asked *url.URL) *Error {
+	registry := strings.Contains(a.from.Path, "/v2/") && path.Base(a.from.Path) == path.Base(asked.Path) && a.isRegistrys(e)
+	e.foreign = !registry && e.Status < http.StatusInternalServerError
+	if e.Kind != ErrLimited && e.Kind != ErrNoRoom && (e.Kind != ErrNotFound || !registry) {
 		e.Kind = ErrUnavailable
 	}
-	e.Message = plain("redirected to " + from.Host + ", which says: " + e.Message)
+	e.Message = plain("redirected to " + a.from.Host + ", which says: " + e.Message)
 	return e
+}
+
+func (a *answer) isRegistrys(e *Error) bool {
+	return e.Code != "" || a.Header.Get("Docker-Distribution-Api-Version") != ""
 }
 
 // believe judges a 404, which a balancer without a route answers too (R5).
 func (c *Client) believe(ctx context.Context, a *answer, e *Error) error {
 	switch {
-	case e.Code != "", a.Header.Get("Docker-Distribution-Api-Version") != "":
+	case a.isRegistrys(e):
 		return e
 	case isPage(a.Response):
 		return pageError(a.Response)
@@ -184,7 +204,7 @@ func (c *Client) exchange(ctx context.Context, r *request, to *url.URL, authoriz
 		return nil, w.explain(err)
 	}
 	res.Body = &watchedBody{res.Body, w}
-	return &answer{res, to, w}, nil
+	return &answer{res, to, r.method, w}, nil
 }
 
 func (a *answer) location() (*url.URL, error) {

@@ -3,6 +3,7 @@ package remotes
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -72,6 +73,9 @@ func (r *Remotes) tidy(ctx context.Context, row *metav1.Remote) error {
 		return err
 	}
 	row.Url = u.String()
+	if strings.HasPrefix(row.GetUser(), "robot:") || strings.HasPrefix(row.GetUser(), "user:") {
+		return errors.New("user: at a Pontoon, robots and users log in by their name alone, without what stands before the colon")
+	}
 	if len(row.GetUser()) > maxUser || strings.ContainsFunc(row.GetUser(), func(c rune) bool { return c == ':' || !unicode.IsPrint(c) }) {
 		return fmt.Errorf("user: expected up to %d bytes without a colon or a control character; the password goes into --password-file", maxUser)
 	}
@@ -141,11 +145,17 @@ func look(ctx context.Context, c *remote.Client, image string) (digest string, e
 // explain adds what to do.
 func explain(row *metav1.Remote, err error) string {
 	_, unknown := errors.AsType[x509.UnknownAuthorityError](err)
+	record, unframed := errors.AsType[tls.RecordHeaderError](err)
 	switch {
+	case unframed && string(record.RecordHeader[:]) == "HTTP/":
+		return fmt.Sprintf("it speaks plain HTTP: if that is meant, say so with `pontoon remote set %s --url http://%s`",
+			row.GetName(), strings.TrimPrefix(row.GetUrl(), "https://"))
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("no answer within %v", checkTime)
 	case unknown:
 		return fmt.Sprintf("%v; name its authority with `pontoon remote set %s --ca-file FILE`", err, row.GetName())
+	case errors.Is(err, remote.ErrDenied) && row.GetUser() != "":
+		return fmt.Sprintf("%v; the login of %s is wrong or may not do this: `pontoon remote set %s --password-file FILE` gives another password", err, row.GetUser(), row.GetName())
 	case errors.Is(err, remote.ErrDenied):
 		return fmt.Sprintf("%v; a login is given with `pontoon remote set %s --user USER --password-file FILE`", err, row.GetName())
 	}
@@ -183,7 +193,7 @@ func (r *Remotes) Advice(v *meta.View) []string {
 type Figures = struct {
 	// Locked counts the remotes whose password this node cannot open.
 	Locked int
-	// Logins and Refused are this node's, since its start: tokens that it asked for, and requests that the budget did not allow.
+	// Logins and Refused are this node's, since its start: logins that were answered, and requests that the budget did not allow.
 	Logins, Refused uint64
 }
 

@@ -137,6 +137,7 @@ func TestAPasswordStaysWithItsURLAndUser(t *testing.T) {
 		for settings, want := range map[string]string{
 			`url: "http://other.test"`: "does not go along", `url: "http://up.test/v2/x"`: "does not go along", `user: "bob"`: "does not go along",
 			`password: ""`: "takes both", `user: "" password: "x"`: "takes both", `user: "a:b" password: "x"`: "colon",
+			`user: "robot:edge" password: "x"`:                                   "name alone",
 			`ca: "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----"`: "expected certificates", `requests_per_second: nan`: "0.1 or more",
 			`url: "http://ada:` + password + `@up.test"`: "apart from it",
 		} {

@@ -100,7 +100,9 @@ func (s shared) Token(ctx context.Context, scope, refused string) (remote.Token,
 }
 
 func (s shared) Offer(ctx context.Context, scope string, t remote.Token) {
-	s.logins.Add(1)
+	if t.Life > 0 {
+		s.logins.Add(1)
+	}
 	s.of(s.name).Offer(ctx, scope, t)
 	ask(ctx, s.accounts, clusterv1.AccountServiceClient.OfferToken, &clusterv1.OfferTokenRequest{Account: s.name, Scope: scope, Token: tokenMessage(t)})
 }

@@ -1,6 +1,7 @@
 package remotes
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -83,6 +84,8 @@ func textOf(in io.Reader, flag, path string) (*string, error) {
 		return nil, fmt.Errorf("%s: %w", flag, err)
 	case text == "":
 		return nil, fmt.Errorf("%s: the file is empty", flag)
+	case flag == "--ca-file" && bytes.HasPrefix(body, []byte{0x30, 0x82}):
+		return nil, errors.New("--ca-file: got DER, expected PEM: `openssl x509 -inform der -in FILE` prints that")
 	case len(body) > maxFile, !utf8.Valid(body), strings.ContainsAny(text, "\x00\ufffd"):
 		return nil, fmt.Errorf("%s: expected a file of at most %d bytes of text: save it as UTF-8", flag, maxFile)
 	}
