@@ -13,7 +13,7 @@ const Scanners = "scanners"
 
 // scanners has no pull-through cache, and no library or tool that deployments use too: somebody runs what those pull.
 func scanners() []string {
-	return []string{"trivy*", "grype*", "syft*", "clair/*", "claircore/*", "regclient/regsync*", "regclient/regbot*"}
+	return []string{"trivy*", "grype*", "syft*", "clair/*", "claircore/*", "regclient/regsync*", "regclient/regbot*", "pontoon-import"}
 }
 
 // ignored are those whose pulls do not count.

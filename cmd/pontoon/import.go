@@ -47,11 +47,11 @@ func (a *app) importer() importer.Program {
 
 // openRegistries makes the handler of /v2/ for clients, and the one on the operators' socket, through which imports come.
 func (r *registry) openRegistries(c oci.Config) (err error) {
-	c.PullsIgnore = append(slices.Clone(c.PullsIgnore), "agent:"+importer.Agent)
 	if r.oci, err = oci.New(c); err != nil {
 		return err
 	}
 	c.Access, c.Limit = admin.Operator{Draining: r.draining}, nil
+	c.PullsIgnore = append(slices.Clone(c.PullsIgnore), "agent:"+importer.Agent) // whatever the operator lists for clients
 	c.LocationBase, c.Redirect, c.PullsMarker = "", false, ""
 	c.RequestID = func(context.Context) string { return rand.Text() }
 	r.ownOCI, err = oci.New(c)
