@@ -15,7 +15,7 @@ func (t *txn) judge(c *metav1.Command) (*metav1.Result, error) {
 	if needed := NeededVersion(c); needed >= versionOfHistory && t.system.GetVersion() < needed {
 		return nil, needsVersion(needed, t.system)
 	}
-	if err := cmp.Or(t.unmixed(c), t.thawed(c)); err != nil {
+	if err := cmp.Or(t.unmixed(c), t.withheld(c), t.thawed(c)); err != nil {
 		return nil, err
 	}
 	t.errand = errand{cause: t.causeOf(c)}

@@ -1,6 +1,8 @@
 package meta
 
 import (
+	"strings"
+
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -18,6 +20,10 @@ const (
 	maxTTL = 24 * hour
 )
 
+// FetchLocks is what the names of the locks begin with that say which node fetches something for a proxy. Whoever may pull causes them,
+// so they make no events, and their rows go with their release.
+const FetchLocks = "proxy/"
+
 // locks are the rules of locks.
 type locks struct{ *change }
 
@@ -32,6 +38,16 @@ func (r *rows) lock(name string) *metav1.Lock {
 // isHeld says whether somebody holds the lock at cluster time clock.
 func isHeld(l *metav1.Lock, clock int64) bool {
 	return l != nil && l.GetHolder() != "" && clock < l.GetExpires()
+}
+
+func (t locks) quiet(name string) bool {
+	return strings.HasPrefix(name, FetchLocks) && t.system.GetVersion() >= versionOfRemotes
+}
+
+func (t locks) tell(action metav1.Action, name string) {
+	if !t.quiet(name) {
+		t.event(&metav1.Event{Action: action, Subject: name})
+	}
 }
 
 func (t locks) acquireLock(c *metav1.AcquireLock) (*metav1.Result, error) {
@@ -54,7 +70,7 @@ func (t locks) acquireLock(c *metav1.AcquireLock) (*metav1.Result, error) {
 	}
 	row := &metav1.Lock{Holder: c.GetHolder(), Token: t.index, Expires: t.clock + c.GetTtl(), Ttl: c.GetTtl(), Acquired: t.stamp()}
 	t.put(nameKey(nil, rangeLock, c.GetName()), row)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_ACQUIRE_LOCK, Subject: c.GetName()})
+	t.tell(metav1.Action_ACTION_ACQUIRE_LOCK, c.GetName())
 	return granted(row), nil
 }
 
@@ -85,8 +101,12 @@ func (t locks) releaseLock(c *metav1.ReleaseLock) (*metav1.Result, error) {
 		return nil, err
 	}
 	row.Holder = ""
-	t.put(nameKey(nil, rangeLock, c.GetName()), row)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_RELEASE_LOCK, Subject: c.GetName()})
+	if key := nameKey(nil, rangeLock, c.GetName()); t.quiet(c.GetName()) && token < t.index {
+		t.del(key)
+	} else {
+		t.put(key, row)
+	}
+	t.tell(metav1.Action_ACTION_RELEASE_LOCK, c.GetName())
 	return granted(row), nil
 }
 
@@ -112,7 +132,7 @@ func (t locks) expireLocks(c *metav1.ExpireLocks) (*metav1.Result, error) {
 		n++
 		t.del(nameKey(nil, rangeLock, name))
 		if row.GetHolder() != "" {
-			t.event(&metav1.Event{Action: metav1.Action_ACTION_RELEASE_LOCK, Subject: name})
+			t.tell(metav1.Action_ACTION_RELEASE_LOCK, name)
 		}
 	}
 	return counted(n, false), nil

@@ -79,8 +79,12 @@ func (r *rows) repositoriesUnder(prefix string, fn func(name string, row *metav1
 func (t *change) unmixed(c *metav1.Command) error {
 	repository := Changes(c)
 	switch c.GetKind().(type) {
-	case *metav1.Command_DeleteBlob, *metav1.Command_DeleteManifest, *metav1.Command_DeleteTag, *metav1.Command_DeleteRepository,
-		*metav1.Command_EmptyTrash:
+	case *metav1.Command_DeleteBlob, *metav1.Command_DeleteManifest, *metav1.Command_DeleteTag, *metav1.Command_EmptyTrash:
+		return nil
+	case *metav1.Command_DeleteRepository:
+		if t.fetching() && (!fetched(t.repository(repository)) || t.repository(repository).GetManifests() > 0) {
+			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: is not one that eviction has left empty", clip(repository))
+		}
 		return nil
 	}
 	if repository == "" || t.system.GetVersion() < versionOfRemotes {
@@ -104,6 +108,19 @@ func (t *change) unmixed(c *metav1.Command) error {
 			"%s holds what a proxy has fetched, and takes no pushes: remove the repository first", clip(repository))
 	}
 	return nil
+}
+
+// withheld keeps what a proxy no longer allows from being read by way of another repository.
+func (t *change) withheld(c *metav1.Command) error {
+	source := cmp.Or(c.GetMountBlob().GetFrom(), c.GetPromoteContent().GetFrom())
+	if source == "" || t.system.GetVersion() < versionOfRemotes {
+		return nil
+	}
+	_, err := t.proxied(source)
+	if err != nil && c.GetMountBlob() != nil { // its client then uploads
+		return unknown(metav1.Noun_NOUN_BLOB, "%v", err)
+	}
+	return err
 }
 
 // CheckProxy refuses what is no proxy, whatever the state.

@@ -30,12 +30,17 @@ func (p Proxies) All() ([]*metav1.Proxy, error) { return p.v.proxiesUnder(""), p
 
 // Of answers what fills a repository, nil if nothing does. One that its proxy may not fetch is KIND_DENIED, also if it did so earlier.
 func (p Proxies) Of(repository string) (*Proxied, error) {
-	if row := p.v.repository(repository); row != nil && !fetched(row) {
+	from, err := p.v.proxied(repository)
+	return from, cmp.Or(p.v.err, err)
+}
+
+func (r *rows) proxied(repository string) (*Proxied, error) {
+	if row := r.repository(repository); row != nil && !fetched(row) {
 		return nil, nil
 	}
-	proxy := p.v.proxyOf(repository)
+	proxy := r.proxyOf(repository)
 	if proxy == nil {
-		return nil, p.v.err
+		return nil, nil
 	}
 	name := repository[len(prefixOf(proxy.GetRepositories())):]
 	if proxy.GetUpstream() != "" {

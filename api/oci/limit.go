@@ -15,12 +15,12 @@ const maxAbove = 32
 
 // limit counts a request against its sender's limit (Config.Limit). Reads of referrers are free, because verifiers take a
 // signature that they cannot fetch for none. So are the ping before those, and an upload that has begun: clients cannot send
-// a layer twice.
+// a layer twice. Through a proxy only those are free that concern what is here: of others there is no end, and each asks the upstream.
 func (c *call) limit() error {
-	if c.Limit == nil || c.target == base || c.target == referrers || c.target == upload {
+	if c.Limit == nil || c.target == base || c.target == upload {
 		return nil
 	}
-	if c.r.Method != http.MethodGet && c.r.Method != http.MethodHead || c.target != manifests && c.target != blobsOf {
+	if c.r.Method != http.MethodGet && c.r.Method != http.MethodHead || c.target != manifests && c.target != blobsOf && c.target != referrers {
 		return c.Limit(c.r, c.who)
 	}
 	if c.readsReferrer(meta.Read{Local: true}) {
@@ -33,16 +33,23 @@ func (c *call) limit() error {
 	return err
 }
 
-// readsReferrer says whether the manifest or blob that is asked for is a referrer or part of one.
+// readsReferrer says whether what is asked for is a list of referrers, a referrer or part of one.
 func (c *call) readsReferrer(read meta.Read) (is bool) {
 	tag, d, err := reference(c.ref)
 	if err != nil {
 		return false
 	}
-	if meta.SubjectOfTag(tag) != "" || d.String() == ocispec.DescriptorEmptyJSON.Digest.String() { // the config of most, and of much else
-		return true
+	subject := meta.SubjectOfTag(tag)
+	if c.target == referrers {
+		subject = d
 	}
+	byName := subject != "" || d.String() == ocispec.DescriptorEmptyJSON.Digest.String() // the config of most, and of much else
 	err = c.Ledger.View(c.r.Context(), read, func(v *meta.View) (err error) {
+		if byName {
+			if is = !lacksThroughProxy(v, c.name, subject); is {
+				return nil
+			}
+		}
 		if tag != "" {
 			row, err := v.Tag(c.name, tag)
 			if err != nil {
@@ -54,6 +61,18 @@ func (c *call) readsReferrer(read meta.Read) (is bool) {
 		return err
 	})
 	return err == nil && is
+}
+
+// lacksThroughProxy says whether a proxy fills a repository, and has not fetched a manifest; without a digest, nothing at all.
+func lacksThroughProxy(v *meta.View, repository string, d meta.Digest) bool {
+	if from, _ := v.Proxies().Of(repository); from == nil { // a refusal asks no upstream
+		return false
+	}
+	_, err := v.Repository(repository)
+	if d != "" {
+		_, err = v.Manifest(repository, d)
+	}
+	return err != nil
 }
 
 // partOfReferrer walks from d up through the manifests that need it.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -18,6 +19,8 @@ const (
 	inUse = 10 * time.Minute
 	// surveyStep is how many manifests one View looks at. After a survey the next waits for surveyRest times as long as it took.
 	surveyStep, surveyRest = 500, 100
+	// removalStep is how many links to layers one command may drop with a repository.
+	removalStep = 1000
 	// lookAgain is when a proxy is surveyed anew whose images are due and kept. askAgain is the same for one whose upstream is down.
 	lookAgain, askAgain = 10 * time.Minute, time.Minute
 )
@@ -81,6 +84,7 @@ type survey struct {
 	bytes int64
 }
 
+// image is one that was fetched, or without a digest a repository that has none.
 type image struct {
 	meta.FetchedImage
 	repository string
@@ -94,7 +98,14 @@ func (s *survey) read(ctx context.Context) error {
 		if s.proxy.GetKeep() == 0 && s.proxy.GetSize() == 0 {
 			return nil
 		}
-		return v.Proxies().Each(s.proxy, func(name string, _ *metav1.Repository) bool { names = append(names, name); return true })
+		return v.Proxies().Each(s.proxy, func(name string, row *metav1.Repository) bool {
+			if row.GetManifests() > 0 {
+				names = append(names, name)
+			} else {
+				s.images = append(s.images, image{meta.FetchedImage{Used: row.GetCreated().GetClusterTime()}, name})
+			}
+			return true
+		})
 	})
 	for _, name := range names {
 		for after, more := meta.Digest(""), true; more && err == nil; more = after != "" {
@@ -168,16 +179,39 @@ func (s *survey) answers(ctx context.Context) bool {
 	return err == nil
 }
 
-func (s *survey) remove(ctx context.Context, one image) error {
-	_, err := s.pusher.Into(one.repository, fetcher()).Propose(ctx, &metav1.Command{Kind: &metav1.Command_EvictImage{
-		EvictImage: &metav1.EvictImage{Repository: one.repository, Digest: one.Digest.Bytes(), Judged: s.index},
-	}})
+// remove evicts an image, and its repository with the last one.
+func (s *survey) remove(ctx context.Context, one image) (err error) {
+	into := s.pusher.Into(one.repository, fetcher())
+	if one.Digest != "" {
+		if _, err = into.Propose(ctx, &metav1.Command{Kind: &metav1.Command_EvictImage{
+			EvictImage: &metav1.EvictImage{Repository: one.repository, Digest: one.Digest.Bytes(), Judged: s.index},
+		}}); err == nil {
+			s.count(one.FetchedImage, -1)
+			s.evictions.Add(1)
+		}
+	}
 	if err == nil {
-		s.count(one.FetchedImage, -1)
-		s.evictions.Add(1)
+		err = s.removeIfEmpty(ctx, into, one.repository)
 	}
 	if meta.KindOf(err) == metav1.Kind_KIND_UNSPECIFIED || passing(err) {
 		return err
 	}
 	return nil // it was pulled, pinned or deleted meanwhile
+}
+
+// removeIfEmpty proposes nothing that would be refused. Nor what takes several steps: nothing could be fetched between them, and the
+// leader may die there. Garbage collection makes such a repository smaller.
+func (s *survey) removeIfEmpty(ctx context.Context, into *push.Repository, name string) error {
+	removal := &metav1.DeleteRepository{Repository: name, Limit: removalStep}
+	c := &metav1.Command{Envelope: fetcher().Envelope, Kind: &metav1.Command_DeleteRepository{DeleteRepository: removal}}
+	var tried *metav1.Result
+	err := s.look(ctx, func(v *meta.View) (err error) {
+		removal.Judged = v.Index()
+		tried, err = v.Try(c)
+		return err
+	})
+	if err == nil && tried.GetCount().GetRows() <= removalStep/2 { // room for layers that are arriving
+		_, err = into.Propose(ctx, c)
+	}
+	return err
 }

@@ -106,6 +106,28 @@ func TestARestoredClusterEvictsNothingUntilItIsResumed(t *testing.T) {
 	})
 }
 
+func TestARepositoryGoesWithItsLastImage(t *testing.T) {
+	run(t, func(w *world) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Hour) }))
+		first, second, n := w.up.AddImage("app", "v1", []byte("first")), w.up.AddImage("app", "v2", []byte("second")), w.nodes[0]
+		after := func(d time.Duration, want string) {
+			time.Sleep(d)
+			w.equal("catalog", strings.TrimSpace(string(n.get("_catalog").body)), `{"repositories":[`+want+`]}`)
+		}
+		n.lead()
+		n.pull("v1", first)
+		n.layer("hub/bare", w.up.AddBlob("bare", []byte("of no image")))
+		after(40*time.Minute, `"hub/app","hub/bare"`)
+		n.pull("v2", second)
+		after(40*time.Minute, `"hub/app"`)
+		w.equal("a removal that comes late", meta.KindOf(w.propose(&metav1.Command{Envelope: &metav1.Envelope{Actor: meta.Fetcher()}, Kind: &metav1.Command_DeleteRepository{
+			DeleteRepository: &metav1.DeleteRepository{Repository: "hub/app", Limit: 10},
+		}})), metav1.Kind_KIND_CONFLICT)
+		after(40*time.Minute, "")
+		n.pull("v1", first)
+	})
+}
+
 func TestBeyondItsSizeAProxyEvictsWhatWasPulledLongestAgo(t *testing.T) {
 	run(t, func(w *world) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Size = 7 << 19 })) // three layers and a half

@@ -11,6 +11,8 @@ import (
 const (
 	// maxJobs bounds the jobs of one kind on a node, maxProxyJobs those of one proxy among them: an upstream that hangs leaves room.
 	maxJobs, maxProxyJobs = 1024, 256
+	// maxLists bounds those of them that read a list at once: one may take many megabytes.
+	maxLists = 16
 	// rememberAbsent is for how long "not there" is said without asking again: it may be pushed next.
 	rememberAbsent = 5 * time.Second
 	// rememberFailure is the same for any other error.
@@ -23,6 +25,7 @@ const (
 type job[T any] struct {
 	key   jobKey
 	began time.Time
+	share *share
 	// ready is closed when result may be read, done when the work has ended and err may.
 	ready, done chan struct{}
 	result      T
@@ -33,6 +36,14 @@ type job[T any] struct {
 	// until and weight are guarded by jobs.mu, and set once it is remembered.
 	until  time.Time
 	weight int
+}
+
+// share is what the jobs of one kind and one proxy have in common, while there are any.
+type share struct {
+	// running is guarded by jobs.mu.
+	running int
+	// lists has a value for each that reads one.
+	lists chan struct{}
 }
 
 type jobKey struct {
@@ -48,9 +59,9 @@ type jobs[T any] struct {
 
 	mu  sync.Mutex // guards what follows
 	all map[jobKey]*job[T]
-	// running counts by proxy, and total them all.
-	running map[string]int
-	total   int
+	// shares are by proxy, and total counts the jobs of all.
+	shares map[string]*share
+	total  int
 	// ended are remembered, oldest first, and have that weight.
 	ended  []*job[T]
 	weight int
@@ -64,16 +75,20 @@ func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, what string, work func(con
 	if j := js.all[key]; j != nil && (j.until.IsZero() || time.Now().Before(j.until)) {
 		return j, nil
 	}
-	if js.total >= maxJobs || js.running[proxy] >= maxProxyJobs {
+	own := js.shares[proxy]
+	if own == nil {
+		own = &share{lists: make(chan struct{}, maxLists)}
+	}
+	if js.total >= maxJobs || own.running >= maxProxyJobs {
 		return nil, unavailable(from, "has too many requests of this node to answer")
 	}
 	if js.all == nil {
-		js.all, js.running = map[jobKey]*job[T]{}, map[string]int{}
+		js.all, js.shares = map[jobKey]*job[T]{}, map[string]*share{}
 	}
-	j := &job[T]{key: key, began: time.Now(), ready: make(chan struct{}), done: make(chan struct{})}
+	j := &job[T]{key: key, began: time.Now(), share: own, ready: make(chan struct{}), done: make(chan struct{})}
 	j.show = sync.OnceFunc(func() { close(j.ready) })
-	js.all[key] = j
-	js.running[proxy]++
+	js.all[key], js.shares[proxy] = j, own
+	own.running++
 	js.total++
 	p.admitted <- func(ctx context.Context) {
 		e, err := p.errand(ctx, from)
@@ -94,8 +109,8 @@ func (js *jobs[T]) end(j *job[T], from *meta.Proxied) {
 	defer js.mu.Unlock()
 	proxy := from.Proxy.GetRepositories()
 	js.total--
-	if js.running[proxy]--; js.running[proxy] == 0 {
-		delete(js.running, proxy)
+	if j.share.running--; j.share.running == 0 {
+		delete(js.shares, proxy)
 	}
 	switch j.weight = jobWeight; {
 	case isUnknown(j.err):

@@ -46,7 +46,8 @@ func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, here bool) ([]stri
 	})
 }
 
-// Referrers is Tags for what refers to a manifest, by digest. A repository that the upstream does not have has none.
+// Referrers is Tags for what refers to a manifest, by digest. A repository that the upstream does not have has none. One
+// that it refuses to speak of may have some, and an empty list would say that an image is not signed.
 func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.Digest, here bool) ([]ocispec.Descriptor, Doubt, error) {
 	all, doubt, err := listed(ctx, p, &p.referrers, from, string(subject), here, func(ctx context.Context, e *errand) ([]ocispec.Descriptor, error) {
 		all, err := e.client.Referrers(ctx, from.Upstream, godigest.Digest(subject.String()))
@@ -57,8 +58,11 @@ func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.
 		slices.SortFunc(all, func(a, b ocispec.Descriptor) int { return cmp.Compare(a.Digest, b.Digest) })
 		return all, e.asked(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
 	})
-	if isUnknown(err) {
+	switch {
+	case absent(err):
 		return nil, Doubt{}, nil
+	case isUnknown(err): // and 404 would say that there is no such API
+		return nil, Doubt{}, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "%v", err)
 	}
 	return all, doubt, err
 }
@@ -81,6 +85,12 @@ func listed[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.Prox
 	j, err := js.join(p, from, what, func(ctx context.Context, e *errand, j *job[[]T]) error {
 		ctx, cancel := context.WithTimeout(ctx, askTime)
 		defer cancel()
+		select {
+		case j.share.lists <- struct{}{}:
+			defer func() { <-j.share.lists }()
+		case <-ctx.Done():
+			return unavailable(from, "has too many lists to give to this node")
+		}
 		list, err := ask(ctx, e)
 		if err == nil {
 			j.result = list

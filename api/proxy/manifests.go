@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/push"
-	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -105,9 +104,6 @@ func (e *errand) resolve(ctx context.Context, tag string) (meta.Digest, error) {
 		return meta.Digest(row.GetDigest()), err
 	}
 	head, err := e.client.HeadManifest(ctx, e.from.Upstream, tag)
-	if errors.Is(err, remote.ErrDenied) && row != nil { // it was readable once, so this is no typo
-		e.heard(ctx, e.from.Proxy, err)
-	}
 	if err = e.asked(ctx, metav1.Noun_NOUN_TAG, "tag "+tag, err); absent(err) && row != nil {
 		if refusal := e.follow(ctx, tag, row, ""); refusal != nil { // or the next outage would bring it back
 			return "", refusal

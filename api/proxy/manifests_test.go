@@ -71,7 +71,7 @@ func TestAProxyThatAsksAtEveryPullSeldomWrites(t *testing.T) {
 	})
 }
 
-// TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404, but where it refuses the login (P4).
+// TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404, but where it refuses the login for a name that is new (P4).
 func TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault  remotetest.Fault
@@ -79,7 +79,7 @@ func TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404(t *testing.
 	}{
 		"down": {remotetest.Down(), 503}, "silent": {remotetest.Hang(), 503}, "500": {remotetest.Status(500), 503},
 		"a page": {remotetest.HTML(200), 503}, "a balancer's 404": {remotetest.HTML(404), 503},
-		"429": {remotetest.Limit(time.Hour), 429}, "401": {remotetest.Status(401), 404},
+		"429": {remotetest.Limit(time.Hour), 429}, "401": {remotetest.Status(401), 503},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(w *world) {
@@ -95,9 +95,14 @@ func TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404(t *testing.
 				began = time.Now()
 				n.pull("v1", image)
 				w.equal("the wait of the next pull", time.Since(began), "0s")
-				for _, path := range []string{"hub/app/manifests/v2", manifestPath(other.Descriptor), blobPath("hub/app", other.Layers[0]), "hub/other/tags/list"} {
-					a := n.want(c.status, http.MethodGet, path)
-					if (a.Header.Get("Retry-After") == "") != (c.status == 404) || strings.Contains(string(a.body), strings.TrimPrefix(remotetest.URL, "https://")) {
+				for _, path := range []string{"hub/app/manifests/v2", manifestPath(other.Descriptor), blobPath("hub/app", other.Layers[0]),
+					"hub/app/referrers/" + image.Digest.String(), "hub/other/tags/list"} {
+					status := c.status
+					if name == "401" && strings.HasPrefix(path, "hub/other/") {
+						status = 404
+					}
+					a := n.want(status, http.MethodGet, path)
+					if (a.Header.Get("Retry-After") == "") != (status == 404) || strings.Contains(string(a.body), strings.TrimPrefix(remotetest.URL, "https://")) {
 						w.Errorf("%s: %v %s", path, a.Header, a.body)
 					}
 				}
@@ -138,6 +143,7 @@ func TestWhatTheUpstreamLacksIs404ForSecondsAndDoesNotComeBackInAnOutage(t *test
 		w.equal("calls", w.up.Count("", "/manifests/"), 1)
 		w.up.Fail("", "/typo/", 0, remotetest.Status(401))
 		n.want(404, http.MethodGet, "hub/typo/manifests/v1")
+		n.want(403, http.MethodGet, "hub/typo/referrers/"+image.Digest.String())
 		w.equal("failures", n.proxy.Figures().Failures, 0)
 		time.Sleep(5 * time.Second)
 		n.pull("v1", image)

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -108,6 +109,8 @@ type errand struct {
 	from   *meta.Proxied
 	client *remote.Client
 	into   *push.Repository
+	// known says that something of the repository was fetched before, so its name is no typo.
+	known bool
 }
 
 func fetcher() push.Caller { return push.Caller{Envelope: &metav1.Envelope{Actor: meta.Fetcher()}} }
@@ -117,7 +120,13 @@ func (p *Proxy) errand(ctx context.Context, from *meta.Proxied) (*errand, error)
 	if p.cfg.ReadOnly != nil {
 		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_FREEZE, "nothing is fetched: %v", p.cfg.ReadOnly)
 	}
-	if err := p.look(ctx, func(v *meta.View) error { return v.Frozen(from.Repository) }); err != nil {
+	var known bool
+	err := p.look(ctx, func(v *meta.View) error {
+		_, err := v.Repository(from.Repository)
+		known, err = there(err)
+		return cmp.Or(err, v.Frozen(from.Repository))
+	})
+	if err != nil {
 		return nil, err
 	}
 	client, err := p.cfg.Upstream(ctx, from.Proxy.GetRemote())
@@ -125,7 +134,7 @@ func (p *Proxy) errand(ctx context.Context, from *meta.Proxied) (*errand, error)
 		p.heard(ctx, from.Proxy, err)
 		return nil, unavailable(from, "cannot be asked: pontoon proxy list says why")
 	}
-	return &errand{p, from, client, p.pusher.Into(from.Repository, fetcher())}, nil
+	return &errand{p, from, client, p.pusher.Into(from.Repository, fetcher()), known}, nil
 }
 
 // look reads this node's own state, which is no older than the View of the request that began the job.

@@ -33,7 +33,7 @@ type turn struct {
 // lockName is short whatever the names, and shows the digest in a list of locks.
 func lockName(scope string, d meta.Digest) string {
 	sum := sha256.Sum256([]byte(scope))
-	return fmt.Sprintf("proxy/%x/%s", sum[:12], d)
+	return fmt.Sprintf("%s%x/%s", meta.FetchLocks, sum[:12], d)
 }
 
 // take calls fetch under the lock, or waits until whoever holds that has fetched the thing. fetch goes on if the lock is lost.

@@ -49,6 +49,8 @@ type world struct {
 	// writes counts proposals but those of pulls. alone says that there is no quorum.
 	writes atomic.Int64
 	alone  atomic.Bool
+	// over says that all clients are over their rate limit.
+	over atomic.Bool
 	// refuse may answer a proposal in the place of the ledger.
 	refuse atomic.Pointer[func(*metav1.Command) error]
 }
@@ -122,7 +124,12 @@ func (w *world) start(id string, configured *metav1.Proxy) *node {
 		Upstream: func(context.Context, string) (*remote.Client, error) { return client, nil },
 	})
 	w.must(err)
-	c.Proxy = n.proxy
+	c.Proxy, c.Limit = n.proxy, func(*http.Request, policy.Identity) error {
+		if w.over.Load() {
+			return overLimit{meta.Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_UNSPECIFIED, "too many")}
+		}
+		return nil
+	}
 	handler, err := oci.New(c)
 	w.must(err)
 	n.client = &http.Client{Transport: remotetest.Transport(handler)}
@@ -134,6 +141,10 @@ func (w *world) start(id string, configured *metav1.Proxy) *node {
 	synctest.Wait()
 	return n
 }
+
+type overLimit struct{ error }
+
+func (overLimit) RetryAfter() string { return "1" }
 
 func (n *node) kill() { n.dead.Store(true); n.stop() }
 

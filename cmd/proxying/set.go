@@ -3,6 +3,7 @@ package proxying
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -45,6 +46,9 @@ func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
 	if f.Changed("allow") {
 		p.Allow = words(w.allow, strings.TrimSpace)
 	}
+	if under := p.GetUpstream() + "/"; under != "/" && !slices.ContainsFunc(p.GetAllow(), func(pattern string) bool { return mayBegin(pattern, under) }) {
+		return fmt.Errorf("--allow: nothing could be fetched: expected patterns of the upstream's names, which all begin with %s, such as '%[1]s**'", under)
+	}
 	if f.Changed("ns") {
 		p.Namespaces = words(w.namespaces, func(s string) string { return strings.ToLower(strings.TrimSpace(s)) })
 	}
@@ -68,6 +72,12 @@ func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
 		}
 	}
 	return nil
+}
+
+// mayBegin answers false if no name that a pattern matches begins with prefix.
+func mayBegin(pattern, prefix string) bool {
+	literal, _, open := strings.Cut(pattern, "*")
+	return strings.HasPrefix(literal, prefix) || open && strings.HasPrefix(prefix, literal)
 }
 
 func words(given []string, clean func(string) string) (out []string) {

@@ -1,0 +1,102 @@
+package proxy_test
+
+import (
+	"fmt"
+	"net/http"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func TestAClientOverItsLimitReachesTheUpstreamOnlyForSignaturesOfWhatIsHere(t *testing.T) {
+	run(t, func(w *world) {
+		image, other, n := w.up.AddImage("app", "v1"), w.up.AddImage("app", "v2", []byte("other")), w.nodes[0]
+		n.pull("v1", image)
+		w.over.Store(true)
+		calls := len(w.up.Requests())
+		for _, path := range []string{
+			"hub/app/referrers/" + other.Digest.String(), "hub/app/manifests/sha256-" + other.Digest.Encoded() + ".sig",
+			"hub/any/referrers/" + image.Digest.String(), blobPath("hub/any", ocispec.DescriptorEmptyJSON),
+		} {
+			n.want(429, http.MethodGet, path)
+		}
+		w.equal("calls", len(w.up.Requests()), calls)
+		n.get("hub/app/referrers/" + image.Digest.String())
+		n.want(404, http.MethodGet, "hub/app/manifests/sha256-"+image.Digest.Encoded()+".sig")
+	})
+}
+
+func TestAFetchInVainLeavesNeitherEventsNorRows(t *testing.T) {
+	run(t, func(w *world) {
+		events := func() (n int) {
+			w.view(func(v *meta.View) {
+				all, _, err := v.Events(meta.EventCursor{}, 100)
+				w.must(err)
+				n = len(all)
+			})
+			return n
+		}
+		image, before := w.up.AddImage("other", "v1"), events()
+		w.nodes[0].want(404, http.MethodGet, manifestPath(image.Descriptor))
+		w.equal("events", events(), before)
+		w.view(func(v *meta.View) {
+			v.Foresee(int64(time.Hour))
+			left, err := v.ExpiredLocks(1)
+			w.equal("locks", fmt.Sprint(left, err), "[] <nil>")
+		})
+	})
+}
+
+func TestWhatIsNoLongerAllowedIsNotReadByWayOfAnotherRepository(t *testing.T) {
+	run(t, func(w *world) {
+		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]
+		n.pull("v1", image)
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Allow = []string{"other"} }))
+		for _, from := range []string{"&from=hub/app", ""} {
+			n.want(202, http.MethodPost, "team/app/blobs/uploads/?mount="+image.Layers[0].Digest.String()+from)
+		}
+		promotion := &metav1.PromoteContent{Repository: "team/app", From: "hub/app"}
+		w.equal("promotion", meta.NounOf(w.propose(&metav1.Command{Kind: &metav1.Command_PromoteContent{PromoteContent: promotion}})), metav1.Noun_NOUN_PROXY)
+	})
+}
+
+func TestFewListsAreReadAtOnce(t *testing.T) {
+	run(t, func(w *world) {
+		w.up.Fail("", "/tags/list", 0, remotetest.Slow(time.Second))
+		var asking sync.WaitGroup
+		for i := range 40 {
+			w.up.AddImage(fmt.Sprint("app", i), "v1")
+			asking.Go(func() { w.nodes[0].get(fmt.Sprint("hub/app", i, "/tags/list")) })
+		}
+		synctest.Wait()
+		w.equal("lists", w.up.Count("", "/tags/list"), 16)
+		asking.Wait()
+	})
+}
+
+func TestAnEdgeThatIsCutOffTakesPushesBesideItsProxy(t *testing.T) {
+	run(t, func(w *world) {
+		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]
+		n.pull("v1", image)
+		w.up.Fail("", "", 0, remotetest.Down())
+		time.Sleep(24 * time.Hour)
+		calls := len(w.up.Requests())
+		for _, d := range []ocispec.Descriptor{image.Config, image.Layers[0]} {
+			n.want(201, http.MethodPost, "site/app/blobs/uploads/?from=hub/app&mount="+d.Digest.String())
+		}
+		for path, want := range map[string]int{"site/app/manifests/v1": 201, v1: 403} {
+			a := finish(n.begin(http.MethodPut, path, image.Body, "Content-Type", image.MediaType), nil) //nolint:bodyclose // finish does
+			w.equal(path, a.StatusCode, want)
+		}
+		w.equal("marked", w.nodes[1].get("site/app/manifests/v1").marked(), false)
+		w.nodes[1].layer("site/app", image.Layers[0])
+		w.equal("calls", len(w.up.Requests()), calls)
+	})
+}
