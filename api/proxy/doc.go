@@ -6,8 +6,9 @@
 //	    says who asks the upstream. The lock only spares work: whatever two holders write, Apply decides.
 //	P2  The first bytes of a layer are served while it arrives, on every node. A job goes on when its clients have gone.
 //	P3  Nothing is kept, and no read ends well, before the digest is right.
-//	P4  "Not there" is said only when the upstream has said so, or refuses to say of a repository of which nothing is here. One that
-//	    is down, slow, limited or wrong is KIND_UNAVAILABLE, or an error with RetryAfter. What is here is then served with a Doubt.
+//	P4  "Not there" is said only when the upstream has said so, or takes the login and refuses to say of a repository of which nothing is
+//	    here. One that is down, slow, limited or wrong is KIND_UNAVAILABLE, or an error with RetryAfter. What is here is then served
+//	    with a Doubt.
 //	P5  A digest that the cluster has elsewhere is not served for being named. It is fetched, or linked from a repository of the same
 //	    proxy once the upstream has shown it in this one.
 //	P6  A fresh tag costs no call and no write. A known digest never comes here.

@@ -50,12 +50,6 @@ func absent(err error) bool {
 	return errors.As(err, &m) && !m.denied
 }
 
-// refuses says whether the upstream has denied a request. A command that gives no password has not asked it.
-func refuses(err error) bool {
-	e, ok := errors.AsType[*remote.Error](err)
-	return ok && errors.Is(e, remote.ErrDenied) && e.Status != 0
-}
-
 // asked makes of the upstream's answer about a noun what clients are told (P4).
 func (e *errand) asked(ctx context.Context, noun metav1.Noun, what string, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -69,9 +63,9 @@ func (e *errand) asked(ctx context.Context, noun metav1.Noun, what string, err e
 	case errors.Is(err, remote.ErrNotFound):
 		e.heard(ctx, e.from.Proxy, nil)
 		return missing{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it", what, pattern), false}
-	case !e.known && refuses(err): // no trouble of the upstream: a client's typo must page nobody
+	case errors.Is(err, remote.ErrDenied) && !e.known && !e.client.RefusesLogin(ctx): // no trouble of the upstream: a client's typo must page nobody
 		e.cfg.Log.InfoContext(ctx, "an upstream denies a request", "proxy", pattern, "repository", e.from.Upstream, "error", err)
-		return missing{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it, or refuses the proxy's login", what, pattern), true}
+		return missing{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it, or does not show it to the proxy", what, pattern), true}
 	}
 	e.heard(ctx, e.from.Proxy, err)
 	switch {

@@ -1,6 +1,8 @@
 package proxy_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"sync"
@@ -10,6 +12,7 @@ import (
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -65,6 +68,26 @@ func TestWhatIsNoLongerAllowedIsNotReadByWayOfAnotherRepository(t *testing.T) {
 		promotion := &metav1.PromoteContent{Repository: "team/app", From: "hub/app"}
 		w.equal("promotion", meta.NounOf(w.propose(&metav1.Command{Kind: &metav1.Command_PromoteContent{PromoteContent: promotion}})), metav1.Noun_NOUN_PROXY)
 	})
+}
+
+func TestALoginThatFailsIsAnOutageAndATypoIsNone(t *testing.T) {
+	for name, c := range map[string]struct {
+		login func(context.Context) (remote.Login, error)
+		want  int
+	}{
+		"right": {remote.Password("ada", "right"), 404}, "wrong": {remote.Password("ada", "wrong"), 503},
+		"not to be had": {func(context.Context) (remote.Login, error) { return remote.Login{}, errors.New("exit status 1") }, 503},
+	} {
+		for _, tokens := range []bool{false, true} {
+			run(t, func(w *world) {
+				w.up.Fail("", "/v2/typo/", 0, remotetest.Status(401))
+				w.nodes[0].want(c.want, http.MethodGet, "hub/typo/manifests/v1")
+				w.equal(name+": trouble", w.nodes[0].proxy.Trouble("hub/**") != "", c.want == 503)
+			}, func(w *world) {
+				w.login, w.up = c.login, remotetest.New(remotetest.Options{User: "ada", Password: "right", Tokens: tokens})
+			})
+		}
+	}
 }
 
 func TestFewListsAreReadAtOnce(t *testing.T) {

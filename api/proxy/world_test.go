@@ -44,6 +44,8 @@ type world struct {
 	store *blobstest.Faulty
 	up    *remotetest.Registry
 	nodes []*node
+	// login is the proxy's; nil for none.
+	login func(context.Context) (remote.Login, error)
 	// transit is that of each node's cache.
 	transit int64
 	// writes counts proposals but those of pulls. alone says that there is no quorum.
@@ -115,7 +117,7 @@ func (w *world) start(id string, configured *metav1.Proxy) *node {
 		Find: func(context.Context, string) (blobs.Layer, error) { return blobs.Layer{}, blobs.ErrNotFound },
 	})
 	w.must(err)
-	client, err := remote.New(remote.Config{URL: remotetest.URL, Transport: w.up.Transport()})
+	client, err := remote.New(remote.Config{URL: remotetest.URL, Transport: w.up.Transport(), Login: w.login})
 	w.must(err)
 	c := oci.Config{Ledger: n, Store: w.store, StoreName: "main", Access: door{}, Delete: true}
 	n.proxy, err = proxy.New(proxy.Config{

@@ -73,6 +73,11 @@ func (c *Client) Ping(ctx context.Context) (err error) {
 	return nil
 }
 
+// RefusesLogin says whether the client has a login, and the registry denies it whatever the repository. It costs a request.
+func (c *Client) RefusesLogin(ctx context.Context) bool {
+	return c.cfg.Login != nil && errors.Is(c.Ping(ctx), ErrDenied)
+}
+
 func (c *Client) noRegistry() error {
 	return failure(ErrUnavailable, "no registry answers at %s: check the URL, and what stands before the registry", c.root)
 }
