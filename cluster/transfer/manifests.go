@@ -169,7 +169,7 @@ func (j *job) put(ctx context.Context, m *manifest, tag Tag) error {
 	if !j.config.Dry {
 		err := j.insist(ctx, func() error { return j.config.Target.PutManifest(ctx, j.To, m.Manifest, tag) })
 		if err = j.explain(ctx, m, tag, err); err != nil {
-			return fmt.Errorf("put manifest %s: %w", m.Digest, err)
+			return fmt.Errorf("put manifest %s (%s): %w", m.Digest, m.MediaType, err)
 		}
 	}
 	if !m.there {

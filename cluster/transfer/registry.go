@@ -11,14 +11,10 @@ import (
 )
 
 // Registry is a Source and a Target behind /v2/. Its errors are those of package remote.
-type Registry struct {
-	client *remote.Client
-	// signatures has the tag by which the digest of one was found: registry.k8s.io serves those by no other name.
-	signatures *places
-}
+type Registry struct{ client *remote.Client }
 
 // Remote makes a side of a registry. As a Target it is given the condition of a tag, which few registries heed.
-func Remote(c *remote.Client) Registry { return Registry{c, &places{}} }
+func Remote(c *remote.Client) Registry { return Registry{c} }
 
 func spelled(d meta.Digest) godigest.Digest { return godigest.Digest(d.String()) }
 
@@ -28,21 +24,12 @@ func (r Registry) Resolve(ctx context.Context, repository, tag string) (meta.Dig
 	if err != nil {
 		return "", err
 	}
-	d, err := meta.ParseDigest(found.Digest.String())
-	if err == nil && meta.SubjectOfTag(tag) != "" {
-		r.signatures.note(d, tag)
-	}
-	return d, err
+	return meta.ParseDigest(found.Digest.String())
 }
 
 // Manifest implements Reader.
 func (r Registry) Manifest(ctx context.Context, repository string, d meta.Digest) (Manifest, error) {
 	m, err := r.client.GetManifest(ctx, repository, d.String())
-	if tag := r.signatures.of(d); Absent(err) && tag != "" {
-		if m, err = r.client.GetManifest(ctx, repository, tag); err == nil && m.Digest != spelled(d) {
-			err = remote.ErrNotFound
-		}
-	}
 	return Manifest{d, m.MediaType, m.Body}, err
 }
 

@@ -52,7 +52,7 @@ func (t *turns) end(d meta.Digest) {
 // maxPlaces is how many of the latest places are kept at least; twice as many take about 8 MB.
 const maxPlaces = 32 << 10
 
-// places remembers in which repository, or under which tag, a digest was last seen. That is a hint: the side is asked each time.
+// places remembers in which repository of the Target a digest was last seen. That is a hint: the Target is asked each time.
 type places struct {
 	mu           sync.Mutex // guards what follows
 	newer, older map[meta.Digest]string
