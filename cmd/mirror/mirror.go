@@ -3,6 +3,7 @@ package mirror
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"strings"
 
@@ -65,9 +66,25 @@ func (p Program) switcher(word, short string, how metav1.Steering) *cobra.Comman
 			if err != nil {
 				return err
 			}
+			if how == metav1.Steering_STEERING_RESUME {
+				if err := p.copies(cmd, args[0]); err != nil {
+					return err
+				}
+			}
 			return p.say(res, "%sd mirror %s", word, args[0])
 		},
 	}
+}
+
+// copies says why a mirror that was resumed still copies nothing: the cluster was restored, or its maker has lost their rights.
+func (p Program) copies(cmd *cobra.Command, name string) error {
+	res, err := call(cmd, p, client.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
+	for _, m := range res.GetMirrors() {
+		if state := m.GetState(); state == "paused" || state == "stopped" {
+			return fmt.Errorf("mirror %s has no pause of its own now, but is still %s: %s", name, state, m.GetReason())
+		}
+	}
+	return err
 }
 
 // agreed shows a mirror, and says whether to go on.

@@ -413,6 +413,7 @@ func TestARestoredClusterPushesNothingUntilItIsResumedAndTellsWhichSideIsNewer(t
 		w.arrive("team/app", "latest v1 v2")
 		w.says("status", "paused", "pontoon cluster resume")
 		w.fails("run dr", "was restored")
+		w.fails("resume dr", "is still paused")
 		w.equal(w.m.Figures().Halted, 1)
 		newer, err := w.m.Newer(w.t.Context())
 		w.must(err)
