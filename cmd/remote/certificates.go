@@ -9,6 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // CertDirs are where docker and podman look for the certificates of registries, for a user with this home.
@@ -35,6 +38,9 @@ func (c Config) tls(host string) (_ *tls.Config, own bool, err error) {
 	}
 	for _, file := range authorities {
 		text, err := os.ReadFile(file)
+		if err == nil { // Windows saves with a byte order mark, or as UTF-16
+			text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+		}
 		if err != nil {
 			return nil, false, fmt.Errorf("read the certificate authority: %w", err)
 		}

@@ -110,6 +110,20 @@ func TestAnAuthorityIsNeededAndRulesPlainHTTPOut(t *testing.T) {
 	}
 }
 
+func TestAnAuthorityIsReadAsWindowsSavesIt(t *testing.T) {
+	s := httptest.NewTLSServer(http.HandlerFunc(echo))
+	defer s.Close()
+	host := s.Listener.Addr().String()
+	ca := strings.ReplaceAll(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})), "\n", "\r\n")
+	wide := strings.Join(strings.Split(ca, ""), "\x00") + "\x00"
+	dir := home(t, map[string]string{".docker/config.json": stored(host), "utf-8": "\xef\xbb\xbf" + ca, "utf-16": "\xff\xfe" + wide})
+	for _, name := range []string{"utf-8", "utf-16"} {
+		if got := ask(t, Config{Registry: host, CA: filepath.Join(dir, name)}); !strings.Contains(got, "ann with") {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
+
 func TestCredentialsFollowNoRedirect(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(echo))
 	defer other.Close()
