@@ -142,14 +142,19 @@ func (b *download) Read(p []byte) (n int, err error) {
 	n, b.err = b.next(p)
 	if b.hash != nil {
 		b.hash.Hash().Write(p[:n])
-		if b.err == io.EOF && b.hash.Digest() != b.want {
+		if ended(b.err) && b.hash.Digest() != b.want {
 			n, b.err = 0, failure(ErrCorrupt, "its bytes have the digest %s", b.hash.Digest())
 		}
 	}
-	if b.err != io.EOF {
+	if !ended(b.err) {
 		b.about(&b.err)
 	}
 	return n, b.err
+}
+
+// ended says whether a stream has come to its end.
+func ended(err error) bool {
+	return err == io.EOF //nolint:errorlint // an EOF that is wrapped is that of a connection
 }
 
 // next answers io.EOF together with the last bytes, so that they can be held back.
@@ -165,7 +170,7 @@ func (b *download) next(p []byte) (int, error) {
 	if b.left -= int64(n); b.left == 0 {
 		return n, io.EOF
 	}
-	if err == io.EOF {
+	if ended(err) {
 		err = failure(ErrUnavailable, "the answer ends %d bytes early", b.left)
 	}
 	return n, err

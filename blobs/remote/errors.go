@@ -127,7 +127,7 @@ func refusal(res *http.Response, body []byte, hidden ...string) *Error {
 	}
 	e.Kind = kindOf(e.Status, e.Code, strings.ToLower(e.Message+detail))
 	if isPage(res) && e.Code == "" {
-		if e.Message = pageError(res).Message; e.Kind == ErrRejected || e.Kind == ErrUnsupported {
+		if e.Message = pageError(res).Message; errors.Is(e.Kind, ErrRejected) || errors.Is(e.Kind, ErrUnsupported) {
 			e.Kind = ErrUnavailable
 		}
 	}

@@ -48,7 +48,7 @@ func (c *Client) Catalog(ctx context.Context) iter.Seq2[string, error] {
 			name, ours := strings.CutPrefix(name, c.under)
 			return !ours || yield(name, nil)
 		})
-		if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrNotFound {
+		if e, ok := errors.AsType[*Error](err); ok && errors.Is(e.Kind, ErrNotFound) {
 			e.Kind = ErrUnsupported
 		}
 		if c.about(&err, "list the repositories"); err != nil {
@@ -113,7 +113,7 @@ func (c *Client) pages(ctx context.Context, r request, read func(*answer, []byte
 	seen := map[string]bool{}
 	for len(seen) < maxPages {
 		a, err := c.do(ctx, &r)
-		if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrNotFound && len(seen) > 0 {
+		if e, ok := errors.AsType[*Error](err); ok && errors.Is(e.Kind, ErrNotFound) && len(seen) > 0 {
 			return failure(ErrUnavailable, "the list's next page is not there")
 		}
 		if err != nil {

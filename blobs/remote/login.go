@@ -120,9 +120,9 @@ func (c *Client) probe(ctx context.Context) (*challenge, error) {
 		return nil, pageError(a.Response)
 	case ok:
 		return &challenge{}, nil
-	case !own && e.Kind != ErrNotFound:
+	case !own && !errors.Is(e.Kind, ErrNotFound):
 		return nil, a.elsewhere(e, c.root)
-	case e.Kind == ErrLimited, e.Kind == ErrDenied, e.Kind == ErrUnavailable:
+	case errors.Is(e.Kind, ErrLimited), errors.Is(e.Kind, ErrDenied), errors.Is(e.Kind, ErrUnavailable):
 		return nil, e
 	}
 	return nil, c.noRegistry()

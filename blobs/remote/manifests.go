@@ -149,7 +149,7 @@ func (c *Client) GetManifest(ctx context.Context, repository, ref string) (_ Man
 	defer c.about(&err, "get %s %s", repository, ref)
 	m, err := c.getManifest(ctx, repository, ref)
 	e, ok := errors.AsType[*Error](err)
-	if tag := c.recent.of(repository, ref); tag != "" && ok && (e.Kind == ErrNotFound || e.Status == http.StatusInternalServerError) {
+	if tag := c.recent.of(repository, ref); tag != "" && ok && (errors.Is(e.Kind, ErrNotFound) || e.Status == http.StatusInternalServerError) {
 		if tagged, err := c.getManifest(ctx, repository, tag); err == nil && tagged.Digest.String() == ref {
 			return tagged, nil
 		}

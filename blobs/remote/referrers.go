@@ -63,7 +63,7 @@ func (c *Client) askReferrers(ctx context.Context, repository string, d digest.D
 		return nil
 	})
 	// An unknown route is answered in many ways, with web pages too. Those are believed until the API has answered once.
-	if e, ok := errors.AsType[*Error](err); ok && size == 0 && (e.Kind == ErrNotFound || !c.hasReferrers.Load() && (e.foreign ||
+	if e, ok := errors.AsType[*Error](err); ok && size == 0 && (errors.Is(e.Kind, ErrNotFound) || !c.hasReferrers.Load() && (e.foreign ||
 		slices.Contains([]int{http.StatusNotFound, http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotAcceptable}, e.Status))) {
 		return nil, errNoAPI
 	}

@@ -76,7 +76,7 @@ func (c *Client) do(ctx context.Context, r *request) (*answer, error) {
 			refused = proof.token
 			continue
 		}
-		if e.Kind == ErrNotFound {
+		if errors.Is(e.Kind, ErrNotFound) {
 			return nil, c.believe(ctx, a, e)
 		}
 		return nil, e
@@ -95,7 +95,7 @@ func (a *answer) mayRefuseToken(e *Error) bool {
 func (a *answer) elsewhere(e *Error, asked *url.URL) *Error {
 	registry := strings.Contains(a.from.Path, "/v2/") && path.Base(a.from.Path) == path.Base(asked.Path) && a.isRegistrys(e)
 	e.foreign = !registry && e.Status < http.StatusInternalServerError
-	if e.Kind != ErrLimited && e.Kind != ErrNoRoom && (e.Kind != ErrNotFound || !registry) {
+	if !errors.Is(e.Kind, ErrLimited) && !errors.Is(e.Kind, ErrNoRoom) && (!errors.Is(e.Kind, ErrNotFound) || !registry) {
 		e.Kind = ErrUnavailable
 	}
 	e.Message = plain("redirected to " + a.from.Host + ", which says: " + e.Message)
@@ -281,7 +281,7 @@ type watchedBody struct {
 func (b *watchedBody) Read(p []byte) (int, error) {
 	b.watch.wait(1)
 	n, err := b.body.Read(p)
-	if b.watch.rest(); err != nil && err != io.EOF {
+	if b.watch.rest(); err != nil && !ended(err) {
 		err = b.watch.explain(err)
 	}
 	return n, err

@@ -191,7 +191,7 @@ func (c *checked) take(in io.Reader, buffer []byte) error {
 			return fmt.Errorf("%w: got more than the %d bytes that the manifest says", remote.ErrCorrupt, c.size)
 		case c.offset == c.size && c.sum.Digest().String() != c.digest.String():
 			return fmt.Errorf("%w: the digest of what came is %s", remote.ErrCorrupt, c.sum.Digest())
-		case c.offset < c.size && err == io.EOF: //nolint:errorlint // an EOF that is wrapped is that of a connection
+		case c.offset < c.size && err == io.EOF:
 			return fmt.Errorf("%w: got %d bytes, the manifest says %d", remote.ErrCorrupt, c.offset, c.size)
 		}
 		if n > 0 {

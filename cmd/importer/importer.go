@@ -162,7 +162,7 @@ func (p Program) fromLayout() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer source.Close()
+			defer func() { _ = source.Close() }() // it was only read
 			return p.finish(cmd, r, source, here)
 		},
 	}, &o)
