@@ -63,14 +63,16 @@ func (e *errand) asked(ctx context.Context, noun metav1.Noun, what string, err e
 	case errors.Is(err, remote.ErrNotFound):
 		e.heard(ctx, e.from.Proxy, nil)
 		return missing{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it", what, pattern), false}
-	case errors.Is(err, remote.ErrDenied): // no trouble of the upstream: a client's typo must page nobody
+	case errors.Is(err, remote.ErrDenied) && !e.known && !e.client.RefusesLogin(ctx): // no trouble of the upstream: a client's typo must page nobody
 		e.cfg.Log.InfoContext(ctx, "an upstream denies a request", "proxy", pattern, "repository", e.from.Upstream, "error", err)
-		return missing{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it, or refuses the proxy's login", what, pattern), true}
+		return missing{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it, or does not show it to the proxy", what, pattern), true}
 	}
 	e.heard(ctx, e.from.Proxy, err)
 	switch {
 	case errors.Is(err, remote.ErrLimited):
 		return limited{unavailable(e.from, "limits requests"), time.Now().Add(remote.RetryAfter(err))}
+	case errors.Is(err, remote.ErrDenied):
+		return unavailable(e.from, "refuses the proxy's login, or there is none to be had")
 	case errors.Is(err, remote.ErrCorrupt), errors.Is(err, blobs.ErrCorrupt):
 		return unavailable(e.from, "sends other bytes than those of "+what)
 	case errors.Is(err, remote.ErrUnsupported), errors.Is(err, remote.ErrRejected):

@@ -44,11 +44,15 @@ type world struct {
 	store *blobstest.Faulty
 	up    *remotetest.Registry
 	nodes []*node
+	// login is the proxy's; nil for none.
+	login func(context.Context) (remote.Login, error)
 	// transit is that of each node's cache.
 	transit int64
 	// writes counts proposals but those of pulls. alone says that there is no quorum.
 	writes atomic.Int64
 	alone  atomic.Bool
+	// over says that all clients are over their rate limit.
+	over atomic.Bool
 	// refuse may answer a proposal in the place of the ledger.
 	refuse atomic.Pointer[func(*metav1.Command) error]
 }
@@ -113,7 +117,7 @@ func (w *world) start(id string, configured *metav1.Proxy) *node {
 		Find: func(context.Context, string) (blobs.Layer, error) { return blobs.Layer{}, blobs.ErrNotFound },
 	})
 	w.must(err)
-	client, err := remote.New(remote.Config{URL: remotetest.URL, Transport: w.up.Transport()})
+	client, err := remote.New(remote.Config{URL: remotetest.URL, Transport: w.up.Transport(), Login: w.login})
 	w.must(err)
 	c := oci.Config{Ledger: n, Store: w.store, StoreName: "main", Access: door{}, Delete: true}
 	n.proxy, err = proxy.New(proxy.Config{
@@ -122,7 +126,12 @@ func (w *world) start(id string, configured *metav1.Proxy) *node {
 		Upstream: func(context.Context, string) (*remote.Client, error) { return client, nil },
 	})
 	w.must(err)
-	c.Proxy = n.proxy
+	c.Proxy, c.Limit = n.proxy, func(*http.Request, policy.Identity) error {
+		if w.over.Load() {
+			return overLimit{meta.Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_UNSPECIFIED, "too many")}
+		}
+		return nil
+	}
 	handler, err := oci.New(c)
 	w.must(err)
 	n.client = &http.Client{Transport: remotetest.Transport(handler)}
@@ -134,6 +143,10 @@ func (w *world) start(id string, configured *metav1.Proxy) *node {
 	synctest.Wait()
 	return n
 }
+
+type overLimit struct{ error }
+
+func (overLimit) RetryAfter() string { return "1" }
 
 func (n *node) kill() { n.dead.Store(true); n.stop() }
 

@@ -73,6 +73,11 @@ func (c *Client) Ping(ctx context.Context) (err error) {
 	return nil
 }
 
+// RefusesLogin says whether the client has a login, and the registry denies it whatever the repository. It costs a request.
+func (c *Client) RefusesLogin(ctx context.Context) bool {
+	return c.cfg.Login != nil && errors.Is(c.Ping(ctx), ErrDenied)
+}
+
 func (c *Client) noRegistry() error {
 	return failure(ErrUnavailable, "no registry answers at %s: check the URL, and what stands before the registry", c.root)
 }
@@ -115,9 +120,9 @@ func (c *Client) probe(ctx context.Context) (*challenge, error) {
 		return nil, pageError(a.Response)
 	case ok:
 		return &challenge{}, nil
-	case !own:
-		return nil, elsewhere(e, a.from)
-	case e.Kind == ErrLimited, e.Kind == ErrDenied, e.Kind == ErrUnavailable:
+	case !own && !errors.Is(e.Kind, ErrNotFound):
+		return nil, a.elsewhere(e, c.root)
+	case errors.Is(e.Kind, ErrLimited), errors.Is(e.Kind, ErrDenied), errors.Is(e.Kind, ErrUnavailable):
 		return nil, e
 	}
 	return nil, c.noRegistry()
@@ -194,6 +199,9 @@ func (c *Client) fetchToken(ctx context.Context, how *challenge, scope string) (
 		return Token{}, failure(ErrUnavailable, "it asks for a token, and names no token server that can be read")
 	}
 	l, err := c.login(ctx)
+	if err == nil { // each name has a token of its own, and whoever pulls through a proxy can make names up
+		err = c.spend(ctx, Cost{Request: true})
+	}
 	if err != nil {
 		return Token{}, err
 	}
@@ -204,6 +212,9 @@ func (c *Client) fetchToken(ctx context.Context, how *challenge, scope string) (
 	a, err := c.follow(ctx, r, realm, proof.header)
 	if err != nil {
 		return Token{}, err
+	}
+	if a.StatusCode == http.StatusTooManyRequests {
+		c.hear(ctx, a.Response, false)
 	}
 	if a.StatusCode != http.StatusOK {
 		return Token{}, a.refusal(proof.secrets...)

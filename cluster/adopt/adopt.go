@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -61,6 +62,10 @@ type pass struct {
 	reading, proposing *semaphore.Weighted
 	objects            objects
 	report             report
+	// index is that of the last command, met when another's was last before one; proposing guards both. crowded: that was lately.
+	index   uint64
+	met     time.Time
+	crowded atomic.Bool
 }
 
 // Adopt makes one pass in the name of by, whose right Apply judges. It calls send about once a second, from one goroutine at a
@@ -121,8 +126,8 @@ func (p *pass) run(ctx context.Context) error {
 
 // begin refuses what cannot be adopted, before anything is written.
 func (p *pass) begin(ctx context.Context) (err error) {
-	if p.store.source, err = p.Stores.Source(p.req.GetStore()); err != nil {
-		return err
+	if p.store.source, err = p.Stores.Source(p.req.GetStore()); err != nil { // the settings lack it: to wait does not help
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_STORE, "%v", err)
 	}
 	if name := p.req.GetHarbor(); name != "" {
 		if p.harbor, err = p.openHarbor(ctx, name); err != nil {

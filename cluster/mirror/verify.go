@@ -72,7 +72,10 @@ func (m *Mirrors) Verify(ctx context.Context, v *meta.View, row *metav1.Mirror, 
 		defer ended()
 		return s.compareAll(ctx)
 	})
-	if err = g.Wait(); err != nil {
+	switch err = g.Wait(); {
+	case errors.Is(err, remote.ErrDenied): // to ask again does not help
+		err = refuse(metav1.Kind_KIND_DENIED, "mirror %s: %v", row.GetName(), err)
+	case err != nil:
 		err = refuse(metav1.Kind_KIND_UNAVAILABLE, "mirror %s: %v", row.GetName(), err)
 	}
 	return cmp.Or(err, s.tell(err == nil))
@@ -179,6 +182,15 @@ func (s *survey) compareTag(ctx context.Context, r route, tag string) error {
 	theirs, err := s.there.look(ctx, r.there, tag)
 	if err != nil {
 		return err
+	}
+	from := ours
+	if s.rule.GetPull() {
+		from = theirs
+	}
+	if ours.digest != theirs.digest {
+		if echo, err := s.echo(ctx, r, tag, from); echo || err != nil { // it is not meant to travel
+			return err
+		}
 	}
 	d := &adminv1.MirrorDifference{Repository: r.here, Tag: tag, Here: ours.digest.String(), There: theirs.digest.String()}
 	switch {
