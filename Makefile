@@ -51,14 +51,18 @@ SOAK_PACKAGES := podman:podman mmdebstrap:mmdebstrap
 SOAK_PACKAGES += docker-registry:docker-registry
 # It draws the dashboard.
 SOAK_PACKAGES += chromium:chromium
+# They write layouts to import, sign, and scan.
+SOAK_TOOLS := \
+	github.com/regclient/regclient/cmd/regctl@v0.11.7 \
+	oras.land/oras/cmd/oras@v1.3.6 \
+	github.com/sigstore/cosign/v3/cmd/cosign@v3.1.1 \
+	golang.org/x/vuln/cmd/govulncheck@v1.11.0
+COSIGN2 := 2.5.0
+TRIVY   := 0.70.0
 
 # Clients that take minutes to install, for make e2e alone. Debian starts a dockerd of its own with docker.io where systemd
 # runs; the tests do not touch it and start theirs.
-E2E_TOOLS := \
-	github.com/regclient/regclient/cmd/regctl@v0.11.7 \
-	oras.land/oras/cmd/oras@v1.3.6 \
-	$(HELM) \
-	github.com/sigstore/cosign/v3/cmd/cosign@v3.1.3
+E2E_TOOLS    := $(HELM)
 E2E_PACKAGES := docker:docker.io dockerd:docker.io containerd:containerd ctr:containerd buildah:buildah
 
 # End-to-end tests that need minutes of real time, for make soak: a new one is in make check until it is named here. What they
@@ -78,6 +82,9 @@ TestOutsidersAreCountedAndComeBack|TestRemotesShareABudgetAndOutlastLeadersAndSe
 TestImportFetchesAllOfARegistryOnce|TestImportHasTheRightsOfItsCaller|TestImportGoesOnUnderKills|TestImportReadsWhatToolsWrite|$\
 TestWhatDistributionWroteIsAdopted|TestWhatOthersLeftBehindIsExplained|TestAnAdoptionGoesOnAfterKills|TestTagsComeFromHarborsAPI|$\
 TestSettlingSurvivesKills|TestAMirrorPushesUnderKills|TestAMirrorPullsUnderKills|TestTwoWayMirrorsComeToRest|$\
+TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage|TestTrivyScansWithADatabaseThatLiesInPontoon|$\
+TestWhatCosignAttestsIsListedAndVEXCountsOnlyWhereItIsHonoured|TestClientsSignaturesOfEachKindStayWithTheirImage|$\
+TestAPlantedDefectGoesFromPushToExemption|TestTheAlertsOfVerdictsFireAndClear|$\
 TestADrillBesideTheClusterCostsItNothing|TestLeadersStayOnABusyMachine|TestHostsAreRebuiltWithThisRelease|TestNodesAreUpgradedAndRollBack)$$
 
 # Nothing is handed on where make previous built nothing.
@@ -163,10 +170,15 @@ linter:
 
 .PHONY: soak-tools
 soak-tools: tools
-	@.ci/tools $(BIN) "$(SOAK_PACKAGES)"
+	@.ci/tools $(BIN) "$(SOAK_PACKAGES)" $(SOAK_TOOLS)
+	@[ -x $(BIN)/.cosign2/cosign ] || .ci/prebuilt $(BIN)/.cosign2 cosign cosign $(COSIGN2) || \
+		.ci/tools $(BIN)/.cosign2 "" github.com/sigstore/cosign/v2/cmd/cosign@v$(COSIGN2)
+	@ln -sf .cosign2/cosign $(BIN)/cosign2
+	@command -v trivy >/dev/null || .ci/prebuilt $(BIN) trivy trivy $(TRIVY) || \
+		echo "trivy is missing, and its test will fail: put it or micromamba on the PATH"
 
 .PHONY: e2e-tools
-e2e-tools: soak-tools ## install the clients that only make e2e needs: docker, containerd, buildah, regctl, oras, helm, cosign
+e2e-tools: soak-tools ## install the clients that only make e2e needs: docker, containerd, buildah, helm
 	@.ci/tools $(BIN) "$(E2E_PACKAGES)" $(E2E_TOOLS)
 
 .PHONY: format
@@ -284,7 +296,7 @@ conformance: servers build ## the official suite, TIMES (20) times on S3 and on 
 .PHONY: e2e
 e2e: e2e-tools build ## the long end-to-end tests, as root: every client, 1 GiB layers, KILLS (20) killed leaders, CYCLES (25) of churn, GC under load
 	go test -count=1 -v -timeout 3h -parallel 1 ./chaos \
-		-run '^(TestClients|TestContainerd|TestPush|TestDoctorEnds|TestLeader|TestRolling|TestWritesPause|TestClusterChurns|TestGarbage|TestALostCluster|TestADrill)' \
+		-run '^(TestClients|TestContainerd|TestImagesMeet|TestPush|TestDoctorEnds|TestLeader|TestRolling|TestWritesPause|TestClusterChurns|TestGarbage|TestALostCluster|TestADrill)' \
 		-binary=$(BIN)/pontoon -long -kills=$(KILLS) -cycles=$(CYCLES)
 	@$(MAKE) runbook
 	@$(MAKE) kube-e2e
@@ -325,8 +337,8 @@ dialects: servers ## every dialect of S3 that is documented of some service: the
 
 # What make bench runs beside the loads of chaos/bench_test.go: Go benchmarks as go/package/name, and tests of chaos.
 BENCH_GO    := go/meta/Apply go/meta/View go/meta/Parse go/api/oci/Upload go/cmd/pontoon/Read go/blobs/cache/HotRead go/blobs/ahead/PullFromAfar
-BENCH_TESTS := $(addprefix TestFigures,BesideThePreviousRelease OfAHundredLargePushes OfAdoption OfAnImport OfAuthorisedReads OfIdleNodes OfPullingThrough \
-	OfPullsBesideLogins OfRetention OfSilentLeaders)
+BENCH_TESTS := $(addprefix TestFigures,BesideThePreviousRelease OfAHundredLargePushes OfAdoption OfAnImport OfAuthorisedReads OfExaminations OfIdleNodes \
+	OfPullingThrough OfPullsBesideLogins OfRetention OfSilentLeaders)
 chosen = $$(printf '%s\n' $(1) | grep -E -- '$(value ONLY)' || true)
 
 .PHONY: bench

@@ -241,7 +241,7 @@ func need(t testing.TB, program string) string {
 				}
 			}
 		}
-		t.Fatalf("%s is missing: make tools installs it, make e2e-tools what only -long needs", program)
+		t.Fatalf("%s is missing: make soak-tools installs it, make e2e-tools what only -long needs", program)
 	}
 	return path
 }
