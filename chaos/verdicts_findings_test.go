@@ -152,6 +152,7 @@ func TestTheAlertsOfVerdictsFireAndClear(t *testing.T) {
 	scanner.learn()
 	n.setVerdicts(policy("team/**"))
 	q.sign(t, door, teamRepo, holed)
+	_, _ = n.cli("gc", "verify", "--mark-lost") // it ends with 1, since something differs
 	q.sign(t, door, teamRepo, lost)
 	n.operate("verdict", "exempt", plantedDefect().ID, teamRepo, "--for", "1d", "--reason", "a test")
 	m.until(`pontoon_verdict_images{signatures="signed"} == 3 and on () pontoon_verdict_platforms{scan="unscanned"} == 0`)

@@ -255,7 +255,9 @@ func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 			all("mirror", "status", "team/in")
 		}},
 		{"an adoption", "stage/app", nil, func() { // it does not wait, so a later pass takes what passes
-			_, _ = n.cli("import", "adopt", "old")
+			if out, _, _ := n.measured("import", "adopt", "old"); strings.Count(out, "it has no signature") != 1 {
+				t.Errorf("only the unsigned image may be called so: %s", out)
+			}
 			eventually(t, time.Minute, "the adopted signatures to be examined", func() error {
 				for _, s := range l.suspects {
 					if out, _, _ := n.measured("verdict", "explain", "stage/app@"+s.digest); strings.Contains(out, "pending") {
