@@ -53,7 +53,7 @@ func TestASourceThatLiesOrLacksOrIsLimitedCostsOnlyThoseTags(t *testing.T) {
 		w.far.Fail("GET", half.Layers[0].Digest.String(), 1, remotetest.Half())
 		w.says("create team/in far:app team/app")
 		w.says("run team/in --detach")
-		time.Sleep(time.Minute)
+		time.Sleep(150 * time.Second) // a copy that has begun waits two minutes for the limit
 		w.says("status", "failing", "too many requests")
 		for range 12 {
 			w.far.Refill()

@@ -140,7 +140,7 @@ func push(ts *testscript.TestScript, neg bool, args []string) {
 			break
 		}
 	}
-	verdict(ts, neg, err)
+	expect(ts, neg, err)
 	if err == nil {
 		images(ts)[scriptImage{args[0], args[1]}] = i
 	}
@@ -154,10 +154,10 @@ func pull(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), scriptPatience)
 	defer cancel()
-	verdict(ts, neg, demo.NewClient().Pull(ctx, registryURL(ts), args[0], args[1], i))
+	expect(ts, neg, demo.NewClient().Pull(ctx, registryURL(ts), args[0], args[1], i))
 }
 
-func verdict(ts *testscript.TestScript, neg bool, err error) {
+func expect(ts *testscript.TestScript, neg bool, err error) {
 	if (err != nil) != neg {
 		ts.Fatalf("got error %v, expected one: %t", err, neg)
 	}
