@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,9 +21,17 @@ import (
 // standIn is no Harbor. It answers listProjects, listArtifacts and getArtifact as api/v2.0/swagger.yaml of Harbor 2.16 describes
 // them, and leaves out of its lists what Harbor's src/pkg/artifact/dao does: accessories, and children without a tag.
 type standIn struct {
+	// mu guards the rest: a request that a pass has given up may still be served.
+	mu           sync.Mutex
 	repositories map[string][]*stoodIn
 	// status is answered for every repository, unless it is 0.
 	status int
+}
+
+func (h *standIn) change(f func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	f()
 }
 
 type stoodIn struct {
@@ -88,7 +97,7 @@ func (h *standIn) handler() http.Handler {
 			refuse(w, http.StatusUnauthorized)
 			return
 		}
-		mux.ServeHTTP(w, r)
+		h.change(func() { mux.ServeHTTP(w, r) })
 	})
 }
 
@@ -135,17 +144,17 @@ func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
 
 	only := ` repositories: "team/app"`
 	s.pass(only, "failed_repositories: 1", "refused team/app|--harbor harbor")
-	h.status = http.StatusForbidden
+	h.change(func() { h.status = http.StatusForbidden })
 	s.pass(harbor+only, "failed_repositories: 1", "refused team/app|Harbor does not tell")
-	h.status = http.StatusBadGateway
+	h.change(func() { h.status = http.StatusBadGateway })
 	if _, err := s.try(harbor); !passing(err) {
 		t.Errorf("got %v", err)
 	}
-	h.status, latest.unlisted = 0, true // as if it had slipped between two pages
+	h.change(func() { h.status, latest.unlisted = 0, true }) // as if it had slipped between two pages
 	s.pass(harbor+only, "unchanged_tags: 3", left[0])
 	s.has(app, want)
 
-	latest.tags = latest.tags[:1]
+	h.change(func() { latest.tags = latest.tags[:1] })
 	s.pass(harbor+only, "deleted_tags: 1 unchanged_tags: 2", left[0])
 	delete(want, "soon-gone")
 	s.remote(http.NotFoundHandler())
