@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	"google.golang.org/protobuf/proto"
 
@@ -34,10 +35,25 @@ func byVulnerability(e *metav1.Exemption, id string) int {
 	return strings.Compare(strings.ToUpper(e.GetId()), strings.ToUpper(id))
 }
 
+// untitled cuts off the title that some scanners put behind an id, as in "RHSA-2023:5455: glibc security update".
+func untitled(id string) string {
+	id, _, _ = strings.Cut(id, ": ")
+	return id
+}
+
+// ExemptionID is what exempts a finding of this id, as it may stand in a command that people paste into a shell; else "ID".
+func ExemptionID(id string) string {
+	if id = untitled(id); id == "" || strings.Trim(strings.ToLower(id), "abcdefghijklmnopqrstuvwxyz0123456789-_.:") != "" || id[0] == '-' {
+		return "ID"
+	}
+	return id
+}
+
 // exemption answers one of a row that covers a finding in a platform of an image, nil if none does.
 func (r *rows) exemption(all []*metav1.Exemption, repository string, image, platform Digest, f *metav1.Finding, now int64) *metav1.Exemption {
-	i, _ := slices.BinarySearchFunc(all, f.GetId(), byVulnerability)
-	for ; i < len(all) && byVulnerability(all[i], f.GetId()) == 0; i++ {
+	id := untitled(f.GetId())
+	i, _ := slices.BinarySearchFunc(all, id, byVulnerability)
+	for ; i < len(all) && byVulnerability(all[i], id) == 0; i++ {
 		e, only := all[i], Digest(all[i].GetDigest())
 		if now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, repository) && cmp.Or(e.GetPackage(), f.GetPackage()) == f.GetPackage() &&
 			(only == "" || only == image || only == platform || r.has(childKey(nil, repository, platform, only))) {
@@ -72,14 +88,22 @@ func checkExemption(e *metav1.Exemption, now int64) error {
 		}
 	}
 	switch id := e.GetId(); {
-	case id == "" || len(id) > maxName || strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r > '~' || r == '*' }):
+	case id == "" || len(id) > maxName || strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r > '~' || r == '*' || r == ',' }):
 		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: got %.80q, expected the id of one vulnerability, such as CVE-2024-3094", id)
+	case strings.ContainsFunc(e.GetName(), unicode.IsControl):
+		return invalid(metav1.Noun_NOUN_VERDICT, "name of the exemption: got %.80q, expected one line", e.GetName())
 	case len(e.GetPackage()) > maxName:
 		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: got a package of %d bytes, at most %d are accepted", len(e.GetPackage()), maxName)
 	case e.GetUntil() <= now || e.GetUntil() > now+MaxExemption:
 		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: expected an end in the future, within %s", units.Duration(MaxExemption))
 	}
 	return checkReason(e.GetReason())
+}
+
+// includes says whether an exemption is about all that another of the same pattern is.
+func includes(e, other *metav1.Exemption) bool {
+	return byVulnerability(e, other.GetId()) == 0 && cmp.Or(e.GetPackage(), other.GetPackage()) == other.GetPackage() &&
+		cmp.Or(Digest(e.GetDigest()), Digest(other.GetDigest())) == Digest(other.GetDigest())
 }
 
 // setExemption also forgets those of its row that are over.
@@ -94,15 +118,21 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 		return nil, err
 	}
 	all := slices.DeleteFunc(t.exemptions(pattern), func(o *metav1.Exemption) bool { return o.GetUntil() <= t.wall })
-	before := len(all)
-	all = slices.DeleteFunc(all, func(o *metav1.Exemption) bool { return o.GetName() == name && o.GetRepositories() == pattern })
+	var was *metav1.Exemption
+	if i := slices.IndexFunc(all, func(o *metav1.Exemption) bool { return o.GetName() == name && o.GetRepositories() == pattern }); i >= 0 {
+		was = all[i]
+		all = slices.Delete(all, i, i+1)
+	}
 	switch err := checkExemption(e, t.wall); {
-	case e.GetUntil() == 0 && len(all) == before:
+	case e.GetUntil() == 0 && was == nil:
 		return nil, unknown(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: is not there, or over", name, pattern)
 	case e.GetUntil() == 0:
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_EXEMPTION, Repository: pattern, Subject: name})
 	case err != nil:
 		return nil, err
+	case was != nil && !includes(e, was): // the usual name is that of the vulnerability, whatever the image
+		return nil, conflict(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: is about another vulnerability, image or package, and would end "+
+			"for that: give this one another --name, or unexempt first", name, pattern)
 	case len(all) >= maxExemptions:
 		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "exemption: the project has %d, and no more are accepted: end some, and exempt for a pattern", len(all))
 	default:

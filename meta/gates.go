@@ -37,7 +37,7 @@ type Ruling struct {
 	Gate        bool
 	RefusePulls bool
 	Standing    Compliance
-	// Why is for people, and empty if the rule is met.
+	// Why is for people. If the rule is met it is empty, unless a gate lets pass what was not scanned.
 	Why string
 	// Signers are those of a requirement who do not vouch. Revoked is true if it is not met, and what had vouched is revoked.
 	Signers []string
@@ -73,6 +73,7 @@ type judging struct {
 	budget int
 	// These keep a command with many tags and rules from asking twice.
 	natures  map[Digest]nature
+	trees    map[Digest]tree
 	ruled    map[ruleOn]Ruling
 	dossiers map[Digest]*dossier
 }
@@ -176,6 +177,29 @@ func (j *judging) nature(d Digest) nature {
 	return j.natures[d]
 }
 
+// tree is what rows.leaves answers.
+type tree struct{ leaves, all []Digest }
+
+func (j *judging) tree(d Digest) tree {
+	t, ok := j.trees[d]
+	if !ok {
+		if j.trees == nil {
+			j.trees = map[Digest]tree{}
+		}
+		t.leaves, t.all = j.leaves(j.repository, d)
+		j.trees[d] = t
+	}
+	return t
+}
+
+// speaksOfAnother says whether a manifest is a signature, an attestation or another referrer that no node would run.
+func (j *judging) speaksOfAnother(d Digest, row *metav1.Manifest) bool {
+	if len(row.GetSubject()) > 0 && len(row.GetChildren()) == 0 {
+		return !j.nature(d).runs()
+	}
+	return j.nature(d) == natureStatement
+}
+
 // stays says whether a manifest is in the repository even if the command is refused.
 func (j *judging) stays(d Digest) bool {
 	row := j.manifest(j.repository, d)
@@ -260,12 +284,14 @@ const newAtGate = "new content cannot be examined on its way to"
 // which are all that a refusal keeps on its way through another registry's API.
 func IsNewAtGate(err error) bool { return err != nil && strings.Contains(err.Error(), newAtGate) }
 
-// had says whether a tag has had a digest within the window of its history.
+// had says whether a tag has had a digest within the window of its history. An image that the trash has given up is new when it
+// comes again: what had vouched for it is forgotten, and may be revoked.
 func (j *judging) had(tag string, d Digest, clock int64) (found bool) {
 	n := 0
 	j.scan(addName(j.life(j.repository).key(rangeHistory, ""), tag), nil, func(k, value []byte) bool {
 		v := &metav1.FormerValue{}
-		found = j.decode(k, value, v) && Digest(v.GetDigest()) == d && clock < v.GetUntil() && v.GetRelease() != metav1.Release_RELEASE_EMPTIED
+		found = j.decode(k, value, v) && Digest(v.GetDigest()) == d && clock < v.GetUntil() && (claims(v) ||
+			v.GetRelease() != metav1.Release_RELEASE_EMPTIED && j.manifest(j.repository, d).GetPushed().GetIndex() <= v.GetEnded().GetIndex())
 		n++
 		return !found && n < maxStep
 	})
@@ -295,10 +321,13 @@ func (j *judging) advice(tag string, d Digest, against []Ruling) string {
 	}
 	if slices.ContainsFunc(against, func(r Ruling) bool { return !r.Gate && r.Standing == Unmet && !r.Revoked }) {
 		steps = append(steps, "sign it with `cosign sign` or `notation sign`")
+		if j.from != "" && j.from != j.repository && len(j.parents(j.from, d, 1)) > 0 {
+			steps = append(steps, "or promote its index first, whose signature does not come along with a platform")
+		}
 	}
 	if i := slices.IndexFunc(against, func(r Ruling) bool { return len(r.Findings) > 0 }); i >= 0 {
 		steps = append(steps, fmt.Sprintf("build it with the fixes, or have an admin run `pontoon verdict exempt %s %s --for 30d --reason TEXT`",
-			against[i].Findings[0].GetId(), j.repository))
+			ExemptionID(against[i].Findings[0].GetId()), j.repository))
 	}
 	explain := fmt.Sprintf("`pontoon verdict explain %s --tag %s` says more", image, tag)
 	if len(steps) == 0 {

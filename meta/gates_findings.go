@@ -22,20 +22,25 @@ type weighing struct {
 	exempting [][]*metav1.Exemption
 }
 
-// gate counts what is known, whatever became of the scanner since. It waits only for one that can be expected to answer.
+// gate counts what the scanners of the repository have found, even if they are away now. It waits only for one that can be
+// expected to answer.
 func (j *judging) gate(rule *metav1.Gate, d Digest) Ruling {
 	w := &weighing{judging: j, Ruling: Ruling{Gate: true}, rule: rule, image: d, enough: findingsNamed}
 	if j.pulling {
 		w.enough = 1
 	}
-	leaves, all := j.leaves(j.repository, d)
-	unseen := false
+	leaves, all := j.tree(d).leaves, j.tree(d).all
+	unseen, blind := false, ""
 	for _, s := range j.scanners() {
 		for i := 0; i < len(leaves) && reaches(s.GetRepositories(), j.repository); i++ {
 			report := j.report(leaves[i], s.GetName())
 			w.weigh(leaves[i], report)
-			if !j.pulling && owes(s, report) && !paused(j.system) && j.nature(leaves[i]).runs() {
+			switch {
+			case j.pulling, report.GetScanned() != nil, !j.nature(leaves[i]).runs():
+			case owes(s, report) && !paused(j.system):
 				w.Standing, w.Why, unseen = Pending, s.GetName()+" has not scanned it", !w.want(s, leaves[i]) || unseen
+			default:
+				blind = "it passes unscanned: " + s.GetName() + " " + excuse(s, report)
 			}
 		}
 	}
@@ -49,11 +54,24 @@ func (j *judging) gate(rule *metav1.Gate, d Digest) Ruling {
 		w.Standing, w.Why = Unmet, "its manifest has keys with odd capitals, so a runtime may run other content than was scanned"
 	case j.budget < 0:
 		w.Standing, w.Why = Unmet, fmt.Sprintf("more than %d of its findings are exempt or within their grace, too many to judge", findingsRead)
+	case w.Standing == Met:
+		w.Why = blind
 	}
 	if unseen || w.Standing != Pending {
 		w.wanted = nil
 	}
 	return w.Ruling
+}
+
+// excuse says why there is no report of a scan that was done, and none is waited for.
+func excuse(s *metav1.Scanner, report *metav1.Report) string {
+	switch {
+	case report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED:
+		return "has failed on it"
+	case s.GetTrouble() != "":
+		return "does not answer"
+	}
+	return "is paused since a restore"
 }
 
 // want asks for a scan where the scanner will find the platform, if there is such a place.

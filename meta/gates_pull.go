@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -30,12 +31,15 @@ func (v *View) JudgePull(repository, tag string, d Digest, now int64) (Pull, err
 	if len(rules) == 0 {
 		return Pull{}, nil
 	}
+	j := v.judging(repository, now)
+	j.pulling = true
+	if SubjectOfTag(tag) != "" && j.disguised(d) {
+		tag = ""
+	}
 	tags := []string{tag}
 	if tag == "" && slices.ContainsFunc(rules, func(r gateRule) bool { return len(r.GetTags()) > 0 }) {
 		tags = append(v.tagsOf(repository, d, tagsAtPull), "")
 	}
-	j := v.judging(repository, now)
-	j.pulling = true
 	var warned, refused []Ruling
 	for _, rule := range rules {
 		if !slices.ContainsFunc(tags, func(tag string) bool { return onTag(rule, tag) }) {
@@ -61,14 +65,24 @@ func (v *View) JudgePull(repository, tag string, d Digest, now int64) (Pull, err
 
 // attachment says whether a manifest is what clients fetch to verify an image. Nobody signs that.
 func (j *judging) attachment(d Digest) bool {
-	switch row := j.manifest(j.repository, d); {
-	case len(row.GetChildren()) > 0: // the list of referrers that clients keep under a tag
-		return slices.ContainsFunc(j.tagsOf(j.repository, d, 1), func(tag string) bool { return SubjectOfTag(tag) != "" }) &&
-			len(j.manifest(j.repository, Digest(row.GetChildren()[0])).GetSubject()) > 0
-	case len(row.GetSubject()) > 0:
-		return !j.nature(d).runs()
+	if row := j.manifest(j.repository, d); len(row.GetChildren()) == 0 {
+		return j.speaksOfAnother(d, row)
 	}
-	return j.nature(d) == natureStatement
+	// the list of referrers that clients keep under a tag
+	return slices.ContainsFunc(j.tagsOf(j.repository, d, 1), func(tag string) bool { return SubjectOfTag(tag) != "" }) && !j.disguised(d)
+}
+
+// disguised says whether what the tag of a signature names is an image, or an index with more than referrers. No gate judged the
+// move of that tag, and a node runs it like any other. An SBOM of cosign has an image's config too, but not its layers.
+func (j *judging) disguised(d Digest) bool {
+	children := j.manifest(j.repository, d).GetChildren()
+	if len(children) == 0 {
+		return j.nature(d).runs() && bytes.Contains(j.body(d), []byte(".tar"))
+	}
+	return slices.ContainsFunc(children[:min(len(children), maxPlatforms)], func(child []byte) bool {
+		row := j.manifest(j.repository, Digest(child))
+		return row != nil && len(row.GetSubject()) == 0
+	})
 }
 
 func pullOf(image string, warned, refused []Ruling) Pull {

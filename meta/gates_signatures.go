@@ -11,8 +11,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxCovering bounds the indexes above a platform whose signatures are looked at.
-const maxCovering = 16
+// maxCovering bounds the indexes above a platform whose verdicts are looked at: a build that changes only its attestations makes
+// another. Of maxSearched of them the signatures that no verdict has seen are looked for too.
+const maxCovering, maxSearched = 256, 16
 
 // dossier is what is known of the signatures of one manifest.
 type dossier struct {
@@ -24,6 +25,9 @@ type dossier struct {
 	signatures         []Digest
 	above              []Digest
 	listed, cut, found bool
+	// revokedBelow is the revocation of something that it lists, once descended.
+	revokedBelow *metav1.Revocation
+	descended    bool
 	// words are by the name of the signer.
 	words map[string]word
 }
@@ -38,8 +42,7 @@ type word struct {
 func (j *judging) dossier(d Digest) *dossier {
 	if j.dossiers[d] == nil {
 		s := &dossier{
-			digest: d, verdicts: []*metav1.Verdict{j.verdict(j.repository, d)}, words: map[string]word{},
-			revoked: j.revoked(j.repository, metav1.Revoked_REVOKED_IMAGE, d.Bytes()),
+			digest: d, verdicts: []*metav1.Verdict{j.verdict(j.repository, d)}, words: map[string]word{}, revoked: j.imageRevoked(d),
 		}
 		if j.from != "" && j.from != j.repository {
 			s.verdicts = append(s.verdicts, j.verdict(j.from, d))
@@ -52,8 +55,40 @@ func (j *judging) dossier(d Digest) *dossier {
 	return j.dossiers[d]
 }
 
+// imageRevoked and signatureRevoked heed the source of a promotion too: whose verdicts count, their revocations do.
+func (j *judging) imageRevoked(d Digest) *metav1.Revocation {
+	row := j.revoked(j.repository, metav1.Revoked_REVOKED_IMAGE, d.Bytes())
+	if row == nil && j.from != "" {
+		return j.revoked(j.from, metav1.Revoked_REVOKED_IMAGE, d.Bytes())
+	}
+	return row
+}
+
+func (j *judging) signatureRevoked(one *metav1.Judgement) *metav1.Revocation {
+	row := j.revokedSignature(j.repository, one)
+	if row == nil && j.from != "" {
+		return j.revokedSignature(j.from, one)
+	}
+	return row
+}
+
+// platformRevoked answers the revocation of a manifest below an index, nil if there is none. A pull fetches each by itself.
+func (j *judging) platformRevoked(d Digest) *metav1.Revocation {
+	on := j.dossier(d)
+	if !j.pulling && !on.descended {
+		on.descended = true
+		for _, below := range j.tree(d).all[1:] {
+			on.revokedBelow = cmp.Or(on.revokedBelow, j.imageRevoked(below))
+		}
+	}
+	return on.revokedBelow
+}
+
 // requirement judges the signatures of an image.
 func (j *judging) requirement(rule *metav1.Requirement, d Digest) Ruling {
+	if revocation := j.platformRevoked(d); revocation != nil {
+		return Ruling{Standing: Unmet, Revoked: true, Why: "it is an index, and of what it lists, " + revokedWhy(revocation)}
+	}
 	r := Ruling{Standing: Unmet}
 	if rule.GetAll() {
 		r.Standing = Met
@@ -103,7 +138,10 @@ func (j *judging) covered(s *metav1.Signer, d Digest) word {
 	if w.standing == Met || own.revoked != nil {
 		return w
 	}
-	for _, index := range j.covering(own) {
+	for i, index := range j.covering(own) {
+		if i >= maxSearched && !j.dossier(index).knows(s) {
+			continue
+		}
 		switch above := j.word(s, j.dossier(index)); above.standing {
 		case Met:
 			return above
@@ -115,6 +153,23 @@ func (j *judging) covered(s *metav1.Signer, d Digest) word {
 	return w
 }
 
+// knows says whether a verdict has seen a signature of a signer, be it of an earlier key.
+func (s *dossier) knows(signer *metav1.Signer) bool {
+	return slices.ContainsFunc(s.verdicts, func(verdict *metav1.Verdict) bool {
+		return slices.ContainsFunc(allJudgements(verdict), func(one *metav1.Judgement) bool {
+			return bytes.Equal(one.GetSigner(), signer.GetId()) || one.GetSignerName() == signer.GetName()
+		})
+	})
+}
+
+// allJudgements are the judgements of a verdict, and those of earlier ones that it has kept.
+func allJudgements(verdict *metav1.Verdict) []*metav1.Judgement {
+	if len(verdict.GetFormer()) == 0 {
+		return verdict.GetJudgements()
+	}
+	return slices.Concat(verdict.GetJudgements(), verdict.GetFormer())
+}
+
 // covering answers the indexes above a platform, the nearest first.
 func (j *judging) covering(s *dossier) []Digest {
 	if s.found {
@@ -124,7 +179,7 @@ func (j *judging) covering(s *dossier) []Digest {
 	for i := 0; i < len(all) && len(all) <= maxCovering; i++ {
 		all = append(all, j.parents(j.repository, all[i], 1+maxCovering-len(all))...)
 	}
-	if s.found = true; len(all) > 1 && j.nature(s.digest) != natureStatement {
+	if s.found = true; len(all) > 1 && !j.speaksOfAnother(s.digest, j.manifest(j.repository, s.digest)) {
 		s.above = all[1:]
 	}
 	return s.above
@@ -139,7 +194,8 @@ func (j *judging) word(s *metav1.Signer, on *dossier) word {
 	return w
 }
 
-// hear believes a judgement only while its signature is there, and says no only of signatures that were all examined (M19).
+// hear believes a judgement only while its signature is there, and says no only of signatures that were all examined (M19). So what
+// had vouched for an image does again when both come out of the trash.
 func (j *judging) hear(s *metav1.Signer, on *dossier) word {
 	switch {
 	case on.revoked != nil:
@@ -149,12 +205,12 @@ func (j *judging) hear(s *metav1.Signer, on *dossier) word {
 	}
 	why, stale := "", make([]bool, len(on.verdicts))
 	for i, verdict := range on.verdicts {
-		for _, one := range verdict.GetJudgements() {
-			stale[i] = stale[i] || outdated(one, j.now)
+		stale[i] = slices.ContainsFunc(verdict.GetJudgements(), func(one *metav1.Judgement) bool { return outdated(one, j.now) })
+		for _, one := range allJudgements(verdict) {
 			if !bytes.Equal(one.GetSigner(), s.GetId()) || !j.attached(j.repository, on.digest, Digest(one.GetManifest())) {
 				continue
 			}
-			switch revocation := j.revokedSignature(j.repository, one); {
+			switch revocation := j.signatureRevoked(one); {
 			case revocation != nil:
 				why = revokedWhy(revocation)
 			case !valid(one):
@@ -217,8 +273,11 @@ func (j *judging) takenBack(d Digest) *metav1.Revocation {
 		if on.revoked != nil {
 			return on.revoked
 		}
-		for _, one := range slices.Concat(on.verdicts[0].GetJudgements(), on.verdicts[0].GetFormer()) {
-			if revocation := j.revokedSignature(j.repository, one); revocation != nil && len(one.GetSigner()) > 0 {
+		for _, one := range allJudgements(on.verdicts[0]) {
+			if len(one.GetSigner()) == 0 {
+				continue
+			}
+			if revocation := j.signatureRevoked(one); revocation != nil {
 				return revocation
 			}
 		}
@@ -229,8 +288,7 @@ func (j *judging) takenBack(d Digest) *metav1.Revocation {
 // known says whether a signer of one of these names has ever vouched for an image.
 func (j *judging) known(names []string, d Digest) bool {
 	for _, each := range append([]Digest{d}, j.covering(j.dossier(d))...) {
-		verdict := j.dossier(each).verdicts[0]
-		for _, one := range slices.Concat(verdict.GetJudgements(), verdict.GetFormer()) {
+		for _, one := range allJudgements(j.dossier(each).verdicts[0]) {
 			if valid(one) && slices.Contains(names, one.GetSignerName()) {
 				return true
 			}

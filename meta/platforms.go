@@ -53,21 +53,26 @@ func (n nature) runs() bool { return n == natureImage || n == natureUnclear }
 func (r *rows) nature(d Digest) nature {
 	type outlined struct{ MediaType string }
 	var m struct {
-		Config outlined
+		Config *outlined
 		Layers []outlined
 	}
-	body := lookup[metav1.ManifestBody](r, digestKey(r.key[:0], rangeManifestBody, d)).GetBody()
+	body := r.body(d)
 	switch {
 	case ambiguous(body):
 		return natureUnclear
 	case json.Unmarshal(body, &m) != nil:
 		return natureImage
-	case !slices.Contains(imageConfigs, m.Config.MediaType):
+	case m.Config == nil, !slices.Contains(imageConfigs, m.Config.MediaType):
 		return natureArtifact
 	case len(m.Layers) > 0 && !slices.ContainsFunc(m.Layers, func(l outlined) bool { return !isStatement(l.MediaType) }):
 		return natureStatement
 	}
 	return natureImage
+}
+
+// body is empty for a manifest that lies in the store.
+func (r *rows) body(d Digest) []byte {
+	return lookup[metav1.ManifestBody](r, digestKey(r.key[:0], rangeManifestBody, d)).GetBody()
 }
 
 // ambiguous says whether a manifest or a descriptor of it spells a key that matters with other capitals. Clients in Go take
@@ -93,8 +98,12 @@ func ambiguous(body []byte) bool {
 
 var keysThatMatter = []string{"config", "layers", "manifests", "mediaType", "digest"}
 
-// imageConfigs are the media types of what runtimes take for an image's config; the last is of early Docker.
-var imageConfigs = []string{"application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json", "application/octet-stream"}
+// imageConfigs are the media types of what runtimes take for an image's config. Early registries wrote the odd ones, so Docker
+// runs those too.
+var imageConfigs = []string{
+	"application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json",
+	"application/octet-stream", "application/json", "text/html", mediaTypeSchema1, mediaTypeSchema1Signed, "",
+}
 
 func isStatement(mediaType string) bool {
 	return strings.HasSuffix(mediaType, "+json") && !strings.Contains(mediaType, ".image.")

@@ -3,6 +3,7 @@ package meta
 import (
 	"bytes"
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -104,7 +105,7 @@ const reportStep = 250
 // PlanReport answers the commands that make a scan's result the report of a manifest, to be proposed in order. They carry only what
 // differs from the rows. Texts are cleaned and cut; beyond MaxFindings the mildest are left out, and counted.
 func (v *View) PlanReport(repository string, d Digest, r *metav1.Report, found []*metav1.Finding) ([]*metav1.PutReport, error) {
-	r, scanner := cleanReport(r), r.GetScanner()
+	r, scanner := cleanReport(r, repository), r.GetScanner()
 	var steps []*metav1.PutReport
 	step := func() *metav1.PutReport {
 		if n := len(steps); n == 0 || max(len(steps[n-1].GetAdd()), len(steps[n-1].GetRemove())) >= reportStep {
@@ -166,14 +167,19 @@ func cleanFindings(found []*metav1.Finding) []*metav1.Finding {
 	})
 }
 
-func cleanReport(r *metav1.Report) *metav1.Report {
+// cleanReport takes out the name of the repository where the scan was made: all who have the digest anywhere read the report.
+func cleanReport(r *metav1.Report, repository string) *metav1.Report {
 	const listed = 32
+	name := regexp.MustCompile(`(^|[^\w.-]|%3A)` + strings.ReplaceAll(regexp.QuoteMeta(repository), "/", "(?:/|%2F)") + `($|[^\w-])`)
+	nameless := func(s string, n int) string {
+		return Line(name.ReplaceAllString(Line(s, 2*n), "${1}REPOSITORY${2}"), n)
+	}
 	out := &metav1.Report{
-		Outcome: r.GetOutcome(), Trouble: Line(r.GetTrouble(), 500), Program: Line(r.GetProgram(), 128), DatabaseTime: r.GetDatabaseTime(),
+		Outcome: r.GetOutcome(), Trouble: nameless(r.GetTrouble(), 500), Program: Line(r.GetProgram(), 128), DatabaseTime: r.GetDatabaseTime(),
 		Duration: r.GetDuration(), Omitted: r.GetOmitted(), Documents: r.GetDocuments()[:min(len(r.GetDocuments()), listed)],
 	}
 	for _, covered := range r.GetCovered()[:min(len(r.GetCovered()), listed)] {
-		out.Covered = append(out.Covered, Line(covered, 128))
+		out.Covered = append(out.Covered, nameless(covered, 128))
 	}
 	return out
 }

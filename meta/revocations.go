@@ -12,8 +12,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxRevocations bounds the patterns in which one thing is revoked. An admin of ** may add as many again.
-const maxRevocations = 50
+// maxRevocations bounds the patterns in which one thing is revoked. An admin of ** may add as many again. Those of one project get
+// maxOfProject, or they could keep all others from revoking it.
+const maxRevocations, maxOfProject = 50, 10
 
 func revocationKey(k []byte, what metav1.Revoked, id []byte) []byte {
 	return append(append(k, rangeRevocation, byte(what)), id...)
@@ -103,6 +104,13 @@ func (t *change) setRevocation(c *metav1.SetRevocation) (*metav1.Result, error) 
 		}
 		all = slices.Delete(all, i, i+1)
 	}
+	project, _, _ := strings.Cut(pattern, "/")
+	ofProject := 0
+	for _, o := range all {
+		if strings.HasPrefix(o.GetRepositories(), project+"/") {
+			ofProject++
+		}
+	}
 	switch err := checkReason(r.GetReason()); {
 	case c.GetLift() && i < 0:
 		return nil, unknown(metav1.Noun_NOUN_VERDICT, "%s: is not revoked by that pattern", name)
@@ -110,6 +118,9 @@ func (t *change) setRevocation(c *metav1.SetRevocation) (*metav1.Result, error) 
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_LIFT_REVOCATION, Repository: pattern, Subject: RevokedName(r)})
 	case err != nil:
 		return nil, err
+	case ofProject >= maxOfProject && own != policy.Everything && pattern != project+"/**":
+		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "%s: is revoked in %d patterns of the project, and no more are accepted: revoke it in %s/**",
+			RevokedName(r), ofProject, project)
 	case len(all) >= 2*maxRevocations, len(all) >= maxRevocations && own != policy.Everything:
 		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "%s: is revoked in %d patterns, and no more are accepted: revoke it in **", RevokedName(r), len(all))
 	default:

@@ -139,7 +139,7 @@ func outdated(j *metav1.Judgement, now int64) bool {
 
 // vouched answers the signatures of signers that a verdict knows of and its successor does not, newest first.
 func vouched(was, next *metav1.Verdict) (out []*metav1.Judgement) {
-	for _, j := range slices.Concat(was.GetJudgements(), was.GetFormer()) {
+	for _, j := range allJudgements(was) {
 		same := func(o *metav1.Judgement) bool {
 			return len(o.GetSigner()) > 0 && o.GetSignerName() == j.GetSignerName() && bytes.Equal(o.GetSignature(), j.GetSignature())
 		}

@@ -29,7 +29,7 @@ func (s verdicts) ListExceptions(ctx context.Context, _ *adminv1.ListExceptionsR
 				out.Exemptions = append(out.Exemptions, exemptionOf(e))
 			}
 		}
-		revocations, err := v.Revocations(math.MaxInt32) // Apply bounds them
+		revocations, err := v.Revocations(math.MaxInt32) // admins make them, one by one
 		for _, r := range revocations {
 			if near(r.GetRepositories()) {
 				out.Revocations = append(out.Revocations, revocationOf(r))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -62,6 +63,7 @@ func (s verdicts) SetVerdictPolicy(ctx context.Context, req *adminv1.SetVerdictP
 type verdictRule interface {
 	GetName() string
 	GetRepositories() []string
+	GetTags() []string
 }
 
 func verdictRules(p *metav1.VerdictPolicy) (all []verdictRule) {
@@ -82,8 +84,19 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
 	}
 	for _, r := range verdictRules(p) {
 		for _, pattern := range r.GetRepositories() {
-			if in := selection(pattern); in.name() != "" && meta.KindOf(in.meantAsProject(v)) == metav1.Kind_KIND_UNKNOWN {
-				out = append(out, fmt.Sprintf("rule %s: %v", r.GetName(), in.unknown()))
+			switch there, unread := v.Matches(pattern); {
+			case unread != nil:
+				return nil, unread
+			case there, pattern == policy.Everything:
+			case selection(pattern).name() != "" && meta.KindOf(selection(pattern).meantAsProject(v)) == metav1.Kind_KIND_UNKNOWN:
+				out = append(out, fmt.Sprintf("rule %s: %v", r.GetName(), selection(pattern).unknown()))
+			default:
+				out = append(out, fmt.Sprintf("rule %s: no repository matches %s yet; names have no host in front", r.GetName(), pattern))
+			}
+		}
+		for _, pattern := range r.GetTags() {
+			if before, _, dotted := strings.Cut(pattern, ".*"); dotted && strings.TrimRight(before, "0123456789*") == before { // v1.* is meant so
+				out = append(out, fmt.Sprintf("rule %s: %s is no regular expression: its dot is a dot, and * stands for any characters", r.GetName(), pattern))
 			}
 		}
 	}

@@ -22,7 +22,7 @@ func (p Program) exempt() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "exempt ID REPOSITORY|PATTERN|IMAGE", Short: "Keep a vulnerability from counting at gates, for a time",
 		Long: "Keep a vulnerability from counting at the gates of repositories that you administer, or only for one image there. For a\n" +
-			"promotion, name its target. Exempting again under the same name replaces the exemption.",
+			"promotion, name its target. Exempting the same again, or more, under the same name replaces the exemption.",
 		Example: "  pontoon verdict exempt CVE-2024-3094 'team/**' --for 30d --reason 'xz is not run, ticket 4711'\n" +
 			"  pontoon verdict exempt CVE-2024-3094 team/app@sha256:... --until 2027-03-01 --reason 'hotfix'",
 		Args: p.between(2, 2), PreRunE: p.Filled("for", "until", "name", "package"),
@@ -36,13 +36,13 @@ func (p Program) exempt() *cobra.Command {
 			if e.GetReason() == "" {
 				return p.Usage(cmd, "--reason is missing: say why it need not count")
 			}
-			e.Id, e.Name = args[0], cmp.Or(e.GetName(), nameOf(args[0]))
+			e.Id, e.Name = args[0], nameOf(cmp.Or(e.GetName(), strings.TrimSuffix(args[0]+"-"+e.GetPackage(), "-")))
 			res, err := call(cmd.Context(), p, client.SetExemption, &adminv1.SetExemptionRequest{Exemption: e})
 			if err != nil {
 				return err
 			}
 			return p.Show(res, func(w io.Writer) {
-				verb.Say(w, "exempted %s in %s as %s until %s", plain(e.GetId()), scope(res.GetExemption()), e.GetName(), p.When(e.GetUntil()))
+				verb.Say(w, "exempted %s in %s as %s until %s", plain(e.GetId()), scope(res.GetExemption()), plain(e.GetName()), p.When(e.GetUntil()))
 			})
 		},
 	}
@@ -50,7 +50,7 @@ func (p Program) exempt() *cobra.Command {
 	f.StringVar(&span, "for", "", "how long, such as 30d or 12h")
 	f.StringVar(&until, "until", "", "a day or a time, local unless it has a zone")
 	f.StringVar(&e.Reason, "reason", "", "why, for all who may pull there")
-	f.StringVar(&e.Name, "name", "", "tells several exemptions of one place apart (default: the ID in lower case)")
+	f.StringVar(&e.Name, "name", "", "tells several exemptions of one place apart (default: the ID and the package, in lower case)")
 	f.StringVar(&e.Package, "package", "", "only in the package of this name")
 	return cmd
 }
@@ -107,7 +107,7 @@ func (p Program) exemptions() *cobra.Command {
 				var rows [][]string
 				for _, e := range res.GetExemptions() {
 					rows = append(rows, []string{
-						e.GetName(), scope(e), plain(e.GetId()), plain(e.GetPackage()), p.When(e.GetUntil()), plain(e.GetSet().GetBy()), plain(e.GetReason()),
+						plain(e.GetName()), scope(e), plain(e.GetId()), plain(e.GetPackage()), p.When(e.GetUntil()), plain(e.GetSet().GetBy()), plain(e.GetReason()),
 					})
 				}
 				p.Columns(w, "NAME\tIN\tFINDING\tPACKAGE\tUNTIL\tBY\tREASON", rows)
@@ -156,7 +156,7 @@ func (p Program) revoke() *cobra.Command {
 			}
 			verb.Say(w, "revoked %s; `pontoon verdict list --failing` shows the tags that needed it", what)
 			if r.GetRepositories() != "**" {
-				verb.Say(w, "a copy elsewhere still passes. For all repositories: pontoon verdict revoke '**' --%s %s --reason TEXT", r.GetWhat(), res.GetRevocation().GetId())
+				verb.Say(w, "a copy that is elsewhere, or is pushed there, still passes. For all repositories: pontoon verdict revoke '**' --%s %s --reason TEXT", r.GetWhat(), res.GetRevocation().GetId())
 			}
 		})
 	}

@@ -163,18 +163,10 @@ func remedy(image *adminv1.TagVerdict, r *adminv1.Ruling) string {
 	case r.GetStanding() == pending:
 		return "ask again, or with --wait"
 	case r.GetKind() == "gate":
-		return "build it anew with the fixed versions, or have an admin run: pontoon verdict exempt " + argument(cmp.Or(r.GetFindings()...)) + " " +
+		return "build it anew with the fixed versions, or have an admin run: pontoon verdict exempt " + meta.ExemptionID(cmp.Or(r.GetFindings()...)) + " " +
 			image.GetRepository() + " --for 30d --reason TEXT"
-	case image.GetSigned() == "revoked":
+	case image.GetSigned() == "revoked", len(r.GetSigners()) == 0: // none is missing where a platform is revoked
 		return "`pontoon verdict revocations` says who revoked what: sign it with another key, or take another image"
 	}
 	return "have it signed by " + verb.Cell(r.GetSigners()...) + ", with cosign or notation, as REGISTRY/" + image.GetRepository() + "@" + image.GetDigest()
-}
-
-// argument is an id as it may stand in a command that people paste into a shell.
-func argument(id string) string {
-	if id == "" || strings.Trim(strings.ToLower(id), "abcdefghijklmnopqrstuvwxyz0123456789-_.:") != "" || id[0] == '-' {
-		return "ID"
-	}
-	return id
 }

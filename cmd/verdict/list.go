@@ -94,6 +94,8 @@ func standing(t *adminv1.TagVerdict) string {
 	for _, r := range t.GetRulings() {
 		if r.GetStanding() != met {
 			words = append(words, r.GetRule()+" "+r.GetStanding())
+		} else if r.GetWhy() != "" {
+			words = append(words, r.GetRule()+" passes unscanned")
 		}
 	}
 	if len(words) == 0 && len(t.GetRulings()) > 0 {

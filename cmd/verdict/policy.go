@@ -98,6 +98,9 @@ func (p Program) save(cmd *cobra.Command, c verb.Consent, path string, file *ver
 		return err
 	}
 	verb.Warn(cmd.ErrOrStderr(), preview.GetWarnings())
+	if difference == "" && preview.GetRevision() != req.GetRevision() {
+		difference = "only the text of the file differs\n"
+	}
 	text := difference + p.effect(preview)
 	switch {
 	case preview.GetRevision() == req.GetRevision():

@@ -62,8 +62,9 @@ func TestThePolicyIsShownAsItWasGiven(t *testing.T) {
 			t.Errorf("got %q", shown)
 		}
 		w.apply(shown, "nothing to change")
+		w.apply(shown+"# a remark\n", "only the text", "revision 2")
 		w.write("release.pub", publicKey("other"))
-		w.apply(requiring, "~ signer release\n    - key: content", "revision 2")
+		w.apply(requiring, "~ signer release\n    - key: content", "revision 3")
 		w.apply(strings.TrimSuffix(gating, "\n"), "error: ", "policy.yml:2", "is it cut?")
 	})
 }
@@ -72,6 +73,7 @@ func TestAPolicyThatGuardsNothingIsWarnedOf(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.push("team/app:v1", "a")
 		w.apply(strings.Replace(gating, "team/**", "team", 1), "warning: gate sound names repositories that no scanner is for", "all below it is 'team/**'")
+		w.apply(strings.NewReplacer("team/**", "taem/**", "prod-*", "prod-.*").Replace(gating), "no repository matches taem/**", "prod-.* is no regular expression")
 		status := func() string {
 			res, err := adminv1connect.NewStatusServiceClient(w.client(), remotetest.URL).GetStatus(w.t.Context(), &adminv1.GetStatusRequest{})
 			w.must(err)
@@ -152,14 +154,6 @@ func TestExplainEndsAsThePolicyWouldAndSaysWhatHelps(t *testing.T) {
 	})
 }
 
-func TestAnIdOfAReportIsNotPastedIntoACommand(t *testing.T) {
-	for id, want := range map[string]string{"RHSA-2024:1": "RHSA-2024:1", "a;reboot;b": "ID", "$(x)": "ID", "--lift": "ID", "": "ID"} {
-		if got := argument(id); got != want {
-			t.Errorf("%q stands as %q", id, got)
-		}
-	}
-}
-
 func TestAnExemptionHasItsPlaceAndItsEnd(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.shelf()
@@ -167,7 +161,9 @@ func TestAnExemptionHasItsPlaceAndItsEnd(t *testing.T) {
 		w.says("exempt CVE-2024-3094 team/app --reason r", "error: an exemption has an end")
 		w.says("exempt CVE-2024-3094 team/app --for 1d", "error: --reason")
 		w.says("exempt CVE-2024-3094 team/app --until 9999-01-01 --reason r", "error: ", "near future")
-		w.says("exempt CVE-2024-3094 team/app:prod-good --for 9d --reason r --name elsewhere", "in team/app@sha256:")
+		w.says("exempt CVE-2024-3094 team/app:prod-good --for 9d --reason r --name Elsewhere", "in team/app@sha256:")
+		w.says("unexempt Elsewhere team/app", "ended")
+		w.says("exempt CVE-2024-3094 team/app --for 1d --reason r --package libssl", "as cve-2024-3094-libssl")
 		w.says("exempt CVE-2024-3094 team/** --for 9d --reason r --name tar --package tar")
 		w.says("explain team/app:prod-holed", "error: exit 4")
 		w.says("exempt CVE-2024-3094 team/** --for 2d --reason not~run", "until 2000-01-03")
