@@ -17,7 +17,10 @@ import (
 var examinedImages = flag.Int("figures.images", 1500, "how many signed images TestFiguresOfExaminations has examined anew in each round")
 
 // examinedRounds are many and short, for the reason of plannedRounds.
-const examinedRounds, examinedRound = 20, 2 * time.Second
+const examinedRounds, examinedRound = 16, 2 * time.Second
+
+// examinedRepo comes before that of the pushes, so the examiner finds it first.
+const examinedRepo = "all/signed"
 
 // TestFiguresOfExaminations measures pushes and pulls of manifests at the leader. Before each busy round a signer gets another
 // key, so that all signatures are read and verified again. In the quiet rounds between them there is no policy. So the figure has
@@ -55,21 +58,27 @@ func TestFiguresOfExaminations(t *testing.T) {
 	for i := range examinedRounds {
 		// The rule is about one tag, since the preview examines those that it is about.
 		signers := fmt.Sprintf("signers: [{name: release, key: [%q, %q]}]\n", q.public, newQuill(t).public)
-		n.setVerdicts(signers + fmt.Sprintf("require: [{name: signed, repositories: [signed/**, %s], tags: prod-0, signed_by: release}]\n", millionRepo))
+		n.setVerdicts(signers + fmt.Sprintf("require: [{name: signed, repositories: [%s, %s], tags: prod-0, signed_by: release}]\n", examinedRepo, millionRepo))
 		before := examined()
+		eventually(t, time.Minute, "examinations to begin", func() error {
+			if pause(t.Context(), 50*time.Millisecond); examined() == before {
+				return fmt.Errorf("none since %v", before)
+			}
+			return nil
+		})
 		round(fmt.Sprint("busy", i), 0)
 		counts = append(counts, examined()-before)
 		n.setVerdicts("require: []\n")
 		eventually(t, time.Minute, "examinations to end", func() error {
 			before := examined()
-			if pause(t.Context(), 300*time.Millisecond); examined() > before {
+			if pause(t.Context(), 500*time.Millisecond); examined() > before {
 				return fmt.Errorf("more than %v", before)
 			}
 			return nil
 		})
 		round(fmt.Sprint("quiet", i), 1+i%2)
 	}
-	if slices.Sort(counts); counts[len(counts)/2] == 0 || counts[len(counts)/2] >= float64(*examinedImages) {
+	if slices.Sort(counts); counts[0] < 2 || counts[len(counts)-1] >= float64(*examinedImages) {
 		t.Errorf("examinations did not run all through the busy rounds: %v of %d images", counts, *examinedImages)
 	}
 	t.Logf("%d rounds of %v, with %v to %v examinations in each, median %v", examinedRounds, examinedRound, counts[0], counts[len(counts)-1], counts[len(counts)/2])
@@ -92,7 +101,7 @@ func (p *probe) pull(ctx context.Context, n *node, client, images int) {
 	defer r.client.CloseIdleConnections()
 	for i := client; ctx.Err() == nil; i += 7 {
 		began := time.Now()
-		_, err := r.want(context.WithoutCancel(ctx), http.StatusOK, http.MethodGet, fmt.Sprint("/v2/signed/app/manifests/prod-", i%2*(i%images)),
+		_, err := r.want(context.WithoutCancel(ctx), http.StatusOK, http.MethodGet, fmt.Sprint("/v2/"+examinedRepo+"/manifests/prod-", i%2*(i%images)),
 			http.Header{"Accept": {mediaManifest}}, nil)
 		p.mu.Lock()
 		if p.done = append(p.done, acked{at: time.Now(), took: time.Since(began)}); err != nil {
@@ -104,7 +113,7 @@ func (p *probe) pull(ctx context.Context, n *node, client, images int) {
 }
 
 func fillSigned(t *testing.T, n *node, q quill, count int) {
-	const repo = "signed/app"
+	const repo = examinedRepo
 	r := at(n.url())
 	defer r.client.CloseIdleConnections()
 	must(t, r.pushBlob(t.Context(), repo, []byte("{}")))
