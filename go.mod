@@ -13,6 +13,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.114.8 // S3 itself
 	github.com/aws/smithy-go v1.28.8 // S3: the error codes of its answers
 	github.com/cockroachdb/pebble/v2 v2.1.7 // the store under the state: ordered, cheap checkpoints, a log that is a prefix without fsync
+	github.com/digitorus/timestamp v0.0.0-20231217203849-220c5c2851b7 // tests: a timestamp authority for signatures of notation
 	github.com/docker/cli v29.7.2+incompatible // login: stores a secret as docker does, also through credential helpers
 	github.com/envoyproxy/go-control-plane/envoy v1.39.1-0.20260819172001-e6e3fd93e4be // tests: the types and rules of Envoy's file, at the version that grpc names
 	github.com/go-jose/go-jose/v4 v4.1.9 // registry tokens: it takes only the algorithms that it is told, and no claim twice
@@ -25,6 +26,7 @@ require (
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // the log on disk; holds raft and memberlist back, see there
 	github.com/notaryproject/notation-core-go v1.3.0 // signatures of notation: JWS and COSE
 	github.com/notaryproject/notation-go v1.3.2 // signatures of notation: its trust policies, judged as notation does
+	github.com/notaryproject/tspclient-go v1.0.0 // tests: how notation asks that authority
 	github.com/oauth2-proxy/mockoidc v0.0.0-20261103160011-e06ed0b7cb7f // tests: an issuer for the browser flow that others wrote
 	github.com/opencontainers/go-digest v1.0.0 // the grammar of digests
 	github.com/opencontainers/image-spec v1.1.1 // the types of manifests and indexes
@@ -91,7 +93,6 @@ require (
 	github.com/cockroachdb/tokenbucket v0.0.0-20230807174530-cc333fc44b06 // indirect
 	github.com/cyberphone/json-canonicalization v0.0.0-20241213102144-19d51d7fe467 // indirect
 	github.com/digitorus/pkcs7 v0.0.0-20230818184609-3a137a874352 // indirect
-	github.com/digitorus/timestamp v0.0.0-20231217203849-220c5c2851b7 // indirect
 	github.com/docker/docker-credential-helpers v0.9.3 // indirect
 	github.com/envoyproxy/protoc-gen-validate v1.3.3 // indirect
 	github.com/fatih/color v1.18.0 // indirect
@@ -153,7 +154,6 @@ require (
 	github.com/minio/minlz v1.0.1-0.20250507153514-87eb42fe8882 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
 	github.com/notaryproject/notation-plugin-framework-go v1.0.0 // indirect
-	github.com/notaryproject/tspclient-go v1.0.0 // indirect
 	github.com/oklog/ulid/v2 v2.1.1 // indirect
 	github.com/pbnjay/memory v0.0.0-20210728143218-7b4eea64cf58 // indirect
 	github.com/pkg/errors v0.9.1 // indirect

@@ -2,6 +2,7 @@ package signature
 
 import (
 	"crypto/sha256"
+	"crypto/sha512"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/hex"
@@ -28,6 +29,14 @@ type claim struct {
 	message, signature []byte
 	// bundle has what came with it: certificates, the log's entry, timestamps.
 	bundle *bundlev1.Bundle
+	// These hashes of the message are made once, since each key of a policy is tried on it.
+	short  [sha256.Size]byte
+	middle [sha512.Size384]byte
+	long   [sha512.Size]byte
+}
+
+func newClaim(message, signature []byte, b *bundlev1.Bundle) claim {
+	return claim{message, signature, b, sha256.Sum256(message), sha512.Sum384(message), sha512.Sum512(message)}
 }
 
 // chain answers the certificates that came with it, the signer's first. Without any it is errStranger.
@@ -67,7 +76,7 @@ func readBundle(body []byte, image digest.Digest) (claim, error) {
 		if subject.Digest[image.Algorithm().String()] == image.Encoded() {
 			// DSSE's "pre-authentication encoding".
 			message := fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(inTotoType), inTotoType, len(envelope.GetPayload()), envelope.GetPayload())
-			return claim{message, envelope.GetSignatures()[0].GetSig(), b}, nil
+			return newClaim(message, envelope.GetSignatures()[0].GetSig(), b), nil
 		}
 	}
 	return claim{}, errors.New("is of another image")
@@ -96,7 +105,7 @@ func readLayer(annotations map[string]string, body []byte, image digest.Digest) 
 		chain.Certificates = append(chain.Certificates, &commonv1.X509Certificate{RawBytes: block.Bytes})
 	}
 	sum := sha256.Sum256(body)
-	return claim{body, signature, &bundlev1.Bundle{
+	return newClaim(body, signature, &bundlev1.Bundle{
 		MediaType: "application/vnd.dev.sigstore.bundle+json;version=0.1", // the last that takes a log's promise for a proof
 		Content: &bundlev1.Bundle_MessageSignature{MessageSignature: &commonv1.MessageSignature{
 			MessageDigest: &commonv1.HashOutput{Algorithm: commonv1.HashAlgorithm_SHA2_256, Digest: sum[:]}, Signature: signature,
@@ -106,7 +115,7 @@ func readLayer(annotations map[string]string, body []byte, image digest.Digest) 
 			TlogEntries:               logEntries(annotations["dev.sigstore.cosign/bundle"]),
 			TimestampVerificationData: timestamps(annotations["dev.sigstore.cosign/rfc3161timestamp"]),
 		},
-	}}, nil
+	}), nil
 }
 
 // logEntries and timestamps take what cannot be read for absent: a signer who needs it says that it lacks.

@@ -7,7 +7,6 @@ import (
 	"crypto/ed25519"
 	"crypto/rsa"
 	"crypto/sha256"
-	"crypto/sha512"
 	"crypto/x509"
 	"fmt"
 	"strings"
@@ -96,13 +95,14 @@ func idsOf(chain []*x509.Certificate) (ids [][]byte) {
 // made says whether a key made a signature. A signature does not say how: cosign 2 hashes with SHA-256 for every curve, cosign 3
 // with the hash that fits it, and key services pad RSA in either way.
 func made(key crypto.PublicKey, c claim) bool {
-	short, middle, long := sha256.Sum256(c.message), sha512.Sum384(c.message), sha512.Sum512(c.message)
+	short, middle, long := c.short, c.middle, c.long
 	switch key := key.(type) {
 	case *ecdsa.PublicKey:
 		fitting := map[int][]byte{384: middle[:], 521: long[:]}[key.Params().BitSize]
 		return ecdsa.VerifyASN1(key, short[:], c.signature) || fitting != nil && ecdsa.VerifyASN1(key, fitting, c.signature)
 	case *rsa.PublicKey:
 		return rsa.VerifyPKCS1v15(key, crypto.SHA256, short[:], c.signature) == nil ||
+			rsa.VerifyPKCS1v15(key, crypto.SHA384, middle[:], c.signature) == nil ||
 			rsa.VerifyPKCS1v15(key, crypto.SHA512, long[:], c.signature) == nil ||
 			rsa.VerifyPSS(key, crypto.SHA256, short[:], c.signature, nil) == nil
 	case ed25519.PublicKey:
