@@ -5,6 +5,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 const (
@@ -122,11 +125,24 @@ func (a *agenda) fail(i image) (warn bool) {
 	return warn
 }
 
-func (a *agenda) justFailed(i image) bool {
+// wish is an image that a move waits for, and when its last examination failed; zero if it did not.
+type wish struct {
+	image
+	failed time.Time
+}
+
+// order puts those that have failed last, each in its turn, and leaves out those that just did.
+func (a *agenda) order(wanted []*metav1.Wanted) (all []wish) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	f, ok := a.failing[i]
-	return ok && time.Since(f.at) < min(f.pause, retryWanted)
+	for _, w := range wanted {
+		i := image{w.GetRepository(), meta.Digest(w.GetDigest())}
+		if f := a.failing[i]; time.Since(f.at) >= min(f.pause, retryWanted) {
+			all = append(all, wish{i, f.at})
+		}
+	}
+	slices.SortStableFunc(all, func(x, y wish) int { return x.failed.Compare(y.failed) })
+	return all
 }
 
 // postpone always finds room for an image that fails, which must leave that list some day.

@@ -1,7 +1,7 @@
 // Package examine keeps the verdicts on signatures up to date. Gates read only those rows, so no request waits for a store or a
 // verification. It promises:
 //
-//	E1  What a move of a tag waits for is examined within a second, beside all other work.
+//	E1  What a move of a tag waits for is examined within a second, beside all other work and all that has failed before.
 //	E2  An image is examined anew when a signature comes, goes or ends, and when the policy has another signer. A new leader, and
 //	    one who has missed events, looks at every manifest, so nothing is lost with a leader or by a restore.
 //	E3  Where the store fails, nothing is written that calls a signature absent or bad, and the image is tried again.

@@ -365,3 +365,22 @@ func TestWhatTheAgendaHasNoRoomForIsFoundByASweep(t *testing.T) {
 		}
 	}
 }
+
+func TestImagesThatHangAgainAndAgainDelayNoOtherMove(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.trust(w.key.Signer("k"))
+		w.hangs.Store(digest.FromString("hangs"))
+		for i := range 3 * wantedAtOnce {
+			image := w.Image(app, fmt.Sprint(i))
+			w.Attach(app, image, st.Bundle, st.Layer{MediaType: st.Bundle, Body: []byte("hangs")})
+			w.want(app, image)
+		}
+		time.Sleep(4 * examineTime)
+		for i := range 3 {
+			good := w.signed(app, fmt.Sprint("good", i))
+			w.want(app, good)
+			w.settle()
+			w.has(app, good, "VALID", moves)
+		}
+	})
+}

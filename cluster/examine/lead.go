@@ -18,8 +18,9 @@ const (
 	// follower is the name of the cursor.
 	follower  = "examine"
 	lookEvery = time.Second
-	// Of what moves wait for, wantedMost are read at a look and wantedAtOnce examined together.
-	wantedMost, wantedAtOnce = 1000, 4
+	// Of what moves wait for, wantedMost are read at a look and wantedAtOnce examined together. Those that have failed may
+	// hang again, so they have againAtOnce places of their own.
+	wantedMost, wantedAtOnce, againAtOnce = 1000, 4, 2
 )
 
 // Lead is the leader's duty. It returns when ctx ends; calls must not overlap.
@@ -87,9 +88,10 @@ func (t *term) run(ctx context.Context) error {
 
 // serve examines what moves wait for (E1), and watches the policy. It returns when that has no signer.
 func (t *term) serve(ctx context.Context) error {
-	var serving errgroup.Group
+	var serving, retrying errgroup.Group
 	var underWay sync.Map // by image
 	serving.SetLimit(wantedAtOnce)
+	retrying.SetLimit(againAtOnce)
 	for revision := uint64(0); ctx.Err() == nil; pace.Wait(ctx, lookEvery) {
 		var policy *metav1.VerdictPolicy
 		var wanted []*metav1.Wanted
@@ -109,20 +111,23 @@ func (t *term) serve(ctx context.Context) error {
 			t.todo.sweep(everything)
 		}
 		t.todo.ripen(time.Now())
-		for _, w := range wanted {
-			i := image{w.GetRepository(), meta.Digest(w.GetDigest())}
-			if _, busy := underWay.Load(i); busy || t.todo.justFailed(i) {
+		for _, i := range t.todo.order(wanted) {
+			if _, busy := underWay.LoadOrStore(i.image, true); busy {
 				continue
 			}
-			underWay.Store(i, true)
-			serving.Go(func() error {
-				defer underWay.Delete(i)
-				t.examine(ctx, i, true)
+			examine := func() error {
+				defer underWay.Delete(i.image)
+				t.examine(ctx, i.image, true)
 				return nil
-			})
+			}
+			if i.failed.IsZero() {
+				serving.Go(examine)
+			} else if !retrying.TryGo(examine) {
+				underWay.Delete(i.image)
+			}
 		}
 	}
-	return serving.Wait()
+	return errors.Join(serving.Wait(), retrying.Wait())
 }
 
 // work does all that nobody waits for (E5): images first, and between them a step of a sweep.
