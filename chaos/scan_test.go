@@ -3,10 +3,13 @@ package chaos
 import (
 	"bytes"
 	"compress/gzip"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -150,9 +153,14 @@ func trivyDatabase(t *testing.T) []byte {
 // TestTrivyScansWithADatabaseThatLiesInPontoon is the page's way for a site without the internet, with the real program.
 func TestTrivyScansWithADatabaseThatLiesInPontoon(t *testing.T) {
 	need(t, "trivy")
+	t.Run("plain", func(t *testing.T) { trivyScans(t, false) })
+	t.Run("tls", func(t *testing.T) { trivyScans(t, true) })
+}
+
+func trivyScans(t *testing.T, secure bool) {
 	ann := account{name: "ann", password: "CANARY"} // Trivy cuts a password at each space
 	users := filepath.Join(t.TempDir(), "users")
-	g := newDeployment(t, newBucket(t), options{first: 1, bare: true, env: []string{"REGISTRY_AUTH_HTPASSWD_PATH=" + users}, before: func(d *deployment) {
+	g := newDeployment(t, newBucket(t), options{first: 1, bare: true, tls: secure, env: []string{"REGISTRY_AUTH_HTPASSWD_PATH=" + users}, before: func(d *deployment) {
 		m := readManual(t, "../SCANNERS", "registry.example.com", d.nodes[0].addr, "robot:trivy", ann.name, "SECRET", ann.password)
 		replaceFile(t, users, htpasswd(t, ann))
 		d.options.extra = m.block("TRIVY_DB_REPOSITORY:")
@@ -162,6 +170,13 @@ func TestTrivyScansWithADatabaseThatLiesInPontoon(t *testing.T) {
 	n, ctx := g.nodes[0], t.Context()
 	must(t, n.applyRules(`rules: [{name: ann, who: ["user:ann"], role: admin, repositories: ["**"]}]`))
 	door := at(n.url()).as(ann.basic())
+	if secure {
+		ca, err := exec.CommandContext(ctx, pontoon(t), "cluster", "ca", "--config", n.config).Output()
+		must(t, err)
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(ca)
+		door.base, door.client.Transport = "https://"+n.addr, &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
+	}
 	image, err := pushLayers(ctx, door, "team/app", "v1", "", leakyLayer(t, "v1.0.0"), tarOfFiles(t, map[string]string{
 		"etc/debian_version":  "12.5\n",
 		"var/lib/dpkg/status": "Package: drip\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n\n",

@@ -37,9 +37,9 @@ const (
 const (
 	// callTime bounds one request to an adapter, and metadataTime the one that tells whether it is up. None waits for a scan.
 	callTime, metadataTime = time.Minute, 5 * time.Second
-	// A report is asked for after firstAsk, then ever later up to lastAsk, unless the adapter says when.
+	// A report is asked for after firstAsk, then ever later up to lastAsk, or when the adapter says, but never later: a move may wait.
 	firstAsk, lastAsk = 250 * time.Millisecond, 5 * time.Second
-	// maxLapses is how many of those requests in a row may fail while the scan goes on.
+	// maxLapses is how many requests in a row may fail while the scan goes on.
 	maxLapses = 3
 )
 
@@ -118,6 +118,9 @@ func (a *adapter) scan(ctx context.Context, is about, t target) (result, error) 
 	}
 	var accepted struct{ ID string }
 	r, err := a.call(ctx, "/scan", typeResponse, request, maxMetadata)
+	for lapses := 0; lapses < maxLapses && r.lapsed() && pace.Sleep(ctx, time.Second<<lapses); lapses++ {
+		r, err = a.call(ctx, "/scan", typeResponse, request, maxMetadata)
+	}
 	if err == nil {
 		err = r.into(&accepted, http.StatusAccepted)
 	}
@@ -145,10 +148,10 @@ func (a *adapter) await(ctx context.Context, path, accept string) (reply, error)
 		switch next = pause; {
 		case r.status == http.StatusFound:
 			if seconds, err := strconv.Atoi(r.refreshAfter); err == nil && seconds > 0 {
-				next = time.Duration(min(seconds, 60)) * time.Second
+				next = time.Duration(min(seconds, int(lastAsk/time.Second))) * time.Second
 			}
 			lapses = 0
-		case lapses < maxLapses && (r.status == 0 || r.status > http.StatusNotImplemented || r.status == http.StatusTooManyRequests):
+		case lapses < maxLapses && r.lapsed():
 			lapses++
 		default:
 			return r, err
@@ -162,6 +165,11 @@ type reply struct {
 	status       int
 	refreshAfter string
 	body         []byte
+}
+
+// lapsed says that the same request may succeed in a moment.
+func (r reply) lapsed() bool {
+	return r.status == 0 || r.status > http.StatusNotImplemented || r.status == http.StatusTooManyRequests
 }
 
 // call posts the request, or without one gets. It follows no redirect, and reads at most limit bytes.
@@ -196,9 +204,12 @@ func (r reply) into(value any, status int) error {
 	if r.status == status {
 		return decode(r.body, value)
 	}
-	var refusal struct{ Error struct{ Message string } }
-	if json.Unmarshal(r.body, &refusal) == nil && refusal.Error.Message != "" {
-		return fmt.Errorf("it answers %d %s: %s", r.status, http.StatusText(r.status), refusal.Error.Message)
+	var refusal struct {
+		Error   struct{ Message string }
+		Message string // Anchore's
+	}
+	if json.Unmarshal(r.body, &refusal) == nil && refusal.Error.Message+refusal.Message != "" {
+		return fmt.Errorf("it answers %d %s: %s", r.status, http.StatusText(r.status), cmp.Or(refusal.Error.Message, refusal.Message))
 	}
 	return fmt.Errorf("it answers %d %s, expected %d", r.status, http.StatusText(r.status), status)
 }

@@ -57,7 +57,10 @@ func (r runner) run(ctx context.Context, argv []string, t *target) (_ []byte, er
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case err != nil && !errors.Is(err, exec.ErrWaitDelay):
-		return nil, fmt.Errorf("run %s: %w", filepath.Base(argv[0]), errors.Join(err, said.last()))
+		if why := said.last(); why != nil {
+			err = fmt.Errorf("%w: %w", err, why)
+		}
+		return nil, fmt.Errorf("run %s: %w", filepath.Base(argv[0]), err)
 	}
 	return out.bytes, nil
 }
@@ -90,7 +93,7 @@ func (r runner) furnish(dir string, t *target) (env []string, err error) {
 			"PONTOON_SCAN_REGISTRY": t.registry.String(), "PONTOON_SCAN_REPOSITORY": t.repository, "PONTOON_SCAN_DIGEST": t.digest.String(),
 			"PONTOON_SCAN_AUTHORIZATION": t.authorization(true), "DOCKER_CONFIG": filepath.Join(dir, "docker"),
 		})
-		logins, unwritten := json.Marshal(map[string]any{"auths": map[string]any{t.registry.Host: map[string]string{"registrytoken": t.token}}})
+		logins, unwritten := json.Marshal(map[string]any{"auths": map[string]any{t.host(): map[string]string{"registrytoken": t.token}}})
 		err = errors.Join(err, unwritten, writeBelow(vars["DOCKER_CONFIG"], "config.json", logins))
 	}
 	for _, name := range slices.Sorted(maps.Keys(vars)) {

@@ -17,6 +17,7 @@
 //	    output are bounded, and its process group ends with it. Its right lasts as long as it is waited for.
 //	S5  A VEX statement takes a finding out of the count only if it lies in a repository of Config.HonourVEX.
 //	S6  It scans nothing while the cluster is paused, makes no proxy fetch, and proposes nothing while nothing changes.
+//	S7  No scanner is asked about an image with a layer that it would fetch from an address in the manifest.
 //
 // # What it does not
 //

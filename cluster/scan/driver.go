@@ -52,7 +52,18 @@ type target struct {
 
 // reference begins with a host, so no program takes it for an option.
 func (t target) reference() string {
-	return t.registry.Host + "/" + t.repository + "@" + t.digest.String()
+	return t.host() + "/" + t.repository + "@" + t.digest.String()
+}
+
+// host has a dot or a port. Tools take a name without either, as Kubernetes gives to a service, for an account at Docker Hub.
+func (t target) host() string {
+	switch {
+	case strings.ContainsAny(t.registry.Host, ".:"):
+		return t.registry.Host
+	case t.registry.Scheme == "http":
+		return t.registry.Host + ":80"
+	}
+	return t.registry.Host + ":443"
 }
 
 func (t target) authorization(bearer bool) string {
@@ -74,7 +85,8 @@ type result struct {
 // finding leaves the bounds and the cleaning of texts to meta.View.PlanReport.
 func finding(id, name, version, fixed, severity, link string) *metav1.Finding {
 	f := &metav1.Finding{Id: id, Package: name, Version: version, Fixed: fixed}
-	f.Severity, _ = meta.ParseSeverity(severity) // any other word is "unknown"
+	theirs := map[string]string{"defcon1": "critical", "important": "high", "moderate": "medium"} // Clair's and Red Hat's
+	f.Severity, _ = meta.ParseSeverity(cmp.Or(theirs[strings.ToLower(severity)], severity))       // any other word is "unknown"
 	if strings.HasPrefix(link, "https://") || strings.HasPrefix(link, "http://") {
 		f.Link = link
 	}
@@ -102,7 +114,7 @@ type harborFinding struct {
 	Links                          [1]string
 }
 
-func (f harborFinding) whole() bool { return f.ID != "" }
+func (f harborFinding) whole() bool { return f.ID != "" || f.Package != "" }
 
 // result refuses what would pass for an image without findings by mistake. The API requires no field of a report.
 func (r harborReport) result(t target) (result, error) {
@@ -201,8 +213,10 @@ func hide(err error, secrets []string) string {
 	text := err.Error()
 	for _, secret := range secrets {
 		_, bare, _ := strings.Cut(secret, " ") // after Basic or Bearer
-		if secret = cmp.Or(bare, secret); len(secret) >= 4 {
-			text = strings.ReplaceAll(text, secret, "(hidden)")
+		for _, form := range []string{secret, bare} {
+			if len(form) >= 4 {
+				text = strings.ReplaceAll(text, form, "(hidden)")
+			}
 		}
 	}
 	text = strings.Join(strings.Fields(text), " ")

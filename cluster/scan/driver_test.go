@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -17,6 +18,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	st "github.com/pontoon-registry/pontoon/cluster/signtest"
 )
 
 func someTarget() target {
@@ -104,9 +107,10 @@ func TestWhatIsNoReportAboutTheImageIsNotTakenForACleanOne(t *testing.T) {
 		someReport: someResult, byteOrderMark + someReport + "\r\n": someResult,
 		`{"vulnerabilities": []}`: "(end)", `{"scanner": {"name": "s"}, "severity": "Unknown", "vulnerabilities": null}`: "(end)",
 		"": "got nothing", "{}": "no report", "null": "no report", "<html>": "got HTML", "\xff\xfe{\x00}\x00": "UTF-16", someReport[:40]: "unexpected end",
-		`{"artifact": {"digest": "sha256:0"}}`:            `about "sha256:0"`,
-		`{"severity": "Critical", "vulnerabilities": []}`: "lists no vulnerability",
-		`{"vulnerabilities": [{}]}`:                       "no name or id", `{"vulnerabilities": "none"}`: "expected a list",
+		`{"vulnerabilities": [{"package": "a", "severity": "Important"}]}`: "SEVERITY_HIGH",
+		`{"artifact": {"digest": "sha256:0"}}`:                             `about "sha256:0"`,
+		`{"severity": "Critical", "vulnerabilities": []}`:                  "lists no vulnerability",
+		`{"vulnerabilities": [{}]}`:                                        "no name or id", `{"vulnerabilities": "none"}`: "expected a list",
 	} {
 		if got := scanWith(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) }); !strings.Contains(got, want) {
 			t.Errorf("%q: got %s, want %s", body, got, want)
@@ -131,6 +135,9 @@ func TestAnAdapterIsWaitedForWithinBounds(t *testing.T) {
 		"503 Service Unavailable": func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) },
 		"Error: disk full": func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, `{"error": {"message": "disk full"}}`, http.StatusInternalServerError)
+		},
+		"Error: no database": func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, `{"message": "no database"}`, http.StatusInternalServerError)
 		},
 		"more than 65536 KiB": func(w http.ResponseWriter, _ *http.Request) {
 			for chunk, err := make([]byte, 1<<20), error(nil); err == nil; {
@@ -182,8 +189,8 @@ func TestAProgramGetsItsImageAsAnArgumentAndItsRightAsNone(t *testing.T) {
 
 func TestAProgramThatFailsSaysWhy(t *testing.T) {
 	for lines, want := range map[string]string{
-		`echo '` + someReport + `'; printf 'noise\nfatal:\n\tno disk\n' >&2; exit 3`: "run sh: exit status 3 fatal: no disk",
-		`echo "$PONTOON_SCAN_AUTHORIZATION" >&2; exit 1`:                             "exit status 1 Bearer (hidden)",
+		`echo '` + someReport + `'; printf 'noise\nfatal:\n\tno disk\n' >&2; exit 3`: "run sh: exit status 3: fatal: no disk",
+		`echo "$PONTOON_SCAN_AUTHORIZATION" >&2; exit 1`:                             "exit status 1: Bearer (hidden)",
 		"cat /dev/zero": "more than 65536 KiB",
 	} {
 		if _, err := script(t, lines).scan(t.Context(), about{}, someTarget()); err == nil || !strings.Contains(hide(err, []string{"CANARY"}), want) {
@@ -259,4 +266,57 @@ func TestTrivysLoginForItsDatabaseAndTheRightToAnImageNeverMeet(t *testing.T) {
 	if got, _ := os.ReadFile(filepath.Join(y.home, "got")); string(got) != "update login\nscan Bearer CANARY\n" {
 		t.Errorf("got %q: %v", got, err)
 	}
+}
+
+func TestAHostWithoutADotIsNoAccountAtDockerHub(t *testing.T) {
+	for registry, want := range map[url.URL]string{
+		{Scheme: "http", Host: "pontoon"}: "pontoon:80/", {Scheme: "https", Host: "pontoon"}: "pontoon:443/", {Scheme: "https", Host: "pontoon:5000"}: "pontoon:5000/",
+	} {
+		if got := (target{registry: &registry}).reference(); !strings.HasPrefix(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestASecretWithASpaceIsHidden(t *testing.T) {
+	if got := hide(errors.New("got CANARY 1 and TOKEN"), []string{"CANARY 1", "Bearer TOKEN"}); got != "got (hidden) and (hidden)" {
+		t.Error(got)
+	}
+}
+
+func TestAnAdapterIsBelievedByItsAuthorityAlone(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, someMetadata) }))
+	defer server.Close()
+	own := st.PEM(server.Certificate())
+	for content, want := range map[string]string{
+		own: "<nil>", byteOrderMark + strings.ReplaceAll(own, "\n", "\r\n"): "<nil>",
+		st.PEM(st.NewAuthority(t).Certificate): "unknown authority", "": "has no certificate",
+	} {
+		a := &adapter{Scanner: Scanner{URL: server.URL, CAFile: filepath.Join(t.TempDir(), "ca.pem")}, transport: &http.Transport{DisableKeepAlives: true}}
+		err := errors.Join(os.WriteFile(a.CAFile, []byte(content), 0o600), a.trust())
+		if err == nil { // not about, whose time a slow machine may use up
+			_, err = a.call(t.Context(), "/metadata", typeMetadata, nil, maxMetadata)
+		}
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}
+
+func TestAMoveOutlastsAnAdapterThatRestartsAndAsksForAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var asked atomic.Int64
+		a := adapterAt(t, func(w http.ResponseWriter, r *http.Request) {
+			io.Copy(io.Discard, r.Body)
+			n := min(asked.Add(1)-1, 3)
+			w.Header().Set("Refresh-After", "60")
+			w.WriteHeader([]int{http.StatusServiceUnavailable, http.StatusAccepted, http.StatusFound, http.StatusOK}[n])
+			io.WriteString(w, []string{"", `{"id": "1"}`, "", someReport}[n])
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		if got := outcomeOf(a.scan(ctx, about{}, someTarget())); got != someResult+"(end)" {
+			t.Error(got)
+		}
+	})
 }

@@ -139,6 +139,10 @@ func (l *lane) examine(ctx context.Context, m image, h *health) (*metav1.Report,
 	if r.GetTrouble() != "" {
 		return r, nil
 	}
+	if err := l.keepsInside(ctx, m); err != nil {
+		r.Trouble = err.Error()
+		return r, nil
+	}
 	t := target{repository: m.repository, digest: m.digest, mediaType: m.row.GetMediaType(), user: l.User}
 	found, err := l.scan(ctx, h.about, &t)
 	if err != nil {

@@ -2,6 +2,7 @@ package scan
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,9 @@ const (
 	askTries = 3
 	// askSoon is the first pause after that; it doubles up to Scanner.Check.
 	askSoon = 2 * time.Second
+	// askPatience is after how long a scanner that has not said how it is counts as down too, until it does. Trivy scans nothing
+	// while it waits for a database.
+	askPatience = 2 * time.Minute
 	// clockSlack is how far ahead the date of a database may be. One beyond it would never grow old, and is not believed.
 	clockSlack = 24 * time.Hour
 )
@@ -91,17 +95,30 @@ func (l *lane) run(ctx context.Context) {
 	}
 }
 
-// ask finds out whether the scanner is up, and has images in use scanned again if its database is newer.
+// ask finds out whether the scanner is up.
 func (l *lane) ask(ctx context.Context) (up bool) {
 	asking, cancel := context.WithTimeout(ctx, l.Timeout)
-	defer cancel()
+	var patience sync.WaitGroup
+	patience.Go(func() {
+		if pace.Sleep(asking, askPatience) {
+			l.hear(about{}, fmt.Errorf("it has not said how it is for %v: does it wait for its database?", askPatience))
+		}
+	})
 	is, err := l.driver.about(asking)
 	for try := 1; err != nil && try < askTries && pace.Sleep(asking, time.Second); try++ {
 		is, err = l.driver.about(asking)
 	}
+	cancel()
+	patience.Wait()
 	if ctx.Err() != nil {
 		return false
 	}
+	l.hear(is, err)
+	return err == nil
+}
+
+// hear notes how the scanner is, and has images in use scanned again if its database is newer. Calls must not overlap.
+func (l *lane) hear(is about, err error) {
 	was, now := l.health.Load(), health{}
 	if was != nil {
 		now = *was
@@ -124,7 +141,6 @@ func (l *lane) ask(ctx context.Context) (up bool) {
 		signal(l.unswept)
 	}
 	l.queue.wake()
-	return err == nil
 }
 
 // work does jobs until ctx ends. A reserved worker leaves old images to the others (S2).

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 const soon = 10 * time.Second
@@ -257,5 +258,53 @@ func TestAStatementIsAboutItsProductsOnly(t *testing.T) {
 	all := statementsIn([]byte(`{"dsseEnvelope": {"payload": "eyJwcmVkaWNhdGUiOnsic3RhdGVtZW50cyI6W3sidnVsbmVyYWJpbGl0eSI6eyJuYW1lIjoiQiIsImFsaWFzZXMiOlsiQSJdfX1dfX0="}}`))
 	if len(all) != 1 || !slices.Equal(all[0].Vulnerability, names{"A", "B"}) {
 		t.Errorf("a bundle has %v", all)
+	}
+}
+
+func TestAScannerThatSaysNothingIsDownUntilItDoes(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.do(`set_verdict_policy {policy {gates {name: "g" repositories: "a/x" tags: "prod" severity: SEVERITY_CRITICAL}}}`)
+		w.set(func() { w.ponders = 5 * time.Minute })
+		w.start()
+		d := w.image("a/x", "v")
+		w.scans(askPatience+soon, "")
+		w.look(func(v *meta.View) error { return v.MayMove("a/x", "prod", d, time.Now().UnixNano()) })
+		w.set(func() { w.ponders = 0 })
+		if w.scans(5*time.Minute, "v"); w.scanners()[0].GetTrouble() != "" {
+			t.Errorf("%v", w.scanners())
+		}
+	})
+}
+
+func TestNoScannerIsSentToAnAddressInAManifest(t *testing.T) {
+	inWorld(t, func(w *world) {
+		const foreign = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip"
+		away := func(layer object) []object {
+			layer["urls"] = []string{"http://elsewhere.test/"}
+			return []object{layer}
+		}
+		absent, padding := away(describe(foreign, digestOf("absent"))), object{"a": strings.Repeat("a", meta.MaxInlineBody)}
+		var refused []meta.Digest
+		for _, m := range []object{{"layers": absent}, {"layers": absent, "annotations": padding}, {"layers": []object{}, "layerſ": absent}} {
+			refused = append(refused, w.named("refused", w.put("a/x", "", m)))
+		}
+		w.named("here", w.put("a/x", "", object{"layers": away(w.layer("a/x", foreign, "here")), "annotations": padding}))
+		w.scans(soon, "here")
+		for _, d := range refused {
+			w.reports(d, "FAILED layer "+digestOf("absent").String()+" lies at an address outside the registry, to which no scanner is sent: push the layer too")
+		}
+	})
+}
+
+func TestADocumentThatWouldTakeTooLongCountsForNothing(t *testing.T) {
+	all := statementsIn([]byte(`{"statements": [{"vulnerability": "CVE-1", "products": [` + strings.Repeat(`"other",`, 1000) + `"pkg:oci/app"]}]}`))
+	for findings, want := range map[int]int{10: 10, 1000: 0} {
+		byID, latest := map[string][]*metav1.Finding{}, map[*metav1.Finding]statement{}
+		for range findings {
+			byID["CVE-1"] = append(byID["CVE-1"], finding("CVE-1", "drip", "1.0", "", "High", ""))
+		}
+		if (&document{}).weigh(all, byID, latest); len(latest) != want {
+			t.Errorf("it is about %d of %d findings, want %d", len(latest), findings, want)
+		}
 	}
 }

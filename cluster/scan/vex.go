@@ -16,8 +16,13 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxVEX bounds a document that is read, in bytes. A larger one is only listed.
-const maxVEX = 1 << 20
+const (
+	// maxVEX bounds a document that is read, in bytes, and maxEffort what it may take to hold it against the findings, in bytes
+	// that are compared. Beyond either it is only listed.
+	maxVEX, maxEffort = 1 << 20, 64 << 20
+	// digestEffort is that of looking for one digest in a name.
+	digestEffort = 128
+)
 
 // annotate answers the documents of an image, and writes into its findings what their OpenVEX statements say (S5). Of several
 // about one finding an honoured one counts before others, and then the latest.
@@ -29,55 +34,82 @@ func (l *lane) annotate(ctx context.Context, j job, findings []*metav1.Finding) 
 	}); err != nil {
 		return nil, err
 	}
-	byID := map[string][]*statement{}
+	byID := map[string][]*metav1.Finding{}
 	for _, f := range findings {
-		byID[strings.ToUpper(f.GetId())] = nil
+		id := strings.ToUpper(f.GetId())
+		f.Vex, f.VexHonoured, byID[id] = "", false, append(byID[id], f)
 	}
+	latest := map[*metav1.Finding]statement{}
 	for _, d := range found {
 		if d.GetFormat() != "openvex" || len(findings) == 0 {
 			continue
 		}
 		l.vouched.add(meta.Digest(d.GetManifest()), j)
 		body, err := l.body(ctx, d)
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		}
 		if err != nil {
 			l.Log.Warn("a VEX document cannot be read, and counts for nothing until it can", "repository", d.repository, "error", err)
 			l.queue.postpone(j, time.Now().Add(firstRetry))
 		}
-		for _, s := range statementsIn(body) {
-			s.from = &d
-			for _, id := range s.Vulnerability {
-				if others, found := byID[strings.ToUpper(id)]; found {
-					byID[strings.ToUpper(id)] = append(others, &s)
-				}
-			}
-		}
+		d.weigh(statementsIn(body), byID, latest)
 	}
-	for _, f := range findings {
-		var last *statement
-		for _, s := range byID[strings.ToUpper(f.GetId())] {
-			if s.isAbout(f) && (last == nil || s.from.honoured == last.from.honoured && !s.Timestamp.Before(last.Timestamp)) {
-				last = s
-			}
-		}
-		if f.Vex, f.VexHonoured = "", false; last != nil && last.says() != "" {
-			f.Vex, f.VexHonoured = last.says(), last.from.honoured
+	for f, s := range latest {
+		if s.says() != "" {
+			f.Vex, f.VexHonoured = s.says(), s.from.honoured
 		}
 	}
 	return rowsOf(found), nil
 }
 
-// body answers nil for a document that is absent or too large.
-func (l *lane) body(ctx context.Context, d document) (body []byte, err error) {
-	digest, err := meta.ParseDigest(d.layer.Digest.String())
-	if err != nil {
-		return nil, err
+// weigh puts a document's statements into latest, where they outweigh what is there. The pusher of an image chooses both its
+// findings and its statements, so the product of the two is bounded first.
+func (d *document) weigh(all []statement, byID map[string][]*metav1.Finding, latest map[*metav1.Finding]statement) {
+	var effort int64
+	for _, s := range all {
+		each := int64(digestEffort + effortOf(s.Products, len(d.subjects)) + effortOf(s.Subcomponents, len(d.subjects)))
+		for _, id := range s.Vulnerability {
+			if effort += each * int64(len(byID[strings.ToUpper(id)])); effort > maxEffort {
+				return
+			}
+		}
 	}
+	for _, s := range all {
+		s.from = d
+		for _, id := range s.Vulnerability {
+			for _, f := range byID[strings.ToUpper(id)] {
+				if last, is := latest[f]; s.isAbout(f) && (!is || d.honoured == last.from.honoured && !s.Timestamp.Before(last.Timestamp)) {
+					latest[f] = statement{Status: s.Status, Justification: s.Justification, Timestamp: s.Timestamp, from: d}
+				}
+			}
+		}
+	}
+}
+
+func effortOf(all []component, subjects int) (effort int) {
+	for _, c := range all {
+		effort += (len(c.id)+digestEffort)*max(subjects, 1) + effortOf(c.parts, 1)
+	}
+	return effort
+}
+
+// body answers nil for a document that is absent or too large.
+func (l *lane) body(ctx context.Context, d document) ([]byte, error) {
+	if digest, invalid := meta.ParseDigest(d.layer.Digest.String()); invalid == nil {
+		return l.blob(ctx, d.repository, digest, maxVEX)
+	}
+	return nil, nil // manifestOf takes what the door would not
+}
+
+// blob answers nil for one that is absent or has more than limit bytes.
+func (l *lane) blob(ctx context.Context, repository string, digest meta.Digest, limit int64) (body []byte, err error) {
 	var blob *metav1.Blob
 	err = l.view(ctx, func(v *meta.View) (err error) {
-		blob, err = v.Blob(d.repository, digest)
+		blob, err = v.Blob(repository, digest)
 		return err
 	})
-	if err != nil || blob.GetSize() > maxVEX {
+	if err != nil || blob.GetSize() > limit {
 		return nil, unlessGone(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTime)
@@ -87,7 +119,7 @@ func (l *lane) body(ctx context.Context, d document) (body []byte, err error) {
 		return nil, err
 	}
 	defer in.Close()
-	if body, err = io.ReadAll(io.LimitReader(in, maxVEX)); err != nil {
+	if body, err = io.ReadAll(io.LimitReader(in, limit)); err != nil {
 		return nil, err
 	}
 	if strings.HasPrefix(digest.String(), "sha256:") && fmt.Sprintf("sha256:%x", sha256.Sum256(body)) != digest.String() {

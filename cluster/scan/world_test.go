@@ -39,7 +39,8 @@ type world struct {
 	asked       []string
 	database    time.Time
 	down, fails error
-	takes       time.Duration
+	// takes is the time of a scan, and ponders that of saying how it is.
+	takes, ponders time.Duration
 }
 
 func inWorld(t *testing.T, test func(*world)) {
@@ -104,7 +105,13 @@ func (w *world) set(change func()) {
 	change()
 }
 
-func (w *world) about(context.Context) (about, error) {
+func (w *world) about(ctx context.Context) (about, error) {
+	var ponders time.Duration
+	w.set(func() { ponders = w.ponders })
+	select {
+	case <-time.After(ponders):
+	case <-ctx.Done():
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return about{product: "Test 1", database: w.database}, w.down
@@ -164,15 +171,23 @@ func describe(mediaType string, d meta.Digest) object {
 	return object{"mediaType": mediaType, "digest": d.String(), "size": 1}
 }
 
-// layer uploads a blob.
-func (w *world) layer(repository, mediaType, content string) object {
+// upload answers what ends the upload of a blob.
+func (w *world) upload(repository, content string) *metav1.CommitUpload {
 	var id string
 	w.set(func() {
 		id = fmt.Sprintf("%032x", len(w.blobs))
 		w.blobs["solo/"+id+"/a"] = []byte(content)
 	})
 	revision := w.do(`open_upload {repository: %q id: %q store: "s" algorithm: 1}`, repository, id)
-	w.do(`commit_upload {repository: %q id: %q revision: %d digest: %s size: %d key: "solo/%[2]s/a"}`, repository, id, revision, text(digestOf(content)), len(content))
+	return &metav1.CommitUpload{
+		Repository: repository, Id: id, Revision: revision, Digest: digestOf(content).Bytes(), Size: int64(len(content)), Key: "solo/" + id + "/a",
+	}
+}
+
+// layer uploads a blob.
+func (w *world) layer(repository, mediaType, content string) object {
+	_, err := w.Propose(w.t.Context(), &metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: w.upload(repository, content)}})
+	w.must(err)
 	return describe(mediaType, digestOf(content))
 }
 
@@ -194,6 +209,12 @@ func (w *world) put(repository, tag string, m object) meta.Digest {
 	}
 	for _, d := range facts.Blobs {
 		c.Blobs = append(c.Blobs, d.Bytes())
+	}
+	for _, d := range facts.Optional {
+		c.OptionalBlobs = append(c.OptionalBlobs, d.Bytes())
+	}
+	if len(body) > meta.MaxInlineBody {
+		c.Body, c.Annotations, c.Upload = nil, nil, w.upload(repository, string(body))
 	}
 	for _, d := range facts.Children {
 		c.Children = append(c.Children, d.Bytes())
