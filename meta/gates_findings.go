@@ -76,7 +76,7 @@ func excuse(s *metav1.Scanner, report *metav1.Report) string {
 
 // want asks for a scan where the scanner will find the platform, if there is such a place.
 func (w *weighing) want(s *metav1.Scanner, platform Digest) bool {
-	want := &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SCAN, Repository: w.judging.repository, Digest: platform.Bytes()}
+	want := &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SCAN, Repository: w.repository, Digest: platform.Bytes()}
 	if !w.stays(platform) {
 		if want.Repository = w.from; w.from == "" || !reaches(s.GetRepositories(), w.from) {
 			return false
@@ -111,7 +111,7 @@ func (w *weighing) inGrace(firstSeen int64) bool {
 }
 
 func (w *weighing) count(platform Digest, f *metav1.Finding) {
-	repository := w.judging.repository
+	repository := w.repository
 	if w.exempting == nil {
 		w.exempting = [][]*metav1.Exemption{w.exemptions(repository), w.exemptions(policy.Everything)}
 	}
