@@ -169,7 +169,7 @@ func trivyScans(t *testing.T, secure bool) {
 	}})
 	n, ctx := g.nodes[0], t.Context()
 	must(t, n.applyRules(`rules: [{name: ann, who: ["user:ann"], role: admin, repositories: ["**"]}]`))
-	door := at(n.url()).as(ann.basic())
+	door := at(n.url())
 	if secure {
 		ca, err := exec.CommandContext(ctx, pontoon(t), "cluster", "ca", "--config", n.config).Output()
 		must(t, err)
@@ -177,6 +177,7 @@ func trivyScans(t *testing.T, secure bool) {
 		roots.AppendCertsFromPEM(ca)
 		door.base, door.client.Transport = "https://"+n.addr, &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	}
+	door = door.as(ann.basic())
 	image, err := pushLayers(ctx, door, "team/app", "v1", "", leakyLayer(t, "v1.0.0"), tarOfFiles(t, map[string]string{
 		"etc/debian_version":  "12.5\n",
 		"var/lib/dpkg/status": "Package: drip\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n\n",

@@ -79,17 +79,17 @@ func (t *term) takeEvents(v *meta.View) (more bool, err error) {
 
 func (t *term) takeEvent(v *meta.View, e *metav1.Event) error {
 	var image meta.Digest
-	switch action := e.GetAction(); {
-	case action == metav1.Action_ACTION_DELETE_MANIFEST:
+	switch e.GetAction() {
+	case metav1.Action_ACTION_DELETE_MANIFEST:
 		for _, l := range t.lanes {
 			l.offer(l.vouched.take(meta.Digest(e.GetBefore()))...)
 		}
 		return nil
-	case action == metav1.Action_ACTION_PUT_TAG, action == metav1.Action_ACTION_DELETE_TAG:
+	case metav1.Action_ACTION_PUT_TAG, metav1.Action_ACTION_DELETE_TAG:
 		if image = meta.SubjectOfTag(e.GetTag()); image == "" {
 			image = meta.Digest(e.GetAfter())
 		}
-	case action == metav1.Action_ACTION_PUSH_MANIFEST:
+	case metav1.Action_ACTION_PUSH_MANIFEST:
 		row, err := v.Manifest(e.GetRepository(), meta.Digest(e.GetAfter()))
 		if err != nil {
 			return unlessGone(err)
