@@ -6,7 +6,7 @@
 //	    one who has missed events, looks at every manifest, so nothing is lost with a leader or by a restore.
 //	E3  Where the store fails, nothing is written that calls a signature absent or bad, and the image is tried again.
 //	E4  Without signers it follows nothing and writes nothing. An image without signatures gets no row unless a move asks.
-//	E5  All else is done one at a time, with pauses as long as the work.
+//	E5  All else is done one at a time, and takes a tenth of the time.
 //
 // It does not promise when that is done, and it does not decide what a verdict allows: meta does, with the revocations.
 package examine

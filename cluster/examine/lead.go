@@ -21,6 +21,8 @@ const (
 	// Of what moves wait for, wantedMost are read at a look and wantedAtOnce examined together. Those that have failed may
 	// hang again, so they have againAtOnce places of their own.
 	wantedMost, wantedAtOnce, againAtOnce = 1000, 4, 2
+	// What nobody waits for is followed by a pause so many times as long.
+	rest = 9
 )
 
 // Lead is the leader's duty. It returns when ctx ends; calls must not overlap.
@@ -136,14 +138,14 @@ func (t *term) work(ctx context.Context) {
 		began := time.Now()
 		if i, ok := t.todo.next(); ok {
 			t.examine(ctx, i, false)
-			pace.Sleep(ctx, min(time.Since(began), lookEvery))
+			pace.Sleep(ctx, min(rest*time.Since(began), lookEvery))
 		} else if s := t.todo.sweeping(); s == nil {
 			t.todo.wait(ctx)
 		} else if err := t.look(ctx, func(v *meta.View) error { return t.step(v, s) }); err != nil {
 			t.trouble(ctx, err)
 			pace.Wait(ctx, lookEvery)
 		} else {
-			pace.Sleep(ctx, min(sweepPause*time.Since(began), lookEvery))
+			pace.Sleep(ctx, min(rest*time.Since(began), lookEvery))
 		}
 	}
 }

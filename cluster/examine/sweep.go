@@ -3,8 +3,8 @@ package examine
 import "github.com/pontoon-registry/pontoon/meta"
 
 const (
-	// A step of a sweep looks at about sweepStep manifests, and the pause after it is sweepPause times as long.
-	sweepStep, sweepPause = 200, 9
+	// A step of a sweep looks at about sweepStep manifests.
+	sweepStep = 200
 	// everything stands for all repositories.
 	everything = ""
 )
