@@ -133,7 +133,7 @@ var testFloors = map[string][]string{
 	"cluster/acme":      {"cluster/trust", "meta/kv"},
 	"cluster/lifecycle": {"meta/kv"},
 	"cluster/adopt":     {"blobs/*", "meta/kv"},
-	"cluster/scan":      {"meta/kv"},
+	"cluster/scan":      {"cluster/signtest", "meta/kv"},
 	"cluster/notify":    {"cluster/trust", "meta/kv"},
 	"cluster/remotes":   {"blobs/remotetest", "cluster/trust", "meta/kv"},
 	"cluster/audit":     {"blobs/mem", "meta/kv"},
