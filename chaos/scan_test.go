@@ -161,7 +161,7 @@ func trivyScans(t *testing.T, secure bool) {
 	ann := account{name: "ann", password: "CANARY"} // Trivy cuts a password at each space
 	users := filepath.Join(t.TempDir(), "users")
 	g := newDeployment(t, newBucket(t), options{first: 1, bare: true, tls: secure, env: []string{"REGISTRY_AUTH_HTPASSWD_PATH=" + users}, before: func(d *deployment) {
-		m := readManual(t, "../SCANNERS", "registry.example.com", d.nodes[0].addr, "robot:trivy", ann.name, "SECRET", ann.password)
+		m := readManual(t, "../SCANNERS", "registry.example.com", d.nodes[0].addr, "TRIVY_USERNAME: trivy", "TRIVY_USERNAME: "+ann.name, "SECRET", ann.password)
 		replaceFile(t, users, htpasswd(t, ann))
 		d.options.extra = m.block("TRIVY_DB_REPOSITORY:")
 		m.unused = nil // the next test has them, but for the one that needs the internet
@@ -208,8 +208,8 @@ func trivyScans(t *testing.T, secure bool) {
 	}
 }
 
-// TestWhatCosignAttestsIsListedAndVEXCountsOnlyWhereItIsHonoured has the page's adapter and a program that pulls with crane.
-func TestWhatCosignAttestsIsListedAndVEXCountsOnlyWhereItIsHonoured(t *testing.T) {
+// TestAttestationsAreListedAndHonouredVEXCounts has the page's adapter and a program that pulls with crane.
+func TestAttestationsAreListedAndHonouredVEXCounts(t *testing.T) {
 	s, in, ctx := newStandIn(t, plantedDefect()), newInbox(t, func(string) int { return http.StatusOK }), t.Context()
 	m := readManual(t, "../SCANNERS", "https://scanner.example.com:8443", s.URL, "10.96.4.0/24", "127.0.0.1", `"prod/**"`, `"**"`,
 		"  registry: https://registry.example.com\n", "")
