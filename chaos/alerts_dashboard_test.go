@@ -34,7 +34,7 @@ func (w *monitored) dashboardShowsIt() {
 		"Lag":                           {`backups [.\d]+ min [.\d]+ m?s`, `webhooks [.\d]+ min 0 ms`, `audit trail [.\d]+ min [.\d]+ m?s`},
 	}
 	for _, r := range shippedAlerts(w.t) {
-		if !ofVerdicts(r) {
+		if !ofVerdicts(r) && !uncaused[r.Alert] {
 			want["Alerts"] = append(want["Alerts"], r.Alert+" "+r.Labels["severity"])
 		}
 	}

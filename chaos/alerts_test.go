@@ -34,7 +34,9 @@ func TestEveryAlertFiresByItsCauseAndClears(t *testing.T) {
 	w.nodesFail()
 	w.quiet()
 	for _, r := range shippedAlerts(t) {
-		if name := alertName(r.Alert, r.Labels["severity"]); !w.fired[name] && !ofVerdicts(r) {
+		if name := alertName(r.Alert, r.Labels["severity"]); uncaused[r.Alert] {
+			t.Logf("NOT RUN: no cause for %s is built here; only promtool tries its rule", name)
+		} else if !w.fired[name] && !ofVerdicts(r) {
 			t.Errorf("this test has no cause for %s", name)
 		}
 	}
@@ -237,4 +239,10 @@ func (w *monitored) nodesFail() {
 	w.cluster.start()
 	// No alert may be quiet for lack of metrics, or because it waits anew.
 	w.until("sum(pontoon_failure_tolerance) == 3 and count(min_over_time(pontoon_task_due[10s]) == 0) == 9 unless on () ALERTS")
+}
+
+// uncaused are the alerts that need an adopted store, another cluster secret or a restore, which this cluster does not have.
+var uncaused = map[string]bool{
+	"PontoonOldStoreUnreadable": true, "PontoonOldStoreStuck": true, "PontoonAdoptedLayersLost": true,
+	"PontoonRemoteLocked": true, "PontoonPausedSinceRestore": true,
 }
