@@ -77,7 +77,7 @@ func (c *Collector) unshared(v *meta.View, rows []meta.CondemnedKey) ([]meta.Con
 		return rows, nil
 	}
 	stores, err := v.AdoptedStores()
-	return slices.DeleteFunc(rows, func(row meta.CondemnedKey) bool {
+	rows = slices.DeleteFunc(rows, func(row meta.CondemnedKey) bool {
 		return slices.ContainsFunc(stores, func(other meta.Adopted) bool {
 			object, unknown := v.Object(other.Name, row.Key)
 			if meta.KindOf(unknown) != metav1.Kind_KIND_UNKNOWN {
@@ -85,7 +85,8 @@ func (c *Collector) unshared(v *meta.View, rows []meta.CondemnedKey) ([]meta.Con
 			}
 			return unknown == nil && !other.IsGone && (!other.IsGivenUp || object.GetLive() != nil)
 		})
-	}), err
+	})
+	return rows, err
 }
 
 // givenUpStores sweeps the adopted stores that were given up, by the rules of the cluster's own (G6, G9). Its place is not recorded:
