@@ -186,10 +186,12 @@ format: # fails when gofmt would change a file
 	@out=$$(gofmt -l $$(find . -name '*.go' -not -path './bin/*' -not -path './.*/*')); \
 	if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
 
-# golangci-lint asks all that go vet does.
+# golangci-lint asks all that go vet does. Its cache names files by where they were first seen, and once that checkout is gone
+# it reports generated code and exceptions as faults: so each checkout has its own.
 .PHONY: lint
 lint: export GOGC := 400
 lint: export GOMEMLIMIT := 4GiB
+lint: export GOLANGCI_LINT_CACHE := $(BIN)/.lint$(CURDIR)
 lint: linter ## golangci-lint, with the tags of a release and with those of the binary that breaks on command
 	golangci-lint run --timeout 30m ./...
 	cd chaos/kube && golangci-lint run --timeout 30m ./...
