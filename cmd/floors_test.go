@@ -85,6 +85,7 @@ var floors = map[string][]string{
 	"api/ldap":          {"api/auth", "api/reread"},
 	"api/reread":        {},
 	"api/keyset":        {},
+	"api/words":         {"meta/units", "proto/*"},
 	"api/admin":         {"api/await", "api/redact", "meta", "meta/policy", "meta/retention", "meta/units", "blobs", "proto/*"},
 	"api/oidc":          {"api/auth", "api/reread", "api/keyset", "meta/policy"},
 	"api/tokenserver":   {"api/auth", "api/reread", "api/keyset", "meta/policy"},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -31,7 +32,7 @@ func newClusterMembers(a *app) *cobra.Command {
 				return err
 			}
 			return a.show(res, func(w io.Writer) {
-				_, _ = fmt.Fprintf(w, "%s; command version %d\n\n", tolerance(res.GetCluster()), res.GetCluster().GetVersion())
+				_, _ = fmt.Fprintf(w, "%s; command version %d\n\n", words.Tolerance(res.GetCluster()), res.GetCluster().GetVersion())
 				writeMembers(w, res.GetMembers())
 			})
 		},

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -128,10 +129,10 @@ func (a *app) giveUp(cmd *cobra.Command, c *client, r gcRun, before time.Time) e
 func writeGivenUp(w io.Writer, res *adminv1.GiveUpRestoreResponse, verb string) {
 	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
 	for _, b := range res.GetGivenUp() {
-		say("%s: %s", verb, restorableText(b))
+		say("%s: %s", verb, words.Restorable(b, when))
 	}
 	for _, b := range res.GetHeld() {
-		say("on hold, stays with all that it protects: %s (pontoon snapshot release)", restorableText(b))
+		say("on hold, stays with all that it protects: %s (pontoon snapshot release)", words.Restorable(b, when))
 	}
 	switch o := res.GetOldest(); {
 	case len(res.GetGivenUp()) == 0:
@@ -145,13 +146,6 @@ func writeGivenUp(w io.Writer, res *adminv1.GiveUpRestoreResponse, verb string) 
 		say("states before %s (index %d) can no longer be restored then", when(o.GetTime()), o.GetIndex())
 	}
 	say("gc.delay still counts: a key is deleted no sooner than that after it was condemned")
-}
-
-func restorableText(b *adminv1.Restorable) string {
-	if !b.GetComplete() {
-		return fmt.Sprintf("backup %s in %s, begun %s and not complete", b.GetBackup(), b.GetPlace(), when(b.GetTime()))
-	}
-	return fmt.Sprintf("backup %s in %s, state of %s, index %d, %s", b.GetBackup(), b.GetPlace(), when(b.GetTime()), b.GetIndex(), units.Bytes(b.GetSize()))
 }
 
 // gcPlan lists what a cycle would take.
@@ -247,7 +241,7 @@ func (a *app) gcCycle(ctx context.Context, c *client, wait bool) error {
 		a.showHolds(ctx, c)
 	}
 	if wait && last.GetCycle().GetOutcome() != metav1.CycleOutcome_CYCLE_OUTCOME_DONE {
-		return &codedError{exitFailure, fmt.Errorf("cycle %d left something undone: %s", last.GetCycle().GetId(), cmp.Or(last.GetCycle().GetTrouble(), outcomeText(last.GetCycle().GetOutcome())))}
+		return &codedError{exitFailure, fmt.Errorf("cycle %d left something undone: %s", last.GetCycle().GetId(), cmp.Or(last.GetCycle().GetTrouble(), words.Outcome(last.GetCycle().GetOutcome())))}
 	}
 	return nil
 }
@@ -256,11 +250,11 @@ func cycleProgress(m *adminv1.RunCycleResponse) string {
 	c := m.GetCycle()
 	switch {
 	case c == nil && m.GetLinking() != nil:
-		return linkingText(m.GetLinking())
+		return words.Linking(m.GetLinking())
 	case c == nil:
 		return "waiting for the leader to begin"
 	}
-	return fmt.Sprintf("cycle %d: %s, %s", c.GetId(), phaseText(c.GetPhase()), countText(c.GetCount()))
+	return fmt.Sprintf("cycle %d: %s, %s", c.GetId(), words.Phase(c.GetPhase()), words.Count(c.GetCount()))
 }
 
 func writeCycleEnd(w io.Writer, m *adminv1.RunCycleResponse, wait bool) {
@@ -269,11 +263,11 @@ func writeCycleEnd(w io.Writer, m *adminv1.RunCycleResponse, wait bool) {
 		return
 	}
 	c := m.GetCycle()
-	_, _ = fmt.Fprintf(w, "cycle %d %s: %s\n", c.GetId(), outcomeText(c.GetOutcome()), countText(c.GetCount()))
+	_, _ = fmt.Fprintf(w, "cycle %d %s: %s\n", c.GetId(), words.Outcome(c.GetOutcome()), words.Count(c.GetCount()))
 	if c.GetTrouble() != "" {
 		_, _ = fmt.Fprintf(w, "trouble: %s\n", c.GetTrouble())
 	}
 	if slices.Max([]int64{c.GetKept().GetKeys(), c.GetKept().GetBytes()}) > 0 {
-		_, _ = fmt.Fprintf(w, "waiting: %s\n", keptText(c.GetKept()))
+		_, _ = fmt.Fprintf(w, "waiting: %s\n", words.Kept(c.GetKept()))
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -78,7 +79,9 @@ func (a *app) tellVerify(p *progress, m *adminv1.VerifyStoreResponse) error {
 
 func writeVerifySum(w io.Writer, s *adminv1.VerifySum) {
 	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
-	writeFindings(func(name, format string, args ...any) { say("%s: %s", name, fmt.Sprintf(format, args...)) }, s.GetFindings())
+	for _, line := range words.Findings(s.GetFindings()) {
+		say("%s: %s", line.Name, line.Text)
+	}
 	if s.GetMarkedLost() > 0 {
 		say("%d layers were marked lost: push them again", s.GetMarkedLost())
 	}

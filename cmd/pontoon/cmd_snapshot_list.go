@@ -6,15 +6,14 @@ import (
 	"fmt"
 	"io"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 func newSnapshotList(a *app) *cobra.Command {
@@ -48,7 +47,7 @@ func newSnapshotList(a *app) *cobra.Command {
 func writeSnapshots(w io.Writer, res *adminv1.ListSnapshotsResponse) {
 	rows := make([][]string, 0, len(res.GetSnapshots()))
 	for _, s := range res.GetSnapshots() {
-		state := stateText(s.GetState())
+		state := words.BackupState(s.GetState())
 		if s.GetHold() {
 			state += ", held"
 		}
@@ -62,10 +61,6 @@ func writeSnapshots(w io.Writer, res *adminv1.ListSnapshotsResponse) {
 	if res.GetOldestRestorable() > 0 {
 		_, _ = fmt.Fprintf(w, "the store keeps what was needed at index %d or later\n", res.GetOldestRestorable())
 	}
-}
-
-func stateText(s metav1.BackupState) string {
-	return strings.ToLower(strings.TrimPrefix(s.String(), "BACKUP_STATE_"))
 }
 
 func newSnapshotRelease(a *app) *cobra.Command {

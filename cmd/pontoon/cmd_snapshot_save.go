@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -68,7 +69,7 @@ func (a *app) saveInPlace(ctx context.Context, c *client, s snapshotSave) error 
 	var last *adminv1.Snapshot
 	for stream.Receive() {
 		last = stream.Msg().GetSnapshot()
-		line.show(fmt.Sprintf("snapshot %s: %s", last.GetId(), stateText(last.GetState())))
+		line.show(fmt.Sprintf("snapshot %s: %s", last.GetId(), words.BackupState(last.GetState())))
 	}
 	line.end()
 	if err := stream.Err(); err != nil {

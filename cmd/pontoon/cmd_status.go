@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pontoon-registry/pontoon/cluster/pulse"
+	"github.com/pontoon-registry/pontoon/api/words"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -70,13 +69,13 @@ func (g goal) missing(s *adminv1.GetStatusResponse) *adminv1.Check {
 	if !g.redundant || c.GetVoters() > 0 && int(c.GetFailureTolerance()) >= g.tolerance {
 		return nil
 	}
-	detail := fmt.Sprintf("%s; --tolerance asks for %d.", tolerance(c), g.tolerance)
+	detail := fmt.Sprintf("%s; --tolerance asks for %d.", words.Tolerance(c), g.tolerance)
 	var silent, standing []string
 	for _, m := range s.GetMembers() {
 		who := fmt.Sprintf("%s (%s)", dash(m.GetName()), m.GetId())
 		switch {
 		case m.GetVoter() && !m.GetReachable():
-			silent = append(silent, who+": "+silence(m))
+			silent = append(silent, who+": "+words.Silence(m))
 		case m.GetVoter() && m.GetLastContact() == nil || m.GetLastContact().AsDuration() > leaderSilent:
 			silent = append(silent, who+" hears no leader")
 		case !m.GetVoter():
@@ -93,11 +92,6 @@ func (g goal) missing(s *adminv1.GetStatusResponse) *adminv1.Check {
 		detail += fmt.Sprintf(" It takes %d voters, so as many nodes, and cluster.voters must allow them.", need)
 	}
 	return &adminv1.Check{Name: "tolerance", Detail: detail}
-}
-
-// silence says why a member does not answer, as far as the node knows that was asked: one of an earlier release does not.
-func silence(m *adminv1.Member) string {
-	return cmp.Or(m.GetProblem(), "no answer from "+cmp.Or(m.GetAddress(), "it, and its address is not known"))
 }
 
 // leaderSilent is for how long a voter may have heard no leader and still be well.
@@ -135,48 +129,7 @@ func (a *app) statusOnce(ctx context.Context) (*adminv1.GetStatusResponse, error
 }
 
 func writeStatus(w io.Writer, s *adminv1.GetStatusResponse) {
-	n, c := s.GetNode(), s.GetCluster()
-	state := "ready"
-	if !n.GetReady() {
-		state = "NOT READY"
-	}
-	line := func(name, format string, args ...any) {
-		_, _ = fmt.Fprintf(w, "%-9s %s\n", name, fmt.Sprintf(format, args...))
-	}
-	line("node", "%s (%s), %s, release %s", n.GetId(), n.GetName(), state, n.GetRelease())
-	line("registry", "%s", n.GetRegistryUrl())
-	if ends := n.GetCertificateExpires(); ends != nil {
-		line("tls", "the certificate for clients ends at %s", when(ends))
-	}
-	line("store", "%s", n.GetStore())
-	line("data", "%s", n.GetDataDirectory())
-	line("cluster", "%s (%s), incarnation %d", dash(c.GetId()), c.GetName(), c.GetIncarnation())
-	line("leader", "%s, term %d, applied here %d", cmp.Or(c.GetLeader(), "none"), c.GetTerm(), n.GetAppliedIndex())
-	line("quorum", "%s", tolerance(c))
-	line("elections", "%s", elections(c.GetElections(), time.Now()))
-	writeStore(line, s.GetStore())
-	for _, m := range s.GetMembers() {
-		if !m.GetReachable() {
-			line("missing", "%s (%s): %s", dash(m.GetName()), m.GetId(), silence(m))
-		}
-	}
-	for _, who := range c.GetMissing() {
-		line("missing", "%s", who)
-	}
-	for _, secret := range s.GetExpiring() {
-		line("expires", "secret %s of %s, at %s", secret.GetId(), secret.GetSubject(), when(secret.GetExpires()))
-	}
-	if more := int(s.GetExpiringCount()) - len(s.GetExpiring()); more > 0 {
-		line("expires", "%d more: see `pontoon robot list` and `pontoon token list`", more)
-	}
-	for _, advice := range s.GetAdvice() {
-		line("advice", "%s", advice)
-	}
-	for _, check := range n.GetChecks() {
-		if !check.GetOk() {
-			line("problem", "%s: %s", check.GetName(), check.GetDetail())
-		}
-	}
+	words.Status(s, time.Now(), when).Write(w, 9)
 	_, _ = fmt.Fprintln(w)
 	writeMembers(w, s.GetMembers())
 }
@@ -184,105 +137,8 @@ func writeStatus(w io.Writer, s *adminv1.GetStatusResponse) {
 func writeMembers(w io.Writer, members []*adminv1.Member) {
 	rows := make([][]string, 0, len(members))
 	for _, m := range members {
-		rows = append(rows, []string{m.GetId(), dash(m.GetName()), dash(m.GetAddress()), role(m), reach(m), lastHeard(m),
-			strconv.FormatUint(m.GetLag(), 10), dash(m.GetRelease()), commands(m)})
+		rows = append(rows, []string{m.GetId(), dash(m.GetName()), dash(m.GetAddress()), words.Role(m), words.Reach(m), words.LastHeard(m),
+			strconv.FormatUint(m.GetLag(), 10), dash(m.GetRelease()), words.Commands(m)})
 	}
 	columns(w, "MEMBER\tNAME\tADDRESS\tROLE\tANSWERS\tHEARD LEADER\tBEHIND\tRELEASE\tCOMMANDS", rows)
-}
-
-// lastHeard is how long ago the member heard from a leader.
-func lastHeard(m *adminv1.Member) string {
-	switch {
-	case m.GetLastContact() == nil:
-		return "-"
-	case m.GetLeader():
-		return "leads"
-	}
-	return m.GetLastContact().AsDuration().Round(time.Millisecond).String() + " ago"
-}
-
-// commands are the command versions that the member's release understands (M7).
-func commands(m *adminv1.Member) string {
-	if m.GetMaxVersion() == 0 {
-		return "-"
-	}
-	return fmt.Sprintf("%d-%d", m.GetMinVersion(), m.GetMaxVersion())
-}
-
-func tolerance(c *adminv1.ClusterStatus) string {
-	if c.GetVoters() == 0 {
-		return "none yet: this node is in no cluster"
-	}
-	if c.GetFailureTolerance() < 0 {
-		return fmt.Sprintf("LOST: fewer than a majority of %d voters answer; writes wait", c.GetVoters())
-	}
-	return fmt.Sprintf("%d voters, %d more may fail", c.GetVoters(), c.GetFailureTolerance())
-}
-
-func role(m *adminv1.Member) string {
-	switch {
-	case m.GetLeader():
-		return "leader"
-	case m.GetVoter():
-		return "voter"
-	}
-	return "non-voter"
-}
-
-func reach(m *adminv1.Member) string {
-	switch {
-	case !m.GetReachable():
-		return "NO"
-	case m.GetContact() == nil:
-		return "here"
-	}
-	return "in " + m.GetContact().AsDuration().Round(10*time.Microsecond).String()
-}
-
-const (
-	// electionsWithin is how far back status looks.
-	electionsWithin = 24 * time.Hour
-	// tooMany elections within an hour that nobody wanted say that something is wrong.
-	tooMany = 3
-)
-
-var causes = map[pulse.Cause]string{
-	pulse.Start: "at a start", pulse.Silence: "after a silence of the leader", pulse.Late: "after late answers to the leader", pulse.HandedOver: "handed over",
-}
-
-// elections says how often the leader changed lately, and why.
-func elections(all []*adminv1.Election, now time.Time) string {
-	count, recent, total := map[pulse.Cause]int{}, 0, 0
-	for _, e := range all {
-		age, cause := now.Sub(e.GetAt().AsTime()), pulse.Cause(e.GetCause())
-		if age > electionsWithin {
-			continue
-		}
-		total++
-		count[cause]++
-		if age <= time.Hour && (cause == pulse.Silence || cause == pulse.Late) {
-			recent++
-		}
-	}
-	if total == 0 {
-		return "none known of the last day"
-	}
-	var why []string
-	for _, c := range pulse.Causes {
-		if count[c] > 0 {
-			why = append(why, fmt.Sprintf("%d %s", count[c], causes[c]))
-		}
-	}
-	more := ""
-	if total == len(all) && total >= 32 { // the members remember no more
-		more = " or more"
-	}
-	text := fmt.Sprintf("%d%s known of the last day: %s; the last %s ago", total, more, strings.Join(why, ", "), now.Sub(all[0].GetAt().AsTime()).Round(time.Second))
-	if s := all[0].GetSilence().AsDuration(); s > 0 {
-		text += fmt.Sprintf(", after a silence of %s", s.Round(10*time.Millisecond))
-	}
-	if recent >= tooMany {
-		text += ". THAT IS MANY: see \"The leader changes often\" in deploy/FAILURES.md"
-	}
-	return text
 }

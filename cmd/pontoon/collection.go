@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/gc"
@@ -179,7 +180,7 @@ func (f *collection) status() *adminv1.StoreStatus {
 		out.Known, out.Owned, out.Problem = true, mark.Held == nil, mark.Problem()
 	}
 	if s.last.GetEnded() != nil {
-		out.Collected, out.Outcome = timestamppb.New(time.Unix(0, s.last.GetEnded().GetWallTime())), outcomeText(s.last.GetOutcome())
+		out.Collected, out.Outcome = timestamppb.New(time.Unix(0, s.last.GetEnded().GetWallTime())), words.Outcome(s.last.GetOutcome())
 	}
 	return out
 }

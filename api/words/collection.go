@@ -1,0 +1,168 @@
+package words
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Collection is what is said of garbage collection, and of whose the store is.
+func Collection(s *adminv1.GetCollectionResponse, when When) (out Lines) {
+	switch {
+	case !s.GetEnabled():
+		out.add("collection", "OFF on this node (gc.enabled: false)")
+	case s.GetUnsafeShort():
+		out.add("collection", "on, %s, UNSAFE (gc.unsafeshort)", s.GetSchedule())
+	default:
+		out.add("collection", "on, %s", s.GetSchedule())
+	}
+	if s.GetLinking() != nil {
+		out.add("linking", "%s; cycles begin once that is done", Linking(s.GetLinking()))
+	}
+	if s.GetRequested() != nil {
+		out.add("asked for", "since %s", when(s.GetRequested()))
+	}
+	if c := s.GetRunning(); c != nil {
+		out.add("running", "cycle %d since %s: %s, %s", c.GetId(), when(c.GetBegun()), Phase(c.GetPhase()), Count(c.GetCount()))
+	}
+	if c := s.GetLast(); c != nil {
+		out.add("last", "cycle %d, %s at %s after %s: %s", c.GetId(), Outcome(c.GetOutcome()), when(c.GetEnded()), Took(c), Count(c.GetCount()))
+		out.add("waiting", "%s", Kept(c.GetKept()))
+		if c.GetTrouble() != "" {
+			out.add("trouble", "%s", c.GetTrouble())
+		}
+	} else {
+		out.add("last", "none yet")
+	}
+	for _, text := range Holds(s, when) {
+		out.add("kept", "%s", text)
+	}
+	if m := s.GetMark(); m.GetHeld() {
+		out.add("store", "ours, swept through index %d", m.GetSweptThrough())
+	} else {
+		out.add("store", "NOTHING IS DELETED: %s", m.GetProblem())
+	}
+	if o := s.GetOldest(); o != nil {
+		out.add("restorable", "back to %s", Restorable(o, when))
+	} else {
+		out.add("restorable", "nothing: there is no backup, so what is condemned goes after gc.delay")
+	}
+	return append(out, Findings(s.GetFindings())...)
+}
+
+// Findings are the settings of the bucket that stand against the registry.
+func Findings(all []*adminv1.Finding) (out Lines) {
+	for _, f := range all {
+		if f.GetGrave() {
+			out.add("bucket", "DANGER: %s", f.GetText())
+		} else {
+			out.add("bucket", "%s", f.GetText())
+		}
+	}
+	return out
+}
+
+// Took is how long a cycle ran.
+func Took(c *adminv1.Cycle) string {
+	if c.GetEnded() == nil {
+		return "-"
+	}
+	return max(0, c.GetEnded().AsTime().Sub(c.GetBegun().AsTime())).Round(10 * time.Millisecond).String()
+}
+
+// Phase names what a cycle does.
+func Phase(p metav1.CyclePhase) string {
+	return strings.ToLower(strings.TrimPrefix(p.String(), "CYCLE_PHASE_"))
+}
+
+// Outcome names how a cycle ended.
+func Outcome(o metav1.CycleOutcome) string {
+	return strings.ToLower(strings.TrimPrefix(o.String(), "CYCLE_OUTCOME_"))
+}
+
+// Count says what a cycle did; what it did not, it does not say.
+func Count(n *metav1.CycleCount) string {
+	parts := []string{fmt.Sprintf("%d blobs looked at", n.GetMarked())}
+	add := func(count int64, format string, args ...any) {
+		if count > 0 {
+			parts = append(parts, fmt.Sprintf(format, args...))
+		}
+	}
+	add(n.GetUntaggedManifests(), "%d untagged manifests deleted", n.GetUntaggedManifests())
+	add(n.GetCondemnedBlobs(), "%d condemned (%s)", n.GetCondemnedBlobs(), units.Bytes(n.GetCondemnedBytes()))
+	add(n.GetDeletedKeys(), "%d keys deleted (%s)", n.GetDeletedKeys(), units.Bytes(n.GetDeletedBytes()))
+	add(n.GetOrphanKeys(), "%d orphans deleted (%s)", n.GetOrphanKeys(), units.Bytes(n.GetOrphanBytes()))
+	add(n.GetAbortedMultiparts(), "%d multipart uploads aborted", n.GetAbortedMultiparts())
+	add(n.GetFailed(), "%d FAILED", n.GetFailed())
+	return strings.Join(parts, ", ")
+}
+
+// Kept says what is condemned and why it waits.
+func Kept(k *metav1.CycleKept) string {
+	if k.GetKeys() == 0 {
+		return "nothing"
+	}
+	parts := []string{}
+	add := func(n int64, why string) {
+		if n > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", n, why))
+		}
+	}
+	add(k.GetForDelay(), "until gc.delay is over")
+	add(k.GetForBackup(), "because a backup may need them")
+	add(k.GetForMark(), "because the store is not ours")
+	add(k.GetForEpoch(), "because another cluster wrote them (see `pontoon gc adopt --forget-epoch`)")
+	text := fmt.Sprintf("%d keys, %s", k.GetKeys(), units.Bytes(k.GetBytes()))
+	if len(parts) > 0 {
+		text += ": " + strings.Join(parts, ", ")
+	}
+	return text
+}
+
+// Linking says how far the walk is that comes before all cycles.
+func Linking(l *adminv1.LinkWalk) string {
+	return fmt.Sprintf("reading the manifests of releases before command version 4, to link them to their layers: %d read, %d %%", l.GetVisited(), l.GetPercent())
+}
+
+// held are the words for what a hold counts; see gc.Holder.
+var held = map[string]string{
+	"untagged": "manifests without a tag", "grace": "layers that no manifest needs", "upload": "open uploads", "delay": "deleted layers, for a while",
+	"backup": "deleted layers that a backup may need", "epoch": "deleted layers that another cluster wrote", "snapshot": "backups",
+	"trash": "layers of images in the trash",
+}
+
+// Holds say what keeps space that no tag needs, and what frees it.
+func Holds(s *adminv1.GetCollectionResponse, when When) (texts []string) {
+	for _, h := range s.GetHolds() {
+		text := fmt.Sprintf("%s by %s (%d)", units.Bytes(h.GetBytes()), cmp.Or(held[h.GetBy()], h.GetBy()), h.GetCount())
+		if h.GetUntil() != nil {
+			text += ", until " + when(h.GetUntil())
+		}
+		if h.GetWay() != "" {
+			text += ": " + h.GetWay()
+		}
+		texts = append(texts, text)
+	}
+	if s.GetHoldsPartial() {
+		texts = append(texts, "and more: there is too much to count it at once")
+	}
+	return texts
+}
+
+// Restorable describes a backup that a restore may go back to.
+func Restorable(b *adminv1.Restorable, when When) string {
+	if !b.GetComplete() {
+		return fmt.Sprintf("backup %s in %s, begun %s and not complete", b.GetBackup(), b.GetPlace(), when(b.GetTime()))
+	}
+	return fmt.Sprintf("backup %s in %s, state of %s, index %d, %s", b.GetBackup(), b.GetPlace(), when(b.GetTime()), b.GetIndex(), units.Bytes(b.GetSize()))
+}
+
+// BackupState names how far a backup is.
+func BackupState(s metav1.BackupState) string {
+	return strings.ToLower(strings.TrimPrefix(s.String(), "BACKUP_STATE_"))
+}

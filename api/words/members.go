@@ -1,0 +1,66 @@
+package words
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// Tolerance says how many more nodes may fail.
+func Tolerance(c *adminv1.ClusterStatus) string {
+	if c.GetVoters() == 0 {
+		return "none yet: this node is in no cluster"
+	}
+	if c.GetFailureTolerance() < 0 {
+		return fmt.Sprintf("LOST: fewer than a majority of %d voters answer; writes wait", c.GetVoters())
+	}
+	return fmt.Sprintf("%d voters, %d more may fail", c.GetVoters(), c.GetFailureTolerance())
+}
+
+// Role is leader, voter or non-voter.
+func Role(m *adminv1.Member) string {
+	switch {
+	case m.GetLeader():
+		return "leader"
+	case m.GetVoter():
+		return "voter"
+	}
+	return "non-voter"
+}
+
+// Reach says whether the member answers, and how quickly.
+func Reach(m *adminv1.Member) string {
+	switch {
+	case !m.GetReachable():
+		return "NO"
+	case m.GetContact() == nil:
+		return "here"
+	}
+	return "in " + m.GetContact().AsDuration().Round(10*time.Microsecond).String()
+}
+
+// Silence says why a member does not answer, as far as the node knows that was asked: one of an earlier release does not.
+func Silence(m *adminv1.Member) string {
+	return cmp.Or(m.GetProblem(), "no answer from "+cmp.Or(m.GetAddress(), "it, and its address is not known"))
+}
+
+// LastHeard is how long ago the member heard from a leader.
+func LastHeard(m *adminv1.Member) string {
+	switch {
+	case m.GetLastContact() == nil:
+		return "-"
+	case m.GetLeader():
+		return "leads"
+	}
+	return m.GetLastContact().AsDuration().Round(time.Millisecond).String() + " ago"
+}
+
+// Commands are the command versions that the member's release understands (M7).
+func Commands(m *adminv1.Member) string {
+	if m.GetMaxVersion() == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%d-%d", m.GetMinVersion(), m.GetMaxVersion())
+}

@@ -1,0 +1,36 @@
+package words
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func TestStatusSaysHowOftenTheLeaderChangedAndWhy(t *testing.T) {
+	now := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
+	won := func(ago time.Duration, cause string, silent time.Duration) *adminv1.Election {
+		e := &adminv1.Election{At: timestamppb.New(now.Add(-ago)), Cause: cause}
+		if silent > 0 {
+			e.Silence = durationpb.New(silent)
+		}
+		return e
+	}
+	for want, all := range map[string][]*adminv1.Election{
+		"none known of the last day": {won(25*time.Hour, "start", 0)},
+		"2 known of the last day: 1 at a start, 1 handed over; the last 10s ago": {
+			won(10*time.Second, "handover", 0), won(time.Hour, "start", 0), won(30*time.Hour, "silence", time.Second)},
+		"3 known of the last day: 2 after a silence of the leader, 1 after late answers to the leader; the last 1m0s ago, after a silence of 950ms. " +
+			"THAT IS MANY: see \"The leader changes often\" in deploy/FAILURES.md": {
+			won(time.Minute, "silence", 951*time.Millisecond), won(2*time.Minute, "late", 0), won(3*time.Minute, "silence", time.Second)},
+		"3 known of the last day: 3 after a silence of the leader; the last 2h0m0s ago, after a silence of 1s": {
+			won(2*time.Hour, "silence", time.Second), won(2*time.Hour, "silence", time.Second), won(2*time.Hour, "silence", time.Second)},
+	} {
+		if got := Elections(all, now); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}
