@@ -100,6 +100,9 @@ var rights = map[string]right{
 	adminv1connect.RepositoryServiceRemoveManifestProcedure:   {onNamed, policy.Delete},
 	adminv1connect.RepositoryServiceRemoveRepositoryProcedure: {onNamed, policy.Administer},
 
+	adminv1connect.BrowseServiceListProjectsProcedure:  {scope: onOwn},
+	adminv1connect.BrowseServiceDescribeImageProcedure: {onNamed, policy.Pull},
+
 	adminv1connect.HistoryServiceListHistoryProcedure: {onNamed, policy.List},
 	adminv1connect.HistoryServiceListTrashProcedure:   {onNamed, policy.List},
 	adminv1connect.HistoryServiceRestoreProcedure:     {onNamed, policy.Push},

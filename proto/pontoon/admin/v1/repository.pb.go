@@ -22,11 +22,133 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Order is that of a list.
+type Order int32
+
+const (
+	// By name.
+	Order_ORDER_UNSPECIFIED     Order = 0
+	Order_ORDER_NAME_DESCENDING Order = 1
+	// Tags by when they were last pushed; projects and repositories by when they were created.
+	Order_ORDER_NEWEST Order = 2
+	Order_ORDER_OLDEST Order = 3
+	// By bytes. Not for tags.
+	Order_ORDER_LARGEST Order = 4
+)
+
+// Enum value maps for Order.
+var (
+	Order_name = map[int32]string{
+		0: "ORDER_UNSPECIFIED",
+		1: "ORDER_NAME_DESCENDING",
+		2: "ORDER_NEWEST",
+		3: "ORDER_OLDEST",
+		4: "ORDER_LARGEST",
+	}
+	Order_value = map[string]int32{
+		"ORDER_UNSPECIFIED":     0,
+		"ORDER_NAME_DESCENDING": 1,
+		"ORDER_NEWEST":          2,
+		"ORDER_OLDEST":          3,
+		"ORDER_LARGEST":         4,
+	}
+)
+
+func (x Order) Enum() *Order {
+	p := new(Order)
+	*p = x
+	return p
+}
+
+func (x Order) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Order) Descriptor() protoreflect.EnumDescriptor {
+	return file_pontoon_admin_v1_repository_proto_enumTypes[0].Descriptor()
+}
+
+func (Order) Type() protoreflect.EnumType {
+	return &file_pontoon_admin_v1_repository_proto_enumTypes[0]
+}
+
+func (x Order) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Order.Descriptor instead.
+func (Order) EnumDescriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{0}
+}
+
+type ImageKind int32
+
+const (
+	ImageKind_IMAGE_KIND_UNSPECIFIED ImageKind = 0
+	// What a runtime can run.
+	ImageKind_IMAGE_KIND_IMAGE ImageKind = 1
+	// An index of such images. One of charts alone is a chart, and one of anything else is other.
+	ImageKind_IMAGE_KIND_INDEX ImageKind = 2
+	ImageKind_IMAGE_KIND_CHART ImageKind = 3
+	ImageKind_IMAGE_KIND_OTHER ImageKind = 4
+)
+
+// Enum value maps for ImageKind.
+var (
+	ImageKind_name = map[int32]string{
+		0: "IMAGE_KIND_UNSPECIFIED",
+		1: "IMAGE_KIND_IMAGE",
+		2: "IMAGE_KIND_INDEX",
+		3: "IMAGE_KIND_CHART",
+		4: "IMAGE_KIND_OTHER",
+	}
+	ImageKind_value = map[string]int32{
+		"IMAGE_KIND_UNSPECIFIED": 0,
+		"IMAGE_KIND_IMAGE":       1,
+		"IMAGE_KIND_INDEX":       2,
+		"IMAGE_KIND_CHART":       3,
+		"IMAGE_KIND_OTHER":       4,
+	}
+)
+
+func (x ImageKind) Enum() *ImageKind {
+	p := new(ImageKind)
+	*p = x
+	return p
+}
+
+func (x ImageKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ImageKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_pontoon_admin_v1_repository_proto_enumTypes[1].Descriptor()
+}
+
+func (ImageKind) Type() protoreflect.EnumType {
+	return &file_pontoon_admin_v1_repository_proto_enumTypes[1]
+}
+
+func (x ImageKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ImageKind.Descriptor instead.
+func (ImageKind) EnumDescriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{1}
+}
+
 type ListRepositoriesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 1000; 0 is 100.
-	PageSize      int32  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageSize  int32  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// A part of the name, in either case.
+	Search string `protobuf:"bytes,3,opt,name=search,proto3" json:"search,omitempty"`
+	// Any but by name sorts at most 200,000 repositories, and is refused beyond.
+	Order Order `protobuf:"varint,4,opt,name=order,proto3,enum=pontoon.admin.v1.Order" json:"order,omitempty"`
+	// Only those of this project.
+	Project       string `protobuf:"bytes,5,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -75,11 +197,36 @@ func (x *ListRepositoriesRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *ListRepositoriesRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *ListRepositoriesRequest) GetOrder() Order {
+	if x != nil {
+		return x.Order
+	}
+	return Order_ORDER_UNSPECIFIED
+}
+
+func (x *ListRepositoriesRequest) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
+}
+
 type ListRepositoriesResponse struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Repositories []*Repository          `protobuf:"bytes,1,rep,name=repositories,proto3" json:"repositories,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// Empty on the first page.
+	PreviousPageToken string `protobuf:"bytes,3,opt,name=previous_page_token,json=previousPageToken,proto3" json:"previous_page_token,omitempty"`
+	// As in ListTagsResponse.
+	Unfinished    bool `protobuf:"varint,4,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -128,14 +275,30 @@ func (x *ListRepositoriesResponse) GetNextPageToken() string {
 	return ""
 }
 
+func (x *ListRepositoriesResponse) GetPreviousPageToken() string {
+	if x != nil {
+		return x.PreviousPageToken
+	}
+	return ""
+}
+
+func (x *ListRepositoriesResponse) GetUnfinished() bool {
+	if x != nil {
+		return x.Unfinished
+	}
+	return false
+}
+
 type Repository struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Created *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=created,proto3" json:"created,omitempty"`
 	// Logical bytes: each blob once in each repository.
-	Bytes         int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Manifests     int64 `protobuf:"varint,4,opt,name=manifests,proto3" json:"manifests,omitempty"`
-	Tags          int64 `protobuf:"varint,5,opt,name=tags,proto3" json:"tags,omitempty"`
+	Bytes     int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Manifests int64 `protobuf:"varint,4,opt,name=manifests,proto3" json:"manifests,omitempty"`
+	Tags      int64 `protobuf:"varint,5,opt,name=tags,proto3" json:"tags,omitempty"`
+	// All that it holds was fetched by a proxy.
+	Proxied       bool `protobuf:"varint,6,opt,name=proxied,proto3" json:"proxied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -205,13 +368,27 @@ func (x *Repository) GetTags() int64 {
 	return 0
 }
 
+func (x *Repository) GetProxied() bool {
+	if x != nil {
+		return x.Proxied
+	}
+	return false
+}
+
 type ListTagsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	PageSize      int32                  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	PageSize   int32                  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken  string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// A part of the name, in either case.
+	Search string `protobuf:"bytes,4,opt,name=search,proto3" json:"search,omitempty"`
+	Order  Order  `protobuf:"varint,5,opt,name=order,proto3,enum=pontoon.admin.v1.Order" json:"order,omitempty"`
+	// Give each tag its outline, if the caller may pull. A page of very large indexes then ends early.
+	Outlines bool `protobuf:"varint,6,opt,name=outlines,proto3" json:"outlines,omitempty"`
+	// Leave out the tags that attach something to an image, such as sha256-….sig.
+	WithoutAttached bool `protobuf:"varint,7,opt,name=without_attached,json=withoutAttached,proto3" json:"without_attached,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListTagsRequest) Reset() {
@@ -265,10 +442,47 @@ func (x *ListTagsRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *ListTagsRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *ListTagsRequest) GetOrder() Order {
+	if x != nil {
+		return x.Order
+	}
+	return Order_ORDER_UNSPECIFIED
+}
+
+func (x *ListTagsRequest) GetOutlines() bool {
+	if x != nil {
+		return x.Outlines
+	}
+	return false
+}
+
+func (x *ListTagsRequest) GetWithoutAttached() bool {
+	if x != nil {
+		return x.WithoutAttached
+	}
+	return false
+}
+
 type ListTagsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tags          []*Tag                 `protobuf:"bytes,1,rep,name=tags,proto3" json:"tags,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// Empty on the first page.
+	PreviousPageToken string `protobuf:"bytes,3,opt,name=previous_page_token,json=previousPageToken,proto3" json:"previous_page_token,omitempty"`
+	// One call looks at only so many names. This page ends there: it may be short or empty, and its token goes on.
+	Unfinished bool `protobuf:"varint,4,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
+	// The order by time is still being filled after an upgrade: tags from before that may be missing from it.
+	Filling    bool        `protobuf:"varint,5,opt,name=filling,proto3" json:"filling,omitempty"`
+	Repository *Repository `protobuf:"bytes,6,opt,name=repository,proto3" json:"repository,omitempty"`
+	// What rules allow the caller there, for some tag: pull, push, delete, list, pin, review, administer.
+	Verbs         []string `protobuf:"bytes,7,rep,name=verbs,proto3" json:"verbs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -317,6 +531,41 @@ func (x *ListTagsResponse) GetNextPageToken() string {
 	return ""
 }
 
+func (x *ListTagsResponse) GetPreviousPageToken() string {
+	if x != nil {
+		return x.PreviousPageToken
+	}
+	return ""
+}
+
+func (x *ListTagsResponse) GetUnfinished() bool {
+	if x != nil {
+		return x.Unfinished
+	}
+	return false
+}
+
+func (x *ListTagsResponse) GetFilling() bool {
+	if x != nil {
+		return x.Filling
+	}
+	return false
+}
+
+func (x *ListTagsResponse) GetRepository() *Repository {
+	if x != nil {
+		return x.Repository
+	}
+	return nil
+}
+
+func (x *ListTagsResponse) GetVerbs() []string {
+	if x != nil {
+		return x.Verbs
+	}
+	return nil
+}
+
 type Tag struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -324,7 +573,12 @@ type Tag struct {
 	Pushed   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=pushed,proto3" json:"pushed,omitempty"`
 	PushedBy string                 `protobuf:"bytes,4,opt,name=pushed_by,json=pushedBy,proto3" json:"pushed_by,omitempty"`
 	// Rises with every write of the tag.
-	Revision      uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision uint64   `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	Outline  *Outline `protobuf:"bytes,6,opt,name=outline,proto3" json:"outline,omitempty"`
+	// For a tag such as sha256-….sig: the digest of the image that it attaches something to.
+	Subject string `protobuf:"bytes,7,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The names of the protections that match it.
+	Protections   []string `protobuf:"bytes,8,rep,name=protections,proto3" json:"protections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -394,6 +648,230 @@ func (x *Tag) GetRevision() uint64 {
 	return 0
 }
 
+func (x *Tag) GetOutline() *Outline {
+	if x != nil {
+		return x.Outline
+	}
+	return nil
+}
+
+func (x *Tag) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Tag) GetProtections() []string {
+	if x != nil {
+		return x.Protections
+	}
+	return nil
+}
+
+// Outline is an image in one line.
+type Outline struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Kind      ImageKind              `protobuf:"varint,1,opt,name=kind,proto3,enum=pontoon.admin.v1.ImageKind" json:"kind,omitempty"`
+	MediaType string                 `protobuf:"bytes,2,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
+	// What it says it is, or else the media type of its configuration. Empty for images and their indexes.
+	ArtifactType string `protobuf:"bytes,3,opt,name=artifact_type,json=artifactType,proto3" json:"artifact_type,omitempty"`
+	// Bytes of manifests, configurations and layers as they are stored, each once; of an index for all of it that is here.
+	Size int64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	// Of an index at most 256, without attestations. An image has one, unless the store did not give its configuration in time.
+	Platforms []*Platform `protobuf:"bytes,5,rep,name=platforms,proto3" json:"platforms,omitempty"`
+	// Pulls of this manifest, and the last of it or of a platform. Nodes report them now and then.
+	Pulls      int64                  `protobuf:"varint,6,opt,name=pulls,proto3" json:"pulls,omitempty"`
+	LastPulled *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_pulled,json=lastPulled,proto3" json:"last_pulled,omitempty"`
+	// Signatures and findings; the rulings are those for the tag, or without one of all rules.
+	Verdict *TagVerdict `protobuf:"bytes,8,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	Pinned  bool        `protobuf:"varint,9,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// It is larger than what one call reads: size and platforms may lack something.
+	Partial       bool `protobuf:"varint,10,opt,name=partial,proto3" json:"partial,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Outline) Reset() {
+	*x = Outline{}
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Outline) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Outline) ProtoMessage() {}
+
+func (x *Outline) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Outline.ProtoReflect.Descriptor instead.
+func (*Outline) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Outline) GetKind() ImageKind {
+	if x != nil {
+		return x.Kind
+	}
+	return ImageKind_IMAGE_KIND_UNSPECIFIED
+}
+
+func (x *Outline) GetMediaType() string {
+	if x != nil {
+		return x.MediaType
+	}
+	return ""
+}
+
+func (x *Outline) GetArtifactType() string {
+	if x != nil {
+		return x.ArtifactType
+	}
+	return ""
+}
+
+func (x *Outline) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Outline) GetPlatforms() []*Platform {
+	if x != nil {
+		return x.Platforms
+	}
+	return nil
+}
+
+func (x *Outline) GetPulls() int64 {
+	if x != nil {
+		return x.Pulls
+	}
+	return 0
+}
+
+func (x *Outline) GetLastPulled() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastPulled
+	}
+	return nil
+}
+
+func (x *Outline) GetVerdict() *TagVerdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return nil
+}
+
+func (x *Outline) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
+}
+
+func (x *Outline) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+type Platform struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Such as linux/arm64/v8; empty if the index does not say.
+	Name   string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Digest string `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// As in Outline.
+	Size int64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
+	// The index names it, and the repository does not have it.
+	Absent bool `protobuf:"varint,4,opt,name=absent,proto3" json:"absent,omitempty"`
+	// Windows has one.
+	OsVersion     string `protobuf:"bytes,5,opt,name=os_version,json=osVersion,proto3" json:"os_version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Platform) Reset() {
+	*x = Platform{}
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Platform) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Platform) ProtoMessage() {}
+
+func (x *Platform) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Platform.ProtoReflect.Descriptor instead.
+func (*Platform) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Platform) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Platform) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *Platform) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Platform) GetAbsent() bool {
+	if x != nil {
+		return x.Absent
+	}
+	return false
+}
+
+func (x *Platform) GetOsVersion() string {
+	if x != nil {
+		return x.OsVersion
+	}
+	return ""
+}
+
 type ListManifestsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -405,7 +883,7 @@ type ListManifestsRequest struct {
 
 func (x *ListManifestsRequest) Reset() {
 	*x = ListManifestsRequest{}
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -417,7 +895,7 @@ func (x *ListManifestsRequest) String() string {
 func (*ListManifestsRequest) ProtoMessage() {}
 
 func (x *ListManifestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -430,7 +908,7 @@ func (x *ListManifestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListManifestsRequest.ProtoReflect.Descriptor instead.
 func (*ListManifestsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListManifestsRequest) GetRepository() string {
@@ -464,7 +942,7 @@ type ListManifestsResponse struct {
 
 func (x *ListManifestsResponse) Reset() {
 	*x = ListManifestsResponse{}
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -476,7 +954,7 @@ func (x *ListManifestsResponse) String() string {
 func (*ListManifestsResponse) ProtoMessage() {}
 
 func (x *ListManifestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -489,7 +967,7 @@ func (x *ListManifestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListManifestsResponse.ProtoReflect.Descriptor instead.
 func (*ListManifestsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListManifestsResponse) GetManifests() []*Manifest {
@@ -525,7 +1003,7 @@ type Manifest struct {
 
 func (x *Manifest) Reset() {
 	*x = Manifest{}
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -537,7 +1015,7 @@ func (x *Manifest) String() string {
 func (*Manifest) ProtoMessage() {}
 
 func (x *Manifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -550,7 +1028,7 @@ func (x *Manifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Manifest.ProtoReflect.Descriptor instead.
 func (*Manifest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Manifest) GetDigest() string {
@@ -621,7 +1099,7 @@ type RemoveRepositoryRequest struct {
 
 func (x *RemoveRepositoryRequest) Reset() {
 	*x = RemoveRepositoryRequest{}
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -633,7 +1111,7 @@ func (x *RemoveRepositoryRequest) String() string {
 func (*RemoveRepositoryRequest) ProtoMessage() {}
 
 func (x *RemoveRepositoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -646,7 +1124,7 @@ func (x *RemoveRepositoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRepositoryRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRepositoryRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RemoveRepositoryRequest) GetName() string {
@@ -683,7 +1161,7 @@ type RemoveRepositoryResponse struct {
 
 func (x *RemoveRepositoryResponse) Reset() {
 	*x = RemoveRepositoryResponse{}
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +1173,7 @@ func (x *RemoveRepositoryResponse) String() string {
 func (*RemoveRepositoryResponse) ProtoMessage() {}
 
 func (x *RemoveRepositoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +1186,7 @@ func (x *RemoveRepositoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRepositoryResponse.ProtoReflect.Descriptor instead.
 func (*RemoveRepositoryResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveRepositoryResponse) GetRepository() *Repository {
@@ -747,7 +1225,7 @@ type RemoveTagRequest struct {
 
 func (x *RemoveTagRequest) Reset() {
 	*x = RemoveTagRequest{}
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +1237,7 @@ func (x *RemoveTagRequest) String() string {
 func (*RemoveTagRequest) ProtoMessage() {}
 
 func (x *RemoveTagRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +1250,7 @@ func (x *RemoveTagRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTagRequest.ProtoReflect.Descriptor instead.
 func (*RemoveTagRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveTagRequest) GetRepository() string {
@@ -827,7 +1305,7 @@ type RemoveTagResponse struct {
 
 func (x *RemoveTagResponse) Reset() {
 	*x = RemoveTagResponse{}
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +1317,7 @@ func (x *RemoveTagResponse) String() string {
 func (*RemoveTagResponse) ProtoMessage() {}
 
 func (x *RemoveTagResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +1330,7 @@ func (x *RemoveTagResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTagResponse.ProtoReflect.Descriptor instead.
 func (*RemoveTagResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveTagResponse) GetTag() *Tag {
@@ -903,7 +1381,7 @@ type RemoveManifestRequest struct {
 
 func (x *RemoveManifestRequest) Reset() {
 	*x = RemoveManifestRequest{}
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +1393,7 @@ func (x *RemoveManifestRequest) String() string {
 func (*RemoveManifestRequest) ProtoMessage() {}
 
 func (x *RemoveManifestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +1406,7 @@ func (x *RemoveManifestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveManifestRequest.ProtoReflect.Descriptor instead.
 func (*RemoveManifestRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveManifestRequest) GetRepository() string {
@@ -976,7 +1454,7 @@ type RemoveManifestResponse struct {
 
 func (x *RemoveManifestResponse) Reset() {
 	*x = RemoveManifestResponse{}
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -988,7 +1466,7 @@ func (x *RemoveManifestResponse) String() string {
 func (*RemoveManifestResponse) ProtoMessage() {}
 
 func (x *RemoveManifestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_repository_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1001,7 +1479,7 @@ func (x *RemoveManifestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveManifestResponse.ProtoReflect.Descriptor instead.
 func (*RemoveManifestResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_admin_v1_repository_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveManifestResponse) GetManifest() *Manifest {
@@ -1043,37 +1521,82 @@ var File_pontoon_admin_v1_repository_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\n" +
-	"!pontoon/admin/v1/repository.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/history.proto\"U\n" +
+	"!pontoon/admin/v1/repository.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/history.proto\x1a\x1epontoon/admin/v1/verdict.proto\"\xb6\x01\n" +
 	"\x17ListRepositoriesRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"\x84\x01\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x16\n" +
+	"\x06search\x18\x03 \x01(\tR\x06search\x12-\n" +
+	"\x05order\x18\x04 \x01(\x0e2\x17.pontoon.admin.v1.OrderR\x05order\x12\x18\n" +
+	"\aproject\x18\x05 \x01(\tR\aproject\"\xd4\x01\n" +
 	"\x18ListRepositoriesResponse\x12@\n" +
 	"\frepositories\x18\x01 \x03(\v2\x1c.pontoon.admin.v1.RepositoryR\frepositories\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x9e\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12.\n" +
+	"\x13previous_page_token\x18\x03 \x01(\tR\x11previousPageToken\x12\x1e\n" +
+	"\n" +
+	"unfinished\x18\x04 \x01(\bR\n" +
+	"unfinished\"\xb8\x01\n" +
 	"\n" +
 	"Repository\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x1c\n" +
 	"\tmanifests\x18\x04 \x01(\x03R\tmanifests\x12\x12\n" +
-	"\x04tags\x18\x05 \x01(\x03R\x04tags\"m\n" +
+	"\x04tags\x18\x05 \x01(\x03R\x04tags\x12\x18\n" +
+	"\aproxied\x18\x06 \x01(\bR\aproxied\"\xfb\x01\n" +
 	"\x0fListTagsRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"e\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x16\n" +
+	"\x06search\x18\x04 \x01(\tR\x06search\x12-\n" +
+	"\x05order\x18\x05 \x01(\x0e2\x17.pontoon.admin.v1.OrderR\x05order\x12\x1a\n" +
+	"\boutlines\x18\x06 \x01(\bR\boutlines\x12)\n" +
+	"\x10without_attached\x18\a \x01(\bR\x0fwithoutAttached\"\xa3\x02\n" +
 	"\x10ListTagsResponse\x12)\n" +
 	"\x04tags\x18\x01 \x03(\v2\x15.pontoon.admin.v1.TagR\x04tags\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x9e\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12.\n" +
+	"\x13previous_page_token\x18\x03 \x01(\tR\x11previousPageToken\x12\x1e\n" +
+	"\n" +
+	"unfinished\x18\x04 \x01(\bR\n" +
+	"unfinished\x12\x18\n" +
+	"\afilling\x18\x05 \x01(\bR\afilling\x12<\n" +
+	"\n" +
+	"repository\x18\x06 \x01(\v2\x1c.pontoon.admin.v1.RepositoryR\n" +
+	"repository\x12\x14\n" +
+	"\x05verbs\x18\a \x03(\tR\x05verbs\"\x8f\x02\n" +
 	"\x03Tag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x122\n" +
 	"\x06pushed\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06pushed\x12\x1b\n" +
 	"\tpushed_by\x18\x04 \x01(\tR\bpushedBy\x12\x1a\n" +
-	"\brevision\x18\x05 \x01(\x04R\brevision\"r\n" +
+	"\brevision\x18\x05 \x01(\x04R\brevision\x123\n" +
+	"\aoutline\x18\x06 \x01(\v2\x19.pontoon.admin.v1.OutlineR\aoutline\x12\x18\n" +
+	"\asubject\x18\a \x01(\tR\asubject\x12 \n" +
+	"\vprotections\x18\b \x03(\tR\vprotections\"\x89\x03\n" +
+	"\aOutline\x12/\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1b.pontoon.admin.v1.ImageKindR\x04kind\x12\x1d\n" +
+	"\n" +
+	"media_type\x18\x02 \x01(\tR\tmediaType\x12#\n" +
+	"\rartifact_type\x18\x03 \x01(\tR\fartifactType\x12\x12\n" +
+	"\x04size\x18\x04 \x01(\x03R\x04size\x128\n" +
+	"\tplatforms\x18\x05 \x03(\v2\x1a.pontoon.admin.v1.PlatformR\tplatforms\x12\x14\n" +
+	"\x05pulls\x18\x06 \x01(\x03R\x05pulls\x12;\n" +
+	"\vlast_pulled\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"lastPulled\x126\n" +
+	"\averdict\x18\b \x01(\v2\x1c.pontoon.admin.v1.TagVerdictR\averdict\x12\x16\n" +
+	"\x06pinned\x18\t \x01(\bR\x06pinned\x12\x18\n" +
+	"\apartial\x18\n" +
+	" \x01(\bR\apartial\"\x81\x01\n" +
+	"\bPlatform\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\x12\x12\n" +
+	"\x04size\x18\x03 \x01(\x03R\x04size\x12\x16\n" +
+	"\x06absent\x18\x04 \x01(\bR\x06absent\x12\x1d\n" +
+	"\n" +
+	"os_version\x18\x05 \x01(\tR\tosVersion\"r\n" +
 	"\x14ListManifestsRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -1133,7 +1656,19 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\treferrers\x18\x03 \x03(\tR\treferrers\x123\n" +
 	"\aerasure\x18\x04 \x01(\v2\x19.pontoon.admin.v1.ErasureR\aerasure\x129\n" +
 	"\n" +
-	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil2\xe8\x04\n" +
+	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil*p\n" +
+	"\x05Order\x12\x15\n" +
+	"\x11ORDER_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15ORDER_NAME_DESCENDING\x10\x01\x12\x10\n" +
+	"\fORDER_NEWEST\x10\x02\x12\x10\n" +
+	"\fORDER_OLDEST\x10\x03\x12\x11\n" +
+	"\rORDER_LARGEST\x10\x04*\x7f\n" +
+	"\tImageKind\x12\x1a\n" +
+	"\x16IMAGE_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10IMAGE_KIND_IMAGE\x10\x01\x12\x14\n" +
+	"\x10IMAGE_KIND_INDEX\x10\x02\x12\x14\n" +
+	"\x10IMAGE_KIND_CHART\x10\x03\x12\x14\n" +
+	"\x10IMAGE_KIND_OTHER\x10\x042\xe8\x04\n" +
 	"\x11RepositoryService\x12n\n" +
 	"\x10ListRepositories\x12).pontoon.admin.v1.ListRepositoriesRequest\x1a*.pontoon.admin.v1.ListRepositoriesResponse\"\x03\x90\x02\x01\x12V\n" +
 	"\bListTags\x12!.pontoon.admin.v1.ListTagsRequest\x1a\".pontoon.admin.v1.ListTagsResponse\"\x03\x90\x02\x01\x12e\n" +
@@ -1154,59 +1689,73 @@ func file_pontoon_admin_v1_repository_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_repository_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_repository_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_pontoon_admin_v1_repository_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_pontoon_admin_v1_repository_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_pontoon_admin_v1_repository_proto_goTypes = []any{
-	(*ListRepositoriesRequest)(nil),  // 0: pontoon.admin.v1.ListRepositoriesRequest
-	(*ListRepositoriesResponse)(nil), // 1: pontoon.admin.v1.ListRepositoriesResponse
-	(*Repository)(nil),               // 2: pontoon.admin.v1.Repository
-	(*ListTagsRequest)(nil),          // 3: pontoon.admin.v1.ListTagsRequest
-	(*ListTagsResponse)(nil),         // 4: pontoon.admin.v1.ListTagsResponse
-	(*Tag)(nil),                      // 5: pontoon.admin.v1.Tag
-	(*ListManifestsRequest)(nil),     // 6: pontoon.admin.v1.ListManifestsRequest
-	(*ListManifestsResponse)(nil),    // 7: pontoon.admin.v1.ListManifestsResponse
-	(*Manifest)(nil),                 // 8: pontoon.admin.v1.Manifest
-	(*RemoveRepositoryRequest)(nil),  // 9: pontoon.admin.v1.RemoveRepositoryRequest
-	(*RemoveRepositoryResponse)(nil), // 10: pontoon.admin.v1.RemoveRepositoryResponse
-	(*RemoveTagRequest)(nil),         // 11: pontoon.admin.v1.RemoveTagRequest
-	(*RemoveTagResponse)(nil),        // 12: pontoon.admin.v1.RemoveTagResponse
-	(*RemoveManifestRequest)(nil),    // 13: pontoon.admin.v1.RemoveManifestRequest
-	(*RemoveManifestResponse)(nil),   // 14: pontoon.admin.v1.RemoveManifestResponse
-	(*timestamppb.Timestamp)(nil),    // 15: google.protobuf.Timestamp
-	(*Erasure)(nil),                  // 16: pontoon.admin.v1.Erasure
+	(Order)(0),                       // 0: pontoon.admin.v1.Order
+	(ImageKind)(0),                   // 1: pontoon.admin.v1.ImageKind
+	(*ListRepositoriesRequest)(nil),  // 2: pontoon.admin.v1.ListRepositoriesRequest
+	(*ListRepositoriesResponse)(nil), // 3: pontoon.admin.v1.ListRepositoriesResponse
+	(*Repository)(nil),               // 4: pontoon.admin.v1.Repository
+	(*ListTagsRequest)(nil),          // 5: pontoon.admin.v1.ListTagsRequest
+	(*ListTagsResponse)(nil),         // 6: pontoon.admin.v1.ListTagsResponse
+	(*Tag)(nil),                      // 7: pontoon.admin.v1.Tag
+	(*Outline)(nil),                  // 8: pontoon.admin.v1.Outline
+	(*Platform)(nil),                 // 9: pontoon.admin.v1.Platform
+	(*ListManifestsRequest)(nil),     // 10: pontoon.admin.v1.ListManifestsRequest
+	(*ListManifestsResponse)(nil),    // 11: pontoon.admin.v1.ListManifestsResponse
+	(*Manifest)(nil),                 // 12: pontoon.admin.v1.Manifest
+	(*RemoveRepositoryRequest)(nil),  // 13: pontoon.admin.v1.RemoveRepositoryRequest
+	(*RemoveRepositoryResponse)(nil), // 14: pontoon.admin.v1.RemoveRepositoryResponse
+	(*RemoveTagRequest)(nil),         // 15: pontoon.admin.v1.RemoveTagRequest
+	(*RemoveTagResponse)(nil),        // 16: pontoon.admin.v1.RemoveTagResponse
+	(*RemoveManifestRequest)(nil),    // 17: pontoon.admin.v1.RemoveManifestRequest
+	(*RemoveManifestResponse)(nil),   // 18: pontoon.admin.v1.RemoveManifestResponse
+	(*timestamppb.Timestamp)(nil),    // 19: google.protobuf.Timestamp
+	(*TagVerdict)(nil),               // 20: pontoon.admin.v1.TagVerdict
+	(*Erasure)(nil),                  // 21: pontoon.admin.v1.Erasure
 }
 var file_pontoon_admin_v1_repository_proto_depIdxs = []int32{
-	2,  // 0: pontoon.admin.v1.ListRepositoriesResponse.repositories:type_name -> pontoon.admin.v1.Repository
-	15, // 1: pontoon.admin.v1.Repository.created:type_name -> google.protobuf.Timestamp
-	5,  // 2: pontoon.admin.v1.ListTagsResponse.tags:type_name -> pontoon.admin.v1.Tag
-	15, // 3: pontoon.admin.v1.Tag.pushed:type_name -> google.protobuf.Timestamp
-	8,  // 4: pontoon.admin.v1.ListManifestsResponse.manifests:type_name -> pontoon.admin.v1.Manifest
-	15, // 5: pontoon.admin.v1.Manifest.pushed:type_name -> google.protobuf.Timestamp
-	2,  // 6: pontoon.admin.v1.RemoveRepositoryResponse.repository:type_name -> pontoon.admin.v1.Repository
-	16, // 7: pontoon.admin.v1.RemoveRepositoryResponse.erasure:type_name -> pontoon.admin.v1.Erasure
-	15, // 8: pontoon.admin.v1.RemoveRepositoryResponse.held_until:type_name -> google.protobuf.Timestamp
-	5,  // 9: pontoon.admin.v1.RemoveTagResponse.tag:type_name -> pontoon.admin.v1.Tag
-	16, // 10: pontoon.admin.v1.RemoveTagResponse.erasure:type_name -> pontoon.admin.v1.Erasure
-	15, // 11: pontoon.admin.v1.RemoveTagResponse.held_until:type_name -> google.protobuf.Timestamp
-	8,  // 12: pontoon.admin.v1.RemoveManifestResponse.manifest:type_name -> pontoon.admin.v1.Manifest
-	16, // 13: pontoon.admin.v1.RemoveManifestResponse.erasure:type_name -> pontoon.admin.v1.Erasure
-	15, // 14: pontoon.admin.v1.RemoveManifestResponse.held_until:type_name -> google.protobuf.Timestamp
-	0,  // 15: pontoon.admin.v1.RepositoryService.ListRepositories:input_type -> pontoon.admin.v1.ListRepositoriesRequest
-	3,  // 16: pontoon.admin.v1.RepositoryService.ListTags:input_type -> pontoon.admin.v1.ListTagsRequest
-	6,  // 17: pontoon.admin.v1.RepositoryService.ListManifests:input_type -> pontoon.admin.v1.ListManifestsRequest
-	9,  // 18: pontoon.admin.v1.RepositoryService.RemoveRepository:input_type -> pontoon.admin.v1.RemoveRepositoryRequest
-	11, // 19: pontoon.admin.v1.RepositoryService.RemoveTag:input_type -> pontoon.admin.v1.RemoveTagRequest
-	13, // 20: pontoon.admin.v1.RepositoryService.RemoveManifest:input_type -> pontoon.admin.v1.RemoveManifestRequest
-	1,  // 21: pontoon.admin.v1.RepositoryService.ListRepositories:output_type -> pontoon.admin.v1.ListRepositoriesResponse
-	4,  // 22: pontoon.admin.v1.RepositoryService.ListTags:output_type -> pontoon.admin.v1.ListTagsResponse
-	7,  // 23: pontoon.admin.v1.RepositoryService.ListManifests:output_type -> pontoon.admin.v1.ListManifestsResponse
-	10, // 24: pontoon.admin.v1.RepositoryService.RemoveRepository:output_type -> pontoon.admin.v1.RemoveRepositoryResponse
-	12, // 25: pontoon.admin.v1.RepositoryService.RemoveTag:output_type -> pontoon.admin.v1.RemoveTagResponse
-	14, // 26: pontoon.admin.v1.RepositoryService.RemoveManifest:output_type -> pontoon.admin.v1.RemoveManifestResponse
-	21, // [21:27] is the sub-list for method output_type
-	15, // [15:21] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	0,  // 0: pontoon.admin.v1.ListRepositoriesRequest.order:type_name -> pontoon.admin.v1.Order
+	4,  // 1: pontoon.admin.v1.ListRepositoriesResponse.repositories:type_name -> pontoon.admin.v1.Repository
+	19, // 2: pontoon.admin.v1.Repository.created:type_name -> google.protobuf.Timestamp
+	0,  // 3: pontoon.admin.v1.ListTagsRequest.order:type_name -> pontoon.admin.v1.Order
+	7,  // 4: pontoon.admin.v1.ListTagsResponse.tags:type_name -> pontoon.admin.v1.Tag
+	4,  // 5: pontoon.admin.v1.ListTagsResponse.repository:type_name -> pontoon.admin.v1.Repository
+	19, // 6: pontoon.admin.v1.Tag.pushed:type_name -> google.protobuf.Timestamp
+	8,  // 7: pontoon.admin.v1.Tag.outline:type_name -> pontoon.admin.v1.Outline
+	1,  // 8: pontoon.admin.v1.Outline.kind:type_name -> pontoon.admin.v1.ImageKind
+	9,  // 9: pontoon.admin.v1.Outline.platforms:type_name -> pontoon.admin.v1.Platform
+	19, // 10: pontoon.admin.v1.Outline.last_pulled:type_name -> google.protobuf.Timestamp
+	20, // 11: pontoon.admin.v1.Outline.verdict:type_name -> pontoon.admin.v1.TagVerdict
+	12, // 12: pontoon.admin.v1.ListManifestsResponse.manifests:type_name -> pontoon.admin.v1.Manifest
+	19, // 13: pontoon.admin.v1.Manifest.pushed:type_name -> google.protobuf.Timestamp
+	4,  // 14: pontoon.admin.v1.RemoveRepositoryResponse.repository:type_name -> pontoon.admin.v1.Repository
+	21, // 15: pontoon.admin.v1.RemoveRepositoryResponse.erasure:type_name -> pontoon.admin.v1.Erasure
+	19, // 16: pontoon.admin.v1.RemoveRepositoryResponse.held_until:type_name -> google.protobuf.Timestamp
+	7,  // 17: pontoon.admin.v1.RemoveTagResponse.tag:type_name -> pontoon.admin.v1.Tag
+	21, // 18: pontoon.admin.v1.RemoveTagResponse.erasure:type_name -> pontoon.admin.v1.Erasure
+	19, // 19: pontoon.admin.v1.RemoveTagResponse.held_until:type_name -> google.protobuf.Timestamp
+	12, // 20: pontoon.admin.v1.RemoveManifestResponse.manifest:type_name -> pontoon.admin.v1.Manifest
+	21, // 21: pontoon.admin.v1.RemoveManifestResponse.erasure:type_name -> pontoon.admin.v1.Erasure
+	19, // 22: pontoon.admin.v1.RemoveManifestResponse.held_until:type_name -> google.protobuf.Timestamp
+	2,  // 23: pontoon.admin.v1.RepositoryService.ListRepositories:input_type -> pontoon.admin.v1.ListRepositoriesRequest
+	5,  // 24: pontoon.admin.v1.RepositoryService.ListTags:input_type -> pontoon.admin.v1.ListTagsRequest
+	10, // 25: pontoon.admin.v1.RepositoryService.ListManifests:input_type -> pontoon.admin.v1.ListManifestsRequest
+	13, // 26: pontoon.admin.v1.RepositoryService.RemoveRepository:input_type -> pontoon.admin.v1.RemoveRepositoryRequest
+	15, // 27: pontoon.admin.v1.RepositoryService.RemoveTag:input_type -> pontoon.admin.v1.RemoveTagRequest
+	17, // 28: pontoon.admin.v1.RepositoryService.RemoveManifest:input_type -> pontoon.admin.v1.RemoveManifestRequest
+	3,  // 29: pontoon.admin.v1.RepositoryService.ListRepositories:output_type -> pontoon.admin.v1.ListRepositoriesResponse
+	6,  // 30: pontoon.admin.v1.RepositoryService.ListTags:output_type -> pontoon.admin.v1.ListTagsResponse
+	11, // 31: pontoon.admin.v1.RepositoryService.ListManifests:output_type -> pontoon.admin.v1.ListManifestsResponse
+	14, // 32: pontoon.admin.v1.RepositoryService.RemoveRepository:output_type -> pontoon.admin.v1.RemoveRepositoryResponse
+	16, // 33: pontoon.admin.v1.RepositoryService.RemoveTag:output_type -> pontoon.admin.v1.RemoveTagResponse
+	18, // 34: pontoon.admin.v1.RepositoryService.RemoveManifest:output_type -> pontoon.admin.v1.RemoveManifestResponse
+	29, // [29:35] is the sub-list for method output_type
+	23, // [23:29] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_repository_proto_init() }
@@ -1215,18 +1764,20 @@ func file_pontoon_admin_v1_repository_proto_init() {
 		return
 	}
 	file_pontoon_admin_v1_history_proto_init()
+	file_pontoon_admin_v1_verdict_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_repository_proto_rawDesc), len(file_pontoon_admin_v1_repository_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   15,
+			NumEnums:      2,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_pontoon_admin_v1_repository_proto_goTypes,
 		DependencyIndexes: file_pontoon_admin_v1_repository_proto_depIdxs,
+		EnumInfos:         file_pontoon_admin_v1_repository_proto_enumTypes,
 		MessageInfos:      file_pontoon_admin_v1_repository_proto_msgTypes,
 	}.Build()
 	File_pontoon_admin_v1_repository_proto = out.File
