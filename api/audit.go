@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
@@ -17,7 +18,7 @@ import (
 // caller is who sends a request, or claimed to.
 type caller struct {
 	name, method, credential, rule string
-	failed                         bool
+	failed, inSession              bool
 }
 
 // NoteIdentity tells the access log and the audit trail who asks. Like the next two, it does nothing outside a request.
@@ -39,7 +40,7 @@ func NoteError(ctx context.Context, err error) {
 
 func noteCaller(ctx context.Context, id policy.Identity, failed bool) {
 	if x := exchangeOf(ctx); x != nil {
-		x.caller.Store(&caller{id.Name, id.Method, cmp.Or(id.Secret, id.Trust), id.Rule, failed})
+		x.caller.Store(&caller{id.Name, id.Method, cmp.Or(id.Secret, id.Trust), id.Rule, failed, id.Session != ""})
 	}
 }
 
@@ -70,9 +71,9 @@ func (s *Server) audit(r *http.Request, res *response) {
 			Ip: r.RemoteAddr, UserAgent: r.UserAgent(), RequestId: x.id,
 		}
 	}
-	// A password can be tried at any route. Tokens were recorded when they were given out.
-	if scheme, _, _ := strings.Cut(r.Header.Get("Authorization"), " "); who.name != "" && !who.failed &&
-		(x.route.handler == handlerToken || strings.EqualFold(scheme, "Basic")) {
+	// A password can be tried at any route. Tokens and sessions were recorded when they were given out.
+	if scheme, _, _ := strings.Cut(r.Header.Get("Authorization"), " "); who.name != "" && !who.failed && !who.inSession &&
+		(x.route.handler == handlerToken || strings.HasPrefix(r.URL.Path, auth.ConsolePath) || strings.EqualFold(scheme, "Basic")) {
 		s.cfg.Audit(about("login", "accepted"))
 	}
 	action, outcome := x.route.action(r.Method), "refused"

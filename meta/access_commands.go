@@ -12,7 +12,7 @@ import (
 // ActorOf is an identity as a command carries it to Apply, which judges it again.
 func ActorOf(id policy.Identity) *metav1.Actor {
 	a := &metav1.Actor{
-		Name: id.Name, Method: id.Method, Groups: id.Groups, Source: id.Source, Trust: id.Trust,
+		Name: id.Name, Method: id.Method, Groups: id.Groups, Source: id.Source, Trust: id.Trust, Session: id.Session,
 		Subject: id.Subject, Secret: id.Secret, Issued: id.Issued, Address: id.Address.AsSlice(), Time: id.Time,
 	}
 	for _, g := range id.Grants {
@@ -24,7 +24,7 @@ func ActorOf(id policy.Identity) *metav1.Actor {
 func identityOf(a *metav1.Actor) policy.Identity {
 	address, _ := netip.AddrFromSlice(a.GetAddress())
 	id := policy.Identity{
-		Name: a.GetName(), Method: a.GetMethod(), Groups: a.GetGroups(), Source: a.GetSource(), Trust: a.GetTrust(),
+		Name: a.GetName(), Method: a.GetMethod(), Groups: a.GetGroups(), Source: a.GetSource(), Trust: a.GetTrust(), Session: a.GetSession(),
 		Subject: a.GetSubject(), Secret: a.GetSecret(), Issued: a.GetIssued(), Address: address, Time: a.GetTime(),
 	}
 	for _, g := range a.GetGrants() {
@@ -106,6 +106,8 @@ func (t accounts) needs(c *metav1.Command) error {
 		return t.mayIssue(k.IssueSecret.GetSubject())
 	case *metav1.Command_RevokeSecret:
 		return t.mayRevoke(k.RevokeSecret)
+	case *metav1.Command_OpenSession:
+		return sessions(t).mayOpen()
 	case *metav1.Command_DisableSubject:
 		return t.mayDisable(k.DisableSubject)
 	case *metav1.Command_SetProxy:
@@ -160,10 +162,12 @@ func (t accounts) manages(subject string, patterns []string) error {
 		": that takes an admin of **, or for a robot an admin of its first rights and of all that it has now"}
 }
 
-// inPerson says whether the actor is this user, with their password. A token that could make tokens would never expire.
+// inPerson says whether the actor is this user, with their password or in a session straight from their issuer. A token that could
+// make tokens would never expire.
 func (t accounts) inPerson(subject string) bool {
-	method := t.env.GetActor().GetMethod()
-	return t.rights.Subject() == subject && (method == "htpasswd" || method == policy.SourceLDAP)
+	actor := t.env.GetActor()
+	method, vouched := actor.GetMethod(), actor.GetSession() != "" && actor.GetSecret() == ""
+	return t.rights.Subject() == subject && (method == "htpasswd" || method == policy.SourceLDAP || method == policy.MethodOIDC && vouched)
 }
 
 // mayIssue lets no admin make a user's token, with which they would act under that name.

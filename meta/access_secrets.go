@@ -85,7 +85,7 @@ func (a Access) Disabled() (map[string]*metav1.Stamp, error) {
 }
 
 // Rights answers what an identity may do. The door has proven who it is; here the login must still count: the subject is not
-// disabled, its secret, account and mapping live, and a robot comes from where it may. Else the refusal is
+// disabled, its secret, account, mapping and session live, and a robot comes from where it may. Else the refusal is
 // KIND_UNAUTHENTICATED, for the address KIND_DENIED.
 func (a Access) Rights(id policy.Identity) (policy.Rights, error) {
 	if id.Subject == "" || id.Subject == policy.Anonymous {
@@ -98,7 +98,7 @@ func (a Access) Rights(id policy.Identity) (policy.Rights, error) {
 	disabled, robot := a.IsDisabled(id.Subject), a.rules.Robot(id.Subject)
 	var err error
 	id.Source, id.Trust = cmp.Or(id.Source, secret.GetSource()), cmp.Or(id.Trust, secret.GetTrust())
-	unknown := a.vouch(&id)
+	unknown := cmp.Or(a.vouch(&id), a.inSession(id))
 	switch {
 	case a.r.err != nil:
 		err = a.r.err
@@ -234,6 +234,9 @@ func (t accounts) revokeSecret(c *metav1.RevokeSecret) (*metav1.Result, error) {
 	if len(secrets) == 0 && jobs == 0 && c.GetId() != "" {
 		return nil, unknown(metav1.Noun_NOUN_SECRET, "%s: has no secret of that id", c.GetSubject())
 	}
+	if c.GetId() == "" {
+		sessions(t).endAll(c.GetSubject())
+	}
 	return counted(jobs+t.revoke(secrets...), false), nil
 }
 
@@ -272,6 +275,7 @@ func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, erro
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_DISABLE_SUBJECT, Subject: subject})
 	if t.rules.Robot(subject) == nil {
 		t.revoke(t.secretsOf(subject)...)
+		sessions(t).endAll(subject)
 	}
 	return nil, nil
 }

@@ -243,6 +243,10 @@ func (t *txn) dispatch(c *metav1.Command) (*metav1.Result, error) {
 		return accounts{&t.change}.forgetAccount(k.ForgetAccount)
 	case *metav1.Command_TradeToken:
 		return accounts{&t.change}.tradeToken(k.TradeToken)
+	case *metav1.Command_OpenSession:
+		return sessions{&t.change}.open(k.OpenSession)
+	case *metav1.Command_EndSession:
+		return sessions{&t.change}.end(k.EndSession)
 	case *metav1.Command_RestoreContent:
 		return t.restoreContent(k.RestoreContent)
 	case *metav1.Command_RestoreRepository:

@@ -40,6 +40,9 @@ func fates() map[byte]fate {
 		rangeAuditRetention: fateNewest, rangeAccount: fateNewest, rangeJob: fateNewest, rangeTrade: fateNewest, rangePerson: fateNewest,
 		rangeAcme: fateNewest, rangeTombstone: fateRewritten,
 
+		// A session that was ended since must not come back.
+		rangeSession: fateDropped, rangeSessionExpiry: fateDropped,
+
 		// Followers of events. The cursors of nodes go with them.
 		rangeCursor: fateRewritten, rangeTrimmed: fateKept, rangeWebhook: fateKept, rangeSetAside: fateKept,
 

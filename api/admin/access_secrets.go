@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -88,6 +89,11 @@ func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenReques
 		return nil, err
 	}
 	secret := &metav1.Secret{Source: source, Description: req.GetDescription(), Expires: endOf(cmp.Or(req.GetLifetime(), durationpb.New(tokenLifetime)).AsDuration())}
+	if id, _ := identityOf(ctx); id.TokensUntil != 0 && (secret.Expires == 0 || secret.Expires > id.TokensUntil) {
+		secret.Expires = id.TokensUntil
+		warnings = append(warnings, fmt.Sprintf("this token ends on %s, as one of `pontoon login` would: %s does not tell the registry who has left",
+			time.Unix(0, id.TokensUntil).UTC().Format(time.RFC3339), id.Source))
+	}
 	switch {
 	case len(req.GetRepositories()) > 0:
 		secret.Limit = &metav1.Limit{Role: cmp.Or(req.GetRole(), "admin"), Repositories: req.GetRepositories()}

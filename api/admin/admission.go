@@ -8,7 +8,6 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -22,10 +21,10 @@ type admission struct {
 
 // refusal says why the caller may not make a call, or why a node that is not open does not take it; nil: it goes on.
 func (a admission) refusal(ctx context.Context, procedure string) error {
-	if err := judgeMethod(ctx, a.ledger); err != nil {
+	if err := judgeMethod(ctx, a.ledger, procedure); err != nil {
 		return err
 	}
-	if a.closed == nil || procedure == adminv1connect.StatusServiceGetStatusProcedure || procedure == adminv1connect.MemberServiceListMembersProcedure {
+	if a.closed == nil || tellsOfOutage(procedure) {
 		return nil
 	}
 	return a.closed()

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -25,6 +26,8 @@ type origin struct {
 	address, requestID, userAgent, host string
 	// login asks the door again, for a call that lasts.
 	login func() (policy.Identity, error)
+	// visit says that it is the console's.
+	visit bool
 }
 
 type originKey struct{}
@@ -34,6 +37,19 @@ func originOf(ctx context.Context) origin {
 	return o
 }
 
+// of is the context of the calls that r makes.
+func (o origin) of(r *http.Request, id policy.Identity) context.Context {
+	o.address, o.userAgent, o.host = r.RemoteAddr, r.UserAgent(), r.Host
+	return context.WithValue(withIdentity(r.Context(), id), originKey{}, o)
+}
+
+// Visit is the context with which the console calls the handler that New made, for the visitor who sends r. An identity without a
+// subject is anonymous here: no visitor has what the socket has.
+func Visit(r *http.Request, requestID string, id policy.Identity) context.Context {
+	id.Subject = cmp.Or(id.Subject, policy.Anonymous)
+	return origin{requestID: requestID, visit: true}.of(r, id)
+}
+
 // Remote serves the handler that New made to callers away from the node. They are identified before their body is read.
 func Remote(services http.Handler, login Login) http.Handler {
 	refusals := connect.NewErrorWriter()
@@ -41,8 +57,8 @@ func Remote(services http.Handler, login Login) http.Handler {
 		w.Header().Set("Cache-Control", "no-store")
 		id, err := operator(login, r)
 		if err == nil {
-			from := origin{r.RemoteAddr, w.Header().Get("X-Request-Id"), r.UserAgent(), r.Host, func() (policy.Identity, error) { return operator(login, r) }}
-			services.ServeHTTP(w, r.WithContext(context.WithValue(withIdentity(r.Context(), id), originKey{}, from)))
+			from := origin{requestID: w.Header().Get("X-Request-Id"), login: func() (policy.Identity, error) { return operator(login, r) }}
+			services.ServeHTTP(w, r.WithContext(from.of(r, id)))
 			return
 		}
 		if meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED {

@@ -165,16 +165,26 @@ func rightOf(ctx context.Context) right {
 }
 
 // judgeMethod judges what does not depend on the request. The socket needs no state for it, so it works without a quorum.
-func judgeMethod(ctx context.Context, ledger meta.Ledger) error {
+func judgeMethod(ctx context.Context, ledger meta.Ledger, procedure string) error {
 	switch id, _ := identityOf(ctx); {
 	case id.Subject == "":
 	case rightOf(ctx).scope == onSocket, ledger == nil:
 		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_NODE,
 			"this call means the node that answers it, and behind a balancer that is any: make it on that node, by its socket")
+	case originOf(ctx).visit && tellsOfOutage(procedure):
+		// A browser has no socket to turn to. The last rules that the node knows count for as long as they do for pulls.
+		return ledger.View(ctx, meta.Read{Content: true, Local: id.Subject == policy.Passerby}, func(v *meta.View) error {
+			return v.Access().Judge(id, policy.Access{Repository: policy.Everything, Verb: rightOf(ctx).verb})
+		})
 	case rightOf(ctx).scope == onCluster:
 		return look(ctx, ledger, policy.Everything, func(sight) error { return nil })
 	}
 	return nil
+}
+
+// tellsOfOutage says whether a method answers from what this node knows, also when it is closed or without a quorum.
+func tellsOfOutage(procedure string) bool {
+	return procedure == adminv1connect.StatusServiceGetStatusProcedure || procedure == adminv1connect.MemberServiceListMembersProcedure
 }
 
 // sight is a View, and the caller as that state knows them.

@@ -66,6 +66,8 @@ type Config struct {
 	Host string
 	// TokenLifetime is how long a registry token lasts (access.tokenlifetime). Default 15 min; 1 min to 24 h.
 	TokenLifetime time.Duration
+	// SessionLifetime is how long a login at the console lasts (access.sessionlifetime). Default 12 h; at most MaxSession.
+	SessionLifetime time.Duration
 
 	// RequestsPerMinute is what Limiter allows one identity (access.requests.perminute); 0: any number. RequestBurst of them
 	// may come at once (access.requests.burst); default: a minute's. Both are at most MaxRequests.
@@ -120,6 +122,9 @@ func (c Config) Validate() error {
 	if c.TokenLifetime != 0 && (c.TokenLifetime < time.Minute || c.TokenLifetime > 24*time.Hour) {
 		return fmt.Errorf("auth: TokenLifetime %v is not between 1m and 24h", c.TokenLifetime)
 	}
+	if c.SessionLifetime < 0 || c.SessionLifetime > MaxSession {
+		return fmt.Errorf("auth: SessionLifetime %v is not between 0 and %v", c.SessionLifetime, MaxSession)
+	}
 	if c.Ledger != nil && (c.NodeID == "" || c.Keys == nil || c.ClientAddress == nil) {
 		return errors.New("auth: NodeID, Keys and ClientAddress are required with a Ledger")
 	}
@@ -159,6 +164,9 @@ func New(c Config) (*Authenticator, error) {
 	}
 	if c.TokenLifetime == 0 {
 		c.TokenLifetime = 15 * time.Minute
+	}
+	if c.SessionLifetime == 0 {
+		c.SessionLifetime = 12 * time.Hour
 	}
 	a := &Authenticator{
 		cfg: c, uses: uses{pending: map[[2]string]bool{}}, streaks: streaks{of: newMemory[int](streakTTL, maxMetered)},

@@ -83,7 +83,7 @@ func (a *Authenticator) grant(r *http.Request) (any, error) {
 		err = unauthenticated("%v", errNoCredentials) // the token would open nothing, and a browser asks for a password now
 	}
 	if err == nil && l.line != "" {
-		err = a.recordLine(r.Context(), l, scopes)
+		err = a.recordLine(r.Context(), l, recordsLines, writes(scopes))
 	}
 	if err != nil {
 		return nil, err

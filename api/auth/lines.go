@@ -44,17 +44,17 @@ func (a *Authenticator) confirmUser(l *login) error {
 	return nil
 }
 
-// recordLine lets a login rest on the row of its line, which it writes if need be. Without a quorum a login for pulls does
-// without, so that pulls by digest go on.
-func (a *Authenticator) recordLine(ctx context.Context, l *login, scopes []policy.Access) error {
-	rules := false
+// recordLine lets a login rest on the row of its line, which it writes in a state that records lines. Without a quorum a login
+// that will not write does without, so that pulls by digest go on.
+func (a *Authenticator) recordLine(ctx context.Context, l *login, records func(*meta.View) bool, willWrite bool) error {
+	wanted := false
 	look := func(v *meta.View) (err error) {
-		rules = recordsLines(v)
+		wanted = records(v)
 		l.row, err = v.Access().Secret(l.Subject, l.line)
 		return err
 	}
 	err := a.local(look)
-	if err == nil && rules && (l.row == nil || !l.stale && !slices.Contains(l.row.GetNodes(), a.cfg.NodeID)) {
+	if err == nil && wanted && (l.row == nil || !l.stale && !slices.Contains(l.row.GetNodes(), a.cfg.NodeID)) {
 		if err = a.noteLine(ctx, &metav1.NotePassword{Subject: l.Subject, Id: l.line}); err == nil {
 			err = a.local(look)
 		}
@@ -62,7 +62,7 @@ func (a *Authenticator) recordLine(ctx context.Context, l *login, scopes []polic
 	switch {
 	case l.row != nil:
 		l.Secret, l.Issued = l.line, l.row.GetCreated().GetIndex()
-	case err != nil && (!l.stale || writes(scopes)):
+	case err != nil && (!l.stale || willWrite):
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "the login could not be recorded: %v", err)
 	}
 	return nil

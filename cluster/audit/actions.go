@@ -87,6 +87,9 @@ var changeActions = map[metav1.Action]string{
 	metav1.Action_ACTION_CHANGE_ACCOUNT:  "account.change",
 	metav1.Action_ACTION_SUSPEND_ACCOUNT: "account.suspend",
 	metav1.Action_ACTION_FORGET_ACCOUNT:  "account.forget",
+
+	metav1.Action_ACTION_OPEN_SESSION: "session.open",
+	metav1.Action_ACTION_END_SESSION:  "session.end",
 }
 
 const (

@@ -129,7 +129,7 @@ type TLSConfig struct {
 
 // AccessConfig is section access. The rules themselves are in the ledger.
 type AccessConfig struct {
-	TokenLifetime                   time.Duration
+	TokenLifetime, SessionLifetime  time.Duration
 	RequestsPerMinute, RequestBurst int64
 }
 

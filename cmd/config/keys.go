@@ -62,6 +62,8 @@ func generalKeys(c *Config) []key {
 		{path: "auth.htpasswd.path", into: text{&c.Auth.Path, nil}, file: "make it with `htpasswd -Bc FILE USER`", doc: "bcrypt entries; read again when it changes"},
 		{path: "access.tokenlifetime", into: span{&c.Access.TokenLifetime, time.Minute, day}, def: "15m",
 			doc: "how long clients use a token before they log in again; revoking does not wait for it"},
+		{path: "access.sessionlifetime", into: span{&c.Access.SessionLifetime, time.Minute, auth.MaxSession}, def: "12h",
+			doc: "how long a login at the console lasts; revoking does not wait for it"},
 		{path: "access.requests.perminute", into: number{&c.Access.RequestsPerMinute, 0, auth.MaxRequests}, def: "0",
 			doc: "requests that this node takes from one user or robot, or from one address without a login; 0: any number"},
 		{path: "access.requests.burst", into: number{&c.Access.RequestBurst, 0, auth.MaxRequests}, def: "0",

@@ -57,7 +57,7 @@ func (c *Config) ForCluster(secrets []string, m *api.Metrics, log *slog.Logger) 
 func (c *Config) ForAuth(m *api.Metrics, log *slog.Logger) auth.Config {
 	return auth.Config{
 		Mode: cmp.Or(c.Auth.Kind, auth.ModeNone), Realm: c.Auth.Realm, Path: c.Auth.Path,
-		Host: c.HTTP.Host, TokenLifetime: c.Access.TokenLifetime, ClientAddress: api.ClientAddress,
+		Host: c.HTTP.Host, TokenLifetime: c.Access.TokenLifetime, SessionLifetime: c.Access.SessionLifetime, ClientAddress: api.ClientAddress,
 		RequestsPerMinute: int(c.Access.RequestsPerMinute), RequestBurst: int(c.Access.RequestBurst),
 		OnLogin:    m.Login,
 		OnIdentity: api.NoteIdentity, OnFailure: api.NoteFailedLogin, OnRefusal: api.NoteError,

@@ -33,6 +33,10 @@ type Identity struct {
 	Source string
 	// Trust is the id of the mapping by which an ID token is a robot's.
 	Trust string
+	// Session is the id of the console's session that the caller is in. Empty: none.
+	Session string
+	// TokensUntil is the latest expiry of a personal token that the caller makes, in Unix nanoseconds; 0: any.
+	TokensUntil int64
 	// Grants are all that a subject of KindForeign may do.
 	Grants []Access
 	// Address is the client's own; zero where only a balancer's is known.
@@ -125,6 +129,8 @@ const (
 	KindLogin = "login:"
 	// KindForeign is whom a foreign token server names. No rule means them.
 	KindForeign = "foreign:"
+	// Passerby is a visitor of the console in a registry without logins. Like any of KindForeign they have their Grants alone.
+	Passerby = KindForeign
 	// Everybody is whoever has logged in.
 	Everybody = "everybody"
 	// Anonymous is whoever has not. What a rule grants them it grants all: logging in takes nothing away.

@@ -147,11 +147,15 @@ func (r Rights) Judge(a Access, tag string) error {
 	if r.foreign {
 		why = "the token does not grant it within auth.token.repositories"
 	}
+	who := r.subject
+	if who == Passerby {
+		who, why = "a visitor", "in a registry without logins that takes the socket of a node"
+	}
 	what := cmp.Or(a.Repository, "any repository")
 	if tag != "" {
 		what += ":" + tag
 	}
-	denied.Message = fmt.Sprintf("%s may not %s %s: %s", r.subject, a.Verb, what, why)
+	denied.Message = fmt.Sprintf("%s may not %s %s: %s", who, a.Verb, what, why)
 	return denied
 }
 

@@ -159,6 +159,8 @@ type Command struct {
 	//	*Command_NoteAccount
 	//	*Command_ForgetAccount
 	//	*Command_TradeToken
+	//	*Command_OpenSession
+	//	*Command_EndSession
 	//	*Command_SetFreeze
 	//	*Command_PromoteContent
 	//	*Command_CreateWebhook
@@ -773,6 +775,24 @@ func (x *Command) GetTradeToken() *TradeToken {
 	return nil
 }
 
+func (x *Command) GetOpenSession() *OpenSession {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_OpenSession); ok {
+			return x.OpenSession
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEndSession() *EndSession {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_EndSession); ok {
+			return x.EndSession
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetFreeze() *SetFreeze {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_SetFreeze); ok {
@@ -1325,6 +1345,14 @@ type Command_TradeToken struct {
 	TradeToken *TradeToken `protobuf:"bytes,132,opt,name=trade_token,json=tradeToken,proto3,oneof"`
 }
 
+type Command_OpenSession struct {
+	OpenSession *OpenSession `protobuf:"bytes,230,opt,name=open_session,json=openSession,proto3,oneof"`
+}
+
+type Command_EndSession struct {
+	EndSession *EndSession `protobuf:"bytes,231,opt,name=end_session,json=endSession,proto3,oneof"`
+}
+
 type Command_SetFreeze struct {
 	SetFreeze *SetFreeze `protobuf:"bytes,140,opt,name=set_freeze,json=setFreeze,proto3,oneof"`
 }
@@ -1580,6 +1608,10 @@ func (*Command_ForgetAccount) isCommand_Kind() {}
 
 func (*Command_TradeToken) isCommand_Kind() {}
 
+func (*Command_OpenSession) isCommand_Kind() {}
+
+func (*Command_EndSession) isCommand_Kind() {}
+
 func (*Command_SetFreeze) isCommand_Kind() {}
 
 func (*Command_PromoteContent) isCommand_Kind() {}
@@ -1778,9 +1810,11 @@ type Actor struct {
 	Address []byte `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
 	Time    int64  `protobuf:"varint,8,opt,name=time,proto3" json:"time,omitempty"`
 	// From version 7 on.
-	Source        string   `protobuf:"bytes,9,opt,name=source,proto3" json:"source,omitempty"`
-	Trust         string   `protobuf:"bytes,10,opt,name=trust,proto3" json:"trust,omitempty"`
-	Grants        []*Grant `protobuf:"bytes,11,rep,name=grants,proto3" json:"grants,omitempty"`
+	Source string   `protobuf:"bytes,9,opt,name=source,proto3" json:"source,omitempty"`
+	Trust  string   `protobuf:"bytes,10,opt,name=trust,proto3" json:"trust,omitempty"`
+	Grants []*Grant `protobuf:"bytes,11,rep,name=grants,proto3" json:"grants,omitempty"`
+	// From version 9 on.
+	Session       string `protobuf:"bytes,12,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1890,6 +1924,13 @@ func (x *Actor) GetGrants() []*Grant {
 		return x.Grants
 	}
 	return nil
+}
+
+func (x *Actor) GetSession() string {
+	if x != nil {
+		return x.Session
+	}
+	return ""
 }
 
 // Grant is one thing that a foreign token allows.
@@ -5263,12 +5304,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xfc1\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x813\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5347,7 +5388,10 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\fnote_account\x18\x82\x01 \x01(\v2\x1c.pontoon.meta.v1.NoteAccountH\x00R\vnoteAccount\x12H\n" +
 	"\x0eforget_account\x18\x83\x01 \x01(\v2\x1e.pontoon.meta.v1.ForgetAccountH\x00R\rforgetAccount\x12?\n" +
 	"\vtrade_token\x18\x84\x01 \x01(\v2\x1b.pontoon.meta.v1.TradeTokenH\x00R\n" +
-	"tradeToken\x12<\n" +
+	"tradeToken\x12B\n" +
+	"\fopen_session\x18\xe6\x01 \x01(\v2\x1c.pontoon.meta.v1.OpenSessionH\x00R\vopenSession\x12?\n" +
+	"\vend_session\x18\xe7\x01 \x01(\v2\x1b.pontoon.meta.v1.EndSessionH\x00R\n" +
+	"endSession\x12<\n" +
 	"\n" +
 	"set_freeze\x18\x8c\x01 \x01(\v2\x1a.pontoon.meta.v1.SetFreezeH\x00R\tsetFreeze\x12K\n" +
 	"\x0fpromote_content\x18\x8d\x01 \x01(\v2\x1f.pontoon.meta.v1.PromoteContentH\x00R\x0epromoteContent\x12H\n" +
@@ -5404,7 +5448,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"provenance\x18\b \x01(\v2\x1b.pontoon.meta.v1.ProvenanceR\n" +
 	"provenance\x12\x16\n" +
-	"\x06mirror\x18\t \x01(\tR\x06mirror\"\xa1\x02\n" +
+	"\x06mirror\x18\t \x01(\tR\x06mirror\"\xbb\x02\n" +
 	"\x05Actor\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x16\n" +
@@ -5417,7 +5461,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06source\x18\t \x01(\tR\x06source\x12\x14\n" +
 	"\x05trust\x18\n" +
 	" \x01(\tR\x05trust\x12.\n" +
-	"\x06grants\x18\v \x03(\v2\x16.pontoon.meta.v1.GrantR\x06grants\";\n" +
+	"\x06grants\x18\v \x03(\v2\x16.pontoon.meta.v1.GrantR\x06grants\x12\x18\n" +
+	"\asession\x18\f \x01(\tR\asession\";\n" +
 	"\x05Grant\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -5778,52 +5823,54 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*NoteAccount)(nil),       // 71: pontoon.meta.v1.NoteAccount
 	(*ForgetAccount)(nil),     // 72: pontoon.meta.v1.ForgetAccount
 	(*TradeToken)(nil),        // 73: pontoon.meta.v1.TradeToken
-	(*SetFreeze)(nil),         // 74: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),    // 75: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),     // 76: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),     // 77: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),     // 78: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),    // 79: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),   // 80: pontoon.meta.v1.AdvanceWebhooks
-	(*PutAcme)(nil),           // 81: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),  // 82: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),        // 83: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),      // 84: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),       // 85: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),        // 86: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),      // 87: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),         // 88: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),      // 89: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),      // 90: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),      // 91: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),       // 92: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),          // 93: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),       // 94: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),         // 95: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),        // 96: pontoon.meta.v1.EvictImage
-	(*CreateMirror)(nil),      // 97: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),      // 98: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),       // 99: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),     // 100: pontoon.meta.v1.AdvanceMirror
-	(*SetVerdictPolicy)(nil),  // 101: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),        // 102: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),  // 103: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),     // 104: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),       // 105: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),         // 106: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),      // 107: pontoon.meta.v1.SetExemption
-	(*Provenance)(nil),        // 108: pontoon.meta.v1.Provenance
-	(*Refusal)(nil),           // 109: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 110: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 111: pontoon.meta.v1.Node
-	(*Part)(nil),              // 112: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 113: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 114: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),         // 115: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 116: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 117: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 118: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 119: pontoon.meta.v1.CycleOutcome
+	(*OpenSession)(nil),       // 74: pontoon.meta.v1.OpenSession
+	(*EndSession)(nil),        // 75: pontoon.meta.v1.EndSession
+	(*SetFreeze)(nil),         // 76: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),    // 77: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),     // 78: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),     // 79: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),     // 80: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),    // 81: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),   // 82: pontoon.meta.v1.AdvanceWebhooks
+	(*PutAcme)(nil),           // 83: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),  // 84: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),        // 85: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),      // 86: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),       // 87: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),        // 88: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),      // 89: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),         // 90: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),      // 91: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),      // 92: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),      // 93: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),       // 94: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),          // 95: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),       // 96: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),         // 97: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),        // 98: pontoon.meta.v1.EvictImage
+	(*CreateMirror)(nil),      // 99: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),      // 100: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),       // 101: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),     // 102: pontoon.meta.v1.AdvanceMirror
+	(*SetVerdictPolicy)(nil),  // 103: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),        // 104: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),  // 105: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),     // 106: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),       // 107: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),         // 108: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),      // 109: pontoon.meta.v1.SetExemption
+	(*Provenance)(nil),        // 110: pontoon.meta.v1.Provenance
+	(*Refusal)(nil),           // 111: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 112: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 113: pontoon.meta.v1.Node
+	(*Part)(nil),              // 114: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 115: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 116: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),         // 117: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 118: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 119: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 120: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 121: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -5887,70 +5934,72 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	71,  // 58: pontoon.meta.v1.Command.note_account:type_name -> pontoon.meta.v1.NoteAccount
 	72,  // 59: pontoon.meta.v1.Command.forget_account:type_name -> pontoon.meta.v1.ForgetAccount
 	73,  // 60: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
-	74,  // 61: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	75,  // 62: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	76,  // 63: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	77,  // 64: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	78,  // 65: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	79,  // 66: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	80,  // 67: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	81,  // 68: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	82,  // 69: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	83,  // 70: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	84,  // 71: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	85,  // 72: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	86,  // 73: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	87,  // 74: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	88,  // 75: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	89,  // 76: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	90,  // 77: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	91,  // 78: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	92,  // 79: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	93,  // 80: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	94,  // 81: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	95,  // 82: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	96,  // 83: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	97,  // 84: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	98,  // 85: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	99,  // 86: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	100, // 87: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	101, // 88: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	102, // 89: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	103, // 90: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	104, // 91: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	105, // 92: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	106, // 93: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	107, // 94: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	3,   // 95: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 96: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	108, // 97: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	4,   // 98: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	109, // 99: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 100: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 101: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 102: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 103: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 104: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	110, // 105: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	111, // 106: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	112, // 107: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	113, // 108: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 109: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	114, // 110: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 111: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30,  // 112: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	35,  // 113: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	115, // 114: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	116, // 115: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	117, // 116: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	118, // 117: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	119, // 118: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 119: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	120, // [120:120] is the sub-list for method output_type
-	120, // [120:120] is the sub-list for method input_type
-	120, // [120:120] is the sub-list for extension type_name
-	120, // [120:120] is the sub-list for extension extendee
-	0,   // [0:120] is the sub-list for field type_name
+	74,  // 61: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
+	75,  // 62: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
+	76,  // 63: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	77,  // 64: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	78,  // 65: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	79,  // 66: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	80,  // 67: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	81,  // 68: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	82,  // 69: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	83,  // 70: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	84,  // 71: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	85,  // 72: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	86,  // 73: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	87,  // 74: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	88,  // 75: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	89,  // 76: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	90,  // 77: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	91,  // 78: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	92,  // 79: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	93,  // 80: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	94,  // 81: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	95,  // 82: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	96,  // 83: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	97,  // 84: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	98,  // 85: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	99,  // 86: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	100, // 87: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	101, // 88: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	102, // 89: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	103, // 90: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	104, // 91: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	105, // 92: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	106, // 93: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	107, // 94: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	108, // 95: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	109, // 96: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	3,   // 97: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 98: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	110, // 99: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	4,   // 100: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	111, // 101: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 102: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 103: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 104: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 105: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 106: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	112, // 107: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	113, // 108: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	114, // 109: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	115, // 110: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 111: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	116, // 112: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 113: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30,  // 114: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	35,  // 115: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	117, // 116: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	118, // 117: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	119, // 118: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	120, // 119: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	121, // 120: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 121: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	122, // [122:122] is the sub-list for method output_type
+	122, // [122:122] is the sub-list for method input_type
+	122, // [122:122] is the sub-list for extension type_name
+	122, // [122:122] is the sub-list for extension extendee
+	0,   // [0:122] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -5970,6 +6019,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_refusal_proto_init()
 	file_pontoon_meta_v1_remote_proto_init()
 	file_pontoon_meta_v1_scanner_proto_init()
+	file_pontoon_meta_v1_session_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
 	file_pontoon_meta_v1_verdict_proto_init()
 	file_pontoon_meta_v1_webhook_proto_init()
@@ -6033,6 +6083,8 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_NoteAccount)(nil),
 		(*Command_ForgetAccount)(nil),
 		(*Command_TradeToken)(nil),
+		(*Command_OpenSession)(nil),
+		(*Command_EndSession)(nil),
 		(*Command_SetFreeze)(nil),
 		(*Command_PromoteContent)(nil),
 		(*Command_CreateWebhook)(nil),

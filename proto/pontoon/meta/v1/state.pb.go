@@ -199,6 +199,8 @@ const (
 	Action_ACTION_NEW_FINDINGS       Action = 133
 	Action_ACTION_EXEMPT             Action = 134
 	Action_ACTION_END_EXEMPTION      Action = 135
+	Action_ACTION_OPEN_SESSION       Action = 146
+	Action_ACTION_END_SESSION        Action = 147
 )
 
 // Enum value maps for Action.
@@ -277,6 +279,8 @@ var (
 		133: "ACTION_NEW_FINDINGS",
 		134: "ACTION_EXEMPT",
 		135: "ACTION_END_EXEMPTION",
+		146: "ACTION_OPEN_SESSION",
+		147: "ACTION_END_SESSION",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":        0,
@@ -352,6 +356,8 @@ var (
 		"ACTION_NEW_FINDINGS":       133,
 		"ACTION_EXEMPT":             134,
 		"ACTION_END_EXEMPTION":      135,
+		"ACTION_OPEN_SESSION":       146,
+		"ACTION_END_SESSION":        147,
 	}
 )
 
@@ -4723,7 +4729,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xbd\x0e\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xf0\x0e\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -4799,7 +4805,9 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x16ACTION_LIFT_REVOCATION\x10\x84\x01\x12\x18\n" +
 	"\x13ACTION_NEW_FINDINGS\x10\x85\x01\x12\x12\n" +
 	"\rACTION_EXEMPT\x10\x86\x01\x12\x19\n" +
-	"\x14ACTION_END_EXEMPTION\x10\x87\x01*d\n" +
+	"\x14ACTION_END_EXEMPTION\x10\x87\x01\x12\x18\n" +
+	"\x13ACTION_OPEN_SESSION\x10\x92\x01\x12\x17\n" +
+	"\x12ACTION_END_SESSION\x10\x93\x01*d\n" +
 	"\fCycleTrigger\x12\x1d\n" +
 	"\x19CYCLE_TRIGGER_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CYCLE_TRIGGER_SCHEDULE\x10\x01\x12\x19\n" +

@@ -1,0 +1,135 @@
+package meta
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// A session is a row, and no signed cookie, so that a logout ends each copy of it on every node. Each login removes a few that
+// have expired, so they need no duty, and using one writes nothing.
+
+const (
+	// MaxSessions bounds the sessions of one user. One more ends an old one.
+	MaxSessions   = 100
+	sessionsSwept = 4
+)
+
+// sessions are the rules of the console's logins.
+type sessions struct{ *change }
+
+type sessionItem struct {
+	subject, id string
+	*metav1.Session
+}
+
+func sessionKey(k []byte, subject, id string) []byte {
+	return addName(nameKey(k, rangeSession, subject), id)
+}
+
+func (s sessionItem) expiryKey() []byte {
+	return addName(addName(indexKey(nil, rangeSessionExpiry, uint64(s.GetExpires())), s.subject), s.id)
+}
+
+// Sessions refuses as KIND_UNSUPPORTED while some node may not know of them.
+func (a Access) Sessions() error { return needsVersion(versionOfConsole, a.system) }
+
+// Session looks a session up, also one that has expired; nil if there is none.
+func (a Access) Session(subject, id string) (*metav1.Session, error) {
+	row := lookup[metav1.Session](a.r, sessionKey(a.r.key[:0], subject, id))
+	return row, a.r.err
+}
+
+// inSession refuses an identity whose session has ended.
+func (a Access) inSession(id policy.Identity) error {
+	if id.Session == "" {
+		return nil
+	}
+	if row, _ := a.Session(id.Subject, id.Session); id.Time >= row.GetExpires() { // its error sticks
+		return loginEnded("the session has ended")
+	}
+	return nil
+}
+
+// mayOpen lets no session buy another: it would never end.
+func (t sessions) mayOpen() error {
+	if !strings.HasPrefix(t.rights.Subject(), policy.KindUser) || t.env.GetActor().GetSession() != "" {
+		return &policy.DeniedError{Message: "a session is opened by a user, with their password, a personal token or at their issuer"}
+	}
+	return nil
+}
+
+func (t sessions) open(c *metav1.OpenSession) (*metav1.Result, error) {
+	actor, given := t.env.GetActor(), c.GetSession()
+	switch {
+	case actor.GetSubject() == "" || len(given.GetSha256()) != sha256.Size:
+		return nil, invalid(metav1.Noun_NOUN_SECRET, "session: expected a user as the actor, and a SHA-256")
+	case given.GetExpires() <= t.wall:
+		return nil, invalid(metav1.Noun_NOUN_SECRET, "session: has expired by the leader's clock: compare the clocks of the nodes")
+	}
+	s := sessionItem{actor.GetSubject(), SecretID([sha256.Size]byte(given.GetSha256())), &metav1.Session{
+		Sha256: given.GetSha256(), Expires: given.GetExpires(), TokensUntil: given.GetTokensUntil(), Created: t.stamp(),
+		Method: actor.GetMethod(), Source: actor.GetSource(), Secret: actor.GetSecret(), Issued: actor.GetIssued(),
+	}}
+	if t.has(sessionKey(nil, s.subject, s.id)) {
+		return nil, conflict(metav1.Noun_NOUN_SECRET, "session %s: was opened before", s.id)
+	}
+	t.sweep()
+	if others := t.of(s.subject); len(others) >= MaxSessions {
+		// Who has one token must not push out the sessions of the user's password.
+		t.drop(others[max(0, slices.IndexFunc(others, func(o sessionItem) bool { return o.GetSecret() == s.GetSecret() }))])
+	}
+	t.put(sessionKey(nil, s.subject, s.id), s.Session)
+	t.mark(s.expiryKey())
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_OPEN_SESSION, Subject: "session", Secret: s.id})
+	return nil, nil
+}
+
+// end accepts a session that has gone already.
+func (t sessions) end(c *metav1.EndSession) (*metav1.Result, error) {
+	if s := (sessionItem{c.GetSubject(), c.GetId(), &metav1.Session{}}); t.read(sessionKey(nil, s.subject, s.id), s.Session) {
+		t.drop(s)
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_SESSION, Subject: "session", Secret: s.id})
+	}
+	return nil, nil
+}
+
+// endAll leaves no event: the command that causes it has one.
+func (t sessions) endAll(subject string) {
+	for _, s := range t.of(subject) {
+		t.drop(s)
+	}
+}
+
+// of answers the sessions of a subject, oldest first.
+func (t sessions) of(subject string) (out []sessionItem) {
+	prefix := nameKey(nil, rangeSession, subject)
+	t.scan(prefix, nil, func(k, value []byte) bool {
+		id, _ := cutName(k[len(prefix):])
+		out = append(out, sessionItem{subject, id, &metav1.Session{}})
+		return t.decode(k, value, out[len(out)-1].Session)
+	})
+	slices.SortStableFunc(out, func(a, b sessionItem) int { return cmp.Compare(a.GetCreated().GetIndex(), b.GetCreated().GetIndex()) })
+	return out
+}
+
+func (t sessions) drop(s sessionItem) {
+	t.del(sessionKey(nil, s.subject, s.id))
+	t.del(s.expiryKey())
+}
+
+func (t sessions) sweep() {
+	expired := indexKey(nil, rangeSessionExpiry, uint64(t.wall))
+	for range sessionsSwept {
+		key := t.first(oneRow(nil, rangeSessionExpiry), expired)
+		if key == nil {
+			return
+		}
+		t.del(append(oneRow(nil, rangeSession), key[len(expired):]...))
+		t.del(key)
+	}
+}
