@@ -28,12 +28,13 @@ const (
 	handlerHealth    = "health"
 	handlerMount     = "mount"
 	handlerToken     = "token"
+	handlerConsole   = "console"
 	handlerOther     = "other"
 )
 
 func handlers() []string {
 	return []string{handlerBase, handlerCatalog, handlerTags, handlerHistory, handlerManifest, handlerReferrers, handlerBlob,
-		handlerUpload, handlerChunk, handlerHealth, handlerMount, handlerToken, handlerOther}
+		handlerUpload, handlerChunk, handlerHealth, handlerMount, handlerToken, handlerConsole, handlerOther}
 }
 
 // classify reads a path from its end, since a repository may be called "blobs" or "manifests/tags".
@@ -46,6 +47,8 @@ func classify(path string) route {
 		return route{handler: handlerToken}
 	case strings.HasPrefix(path, admin.PathPrefix):
 		return route{handler: handlerMount}
+	case path == "/ui" || strings.HasPrefix(path, "/ui/"):
+		return route{handler: handlerConsole}
 	case !ok || (rest != "" && rest[0] != '/'):
 		return route{handler: handlerOther}
 	}

@@ -87,6 +87,7 @@ var floors = map[string][]string{
 	"api/keyset":        {},
 	"api/words":         {"meta/units", "proto/*"},
 	"api/admin":         {"api/await", "api/redact", "meta", "meta/policy", "meta/retention", "meta/units", "blobs", "proto/*"},
+	"api/console":       {"api/admin", "api/auth", "api/redact", "meta", "meta/policy", "meta/units", "proto/*"},
 	"api/oidc":          {"api/auth", "api/reread", "api/keyset", "meta/policy"},
 	"api/tokenserver":   {"api/auth", "api/reread", "api/keyset", "meta/policy"},
 	"api":               {"api/*", "meta", "meta/policy", "blobs", "proto/*"},
@@ -159,6 +160,7 @@ var testFloors = map[string][]string{
 	"api/proxy":         {"api/auth", "api/oci", "blobs/*", "meta/kv", "meta/policy"},
 	"api/auth":          {"blobs/*", "meta/kv"},
 	"api/admin":         {"blobs/*", "meta/kv"},
+	"api/console":       {"api/oci", "blobs", "blobs/*", "meta/kv"},
 	"api":               {"blobs/*", "meta/kv"},
 }
 

@@ -39,6 +39,7 @@ type Config struct {
 	Auth       AuthConfig
 	Access     AccessConfig
 	Admin      AdminConfig
+	Console    ConsoleConfig
 	Validation ValidationConfig
 	Catalog    int64 // catalog.maxentries
 	Tags       int64 // tags.maxtags

@@ -70,6 +70,8 @@ func generalKeys(c *Config) []key {
 			doc: "how many of them may come at once; 0: those of a minute"},
 		{path: "admin.allow", into: list{&c.Admin.Allow, prefix},
 			doc: "ranges from which `pontoon --registry` reaches the operators' API at http.addr, with a login; without any, only the socket does"},
+		{path: "console.enabled", into: flag{&c.Console.Enabled}, def: "false", doc: "true: the web console is served at http.addr, below /ui/"},
+		{path: "console.allow", into: list{&c.Console.Allow, prefix}, doc: "ranges from which the console is reached; without any, from everywhere"},
 
 		{path: "validation.disabled", into: flag{&c.Validation.Disabled}, def: "false", doc: "true: indexes may name manifests that are absent"},
 		{path: "validation.enabled", into: flag{&c.Validation.Enabled}, def: "false", doc: "true overrules validation.disabled"},

@@ -330,6 +330,9 @@ func (r *registry) openDoors(ctx context.Context, p process, ledger meta.Ledger,
 	if err != nil {
 		return err
 	}
+	if err := r.openConsole(handler, serverConfig.Mounts); err != nil {
+		return err
+	}
 	if r.server, err = api.New(serverConfig); err != nil {
 		return err
 	}

@@ -1,0 +1,79 @@
+package console
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+// calls are the clients that the command line has too (U1).
+type calls struct {
+	Access     adminv1connect.AccessServiceClient
+	Audit      adminv1connect.AuditServiceClient
+	Browse     adminv1connect.BrowseServiceClient
+	Care       adminv1connect.CareServiceClient
+	Collection adminv1connect.CollectionServiceClient
+	History    adminv1connect.HistoryServiceClient
+	Member     adminv1connect.MemberServiceClient
+	Mirror     adminv1connect.MirrorServiceClient
+	Pin        adminv1connect.PinServiceClient
+	Proxy      adminv1connect.ProxyServiceClient
+	Quota      adminv1connect.QuotaServiceClient
+	Remote     adminv1connect.RemoteServiceClient
+	Repository adminv1connect.RepositoryServiceClient
+	Retention  adminv1connect.RetentionServiceClient
+	Snapshot   adminv1connect.SnapshotServiceClient
+	Status     adminv1connect.StatusServiceClient
+	Verdict    adminv1connect.VerdictServiceClient
+	Webhook    adminv1connect.WebhookServiceClient
+}
+
+func newCalls(operators http.Handler, log *slog.Logger) calls {
+	const base = "http://console" // never dialled
+	via, plain := inProcess{operators, log}, connect.WithAcceptCompression("gzip", nil, nil)
+	return calls{
+		Access:     adminv1connect.NewAccessServiceClient(via, base, plain),
+		Audit:      adminv1connect.NewAuditServiceClient(via, base, plain),
+		Browse:     adminv1connect.NewBrowseServiceClient(via, base, plain),
+		Care:       adminv1connect.NewCareServiceClient(via, base, plain),
+		Collection: adminv1connect.NewCollectionServiceClient(via, base, plain),
+		History:    adminv1connect.NewHistoryServiceClient(via, base, plain),
+		Member:     adminv1connect.NewMemberServiceClient(via, base, plain),
+		Mirror:     adminv1connect.NewMirrorServiceClient(via, base, plain),
+		Pin:        adminv1connect.NewPinServiceClient(via, base, plain),
+		Proxy:      adminv1connect.NewProxyServiceClient(via, base, plain),
+		Quota:      adminv1connect.NewQuotaServiceClient(via, base, plain),
+		Remote:     adminv1connect.NewRemoteServiceClient(via, base, plain),
+		Repository: adminv1connect.NewRepositoryServiceClient(via, base, plain),
+		Retention:  adminv1connect.NewRetentionServiceClient(via, base, plain),
+		Snapshot:   adminv1connect.NewSnapshotServiceClient(via, base, plain),
+		Status:     adminv1connect.NewStatusServiceClient(via, base, plain),
+		Verdict:    adminv1connect.NewVerdictServiceClient(via, base, plain),
+		Webhook:    adminv1connect.NewWebhookServiceClient(via, base, plain),
+	}
+}
+
+// ask makes a call as the visitor.
+func ask[Req, Res any](v *visit, call func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+	return call(v.ctx(), req)
+}
+
+// each makes a call whose answer is a stream, and ends it early if take returns false.
+func each[Req, Res any](v *visit, call func(context.Context, *Req) (*connect.ServerStreamForClient[Res], error), req *Req, take func(*Res) bool) error {
+	ctx, cancel := context.WithCancel(v.ctx())
+	defer cancel()
+	stream, err := call(ctx, req)
+	if err != nil {
+		return err
+	}
+	for stream.Receive() && take(stream.Msg()) {
+	}
+	err = stream.Err()
+	cancel()
+	_ = stream.Close() // it waits for the handler, and can only repeat that the call was ended
+	return err
+}

@@ -1,0 +1,170 @@
+package console
+
+import (
+	"fmt"
+	"html/template"
+	"io/fs"
+	"net/http"
+	"strconv"
+	"strings"
+)
+
+const (
+	languageCookie  = "pontoon-language"
+	languageSeconds = 365 * 24 * 60 * 60
+)
+
+// language is the console in one language: the texts of a folder of texts/, and the pages that use them.
+type language struct {
+	// Code is the folder's name, and the first part of a language tag.
+	Code  string
+	texts map[string]string
+	// parts are the templates that all pages share.
+	parts *template.Template
+	pages map[string]*template.Template
+}
+
+// Name is what the language calls itself, and Tag its tag by BCP 47.
+func (l *language) Name() string { return l.texts["language.name"] }
+func (l *language) Tag() string  { return l.texts["language.tag"] }
+
+// languages are sorted by code.
+type languages []*language
+
+func readLanguages(files assets) (languages, error) {
+	folders, err := fs.ReadDir(embedded, "texts")
+	if err != nil {
+		return nil, fmt.Errorf("list languages: %w", err)
+	}
+	var all languages
+	for _, folder := range folders {
+		l := &language{Code: folder.Name()}
+		if l.texts, err = readTexts(l.Code); err != nil {
+			return nil, err
+		}
+		if err := l.readPages(files); err != nil {
+			return nil, err
+		}
+		all = append(all, l)
+	}
+	return all, nil
+}
+
+// readTexts reads lines of "key = text".
+func readTexts(code string) (map[string]string, error) {
+	names, err := fs.Glob(embedded, "texts/"+code+"/*.txt")
+	if err != nil {
+		return nil, fmt.Errorf("list texts: %w", err)
+	}
+	texts := map[string]string{}
+	for _, name := range names {
+		content, err := fs.ReadFile(embedded, name)
+		if err != nil {
+			return nil, fmt.Errorf("read texts: %w", err)
+		}
+		for i, line := range strings.Split(strings.TrimPrefix(string(content), "\uFEFF"), "\n") {
+			if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+				continue
+			}
+			key, text, _ := strings.Cut(line, "=")
+			key, text = strings.TrimSpace(key), strings.TrimSpace(text)
+			if text == "" || texts[key] != "" {
+				return nil, fmt.Errorf("%s:%d: expected a new key, = and a text", name, i+1)
+			}
+			texts[key] = text
+		}
+	}
+	return texts, nil
+}
+
+func (all languages) named(code string) *language {
+	for _, l := range all {
+		if strings.EqualFold(l.Code, code) {
+			return l
+		}
+	}
+	return nil
+}
+
+// of is the language that the visitor chose, else the one that the browser likes best (RFC 9110, 12.5.4), else English.
+func (all languages) of(r *http.Request) *language {
+	if cookie, err := r.Cookie(languageCookie); err == nil && all.named(cookie.Value) != nil {
+		return all.named(cookie.Value)
+	}
+	best, most := all.named("en"), 0.0
+	for wish := range strings.SplitSeq(r.Header.Get("Accept-Language"), ",") {
+		tag, weight, weighed := strings.Cut(wish, ";")
+		q := 1.0
+		if weighed {
+			q, _ = strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(weight), "q="), 64) // 0 if it is no number
+		}
+		code, _, _ := strings.Cut(strings.TrimSpace(tag), "-")
+		if l := all.named(code); l != nil && q > most {
+			best, most = l, q
+		}
+	}
+	return best
+}
+
+func (c *Console) chooseLanguage(v *visit) error {
+	if l := c.languages.named(v.form("language")); l != nil {
+		v.remember(languageCookie, l.Code, languageSeconds)
+	}
+	return v.redirect(localPath(v.form("next")))
+}
+
+// lookup is the text of a key. One that is missing shows itself, so that no page fails for a word.
+func (l *language) lookup(key string) string {
+	if text, ok := l.texts[key]; ok {
+		return text
+	}
+	return "⟦" + key + "⟧"
+}
+
+// plain is a text with its placeholders filled, without markup.
+func (l *language) plain(key string, args ...any) string {
+	return fill(strings.ReplaceAll(l.lookup(key), "`", ""), args, func(arg any) string { return fmt.Sprint(arg) })
+}
+
+// html is a text with its placeholders filled. Arguments are escaped, unless a component made them.
+func (l *language) html(key string, args ...any) template.HTML {
+	var text strings.Builder
+	for i, part := range strings.Split(template.HTMLEscapeString(l.lookup(key)), "`") {
+		if i%2 == 1 {
+			part = "<code>" + part + "</code>"
+		}
+		text.WriteString(part)
+	}
+	return template.HTML(fill(text.String(), args, func(arg any) string {
+		if markup, ok := arg.(template.HTML); ok {
+			return string(markup)
+		}
+		return template.HTMLEscapeString(fmt.Sprint(arg))
+	}))
+}
+
+// counted is html for a text about a number of things, which is its {0}. It takes key.one for 1 if the language has that.
+func (l *language) counted(key string, count any, args ...any) template.HTML {
+	form := key + ".other"
+	if integer(count) == 1 && l.texts[key+".one"] != "" {
+		form = key + ".one"
+	}
+	return l.html(form, append([]any{grouped(count)}, args...)...)
+}
+
+// fill puts arguments in the place of {0} to {9}. What an argument holds is not looked at again.
+func fill(text string, args []any, write func(any) string) string {
+	if len(args) == 0 {
+		return text
+	}
+	var out strings.Builder
+	for i := 0; i < len(text); i++ {
+		if text[i] == '{' && i+2 < len(text) && text[i+2] == '}' && int(text[i+1]-'0') < len(args) {
+			out.WriteString(write(args[text[i+1]-'0']))
+			i += 2
+			continue
+		}
+		out.WriteByte(text[i])
+	}
+	return out.String()
+}

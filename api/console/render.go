@@ -1,0 +1,142 @@
+package console
+
+import (
+	"bytes"
+	"embed"
+	"fmt"
+	"html/template"
+	"io/fs"
+	"net/http"
+	"path"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+//go:embed pages static texts
+var embedded embed.FS
+
+const loginPath = home + "login"
+
+// readPages parses each file of pages/ together with those of pages/parts/.
+func (l *language) readPages(files assets) (err error) {
+	if l.parts, err = template.New("").Funcs(l.components(files)).ParseFS(embedded, "pages/parts/*.html"); err != nil {
+		return fmt.Errorf("parse parts of pages: %w", err)
+	}
+	names, err := fs.Glob(embedded, "pages/*.html")
+	if err != nil {
+		return fmt.Errorf("list pages: %w", err)
+	}
+	l.pages = map[string]*template.Template{}
+	for _, name := range names {
+		page, err := l.parts.Clone()
+		if err == nil {
+			page, err = page.ParseFS(embedded, name)
+		}
+		if err != nil {
+			return fmt.Errorf("parse %s: %w", name, err)
+		}
+		l.pages[strings.TrimSuffix(path.Base(name), ".html")] = page
+	}
+	return nil
+}
+
+// layout is what stands around every page.
+type layout struct {
+	Data      any
+	Who       visitor
+	Language  *language
+	Languages languages
+	Places    []place
+	Notice    *shownNotice
+	// Here is where a change of language leads back to. Login is empty on the page of the login.
+	Here, Login string
+}
+
+// place is an entry of the navigation.
+type place struct {
+	Key, Icon, Href string
+	Current         bool
+}
+
+// places are those that can have something for the visitor. Whether they have is for their calls to say (U1).
+func (v *visit) places() []place {
+	at := func(href string) bool { return strings.HasPrefix(v.r.URL.Path, href) }
+	all := []place{{Key: "nav.projects", Icon: "folder", Href: home}}
+	if v.who.Name != "" {
+		all = append(all, place{Key: "nav.robots", Icon: "robot", Href: "/ui/robots"}, place{Key: "nav.tokens", Icon: "key", Href: "/ui/tokens"})
+	}
+	if v.who.Name != "" || !v.who.CanLogIn {
+		all = append(all, place{Key: "nav.cluster", Icon: "server", Href: "/ui/cluster"})
+	}
+	for i := len(all) - 1; i >= 0 && !at(loginPath); i-- {
+		if all[i].Current = at(all[i].Href); all[i].Current {
+			break
+		}
+	}
+	return all
+}
+
+// loginLink leads to the login, and from there back here.
+func (v *visit) loginLink() string {
+	if v.here() == home {
+		return loginPath
+	}
+	return link(loginPath, "next", v.here())
+}
+
+// render answers with pages/NAME.html, whose dot is data.
+func (v *visit) render(name string, data any) error { return v.renderAs(http.StatusOK, name, data) }
+
+// renderAs is render with another status. On an error nothing was written.
+func (v *visit) renderAs(status int, name string, data any) error {
+	page, ok := v.language.pages[name]
+	if !ok {
+		return fmt.Errorf("render %s: there is no such page", name)
+	}
+	around := layout{
+		Data: data, Who: v.who, Language: v.language, Languages: v.console.languages,
+		Places: v.places(), Notice: v.takeNotice(), Here: v.here(),
+	}
+	if !strings.HasPrefix(v.r.URL.Path, loginPath) {
+		around.Login = v.loginLink()
+	}
+	var out bytes.Buffer
+	if err := page.ExecuteTemplate(&out, "layout", around); err != nil {
+		return fmt.Errorf("render %s: %w", name, err)
+	}
+	body := reveal(out.Bytes())
+	v.w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	v.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	v.w.WriteHeader(status)
+	v.w.Write(body)
+	return nil
+}
+
+// reveal writes characters that would reorder or hide text, or steer a terminal into which they are pasted, by their number
+// (U3). It works on the whole page, so that no template can forget it; none of ours has such a character.
+func reveal(page []byte) []byte {
+	out := make([]byte, 0, len(page))
+	for len(page) > 0 {
+		r, size := utf8.DecodeRune(page)
+		switch {
+		case r >= ' ' && r <= '~':
+			out = append(out, byte(r))
+		case unseen(r):
+			out = fmt.Appendf(out, "‹U+%04X›", r)
+		default:
+			out = utf8.AppendRune(out, r)
+		}
+		page = page[size:]
+	}
+	return out
+}
+
+func unseen(r rune) bool {
+	switch r {
+	case '\n', '\r', '\t', '\u200C', '\u200D': // Persian and emoji need the joiners
+		return false
+	}
+	return unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp)
+}

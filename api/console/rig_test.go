@@ -1,0 +1,174 @@
+package console
+
+import (
+	"context"
+	"html"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// rig is the console over the real operators' API and the real rules, with a browser that keeps cookies.
+type rig struct {
+	t       testing.TB
+	ledger  *meta.Solo
+	clock   atomic.Int64
+	console *Console
+	server  *httptest.Server
+	client  *http.Client
+	// header is sent with every request.
+	header http.Header
+}
+
+// lone is the node of a rig: it tells its status, and is asked nothing else.
+type lone struct{}
+
+func (lone) Status(context.Context) (*adminv1.GetStatusResponse, error) {
+	return &adminv1.GetStatusResponse{Node: &adminv1.NodeStatus{Id: "n1", Ready: true}}, nil
+}
+
+func (lone) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
+	return &adminv1.GetTrustResponse{}, nil
+}
+
+func newRig(t testing.TB, changes ...func(*admin.Config)) *rig {
+	t.Helper()
+	g := &rig{t: t, header: http.Header{}}
+	g.clock.Store(time.Now().UnixNano())
+	store, err := kv.OpenMemory()
+	g.must(err)
+	g.ledger, err = meta.NewSolo(store, g.clock.Load)
+	g.must(err)
+	t.Cleanup(func() {
+		g.must(g.ledger.Close())
+		g.must(store.Close())
+	})
+	services := admin.Config{
+		Ledger: g.ledger, Members: lone{}, Trust: lone{},
+		Membership: struct{ admin.Membership }{}, Collector: struct{ admin.Collector }{}, Backups: struct{ admin.Backups }{},
+	}
+	for _, change := range changes {
+		change(&services)
+	}
+	operators, err := admin.New(services)
+	g.must(err)
+	g.console, err = New(Config{Operators: operators})
+	g.must(err)
+	g.server = httptest.NewTLSServer(g.console)
+	t.Cleanup(g.server.Close)
+	g.client = g.server.Client()
+	g.client.Jar, err = cookiejar.New(nil)
+	g.must(err)
+	return g
+}
+
+func (g *rig) must(err error) {
+	g.t.Helper()
+	if err != nil {
+		g.t.Fatal(err)
+	}
+}
+
+// shown is the page at which a request ended.
+type shown struct {
+	t      testing.TB
+	status int
+	header http.Header
+	// url is its path and query.
+	url, body string
+}
+
+func (g *rig) get(path string) shown {
+	g.t.Helper()
+	return g.send(http.MethodGet, path, "")
+}
+
+func (g *rig) post(path string, form url.Values) shown {
+	g.t.Helper()
+	return g.send(http.MethodPost, path, form.Encode())
+}
+
+func (g *rig) send(method, path, body string) shown {
+	g.t.Helper()
+	req, err := http.NewRequest(method, g.server.URL+path, strings.NewReader(body))
+	g.must(err)
+	req.Header = g.header.Clone()
+	if method == http.MethodPost {
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
+	res, err := g.client.Do(req)
+	g.must(err)
+	defer res.Body.Close()
+	content, err := io.ReadAll(res.Body)
+	g.must(err)
+	p := shown{g.t, res.StatusCode, res.Header, res.Request.URL.RequestURI(), string(content)}
+	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && res.StatusCode/100 != 3 {
+		p.check()
+	}
+	return p
+}
+
+var (
+	anyTag = regexp.MustCompile(`<[^>]*>`)
+	quoted = regexp.MustCompile(`"[^"]*"`)
+	inline = regexp.MustCompile(`(?i)^<style|^<script>|\s(style|on[a-z]+)=`)
+	// unfilled finds a text that is missing, a placeholder without an argument, and a URL that html/template refused.
+	unfilled = regexp.MustCompile(`⟦[^⟧]*⟧|\{[0-9]\}|ZgotmplZ`)
+)
+
+// check looks for what no page may have.
+func (p shown) check() {
+	p.t.Helper()
+	for _, tag := range anyTag.FindAllString(p.body, -1) {
+		if inline.MatchString(quoted.ReplaceAllString(tag, `""`)) {
+			p.t.Errorf("%s has inline script or style: %s", p.url, tag)
+		}
+	}
+	if found := unfilled.FindString(p.body); found != "" {
+		p.t.Errorf("%s shows %s", p.url, found)
+	}
+	if h1, scripts := strings.Count(p.body, "<h1"), strings.Count(p.body, "<script"); h1 != 1 || scripts != 1 {
+		p.t.Errorf("%s has %d h1 and %d scripts, expected one of each", p.url, h1, scripts)
+	}
+}
+
+// text is what a reader sees, with single spaces.
+func (p shown) text() string {
+	return strings.Join(strings.Fields(html.UnescapeString(anyTag.ReplaceAllStringFunc(p.body, func(tag string) string {
+		name, _, _ := strings.Cut(strings.Trim(tag, "</>"), " ")
+		if name == "code" || name == "strong" || name == "bdi" || name == "time" {
+			return ""
+		}
+		return " "
+	}))), " ")
+}
+
+func (p shown) has(texts ...string) {
+	p.t.Helper()
+	for _, text := range texts {
+		if !strings.Contains(p.text(), text) {
+			p.t.Errorf("%s (%d) lacks %q:\n%s", p.url, p.status, text, p.text())
+		}
+	}
+}
+
+func (p shown) lacks(texts ...string) {
+	p.t.Helper()
+	for _, text := range texts {
+		if strings.Contains(p.text(), text) {
+			p.t.Errorf("%s (%d) has %q:\n%s", p.url, p.status, text, p.text())
+		}
+	}
+}

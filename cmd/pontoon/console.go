@@ -1,0 +1,25 @@
+package main
+
+import (
+	"net/http"
+
+	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/console"
+)
+
+// openConsole adds the web console to the mounts of the registry's listener, if console.enabled says so.
+func (r *registry) openConsole(operators http.Handler, mounts map[string]http.Handler) error {
+	if !r.cfg.Console.Enabled {
+		return nil
+	}
+	pages, err := console.New(console.Config{Operators: operators, Log: r.log})
+	if err != nil {
+		return err
+	}
+	mounts[console.Path] = pages
+	allowed, err := r.cfg.Console.Ranges()
+	if len(allowed) > 0 {
+		mounts[console.Path] = api.AllowFrom(allowed, pages)
+	}
+	return err
+}
