@@ -1,1 +1,129 @@
+// The console's one script. Every page works without it.
+"use strict";
 
+const announcer = document.getElementById("announcer");
+let announcing;
+
+// announce tells screen readers something, and with shown everybody else too.
+function announce(text, shown) {
+  clearTimeout(announcing);
+  announcer.textContent = text;
+  announcer.toggleAttribute("data-shown", Boolean(shown));
+  announcing = setTimeout(() => {
+    announcer.textContent = "";
+    announcer.removeAttribute("data-shown");
+  }, 1500 + 60 * text.length);
+}
+
+// Times come in UTC, and are shown in the reader's zone.
+
+const language = document.documentElement.lang;
+const clock = new Intl.DateTimeFormat(navigator.languages.find((l) => l.startsWith(language.slice(0, 2))) ?? language, {
+  year: "numeric", month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", timeZoneName: "short",
+});
+
+function localize(root) {
+  for (const time of root.querySelectorAll("time[datetime*='T']")) {
+    const at = new Date(time.dateTime);
+    if (!Number.isNaN(at.getTime())) time[time.title ? "title" : "textContent"] = clock.format(at);
+  }
+}
+
+// Copying. Browsers have navigator.clipboard only on HTTPS and loopback.
+
+async function toClipboard(text) {
+  try {
+    await navigator.clipboard.writeText(text);
+    return true;
+  } catch {
+    const fill = (event) => {
+      event.clipboardData.setData("text/plain", text);
+      event.preventDefault();
+    };
+    document.addEventListener("copy", fill);
+    const copied = document.execCommand("copy");
+    document.removeEventListener("copy", fill);
+    return copied;
+  }
+}
+
+async function copy(button) {
+  const copied = await toClipboard(button.dataset.copy);
+  announce(copied ? announcer.dataset.copied : announcer.dataset.uncopied, true);
+  button.toggleAttribute("data-copied", copied);
+  setTimeout(() => button.removeAttribute("data-copied"), 1500);
+}
+
+// Searching as one types: the page is fetched as the form would, and its parts marked data-live replace ours.
+
+let typing, searching;
+
+async function search(form) {
+  const url = new URL(form.action);
+  url.search = new URLSearchParams([...new FormData(form)].filter(([, value]) => value !== ""));
+  const live = document.querySelectorAll("[data-live][id]");
+  searching?.abort();
+  const { signal } = (searching = new AbortController());
+  live.forEach((part) => part.setAttribute("aria-busy", "true"));
+  try {
+    const answer = await fetch(url, { signal });
+    const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+    if ([...live].some((part) => !page.getElementById(part.id))) return location.assign(url); // a login, or an error
+    for (const part of live) {
+      const focused = part.contains(document.activeElement);
+      part.replaceChildren(...page.getElementById(part.id).childNodes);
+      localize(part);
+      if (focused) form.elements.q.focus();
+    }
+    history.replaceState(null, "", url);
+    document.querySelector(".bottom [name=next]").value = url.pathname + url.search;
+    announce(document.querySelector("[data-live] [data-announce]")?.textContent.trim() ?? "");
+  } catch {
+    if (!signal.aborted) announce(announcer.dataset.offline, true);
+  } finally {
+    if (!signal.aborted) live.forEach((part) => part.removeAttribute("aria-busy"));
+  }
+}
+
+function typed(event) {
+  const form = event.target.closest("form[data-search]");
+  if (!form || event.isComposing) return;
+  clearTimeout(typing);
+  typing = setTimeout(search, 150, form);
+}
+
+document.addEventListener("input", typed);
+document.addEventListener("compositionend", typed);
+
+// Clicks and keys.
+
+document.addEventListener("click", (event) => {
+  const button = event.target.closest("[data-copy]");
+  if (button) copy(button);
+  if (event.target.closest(".switch > [open] > summary")) event.preventDefault(); // one of them stays open
+  for (const menu of document.querySelectorAll(".menu[open]")) menu.open = menu.contains(event.target);
+});
+
+document.addEventListener("keydown", (event) => {
+  const menu = document.querySelector(".menu[open]");
+  if (event.key === "Escape" && menu) {
+    menu.open = false;
+    menu.querySelector("summary").focus();
+  }
+});
+
+// A double click sends a form once. The mark goes after a while, as the visitor may have stopped the browser.
+
+document.addEventListener("submit", (event) => {
+  const form = event.target;
+  clearTimeout(typing);
+  if (form.getAttribute("method") !== "post") return;
+  if (form.hasAttribute("data-sent")) return event.preventDefault();
+  form.setAttribute("data-sent", "");
+  setTimeout(() => form.removeAttribute("data-sent"), 10000);
+});
+
+addEventListener("pageshow", () => document.querySelectorAll("[data-sent]").forEach((form) => form.removeAttribute("data-sent")));
+
+localize(document);
+document.querySelector("[data-focus]")?.focus();
