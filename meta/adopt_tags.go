@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 
+	"google.golang.org/protobuf/proto"
+
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -115,12 +117,13 @@ func (t *txn) followTag(repository string, c *metav1.AdoptTag) error {
 	if err := t.setTag(repository, c.GetName(), d); err != nil {
 		return err
 	}
-	row := t.tag(repository, c.GetName())
+	written := t.tag(repository, c.GetName())
+	row := proto.CloneOf(written)
 	row.Adopted, row.Pushed = true, t.dated(c.GetNow().GetDate())
 	if before > 0 && ProvenanceOf(row).GetTime() <= before { // two writes there may share a date (M17)
 		row.Provenance = &metav1.Provenance{Time: before + 1}
 	}
-	t.put(tagKey(nil, repository, c.GetName()), row)
+	t.replaceTag(repository, c.GetName(), written, row)
 	t.adoptHistory(repository, c)
 	return nil
 }

@@ -113,6 +113,8 @@ import (
 //	                        name package, name version        Finding
 //	0x87  sighting          name id                           Sighting
 //	0x88  exemption         name first component, or **       Exemptions
+//	0x90  recent            name repository, u64 ^wall time,
+//	                        u64 ^revision, name tag           nothing: the tags of a repository, newest first
 const (
 	rangeSystem       byte = 0x01
 	rangeClock        byte = 0x02
@@ -211,6 +213,8 @@ const (
 	rangeFinding       byte = 0x86
 	rangeSighting      byte = 0x87
 	rangeExemption     byte = 0x88
+
+	rangeRecent byte = 0x90
 )
 
 // part is what a key is made of.
@@ -342,6 +346,7 @@ func rangeName(r byte) string {
 		rangeHistory: "history", rangeClaim: "claim", rangeHeld: "held", rangeHold: "hold", rangeAttached: "attached",
 		rangeLife: "life", rangeDue: "due", rangeMoved: "moved", rangeShare: "share", rangeMeter: "meter",
 		rangeQuota: "quota", rangePin: "pin", rangeRetention: "retention", rangeRetentionState: "retention state", rangeRun: "run",
+		rangeRecent: "recent",
 		rangeMirror: "mirror", rangeSetback: "setback",
 		rangeDoomed: "doomed", rangeProxy: "proxy", rangeNamespace: "namespace",
 		rangeVerdictPolicy: "verdict policy", rangeVerdict: "verdict", rangeWanted: "wanted", rangeRevocation: "revocation",

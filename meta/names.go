@@ -88,8 +88,11 @@ func ProjectOf(repository string) string {
 	if project, _, ok := strings.Cut(repository, "/"); ok {
 		return project
 	}
-	return "library"
+	return bareProject
 }
+
+// bareProject has the repositories whose names have one component.
+const bareProject = "library"
 
 // checkName is what Apply asks of a name that becomes part of a key: the
 // grammar was judged at the door (M1), but a key must stay a key.

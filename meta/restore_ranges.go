@@ -32,7 +32,7 @@ func fates() map[byte]fate {
 		// What was pushed. What was within its grace gets a fresh one, and the keys of uploads are condemned.
 		rangeUsage: fateKept, rangeRepository: fateKept, rangeManifestBody: fateKept, rangeTag: fateKept, rangeTagged: fateKept,
 		rangeReference: fateKept, rangeAbsent: fateKept, rangeGraced: fateKept, rangeBlob: fateKept, rangeChild: fateKept,
-		rangeReferrer: fateKept, rangePulls: fateKept,
+		rangeReferrer: fateKept, rangePulls: fateKept, rangeRecent: fateKept,
 		rangeManifest: fateRewritten, rangeGrace: fateRewritten, rangeDeparted: fateRewritten, rangeObject: fateRewritten,
 
 		// Who may do what, and the certificate.

@@ -63,7 +63,7 @@ func (t *txn) setTag(repository, tag string, d Digest) error {
 		t.del(taggedKey(nil, repository, before, tag))
 		t.letGo(repository, before)
 	}
-	t.put(tagKey(nil, repository, tag), t.trash().nextValue(repository, tag, old, d))
+	t.replaceTag(repository, tag, old, t.trash().nextValue(repository, tag, old, d))
 	t.mark(taggedKey(nil, repository, d, tag))
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_PUT_TAG, Repository: repository, Tag: tag, Before: before.Bytes(), After: d.Bytes()})
 	return nil
@@ -96,7 +96,8 @@ func (t *txn) deleteTag(c *metav1.DeleteTag) (*metav1.Result, error) {
 
 // dropTag removes a tag that is there, if the actor may. Nothing else does (M10).
 func (t *txn) dropTag(repository, tag string, d Digest) error {
-	deletion := t.provenance(t.tag(repository, tag))
+	old := t.tag(repository, tag)
+	deletion := t.provenance(old)
 	withRepository := t.repository(repository).GetDeleting() // its tags were judged when that began
 	if !withRepository {
 		if err := t.guard(repository).DropTag(tag); err != nil {
@@ -105,7 +106,7 @@ func (t *txn) dropTag(repository, tag string, d Digest) error {
 	}
 	t.bury(repository, tag, d)
 	t.trash().endTag(repository, tag)
-	t.del(tagKey(nil, repository, tag))
+	t.replaceTag(repository, tag, old, nil)
 	t.del(taggedKey(nil, repository, d, tag))
 	t.count(repository, tally{tags: -1})
 	if !withRepository || t.system.GetVersion() >= versionOfAccess {

@@ -229,6 +229,9 @@ func (t *txn) tidy(c *metav1.Tidy) (*metav1.Result, error) {
 	if t.work == 0 { // what is counted here must not have been written by the same command
 		t.work = quotas{&t.contents}.meterMore()
 	}
+	if t.work == 0 {
+		t.work = t.orderMore()
+	}
 	return counted(int64(t.work), t.work >= choreStep), nil
 }
 
@@ -237,7 +240,7 @@ func (r *rows) unfinished() bool { return r.any(dueKey(0, nil)) }
 
 // Chores answers the commands that have something to do now. Each is a bounded step: ask again after them.
 func (v *View) Chores() (out []*metav1.Tidy, err error) {
-	if len(v.system.GetUnmetered()) > 0 || v.first(dueKey(0, nil), dueKey(v.now()+1, nil)) != nil {
+	if len(v.system.GetUnmetered()) > 0 || len(v.system.GetUnordered()) > 0 || v.first(dueKey(0, nil), dueKey(v.now()+1, nil)) != nil {
 		return []*metav1.Tidy{{}}, v.err
 	}
 	if v.any(oneRow(nil, rangeQuota)) {

@@ -116,6 +116,9 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	if now < versionOfHistory && next >= versionOfHistory {
 		row.Unmetered = oneRow(nil, rangeReference)
 	}
+	if now < versionOfConsole && next >= versionOfConsole {
+		row.Unordered = t.firstTag()
+	}
 	t.putSystem(row)
 	t.losePulls() // no version before this one counted them all
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_RAISE_VERSION, Subject: t.system.GetClusterId()})

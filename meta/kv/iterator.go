@@ -30,6 +30,16 @@ func (i *Iterator) Next() bool {
 	return i.step(func() bool { return i.it.Next() })
 }
 
+// Previous goes to the row before; false before the first, or after an error.
+func (i *Iterator) Previous() bool {
+	return i.step(func() bool { return i.it.Prev() })
+}
+
+// SeekBelow goes to the last row below key.
+func (i *Iterator) SeekBelow(key []byte) bool {
+	return i.step(func() bool { return i.it.SeekLT(key) })
+}
+
 // Seek goes to the first row at or above key.
 func (i *Iterator) Seek(key []byte) bool {
 	return i.step(func() bool { return i.it.SeekGE(key) })

@@ -678,12 +678,14 @@ type Outline struct {
 	ArtifactType string `protobuf:"bytes,3,opt,name=artifact_type,json=artifactType,proto3" json:"artifact_type,omitempty"`
 	// Bytes of manifests, configurations and layers as they are stored, each once; of an index for all of it that is here.
 	Size int64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
-	// Of an index at most 256, without attestations. An image has one, unless the store did not give its configuration in time.
+	// Of an index at most 256, without attestations. An image has one, which has no name if the store did not give its
+	// configuration in time.
 	Platforms []*Platform `protobuf:"bytes,5,rep,name=platforms,proto3" json:"platforms,omitempty"`
 	// Pulls of this manifest, and the last of it or of a platform. Nodes report them now and then.
 	Pulls      int64                  `protobuf:"varint,6,opt,name=pulls,proto3" json:"pulls,omitempty"`
 	LastPulled *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_pulled,json=lastPulled,proto3" json:"last_pulled,omitempty"`
-	// Signatures and findings; the rulings are those for the tag, or without one of all rules.
+	// Signatures and findings; a list has no rulings, which would read findings. In a description they are those for the tag,
+	// or without one of all rules.
 	Verdict *TagVerdict `protobuf:"bytes,8,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	Pinned  bool        `protobuf:"varint,9,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	// It is larger than what one call reads: size and platforms may lack something.

@@ -691,7 +691,9 @@ type System struct {
 	// Cluster time that restores have stepped over.
 	Skipped int64 `protobuf:"varint,13,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// While the references of an upgraded cluster are counted for quotas: the key of the first that is not.
-	Unmetered     []byte `protobuf:"bytes,14,opt,name=unmetered,proto3" json:"unmetered,omitempty"`
+	Unmetered []byte `protobuf:"bytes,14,opt,name=unmetered,proto3" json:"unmetered,omitempty"`
+	// From version 9 on, while the tags of an upgraded cluster are put in the order of time: the key of the first that may not be.
+	Unordered     []byte `protobuf:"bytes,15,opt,name=unordered,proto3" json:"unordered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -820,6 +822,13 @@ func (x *System) GetSkipped() int64 {
 func (x *System) GetUnmetered() []byte {
 	if x != nil {
 		return x.Unmetered
+	}
+	return nil
+}
+
+func (x *System) GetUnordered() []byte {
+	if x != nil {
+		return x.Unordered
 	}
 	return nil
 }
@@ -4387,7 +4396,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x12\x14\n" +
-	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xbb\x03\n" +
+	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xd9\x03\n" +
 	"\x06System\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -4404,7 +4413,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\brestored\x18\v \x01(\v2\x19.pontoon.meta.v1.RestoredR\brestored\x12,\n" +
 	"\x12founded_with_trash\x18\f \x01(\bR\x10foundedWithTrash\x12\x18\n" +
 	"\askipped\x18\r \x01(\x03R\askipped\x12\x1c\n" +
-	"\tunmetered\x18\x0e \x01(\fR\tunmetered\"\xda\x01\n" +
+	"\tunmetered\x18\x0e \x01(\fR\tunmetered\x12\x1c\n" +
+	"\tunordered\x18\x0f \x01(\fR\tunordered\"\xda\x01\n" +
 	"\bRestored\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
