@@ -11,6 +11,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/pontoon-registry/pontoon/api/anatomy"
 	"github.com/pontoon-registry/pontoon/api/await"
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -63,6 +64,8 @@ type Config struct {
 	Fetcher Fetcher
 	// Signatures is nil where the node verifies none: the calls about verdicts are answered as unimplemented.
 	Signatures *Signatures
+	// Store opens blobs, for the configurations of images. Nil: descriptions say that it gave none.
+	Store anatomy.Open
 	// Holds fills in what keeps bytes that no tag needs. Nil: nobody is told.
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
 	// Users answers the names in this node's htpasswd file, sorted. Nil: the node asks for no login.
@@ -149,7 +152,9 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(adminv1connect.NewAuditServiceHandler(trail, opts...))
 	mux.Handle(adminv1connect.NewDoctorServiceHandler(c.Doctor, opts...))
 	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}, opts...))
-	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{past}, opts...))
+	images := anatomy.NewSource(c.Store)
+	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{past, images}, opts...))
+	mux.Handle(adminv1connect.NewBrowseServiceHandler(browse{c.Ledger, images}, opts...))
 	mux.Handle(adminv1connect.NewHistoryServiceHandler(past, opts...))
 	mux.Handle(adminv1connect.NewCareServiceHandler(care{past, &scales{busy: map[string]bool{}}, c.ReadOnly}, opts...))
 	mux.Handle(adminv1connect.NewRetentionServiceHandler(retainer{past}, opts...))

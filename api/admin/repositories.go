@@ -1,12 +1,15 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/api/anatomy"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -15,60 +18,57 @@ import (
 const namesBound = 100
 
 // repositories serves RepositoryService: the lists here, the removals in removals.go.
-type repositories struct{ history }
+type repositories struct {
+	history
+	images *anatomy.Source
+}
 
 func (r *repositories) ListRepositories(ctx context.Context, req *adminv1.ListRepositoriesRequest) (*adminv1.ListRepositoriesResponse, error) {
-	n, err := pageSize(req.GetPageSize())
-	if err != nil {
+	q, err := queryOf(req)
+	if err := cmp.Or(err, checkProject(req.GetProject())); err != nil {
 		return nil, err
 	}
 	out := &adminv1.ListRepositoriesResponse{}
-	err = look(ctx, r.ledger, "", func(v sight) error {
-		names, more, err := v.Access().Repositories(v.rights, req.GetPageToken(), n)
-		if err != nil {
-			return err
+	return out, look(ctx, r.ledger, "", func(v sight) error {
+		page, err := v.Browse(v.rights).Repositories(req.GetProject(), q)
+		for _, it := range page.Items {
+			out.Repositories = append(out.Repositories, repositoryOf(it.Name, it.Repository))
 		}
-		for _, name := range names {
-			row, err := v.Repository(name)
-			if err != nil {
-				return err
-			}
-			out.Repositories = append(out.Repositories, repositoryOf(name, row))
-		}
-		if more {
-			out.NextPageToken = names[len(names)-1]
-		}
-		return nil
+		out.NextPageToken, out.PreviousPageToken, out.Unfinished = page.Next, page.Previous, page.Unfinished
+		return err
 	})
-	return out, err
 }
 
 func (r *repositories) ListTags(ctx context.Context, req *adminv1.ListTagsRequest) (*adminv1.ListTagsResponse, error) {
-	n, err := pageSize(req.GetPageSize())
-	if err != nil {
+	name := req.GetRepository()
+	q, err := queryOf(req)
+	if err := cmp.Or(err, meta.ParseRepository(name)); err != nil {
 		return nil, err
 	}
-	if err := meta.ParseRepository(req.GetRepository()); err != nil {
-		return nil, err
-	}
-	out := &adminv1.ListTagsResponse{}
-	err = look(ctx, r.ledger, req.GetRepository(), func(v sight) error {
-		if _, err := v.Repository(req.GetRepository()); err != nil {
-			return err
-		}
-		rows, more, err := v.Tags(req.GetRepository(), req.GetPageToken(), n)
+	out, now := &adminv1.ListTagsResponse{}, time.Now().UnixNano()
+	return out, look(ctx, r.ledger, name, func(v sight) error {
+		v.SkipHotRows() // they are for pulls
+		row, err := v.Repository(name)
 		if err != nil {
 			return err
 		}
-		for _, row := range rows {
-			out.Tags = append(out.Tags, tagOf(row.Name, row.Tag))
-		}
-		if more {
-			out.NextPageToken = rows[len(rows)-1].Name
-		}
-		return nil
+		var unread error
+		images, outlines := r.images.Reader(v.View, name), req.GetOutlines() && v.rights.Allows(policy.Pull, name)
+		q.Full, q.WithoutAttached = images.Spent, req.GetWithoutAttached()
+		page, err := meta.TagPage(v.View, name, q, func(it meta.TagItem) *adminv1.Tag {
+			tag, d := v.tag(name, it), meta.Digest(it.GetDigest())
+			if outlines && unread == nil {
+				if tag.Outline, unread = images.Outline(ctx, d); unread == nil {
+					tag.Outline.Verdict, unread = tagSummary(v.View, name, it.Name, d, now)
+				}
+			}
+			return tag
+		})
+		out.Tags, out.NextPageToken, out.PreviousPageToken, out.Unfinished = page.Items, page.Next, page.Previous, page.Unfinished
+		out.Filling = (q.Order == meta.NewestFirst || q.Order == meta.OldestFirst) && v.Unordered(name)
+		out.Repository, out.Verbs = repositoryOf(name, row), v.verbs(name)
+		return cmp.Or(err, unread, images.Place(ctx))
 	})
-	return out, err
 }
 
 func (r *repositories) ListManifests(ctx context.Context, req *adminv1.ListManifestsRequest) (*adminv1.ListManifestsResponse, error) {
@@ -116,6 +116,7 @@ func repositoryOf(name string, row *metav1.Repository) *adminv1.Repository {
 		Bytes:     row.GetBytes(),
 		Manifests: row.GetManifests(),
 		Tags:      row.GetTags(),
+		Proxied:   row.GetKind() == metav1.RepositoryKind_REPOSITORY_KIND_PROXY,
 	}
 }
 
@@ -126,6 +127,7 @@ func tagOf(name string, row *metav1.Tag) *adminv1.Tag {
 		Pushed:   wall(row.GetPushed()),
 		PushedBy: row.GetPushed().GetActor(),
 		Revision: row.GetRevision(),
+		Subject:  meta.SubjectOfTag(name).String(),
 	}
 }
 

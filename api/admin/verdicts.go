@@ -118,18 +118,25 @@ func eachReport(v *meta.View, repository string, d meta.Digest, each func(platfo
 
 // tagVerdict has the rulings for a tag, or for an empty one those of all rules of the repository.
 func tagVerdict(v *meta.View, repository, tag string, d meta.Digest, now int64) (*adminv1.TagVerdict, error) {
-	sum, unread := v.Summary(repository, d, now)
+	out, unread := tagSummary(v, repository, tag, d, now)
 	rulings, err := v.Rulings(repository, tag, d, now)
+	out.Rulings = rulingsOf(rulings)
+	return out, cmp.Or(unread, err)
+}
+
+// tagSummary is tagVerdict without rulings, and so reads no finding.
+func tagSummary(v *meta.View, repository, tag string, d meta.Digest, now int64) (*adminv1.TagVerdict, error) {
+	sum, err := v.Summary(repository, d, now)
 	out := &adminv1.TagVerdict{
 		Repository: repository, Tag: tag, Digest: d.String(), Signed: sum.Signatures, Signers: sum.Signers,
-		Platforms: int32(sum.Platforms), Scanned: int32(sum.Scanned), Findings: map[string]int32{}, Rulings: rulingsOf(rulings),
+		Platforms: int32(sum.Platforms), Scanned: int32(sum.Scanned), Findings: map[string]int32{},
 	}
 	for severity, n := range sum.Findings {
 		if n > 0 {
 			out.Findings[meta.SeverityName(metav1.Severity(severity))] = n
 		}
 	}
-	return out, cmp.Or(unread, err)
+	return out, err
 }
 
 // The words for a meta.Compliance.

@@ -1,0 +1,176 @@
+package anatomy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	dockerConfig = "application/vnd.docker.container.image.v1+json"
+	chartConfig  = "application/vnd.cncf.helm.config.v1+json"
+)
+
+// manifest is one that the repository has, of any kind.
+type manifest struct {
+	digest meta.Digest
+	row    *metav1.Manifest
+	// size is that of a platform, once it was asked for.
+	size int64
+	// unread says why body is empty.
+	unread error
+	body   struct {
+		ArtifactType             string
+		Config                   descriptor
+		Layers, Blobs, Manifests []descriptor
+		Annotations              map[string]string
+	}
+}
+
+type descriptor struct {
+	MediaType, Digest string
+	Size              int64
+	Annotations       map[string]string
+	Platform          *platform
+}
+
+// digest is empty for what is none.
+func (d descriptor) digest() meta.Digest {
+	parsed, _ := meta.ParseDigest(d.Digest) // no row has the empty one
+	return parsed
+}
+
+// size is bounded, so that no sum overflows.
+func (d descriptor) size() int64 { return min(max(d.Size, 0), 1<<40) }
+
+// attests answers the platform that an entry of an index is BuildKit's attestation of; else it is empty.
+func (d descriptor) attests() string {
+	if d.Annotations["vnd.docker.reference.type"] != "attestation-manifest" {
+		return ""
+	}
+	return d.Annotations["vnd.docker.reference.digest"]
+}
+
+type platform struct {
+	OS, Architecture, Variant string
+	OSVersion                 string `json:"os.version"`
+}
+
+func (p platform) short() platform {
+	const most = 64
+	return platform{cut(p.OS, most), cut(p.Architecture, most), cut(p.Variant, most), cut(p.OSVersion, most)}
+}
+
+func (p *platform) describe(into *adminv1.Platform) {
+	if p != nil && p.OS != "" && p.OS != "unknown" {
+		p := p.short()
+		into.Name, into.OsVersion = strings.TrimRight(p.OS+"/"+p.Architecture+"/"+p.Variant, "/"), p.OSVersion
+	}
+}
+
+// manifest is nil for one that the repository does not have.
+func (r *Reader) manifest(ctx context.Context, d meta.Digest) *manifest {
+	if m := r.seen[d]; m != nil || d == "" {
+		return m
+	}
+	row, err := r.v.Manifest(r.repository, d)
+	if !r.ok(err) {
+		return nil
+	}
+	m := &manifest{digest: d, row: row}
+	switch {
+	case r.read >= 2*enough:
+		m.unread = errors.New("one call reads no more manifests")
+	case row.GetLarge():
+		m.unread = r.stored(ctx, d, &m.body)
+	default:
+		body, err := r.v.ManifestBody(d)
+		r.ok(err)
+		m.unread = decode(body, &m.body)
+	}
+	r.read += min(row.GetSize(), maxStored)
+	r.seen[d] = m
+	return m
+}
+
+func (m *manifest) isIndex() bool {
+	return m.row.GetMediaType() == meta.MediaTypeIndex || m.row.GetMediaType() == meta.MediaTypeDockerList
+}
+
+// layers are in their order.
+func (m *manifest) layers() []descriptor {
+	if m.row.GetMediaType() == meta.MediaTypeArtifact {
+		return m.body.Blobs
+	}
+	return m.body.Layers
+}
+
+// kind is that of a manifest that is no index. Signatures and attestations have an image's configuration, and JSON for layers.
+func (m *manifest) kind() adminv1.ImageKind {
+	layers := m.layers()
+	statement := len(layers) > 0 && !slices.ContainsFunc(layers, func(l descriptor) bool { return !strings.HasSuffix(l.MediaType, "+json") })
+	switch config := cmp.Or(m.body.Config.MediaType, m.row.GetArtifactType()); {
+	case config == chartConfig:
+		return adminv1.ImageKind_IMAGE_KIND_CHART
+	case (config == ocispec.MediaTypeImageConfig || config == dockerConfig) && !statement:
+		return adminv1.ImageKind_IMAGE_KIND_IMAGE
+	}
+	return adminv1.ImageKind_IMAGE_KIND_OTHER
+}
+
+// artifactType is what says most about a manifest that is no image.
+func (m *manifest) artifactType() string {
+	t := m.row.GetArtifactType()
+	if layers := m.layers(); len(layers) > 0 && (t == ocispec.MediaTypeImageConfig || t == dockerConfig || t == ocispec.MediaTypeEmptyJSON) {
+		return text(layers[0].MediaType)
+	}
+	return t
+}
+
+const (
+	// maxText bounds a text of an answer, in bytes, and maxItems a list.
+	maxText  = 4096
+	maxItems = 256
+)
+
+func text(s string) string { return cut(s, maxText) }
+
+func cut(s string, most int) string {
+	if len(s) <= most {
+		return s
+	}
+	return strings.ToValidUTF8(s[:most], "") + "…"
+}
+
+func texts(all []string) (out []string) {
+	for _, s := range all[:min(len(all), maxItems)] {
+		out = append(out, text(s))
+	}
+	return out
+}
+
+func pairs(all map[string]string) map[string]string {
+	out := map[string]string{}
+	for _, key := range slices.Sorted(maps.Keys(all))[:min(len(all), maxItems)] {
+		out[text(key)] = text(all[key])
+	}
+	return out
+}
+
+func when(wall int64) *timestamppb.Timestamp {
+	if wall == 0 {
+		return nil
+	}
+	return timestamppb.New(time.Unix(0, wall))
+}
