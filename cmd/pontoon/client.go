@@ -32,6 +32,7 @@ const callTime = 30 * time.Second
 type client struct {
 	status       adminv1connect.StatusServiceClient
 	repositories adminv1connect.RepositoryServiceClient
+	browse       adminv1connect.BrowseServiceClient
 	locks        adminv1connect.LockServiceClient
 	trust        adminv1connect.TrustServiceClient
 	proxies      adminv1connect.ProxyServiceClient
@@ -116,6 +117,7 @@ func newClient(hc connect.HTTPClient, base string) *client {
 	return &client{
 		status:       adminv1connect.NewStatusServiceClient(hc, base, connect.WithProtoJSON()),
 		repositories: adminv1connect.NewRepositoryServiceClient(hc, base, connect.WithProtoJSON()),
+		browse:       adminv1connect.NewBrowseServiceClient(hc, base),
 		doctor:       adminv1connect.NewDoctorServiceClient(hc, base, connect.WithProtoJSON()),
 		locks:        adminv1connect.NewLockServiceClient(hc, base, connect.WithProtoJSON()),
 		trust:        adminv1connect.NewTrustServiceClient(hc, base, connect.WithProtoJSON()),

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -14,38 +13,7 @@ import (
 )
 
 func newRepo(a *app) *cobra.Command {
-	return group("repo", "List, remove and restore repositories", newRepoList(a), newRepoRemove(a), a.lifecycle().RepoRestore())
-}
-
-func newRepoList(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "list", Short: "List repositories with what they hold",
-		Example: "  pontoon repo list\n  pontoon repo list -o json | jq -r '.repositories[].name'",
-		Args:    exactly(0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := a.dial(cmd.Context())
-			if err != nil {
-				return err
-			}
-			all := &adminv1.ListRepositoriesResponse{}
-			err = pages(cmd.Context(), func(ctx context.Context, token string) (string, error) {
-				page, err := c.repositories.ListRepositories(ctx, &adminv1.ListRepositoriesRequest{PageSize: pageSize, PageToken: token})
-				all.Repositories = append(all.Repositories, page.GetRepositories()...)
-				return page.GetNextPageToken(), err
-			})
-			if err != nil {
-				return err
-			}
-			return a.show(all, func(w io.Writer) {
-				rows := make([][]string, 0, len(all.GetRepositories()))
-				for _, r := range all.GetRepositories() {
-					rows = append(rows, []string{r.GetName(), strconv.FormatInt(r.GetTags(), 10),
-						strconv.FormatInt(r.GetManifests(), 10), units.Bytes(r.GetBytes()), when(r.GetCreated())})
-				}
-				columns(w, "REPOSITORY\tTAGS\tMANIFESTS\tSIZE\tCREATED", rows)
-			})
-		},
-	}
+	return group("repo", "List, remove and restore repositories", a.browse().RepoList(), newRepoRemove(a), a.lifecycle().RepoRestore())
 }
 
 func newRepoRemove(a *app) *cobra.Command {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -14,37 +13,7 @@ import (
 )
 
 func newTag(a *app) *cobra.Command {
-	return group("tag", "List, remove and restore tags", newTagList(a), newTagRemove(a), a.lifecycle().TagHistory(), a.lifecycle().TagRestore())
-}
-
-func newTagList(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "list REPOSITORY", Short: "List the tags of a repository",
-		Example: "  pontoon tag list team/app",
-		Args:    exactly(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := a.dial(cmd.Context())
-			if err != nil {
-				return err
-			}
-			all := &adminv1.ListTagsResponse{}
-			err = pages(cmd.Context(), func(ctx context.Context, token string) (string, error) {
-				page, err := c.repositories.ListTags(ctx, &adminv1.ListTagsRequest{Repository: args[0], PageSize: pageSize, PageToken: token})
-				all.Tags = append(all.Tags, page.GetTags()...)
-				return page.GetNextPageToken(), err
-			})
-			if err != nil {
-				return err
-			}
-			return a.show(all, func(w io.Writer) {
-				rows := make([][]string, 0, len(all.GetTags()))
-				for _, t := range all.GetTags() {
-					rows = append(rows, []string{t.GetName(), t.GetDigest(), when(t.GetPushed()), dash(t.GetPushedBy())})
-				}
-				columns(w, "TAG\tDIGEST\tPUSHED\tBY", rows)
-			})
-		},
-	}
+	return group("tag", "List, remove and restore tags", a.browse().TagList(), newTagRemove(a), a.lifecycle().TagHistory(), a.lifecycle().TagRestore())
 }
 
 func newTagRemove(a *app) *cobra.Command {

@@ -73,6 +73,7 @@ func newRoot(a *app) *cobra.Command {
 		newServe(a), newDemo(a), newConfig(a), newStatus(a), newCluster(a),
 		newRepo(a), newTag(a), newManifest(a), newLock(a), newGC(a), newSnapshot(a), newVersion(a), newGarbageCollect(),
 	)
+	root.AddCommand(a.browse().Project())
 	root.AddCommand(access.Verbs(a.program())...)
 	root.AddCommand(a.lifecycle().Verbs()...)
 	root.AddCommand(setup.Verb(setup.Program{Usage: usage, JSON: a.json, ShowJSON: a.showJSON}))

@@ -349,7 +349,7 @@ func (r *registry) operators(ledger meta.Ledger, mounts map[string]http.Handler)
 		NoDelete: !r.cfg.Storage.Delete, ReadOnly: r.cfg.ReadOnly(),
 		Doctor: r.doctor, Audit: r.audit, Lifecycle: lifecycleOf(r.cfg), Draining: r.draining, Notifier: r.notifier, Fetcher: r.proxy,
 	}
-	c.Remotes = r.remotes
+	c.Remotes, c.Store = r.remotes, r.configurations()
 	c.Signatures = r.signatures()
 	c.Mirrors, c.Sides = r.mirrors, r.mirrors
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait

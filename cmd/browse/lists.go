@@ -1,0 +1,161 @@
+package browse
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+const allOrders = "name, name-descending, newest, oldest or largest"
+
+// Project builds `project`.
+func (p Program) Project() *cobra.Command {
+	var l listing
+	cmd := &cobra.Command{
+		Use: "list", Short: "List projects with what they hold",
+		Long: "List the projects in which you may list a repository, with the sums of those. A project is the first component of\n" +
+			"names; names that have only one are in the project library.",
+		Example: "  pontoon project list\n  pontoon project list --sort largest --limit 10",
+		Args:    p.Exactly(0), PreRunE: p.Filled("search"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			all, err := gather(cmd, p, l, false, func(ctx context.Context, c Client, order adminv1.Order, size int32, token string) ([]*adminv1.Project, string, error) {
+				page, err := c.Browse.ListProjects(ctx, &adminv1.ListProjectsRequest{Search: l.search, Order: order, PageSize: size, PageToken: token})
+				return page.GetProjects(), page.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return p.Show(&adminv1.ListProjectsResponse{Projects: all}, func(w io.Writer) {
+				rows := make([][]string, 0, len(all))
+				for _, r := range all {
+					rows = append(rows, []string{r.GetName(), fmt.Sprint(r.GetRepositories()), fmt.Sprint(r.GetTags()), units.Bytes(r.GetBytes()), p.When(r.GetCreated())})
+				}
+				p.Columns(w, "PROJECT\tREPOSITORIES\tTAGS\tSIZE\tCREATED", rows)
+			})
+		},
+	}
+	l.flags(cmd, allOrders)
+	return p.Group("project", "List projects", cmd)
+}
+
+// RepoList builds `repo list`.
+func (p Program) RepoList() *cobra.Command {
+	var l listing
+	var project string
+	cmd := &cobra.Command{
+		Use: "list", Short: "List repositories with what they hold",
+		Example: "  pontoon repo list\n  pontoon repo list --project team --sort largest --limit 10\n  pontoon repo list -o json | jq -r '.repositories[].name'",
+		Args:    p.Exactly(0), PreRunE: p.Filled("search", "project"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			all, err := gather(cmd, p, l, project != "", func(ctx context.Context, c Client, order adminv1.Order, size int32, token string) ([]*adminv1.Repository, string, error) {
+				page, err := c.Repositories.ListRepositories(ctx, &adminv1.ListRepositoriesRequest{
+					Project: project, Search: l.search, Order: order, PageSize: size, PageToken: token,
+				})
+				return page.GetRepositories(), page.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return p.Show(&adminv1.ListRepositoriesResponse{Repositories: all}, func(w io.Writer) {
+				rows := make([][]string, 0, len(all))
+				for _, r := range all {
+					rows = append(rows, []string{r.GetName(), fmt.Sprint(r.GetTags()), fmt.Sprint(r.GetManifests()), units.Bytes(r.GetBytes()), p.When(r.GetCreated())})
+				}
+				p.Columns(w, "REPOSITORY\tTAGS\tMANIFESTS\tSIZE\tCREATED", rows)
+			})
+		},
+	}
+	l.flags(cmd, allOrders)
+	cmd.Flags().StringVar(&project, "project", "", "only those of this project")
+	return cmd
+}
+
+// TagList builds `tag list`.
+func (p Program) TagList() *cobra.Command {
+	var l listing
+	var wide bool
+	cmd := &cobra.Command{
+		Use: "list REPOSITORY", Short: "List the tags of a repository",
+		Example: "  pontoon tag list team/app\n  pontoon tag list team/app --sort newest --limit 20 --wide\n  pontoon tag list team/app --search rc",
+		Args:    p.Exactly(1), PreRunE: p.Filled("search"),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			out := &adminv1.ListTagsResponse{}
+			out.Tags, err = gather(cmd, p, l, wide, func(ctx context.Context, c Client, order adminv1.Order, size int32, token string) ([]*adminv1.Tag, string, error) {
+				if wide {
+					size = min(size, widePage)
+				}
+				page, err := c.Repositories.ListTags(ctx, &adminv1.ListTagsRequest{
+					Repository: args[0], Search: l.search, Order: order, Outlines: wide, PageSize: size, PageToken: token,
+				})
+				out.Repository, out.Verbs, out.Filling = page.GetRepository(), page.GetVerbs(), out.Filling || page.GetFilling()
+				return page.GetTags(), page.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			if out.GetFilling() {
+				verb.Warn(cmd.ErrOrStderr(), []string{"the order by time is still being filled after the upgrade, so older tags may be missing: --sort name has all"})
+			}
+			return p.Show(out, func(w io.Writer) { p.tags(w, out.GetTags(), wide) })
+		},
+	}
+	l.flags(cmd, "name, name-descending, newest or oldest")
+	cmd.Flags().BoolVar(&wide, "wide", false, "also kind, size, platforms, last pull, signatures and findings, if you may pull")
+	return cmd
+}
+
+// widePage is so many tags that the store gives their configurations within the time of one call.
+const widePage = 100
+
+func (p Program) tags(w io.Writer, tags []*adminv1.Tag, wide bool) {
+	head, rows := "TAG\tDIGEST\tPUSHED\tBY", make([][]string, 0, len(tags))
+	if wide {
+		head += "\tKIND\tSIZE\tPLATFORMS\tPULLED\tSIGNED\tFINDINGS"
+	}
+	for _, t := range tags {
+		row := []string{t.GetName(), t.GetDigest(), p.When(t.GetPushed()), plain(t.GetPushedBy())}
+		if o := t.GetOutline(); o != nil {
+			var platforms []string
+			for _, platform := range o.GetPlatforms() {
+				platforms = append(platforms, plain(platform.GetName()))
+			}
+			row = append(row, kind(o), size(o), plain(strings.Join(platforms, ",")), p.When(o.GetLastPulled()), plain(o.GetVerdict().GetSigned()), findings(o.GetVerdict()))
+		}
+		rows = append(rows, row)
+	}
+	p.Columns(w, head, rows)
+}
+
+func kind(o *adminv1.Outline) string {
+	return strings.ToLower(strings.TrimPrefix(o.GetKind().String(), "IMAGE_KIND_"))
+}
+
+func size(o *adminv1.Outline) string {
+	if o.GetPartial() {
+		return "over " + units.Bytes(o.GetSize())
+	}
+	return units.Bytes(o.GetSize())
+}
+
+// findings does not say none of what was not scanned.
+func findings(v *adminv1.TagVerdict) string {
+	var words []string
+	for _, severity := range []string{"critical", "high", "medium", "low", "negligible", "unknown"} {
+		if n := v.GetFindings()[severity]; n > 0 {
+			words = append(words, fmt.Sprint(n, " ", severity))
+		}
+	}
+	if v.GetScanned() < v.GetPlatforms() {
+		words = append(words, fmt.Sprintf("%d of %d scanned", v.GetScanned(), v.GetPlatforms()))
+	} else if len(words) == 0 && v.GetScanned() > 0 {
+		return "none"
+	}
+	return verb.Cell(words...)
+}

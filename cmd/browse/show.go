@@ -1,0 +1,171 @@
+package browse
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// ManifestShow builds `manifest show`.
+func (p Program) ManifestShow() *cobra.Command {
+	return &cobra.Command{
+		Use: "show REPOSITORY:TAG|REPOSITORY@DIGEST", Short: "Show what an image is made of, and what is attached to it",
+		Long: "Show an image's platforms or layers, what shares those, its configuration, and its signatures, SBOMs and other referrers.\n" +
+			"For the layers of one platform of an index, give that platform's digest. It needs the right to pull, and counts as no pull.",
+		Example: "  pontoon manifest show team/app:v1\n  pontoon manifest show team/app@sha256:... -o json | jq '.configuration.labels'",
+		Args:    p.Exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name, digest, _ := strings.Cut(args[0], "@")
+			name, tag, _ := strings.Cut(name, ":")
+			if cmp.Or(digest, tag) == "" || strings.Contains(tag, "/") || strings.Contains(args[0], "@") != strings.Contains(digest, ":") {
+				return p.Usage(cmd, "got %.200q, expected REPOSITORY:TAG or REPOSITORY@DIGEST, without a host", args[0])
+			}
+			c, err := p.Dial(cmd.Context())
+			if err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(cmd.Context(), p.CallTime)
+			defer cancel()
+			res, err := c.Browse.DescribeImage(ctx, &adminv1.DescribeImageRequest{Repository: name, Reference: cmp.Or(digest, tag)})
+			if err != nil {
+				return err
+			}
+			verb.Warn(cmd.ErrOrStderr(), res.GetGaps())
+			return p.Show(res, func(w io.Writer) {
+				p.facts(w, name, res)
+				p.parts(w, res)
+			})
+		},
+	}
+}
+
+func (p Program) facts(w io.Writer, repository string, res *adminv1.DescribeImageResponse) {
+	var rows [][]string
+	fact := func(name string, values ...string) {
+		for _, value := range values {
+			if value != "" && value != "-" {
+				rows, name = append(rows, []string{name, plain(value)}), ""
+			}
+		}
+	}
+	m, o, c := res.GetManifest(), res.GetOutline(), res.GetConfiguration()
+	fact("tags", verb.Cell(m.GetTags()...))
+	fact("type", cmp.Or(o.GetArtifactType(), o.GetMediaType()))
+	fact("size", size(o))
+	if o.GetKind() == adminv1.ImageKind_IMAGE_KIND_IMAGE {
+		fact("platform", o.GetPlatforms()[0].GetName())
+	}
+	fact("pushed", p.When(m.GetPushed())+" by "+plain(m.GetPushedBy()))
+	fact("last pulled", p.When(o.GetLastPulled()))
+	fact("signatures", o.GetVerdict().GetSigned())
+	fact("signers", o.GetVerdict().GetSigners()...)
+	fact("findings", findings(o.GetVerdict()))
+	fact("protections", res.GetTag().GetProtections()...)
+	if o.GetPinned() {
+		fact("pinned", "yes")
+	}
+	fact("attached to", m.GetSubject())
+	for _, index := range res.GetIndexes() {
+		fact("in index", strings.TrimSpace(index.GetDigest()+" "+strings.Join(index.GetTags(), ", ")))
+	}
+	fact("chart", strings.TrimSpace(c.GetChart().GetName()+" "+c.GetChart().GetVersion()), c.GetChart().GetDescription())
+	fact("app version", c.GetChart().GetAppVersion())
+	fact("created", p.When(c.GetCreated()))
+	fact("author", c.GetAuthor())
+	fact("entrypoint", arguments(c.GetEntrypoint()))
+	fact("command", arguments(c.GetCommand()))
+	fact("user", c.GetUser())
+	fact("directory", c.GetWorkingDirectory())
+	fact("ports", verb.Cell(c.GetPorts()...))
+	fact("volumes", c.GetVolumes()...)
+	fact("environment", c.GetEnvironment()...)
+	fact("labels", pairs(c.GetLabels())...)
+	fact("annotations", pairs(res.GetAnnotations())...)
+	p.Columns(w, kind(o)+"\t"+repository+"@"+m.GetDigest(), rows)
+}
+
+func arguments(all []string) string {
+	if len(all) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%q", all)
+}
+
+func pairs(all map[string]string) (out []string) {
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		out = append(out, key+"="+all[key])
+	}
+	return out
+}
+
+// parts writes a table each of platforms, layers and referrers, if there are any.
+func (p Program) parts(w io.Writer, res *adminv1.DescribeImageResponse) {
+	table := func(head string, rows [][]string) {
+		if len(rows) > 0 {
+			verb.Say(w, "")
+			p.Columns(w, head, rows)
+		}
+	}
+	var platforms, layers [][]string
+	for _, platform := range res.GetOutline().GetPlatforms() {
+		if platform.GetDigest() != res.GetManifest().GetDigest() {
+			platforms = append(platforms, []string{plain(platform.GetName() + " " + platform.GetOsVersion()), platform.GetDigest(), sizeHere(platform)})
+		}
+	}
+	table("PLATFORM\tDIGEST\tSIZE", platforms)
+	for _, l := range res.GetLayers() {
+		layers = append(layers, []string{l.GetDigest(), sizeHere(l), sharers(l), plain(meta.Line(cmp.Or(l.GetCreatedBy(), l.GetTitle()), 100))})
+	}
+	table("LAYER\tSIZE\tSHARED WITH\tMADE BY", layers)
+	if n := res.GetUnlistedLayers(); n > 0 {
+		verb.Say(w, "and %s", verb.Count(n, "more layer"))
+	}
+	table("ATTACHED\tDIGEST\tTYPE\tSIZE\tPUSHED\tTO", p.referrers(res.GetReferrers(), ""))
+	if res.GetMoreReferrers() {
+		verb.Say(w, "and more: pontoon manifest list has all")
+	}
+}
+
+func sizeHere(part interface {
+	GetSize() int64
+	GetAbsent() bool
+}) string {
+	if part.GetAbsent() {
+		return "not here"
+	}
+	return units.Bytes(part.GetSize())
+}
+
+func sharers(l *adminv1.Layer) string {
+	var names []string
+	for _, s := range l.GetSharedWith() {
+		name := s.GetRepository() + ":" + s.GetTag()
+		if s.GetTag() == "" {
+			name = fmt.Sprintf("%s@%.19s", s.GetRepository(), s.GetDigest())
+		}
+		names = append(names, name)
+	}
+	if names = slices.Compact(names); l.GetMoreSharers() {
+		names = append(names, "and more")
+	}
+	return verb.Cell(names...)
+}
+
+func (p Program) referrers(all []*adminv1.Referrer, indent string) (rows [][]string) {
+	for _, r := range all {
+		rows = append(rows, []string{indent + r.GetKind(), r.GetDigest(), plain(r.GetArtifactType()), units.Bytes(r.GetSize()), p.When(r.GetPushed()), plain(r.GetPlatform())})
+		rows = append(rows, p.referrers(r.GetReferrers(), indent+"  ")...)
+	}
+	return rows
+}
