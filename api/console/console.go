@@ -77,6 +77,7 @@ func New(cfg Config) (*Console, error) {
 // routes has a line for each area.
 func (c *Console) routes() {
 	c.routeFrame()
+	c.routeLook()
 }
 
 func (c *Console) routeFrame() {
