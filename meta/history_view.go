@@ -137,6 +137,18 @@ func (h History) Values(l Life, tag string, after []byte, n int) (values []Value
 	})
 }
 
+// End is a key above those of all its values, for Values.
+func (l Life) End() []byte { return append(l.key(rangeHistory, ""), 0xff) }
+
+// LifeOf answers the life of the value with this Key; ok is false for what is no such key.
+func LifeOf(key []byte) (l Life, ok bool) {
+	if len(key) == 0 {
+		return l, false
+	}
+	l, _ = cutLife(key[1:])
+	return l, strings.HasPrefix(string(key), string(l.key(rangeHistory, "")))
+}
+
 // Of is a page of at most n values of a tag, newest first, beginning with the present one. token is the next of the page
 // before; next is empty on the last. A tag that this life never had is unknown.
 func (h History) Of(l Life, tag, token string, n int) (values []Value, next string, err error) {

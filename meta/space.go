@@ -38,6 +38,8 @@ type Measurement struct {
 	Who          policy.Identity
 	Repositories string
 	By           Grain
+	// Image asks for no rows, and for the total of this manifest with its platforms. Repositories is then a name.
+	Image Digest
 	// Rest is called now and then, and ends the work with its error.
 	Rest func() error
 }
@@ -52,6 +54,10 @@ func (m Measurement) Measure(v *View) (rows []Space, total Space, err error) {
 	s := &scale{Measurement: m, v: v, survey: survey{r: &v.rows, rest: m.Rest}, places: map[string]*place{}, named: map[string]*pile{}}
 	if s.rights, err = v.Access().Rights(m.Who); err != nil {
 		return nil, total, err
+	}
+	if m.Image != "" {
+		s.weighImage()
+		return nil, s.total.Space, cmp.Or(v.err, s.err)
 	}
 	begin, _, _ := strings.Cut(m.Repositories, "*")
 	v.scan(append(oneRow(nil, rangeRepository), begin...), nil, func(k, _ []byte) bool {
@@ -114,6 +120,8 @@ type place struct {
 	reached  map[Digest][]*pile
 	// claimed are live, and would stay in the trash for a former value or a deleted index.
 	claimed map[Digest]bool
+	// parts are the manifests of Measurement.Image, in its place; true for those that something else needs too.
+	parts map[Digest]bool
 }
 
 func (s *scale) newPile(names ...string) *pile {
@@ -123,7 +131,7 @@ func (s *scale) newPile(names ...string) *pile {
 
 func (s *scale) newPlace(repository string) *place {
 	p, name := &place{selected: policy.Covers([]string{s.Repositories}, repository)}, repository
-	if !p.selected || s.By == ByTag {
+	if !p.selected || s.By == ByTag || s.Image != "" {
 		return p
 	}
 	if s.By == ByProject {
@@ -147,7 +155,7 @@ func (s *scale) live(name []byte) *place {
 		if p = s.newPlace(repository); p.selected {
 			p.claimed = s.claimed(repository)
 		}
-		if p.selected && s.By == ByTag {
+		if p.selected && s.By == ByTag && s.Image == "" {
 			p.reached = s.tagPiles(repository)
 		}
 	}
@@ -193,8 +201,7 @@ func (s *scale) merge() {
 	if s.Repositories != policy.Everything && v.system.GetVersion() >= versionOfHistory && len(v.system.GetUnmetered()) == 0 {
 		wanted = nameKey(nil, rangeShare, ProjectOf(s.Repositories))
 	}
-	open := func(r byte) *cursor { return newCursor(v, oneRow(nil, r), oneRow(nil, r+1)) }
-	blobs, references, holds := open(rangeBlob), open(rangeReference), open(rangeHold)
+	blobs, references, holds := s.open(rangeBlob), s.open(rangeReference), s.open(rangeHold)
 	defer blobs.close()
 	defer references.close()
 	defer holds.close()
@@ -206,6 +213,8 @@ func (s *scale) merge() {
 		return s.goOn()
 	})
 }
+
+func (s *scale) open(r byte) *cursor { return newCursor(s.v, oneRow(nil, r), oneRow(nil, r+1)) }
 
 func (s *scale) weigh(d Digest, size int64, references, holds *cursor) {
 	s.met = s.met[:0]
@@ -237,7 +246,12 @@ func (s *scale) gather(c *cursor, r byte, d Digest, placeOf func(name []byte) *p
 		if at == nil || r == rangeReference && !s.v.counts(rest, d) {
 			continue
 		}
-		inside, outside = inside || at.selected, outside || !at.selected
+		within, beside := at.selected, !at.selected
+		if s.Image != "" {
+			needed, part := at.parts[Digest(rest[end+1:])]
+			within, beside = part, needed || !part
+		}
+		inside, outside = inside || within, outside || beside
 		claimed = claimed || at.claimed[Digest(rest[end+1:])]
 		s.meet(at.whole)
 		s.meet(at.reached[Digest(rest[end+1:])])

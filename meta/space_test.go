@@ -109,7 +109,7 @@ func TestSpaceIsWhatAModelCountsByBruteForce(t *testing.T) {
 		for who, crates := range map[string][]crate{"": all, "user:v": seen} {
 			for _, pattern := range []string{"**", "a/**", "a/x", "c", "library/*"} {
 				for _, by := range []Grain{ByProject, ByRepository, ByTag} {
-					compareSpace(t, v, crates, Measurement{policy.Identity{Subject: who}, pattern, by, func() error { return nil }})
+					compareSpace(t, v, crates, Measurement{Who: policy.Identity{Subject: who}, Repositories: pattern, By: by, Rest: t.Context().Err})
 				}
 			}
 		}
@@ -150,7 +150,7 @@ func TestSpaceOfTaggedReferrersAndDeletedRepositories(t *testing.T) {
 	is := func(who string, by Grain, want string) {
 		v := s.state.View()
 		defer v.Close()
-		if rows, _, err := (Measurement{policy.Identity{Subject: who}, "**", by, func() error { return nil }}).Measure(v); fmt.Sprint(rows) != want {
+		if rows, _, err := (Measurement{Who: policy.Identity{Subject: who}, Repositories: "**", By: by, Rest: t.Context().Err}).Measure(v); fmt.Sprint(rows) != want {
 			t.Errorf("got %v, %v; want %s", rows, err, want)
 		}
 	}

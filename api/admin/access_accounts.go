@@ -160,7 +160,9 @@ func (a *access) ListRobots(ctx context.Context, req *adminv1.ListRobotsRequest)
 	return out, a.survey(ctx, "", func(v sight, people accounts) (err error) {
 		var subjects []string
 		for _, r := range v.rules().Policy().GetRobots() {
-			subjects = append(subjects, policy.KindRobot+r.GetName())
+			if req.GetName() == "" || req.GetName() == r.GetName() {
+				subjects = append(subjects, policy.KindRobot+r.GetName())
+			}
 		}
 		out.NextPageToken, err = v.page(req, policy.KindRobot, subjects, func(subject string) {
 			r := v.rules().Robot(subject)

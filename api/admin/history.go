@@ -64,13 +64,20 @@ func (h history) ListTrash(ctx context.Context, req *adminv1.ListTrashRequest, t
 	if err := h.mistyped(ctx, req.GetRepositories()); err != nil {
 		return err
 	}
+	if req.GetPageSize() != 0 || req.GetPageToken() != "" {
+		page, err := h.trashPage(ctx, req)
+		if err != nil {
+			return err
+		}
+		return to.Send(page)
+	}
 	return h.eachLife(ctx, cmp.Or(req.GetRepositories(), policy.Everything), func(life meta.Life) error {
 		if _, known, err := h.known(ctx, life, meta.Point{}); !known {
 			return err
 		}
 		out := &adminv1.ListTrashResponse{}
 		return h.eachValue(ctx, life, "", func(v sight, value meta.Value) {
-			if value.Claims() && v.History().Now(value) != meta.Digest(value.GetDigest()) {
+			if inTrash(v, value) {
 				out.Values = append(out.Values, valueOf(v.View, value))
 			}
 		}, func() error {
@@ -81,6 +88,11 @@ func (h history) ListTrash(ctx context.Context, req *adminv1.ListTrashRequest, t
 			return to.Send(out)
 		})
 	})
+}
+
+// inTrash says whether a value is held, and is not what its tag names again.
+func inTrash(v sight, value meta.Value) bool {
+	return value.Claims() && v.History().Now(value) != meta.Digest(value.GetDigest())
 }
 
 // selection is a field "repositories", which has been checked.
@@ -143,8 +155,12 @@ func (h history) mistyped(ctx context.Context, pattern string) error {
 
 // eachLife calls fn with each life that has history, of the repositories that match and to which the caller has the method's right.
 func (h history) eachLife(ctx context.Context, pattern string, fn func(meta.Life) error) error {
+	return h.eachLifeAbove(ctx, pattern, meta.Life{}, fn)
+}
+
+func (h history) eachLifeAbove(ctx context.Context, pattern string, after meta.Life, fn func(meta.Life) error) error {
 	in, err := selectionOf(pattern)
-	for after, more := (meta.Life{}), true; more && err == nil; {
+	for more := true; more && err == nil; {
 		var lives []meta.Life
 		err = look(ctx, h.ledger, in.name(), func(v sight) (err error) {
 			lives, err = v.History().Lives(in.prefix(), after, pageDefault)

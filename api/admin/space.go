@@ -67,6 +67,12 @@ func (c care) MeasureSpace(ctx context.Context, req *adminv1.MeasureSpaceRequest
 		signed = time.Now()
 		return to.Send(&adminv1.MeasureSpaceResponse{})
 	}}
+	if m.Image, err = narrowed("", req.GetDigest()); err != nil {
+		return err
+	}
+	if m.Image != "" && (in.name() == "" || req.GetBy() != "") {
+		return invalid(metav1.Noun_NOUN_DIGEST, "digest: expected it with one repository, and without by")
+	}
 	id, _ := identityOf(ctx)
 	if err := c.scales.take(id.Subject); err != nil {
 		return err
@@ -102,6 +108,9 @@ func (c care) measure(ctx context.Context, m meta.Measurement) (rows []meta.Spac
 			}
 		}
 		last = &adminv1.MeasureSpaceResponse{Total: spaceOf(total), Index: v.Index(), By: string(m.By), Partial: !v.rights.Allows(policy.Pull, policy.Everything)}
+		if m.Image != "" {
+			last.By = "image"
+		}
 		if last.Notes, err = c.delays(v, m.Repositories); beyond(m.Repositories) != "" {
 			last.Notes = append(last.Notes, beyond(m.Repositories))
 		}

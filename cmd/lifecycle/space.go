@@ -15,8 +15,9 @@ import (
 func (p Program) du() *cobra.Command {
 	req := &adminv1.MeasureSpaceRequest{}
 	cmd := &cobra.Command{
-		Use: "du [PATTERN]", Short: "Show the bytes of projects, repositories or tags, and what deleting each would free",
-		Long: "Show the bytes of projects, repositories or tags, the largest first. A tag counts with its platforms and signatures.\n\n" +
+		Use: "du [PATTERN | REPOSITORY@DIGEST]", Short: "Show the bytes of projects, repositories or tags, and what deleting each would free",
+		Long: "Show the bytes of projects, repositories or tags, the largest first. A tag counts with its platforms and signatures.\n" +
+			"A digest measures one image with its platforms, whatever tags it has.\n\n" +
 			"  SIZE    the layers that it needs, each once: SHARED + HELD + FREES\n" +
 			"  SHARED  something else needs them too\n" +
 			"  HELD    only images in the trash need them too\n" +
@@ -26,7 +27,10 @@ func (p Program) du() *cobra.Command {
 		Example: "  pontoon du\n  pontoon du 'team/**'\n  pontoon du team/app\n  pontoon du 'team/**' --by tag -o json",
 		Args:    p.between(0, 1), PreRunE: p.Filled("by"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			req.Repositories = optional(args)
+			var image bool
+			if req.Repositories, req.Digest, image = strings.Cut(optional(args), "@"); image && req.GetDigest() == "" {
+				return p.Usage(cmd, "got %q, expected a digest after the @", args[0])
+			}
 			res, err := gather(cmd.Context(), p, (*Client).MeasureSpace, req)
 			if err != nil {
 				return err

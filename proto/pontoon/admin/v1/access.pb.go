@@ -1555,8 +1555,10 @@ func (x *RemoveRobotResponse) GetChange() *PolicyChange {
 type ListRobotsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 1000; 0 is 100.
-	PageSize      int32  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageSize  int32  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Only this one.
+	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1601,6 +1603,13 @@ func (x *ListRobotsRequest) GetPageSize() int32 {
 func (x *ListRobotsRequest) GetPageToken() string {
 	if x != nil {
 		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListRobotsRequest) GetName() string {
+	if x != nil {
+		return x.Name
 	}
 	return ""
 }
@@ -2729,11 +2738,12 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRunB\v\n" +
 	"\t_revision\"M\n" +
 	"\x13RemoveRobotResponse\x126\n" +
-	"\x06change\x18\x01 \x01(\v2\x1e.pontoon.admin.v1.PolicyChangeR\x06change\"O\n" +
+	"\x06change\x18\x01 \x01(\v2\x1e.pontoon.admin.v1.PolicyChangeR\x06change\"c\n" +
 	"\x11ListRobotsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"m\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\"m\n" +
 	"\x12ListRobotsResponse\x12/\n" +
 	"\x06robots\x18\x01 \x03(\v2\x17.pontoon.admin.v1.RobotR\x06robots\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xd5\x01\n" +

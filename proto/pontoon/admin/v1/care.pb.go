@@ -311,7 +311,9 @@ type MeasureSpaceRequest struct {
 	// A name or a pattern. Empty is **.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	// project, repository or tag. Empty: project for **, tag for a name, and else repository.
-	By            string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	By string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	// Instead of rows, only the total of this image of one repository: with its platforms, and without what refers to it.
+	Digest        string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -356,6 +358,13 @@ func (x *MeasureSpaceRequest) GetRepositories() string {
 func (x *MeasureSpaceRequest) GetBy() string {
 	if x != nil {
 		return x.By
+	}
+	return ""
+}
+
+func (x *MeasureSpaceRequest) GetDigest() string {
+	if x != nil {
+		return x.Digest
 	}
 	return ""
 }
@@ -716,10 +725,11 @@ const file_pontoon_admin_v1_care_proto_rawDesc = "" +
 	"\x11SetFreezeResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x122\n" +
 	"\afreezes\x18\x02 \x03(\v2\x18.pontoon.admin.v1.FreezeR\afreezes\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"I\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"a\n" +
 	"\x13MeasureSpaceRequest\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x0e\n" +
-	"\x02by\x18\x02 \x01(\tR\x02by\"\xc8\x01\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\tR\x06digest\"\xc8\x01\n" +
 	"\x14MeasureSpaceResponse\x12+\n" +
 	"\x04rows\x18\x01 \x03(\v2\x17.pontoon.admin.v1.SpaceR\x04rows\x12-\n" +
 	"\x05total\x18\x02 \x01(\v2\x17.pontoon.admin.v1.SpaceR\x05total\x12\x14\n" +

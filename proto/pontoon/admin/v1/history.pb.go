@@ -344,7 +344,10 @@ func (x *ListHistoryResponse) GetNextPageToken() string {
 type ListTrashRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty is **.
-	Repositories  string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
+	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
+	// 1 to 1000 asks for a page, in which a deleted repository is one value without tag and digest. 0: all, in one stream.
+	PageSize      int32  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -386,9 +389,25 @@ func (x *ListTrashRequest) GetRepositories() string {
 	return ""
 }
 
+func (x *ListTrashRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListTrashRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListTrashResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Values        []*Value               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Values []*Value               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	// A page may have fewer values, or none, and yet be followed by another.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -428,6 +447,13 @@ func (x *ListTrashResponse) GetValues() []*Value {
 		return x.Values
 	}
 	return nil
+}
+
+func (x *ListTrashResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
 }
 
 // Without a moment or a run, a tag or a digest gets its last value that ended, and deleted repositories come back as they
@@ -970,11 +996,15 @@ const file_pontoon_admin_v1_history_proto_rawDesc = "" +
 	"page_token\x18\x04 \x01(\tR\tpageToken\"n\n" +
 	"\x13ListHistoryResponse\x12/\n" +
 	"\x06values\x18\x01 \x03(\v2\x17.pontoon.admin.v1.ValueR\x06values\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"6\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"r\n" +
 	"\x10ListTrashRequest\x12\"\n" +
-	"\frepositories\x18\x01 \x01(\tR\frepositories\"D\n" +
+	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"l\n" +
 	"\x11ListTrashResponse\x12/\n" +
-	"\x06values\x18\x01 \x03(\v2\x17.pontoon.admin.v1.ValueR\x06values\"\x82\x02\n" +
+	"\x06values\x18\x01 \x03(\v2\x17.pontoon.admin.v1.ValueR\x06values\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x82\x02\n" +
 	"\x0eRestoreRequest\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x16\n" +

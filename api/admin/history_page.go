@@ -1,0 +1,93 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// trashVisits bounds the rows of history that one page of the trash looks at: most of an old history is no longer held.
+const trashVisits = 20_000
+
+var errPageFull = errors.New("the page is full")
+
+// trashPager fills one page of the trash.
+type trashPager struct {
+	history
+	out *adminv1.ListTrashResponse
+	// room and visits are what is left; last is the key of the value that was looked at last.
+	room, visits int
+	last         []byte
+}
+
+func (h history) trashPage(ctx context.Context, req *adminv1.ListTrashRequest) (*adminv1.ListTrashResponse, error) {
+	n, err := pageSize(req.GetPageSize())
+	in, inErr := selectionOf(cmp.Or(req.GetRepositories(), policy.Everything))
+	if err := cmp.Or(err, inErr); err != nil {
+		return nil, err
+	}
+	p := &trashPager{history: h, out: &adminv1.ListTrashResponse{}, room: n, visits: trashVisits}
+	var begun meta.Life
+	if req.GetPageToken() != "" {
+		var ok bool
+		p.last, err = base64.RawURLEncoding.DecodeString(req.GetPageToken())
+		if begun, ok = meta.LifeOf(p.last); err != nil || !ok || !in.has(begun.Repository) {
+			return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: expected one that a page answered")
+		}
+		err = p.life(ctx, begun, p.last)
+	}
+	if err == nil {
+		err = h.eachLifeAbove(ctx, string(in), begun, func(life meta.Life) error { return p.life(ctx, life, nil) })
+	}
+	if errors.Is(err, errPageFull) {
+		p.out.NextPageToken, err = base64.RawURLEncoding.EncodeToString(p.last), nil
+	}
+	return p.out, err
+}
+
+// life adds what one life holds above the key after.
+func (p *trashPager) life(ctx context.Context, life meta.Life, after []byte) error {
+	former, known, err := p.known(ctx, life, meta.Point{})
+	for more := known; more && err == nil; {
+		err = look(ctx, p.ledger, life.Repository, func(v sight) (err error) {
+			var values []meta.Value
+			if values, more, err = v.History().Values(life, "", after, pageDefault); err != nil {
+				return err
+			}
+			for _, value := range values {
+				held := inTrash(v, value)
+				if held && p.room == 0 || p.visits == 0 {
+					return errPageFull
+				}
+				if p.visits, p.last, after = p.visits-1, value.Key, value.Key; !held {
+					continue
+				}
+				if p.room--; former == nil {
+					p.out.Values = append(p.out.Values, valueOf(v.View, value))
+					continue
+				}
+				p.out.Values = append(p.out.Values, deletedRepository(v, life, former))
+				p.last, more = life.End(), false
+				break
+			}
+			return nil
+		})
+	}
+	return err
+}
+
+// deletedRepository is the one value that stands for all of a former life.
+func deletedRepository(v sight, life meta.Life, former *metav1.FormerLife) *adminv1.Value {
+	whole := meta.Value{FormerValue: &metav1.FormerValue{Ended: former.GetDeleted(), Ending: metav1.Ending_ENDING_WITH_REPOSITORY}}
+	ending, _ := whole.Words()
+	return &adminv1.Value{
+		Repository: life.Repository, Since: actOf(former.GetCreated()), Ended: actOf(former.GetDeleted()), Ending: ending,
+		HeldUntil: wallTime(v.WallTimeOf(former.GetUntil())), Restorable: true,
+	}
+}
