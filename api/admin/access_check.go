@@ -196,6 +196,23 @@ func (a *access) CheckAccess(ctx context.Context, req *adminv1.CheckAccessReques
 	})
 }
 
+func (a *access) ListVerbs(ctx context.Context, req *adminv1.ListVerbsRequest) (*adminv1.ListVerbsResponse, error) {
+	if req.GetRepositories() != "" {
+		if _, err := selectionOf(req.GetRepositories()); err != nil {
+			return nil, err
+		}
+	}
+	out := &adminv1.ListVerbsResponse{}
+	return out, look(ctx, a.ledger, "", func(v sight) error {
+		for _, verb := range (target{}).verbs() {
+			if v.may(verb, req.GetRepositories()) == nil && (verb != policy.Delete || mayRemove(a.noDelete, v.rights) == nil) {
+				out.Verbs = append(out.Verbs, string(verb))
+			}
+		}
+		return nil
+	})
+}
+
 func (t target) verbs() []policy.Verb {
 	return filter(verbs, func(v policy.Verb) bool { return v != move || t.tag != "" })
 }

@@ -151,6 +151,7 @@ var rights = map[string]right{
 	adminv1connect.AccessServiceRemoveRobotProcedure:    {onNamed, policy.Administer},
 	adminv1connect.AccessServiceDisableSubjectProcedure: {onNamed, policy.Administer},
 	adminv1connect.AccessServiceCheckAccessProcedure:    {scope: onOwn},
+	adminv1connect.AccessServiceListVerbsProcedure:      {scope: onOwn},
 	adminv1connect.AccessServiceCreateTokenProcedure:    {scope: onOwn},
 	adminv1connect.AccessServiceListTokensProcedure:     {scope: onOwn},
 	adminv1connect.AccessServiceRevokeSecretProcedure:   {scope: onOwn},

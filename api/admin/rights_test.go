@@ -230,6 +230,7 @@ func permitted() []struct{ methods, body, who string } {
 		{"SetExemption SetRevocation", "{'exemption':{'repositories':'**'},'revocation':{'repositories':'**','what':'image','id':'$digest'}}", "root"},
 		{"ListProxies", "", reviewers},
 		{"GetPolicy ListRevisions ListRobots ListGrants", "{'repository':'pay/api'}", reviewers},
+		{"ListVerbs", "{'repositories':'hidden/**'}", all},
 		{"CheckAccess", "{'verb':'pull','repository':'hidden/app'}", all},
 		{"CheckAccess", "{'subject':'user:dev','verb':'pull','repository':'pay/api'}", reviewers + " dev"},
 		{"CheckAccess", "{'subject':'anonymous','verb':'pull','repository':'hidden/app'}", "root auditor"},
@@ -339,4 +340,14 @@ func TestACommandSaysWhoAskedAndFromWhere(t *testing.T) {
 	if by := o.crew.by; by.GetActor().GetSubject() != "user:root" || by.GetClientAddress() != "192.0.2.1:1234" {
 		t.Error(by)
 	}
+}
+
+func TestVerbsAreThoseOnAllOfAPattern(t *testing.T) {
+	o := newOffice(t)
+	o.want("lead", "ListVerbs", "{'repositories':'pay/**'}", "'delete'", "'administer'")
+	o.want("lead", "ListVerbs", "{}", "'administer'")
+	o.want("lead", "ListVerbs", "{'repositories':'**'}", "!list")
+	o.want("token", "ListVerbs", "{'repositories':'pay/api'}", "'pull'", "!push")
+	o.serve(func(c *Config) { c.NoDelete = true })
+	o.want("lead", "ListVerbs", "{'repositories':'pay/**'}", "!delete", "'push'")
 }

@@ -31,7 +31,7 @@ type Program struct {
 // Verbs builds the verbs.
 func Verbs(p Program) []*cobra.Command {
 	return []*cobra.Command{
-		p.Group("access", "Apply, show and check the rules of who may do what", p.apply(), p.show(), p.history(), p.check(), p.who()),
+		p.Group("access", "Apply, show and check the rules of who may do what", p.apply(), p.show(), p.history(), p.check(), p.verbs(), p.who()),
 		p.Group("robot", "Give machines their logins", p.robotCreate(), p.robotRotate(), p.robotList(), p.robotRevoke(), p.robotRemove(),
 			p.toggle(policy.KindRobot, "disable", "Keep a robot from logging in; it keeps its secrets"),
 			p.toggle(policy.KindRobot, "enable", "Let a disabled robot log in again")),

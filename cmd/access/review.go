@@ -120,6 +120,21 @@ func (p Program) check() *cobra.Command {
 	return cmd
 }
 
+func (p Program) verbs() *cobra.Command {
+	return &cobra.Command{
+		Use: "verbs PATTERN", Short: "List what you may do with a repository, or with all that a pattern matches",
+		Example: "  pontoon --registry registry.example.com access verbs 'payments/**'",
+		Args:    p.Exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			res, err := call(cmd.Context(), p, service.ListVerbs, &adminv1.ListVerbsRequest{Repositories: args[0]})
+			if err != nil {
+				return err
+			}
+			return p.Show(res, func(w io.Writer) { verb.Say(w, "%s", cmp.Or(strings.Join(res.GetVerbs(), " "), "nothing")) })
+		},
+	}
+}
+
 func (p Program) origin(g *adminv1.GroupOrigin, rule string) string {
 	words := "in group " + g.GetGroup() + " by the rules' own section groups"
 	if g.GetSource() != "" {

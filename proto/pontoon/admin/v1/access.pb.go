@@ -932,6 +932,96 @@ func (x *GroupOrigin) GetDecides() bool {
 	return false
 }
 
+type ListVerbsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A name, or a pattern for all that it matches. Empty: on any repository at all.
+	Repositories  string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListVerbsRequest) Reset() {
+	*x = ListVerbsRequest{}
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListVerbsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListVerbsRequest) ProtoMessage() {}
+
+func (x *ListVerbsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListVerbsRequest.ProtoReflect.Descriptor instead.
+func (*ListVerbsRequest) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ListVerbsRequest) GetRepositories() string {
+	if x != nil {
+		return x.Repositories
+	}
+	return ""
+}
+
+type ListVerbsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Of list, pull, push, delete, pin, review and administer.
+	Verbs         []string `protobuf:"bytes,1,rep,name=verbs,proto3" json:"verbs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListVerbsResponse) Reset() {
+	*x = ListVerbsResponse{}
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListVerbsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListVerbsResponse) ProtoMessage() {}
+
+func (x *ListVerbsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListVerbsResponse.ProtoReflect.Descriptor instead.
+func (*ListVerbsResponse) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ListVerbsResponse) GetVerbs() []string {
+	if x != nil {
+		return x.Verbs
+	}
+	return nil
+}
+
 type ListGrantsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -942,7 +1032,7 @@ type ListGrantsRequest struct {
 
 func (x *ListGrantsRequest) Reset() {
 	*x = ListGrantsRequest{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1044,7 @@ func (x *ListGrantsRequest) String() string {
 func (*ListGrantsRequest) ProtoMessage() {}
 
 func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,7 +1057,7 @@ func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListGrantsRequest) GetRepository() string {
@@ -996,7 +1086,7 @@ type ListGrantsResponse struct {
 
 func (x *ListGrantsResponse) Reset() {
 	*x = ListGrantsResponse{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +1098,7 @@ func (x *ListGrantsResponse) String() string {
 func (*ListGrantsResponse) ProtoMessage() {}
 
 func (x *ListGrantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +1111,7 @@ func (x *ListGrantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsResponse.ProtoReflect.Descriptor instead.
 func (*ListGrantsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListGrantsResponse) GetGrants() []*Grant {
@@ -1062,7 +1152,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1074,7 +1164,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1087,7 +1177,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Grant) GetSubject() string {
@@ -1142,7 +1232,7 @@ type CreateRobotRequest struct {
 
 func (x *CreateRobotRequest) Reset() {
 	*x = CreateRobotRequest{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1244,7 @@ func (x *CreateRobotRequest) String() string {
 func (*CreateRobotRequest) ProtoMessage() {}
 
 func (x *CreateRobotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1257,7 @@ func (x *CreateRobotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRobotRequest.ProtoReflect.Descriptor instead.
 func (*CreateRobotRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CreateRobotRequest) GetName() string {
@@ -1228,7 +1318,7 @@ type CreateRobotResponse struct {
 
 func (x *CreateRobotResponse) Reset() {
 	*x = CreateRobotResponse{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[18]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1330,7 @@ func (x *CreateRobotResponse) String() string {
 func (*CreateRobotResponse) ProtoMessage() {}
 
 func (x *CreateRobotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[18]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1343,7 @@ func (x *CreateRobotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRobotResponse.ProtoReflect.Descriptor instead.
 func (*CreateRobotResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CreateRobotResponse) GetIssued() *IssuedSecret {
@@ -1278,7 +1368,7 @@ type IssuedSecret struct {
 
 func (x *IssuedSecret) Reset() {
 	*x = IssuedSecret{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[19]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1290,7 +1380,7 @@ func (x *IssuedSecret) String() string {
 func (*IssuedSecret) ProtoMessage() {}
 
 func (x *IssuedSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[19]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1303,7 +1393,7 @@ func (x *IssuedSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedSecret.ProtoReflect.Descriptor instead.
 func (*IssuedSecret) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *IssuedSecret) GetSubject() string {
@@ -1354,7 +1444,7 @@ type RotateRobotRequest struct {
 
 func (x *RotateRobotRequest) Reset() {
 	*x = RotateRobotRequest{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[20]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1456,7 @@ func (x *RotateRobotRequest) String() string {
 func (*RotateRobotRequest) ProtoMessage() {}
 
 func (x *RotateRobotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[20]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1469,7 @@ func (x *RotateRobotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateRobotRequest.ProtoReflect.Descriptor instead.
 func (*RotateRobotRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RotateRobotRequest) GetName() string {
@@ -1412,7 +1502,7 @@ type RotateRobotResponse struct {
 
 func (x *RotateRobotResponse) Reset() {
 	*x = RotateRobotResponse{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[21]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1514,7 @@ func (x *RotateRobotResponse) String() string {
 func (*RotateRobotResponse) ProtoMessage() {}
 
 func (x *RotateRobotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[21]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1527,7 @@ func (x *RotateRobotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateRobotResponse.ProtoReflect.Descriptor instead.
 func (*RotateRobotResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{21}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RotateRobotResponse) GetIssued() *IssuedSecret {
@@ -1459,7 +1549,7 @@ type RemoveRobotRequest struct {
 
 func (x *RemoveRobotRequest) Reset() {
 	*x = RemoveRobotRequest{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[22]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1471,7 +1561,7 @@ func (x *RemoveRobotRequest) String() string {
 func (*RemoveRobotRequest) ProtoMessage() {}
 
 func (x *RemoveRobotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[22]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1484,7 +1574,7 @@ func (x *RemoveRobotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRobotRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRobotRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{22}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RemoveRobotRequest) GetName() string {
@@ -1517,7 +1607,7 @@ type RemoveRobotResponse struct {
 
 func (x *RemoveRobotResponse) Reset() {
 	*x = RemoveRobotResponse{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[23]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1529,7 +1619,7 @@ func (x *RemoveRobotResponse) String() string {
 func (*RemoveRobotResponse) ProtoMessage() {}
 
 func (x *RemoveRobotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[23]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1542,7 +1632,7 @@ func (x *RemoveRobotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRobotResponse.ProtoReflect.Descriptor instead.
 func (*RemoveRobotResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{23}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RemoveRobotResponse) GetChange() *PolicyChange {
@@ -1565,7 +1655,7 @@ type ListRobotsRequest struct {
 
 func (x *ListRobotsRequest) Reset() {
 	*x = ListRobotsRequest{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[24]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1667,7 @@ func (x *ListRobotsRequest) String() string {
 func (*ListRobotsRequest) ProtoMessage() {}
 
 func (x *ListRobotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[24]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1680,7 @@ func (x *ListRobotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRobotsRequest.ProtoReflect.Descriptor instead.
 func (*ListRobotsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{24}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListRobotsRequest) GetPageSize() int32 {
@@ -1624,7 +1714,7 @@ type ListRobotsResponse struct {
 
 func (x *ListRobotsResponse) Reset() {
 	*x = ListRobotsResponse{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[25]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1726,7 @@ func (x *ListRobotsResponse) String() string {
 func (*ListRobotsResponse) ProtoMessage() {}
 
 func (x *ListRobotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[25]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1739,7 @@ func (x *ListRobotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRobotsResponse.ProtoReflect.Descriptor instead.
 func (*ListRobotsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{25}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListRobotsResponse) GetRobots() []*Robot {
@@ -1685,7 +1775,7 @@ type Robot struct {
 
 func (x *Robot) Reset() {
 	*x = Robot{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[26]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1787,7 @@ func (x *Robot) String() string {
 func (*Robot) ProtoMessage() {}
 
 func (x *Robot) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[26]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1800,7 @@ func (x *Robot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Robot.ProtoReflect.Descriptor instead.
 func (*Robot) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{26}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Robot) GetName() string {
@@ -1784,7 +1874,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[27]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1796,7 +1886,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[27]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1809,7 +1899,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{27}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Secret) GetSubject() string {
@@ -1898,7 +1988,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[28]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1910,7 +2000,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[28]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1923,7 +2013,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{28}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CreateTokenRequest) GetUser() string {
@@ -1970,7 +2060,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[29]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1982,7 +2072,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[29]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1995,7 +2085,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{29}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CreateTokenResponse) GetIssued() *IssuedSecret {
@@ -2018,7 +2108,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[30]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2120,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[30]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2133,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{30}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListTokensRequest) GetUser() string {
@@ -2077,7 +2167,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[31]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2179,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[31]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2192,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{31}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Secret {
@@ -2130,7 +2220,7 @@ type RevokeSecretRequest struct {
 
 func (x *RevokeSecretRequest) Reset() {
 	*x = RevokeSecretRequest{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[32]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2232,7 @@ func (x *RevokeSecretRequest) String() string {
 func (*RevokeSecretRequest) ProtoMessage() {}
 
 func (x *RevokeSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[32]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2245,7 @@ func (x *RevokeSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSecretRequest.ProtoReflect.Descriptor instead.
 func (*RevokeSecretRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{32}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RevokeSecretRequest) GetSubject() string {
@@ -2183,7 +2273,7 @@ type RevokeSecretResponse struct {
 
 func (x *RevokeSecretResponse) Reset() {
 	*x = RevokeSecretResponse{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[33]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +2285,7 @@ func (x *RevokeSecretResponse) String() string {
 func (*RevokeSecretResponse) ProtoMessage() {}
 
 func (x *RevokeSecretResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[33]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +2298,7 @@ func (x *RevokeSecretResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSecretResponse.ProtoReflect.Descriptor instead.
 func (*RevokeSecretResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{33}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RevokeSecretResponse) GetSubject() string {
@@ -2236,7 +2326,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[34]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2248,7 +2338,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[34]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2261,7 +2351,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{34}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListUsersRequest) GetPageSize() int32 {
@@ -2288,7 +2378,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[35]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2390,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[35]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2403,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{35}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -2350,7 +2440,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[36]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2362,7 +2452,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[36]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2375,7 +2465,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{36}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *User) GetName() string {
@@ -2444,7 +2534,7 @@ type ForgetUserRequest struct {
 
 func (x *ForgetUserRequest) Reset() {
 	*x = ForgetUserRequest{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[37]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2456,7 +2546,7 @@ func (x *ForgetUserRequest) String() string {
 func (*ForgetUserRequest) ProtoMessage() {}
 
 func (x *ForgetUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[37]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2469,7 +2559,7 @@ func (x *ForgetUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetUserRequest.ProtoReflect.Descriptor instead.
 func (*ForgetUserRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{37}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ForgetUserRequest) GetSubject() string {
@@ -2487,7 +2577,7 @@ type ForgetUserResponse struct {
 
 func (x *ForgetUserResponse) Reset() {
 	*x = ForgetUserResponse{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[38]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2589,7 @@ func (x *ForgetUserResponse) String() string {
 func (*ForgetUserResponse) ProtoMessage() {}
 
 func (x *ForgetUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[38]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2602,7 @@ func (x *ForgetUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetUserResponse.ProtoReflect.Descriptor instead.
 func (*ForgetUserResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{38}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{40}
 }
 
 type DisableSubjectRequest struct {
@@ -2526,7 +2616,7 @@ type DisableSubjectRequest struct {
 
 func (x *DisableSubjectRequest) Reset() {
 	*x = DisableSubjectRequest{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[39]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2538,7 +2628,7 @@ func (x *DisableSubjectRequest) String() string {
 func (*DisableSubjectRequest) ProtoMessage() {}
 
 func (x *DisableSubjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[39]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2551,7 +2641,7 @@ func (x *DisableSubjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableSubjectRequest.ProtoReflect.Descriptor instead.
 func (*DisableSubjectRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{39}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DisableSubjectRequest) GetSubject() string {
@@ -2579,7 +2669,7 @@ type DisableSubjectResponse struct {
 
 func (x *DisableSubjectResponse) Reset() {
 	*x = DisableSubjectResponse{}
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[40]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2591,7 +2681,7 @@ func (x *DisableSubjectResponse) String() string {
 func (*DisableSubjectResponse) ProtoMessage() {}
 
 func (x *DisableSubjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_access_proto_msgTypes[40]
+	mi := &file_pontoon_admin_v1_access_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2604,7 +2694,7 @@ func (x *DisableSubjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableSubjectResponse.ProtoReflect.Descriptor instead.
 func (*DisableSubjectResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{40}
+	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DisableSubjectResponse) GetWarnings() []string {
@@ -2694,7 +2784,11 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x124\n" +
 	"\achanged\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\achanged\x12\x18\n" +
-	"\adecides\x18\x04 \x01(\bR\adecides\"E\n" +
+	"\adecides\x18\x04 \x01(\bR\adecides\"6\n" +
+	"\x10ListVerbsRequest\x12\"\n" +
+	"\frepositories\x18\x01 \x01(\tR\frepositories\")\n" +
+	"\x11ListVerbsResponse\x12\x14\n" +
+	"\x05verbs\x18\x01 \x03(\tR\x05verbs\"E\n" +
 	"\x11ListGrantsRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -2815,12 +2909,13 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\x06enable\x18\x02 \x01(\bR\x06enable\"W\n" +
 	"\x16DisableSubjectResponse\x12\x1a\n" +
 	"\bwarnings\x18\x01 \x03(\tR\bwarnings\x12!\n" +
-	"\fended_tokens\x18\x02 \x01(\x05R\vendedTokens2\x90\v\n" +
+	"\fended_tokens\x18\x02 \x01(\x05R\vendedTokens2\xeb\v\n" +
 	"\rAccessService\x12Y\n" +
 	"\tGetPolicy\x12\".pontoon.admin.v1.GetPolicyRequest\x1a#.pontoon.admin.v1.GetPolicyResponse\"\x03\x90\x02\x01\x12e\n" +
 	"\rListRevisions\x12&.pontoon.admin.v1.ListRevisionsRequest\x1a'.pontoon.admin.v1.ListRevisionsResponse\"\x03\x90\x02\x01\x12Z\n" +
 	"\vApplyPolicy\x12$.pontoon.admin.v1.ApplyPolicyRequest\x1a%.pontoon.admin.v1.ApplyPolicyResponse\x12_\n" +
-	"\vCheckAccess\x12$.pontoon.admin.v1.CheckAccessRequest\x1a%.pontoon.admin.v1.CheckAccessResponse\"\x03\x90\x02\x01\x12\\\n" +
+	"\vCheckAccess\x12$.pontoon.admin.v1.CheckAccessRequest\x1a%.pontoon.admin.v1.CheckAccessResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\tListVerbs\x12\".pontoon.admin.v1.ListVerbsRequest\x1a#.pontoon.admin.v1.ListVerbsResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
 	"ListGrants\x12#.pontoon.admin.v1.ListGrantsRequest\x1a$.pontoon.admin.v1.ListGrantsResponse\"\x03\x90\x02\x01\x12Z\n" +
 	"\vCreateRobot\x12$.pontoon.admin.v1.CreateRobotRequest\x1a%.pontoon.admin.v1.CreateRobotResponse\x12Z\n" +
@@ -2849,7 +2944,7 @@ func file_pontoon_admin_v1_access_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_access_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_pontoon_admin_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_pontoon_admin_v1_access_proto_goTypes = []any{
 	(*GetPolicyRequest)(nil),       // 0: pontoon.admin.v1.GetPolicyRequest
 	(*GetPolicyResponse)(nil),      // 1: pontoon.admin.v1.GetPolicyResponse
@@ -2865,103 +2960,107 @@ var file_pontoon_admin_v1_access_proto_goTypes = []any{
 	(*CheckAccessRequest)(nil),     // 11: pontoon.admin.v1.CheckAccessRequest
 	(*CheckAccessResponse)(nil),    // 12: pontoon.admin.v1.CheckAccessResponse
 	(*GroupOrigin)(nil),            // 13: pontoon.admin.v1.GroupOrigin
-	(*ListGrantsRequest)(nil),      // 14: pontoon.admin.v1.ListGrantsRequest
-	(*ListGrantsResponse)(nil),     // 15: pontoon.admin.v1.ListGrantsResponse
-	(*Grant)(nil),                  // 16: pontoon.admin.v1.Grant
-	(*CreateRobotRequest)(nil),     // 17: pontoon.admin.v1.CreateRobotRequest
-	(*CreateRobotResponse)(nil),    // 18: pontoon.admin.v1.CreateRobotResponse
-	(*IssuedSecret)(nil),           // 19: pontoon.admin.v1.IssuedSecret
-	(*RotateRobotRequest)(nil),     // 20: pontoon.admin.v1.RotateRobotRequest
-	(*RotateRobotResponse)(nil),    // 21: pontoon.admin.v1.RotateRobotResponse
-	(*RemoveRobotRequest)(nil),     // 22: pontoon.admin.v1.RemoveRobotRequest
-	(*RemoveRobotResponse)(nil),    // 23: pontoon.admin.v1.RemoveRobotResponse
-	(*ListRobotsRequest)(nil),      // 24: pontoon.admin.v1.ListRobotsRequest
-	(*ListRobotsResponse)(nil),     // 25: pontoon.admin.v1.ListRobotsResponse
-	(*Robot)(nil),                  // 26: pontoon.admin.v1.Robot
-	(*Secret)(nil),                 // 27: pontoon.admin.v1.Secret
-	(*CreateTokenRequest)(nil),     // 28: pontoon.admin.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),    // 29: pontoon.admin.v1.CreateTokenResponse
-	(*ListTokensRequest)(nil),      // 30: pontoon.admin.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),     // 31: pontoon.admin.v1.ListTokensResponse
-	(*RevokeSecretRequest)(nil),    // 32: pontoon.admin.v1.RevokeSecretRequest
-	(*RevokeSecretResponse)(nil),   // 33: pontoon.admin.v1.RevokeSecretResponse
-	(*ListUsersRequest)(nil),       // 34: pontoon.admin.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),      // 35: pontoon.admin.v1.ListUsersResponse
-	(*User)(nil),                   // 36: pontoon.admin.v1.User
-	(*ForgetUserRequest)(nil),      // 37: pontoon.admin.v1.ForgetUserRequest
-	(*ForgetUserResponse)(nil),     // 38: pontoon.admin.v1.ForgetUserResponse
-	(*DisableSubjectRequest)(nil),  // 39: pontoon.admin.v1.DisableSubjectRequest
-	(*DisableSubjectResponse)(nil), // 40: pontoon.admin.v1.DisableSubjectResponse
-	(*v1.Policy)(nil),              // 41: pontoon.meta.v1.Policy
-	(*timestamppb.Timestamp)(nil),  // 42: google.protobuf.Timestamp
-	(*v1.Protection)(nil),          // 43: pontoon.meta.v1.Protection
-	(*durationpb.Duration)(nil),    // 44: google.protobuf.Duration
-	(*v1.Limit)(nil),               // 45: pontoon.meta.v1.Limit
+	(*ListVerbsRequest)(nil),       // 14: pontoon.admin.v1.ListVerbsRequest
+	(*ListVerbsResponse)(nil),      // 15: pontoon.admin.v1.ListVerbsResponse
+	(*ListGrantsRequest)(nil),      // 16: pontoon.admin.v1.ListGrantsRequest
+	(*ListGrantsResponse)(nil),     // 17: pontoon.admin.v1.ListGrantsResponse
+	(*Grant)(nil),                  // 18: pontoon.admin.v1.Grant
+	(*CreateRobotRequest)(nil),     // 19: pontoon.admin.v1.CreateRobotRequest
+	(*CreateRobotResponse)(nil),    // 20: pontoon.admin.v1.CreateRobotResponse
+	(*IssuedSecret)(nil),           // 21: pontoon.admin.v1.IssuedSecret
+	(*RotateRobotRequest)(nil),     // 22: pontoon.admin.v1.RotateRobotRequest
+	(*RotateRobotResponse)(nil),    // 23: pontoon.admin.v1.RotateRobotResponse
+	(*RemoveRobotRequest)(nil),     // 24: pontoon.admin.v1.RemoveRobotRequest
+	(*RemoveRobotResponse)(nil),    // 25: pontoon.admin.v1.RemoveRobotResponse
+	(*ListRobotsRequest)(nil),      // 26: pontoon.admin.v1.ListRobotsRequest
+	(*ListRobotsResponse)(nil),     // 27: pontoon.admin.v1.ListRobotsResponse
+	(*Robot)(nil),                  // 28: pontoon.admin.v1.Robot
+	(*Secret)(nil),                 // 29: pontoon.admin.v1.Secret
+	(*CreateTokenRequest)(nil),     // 30: pontoon.admin.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),    // 31: pontoon.admin.v1.CreateTokenResponse
+	(*ListTokensRequest)(nil),      // 32: pontoon.admin.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),     // 33: pontoon.admin.v1.ListTokensResponse
+	(*RevokeSecretRequest)(nil),    // 34: pontoon.admin.v1.RevokeSecretRequest
+	(*RevokeSecretResponse)(nil),   // 35: pontoon.admin.v1.RevokeSecretResponse
+	(*ListUsersRequest)(nil),       // 36: pontoon.admin.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),      // 37: pontoon.admin.v1.ListUsersResponse
+	(*User)(nil),                   // 38: pontoon.admin.v1.User
+	(*ForgetUserRequest)(nil),      // 39: pontoon.admin.v1.ForgetUserRequest
+	(*ForgetUserResponse)(nil),     // 40: pontoon.admin.v1.ForgetUserResponse
+	(*DisableSubjectRequest)(nil),  // 41: pontoon.admin.v1.DisableSubjectRequest
+	(*DisableSubjectResponse)(nil), // 42: pontoon.admin.v1.DisableSubjectResponse
+	(*v1.Policy)(nil),              // 43: pontoon.meta.v1.Policy
+	(*timestamppb.Timestamp)(nil),  // 44: google.protobuf.Timestamp
+	(*v1.Protection)(nil),          // 45: pontoon.meta.v1.Protection
+	(*durationpb.Duration)(nil),    // 46: google.protobuf.Duration
+	(*v1.Limit)(nil),               // 47: pontoon.meta.v1.Limit
 }
 var file_pontoon_admin_v1_access_proto_depIdxs = []int32{
-	41, // 0: pontoon.admin.v1.GetPolicyResponse.policy:type_name -> pontoon.meta.v1.Policy
+	43, // 0: pontoon.admin.v1.GetPolicyResponse.policy:type_name -> pontoon.meta.v1.Policy
 	4,  // 1: pontoon.admin.v1.ListRevisionsResponse.revisions:type_name -> pontoon.admin.v1.Revision
-	42, // 2: pontoon.admin.v1.Revision.applied:type_name -> google.protobuf.Timestamp
+	44, // 2: pontoon.admin.v1.Revision.applied:type_name -> google.protobuf.Timestamp
 	5,  // 3: pontoon.admin.v1.Revision.changes:type_name -> pontoon.admin.v1.EntryChange
 	6,  // 4: pontoon.admin.v1.EntryChange.fields:type_name -> pontoon.admin.v1.FieldChange
 	5,  // 5: pontoon.admin.v1.PolicyChange.changes:type_name -> pontoon.admin.v1.EntryChange
 	8,  // 6: pontoon.admin.v1.PolicyChange.losses:type_name -> pontoon.admin.v1.RightsLoss
-	41, // 7: pontoon.admin.v1.ApplyPolicyRequest.policy:type_name -> pontoon.meta.v1.Policy
+	43, // 7: pontoon.admin.v1.ApplyPolicyRequest.policy:type_name -> pontoon.meta.v1.Policy
 	7,  // 8: pontoon.admin.v1.ApplyPolicyResponse.change:type_name -> pontoon.admin.v1.PolicyChange
 	13, // 9: pontoon.admin.v1.CheckAccessResponse.groups:type_name -> pontoon.admin.v1.GroupOrigin
-	42, // 10: pontoon.admin.v1.GroupOrigin.changed:type_name -> google.protobuf.Timestamp
-	16, // 11: pontoon.admin.v1.ListGrantsResponse.grants:type_name -> pontoon.admin.v1.Grant
-	43, // 12: pontoon.admin.v1.ListGrantsResponse.protections:type_name -> pontoon.meta.v1.Protection
-	44, // 13: pontoon.admin.v1.CreateRobotRequest.lifetime:type_name -> google.protobuf.Duration
-	19, // 14: pontoon.admin.v1.CreateRobotResponse.issued:type_name -> pontoon.admin.v1.IssuedSecret
-	42, // 15: pontoon.admin.v1.IssuedSecret.expires:type_name -> google.protobuf.Timestamp
-	44, // 16: pontoon.admin.v1.RotateRobotRequest.overlap:type_name -> google.protobuf.Duration
-	44, // 17: pontoon.admin.v1.RotateRobotRequest.lifetime:type_name -> google.protobuf.Duration
-	19, // 18: pontoon.admin.v1.RotateRobotResponse.issued:type_name -> pontoon.admin.v1.IssuedSecret
+	44, // 10: pontoon.admin.v1.GroupOrigin.changed:type_name -> google.protobuf.Timestamp
+	18, // 11: pontoon.admin.v1.ListGrantsResponse.grants:type_name -> pontoon.admin.v1.Grant
+	45, // 12: pontoon.admin.v1.ListGrantsResponse.protections:type_name -> pontoon.meta.v1.Protection
+	46, // 13: pontoon.admin.v1.CreateRobotRequest.lifetime:type_name -> google.protobuf.Duration
+	21, // 14: pontoon.admin.v1.CreateRobotResponse.issued:type_name -> pontoon.admin.v1.IssuedSecret
+	44, // 15: pontoon.admin.v1.IssuedSecret.expires:type_name -> google.protobuf.Timestamp
+	46, // 16: pontoon.admin.v1.RotateRobotRequest.overlap:type_name -> google.protobuf.Duration
+	46, // 17: pontoon.admin.v1.RotateRobotRequest.lifetime:type_name -> google.protobuf.Duration
+	21, // 18: pontoon.admin.v1.RotateRobotResponse.issued:type_name -> pontoon.admin.v1.IssuedSecret
 	7,  // 19: pontoon.admin.v1.RemoveRobotResponse.change:type_name -> pontoon.admin.v1.PolicyChange
-	26, // 20: pontoon.admin.v1.ListRobotsResponse.robots:type_name -> pontoon.admin.v1.Robot
-	27, // 21: pontoon.admin.v1.Robot.secrets:type_name -> pontoon.admin.v1.Secret
-	42, // 22: pontoon.admin.v1.Secret.created:type_name -> google.protobuf.Timestamp
-	42, // 23: pontoon.admin.v1.Secret.expires:type_name -> google.protobuf.Timestamp
-	42, // 24: pontoon.admin.v1.Secret.last_used:type_name -> google.protobuf.Timestamp
-	45, // 25: pontoon.admin.v1.Secret.limit:type_name -> pontoon.meta.v1.Limit
-	44, // 26: pontoon.admin.v1.CreateTokenRequest.lifetime:type_name -> google.protobuf.Duration
-	19, // 27: pontoon.admin.v1.CreateTokenResponse.issued:type_name -> pontoon.admin.v1.IssuedSecret
-	27, // 28: pontoon.admin.v1.ListTokensResponse.tokens:type_name -> pontoon.admin.v1.Secret
-	36, // 29: pontoon.admin.v1.ListUsersResponse.users:type_name -> pontoon.admin.v1.User
-	42, // 30: pontoon.admin.v1.User.last_used:type_name -> google.protobuf.Timestamp
+	28, // 20: pontoon.admin.v1.ListRobotsResponse.robots:type_name -> pontoon.admin.v1.Robot
+	29, // 21: pontoon.admin.v1.Robot.secrets:type_name -> pontoon.admin.v1.Secret
+	44, // 22: pontoon.admin.v1.Secret.created:type_name -> google.protobuf.Timestamp
+	44, // 23: pontoon.admin.v1.Secret.expires:type_name -> google.protobuf.Timestamp
+	44, // 24: pontoon.admin.v1.Secret.last_used:type_name -> google.protobuf.Timestamp
+	47, // 25: pontoon.admin.v1.Secret.limit:type_name -> pontoon.meta.v1.Limit
+	46, // 26: pontoon.admin.v1.CreateTokenRequest.lifetime:type_name -> google.protobuf.Duration
+	21, // 27: pontoon.admin.v1.CreateTokenResponse.issued:type_name -> pontoon.admin.v1.IssuedSecret
+	29, // 28: pontoon.admin.v1.ListTokensResponse.tokens:type_name -> pontoon.admin.v1.Secret
+	38, // 29: pontoon.admin.v1.ListUsersResponse.users:type_name -> pontoon.admin.v1.User
+	44, // 30: pontoon.admin.v1.User.last_used:type_name -> google.protobuf.Timestamp
 	0,  // 31: pontoon.admin.v1.AccessService.GetPolicy:input_type -> pontoon.admin.v1.GetPolicyRequest
 	2,  // 32: pontoon.admin.v1.AccessService.ListRevisions:input_type -> pontoon.admin.v1.ListRevisionsRequest
 	9,  // 33: pontoon.admin.v1.AccessService.ApplyPolicy:input_type -> pontoon.admin.v1.ApplyPolicyRequest
 	11, // 34: pontoon.admin.v1.AccessService.CheckAccess:input_type -> pontoon.admin.v1.CheckAccessRequest
-	14, // 35: pontoon.admin.v1.AccessService.ListGrants:input_type -> pontoon.admin.v1.ListGrantsRequest
-	17, // 36: pontoon.admin.v1.AccessService.CreateRobot:input_type -> pontoon.admin.v1.CreateRobotRequest
-	20, // 37: pontoon.admin.v1.AccessService.RotateRobot:input_type -> pontoon.admin.v1.RotateRobotRequest
-	22, // 38: pontoon.admin.v1.AccessService.RemoveRobot:input_type -> pontoon.admin.v1.RemoveRobotRequest
-	24, // 39: pontoon.admin.v1.AccessService.ListRobots:input_type -> pontoon.admin.v1.ListRobotsRequest
-	28, // 40: pontoon.admin.v1.AccessService.CreateToken:input_type -> pontoon.admin.v1.CreateTokenRequest
-	30, // 41: pontoon.admin.v1.AccessService.ListTokens:input_type -> pontoon.admin.v1.ListTokensRequest
-	32, // 42: pontoon.admin.v1.AccessService.RevokeSecret:input_type -> pontoon.admin.v1.RevokeSecretRequest
-	34, // 43: pontoon.admin.v1.AccessService.ListUsers:input_type -> pontoon.admin.v1.ListUsersRequest
-	39, // 44: pontoon.admin.v1.AccessService.DisableSubject:input_type -> pontoon.admin.v1.DisableSubjectRequest
-	37, // 45: pontoon.admin.v1.AccessService.ForgetUser:input_type -> pontoon.admin.v1.ForgetUserRequest
-	1,  // 46: pontoon.admin.v1.AccessService.GetPolicy:output_type -> pontoon.admin.v1.GetPolicyResponse
-	3,  // 47: pontoon.admin.v1.AccessService.ListRevisions:output_type -> pontoon.admin.v1.ListRevisionsResponse
-	10, // 48: pontoon.admin.v1.AccessService.ApplyPolicy:output_type -> pontoon.admin.v1.ApplyPolicyResponse
-	12, // 49: pontoon.admin.v1.AccessService.CheckAccess:output_type -> pontoon.admin.v1.CheckAccessResponse
-	15, // 50: pontoon.admin.v1.AccessService.ListGrants:output_type -> pontoon.admin.v1.ListGrantsResponse
-	18, // 51: pontoon.admin.v1.AccessService.CreateRobot:output_type -> pontoon.admin.v1.CreateRobotResponse
-	21, // 52: pontoon.admin.v1.AccessService.RotateRobot:output_type -> pontoon.admin.v1.RotateRobotResponse
-	23, // 53: pontoon.admin.v1.AccessService.RemoveRobot:output_type -> pontoon.admin.v1.RemoveRobotResponse
-	25, // 54: pontoon.admin.v1.AccessService.ListRobots:output_type -> pontoon.admin.v1.ListRobotsResponse
-	29, // 55: pontoon.admin.v1.AccessService.CreateToken:output_type -> pontoon.admin.v1.CreateTokenResponse
-	31, // 56: pontoon.admin.v1.AccessService.ListTokens:output_type -> pontoon.admin.v1.ListTokensResponse
-	33, // 57: pontoon.admin.v1.AccessService.RevokeSecret:output_type -> pontoon.admin.v1.RevokeSecretResponse
-	35, // 58: pontoon.admin.v1.AccessService.ListUsers:output_type -> pontoon.admin.v1.ListUsersResponse
-	40, // 59: pontoon.admin.v1.AccessService.DisableSubject:output_type -> pontoon.admin.v1.DisableSubjectResponse
-	38, // 60: pontoon.admin.v1.AccessService.ForgetUser:output_type -> pontoon.admin.v1.ForgetUserResponse
-	46, // [46:61] is the sub-list for method output_type
-	31, // [31:46] is the sub-list for method input_type
+	14, // 35: pontoon.admin.v1.AccessService.ListVerbs:input_type -> pontoon.admin.v1.ListVerbsRequest
+	16, // 36: pontoon.admin.v1.AccessService.ListGrants:input_type -> pontoon.admin.v1.ListGrantsRequest
+	19, // 37: pontoon.admin.v1.AccessService.CreateRobot:input_type -> pontoon.admin.v1.CreateRobotRequest
+	22, // 38: pontoon.admin.v1.AccessService.RotateRobot:input_type -> pontoon.admin.v1.RotateRobotRequest
+	24, // 39: pontoon.admin.v1.AccessService.RemoveRobot:input_type -> pontoon.admin.v1.RemoveRobotRequest
+	26, // 40: pontoon.admin.v1.AccessService.ListRobots:input_type -> pontoon.admin.v1.ListRobotsRequest
+	30, // 41: pontoon.admin.v1.AccessService.CreateToken:input_type -> pontoon.admin.v1.CreateTokenRequest
+	32, // 42: pontoon.admin.v1.AccessService.ListTokens:input_type -> pontoon.admin.v1.ListTokensRequest
+	34, // 43: pontoon.admin.v1.AccessService.RevokeSecret:input_type -> pontoon.admin.v1.RevokeSecretRequest
+	36, // 44: pontoon.admin.v1.AccessService.ListUsers:input_type -> pontoon.admin.v1.ListUsersRequest
+	41, // 45: pontoon.admin.v1.AccessService.DisableSubject:input_type -> pontoon.admin.v1.DisableSubjectRequest
+	39, // 46: pontoon.admin.v1.AccessService.ForgetUser:input_type -> pontoon.admin.v1.ForgetUserRequest
+	1,  // 47: pontoon.admin.v1.AccessService.GetPolicy:output_type -> pontoon.admin.v1.GetPolicyResponse
+	3,  // 48: pontoon.admin.v1.AccessService.ListRevisions:output_type -> pontoon.admin.v1.ListRevisionsResponse
+	10, // 49: pontoon.admin.v1.AccessService.ApplyPolicy:output_type -> pontoon.admin.v1.ApplyPolicyResponse
+	12, // 50: pontoon.admin.v1.AccessService.CheckAccess:output_type -> pontoon.admin.v1.CheckAccessResponse
+	15, // 51: pontoon.admin.v1.AccessService.ListVerbs:output_type -> pontoon.admin.v1.ListVerbsResponse
+	17, // 52: pontoon.admin.v1.AccessService.ListGrants:output_type -> pontoon.admin.v1.ListGrantsResponse
+	20, // 53: pontoon.admin.v1.AccessService.CreateRobot:output_type -> pontoon.admin.v1.CreateRobotResponse
+	23, // 54: pontoon.admin.v1.AccessService.RotateRobot:output_type -> pontoon.admin.v1.RotateRobotResponse
+	25, // 55: pontoon.admin.v1.AccessService.RemoveRobot:output_type -> pontoon.admin.v1.RemoveRobotResponse
+	27, // 56: pontoon.admin.v1.AccessService.ListRobots:output_type -> pontoon.admin.v1.ListRobotsResponse
+	31, // 57: pontoon.admin.v1.AccessService.CreateToken:output_type -> pontoon.admin.v1.CreateTokenResponse
+	33, // 58: pontoon.admin.v1.AccessService.ListTokens:output_type -> pontoon.admin.v1.ListTokensResponse
+	35, // 59: pontoon.admin.v1.AccessService.RevokeSecret:output_type -> pontoon.admin.v1.RevokeSecretResponse
+	37, // 60: pontoon.admin.v1.AccessService.ListUsers:output_type -> pontoon.admin.v1.ListUsersResponse
+	42, // 61: pontoon.admin.v1.AccessService.DisableSubject:output_type -> pontoon.admin.v1.DisableSubjectResponse
+	40, // 62: pontoon.admin.v1.AccessService.ForgetUser:output_type -> pontoon.admin.v1.ForgetUserResponse
+	47, // [47:63] is the sub-list for method output_type
+	31, // [31:47] is the sub-list for method input_type
 	31, // [31:31] is the sub-list for extension type_name
 	31, // [31:31] is the sub-list for extension extendee
 	0,  // [0:31] is the sub-list for field type_name
@@ -2974,14 +3073,14 @@ func file_pontoon_admin_v1_access_proto_init() {
 	}
 	file_pontoon_admin_v1_access_proto_msgTypes[0].OneofWrappers = []any{}
 	file_pontoon_admin_v1_access_proto_msgTypes[9].OneofWrappers = []any{}
-	file_pontoon_admin_v1_access_proto_msgTypes[22].OneofWrappers = []any{}
+	file_pontoon_admin_v1_access_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_access_proto_rawDesc), len(file_pontoon_admin_v1_access_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   41,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

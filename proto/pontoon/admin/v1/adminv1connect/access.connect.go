@@ -44,6 +44,8 @@ const (
 	// AccessServiceCheckAccessProcedure is the fully-qualified name of the AccessService's CheckAccess
 	// RPC.
 	AccessServiceCheckAccessProcedure = "/pontoon.admin.v1.AccessService/CheckAccess"
+	// AccessServiceListVerbsProcedure is the fully-qualified name of the AccessService's ListVerbs RPC.
+	AccessServiceListVerbsProcedure = "/pontoon.admin.v1.AccessService/ListVerbs"
 	// AccessServiceListGrantsProcedure is the fully-qualified name of the AccessService's ListGrants
 	// RPC.
 	AccessServiceListGrantsProcedure = "/pontoon.admin.v1.AccessService/ListGrants"
@@ -86,6 +88,8 @@ type AccessServiceClient interface {
 	// Answers ABORTED if the rules are at another revision than the request names.
 	ApplyPolicy(context.Context, *v1.ApplyPolicyRequest) (*v1.ApplyPolicyResponse, error)
 	CheckAccess(context.Context, *v1.CheckAccessRequest) (*v1.CheckAccessResponse, error)
+	// What the rules let the caller do. Protections, pins and freezes may still refuse.
+	ListVerbs(context.Context, *v1.ListVerbsRequest) (*v1.ListVerbsResponse, error)
 	ListGrants(context.Context, *v1.ListGrantsRequest) (*v1.ListGrantsResponse, error)
 	CreateRobot(context.Context, *v1.CreateRobotRequest) (*v1.CreateRobotResponse, error)
 	// Also gives a robot its first secret.
@@ -137,6 +141,13 @@ func NewAccessServiceClient(httpClient connect.HTTPClient, baseURL string, opts 
 			httpClient,
 			baseURL+AccessServiceCheckAccessProcedure,
 			connect.WithSchema(accessServiceMethods.ByName("CheckAccess")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		listVerbs: connect.NewClient[v1.ListVerbsRequest, v1.ListVerbsResponse](
+			httpClient,
+			baseURL+AccessServiceListVerbsProcedure,
+			connect.WithSchema(accessServiceMethods.ByName("ListVerbs")),
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
@@ -219,6 +230,7 @@ type accessServiceClient struct {
 	listRevisions  *connect.Client[v1.ListRevisionsRequest, v1.ListRevisionsResponse]
 	applyPolicy    *connect.Client[v1.ApplyPolicyRequest, v1.ApplyPolicyResponse]
 	checkAccess    *connect.Client[v1.CheckAccessRequest, v1.CheckAccessResponse]
+	listVerbs      *connect.Client[v1.ListVerbsRequest, v1.ListVerbsResponse]
 	listGrants     *connect.Client[v1.ListGrantsRequest, v1.ListGrantsResponse]
 	createRobot    *connect.Client[v1.CreateRobotRequest, v1.CreateRobotResponse]
 	rotateRobot    *connect.Client[v1.RotateRobotRequest, v1.RotateRobotResponse]
@@ -262,6 +274,15 @@ func (c *accessServiceClient) ApplyPolicy(ctx context.Context, req *v1.ApplyPoli
 // CheckAccess calls pontoon.admin.v1.AccessService.CheckAccess.
 func (c *accessServiceClient) CheckAccess(ctx context.Context, req *v1.CheckAccessRequest) (*v1.CheckAccessResponse, error) {
 	response, err := c.checkAccess.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ListVerbs calls pontoon.admin.v1.AccessService.ListVerbs.
+func (c *accessServiceClient) ListVerbs(ctx context.Context, req *v1.ListVerbsRequest) (*v1.ListVerbsResponse, error) {
+	response, err := c.listVerbs.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -375,6 +396,8 @@ type AccessServiceHandler interface {
 	// Answers ABORTED if the rules are at another revision than the request names.
 	ApplyPolicy(context.Context, *v1.ApplyPolicyRequest) (*v1.ApplyPolicyResponse, error)
 	CheckAccess(context.Context, *v1.CheckAccessRequest) (*v1.CheckAccessResponse, error)
+	// What the rules let the caller do. Protections, pins and freezes may still refuse.
+	ListVerbs(context.Context, *v1.ListVerbsRequest) (*v1.ListVerbsResponse, error)
 	ListGrants(context.Context, *v1.ListGrantsRequest) (*v1.ListGrantsResponse, error)
 	CreateRobot(context.Context, *v1.CreateRobotRequest) (*v1.CreateRobotResponse, error)
 	// Also gives a robot its first secret.
@@ -422,6 +445,13 @@ func NewAccessServiceHandler(svc AccessServiceHandler, opts ...connect.HandlerOp
 		AccessServiceCheckAccessProcedure,
 		svc.CheckAccess,
 		connect.WithSchema(accessServiceMethods.ByName("CheckAccess")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	accessServiceListVerbsHandler := connect.NewUnaryHandlerSimple(
+		AccessServiceListVerbsProcedure,
+		svc.ListVerbs,
+		connect.WithSchema(accessServiceMethods.ByName("ListVerbs")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
@@ -505,6 +535,8 @@ func NewAccessServiceHandler(svc AccessServiceHandler, opts ...connect.HandlerOp
 			accessServiceApplyPolicyHandler.ServeHTTP(w, r)
 		case AccessServiceCheckAccessProcedure:
 			accessServiceCheckAccessHandler.ServeHTTP(w, r)
+		case AccessServiceListVerbsProcedure:
+			accessServiceListVerbsHandler.ServeHTTP(w, r)
 		case AccessServiceListGrantsProcedure:
 			accessServiceListGrantsHandler.ServeHTTP(w, r)
 		case AccessServiceCreateRobotProcedure:
@@ -550,6 +582,10 @@ func (UnimplementedAccessServiceHandler) ApplyPolicy(context.Context, *v1.ApplyP
 
 func (UnimplementedAccessServiceHandler) CheckAccess(context.Context, *v1.CheckAccessRequest) (*v1.CheckAccessResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.AccessService.CheckAccess is not implemented"))
+}
+
+func (UnimplementedAccessServiceHandler) ListVerbs(context.Context, *v1.ListVerbsRequest) (*v1.ListVerbsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.AccessService.ListVerbs is not implemented"))
 }
 
 func (UnimplementedAccessServiceHandler) ListGrants(context.Context, *v1.ListGrantsRequest) (*v1.ListGrantsResponse, error) {
