@@ -46,7 +46,7 @@ require (
 	golang.org/x/crypto v0.58.0 // bcrypt, for htpasswd; the client of ACME
 	golang.org/x/crypto/x509roots/fallback v0.0.0-20261202032733-168022f7de66 // make release: Mozilla's authorities for the image, the same on every machine. Raise it before a release
 	golang.org/x/net v0.62.0 // HTTP/2: settings of the server
-	golang.org/x/oauth2 v0.38.0 // login: the browser and device flows
+	golang.org/x/oauth2 v0.38.0 // logins at an issuer: the code flow of browsers, and the device flow
 	golang.org/x/sync v0.24.0 // errgroup: whoever starts a goroutine waits for it
 	golang.org/x/sys v0.49.0 // peer credentials of the socket, locks of files
 	golang.org/x/term v0.47.0 // setup: questions at a terminal, passwords without echo

@@ -3,6 +3,7 @@
 // Each way in has a file: passwords.go for the htpasswd file, secrets.go for robots' secrets and personal tokens, bearer.go
 // for the registry tokens that they are traded for at TokenPath, directory.go for LDAP, workloads.go for ID tokens, session.go
 // for their trade at LoginPath, foreign.go for another token server's, scanners.go for the right to one image.
+// A browser trades its login for a cookie: visitors.go, visitors_issuers.go and cookies.go.
 // Who sends nothing is anonymous. brakes.go limits wrong
 // passwords, judge.go the cores that hashes take, and requests.go the requests of an identity.
 //
@@ -31,6 +32,9 @@
 //	    no others waiting, and nothing that it fails to say ends a token.
 //	U13 A scanner's token is known in every mode. It reads in one repository at /v2/, buys no other token, and ends only by its
 //	    time. api/oci keeps it to its image.
+//	U14 A session says who, never what, and only to Visitor. It ends by its time, by a logout on every node, and with the line,
+//	    personal token or account that it came from, whose limit it keeps. Its cookie never crosses plain HTTP beyond loopback.
+//	U15 An issuer's answer counts only in the browser that asked, for that issuer, and for a token with that browser's nonce.
 //
 // # What it does not
 //
@@ -44,7 +48,7 @@
 //     its own turns.
 //   - A guesser who has both the name and the address of a client, and opens connection after connection, or one who has
 //     hundreds of addresses. While that lasts, the client's password may find no turn or no core; brakes.go says when.
-//   - A stolen password, secret or token, until it is revoked or expires. There is no second factor.
+//   - A stolen password, secret, token or cookie, until it is revoked or expires. There is no second factor.
 //   - Who reads this process's memory. It has the keys of tokens, and hashes of recent passwords that are fast to guess against.
 //   - Finding names by other clocks than that of the refusal, such as the load that a hash causes, or in a file whose hashes differ
 //     in cost: an unknown name takes as long as the dearest. With a directory, the time of a refusal tells of names too.

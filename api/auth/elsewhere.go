@@ -18,6 +18,8 @@ type Elsewhere struct {
 	Issuers     Issuers
 	Directory   Directory
 	TokenServer TokenServer
+	// CodeFlow counts only with Issuers.
+	CodeFlow CodeFlow
 	// Recheck is how often the accounts of the Directory are looked up again (auth.ldap.recheck). Default 10 min.
 	Recheck time.Duration
 }

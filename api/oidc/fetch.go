@@ -29,9 +29,11 @@ func (s source) fetch(ctx context.Context) (*keyset.Set, error) {
 	defer t.next.CloseIdleConnections() // and ends a dial that hangs
 	at := s.jwks
 	if at == "" {
-		if at, err = s.discover(ctx, t); err != nil {
+		doc, err := s.discover(ctx, t)
+		if err != nil {
 			return nil, err
 		}
+		at = doc.Keys
 	}
 	body, err := t.get(ctx, at)
 	if err != nil {
@@ -44,24 +46,27 @@ func (s source) fetch(ctx context.Context) (*keyset.Set, error) {
 	return keys, nil
 }
 
-// discover answers the URL of the keys (OpenID Connect Discovery, section 4).
-func (s source) discover(ctx context.Context, t *transport) (string, error) {
+// document is what an issuer says of itself (OpenID Connect Discovery, section 3).
+type document struct {
+	Issuer    string   `json:"issuer"`
+	Keys      string   `json:"jwks_uri"`
+	Authorize string   `json:"authorization_endpoint"`
+	Token     string   `json:"token_endpoint"`
+	Methods   []string `json:"token_endpoint_auth_methods_supported"`
+}
+
+func (s source) discover(ctx context.Context, t *transport) (doc document, _ error) {
 	const maxURL = 2048
 	at := strings.TrimSuffix(s.issuer, "/") + "/.well-known/openid-configuration"
-	body, err := t.get(ctx, at)
-	var doc struct {
-		Issuer string `json:"issuer"`
-		Keys   string `json:"jwks_uri"`
-	}
-	switch {
+	switch body, err := t.get(ctx, at); {
 	case err != nil:
-		return "", err
+		return doc, err
 	case json.Unmarshal(body, &doc) != nil || doc.Keys == "" || len(doc.Keys) > maxURL:
-		return "", fmt.Errorf("%s is no discovery document: expected JSON with issuer and jwks_uri", at)
+		return doc, fmt.Errorf("%s is no discovery document: expected JSON with issuer and jwks_uri", at)
 	case doc.Issuer != s.issuer:
-		return "", fmt.Errorf("%s names the issuer %.200q, expected exactly %q", at, doc.Issuer, s.issuer)
+		return doc, fmt.Errorf("%s names the issuer %.200q, expected exactly %q", at, doc.Issuer, s.issuer)
 	}
-	return doc.Keys, nil
+	return doc, nil
 }
 
 // transport judges each request, so redirects too.
@@ -97,9 +102,15 @@ func (s source) transport() (*transport, error) {
 	return t, nil
 }
 
+// allows takes plain HTTP only on loopback, and only where the operator named that.
+func (t *transport) allows(address string) bool {
+	u, err := url.Parse(address)
+	return err == nil && private(address) && (u.Scheme != "http" || t.home.Scheme == "http")
+}
+
 // RoundTrip implements http.RoundTripper.
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if !private(r.URL.String()) || r.URL.Scheme == "http" && t.home.Scheme != "http" {
+	if !t.allows(r.URL.String()) {
 		return nil, errors.New("expected https")
 	}
 	if t.bearer != "" && origin(r.URL) == origin(t.home) {

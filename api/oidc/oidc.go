@@ -1,13 +1,15 @@
-// Package oidc proves the ID tokens of the issuers in auth.oidc.
+// Package oidc proves the ID tokens of the issuers in auth.oidc, and fetches them for browsers.
 //
 //	O1  A token counts for exactly one entry, by its iss and aud. Nothing in it says where keys come from.
-//	O2  An issuer is not asked before a token needs its keys, and then by one fetch at a time, with 10 s between two.
+//	O2  An issuer is not asked for keys before a token needs them, and then by one fetch at a time, with 10 s between two.
 //	O3  Keys older than 5 minutes are fetched again. A token with such a key waits a second for that, unless the last try failed.
 //	O4  Keys count for 24 hours after they were fetched. An answer without a usable key does not replace them.
 //	O5  A token that names an unknown key waits for the next fetch, since the issuer may have just begun to use it. Strangers can
 //	    send such tokens too, so only 64 wait out the 10 s, and the others are judged by the known keys.
+//	O6  Strangers can begin logins too, so an issuer's endpoints are kept as its keys are, and 16 codes are there at once at most.
+//	    A code goes to the token endpoint alone, never after a redirect.
 //
-// It logs nobody in at an issuer, and does not learn that a token was revoked there.
+// It logs nobody out at an issuer, and does not learn that a token was revoked there.
 package oidc
 
 import (
@@ -27,11 +29,12 @@ import (
 	"github.com/pontoon-registry/pontoon/api/reread"
 )
 
-// Issuers is auth.Issuers. Safe for concurrent use. Keys are fetched only while Run runs.
+// Issuers is auth.Issuers and auth.CodeFlow. Safe for concurrent use. Keys are fetched only while Run runs.
 type Issuers struct {
 	entries   []*entry
 	caches    map[source]*cache
 	providers []auth.Provider
+	flows     map[string]*codeFlow
 }
 
 // entry has its keys in a file or in a cache.
@@ -47,7 +50,7 @@ func Load(c Config, log *slog.Logger) (*Issuers, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Issuers{caches: map[source]*cache{}}
+	s := &Issuers{caches: map[source]*cache{}, flows: map[string]*codeFlow{}}
 	for i, said := range c {
 		e := &entry{Entry: said.Settled()}
 		if err := s.findKeys(e, log.With("issuer", e.Name)); err != nil {
@@ -56,6 +59,7 @@ func Load(c Config, log *slog.Logger) (*Issuers, error) {
 		e.profile, s.entries = profiles()[e.Profile], append(s.entries, e)
 		if p := e.People; p != nil {
 			s.providers = append(s.providers, auth.Provider{Name: e.Name, Issuer: e.Issuer, ClientID: e.Audience, ClientSecret: p.PublishedSecret, Scopes: p.Scopes})
+			s.flows[e.Name] = &codeFlow{Entry: e.Entry, log: log.With("issuer", e.Name), redeeming: make(chan struct{}, maxRedeeming)}
 		}
 	}
 	return s, nil

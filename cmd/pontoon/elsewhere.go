@@ -33,7 +33,7 @@ func openElsewhere(c *config.Config, metrics *api.Metrics, log *slog.Logger) (e 
 		return nil, err
 	}
 	if c.Auth.Has("oidc") {
-		e.Issuers = e.issuers
+		e.Issuers, e.CodeFlow = e.issuers, e.issuers
 	}
 	if c.Auth.Has("ldap") {
 		if e.ldap, err = ldap.Open(c.ForLDAP(log)); err != nil {
