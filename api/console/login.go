@@ -1,0 +1,102 @@
+package console
+
+import (
+	"errors"
+	"net/http"
+
+	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func (c *Console) routeLogin() {
+	c.open("GET "+loginPath, c.offerLogin)
+	c.open("POST "+loginPath, c.logIn)
+	c.open("GET /ui/login/oidc", c.goToIssuer)
+	c.open("GET "+auth.CallbackPath+"{provider}", c.backFromIssuer)
+	c.open("POST /ui/logout", c.logOut)
+}
+
+type loginPage struct {
+	auth.Doors
+	// Next is the page to go on with, and User what was typed as the name.
+	Next, User string
+	// Ended is why the visitor's session no longer counts.
+	Ended string
+	// Plain says that a password would cross the network in the clear: there is no form then.
+	Plain   bool
+	Problem *problem
+}
+
+// offerLogin shows the form also to who has logged in: this node may not have heard yet that their session has ended.
+func (c *Console) offerLogin(v *visit) error {
+	page := loginPage{Next: v.query("next")}
+	if v.who.ended != nil {
+		page.Ended = v.who.ended.Error()
+	}
+	return c.showLogin(v, page, nil)
+}
+
+func (c *Console) logIn(v *visit) error {
+	v.yield() // the brakes hold a suspect login, and bound how many they hold
+	page := loginPage{Next: v.form("next"), User: v.form("user")}
+	if err := c.cfg.Logins.LogIn(v.w, v.r, page.User, v.r.PostForm.Get("password")); err != nil { // spaces count in a password
+		return c.showLogin(v, page, err)
+	}
+	return v.redirect(localPath(page.Next))
+}
+
+func (c *Console) goToIssuer(v *visit) error {
+	v.yield()
+	next := localPath(v.query("next"))
+	to, err := c.cfg.Logins.Depart(v.w, v.r, v.query("provider"), next)
+	if err != nil {
+		return c.showLogin(v, loginPage{Next: next}, err)
+	}
+	return v.redirect(to)
+}
+
+func (c *Console) backFromIssuer(v *visit) error {
+	v.yield()
+	next, err := c.cfg.Logins.Return(v.w, v.r, v.r.PathValue("provider"))
+	if err != nil {
+		return c.showLogin(v, loginPage{Next: next}, err)
+	}
+	return v.redirect(localPath(next))
+}
+
+func (c *Console) logOut(v *visit) error {
+	if err := c.cfg.Logins.LogOut(v.w, v.r); err != nil {
+		return v.done(loginPath, notice{Tone: warn, Key: "login.out.here"})
+	}
+	return v.done(loginPath, notice{Tone: good, Key: "login.out"})
+}
+
+// showLogin answers with the form, and with why a login failed if one did.
+func (c *Console) showLogin(v *visit, page loginPage, failed error) error {
+	if !v.who.CanLogIn {
+		return v.redirect(home)
+	}
+	page.Doors, page.Next, page.Plain = c.cfg.Logins.Doors(), localPath(page.Next), c.cfg.Logins.Entrance(v.r) != nil
+	switch {
+	case failed == nil:
+		return v.render("login", page)
+	case page.Plain:
+		return v.renderAs(http.StatusForbidden, "login", page)
+	}
+	page.Problem = v.problem(failed)
+	switch page.Problem.Title = v.text("login.failed"); meta.KindOf(failed) {
+	case metav1.Kind_KIND_UNAUTHENTICATED:
+		// A 401 needs a challenge, for which a browser would open a form of its own.
+		page.Problem.Status, page.Problem.Advice = http.StatusForbidden, v.language.html("login.advice.wrong")
+	case metav1.Kind_KIND_UNSUPPORTED:
+		page.Problem.Advice = v.language.html("login.advice.upgrade")
+	case metav1.Kind_KIND_UNAVAILABLE, metav1.Kind_KIND_OUTCOME_UNKNOWN:
+		page.Problem.Advice = v.language.html("login.advice.later")
+	}
+	var brake interface{ RetryAfter() string }
+	if errors.As(failed, &brake) {
+		v.w.Header().Set("Retry-After", brake.RetryAfter())
+	}
+	return v.renderAs(page.Problem.Status, "login", page)
+}
