@@ -19,6 +19,8 @@
 //	    trusted HTTP proxy, it is the rightmost address of X-Forwarded-For that is none. No other header is believed.
 //	A8  Labels of metrics are drawn from fixed lists; no repository name is a label.
 //	A9  Nobody waits for whoever reads the log: LogQueue drops lines rather than hold up who logs.
+//	A10 What was pushed or pulled through is no page and no script of this origin, which the console shares: browsers are told
+//	    not to guess its type, and to sandbox it.
 //
 // # What it does not
 //

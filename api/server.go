@@ -25,6 +25,9 @@ type Server struct {
 	draining atomic.Bool
 }
 
+// inertPolicy takes the registry's origin, and all scripts, from what a browser is led to open here. The console replaces it.
+const inertPolicy = "sandbox allow-downloads"
+
 // New checks the config. It opens nothing and starts nothing.
 func New(cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
@@ -37,6 +40,9 @@ func New(cfg Config) (*Server, error) {
 		// Clipped, because a handler that adds to the header would write into an array that all requests share.
 		s.headers[http.CanonicalHeaderKey(name)] = slices.Clip(slices.Clone(values))
 	}
+	// A10. Policies add up, so a configured one cannot loosen this.
+	s.headers["Content-Security-Policy"] = slices.Clip(append(s.headers["Content-Security-Policy"], inertPolicy))
+	s.headers["X-Content-Type-Options"] = []string{"nosniff"}
 	if cfg.TLS != nil {
 		s.keys = newKeyring(*cfg.TLS, cfg.Log, cfg.Metrics)
 	}
