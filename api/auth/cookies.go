@@ -17,22 +17,28 @@ const ConsolePath = "/ui/"
 // site is the registry as a browser sees it.
 type site struct{ url.URL }
 
-// siteOf answers where the browser of r is, or refuses where a password or a cookie would cross a network in the clear (U7).
+// Site answers the scheme and host at which the browser of r reaches the registry: Config.Host, or else what r says.
 //
 // Anybody's X-Forwarded-Proto is believed: no browser sends it, and a lie buys a cookie that plain HTTP cannot carry.
-func (a *Authenticator) siteOf(r *http.Request) (site, error) {
-	s := site{url.URL{Scheme: "http", Host: r.Host}}
+func (a *Authenticator) Site(r *http.Request) url.URL {
+	u := url.URL{Scheme: "http", Host: r.Host}
 	if host, err := url.Parse(a.cfg.Host); err == nil && host.Host != "" {
-		s.Scheme, s.Host = host.Scheme, host.Host
-	} else if Forwarded(r.Header) && r.TLS == nil && !forwardedTLS(r.Header) {
-		return s, errPlain() // its Host may be the proxy's word for loopback
+		u.Scheme, u.Host = host.Scheme, host.Host
 	}
 	if r.TLS != nil || forwardedTLS(r.Header) {
-		s.Scheme = "https"
+		u.Scheme = "https"
 	}
+	return u
+}
+
+// siteOf refuses where a password or a cookie would cross a network in the clear (U7).
+func (a *Authenticator) siteOf(r *http.Request) (site, error) {
+	s := site{a.Site(r)}
+	unsure := s.Scheme == "http" && a.cfg.Host == "" && Forwarded(r.Header) // its Host may be the proxy's word for loopback
 	// A form says where it was shown, whatever is configured.
-	if from, err := url.Parse(r.Header.Get("Origin")); exposed(&s.URL) || err == nil && exposed(from) {
-		return s, errPlain()
+	if from, err := url.Parse(r.Header.Get("Origin")); unsure || exposed(&s.URL) || err == nil && exposed(from) {
+		return s, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_UNSPECIFIED,
+			"a login needs https, or localhost: open the console by https; behind a proxy that ends TLS, set http.host to its https URL")
 	}
 	return s, nil
 }
@@ -46,11 +52,6 @@ func forwardedTLS(h http.Header) bool {
 func exposed(u *url.URL) bool {
 	address, _ := netip.ParseAddr(u.Hostname())
 	return u.Scheme == "http" && u.Hostname() != "localhost" && !address.IsLoopback()
-}
-
-func errPlain() error {
-	return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_UNSPECIFIED,
-		"a login needs https, or localhost: open the console by https; behind a proxy that ends TLS, set http.host to its https URL")
 }
 
 // cookie has no Secure on loopback, where Safari would drop it. The prefix __Host- keeps other hosts of the domain, and plain

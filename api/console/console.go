@@ -8,7 +8,10 @@ import (
 	"maps"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
 // Path is where the console is mounted. Its pages lie below home.
@@ -36,6 +39,8 @@ const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; 
 type Config struct {
 	// Operators serves the operators' API. It finds the visitor in the context of a request. Required.
 	Operators http.Handler
+	// Logins knows who a visitor is, also in a registry without logins. Required.
+	Logins *auth.Authenticator
 	// Log takes the defects of pages. Default: discarded.
 	Log *slog.Logger
 }
@@ -55,8 +60,8 @@ type Console struct {
 
 // New reads the embedded templates and texts, and starts nothing.
 func New(cfg Config) (*Console, error) {
-	if cfg.Operators == nil {
-		return nil, errors.New("console: Operators is required")
+	if cfg.Operators == nil || cfg.Logins == nil {
+		return nil, errors.New("console: Operators and Logins are required")
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	c := &Console{
@@ -77,6 +82,7 @@ func New(cfg Config) (*Console, error) {
 // routes has a line for each area.
 func (c *Console) routes() {
 	c.routeFrame()
+	c.routeLogin()
 	c.routeLook()
 }
 
@@ -133,7 +139,8 @@ func (c *Console) serve(v *visit, h handler, open bool) error {
 	}
 	select {
 	case c.turns <- struct{}{}:
-		defer func() { <-c.turns }()
+		v.yield = sync.OnceFunc(func() { <-c.turns })
+		defer v.yield()
 	case <-time.After(turnTime):
 		return refuse(http.StatusTooManyRequests, "frame.busy")
 	}

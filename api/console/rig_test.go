@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -26,6 +27,7 @@ type rig struct {
 	ledger  *meta.Solo
 	clock   atomic.Int64
 	console *Console
+	logins  *auth.Authenticator
 	server  *httptest.Server
 	client  *http.Client
 	// header is sent with every request.
@@ -43,7 +45,7 @@ func (lone) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
 	return &adminv1.GetTrustResponse{}, nil
 }
 
-func newRig(t testing.TB, changes ...func(*admin.Config)) *rig {
+func newRigWith(t testing.TB, logins auth.Config, changes ...func(*admin.Config)) *rig {
 	t.Helper()
 	g := &rig{t: t, header: http.Header{}}
 	g.clock.Store(time.Now().UnixNano())
@@ -62,9 +64,10 @@ func newRig(t testing.TB, changes ...func(*admin.Config)) *rig {
 	for _, change := range changes {
 		change(&services)
 	}
+	g.openLogins(logins, &services)
 	operators, err := admin.New(services)
 	g.must(err)
-	g.console, err = New(Config{Operators: operators})
+	g.console, err = New(Config{Logins: g.logins, Operators: operators})
 	g.must(err)
 	g.server = httptest.NewTLSServer(g.console)
 	t.Cleanup(g.server.Close)

@@ -18,13 +18,7 @@ func shellWord(word string) string {
 }
 
 // registry answers how a command names this registry, and whether it has to do without TLS.
-func (c *Console) registry(v *visit) (host string, plain bool) {
-	site := url.URL{Scheme: "https", Host: v.r.Host}
-	if v.r.TLS == nil {
-		site.Scheme = "http"
-	}
-	return registryAt(site)
-}
+func (c *Console) registry(v *visit) (host string, plain bool) { return registryAt(v.who.Site) }
 
 // registryAt adds the port to a host without a dot or a port, which clients would take for a user of Docker Hub.
 func registryAt(site url.URL) (host string, plain bool) {

@@ -12,7 +12,7 @@ func (r *registry) openConsole(operators http.Handler, mounts map[string]http.Ha
 	if !r.cfg.Console.Enabled {
 		return nil
 	}
-	pages, err := console.New(console.Config{Operators: operators, Log: r.log})
+	pages, err := console.New(console.Config{Operators: operators, Logins: r.auth, Log: r.log})
 	if err != nil {
 		return err
 	}
