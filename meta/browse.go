@@ -132,7 +132,7 @@ func (b Browser) listed(project string, bound []byte, down bool, each func(name,
 
 // ListsAll says whether the caller may list whatever a project can have.
 func (b Browser) ListsAll(project string) bool {
-	return b.rights.Allows(policy.List, project+"/**") && (project != bareProject || b.rights.Allows(policy.List, "*"))
+	return b.rights.Allows(policy.List, project+"/**") && (project != bareProject || b.rights.Allows(policy.List, policy.Everything))
 }
 
 // Projects answers a page of those in which the caller may list a repository, each with the sums of these; only one, unless that

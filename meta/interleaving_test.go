@@ -197,5 +197,5 @@ func countersOff(s *State) string {
 	if v.err != nil {
 		return v.err.Error()
 	}
-	return bad
+	return cmp.Or(bad, recentOff(v))
 }

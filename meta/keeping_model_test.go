@@ -211,6 +211,9 @@ func (w *depot) follow(v *View, c *metav1.Command) {
 		w.droppedManifests(c, was, is)
 	}
 	w.meters(v, c)
+	if bad := recentOff(v); bad != "" {
+		w.fail("%s", bad)
+	}
 }
 
 func (w *depot) lives(c *metav1.Command, was, is shelf) {

@@ -81,7 +81,7 @@ func newDepot(t *testing.T, seed uint64, seen map[string]int) *depot {
 		teller: newTeller(t), model: newModel(), rng: rand.New(rand.NewPCG(seed, 19)), seen: seen, stored: map[string]bool{},
 		epoch: "e1", untagged: seed%4 != 2,
 	}
-	w.must(fmt.Sprintf("init version=%d\nterm n=1 grace=10m delay=15m keep=3h windows=**:dev-*:1h,**:tmp:0s,q/**::2h", 7-seed%2*4))
+	w.must(fmt.Sprintf("init version=%d\nterm n=1 grace=10m delay=15m keep=3h windows=**:dev-*:1h,**:tmp:0s,q/**::2h", []int{NewestVersion, 3}[seed%2]))
 	if w.remembers = seed%2 == 0; !w.remembers {
 		var ballast []*metav1.Command
 		for i := range 3 * choreStep {
@@ -93,7 +93,7 @@ func newDepot(t *testing.T, seed uint64, seen map[string]int) *depot {
 			w.push()
 			w.remove()
 		}
-		w.do("raise-version to=7")
+		w.do("raise-version to=%d", NewestVersion)
 		w.remembers = true
 	}
 	w.link()

@@ -1,0 +1,418 @@
+package anatomy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	godigest "github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// registry takes pushes by the real rules, sparse ones too. Its store is a map.
+type registry struct {
+	testing.TB
+	ledger *meta.Solo
+	source *Source
+	bodies map[string]string
+	opened atomic.Int64
+	// in is the repository of pushes and questions, sees what the caller may pull from.
+	in, sees string
+}
+
+func newRegistry(t testing.TB) *registry {
+	r := &registry{TB: t, bodies: map[string]string{}, in: "team/app", sees: "team/**"}
+	store, err := kv.OpenMemory()
+	r.must(err)
+	r.ledger, err = meta.NewSolo(store, func() int64 { return 1e18 })
+	r.must(err)
+	t.Cleanup(func() { r.must(errors.Join(r.ledger.Close(), store.Close())) })
+	settings := meta.DefaultSettings()
+	settings.SparseImages, settings.SparseIndexes = true, true
+	r.must(r.ledger.Configure(t.Context(), settings))
+	r.source = NewSource(func(_ context.Context, b *metav1.Blob) (io.ReadCloser, error) {
+		r.opened.Add(1)
+		return io.NopCloser(strings.NewReader(r.bodies[b.GetKey()])), nil
+	})
+	return r
+}
+
+func (r *registry) must(err error) {
+	r.Helper()
+	if err != nil {
+		r.Fatal(err)
+	}
+}
+
+func (r *registry) do(c *metav1.Command) {
+	r.Helper()
+	_, err := r.ledger.Propose(r.Context(), c)
+	r.must(err)
+}
+
+// thing is a blob or a manifest. As a text it is its descriptor.
+type thing struct{ mediaType, body, more string }
+
+func (t thing) digest() meta.Digest {
+	d, _ := meta.ParseDigest(godigest.FromString(t.body).String())
+	return d
+}
+
+func (t thing) String() string {
+	return fmt.Sprintf(`{"mediaType":%q,"digest":%q,"size":%d%s}`, t.mediaType, t.digest(), len(t.body), t.more)
+}
+
+func (t thing) with(format string, args ...any) thing {
+	t.more = "," + fmt.Sprintf(format, args...)
+	return t
+}
+
+func (t thing) on(architecture string) thing {
+	return t.with(`"platform":{"os":"linux","architecture":%q}`, architecture)
+}
+
+func (t thing) tag(suffix string) string {
+	return strings.Replace(t.digest().String(), ":", "-", 1) + suffix
+}
+
+func list(things []thing) string { return strings.ReplaceAll(fmt.Sprint(things), "} {", "},{") }
+
+func sum(things ...thing) (n int64) {
+	for _, t := range things {
+		n += int64(len(t.body))
+	}
+	return n
+}
+
+func (r *registry) upload(t thing) *metav1.CommitUpload {
+	id := fmt.Sprintf("%032x", len(r.bodies))
+	r.do(&metav1.Command{Kind: &metav1.Command_OpenUpload{OpenUpload: &metav1.OpenUpload{Repository: r.in, Id: id, Algorithm: uint32(meta.SHA256), Store: "s"}}})
+	c := &metav1.CommitUpload{Id: id, Repository: r.in, Digest: t.digest().Bytes(), Size: sum(t), Key: "solo/" + id + "/a"}
+	r.must(r.ledger.View(r.Context(), meta.Read{}, func(v *meta.View) error {
+		u, err := v.Upload(id)
+		c.Revision = u.GetRevision()
+		return err
+	}))
+	r.bodies[c.Key] = t.body
+	return c
+}
+
+func (r *registry) blob(mediaType, body string) thing {
+	t := thing{mediaType: mediaType, body: body}
+	r.do(&metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: r.upload(t)}})
+	return t
+}
+
+func (r *registry) layer(body string) thing  { return r.blob(ocispec.MediaTypeImageLayerGzip, body) }
+func (r *registry) config(body string) thing { return r.blob(ocispec.MediaTypeImageConfig, body) }
+
+func (r *registry) push(t thing, tags ...string) thing {
+	r.Helper()
+	facts, err := meta.ParseManifest(t.mediaType, []byte(t.body))
+	r.must(err)
+	c := &metav1.PutManifest{
+		Repository: r.in, Digest: t.digest().Bytes(), MediaType: t.mediaType, Body: []byte(t.body), Size: sum(t),
+		Subject: facts.Subject.Bytes(), ArtifactType: facts.ArtifactType, Annotations: facts.Annotations, Tags: tags,
+	}
+	if len(t.body) > meta.MaxInlineBody {
+		c.Body, c.Annotations, c.Upload = nil, nil, r.upload(t)
+	}
+	for _, d := range facts.Blobs {
+		c.Blobs = append(c.Blobs, d.Bytes())
+	}
+	for _, d := range facts.Children {
+		c.Children = append(c.Children, d.Bytes())
+	}
+	r.do(&metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: c}})
+	return t
+}
+
+func image(config thing, layers ...thing) thing {
+	return thing{mediaType: meta.MediaTypeImage, body: fmt.Sprintf(`{"schemaVersion":2,"config":%s,"layers":%s}`, config, list(layers))}
+}
+
+func index(entries ...thing) thing {
+	return thing{mediaType: meta.MediaTypeIndex, body: fmt.Sprintf(`{"schemaVersion":2,"manifests":%s}`, list(entries))}
+}
+
+// saying gives a manifest more fields.
+func (t thing) saying(format string, args ...any) thing {
+	t.body = "{" + fmt.Sprintf(format, args...) + "," + t.body[1:]
+	return t
+}
+
+func (r *registry) attach(to thing, artifactType, annotations string) thing {
+	empty := thing{mediaType: ocispec.MediaTypeEmptyJSON, body: "{}"}
+	return r.push(image(empty).saying(`"artifactType":%q,"subject":%s,"annotations":{%s}`, artifactType, to, annotations))
+}
+
+func (r *registry) read(fn func(*Reader, meta.Browser) error) {
+	r.Helper()
+	rules := policy.Compile(&metav1.Policy{Revision: 1, Rules: []*metav1.Rule{
+		{Name: "pull", Who: []string{"user:u"}, Role: "viewer", Repositories: []string{r.sees}},
+		{Name: "list", Who: []string{"user:u"}, Role: "auditor", Repositories: []string{"**"}},
+	}})
+	r.must(r.ledger.View(r.Context(), meta.Read{}, func(v *meta.View) error {
+		return fn(r.source.Reader(v, r.in), v.Browse(rules.For(policy.Identity{Subject: "user:u"}, nil)))
+	}))
+}
+
+func (r *registry) describe(t thing) (out *adminv1.DescribeImageResponse) {
+	r.Helper()
+	r.read(func(reader *Reader, b meta.Browser) (err error) {
+		out, err = reader.Describe(r.Context(), b, t.digest())
+		return err
+	})
+	_, err := proto.Marshal(out) // refuses what is no UTF-8
+	r.must(err)
+	return out
+}
+
+// outlines are those of one list.
+func (r *registry) outlines(things ...thing) (out []*adminv1.Outline) {
+	r.Helper()
+	r.read(func(reader *Reader, _ meta.Browser) error {
+		for _, t := range things {
+			o, err := reader.Outline(r.Context(), t.digest())
+			r.must(err)
+			out = append(out, o)
+		}
+		return reader.Place(r.Context())
+	})
+	return out
+}
+
+func (r *registry) is(what string, got, want any) {
+	r.Helper()
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		r.Errorf("%s: got %v, expected %v", what, got, want)
+	}
+}
+
+func line(o *adminv1.Outline) string {
+	out := strings.TrimPrefix(o.GetKind().String(), "IMAGE_KIND_")
+	for _, p := range o.GetPlatforms() {
+		out += " " + p.GetName()
+		if p.GetAbsent() {
+			out += "?"
+		}
+	}
+	return strings.TrimSpace(out + " " + o.GetArtifactType())
+}
+
+const arm = `{"os":"linux","architecture":"arm","variant":"v7"}`
+
+func TestAnOutlineTellsKindPlatformsSizeAndPulls(t *testing.T) {
+	r := newRegistry(t)
+	base, own, config := r.layer("base"), r.layer("its own"), r.config(arm)
+	one, two := r.push(image(config, base, base)), r.push(image(config, base, own))
+	statement := r.blob("application/vnd.in-toto+json", "{ }")
+	attestation := r.push(image(config, statement))
+	all := r.push(index(one.on("amd64"), two.on("arm64"), image(own).on("s390x"),
+		attestation.with(`"annotations":{"vnd.docker.reference.type":"attestation-manifest","vnd.docker.reference.digest":%q}`, one.digest())))
+	chart := r.push(image(r.blob(chartConfig, `{"name":"web"}`), own))
+	cache := r.push(index(base, own))
+	r.do(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: &metav1.AddPulls{Pulls: []*metav1.PullCount{{Repository: r.in, Digest: two.digest().Bytes(), Count: 3}}}}})
+	r.do(&metav1.Command{Kind: &metav1.Command_SetPin{SetPin: &metav1.SetPin{Repository: r.in, Digest: two.digest().Bytes(), Name: "p", Ttl: 1e9}}})
+
+	got := r.outlines(one, two, all, r.push(index(all)), chart, r.push(index(chart)), attestation, cache)
+	const platforms = "INDEX linux/amd64 linux/arm64 linux/s390x?"
+	for i, want := range []string{
+		"IMAGE linux/arm/v7", "IMAGE linux/arm/v7", platforms, platforms, "CHART " + chartConfig, "CHART", "OTHER application/vnd.in-toto+json", "OTHER",
+	} {
+		r.is(fmt.Sprint("outline ", i), line(got[i]), want)
+	}
+	r.is("sizes", []int64{got[0].GetSize(), got[2].GetSize(), got[2].GetPlatforms()[1].GetSize(), got[7].GetSize()},
+		[]int64{sum(one, config, base), sum(all, one, two, attestation, config, base, own, statement), sum(two, config, base, own), sum(cache, base, own)})
+	r.is("pulled and pinned", []any{got[0].GetLastPulled() != nil, got[0].GetPinned(), got[1].GetPulls(), got[2].GetPulls(), got[2].GetLastPulled() != nil, got[2].GetPinned()},
+		"[false false 3 0 true true]")
+	r.outlines(one)
+	r.is("reads of one configuration in two lists", r.opened.Load(), 1)
+}
+
+func TestAnImageHasItsStepsAndSharersWithinRights(t *testing.T) {
+	r := newRegistry(t)
+	r.in = "secret/app"
+	r.push(image(r.config("{}"), r.layer("base"), r.layer("own")), "v1")
+	r.in = "team/a-many"
+	for i := range 4 {
+		r.push(image(r.config(fmt.Sprint(i)), r.layer("base")), "v"+fmt.Sprint(i))
+	}
+	r.in = "team/b"
+	r.push(index(r.push(image(r.config("{}"), r.layer("base")))), "multi")
+	r.in = "team/app"
+	m := r.push(image(r.config(`{"os":"linux","architecture":"amd64","created":"yesterday","author":7,
+		"config":{"Cmd":["a b"],"Env":["A=1"],"ExposedPorts":{"80/tcp":{}},"Labels":{"l":"\"><script>"}},
+		"history":[{"created_by":"ADD base"},{"created_by":"ENV A=1","empty_layer":true},{"created_by":"RUN make"},{"created_by":"COPY"}]}`),
+		r.layer("base"), r.layer("own"), thing{mediaType: "x/y", body: "absent"}))
+
+	got := r.describe(m)
+	c, layers := got.GetConfiguration(), got.GetLayers()
+	r.is("configuration", []any{line(got.GetOutline()), c.GetCommand(), c.GetEnvironment(), c.GetPorts(), c.GetLabels(), c.GetCreated() != nil, got.GetGaps()},
+		`[IMAGE linux/amd64 [a b] [A=1] [80/tcp] map[l:"><script>] false []]`)
+	for i, want := range []string{"ADD base false true team/a-many team/a-many team/a-many team/b:multi", "RUN make false false", "COPY true false"} {
+		told := fmt.Sprint(layers[i].GetCreatedBy(), " ", layers[i].GetAbsent(), layers[i].GetMoreSharers())
+		for _, s := range layers[i].GetSharedWith() {
+			told += " " + strings.TrimRight(s.GetRepository()+":"+s.GetTag(), ":v0123")
+		}
+		r.is(fmt.Sprint("layer ", i), told, want)
+	}
+	r.sees = "**"
+	r.is("who may pull all sees", r.describe(m).GetLayers()[1].GetSharedWith()[0].GetRepository(), "secret/app")
+
+	chart := r.describe(r.push(image(r.blob(chartConfig, `{"name":"web","version":"1.2.3","appVersion":"9"}`)))).GetConfiguration().GetChart()
+	r.is("chart", []string{chart.GetName(), chart.GetVersion(), chart.GetAppVersion()}, "[web 1.2.3 9]")
+}
+
+func TestNamingAnotherRepositorysContentShowsNothingOfIt(t *testing.T) {
+	r := newRegistry(t)
+	r.in = "secret/app"
+	config := r.config(`{"os":"linux","architecture":"secret","config":{"Env":["KEY=secret"]}}`)
+	theirs := r.push(image(config, r.layer("layer")).saying(`"annotations":{"secret":"x"}`))
+	r.is("its owner sees", line(r.outlines(theirs)[0]), "IMAGE linux/secret")
+	r.in = "team/app"
+	sparse, above := r.push(image(config)), r.push(index(theirs))
+	if got := fmt.Sprint(r.describe(sparse), r.describe(above), r.outlines(sparse, above)); strings.Contains(got, "secret") {
+		t.Error(got)
+	}
+	r.is("size", r.outlines(above)[0].GetSize(), sum(above))
+}
+
+func drawn(all []*adminv1.Referrer) string {
+	var out []string
+	for _, node := range all {
+		told := strings.TrimSuffix(node.GetKind()+"@"+node.GetPlatform(), "@")
+		if node.GetTag() != "" {
+			told += "+tag"
+		}
+		if len(node.GetReferrers()) > 0 {
+			told += "(" + drawn(node.GetReferrers()) + ")"
+		}
+		out = append(out, told)
+	}
+	return strings.Join(out, " ")
+}
+
+const notation, bundle = "application/vnd.cncf.notary.signature", "application/vnd.dev.sigstore.bundle.v0.3+json"
+
+func TestReferrersAreATreeHoweverTheyAreAttached(t *testing.T) {
+	r := newRegistry(t)
+	config := r.config(arm)
+	one := r.push(image(config))
+	built := r.push(image(config, r.blob("application/vnd.in-toto+json", "1").with(`"annotations":{"in-toto.io/predicate-type":"https://spdx.dev/Document"}`)))
+	all := r.push(index(one.on("arm"), built.with(`"annotations":{"vnd.docker.reference.type":"attestation-manifest","vnd.docker.reference.digest":%q}`, one.digest())))
+	r.push(image(config, r.blob("application/vnd.dev.cosign.simplesigning.v1+json", "2")), all.tag(".sig"))
+	r.attach(r.attach(all, "application/spdx+json", ""), notation, "")
+	r.attach(all, bundle, `"dev.sigstore.bundle.predicateType":"https://slsa.dev/provenance/v1"`)
+	r.attach(one, bundle, `"dev.sigstore.bundle.predicateType":"https://sigstore.dev/cosign/sign/v1"`)
+	r.attach(one, "text/readme", "")
+	r.push(index(all), all.tag(".att")) // a circle
+
+	r.is("of the index", drawn(r.describe(all).GetReferrers()),
+		"signature+tag attestation+tag sbom(signature) attestation signature@linux/arm other@linux/arm sbom@linux/arm")
+	r.is("of its platform", drawn(r.describe(one).GetReferrers()), "signature other sbom")
+}
+
+func TestWhatIsPushedDoesNotDecideHowMuchIsAnswered(t *testing.T) {
+	r := newRegistry(t)
+	config, layer := r.config(fmt.Sprintf(`{"author":"x%s"}`, strings.Repeat("ä", maxText))), r.layer("l")
+	long := r.push(image(config, slices.Repeat([]thing{layer}, 1000)...)) // lies in the store
+	got := r.describe(long)
+	r.is("layers", []any{len(got.GetLayers()), got.GetUnlistedLayers(), len(got.GetConfiguration().GetAuthor()) < maxText+4, got.GetGaps()}, "[256 744 true []]")
+
+	wide := r.push(index(slices.Repeat([]thing{long.on("arm")}, maxItems+1)...))
+	o := r.outlines(wide)[0]
+	r.is("platforms", []any{len(o.GetPlatforms()), o.GetPartial()}, "[256 true]")
+	r.read(func(reader *Reader, _ meta.Browser) (err error) {
+		for tags := 0; !reader.Spent() && err == nil; tags++ {
+			if _, err = reader.Outline(t.Context(), wide.digest()); tags == 100 {
+				t.Fatal("a list of many tags of one large index does not end")
+			}
+		}
+		return err
+	})
+
+	r.opened.Store(0)
+	gaps := r.describe(r.push(image(r.config(strings.Repeat(" ", maxStored) + "{}")))).GetGaps()
+	r.is("a long configuration", []any{gaps, r.opened.Load()}, "[[the configuration is not shown: it has 1048578 bytes, and at most 1048576 are read] 0]")
+
+	signed := r.push(image(config))
+	for i := range maxReferrers {
+		r.attach(signed, "application/daily", fmt.Sprintf(`"day":"%d"`, i))
+	}
+	r.attach(signed, notation, "")
+	got = r.describe(signed)
+	r.is("referrers", []any{len(got.GetReferrers()), got.GetReferrers()[0].GetKind(), got.GetMoreReferrers()}, "[200 signature true]")
+	for last, i := long, 0; i <= maxDepth; i++ {
+		last = r.attach(last, "a/b", "")
+	}
+	got = r.describe(long)
+	r.is("a chain", []any{drawn(got.GetReferrers()), got.GetMoreReferrers()}, "[other(other(other(other))) true]")
+}
+
+func TestAStoreThatFailsCostsOnlyWhatLiesThere(t *testing.T) {
+	for want, open := range map[string]Open{
+		"did not give it": func(context.Context, *metav1.Blob) (io.ReadCloser, error) { return nil, errors.New("bucket secret") },
+		"did not give it: try": func(ctx context.Context, _ *metav1.Blob) (io.ReadCloser, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		},
+		"another digest": func(context.Context, *metav1.Blob) (io.ReadCloser, error) {
+			return io.NopCloser(strings.NewReader(strings.ReplaceAll(arm, "arm", "x86") + "   ")), nil
+		},
+	} {
+		r := newRegistry(t)
+		var all []thing
+		for i := range 3 * fetches {
+			all = append(all, r.push(image(r.config(arm+fmt.Sprintf("%3s", strings.Repeat("\n", i%4))+strings.Repeat(" ", i/4)), r.layer("l"))))
+		}
+		r.source = NewSource(open)
+		synctest.Test(t, func(t *testing.T) {
+			r.TB = t
+			began := time.Now()
+			r.is(want, line(r.outlines(all...)[0]), "IMAGE")
+			if took := time.Since(began); took > storeTime {
+				t.Errorf("%s: the list waited for %v", want, took)
+			}
+			got := r.describe(all[0])
+			if gaps := fmt.Sprint(got.GetGaps()); !strings.Contains(gaps, want) || strings.Contains(gaps, "secret") || len(got.GetLayers()) != 1 {
+				t.Errorf("%s: got %v", want, got)
+			}
+		})
+		r.TB = t
+	}
+}
+
+// BenchmarkOutlines is a page of 50 indexes, each with 4 platforms of 12 layers.
+func BenchmarkOutlines(b *testing.B) {
+	r := newRegistry(b)
+	var page []thing
+	for i := range 50 {
+		var platforms []thing
+		for p := range 4 {
+			var layers []thing
+			for l := range 12 {
+				layers = append(layers, thing{mediaType: ocispec.MediaTypeImageLayerGzip, body: fmt.Sprint(i, p, l)})
+			}
+			platforms = append(platforms, r.push(image(thing{mediaType: dockerConfig, body: fmt.Sprint(i, p)}, layers...)).on("arm"))
+		}
+		page = append(page, r.push(index(platforms...)))
+	}
+	for b.Loop() {
+		r.outlines(page...)
+	}
+}

@@ -1,0 +1,111 @@
+package meta
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// recentOff compares the order by time with the tags (M20).
+func recentOff(v *View) string {
+	has, at := rowsOf(v, rangeRecent), v.system.GetUnordered()
+	for key := range rowsOf(v, rangeTag) {
+		repository, rest := cutName([]byte(key[1:]))
+		tag, _ := cutName(rest)
+		want := string(recentKey(repository, tag, v.tag(repository, tag)))
+		_, there := has[want]
+		due := len(at) == 0 || bytes.Compare([]byte(key), at) < 0
+		switch ordered := v.system.GetVersion() >= versionOfConsole; {
+		case ordered && due && !there:
+			return fmt.Sprintf("%s:%s is not in the order of time", repository, tag)
+		case ordered && !due && !v.Unordered(repository):
+			return fmt.Sprintf("%s:%s may not be in the order of time, and nobody is told", repository, tag)
+		case ordered:
+			delete(has, want)
+		}
+	}
+	for key := range has {
+		return fmt.Sprintf("the order of time has %q, which is no tag's row", key)
+	}
+	return ""
+}
+
+func putTag(repository, tag, body string) string {
+	return fmt.Sprintf(`put_manifest {repository: %q tags: %q body: %q size: %d digest: %+q media_type: "application/x"}`,
+		repository, tag, body, len(body), digestOf(body).Bytes())
+}
+
+func (l timeline) view(fn func(*View)) {
+	v := l.View()
+	defer v.Close()
+	fn(v)
+}
+
+func tagNames(v *View, repository string, q Query) (Page[string], error) {
+	return TagPage(v, repository, q, func(it TagItem) string { return it.Name })
+}
+
+func TestAnUpgradeOrdersOldTagsInStepsWhileTheyChangeAndThroughARestore(t *testing.T) {
+	l, rng, there := newTimeline(t), rand.New(rand.NewPCG(1, 2)), map[[2]string]bool{}
+	repositories := []string{"a", "a/b", "b"}
+	write := func(i int) {
+		at := [2]string{repositories[i%3], fmt.Sprint("t", i)}
+		if there[at] = !there[at] || rng.IntN(3) > 0; there[at] {
+			l.do(putTag(at[0], at[1], fmt.Sprint(rng.IntN(2))))
+		} else {
+			l.do(fmt.Sprintf(`delete_tag {repository: %q tag: %q}`, at[0], at[1]))
+		}
+	}
+	const tags = 3*choreStep + 50
+	l.do(`raise_version {version: 8}`)
+	for i := range tags {
+		write(i)
+	}
+	l.view(func(v *View) {
+		if _, err := tagNames(v, "a", Query{Order: NewestFirst, Size: 1}); KindOf(err) != metav1.Kind_KIND_UNSUPPORTED || recentOff(v) != "" {
+			t.Errorf("at version 8: %v; %s", err, recentOff(v))
+		}
+	})
+	l.do(`raise_version {version: 9}`)
+	var told [][2]bool
+	for chores := 1; chores > 0 && len(told) < 10; l.do(`tidy {}`) {
+		for range 30 {
+			write(rng.IntN(tags + 20))
+		}
+		if len(told) == 2 {
+			l = l.back()
+		}
+		l.view(func(v *View) {
+			if bad := recentOff(v); bad != "" {
+				t.Fatalf("after %d steps: %s", len(told), bad)
+			}
+			all, err := v.Chores()
+			closed(t, err)
+			chores, told = len(all), append(told, [2]bool{v.Unordered("a"), v.Unordered("b")})
+		})
+	}
+	if !slices.Contains(told, [2]bool{false, true}) || told[0] != [2]bool{true, true} || told[len(told)-1] != [2]bool{} || len(told) < 4 || len(told) > 6 {
+		t.Errorf("the first and the last repository were told, step by step: %v", told)
+	}
+}
+
+func TestAdoptedTagsAreInTheOrderOfTheirOldDates(t *testing.T) {
+	l := newTimeline(t)
+	passes := twoPasses()
+	l.do(`raise_version {version: 9}`, passes[1])
+	for i, text := range passes[2:4] {
+		index, _ := l.Applied()
+		mustApply(t, l.State, wallEntry(t, index+1, 100+int64(i), text))
+		l.view(func(v *View) {
+			// u has no date, and so that of its adoption; t is older, although it may be written later.
+			p, err := tagNames(v, "a/b", Query{Order: OldestFirst, Size: 5})
+			if want := []string{"t", "u"}[:2-i]; err != nil || !slices.Equal(p.Items, want) || recentOff(v) != "" {
+				t.Errorf("pass %d: got %v, %v; %s", i, p.Items, err, recentOff(v))
+			}
+		})
+	}
+}
