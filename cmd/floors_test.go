@@ -156,6 +156,7 @@ var testFloors = map[string][]string{
 	"api/redact":        {"meta/policy"},
 	"api/ldap":          {"chaos/slapd"},
 	"api/await":         {"meta/kv"},
+	"api/anatomy":       {"meta/kv", "meta/policy"},
 	"api/push":          {"blobs/*", "meta/kv"},
 	"cmd/stores":        {"api/oci", "api/push", "cluster/backup", "cluster/gc", "meta/kv", "meta/policy"},
 	"api/oci":           {"blobs/*", "meta/kv"},

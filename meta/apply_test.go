@@ -164,7 +164,7 @@ func TestWhatIsNotKnownStopsTheNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	version := &metav1.Command{Kind: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{ClusterId: "c", Epoch: "e1", Version: 9}}}
+	version := &metav1.Command{Kind: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{ClusterId: "c", Epoch: "e1", Version: NewestVersion + 1}}}
 	for name, e := range map[string]LogEntry{
 		"garbage":         {Index: 2, Term: 1, Data: []byte{0xff, 0xff}},
 		"a newer format":  {Index: 2, Term: 1, Data: newer},

@@ -93,7 +93,7 @@ func TestARestoredStateKeepsWhatWasPushedAndNothingOfTheOldClusters(t *testing.T
 		state := restored(t, imported(t, w.state), aRestoration)
 		v := state.View()
 
-		kept := []byte{rangeUsage, rangeRepository, rangeManifestBody, rangeTag, rangeTagged, rangeReference, rangeAbsent, rangeGraced, rangeBlob, rangeChild, rangeReferrer, rangePulls}
+		kept := []byte{rangeUsage, rangeRepository, rangeManifestBody, rangeTag, rangeTagged, rangeReference, rangeAbsent, rangeGraced, rangeBlob, rangeChild, rangeReferrer, rangePulls, rangeRecent}
 		was, is := rowsOf(old, kept...), rowsOf(v, kept...)
 		for k, value := range was {
 			if is[k] != value {
@@ -243,7 +243,7 @@ func checkMoment(t *testing.T, old, v *View, state *State) {
 	}
 	want := &metav1.System{
 		ClusterId: "new", Epoch: "e2", Life: "l2", Incarnation: 1, Version: NewestVersion, Term: 2, Settings: worldSettings(),
-		Skipped: 24 * hour, Unmetered: old.system.GetUnmetered(),
+		Skipped: 24 * hour, Unmetered: old.system.GetUnmetered(), Unordered: old.system.GetUnordered(),
 		Restored: &metav1.Restored{ClusterId: "c", Epoch: "e1", Index: old.Index(), WallTime: old.clock.GetWallTime(), RestoredWallTime: 12345, Paused: true},
 	}
 	if !proto.Equal(v.system, want) {

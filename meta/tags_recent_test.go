@@ -34,6 +34,23 @@ func recentOff(v *View) string {
 	return ""
 }
 
+// recentLog is a log of a cluster that rises to version 9 with tags, and changes them before and after they are ordered.
+func recentLog(t testing.TB) []LogEntry {
+	return toldLog(t, `
+init version=8
+term n=1
+put repo=a digest=@m tags=t,u,v
+put repo=b digest=@m tags=t
+raise-version to=9
+tick by=1h
+put repo=a digest=@n tags=t,w
+delete-tag repo=a tag=u
+tidy
+put repo=a digest=@n tags=v
+delete-repo repo=b limit=100
+`)
+}
+
 func putTag(repository, tag, body string) string {
 	return fmt.Sprintf(`put_manifest {repository: %q tags: %q body: %q size: %d digest: %+q media_type: "application/x"}`,
 		repository, tag, body, len(body), digestOf(body).Bytes())

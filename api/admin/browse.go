@@ -15,7 +15,7 @@ import (
 
 // browse serves BrowseService.
 type browse struct {
-	ledger meta.Ledger
+	history
 	images *anatomy.Source
 }
 
@@ -30,7 +30,7 @@ func (b browse) ListProjects(ctx context.Context, req *adminv1.ListProjectsReque
 		page, err := browser.Projects(req.GetName(), q)
 		for _, it := range page.Items {
 			p := &adminv1.Project{
-				Name: it.Name, Created: wall(it.GetCreated()), Verbs: v.verbs(it.Name + "/**"),
+				Name: it.Name, Created: wall(it.GetCreated()), Verbs: b.verbs(v, it.Name+"/**"),
 				Repositories: it.GetRepositories(), Bytes: it.GetBytes(), Manifests: it.GetManifests(), Tags: it.GetTags(),
 			}
 			if browser.ListsAll(it.Name) {
@@ -67,7 +67,7 @@ func (b browse) describe(ctx context.Context, v sight, repository, reference str
 	if err != nil {
 		return nil, err
 	}
-	out.Verbs, out.Proxied = v.verbs(repository), repositoryOf(repository, row).GetProxied()
+	out.Verbs, out.Proxied = b.verbs(v, repository), repositoryOf(repository, row).GetProxied()
 	if tag, err := v.Tag(repository, reference); err == nil { // a digest is none
 		out.Tag = v.tag(repository, meta.TagItem{Name: reference, Tag: tag})
 	}
@@ -102,10 +102,10 @@ func (v sight) tag(repository string, it meta.TagItem) *adminv1.Tag {
 	return out
 }
 
-// verbs are those that rules allow the caller on a name or a pattern.
-func (v sight) verbs(repositories string) (out []string) {
-	for _, verb := range []policy.Verb{policy.Pull, policy.Push, policy.Delete, policy.List, policy.Pin, policy.Review, policy.Administer} {
-		if v.rights.Allows(verb, repositories) {
+// verbs are those that the caller has on a name or a pattern.
+func (h history) verbs(v sight, repositories string) (out []string) {
+	for _, verb := range (target{}).verbs() {
+		if v.rights.Allows(verb, repositories) && (verb != policy.Delete || mayRemove(h.noDelete, v.rights) == nil) {
 			out = append(out, string(verb))
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 func TestListsShowEachCallerTheirOwnPart(t *testing.T) {
 	o := newOffice(t)
-	o.want("dev", "ListProjects", "", "'name':'pay'", "'repositories':'1'", "'tags':'2'", "'quota':{", "'verbs':['pull','push','list']", "!hidden")
+	o.want("dev", "ListProjects", "", "'name':'pay'", "'repositories':'1'", "'tags':'2'", "'quota':{", "'verbs':['list','pull','push']", "!hidden")
 	o.want("dev", "ListProjects", "{'name':'hidden'}", "!hidden")
 	o.want("root", "ListProjects", "{'name':'empty'}", "'name':'empty'")
 	o.want("root", "ListProjects", "{'order':'ORDER_NEWEST','pageSize':1}", "'name':'pay'", "nextPageToken", "!'name':'hidden'")
@@ -18,8 +18,10 @@ func TestListsShowEachCallerTheirOwnPart(t *testing.T) {
 	o.want("root", "ListRepositories", "{'order':99}", "invalid_argument")
 
 	const page = "{'repository':'pay/api','outlines':true,'pageSize':1,'order':'ORDER_OLDEST'}"
-	o.want("robot", "ListTags", page, "'name':'v1'", "'outline':{", "'signed':'unsigned'", "'verbs':['pull','push','delete','list','pin']", "'tags':'2'", "!filling")
+	o.want("robot", "ListTags", page, "'name':'v1'", "'outline':{", "'signed':'unsigned'", "'verbs':['list','pull','push','delete','pin']", "'tags':'2'", "!filling")
 	o.want("clerk", "ListTags", page, "'name':'v1'", "!outline", "'verbs':['list','review']")
+	o.serve(func(c *Config) { c.NoDelete = true })
+	o.want("robot", "ListTags", page, "'push'", "!delete")
 }
 
 func TestAnImageIsDescribedByTagOrDigest(t *testing.T) {
@@ -39,6 +41,7 @@ func TestAnImageIsDescribedByTagOrDigest(t *testing.T) {
 
 func TestTheOrderByTimeWaitsForTheUpgradeAndSaysThatItIsBeingFilled(t *testing.T) {
 	o := newOffice(t)
+	defer func(own *meta.Solo) { o.ledger = own }(o.ledger) // which the rig closes
 	o.ledger = formerCluster(t).(*meta.Solo)
 	if err := o.ledger.Configure(t.Context(), meta.DefaultSettings()); err != nil {
 		t.Fatal(err)

@@ -66,7 +66,7 @@ func (r *repositories) ListTags(ctx context.Context, req *adminv1.ListTagsReques
 		})
 		out.Tags, out.NextPageToken, out.PreviousPageToken, out.Unfinished = page.Items, page.Next, page.Previous, page.Unfinished
 		out.Filling = (q.Order == meta.NewestFirst || q.Order == meta.OldestFirst) && v.Unordered(name)
-		out.Repository, out.Verbs = repositoryOf(name, row), v.verbs(name)
+		out.Repository, out.Verbs = repositoryOf(name, row), r.verbs(v, name)
 		return cmp.Or(err, unread, images.Place(ctx))
 	})
 }

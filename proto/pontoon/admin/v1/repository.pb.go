@@ -481,7 +481,7 @@ type ListTagsResponse struct {
 	// The order by time is still being filled after an upgrade: tags from before that may be missing from it.
 	Filling    bool        `protobuf:"varint,5,opt,name=filling,proto3" json:"filling,omitempty"`
 	Repository *Repository `protobuf:"bytes,6,opt,name=repository,proto3" json:"repository,omitempty"`
-	// What rules allow the caller there, for some tag: pull, push, delete, list, pin, review, administer.
+	// What the caller may do there, for some tag: list, pull, push, delete, pin, review, administer.
 	Verbs         []string `protobuf:"bytes,7,rep,name=verbs,proto3" json:"verbs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
