@@ -163,7 +163,7 @@ var testFloors = map[string][]string{
 	"api/proxy":         {"api/auth", "api/oci", "blobs/*", "meta/kv", "meta/policy"},
 	"api/auth":          {"blobs/*", "meta/kv"},
 	"api/admin":         {"blobs/*", "meta/kv"},
-	"api/console":       {"api/oci", "blobs", "blobs/*", "meta/kv"},
+	"api/console":       {"api/oci", "api/push", "blobs", "blobs/*", "meta/kv"},
 	"api":               {"blobs/*", "meta/kv"},
 }
 

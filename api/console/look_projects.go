@@ -123,7 +123,7 @@ type sought struct {
 func soughtIn(text, host string) sought {
 	text = strings.TrimPrefix(strings.TrimPrefix(text, "oci://"), host+"/")
 	text, digest, _ := strings.Cut(text, "@")
-	if first, rest, ok := strings.Cut(text, "/"); ok && strings.Contains(first, ":") { // only a host has a colon there
+	if first, rest, ok := strings.Cut(text, "/"); ok && strings.Contains(first, ":") { // a project may have a dot, but no colon
 		text = rest
 	}
 	name, tag, _ := strings.Cut(text, ":")

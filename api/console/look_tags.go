@@ -68,6 +68,9 @@ func (c *Console) tags(v *visit) error {
 		Search: v.search("look.search.tags", "order", "tool", "attached"), Sought: v.query("q"),
 		Sort: sortingOf(v, adminv1.Order_ORDER_NEWEST), Attached: choice{URL: v.with("attached", "1", "page", "")},
 	}
+	if page.Sort.order == adminv1.Order_ORDER_LARGEST { // tags have no such order
+		page.Sort.order = adminv1.Order_ORDER_NEWEST
+	}
 	if v.query("attached") != "" {
 		page.Attached = choice{URL: v.with("attached", "", "page", ""), Chosen: true}
 	}

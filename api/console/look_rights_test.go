@@ -1,0 +1,66 @@
+package console
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestLinksAndColumnsFollowTheVisitorsRights(t *testing.T) {
+	pages := []string{"/ui/projects/shop", shopApp.URL(), shopApp.HistoryURL("v1"), shopApp.ImageURL("v1")}
+	for role, want := range map[string]string{
+		"auditor":    "retention",
+		"viewer":     "image",
+		"developer":  "image restore",
+		"maintainer": "image restore delete",
+		"admin":      "image restore delete retention protect freeze",
+	} {
+		t.Run(role, func(t *testing.T) {
+			s := shelfOn(t, newLoginRig)
+			s.plain("shop/app", "a", "v1")
+			s.plain("shop/app", "b", "v1")
+			s.grant("user:ann", role, "shop/**")
+			s.logIn("ann")
+			var all string
+			for _, page := range pages {
+				p := s.get(page)
+				if refused := role == "auditor" && page == pages[3]; (p.status == http.StatusOK) == refused {
+					t.Errorf("%s: got %d", page, p.status)
+				} else if !refused {
+					all += p.body
+				}
+			}
+			for _, target := range []string{"image", "restore", "delete", "retention", "protect", "freeze"} {
+				if got := strings.Contains(all, `href="/ui/`+target+"?"); got != strings.Contains(want, target) {
+					t.Errorf("a link to %s: got %v", target, got)
+				}
+			}
+			if got := strings.Contains(all, "docker pull"); got != (role != "auditor") {
+				t.Errorf("a pull command: got %v", got)
+			}
+		})
+	}
+}
+
+func TestNothingIsShownOfWhatTheVisitorMayNotSee(t *testing.T) {
+	s := shelfOn(t, newLoginRig)
+	s.plain("shop/app", "a", "v1")
+	s.plain("bank/core", "b", "v7") // it shares a layer
+	if p := s.get("/ui/"); p.url != loginPath {
+		t.Errorf("who may see nothing ends at %s", p.url)
+	}
+
+	s.grant("anonymous", "viewer", "shop/**")
+	s.get("/ui/").lists("shop")
+	for _, page := range []string{"/ui/?q=o", shopApp.ImageURL("v1")} {
+		p := s.get(page)
+		p.has("shop/app")
+		p.lacks("bank")
+	}
+	s.get("/ui/projects/bank").has("no project bank", "Log in to see more")
+	if p := s.get("/ui/repositories/bank/core"); !strings.HasPrefix(p.url, loginPath+"?next=") {
+		t.Errorf("a stranger ends at %s", p.url)
+	}
+	s.logIn("ben").get("/ui/repositories/bank/core").lacks("v7")
+	s.logIn("root").get(shopApp.ImageURL("v1")).has("bank/core:v7")
+}
