@@ -84,6 +84,7 @@ func (c *Console) routes() {
 	c.routeFrame()
 	c.routeLogin()
 	c.routeLook()
+	c.routeAct()
 }
 
 func (c *Console) routeFrame() {

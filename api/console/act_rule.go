@@ -1,0 +1,240 @@
+package console
+
+import (
+	"cmp"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// effectRows is how many tags the preview of a rule lists.
+	effectRows = 20
+	ruleDay    = float64(24 * time.Hour)
+	// ruleBound is the most days that a field takes.
+	ruleBound = 36500
+)
+
+// ruleView is a rule of retention for templates.
+type ruleView struct {
+	*metav1.RetentionRule
+	Pushed, Pulled, After time.Duration
+	Deletes               bool
+}
+
+func ruleViews(rules ...*metav1.RetentionRule) (out []ruleView) {
+	for _, r := range rules {
+		if r != nil {
+			out = append(out, ruleView{r, time.Duration(r.GetKeepPushed()), time.Duration(r.GetKeepPulled()), time.Duration(r.GetDeleteAfter()), r.DeleteAfter != nil})
+		}
+	}
+	return out
+}
+
+// formOfRule writes what ruleIn reads.
+func formOfRule(r *metav1.RetentionRule) url.Values {
+	form := url.Values{}
+	set := func(name, value string, given bool) {
+		if given {
+			form.Set(name, value)
+		}
+	}
+	days := func(n int64) string { return strconv.FormatFloat(float64(n)/ruleDay, 'f', -1, 64) }
+	form.Set("name", r.GetName())
+	form.Set("patterns", strings.Join(r.GetRepositories(), ", "))
+	form.Set("except_patterns", strings.Join(r.GetExceptRepositories(), ", "))
+	form.Set("tags", strings.Join(r.GetTags(), ", "))
+	form.Set("except_tags", strings.Join(r.GetExceptTags(), ", "))
+	set("always", "on", r.GetKeepAlways())
+	set("count_images", "on", r.GetCountImages())
+	set("newest", strconv.Itoa(int(r.GetKeepNewest())), r.GetKeepNewest() > 0)
+	set("last_pulled", strconv.Itoa(int(r.GetKeepLastPulled())), r.GetKeepLastPulled() > 0)
+	set("pushed", days(r.GetKeepPushed()), r.GetKeepPushed() > 0)
+	set("pulled", days(r.GetKeepPulled()), r.GetKeepPulled() > 0)
+	set("after", days(r.GetDeleteAfter()), r.DeleteAfter != nil)
+	return form
+}
+
+// ruleIn reads the numbers of a rule; the call judges the rest.
+func ruleIn(get func(string) string) (r *metav1.RetentionRule, err error) {
+	figure := func(name string) float64 {
+		n, bad := strconv.ParseFloat(cmp.Or(get(name), "0"), 64)
+		if bad != nil || !(n >= 0 && n <= math.MaxInt32) {
+			err = badRequest("act.bad.number", get(name))
+			return 0
+		}
+		return n
+	}
+	count := func(name string) int32 {
+		n := figure(name)
+		if n != math.Trunc(n) {
+			err = badRequest("act.bad.number", get(name))
+		}
+		return int32(n)
+	}
+	age := func(name string) int64 {
+		days := figure(name)
+		if days > ruleBound {
+			err = badRequest("act.bad.number", get(name))
+			return 0
+		}
+		return int64(time.Duration(days * ruleDay).Round(time.Millisecond))
+	}
+	r = &metav1.RetentionRule{
+		Name: get("name"), Repositories: listIn(get("patterns")), ExceptRepositories: listIn(get("except_patterns")),
+		Tags: listIn(get("tags")), ExceptTags: listIn(get("except_tags")), KeepAlways: get("always") != "", CountImages: get("count_images") != "",
+		KeepNewest: count("newest"), KeepLastPulled: count("last_pulled"), KeepPushed: age("pushed"), KeepPulled: age("pulled"),
+	}
+	if get("after") != "" {
+		r.DeleteAfter = new(age("after"))
+	}
+	return r, err
+}
+
+// rulePage is the form of one rule, and then its preview.
+type rulePage struct {
+	Scope scope
+	// Form is what was sent. Its field rule names the rule that is replaced; with remove, by none.
+	Form     url.Values
+	Revision uint64
+	Was, Is  *metav1.RetentionRule
+	Schedule string
+	// Plan is there once the change has been previewed.
+	Plan                 *plan
+	PlanProblem, Problem *problem
+	Changed              bool
+}
+
+// Fields are those of the form.
+func (p *rulePage) Fields() formFields {
+	return filled(p.Form,
+		formField{Name: "name", Key: "rule", Required: true}, formField{Name: "patterns", Key: "repositories", Required: true},
+		formField{Name: "tags", Key: "tags", Required: true}, formField{Name: "after", Key: "after", Kind: "number"},
+		formField{Name: "newest", Key: "newest", Kind: "number"}, formField{Name: "pulled", Key: "pulled", Kind: "number"})
+}
+
+// More are the fields that few rules need.
+func (p *rulePage) More() formFields {
+	return filled(p.Form,
+		formField{Name: "except_patterns", Key: "except_repositories"}, formField{Name: "except_tags", Key: "except_tags"},
+		formField{Name: "pushed", Key: "pushed", Kind: "number"}, formField{Name: "last_pulled", Key: "last_pulled", Kind: "number"},
+		formField{Name: "count_images", Key: "count_images", Kind: "check"}, formField{Name: "always", Key: "always", Kind: "check"})
+}
+
+// Before is the rule as it stands, if it does.
+func (p *rulePage) Before() []ruleView { return ruleViews(p.Was) }
+
+// After is the rule as it is to be, unless it is removed.
+func (p *rulePage) After() []ruleView { return ruleViews(p.Is) }
+
+// Back is the list of rules.
+func (p *rulePage) Back() string { return link("/ui/retention", "repositories", p.Scope.Text()) }
+
+// Carried is the change that was previewed, and the revision that it was previewed at.
+func (p *rulePage) Carried() url.Values {
+	form := url.Values{"remove": {"1"}}
+	if p.Is != nil {
+		form = formOfRule(p.Is)
+	}
+	form.Set("repositories", p.Scope.Text())
+	form.Set("rule", p.Form.Get("rule"))
+	form.Set("revision", strconv.FormatUint(p.Revision, 10))
+	return form
+}
+
+// Edit is the form again, as it was filled.
+func (p *rulePage) Edit() string { return "/ui/retention/rule?" + p.Carried().Encode() }
+
+// readRule answers the page for a form, and the present rules without the one that the form is about.
+func (c *Console) readRule(v *visit, form url.Values) (*rulePage, *metav1.RetentionPolicy, error) {
+	now, err := ask(v, c.calls.Retention.GetRetention, &adminv1.GetRetentionRequest{})
+	if err != nil {
+		return nil, nil, err
+	}
+	rest := cmp.Or(now.GetPolicy(), &metav1.RetentionPolicy{})
+	p := &rulePage{Scope: scope(form.Get("repositories")), Form: form, Revision: now.GetRevision(), Schedule: rest.GetSchedule()}
+	p.Changed = form.Has("revision") && form.Get("revision") != strconv.FormatUint(p.Revision, 10)
+	if i := slices.IndexFunc(rest.GetRules(), func(r *metav1.RetentionRule) bool { return r.GetName() == form.Get("rule") }); i >= 0 {
+		p.Was = rest.GetRules()[i]
+		rest.Rules = slices.Delete(rest.Rules, i, i+1)
+	}
+	return p, rest, nil
+}
+
+func (c *Console) showRule(v *visit) error {
+	p, rest, err := c.readRule(v, v.r.URL.Query())
+	switch {
+	case err != nil:
+		return err
+	case v.query("preview") != "" || v.query("remove") != "":
+		return c.changeRule(v, p, rest, v.query, false)
+	case !p.Form.Has("name"):
+		p.Form = formOfRule(cmp.Or(p.Was, &metav1.RetentionRule{Repositories: listIn(p.Scope.Text())}))
+		p.Form.Set("rule", p.Was.GetName())
+	}
+	return v.render("act-rule", p)
+}
+
+func (c *Console) saveRule(v *visit) error {
+	p, rest, err := c.readRule(v, v.r.PostForm)
+	if err != nil {
+		return err
+	}
+	return c.changeRule(v, p, rest, v.form, p.Form.Has("revision") && !p.Changed)
+}
+
+// changeRule saves the rule, or else shows what the rules would remove with it.
+func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy, get func(string) string, save bool) (err error) {
+	if get("remove") == "" {
+		if p.Is, err = ruleIn(get); err != nil {
+			p.Problem = v.problem(err)
+			return v.renderAs(p.Problem.Status, "act-rule", p)
+		}
+	}
+	stands := func(r *metav1.RetentionRule) bool { return proto.Equal(r, p.Is) }
+	if stands(p.Was) || p.Was == nil && slices.ContainsFunc(next.GetRules(), stands) {
+		return v.done(p.Back(), notice{Tone: info, Key: "act.rule.already"})
+	}
+	if p.Is != nil {
+		next.Rules = append(next.Rules, p.Is)
+	}
+	res, err := ask(v, c.calls.Retention.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: p.Revision, Preview: !save})
+	switch {
+	case refused(err) && p.Is != nil:
+		p.Problem = v.problem(err)
+		return v.renderAs(p.Problem.Status, "act-rule", p)
+	case err != nil:
+		return err
+	case res.GetRevision() == p.Revision: // what the visitor does not administer stays, named or not
+		return v.done(p.Back(), notice{Tone: bad, Key: "act.rule.foreign", Args: []string{p.Was.GetName()}})
+	case save:
+		return v.done(p.Back(), notice{Tone: good, Key: "act.rule.done"})
+	}
+	effect, err := c.makePlan(v, around(slices.Concat(p.Was.GetRepositories(), p.Is.GetRepositories())), next, effectRows)
+	p.Plan, p.PlanProblem = &effect, v.problem(err)
+	if p.Changed {
+		return v.renderAs(http.StatusConflict, "act-rule", p)
+	}
+	return v.render("act-rule", p)
+}
+
+// around answers one pattern that covers all of them, which are at least one.
+func around(patterns []string) string {
+	project, _, _ := strings.Cut(patterns[0], "/")
+	for _, one := range append(slices.Clone(patterns), project+"/**") {
+		if !slices.ContainsFunc(patterns, func(p string) bool { return !policy.Covers([]string{one}, p) }) {
+			return one
+		}
+	}
+	return policy.Everything
+}

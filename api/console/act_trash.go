@@ -1,0 +1,89 @@
+package console
+
+import (
+	"net/http"
+	"strconv"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+type trashRow struct {
+	What content
+	*adminv1.Value
+}
+
+// How is the key of how the value ended.
+func (r trashRow) How() string { return "act.ending." + strings.ReplaceAll(r.GetEnding(), " ", "_") }
+
+func (c *Console) showTrash(v *visit) error {
+	p := struct {
+		Scope             scope
+		Rows              []trashRow
+		Pager             pager
+		Restores, Empties bool
+		Problem           *problem
+	}{Scope: scope(v.query("repositories"))}
+	req := &adminv1.ListTrashRequest{Repositories: p.Scope.Pattern(), PageSize: listRows, PageToken: v.query("page")}
+	err := each(v, c.calls.History.ListTrash, req, func(m *adminv1.ListTrashResponse) bool {
+		for _, value := range m.GetValues() {
+			p.Rows = append(p.Rows, trashRow{content{value.GetRepository(), value.GetTag(), value.GetDigest()}, value})
+		}
+		p.Pager = pagerOf(v, "", m.GetNextPageToken())
+		return true
+	})
+	if answered(err, connect.CodeInvalidArgument, connect.CodeNotFound) {
+		p.Problem = v.problem(err)
+		return v.renderAs(p.Problem.Status, "act-trash", p)
+	}
+	if err != nil {
+		return err
+	}
+	may := c.verbsOn(v, p.Scope.Pattern())
+	p.Restores, p.Empties = may.Has("push"), may.Has("administer") && may.Has("delete")
+	if !p.Restores && strings.Contains(p.Scope.Pattern(), "*") { // they may in a part of it
+		p.Restores = c.verbsOn(v, "").Has("push")
+	}
+	return v.render("act-trash", p)
+}
+
+type emptyingPage struct {
+	Scope    scope
+	Mistyped bool
+	*adminv1.EmptyTrashResponse
+}
+
+func (c *Console) showEmptying(v *visit) error {
+	return c.renderEmptying(v, http.StatusOK, emptyingPage{Scope: scope(v.query("repositories"))})
+}
+
+func (c *Console) renderEmptying(v *visit, status int, p emptyingPage) (err error) {
+	p.EmptyTrashResponse, err = ask(v, c.calls.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: p.Scope.Pattern(), Preview: true})
+	if err != nil {
+		return err
+	}
+	return v.renderAs(status, "act-empty", p)
+}
+
+// doEmptying leaves what has come into the trash since the preview.
+func (c *Console) doEmptying(v *visit) error {
+	in := scope(v.form("repositories"))
+	seen, err := indexIn(v.form("seen"))
+	if err != nil || seen == 0 {
+		return badRequest("act.bad.index")
+	}
+	if v.form("name") != in.Pattern() {
+		return c.renderEmptying(v, http.StatusUnprocessableEntity, emptyingPage{Scope: in, Mistyped: true})
+	}
+	res, err := ask(v, c.calls.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: in.Pattern(), Seen: seen})
+	if err != nil {
+		return err
+	}
+	told := notice{Tone: good, Key: "act.empty.done", Args: []string{strconv.FormatInt(res.GetValues(), 10)}}
+	if res.GetValues() == 0 {
+		told = notice{Tone: info, Key: "act.empty.already"}
+	}
+	return v.done(link("/ui/trash", "repositories", in.Text()), told)
+}
