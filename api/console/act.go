@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -53,6 +54,9 @@ func (c *Console) routeAct() {
 // repeatable offers a form again, as it was sent, when nobody knows what became of it. No form of these pages carries a secret.
 func repeatable(do func(*visit) error) func(*visit) error {
 	return func(v *visit) error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(v.r.Context()), pageTime) // a closed tab leaves nothing half done
+		defer cancel()
+		v.r = v.r.WithContext(ctx)
 		err := do(v)
 		if !answered(err, connect.CodeUnknown, connect.CodeUnavailable, connect.CodeDeadlineExceeded, connect.CodeCanceled) {
 			return err

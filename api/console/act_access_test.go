@@ -1,0 +1,227 @@
+package console
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+var anySecret = regexp.MustCompile(`pontoon(robot|token)[A-Z2-7]{58}`)
+
+// secret is the one that a page shows, and that nothing else of the answer may have.
+func (p shown) secret() string {
+	p.t.Helper()
+	secret := anySecret.FindString(p.body)
+	var header strings.Builder
+	p.header.Write(&header)
+	if secret == "" || anySecret.MatchString(p.url+header.String()) || p.header.Get("Cache-Control") != "no-store" {
+		p.t.Fatalf("%s (%d) with %s:\n%s", p.url, p.status, &header, p.text())
+	}
+	return secret
+}
+
+// opens says whether a login may do something with shop/app at the registry's door.
+func (d *desk) opens(user, secret string, verb policy.Verb, want bool) {
+	d.t.Helper()
+	r := httptest.NewRequest(http.MethodGet, "/v2/", nil)
+	r.SetBasicAuth(user, secret)
+	id, err := d.logins.Authorize(r)
+	if err == nil {
+		err = d.ledger.View(d.t.Context(), meta.Read{}, func(v *meta.View) error {
+			return v.Access().Judge(id, policy.Access{Repository: "shop/app", Verb: verb})
+		})
+	}
+	if (err == nil) != want {
+		d.t.Errorf("%s may %s: got %v, expected %v", user, verb, err, want)
+	}
+}
+
+func (d *desk) newRobot(typed ...string) form {
+	d.t.Helper()
+	return d.click(d.get("/ui/robots?repositories=shop/**"), "New robot").form("create-robot", typed...)
+}
+
+func TestARobotPushesAtOnceAndItsSecretIsShownOnce(t *testing.T) {
+	d := newDesk(t)
+	f := d.newRobot("name", "ci", "description", "nightly builds")
+	made := d.submit(f)
+	made.has("docker login " + d.server.Listener.Addr().String() + " -u ci")
+	d.opens("ci", made.secret(), policy.Push, true)
+	d.opens("ci", made.secret(), policy.Delete, false)
+
+	again, list := d.submit(f), d.get("/ui/robots")
+	again.has("is there already")
+	list.has("nightly builds", "developer shop/**", "Active")
+	if anySecret.MatchString(again.body + list.body) {
+		t.Error("the secret was shown again")
+	}
+	d.opens("ci", made.secret(), policy.Push, true)
+}
+
+func TestARobotWhoseAnswerWasLostGetsASecretAfterAll(t *testing.T) {
+	d := newDesk(t)
+	d.submit(d.newRobot("name", "a"))
+	p := d.lose(d.newRobot("name", "ci"))
+	p.has("is there already", "No secret")
+	d.opens("ci", d.submit(p.form("rotate")).secret(), policy.Push, true)
+}
+
+func TestARefusedFormKeepsWhatWasTyped(t *testing.T) {
+	d := newDesk(t)
+	for said, typed := range map[string][]string{
+		"lowercase letters":      {"name", "CI"},
+		"admin of bank/**":       {"name", "ci", "repositories", "shop/**，bank/**", "role", "viewer"},
+		"expected an address or": {"name", "ci", "from", "office"},
+	} {
+		f := d.newRobot(typed...)
+		p := d.submit(f)
+		if p.has(said); p.status == http.StatusOK || p.form("create-robot").values.Encode() != f.values.Encode() {
+			t.Errorf("%s: got %d with %v", said, p.status, p.form("create-robot").values)
+		}
+	}
+	d.logIn("ben")
+	d.get("/ui/robots/new").offersNo("create-robot")
+}
+
+func TestARotationThatIsSentAgainLeavesItsSecretAlone(t *testing.T) {
+	d := newDesk(t)
+	first := d.submit(d.newRobot("name", "ci")).secret()
+	second := d.submit(d.get("/ui/robots/secrets?name=ci").form("rotate")).secret()
+	d.opens("ci", first, policy.Push, true)
+	f := d.get("/ui/robots/secrets?name=ci").form("rotate", "overlap", "now")
+	third := d.submit(f).secret()
+	d.submit(f).has("so no other was made")
+	d.opens("ci", second, policy.Push, false)
+	d.opens("ci", third, policy.Push, true)
+}
+
+func TestRemovingARobotSparesTheNextOfItsName(t *testing.T) {
+	d := newDesk(t)
+	first := d.submit(d.newRobot("name", "ci")).secret()
+	preview := d.click(d.get("/ui/robots/secrets?name=ci"), "Remove robot")
+	preview.has("rules: robot-ci removed")
+	d.grant("user:ben", "viewer", "bank/**") // is none of its business
+	d.submit(preview.form("remove")).has("Removed the robot ci")
+	d.opens("ci", first, policy.Push, false)
+	d.submit(preview.form("remove")).has("may have been removed already")
+	second := d.submit(d.newRobot("name", "ci")).secret()
+	d.submit(preview.form("remove")).has("so nothing was done")
+	d.opens("ci", second, policy.Push, true)
+}
+
+func TestAPersonalTokenIsMadeOnceAndRevoked(t *testing.T) {
+	d := newDesk(t)
+	f := d.get("/ui/tokens").form("create-token", "description", "laptop", "repositories", "shop/**")
+	secret := d.submit(f).secret()
+	d.opens("ann", secret, policy.Pull, true)
+	d.opens("ann", secret, policy.Push, false)
+	list := d.submit(f)
+	list.has("so no other was made", "viewer shop/**", "in 90 days")
+	list.lists("laptop")
+
+	_, sum, _ := policy.ParseSecret(secret)
+	revoke := d.click(list, "Revoke "+meta.SecretID(sum)).form("revoke")
+	d.logIn("root")
+	d.get("/ui/tokens").lacks("laptop")
+	d.logInWith("ann", secret)
+	d.get("/ui/tokens").offersNo("create-token")
+	d.logIn("ann")
+	d.lose(revoke).has("revoked already")
+	d.opens("ann", secret, policy.Pull, false)
+}
+
+func TestWhoHasNoLoginHasNoTokens(t *testing.T) {
+	newRig(t).get("/ui/tokens").has("this registry has no login")
+	if p := newLoginRig(t).get("/ui/tokens"); !strings.HasPrefix(p.url, loginPath) {
+		t.Errorf("got to %s", p.url)
+	}
+}
+
+func (d *desk) rules() (p *metav1.Policy) {
+	d.must(d.ledger.View(d.t.Context(), meta.Read{}, func(v *meta.View) error {
+		p = v.Access().Rules().Policy()
+		return nil
+	}))
+	return p
+}
+
+// protectAs adds a protection as the socket would.
+func (d *desk) protectAs(name, repositories string, tags ...string) {
+	now := d.rules()
+	all := append(slices.Clone(now.GetProtections()), &metav1.Protection{Name: name, Repositories: []string{repositories}, Tags: tags, Move: []string{policy.Nobody}})
+	d.command(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{
+		Revision: now.GetRevision(), Sections: []string{policy.SectionProtect}, Policy: &metav1.Policy{Protections: all},
+	}}})
+}
+
+func TestAProtectionHoldsAndLosesNobodysChange(t *testing.T) {
+	d := newDesk(t)
+	d.logIn("root")
+	d.plain("shop/app", "a", "v1")
+	d.protectAs("elsewhere", "bank/**", "*")
+	f := d.get("/ui/protect?repository=shop/app&tag=v1").form("protect")
+	d.before.Store(new(func() error {
+		d.protectAs("between", "shop/**", "rc*")
+		return nil
+	}))
+	p := d.submit(f)
+	p.has("shop/app:v1 holds from now on")
+	p.lists("between", "shop/app:v1")
+	if n := len(d.rules().GetProtections()); n != 3 {
+		t.Errorf("%d protections stand, expected 3", n)
+	}
+	d.submit(f).has("stands already")
+	d.get(deleteApp + "&tag=v1").has("protected by rule shop/app:v1")
+	d.submit(p.form("protect", "tags", "x", "name", "between")).has("Another protection has this name")
+	d.submit(p.form("protect", "tags", "x", "move", "", "delete", "")).has("it protects nothing")
+
+	preview := d.click(p, "Lift shop/app:v1")
+	d.get(deleteApp + "&tag=v1").offersNo("delete")
+	d.submit(preview.form("lift")).has("Lifted the protection")
+	d.submit(preview.form("lift")).has("may have been lifted already")
+	d.get(deleteApp + "&tag=v1").has("What goes")
+	d.protectAs("shop/app:v1", "shop/app", "v*")
+	d.submit(preview.form("lift")).has("so nothing was done")
+	d.get(p.url).lists("between", "shop/app:v1")
+}
+
+func TestAProtectionFromAboveIsNotSaidToBeLifted(t *testing.T) {
+	d := newDesk(t)
+	d.protectAs("releases", "shop/**", "v*")
+	preview := d.get("/ui/protect/lift?name=releases")
+	preview.has("only such an admin can lift it")
+	preview.offersNo("lift")
+	seen := (&liftingPage{Protection: d.rules().GetProtections()[0]}).Seen()
+	d.post("/ui/protect/lift", url.Values{"name": {"releases"}, "seen": {seen}}).has("only such an admin can lift it")
+	d.submit(d.get("/ui/protect?repository=shop/**").form("protect", "tags", "prod")).lists("releases", "shop/**:prod")
+}
+
+func TestAThawEndsOnlyTheFreezeThatWasShown(t *testing.T) {
+	d := newDesk(t)
+	d.plain("shop/app", "a", "v1")
+	page := d.get("/ui/freeze?repositories=shop/**")
+	d.submit(page.form("freeze", "repositories", "shop/typo", "reason", "x")).has("matches no repository")
+	frozen := d.lose(page.form("freeze", "reason", "incident 7"))
+	frozen.has("shop/** is frozen", "incident 7")
+	d.get(deleteApp + "&tag=v1").has("incident 7")
+	d.submit(page.form("freeze", "reason", "x", "for", "")).has("Choose one of the times")
+
+	d.submit(d.get("/ui/freeze?repositories=shop/typo").form("/ui/freeze/thaw", "repositories", "shop/typo", "seen", "1")).has("so nothing was done")
+	stale := d.get("/ui/freeze?repositories=shop/app").form("/ui/freeze/thaw")
+	d.submit(page.form("freeze", "reason", "incident 8"))
+	p := d.submit(stale)
+	p.has("so nothing was done", "incident 8")
+	d.submit(p.form("/ui/freeze/thaw")).has("others around or within it still stand")
+	d.submit(p.form("/ui/freeze/thaw")).has("has no freeze of its own any more")
+	d.get(deleteApp + "&tag=v1").has("What goes")
+	d.logIn("ben")
+	d.get(page.url).offersNo("freeze")
+}

@@ -1,0 +1,180 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const deleteApp = "/ui/delete?repository=shop/app"
+
+func TestATagIsDeletedAndComesBackHoweverOftenTheFormsAreSent(t *testing.T) {
+	d := newDesk(t)
+	image := d.plain("shop/app", "a", "v1", "latest").Digest.String()
+	preview := d.get(deleteApp + "&tag=v1")
+	preview.has("stays, with these tags: latest", "Nothing: the image keeps other tags", "You can undo this until")
+	d.names("v1", image)
+
+	d.submit(preview.form("delete")).has("Deleted shop/app:v1.", "shop/app:v1 is in the trash")
+	deleted := d.submit(preview.form("delete"))
+	deleted.has("was deleted already")
+	d.names("v1", "")
+	d.names("latest", image)
+	d.get(deleteApp + "&tag=v1").has("shop/app:v1 is not there")
+
+	d.lose(deleted.form("undo")).has("shop/app:v1 is in place already")
+	d.names("v1", image)
+	d.submit(preview.form("delete")).has("has changed since the preview")
+	d.names("v1", image)
+	d.submit(d.lose(d.get(deleteApp + "&tag=v1").form("delete")).form("undo")).has("Restored shop/app:v1.")
+}
+
+func TestADeletionTakesOnlyWhatWasPreviewed(t *testing.T) {
+	d := newDesk(t)
+	first := d.plain("shop/app", "a", "v1").Digest.String()
+	tag, image := d.get(deleteApp+"&tag=v1").form("delete"), d.get(deleteApp+"&digest="+first).form("delete")
+	whole := d.get(deleteApp).form("delete", "name", "shop/app")
+	d.plain("shop/app", "a", "release")
+	second := d.plain("shop/app", "b", "v1").Digest.String()
+	for _, f := range []form{tag, image, whole} {
+		p := d.submit(f)
+		if p.has("has changed since the preview"); p.status != http.StatusConflict {
+			t.Errorf("got %d", p.status)
+		}
+	}
+	d.names("release", first)
+	d.names("v1", second)
+
+	tag = d.get(deleteApp + "&tag=v1").form("delete")
+	d.before.Store(new(func() error { // between the last look and the command
+		d.plain("shop/app", "a", "v1")
+		return nil
+	}))
+	d.submit(tag).lacks("Deleted")
+	d.names("v1", first)
+}
+
+func TestAnImageSaysWhatItFreesAndComesBackWithTheTagsThatItHad(t *testing.T) {
+	d := newDesk(t)
+	image := d.plain("shop/app", "a", "old", "v1", "v1.0").Digest.String()
+	d.plain("shop/other", "b", "v1")
+	d.submit(d.get(deleteApp + "&tag=old").form("delete"))
+	preview := d.get(deleteApp + "&digest=" + image)
+	preview.has("Tags v1 v1.0", "Shared, and stays "+size(2048), "Only repositories that you may pull from")
+
+	deleted := d.submit(preview.form("delete"))
+	d.names("v1", "")
+	deleted.lists("v1", "v1.0")
+	d.submit(deleted.form("undo")).has("Restored shop/app@sha256:")
+	d.names("v1", image)
+	d.names("v1.0", image)
+	d.names("old", "")
+}
+
+func TestAPlatformIsNotOfferedForDeletionAndAnImageWithoutATagComesBack(t *testing.T) {
+	d := newDesk(t)
+	index, amd, _ := d.index("shop/app", "a")
+	p := d.get(deleteApp + "&digest=" + amd.Digest.String())
+	p.offersNo("delete")
+	p.has("a platform of other images", shortDigest(index.Digest.String()))
+	p = d.get(deleteApp + "&digest=" + index.Digest.String())
+	p.has("Platforms They stay")
+	d.submit(d.submit(p.form("delete")).form("undo")).has("Restored")
+	d.get(deleteApp + "&digest=" + index.Digest.String()).has("What goes")
+}
+
+func TestARepositoryGoesByItsNameAndComesBackFromTheTrash(t *testing.T) {
+	d := newDesk(t)
+	var tags []string
+	for i := range 1010 { // more than one command removes
+		tags = append(tags, fmt.Sprint("t", i))
+	}
+	var image string
+	for ; len(tags) > 0; tags = tags[10:] {
+		image = d.plain("shop/app", "a", tags[:10]...).Digest.String()
+	}
+	preview := d.get(deleteApp)
+	preview.has("Tags 1,010", "Can be freed 2.")
+	d.submit(preview.form("delete", "name", "shop/ap")).has("is not the name")
+	d.names("t0", image)
+
+	d.lose(preview.form("delete", "name", "shop/app")).has("Deleted shop/app.", "There are more than are listed")
+	trash := d.get("/ui/trash?repositories=shop/**")
+	trash.lists("shop/app")
+	d.submit(d.click(trash, "Restore shop/app").form("undo")).has("Restored shop/app.")
+	d.names("t0", image)
+	d.names("t999", image)
+}
+
+func TestOnlyWhatTheTrashTakesIsPromisedBack(t *testing.T) {
+	d := newDesk(t)
+	d.plain("shop/app", "a", "v1")
+	image := d.plain("shop/app", "b", "v2").Digest.String()
+	forEver := d.click(d.get(deleteApp+"&tag=v1"), "Delete for ever, past the trash…")
+	forEver.has("This cannot be undone", "Layers leave the store")
+	d.submit(forEver.form("delete")).has("is not the name")
+	d.submit(forEver.form("delete", "name", "shop/app")).has("Deleted shop/app:v1.")
+	d.get("/ui/trash").has("Nothing is in the trash")
+
+	d.holdFor(0)
+	preview := d.get(deleteApp + "&digest=" + image)
+	preview.has("Do not count on undoing it")
+	deleted := d.submit(preview.form("delete"))
+	deleted.has("Deleted")
+	deleted.offersNo("undo")
+}
+
+func TestDeletionsAreByRightAndSayWhatStandsAgainstThem(t *testing.T) {
+	d := newDesk(t)
+	image := d.plain("shop/app", "a", "v1").Digest.String()
+	f := d.get(deleteApp + "&tag=v1").form("delete")
+	d.logIn("ben")
+	if got, sent := d.get(deleteApp+"&tag=v1"), d.submit(f); got.status != http.StatusForbidden || sent.status != http.StatusForbidden {
+		t.Errorf("a developer: got %d and %d", got.status, sent.status)
+	}
+	d.grant("user:ben", "maintainer", "shop/app")
+	d.get(deleteApp + "&tag=v1").lacks("for ever")
+	d.command(&metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: &metav1.SetFreeze{Repositories: "shop/**", Reason: "audit", Ttl: 1e12}}})
+	p := d.submit(f)
+	p.has("audit")
+	p.offersNo("delete")
+	d.names("v1", image)
+}
+
+func TestATagGoesBackUnlessItWasPushedAfterThePreview(t *testing.T) {
+	d := newDesk(t)
+	first := d.plain("shop/app", "a", "v1").Digest.String()
+	second := d.plain("shop/app", "b", "v1").Digest.String()
+	d.logIn("ben")
+	preview := d.click(d.get("/ui/trash"), "Restore shop/app:v1")
+	preview.has("The tag names " + shortDigest(second) + " now. This moves it to " + shortDigest(first))
+	third := d.plain("shop/app", "c", "v1").Digest.String()
+	d.submit(preview.form("undo")).has("Restored: 0. Refused: 1", "was pushed since")
+	d.names("v1", third)
+	d.submit(d.get(preview.url).form("undo")).has("Restored shop/app:v1.")
+	d.names("v1", first)
+}
+
+func TestTheTrashIsPagedAndEmptiedAsFarAsItWasPreviewed(t *testing.T) {
+	d := newDesk(t)
+	for i := range listRows + 2 {
+		d.plain("shop/app", fmt.Sprint(i), "a")
+	}
+	trash := d.get("/ui/trash?repositories=shop/app")
+	d.click(trash, "Next").lists("shop/app:a")
+	d.get("/ui/trash?repositories=shop").has("shop/**")
+
+	preview := d.click(trash, "Empty the trash")
+	preview.has("51 former values")
+	d.plain("shop/app", "x", "late")
+	d.plain("shop/app", "y", "late")
+	d.submit(preview.form("empty")).has("is not the name")
+	d.submit(preview.form("empty", "name", "shop/app")).has("Entries given up: 51")
+	again := d.submit(preview.form("empty", "name", "shop/app"))
+	again.has("has left the trash already")
+	again.lists("shop/app:late")
+	d.logIn("ben")
+	d.get(trash.url).lacks("Empty the trash")
+}

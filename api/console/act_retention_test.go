@@ -1,0 +1,109 @@
+package console
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const shopRetention = "/ui/retention?repositories=shop/**"
+
+// previewRule fills in a new rule that deletes dev-* at any age.
+func (d *desk) previewRule(typed ...string) shown {
+	d.t.Helper()
+	return d.submit(d.click(d.get(shopRetention), "New rule").form("preview", append([]string{"name", "dev", "tags", "dev-*", "after", "0"}, typed...)...))
+}
+
+func TestARuleIsPreviewedSavedEditedAndRemoved(t *testing.T) {
+	d := newDesk(t)
+	first := d.plain("shop/app", "1", "dev-1").Digest.String()
+	d.plain("shop/app", "2", "dev-2")
+	preview := d.previewRule("newest", "1")
+	preview.lists("shop/app:dev-1")
+	d.get(shopRetention).has("No rules apply")
+	d.lose(preview.form("save")).has("already as you asked", "Keeps the newest 1")
+	d.names("dev-1", first)
+
+	edit := d.click(d.get(shopRetention), "Edit dev").form("preview", "pulled", "1.5")
+	list := d.submit(d.submit(edit).form("save"))
+	list.has("The rules are saved", "Keeps the newest 1", "within 36 hours")
+	list.lists("dev")
+	d.previewRule().has("another rule has this name")
+	d.previewRule("name", "x", "newest", "1.5").has("1.5 does not fit")
+	d.previewRule("name", "x", "after", "1e9").has("1e9 does not fit")
+
+	remove := d.click(list, "Remove dev").form("save")
+	d.submit(remove).has("The rules are saved", "No rules apply")
+	d.submit(remove).has("already as you asked")
+}
+
+func TestARuleIsShownAgainIfOthersChangedAfterItsPreview(t *testing.T) {
+	d := newDesk(t)
+	d.plain("shop/app", "1", "dev-1")
+	mine := d.previewRule().form("save")
+	d.logIn("root")
+	d.submit(d.previewRule("name", "all", "patterns", "**", "tags", "tmp").form("save"))
+	d.logIn("ann")
+	p := d.submit(mine)
+	p.has("so nothing was done")
+	d.get(shopRetention).lists("all")
+	d.submit(p.form("save")).lists("all", "dev")
+}
+
+func TestEachFieldOfARuleSurvivesItsForm(t *testing.T) {
+	want := &metav1.RetentionRule{
+		Name: "r", Repositories: []string{"a/**", "b/c"}, ExceptRepositories: []string{"a/x"}, Tags: []string{"*"}, ExceptTags: []string{"v*", "w"},
+		KeepAlways: true, KeepNewest: 3, KeepLastPulled: 4, CountImages: true,
+		KeepPushed: int64(time.Second), KeepPulled: int64(3650*24*time.Hour + 7*time.Minute), DeleteAfter: new(int64(0)),
+	}
+	for fields, i := want.ProtoReflect().Descriptor().Fields(), 0; i < fields.Len(); i++ {
+		if !want.ProtoReflect().Has(fields.Get(i)) {
+			t.Errorf("%s needs a place in the form, or editing a rule drops it", fields.Get(i).Name())
+		}
+	}
+	page := &rulePage{Form: formOfRule(want)}
+	typed := map[string]string{}
+	for _, f := range append(page.Fields(), page.More()...) {
+		typed[f.Name] = f.Value
+	}
+	if got, err := ruleIn(func(name string) string { return typed[name] }); err != nil || !proto.Equal(got, want) {
+		t.Errorf("got %v, %v", got, err)
+	}
+}
+
+func TestARunRemovesOnlyWhatItsPlanListedAndIsUndone(t *testing.T) {
+	d := newDesk(t)
+	image := d.plain("shop/app", "1", "dev-1", "dev-2", "v1").Digest.String()
+	plan := d.click(d.submit(d.previewRule().form("save")), "Show what would go")
+	plan.has("Remove 2 tags")
+	newer := d.plain("shop/app", "2", "dev-2", "dev-3").Digest.String()
+
+	run := d.submit(plan.form("run-plan"))
+	run.has("Tags removed: 1", "written since the plan")
+	d.names("dev-1", "")
+	d.names("dev-2", newer)
+	d.names("dev-3", newer)
+	d.submit(d.click(run, "Undo").form("undo")).has("Tags restored: 1", "Undone")
+	d.submit(plan.form("run-plan")).has("Tags removed: 0")
+	d.names("dev-1", image)
+
+	d.grant("user:ben", "auditor", "shop/**")
+	d.logIn("ben")
+	d.get(plan.url).offersNo("run-plan")
+	d.submit(plan.form("run-plan")).has("may not")
+}
+
+func TestALongPlanSaysThatItRemovesAPart(t *testing.T) {
+	d := newDesk(t)
+	for i := range planRows/2 + 1 {
+		d.plain("shop/app", "a", fmt.Sprint("dev-a", i), fmt.Sprint("dev-b", i))
+	}
+	plan := d.click(d.submit(d.previewRule().form("save")), "Show what would go")
+	plan.has("Tags that go: 502 of 502", "lists the first 500")
+	d.submit(plan.form("run-plan")).has("Tags removed: 500")
+	d.get(plan.url).has("Tags that go: 2 of 2")
+}
