@@ -204,11 +204,7 @@ func (a *access) ListVerbs(ctx context.Context, req *adminv1.ListVerbsRequest) (
 	}
 	out := &adminv1.ListVerbsResponse{}
 	return out, look(ctx, a.ledger, "", func(v sight) error {
-		for _, verb := range (target{}).verbs() {
-			if v.may(verb, req.GetRepositories()) == nil && (verb != policy.Delete || mayRemove(a.noDelete, v.rights) == nil) {
-				out.Verbs = append(out.Verbs, string(verb))
-			}
-		}
+		out.Verbs = history{noDelete: a.noDelete}.verbs(v, req.GetRepositories())
 		return nil
 	})
 }

@@ -50,8 +50,10 @@ func TestARuleIsShownAgainIfOthersChangedAfterItsPreview(t *testing.T) {
 	d.logIn("ann")
 	p := d.submit(mine)
 	p.has("so nothing was done")
-	d.get(shopRetention).lists("all")
-	d.submit(p.form("save")).lists("all", "dev")
+	d.get(shopRetention).lists()
+	d.submit(p.form("save")).lists("dev")
+	d.logIn("root")
+	d.get(shopRetention).lists("all", "dev")
 }
 
 func TestEachFieldOfARuleSurvivesItsForm(t *testing.T) {
