@@ -1,14 +1,182 @@
 package console
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"strings"
 	"testing"
+	"testing/synctest"
+
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestAnUnknownAddressSaysWhereToGo(t *testing.T) {
-	p := newRig(t).get("/ui/nothing")
-	p.has("Not found", "begin at the projects")
-	if p.status != http.StatusNotFound {
-		t.Errorf("got %d", p.status)
+func (p shown) is(status int) shown {
+	p.t.Helper()
+	if p.status != status {
+		p.t.Errorf("%s: got %d, expected %d:\n%s", p.url, p.status, status, p.text())
 	}
+	return p
+}
+
+func TestAnUnknownAddressSaysWhereToGo(t *testing.T) {
+	newRig(t).get("/ui/nothing").is(http.StatusNotFound).has("Not found", "begin at the projects")
+}
+
+func TestEveryAnswerCarriesThePolicyAndIsClosedToOtherOrigins(t *testing.T) {
+	g := newRig(t)
+	for _, path := range []string{"/ui", "/ui/", "/ui/nothing", "/ui/static/console.js", "/ui/static/nothing"} {
+		res := httptest.NewRecorder()
+		res.Header().Set("Access-Control-Allow-Origin", "https://other.example") // as http.headers does
+		g.console.ServeHTTP(res, httptest.NewRequest(http.MethodGet, path, nil))
+		h := res.Header()
+		if policy := h.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'; script-src 'self';") ||
+			strings.Contains(policy, "unsafe") || !strings.Contains(policy, "frame-ancestors 'none'") ||
+			h.Get("X-Content-Type-Options") != "nosniff" || h.Get("Cache-Control") != "no-store" || h.Get("Access-Control-Allow-Origin") != "" {
+			t.Errorf("%s: got %v", path, h)
+		}
+	}
+}
+
+func TestEveryFormRefusesOtherOrigins(t *testing.T) {
+	g := newRig(t)
+	for _, from := range []http.Header{
+		{"Sec-Fetch-Site": {"cross-site"}}, {"Sec-Fetch-Site": {"same-site"}}, {"Origin": {"https://other.example"}}, {"Origin": {"null"}},
+	} {
+		g.header = from
+		for _, pattern := range g.console.patterns {
+			if path, ok := strings.CutPrefix(pattern, "POST "); ok {
+				g.post(path, nil).is(http.StatusForbidden).has("sent from another site")
+			}
+		}
+	}
+	g.header = http.Header{"Origin": {g.server.URL}}
+	g.post("/ui/language", url.Values{"language": {"zh"}, "next": {"/ui/nothing"}}).has("未找到")
+}
+
+func TestAFormThatIsTooLargeOrBrokenDoesNothing(t *testing.T) {
+	g := newRig(t)
+	g.post("/ui/language", url.Values{"language": {"zh"}, "more": {strings.Repeat("x", formBound)}}).is(http.StatusRequestEntityTooLarge).has("1.0 MiB")
+	g.send(http.MethodPost, "/ui/language", "language=zh&next=%zz").is(http.StatusBadRequest).has("did not arrive whole")
+	g.get("/ui/nothing").has("Not found")
+}
+
+func TestOnlyTheVersionThatAPageNamesIsKeptByBrowsers(t *testing.T) {
+	g := newRig(t)
+	files := regexp.MustCompile(`/ui/static/[^"]+`).FindAllString(g.get("/ui/nothing").body, -1)
+	if len(files) < 3 {
+		t.Fatalf("the page names %q", files)
+	}
+	for _, file := range files {
+		named, other := g.get(file).is(http.StatusOK).header, g.get(file+"0").is(http.StatusOK).header
+		if !strings.Contains(named.Get("Cache-Control"), "immutable") || other.Get("Cache-Control") != "no-store" || named.Get("Content-Type") == "" {
+			t.Errorf("%s: got %v, and for another version %v", file, named, other)
+		}
+	}
+}
+
+func TestTheLanguageIsTheChosenOneOrElseTheBrowsers(t *testing.T) {
+	g := newRig(t)
+	speaks := func(want string) {
+		t.Helper()
+		if body := g.get("/ui/nothing").body; !strings.Contains(body, `<html lang="`+want+`">`) {
+			t.Errorf("with %q: expected %s, got %.50s", g.header.Get("Accept-Language"), want, body)
+		}
+	}
+	for wish, want := range map[string]string{
+		"": "en", "*": "en", "de": "en", "zh-CN,zh;q=0.9,en;q=0.8": "zh-Hans", "en-GB,zh": "en", "de, en;q=0.3, ZH ; q=0.5": "zh-Hans",
+		"zh;q=0": "en", "zh;q=x": "en", ",;,": "en",
+	} {
+		g.header.Set("Accept-Language", wish)
+		speaks(want)
+	}
+	g.header.Set("Accept-Language", "zh")
+	if p := g.post("/ui/language", url.Values{"language": {"en"}, "next": {"/ui/nothing?q=a"}}); p.url != "/ui/nothing?q=a" {
+		t.Errorf("ended at %s", p.url)
+	}
+	speaks("en")
+}
+
+func TestNoLinkLeadsOutOfTheConsole(t *testing.T) {
+	for _, next := range []string{
+		"", "/", "/v2/", "//other.example/ui/", "https://other.example/ui/", `/\other.example`, "/ui/../v2/", "/ui/%2e%2e/v2/", `/ui/..\..\/other.example`,
+		"/ui/..//other.example", "/ui/\r\nSet-Cookie: a=b", "/ui/.\t./v2/", "javascript:alert(1)", "/uix",
+	} {
+		if got := localPath(next); got != home {
+			t.Errorf("%q leads to %q", next, got)
+		}
+	}
+	if next := "/ui/image?reference=v1&repository=a%2Fb"; localPath(next) != next {
+		t.Errorf("%q leads to %q", next, localPath(next))
+	}
+}
+
+func TestANoticeIsShownOnceAndAsText(t *testing.T) {
+	g := newRig(t)
+	g.console.open("POST /ui/test", func(v *visit) error {
+		return v.done("/ui/nothing", notice{Tone: good, Key: "frame.copy", Args: []string{v.form("name")}, Link: "//other.example", LinkKey: "frame.again"})
+	})
+	p := g.post("/ui/test", url.Values{"name": {`"><script>` + strings.Repeat("<", 5000)}})
+	p.has(`Copy: "><script><<<`, "<… Try again")
+	if strings.Contains(p.body, "other.example") {
+		t.Error("the notice links to another site")
+	}
+	g.get("/ui/nothing").lacks("Copy:")
+}
+
+func TestAnErrorSaysWhatHappenedAndWhatToDo(t *testing.T) {
+	g := newRig(t)
+	var failure error
+	g.console.open("/ui/test", func(*visit) error { return failure })
+	said := errors.New("the <server> says so")
+	for _, c := range []struct {
+		err    error
+		status int
+		advice string
+	}{
+		{connect.NewWireError(connect.CodeNotFound, said), http.StatusNotFound, "trash"},
+		{connect.NewWireError(connect.CodeInvalidArgument, said), http.StatusBadRequest, "Correct it"},
+		{connect.NewWireError(connect.CodeFailedPrecondition, said), http.StatusConflict, "how things are now"},
+		{connect.NewWireError(connect.CodeUnavailable, said), http.StatusServiceUnavailable, "run pontoon status on a node. Try again"},
+		{meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, 0, "%s", said), http.StatusServiceUnavailable, "See how the cluster is"},
+		{fmt.Errorf("%w: %w", said, context.DeadlineExceeded), http.StatusGatewayTimeout, "took too long"},
+		{said, http.StatusInternalServerError, "This is a defect"},
+	} {
+		failure = c.err
+		g.get("/ui/test").is(c.status).has(said.Error(), c.advice)
+	}
+	failure = connect.NewWireError(connect.CodeUnknown, said)
+	g.post("/ui/test", nil).has("not known whether that was done", "before you repeat it")
+}
+
+func TestOnePageMoreThanTheBoundIsRefusedAndTurnsComeBack(t *testing.T) {
+	c := newRig(t).console
+	synctest.Test(t, func(t *testing.T) {
+		c.turns = make(chan struct{}, pagesAtOnce) // one of this bubble
+		release := make(chan struct{})
+		c.open("GET /ui/test", func(v *visit) error { <-release; return v.redirect(home) })
+		get := func() int {
+			res := httptest.NewRecorder()
+			c.ServeHTTP(res, httptest.NewRequest(http.MethodGet, "/ui/test", nil))
+			return res.Code
+		}
+		for range pagesAtOnce {
+			go get()
+		}
+		synctest.Wait()
+		if status := get(); status != http.StatusTooManyRequests {
+			t.Errorf("one more: got %d", status)
+		}
+		close(release)
+		if status := get(); status != http.StatusSeeOther {
+			t.Errorf("afterwards: got %d", status)
+		}
+	})
 }

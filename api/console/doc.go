@@ -4,7 +4,7 @@
 //
 //   - U1. A page learns and changes things only by calls that the command line makes too, as the visitor. The console reads
 //     no ledger and no store, and judges no right.
-//   - U2. GET changes nothing in the registry. A form from another origin is refused.
+//   - U2. GET changes nothing, but that the return from an issuer opens a session. A form from another origin is refused.
 //   - U3. Foreign text stays text. Only html/template writes markup, the Content-Security-Policy allows no inline script or
 //     style, and characters that would reorder or hide text are shown by their number.
 //   - U4. Links and forms work without the script.
