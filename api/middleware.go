@@ -52,7 +52,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			panic(http.ErrAbortHandler) // net/http cuts the connection without a word
 		}
 	}()
-	s.route(x.route, r.URL.Path).ServeHTTP(res, r)
+	s.route(x.route, r).ServeHTTP(res, r)
 }
 
 func (s *Server) boundBody(res *response, r *http.Request) {
@@ -84,8 +84,11 @@ func (s *Server) setHeaders(h http.Header, x *exchange) {
 
 // route answers the handler of a path. http.ServeMux is not used because it
 // answers "//" and ".." with redirects, where a registry must answer with an error.
-func (s *Server) route(rt route, path string) http.Handler {
+func (s *Server) route(rt route, r *http.Request) http.Handler {
+	path := r.URL.Path
 	switch {
+	case path == "/" && s.cfg.Mounts[consoleMount] != nil && typedByPerson(r):
+		return http.RedirectHandler(consoleMount+"/", http.StatusFound)
 	case rt.handler == handlerHealth:
 		return s.health
 	case path == "/v2" || strings.HasPrefix(path, "/v2/"):
@@ -99,6 +102,9 @@ func (s *Server) route(rt route, path string) http.Handler {
 	}
 	if best != "" {
 		return s.cfg.Mounts[best]
+	}
+	if rt.handler == handlerConsole {
+		return http.HandlerFunc(noConsole)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "nothing here; the registry is at /v2/", http.StatusNotFound)

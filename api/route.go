@@ -47,7 +47,7 @@ func classify(path string) route {
 		return route{handler: handlerToken}
 	case strings.HasPrefix(path, admin.PathPrefix):
 		return route{handler: handlerMount}
-	case path == "/ui" || strings.HasPrefix(path, "/ui/"):
+	case path == consoleMount || strings.HasPrefix(path, consoleMount+"/"):
 		return route{handler: handlerConsole}
 	case !ok || (rest != "" && rest[0] != '/'):
 		return route{handler: handlerOther}

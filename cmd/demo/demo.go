@@ -170,7 +170,8 @@ func (d *demo) say(format string, args ...any) {
 // when it was only built.
 func (d *demo) advise() {
 	d.say(`
-The cluster runs on until you press Ctrl-C. Try in another terminal:
+The cluster runs on until you press Ctrl-C. Its console is at http://%[1]s/ui/
+Try in another terminal:
 
   curl -s http://%[1]s/v2/_catalog
   docker pull %[1]s/%[2]s:before

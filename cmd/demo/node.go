@@ -42,6 +42,8 @@ http:
     delay: 300ms
   debug:
     addr: none
+console:
+  enabled: true
 cluster:
   name: demo
   node: {{.Name}}

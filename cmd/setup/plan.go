@@ -26,6 +26,7 @@ type plan struct {
 	Bucket, Region, Endpoint, EndpointCA string
 	AccessKey, SecretKey                 string
 	Mount                                string
+	Console                              bool
 	// Port is the one that clients use; settle takes it off the names.
 	Port int
 

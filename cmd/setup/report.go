@@ -49,6 +49,9 @@ func (p *plan) report(files []file, shared bool) report {
 		r.Steps = append(r.Steps, p.balancerSteps(b)...)
 	}
 	r.Steps = append(r.Steps, p.clientStep())
+	if p.Console {
+		r.Steps = append(r.Steps, step{"In a browser that trusts the certificate, log in at https://" + p.registry() + "/ui/", []string{}})
+	}
 	return r
 }
 
@@ -135,6 +138,10 @@ func (r report) print(w io.Writer) error {
 		fmt.Fprintf(&text, "password: %s\nKeep it: no file has it.\n", r.Password)
 	}
 	for i, s := range r.Steps {
+		if len(s.Commands) == 0 {
+			fmt.Fprintf(&text, "\n%d. %s\n", i+1, s.Text)
+			continue
+		}
 		fmt.Fprintf(&text, "\n%d. %s:\n     %s\n", i+1, s.Text, strings.Join(s.Commands, "\n     "))
 	}
 	_, err := io.WriteString(w, text.String())

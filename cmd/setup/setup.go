@@ -66,6 +66,7 @@ func Verb(program Program) *cobra.Command {
 	f.StringVar(&p.key, "key", "", "`FILE` with the key of that certificate")
 	f.StringVar(&p.user, "user", "", "`NAME` of the first user")
 	f.StringVar(&p.passwordFile, "password-file", "", "`FILE` with that user's password (default: one is generated and printed)")
+	f.BoolVar(&p.Console, "console", false, "serve the web console at /ui/")
 	f.StringVar(&p.dir, "dir", filepath.Dir(config.SystemConfig), "`DIR` that has the files, here and on the other hosts")
 	return cmd
 }

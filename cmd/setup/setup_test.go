@@ -185,3 +185,17 @@ func TestItAsksForWhatIsMissingUntilTheAnswerFits(t *testing.T) {
 		}
 	}
 }
+
+func TestTheConsoleIsOnOnlyIfAskedFor(t *testing.T) {
+	for flag, want := range map[string]bool{"": false, "--console": true} {
+		dir := t.TempDir()
+		r, err := setUp(dir, usual+flag)
+		must(t, err)
+		var printed strings.Builder
+		must(t, r.print(&printed))
+		on := strings.Contains(contentOf(t, dir, configFile), "\nconsole:\n  enabled: true\nlog:")
+		if named := strings.HasSuffix(printed.String(), "https://registry.example.com/ui/\n"); on != want || named != want {
+			t.Errorf("with %q: switched on %t, named in the steps %t", flag, on, named)
+		}
+	}
+}

@@ -60,6 +60,7 @@ tlsSecretName: ""
 
 # Settings as in config.yml; `pontoon config keys` lists them. They go over those of the chart. A change rolls the pods.
 configData:
+  # console: {enabled: true}  # the web console, at /ui/
   log:
     formatter: json
 

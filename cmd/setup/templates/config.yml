@@ -44,5 +44,9 @@ http:
 auth:
   htpasswd:
     path: {{quote (.Path "htpasswd")}}
+{{- if .Console}}
+console:
+  enabled: true
+{{- end}}
 log:
   formatter: json
