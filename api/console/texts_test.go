@@ -122,6 +122,7 @@ func TestTemplatesUseOnlyClassesAndIconsThatExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	styled := regexp.MustCompile(`\.[a-z][\w-]*`).FindAllString(string(sheet), -1)
+	styled = append(styled, ".restore") // by which tests in a browser find a link
 	action := regexp.MustCompile(`(?s)\w*\{\{.*?\}\}`)
 	for name, source := range all {
 		for _, m := range regexp.MustCompile(`\bicon "(\w+)"`).FindAllStringSubmatch(source, -1) {
