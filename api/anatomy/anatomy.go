@@ -26,7 +26,7 @@ import (
 const (
 	// maxStored is the longest configuration or manifest that is read from the store, in bytes.
 	maxStored = 1 << 20
-	// enough is after how many bytes of manifests a Reader is spent. At twice as many it reads none any more.
+	// enough is the cost at which a Reader is spent. Having read twice as many bytes, it reads no manifest any more.
 	enough = 4 << 20
 	// storeTime bounds all that a Reader asks of the store: a list must not wait for one that hangs.
 	storeTime = 2 * time.Second
@@ -72,10 +72,11 @@ type Reader struct {
 	source     *Source
 	v          *meta.View
 	repository string
-	// patience is what is left of storeTime, and read is how many bytes of manifests were read.
+	// patience is what is left of storeTime.
 	patience time.Duration
-	read     int64
-	seen     map[meta.Digest]*manifest
+	// read is how many bytes of manifests were read, and cost what all outlines have cost, in such bytes.
+	read, cost int64
+	seen       map[meta.Digest]*manifest
 	// unplaced are the images whose platform is still to be read, by their configurations.
 	unplaced map[meta.Digest][]*adminv1.Platform
 	// err is the first failure of the View.
@@ -91,7 +92,7 @@ func (s *Source) Reader(v *meta.View, repository string) *Reader {
 }
 
 // Spent says that a list has cost enough, and should end.
-func (r *Reader) Spent() bool { return r.read >= enough }
+func (r *Reader) Spent() bool { return r.cost >= enough }
 
 // ok says whether a lookup has found its row, and keeps a failure.
 func (r *Reader) ok(err error) bool {

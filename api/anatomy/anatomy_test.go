@@ -236,6 +236,7 @@ func TestAnOutlineTellsKindPlatformsSizeAndPulls(t *testing.T) {
 	} {
 		r.is(fmt.Sprint("outline ", i), line(got[i]), want)
 	}
+	r.is("platforms beside an attestation", len(got[2].GetPlatforms()), 3)
 	r.is("sizes", []int64{got[0].GetSize(), got[2].GetSize(), got[2].GetPlatforms()[1].GetSize(), got[7].GetSize()},
 		[]int64{sum(one, config, base), sum(all, one, two, attestation, config, base, own, statement), sum(two, config, base, own), sum(cache, base, own)})
 	r.is("pulled and pinned", []any{got[0].GetLastPulled() != nil, got[0].GetPinned(), got[1].GetPulls(), got[2].GetPulls(), got[2].GetLastPulled() != nil, got[2].GetPinned()},

@@ -24,7 +24,7 @@ func (r *Reader) Outline(ctx context.Context, d meta.Digest) (*adminv1.Outline, 
 	}
 	out := &adminv1.Outline{MediaType: m.row.GetMediaType(), Kind: m.kind()}
 	all := r.below(ctx, m)
-	r.read += all.outlined()
+	r.cost += all.cost()
 	out.Size, out.Partial = all.size(), all.partial
 	switch {
 	case m.isIndex():
@@ -77,11 +77,11 @@ func (r *Reader) below(ctx context.Context, top *manifest) tree {
 	return t
 }
 
-// outlined is what an outline costs also where its manifests were read for another tag, as if it were bytes of them.
-func (t tree) outlined() (cost int64) {
-	const perLookup, perLayer = 256, 8
+// cost counts manifests that were read for another tag too: whoever adds a verdict reads them again.
+func (t tree) cost() (cost int64) {
+	const perLookup = 256
 	for _, m := range t.manifests {
-		cost += perLookup + perLayer*int64(len(m.layers()))
+		cost += min(m.row.GetSize(), maxStored)
 	}
 	return cost + perLookup*int64(len(t.entries))
 }
