@@ -3,6 +3,7 @@ package console
 import (
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -37,6 +38,9 @@ func (r repositoryName) Name() string { return string(r) }
 
 // Project is its first component, or library.
 func (r repositoryName) Project() string { return meta.ProjectOf(string(r)) }
+
+// InProject is the name without its project.
+func (r repositoryName) InProject() string { return strings.TrimPrefix(string(r), r.Project()+"/") }
 
 // ProjectURL leads to the page of its project.
 func (r repositoryName) ProjectURL() string { return "/ui/projects/" + r.Project() }
@@ -89,13 +93,19 @@ func orderName(order adminv1.Order) string {
 	return "name"
 }
 
-// ByName is the head of the column of names, whose text has the key. ByTime and BySize are its like.
+// ByName is the head of the column of names, whose text has the key. ByTime, ByCreation and BySize are its like.
 func (s sorting) ByName(key string) column {
 	return s.column(key, adminv1.Order_ORDER_UNSPECIFIED, adminv1.Order_ORDER_NAME_DESCENDING)
 }
 
 func (s sorting) ByTime(key string) column {
 	return s.column(key, adminv1.Order_ORDER_NEWEST, adminv1.Order_ORDER_OLDEST)
+}
+
+func (s sorting) ByCreation(key string) column {
+	c := s.ByTime(key)
+	c.Wide = true
+	return c
 }
 
 func (s sorting) BySize(key string) column {

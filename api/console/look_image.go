@@ -54,6 +54,8 @@ type imagePage struct {
 	ContentProblem *problem
 	Attached       []referrerNode
 	Annotations    []labelRow
+	Freezes        []*adminv1.Freeze
+	FreezeProblem  *problem
 }
 
 type platformRow struct {
@@ -72,6 +74,9 @@ func (c *Console) image(v *visit) error {
 	page := imagePage{
 		Head: head, DescribeImageResponse: image, Verdict: badgesOf(image.GetOutline().GetVerdict()), Annotations: labelsOf(image.GetAnnotations()),
 		Pulls: c.pullable(v, head.Repository, head.Tag, head.Digest, image.GetOutline()).commands(),
+	}
+	if head.May.Has("list") {
+		page.Freezes, page.FreezeProblem = c.frozen(v, head.Repository.Name())
 	}
 	page.Attached = page.tree(image.GetReferrers())
 	if image.GetConfiguration() != nil || len(image.GetLayers()) > 0 {

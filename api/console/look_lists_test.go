@@ -70,6 +70,8 @@ func TestTagsAreNewestFirstAndSortedAndPagedByLinks(t *testing.T) {
 	first.lists(newest[:listRows]...)
 	second := s.click(first, "Next")
 	second.lists(newest[listRows:]...)
+	first.lacks("not shown")
+	second.lacks("not shown")
 	s.click(second, "Previous").lists(newest[:listRows]...)
 	s.click(second, "Pushed").lists(pushed[:listRows]...) // another order begins at its first page
 	byName := s.click(second, "Tag")
@@ -118,7 +120,9 @@ func TestTagsOfSignaturesAreShownOnlyOnRequest(t *testing.T) {
 
 	p := s.get("/ui/repositories/shop/app")
 	p.lists("v1")
+	p.has("1 tag of a signature")
 	p = s.click(p, "Show signature tags")
+	p.lacks("not shown")
 	p.lists(signature, "v1")
 	s.click(p, "Attached to "+d.Encoded()[:12]).has(d.String())
 	s.get("/ui/repositories/shop/app?q=" + signature).lists(signature)
@@ -129,7 +133,9 @@ func TestAnImageWithoutATagIsFoundAmongTheManifests(t *testing.T) {
 	d := s.plain("shop/app", "a").Digest
 	p := s.get("/ui/repositories/shop/app")
 	p.has("reached by digest")
-	p = s.click(s.click(p, "Manifests"), d.Encoded()[:12])
+	p = s.click(p, "Manifests")
+	p.has("No tag Image")
+	p = s.click(p, d.Encoded()[:12])
 	p.has("docker pull", "shop/app@"+d.String(), "No tag")
 }
 
@@ -139,6 +145,7 @@ func TestAFreezeIsToldWhereItHolds(t *testing.T) {
 	s.plain("shop/db", "a", "v1")
 	s.command(&metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: &metav1.SetFreeze{Repositories: "shop/a*", Reason: "the sale", Ttl: int64(time.Hour)}}})
 	s.get("/ui/repositories/shop/app").has("shop/a* is frozen until", "the sale")
+	s.get(shopApp.ImageURL("v1")).has("the sale")
 	s.get("/ui/repositories/shop/db").lacks("frozen")
 	s.get("/ui/projects/shop").lacks("frozen")
 }

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -39,6 +40,11 @@ func (c *Console) projects(v *visit) error {
 	}
 	page.Push = c.pushCommand(v, "PROJECT/NAME")
 	return v.render("projects", page)
+}
+
+// HasQuotas says whether a column for them would have something in it.
+func (p projectsPage) HasQuotas() bool {
+	return slices.ContainsFunc(p.Projects, func(p *adminv1.Project) bool { return p.GetQuota().GetQuota() != nil })
 }
 
 // pushCommand is what an empty page suggests.

@@ -117,6 +117,14 @@ func (c *Console) pullable(v *visit, repository repositoryName, tag, digest stri
 	return pullable{host: host, plain: plain, repository: repository.Name(), tag: tag, digest: digest, kind: outline.GetKind()}
 }
 
+// Hidden counts the tags of signatures that were left out, where the page has all others and so can tell.
+func (p tagsPage) Hidden() int64 {
+	if p.Sought != "" || p.Filling || p.Pager != (pager{}) {
+		return 0
+	}
+	return p.Head.Figures.GetTags() - int64(len(p.Rows))
+}
+
 // OffersTools says whether a row has an image, for which there is a choice.
 func (p tagsPage) OffersTools() bool {
 	return slices.ContainsFunc(p.Rows, func(r tagRow) bool { return r.GetOutline() != nil && slices.Contains(imageTools(), r.Pull.Tool) })
@@ -147,26 +155,4 @@ func kindKey(outline *adminv1.Outline) string {
 		return "look.kind.chart"
 	}
 	return "look.kind.other"
-}
-
-// manifestsPage lists all that a repository holds, so that what has no tag can be found too.
-type manifestsPage struct {
-	Head  repositoryHead
-	Rows  []*adminv1.Manifest
-	Pager pager
-}
-
-func (c *Console) manifests(v *visit) error {
-	name := v.query("repository")
-	head, err := ask(v, c.calls.Repository.ListTags, &adminv1.ListTagsRequest{Repository: name, PageSize: 1})
-	if notFound(err) {
-		return missing(v, "look.missing.repository", name)
-	} else if err != nil {
-		return err
-	}
-	res, err := ask(v, c.calls.Repository.ListManifests, &adminv1.ListManifestsRequest{Repository: name, PageSize: listRows, PageToken: v.query("page")})
-	if err != nil {
-		return err
-	}
-	return v.render("manifests", manifestsPage{c.repositoryHead(v, "manifests", head), res.GetManifests(), pagerOf(v, "", res.GetNextPageToken())})
 }

@@ -142,6 +142,7 @@ func (p verdictPage) findings(sought string) (rows []*findingRow) {
 			}
 			if row := seen[key]; !slices.Contains(row.Platforms, platform) {
 				row.Platforms = append(row.Platforms, platform)
+				slices.Sort(row.Platforms)
 			}
 		}
 	}

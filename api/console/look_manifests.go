@@ -1,0 +1,49 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// manifestsPage lists all that a repository holds, so that what has no tag can be found too.
+type manifestsPage struct {
+	Head  repositoryHead
+	Rows  []*adminv1.Manifest
+	Pager pager
+}
+
+func (c *Console) manifests(v *visit) error {
+	name := v.query("repository")
+	head, err := ask(v, c.calls.Repository.ListTags, &adminv1.ListTagsRequest{Repository: name, PageSize: 1})
+	if notFound(err) {
+		return missing(v, "look.missing.repository", name)
+	} else if err != nil {
+		return err
+	}
+	res, err := ask(v, c.calls.Repository.ListManifests, &adminv1.ListManifestsRequest{Repository: name, PageSize: listRows, PageToken: v.query("page")})
+	if err != nil {
+		return err
+	}
+	return v.render("manifests", manifestsPage{c.repositoryHead(v, "manifests", head), res.GetManifests(), pagerOf(v, "", res.GetNextPageToken())})
+}
+
+// KindKey is the key of a text for the types that everybody knows by a word, and else empty.
+func (manifestsPage) KindKey(m *adminv1.Manifest) string {
+	if slices.ContainsFunc(m.GetTags(), func(tag string) bool { return meta.SubjectOfTag(tag) != "" }) { // cosign writes them as images
+		return "look.kind.other"
+	}
+	switch cmp.Or(m.GetArtifactType(), m.GetMediaType()) {
+	case v1.MediaTypeImageConfig, "application/vnd.docker.container.image.v1+json":
+		return "look.kind.image"
+	case v1.MediaTypeImageIndex, meta.MediaTypeDockerList:
+		return "look.kind.index"
+	case "application/vnd.cncf.helm.config.v1+json":
+		return "look.kind.chart"
+	}
+	return ""
+}
