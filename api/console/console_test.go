@@ -180,3 +180,17 @@ func TestOnePageMoreThanTheBoundIsRefusedAndTurnsComeBack(t *testing.T) {
 		}
 	})
 }
+
+func TestTheNavigationOffersWhatTheVisitorMaySee(t *testing.T) {
+	g := newLoginRig(t)
+	g.grant("user:ann", "admin", "shop/**")
+	g.get("/ui/nothing").has("Pontoon Projects Log in")
+	g.logIn("ben").get("/ui/").has("Pontoon Projects Tokens ben Log out")
+	g.logIn("ann").get("/ui/").has("Pontoon Projects Robots Tokens ann Log out")
+	p := g.logIn("root").get("/ui/robots/new")
+	p.has("Pontoon Projects Robots Tokens Cluster root Log out")
+	if !strings.Contains(p.body, `href="/ui/robots" aria-current`) || strings.Contains(p.body, `href="/ui/" aria-current`) {
+		t.Error("another entry than Robots is marked")
+	}
+	newRig(t).get("/ui/").has("Pontoon Projects Cluster")
+}

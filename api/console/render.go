@@ -54,29 +54,8 @@ type layout struct {
 	Here, Login string
 }
 
-// place is an entry of the navigation.
-type place struct {
-	Key, Icon, Href string
-	Current         bool
-}
-
-// places are those that can have something for the visitor. Whether they have is for their calls to say (U1).
-func (v *visit) places() []place {
-	at := func(href string) bool { return strings.HasPrefix(v.r.URL.Path, href) }
-	all := []place{{Key: "nav.projects", Icon: "folder", Href: home}}
-	if v.who.Name != "" {
-		all = append(all, place{Key: "nav.robots", Icon: "robot", Href: "/ui/robots"}, place{Key: "nav.tokens", Icon: "key", Href: "/ui/tokens"})
-	}
-	if v.who.Name != "" || !v.who.CanLogIn {
-		all = append(all, place{Key: "nav.cluster", Icon: "server", Href: "/ui/cluster"})
-	}
-	for i := len(all) - 1; i >= 0 && !at(loginPath); i-- {
-		if all[i].Current = at(all[i].Href); all[i].Current {
-			break
-		}
-	}
-	return all
-}
+// Name is the visitor's, as they typed it.
+func (l layout) Name() string { return strings.TrimPrefix(l.Who.Name, "user:") }
 
 // loginLink leads to the login, and from there back here.
 func (v *visit) loginLink() string {
@@ -97,7 +76,7 @@ func (v *visit) renderAs(status int, name string, data any) error {
 	}
 	around := layout{
 		Data: data, Who: v.who, Language: v.language, Languages: v.console.languages,
-		Places: v.places(), Notice: v.takeNotice(), Here: v.here(),
+		Places: v.places(status), Notice: v.takeNotice(), Here: v.here(),
 	}
 	if !strings.HasPrefix(v.r.URL.Path, loginPath) {
 		around.Login = v.loginLink()

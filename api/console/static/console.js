@@ -19,7 +19,7 @@ function announce(text, shown) {
 
 const language = document.documentElement.lang;
 const clock = new Intl.DateTimeFormat(navigator.languages.find((l) => l.startsWith(language.slice(0, 2))) ?? language, {
-  year: "numeric", month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", timeZoneName: "short",
+  year: "numeric", month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", hourCycle: "h23", timeZoneName: "short",
 });
 
 function localize(root) {
@@ -95,21 +95,12 @@ function typed(event) {
 document.addEventListener("input", typed);
 document.addEventListener("compositionend", typed);
 
-// Clicks and keys.
+// Clicks.
 
 document.addEventListener("click", (event) => {
   const button = event.target.closest("[data-copy]");
   if (button) copy(button);
   if (event.target.closest(".switch > [open] > summary")) event.preventDefault(); // one of them stays open
-  for (const menu of document.querySelectorAll(".menu[open]")) menu.open = menu.contains(event.target);
-});
-
-document.addEventListener("keydown", (event) => {
-  const menu = document.querySelector(".menu[open]");
-  if (event.key === "Escape" && menu) {
-    menu.open = false;
-    menu.querySelector("summary").focus();
-  }
 });
 
 // A double click sends a form once. The mark goes after a while, as the visitor may have stopped the browser.
