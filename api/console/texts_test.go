@@ -15,7 +15,7 @@ var (
 	placeholder = regexp.MustCompile("\\{[0-9]\\}|`[^`]*`")
 	literal     = regexp.MustCompile(`"([a-z][a-zA-Z0-9_-]*(?:\.[a-zA-Z0-9_-]*)+)"`)
 	// asked finds a key that is handed whole to what translates.
-	asked  = regexp.MustCompile(`(?:[{(]-? ?[tn] |v\.text\(|v\.search\(|badRequest\(|Key: +|refuse\([\w.]+, )"([\w.-]*\w)"`)
+	asked  = regexp.MustCompile(`(?:[{(]-? ?[tn] |v\.text\(|v\.search\(|badRequest\(|Key: +|refuse\([\w.]+, )"(\w+\.[\w.-]*\w)"`)
 	plural = regexp.MustCompile(`\.(one|other)$`)
 )
 
