@@ -66,7 +66,8 @@ func (p Program) facts(w io.Writer, repository string, res *adminv1.DescribeImag
 	if o.GetKind() == adminv1.ImageKind_IMAGE_KIND_IMAGE {
 		fact("platform", o.GetPlatforms()[0].GetName())
 	}
-	fact("pushed", p.When(m.GetPushed())+" by "+plain(m.GetPushedBy()))
+	fact("pushed", p.When(m.GetPushed()))
+	fact("pushed by", m.GetPushedBy())
 	fact("last pulled", p.When(o.GetLastPulled()))
 	fact("signatures", o.GetVerdict().GetSigned())
 	fact("signers", o.GetVerdict().GetSigners()...)
