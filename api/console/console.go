@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
 )
@@ -134,6 +135,9 @@ func (c *Console) route(pattern string, h handler, open bool) {
 func (c *Console) serve(v *visit, h handler, open bool) error {
 	if c.origins.Check(v.r) != nil {
 		return refuse(http.StatusForbidden, "frame.origin")
+	}
+	if !utf8.ValidString(v.r.URL.Path) { // no call would take a part of it
+		return refuse(http.StatusNotFound, "frame.nopage")
 	}
 	if err := v.readForm(); err != nil { // before the turn, which a slow sender would hold
 		return err

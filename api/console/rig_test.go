@@ -32,6 +32,8 @@ type rig struct {
 	client  *http.Client
 	// header is sent with every request.
 	header http.Header
+	// unknownWords says that the server answers words for which there is no text.
+	unknownWords bool
 }
 
 // lone is the node of a rig: it tells its status, and is asked nothing else.
@@ -119,6 +121,9 @@ func (g *rig) send(method, path, body string) shown {
 	p := shown{g.t, res.StatusCode, res.Header, res.Request.URL.RequestURI(), string(content)}
 	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && res.StatusCode/100 != 3 {
 		p.check()
+		if found := unfilled.FindString(p.body); found != "" && !g.unknownWords {
+			g.t.Errorf("%s shows %s", p.url, found)
+		}
 	}
 	return p
 }
@@ -138,9 +143,6 @@ func (p shown) check() {
 		if inline.MatchString(quoted.ReplaceAllString(tag, `""`)) {
 			p.t.Errorf("%s has inline script or style: %s", p.url, tag)
 		}
-	}
-	if found := unfilled.FindString(p.body); found != "" {
-		p.t.Errorf("%s shows %s", p.url, found)
 	}
 	if h1, scripts := strings.Count(p.body, "<h1"), strings.Count(p.body, "<script"); h1 != 1 || scripts != 1 {
 		p.t.Errorf("%s has %d h1 and %d scripts, expected one of each", p.url, h1, scripts)
