@@ -1,6 +1,7 @@
 package console
 
 import (
+	"fmt"
 	"html/template"
 	"strings"
 )
@@ -16,11 +17,12 @@ func (l *language) components(files assets) template.FuncMap {
 		"t": l.html, "n": l.counted, "link": link, "asset": files.url,
 		"number": grouped, "bytes": size, "duration": l.duration, "time": l.time, "ago": l.ago,
 
-		"icon": one("icon"), "english": one("english"), "search": one("search"), "column": one("column"),
+		"icon": one("icon"), "search": one("search"), "column": one("column"),
 		"pager": one("pager"), "problem": one("problem"),
 		"badge": two("badge"), "note": two("note"), "empty": two("empty"), "copy": two("copy"), "copyButton": two("copyButton"),
 
 		"toneIcon": toneIcon,
+		"english":  func(said any) (template.HTML, error) { return l.part("english", quotes(fmt.Sprint(said))) },
 		"digest":   func(d string) (template.HTML, error) { return l.part("digest", list{d, shortDigest(d)}) },
 		"meter": func(used, limit any) (template.HTML, error) {
 			return l.part("meter", list{integer(used), max(integer(limit), 1)})
@@ -39,6 +41,21 @@ func (l *language) part(name string, data any) (template.HTML, error) {
 	var out strings.Builder
 	err := l.parts.ExecuteTemplate(&out, "frame."+name, data)
 	return template.HTML(out.String()), err
+}
+
+// quote is a piece of a sentence: words, and then a command if that is not empty.
+type quote struct{ Words, Command string }
+
+// quotes cuts a sentence of the server at the commands that it has between backticks.
+func quotes(said string) (all []quote) {
+	for {
+		words, rest, _ := strings.Cut(said, "`")
+		command, rest, closed := strings.Cut(rest, "`")
+		if !closed {
+			return append(all, quote{Words: said})
+		}
+		all, said = append(all, quote{words, command}), rest
+	}
 }
 
 // toneIcon is the shape of a tone; empty if it has none.

@@ -149,6 +149,7 @@ func (c *Console) serve(v *visit, h handler, open bool) error {
 	case <-time.After(turnTime):
 		return refuse(http.StatusTooManyRequests, "frame.busy")
 	}
+	v.identified = true
 	if err := c.identify(v); err != nil && !open {
 		return err
 	}

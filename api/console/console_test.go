@@ -53,7 +53,7 @@ func TestEveryFormRefusesOtherOrigins(t *testing.T) {
 		g.header = from
 		for _, pattern := range g.console.patterns {
 			if path, ok := strings.CutPrefix(pattern, "POST "); ok {
-				g.post(path, nil).is(http.StatusForbidden).has("sent from another site")
+				g.post(path, nil).is(http.StatusForbidden).has("Pontoon Projects 403", "sent from another site")
 			}
 		}
 	}
@@ -154,6 +154,22 @@ func TestAnErrorSaysWhatHappenedAndWhatToDo(t *testing.T) {
 	}
 	failure = connect.NewWireError(connect.CodeUnknown, said)
 	g.post("/ui/test", nil).has("not known whether that was done", "before you repeat it")
+}
+
+func TestCommandsInTheServersSentencesAreSetAsCode(t *testing.T) {
+	g := newRig(t)
+	g.console.open("/ui/test", func(*visit) error { return errors.New("run `pontoon <verb>`, not `this") })
+	if p := g.get("/ui/test"); !strings.Contains(p.body, "run <code>pontoon &lt;verb&gt;</code>, not `this") {
+		t.Errorf("got %s", p.text())
+	}
+}
+
+func TestEveryPageParses(t *testing.T) {
+	for name, parsed := range newRig(t).console.languages.named("en").pages {
+		if page, err := parsed(); err != nil || page.Lookup("title") == nil || page.Lookup("main") == nil {
+			t.Errorf("%s lacks a title or its main part: %v", name, err)
+		}
+	}
 }
 
 func TestOnePageMoreThanTheBoundIsRefusedAndTurnsComeBack(t *testing.T) {

@@ -21,7 +21,7 @@ type language struct {
 	texts map[string]string
 	// parts are the templates that all pages share.
 	parts *template.Template
-	pages map[string]*template.Template
+	pages map[string]func() (*template.Template, error)
 }
 
 // Name is what the language calls itself, and Tag its tag by BCP 47.

@@ -10,6 +10,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync"
 	"unicode"
 	"unicode/utf8"
 )
@@ -19,25 +20,29 @@ var embedded embed.FS
 
 const loginPath = home + "login"
 
-// readPages parses each file of pages/ together with those of pages/parts/.
-func (l *language) readPages(files assets) (err error) {
-	if l.parts, err = template.New("").Funcs(l.components(files)).ParseFS(embedded, "pages/parts/*.html"); err != nil {
+// readPages parses the files of pages/parts/. A file of pages/ is parsed with them when it is first asked for: each takes a copy
+// of all parts, and most nodes serve few pages in few languages.
+func (l *language) readPages(files assets) error {
+	unused, err := template.New("").Funcs(l.components(files)).ParseFS(embedded, "pages/parts/*.html") // only such can be copied
+	if err == nil {
+		l.parts, err = unused.Clone()
+	}
+	if err != nil {
 		return fmt.Errorf("parse parts of pages: %w", err)
 	}
 	names, err := fs.Glob(embedded, "pages/*.html")
 	if err != nil {
 		return fmt.Errorf("list pages: %w", err)
 	}
-	l.pages = map[string]*template.Template{}
+	l.pages = map[string]func() (*template.Template, error){}
 	for _, name := range names {
-		page, err := l.parts.Clone()
-		if err == nil {
-			page, err = page.ParseFS(embedded, name)
-		}
-		if err != nil {
-			return fmt.Errorf("parse %s: %w", name, err)
-		}
-		l.pages[strings.TrimSuffix(path.Base(name), ".html")] = page
+		l.pages[strings.TrimSuffix(path.Base(name), ".html")] = sync.OnceValues(func() (*template.Template, error) {
+			page, err := unused.Clone()
+			if err != nil {
+				return nil, err
+			}
+			return page.ParseFS(embedded, name)
+		})
 	}
 	return nil
 }
@@ -70,9 +75,13 @@ func (v *visit) render(name string, data any) error { return v.renderAs(http.Sta
 
 // renderAs is render with another status. On an error nothing was written.
 func (v *visit) renderAs(status int, name string, data any) error {
-	page, ok := v.language.pages[name]
+	parsed, ok := v.language.pages[name]
 	if !ok {
 		return fmt.Errorf("render %s: there is no such page", name)
+	}
+	page, err := parsed()
+	if err != nil {
+		return fmt.Errorf("render %s: %w", name, err)
 	}
 	around := layout{
 		Data: data, Who: v.who, Language: v.language, Languages: v.console.languages,

@@ -18,6 +18,8 @@ type visit struct {
 	r        *http.Request
 	who      visitor
 	language *language
+	// identified is false for a request that was refused before anybody asked who sent it.
+	identified bool
 	// yield gives up the request's turn before its end: for a wait that has bounds of its own.
 	yield func()
 }
