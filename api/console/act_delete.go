@@ -192,6 +192,8 @@ func (c *Console) doDeletion(v *visit) error {
 	}
 	told := notice{Tone: good, Key: "act.delete.done", Args: []string{p.Name()}}
 	switch {
+	case notFound(err) && p.ForEver: // by somebody else, or by a call that was cut before it emptied the trash
+		return v.done(link("/ui/trash", "repositories", p.Repository), notice{Tone: warn, Key: "act.delete.unsure", Args: told.Args})
 	case notFound(err):
 		told.Tone, told.Key = info, "act.delete.already"
 	case err != nil:

@@ -17,7 +17,7 @@ func TestATagIsDeletedAndComesBackHoweverOftenTheFormsAreSent(t *testing.T) {
 	preview.has("stays, with these tags: latest", "Nothing: the image keeps other tags", "You can undo this until")
 	d.names("v1", image)
 
-	d.submit(preview.form("delete")).has("Deleted shop/app:v1.", "shop/app:v1 is in the trash")
+	d.submit(preview.form("delete")).has("Deleted shop/app:v1.", "shop/app:v1 can still be restored")
 	deleted := d.submit(preview.form("delete"))
 	deleted.has("was deleted already")
 	d.names("v1", "")
@@ -124,6 +124,16 @@ func TestOnlyWhatTheTrashTakesIsPromisedBack(t *testing.T) {
 	deleted := d.submit(preview.form("delete"))
 	deleted.has("Deleted")
 	deleted.offersNo("undo")
+}
+
+func TestADeletionForEverThatWasCutIsNotTakenForDone(t *testing.T) {
+	d := newDesk(t)
+	d.plain("shop/app", "a", "v1")
+	p := d.lose(d.get(deleteApp+"&forever=1").form("delete", "name", "shop/app"))
+	p.has("the trash still holds it")
+	p.lists("shop/app")
+	d.submit(d.click(p, "Empty the trash").form("empty", "name", "shop/app")).has("The trash is emptied")
+	d.get("/ui/trash").lists()
 }
 
 func TestDeletionsAreByRightAndSayWhatStandsAgainstThem(t *testing.T) {
