@@ -134,6 +134,17 @@ type scope string
 // Home is where its pages lead back to.
 func (s scope) Home() string { return homeOf(string(s)) }
 
+// Named says that it is one repository.
+func (s scope) Named() bool { return !strings.Contains(string(s), "*") }
+
+// Within is empty unless it lies in one project.
+func (s scope) Within() repositoryName {
+	if s.Home() == home {
+		return ""
+	}
+	return repositoryName(s)
+}
+
 // Pattern is what calls take.
 func (s scope) Pattern() string {
 	if s == "" {

@@ -184,6 +184,8 @@ func TestAProtectionHoldsAndLosesNobodysChange(t *testing.T) {
 	d.submit(p.form("protect", "tags", "x", "move", "", "delete", "")).has("it protects nothing")
 
 	preview := d.click(p, "Lift shop/app:v1")
+	preview.has("lose protection")
+	preview.lacks("bank/**") // which matches nothing, as before
 	d.get(deleteApp + "&tag=v1").offersNo("delete")
 	d.submit(preview.form("lift")).has("Lifted the protection")
 	d.submit(preview.form("lift")).has("may have been lifted already")

@@ -52,6 +52,9 @@ func (c content) Name() string {
 // Home is the page of its repository.
 func (c content) Home() string { return homeOf(c.Repository) }
 
+// Place is its repository, for the way back.
+func (c content) Place() scope { return scope(c.Repository) }
+
 // At is the URL of a page about it.
 func (c content) At(path string, more ...string) string {
 	return link(path, append([]string{"repository", c.Repository, "tag", c.Tag, "digest", c.Digest}, more...)...)

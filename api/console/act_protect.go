@@ -61,8 +61,14 @@ func (c *Console) editProtection(v *visit, name string, dryRun bool, edit func(*
 		if err != nil {
 			return nil, err
 		}
+		apply := func(all []*metav1.Protection, dryRun bool) (*adminv1.PolicyChange, error) {
+			res, err := ask(v, c.calls.Access.ApplyPolicy, &adminv1.ApplyPolicyRequest{
+				Policy: &metav1.Policy{Protections: all}, Sections: []string{policy.SectionProtect}, Revision: new(now.GetPolicy().GetRevision()), DryRun: dryRun,
+			})
+			return res.GetChange(), err
+		}
 		var was *metav1.Protection
-		all := now.GetPolicy().GetProtections()
+		all := slices.Clone(now.GetPolicy().GetProtections())
 		if i := slices.IndexFunc(all, func(p *metav1.Protection) bool { return p.GetName() == name }); i >= 0 {
 			was = all[i]
 			all = slices.Delete(all, i, i+1)
@@ -74,11 +80,16 @@ func (c *Console) editProtection(v *visit, name string, dryRun bool, edit func(*
 		if next != nil {
 			all = append(all, next)
 		}
-		res, err := ask(v, c.calls.Access.ApplyPolicy, &adminv1.ApplyPolicyRequest{
-			Policy: &metav1.Policy{Protections: all}, Sections: []string{policy.SectionProtect}, Revision: new(now.GetPolicy().GetRevision()), DryRun: dryRun,
-		})
+		var change *adminv1.PolicyChange
+		unchanged, err := apply(now.GetPolicy().GetProtections(), true)
+		if err == nil {
+			change, err = apply(all, dryRun)
+		}
+		if err == nil { // what the rules are warned of anyway says nothing about this change
+			change.Warnings = slices.DeleteFunc(change.Warnings, func(w string) bool { return slices.Contains(unchanged.GetWarnings(), w) })
+		}
 		if !answered(err, connect.CodeAborted) || try == protectTries {
-			return res.GetChange(), err
+			return change, err
 		}
 	}
 }

@@ -93,7 +93,7 @@ func (c *Console) renderNewRobot(v *visit, form url.Values, why error) error {
 	}{
 		filled(form,
 			formField{Name: "name", Key: "robot", Required: true},
-			formField{Name: "description", Key: "description"},
+			formField{Name: "description", Key: "robot_description"},
 			roleField("role"),
 			formField{Name: "repositories", Key: "repositories", Required: true},
 			lifetimeField()),
