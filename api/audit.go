@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
@@ -73,7 +72,7 @@ func (s *Server) audit(r *http.Request, res *response) {
 	}
 	// A password can be tried at any route. Tokens and sessions were recorded when they were given out.
 	if scheme, _, _ := strings.Cut(r.Header.Get("Authorization"), " "); who.name != "" && !who.failed && !who.inSession &&
-		(x.route.handler == handlerToken || strings.HasPrefix(r.URL.Path, auth.ConsolePath) || strings.EqualFold(scheme, "Basic")) {
+		(x.route.handler == handlerToken || x.route.handler == handlerConsole || strings.EqualFold(scheme, "Basic")) {
 		s.cfg.Audit(about("login", "accepted"))
 	}
 	action, outcome := x.route.action(r.Method), "refused"

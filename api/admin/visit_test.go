@@ -1,0 +1,59 @@
+package admin
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+)
+
+// visitedBy lets the calls that ask makes for "socket" be those of a visitor.
+func (o *office) visitedBy(id policy.Identity) {
+	services := o.services
+	o.services = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		services.ServeHTTP(w, r.WithContext(Visit(r, "request", id)))
+	})
+}
+
+func TestAVisitorWithoutANameHasNothingOfTheSocket(t *testing.T) {
+	own := []string{"ListRepositories", "ListProjects", "ListTokens", "ListVerbs", "CheckAccess"} // they answer what anonymous sees
+	for _, id := range []policy.Identity{{}, {Method: methodSocket}, {Subject: policy.Anonymous}} {
+		o := newOffice(t)
+		o.visitedBy(id)
+		for _, line := range permitted() {
+			for method := range strings.FieldsSeq(line.methods) {
+				got := o.ask("socket", method, line.body)
+				harmless := slices.Contains(own, method) && !strings.Contains(got, "pay/") && !strings.Contains(got, "user:")
+				if code := codeIn(got); code != "unauthenticated" && code != "permission_denied" && !harmless {
+					t.Errorf("%s %s by %+v: got %s", method, line.body, id, got)
+				}
+			}
+		}
+	}
+}
+
+func TestWithoutAQuorumAVisitorIsToldOfTheClusterAlone(t *testing.T) {
+	for who, code := range map[string]string{"root": "", "dev": "permission_denied"} {
+		o := newOffice(t)
+		o.serve(func(c *Config) { c.Ledger = meddler{Ledger: c.Ledger, view: (*meta.View).MarkStale} })
+		o.visitedBy(o.ids[who])
+		for method, want := range map[string]string{"GetStatus": code, "ListMembers": code, "GetCollection": "unavailable", "ListRepositories": "unavailable"} {
+			if got := o.ask("socket", method, ""); codeIn(got) != want {
+				t.Errorf("%s by %s: got %s, expected %q", method, who, got, want)
+			}
+		}
+	}
+}
+
+func TestATokenLastsNoLongerThanItsMakersIssuerAllows(t *testing.T) {
+	o := newOffice(t)
+	id := o.ids["dev"]
+	id.TokensUntil = 4102444800e9
+	o.visitedBy(id)
+	o.want("socket", "CreateToken", "{'lifetime':'0s'}", "'expires':'2100-01-01T00:00:00Z'", "this token ends on")
+	o.want("socket", "CreateToken", "{'lifetime':'3000000000s'}", "'expires':'2100-01-01T00:00:00Z'")
+	o.want("socket", "CreateToken", "{'lifetime':'60s'}", "!2100-", "!this token ends on")
+}

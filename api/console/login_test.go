@@ -1,0 +1,160 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/api/auth"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// calling adds a page that makes a call, and answers a function that visits it and tells the call's error.
+func (g *rig) calling(path string, call func(*visit) error) func() error {
+	errs := make(chan error, 1)
+	g.console.get(path, func(v *visit) error {
+		errs <- call(v)
+		return refuse(http.StatusNotFound, "frame.nopage")
+	})
+	return func() error {
+		g.get(path)
+		return <-errs
+	}
+}
+
+func TestALoginLeadsBackToThePageThatNeededIt(t *testing.T) {
+	g := newLoginRig(t)
+	const wanted = "/ui/repositories/team/app?q=v1"
+	p := g.get(wanted)
+	if p.url != link(loginPath, "next", wanted) || !strings.Contains(p.body, `name="next" value="`+wanted+`"`) {
+		t.Fatalf("a stranger is at %s: %s", p.url, p.body)
+	}
+	p = g.post(loginPath, url.Values{"user": {"root"}, "password": {"a wrong password"}, "next": {wanted}})
+	p.has("The login failed", "user or password is wrong")
+	if p.status != http.StatusForbidden || strings.Contains(p.body, "a wrong password") || !strings.Contains(p.body, `value="root"`) {
+		t.Errorf("got %d: %s", p.status, p.body)
+	}
+	if p = g.post(loginPath, url.Values{"user": {" root "}, "password": {"root"}, "next": {wanted}}); p.url != wanted {
+		t.Errorf("root is at %s", p.url)
+	}
+	p.has("user:root", "Log out")
+
+	site, err := url.Parse(g.server.URL)
+	g.must(err)
+	copied := g.client.Jar.Cookies(site)
+	p = g.post("/ui/logout", nil)
+	p.has("You are logged out.")
+	p.lacks("user:root", "Your session has ended")
+	g.client.Jar.SetCookies(site, []*http.Cookie{{Name: copied[0].Name, Value: copied[0].Value}})
+	g.get(wanted).has("Your session has ended")
+}
+
+func TestALoginLeadsToNoOtherSite(t *testing.T) {
+	g := newLoginRig(t)
+	g.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	for _, next := range []string{"", "https://other.test/ui/", "//other.test/ui/", `/\other.test`, "/ui/../v2/", "/ui/%2e%2e/v2/", "/ui/..//other.test", "javascript:1", "/ui/\n"} {
+		if got := g.post(loginPath, url.Values{"user": {"ann"}, "password": {"ann"}, "next": {next}}).header.Get("Location"); got != home {
+			t.Errorf("%q leads to %q", next, got)
+		}
+	}
+}
+
+func TestNoOtherSiteLogsAnybodyInOrOut(t *testing.T) {
+	g := newLoginRig(t).logIn("root")
+	g.header.Set("Sec-Fetch-Site", "same-site")
+	g.logInWith("ann", "ann").has("sent from another site")
+	g.post("/ui/logout", nil).has("sent from another site")
+	g.get("/ui/logout")
+	g.get(home).has("user:root")
+}
+
+func TestPlainHTTPGetsNoFormForAPassword(t *testing.T) {
+	g := newLoginRig(t)
+	for _, method := range []string{http.MethodGet, http.MethodPost} {
+		r, w := httptest.NewRequest(method, "http://registry.test"+loginPath, strings.NewReader("user=ann&password=ann")), httptest.NewRecorder()
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		g.console.ServeHTTP(w, r)
+		if body := w.Body.String(); strings.Contains(body, `type="password"`) || !strings.Contains(body, "came by plain HTTP") || w.Header()["Set-Cookie"] != nil {
+			t.Errorf("%s: got %v: %s", method, w.Header(), body)
+		}
+	}
+}
+
+func TestASessionIsNoWiderThanItsToken(t *testing.T) {
+	g := newLoginRig(t).logIn("root")
+	secrets := make(chan string, 2)
+	create := g.calling("/ui/create", func(v *visit) error {
+		res, err := ask(v, g.console.calls.Access.CreateToken, &adminv1.CreateTokenRequest{Role: "viewer"})
+		secrets <- res.GetIssued().GetSecret()
+		return err
+	})
+	status := g.calling("/ui/status", func(v *visit) error {
+		_, err := ask(v, g.console.calls.Status.GetStatus, &adminv1.GetStatusRequest{})
+		return err
+	})
+	g.must(status())
+	g.must(create())
+	g.logInWith("root", <-secrets+"\r\n").has("user:root")
+	if made, told := create(), status(); connect.CodeOf(made) != connect.CodePermissionDenied || connect.CodeOf(told) != connect.CodePermissionDenied {
+		t.Errorf("a viewer's token makes a token: %v; and reads the status: %v", made, told)
+	}
+}
+
+func TestWithoutLoginsAVisitorLooksAndAdministersNothing(t *testing.T) {
+	g := newRig(t)
+	if p := g.get(loginPath); p.url != home {
+		t.Errorf("the login leads to %s", p.url)
+	}
+	g.must(g.calling("/ui/status", func(v *visit) error {
+		_, err := ask(v, g.console.calls.Status.GetStatus, &adminv1.GetStatusRequest{})
+		return err
+	})())
+	err := g.calling("/ui/robot", func(v *visit) error {
+		_, err := ask(v, g.console.calls.Access.CreateRobot, &adminv1.CreateRobotRequest{Name: "ci", Role: "admin", Repositories: []string{"**"}})
+		return err
+	})()
+	if connect.CodeOf(err) != connect.CodePermissionDenied || !strings.Contains(err.Error(), "takes the socket of a node") {
+		t.Errorf("got %v", err)
+	}
+}
+
+// slowIssuer is the provider corp. It says when it is asked, and fails when it is told to.
+type slowIssuer struct {
+	auth.Issuers
+	asked, fail chan struct{}
+}
+
+func (slowIssuer) Providers() []auth.Provider { return []auth.Provider{{Name: "corp"}} }
+
+func (slowIssuer) Redeem(context.Context, auth.Trip, string) (string, error) {
+	return "", auth.ErrUnavailable
+}
+
+func (s slowIssuer) Begin(context.Context, auth.Trip) (string, error) {
+	s.asked <- struct{}{}
+	<-s.fail
+	return "", auth.ErrUnavailable
+}
+
+func TestAnIssuerThatHangsHoldsUpNoPageAndThenSaysSo(t *testing.T) {
+	issuer := slowIssuer{asked: make(chan struct{}), fail: make(chan struct{})}
+	g := newRigWith(t, auth.Config{Mode: auth.ModeElsewhere, Realm: "Pontoon", Elsewhere: auth.Elsewhere{Issuers: issuer, CodeFlow: issuer}})
+	p := g.get(loginPath)
+	p.has("Log in with corp", "Personal token")
+	p.lacks("Password")
+	held := make(chan int, 1)
+	go func() {
+		<-issuer.asked
+		held <- len(g.console.turns)
+		close(issuer.fail)
+	}()
+	g.get("/ui/login/oidc?provider=corp").has("The login failed", "cannot be asked now", "Log in with corp")
+	if n := <-held; n != 0 {
+		t.Errorf("%d turns were held", n)
+	}
+}

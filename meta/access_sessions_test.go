@@ -1,0 +1,154 @@
+package meta
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// lobby is a cluster in which sessions are opened.
+type lobby struct {
+	*Solo
+	t      *testing.T
+	now    int64
+	opened int
+}
+
+func newLobby(t *testing.T) *lobby {
+	l := &lobby{t: t, now: hour}
+	store, err := kv.OpenMemory()
+	if err == nil {
+		l.Solo, err = NewSolo(store, func() int64 { return l.now })
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close(); store.Close() })
+	return l
+}
+
+// as answers the kind of the refusal that a command gets.
+func (l *lobby) as(id policy.Identity, c *metav1.Command) metav1.Kind {
+	id.Time = l.now
+	c.Envelope = &metav1.Envelope{Actor: ActorOf(id)}
+	if _, err := l.Propose(l.t.Context(), c); err != nil {
+		return KindOf(err)
+	}
+	return metav1.Kind_KIND_UNSPECIFIED
+}
+
+func (l *lobby) sum() [sha256.Size]byte {
+	l.opened++
+	return sha256.Sum256(fmt.Append(nil, l.opened))
+}
+
+// open answers the identity in its new session of an hour.
+func (l *lobby) open(id policy.Identity, want metav1.Kind) policy.Identity {
+	l.t.Helper()
+	sum := l.sum()
+	open := &metav1.OpenSession{Session: &metav1.Session{Sha256: sum[:], Expires: l.now + hour}}
+	if got := l.as(id, &metav1.Command{Kind: &metav1.Command_OpenSession{OpenSession: open}}); got != want {
+		l.t.Fatalf("a session of %q: got %s, expected %s", id.Subject, got, want)
+	}
+	id.Session = SecretID(sum)
+	return id
+}
+
+// issue has an actor make a personal token of ann, and answers the login by it.
+func (l *lobby) issue(by policy.Identity, want metav1.Kind) policy.Identity {
+	l.t.Helper()
+	sum := l.sum()
+	issue := &metav1.IssueSecret{Subject: "user:ann", Secret: &metav1.Secret{Sha256: sum[:]}}
+	if got := l.as(by, &metav1.Command{Kind: &metav1.Command_IssueSecret{IssueSecret: issue}}); got != want {
+		l.t.Fatalf("a token by %+v: got %s, expected %s", by, got, want)
+	}
+	return policy.Identity{Subject: "user:ann", Method: "personal", Secret: SecretID(sum), Issued: l.index}
+}
+
+func (l *lobby) counts(id policy.Identity) bool {
+	id.Time = l.now
+	return l.View(l.t.Context(), Read{}, func(v *View) error { return v.Access().Judge(id) }) == nil
+}
+
+func (l *lobby) holds(want int) {
+	l.t.Helper()
+	v := l.State().View()
+	defer v.Close()
+	for _, r := range []byte{rangeSession, rangeSessionExpiry} {
+		n := 0
+		if v.scan(oneRow(nil, r), nil, func(_, _ []byte) bool { n++; return true }); n != want {
+			l.t.Errorf("range %#x has %d rows, expected %d", r, n, want)
+		}
+	}
+}
+
+const sessionTaken = metav1.Kind_KIND_UNSPECIFIED
+
+func byPassword(user string) policy.Identity {
+	return policy.Identity{Subject: policy.KindUser + user, Method: "htpasswd"}
+}
+
+func TestApplyJudgesTheSessionOfItsActor(t *testing.T) {
+	l := newLobby(t)
+	ann, other := l.open(byPassword("ann"), sessionTaken), l.open(byPassword("ann"), sessionTaken)
+	l.issue(ann, sessionTaken)
+	end := func() *metav1.Command {
+		return &metav1.Command{Kind: &metav1.Command_EndSession{EndSession: &metav1.EndSession{Subject: ann.Subject, Id: ann.Session}}}
+	}
+	if got := l.as(byPassword("ben"), end()); got != metav1.Kind_KIND_DENIED {
+		t.Errorf("ben ends ann's session: got %s", got)
+	}
+	for range 2 {
+		if got := l.as(policy.Identity{}, end()); got != sessionTaken {
+			t.Errorf("a node ends a session: got %s", got)
+		}
+	}
+	l.holds(1)
+	l.issue(ann, metav1.Kind_KIND_UNAUTHENTICATED)
+	l.issue(other, sessionTaken)
+	l.now += hour
+	l.issue(other, metav1.Kind_KIND_UNAUTHENTICATED)
+}
+
+func TestOnlyAUsersOwnLoginOpensASession(t *testing.T) {
+	l := newLobby(t)
+	l.open(l.open(byPassword("ann"), sessionTaken), metav1.Kind_KIND_DENIED)
+	l.open(policy.Identity{Subject: policy.Anonymous}, metav1.Kind_KIND_UNAUTHENTICATED)
+	l.open(policy.Identity{Subject: policy.Passerby}, metav1.Kind_KIND_DENIED)
+	l.open(policy.Identity{}, metav1.Kind_KIND_INVALID)
+	l.holds(1)
+}
+
+func TestASessionMakesTokensOnlyIfItCameFromNone(t *testing.T) {
+	l := newLobby(t)
+	vouched := policy.Identity{Subject: "user:ann", Method: policy.MethodOIDC}
+	l.issue(vouched, metav1.Kind_KIND_DENIED)
+	token := l.issue(l.open(vouched, sessionTaken), sessionTaken)
+	l.issue(l.open(token, sessionTaken), metav1.Kind_KIND_DENIED)
+	token.Method = policy.MethodOIDC // as that of `pontoon login`
+	l.issue(l.open(token, sessionTaken), metav1.Kind_KIND_DENIED)
+}
+
+func TestSessionsAreBoundedAndATokenPushesOutOnlyItsOwn(t *testing.T) {
+	l := newLobby(t)
+	first, ben := l.open(byPassword("ann"), sessionTaken), l.open(byPassword("ben"), sessionTaken)
+	token := l.issue(first, sessionTaken)
+	oldest, last := l.open(token, sessionTaken), token
+	for range MaxSessions {
+		last = l.open(token, sessionTaken)
+	}
+	l.holds(MaxSessions + 1)
+	if !l.counts(first) || !l.counts(ben) || !l.counts(last) || l.counts(oldest) {
+		t.Error("another session than the token's oldest has gone")
+	}
+	l.now += hour + 1
+	const enough = MaxSessions/sessionsSwept + 1
+	for range enough {
+		l.open(byPassword("carla"), sessionTaken)
+	}
+	l.holds(enough)
+}
