@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/meta"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -117,15 +118,16 @@ type health struct {
 	applied   func() uint64
 	roster    *roster
 	elections *elections
+	space     func() disk.Figures
 	peers     *peers
 }
 
 // own is what this node says of itself.
 func (h *health) own() *clusterv1.HealthResponse {
-	r := h.raft.now()
+	r, space := h.raft.now(), h.space()
 	term, _ := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64) // Raft's own figure
 	own := &clusterv1.HealthResponse{LastLog: r.LastIndex(), LastLogTerm: term, Applied: h.applied(), LastContact: -1,
-		Elections: h.elections.toWire(time.Now())}
+		Elections: h.elections.toWire(time.Now()), DiskSize: space.Size, DiskFree: space.Free, LowOnSpace: space.Level != disk.Roomy}
 	if r.State() == raft.Leader {
 		own.LastContact = 0
 	} else if at := r.LastContact(); !at.IsZero() {
@@ -193,6 +195,7 @@ func (h *health) contact(ctx context.Context, m *Member) {
 	}
 	m.elections = electionsOf(m.GetId(), a, time.Now())
 	m.Reachable, m.Applied, m.Heard = true, a.GetApplied(), time.Duration(a.GetLastContact())
+	m.DiskSize, m.DiskFree, m.LowOnSpace = a.GetDiskSize(), a.GetDiskFree(), a.GetLowOnSpace()
 	if m.GetId() != h.id {
 		m.Contact = time.Since(began)
 	}

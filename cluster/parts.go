@@ -47,7 +47,7 @@ func (n *Node) assembleLedger(cfg *Config) {
 func (n *Node) assembleMembers(cfg *Config) {
 	n.calls = &leaderCalls{self: n.id, leaders: n.leaders, peers: n.peers}
 	n.health = &health{id: n.id, raft: n.raft, applied: n.applied, roster: n.roster, elections: n.elections,
-		peers: n.peers}
+		space: n.Space, peers: n.peers}
 	n.removal = &removal{id: n.id, log: n.log, raft: n.raft, applied: n.applied, roster: n.roster,
 		health: n.health, calls: n.calls, term: n.term, handover: n.handover, ledger: n,
 		changing: make(chan struct{}, 1)}

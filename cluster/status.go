@@ -57,7 +57,10 @@ type Member struct {
 	Heard time.Duration
 	// Applied is its state's index, Lag what it lacks of this node's.
 	Applied, Lag uint64
-	elections    []Election
+	// DiskSize and DiskFree are bytes of the file system of its data directory; a size of 0 is not known.
+	DiskSize, DiskFree int64
+	LowOnSpace         bool
+	elections          []Election
 }
 
 // Status asks every member, for at most half a second; members that do not answer are listed as such.

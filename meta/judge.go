@@ -123,6 +123,8 @@ func (t *txn) dispatch(c *metav1.Command) (*metav1.Result, error) {
 		return t.deleteRepository(k.DeleteRepository)
 	case *metav1.Command_AddPulls:
 		return t.addPulls(k.AddPulls)
+	case *metav1.Command_MeasureDay:
+		return days{&t.change}.measure(k.MeasureDay)
 
 	case *metav1.Command_AcquireLock:
 		return locks{&t.change}.acquireLock(k.AcquireLock)

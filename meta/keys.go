@@ -115,6 +115,8 @@ import (
 //	0x88  exemption         name first component, or **       Exemptions
 //	0x90  recent            name repository, u64 ^wall time,
 //	                        u64 ^revision, name tag           nothing: the tags of a repository, newest first
+//	0x94  day               u64 day mod DaysKept,
+//	                        name project or **                Day
 const (
 	rangeSystem       byte = 0x01
 	rangeClock        byte = 0x02
@@ -215,6 +217,7 @@ const (
 	rangeExemption     byte = 0x88
 
 	rangeRecent byte = 0x90
+	rangeDay    byte = 0x94
 )
 
 // part is what a key is made of.
@@ -347,6 +350,7 @@ func rangeName(r byte) string {
 		rangeLife: "life", rangeDue: "due", rangeMoved: "moved", rangeShare: "share", rangeMeter: "meter",
 		rangeQuota: "quota", rangePin: "pin", rangeRetention: "retention", rangeRetentionState: "retention state", rangeRun: "run",
 		rangeRecent: "recent",
+		rangeDay:    "day",
 		rangeMirror: "mirror", rangeSetback: "setback",
 		rangeDoomed: "doomed", rangeProxy: "proxy", rangeNamespace: "namespace",
 		rangeVerdictPolicy: "verdict policy", rangeVerdict: "verdict", rangeWanted: "wanted", rangeRevocation: "revocation",

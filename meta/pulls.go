@@ -15,6 +15,7 @@ func (t *txn) addPulls(c *metav1.AddPulls) (*metav1.Result, error) {
 		t.losePulls()
 	}
 	var n int64
+	byProject := map[string]int64{}
 	for _, p := range c.GetPulls() {
 		d, err := UnpackDigest(p.GetDigest())
 		if err != nil {
@@ -33,8 +34,10 @@ func (t *txn) addPulls(c *metav1.AddPulls) (*metav1.Result, error) {
 			row.LastTime, row.LastIndex = t.clock, t.index
 		}
 		t.put(inRepository(nil, rangePulls, p.GetRepository(), d), row)
+		byProject[ProjectOf(p.GetRepository())] += p.GetCount()
 		n++
 	}
+	days{&t.change}.addPulls(byProject)
 	return counted(n, false), nil
 }
 

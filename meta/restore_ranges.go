@@ -51,6 +51,9 @@ func fates() map[byte]fate {
 		rangeDue: fateKept, rangeMoved: fateKept, rangeShare: fateKept, rangeMeter: fateKept, rangeQuota: fateKept, rangePin: fateKept,
 		rangeFreeze: fateKept, rangeRetention: fateKept, rangeRun: fateKept, rangeDoomed: fateKept, rangeRetentionState: fateRewritten,
 
+		// The days between the restored moment and the restore stay without figures.
+		rangeDay: fateKept,
+
 		// Adopted stores go with the blobs that lie in them.
 		rangeAdoptedStore: fateKept, rangeServed: fateKept, rangeUnverified: fateKept, rangeFaulty: fateKept, rangeSeen: fateKept,
 

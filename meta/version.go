@@ -50,6 +50,8 @@ func NeededVersion(c *metav1.Command) uint32 {
 		return versionOfRemotes
 	case *metav1.Command_AdoptStore, *metav1.Command_NoteVerified, *metav1.Command_DecideStore, *metav1.Command_OpenCopies, *metav1.Command_CommitCopies:
 		return versionOfRemotes
+	case *metav1.Command_MeasureDay:
+		return versionOfConsole
 	case *metav1.Command_LinkManifests:
 		return versionOfLinks
 	case *metav1.Command_ApplyPolicy, *metav1.Command_IssueSecret, *metav1.Command_RevokeSecret, *metav1.Command_DisableSubject,

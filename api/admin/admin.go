@@ -159,6 +159,7 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(adminv1connect.NewCareServiceHandler(care{past, &scales{busy: map[string]bool{}}, c.ReadOnly}, opts...))
 	mux.Handle(adminv1connect.NewRetentionServiceHandler(retainer{past}, opts...))
 	mux.Handle(adminv1connect.NewQuotaServiceHandler(quotas{c.Ledger}, opts...))
+	mux.Handle(adminv1connect.NewUsageServiceHandler(usage{c.Ledger}, opts...))
 	mux.Handle(adminv1connect.NewFeedServiceHandler(newFeed(c, past.rest), opts...))
 	mux.Handle(adminv1connect.NewAdoptServiceHandler(newAdopting(c), opts...))
 	mux.Handle(adminv1connect.NewProxyServiceHandler(proxies{c.Ledger, c.Fetcher}, opts...))

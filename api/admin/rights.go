@@ -121,6 +121,8 @@ var rights = map[string]right{
 	adminv1connect.QuotaServiceListQuotasProcedure: {onNamed, policy.List},
 	adminv1connect.QuotaServiceSetQuotaProcedure:   {onCluster, policy.Administer},
 
+	adminv1connect.UsageServiceGetUsageProcedure: {onNamed, policy.List},
+
 	adminv1connect.AdoptServiceAdoptProcedure:       {onCluster, policy.Administer},
 	adminv1connect.ProxyServiceListProxiesProcedure: {onNamed, policy.Review},
 	adminv1connect.ProxyServiceSetProxyProcedure:    {onNamed, policy.Administer},

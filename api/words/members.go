@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -63,4 +64,17 @@ func Commands(m *adminv1.Member) string {
 		return "-"
 	}
 	return fmt.Sprintf("%d-%d", m.GetMinVersion(), m.GetMaxVersion())
+}
+
+// Disk says how much room the member has for its data directory.
+func Disk(m *adminv1.Member) string {
+	d := m.GetDisk()
+	if d == nil {
+		return "-"
+	}
+	text := units.Bytes(d.GetFree()) + " of " + units.Bytes(d.GetSize()) + " free"
+	if d.GetLow() {
+		return "TOO FULL: " + text
+	}
+	return text
 }

@@ -1,8 +1,8 @@
-// Package lifecycle has two duties of a leader: Tidy ends windows, pins and freezes and keeps the trash within its quotas, Retain runs
-// retention on its schedule.
+// Package lifecycle has three duties of a leader: Tidy ends windows, pins and freezes and keeps the trash within its quotas, Retain runs
+// retention on its schedule, Measure notes once a day what projects store.
 //
 // It promises that a new leader goes on from what the ledger says, and that two at once do no harm: each effect is a command
-// that Apply decides again (C3). It promises no instant: what is due is seen within seconds, and not at all without a leader.
+// that Apply decides again (C3). It promises no instant: what is due is seen within a minute, and not at all without a leader.
 package lifecycle
 
 import (
@@ -17,7 +17,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// lookEvery is how often each duty asks this node's own state whether something is due.
+// lookEvery is how often Tidy and Retain ask this node's own state whether something is due.
 const lookEvery = 5 * time.Second
 
 // Keeper has the duties. All fields are required.

@@ -1,5 +1,5 @@
 // Package lifecycle is the command line of what stays and what goes: history and restores, the trash, retention, quotas, pins,
-// freezes, promotions and space.
+// freezes, promotions, space and usage.
 //
 // It promises that what is removed or replaced after a question is no more than was shown with it, that an empty argument never
 // means "all", and that a restore which was refused in part ends with an error.
@@ -40,6 +40,7 @@ type Client struct {
 	adminv1connect.QuotaServiceClient
 	adminv1connect.PinServiceClient
 	adminv1connect.CareServiceClient
+	adminv1connect.UsageServiceClient
 }
 
 // NewClient makes one that speaks binary, since plans are long. They come uncompressed: gzip costs the node more than judging does.
@@ -49,6 +50,7 @@ func NewClient(hc connect.HTTPClient, base string) *Client {
 		adminv1connect.NewRetentionServiceClient(hc, base, connect.WithAcceptCompression("gzip", nil, nil)),
 		adminv1connect.NewQuotaServiceClient(hc, base), adminv1connect.NewPinServiceClient(hc, base),
 		adminv1connect.NewCareServiceClient(hc, base, connect.WithAcceptCompression("gzip", nil, nil)),
+		adminv1connect.NewUsageServiceClient(hc, base),
 	}
 }
 
@@ -58,7 +60,7 @@ func (p Program) Verbs() []*cobra.Command {
 		p.Group("trash", "List and empty what was deleted or replaced, and can be restored", p.trashList(), p.trashEmpty()),
 		p.Group("retention", "Remove tags by rules, and undo that", p.set(), p.show(), p.plan(), p.apply(), p.runs(), p.undo()),
 		p.Group("quota", "Limit the bytes and tags of projects", p.quotaSet(), p.quotaList(), p.quotaRemove()),
-		p.pin(), p.freeze(), p.du(), p.promote(),
+		p.pin(), p.freeze(), p.du(), p.usage(), p.promote(),
 	}
 }
 

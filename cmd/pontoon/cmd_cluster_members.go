@@ -17,7 +17,7 @@ func newClusterMembers(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "members", Short: "List the members of the cluster",
 		Long: "List the members of the cluster: their role, whether they answer, when they last heard the leader, how far they\n" +
-			"are behind, and which release and command versions they run. It answers without a quorum too.",
+			"are behind, which release and command versions they run, and how full their disks are. It answers without a quorum too.",
 		Example: "  pontoon cluster members\n  pontoon cluster members -o json | jq .cluster.failureTolerance",
 		Args:    exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -33,7 +33,7 @@ func newClusterMembers(a *app) *cobra.Command {
 			}
 			return a.show(res, func(w io.Writer) {
 				_, _ = fmt.Fprintf(w, "%s; command version %d\n\n", words.Tolerance(res.GetCluster()), res.GetCluster().GetVersion())
-				writeMembers(w, res.GetMembers())
+				writeMembers(w, res.GetMembers(), true)
 			})
 		},
 	}

@@ -131,14 +131,22 @@ func (a *app) statusOnce(ctx context.Context) (*adminv1.GetStatusResponse, error
 func writeStatus(w io.Writer, s *adminv1.GetStatusResponse) {
 	words.Status(s, time.Now(), when).Write(w, 9)
 	_, _ = fmt.Fprintln(w)
-	writeMembers(w, s.GetMembers())
+	writeMembers(w, s.GetMembers(), false)
 }
 
-func writeMembers(w io.Writer, members []*adminv1.Member) {
+func writeMembers(w io.Writer, members []*adminv1.Member, disks bool) {
+	head := "MEMBER\tNAME\tADDRESS\tROLE\tANSWERS\tHEARD LEADER\tBEHIND\tRELEASE\tCOMMANDS"
+	if disks {
+		head += "\tDISK"
+	}
 	rows := make([][]string, 0, len(members))
 	for _, m := range members {
-		rows = append(rows, []string{m.GetId(), dash(m.GetName()), dash(m.GetAddress()), words.Role(m), words.Reach(m), words.LastHeard(m),
-			strconv.FormatUint(m.GetLag(), 10), dash(m.GetRelease()), words.Commands(m)})
+		row := []string{m.GetId(), dash(m.GetName()), dash(m.GetAddress()), words.Role(m), words.Reach(m), words.LastHeard(m),
+			strconv.FormatUint(m.GetLag(), 10), dash(m.GetRelease()), words.Commands(m)}
+		if disks {
+			row = append(row, words.Disk(m))
+		}
+		rows = append(rows, row)
 	}
-	columns(w, "MEMBER\tNAME\tADDRESS\tROLE\tANSWERS\tHEARD LEADER\tBEHIND\tRELEASE\tCOMMANDS", rows)
+	columns(w, head, rows)
 }

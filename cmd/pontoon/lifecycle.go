@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// leadLifecycle gives the node the duties of trash and retention. now may be nil.
+// leadLifecycle gives the node the duties of trash, retention and usage. now may be nil.
 func (r *registry) leadLifecycle(ledger meta.Ledger, now func() time.Time) {
 	if now == nil {
 		now = time.Now
@@ -21,6 +21,7 @@ func (r *registry) leadLifecycle(ledger meta.Ledger, now func() time.Time) {
 	k := lifecycle.Keeper{Ledger: ledger, Log: r.log, Now: now}
 	r.node.Lead(cluster.Duty{Name: "trash", Run: func(ctx context.Context, _ cluster.Leadership) error { return k.Tidy(ctx) }})
 	r.node.Lead(cluster.Duty{Name: "retention", Run: func(ctx context.Context, _ cluster.Leadership) error { return k.Retain(ctx) }})
+	r.node.Lead(cluster.Duty{Name: "usage", Run: func(ctx context.Context, _ cluster.Leadership) error { return k.Measure(ctx) }})
 }
 
 // lifecycleOf is what the operators' API needs for them.

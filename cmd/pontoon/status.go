@@ -28,7 +28,7 @@ func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, erro
 	node := &adminv1.NodeStatus{
 		Id: s.NodeID, Name: r.cfg.Cluster.NodeName, Release: releaseName(), Started: timestamppb.New(r.started),
 		Ready: report.Ready && r.registryURL() != "", AppliedIndex: s.Applied, RegistryUrl: r.registryURL(),
-		Store: r.store.where, DataDirectory: r.cfg.Cluster.DataDir, Phase: s.Phase,
+		Store: r.store.where, DataDirectory: r.cfg.Cluster.DataDir, Phase: s.Phase, Due: due.Tasks(r.cfg, r.node, time.Now()),
 	}
 	if s.Fresh >= 0 {
 		node.Fresh = durationpb.New(s.Fresh)
@@ -64,6 +64,9 @@ func memberOf(m cluster.Member) *adminv1.Member {
 		Problem: m.Problem,
 	}
 	out.MinVersion, out.MaxVersion = m.GetMinVersion(), m.GetMaxVersion()
+	if m.DiskSize > 0 {
+		out.Disk = &adminv1.Disk{Size: m.DiskSize, Free: m.DiskFree, Low: m.LowOnSpace}
+	}
 	if m.Contact > 0 {
 		out.Contact = durationpb.New(m.Contact)
 	}

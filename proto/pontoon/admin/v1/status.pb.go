@@ -275,8 +275,11 @@ type NodeStatus struct {
 	Fresh *durationpb.Duration `protobuf:"bytes,12,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// When the certificate ends that clients see; absent without one, and where the cluster issues and renews it.
 	CertificateExpires *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// For backup, gc and retention: whether the schedule has asked for a run since the last one ended. One that is off on this node,
+	// or has no schedule, is left out.
+	Due           map[string]bool `protobuf:"bytes,14,rep,name=due,proto3" json:"due,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -396,6 +399,13 @@ func (x *NodeStatus) GetFresh() *durationpb.Duration {
 func (x *NodeStatus) GetCertificateExpires() *timestamppb.Timestamp {
 	if x != nil {
 		return x.CertificateExpires
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetDue() map[string]bool {
+	if x != nil {
+		return x.Due
 	}
 	return nil
 }
@@ -694,7 +704,9 @@ type Member struct {
 	// How long ago it last heard from a leader; absent if it did not answer, or never did.
 	LastContact *durationpb.Duration `protobuf:"bytes,13,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
 	// Why it does not answer, for people; empty when it does, and from nodes of earlier releases.
-	Problem       string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Absent if it did not answer, or is of an earlier release.
+	Disk          *Disk `protobuf:"bytes,15,opt,name=disk,proto3" json:"disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -827,6 +839,76 @@ func (x *Member) GetProblem() string {
 	return ""
 }
 
+func (x *Member) GetDisk() *Disk {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+// Disk is the file system of a node's data directory.
+type Disk struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Bytes.
+	Size int64 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
+	Free int64 `protobuf:"varint,2,opt,name=free,proto3" json:"free,omitempty"`
+	// It has less than cluster.disk.minfree, so the node is not ready.
+	Low           bool `protobuf:"varint,3,opt,name=low,proto3" json:"low,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Disk) Reset() {
+	*x = Disk{}
+	mi := &file_pontoon_admin_v1_status_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Disk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Disk) ProtoMessage() {}
+
+func (x *Disk) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_status_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Disk.ProtoReflect.Descriptor instead.
+func (*Disk) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_status_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Disk) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Disk) GetFree() int64 {
+	if x != nil {
+		return x.Free
+	}
+	return 0
+}
+
+func (x *Disk) GetLow() bool {
+	if x != nil {
+		return x.Low
+	}
+	return false
+}
+
 var File_pontoon_admin_v1_status_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_status_proto_rawDesc = "" +
@@ -848,7 +930,7 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\vreclaimable\x18\x04 \x01(\x03R\vreclaimable\x128\n" +
 	"\tcollected\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\tcollected\x12\x18\n" +
 	"\aoutcome\x18\x06 \x01(\tR\aoutcome\x12\x1a\n" +
-	"\bfindings\x18\a \x01(\x05R\bfindings\"\xe0\x03\n" +
+	"\bfindings\x18\a \x01(\x05R\bfindings\"\xd1\x04\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -864,7 +946,11 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	" \x01(\tR\rdataDirectory\x12\x14\n" +
 	"\x05phase\x18\v \x01(\tR\x05phase\x12/\n" +
 	"\x05fresh\x18\f \x01(\v2\x19.google.protobuf.DurationR\x05fresh\x12K\n" +
-	"\x13certificate_expires\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpires\"C\n" +
+	"\x13certificate_expires\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpires\x127\n" +
+	"\x03due\x18\x0e \x03(\v2%.pontoon.admin.v1.NodeStatus.DueEntryR\x03due\x1a6\n" +
+	"\bDueEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"C\n" +
 	"\x05Check\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02ok\x18\x02 \x01(\bR\x02ok\x12\x16\n" +
@@ -887,7 +973,7 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x123\n" +
-	"\asilence\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\asilence\"\xb2\x03\n" +
+	"\asilence\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\asilence\"\xde\x03\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -905,7 +991,12 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\vmax_version\x18\f \x01(\rR\n" +
 	"maxVersion\x12<\n" +
 	"\flast_contact\x18\r \x01(\v2\x19.google.protobuf.DurationR\vlastContact\x12\x18\n" +
-	"\aproblem\x18\x0e \x01(\tR\aproblem2j\n" +
+	"\aproblem\x18\x0e \x01(\tR\aproblem\x12*\n" +
+	"\x04disk\x18\x0f \x01(\v2\x16.pontoon.admin.v1.DiskR\x04disk\"@\n" +
+	"\x04Disk\x12\x12\n" +
+	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x12\n" +
+	"\x04free\x18\x02 \x01(\x03R\x04free\x12\x10\n" +
+	"\x03low\x18\x03 \x01(\bR\x03low2j\n" +
 	"\rStatusService\x12Y\n" +
 	"\tGetStatus\x12\".pontoon.admin.v1.GetStatusRequest\x1a#.pontoon.admin.v1.GetStatusResponse\"\x03\x90\x02\x01BDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
@@ -921,7 +1012,7 @@ func file_pontoon_admin_v1_status_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_status_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_pontoon_admin_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_pontoon_admin_v1_status_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),      // 0: pontoon.admin.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),     // 1: pontoon.admin.v1.GetStatusResponse
@@ -931,33 +1022,37 @@ var file_pontoon_admin_v1_status_proto_goTypes = []any{
 	(*ClusterStatus)(nil),         // 5: pontoon.admin.v1.ClusterStatus
 	(*Election)(nil),              // 6: pontoon.admin.v1.Election
 	(*Member)(nil),                // 7: pontoon.admin.v1.Member
-	(*Secret)(nil),                // 8: pontoon.admin.v1.Secret
-	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 10: google.protobuf.Duration
+	(*Disk)(nil),                  // 8: pontoon.admin.v1.Disk
+	nil,                           // 9: pontoon.admin.v1.NodeStatus.DueEntry
+	(*Secret)(nil),                // 10: pontoon.admin.v1.Secret
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 12: google.protobuf.Duration
 }
 var file_pontoon_admin_v1_status_proto_depIdxs = []int32{
 	3,  // 0: pontoon.admin.v1.GetStatusResponse.node:type_name -> pontoon.admin.v1.NodeStatus
 	5,  // 1: pontoon.admin.v1.GetStatusResponse.cluster:type_name -> pontoon.admin.v1.ClusterStatus
 	7,  // 2: pontoon.admin.v1.GetStatusResponse.members:type_name -> pontoon.admin.v1.Member
 	2,  // 3: pontoon.admin.v1.GetStatusResponse.store:type_name -> pontoon.admin.v1.StoreStatus
-	8,  // 4: pontoon.admin.v1.GetStatusResponse.expiring:type_name -> pontoon.admin.v1.Secret
-	9,  // 5: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
-	9,  // 6: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
+	10, // 4: pontoon.admin.v1.GetStatusResponse.expiring:type_name -> pontoon.admin.v1.Secret
+	11, // 5: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
+	11, // 6: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
 	4,  // 7: pontoon.admin.v1.NodeStatus.checks:type_name -> pontoon.admin.v1.Check
-	10, // 8: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
-	9,  // 9: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	6,  // 10: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
-	9,  // 11: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
-	10, // 12: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
-	10, // 13: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
-	10, // 14: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
-	0,  // 15: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
-	1,  // 16: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
-	16, // [16:17] is the sub-list for method output_type
-	15, // [15:16] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	12, // 8: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
+	11, // 9: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	9,  // 10: pontoon.admin.v1.NodeStatus.due:type_name -> pontoon.admin.v1.NodeStatus.DueEntry
+	6,  // 11: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
+	11, // 12: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
+	12, // 13: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
+	12, // 14: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
+	12, // 15: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
+	8,  // 16: pontoon.admin.v1.Member.disk:type_name -> pontoon.admin.v1.Disk
+	0,  // 17: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
+	1,  // 18: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
+	18, // [18:19] is the sub-list for method output_type
+	17, // [17:18] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_status_proto_init() }
@@ -972,7 +1067,7 @@ func file_pontoon_admin_v1_status_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_status_proto_rawDesc), len(file_pontoon_admin_v1_status_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

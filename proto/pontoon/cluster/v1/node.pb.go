@@ -1272,7 +1272,11 @@ type HealthResponse struct {
 	// How long ago the node last heard from a leader, in nanoseconds; 0 on the leader, negative: never.
 	LastContact int64 `protobuf:"varint,4,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
 	// The elections that the node has won since its start, the latest 32.
-	Elections     []*Election `protobuf:"bytes,5,rep,name=elections,proto3" json:"elections,omitempty"`
+	Elections []*Election `protobuf:"bytes,5,rep,name=elections,proto3" json:"elections,omitempty"`
+	// The file system of its data directory, in bytes; a size of 0 is not known. low_on_space: it has less than cluster.disk.minfree.
+	DiskSize      int64 `protobuf:"varint,6,opt,name=disk_size,json=diskSize,proto3" json:"disk_size,omitempty"`
+	DiskFree      int64 `protobuf:"varint,7,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`
+	LowOnSpace    bool  `protobuf:"varint,8,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1340,6 +1344,27 @@ func (x *HealthResponse) GetElections() []*Election {
 		return x.Elections
 	}
 	return nil
+}
+
+func (x *HealthResponse) GetDiskSize() int64 {
+	if x != nil {
+		return x.DiskSize
+	}
+	return 0
+}
+
+func (x *HealthResponse) GetDiskFree() int64 {
+	if x != nil {
+		return x.DiskFree
+	}
+	return 0
+}
+
+func (x *HealthResponse) GetLowOnSpace() bool {
+	if x != nil {
+		return x.LowOnSpace
+	}
+	return false
 }
 
 // Election is one that a node has won.
@@ -1890,13 +1915,17 @@ const file_pontoon_cluster_v1_node_proto_rawDesc = "" +
 	"\x05until\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x18\n" +
 	"\auploads\x18\x02 \x01(\rR\auploads\x12\x18\n" +
 	"\aassumed\x18\x03 \x01(\bR\aassumed\"\x0f\n" +
-	"\rHealthRequest\"\xc8\x01\n" +
+	"\rHealthRequest\"\xa4\x02\n" +
 	"\x0eHealthResponse\x12\x19\n" +
 	"\blast_log\x18\x01 \x01(\x04R\alastLog\x12\"\n" +
 	"\rlast_log_term\x18\x02 \x01(\x04R\vlastLogTerm\x12\x18\n" +
 	"\aapplied\x18\x03 \x01(\x04R\aapplied\x12!\n" +
 	"\flast_contact\x18\x04 \x01(\x03R\vlastContact\x12:\n" +
-	"\telections\x18\x05 \x03(\v2\x1c.pontoon.cluster.v1.ElectionR\telections\"`\n" +
+	"\telections\x18\x05 \x03(\v2\x1c.pontoon.cluster.v1.ElectionR\telections\x12\x1b\n" +
+	"\tdisk_size\x18\x06 \x01(\x03R\bdiskSize\x12\x1b\n" +
+	"\tdisk_free\x18\a \x01(\x03R\bdiskFree\x12 \n" +
+	"\flow_on_space\x18\b \x01(\bR\n" +
+	"lowOnSpace\"`\n" +
 	"\bElection\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x10\n" +
 	"\x03age\x18\x02 \x01(\x03R\x03age\x12\x14\n" +

@@ -195,6 +195,7 @@ type Command struct {
 	//	*Command_SetScanners
 	//	*Command_PutReport
 	//	*Command_SetExemption
+	//	*Command_MeasureDay
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1099,6 +1100,15 @@ func (x *Command) GetSetExemption() *SetExemption {
 	return nil
 }
 
+func (x *Command) GetMeasureDay() *MeasureDay {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_MeasureDay); ok {
+			return x.MeasureDay
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1490,6 +1500,10 @@ type Command_SetExemption struct {
 	SetExemption *SetExemption `protobuf:"bytes,206,opt,name=set_exemption,json=setExemption,proto3,oneof"`
 }
 
+type Command_MeasureDay struct {
+	MeasureDay *MeasureDay `protobuf:"bytes,225,opt,name=measure_day,json=measureDay,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_OpenTerm) isCommand_Kind() {}
@@ -1679,6 +1693,8 @@ func (*Command_SetScanners) isCommand_Kind() {}
 func (*Command_PutReport) isCommand_Kind() {}
 
 func (*Command_SetExemption) isCommand_Kind() {}
+
+func (*Command_MeasureDay) isCommand_Kind() {}
 
 // Envelope says who asks. Every command has one from the first log entry, for events name who did it.
 type Envelope struct {
@@ -5304,12 +5320,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x813\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xc23\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5433,7 +5449,9 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\fset_scanners\x18\xcc\x01 \x01(\v2\x1c.pontoon.meta.v1.SetScannersH\x00R\vsetScanners\x12<\n" +
 	"\n" +
 	"put_report\x18\xcd\x01 \x01(\v2\x1a.pontoon.meta.v1.PutReportH\x00R\tputReport\x12E\n" +
-	"\rset_exemption\x18\xce\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemptionB\x06\n" +
+	"\rset_exemption\x18\xce\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemption\x12?\n" +
+	"\vmeasure_day\x18\xe1\x01 \x01(\v2\x1b.pontoon.meta.v1.MeasureDayH\x00R\n" +
+	"measureDayB\x06\n" +
 	"\x04kind\"\xd0\x02\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
@@ -5859,18 +5877,19 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*SetScanners)(nil),       // 107: pontoon.meta.v1.SetScanners
 	(*PutReport)(nil),         // 108: pontoon.meta.v1.PutReport
 	(*SetExemption)(nil),      // 109: pontoon.meta.v1.SetExemption
-	(*Provenance)(nil),        // 110: pontoon.meta.v1.Provenance
-	(*Refusal)(nil),           // 111: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 112: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 113: pontoon.meta.v1.Node
-	(*Part)(nil),              // 114: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 115: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 116: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),         // 117: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 118: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 119: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 120: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 121: pontoon.meta.v1.CycleOutcome
+	(*MeasureDay)(nil),        // 110: pontoon.meta.v1.MeasureDay
+	(*Provenance)(nil),        // 111: pontoon.meta.v1.Provenance
+	(*Refusal)(nil),           // 112: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 113: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 114: pontoon.meta.v1.Node
+	(*Part)(nil),              // 115: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 116: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 117: pontoon.meta.v1.Annotation
+	(CycleTrigger)(0),         // 118: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 119: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 120: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 121: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 122: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -5970,36 +5989,37 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	107, // 94: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
 	108, // 95: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
 	109, // 96: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	3,   // 97: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 98: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	110, // 99: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	4,   // 100: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	111, // 101: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 102: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 103: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 104: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 105: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 106: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	112, // 107: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	113, // 108: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	114, // 109: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	115, // 110: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 111: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	116, // 112: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 113: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30,  // 114: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	35,  // 115: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	117, // 116: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	118, // 117: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	119, // 118: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	120, // 119: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	121, // 120: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 121: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	122, // [122:122] is the sub-list for method output_type
-	122, // [122:122] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	110, // 97: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	3,   // 98: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 99: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	111, // 100: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	4,   // 101: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	112, // 102: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 103: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 104: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 105: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 106: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 107: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	113, // 108: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	114, // 109: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	115, // 110: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	116, // 111: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 112: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	117, // 113: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 114: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30,  // 115: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	35,  // 116: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	118, // 117: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	119, // 118: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	120, // 119: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	121, // 120: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	122, // 121: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 122: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	123, // [123:123] is the sub-list for method output_type
+	123, // [123:123] is the sub-list for method input_type
+	123, // [123:123] is the sub-list for extension type_name
+	123, // [123:123] is the sub-list for extension extendee
+	0,   // [0:123] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6013,6 +6033,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_adopt_content_proto_init()
 	file_pontoon_meta_v1_adopted_proto_init()
 	file_pontoon_meta_v1_care_proto_init()
+	file_pontoon_meta_v1_day_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_init()
 	file_pontoon_meta_v1_mirror_proto_init()
 	file_pontoon_meta_v1_proxy_proto_init()
@@ -6119,6 +6140,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_SetScanners)(nil),
 		(*Command_PutReport)(nil),
 		(*Command_SetExemption)(nil),
+		(*Command_MeasureDay)(nil),
 	}
 	file_pontoon_meta_v1_command_proto_msgTypes[6].OneofWrappers = []any{
 		(*Result_Upload)(nil),

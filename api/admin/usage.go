@@ -1,0 +1,85 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	usageDays = 30
+	// usageLargest is how many projects are named beside the sum: a picture has no more colours that people tell apart.
+	usageLargest = 6
+)
+
+// usage serves UsageService.
+type usage struct{ ledger meta.Ledger }
+
+func (u usage) GetUsage(ctx context.Context, req *adminv1.GetUsageRequest) (*adminv1.GetUsageResponse, error) {
+	project, n := req.GetProject(), int64(cmp.Or(req.GetDays(), usageDays))
+	if n < 1 || n > meta.DaysKept {
+		return nil, invalid(metav1.Noun_NOUN_SIZE, "days: got %d, expected 1 to %d, or 0 for %d", n, meta.DaysKept, usageDays)
+	}
+	if err := meta.ParseRepository(project + "/a"); project != "" && (err != nil || strings.Contains(project, "/")) {
+		return nil, invalid(metav1.Noun_NOUN_PROJECT, "project: got %.100q, expected what stands before the first slash of a repository", project)
+	}
+	out, today := &adminv1.GetUsageResponse{}, meta.DayOf(time.Now().UnixNano())
+	return out, look(ctx, u.ledger, "", func(v sight) (err error) {
+		out.Gap = v.Days().Gap()
+		if project == "" {
+			return v.usageOfAll(out, today, n)
+		}
+		if err := v.may(policy.List, project+"/**"); err != nil {
+			return err
+		}
+		now, err := v.Quotas().Of(project)
+		if err == nil {
+			out.Days, err = v.usageOf(meta.Weight{Project: project, Used: now.Used, Held: now.Held}, today, n)
+		}
+		return err
+	})
+}
+
+func (v sight) usageOfAll(out *adminv1.GetUsageResponse, today, n int64) error {
+	if err := v.may(policy.Review, policy.Everything); err != nil {
+		return err
+	}
+	all, largest, err := v.Days().Weights(usageLargest)
+	if err != nil {
+		return err
+	}
+	for _, now := range largest {
+		days, err := v.usageOf(now, today, n)
+		if err != nil {
+			return err
+		}
+		out.Largest = append(out.Largest, &adminv1.ProjectUsage{Project: now.Project, Days: days})
+	}
+	out.Days, err = v.usageOf(all, today, n)
+	return err
+}
+
+// usageOf answers n days of a project, of which the last is today.
+func (v sight) usageOf(now meta.Weight, today, n int64) (out []*adminv1.UsageDay, err error) {
+	for number := today - n + 1; number <= today; number++ {
+		row, err := v.Days().Of(now.Project, number)
+		if err != nil {
+			return nil, err
+		}
+		day := &adminv1.UsageDay{
+			Date:     time.Unix(0, 0).UTC().AddDate(0, 0, int(number)).Format(time.DateOnly),
+			Measured: row.GetMeasured(), Used: row.GetUsed(), Held: row.GetHeld(), Pulls: make([]int64, 24),
+		}
+		if copy(day.Pulls, row.GetPulls()); number == today {
+			day.Measured, day.Used, day.Held = true, now.Used, now.Held
+		}
+		out = append(out, day)
+	}
+	return out, nil
+}

@@ -1,0 +1,52 @@
+package admin
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func TestUsageHasEachDayUpToTodayUnderItsDate(t *testing.T) {
+	a := newAttic(t)
+	then := time.Now().UTC().Truncate(24 * time.Hour).Add(-3*24*time.Hour + 5*time.Hour)
+	a.clock.Store(then.UnixNano())
+	for repository, n := range map[string]int64{app: 7, "hidden/app": 2} {
+		pulls := []*metav1.PullCount{{Repository: repository, Digest: a.put(t, repository, "u", nil, "").Bytes(), Count: n}}
+		a.do(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: &metav1.AddPulls{Pulls: pulls}}})
+	}
+	a.do(&metav1.Command{Kind: &metav1.Command_MeasureDay{MeasureDay: &metav1.MeasureDay{Number: meta.DayOf(then.UnixNano())}}})
+
+	for project, pulls := range map[string]int{"pay": 7, "": 9} {
+		res, err := adminv1connect.NewUsageServiceClient(a.http, "http://s").GetUsage(t.Context(), &adminv1.GetUsageRequest{Project: project})
+		if a.must(err); len(res.GetDays()) != usageDays {
+			t.Fatalf("got %d days", len(res.GetDays()))
+		}
+		for i, d := range res.GetDays() {
+			want := fmt.Sprint(i == usageDays-1, 24, 0)
+			if d.GetDate() == then.Format(time.DateOnly) {
+				want, pulls = fmt.Sprint(true, 24, pulls), 0
+			}
+			if got := fmt.Sprint(d.GetMeasured(), len(d.GetPulls()), d.GetPulls()[5]); got != want {
+				t.Errorf("%q on %s: got %s, expected %s", project, d.GetDate(), got, want)
+			}
+		}
+		if pulls != 0 {
+			t.Errorf("%q: %s is not in %v", project, then, res)
+		}
+	}
+}
+
+func TestUsageRefusesWhatIsNoProjectAndNoSpanOfDays(t *testing.T) {
+	o := newOffice(t)
+	for _, project := range []string{"**", "pay/api", "pay/**", "Pay", `pay\u0000`} {
+		o.want("root", "GetUsage", "{'project':'"+project+"'}", "invalid_argument", "before the first slash")
+	}
+	o.want("root", "GetUsage", "{'days':181}", "invalid_argument", "expected 1 to 180")
+	o.want("root", "GetUsage", "{'days':-1}", "invalid_argument")
+	o.want("dev", "GetUsage", "{'project':'pay','days':180}", "!largest")
+}

@@ -1,0 +1,39 @@
+package lifecycle
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// measureEvery is how soon after midnight a day is measured.
+const measureEvery = time.Minute
+
+// Measure notes what each project stores when a day of UTC has ended, until ctx ends.
+func (k Keeper) Measure(ctx context.Context) error {
+	for pace.Wait(ctx, measureEvery) {
+		if err := k.measure(ctx, meta.DayOf(k.Now().UnixNano())-1); err != nil && ctx.Err() == nil {
+			return fmt.Errorf("note what projects store: %w", err)
+		}
+	}
+	return nil
+}
+
+func (k Keeper) measure(ctx context.Context, day int64) error {
+	var due bool
+	err := k.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+		due, err = v.Days().Due(day)
+		return err
+	})
+	for rest := pace.Rest(ctx); due && err == nil; {
+		var result *metav1.Result
+		result, err = k.propose(ctx, "usage", &metav1.Command{Kind: &metav1.Command_MeasureDay{MeasureDay: &metav1.MeasureDay{Number: day}}})
+		due, err = result.GetCount().GetMore(), cmp.Or(err, rest())
+	}
+	return err
+}

@@ -1,0 +1,84 @@
+package lifecycle
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func (p Program) usage() *cobra.Command {
+	var days int32
+	cmd := &cobra.Command{
+		Use: "usage [PROJECT]", Short: "Show the bytes and pulls of each day, of a project or of all",
+		Long: "Show the bytes and pulls of each day, of a project or of all. Days and hours are those of UTC.\n\n" +
+			"USED is what manifests need at the end of a day, HELD what only the trash holds; a layer counts once in each project.\n" +
+			"Each manifest that a client asks for is a pull, so an index and its platform are two. With -o json each hour has its count.",
+		Example: "  pontoon usage\n  pontoon usage team --days 180\n  pontoon usage team --days 1 -o json | jq .days[0].pulls",
+		Args:    p.between(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if days < 1 {
+				return p.Usage(cmd, "--days: got %d, expected 1 or more", days)
+			}
+			res, err := call(cmd.Context(), p, (*Client).GetUsage, &adminv1.GetUsageRequest{Project: optional(args), Days: days})
+			if err != nil {
+				return err
+			}
+			return p.Show(res, func(w io.Writer) { p.usageTables(w, res) })
+		},
+	}
+	cmd.Flags().Int32Var(&days, "days", 30, "how many days up to today, 180 at most")
+	return cmd
+}
+
+func (p Program) usageTables(w io.Writer, res *adminv1.GetUsageResponse) {
+	var rows [][]string
+	for _, d := range res.GetDays() {
+		if d.GetMeasured() || pulls(d) > 0 || len(rows) > 0 { // from the first that has a record
+			rows = append(rows, []string{d.GetDate(), measured(d, d.GetUsed()), measured(d, d.GetHeld()), strconv.FormatInt(pulls(d), 10), busiest(d)})
+		}
+	}
+	p.Columns(w, "DAY\tUSED\tHELD\tPULLS\tBUSIEST HOUR", rows)
+	rows = nil
+	for _, one := range res.GetLargest() {
+		now := one.GetDays()[len(one.GetDays())-1]
+		rows = append(rows, []string{one.GetProject(), units.Bytes(now.GetUsed()), units.Bytes(now.GetHeld()), strconv.FormatInt(pulls(one.GetDays()...), 10)})
+	}
+	if len(rows) > 0 {
+		verb.Say(w, "")
+		p.Columns(w, "LARGEST PROJECT\tUSED\tHELD\tPULLS", rows)
+	}
+	if res.GetGap() != "" {
+		verb.Warn(w, []string{res.GetGap()})
+	}
+}
+
+func measured(d *adminv1.UsageDay, size int64) string {
+	if !d.GetMeasured() {
+		return "-"
+	}
+	return units.Bytes(size)
+}
+
+func pulls(days ...*adminv1.UsageDay) (sum int64) {
+	for _, d := range days {
+		for _, n := range d.GetPulls() {
+			sum += n
+		}
+	}
+	return sum
+}
+
+func busiest(d *adminv1.UsageDay) string {
+	if pulls(d) == 0 {
+		return "-"
+	}
+	most := slices.Max(d.GetPulls())
+	return fmt.Sprintf("%02d:00 (%d)", slices.Index(d.GetPulls(), most), most)
+}
