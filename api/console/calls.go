@@ -28,6 +28,7 @@ type calls struct {
 	Retention  adminv1connect.RetentionServiceClient
 	Snapshot   adminv1connect.SnapshotServiceClient
 	Status     adminv1connect.StatusServiceClient
+	Usage      adminv1connect.UsageServiceClient
 	Verdict    adminv1connect.VerdictServiceClient
 	Webhook    adminv1connect.WebhookServiceClient
 }
@@ -52,6 +53,7 @@ func newCalls(operators http.Handler, log *slog.Logger) calls {
 		Retention:  adminv1connect.NewRetentionServiceClient(via, base, plain),
 		Snapshot:   adminv1connect.NewSnapshotServiceClient(via, base, plain),
 		Status:     adminv1connect.NewStatusServiceClient(via, base, plain),
+		Usage:      adminv1connect.NewUsageServiceClient(via, base, plain),
 		Verdict:    adminv1connect.NewVerdictServiceClient(via, base, plain),
 		Webhook:    adminv1connect.NewWebhookServiceClient(via, base, plain),
 	}

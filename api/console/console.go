@@ -86,6 +86,7 @@ func (c *Console) routes() {
 	c.routeLogin()
 	c.routeLook()
 	c.routeAct()
+	c.routeCluster()
 }
 
 func (c *Console) routeFrame() {

@@ -63,6 +63,7 @@ type projectPage struct {
 	Freezes       []*adminv1.Freeze
 	FreezeProblem *problem
 	Push          string
+	Charts        *charts
 }
 
 func (c *Console) project(v *visit) error {
@@ -83,6 +84,9 @@ func (c *Console) project(v *visit) error {
 		List: c.repositories(v, name), Push: c.pushCommand(v, name+"/NAME"),
 	}
 	page.Freezes, page.FreezeProblem = c.frozen(v, page.Pattern)
+	if page.May.Has("list") {
+		page.Charts = c.charts(v, name)
+	}
 	return v.render("project", page)
 }
 

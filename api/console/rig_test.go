@@ -61,7 +61,7 @@ func newRigWith(t testing.TB, logins auth.Config, changes ...func(*admin.Config)
 	})
 	services := admin.Config{
 		Ledger: g.ledger, Members: lone{}, Trust: lone{},
-		Membership: struct{ admin.Membership }{}, Collector: struct{ admin.Collector }{}, Backups: struct{ admin.Backups }{},
+		Membership: struct{ admin.Membership }{}, Collector: idleCollector{}, Backups: struct{ admin.Backups }{},
 	}
 	for _, change := range changes {
 		change(&services)

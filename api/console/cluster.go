@@ -1,0 +1,246 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// partTime bounds the calls for the parts of the cluster's page: people open it when something hangs.
+	partTime = 5 * time.Second
+	// backupRows is how many backups are listed.
+	backupRows = 5
+)
+
+func (c *Console) routeCluster() { c.get(clusterPath, c.cluster) }
+
+type clusterPage struct {
+	*adminv1.GetStatusResponse
+	// Troubles and Facts are the lines of `pontoon status`: those that ask for somebody, and the others.
+	Troubles, Facts []sentence
+	// Tone and Verdict, the key of a text, sum them up.
+	Tone    tone
+	Verdict string
+
+	Collection []sentence
+	// Backups has the newest first.
+	Backups  []*adminv1.Snapshot
+	Mirrors  []*adminv1.Mirror
+	Webhooks []*adminv1.Webhook
+	Charts   *charts
+	// SeesFeeds says that the visitor may list mirrors and webhooks.
+	SeesFeeds bool
+
+	CollectionProblem, BackupProblem, MirrorProblem, WebhookProblem *problem
+}
+
+func (c *Console) cluster(v *visit) error {
+	status, err := ask(v, c.calls.Status.GetStatus, &adminv1.GetStatusRequest{})
+	if err != nil {
+		return err
+	}
+	page := &clusterPage{GetStatusResponse: status}
+	page.judge(words.Status(status, time.Now(), markTime))
+	if !page.Lost() { // else the other calls would wait, and be refused
+		c.clusterParts(v, page)
+	}
+	return v.render("cluster", page)
+}
+
+// clusterParts asks for all parts at once. Each writes fields of its own.
+func (c *Console) clusterParts(v *visit, page *clusterPage) {
+	ctx, cancel := context.WithTimeout(v.r.Context(), partTime)
+	defer cancel()
+	brief := *v
+	brief.r = v.r.WithContext(ctx)
+	v = &brief
+
+	var parts sync.WaitGroup
+	defer parts.Wait()
+	parts.Go(func() { page.Charts = c.charts(v, "") })
+	parts.Go(func() {
+		res, err := ask(v, c.calls.Collection.GetCollection, &adminv1.GetCollectionRequest{})
+		if page.CollectionProblem = v.problem(err); err == nil {
+			page.Collection = sentencesOf(words.Collection(res, markTime))
+		}
+	})
+	parts.Go(func() {
+		res, err := ask(v, c.calls.Snapshot.ListSnapshots, &adminv1.ListSnapshotsRequest{})
+		page.Backups, page.BackupProblem = res.GetSnapshots(), v.problem(err)
+		slices.SortStableFunc(page.Backups, func(a, b *adminv1.Snapshot) int { return b.GetOpened().AsTime().Compare(a.GetOpened().AsTime()) })
+	})
+	// A call that is refused leaves a record in the audit trail, so the right is asked for first.
+	may, err := ask(v, c.calls.Access.ListVerbs, &adminv1.ListVerbsRequest{})
+	if page.SeesFeeds = err != nil || slices.Contains(may.GetVerbs(), string(policy.Administer)); err != nil || !page.SeesFeeds {
+		page.MirrorProblem, page.WebhookProblem = v.problem(err), v.problem(err)
+		return
+	}
+	parts.Go(func() {
+		res, err := ask(v, c.calls.Mirror.ListMirrors, &adminv1.ListMirrorsRequest{})
+		page.Mirrors, page.MirrorProblem = res.GetMirrors(), v.problem(err)
+	})
+	hooks, err := ask(v, c.calls.Webhook.ListWebhooks, &adminv1.ListWebhooksRequest{})
+	page.Webhooks, page.WebhookProblem = hooks.GetWebhooks(), v.problem(err)
+}
+
+func (p *clusterPage) judge(lines words.Lines) {
+	grave := slices.ContainsFunc(p.GetMembers(), func(m *adminv1.Member) bool { return m.GetDisk().GetLow() })
+	for _, s := range sentencesOf(lines) {
+		switch s.Name {
+		case "problem", "missing":
+			grave, p.Troubles = true, append(p.Troubles, s)
+		case "expires", "advice":
+			p.Troubles = append(p.Troubles, s)
+		default:
+			p.Facts = append(p.Facts, s)
+		}
+	}
+	switch cluster := p.GetCluster(); {
+	case p.Lost():
+		p.Tone, p.Verdict = bad, "cluster.verdict.lost"
+	case cluster.GetLeader() == "":
+		p.Tone, p.Verdict = bad, "cluster.verdict.leaderless"
+	case !p.GetNode().GetReady():
+		p.Tone, p.Verdict = bad, "cluster.verdict.unready"
+	case cluster.GetVoters() > 1 && cluster.GetFailureTolerance() == 0:
+		p.Tone, p.Verdict = warn, "cluster.verdict.brink"
+	case grave:
+		p.Tone, p.Verdict = warn, "cluster.verdict.troubled"
+	case len(p.Troubles) > 0:
+		p.Tone, p.Verdict = info, "cluster.verdict.advised"
+	default:
+		p.Tone, p.Verdict = good, "cluster.verdict.well"
+	}
+}
+
+// Lost says that there is no quorum.
+func (p *clusterPage) Lost() bool { return p.GetCluster().GetFailureTolerance() < 0 }
+
+// Leader is the name of the node that leads; empty while none does.
+func (p *clusterPage) Leader() string {
+	for _, m := range p.GetMembers() {
+		if m.GetLeader() {
+			return cmp.Or(m.GetName(), m.GetId())
+		}
+	}
+	return p.GetCluster().GetLeader()
+}
+
+// Answering counts the members that this node reaches.
+func (p *clusterPage) Answering() (n int) {
+	for _, m := range p.GetMembers() {
+		if m.GetReachable() {
+			n++
+		}
+	}
+	return n
+}
+
+// LastBackup is the time of the newest state in a complete backup; nil without one.
+func (p *clusterPage) LastBackup() *timestamppb.Timestamp {
+	for _, s := range p.Backups {
+		if s.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE {
+			return s.GetTime()
+		}
+	}
+	return nil
+}
+
+// BackupSchedule is the key of what is wrong with it; empty if nothing is.
+func (p *clusterPage) BackupSchedule() string {
+	switch due, on := p.GetNode().GetDue()["backup"]; {
+	case !on:
+		return "cluster.backups.off"
+	case due:
+		return "cluster.backups.due"
+	}
+	return ""
+}
+
+// NewestBackups are those that are listed.
+func (p *clusterPage) NewestBackups() []*adminv1.Snapshot {
+	return p.Backups[:min(len(p.Backups), backupRows)]
+}
+
+// BackupState is the command line's word for it.
+func (*clusterPage) BackupState(s *adminv1.Snapshot) string { return words.BackupState(s.GetState()) }
+
+// FeedTone is for the state of a mirror or a webhook.
+func (*clusterPage) FeedTone(state string) tone {
+	switch state {
+	case "active":
+		return good
+	case "failing", "stopped":
+		return bad
+	}
+	return warn
+}
+
+// nodeRow is a member, in the words of `pontoon status`.
+type nodeRow struct {
+	*adminv1.Member
+	Role, Reach, Heard, Room string
+	// Taken is the bytes of its disk that are not free.
+	Taken int64
+}
+
+// Nodes are the members by name.
+func (p *clusterPage) Nodes() (rows []nodeRow) {
+	for _, m := range p.GetMembers() {
+		rows = append(rows, nodeRow{m, words.Role(m), words.Reach(m), words.LastHeard(m), words.Disk(m), m.GetDisk().GetSize() - m.GetDisk().GetFree()})
+	}
+	slices.SortStableFunc(rows, func(a, b nodeRow) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	return rows
+}
+
+// sentence is a line of the command line, cut so that its times can be shown in the reader's zone and its commands as code.
+type sentence struct {
+	// Name is the end of the key of the word before it.
+	Name  string
+	Parts []sentencePart
+}
+
+// sentencePart is text, and after it a command or a time in Unix nanoseconds, or neither.
+type sentencePart struct {
+	Text, Code string
+	At         int64
+}
+
+// sentenceMark finds what markTime wrote, and commands. Foreign text that looks like either is still only a time or code.
+var sentenceMark = regexp.MustCompile("\x00([0-9]+)\x00|`([^`\x00]+)`")
+
+func markTime(t *timestamppb.Timestamp) string {
+	if at, known := moment(t); known {
+		return "\x00" + strconv.FormatInt(at.UnixNano(), 10) + "\x00"
+	}
+	return "-"
+}
+
+func sentencesOf(lines words.Lines) (out []sentence) {
+	for _, line := range lines {
+		s, marks := sentence{Name: strings.ReplaceAll(line.Name, " ", "_")}, sentenceMark.FindAllStringSubmatch(line.Text, -1)
+		for i, text := range sentenceMark.Split(line.Text, -1) {
+			part := sentencePart{Text: text}
+			if i < len(marks) {
+				part.Code = marks[i][2]
+				part.At, _ = strconv.ParseInt(marks[i][1], 10, 64) // 0 for a command
+			}
+			s.Parts = append(s.Parts, part)
+		}
+		out = append(out, s)
+	}
+	return out
+}
