@@ -42,14 +42,14 @@ func TestALoginLeadsBackToThePageThatNeededIt(t *testing.T) {
 	if p = g.post(loginPath, url.Values{"user": {" root "}, "password": {"root"}, "next": {wanted}}); p.url != wanted {
 		t.Errorf("root is at %s", p.url)
 	}
-	p.has("user:root", "Log out")
+	p.has("root Log out", "Log out")
 
 	site, err := url.Parse(g.server.URL)
 	g.must(err)
 	copied := g.client.Jar.Cookies(site)
 	p = g.post("/ui/logout", nil)
 	p.has("You are logged out.")
-	p.lacks("user:root", "Your session has ended")
+	p.lacks("root Log out", "Your session has ended")
 	g.client.Jar.SetCookies(site, []*http.Cookie{{Name: copied[0].Name, Value: copied[0].Value}})
 	g.get(wanted).has("Your session has ended")
 }
@@ -70,7 +70,7 @@ func TestNoOtherSiteLogsAnybodyInOrOut(t *testing.T) {
 	g.logInWith("ann", "ann").has("sent from another site")
 	g.post("/ui/logout", nil).has("sent from another site")
 	g.get("/ui/logout")
-	g.get(home).has("user:root")
+	g.get(home).has("root Log out")
 }
 
 func TestPlainHTTPGetsNoFormForAPassword(t *testing.T) {
@@ -99,7 +99,7 @@ func TestASessionIsNoWiderThanItsToken(t *testing.T) {
 	})
 	g.must(status())
 	g.must(create())
-	g.logInWith("root", <-secrets+"\r\n").has("user:root")
+	g.logInWith("root", <-secrets+"\r\n").has("root Log out")
 	if made, told := create(), status(); connect.CodeOf(made) != connect.CodePermissionDenied || connect.CodeOf(told) != connect.CodePermissionDenied {
 		t.Errorf("a viewer's token makes a token: %v; and reads the status: %v", made, told)
 	}
