@@ -60,6 +60,10 @@ SOAK_TOOLS := \
 COSIGN2 := 2.5.0
 TRIVY   := 0.70.0
 
+# For make browser. Without the font, Chinese is drawn as boxes.
+BROWSER_PACKAGES := chromium:chromium chromedriver:chromium-driver
+BROWSER_PACKAGES += $(if $(wildcard /etc/debian_version),/usr/share/fonts/truetype/wqy/wqy-microhei.ttc:fonts-wqy-microhei)
+
 # Clients that take minutes to install, for make e2e alone. Debian starts a dockerd of its own with docker.io where systemd
 # runs; the tests do not touch it and start theirs.
 E2E_TOOLS    := $(HELM)
@@ -312,6 +316,16 @@ installs: soak-tools build ## as root: make release in two clones, go install, a
 .PHONY: runbook
 runbook: soak-tools build previous ## as root: type the commands of each page and symptom of deploy/RUNBOOK.md on a cluster
 	$(SCRATCH) go test -count=1 -v -timeout 1h -parallel $(PARALLEL) ./chaos -run Runbook $(BINARIES)
+
+.PHONY: browser-tools
+browser-tools: servers
+	@.ci/tools $(BIN) "$(BROWSER_PACKAGES)"
+	@.ci/axe $(BIN)
+
+.PHONY: browser
+browser: browser-tools build ## the console in Chromium, on three nodes; axe judges each page (SHOTS=folder keeps their pictures; STAY=10m first waits for your own browser)
+	$(SCRATCH) cd chaos && go test -count=1 -v -timeout 2h -run '^TestTheConsoleInABrowser$$' -binary=$(BIN)/pontoon \
+		-browser.shots='$(abspath $(SHOTS))' -browser.stay=$(or $(STAY),0s)
 
 .PHONY: helm
 helm: packages

@@ -52,6 +52,12 @@
 // TestFiguresBesidePeers (make bench) puts the loads of package bench on three nodes, and on those of distribution, zot and nginx
 // whose programs are given. bench_test.go lists the loads. -figures.scale=0.02 tries them all in a tiny form.
 //
+// # TestTheConsoleInABrowser
+//
+// TestTheConsoleInABrowser (make browser) plays scenes in one Chromium (chromium_test.go) on one filled cluster
+// (console_content_test.go). Any complaint of the browser fails a scene. A page of the console that another links to is judged
+// without being named here; one that only a form leads to needs a scene. It needs chromedriver, and axe-core from .ci/axe.
+//
 // # Other long tests
 //
 // Some tests are too long for every change: make soak runs those that the Makefile names in SOAK. Others run shorter there, or are
