@@ -10,6 +10,37 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+func openSessionOf(c *metav1.Command, a args) {
+	sum := sha256.Sum256([]byte(a.str("session")))
+	v := a.s.state.View()
+	defer v.Close()
+	c.Kind = &metav1.Command_OpenSession{OpenSession: &metav1.OpenSession{Session: &metav1.Session{Sha256: sum[:], Expires: v.WallTime() + hour}}}
+}
+
+func endSessionOf(c *metav1.Command, a args) {
+	c.Kind = &metav1.Command_EndSession{EndSession: &metav1.EndSession{Subject: a.str("of"), Id: a.secret("session")}}
+}
+
+// sessionLog is a log of a cluster in which sessions are used, and end in each way.
+func sessionLog(t testing.TB) []LogEntry {
+	return toldLog(t, `
+init version=9
+term n=1
+open-session as=user:ann session=a1
+open-session as=user:ann session=a2
+open-session as=user:ann cookie=a1 session=a3
+issue to=user:ann secret=t1 as=user:ann cookie=a1
+end-session of=user:ann session=a1
+issue to=user:ann secret=t2 as=user:ann cookie=a1
+open-session as=user:ben session=b
+disable who=user:ben
+open-session as=user:carla session=c
+revoke of=user:carla
+tick by=2h
+open-session as=user:ann with=t1 session=a4
+`)
+}
+
 // lobby is a cluster in which sessions are opened.
 type lobby struct {
 	*Solo

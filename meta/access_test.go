@@ -49,6 +49,7 @@ var accessCommands = map[string]func(*metav1.Command, args){
 		c.Kind = &metav1.Command_NotePassword{NotePassword: &metav1.NotePassword{Subject: a.str("of"), Id: a.secret("secret")}}
 	},
 	"account": noteAccountOf, "forget-account": forgetAccountOf, "trade": tradeOf,
+	"open-session": openSessionOf, "end-session": endSessionOf,
 	"used": func(c *metav1.Command, a args) {
 		c.Kind = &metav1.Command_NoteUses{NoteUses: &metav1.NoteUses{Secrets: []*metav1.SecretName{{Subject: a.str("of"), Id: a.secret("secret")}}}}
 	},
@@ -92,6 +93,7 @@ func (a args) secret(k string) string {
 
 func (a args) identity() policy.Identity {
 	id := policy.Identity{Name: a.str("as"), Subject: a.str("as"), Method: "htpasswd", Secret: a.secret("with"), Time: a.s.clock}
+	id.Session = a.secret("cookie")
 	id.Address, _ = netip.ParseAddr(a.str("ip"))
 	for _, verb := range a.list("grants") {
 		id.Grants = append(id.Grants, policy.Access{Repository: "a/x", Verb: policy.Verb(verb)})

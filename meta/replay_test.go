@@ -274,6 +274,7 @@ var oldLogs = []oldLog{
 	{"testdata/log-version8-passes.bin", "7 6c244819ff047c1cb9aaa0a3d7ee51c3f0608453d4322ca0d88ad88af89fe17f", adoptedContentLog},
 	{"testdata/log-version8-stores.bin", "13 ee35c8bc8aa7bbdee109cdf74829079fbd8842694281e694507acc4893fa59e4", settledLog},
 	{"testdata/log-version7.bin", "16 153bb7a4fb283f604a0f3398301a8a222b50c4e9dbfd4b10f6a5719c42da2829", elsewhereLog},
+	{"testdata/log-version9-sessions.bin", "13 ace4e7c915804ba42f9ab8c8970cc63df9e7330a18fa45fe91f654f407e92319", sessionLog},
 	{"testdata/log-version7-acme.bin", "6 0c92e361355f7a03791e10c33394e805887ffacb2c65aa5e3daf7141d9bd2972", acmeLog},
 	{"testdata/log-version8-remotes.bin", "7 bff1a5f33b29a63fce45bcca2192cfbea234ff5d2412b2c08a8e0afdb31cd780", remoteLog},
 	{"testdata/log-version8-proxies.bin", "14 1028b1c91de2fcfd7ccc6ca70725de169df1f9714215b7337dece0006938a32e", proxyLog},

@@ -18,6 +18,8 @@ func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 		"adopt_content":     8,
 		"regain_blobs":      8,
 		"promote_content":   7,
+		"open_session":      9,
+		"end_session":       9,
 		"link_manifests":    4,
 		"put_acme":          7,
 		"renew_certificate": 7,
