@@ -26,11 +26,18 @@ func (e *ChallengeError) Unwrap() error { return e.refusal }
 // Challenge answers the values of WWW-Authenticate (RFC 9110, section 11.6.1), one for each header line.
 func (e *ChallengeError) Challenge() []string { return e.challenges }
 
+// required begins each refusal of KIND_UNAUTHENTICATED.
+const required = "authentication required: "
+
+// Reason is the text of a refusal for somebody who is logging in already, and needs not be told to.
+func Reason(err error) string { return strings.TrimPrefix(err.Error(), required) }
+
 func unauthenticated(format string, args ...any) error {
-	return meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, "authentication required: "+format, args...)
+	return meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, required+format, args...)
 }
 
-func wrongLogin() error { return unauthenticated("user or password is wrong") }
+// ErrWrongLogin is the refusal of a wrong password or secret, and of a name that does not exist (U2).
+var ErrWrongLogin = unauthenticated("user or password is wrong")
 
 // Challenge makes a *ChallengeError of a refusal of KIND_UNAUTHENTICATED, whoever found it, and answers any other error as
 // it is. With rules it offers Bearer alone: beside Basic, most clients would not pull anonymously.

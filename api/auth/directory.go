@@ -63,7 +63,7 @@ func (a *Authenticator) byDirectory(r *http.Request, typed, password string) (*l
 func (a *Authenticator) prove(r *http.Request, typed, password string) (Person, error) {
 	d, c := &a.directory, a.users.credential(typed, password)
 	if password == "" || !validUser(typed) || likeToken.MatchString(password) || d.wrong.has(c) {
-		return Person{}, wrongLogin()
+		return Person{}, ErrWrongLogin
 	}
 	at, remembered := newAttempt(r, a.network(r), folded(typed), c, len(password) >= longPassword), d.right.has(c)
 	in, err := a.users.brakes.enter(at, remembered)
@@ -96,7 +96,7 @@ func (a *Authenticator) bind(ctx context.Context, in lane, c credential, typed, 
 		return p, refusalOf(err)
 	case err != nil:
 		a.directory.wrong.add(c, struct{}{})
-		return p, wrongLogin()
+		return p, ErrWrongLogin
 	}
 	note, known := &metav1.NoteAccount{Subject: policy.KindUser + p.Name, Account: accountOf(policy.SourceLDAP, p)}, false
 	err = cmp.Or(a.acceptable(p.Name, note.GetAccount()), a.local(func(v *meta.View) error {

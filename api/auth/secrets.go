@@ -35,7 +35,7 @@ func bySecret(user, password string) *login {
 func (l *login) confirmSecret() error {
 	if l.sum != nil {
 		if subtle.ConstantTimeCompare(l.sum, l.row.GetSha256()) != 1 {
-			return wrongLogin()
+			return ErrWrongLogin
 		}
 		l.Issued = l.row.GetCreated().GetIndex()
 		l.Source, l.Trust = l.row.GetSource(), l.row.GetTrust()

@@ -96,7 +96,7 @@ func (p *passwords) credential(user, password string) credential {
 func (p *passwords) verify(r *http.Request, network string, set *userSet, user, password string) error {
 	c := p.credential(user, password)
 	if told, failed := set.failed.get(c); failed && told {
-		return wrongLogin()
+		return ErrWrongLogin
 	}
 	at, remembered := newAttempt(r, network, user, c, len(password) >= longPassword), set.ok.has(c)
 	in, err := p.brakes.enter(at, remembered)
@@ -138,7 +138,7 @@ func hold(ctx context.Context, wait time.Duration, verdict <-chan singleflight.R
 func (u *userSet) compute(j *judge, in lane, c credential, user, password string) error {
 	hash, known := u.hashes[user]
 	if in != laneCalm && (!known || u.failed.has(c) || u.ruledOut(c, user)) {
-		return wrongLogin() // hold hides that nothing was computed, so these take nobody's place at the judge
+		return ErrWrongLogin // hold hides that nothing was computed, so these take nobody's place at the judge
 	}
 	if !known {
 		hash = u.decoy
@@ -155,7 +155,7 @@ func (u *userSet) compute(j *judge, in lane, c credential, user, password string
 		return nil
 	}
 	u.failed.add(c, in == laneCalm)
-	return wrongLogin()
+	return ErrWrongLogin
 }
 
 func (u *userSet) ruledOut(c credential, user string) bool {

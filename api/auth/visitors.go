@@ -187,7 +187,7 @@ func (a *Authenticator) openSession(w http.ResponseWriter, r *http.Request, s si
 			return err
 		}
 		if l.Secret == "" {
-			return wrongLogin() // the line was revoked this very moment
+			return ErrWrongLogin // the line was revoked this very moment
 		}
 	}
 	value := base64.RawURLEncoding.EncodeToString([]byte(l.Subject)) + "." + rand.Text()

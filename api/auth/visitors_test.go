@@ -164,7 +164,7 @@ func TestTheFormIsBrakedAndHeardAsAnyLogin(t *testing.T) {
 		}
 		d.expect(b.logIn(d, "ann", "ann"), "QUOTA")
 		d.pulls(as("ann", "another guess"), "QUOTA") // the turns are the same
-		d.expect(heard[:4], "[unknown  unknown  unknown  htpasswd user:ann]")
+		d.expect(heard, "[unknown  unknown  unknown  htpasswd user:ann")
 		if len(b) != 0 || w.binds != 0 {
 			t.Errorf("the browser has %v, and the directory was asked %d times", b, w.binds)
 		}

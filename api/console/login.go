@@ -32,7 +32,7 @@ type loginPage struct {
 func (c *Console) offerLogin(v *visit) error {
 	page := loginPage{Next: v.query("next")}
 	if v.who.ended != nil {
-		page.Ended = v.who.ended.Error()
+		page.Ended = auth.Reason(v.who.ended)
 	}
 	return c.showLogin(v, page, nil)
 }
@@ -88,7 +88,11 @@ func (c *Console) showLogin(v *visit, page loginPage, failed error) error {
 	switch page.Problem.Title = v.text("login.failed"); meta.KindOf(failed) {
 	case metav1.Kind_KIND_UNAUTHENTICATED:
 		// A 401 needs a challenge, for which a browser would open a form of its own.
-		page.Problem.Status, page.Problem.Advice = http.StatusForbidden, v.language.html("login.advice.wrong")
+		page.Problem.Status = http.StatusForbidden
+		page.Problem.Said, page.Problem.Advice = auth.Reason(failed), v.language.html("login.advice.refused")
+		if errors.Is(failed, auth.ErrWrongLogin) {
+			page.Problem.Said, page.Problem.Advice = "", v.language.html("login.advice.wrong")
+		}
 	case metav1.Kind_KIND_UNSUPPORTED:
 		page.Problem.Advice = v.language.html("login.advice.upgrade")
 	case metav1.Kind_KIND_UNAVAILABLE, metav1.Kind_KIND_OUTCOME_UNKNOWN:

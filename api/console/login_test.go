@@ -35,7 +35,8 @@ func TestALoginLeadsBackToThePageThatNeededIt(t *testing.T) {
 		t.Fatalf("a stranger is at %s: %s", p.url, p.body)
 	}
 	p = g.post(loginPath, url.Values{"user": {"root"}, "password": {"a wrong password"}, "next": {wanted}})
-	p.has("The login failed", "user or password is wrong")
+	p.has("The login failed", "The user name or password is wrong")
+	p.lacks("authentication required")
 	if p.status != http.StatusForbidden || strings.Contains(p.body, "a wrong password") || !strings.Contains(p.body, `value="root"`) {
 		t.Errorf("got %d: %s", p.status, p.body)
 	}
