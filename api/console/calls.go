@@ -13,17 +13,11 @@ import (
 // calls are the clients that the command line has too (U1).
 type calls struct {
 	Access     adminv1connect.AccessServiceClient
-	Audit      adminv1connect.AuditServiceClient
 	Browse     adminv1connect.BrowseServiceClient
 	Care       adminv1connect.CareServiceClient
 	Collection adminv1connect.CollectionServiceClient
 	History    adminv1connect.HistoryServiceClient
-	Member     adminv1connect.MemberServiceClient
 	Mirror     adminv1connect.MirrorServiceClient
-	Pin        adminv1connect.PinServiceClient
-	Proxy      adminv1connect.ProxyServiceClient
-	Quota      adminv1connect.QuotaServiceClient
-	Remote     adminv1connect.RemoteServiceClient
 	Repository adminv1connect.RepositoryServiceClient
 	Retention  adminv1connect.RetentionServiceClient
 	Snapshot   adminv1connect.SnapshotServiceClient
@@ -38,17 +32,11 @@ func newCalls(operators http.Handler, log *slog.Logger) calls {
 	via, plain := inProcess{operators, log}, connect.WithAcceptCompression("gzip", nil, nil)
 	return calls{
 		Access:     adminv1connect.NewAccessServiceClient(via, base, plain),
-		Audit:      adminv1connect.NewAuditServiceClient(via, base, plain),
 		Browse:     adminv1connect.NewBrowseServiceClient(via, base, plain),
 		Care:       adminv1connect.NewCareServiceClient(via, base, plain),
 		Collection: adminv1connect.NewCollectionServiceClient(via, base, plain),
 		History:    adminv1connect.NewHistoryServiceClient(via, base, plain),
-		Member:     adminv1connect.NewMemberServiceClient(via, base, plain),
 		Mirror:     adminv1connect.NewMirrorServiceClient(via, base, plain),
-		Pin:        adminv1connect.NewPinServiceClient(via, base, plain),
-		Proxy:      adminv1connect.NewProxyServiceClient(via, base, plain),
-		Quota:      adminv1connect.NewQuotaServiceClient(via, base, plain),
-		Remote:     adminv1connect.NewRemoteServiceClient(via, base, plain),
 		Repository: adminv1connect.NewRepositoryServiceClient(via, base, plain),
 		Retention:  adminv1connect.NewRetentionServiceClient(via, base, plain),
 		Snapshot:   adminv1connect.NewSnapshotServiceClient(via, base, plain),
