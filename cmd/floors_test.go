@@ -88,7 +88,7 @@ var floors = map[string][]string{
 	"api/words":         {"meta/units", "proto/*"},
 	"api/anatomy":       {"meta", "proto/*"},
 	"api/admin":         {"api/anatomy", "api/await", "api/redact", "meta", "meta/policy", "meta/retention", "meta/units", "blobs", "proto/*"},
-	"api/console":       {"api/admin", "api/auth", "api/redact", "meta", "meta/policy", "meta/units", "proto/*"},
+	"api/console":       {"api/admin", "api/auth", "api/words", "meta", "meta/policy", "meta/units", "proto/*"},
 	"api/oidc":          {"api/auth", "api/reread", "api/keyset", "meta/policy"},
 	"api/tokenserver":   {"api/auth", "api/reread", "api/keyset", "meta/policy"},
 	"api":               {"api/*", "meta", "meta/policy", "blobs", "proto/*"},
