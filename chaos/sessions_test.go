@@ -57,7 +57,7 @@ func (c cookieHolder) shows(address string, form url.Values, text string) error 
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
 	if err == nil && !bytes.Contains(body, []byte(text)) {
-		return fmt.Errorf("%s answers %d without %q: %.2500s", res.Request.URL.Path, res.StatusCode, text, body)
+		return fmt.Errorf("%s answers %d without %q: %.4000s", res.Request.URL.Path, res.StatusCode, text, body)
 	}
 	return err
 }
@@ -98,15 +98,24 @@ auth:
 
 	// The issuer sends the browser back to another node than the one that it left.
 	provider.QueueUser(&mockoidc.MockUser{Subject: "1", Email: "gil@example.com", EmailVerified: true, Groups: []string{"staff"}})
-	var code string
+	var code, callback string
 	gil.CheckRedirect = func(r *http.Request, _ []*http.Request) error {
 		if r.URL.Query().Has("code") {
-			code, r.Host, r.URL.Host = r.URL.Query().Get("code"), r.URL.Host, second.addr
+			code, callback = r.URL.Query().Get("code"), r.URL.Path
+			r.Host, r.URL.Host = r.URL.Host, second.addr
 		}
 		return nil
 	}
 	must(t, gil.shows(first.url()+"/ui/login/oidc?provider=corp&next="+page, nil, tagged))
 	secrets := []string{code, ann.session().Value, ben.session().Value, gil.session().Value}
+
+	m, stranger := readManual(t, "sessions"), newCookieHolder(t)
+	if !strings.Contains(m.text, "https://registry.example.com"+callback+"\n") {
+		t.Errorf("the page does not name the redirect URI %s", callback)
+	}
+	robot := first.issue("ci", "robot", "create", "ci", "--role", "viewer", "--repositories", "team/**")
+	m.explains(stranger.shows(first.url()+"/ui/login", loginForm(robot), "Log out"), "the console is for people")
+	m.explains(stranger.shows(first.url()+callback+"?state=a&code=b", nil, "Log out"), "was not begun in this browser")
 
 	cookie := http.Header{"Cookie": {ann.session().String()}}
 	_, err = at(first.url()).want(t.Context(), http.StatusUnauthorized, http.MethodGet, s.byTag(), cookie, nil)
@@ -146,6 +155,9 @@ auth:
 		ben.sees(n.url()+page, nil, tagged)
 		ann.sees(n.url()+page, nil, ended)
 	}
+	first.operate("user", "disable", "ben")
+	first.operate("user", "enable", "ben")
+	ben.sees(second.url()+page, nil, ended)
 	for _, dir := range []string{g.logs, g.data} {
 		named := false
 		must(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, _ error) error {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -22,6 +23,7 @@ func TestAVisitorWithoutANameHasNothingOfTheSocket(t *testing.T) {
 	own := []string{"ListRepositories", "ListProjects", "ListTokens", "ListVerbs", "CheckAccess"} // they answer what anonymous sees
 	for _, id := range []policy.Identity{{}, {Method: methodSocket}, {Subject: policy.Anonymous}} {
 		o := newOffice(t)
+		o.saver.refusal = errors.New("nobody is here to finish a backup")
 		o.visitedBy(id)
 		for _, line := range permitted() {
 			for method := range strings.FieldsSeq(line.methods) {
