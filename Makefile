@@ -240,14 +240,17 @@ race: servers ## the tests of all that runs concurrently, under the race detecto
 	$(SCRATCH) CGO_ENABLED=1 go test -race -vet=off -timeout 45m -parallel $(PARALLEL) -skip '^($(UNRACED))$$' $(RACE)
 
 # The part of make race that is in make check. A package of RACE is in it whole, and is not run again without the detector, unless
-# it is named here: RACE_NONE costs too much there, to compile (the SDK of S3) or to run. Of RACE_SOME it has the tests of RACED,
-# in which most happens at once.
-RACE_NONE := ./meta ./meta/policy ./blobs/s3 ./cluster/owner ./cluster/backup ./cluster/gc ./cluster/schedule ./cluster/refusal ./api/admin
-RACE_SOME := ./cluster ./cluster/transport ./api/oci
+# it is named here: RACE_NONE costs too much there, to compile (the libraries of S3 and of signatures) or to run.
+# Of RACE_SOME it has the tests of RACED, in which most happens at once.
+RACE_NONE := ./meta ./meta/policy ./blobs/s3 ./cluster/owner ./cluster/backup ./cluster/gc ./cluster/schedule ./cluster/refusal ./api/admin \
+	./blobs/ahead ./cluster/signature ./cluster/examine ./api/anatomy ./api/words
+RACE_SOME := ./cluster ./cluster/transport ./cluster/notify ./api/oci ./api/proxy ./api/console
 RACE_WHOLE = go list $(RACE) | grep -vxFf <(go list $(RACE_NONE) $(RACE_SOME))
 RACED := UnderSimulatedFaults|Linearizable|UnderLoad|WritesGoOnWhen|AcrossAnInstall|ASecondSnapshot|ALock|ADuty|AFollowerGoesOn|$\
 ANodeLeaves|ADeadVoter|AHungDiskOfTheLeader|Outlives|ThreeRafts|Instance|IsCut|ASnapshotArrives|NothingBehind|$\
-Writer|ABroken|AStalledBody|ProposedTogether|PushesAndPulls|OverHTTP2
+Writer|ABroken|AStalledBody|ProposedTogether|PushesAndPulls|OverHTTP2|$\
+ASlowReceiver|PullsWait|EachNodeServesALayer|ThirtyClients|AClientThatHangsUp|TheFetchingNodeDies|FewLists|$\
+OnePageMore|AStreamThatIsLeft|ACallEndsWithItsPage|AnIssuerThatHangs
 
 .PHONY: race-core
 race-core: servers
@@ -352,7 +355,8 @@ dialects: servers ## every dialect of S3 that is documented of some service: the
 		-run '^(TestTheSuiteOfAllStoresPassesInEachDialect|TestCollectionAndBackupsWorkOnEachService)$$'
 
 # What make bench runs beside the loads of chaos/bench_test.go: Go benchmarks as go/package/name, and tests of chaos.
-BENCH_GO    := go/meta/Apply go/meta/View go/meta/Parse go/api/oci/Upload go/cmd/pontoon/Read go/blobs/cache/HotRead go/blobs/ahead/PullFromAfar
+BENCH_GO    := go/meta/Apply go/meta/View go/meta/Parse go/api/oci/Upload go/api/console/TagsPage go/cmd/pontoon/Read \
+	go/blobs/cache/HotRead go/blobs/ahead/PullFromAfar
 BENCH_TESTS := $(addprefix TestFigures,BesideThePreviousRelease OfAHundredLargePushes OfAdoption OfAnImport OfAuthorisedReads OfExaminations OfIdleNodes \
 	OfPullingThrough OfPullsBesideLogins OfRetention OfSilentLeaders)
 chosen = $$(printf '%s\n' $(1) | grep -E -- '$(value ONLY)' || true)
