@@ -19,6 +19,7 @@ func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 		"regain_blobs":      8,
 		"promote_content":   7,
 		"open_session":      9,
+		"measure_day":       9,
 		"end_session":       9,
 		"link_manifests":    4,
 		"put_acme":          7,

@@ -119,7 +119,7 @@ func (p *clusterPage) judge(lines words.Lines) {
 		p.Tone, p.Verdict = warn, "cluster.verdict.brink"
 	case grave:
 		p.Tone, p.Verdict = warn, "cluster.verdict.troubled"
-	case len(p.Troubles) > 0:
+	case len(p.Troubles) > 0 || p.BackupSchedule() != "":
 		p.Tone, p.Verdict = info, "cluster.verdict.advised"
 	default:
 		p.Tone, p.Verdict = good, "cluster.verdict.well"

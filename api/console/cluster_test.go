@@ -72,7 +72,9 @@ func TestTheClustersPageSaysTheWorstFirst(t *testing.T) {
 		worsen func()
 		want   string
 	}{
-		{func() { s.Node.Due["backup"] = true }, "The schedule has asked for a backup"},
+		{func() {}, "knows of no problem"},
+		{func() { s.Node.Due["backup"] = true }, "There is advice below"},
+		{func() {}, "The schedule has asked for a backup"},
 		{func() { s.Node.Due = nil }, "Scheduled backups are off"},
 		{func() { s.Members[2].Disk.Low = true }, "something needs attention"},
 		{func() { s.Members[2].Disk.Low, s.Node.Checks = false, []*adminv1.Check{{Name: "store"}} }, "something needs attention"},
@@ -81,9 +83,6 @@ func TestTheClustersPageSaysTheWorstFirst(t *testing.T) {
 		{func() { s.Cluster.Leader = "" }, "No node leads now"},
 		{func() { s.Cluster.FailureTolerance = -1 }, "There is no quorum"},
 	} {
-		if strings.Contains(step.want, "backup") {
-			g.get(clusterPath).has("All nodes answer")
-		}
 		step.worsen()
 		g.get(clusterPath).has(step.want)
 	}
