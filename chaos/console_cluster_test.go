@@ -27,7 +27,7 @@ func TestTheConsoleFollowsAClusterDownAndUp(t *testing.T) {
 	sees("3 voters, 1 more may fail", " free</span>", "ours, swept through", "Storage as a table", "Hours with pulls", "There is no mirror", "There is no webhook")
 
 	leader.proc.kill()
-	sees("no more nodes may fail", "3 voters, 0 more may fail", "<dt>Missing</dt>", "Hours with pulls")
+	sees("no more nodes may fail", "3 voters, 0 more may fail", "Missing</span></dt>", "Hours with pulls")
 	other.proc.kill()
 	sees("There is no quorum", "LOST: fewer than a majority of 3 voters answer")
 

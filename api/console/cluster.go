@@ -98,16 +98,20 @@ func (c *Console) clusterParts(v *visit, page *clusterPage) {
 
 func (p *clusterPage) judge(lines words.Lines) {
 	grave := slices.ContainsFunc(p.GetMembers(), func(m *adminv1.Member) bool { return m.GetDisk().GetLow() })
+	var advice []sentence
 	for _, s := range sentencesOf(lines) {
 		switch s.Name {
 		case "problem", "missing":
+			s.Tone = bad
 			grave, p.Troubles = true, append(p.Troubles, s)
 		case "expires", "advice":
-			p.Troubles = append(p.Troubles, s)
+			s.Tone = info
+			advice = append(advice, s)
 		default:
 			p.Facts = append(p.Facts, s)
 		}
 	}
+	p.Troubles = append(p.Troubles, advice...)
 	switch cluster := p.GetCluster(); {
 	case p.Lost():
 		p.Tone, p.Verdict = bad, "cluster.verdict.lost"
@@ -209,7 +213,9 @@ func (p *clusterPage) Nodes() (rows []nodeRow) {
 // sentence is a line of the command line, cut so that its times can be shown in the reader's zone and its commands as code.
 type sentence struct {
 	// Name is the end of the key of the word before it.
-	Name  string
+	Name string
+	// Tone is empty for a mere fact.
+	Tone  tone
 	Parts []sentencePart
 }
 
