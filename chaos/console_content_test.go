@@ -65,6 +65,7 @@ func newShowroom(t *testing.T) *showroom {
 	t.Cleanup(func() { s.provider.Shutdown() })
 
 	settings := fmt.Sprintf(`console: {enabled: true}
+backup: {enabled: true, directory: %q}
 auth:
   oidc:
     - name: corp
@@ -73,8 +74,8 @@ auth:
       people: {allow: {groups: [staff]}, scopes: [email, profile, groups], publishedsecret: %q}
 scan:
   scanners: [{name: scanner, command: [sh, %q], repositories: [shop/checkout, odd/**]}]
-`, s.provider.Issuer(), s.provider.ClientID, s.provider.ClientSecret, cannedScanner(t))
-	s.gated = newGated(t, newDirectory(t), options{tls: true, certificate: filepath.Join(ca.dir, "console"), drain: "0s", extra: settings},
+`, t.TempDir(), s.provider.Issuer(), s.provider.ClientID, s.provider.ClientSecret, cannedScanner(t))
+	s.gated = newGated(t, newDirectory(t), options{tls: true, certificate: filepath.Join(ca.dir, "console"), drain: "0s", extra: openToLoopback + settings},
 		"ann", "ben", planted)
 	s.govern(showroomRules)
 	s.base = "https://" + s.balancer
@@ -144,6 +145,11 @@ func (s *showroom) fill(t *testing.T) {
 	must(t, err)
 
 	s.fillOdd()
+	receiver := newInbox(t, func(string) int { return http.StatusOK })
+	n.operate("webhook", "create", "shop/deploy", receiver.URL+"/deploy")
+	n.operate("remote", "add", "standby", receiver.URL)
+	n.operate("mirror", "create", "base/standby", "base/**", "standby:", "--paused")
+	n.operate("snapshot", "save")
 	n.operate("quota", "set", "shop", "--bytes", "20MiB")
 	n.retain("rules:\n  - {name: builds, repositories: shop/nightly, tags: build-*, keep: {newest: 110}, delete: now}\n")
 	eventually(t, time.Minute, "the scans", func() error {

@@ -86,6 +86,7 @@ func (u *consoleUser) judge(name string) {
 	if lang := u.value("document.documentElement.lang"); lang[:min(2, len(lang))] != u.language[:2] {
 		u.t.Errorf("%s is in %q for a reader of %q", name, lang, u.language)
 	}
+	u.value(`document.querySelectorAll("details:not([name], .menu)").forEach(d => d.open = true)`) // axe sees only what is shown
 	for _, a := range u.judges {
 		u.wear(a)
 		var faults []string
@@ -133,7 +134,7 @@ func consolePages() []consolePage {
 		{name: "freeze-odd", path: "/ui/freeze?repositories=odd/**"},
 		{name: "robots-odd", path: "/ui/robots"},
 		{name: "tokens-odd", path: "/ui/tokens"},
-		{name: "cluster", path: "/ui/cluster"},
+		{name: "cluster-odd", path: "/ui/cluster"},
 		{name: "missing", path: "/ui/repositories/no/such", status: http.StatusNotFound},
 	}
 }
