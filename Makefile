@@ -89,6 +89,7 @@ TestSettlingSurvivesKills|TestAMirrorPushesUnderKills|TestAMirrorPullsUnderKills
 TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage|TestTrivyScansWithADatabaseThatLiesInPontoon|$\
 TestAttestationsAreListedAndHonouredVEXCounts|TestClientsSignaturesOfEachKindStayWithTheirImage|$\
 TestImagesMeetThePolicyOnEachWayToMoveATag|TestAPlantedDefectGoesFromPushToExemption|TestTheAlertsOfVerdictsFireAndClear|$\
+TestTheConsoleInABrowser|TestPullCommandsOfTheConsoleRun|$\
 TestADrillBesideTheClusterCostsItNothing|TestLeadersStayOnABusyMachine|TestHostsAreRebuiltWithThisRelease|TestNodesAreUpgradedAndRollBack)$$
 
 # Nothing is handed on where make previous built nothing.
@@ -217,7 +218,7 @@ end-to-end: servers build faults previous
 	$(SCRATCH) go test -count=1 -vet=off -v -timeout 30m -parallel $(PARALLEL) ./chaos -skip '$(SOAK)|^TestInstalls' $(BINARIES) | .ci/terse
 
 .PHONY: soak
-soak: soak-tools build faults previous ## the end-to-end tests that need minutes of real time, one after the other; then make test and make race, of which make check has short forms
+soak: soak-tools browser-tools build faults previous ## the end-to-end tests that need minutes of real time, one after the other; then make test and make race, of which make check has short forms
 	go test -count=1 -v -timeout 2h -parallel 1 ./chaos -run '$(SOAK)' $(BINARIES) $(PEERS)
 	@$(MAKE) test
 	@$(MAKE) race
@@ -305,7 +306,7 @@ conformance: servers build ## the official suite, TIMES (20) times on S3 and on 
 .PHONY: e2e
 e2e: e2e-tools build ## the long end-to-end tests, as root: every client, 1 GiB layers, KILLS (20) killed leaders, CYCLES (25) of churn, GC under load
 	go test -count=1 -v -timeout 3h -parallel 1 ./chaos \
-		-run '^(TestClients|TestContainerd|TestImagesMeet|TestPush|TestDoctorEnds|TestLeader|TestRolling|TestWritesPause|TestClusterChurns|TestGarbage|TestALostCluster|TestADrill)' \
+		-run '^(TestClients|TestContainerd|TestImagesMeet|TestPush|TestPullCommands|TestDoctorEnds|TestLeader|TestRolling|TestWritesPause|TestClusterChurns|TestGarbage|TestALostCluster|TestADrill)' \
 		-binary=$(BIN)/pontoon -long -kills=$(KILLS) -cycles=$(CYCLES)
 	@$(MAKE) runbook
 	@$(MAKE) kube-e2e
