@@ -8,6 +8,7 @@
 package anatomy
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,6 +31,10 @@ const (
 	enough = 4 << 20
 	// storeTime bounds all that a Reader asks of the store: a list must not wait for one that hangs.
 	storeTime = 2 * time.Second
+	// listTime ends a list whose cost lies where bytes do not measure it: in pins, signatures and protections.
+	listTime = 5 * time.Second
+	// maxValues bounds the JSON that is decoded, by its commas: a value of two bytes takes thirty times that in memory.
+	maxValues = 1 << 16
 	// maxRemembered bounds the platforms that a node remembers.
 	maxRemembered = 1 << 14
 )
@@ -72,6 +77,7 @@ type Reader struct {
 	source     *Source
 	v          *meta.View
 	repository string
+	began      time.Time
 	// patience is what is left of storeTime.
 	patience time.Duration
 	// read is how many bytes of manifests were read, and cost what all outlines have cost, in such bytes.
@@ -86,13 +92,13 @@ type Reader struct {
 // Reader begins a call.
 func (s *Source) Reader(v *meta.View, repository string) *Reader {
 	return &Reader{
-		source: s, v: v, repository: repository, patience: storeTime,
+		source: s, v: v, repository: repository, began: time.Now(), patience: storeTime,
 		seen: map[meta.Digest]*manifest{}, unplaced: map[meta.Digest][]*adminv1.Platform{},
 	}
 }
 
 // Spent says that a list has cost enough, and should end.
-func (r *Reader) Spent() bool { return r.cost >= enough }
+func (r *Reader) Spent() bool { return r.cost >= enough || time.Since(r.began) >= listTime }
 
 // ok says whether a lookup has found its row, and keeps a failure.
 func (r *Reader) ok(err error) bool {
@@ -151,6 +157,9 @@ func (s *Source) fetch(ctx context.Context, d meta.Digest, blob *metav1.Blob, in
 
 // decode passes over fields of another type than was expected: the rest is still worth showing.
 func decode(body []byte, into any) error {
+	if bytes.Count(body, []byte(",")) > maxValues {
+		return fmt.Errorf("it has more than %d values, and no more are read", maxValues)
+	}
 	err := json.Unmarshal(body, into)
 	if mistyped, ok := errors.AsType[*json.UnmarshalTypeError](err); err == nil || ok && mistyped.Field != "" {
 		return nil

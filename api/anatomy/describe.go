@@ -29,7 +29,8 @@ func (r *Reader) Describe(ctx context.Context, b meta.Browser, d meta.Digest) (*
 		return nil, err
 	}
 	m := r.seen[d]
-	out := &adminv1.DescribeImageResponse{Outline: outline, Annotations: pairs(m.body.Annotations)}
+	all := annotations[map[string]string](m)
+	out := &adminv1.DescribeImageResponse{Outline: outline, Annotations: pairs(all), Gaps: leftOut("annotations", len(all))}
 	if m.unread != nil {
 		out.Gaps = append(out.Gaps, fmt.Sprintf("the manifest is not shown: %v", m.unread))
 	}
@@ -46,6 +47,14 @@ func (r *Reader) Describe(ctx context.Context, b meta.Browser, d meta.Digest) (*
 	return out, r.err
 }
 
+// leftOut is the gap of a list of n items, if it is cut.
+func leftOut(what string, n int) []string {
+	if n <= maxItems {
+		return nil
+	}
+	return []string{fmt.Sprintf("only %d of %d %s are shown", maxItems, n, what)}
+}
+
 // Indexes answers some of those that name a manifest.
 func (r *Reader) Indexes(d meta.Digest) ([]meta.Digest, error) {
 	return r.v.Users(r.repository, d, maxIndexes)
@@ -55,7 +64,7 @@ func (r *Reader) layer(b meta.Browser, of meta.Digest, d descriptor, step string
 	_, err := r.v.Blob(r.repository, d.digest())
 	out := &adminv1.Layer{
 		Digest: d.digest().String(), MediaType: text(d.MediaType), Size: d.size(), CreatedBy: text(step),
-		Title: text(d.Annotations[ocispec.AnnotationTitle]), Absent: !r.ok(err),
+		Title: text(d.Annotations.Title), Absent: !r.ok(err),
 	}
 	if d.digest() == "" {
 		return out
@@ -111,6 +120,9 @@ func (r *Reader) configuration(ctx context.Context, m *manifest, out *adminv1.De
 		err = r.stored(ctx, config.digest(), &c)
 		c.describe(out.GetOutline().GetPlatforms()[0])
 		steps = c.show(into)
+		run := c.Config
+		out.Gaps = slices.Concat(out.Gaps, leftOut("labels", len(run.Labels)), leftOut("variables", len(run.Env)), leftOut("ports", len(run.ExposedPorts)),
+			leftOut("volumes", len(run.Volumes)), leftOut("words of the entrypoint", len(run.Entrypoint)), leftOut("words of the command", len(run.Cmd)))
 	}
 	if err != nil {
 		out.Gaps = append(out.Gaps, fmt.Sprintf("the configuration is not shown: %v", err))

@@ -3,7 +3,9 @@ package anatomy
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -31,18 +33,29 @@ type manifest struct {
 	// unread says why body is empty.
 	unread error
 	body   struct {
-		ArtifactType             string
 		Config                   descriptor
 		Layers, Blobs, Manifests []descriptor
-		Annotations              map[string]string
+		// Annotations are decoded where they are needed: a call keeps hundreds of manifests.
+		Annotations json.RawMessage
 	}
 }
 
 type descriptor struct {
 	MediaType, Digest string
 	Size              int64
-	Annotations       map[string]string
+	Annotations       notes
 	Platform          *platform
+}
+
+// notes are the annotations that mean something here.
+type notes struct {
+	Title     string `json:"org.opencontainers.image.title"`
+	Reference string `json:"vnd.docker.reference.type"`
+	Referred  string `json:"vnd.docker.reference.digest"`
+	// These say what an attestation holds: BuildKit's, cosign 2's and cosign 3's.
+	Built    string `json:"in-toto.io/predicate-type"`
+	Attested string `json:"predicateType"`
+	Bundled  string `json:"dev.sigstore.bundle.predicateType"`
 }
 
 // digest is empty for what is none.
@@ -56,10 +69,10 @@ func (d descriptor) size() int64 { return min(max(d.Size, 0), 1<<40) }
 
 // attests answers the platform that an entry of an index is BuildKit's attestation of; else it is empty.
 func (d descriptor) attests() string {
-	if d.Annotations["vnd.docker.reference.type"] != "attestation-manifest" {
+	if d.Annotations.Reference != "attestation-manifest" {
 		return ""
 	}
-	return d.Annotations["vnd.docker.reference.digest"]
+	return d.Annotations.Referred
 }
 
 type platform struct {
@@ -89,19 +102,45 @@ func (r *Reader) manifest(ctx context.Context, d meta.Digest) *manifest {
 		return nil
 	}
 	m := &manifest{digest: d, row: row}
+	var body json.RawMessage
 	switch {
 	case r.read >= 2*enough:
 		m.unread = errors.New("one call reads no more manifests")
 	case row.GetLarge():
-		m.unread = r.stored(ctx, d, &m.body)
+		m.unread = r.stored(ctx, d, &body)
 	default:
-		body, err := r.v.ManifestBody(d)
+		body, err = r.v.ManifestBody(d)
 		r.ok(err)
-		m.unread = decode(body, &m.body)
+	}
+	if m.unread == nil {
+		m.unread = m.parse(body)
 	}
 	r.read += min(row.GetSize(), maxStored)
 	r.seen[d] = m
 	return m
+}
+
+// parse refuses a key with other capitals. A push checks "layers" and passes over "Layers", which clients in Go take for the same:
+// either list would be wrong for somebody, and the second may hold anything.
+func (m *manifest) parse(body []byte) error {
+	var keys map[string]json.RawMessage
+	if err := decode(body, &keys); err != nil {
+		return err
+	}
+	for key := range keys {
+		for _, known := range []string{"config", "layers", "blobs", "manifests"} {
+			if key != known && strings.EqualFold(key, known) {
+				return fmt.Errorf("it has the key %q, which some clients take for %q and others pass over", key, known)
+			}
+		}
+	}
+	return decode(body, &m.body)
+}
+
+// annotations decodes those of a manifest.
+func annotations[T any](m *manifest) (all T) {
+	_ = decode(m.body.Annotations, &all) // it may have none
+	return all
 }
 
 func (m *manifest) isIndex() bool {

@@ -32,7 +32,7 @@ type attachment struct {
 func (r *Reader) referrers(ctx context.Context, top *manifest, outline *adminv1.Outline) (out []*adminv1.Referrer, more bool) {
 	queue, listed := []subject{{digest: top.digest, into: &out}}, map[meta.Digest]bool{top.digest: true}
 	for _, p := range outline.GetPlatforms() {
-		if d, err := meta.ParseDigest(p.GetDigest()); err == nil && d != top.digest {
+		if d, err := meta.ParseDigest(p.GetDigest()); err == nil && !slices.ContainsFunc(queue, func(s subject) bool { return s.digest == d }) {
 			queue = append(queue, subject{digest: d, platform: cmp.Or(p.GetName(), p.GetDigest()), into: &out})
 		}
 	}
@@ -95,13 +95,13 @@ func (r *Reader) attestations(ctx context.Context, top *manifest) map[string][]a
 	return out
 }
 
-// purpose goes by types, and by the annotations in which BuildKit, cosign 2 and cosign 3 say what an attestation holds.
+// purpose goes by types, and by the annotations that say what an attestation holds.
 func (m *manifest) purpose(tag string) string {
-	const bundled, signing = "dev.sigstore.bundle.predicateType", "https://sigstore.dev/cosign/sign/v1"
-	predicate := m.body.Annotations[bundled]
+	const signing = "https://sigstore.dev/cosign/sign/v1"
+	predicate := annotations[notes](m).Bundled
 	types := []string{m.row.GetArtifactType(), predicate}
 	for _, layer := range m.layers() {
-		types = append(types, layer.MediaType, layer.Annotations["in-toto.io/predicate-type"], layer.Annotations["predicateType"])
+		types = append(types, layer.MediaType, layer.Annotations.Built, layer.Annotations.Attested)
 	}
 	names := func(words ...string) bool {
 		return slices.ContainsFunc(types, func(t string) bool {

@@ -1,0 +1,66 @@
+package anatomy
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+func TestAManifestThatClientsReadInTwoWaysIsNotShown(t *testing.T) {
+	r := newRegistry(t)
+	config, layer := r.config(arm), r.layer("checked")
+	other := r.push(image(config, r.layer("other")))
+	for key, m := range map[string]thing{"Layers": image(config, layer), "MANIFESTS": image(config, layer), "Config": index(other), "layerſ": index(other)} {
+		m.body = fmt.Sprintf("%s,%q:[%s]}", strings.TrimSuffix(m.body, "}"), key, other)
+		got := r.describe(r.push(m))
+		r.is(key, []any{len(got.GetLayers()), got.GetOutline().GetSize(), got.GetOutline().GetPartial(), strings.Contains(fmt.Sprint(got.GetGaps()), key)},
+			[]any{0, sum(m), true, true})
+	}
+}
+
+func TestWhatIsLeftOutOfAnImageIsSaid(t *testing.T) {
+	r := newRegistry(t)
+	var many []string
+	for i := range maxItems + 1 {
+		many = append(many, fmt.Sprintf(`"%d":""`, i))
+	}
+	labels := strings.Join(many, ",")
+	got := r.describe(r.push(image(r.config(`{"config":{"Labels":{`+labels+`}}}`)).saying(`"annotations":{%s}`, labels)))
+	r.is("long lists", got.GetGaps(), "[only 256 of 257 annotations are shown only 256 of 257 labels are shown]")
+	got = r.describe(r.push(image(r.config(`{"history":[0` + strings.Repeat(",0", maxValues+1) + `]}`))))
+	r.is("many small values", got.GetGaps(), "[the configuration is not shown: it has more than 65536 values, and no more are read]")
+}
+
+func TestAPlatformThatIsNamedOftenHasItsReferrersReadOnce(t *testing.T) {
+	r := newRegistry(t)
+	one := r.push(image(r.config(arm)))
+	for i := range 50 {
+		r.attach(one, "a/b", fmt.Sprintf(`"n":"%d"`, i))
+	}
+	cost := func(times int) float64 {
+		all := r.push(index(slices.Repeat([]thing{one}, times)...))
+		return testing.AllocsPerRun(1, func() { r.describe(all) })
+	}
+	if once, often := cost(1), cost(maxItems); often > 4*once {
+		t.Errorf("got %.0f allocations, and %.0f where it is named once", often, once)
+	}
+}
+
+func TestAListEndsWhenItsTimeIsOver(t *testing.T) {
+	r := newRegistry(t)
+	synctest.Test(t, func(t *testing.T) {
+		r.TB = t
+		r.read(func(reader *Reader, _ meta.Browser) error {
+			r.is("at first", reader.Spent(), false)
+			time.Sleep(listTime)
+			r.is("then", reader.Spent(), true)
+			return nil
+		})
+	})
+	r.TB = t
+}
