@@ -74,11 +74,11 @@ func (b Browser) Repositories(project string, q Query) (Page[RepositoryItem], er
 		if read++; search.finds(name) && b.v.decode(name, value, row) {
 			all = append(all, rung[[]byte]{ranked(q.Order, string(name), row.GetCreated(), row.GetBytes()), bytes.Clone(value)})
 		}
-		return nil, read <= MaxSorted
+		return nil, read <= q.mostSorted()
 	})
-	if read > MaxSorted {
+	if read > q.mostSorted() {
 		return Page[RepositoryItem]{}, tooLarge(metav1.Noun_NOUN_REPOSITORY,
-			"order: more than %d repositories are too many to sort: list them by name, or those of one project", MaxSorted)
+			"order: more than %d repositories are too many to sort: list them by name, or those of one project", q.mostSorted())
 	}
 	p, err := turn(sorted(rankOf(q.Order), all), q, item)
 	return p, cmp.Or(b.v.err, err)
@@ -151,10 +151,10 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 		} else if b.v.decode(name, value, row) && !row.GetDeleting() {
 			sums[project] = withRepository(sums[project], row)
 		}
-		return over, read <= MaxSorted
+		return over, read <= q.mostSorted()
 	})
-	if read > MaxSorted {
-		return Page[Project]{}, tooLarge(metav1.Noun_NOUN_PROJECT, "more than %d projects and repositories are too many to sum up: ask for one project", MaxSorted)
+	if read > q.mostSorted() {
+		return Page[Project]{}, tooLarge(metav1.Noun_NOUN_PROJECT, "more than %d projects and repositories are too many to sum up: ask for one project", q.mostSorted())
 	}
 	if only != "" && sums[only] == nil && b.ListsAll(only) {
 		sums[only] = &metav1.Usage{} // it may have a quota, and a trash
@@ -200,7 +200,7 @@ func (b Browser) Sharers(of Link, n, perRepository int) (out []Link, more bool, 
 		}
 		return nil, true
 	}
-	for _, begin := range beginnings(b.rights.Listed()) {
+	for _, begin := range beginnings(b.rights.Reach(policy.Pull)) { // a base layer is in all repositories
 		if !b.v.sweep(digestKey(nil, rangeReference, of.Blob), begin, nil, false, visit) {
 			break
 		}

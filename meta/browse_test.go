@@ -190,6 +190,25 @@ func TestRepositoriesAndProjectsAreThoseThatTheCallerMayList(t *testing.T) {
 	}
 }
 
+func TestTooManyRowsAreNotSortedAndOnlyTheCallersCount(t *testing.T) {
+	v := stocked(t, strings.Fields("a/1 a/2 a/3 b/1 b/2 c/1 d/1"))
+	all, some := v.Browse(viewerOf("**")), v.Browse(viewerOf("a/*1", "b/**"))
+	repositories := func(b Browser, project string, order Order) error {
+		_, err := b.Repositories(project, Query{Order: order, Size: 1, sorted: 3})
+		return err
+	}
+	projects := func(b Browser, only string) error {
+		_, err := b.Projects(only, Query{Size: 1, sorted: 3})
+		return err
+	}
+	for _, err := range []error{repositories(all, "", LargestFirst), repositories(all, "", NewestFirst), projects(all, "")} {
+		if KindOf(err) != metav1.Kind_KIND_TOO_LARGE || !strings.Contains(err.Error(), "more than 3 ") || !strings.Contains(err.Error(), "one project") {
+			t.Errorf("got %v, expected a refusal with the limit and a way out", err)
+		}
+	}
+	closed(t, cmp.Or(repositories(all, "", ByName), repositories(all, "a", LargestFirst), repositories(some, "", OldestFirst), projects(all, "a"), projects(some, "")))
+}
+
 // BenchmarkTagPage reads pages of 50 from a state on disk.
 func BenchmarkTagPage(b *testing.B) {
 	for _, tags := range []int{100_000, 1_000_000} {

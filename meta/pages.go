@@ -52,9 +52,11 @@ type Query struct {
 	// Full may be nil. It is asked before each item but the first, and ends the page early.
 	Full func() bool
 
-	// searched replaces MaxSearched in tests.
-	searched int
+	// searched and sorted replace MaxSearched and MaxSorted in tests.
+	searched, sorted int
 }
+
+func (q Query) mostSorted() int { return cmp.Or(q.sorted, MaxSorted) }
 
 // Page is a part of a list, in its order.
 type Page[T any] struct {

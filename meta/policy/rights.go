@@ -178,11 +178,18 @@ func (r Rights) Patterns(verb Verb) (patterns []string) {
 }
 
 // Listed are patterns that match all repositories which the caller may list, and may match others.
-func (r Rights) Listed() []string {
-	if r.limit == nil || slices.Contains(r.limit.GetRepositories(), Everything) {
-		return r.Patterns(List)
+func (r Rights) Listed() []string { return r.Reach(List) }
+
+// Reach is Listed for any verb.
+func (r Rights) Reach(verb Verb) []string {
+	if r.limit == nil || slices.Contains(r.limit.GetRepositories(), Everything) && RoleHas(r.limit.GetRole(), verb) {
+		return r.Patterns(verb)
 	}
-	return append(r.rules.For(Identity{Subject: Anonymous}, nil).Patterns(List), r.limit.GetRepositories()...)
+	open := r.rules.For(Identity{Subject: Anonymous}, nil).Patterns(verb)
+	if !RoleHas(r.limit.GetRole(), verb) {
+		return open
+	}
+	return append(open, r.limit.GetRepositories()...)
 }
 
 // Act is what happens to a tag.
