@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -37,6 +38,9 @@ func (u usage) GetUsage(ctx context.Context, req *adminv1.GetUsageRequest) (*adm
 		}
 		if err := v.may(policy.List, project+"/**"); err != nil {
 			return err
+		}
+		if !v.Browse(v.rights).ListsAll(project) {
+			return fmt.Errorf("%w; the figures of %s have all names without a slash in them", v.may(policy.List, policy.Everything), project)
 		}
 		now, err := v.Quotas().Of(project)
 		if err == nil {

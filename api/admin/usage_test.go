@@ -50,3 +50,10 @@ func TestUsageRefusesWhatIsNoProjectAndNoSpanOfDays(t *testing.T) {
 	o.want("root", "GetUsage", "{'days':-1}", "invalid_argument")
 	o.want("dev", "GetUsage", "{'project':'pay','days':180}", "!largest")
 }
+
+func TestTheUsageOfLibraryTellsOfBareNamesOnlyWhoMayListThem(t *testing.T) {
+	o := newOffice(t)
+	o.want("root", "GetUsage", "{'project':'library'}", "'days':")
+	o.want("socket", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':[{'name':'r','who':['user:dev'],'role':'viewer','repositories':['library/**']}]}}")
+	o.want("dev", "GetUsage", "{'project':'library'}", "permission_denied", "without a slash")
+}

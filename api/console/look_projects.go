@@ -84,7 +84,7 @@ func (c *Console) project(v *visit) error {
 		List: c.repositories(v, name), Push: c.pushCommand(v, name+"/NAME"),
 	}
 	page.Freezes, page.FreezeProblem = c.frozen(v, page.Pattern)
-	if page.May.Has("list") {
+	if project.GetQuota() != nil { // they may list all of it
 		page.Charts = c.charts(v, name)
 	}
 	return v.render("project", page)
