@@ -12,7 +12,8 @@ import (
 // TestAnUpgradeLosesNoLayer takes a cluster of the previous release to this one, node by node and once back, while all of
 // them take pushes of images with non-distributable layers. As long as both releases run they hold the same rows. Once
 // the command version is finalized, collection keeps the layers that were pushed before it and after it, and frees what is
-// deleted as it did before: there is no trash until somebody sets one. The bytes of the project are counted exactly.
+// deleted as it did before: there is no trash until somebody sets one. The bytes of the project are counted exactly,
+// and tags of either release are listed newest first.
 func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	if *previous == "" {
 		t.Log("NOT RUN: an upgrade needs -chaos.previous=<an earlier pontoon>; make previous builds it where the clone has the commit")
@@ -45,6 +46,9 @@ func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	mixed(d.nodes[0]) // back
 	mixed(d.nodes[0])
 	mixed(d.nodes[2])
+	if out, err := d.nodes[1].cli("tag", "list", foreignRepo, "--sort", "newest"); err == nil || !strings.Contains(out+err.Error(), "finalize") {
+		t.Errorf("tags by time before the upgrade is finalized: got %v\n%s", err, out)
+	}
 	finalize(t, d.nodes[0])
 	f.push(d.nodes[1])
 	f.late(d.nodes[2])
@@ -65,6 +69,7 @@ func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	f.areCounted(d.nodes[2])
 	for _, n := range d.nodes {
 		f.pull(n)
+		f.areOrdered(n)
 	}
 	if out, err := d.nodes[1].cli("gc", "verify"); err != nil {
 		t.Errorf("%v\n%s", err, out)
@@ -145,6 +150,26 @@ func (f *foreigners) areCounted(n *node) {
 		n.decode(&list, "quota", "list", "chaos")
 		if got, used := list.Projects[0], f.stored+len("{}"); list.Counting || got.Used != used || got.Held != 0 || got.Tags != len(f.layers) {
 			return fmt.Errorf("got %+v, want %d bytes used, none held and %d tags", list, used, len(f.layers))
+		}
+		return nil
+	})
+}
+
+// areOrdered waits for the order by time to be filled. It is not that by name, in which t10 stands before t2.
+func (f *foreigners) areOrdered(n *node) {
+	f.t.Helper()
+	eventually(f.t, time.Minute, n.name+" to list the newest tag first", func() error {
+		var list struct {
+			Filling bool
+			Tags    []struct{ Name string }
+		}
+		n.decode(&list, "tag", "list", foreignRepo, "--sort", "newest")
+		whole := !list.Filling && len(list.Tags) == len(f.layers)
+		for i, tag := range list.Tags {
+			whole = whole && tag.Name == fmt.Sprint("t", len(f.layers)-i)
+		}
+		if !whole {
+			return fmt.Errorf("got %+v, want t%d down to t1", list, len(f.layers))
 		}
 		return nil
 	})
