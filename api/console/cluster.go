@@ -53,10 +53,10 @@ func (c *Console) cluster(v *visit) error {
 		return err
 	}
 	page := &clusterPage{GetStatusResponse: status}
-	page.judge(words.Status(status, time.Now(), markTime))
 	if !page.Lost() { // else the other calls would wait, and be refused
 		c.clusterParts(v, page)
 	}
+	page.judge(words.Status(status, time.Now(), markTime))
 	return v.render("cluster", page)
 }
 
@@ -97,7 +97,7 @@ func (c *Console) clusterParts(v *visit, page *clusterPage) {
 }
 
 func (p *clusterPage) judge(lines words.Lines) {
-	grave := slices.ContainsFunc(p.GetMembers(), func(m *adminv1.Member) bool { return m.GetDisk().GetLow() })
+	grave := p.partAils()
 	var advice []sentence
 	for _, s := range sentencesOf(lines) {
 		switch s.Name {
@@ -128,6 +128,15 @@ func (p *clusterPage) judge(lines words.Lines) {
 	default:
 		p.Tone, p.Verdict = good, "cluster.verdict.well"
 	}
+}
+
+// partAils says whether the page shows, below the lines of status, something that needs attention, or could not look.
+func (p *clusterPage) partAils() bool {
+	return cmp.Or(p.CollectionProblem, p.BackupProblem, p.MirrorProblem, p.WebhookProblem) != nil ||
+		slices.ContainsFunc(p.GetMembers(), func(m *adminv1.Member) bool { return m.GetDisk().GetLow() }) ||
+		slices.ContainsFunc(p.Collection, func(s sentence) bool { return s.Name == "trouble" }) ||
+		slices.ContainsFunc(p.Mirrors, func(m *adminv1.Mirror) bool { return p.FeedTone(m.GetState()) == bad }) ||
+		slices.ContainsFunc(p.Webhooks, func(w *adminv1.Webhook) bool { return p.FeedTone(w.GetState()) == bad })
 }
 
 // Lost says that there is no quorum.

@@ -121,7 +121,7 @@ func TestEachPartOfTheClustersPageGoesByItsRightAndFailsAlone(t *testing.T) {
 	p := g.logIn("ann").get(clusterPath)
 	p.has("3 voters, 1 more may fail", "are listed for those who administer them")
 	p.lacks("not allowed")
-	g.logIn("root").get(clusterPath).has("ListMirrors is not implemented", "on, @daily", "Storage by day") // this node has no mirrors
+	g.logIn("root").get(clusterPath).has("something needs attention", "ListMirrors is not implemented", "on, @daily", "Storage by day") // this node has no mirrors
 }
 
 func TestTheClustersPageHasBackupsAndTheLagOfFeeds(t *testing.T) {
@@ -136,6 +136,7 @@ func TestTheClustersPageHasBackupsAndTheLagOfFeeds(t *testing.T) {
 	}
 	p := g.logIn("root").get(clusterPath)
 	p.has("ci failing it answers 500 7 minutes 3", "dr shop/** → far:copy/** active 3 hours 1,000+", "Last backup 3 hours ago", "The newest 5 of 6", "complete 2.0 KiB")
+	p.has("something needs attention") // the webhook does
 	if strings.Contains(p.body, fmt.Sprintf("<code>%032x", 0)) {
 		t.Error("the oldest backup is listed")
 	}
