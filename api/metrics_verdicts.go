@@ -27,7 +27,7 @@ func (m *Metrics) WatchCensus(source func() *CensusFigures) error {
 	}
 	return m.registry.Register(&censusCollector{
 		source:    source,
-		images:    desc("pontoon_verdict_images", "tagged images that are signed, unsigned, untrusted, expired, revoked or pending.", "signatures"),
+		images:    desc("pontoon_verdict_images", "tagged images that are signed, unsigned, unverified, untrusted, expired, revoked or pending.", "signatures"),
 		findings:  desc("pontoon_verdict_vulnerable_images", "tagged images by the highest severity of their findings.", "severity"),
 		platforms: desc("pontoon_verdict_platforms", "platforms of tagged images that a scanner is for: scanned, unscannable or unscanned.", "scan"),
 		ruled:     desc("pontoon_verdict_ruled_tags", "tags that a requirement or a gate is about."),
@@ -53,7 +53,7 @@ func (c *censusCollector) Collect(ch chan<- prometheus.Metric) {
 	show := func(desc *prometheus.Desc, n int, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(n), labels...)
 	}
-	for _, state := range []string{"signed", "unsigned", "untrusted", "expired", "revoked", "pending"} {
+	for _, state := range []string{"signed", "unsigned", "unverified", "untrusted", "expired", "revoked", "pending"} {
 		show(c.images, f.Signatures[state], state)
 	}
 	for _, severity := range []string{"critical", "high", "medium", "low", "negligible", "unknown"} {

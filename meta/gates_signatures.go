@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -200,7 +199,7 @@ func (j *judging) hear(s *metav1.Signer, on *dossier) word {
 	switch {
 	case on.revoked != nil:
 		return word{standing: Unmet, why: revokedWhy(on.revoked)}
-	case !reaches(s.GetRepositories(), j.repository), policy.Covers(s.GetExcept(), j.repository):
+	case !vouchesIn(s, j.repository):
 		return word{standing: Unmet, why: s.GetName() + " does not vouch in this repository"}
 	}
 	why, stale := "", make([]bool, len(on.verdicts))

@@ -15,11 +15,13 @@ const (
 	Unsigned = "unsigned"
 	// Unexamined: it has signatures, and no verdict that has seen them all.
 	Unexamined = "pending"
+	// Unverified: it has signatures, and the policy has no signer for its repository to hold them against.
+	Unverified = "unverified"
 )
 
 // Summary is an image in a few figures, whatever rules there are.
 type Summary struct {
-	// Signatures is Signed, Unsigned or Unexamined, or why none counts: revoked, expired or untrusted.
+	// Signatures is Signed, Unsigned, Unexamined or Unverified, or why none counts: revoked, expired or untrusted.
 	Signatures string
 	// Signers vouch for it, by name.
 	Signers []string
@@ -91,12 +93,18 @@ func (v *View) vouchedBy(repository string, d Digest, now int64) (state string, 
 		return Unexamined, nil, v.err
 	case v.unsigned(repository, d):
 		return Unsigned, nil, v.err
+	case !slices.ContainsFunc(v.verdicts.GetSigners(), func(s *metav1.Signer) bool { return vouchesIn(s, repository) }):
+		return Unverified, nil, v.err
 	}
 	judged, err := v.Judged(repository, d, now)
 	if slices.ContainsFunc(judged, func(j Judged) bool { return j.Result == "expired" }) {
 		return "expired", nil, err
 	}
 	return "untrusted", nil, err
+}
+
+func vouchesIn(s *metav1.Signer, repository string) bool {
+	return reaches(s.GetRepositories(), repository) && !policy.Covers(s.GetExcept(), repository)
 }
 
 // Judged is a signature as the present policy and revocations see it.
@@ -116,7 +124,7 @@ func (v *View) Judged(repository string, d Digest, now int64) (out []Judged, err
 		}
 		j := Judged{Row: row, Result: "valid", Reason: row.GetReason()}
 		for _, s := range v.verdicts.GetSigners() {
-			if bytes.Equal(s.GetId(), row.GetSigner()) && reaches(s.GetRepositories(), repository) && !policy.Covers(s.GetExcept(), repository) {
+			if bytes.Equal(s.GetId(), row.GetSigner()) && vouchesIn(s, repository) {
 				j.Signer = s.GetName()
 			}
 		}

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -70,6 +71,7 @@ func (b browse) describe(ctx context.Context, v sight, repository, reference str
 	out.Verbs, out.Proxied = b.verbs(v, repository), repositoryOf(repository, row).GetProxied()
 	if tag, err := v.Tag(repository, reference); err == nil { // a digest is none
 		out.Tag = v.tag(repository, meta.TagItem{Name: reference, Tag: tag})
+		out.Tag.Undeletable = v.undeletable(repository, reference, out.GetVerbs())
 	}
 	if out.Outline.Verdict, err = tagVerdict(v.View, repository, out.GetTag().GetName(), d, time.Now().UnixNano()); err != nil {
 		return nil, err
@@ -100,6 +102,17 @@ func (v sight) tag(repository string, it meta.TagItem) *adminv1.Tag {
 		out.Protections = append(out.Protections, p.GetName())
 	}
 	return out
+}
+
+// undeletable is why a caller with delete among their verbs may not delete a tag; else it is empty.
+func (v sight) undeletable(repository, tag string, verbs []string) string {
+	if !slices.Contains(verbs, string(policy.Delete)) {
+		return ""
+	}
+	if err := v.guard(repository).DropTag(tag); err != nil {
+		return err.Error()
+	}
+	return ""
 }
 
 // verbs are those that the caller has on a name or a pattern.

@@ -52,12 +52,16 @@ func (r *repositories) ListTags(ctx context.Context, req *adminv1.ListTagsReques
 		if err != nil {
 			return err
 		}
+		out.Repository, out.Verbs = repositoryOf(name, row), r.verbs(v, name)
 		var unread error
 		images, outlines := r.images.Reader(v.View, name), req.GetOutlines() && v.rights.Allows(policy.Pull, name)
-		q.Full, q.WithoutAttached = images.Spent, req.GetWithoutAttached()
+		if q.WithoutAttached = req.GetWithoutAttached(); outlines {
+			q.Full = images.Spent
+		}
 		page, err := meta.TagPage(v.View, name, q, func(it meta.TagItem) *adminv1.Tag {
 			tag, d := v.tag(name, it), meta.Digest(it.GetDigest())
-			if outlines && unread == nil {
+			if unread = cmp.Or(unread, ctx.Err()); outlines && unread == nil { // who types on has left
+				tag.Undeletable = v.undeletable(name, it.Name, out.GetVerbs())
 				if tag.Outline, unread = images.Outline(ctx, d); unread == nil {
 					tag.Outline.Verdict, unread = tagSummary(v.View, name, it.Name, d, now)
 				}
@@ -66,7 +70,6 @@ func (r *repositories) ListTags(ctx context.Context, req *adminv1.ListTagsReques
 		})
 		out.Tags, out.NextPageToken, out.PreviousPageToken, out.Unfinished = page.Items, page.Next, page.Previous, page.Unfinished
 		out.Filling = (q.Order == meta.NewestFirst || q.Order == meta.OldestFirst) && v.Unordered(name)
-		out.Repository, out.Verbs = repositoryOf(name, row), r.verbs(v, name)
 		return cmp.Or(err, unread, images.Place(ctx))
 	})
 }

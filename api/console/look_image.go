@@ -15,17 +15,27 @@ type imageHead struct {
 	May               verbs
 	Pinned            bool
 	Protections       []string
+	// Undeletable is the server's sentence on why this tag stays. It and Freezes take the buttons that delete away.
+	Undeletable   string
+	Freezes       []*adminv1.Freeze
+	FreezeProblem *problem
 	// Gone says that the tag is known to name nothing now.
 	Gone bool
 	// Tab is image, verdict or history.
 	Tab string
 }
 
-func imageHeadOf(tab, repository string, image *adminv1.DescribeImageResponse) imageHead {
-	return imageHead{
+func (c *Console) imageHead(v *visit, tab string, image *adminv1.DescribeImageResponse) imageHead {
+	repository := v.query("repository")
+	head := imageHead{
 		Repository: repositoryName(repository), Tag: image.GetTag().GetName(), Digest: image.GetManifest().GetDigest(), Kind: kindKey(image.GetOutline()),
 		May: image.GetVerbs(), Pinned: image.GetOutline().GetPinned(), Protections: image.GetTag().GetProtections(), Tab: tab,
+		Undeletable: image.GetTag().GetUndeletable(),
 	}
+	if head.May.Has("list") {
+		head.Freezes, head.FreezeProblem = c.frozen(v, repository)
+	}
+	return head
 }
 
 // Reference is the tag, or else the digest.
@@ -54,8 +64,6 @@ type imagePage struct {
 	ContentProblem *problem
 	Attached       []referrerNode
 	Annotations    []labelRow
-	Freezes        []*adminv1.Freeze
-	FreezeProblem  *problem
 }
 
 type platformRow struct {
@@ -70,13 +78,10 @@ func (c *Console) image(v *visit) error {
 	if image == nil {
 		return err
 	}
-	head := imageHeadOf("image", v.query("repository"), image)
+	head := c.imageHead(v, "image", image)
 	page := imagePage{
 		Head: head, DescribeImageResponse: image, Verdict: badgesOf(image.GetOutline().GetVerdict()), Annotations: labelsOf(image.GetAnnotations()),
 		Pulls: c.pullable(v, head.Repository, head.Tag, head.Digest, image.GetOutline()).commands(),
-	}
-	if head.May.Has("list") {
-		page.Freezes, page.FreezeProblem = c.frozen(v, head.Repository.Name())
 	}
 	page.Attached = page.tree(image.GetReferrers())
 	if image.GetConfiguration() != nil || len(image.GetLayers()) > 0 {
@@ -120,25 +125,13 @@ func (c *Console) choosePlatform(v *visit, page *imagePage) {
 
 type referrerNode struct {
 	*adminv1.Referrer
-	URL string
-	// PlatformName is empty for what is attached to the image itself.
-	PlatformName string
-	Below        []referrerNode
+	URL   string
+	Below []referrerNode
 }
 
 func (p imagePage) tree(referrers []*adminv1.Referrer) (nodes []referrerNode) {
 	for _, r := range referrers {
-		nodes = append(nodes, referrerNode{r, p.Head.Repository.ImageURL(r.GetDigest()), platformName(p.GetOutline(), r.GetPlatform()), p.tree(r.GetReferrers())})
+		nodes = append(nodes, referrerNode{r, p.Head.Repository.ImageURL(r.GetDigest()), p.tree(r.GetReferrers())})
 	}
 	return nodes
-}
-
-// platformName answers the name of the platform that has the digest, or else the argument.
-func platformName(outline *adminv1.Outline, digest string) string {
-	for _, p := range outline.GetPlatforms() {
-		if p.GetDigest() == digest {
-			return cmp.Or(p.GetName(), digest)
-		}
-	}
-	return digest
 }

@@ -189,16 +189,22 @@ func TestASignatureCountsOnlyOnceItIsExamined(t *testing.T) {
 	image := s.plain("shop/app", "a", "v1")
 	signature := packedDigest(s.artifact("shop/app", "application/vnd.cncf.notary.signature", &image)).Bytes()
 	p := s.get(shopApp.VerdictURL("v1"))
-	p.has("not examined yet")
-	p.lacks("Signed", "Nobody has signed")
+	p.has("Signature not verified", "names no signer")
+	p.lacks("Signed", "Untrusted", "Nobody has signed")
 
 	signer := &metav1.Signer{Name: "release", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: "key"}}}
-	s.command(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: &metav1.VerdictPolicy{Signers: []*metav1.Signer{signer}}}}})
+	for revision, step := range [][2]string{{"bank/**", "Signature not verified"}, {"shop/**", "not examined yet"}} {
+		signer.Repositories = []string{step[0]}
+		s.command(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{
+			Revision: uint64(revision), Policy: &metav1.VerdictPolicy{Signers: []*metav1.Signer{signer}},
+		}}})
+		s.get(shopApp.VerdictURL("v1")).has(step[1])
+	}
 	id := meta.SignerID(signer)
 	s.command(&metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: "shop/app", Digest: packedDigest(image).Bytes(), Verdict: &metav1.Verdict{
-		Seen: [][]byte{signature}, Signers: [][]byte{id}, Policy: 1,
+		Seen: [][]byte{signature}, Signers: [][]byte{id}, Policy: 2,
 		Judgements: []*metav1.Judgement{{Manifest: signature, Signer: id, Format: "notation", Identity: "CN=ci", Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID}},
 	}}}})
 	s.get(shopApp.URL()).has("Signed")
-	s.get(shopApp.VerdictURL("v1")).has("Signed release", "release CN=ci Valid", "revision 1 of the policy")
+	s.get(shopApp.VerdictURL("v1")).has("Signed release", "release CN=ci Valid", "revision 2 of the policy")
 }

@@ -146,6 +146,13 @@ func TestAFreezeIsToldWhereItHolds(t *testing.T) {
 	s.command(&metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: &metav1.SetFreeze{Repositories: "shop/a*", Reason: "the sale", Ttl: int64(time.Hour)}}})
 	s.get("/ui/repositories/shop/app").has("shop/a* is frozen until", "the sale")
 	s.get(shopApp.ImageURL("v1")).has("the sale")
+	s.get("/ui/repositories/shop/db").has("Delete v1")
+	for _, page := range []string{shopApp.URL(), shopApp.ImageURL("v1"), shopApp.VerdictURL("v1")} {
+		p := s.get(page)
+		if p.has("the sale"); strings.Contains(p.body, "/ui/delete") {
+			t.Errorf("%s offers to delete what is frozen", page)
+		}
+	}
 	s.get("/ui/repositories/shop/db").lacks("frozen")
 	s.get("/ui/projects/shop").lacks("frozen")
 }
@@ -204,14 +211,31 @@ func TestAListThatIsNotWholeSaysSo(t *testing.T) {
 	s := newShelf(t)
 	s.plain("shop/app", "a", "v1")
 	s.changeTags(func(_ *adminv1.ListTagsRequest, res *adminv1.ListTagsResponse) error {
-		res.Unfinished, res.Filling, res.NextPageToken = true, true, "further"
+		res.Unfinished, res.NextPageToken = true, "further"
 		return nil
 	})
 	p := s.get("/ui/repositories/shop/app?q=x")
-	p.has("not searched yet", "older tags may be missing")
+	p.has("not searched yet")
 	p.lacks("No tag matches")
 	if got := p.linkOf("Search on"); got != "/ui/repositories/shop/app?page=further&q=x" {
 		t.Errorf("the search goes on at %q", got)
+	}
+}
+
+func TestAnOrderThatIsBeingFilledDoesNotSayThatThereAreNoTags(t *testing.T) {
+	s := newShelf(t)
+	s.plain("shop/app", "a", "v1")
+	s.changeTags(func(req *adminv1.ListTagsRequest, res *adminv1.ListTagsResponse) error {
+		if res.Filling = req.GetOrder() == adminv1.Order_ORDER_NEWEST; res.GetFilling() {
+			res.Tags = nil
+		}
+		return nil
+	})
+	for _, page := range []string{shopApp.URL(), shopApp.URL() + "?q=v1"} {
+		p := s.get(page)
+		p.has("older tags may be missing")
+		p.lacks("No tag")
+		s.click(p, "Sort by name").lists("v1")
 	}
 }
 

@@ -4,6 +4,10 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 func TestLinksAndColumnsFollowTheVisitorsRights(t *testing.T) {
@@ -63,4 +67,43 @@ func TestNothingIsShownOfWhatTheVisitorMayNotSee(t *testing.T) {
 	}
 	s.logIn("ben").get("/ui/repositories/bank/core").lacks("v7")
 	s.logIn("root").get(shopApp.ImageURL("v1")).has("bank/core:v7")
+}
+
+func TestDeleteIsOfferedOnlyForTagsThatTheVisitorCanDelete(t *testing.T) {
+	s := shelfOn(t, newLoginRig)
+	pinned, signed := s.plain("shop/app", "a", "pinned"), s.plain("shop/app", "b", "v1", "stays")
+	signature := "sha256-" + signed.Digest.Encoded() + ".sig"
+	s.plain("shop/app", "signature", signature)
+	s.plain("shop/app", "c", "dev")
+	s.command(&metav1.Command{Kind: &metav1.Command_SetPin{SetPin: &metav1.SetPin{Repository: "shop/app", Digest: packedDigest(pinned).Bytes(), Name: "prod", Ttl: int64(time.Hour)}}})
+	s.logIn("root")
+	var revision uint64
+	s.must(s.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+		revision = v.Access().Rules().Policy().GetRevision()
+		return nil
+	}))
+	s.rig.command(`apply_policy {revision: %d sections: "protect" policy {
+		protections {name: "releases" repositories: "shop/**" tags: "v*" delete: "nobody"}
+		protections {name: "unmoved" repositories: "shop/**" tags: "stays" move: "nobody"}}}`, revision)
+
+	list := s.get(shopApp.URL() + "?attached=1")
+	for tag, why := range map[string]string{"dev": "", "stays": "", "v1": "protected by rule releases", signature: "holds signatures", "pinned": "is pinned by"} {
+		image := s.get(shopApp.ImageURL(tag))
+		if offered := why == ""; (list.linkOf("Delete "+tag) != "") != offered || (image.linkOf("Delete tag") != "") != offered {
+			t.Errorf("%s: expected Delete to be offered: %v", tag, offered)
+		}
+		list.has(why)
+		image.has(why)
+	}
+}
+
+func TestTheChartsOfLibraryAreForWhoMayListItsBareNames(t *testing.T) {
+	s := shelfOn(t, newLoginRig)
+	s.plain("library/go", "a", "v1")
+	s.plain("secret", "b", "v1")
+	s.grant("user:ann", "viewer", "library/**")
+	p := s.logIn("ann").get("/ui/projects/library")
+	p.lists("library/go")
+	p.lacks("Storage by day")
+	s.logIn("root").get("/ui/projects/library").has("Storage by day")
 }

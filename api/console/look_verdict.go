@@ -105,7 +105,7 @@ func (c *Console) verdict(v *visit) error {
 	if image == nil {
 		return err
 	}
-	page := verdictPage{Head: imageHeadOf("verdict", v.query("repository"), image), outline: image.GetOutline(), Search: v.search("look.search.findings", "repository", "reference", "severity")}
+	page := verdictPage{Head: c.imageHead(v, "verdict", image), outline: image.GetOutline(), Search: v.search("look.search.findings", "repository", "reference", "severity")}
 	// By digest, so that a tag which moves meanwhile does not put one image's findings under another's name.
 	page.ExplainVerdictResponse, err = ask(v, c.calls.Verdict.ExplainVerdict, &adminv1.ExplainVerdictRequest{
 		Repository: page.Head.Repository.Name(), Reference: page.Head.Digest, Tag: page.Head.Tag, Severity: v.query("severity"),
@@ -168,8 +168,15 @@ func pageOf[Row any](v *visit, rows []Row) ([]Row, pager) {
 // Judge is judge for the template.
 func (verdictPage) Judge(word string) judged { return judge(word) }
 
-// PlatformName takes a digest.
-func (p verdictPage) PlatformName(digest string) string { return platformName(p.outline, digest) }
+// PlatformName answers the name of the platform that has the digest, or else that.
+func (p verdictPage) PlatformName(digest string) string {
+	for _, platform := range p.outline.GetPlatforms() {
+		if platform.GetDigest() == digest {
+			return cmp.Or(platform.GetName(), digest)
+		}
+	}
+	return digest
+}
 
 func (f *findingRow) rank() metav1.Severity {
 	severity, _ := meta.ParseSeverity(f.GetSeverity()) // an unknown one is the lowest

@@ -383,7 +383,7 @@ type ListTagsRequest struct {
 	// A part of the name, in either case.
 	Search string `protobuf:"bytes,4,opt,name=search,proto3" json:"search,omitempty"`
 	Order  Order  `protobuf:"varint,5,opt,name=order,proto3,enum=pontoon.admin.v1.Order" json:"order,omitempty"`
-	// Give each tag its outline, if the caller may pull. A page of very large indexes then ends early.
+	// Give each tag its outline, if the caller may pull. A page that costs too much then ends early.
 	Outlines bool `protobuf:"varint,6,opt,name=outlines,proto3" json:"outlines,omitempty"`
 	// Leave out the tags that attach something to an image, such as sha256-….sig.
 	WithoutAttached bool `protobuf:"varint,7,opt,name=without_attached,json=withoutAttached,proto3" json:"without_attached,omitempty"`
@@ -578,7 +578,10 @@ type Tag struct {
 	// For a tag such as sha256-….sig: the digest of the image that it attaches something to.
 	Subject string `protobuf:"bytes,7,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The names of the protections that match it.
-	Protections   []string `protobuf:"bytes,8,rep,name=protections,proto3" json:"protections,omitempty"`
+	Protections []string `protobuf:"bytes,8,rep,name=protections,proto3" json:"protections,omitempty"`
+	// With outlines and in a description, for a caller who may delete there: why a rule, a protection or a pin would refuse
+	// them this tag. Freezes are not asked.
+	Undeletable   string `protobuf:"bytes,9,opt,name=undeletable,proto3" json:"undeletable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -667,6 +670,13 @@ func (x *Tag) GetProtections() []string {
 		return x.Protections
 	}
 	return nil
+}
+
+func (x *Tag) GetUndeletable() string {
+	if x != nil {
+		return x.Undeletable
+	}
+	return ""
 }
 
 // Outline is an image in one line.
@@ -1568,7 +1578,7 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\n" +
 	"repository\x18\x06 \x01(\v2\x1c.pontoon.admin.v1.RepositoryR\n" +
 	"repository\x12\x14\n" +
-	"\x05verbs\x18\a \x03(\tR\x05verbs\"\x8f\x02\n" +
+	"\x05verbs\x18\a \x03(\tR\x05verbs\"\xb1\x02\n" +
 	"\x03Tag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x122\n" +
@@ -1577,7 +1587,8 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\brevision\x18\x05 \x01(\x04R\brevision\x123\n" +
 	"\aoutline\x18\x06 \x01(\v2\x19.pontoon.admin.v1.OutlineR\aoutline\x12\x18\n" +
 	"\asubject\x18\a \x01(\tR\asubject\x12 \n" +
-	"\vprotections\x18\b \x03(\tR\vprotections\"\x89\x03\n" +
+	"\vprotections\x18\b \x03(\tR\vprotections\x12 \n" +
+	"\vundeletable\x18\t \x01(\tR\vundeletable\"\x89\x03\n" +
 	"\aOutline\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.pontoon.admin.v1.ImageKindR\x04kind\x12\x1d\n" +
 	"\n" +

@@ -414,7 +414,8 @@ type TagVerdict struct {
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
 	Digest     string                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
-	// signed, unsigned, untrusted, expired, revoked, or pending until its signatures are examined.
+	// signed, unsigned, untrusted, expired, revoked, pending until its signatures are examined, or unverified where the policy has
+	// no signer for its repository.
 	Signed  string   `protobuf:"bytes,4,opt,name=signed,proto3" json:"signed,omitempty"`
 	Signers []string `protobuf:"bytes,5,rep,name=signers,proto3" json:"signers,omitempty"`
 	// How many images in it can be scanned, and how many of them were.
