@@ -33,7 +33,7 @@ func newCookieHolder(t *testing.T, cookies ...*http.Cookie) cookieHolder {
 func (c cookieHolder) session() *http.Cookie {
 	c.t.Helper()
 	for _, cookie := range c.Jar.Cookies(&url.URL{Scheme: "http", Host: "127.0.0.1", Path: "/ui/"}) {
-		if cookie.Name == "pontoon-session" {
+		if strings.HasPrefix(cookie.Name, "pontoon-session-") {
 			return cookie
 		}
 	}

@@ -393,6 +393,9 @@ func TestNobodyComesFromElsewhereBeforeTheUpgradeIsFinal(t *testing.T) {
 	v := state.View()
 	defer v.Close()
 	l, _ := byForeignToken(foreignServer{}, pack(ForeignToken{Expires: time.Now()}))
-	d := newLedger(t).door(t, "n1")
+	old := newLedger(t)
+	d := old.door(t, "n1")
 	d.expect(d.judge(v, at("GET", "/v2/", ""), l, nil), "the cluster has 6: finalize")
+	old.behind = v
+	d.expect(d.Entrance(at("GET", "/ui/login", "")), "the cluster has 6: finalize") // and no form asks for a password in vain
 }

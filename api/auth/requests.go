@@ -20,7 +20,7 @@ type requests struct {
 }
 
 // Limiter answers a function that counts one request of an identity, and refuses it beyond Config.RequestsPerMinute as the
-// brakes refuse a login. Who has not logged in counts by address. It is nil without a limit. Call it once.
+// brakes refuse a login. Who has not logged in counts by address. It is nil without a limit. Each has turns of its own.
 func (a *Authenticator) Limiter() func(*http.Request, policy.Identity) error {
 	rate := a.cfg.RequestsPerMinute
 	if rate == 0 {

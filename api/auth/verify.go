@@ -52,12 +52,14 @@ type userSet struct {
 	lines  map[string]string
 	former map[string]bool
 	told   atomic.Bool
+	// changed has, for users of this reading, when this process last saw their line come, in Unix nanoseconds. Nothing: before its start.
+	changed map[string]int64
 }
 
 // newUserSet follows the reading before; nil: it is the first.
 func newUserSet(hashes map[string][]byte, ttl time.Duration, before *userSet) *userSet {
 	u := &userSet{hashes: hashes, ok: newMemory[struct{}](ttl, maxRemembered), failed: newMemory[bool](failedTTL, maxRemembered),
-		lines: map[string]string{}, former: map[string]bool{}}
+		lines: map[string]string{}, former: map[string]bool{}, changed: map[string]int64{}}
 	highest := 0
 	for user, hash := range hashes {
 		u.lines[user] = fingerprint(user, hash)
@@ -74,6 +76,13 @@ func newUserSet(hashes map[string][]byte, ttl time.Duration, before *userSet) *u
 	for user, line := range before.lines {
 		if u.lines[user] != line {
 			u.former[line] = true
+		}
+	}
+	for user, line := range u.lines {
+		if before.lines[user] != line {
+			u.changed[user] = time.Now().UnixNano()
+		} else if at, ok := before.changed[user]; ok {
+			u.changed[user] = at
 		}
 	}
 	return u

@@ -6,6 +6,8 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/base64"
+	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -20,6 +22,9 @@ const MaxSession = 30 * 24 * time.Hour
 
 // sessionCookie holds the subject in base64, a dot, and 130 random bits. The ledger has its SHA-256.
 const sessionCookie = "pontoon-session"
+
+// ErrSessionEnded is Visitor.Ended where there is no more to say: its time is over, or it has no row.
+var ErrSessionEnded = unauthenticated("the session has ended")
 
 // Visitor is who looks at the console: a user, policy.Anonymous, or in a registry without logins policy.Passerby.
 type Visitor struct {
@@ -92,7 +97,7 @@ type claim struct {
 
 func (a *Authenticator) cookieOf(r *http.Request) (claim, bool) {
 	s, err := a.siteOf(r)
-	if err != nil || a.users == nil || a.cfg.Ledger == nil {
+	if err != nil {
 		return claim{}, false
 	}
 	value := s.read(r, sessionCookie)
@@ -104,8 +109,8 @@ func (a *Authenticator) cookieOf(r *http.Request) (claim, bool) {
 // row answers the session of a cookie. Its refusal is the same for one that was made up (U2).
 func (c claim) row(v *meta.View) (*metav1.Session, error) {
 	row, err := v.Access().Session(c.subject, meta.SecretID(c.sum))
-	if err == nil && subtle.ConstantTimeCompare(c.sum[:], row.GetSha256()) != 1 {
-		return nil, unauthenticated("the session has ended")
+	if err == nil && (subtle.ConstantTimeCompare(c.sum[:], row.GetSha256()) != 1 || time.Now().UnixNano() >= row.GetExpires()) {
+		return nil, ErrSessionEnded
 	}
 	return row, err
 }
@@ -123,6 +128,10 @@ func (a *Authenticator) resume(v *meta.View, r *http.Request, c claim) (*login, 
 	}}
 	if l.Method == ModeHtpasswd {
 		l.line = l.Secret
+		// With other salts only the node of the login can revoke the line, and that may be down for as long as a session lasts.
+		if set, name := a.users.set(), strings.TrimPrefix(c.subject, policy.KindUser); set.lines[name] != l.line && set.changed[name] > row.GetCreated().GetWallTime() {
+			return nil, unauthenticated("the password of %s has changed", c.subject)
+		}
 	}
 	return l, a.judge(v, r, l, nil)
 }
@@ -146,10 +155,11 @@ func (a *Authenticator) Entrance(r *http.Request) error {
 }
 
 func (a *Authenticator) entrance(r *http.Request) (site, error) {
-	if a.users == nil || a.cfg.Ledger == nil {
-		return site{}, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "this registry has no logins")
+	s, err := a.siteOf(r)
+	if err != nil {
+		return s, err
 	}
-	return a.siteOf(r)
+	return s, a.local(func(v *meta.View) error { return v.Access().Sessions() })
 }
 
 // byForm refuses a machine's credentials by their shape, before anybody is asked.
@@ -179,9 +189,6 @@ func (a *Authenticator) enter(w http.ResponseWriter, r *http.Request, s site, l 
 }
 
 func (a *Authenticator) openSession(w http.ResponseWriter, r *http.Request, s site, l *login) error {
-	if err := a.local(func(v *meta.View) error { return v.Access().Sessions() }); err != nil {
-		return err
-	}
 	if l.line != "" { // with or without rules: only its row ends a line on all nodes
 		if err := a.recordLine(r.Context(), l, func(*meta.View) bool { return true }, true); err != nil {
 			return err
@@ -203,12 +210,20 @@ func (a *Authenticator) openSession(w http.ResponseWriter, r *http.Request, s si
 	return nil
 }
 
-// LogOut removes the browser's cookie, and ends its session on every node. After an error a copy of the cookie may still count.
+// ErrNotTold is in the chain of a logout that holds in this browser alone: a copy of the cookie may still count.
+var ErrNotTold = errors.New("the cluster was not told of the logout")
+
+// LogOut removes the browser's cookie, and ends its session on every node. After any error but ErrNotTold it has done neither.
 func (a *Authenticator) LogOut(w http.ResponseWriter, r *http.Request) error {
-	if s, err := a.siteOf(r); err == nil {
-		s.remove(w, sessionCookie)
+	s, err := a.siteOf(r)
+	if err != nil {
+		return err
 	}
-	return a.endSession(r)
+	s.remove(w, sessionCookie)
+	if err := a.endSession(r); err != nil {
+		return fmt.Errorf("%w: %w", ErrNotTold, err)
+	}
+	return nil
 }
 
 // endSession is the node's act under the user's name: a login that does not count just now may count again.

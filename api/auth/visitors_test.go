@@ -17,6 +17,12 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
+// The names of the cookie in the cluster of meta.Solo.
+const (
+	localCookie  = "pontoon-session-5364f2f2"
+	secureCookie = "__Host-" + localCookie
+)
+
 // browser keeps the cookies of https://registry.test.
 type browser map[string]string
 
@@ -71,7 +77,7 @@ func TestASessionHoldsOnEveryNodeUntilItsLogout(t *testing.T) {
 		l.behind = before
 		two.expect(two.visitor(ann), "is user:ann")
 		l.behind = nil
-		stolen := browser{"__Host-" + sessionCookie: ann["__Host-"+sessionCookie]}
+		stolen := browser{secureCookie: ann[secureCookie]}
 		two.expect(two.visitor(stolen), "is user:ann")
 		two.expect(ann.does("/ui/logout", two.LogOut), "<yes>")
 		if len(ann) != 0 {
@@ -86,7 +92,7 @@ func TestASessionHoldsOnEveryNodeUntilItsLogout(t *testing.T) {
 func TestALoginEndsTheSessionThatItReplaces(t *testing.T) {
 	d := newLedger(t).door(t, "n1")
 	b := d.browser("ann", "ann")
-	former := browser{"__Host-" + sessionCookie: b["__Host-"+sessionCookie]}
+	former := browser{secureCookie: b[secureCookie]}
 	d.expect(b.logIn(d, "ben", "wrong"), "is wrong")
 	d.expect(d.visitor(b), "is user:ann")
 	d.expect(b.logIn(d, "ben", "ben"), "<yes>")
@@ -129,11 +135,29 @@ func TestASessionEndsWithWhatItCameFrom(t *testing.T) {
 	})
 }
 
+func TestASessionEndsWithItsPasswordWhileTheNodeOfItsLoginIsDown(t *testing.T) {
+	elsewhere(t, func(down *door, l *ledger, _ *world) {
+		d := l.door(t, "n2") // with other salts
+		ann, ben := down.browser("ann", "ann"), down.browser("ben", "ben")
+		kept := entry(t, "ann", "new") + "ben:" + string(d.users.set().hashes["ben"]) + "\n"
+		for _, content := range []string{kept, kept + entry(t, "carla", "c")} {
+			time.Sleep(time.Minute)
+			rewrite(t, d.cfg.Path, content)
+			time.Sleep(time.Minute)
+			d.expect(d.visitor(ann), "the password of user:ann has changed")
+			d.expect(d.visitor(ben), "is user:ben")
+		}
+		rewrite(t, down.cfg.Path, entry(t, "ann", "new"))
+		time.Sleep(time.Minute)
+		d.expect(d.visitor(down.browser("ann", "new")), "is user:ann")
+	})
+}
+
 func TestACookieOpensTheConsoleAloneAndNothingElseOpensThat(t *testing.T) {
 	l := newLedger(t, someRules)
 	d := l.door(t, "n1")
 	b := d.browser("ann", "ann")
-	value := b["__Host-"+sessionCookie]
+	value := b[secureCookie]
 	d.says(b.at("/v2/team/app/manifests/v1"), []policy.Access{pullApp}, "UNAUTHENTICATED")
 	d.says(b.at("/pontoon.admin.v1.AccessService/ListTokens"), nil, "UNAUTHENTICATED")
 	d.pulls(as("ann", value), "UNAUTHENTICATED")
@@ -146,9 +170,9 @@ func TestACookieOpensTheConsoleAloneAndNothingElseOpensThat(t *testing.T) {
 	}
 	name, random, _ := strings.Cut(value, ".")
 	for _, wrong := range []string{"", ".", name, name + ".", value + "A", base64.RawURLEncoding.EncodeToString([]byte("user:ben")) + "." + random, "AA." + random} {
-		d.expect(d.visitor(browser{"__Host-" + sessionCookie: wrong}), "is anonymous")
+		d.expect(d.visitor(browser{secureCookie: wrong}), "is anonymous")
 	}
-	d.expect(d.visitor(browser{sessionCookie: value}), "is anonymous") // as a neighbour in the domain could set it
+	d.expect(d.visitor(browser{localCookie: value}), "is anonymous") // as a neighbour in the domain could set it
 }
 
 func TestTheFormIsBrakedAndHeardAsAnyLogin(t *testing.T) {
@@ -172,7 +196,7 @@ func TestTheFormIsBrakedAndHeardAsAnyLogin(t *testing.T) {
 }
 
 func TestNoPasswordOrCookieCrossesANetworkInTheClear(t *testing.T) {
-	const secure, local, refused = "__Host-pontoon-session; Path=/; HttpOnly; Secure; SameSite=Lax", "pontoon-session; Path=/ui/; HttpOnly; SameSite=Lax", "KIND_PRECONDITION"
+	const secure, local, refused = secureCookie + "; Path=/; HttpOnly; Secure; SameSite=Lax", localCookie + "; Path=/ui/; HttpOnly; SameSite=Lax", "KIND_PRECONDITION"
 	d := newLedger(t).door(t, "n1")
 	for _, c := range []struct{ at, host, header, value, want string }{
 		{at: "https://registry.test", want: secure},
@@ -181,7 +205,12 @@ func TestNoPasswordOrCookieCrossesANetworkInTheClear(t *testing.T) {
 		{at: "http://[::1]:5000", header: "Origin", value: "http://[::1]:5000", want: local},
 		{at: "http://registry.test", want: refused},
 		{at: "http://localhost.test", want: refused},
-		{at: "http://localhost", host: "http://registry.test", want: refused},
+		{at: "http://localhost", host: "http://registry.test", want: local},
+		{at: "http://localhost", host: "http://registry.test", header: "X-Forwarded-For", value: "192.0.2.1", want: refused},
+		{at: "http://registry.test", host: "http://localhost", header: "Upgrade-Insecure-Requests", value: "1", want: refused},
+		{at: "http://registry.test", host: "https://registry.test", header: "Upgrade-Insecure-Requests", value: "1", want: refused},
+		{at: "https://registry.test", header: "Upgrade-Insecure-Requests", value: "1", want: secure},
+		{at: "http://127.0.0.1:5000", header: "Origin", value: "https://registry.test", want: refused},
 		{at: "http://192.0.2.7:5000", host: "https://registry.test", want: secure},
 		{at: "http://192.0.2.7:5000", host: "https://registry.test", header: "Origin", value: "http://192.0.2.7:5000", want: refused},
 		{at: "http://registry.test", header: "X-Forwarded-Proto", value: "HTTPS, http", want: secure},
