@@ -12,5 +12,5 @@ func typedByPerson(r *http.Request) bool {
 }
 
 func noConsole(w http.ResponseWriter, _ *http.Request) {
-	http.Error(w, "this node serves no console: set console.enabled to true on every node", http.StatusNotFound)
+	http.Error(w, "this node serves no console: set console.enabled to true, or REGISTRY_CONSOLE_ENABLED=true, on every node", http.StatusNotFound)
 }

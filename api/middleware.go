@@ -118,9 +118,7 @@ func (s *Server) recovered(res *response, r *http.Request, p any) {
 		res.cut = true
 		return
 	}
-	s.cfg.Metrics.panics.Inc()
-	s.cfg.Log.LogAttrs(r.Context(), slog.LevelError, "request panicked", append(requestAttrs(nil, r, res.x),
-		slog.String("panic", withoutLogin(fmt.Sprint(p), r)), slog.String("stack", string(debug.Stack())))...)
+	s.panicked(r, res.x, p)
 	if res.status != 0 {
 		res.cut = true
 		return
@@ -133,6 +131,15 @@ func (s *Server) recovered(res *response, r *http.Request, p any) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	res.WriteHeader(http.StatusInternalServerError)
 	_, _ = fmt.Fprintf(res, `{"errors":[{"code":"UNKNOWN","message":"the registry failed on this request; its log has the cause","detail":{"request":%q}}]}`+"\n", res.x.id)
+}
+
+// Panicked logs and counts a panic that a mount has recovered itself, in a request of this server. Call it from the deferred function.
+func (s *Server) Panicked(r *http.Request, p any) { s.panicked(r, exchangeOf(r.Context()), p) }
+
+func (s *Server) panicked(r *http.Request, x *exchange, p any) {
+	s.cfg.Metrics.panics.Inc()
+	s.cfg.Log.LogAttrs(r.Context(), slog.LevelError, "request panicked", append(requestAttrs(nil, r, x),
+		slog.String("panic", withoutLogin(fmt.Sprint(p), r)), slog.String("stack", string(debug.Stack())))...)
 }
 
 // withoutLogin takes the request's own credentials out of what a panic says: a password has no shape that the logger would know.

@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"log/slog"
 	"net/http"
 
 	"connectrpc.com/connect"
@@ -27,9 +26,9 @@ type calls struct {
 	Webhook    adminv1connect.WebhookServiceClient
 }
 
-func newCalls(operators http.Handler, log *slog.Logger) calls {
+func newCalls(operators http.Handler) calls {
 	const base = "http://console" // never dialled
-	via, plain := inProcess{operators, log}, connect.WithAcceptCompression("gzip", nil, nil)
+	via, plain := inProcess{operators}, connect.WithAcceptCompression("gzip", nil, nil)
 	return calls{
 		Access:     adminv1connect.NewAccessServiceClient(via, base, plain),
 		Browse:     adminv1connect.NewBrowseServiceClient(via, base, plain),

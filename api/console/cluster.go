@@ -70,14 +70,14 @@ func (c *Console) clusterParts(v *visit, page *clusterPage) {
 
 	var parts sync.WaitGroup
 	defer parts.Wait()
-	parts.Go(func() { page.Charts = c.charts(v, "") })
-	parts.Go(func() {
+	v.aside(&parts, func() { page.Charts = c.charts(v, "") })
+	v.aside(&parts, func() {
 		res, err := ask(v, c.calls.Collection.GetCollection, &adminv1.GetCollectionRequest{})
 		if page.CollectionProblem = v.problem(err); err == nil {
 			page.Collection = sentencesOf(words.Collection(res, markTime))
 		}
 	})
-	parts.Go(func() {
+	v.aside(&parts, func() {
 		res, err := ask(v, c.calls.Snapshot.ListSnapshots, &adminv1.ListSnapshotsRequest{})
 		page.Backups, page.BackupProblem = res.GetSnapshots(), v.problem(err)
 		slices.SortStableFunc(page.Backups, func(a, b *adminv1.Snapshot) int { return b.GetOpened().AsTime().Compare(a.GetOpened().AsTime()) })
@@ -88,7 +88,7 @@ func (c *Console) clusterParts(v *visit, page *clusterPage) {
 		page.MirrorProblem, page.WebhookProblem = v.problem(err), v.problem(err)
 		return
 	}
-	parts.Go(func() {
+	v.aside(&parts, func() {
 		res, err := ask(v, c.calls.Mirror.ListMirrors, &adminv1.ListMirrorsRequest{})
 		page.Mirrors, page.MirrorProblem = res.GetMirrors(), v.problem(err)
 	})

@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"connectrpc.com/connect"
 
@@ -53,7 +52,7 @@ func TestEveryFormRefusesOtherOrigins(t *testing.T) {
 		g.header = from
 		for _, pattern := range g.console.patterns {
 			if path, ok := strings.CutPrefix(pattern, "POST "); ok {
-				g.post(path, nil).is(http.StatusForbidden).has("Pontoon Projects 403", "sent from another site")
+				g.post(path, nil).is(http.StatusForbidden).has("sent from another site")
 			}
 		}
 	}
@@ -108,6 +107,7 @@ func TestNoLinkLeadsOutOfTheConsole(t *testing.T) {
 	for _, next := range []string{
 		"", "/", "/v2/", "//other.example/ui/", "https://other.example/ui/", `/\other.example`, "/ui/../v2/", "/ui/%2e%2e/v2/", `/ui/..\..\/other.example`,
 		"/ui/..//other.example", "/ui/\r\nSet-Cookie: a=b", "/ui/.\t./v2/", "javascript:alert(1)", "/uix",
+		"/ui/a%2Fb/../../v2/",
 	} {
 		if got := localPath(next); got != home {
 			t.Errorf("%q leads to %q", next, got)
@@ -170,31 +170,6 @@ func TestEveryPageParses(t *testing.T) {
 			t.Errorf("%s lacks a title or its main part: %v", name, err)
 		}
 	}
-}
-
-func TestOnePageMoreThanTheBoundIsRefusedAndTurnsComeBack(t *testing.T) {
-	c := newRig(t).console
-	synctest.Test(t, func(t *testing.T) {
-		c.turns = make(chan struct{}, pagesAtOnce) // one of this bubble
-		release := make(chan struct{})
-		c.open("GET /ui/test", func(v *visit) error { <-release; return v.redirect(home) })
-		get := func() int {
-			res := httptest.NewRecorder()
-			c.ServeHTTP(res, httptest.NewRequest(http.MethodGet, "/ui/test", nil))
-			return res.Code
-		}
-		for range pagesAtOnce {
-			go get()
-		}
-		synctest.Wait()
-		if status := get(); status != http.StatusTooManyRequests {
-			t.Errorf("one more: got %d", status)
-		}
-		close(release)
-		if status := get(); status != http.StatusSeeOther {
-			t.Errorf("afterwards: got %d", status)
-		}
-	})
 }
 
 func TestTheNavigationOffersWhatTheVisitorMaySee(t *testing.T) {

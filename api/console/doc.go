@@ -9,6 +9,7 @@
 //     style, and characters that would reorder or hide text are shown by their number.
 //   - U4. Links and forms work without the script.
 //   - U5. A request has bounds: its time, its form, and how many are served at once. A page makes a bounded number of calls.
+//     Who has not logged in, or reads slowly, takes no turn from who has.
 //   - U6. Every sentence of its own is in texts/, in each language. Sentences of the server stay English.
 //
 // It does not keep anything between requests, so any node may serve the next one. It is no API: markup may change with any

@@ -154,9 +154,9 @@ func TestForeignTextStaysTextOnEveryPage(t *testing.T) {
 	d.isRefusedOrText(d.submit(d.newRobot("name", foreign, "description", foreign, "repositories", foreign)))
 
 	// And so that no field is forgotten: every text of every answer is foreign. This time in Chinese, whose texts place it too.
-	d.console.calls = newCalls(foreignAnswers{t, d.console.cfg.Operators}, d.console.cfg.Log)
+	d.console.calls = newCalls(foreignAnswers{t, d.console.cfg.Operators})
 	d.header.Set("Accept-Language", "zh")
-	d.unknownWords = true
+	d.console.languages.named("zh").untold = ownWord
 	for _, paths := range pages {
 		for _, path := range paths {
 			d.isRefusedOrText(d.get(path))

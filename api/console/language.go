@@ -19,6 +19,8 @@ type language struct {
 	// Code is the folder's name, and the first part of a language tag.
 	Code  string
 	texts map[string]string
+	// untold is ownWord. Tests put one here that shows.
+	untold func(key string) string
 	// parts are the templates that all pages share.
 	parts *template.Template
 	pages map[string]func() (*template.Template, error)
@@ -38,7 +40,7 @@ func readLanguages(files assets) (languages, error) {
 	}
 	var all languages
 	for _, folder := range folders {
-		l := &language{Code: folder.Name()}
+		l := &language{Code: folder.Name(), untold: ownWord}
 		if l.texts, err = readTexts(l.Code); err != nil {
 			return nil, err
 		}
@@ -113,12 +115,19 @@ func (c *Console) chooseLanguage(v *visit) error {
 	return v.redirect(localPath(v.form("next")))
 }
 
-// lookup is the text of a key. One that is missing shows itself, so that no page fails for a word.
+// lookup is the text of a key.
 func (l *language) lookup(key string) string {
 	if text, ok := l.texts[key]; ok {
 		return text
 	}
-	return "⟦" + key + "⟧"
+	return l.untold(key)
+}
+
+// ownWord stands for a text that is missing. Such a key is AREA.KIND.WORD, with a word of the server that this release has no
+// text for: it is shown as the server said it.
+func ownWord(key string) string {
+	parts := strings.SplitN(key, ".", 3)
+	return strings.ReplaceAll(parts[len(parts)-1], "_", " ")
 }
 
 // plain is a text with its placeholders filled, without markup.

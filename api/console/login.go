@@ -21,24 +21,24 @@ type loginPage struct {
 	auth.Doors
 	// Next is the page to go on with, and User what was typed as the name.
 	Next, User string
-	// Ended is why the visitor's session no longer counts.
-	Ended string
-	// Plain says that a password would cross the network in the clear: there is no form then.
-	Plain   bool
+	// Ended says that the visitor's session no longer counts, and Why may have the reason.
+	Ended bool
+	Why   string
+	// Shut is the key of the text that says why there is no form; empty if there is one.
+	Shut    string
 	Problem *problem
 }
 
 // offerLogin shows the form also to who has logged in: this node may not have heard yet that their session has ended.
 func (c *Console) offerLogin(v *visit) error {
-	page := loginPage{Next: v.query("next")}
-	if v.who.ended != nil {
-		page.Ended = auth.Reason(v.who.ended)
+	page := loginPage{Next: v.query("next"), Ended: v.who.ended != nil}
+	if page.Ended && !errors.Is(v.who.ended, auth.ErrSessionEnded) {
+		page.Why = auth.Reason(v.who.ended)
 	}
 	return c.showLogin(v, page, nil)
 }
 
 func (c *Console) logIn(v *visit) error {
-	v.yield() // the brakes hold a suspect login, and bound how many they hold
 	page := loginPage{Next: v.form("next"), User: v.form("user")}
 	if err := c.cfg.Logins.LogIn(v.w, v.r, page.User, v.r.PostForm.Get("password")); err != nil { // spaces count in a password
 		return c.showLogin(v, page, err)
@@ -46,9 +46,13 @@ func (c *Console) logIn(v *visit) error {
 	return v.redirect(localPath(page.Next))
 }
 
+// goToIssuer takes a click on the console's own page: an issuer asks nothing of who is logged in there, so another site could
+// undo a logout, or put a session with all rights in the place of a token's.
 func (c *Console) goToIssuer(v *visit) error {
-	v.yield()
 	next := localPath(v.query("next"))
+	if from := v.r.Header.Get("Sec-Fetch-Site"); from == "cross-site" || from == "same-site" {
+		return v.redirect(link(loginPath, "next", next))
+	}
 	to, err := c.cfg.Logins.Depart(v.w, v.r, v.query("provider"), next)
 	if err != nil {
 		return c.showLogin(v, loginPage{Next: next}, err)
@@ -57,7 +61,6 @@ func (c *Console) goToIssuer(v *visit) error {
 }
 
 func (c *Console) backFromIssuer(v *visit) error {
-	v.yield()
 	next, err := c.cfg.Logins.Return(v.w, v.r, v.r.PathValue("provider"))
 	if err != nil {
 		return c.showLogin(v, loginPage{Next: next}, err)
@@ -66,8 +69,11 @@ func (c *Console) backFromIssuer(v *visit) error {
 }
 
 func (c *Console) logOut(v *visit) error {
-	if err := c.cfg.Logins.LogOut(v.w, v.r); err != nil {
+	switch err := c.cfg.Logins.LogOut(v.w, v.r); {
+	case errors.Is(err, auth.ErrNotTold):
 		return v.done(loginPath, notice{Tone: warn, Key: "login.out.here"})
+	case err != nil:
+		return err
 	}
 	return v.done(loginPath, notice{Tone: good, Key: "login.out"})
 }
@@ -77,11 +83,17 @@ func (c *Console) showLogin(v *visit, page loginPage, failed error) error {
 	if !v.who.CanLogIn {
 		return v.redirect(home)
 	}
-	page.Doors, page.Next, page.Plain = c.cfg.Logins.Doors(), localPath(page.Next), c.cfg.Logins.Entrance(v.r) != nil
+	page.Doors, page.Next = c.cfg.Logins.Doors(), localPath(page.Next)
+	switch meta.KindOf(c.cfg.Logins.Entrance(v.r)) {
+	case metav1.Kind_KIND_PRECONDITION:
+		page.Shut = "login.plain"
+	case metav1.Kind_KIND_UNSUPPORTED:
+		page.Shut = "login.upgrade"
+	}
 	switch {
 	case failed == nil:
 		return v.render("login", page)
-	case page.Plain:
+	case page.Shut != "":
 		return v.renderAs(http.StatusForbidden, "login", page)
 	}
 	page.Problem = v.problem(failed)
@@ -93,14 +105,9 @@ func (c *Console) showLogin(v *visit, page loginPage, failed error) error {
 		if errors.Is(failed, auth.ErrWrongLogin) {
 			page.Problem.Said, page.Problem.Advice = "", v.language.html("login.advice.wrong")
 		}
-	case metav1.Kind_KIND_UNSUPPORTED:
-		page.Problem.Advice = v.language.html("login.advice.upgrade")
 	case metav1.Kind_KIND_UNAVAILABLE, metav1.Kind_KIND_OUTCOME_UNKNOWN:
 		page.Problem.Advice = v.language.html("login.advice.later")
 	}
-	var brake interface{ RetryAfter() string }
-	if errors.As(failed, &brake) {
-		v.w.Header().Set("Retry-After", brake.RetryAfter())
-	}
+	v.tellWait(failed)
 	return v.renderAs(page.Problem.Status, "login", page)
 }

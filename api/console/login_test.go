@@ -86,6 +86,14 @@ func TestPlainHTTPGetsNoFormForAPassword(t *testing.T) {
 	}
 }
 
+func TestALogoutThatDidNothingDoesNotSayItDid(t *testing.T) {
+	w := httptest.NewRecorder()
+	newLoginRig(t).console.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "http://registry.test/ui/logout", nil))
+	if w.Code != http.StatusConflict || w.Header()["Set-Cookie"] != nil {
+		t.Errorf("got %d %v", w.Code, w.Header())
+	}
+}
+
 func TestASessionIsNoWiderThanItsToken(t *testing.T) {
 	g := newLoginRig(t).logIn("root")
 	secrets := make(chan string, 2)
@@ -157,5 +165,27 @@ func TestAnIssuerThatHangsHoldsUpNoPageAndThenSaysSo(t *testing.T) {
 	g.get("/ui/login/oidc?provider=corp").has("The login failed", "cannot be asked now", "Log in with corp")
 	if n := <-held; n != 0 {
 		t.Errorf("%d turns were held", n)
+	}
+}
+
+func TestAnotherSiteBeginsNoLoginAtAnIssuer(t *testing.T) {
+	issuer := slowIssuer{asked: make(chan struct{}, 1), fail: make(chan struct{})}
+	close(issuer.fail)
+	g := newRigWith(t, auth.Config{Mode: auth.ModeElsewhere, Realm: "Pontoon", Elsewhere: auth.Elsewhere{Issuers: issuer, CodeFlow: issuer}})
+	g.header.Set("Sec-Fetch-Site", "cross-site")
+	if p := g.get("/ui/login/oidc?provider=corp&next=/ui/tokens"); p.url != link(loginPath, "next", "/ui/tokens") || len(issuer.asked) != 0 {
+		t.Errorf("the browser is at %s", p.url)
+	}
+	if p := g.get(auth.CallbackPath + "corp?state=a&code=secret"); strings.Contains(p.body, "code=secret") {
+		t.Error("the page repeats the code")
+	}
+}
+
+func TestCommandsNameAGuessedHostThatTheScriptCanCheck(t *testing.T) {
+	for host, want := range map[string]bool{"": true, "https://registry.test": false} {
+		g := newRigWith(t, auth.Config{Mode: auth.ModeNone, Host: host})
+		if got := strings.Contains(g.get(home).body, `data-site="`+g.server.URL+`"`); got != want {
+			t.Errorf("with http.host %q: got %t", host, got)
+		}
 	}
 }

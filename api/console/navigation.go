@@ -21,7 +21,7 @@ type place struct {
 func (v *visit) places(status int) []place {
 	at := func(href string) bool { return strings.HasPrefix(v.r.URL.Path, href) }
 	loggedIn := v.who.Name != ""
-	cluster, robots := loggedIn || v.identified && !v.who.CanLogIn, loggedIn
+	cluster, robots := loggedIn || !v.who.CanLogIn, loggedIn
 	// Without a quorum a question would only delay the pages that say so.
 	if loggedIn && status < http.StatusInternalServerError && (!at(clusterPath) || status != http.StatusOK) {
 		cluster = v.mayReview(policy.Everything)

@@ -65,7 +65,7 @@ func (v *visit) problem(err error) *problem {
 }
 
 func statusOf(err error) int {
-	if own, ok := errors.AsType[*meta.Error](err); ok { // of a login, which is no call
+	if own, ok := errors.AsType[*meta.Error](err); ok { // of the door, which makes no call
 		switch own.Kind {
 		case metav1.Kind_KIND_UNAUTHENTICATED:
 			return http.StatusUnauthorized
@@ -73,6 +73,8 @@ func statusOf(err error) int {
 			return http.StatusForbidden
 		case metav1.Kind_KIND_INVALID:
 			return http.StatusBadRequest
+		case metav1.Kind_KIND_PRECONDITION, metav1.Kind_KIND_UNSUPPORTED:
+			return http.StatusConflict
 		case metav1.Kind_KIND_QUOTA:
 			return http.StatusTooManyRequests
 		case metav1.Kind_KIND_OUTCOME_UNKNOWN:
@@ -134,17 +136,33 @@ type errorPage struct {
 	// Again is the page to try again; empty where that would not help.
 	Again     string
 	RequestID string
+	// Cluster says that its page may tell the visitor more.
+	Cluster bool
+}
+
+// tellWait passes on how long a brake lasts.
+func (v *visit) tellWait(err error) {
+	var brake interface{ RetryAfter() string }
+	if errors.As(err, &brake) {
+		v.w.Header().Set("Retry-After", brake.RetryAfter())
+	}
 }
 
 // fail answers with the page of an error, or with the way to the login if that may help.
 func (v *visit) fail(err error) {
 	page := errorPage{problem: v.problem(err), RequestID: v.w.Header().Get(requestIDHeader)}
 	_, own := errors.AsType[*refusal](err)
-	stranger := v.who.Name == "" && page.Status == http.StatusForbidden && !own
-	if v.who.CanLogIn && v.r.URL.Path != loginPath && (stranger || page.Status == http.StatusUnauthorized) {
+	denied := v.who.stranger() && page.Status == http.StatusForbidden && !own
+	if v.who.CanLogIn && v.r.URL.Path != loginPath && (denied || page.Status == http.StatusUnauthorized) {
+		if v.r.Method == http.MethodPost {
+			_ = v.done(v.loginLink(), notice{Tone: warn, Key: "login.unsent"}) // never fails
+			return
+		}
 		_ = v.redirect(v.loginLink()) // never fails
 		return
 	}
+	v.tellWait(err)
+	page.Cluster = page.Status >= http.StatusServiceUnavailable && !v.who.stranger()
 	if page.Status == http.StatusTooManyRequests || page.Status >= http.StatusInternalServerError {
 		page.Again = v.here()
 	}

@@ -18,7 +18,11 @@ import (
 //go:embed pages static texts
 var embedded embed.FS
 
-const loginPath = home + "login"
+const (
+	loginPath = home + "login"
+	// statusClientClosed keeps a page that nobody waits for out of the node's errors, as at /v2/.
+	statusClientClosed = 499
+)
 
 // readPages parses the files of pages/parts/. A file of pages/ is parsed with them when it is first asked for: each takes a copy
 // of all parts, and most nodes serve few pages in few languages.
@@ -57,6 +61,10 @@ type layout struct {
 	Notice    *shownNotice
 	// Here is where a change of language leads back to. Login is empty on the page of the login.
 	Here, Login string
+	// Once says that the page cannot be asked for again, in this or another language: it may show a secret.
+	Once bool
+	// Guessed is the origin that commands name, unless that is configured. The script compares it with the browser's.
+	Guessed string
 }
 
 // Name is the visitor's, as they typed it.
@@ -75,6 +83,10 @@ func (v *visit) render(name string, data any) error { return v.renderAs(http.Sta
 
 // renderAs is render with another status. On an error nothing was written.
 func (v *visit) renderAs(status int, name string, data any) error {
+	if status >= http.StatusInternalServerError && v.gone() {
+		v.w.WriteHeader(statusClientClosed)
+		return nil
+	}
 	parsed, ok := v.language.pages[name]
 	if !ok {
 		return fmt.Errorf("render %s: there is no such page", name)
@@ -86,6 +98,10 @@ func (v *visit) renderAs(status int, name string, data any) error {
 	around := layout{
 		Data: data, Who: v.who, Language: v.language, Languages: v.console.languages,
 		Places: v.places(status), Notice: v.takeNotice(), Here: v.here(),
+		Once: v.r.Method == http.MethodPost && status == http.StatusOK,
+	}
+	if !v.console.cfg.Logins.HasHost() {
+		around.Guessed = v.who.Site.String()
 	}
 	if !strings.HasPrefix(v.r.URL.Path, loginPath) {
 		around.Login = v.loginLink()
@@ -95,6 +111,7 @@ func (v *visit) renderAs(status int, name string, data any) error {
 		return fmt.Errorf("render %s: %w", name, err)
 	}
 	body := reveal(out.Bytes())
+	v.yield() // a slow reader holds no turn
 	v.w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	v.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	v.w.WriteHeader(status)

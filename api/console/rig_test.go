@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"regexp"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -32,8 +33,6 @@ type rig struct {
 	client  *http.Client
 	// header is sent with every request.
 	header http.Header
-	// unknownWords says that the server answers words for which there is no text.
-	unknownWords bool
 }
 
 // lone is the node of a rig: it tells its status, and is asked nothing else.
@@ -69,8 +68,13 @@ func newRigWith(t testing.TB, logins auth.Config, changes ...func(*admin.Config)
 	g.openLogins(logins, &services)
 	operators, err := admin.New(services)
 	g.must(err)
-	g.console, err = New(Config{Logins: g.logins, Operators: operators})
+	g.console, err = New(Config{Logins: g.logins, Operators: operators, OnPanic: func(r *http.Request, cause any) {
+		t.Errorf("%s panics: %v\n%s", r.URL, cause, debug.Stack())
+	}})
 	g.must(err)
+	for _, l := range g.console.languages {
+		l.untold = func(key string) string { return "⟦" + key + "⟧" }
+	}
 	g.server = httptest.NewTLSServer(g.console)
 	t.Cleanup(g.server.Close)
 	g.client = g.server.Client()
@@ -121,7 +125,7 @@ func (g *rig) send(method, path, body string) shown {
 	p := shown{g.t, res.StatusCode, res.Header, res.Request.URL.RequestURI(), string(content)}
 	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && res.StatusCode/100 != 3 {
 		p.check()
-		if found := unfilled.FindString(p.body); found != "" && !g.unknownWords {
+		if found := unfilled.FindString(p.body); found != "" {
 			g.t.Errorf("%s shows %s", p.url, found)
 		}
 	}

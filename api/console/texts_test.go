@@ -139,3 +139,13 @@ func TestTemplatesUseOnlyClassesAndIconsThatExist(t *testing.T) {
 		}
 	}
 }
+
+func TestAWordWithoutATextIsShownAsTheServerSaidIt(t *testing.T) {
+	all, err := readLanguages(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := all.named("zh").html("look.ending.<taken>_in_v1.2"); got != "&lt;taken&gt; in v1.2" {
+		t.Errorf("got %s", got)
+	}
+}

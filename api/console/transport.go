@@ -3,58 +3,47 @@ package console
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
-	"runtime/debug"
 	"sync"
 )
 
 const requestIDHeader = "X-Request-Id"
 
-var errPanicked = errors.New("the registry failed on this call; its log has the cause")
-
 // inProcess is a client of HTTP that hands each request to a handler. The answer comes through a pipe, so a stream is never
 // held whole.
-type inProcess struct {
-	handler http.Handler
-	log     *slog.Logger
-}
+type inProcess struct{ handler http.Handler }
 
 // Do implements connect.HTTPClient. Closing the answer's body ends the handler, and waits for it.
 func (p inProcess) Do(r *http.Request) (*http.Response, error) {
+	v, ok := r.Context().Value(visitKey{}).(*visit)
+	if !ok {
+		return nil, errors.New("a call of the console was made without its visit")
+	}
 	ctx, cancel := context.WithCancel(r.Context())
 	r = r.Clone(ctx)
 	out, in := io.Pipe()
 	w := &pipedAnswer{PipeWriter: in, header: http.Header{}, begun: make(chan *http.Response, 1)}
-	if v, ok := ctx.Value(visitKey{}).(*visit); ok { // the audit trail names the browser
-		r.RemoteAddr, r.Host = v.r.RemoteAddr, v.r.Host
-		r.Header.Set("User-Agent", v.r.UserAgent())
-		w.header.Set(requestIDHeader, v.w.Header().Get(requestIDHeader))
-	}
 	if r.Body == nil {
 		r.Body = http.NoBody
 	}
 	body := &pipedBody{PipeReader: out, cancel: cancel}
-	body.handler.Go(func() { p.serve(w, r) })
-	res := <-w.begun
+	body.handler.Go(func() {
+		defer r.Body.Close()
+		defer close(w.begun)
+		_ = w.CloseWithError(v.guarded(func() error { // never fails
+			p.handler.ServeHTTP(w, r)
+			w.Flush()
+			return nil
+		}))
+	})
+	res, ok := <-w.begun
+	if !ok {
+		_ = body.Close() // never fails
+		return nil, panicked()
+	}
 	res.Body = body
 	return res, nil
-}
-
-func (p inProcess) serve(w *pipedAnswer, r *http.Request) {
-	defer r.Body.Close()
-	defer func() {
-		var err error
-		if cause := recover(); cause != nil { // net/http does not watch this goroutine
-			p.log.Error("call of the console panicked", "call", r.URL.Path, "panic", fmt.Sprint(cause), "stack", string(debug.Stack()))
-			err = errPanicked
-		}
-		w.Flush()
-		_ = w.CloseWithError(err) // never fails
-	}()
-	p.handler.ServeHTTP(w, r)
 }
 
 // pipedAnswer is the handler's end.

@@ -1,12 +1,16 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
 	"net/url"
-	"path"
+	"slices"
 	"strings"
+	"sync"
+
+	"connectrpc.com/connect"
 
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
@@ -18,16 +22,36 @@ type visit struct {
 	r        *http.Request
 	who      visitor
 	language *language
-	// identified is false for a request that was refused before anybody asked who sent it.
-	identified bool
-	// yield gives up the request's turn before its end: for a wait that has bounds of its own.
+	// yield gives up the request's turn, if it still has one.
 	yield func()
+	// gone says that the browser waits no longer, as with each search that typing overtakes.
+	gone func() bool
 }
 
 type visitKey struct{}
 
 // ctx is the context for calls: they are made as the visitor (U1).
 func (v *visit) ctx() context.Context { return context.WithValue(v.r.Context(), visitKey{}, v) }
+
+// guarded makes an error of a panic in fn.
+func (v *visit) guarded(fn func() error) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			v.console.cfg.OnPanic(v.r, cause)
+			err = panicked()
+		}
+	}()
+	return fn()
+}
+
+func panicked() error {
+	return connect.NewError(connect.CodeInternal, errors.New("the registry failed on this request; its log has the cause"))
+}
+
+// aside works on a part of a page in a goroutine of its own, where a panic would else end the node.
+func (v *visit) aside(parts *sync.WaitGroup, fn func()) {
+	parts.Go(func() { _ = v.guarded(func() error { fn(); return nil }) }) // the part stays empty
+}
 
 // query is a parameter of the URL, without space around it.
 func (v *visit) query(name string) string { return tidy(v.r.URL.Query().Get(name)) }
@@ -42,10 +66,14 @@ func (v *visit) readForm() error {
 	if v.r.Method != http.MethodPost {
 		return nil
 	}
-	v.r.Body = http.MaxBytesReader(v.w, v.r.Body, formBound)
+	var most int64 = formBound
+	if v.who.stranger() {
+		most = strangerFormBound
+	}
+	v.r.Body = http.MaxBytesReader(v.w, v.r.Body, most)
 	err := v.r.ParseForm()
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return refuse(http.StatusRequestEntityTooLarge, "frame.form.large", units.Bytes(formBound))
+		return cmp.Or(v.who.ended, refuse(http.StatusRequestEntityTooLarge, "frame.form.large", units.Bytes(most)))
 	}
 	if err != nil {
 		return badRequest("frame.form.broken")
@@ -70,6 +98,9 @@ func (v *visit) with(pairs ...string) string {
 
 // here is the page to come back to after a login or a change of language. For a form that is the page it stood on.
 func (v *visit) here() string {
+	if strings.HasPrefix(v.r.URL.Path, loginPath+"/") { // a step of a login is not taken twice
+		return loginPath
+	}
 	if v.r.Method != http.MethodPost {
 		return localPath(v.r.URL.RequestURI())
 	}
@@ -98,7 +129,7 @@ func linkWith(path string, query url.Values, pairs []string) string {
 // localPath is next if that is a page of the console, and else the first page: it is safe to send a browser to.
 func localPath(next string) string {
 	u, err := url.Parse(next)
-	if err != nil || !strings.HasPrefix(next, home) || strings.Contains(u.Path, `\`) || !strings.HasPrefix(path.Clean(u.Path)+"/", home) {
+	if err != nil || !strings.HasPrefix(next, home) || strings.Contains(u.Path, `\`) || slices.Contains(strings.Split(u.Path, "/"), "..") {
 		return home
 	}
 	return u.String()

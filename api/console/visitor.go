@@ -20,6 +20,9 @@ type visitor struct {
 	ended error
 }
 
+// stranger says that the visitor could log in and has not.
+func (who visitor) stranger() bool { return who.CanLogIn && who.Name == "" }
+
 // identify sets v.who, and puts the visitor into the context of v.r. After an error that is an anonymous one.
 func (c *Console) identify(v *visit) error {
 	who, err := c.cfg.Logins.Visitor(v.r)

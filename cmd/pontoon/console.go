@@ -12,7 +12,10 @@ func (r *registry) openConsole(operators http.Handler, mounts map[string]http.Ha
 	if !r.cfg.Console.Enabled {
 		return nil
 	}
-	pages, err := console.New(console.Config{Operators: operators, Logins: r.auth, Log: r.log})
+	pages, err := console.New(console.Config{
+		Operators: operators, Logins: r.auth, Log: r.log,
+		OnPanic: func(req *http.Request, cause any) { r.server.Panicked(req, cause) }, // the server is made after its mounts
+	})
 	if err != nil {
 		return err
 	}

@@ -29,6 +29,21 @@ function localize(root) {
   }
 }
 
+// A long name breaks where its parts meet, which no style can say. Without this it breaks anywhere.
+
+function loosen(root) {
+  for (const place of root.querySelectorAll("h1, .crumbs li, tbody th, td.text, .facts :is(dt, dd), .copy code")) {
+    for (const text of [place, ...place.querySelectorAll("*")].flatMap((element) => [...element.childNodes])) {
+      if (text.nodeType !== Node.TEXT_NODE || !/\S{12}/.test(text.data)) continue;
+      const parts = text.data.slice(0, 1000).replace(/([/@_=]+|:(?!\/|\d+\/|[0-9a-f]{64})|\.(?=[a-z]))/g, "$1\0").split("\0");
+      if (parts.length === 1) continue;
+      const name = document.createElement("span"); // one item, where the place is a flex box
+      name.append(...parts.flatMap((part) => [document.createElement("wbr"), part]).slice(1), text.data.slice(1000));
+      text.replaceWith(name);
+    }
+  }
+}
+
 // Copying. Browsers have navigator.clipboard only on HTTPS and loopback.
 
 async function toClipboard(text) {
@@ -73,6 +88,7 @@ async function search(form) {
       const focused = part.contains(document.activeElement);
       part.replaceChildren(...page.getElementById(part.id).childNodes);
       localize(part);
+      loosen(part);
       if (focused) form.elements.q.focus();
     }
     history.replaceState(null, "", url);
@@ -116,5 +132,12 @@ document.addEventListener("submit", (event) => {
 
 addEventListener("pageshow", () => document.querySelectorAll("[data-sent]").forEach((form) => form.removeAttribute("data-sent")));
 
+// A proxy that changes Host, or hides that it ends TLS, makes every command wrong, and only the browser can tell.
+
+if (announcer.dataset.site && new URL(announcer.dataset.site).origin !== location.origin && document.querySelector("[data-copy]")) {
+  document.getElementById("main").prepend(Object.assign(document.createElement("p"), { className: "note warn", textContent: announcer.dataset.elsewhere }));
+}
+
 localize(document);
+loosen(document);
 document.querySelector("[data-focus]")?.focus();
