@@ -60,6 +60,7 @@ func (l *Loaded) Examine(ctx context.Context, h Host, on Occasion) error {
 		e.store(ctx) // last: it may have to wait
 	}
 	e.schedules()
+	e.console()
 	e.newcomer()
 	if on == Asked {
 		before := len(l.keys.notices)

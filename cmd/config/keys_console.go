@@ -10,3 +10,11 @@ type ConsoleConfig struct {
 
 // Ranges are those from which the console is served; none: from everywhere.
 func (c ConsoleConfig) Ranges() ([]netip.Prefix, error) { return prefixes("console.allow", c.Allow) }
+
+// console tells who has narrowed the operators' API that admins have a wider way in.
+func (e *examination) console() {
+	if e.Console.Enabled && len(e.Console.Allow) == 0 && len(e.Admin.Allow) > 0 {
+		e.tell("console.enabled", "admin.allow does not hold for the console, where an admin makes robots and deletes repositories from any address: "+
+			"console.allow names its ranges")
+	}
+}

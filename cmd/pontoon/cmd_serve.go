@@ -96,6 +96,9 @@ func (a *app) serve(ctx context.Context, rejoin bool) (err error) {
 func (a *app) announce(c *config.Loaded, url string) {
 	host := url[len(c.HTTP.TLS.Scheme())+len("://"):]
 	text := fmt.Sprintf("registry ready at %s\n", url)
+	if c.Log.Formatter == "text" && c.Console.Enabled {
+		text += fmt.Sprintf("its console: %s/ui/\n", url)
+	}
 	if c.Log.Formatter == "text" && c.HTTP.TLS.Mode == "none" && !c.Auth.Login() {
 		text += fmt.Sprintf("try: docker tag alpine %s/hello && docker push %s/hello\n", host, host)
 	}

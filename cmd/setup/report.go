@@ -50,7 +50,7 @@ func (p *plan) report(files []file, shared bool) report {
 	}
 	r.Steps = append(r.Steps, p.clientStep())
 	if p.Console {
-		r.Steps = append(r.Steps, step{"In a browser that trusts the certificate, log in at https://" + p.registry() + "/ui/", []string{}})
+		r.Steps = append(r.Steps, p.consoleSteps()...)
 	}
 	return r
 }
@@ -98,11 +98,30 @@ func (p *plan) startStep(names string, shared bool) step {
 	return s
 }
 
-func (p *plan) waitCommand() string {
-	wait := "pontoon status --wait 5m"
-	if !p.forUnit() {
-		wait += " --config " + word(p.Path(configFile))
+func (p *plan) configFlag() string {
+	if p.forUnit() {
+		return ""
 	}
+	return " --config " + word(p.Path(configFile))
+}
+
+func (p *plan) consoleSteps() []step {
+	rules := fmt.Sprintf(`rules: [{name: admins, who: %q, role: admin, repositories: "**"}]`, "user:"+p.user)
+	visit := "In a browser, log in at https://" + p.registry() + "/ui/"
+	if p.certificate == "" {
+		visit = "Import " + authorityFile + " into a browser as an authority, and log in at https://" + p.registry() + "/ui/"
+	}
+	return []step{
+		{
+			"On a node, make " + p.user + " the first admin, for the console's robots and its page of the cluster. Further users then need a rule",
+			[]string{"echo " + word(rules) + " | pontoon access apply - --yes --end initial" + p.configFlag()},
+		},
+		{visit, []string{}},
+	}
+}
+
+func (p *plan) waitCommand() string {
+	wait := "pontoon status --wait 5m" + p.configFlag()
 	if len(p.Hosts) < 3 {
 		return wait + "    # with fewer than three hosts, none may fail"
 	}

@@ -194,7 +194,8 @@ func TestTheConsoleIsOnOnlyIfAskedFor(t *testing.T) {
 		var printed strings.Builder
 		must(t, r.print(&printed))
 		on := strings.Contains(contentOf(t, dir, configFile), "\nconsole:\n  enabled: true\nlog:")
-		if named := strings.HasSuffix(printed.String(), "https://registry.example.com/ui/\n"); on != want || named != want {
+		if named := strings.HasSuffix(printed.String(), "https://registry.example.com/ui/\n"); on != want || named != want ||
+			strings.Contains(printed.String(), "pontoon access apply") != want {
 			t.Errorf("with %q: switched on %t, named in the steps %t", flag, on, named)
 		}
 	}
