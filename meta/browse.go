@@ -28,17 +28,28 @@ func TagPage[T any](v *View, repository string, q Query, item func(TagItem) T) (
 		return Page[T]{}, err
 	}
 	head, l := nameKey(nil, rangeTag, repository), ladder[[]byte]{}
+	l.climb = func(bound []byte, down bool, each func(place, value []byte) bool) {
+		v.sweep(head, "", bound, down, func(rest, value []byte) ([]byte, bool) { return nil, each(rest[:len(rest)-1], value) })
+	}
 	switch q.Order {
 	case LargestFirst:
-		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR, "order: tags have none by size, only by name and by time")
+		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR, "order: tags have none by size, only by name, by version and by time")
+	case ByVersion, ByVersionDescending:
+		if n, most := v.repository(repository).GetTags(), cmp.Or(q.sorted, MaxVersions); n > int64(most) {
+			return Page[T]{}, tooLarge(metav1.Noun_NOUN_TAG, "order: %d tags are too many to sort by version, at most %d are: list them by name or by time", n, most)
+		}
+		var all []rung[[]byte]
+		l.climb(nil, false, func(name, _ []byte) bool {
+			all = append(all, rung[[]byte]{place: versionPlace(name)})
+			return true
+		})
+		l = sorted(0, all)
+		l.versions = true
 	case NewestFirst, OldestFirst:
 		if err := needsVersion(versionOfConsole, v.system); err != nil {
 			return Page[T]{}, err
 		}
 		head[0], l.rank = rangeRecent, recentRank
-	}
-	l.climb = func(bound []byte, down bool, each func(place, value []byte) bool) {
-		v.sweep(head, "", bound, down, func(rest, value []byte) ([]byte, bool) { return nil, each(rest[:len(rest)-1], value) })
 	}
 	p, err := turn(l, q, func(name string, value []byte) (none T, _ bool) {
 		row := &metav1.Tag{}
@@ -58,6 +69,9 @@ type RepositoryItem struct {
 
 // Repositories answers a page of those that the caller may list; of one project, unless that is empty. By time is by creation.
 func (b Browser) Repositories(project string, q Query) (Page[RepositoryItem], error) {
+	if q.Order.byVersion() {
+		return Page[RepositoryItem]{}, noVersions()
+	}
 	item := func(name string, value []byte) (RepositoryItem, bool) {
 		it := RepositoryItem{name, &metav1.Repository{}}
 		return it, b.v.decode([]byte(name), value, it.Repository) && !it.GetDeleting()
@@ -82,6 +96,10 @@ func (b Browser) Repositories(project string, q Query) (Page[RepositoryItem], er
 	}
 	p, err := turn(sorted(rankOf(q.Order), all), q, item)
 	return p, cmp.Or(b.v.err, err)
+}
+
+func noVersions() error {
+	return invalid(metav1.Noun_NOUN_CURSOR, "order: only tags have one by version: sort by name, by time or by size")
 }
 
 func rankOf(o Order) int {
@@ -138,6 +156,9 @@ func (b Browser) ListsAll(project string) bool {
 // Projects answers a page of those in which the caller may list a repository, each with the sums of these; only one, unless that
 // is empty. It reads a row for each project that they may list as a whole, and for each other repository.
 func (b Browser) Projects(only string, q Query) (Page[Project], error) {
+	if q.Order.byVersion() {
+		return Page[Project]{}, noVersions()
+	}
 	sums, read := map[string]*metav1.Usage{}, 0
 	b.listed(only, nil, false, func(name, value []byte) (over []byte, _ bool) {
 		project, row := ProjectOf(string(name)), &metav1.Repository{}
@@ -206,6 +227,12 @@ func (b Browser) Sharers(of Link, n, perRepository int) (out []Link, more bool, 
 		}
 	}
 	return out, more, b.v.err
+}
+
+// Indexes answers at most n that name a manifest.
+func (v *View) Indexes(repository string, d Digest, n int) ([]Digest, error) {
+	all := v.parents(repository, d, n)
+	return all, v.err
 }
 
 // Pinned says whether a manifest or one of its platforms is.

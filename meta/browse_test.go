@@ -116,6 +116,26 @@ func TestTagsArePagedBothWaysInEachOrder(t *testing.T) {
 	}
 }
 
+func TestTagsByVersionTakeNumbersByTheirValue(t *testing.T) {
+	l, want := newTimeline(t), strings.Fields("0 00 1 1.2 1.9.0 1.10.0 1.10.0-rc2 1.10.0-rc10 02 2 10 99999999999999999999998 99999999999999999999999 latest v0.0.91 v0.0.106")
+	for _, tag := range want {
+		l.do(putTag("a", tag, "x"))
+	}
+	v := l.View()
+	defer v.Close()
+	read := func(q Query) (Page[string], error) { return tagNames(v, "a", q) }
+	for _, search := range []string{"", "1.", "0"} {
+		leaf(t, Query{Order: ByVersion, Search: search}, want, func(string) bool { return true }, read)
+		leaf(t, Query{Order: ByVersionDescending, Search: search, sorted: len(want)}, reversed(want), func(string) bool { return true }, read)
+	}
+	if p, _ := read(Query{Order: ByVersion, Token: "1.9.5", Size: 1}); !slices.Equal(p.Items, []string{"1.10.0"}) {
+		t.Errorf("after a tag that is gone: got %v", p.Items)
+	}
+	if _, err := read(Query{Order: ByVersion, Size: 1, sorted: len(want) - 1}); KindOf(err) != metav1.Kind_KIND_TOO_LARGE {
+		t.Errorf("too many: got %v", err)
+	}
+}
+
 // stocked has repositories in the order of their creation. The third is the largest, and the others shrink from there on, all round.
 func stocked(t *testing.T, names []string) *View {
 	l := newTimeline(t)

@@ -26,9 +26,14 @@ const (
 	NewestFirst
 	OldestFirst
 	LargestFirst
+	// ByVersion is ByName, but takes numbers by their value.
+	ByVersion
+	ByVersionDescending
 )
 
 func (o Order) byName() bool { return o == ByName || o == ByNameDescending }
+
+func (o Order) byVersion() bool { return o == ByVersion || o == ByVersionDescending }
 
 // Bounds of one page.
 const (
@@ -36,6 +41,8 @@ const (
 	MaxSearched = 250_000
 	// MaxSorted is how many rows are read for an order that has no range of its own; beyond, it is KIND_TOO_LARGE.
 	MaxSorted = 200_000
+	// MaxVersions is MaxSorted for tags by version, which are sorted again for each letter that somebody types.
+	MaxVersions = 20_000
 )
 
 // Query asks for a page.
@@ -52,7 +59,7 @@ type Query struct {
 	// Full may be nil. It is asked before each item but the first, and ends the page early.
 	Full func() bool
 
-	// searched and sorted replace MaxSearched and MaxSorted in tests.
+	// searched and sorted replace the bounds of a page in tests.
 	searched, sorted int
 }
 
@@ -71,6 +78,8 @@ type Page[T any] struct {
 type ladder[V any] struct {
 	// rank is how many bytes of a place stand before the name.
 	rank int
+	// versions says that places are those of versionPlace instead. A token is then only the name.
+	versions bool
 	// climb calls each with the places from a bound on upwards, or with those below it downwards, until it answers false. A nil
 	// bound is none. What each is given is valid until it returns.
 	climb func(bound []byte, down bool, each func(place []byte, value V) bool)
@@ -83,7 +92,7 @@ func turn[V, T any](l ladder[V], q Query, item func(name string, value V) (T, bo
 	if err != nil {
 		return p, err
 	}
-	descending := q.Order == ByNameDescending || q.Order == OldestFirst
+	descending := q.Order == ByNameDescending || q.Order == OldestFirst || q.Order == ByVersionDescending
 	if bound != nil && !descending {
 		bound = append(bound, 1) // above the NUL that ends the name in a key, and below all longer names
 	}
@@ -91,7 +100,7 @@ func turn[V, T any](l ladder[V], q Query, item func(name string, value V) (T, bo
 	var onward string
 	search, left := newSearch(q), cmp.Or(q.searched, MaxSearched)
 	l.climb(bound, descending != back, func(place []byte, value V) bool {
-		found := search.finds(place[l.rank:])
+		found := search.finds(l.name(place))
 		full := len(p.Items) >= q.Size || found && len(p.Items) > 0 && q.Full != nil && q.Full()
 		if left--; left < 0 || found && full {
 			if p.Unfinished, onward = !full, l.token(last); back {
@@ -100,7 +109,7 @@ func turn[V, T any](l ladder[V], q Query, item func(name string, value V) (T, bo
 			return false
 		}
 		if last = append(last[:0], place...); found {
-			if it, ok := item(string(place[l.rank:]), value); ok {
+			if it, ok := item(string(l.name(place)), value); ok {
 				p.Items = append(p.Items, it)
 			}
 		}
@@ -118,9 +127,31 @@ func turn[V, T any](l ladder[V], q Query, item func(name string, value V) (T, bo
 	return p, nil
 }
 
+func (l ladder[V]) name(place []byte) []byte {
+	if l.versions {
+		return place[bytes.LastIndexByte(place, 0)+1:]
+	}
+	return place[l.rank:]
+}
+
+// versionPlace has each number of a name behind its length, and then the name, which decides between 01 and 1.
+func versionPlace(name []byte) []byte {
+	place := make([]byte, 0, 3*len(name))
+	for rest := name; len(rest) > 0; {
+		after := bytes.TrimLeft(rest, "0123456789")
+		if len(after) == len(rest) {
+			place, rest = append(place, rest[0]), rest[1:]
+			continue
+		}
+		number := bytes.TrimLeft(rest[:len(rest)-len(after)], "0")
+		place, rest = append(append(place, '0', byte(len(number))), number...), after
+	}
+	return append(append(place, 0), name...)
+}
+
 func (l ladder[V]) token(place []byte) string {
 	if l.rank == 0 {
-		return string(place)
+		return string(l.name(place))
 	}
 	return hex.EncodeToString(place[:l.rank]) + ":" + string(place[l.rank:])
 }
@@ -129,6 +160,9 @@ func (l ladder[V]) token(place []byte) string {
 func (l ladder[V]) place(token string) ([]byte, error) {
 	if token == "" {
 		return nil, nil
+	}
+	if l.versions {
+		return versionPlace([]byte(token)), nil
 	}
 	if l.rank == 0 {
 		return []byte(token), nil
@@ -177,7 +211,7 @@ type rung[V any] struct {
 // sorted makes a ladder of rows that have no range in that order.
 func sorted[V any](rank int, all []rung[V]) ladder[V] {
 	slices.SortFunc(all, func(a, b rung[V]) int { return bytes.Compare(a.place, b.place) })
-	return ladder[V]{rank, func(bound []byte, down bool, each func([]byte, V) bool) {
+	return ladder[V]{rank: rank, climb: func(bound []byte, down bool, each func([]byte, V) bool) {
 		at, _ := slices.BinarySearchFunc(all, bound, func(r rung[V], bound []byte) int { return bytes.Compare(r.place, bound) })
 		rungs := slices.All(all[at:])
 		if down && bound == nil {

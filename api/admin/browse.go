@@ -137,6 +137,7 @@ func queryOf(req listRequest) (meta.Query, error) {
 	order, known := map[adminv1.Order]meta.Order{
 		adminv1.Order_ORDER_UNSPECIFIED: meta.ByName, adminv1.Order_ORDER_NAME_DESCENDING: meta.ByNameDescending,
 		adminv1.Order_ORDER_NEWEST: meta.NewestFirst, adminv1.Order_ORDER_OLDEST: meta.OldestFirst, adminv1.Order_ORDER_LARGEST: meta.LargestFirst,
+		adminv1.Order_ORDER_VERSION: meta.ByVersion, adminv1.Order_ORDER_VERSION_DESCENDING: meta.ByVersionDescending,
 	}[req.GetOrder()]
 	if !known {
 		return meta.Query{}, invalid(metav1.Noun_NOUN_CURSOR, "order: got %d, which this release does not know", req.GetOrder())

@@ -15,6 +15,8 @@ func TestListsShowEachCallerTheirOwnPart(t *testing.T) {
 	o.want("root", "ListProjects", "{'order':'ORDER_NEWEST','pageSize':1}", "'name':'pay'", "nextPageToken", "!'name':'hidden'")
 	o.want("root", "ListProjects", "{'name':'pay/api'}", "invalid_argument", "first component")
 	o.want("root", "ListRepositories", "{'search':'AP','project':'pay'}", "pay/api", "!hidden")
+	o.want("root", "ListRepositories", "{'order':'ORDER_VERSION'}", "invalid_argument", "only tags")
+	o.want("root", "ListProjects", "{'order':'ORDER_VERSION'}", "invalid_argument", "only tags")
 	o.want("root", "ListRepositories", "{'order':99}", "invalid_argument")
 
 	const page = "{'repository':'pay/api','outlines':true,'pageSize':1,'order':'ORDER_OLDEST'}"

@@ -135,8 +135,9 @@ func tagOf(name string, row *metav1.Tag) *adminv1.Tag {
 }
 
 func manifestOf(v *meta.View, repository string, d meta.Digest, row *metav1.Manifest) (*adminv1.Manifest, error) {
-	tags, err := v.TagsOf(repository, d, namesBound)
-	if err != nil {
+	tags, unread := v.TagsOf(repository, d, namesBound)
+	above, err := v.Indexes(repository, d, 1)
+	if err := cmp.Or(unread, err); err != nil {
 		return nil, err
 	}
 	return &adminv1.Manifest{
@@ -148,6 +149,7 @@ func manifestOf(v *meta.View, repository string, d meta.Digest, row *metav1.Mani
 		PushedBy:     row.GetPushed().GetActor(),
 		Subject:      meta.Digest(row.GetSubject()).String(),
 		Tags:         tags,
+		PartOf:       cmp.Or(above...).String(),
 	}, nil
 }
 

@@ -64,3 +64,16 @@ func TestAListEndsWhenItsTimeIsOver(t *testing.T) {
 	})
 	r.TB = t
 }
+
+func TestAManifestInTheStoreIsNoPartOfItself(t *testing.T) {
+	r := newRegistry(t)
+	long := r.push(image(r.config(arm), slices.Repeat([]thing{r.layer("l")}, 1000)...))
+	above := r.push(index(long), "v1")
+	r.read(func(reader *Reader, _ meta.Browser) error {
+		got, err := reader.Indexes(long.digest())
+		r.is("indexes", got, []meta.Digest{above.digest()})
+		r.is("its tag", reader.tagOf(r.in, long.digest()), "v1")
+		return err
+	})
+	r.is("a platform that the index does not state", []string{line(r.outlines(above)[0]), line(r.describe(above).GetOutline())}, "[INDEX linux/arm/v7 INDEX linux/arm/v7]")
+}

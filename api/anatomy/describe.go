@@ -29,6 +29,11 @@ func (r *Reader) Describe(ctx context.Context, b meta.Browser, d meta.Digest) (*
 		return nil, err
 	}
 	m := r.seen[d]
+	if m.isIndex() { // the configuration of an image is read whole below
+		if err := r.Place(ctx); err != nil {
+			return nil, err
+		}
+	}
 	all := annotations[map[string]string](m)
 	out := &adminv1.DescribeImageResponse{Outline: outline, Annotations: pairs(all), Gaps: leftOut("annotations", len(all))}
 	if m.unread != nil {
@@ -57,7 +62,7 @@ func leftOut(what string, n int) []string {
 
 // Indexes answers some of those that name a manifest.
 func (r *Reader) Indexes(d meta.Digest) ([]meta.Digest, error) {
-	return r.v.Users(r.repository, d, maxIndexes)
+	return r.v.Indexes(r.repository, d, maxIndexes)
 }
 
 func (r *Reader) layer(b meta.Browser, of meta.Digest, d descriptor, step string) *adminv1.Layer {
@@ -81,7 +86,7 @@ func (r *Reader) layer(b meta.Browser, of meta.Digest, d descriptor, step string
 func (r *Reader) tagOf(repository string, d meta.Digest) string {
 	tags, err := r.v.TagsOf(repository, d, 1)
 	if r.ok(err) && len(tags) == 0 {
-		if above, err := r.v.Users(repository, d, 1); r.ok(err) && len(above) > 0 {
+		if above, err := r.v.Indexes(repository, d, 1); r.ok(err) && len(above) > 0 {
 			tags, err = r.v.TagsOf(repository, above[0], 1)
 			r.ok(err)
 		}

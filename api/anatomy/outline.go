@@ -23,6 +23,7 @@ func (r *Reader) Outline(ctx context.Context, d meta.Digest) (*adminv1.Outline, 
 		return nil, cmp.Or(r.err, err)
 	}
 	out := &adminv1.Outline{MediaType: m.row.GetMediaType(), Kind: m.kind()}
+	out.Files = slices.ContainsFunc(m.layers(), func(l descriptor) bool { return l.Annotations.Title != "" })
 	all := r.below(ctx, m)
 	r.cost += all.cost()
 	out.Size, out.Partial = all.size(), all.partial
@@ -31,8 +32,7 @@ func (r *Reader) Outline(ctx context.Context, d meta.Digest) (*adminv1.Outline, 
 		r.platforms(all, out)
 	case out.Kind == adminv1.ImageKind_IMAGE_KIND_IMAGE:
 		out.Platforms = []*adminv1.Platform{{Digest: d.String(), Size: out.Size}}
-		config := m.body.Config.digest()
-		r.unplaced[config] = append(r.unplaced[config], out.Platforms[0])
+		r.toPlace(m, out.Platforms[0])
 	}
 	if out.Kind != adminv1.ImageKind_IMAGE_KIND_IMAGE && out.Kind != adminv1.ImageKind_IMAGE_KIND_INDEX {
 		out.ArtifactType = m.artifactType()
@@ -131,7 +131,9 @@ func (r *Reader) platforms(t tree, out *adminv1.Outline) {
 		}
 		switch p.Size = child.size; child.kind() {
 		case adminv1.ImageKind_IMAGE_KIND_IMAGE:
-			images++
+			if images++; entry.Platform == nil { // an index need not say it
+				r.toPlace(child, p)
+			}
 		case adminv1.ImageKind_IMAGE_KIND_CHART:
 			charts++
 		}
@@ -144,6 +146,11 @@ func (r *Reader) platforms(t tree, out *adminv1.Outline) {
 	default:
 		out.Kind = adminv1.ImageKind_IMAGE_KIND_OTHER
 	}
+}
+
+func (r *Reader) toPlace(image *manifest, p *adminv1.Platform) {
+	config := image.body.Config.digest()
+	r.unplaced[config] = append(r.unplaced[config], p)
 }
 
 // Place names the platforms of the images that were outlined. It asks the store for the configurations that this node does not

@@ -54,6 +54,7 @@ func gather[T any](cmd *cobra.Command, p Program, l listing, narrowed bool, page
 	order, known := map[string]adminv1.Order{
 		"name": adminv1.Order_ORDER_UNSPECIFIED, "name-descending": adminv1.Order_ORDER_NAME_DESCENDING,
 		"newest": adminv1.Order_ORDER_NEWEST, "oldest": adminv1.Order_ORDER_OLDEST, "largest": adminv1.Order_ORDER_LARGEST,
+		"version": adminv1.Order_ORDER_VERSION, "version-descending": adminv1.Order_ORDER_VERSION_DESCENDING,
 	}[l.sort]
 	if !known {
 		return nil, p.Usage(cmd, "--sort: got %.40q, expected %s", l.sort, strings.TrimPrefix(cmd.Flag("sort").Usage, "the order: "))

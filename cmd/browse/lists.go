@@ -106,7 +106,7 @@ func (p Program) TagList() *cobra.Command {
 			return p.Show(out, func(w io.Writer) { p.tags(w, out.GetTags(), wide) })
 		},
 	}
-	l.flags(cmd, "name, name-descending, newest or oldest")
+	l.flags(cmd, "name, name-descending, version, version-descending, newest or oldest")
 	cmd.Flags().BoolVar(&wide, "wide", false, "also kind, size, platforms, last pull, signatures and findings, if you may pull")
 	return cmd
 }

@@ -34,6 +34,9 @@ const (
 	Order_ORDER_OLDEST Order = 3
 	// By bytes. Not for tags.
 	Order_ORDER_LARGEST Order = 4
+	// By name, but numbers by their value: v1.9 stands before v1.10. Only for tags, and refused above 20,000 of them.
+	Order_ORDER_VERSION            Order = 5
+	Order_ORDER_VERSION_DESCENDING Order = 6
 )
 
 // Enum value maps for Order.
@@ -44,13 +47,17 @@ var (
 		2: "ORDER_NEWEST",
 		3: "ORDER_OLDEST",
 		4: "ORDER_LARGEST",
+		5: "ORDER_VERSION",
+		6: "ORDER_VERSION_DESCENDING",
 	}
 	Order_value = map[string]int32{
-		"ORDER_UNSPECIFIED":     0,
-		"ORDER_NAME_DESCENDING": 1,
-		"ORDER_NEWEST":          2,
-		"ORDER_OLDEST":          3,
-		"ORDER_LARGEST":         4,
+		"ORDER_UNSPECIFIED":        0,
+		"ORDER_NAME_DESCENDING":    1,
+		"ORDER_NEWEST":             2,
+		"ORDER_OLDEST":             3,
+		"ORDER_LARGEST":            4,
+		"ORDER_VERSION":            5,
+		"ORDER_VERSION_DESCENDING": 6,
 	}
 )
 
@@ -699,7 +706,9 @@ type Outline struct {
 	Verdict *TagVerdict `protobuf:"bytes,8,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	Pinned  bool        `protobuf:"varint,9,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	// It is larger than what one call reads: size and platforms may lack something.
-	Partial       bool `protobuf:"varint,10,opt,name=partial,proto3" json:"partial,omitempty"`
+	Partial bool `protobuf:"varint,10,opt,name=partial,proto3" json:"partial,omitempty"`
+	// A layer has the name of a file.
+	Files         bool `protobuf:"varint,11,opt,name=files,proto3" json:"files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -800,6 +809,13 @@ func (x *Outline) GetPinned() bool {
 func (x *Outline) GetPartial() bool {
 	if x != nil {
 		return x.Partial
+	}
+	return false
+}
+
+func (x *Outline) GetFiles() bool {
+	if x != nil {
+		return x.Files
 	}
 	return false
 }
@@ -1008,7 +1024,9 @@ type Manifest struct {
 	// What it refers to, if it is a referrer.
 	Subject string `protobuf:"bytes,7,opt,name=subject,proto3" json:"subject,omitempty"`
 	// At most 100 of them.
-	Tags          []string `protobuf:"bytes,8,rep,name=tags,proto3" json:"tags,omitempty"`
+	Tags []string `protobuf:"bytes,8,rep,name=tags,proto3" json:"tags,omitempty"`
+	// The digest of an index that names it, if one does.
+	PartOf        string `protobuf:"bytes,9,opt,name=part_of,json=partOf,proto3" json:"part_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1097,6 +1115,13 @@ func (x *Manifest) GetTags() []string {
 		return x.Tags
 	}
 	return nil
+}
+
+func (x *Manifest) GetPartOf() string {
+	if x != nil {
+		return x.PartOf
+	}
+	return ""
 }
 
 type RemoveRepositoryRequest struct {
@@ -1588,7 +1613,7 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\aoutline\x18\x06 \x01(\v2\x19.pontoon.admin.v1.OutlineR\aoutline\x12\x18\n" +
 	"\asubject\x18\a \x01(\tR\asubject\x12 \n" +
 	"\vprotections\x18\b \x03(\tR\vprotections\x12 \n" +
-	"\vundeletable\x18\t \x01(\tR\vundeletable\"\x89\x03\n" +
+	"\vundeletable\x18\t \x01(\tR\vundeletable\"\x9f\x03\n" +
 	"\aOutline\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.pontoon.admin.v1.ImageKindR\x04kind\x12\x1d\n" +
 	"\n" +
@@ -1602,7 +1627,8 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\averdict\x18\b \x01(\v2\x1c.pontoon.admin.v1.TagVerdictR\averdict\x12\x16\n" +
 	"\x06pinned\x18\t \x01(\bR\x06pinned\x12\x18\n" +
 	"\apartial\x18\n" +
-	" \x01(\bR\apartial\"\x81\x01\n" +
+	" \x01(\bR\apartial\x12\x14\n" +
+	"\x05files\x18\v \x01(\bR\x05files\"\x81\x01\n" +
 	"\bPlatform\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x12\x12\n" +
@@ -1619,7 +1645,7 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\"y\n" +
 	"\x15ListManifestsResponse\x128\n" +
 	"\tmanifests\x18\x01 \x03(\v2\x1a.pontoon.admin.v1.ManifestR\tmanifests\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xf9\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x92\x02\n" +
 	"\bManifest\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1d\n" +
 	"\n" +
@@ -1629,7 +1655,8 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\x06pushed\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06pushed\x12\x1b\n" +
 	"\tpushed_by\x18\x06 \x01(\tR\bpushedBy\x12\x18\n" +
 	"\asubject\x18\a \x01(\tR\asubject\x12\x12\n" +
-	"\x04tags\x18\b \x03(\tR\x04tags\"b\n" +
+	"\x04tags\x18\b \x03(\tR\x04tags\x12\x17\n" +
+	"\apart_of\x18\t \x01(\tR\x06partOf\"b\n" +
 	"\x17RemoveRepositoryRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\apreview\x18\x02 \x01(\bR\apreview\x12\x19\n" +
@@ -1669,13 +1696,15 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\treferrers\x18\x03 \x03(\tR\treferrers\x123\n" +
 	"\aerasure\x18\x04 \x01(\v2\x19.pontoon.admin.v1.ErasureR\aerasure\x129\n" +
 	"\n" +
-	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil*p\n" +
+	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil*\xa1\x01\n" +
 	"\x05Order\x12\x15\n" +
 	"\x11ORDER_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ORDER_NAME_DESCENDING\x10\x01\x12\x10\n" +
 	"\fORDER_NEWEST\x10\x02\x12\x10\n" +
 	"\fORDER_OLDEST\x10\x03\x12\x11\n" +
-	"\rORDER_LARGEST\x10\x04*\x7f\n" +
+	"\rORDER_LARGEST\x10\x04\x12\x11\n" +
+	"\rORDER_VERSION\x10\x05\x12\x1c\n" +
+	"\x18ORDER_VERSION_DESCENDING\x10\x06*\x7f\n" +
 	"\tImageKind\x12\x1a\n" +
 	"\x16IMAGE_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10IMAGE_KIND_IMAGE\x10\x01\x12\x14\n" +
