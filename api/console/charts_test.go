@@ -47,7 +47,7 @@ func TestChartsHaveTheirFiguresInTables(t *testing.T) {
 	date := then.Format(time.DateOnly)
 
 	p := g.get(clusterPath)
-	p.has("Day Sum p1 p8 p7 p6 p5 p4 Other projects", date+" 36.0 KiB 1.0 KiB 8.0 KiB 7.0 KiB 6.0 KiB 5.0 KiB 4.0 KiB 5.0 KiB", "Stored by projects 1.0 MiB",
+	p.has("Day Sum p1 p8 p7 p6 p5 p4 Other projects", date+" 36.0 KiB 1.0 KiB 8.0 KiB 7.0 KiB 6.0 KiB 5.0 KiB 4.0 KiB 5.0 KiB", "Stored in all projects 1.0 MiB",
 		"3,601 pulls", "Most: 3,600 in the hour from "+date+" 05:00 UTC", "06:00 UTC 1 "+date+" 05:00 UTC 3,600")
 	p.lacks(then.AddDate(0, 0, 1).Format(time.DateOnly) + " 0 B") // it was not measured
 	p = g.get("/ui/projects/p2?days=180")

@@ -202,18 +202,18 @@ func (*clusterPage) FeedTone(state string) tone {
 	return warn
 }
 
-// nodeRow is a member, in the words of `pontoon status`.
+// nodeRow is a member. Its labels are translated, so only its role is a word of `pontoon status`.
 type nodeRow struct {
 	*adminv1.Member
-	Role, Reach, Heard, Room string
-	// Taken is the bytes of its disk that are not free.
-	Taken int64
+	Role string
+	// Took is the time of its answer, and Heard that since it heard from a leader.
+	Took, Heard time.Duration
 }
 
 // Nodes are the members by name.
 func (p *clusterPage) Nodes() (rows []nodeRow) {
 	for _, m := range p.GetMembers() {
-		rows = append(rows, nodeRow{m, words.Role(m), words.Reach(m), words.LastHeard(m), words.Disk(m), m.GetDisk().GetSize() - m.GetDisk().GetFree()})
+		rows = append(rows, nodeRow{m, words.Role(m), m.GetContact().AsDuration().Round(10 * time.Microsecond), m.GetLastContact().AsDuration().Round(time.Millisecond)})
 	}
 	slices.SortStableFunc(rows, func(a, b nodeRow) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	return rows

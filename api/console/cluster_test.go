@@ -59,7 +59,7 @@ func TestTheClustersPageSaysEachLineOfStatus(t *testing.T) {
 	for _, line := range words.Status(s.GetStatusResponse, time.Now(), func(*timestamppb.Timestamp) string { return "2026-01-02 03:04 UTC" }) {
 		p.has(strings.ReplaceAll(line.Text, "`", ""))
 	}
-	p.has("Nodes that answer 2 of 3", "Leader b More that may fail 0", "40.0 GiB of 100.0 GiB free", "on, @daily", "There is no backup")
+	p.has("Nodes that answer 2 of 3", "Leader b Nodes that may still fail 0", "voter This node 1ms ago", "voter No answer", "40.0 GiB of 100.0 GiB free", "on, @daily", "There is no backup")
 	if !strings.Contains(p.body, `done at <time datetime="2026-01-02T03:04:00Z">`) {
 		t.Errorf("the time of a sentence cannot be put into the reader's zone:\n%s", p.body)
 	}

@@ -71,8 +71,8 @@ type sorting struct {
 
 // sortingOf answers the order that was asked for, or usual where none of that name is known.
 func sortingOf(v *visit, usual adminv1.Order) sorting {
-	for number := range adminv1.Order_name {
-		if order := adminv1.Order(number); orderName(order) == v.query("order") {
+	for order := range adminv1.Order_ORDER_LARGEST + 1 { // by version is how tags go by name
+		if orderName(order) == v.query("order") {
 			return sorting{v, order}
 		}
 	}

@@ -55,7 +55,9 @@ func (h imageHead) Separator() string {
 type imagePage struct {
 	Head imageHead
 	*adminv1.DescribeImageResponse
-	Pulls   []pullCommand
+	Pulls []pullCommand
+	// LogIn is the command that a pull may need first; empty in a registry without logins.
+	LogIn   string
 	Verdict *verdictBadges
 	// Platforms is empty unless it is an index.
 	Platforms []platformRow
@@ -82,6 +84,9 @@ func (c *Console) image(v *visit) error {
 	page := imagePage{
 		Head: head, DescribeImageResponse: image, Verdict: badgesOf(image.GetOutline().GetVerdict()), Annotations: labelsOf(image.GetAnnotations()),
 		Pulls: c.pullable(v, head.Repository, head.Tag, head.Digest, image.GetOutline()).commands(),
+	}
+	if host, _ := c.registry(v); v.who.CanLogIn {
+		page.LogIn = "docker login " + shellWord(host)
 	}
 	page.Attached = page.tree(image.GetReferrers())
 	if image.GetConfiguration() != nil || len(image.GetLayers()) > 0 {

@@ -23,12 +23,19 @@ func TestPullCommandsFollowTheKind(t *testing.T) {
 	model := s.artifact("shop/app", "application/x-model", nil, "model").Digest.String()
 
 	s.copies(s.get(shopApp.ImageURL("v1")), "docker pull HOST/shop/app:v1", "podman pull HOST/shop/app:v1", "crane pull HOST/shop/app:v1 app.tar", "ctr images pull HOST/shop/app:v1", image)
-	s.copies(s.get(shopApp.ImageURL(model)), "oras pull HOST/shop/app@"+model, model)
+	s.copies(s.get(shopApp.ImageURL(model)), "oras copy HOST/shop/app@"+model+" --to-oci-layout app:latest", model)
 	s.get(shopApp.ImageURL("stable")).has("Helm chart", "web 1.2.0+7", "App version 4.5")
-	others := []string{"oras pull HOST/shop/app:model", "helm pull oci://HOST/shop/app@" + chart, "helm pull oci://HOST/shop/app --version 1.2.0+7"}
+	file := s.blob("shop/app", "text/plain", []byte("read me"))
+	file.Annotations = map[string]string{v1.AnnotationTitle: "README"}
+	s.manifest("shop/app", v1.MediaTypeImageManifest, map[string]any{"config": s.blob("shop/app", "a/b", []byte("{}")), "layers": []v1.Descriptor{file}}, "file")
+	others := []string{"oras pull HOST/shop/app:file", "oras copy HOST/shop/app:model --to-oci-layout app:model", "helm pull oci://HOST/shop/app@" + chart, "helm pull oci://HOST/shop/app --version 1.2.0+7"}
 	tags := s.get(shopApp.URL())
 	s.copies(tags, append(others, "docker pull HOST/shop/app:v1")...)
 	s.copies(s.click(tags, "podman"), append(others, "podman pull HOST/shop/app:v1")...)
+	s.plain("shop/db", "a", "v2")
+	s.copies(s.get("/ui/repositories/shop/db"), "podman pull HOST/shop/db:v2")
+	tags.has("Artifact application/x-model")
+	s.click(s.get(shopApp.ImageURL("v1")), "Pull by digest").has("docker pull", "shop/app@"+image)
 }
 
 func TestPullCommandsDoWithoutTLSWhereTheRegistryDoes(t *testing.T) {
@@ -43,7 +50,7 @@ podman pull --tls-verify=false '[::1]:5000/a/b:1.0.0'
 crane pull --insecure '[::1]:5000/a/b:1.0.0' b.tar
 ctr images pull --plain-http '[::1]:5000/a/b:1.0.0'
 helm pull --plain-http 'oci://[::1]:5000/a/b' --version 1.0.0
-oras pull --plain-http '[::1]:5000/a/b:1.0.0'`
+oras copy --from-plain-http '[::1]:5000/a/b:1.0.0' --to-oci-layout b:1.0.0`
 	if got := strings.Join(got, "\n"); got != want {
 		t.Errorf("got\n%s\nexpected\n%s", got, want)
 	}

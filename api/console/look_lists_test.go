@@ -30,6 +30,9 @@ func TestLinksLeadFromTheStartToAnImage(t *testing.T) {
 	p = s.click(p, "shop")
 	p.lists("shop/history", "shop/web/front")
 	p.lacks("do not cover them")
+	if library := s.get("/ui/projects/library"); p.linkOf("Trash") == "" || library.linkOf("Trash") != "" {
+		t.Error("the trash of a project is to be offered only where its pattern matches something")
+	}
 	s.click(p, "shop/history").lists("v1")
 	s.click(s.click(p, "shop/web/front"), "v1").has("shop/web/front: v1", "linux/amd64", "by ci")
 }
@@ -50,9 +53,25 @@ func TestASearchTakesAPartOfANameOrAPastedReference(t *testing.T) {
 	search("/ui/repositories/shop/app", "v3").has("No tag matches")
 
 	host := s.server.Listener.Addr().String()
-	for _, pasted := range []string{"shop/app:v1", host + "/shop/app:v1", "oci://" + host + "/shop/app:v1", "other.example:5000/shop/app:v1"} {
+	for _, pasted := range []string{"shop/app:v1", host + "/shop/app:v1", "oci://" + host + "/shop/app:v1", "other.example:5000/shop/app:v1", "https://other.example/shop/app:v1"} {
 		s.click(search("/ui/", pasted), "shop/app").lists("v1")
+		s.click(search("/ui/", pasted), "Open its image").has(d)
+		search(shopApp.URL(), pasted).lists("v1")
 	}
+	for _, typed := range []string{"/shop/app/", "shop/app*", "shop app"} {
+		search("/ui/", typed).lists("shop/app")
+	}
+	search("/ui/", d).has("within a repository")
+	for _, typed := range []string{d, d[:19], d[7:19], d[7:]} {
+		p := search(shopApp.URL(), typed)
+		p.lacks("No tag matches")
+		s.click(p, "Open its image").has(d)
+	}
+	search(shopApp.URL(), "0000000").has("No tag matches")
+	s.chart("shop/app", "1.2.0_7")
+	search(shopApp.URL(), "1.2.0+*").lists("1.2.0_7")
+	s.get("/ui/repositories/shop").lists("shop/app", "shop/db")
+	s.get("/ui/repositories/shop/app:v1").has(d)
 	s.click(s.click(search("/ui/", host+"/shop/app:v2@"+d), "shop/app"), "Open its image").has(d)
 }
 
@@ -137,6 +156,27 @@ func TestAnImageWithoutATagIsFoundAmongTheManifests(t *testing.T) {
 	p.has("No tag Image")
 	p = s.click(p, d.Encoded()[:12])
 	p.has("docker pull", "shop/app@"+d.String(), "No tag")
+
+	index, amd, _ := s.index("shop/db", "a", "v1")
+	p = s.get("/ui/manifests?repository=shop/db")
+	p.has(amd.Digest.Encoded()[:12] + " Part of " + index.Digest.Encoded()[:12])
+	p.lacks("No tag")
+}
+
+func TestNumbersInTagsGoByTheirValueUnlessThereAreTooMany(t *testing.T) {
+	s := newShelf(t)
+	s.plain("shop/app", "a", "v1.10", "v1.2", "v1.9")
+	s.get(shopApp.URL()+"?order=name").lists("v1.2", "v1.9", "v1.10")
+	s.get(shopApp.URL()+"?order=-name").lists("v1.10", "v1.9", "v1.2")
+	s.changeTags(func(req *adminv1.ListTagsRequest, _ *adminv1.ListTagsResponse) error {
+		if req.GetOrder() == adminv1.Order_ORDER_VERSION {
+			return connect.NewError(connect.CodeOutOfRange, nil)
+		}
+		return nil
+	})
+	p := s.get(shopApp.URL() + "?order=name")
+	p.lists("v1.10", "v1.2", "v1.9")
+	p.has("go by their characters")
 }
 
 func TestAFreezeIsToldWhereItHolds(t *testing.T) {

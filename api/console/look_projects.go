@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -93,6 +92,12 @@ func (c *Console) project(v *visit) error {
 // HoldsBareNames says that it is the project of the names without a slash, which its pattern does not match.
 func (p projectPage) HoldsBareNames() bool { return p.GetName() == meta.ProjectOf("") }
 
+// PatternMisses says that its pattern is known to match none of its repositories, so that a form for it would do nothing.
+func (p projectPage) PatternMisses() bool {
+	rows := p.List.Rows
+	return len(rows) > 0 && int64(len(rows)) == p.GetRepositories() && !slices.ContainsFunc(rows, func(r repositoryRow) bool { return strings.Contains(r.GetName(), "/") })
+}
+
 // repositoryList is one page of repositories.
 type repositoryList struct {
 	Sought  sought
@@ -100,6 +105,8 @@ type repositoryList struct {
 	Rows    []repositoryRow
 	Pager   pager
 	Problem *problem
+	// Image leads to what was sought, if that is a whole name and a reference.
+	Image string
 	// Unfinished says that the search has not seen all names.
 	Unfinished bool
 }
@@ -113,29 +120,19 @@ type repositoryRow struct {
 func (c *Console) repositories(v *visit, project string) *repositoryList {
 	host, _ := c.registry(v)
 	list := &repositoryList{Sought: soughtIn(v.query("q"), host), Sort: sortingOf(v, adminv1.Order_ORDER_UNSPECIFIED)}
-	res, err := ask(v, c.calls.Repository.ListRepositories, &adminv1.ListRepositoriesRequest{
-		Project: project, Search: list.Sought.Name, Order: list.Sort.order, PageSize: listRows, PageToken: v.query("page"),
-	})
+	req := &adminv1.ListRepositoriesRequest{Project: project, Search: list.Sought.Name, Order: list.Sort.order, PageSize: listRows, PageToken: v.query("page")}
+	res, err := ask(v, c.calls.Repository.ListRepositories, req)
+	if shorter, ok := list.Sought.withoutHost(); ok && err == nil && len(res.GetRepositories()) == 0 && !res.GetUnfinished() {
+		list.Sought, req.Search = shorter, shorter.Name
+		res, err = ask(v, c.calls.Repository.ListRepositories, req)
+	}
 	for _, r := range res.GetRepositories() {
+		if r.GetName() == list.Sought.Name && list.Sought.Reference != "" {
+			list.Image = repositoryName(r.GetName()).ImageURL(list.Sought.Reference)
+		}
 		list.Rows = append(list.Rows, repositoryRow{r, link(repositoryName(r.GetName()).URL(), "q", list.Sought.Reference)})
 	}
 	list.Pager, list.Unfinished = pagerOf(v, res.GetPreviousPageToken(), res.GetNextPageToken()), res.GetUnfinished()
 	list.Problem = v.problem(err)
 	return list
-}
-
-// sought is what somebody typed. People paste whole references from a manifest or a log, such as HOST/team/app:v1.
-type sought struct {
-	// Name is a part of a repository's name, and Reference a part of a tag, a digest, or empty.
-	Name, Reference string
-}
-
-func soughtIn(text, host string) sought {
-	text = strings.TrimPrefix(strings.TrimPrefix(text, "oci://"), host+"/")
-	text, digest, _ := strings.Cut(text, "@")
-	if first, rest, ok := strings.Cut(text, "/"); ok && strings.Contains(first, ":") { // a project may have a dot, but no colon
-		text = rest
-	}
-	name, tag, _ := strings.Cut(text, ":")
-	return sought{Name: name, Reference: cmp.Or(digest, tag)}
 }

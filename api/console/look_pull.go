@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"path"
 	"regexp"
 	"strings"
@@ -29,6 +30,8 @@ type pullable struct {
 	// tag is empty for a pull by digest.
 	repository, tag, digest string
 	kind                    adminv1.ImageKind
+	// files says that its layers have names. oras pull passes over those without, and calls that a success.
+	files bool
 }
 
 // commands answers one for each program that can use it.
@@ -52,8 +55,10 @@ func (p pullable) command(tool string) pullCommand {
 	switch {
 	case p.kind == adminv1.ImageKind_IMAGE_KIND_CHART:
 		return p.helm()
-	case p.kind == adminv1.ImageKind_IMAGE_KIND_OTHER:
+	case p.kind == adminv1.ImageKind_IMAGE_KIND_OTHER && p.files:
 		return p.line("oras", "pull", "--plain-http", reference)
+	case p.kind == adminv1.ImageKind_IMAGE_KIND_OTHER:
+		return p.line("oras", "copy", "--from-plain-http", reference, "--to-oci-layout", path.Base(p.repository)+":"+cmp.Or(p.tag, "latest"))
 	case tool == "podman":
 		return p.line(tool, "pull", "--tls-verify=false", reference)
 	case tool == "crane":

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -36,17 +37,19 @@ type tagsPage struct {
 	Head   repositoryHead
 	Search searchBox
 	Sought string
-	// Digest is set if one was sought.
-	Digest string
-	Sort   sorting
-	Rows   []tagRow
-	Pager  pager
+	// Digests begin with what was sought.
+	Digests []string
+	Sort    sorting
+	Rows    []tagRow
+	Pager   pager
 	// Tools choose the program whose command a row copies, and Attached shows or hides the tags of signatures.
 	Tools    []choice
 	Attached choice
 	// Unfinished says that not all names were looked at, Filling that the order lacks old tags, Unordered that there is none yet.
 	Unfinished, Filling, Unordered bool
-	Push                           string
+	// ByCharacters says that the tags are too many for numbers in names to go by their value.
+	ByCharacters bool
+	Push         string
 }
 
 // choice is a link that changes how a list is shown.
@@ -64,8 +67,11 @@ type tagRow struct {
 
 func (c *Console) tags(v *visit) error {
 	name := strings.TrimSuffix(v.r.PathValue("name"), "/")
+	if s := soughtIn(name, ""); s.Reference != "" && meta.ParseRepository(s.Name) == nil {
+		return v.redirect(repositoryName(s.Name).ImageURL(s.Reference))
+	}
 	page := tagsPage{
-		Search: v.search("look.search.tags", "order", "tool", "attached"), Sought: v.query("q"),
+		Search: v.search("look.search.tags", "order", "tool", "attached"), Sought: referenceIn(v.query("q")),
 		Sort: sortingOf(v, adminv1.Order_ORDER_NEWEST), Attached: choice{URL: v.with("attached", "1", "page", "")},
 	}
 	if page.Sort.order == adminv1.Order_ORDER_LARGEST { // tags have no such order
@@ -74,33 +80,69 @@ func (c *Console) tags(v *visit) error {
 	if v.query("attached") != "" {
 		page.Attached = choice{URL: v.with("attached", "", "page", ""), Chosen: true}
 	}
-	req := &adminv1.ListTagsRequest{
-		Repository: name, Search: page.Sought, Order: page.Sort.order, PageSize: listRows, PageToken: v.query("page"),
-		Outlines: true, WithoutAttached: !page.Attached.Chosen && !strings.HasPrefix(page.Sought, "sha256-"),
-	}
-	if _, err := meta.ParseDigest(page.Sought); err == nil { // no tag has a colon, so only the head is needed
-		page.Digest, req = page.Sought, &adminv1.ListTagsRequest{Repository: name, PageSize: 1}
-	}
-	res, err := ask(v, c.calls.Repository.ListTags, req)
-	if connect.CodeOf(err) == connect.CodeFailedPrecondition { // the order by time begins when an upgrade is finalized
-		page.Unordered, page.Sort.order, req.Order = true, adminv1.Order_ORDER_UNSPECIFIED, adminv1.Order_ORDER_UNSPECIFIED
-		res, err = ask(v, c.calls.Repository.ListTags, req)
-	}
-	if notFound(err) {
+	res, err := c.listTags(v, name, &page)
+	switch {
+	case err != nil && slices.Contains([]int{http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound}, statusOf(err)) && c.isProject(v, name): // somebody has cut the address
+		return v.redirect(home + "projects/" + name)
+	case notFound(err):
 		return missing(v, "look.missing.repository", name)
-	} else if err != nil {
+	case err != nil:
+		return err
+	}
+	if page.Digests, err = c.digests(v, name, page.Sought); err != nil {
 		return err
 	}
 	page.Head, page.Push = c.repositoryHead(v, "tags", res), c.pushCommand(v, name)
-	if page.Digest == "" {
-		c.fillTags(v, &page, res)
-	}
+	c.fillTags(v, &page, res)
 	return v.render("tags", page)
 }
 
-func (c *Console) fillTags(v *visit, page *tagsPage, res *adminv1.ListTagsResponse) {
+// listTags does with a lesser order where the one that was asked for is refused.
+func (c *Console) listTags(v *visit, repository string, page *tagsPage) (*adminv1.ListTagsResponse, error) {
+	versions := map[adminv1.Order]adminv1.Order{
+		adminv1.Order_ORDER_UNSPECIFIED: adminv1.Order_ORDER_VERSION, adminv1.Order_ORDER_NAME_DESCENDING: adminv1.Order_ORDER_VERSION_DESCENDING,
+	}
+	for {
+		res, err := ask(v, c.calls.Repository.ListTags, &adminv1.ListTagsRequest{
+			Repository: repository, Search: page.Sought, Order: cmp.Or(versions[page.Sort.order], page.Sort.order), PageSize: listRows, PageToken: v.query("page"),
+			Outlines: true, WithoutAttached: !page.Attached.Chosen && !strings.HasPrefix(page.Sought, "sha256-"),
+		})
+		switch code := connect.CodeOf(err); {
+		case code == connect.CodeFailedPrecondition && !page.Unordered: // the order by time begins when an upgrade is finalized
+			page.Unordered, page.Sort.order = true, adminv1.Order_ORDER_UNSPECIFIED
+		case code == connect.CodeOutOfRange && !page.ByCharacters:
+			page.ByCharacters, versions = true, nil
+		default:
+			return res, err
+		}
+	}
+}
+
+// isProject says whether the visitor sees repositories below a name of one component.
+func (c *Console) isProject(v *visit, name string) bool {
+	if strings.Contains(name, "/") || meta.ParseRepository(name) != nil {
+		return false
+	}
+	res, _ := ask(v, c.calls.Browse.ListProjects, &adminv1.ListProjectsRequest{Name: name}) // the first failure is told
+	return slices.ContainsFunc(res.GetProjects(), func(p *adminv1.Project) bool { return p.GetRepositories() > 0 })
+}
+
+// chosenTool is the one in the query, which the browser then remembers for other repositories.
+func chosenTool(v *visit) string {
+	const cookie, year = "pontoon-tool", 365 * 24 * 60 * 60
 	tools := imageTools()
-	tool := tools[max(0, slices.Index(tools, v.query("tool")))]
+	if tool := v.query("tool"); slices.Contains(tools, tool) {
+		v.remember(cookie, tool, year)
+		return tool
+	}
+	if c, err := v.r.Cookie(cookie); err == nil && slices.Contains(tools, c.Value) {
+		return c.Value
+	}
+	return tools[0]
+}
+
+func (c *Console) fillTags(v *visit, page *tagsPage, res *adminv1.ListTagsResponse) {
+	tools, tool := imageTools(), chosenTool(v)
 	for _, name := range tools {
 		page.Tools = append(page.Tools, choice{Name: name, URL: v.with("tool", name), Chosen: name == tool})
 	}
@@ -114,7 +156,7 @@ func (c *Console) fillTags(v *visit, page *tagsPage, res *adminv1.ListTagsRespon
 
 func (c *Console) pullable(v *visit, repository repositoryName, tag, digest string, outline *adminv1.Outline) pullable {
 	host, plain := c.registry(v)
-	return pullable{host: host, plain: plain, repository: repository.Name(), tag: tag, digest: digest, kind: outline.GetKind()}
+	return pullable{host: host, plain: plain, repository: repository.Name(), tag: tag, digest: digest, kind: outline.GetKind(), files: outline.GetFiles()}
 }
 
 // Hidden counts the tags of signatures that were left out, where the page has all others and so can tell.
@@ -131,16 +173,23 @@ func (p tagsPage) OffersTools() bool {
 }
 
 // Platforms answers the first few names.
-func (r tagRow) Platforms() (names []string) {
-	all := r.GetOutline().GetPlatforms()
-	for _, p := range all[:min(len(all), platformsInRow)] {
-		names = append(names, cmp.Or(p.GetName(), "?"))
+func (r tagRow) Platforms() []string {
+	all := r.platforms()
+	return all[:min(len(all), platformsInRow)]
+}
+
+// platforms has each name once: Windows has a platform for each of its versions.
+func (r tagRow) platforms() (names []string) {
+	for _, p := range r.GetOutline().GetPlatforms() {
+		if name := cmp.Or(p.GetName(), "?"); !slices.Contains(names, name) {
+			names = append(names, name)
+		}
 	}
 	return names
 }
 
 // MorePlatforms counts the others.
-func (r tagRow) MorePlatforms() int { return max(0, len(r.GetOutline().GetPlatforms())-platformsInRow) }
+func (r tagRow) MorePlatforms() int { return max(0, len(r.platforms())-platformsInRow) }
 
 // Kind is the key of its text.
 func (r tagRow) Kind() string { return kindKey(r.GetOutline()) }
