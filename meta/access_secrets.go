@@ -200,6 +200,9 @@ func (t accounts) keepSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.R
 		return nil, conflict(metav1.Noun_NOUN_SECRET, "secret %s: was issued before", id)
 	}
 	others := slices.DeleteFunc(t.secretsOf(subject), SecretItem.Password)
+	if err := t.noneNewer(others, c.Newest); err != nil {
+		return nil, err
+	}
 	for _, other := range others {
 		if c.GetRevokeOthers() {
 			t.revoke(other)

@@ -145,14 +145,20 @@ func (t *change) setFreeze(c *metav1.SetFreeze) (*metav1.Result, error) {
 	}
 	pattern := c.GetRepositories()
 	all, own := t.expireFreezes(pattern), authority(t.rights, pattern)
-	others := slices.DeleteFunc(slices.Clone(all), func(f *metav1.Freeze) bool { return f.GetRepositories() == pattern && f.GetAuthority() == own })
-	if c.GetTtl() == 0 && len(others) == len(all) {
-		others = slices.DeleteFunc(others, func(f *metav1.Freeze) bool {
-			return f.GetRepositories() == pattern && t.rights.Allows(policy.Administer, f.GetAuthority())
-		})
+	meant := func(f *metav1.Freeze) bool {
+		return f.GetRepositories() == pattern && (len(c.GetSeen()) == 0 || !t.heedsSeen() || slices.Contains(c.GetSeen(), f.GetSet().GetIndex()))
 	}
+	others := slices.DeleteFunc(slices.Clone(all), func(f *metav1.Freeze) bool { return meant(f) && f.GetAuthority() == own })
+	if c.GetTtl() == 0 && len(others) == len(all) {
+		others = slices.DeleteFunc(others, func(f *metav1.Freeze) bool { return meant(f) && t.rights.Allows(policy.Administer, f.GetAuthority()) })
+	}
+	unseen := slices.DeleteFunc(slices.Clone(others), func(f *metav1.Freeze) bool { return f.GetRepositories() != pattern || meant(f) })
 	f := &metav1.Freeze{Repositories: pattern, Authority: own, Reason: c.GetReason(), Set: t.stamp(), Until: t.now() + c.GetTtl()}
 	switch n := len(others); {
+	case c.GetTtl() == 0 && len(unseen) > 0 && !slices.ContainsFunc(all, meant):
+		return nil, unknown(metav1.Noun_NOUN_FREEZE, "that freeze of %s has ended, and another stands: look again", pattern)
+	case c.GetTtl() > 0 && slices.ContainsFunc(unseen, func(f *metav1.Freeze) bool { return f.GetAuthority() == own }):
+		return nil, conflict(metav1.Noun_NOUN_FREEZE, "%s has a freeze that this would replace unseen: look again", pattern)
 	case c.GetTtl() == 0 && n == len(all):
 		return nil, t.noFreeze(pattern)
 	case c.GetTtl() == 0:

@@ -249,6 +249,9 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 		refusal.Names = digestNames(parents)
 		return nil, refusal
 	}
+	if err := t.stale(repository, "", d, c.GetSeen()); err != nil {
+		return nil, err
+	}
 	tags := t.tagsOf(repository, d, -1)
 	if len(tags) == 0 {
 		t.tagless = d

@@ -106,13 +106,37 @@ func (t *txn) deleteRepository(c *metav1.DeleteRepository) (*metav1.Result, erro
 	}
 	t.trash().endLife(name, row)
 	if !row.GetDeleting() || row.GetRestoring() {
-		if err := cmp.Or(t.guard(name).judgedAt(c.GetJudged(), row), t.guard(name).pins().on("")); err != nil {
+		if err := cmp.Or(t.asCounted(name, row, c.GetSeen()), t.guard(name).judgedAt(c.GetJudged(), row), t.guard(name).pins().on("")); err != nil {
 			return nil, err
 		}
 		row.Deleting, row.Restoring = true, false
 		t.put(nameKey(nil, rangeRepository, name), row)
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_REPOSITORY, Repository: name})
 	}
+	if key := nameKey(nil, rangeRepository, name); c.GetPatience() > 0 && t.system.GetVersion() >= versionOfConsole {
+		t.buf.del(dueKey(row.GetAbandoned(), key))
+		row.Abandoned = t.now() + c.GetPatience()
+		t.mark(dueKey(row.GetAbandoned(), key))
+		t.put(key, row)
+	}
+	return t.dropRows(name, limit)
+}
+
+// goOnDeleting is the chore of a deletion whose sender has gone: until it ends, the name takes no push and nothing can be restored.
+func (t *txn) goOnDeleting(name string) (work int) {
+	if row := t.repository(name); row.GetAbandoned() == 0 || t.now() < row.GetAbandoned() {
+		return 0
+	}
+	t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_WITH_REPOSITORY}
+	result, err := t.dropRows(name, choreStep)
+	if t.fail(err); result.GetCount().GetMore() {
+		t.soon(nameKey(nil, rangeRepository, name))
+	}
+	return int(result.GetCount().GetRows())
+}
+
+// dropRows is one step in a repository that is hidden.
+func (t *txn) dropRows(name string, limit int) (*metav1.Result, error) {
 	done, err := t.dropTags(name, limit)
 	if err != nil {
 		return nil, err
@@ -191,6 +215,9 @@ func (t *txn) dropGraces(repository string, limit int) int {
 }
 
 func (t *contents) forgetRepository(name string) {
+	if deadline := t.repository(name).GetAbandoned(); deadline != 0 {
+		t.buf.del(dueKey(deadline, nameKey(nil, rangeRepository, name)))
+	}
 	t.del(nameKey(nil, rangeRepository, name))
 	project := ProjectOf(name)
 	use := t.usage(project)

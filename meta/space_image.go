@@ -38,7 +38,7 @@ func (s *scale) weighImage() {
 	}
 }
 
-// markNeeded marks the platforms that have a tag of their own or belong to another index too, and all below them.
+// markNeeded marks what belongs to another index too, the platforms that have a tag of their own, and all below these.
 func (s *scale) markNeeded(parts map[Digest]bool) {
 	foreign := func(index Digest) bool {
 		_, part := parts[index]
@@ -46,8 +46,8 @@ func (s *scale) markNeeded(parts map[Digest]bool) {
 	}
 	var needed []Digest
 	for d := range parts {
-		if d != s.Image && s.goOn() &&
-			(len(s.v.tagsOf(s.Repositories, d, 1)) > 0 || slices.ContainsFunc(s.v.parents(s.Repositories, d, len(parts)+1), foreign)) {
+		if s.goOn() &&
+			(d != s.Image && len(s.v.tagsOf(s.Repositories, d, 1)) > 0 || slices.ContainsFunc(s.v.parents(s.Repositories, d, len(parts)+1), foreign)) {
 			needed = append(needed, d)
 		}
 	}

@@ -81,6 +81,9 @@ func (t *txn) deleteTag(c *metav1.DeleteTag) (*metav1.Result, error) {
 	if row == nil {
 		return nil, noTag(repository, tag)
 	}
+	if err := t.stale(repository, tag, "", c.GetSeen()); err != nil {
+		return nil, err
+	}
 	if err := t.holds(repository, tag, c.GetCondition()); err != nil {
 		return nil, err
 	}

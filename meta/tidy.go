@@ -17,6 +17,7 @@ import (
 //	doomed     the same, for one that had to wait
 //	meter      the grace is over in which it forgave bytes
 //	life       the window of a deleted repository is over
+//	repository its deletion was cut
 //	pin        it has ended
 //	freeze     one of the row may have ended
 //	seen       its store was given up
@@ -78,6 +79,8 @@ func (t *txn) do(c chore) (work int) {
 		quotas{&t.contents}.putMeter(name, t.meterAt(name, t.system, t.clock))
 	case rangeLife:
 		return t.trash().forgetLife(l)
+	case rangeRepository:
+		return t.goOnDeleting(name)
 	case rangeFreeze:
 		t.expireFreezes(name)
 	case rangeSeen:

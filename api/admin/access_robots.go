@@ -88,7 +88,7 @@ func (a *access) RotateRobot(ctx context.Context, req *adminv1.RotateRobotReques
 	if former := people.secrets[subject]; req.GetLifetime() == nil && len(former) > 0 {
 		lifetime = lifetimeOf(former[len(former)-1])
 	}
-	c := &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: endOf(lifetime)}, OthersExpire: endOf(overlap), RevokeOthers: overlap == 0}
+	c := &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: endOf(lifetime)}, OthersExpire: endOf(overlap), RevokeOthers: overlap == 0, Newest: req.Newest}
 	var warnings []string
 	for _, s := range people.live(subject) {
 		fate := "is revoked, since no overlap was asked for"

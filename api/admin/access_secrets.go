@@ -52,6 +52,9 @@ func endOf(span time.Duration) int64 {
 
 // issue draws a secret, and has the command record its SHA-256.
 func (a *access) issue(ctx context.Context, c *metav1.IssueSecret, warnings ...string) (*adminv1.IssuedSecret, error) {
+	if len(c.GetNewest()) > idBound { // a secret in its place must not reach the log
+		return nil, invalid(metav1.Noun_NOUN_SECRET, "newest: got %d bytes, expected the id that lists show", len(c.GetNewest()))
+	}
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never fails
 	secret, sum := policy.NewSecret(c.GetSubject(), random)
@@ -110,7 +113,7 @@ func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenReques
 	if only := req.GetRepositories(); len(granted) == 0 || len(only) > 0 && !windowOf(only).touches(granted) {
 		warnings = append(warnings, "this token opens nothing now: no rule gives "+subject+" a role on "+cmp.Or(some(only), "any repository"))
 	}
-	issued, err := a.issue(ctx, &metav1.IssueSecret{Subject: subject, Secret: secret}, warnings...)
+	issued, err := a.issue(ctx, &metav1.IssueSecret{Subject: subject, Secret: secret, Newest: req.Newest}, warnings...)
 	return &adminv1.CreateTokenResponse{Issued: issued}, err
 }
 

@@ -33,9 +33,12 @@ func (c care) ListFreezes(ctx context.Context, _ *adminv1.ListFreezesRequest) (*
 }
 
 func (c care) SetFreeze(ctx context.Context, req *adminv1.SetFreezeRequest) (*adminv1.SetFreezeResponse, error) {
-	set := &metav1.SetFreeze{Repositories: req.GetRepositories(), Reason: req.GetReason(), Ttl: int64(req.GetTtl().AsDuration())}
+	set := &metav1.SetFreeze{Repositories: req.GetRepositories(), Reason: req.GetReason(), Ttl: int64(req.GetTtl().AsDuration()), Seen: req.GetSeen()}
 	if req.GetTtl() != nil && set.GetTtl() <= 0 {
 		return nil, invalid(metav1.Noun_NOUN_FREEZE, "ttl: expected one above 0, or none to end the freeze")
+	}
+	if len(set.GetSeen()) > pageBound {
+		return nil, invalid(metav1.Noun_NOUN_FREEZE, "seen: got %d, expected only the freezes of this pattern", len(set.GetSeen()))
 	}
 	if _, err := selectionOf(set.GetRepositories()); err != nil {
 		return nil, err

@@ -61,7 +61,7 @@ func (p *trashPager) life(ctx context.Context, life meta.Life, after []byte) err
 				return err
 			}
 			for _, value := range values {
-				held := inTrash(v, value)
+				held := inTrash(v, value) || v.Restoring(life.Repository) // hidden until its restore is repeated
 				if held && p.room == 0 || p.visits == 0 {
 					return errPageFull
 				}

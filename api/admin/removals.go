@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -14,7 +15,9 @@ const (
 	// removalStep is how many rows one DeleteRepository command removes: small
 	// enough that pushes of others are not held up behind it.
 	removalStep = 1000
-	usersBound  = 10
+	// removalPatience is after how long without a step the leader ends a removal that was cut.
+	removalPatience = 30 * time.Second
+	usersBound      = 10
 )
 
 const onlyOperators = "storage.delete.enabled is false: only an admin of **, or the socket of a node, removes anything"
@@ -42,11 +45,14 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 		return nil, err
 	}
 	out := &adminv1.RemoveRepositoryResponse{}
-	var judged uint64
+	step := &metav1.DeleteRepository{Repository: req.GetName(), Limit: removalStep, Patience: int64(removalPatience)}
 	err := r.removing(ctx, req.GetName(), func(v sight) error {
-		judged = v.Index()
+		out.Index, step.Judged = v.Index(), v.Index()
 		row, err := v.Repository(req.GetName())
-		if err != nil {
+		if req.GetSeen() > 0 {
+			step.Seen = &metav1.Repository{Created: row.GetCreated(), Tags: row.GetTags(), Manifests: row.GetManifests()}
+		}
+		if err := cmp.Or(v.Unwritten(req.GetName(), "", "", req.GetSeen()), err); err != nil {
 			return err
 		}
 		out.Repository = repositoryOf(req.GetName(), row)
@@ -63,7 +69,7 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 	if out.Repository == nil {
 		out.Repository = &adminv1.Repository{Name: req.GetName()}
 	}
-	if err := r.removeRows(ctx, req.GetName(), judged); err != nil || !req.GetForEver() {
+	if err := r.removeRows(ctx, step); err != nil || !req.GetForEver() {
 		return out, err
 	}
 	emptied, err := r.empty(ctx, &adminv1.EmptyTrashRequest{Repositories: req.GetName()})
@@ -73,20 +79,14 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 
 // removeRows repeats the command until nothing of the repository is left. Each step
 // removes rows or is the last, so it ends; ctx bounds it.
-func (r *repositories) removeRows(ctx context.Context, name string, judged uint64) error {
+func (r *repositories) removeRows(ctx context.Context, step *metav1.DeleteRepository) error {
 	for {
-		res, err := r.ledger.Propose(ctx, &metav1.Command{
-			Envelope: envelope(ctx),
-			Kind: &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{
-				Repository: name, Limit: removalStep, Judged: judged,
-			}},
-		})
-		if err != nil {
+		res, err := cause(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: step}})
+		if err != nil || !res.GetCount().GetMore() {
 			return err
 		}
-		if !res.GetCount().GetMore() {
-			return nil
-		}
+		// Another may take the last step, and a push the name: that is not this removal's to begin.
+		step = &metav1.DeleteRepository{Repository: step.GetRepository(), Limit: step.GetLimit(), Patience: step.GetPatience(), Seen: &metav1.Repository{}}
 	}
 }
 
@@ -112,13 +112,13 @@ func (r *repositories) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequ
 			return guarded
 		}
 		row, err := v.Tag(req.GetRepository(), req.GetTag())
-		if err := cmp.Or(err, guarded); err != nil {
+		if err := cmp.Or(err, guarded, v.Unwritten(req.GetRepository(), req.GetTag(), "", req.GetSeen())); err != nil {
 			return err
 		}
 		if out.Erasure, out.HeldUntil, err = r.fate(v, req.GetRepository(), req.GetForEver(), req.GetTag()); err != nil {
 			return err
 		}
-		out.Tag = tagOf(req.GetTag(), row)
+		out.Tag, out.Index = tagOf(req.GetTag(), row), v.Index()
 		out.PinnedBy = namesOf(v.rules().Protections(req.GetRepository(), req.GetTag()), func(p *metav1.Protection) bool { return len(p.GetMove()) > 0 })
 		out.RemainingTags, err = otherTags(v.View, req.GetRepository(), req.GetTag(), meta.Digest(row.GetDigest()))
 		return err
@@ -129,7 +129,7 @@ func (r *repositories) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequ
 	_, err = r.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),
 		Kind: &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{
-			Repository: req.GetRepository(), Tag: req.GetTag(), Condition: condition, ForEver: req.GetForEver(),
+			Repository: req.GetRepository(), Tag: req.GetTag(), Condition: condition, ForEver: req.GetForEver(), Seen: req.GetSeen(),
 		}},
 	})
 	if err != nil {
@@ -163,7 +163,9 @@ func (r *repositories) RemoveManifest(ctx context.Context, req *adminv1.RemoveMa
 	}
 	out := &adminv1.RemoveManifestResponse{}
 	err = r.removing(ctx, req.GetRepository(), func(v sight) error {
-		err := cmp.Or(describe(v.View, req.GetRepository(), d, out), v.guard(req.GetRepository()).DropManifest(d))
+		out.Index = v.Index()
+		err := cmp.Or(describe(v.View, req.GetRepository(), d, out), v.guard(req.GetRepository()).DropManifest(d),
+			v.Unwritten(req.GetRepository(), "", d, req.GetSeen()))
 		if err == nil {
 			out.Erasure, out.HeldUntil, err = r.fate(v, req.GetRepository(), req.GetForEver(), out.GetManifest().GetTags()...)
 		}
@@ -175,7 +177,7 @@ func (r *repositories) RemoveManifest(ctx context.Context, req *adminv1.RemoveMa
 	_, err = r.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),
 		Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{
-			Repository: req.GetRepository(), Digest: d.Bytes(), ForEver: req.GetForEver(),
+			Repository: req.GetRepository(), Digest: d.Bytes(), ForEver: req.GetForEver(), Seen: req.GetSeen(),
 		}},
 	})
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 )
 
 // The files act*.go have the pages that change something. A GET shows what would happen, and its form carries what was shown: a
-// digest, a revision or a fingerprint. The POST does that and no more. So a form may be sent again at any time: it then finds
+// log index, a revision or a fingerprint. The POST does that and no more. So a form may be sent again at any time: it then finds
 // its work done, or finds things changed, and says which.
 
 func (c *Console) routeAct() {
@@ -66,7 +66,7 @@ func repeatable(do func(*visit) error) func(*visit) error {
 			Action  string
 			Form    url.Values
 			Problem *problem
-		}{v.r.URL.Path, v.r.PostForm, p})
+		}{v.r.URL.RequestURI(), v.r.PostForm, p})
 	}
 }
 
@@ -109,6 +109,14 @@ func indexIn(text string) (uint64, error) {
 		return 0, badRequest("act.bad.index")
 	}
 	return n, nil
+}
+
+// seenIn reads the log index of what a page has shown. A form without one would ask for no condition.
+func seenIn(text string) (uint64, error) {
+	if n, err := indexIn(text); n > 0 {
+		return n, err
+	}
+	return 0, badRequest("act.bad.index")
 }
 
 // listIn splits a field at spaces and commas, as keyboards of either language write them.

@@ -103,6 +103,20 @@ func TestARotationThatIsSentAgainLeavesItsSecretAlone(t *testing.T) {
 	d.opens("ci", third, policy.Push, true)
 }
 
+func TestAFormThatOvertakesItselfMakesOneSecret(t *testing.T) {
+	d := newDesk(t)
+	d.submit(d.newRobot("name", "ci"))
+	for user, f := range map[string]form{
+		"ci":  d.get("/ui/robots/secrets?name=ci").form("rotate", "overlap", "now"),
+		"ann": d.get("/ui/tokens").form("create-token", "description", "laptop"),
+	} {
+		var first shown
+		d.between(func() { first = d.submit(f) })
+		d.submit(f).has("so no other was made")
+		d.opens(user, first.secret(), policy.Pull, true)
+	}
+}
+
 func TestRemovingARobotSparesTheNextOfItsName(t *testing.T) {
 	d := newDesk(t)
 	first := d.submit(d.newRobot("name", "ci")).secret()
@@ -168,10 +182,7 @@ func TestAProtectionHoldsAndLosesNobodysChange(t *testing.T) {
 	d.plain("shop/app", "a", "v1")
 	d.protectAs("elsewhere", "bank/**", "*")
 	f := d.get("/ui/protect?repository=shop/app&tag=v1").form("protect")
-	d.before.Store(new(func() error {
-		d.protectAs("between", "shop/**", "rc*")
-		return nil
-	}))
+	d.between(func() { d.protectAs("between", "shop/**", "rc*") })
 	p := d.submit(f)
 	p.has("shop/app:v1 holds from now on")
 	p.lists("between", "shop/app:v1")
@@ -202,7 +213,7 @@ func TestAProtectionFromAboveIsNotSaidToBeLifted(t *testing.T) {
 	preview.has("only such an admin can lift it")
 	preview.offersNo("lift")
 	seen := (&liftingPage{Protection: d.rules().GetProtections()[0]}).Seen()
-	d.post("/ui/protect/lift", url.Values{"name": {"releases"}, "seen": {seen}}).has("only such an admin can lift it")
+	d.post(preview.url, url.Values{"seen": {seen}}).has("only such an admin can lift it")
 	d.submit(d.get("/ui/protect?repository=shop/**").form("protect", "tags", "prod")).lists("releases", "shop/**:prod")
 }
 
@@ -212,18 +223,47 @@ func TestAThawEndsOnlyTheFreezeThatWasShown(t *testing.T) {
 	page := d.get("/ui/freeze?repositories=shop/**")
 	d.submit(page.form("freeze", "repositories", "shop/typo", "reason", "x")).has("matches no repository")
 	frozen := d.lose(page.form("freeze", "reason", "incident 7"))
-	frozen.has("shop/** is frozen", "incident 7")
+	frozen.has("shop/** is frozen already", "incident 7")
 	d.get(deleteApp + "&tag=v1").has("incident 7")
 	d.submit(page.form("freeze", "reason", "x", "for", "")).has("Choose one of the times")
 
 	d.submit(d.get("/ui/freeze?repositories=shop/typo").form("/ui/freeze/thaw", "repositories", "shop/typo", "seen", "1")).has("so nothing was done")
 	stale := d.get("/ui/freeze?repositories=shop/app").form("/ui/freeze/thaw")
-	d.submit(page.form("freeze", "reason", "incident 8"))
+	d.submit(page.form("freeze", "reason", "unaware")).lacks("unaware")
+	d.submit(frozen.form("freeze", "reason", "incident 8"))
 	p := d.submit(stale)
 	p.has("so nothing was done", "incident 8")
-	d.submit(p.form("/ui/freeze/thaw")).has("others around or within it still stand")
-	d.submit(p.form("/ui/freeze/thaw")).has("has no freeze of its own any more")
+	d.submit(p.form("/ui/freeze/thaw")).has("or a part of it still stand")
+	d.submit(p.form("/ui/freeze/thaw")).has("has ended or was replaced")
 	d.get(deleteApp + "&tag=v1").has("What goes")
 	d.logIn("ben")
 	d.get(page.url).offersNo("freeze")
+}
+
+func TestOfTwoFreezesOfAPatternAThawEndsThatOfItsRow(t *testing.T) {
+	d := newDesk(t)
+	const page = "/ui/freeze?repositories=shop/**"
+	d.plain("shop/app", "a", "v1")
+	anns := d.submit(d.get(page).form("freeze", "reason", "a move")).form("/ui/freeze/thaw")
+	d.logIn("root")
+	d.submit(d.get(page).form("freeze", "reason", "legal hold"))
+	for range 2 {
+		p := d.submit(anns)
+		p.has("legal hold")
+		p.lacks("a move")
+	}
+	roots := d.get(page).form("/ui/freeze/thaw")
+	d.logIn("ann")
+	d.submit(d.get(page).form("freeze", "reason", "a move"))
+	d.submit(roots).has("only such a one ends that")
+	d.get(page).has("legal hold", "a move")
+}
+
+func TestAProtectionOfAnyNameIsMadeAndLifted(t *testing.T) {
+	d := newDesk(t)
+	d.logIn("root")
+	d.protectAs("pasted\u200b\u3000", "shop/**", "v*")
+	list := d.get("/ui/protect")
+	d.submit(d.click(list, "Lift pasted‹U+200B›").form("lift")).has("Lifted the protection")
+	d.submit(list.form("protect", "repositories", "shop/**", "tags", strings.Repeat("a", 127)+" "+strings.Repeat("b", 127))).has("holds from now on")
 }

@@ -70,15 +70,16 @@ type deletion struct {
 	OfRepository *adminv1.RemoveRepositoryResponse
 	HeldUntil    *timestamppb.Timestamp
 	Erasure      *adminv1.Erasure
-	// Seen is the fingerprint of all that the preview says goes.
-	Seen string
+	// Index is that of the preview: what was written since does not go. Seen is the fingerprint of what the preview says stays.
+	Index uint64
+	Seen  string
 }
 
 // Typed says that the visitor must type the repository's name: much goes, or nothing can bring it back.
 func (d *deletion) Typed() bool { return d.ForEver || d.OfRepository != nil }
 
-// Index says whether the image has platforms, which are manifests of their own.
-func (d *deletion) Index() bool {
+// HasPlatforms says whether the image is an index of other manifests.
+func (d *deletion) HasPlatforms() bool {
 	mediaType := d.OfImage.GetManifest().GetMediaType()
 	return strings.Contains(mediaType, ".index.") || strings.Contains(mediaType, ".list.")
 }
@@ -89,33 +90,31 @@ func (d *deletion) ManyTags() bool { return len(d.OfImage.GetManifest().GetTags(
 // Measured is what `pontoon du` takes to measure it.
 func (d *deletion) Measured() string { return strings.TrimSuffix(d.Repository+"@"+d.Digest, "@") }
 
-// removal makes the one call that fits d, and fills in its answer. A tag is removed only at d.Digest.
-func (c *Console) removal(v *visit, d *deletion, preview bool) (err error) {
+// removal makes the one call that fits d, and fills in its answer. Without the index of a preview it is one.
+func (c *Console) removal(v *visit, d *deletion, seen uint64) (err error) {
 	var fate interface {
 		GetHeldUntil() *timestamppb.Timestamp
 		GetErasure() *adminv1.Erasure
+		GetIndex() uint64
 	}
-	var shown []any
-	switch d.Kind() {
+	switch preview := seen == 0; d.Kind() {
 	case "tag":
 		d.OfTag, err = ask(v, c.calls.Repository.RemoveTag,
-			&adminv1.RemoveTagRequest{Repository: d.Repository, Tag: d.Tag, Digest: d.Digest, ForEver: d.ForEver, Preview: preview})
+			&adminv1.RemoveTagRequest{Repository: d.Repository, Tag: d.Tag, Digest: d.Digest, ForEver: d.ForEver, Preview: preview, Seen: seen})
 		if fate = d.OfTag; err == nil {
 			d.Digest = d.OfTag.GetTag().GetDigest()
 		}
-		shown = []any{d.OfTag.GetTag().GetRevision(), d.OfTag.GetRemainingTags()}
 	case "image":
 		d.OfImage, err = ask(v, c.calls.Repository.RemoveManifest,
-			&adminv1.RemoveManifestRequest{Repository: d.Repository, Digest: d.Digest, ForEver: d.ForEver, Preview: preview})
-		fate, shown = d.OfImage, []any{d.OfImage.GetManifest().GetPushed().AsTime(), d.OfImage.GetManifest().GetTags()}
+			&adminv1.RemoveManifestRequest{Repository: d.Repository, Digest: d.Digest, ForEver: d.ForEver, Preview: preview, Seen: seen})
+		fate = d.OfImage
 	default:
 		d.OfRepository, err = ask(v, c.calls.Repository.RemoveRepository,
-			&adminv1.RemoveRepositoryRequest{Name: d.Repository, ForEver: d.ForEver, Preview: preview})
-		r := d.OfRepository.GetRepository()
-		fate, shown = d.OfRepository, []any{r.GetCreated().AsTime(), r.GetTags(), r.GetManifests(), r.GetBytes()}
+			&adminv1.RemoveRepositoryRequest{Name: d.Repository, ForEver: d.ForEver, Preview: preview, Seen: seen})
+		fate = d.OfRepository
 	}
-	d.HeldUntil, d.Erasure = fate.GetHeldUntil(), fate.GetErasure()
-	d.Seen = fingerprint(d.content, d.ForEver, d.HeldUntil == nil, shown)
+	d.HeldUntil, d.Erasure, d.Index = fate.GetHeldUntil(), fate.GetErasure(), fate.GetIndex()
+	d.Seen = fingerprint(d.content, d.ForEver, d.HeldUntil == nil, d.OfTag.GetRemainingTags())
 	return err
 }
 
@@ -134,7 +133,7 @@ type deletionPage struct {
 
 func (c *Console) showDeletion(v *visit) error {
 	p := &deletionPage{deletion: deletion{content: contentIn(v.query), ForEver: v.query("forever") != ""}}
-	return c.renderDeletion(v, p, http.StatusOK, c.removal(v, &p.deletion, true))
+	return c.renderDeletion(v, p, http.StatusOK, c.removal(v, &p.deletion, 0))
 }
 
 // renderDeletion shows a preview, or the refusal that came in its place.
@@ -179,10 +178,14 @@ func (c *Console) spaceFreed(v *visit, what content) (last *adminv1.MeasureSpace
 
 func (c *Console) doDeletion(v *visit) error {
 	p := &deletionPage{deletion: deletion{content: contentIn(v.form), ForEver: v.form("forever") != ""}}
-	err := c.removal(v, &p.deletion, true)
+	seen, err := seenIn(v.form("index"))
+	if err != nil {
+		return err
+	}
+	err = c.removal(v, &p.deletion, 0)
 	switch {
 	case notFound(err) && p.Kind() == "repository" && v.form("name") == p.Repository:
-		err = c.removal(v, &p.deletion, false) // a removal that was cut has hidden it, and goes on
+		err = c.removal(v, &p.deletion, seen) // a removal that was cut has hidden it, and goes on
 	case err != nil:
 	case p.Seen != v.form("seen"):
 		p.Warning = "act.delete.changed"
@@ -191,7 +194,7 @@ func (c *Console) doDeletion(v *visit) error {
 		p.Warning = "act.delete.mistyped"
 		return c.renderDeletion(v, p, http.StatusUnprocessableEntity, nil)
 	default:
-		err = c.removal(v, &p.deletion, false)
+		err = c.removal(v, &p.deletion, seen)
 	}
 	told := notice{Tone: good, Key: "act.delete.done", Args: []string{p.Name()}}
 	switch {
@@ -199,6 +202,11 @@ func (c *Console) doDeletion(v *visit) error {
 		return v.done(link("/ui/trash", "repositories", p.Repository), notice{Tone: warn, Key: "act.delete.unsure", Args: told.Args})
 	case notFound(err):
 		told.Tone, told.Key = info, "act.delete.already"
+	case answered(err, connect.CodeAborted):
+		if err = c.removal(v, &p.deletion, 0); err == nil {
+			p.Warning = "act.delete.changed"
+		}
+		return c.renderDeletion(v, p, http.StatusConflict, err)
 	case err != nil:
 		return c.renderDeletion(v, p, 0, err)
 	case p.Erasure.GetRemains() != "":

@@ -1,9 +1,12 @@
 package console
 
 import (
+	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
+	"time"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -47,13 +50,120 @@ func TestADeletionTakesOnlyWhatWasPreviewed(t *testing.T) {
 	d.names("release", first)
 	d.names("v1", second)
 
-	tag = d.get(deleteApp + "&tag=v1").form("delete")
-	d.before.Store(new(func() error { // between the last look and the command
-		d.plain("shop/app", "a", "v1")
+	for i, what := range []string{"&tag=v1", "&digest=" + second, ""} {
+		f := d.get(deleteApp + what).form("delete")
+		f.values.Set("name", "shop/app")
+		d.between(func() { d.plain("shop/app", "b", "v1", fmt.Sprint("late", i)) })
+		d.submit(f).has("has changed since the preview", "What goes")
+		d.names("v1", second)
+	}
+}
+
+// tagged gives one image so many tags, from t0 on.
+func (d *desk) tagged(n int) (image string) {
+	var tags []string
+	for i := range n {
+		tags = append(tags, fmt.Sprint("t", i))
+	}
+	for some := range slices.Chunk(tags, 10) {
+		image = d.plain("shop/app", "a", some...).Digest.String()
+	}
+	return image
+}
+
+func TestAChangeThatNoPreviewCouldShowStopsADeletionToo(t *testing.T) {
+	d := newDesk(t)
+	image := d.tagged(listedTags)
+	f := d.get(deleteApp + "&digest=" + image).form("delete")
+	d.plain("shop/app", "a", "z-release") // after those that are listed
+	d.submit(f).has("has changed since the preview")
+
+	other := d.plain("shop/app", "b").Digest.String()
+	f = d.get(deleteApp).form("delete", "name", "shop/app")
+	d.plain("shop/app", "b", "t0") // the counts stay
+	d.submit(f).has("has changed since the preview")
+	d.names("t0", other)
+}
+
+func TestADeletionThatComesAgainAfterItsUndoDeletesNothing(t *testing.T) {
+	d := newDesk(t)
+	d.plain("shop/app", "a", "v1")
+	for _, what := range []string{"&digest=" + d.plain("shop/app", "b").Digest.String(), ""} {
+		f := d.get(deleteApp + what).form("delete")
+		f.values.Set("name", "shop/app")
+		d.submit(d.submit(f).form("undo")).has("Restored")
+		d.submit(f).has("has changed since the preview")
+	}
+}
+
+func TestAPreviewStandsWithoutFiguresThatTakeTooLong(t *testing.T) {
+	t.Parallel()
+	d := newDesk(t)
+	d.plain("shop/app", "a", "v1")
+	d.heavy.Store(true)
+	p := d.get(deleteApp)
+	p.has("pontoon du shop/app takes the time")
+	p.lacks("Can be freed")
+	d.heavy.Store(false)
+	d.get(deleteApp).has("Can be freed") // one who is being measured for would be refused
+	d.submit(p.form("delete", "name", "shop/app")).has("Deleted")
+}
+
+func TestTheLeaderEndsADeletionThatWasCut(t *testing.T) {
+	d := newDesk(t)
+	image := d.tagged(1300)
+	d.cut(d.get(deleteApp).form("delete", "name", "shop/app"))
+	tidy := func(after time.Duration) {
+		d.clock.Add(int64(after))
+		for range 3 {
+			d.command(&metav1.Command{Kind: &metav1.Command_Tidy{Tidy: &metav1.Tidy{}}})
+		}
+	}
+	tidy(time.Second)
+	d.get("/ui/restore?repository=shop/app").has("is being deleted")
+	tidy(time.Minute)
+	d.submit(d.click(d.get("/ui/trash"), "Restore shop/app").form("undo")).has("Restored shop/app.")
+	d.get(deleteApp + "&digest=" + image).has("What goes")
+	d.get(deleteApp).has("Tags 1,300")
+}
+
+func TestARestoreThatWasCutAtItsEndIsFoundAndFinished(t *testing.T) {
+	d := newDesk(t)
+	image := d.plain("shop/app", "a", "v1").Digest.String()
+	deletion := d.get(deleteApp).form("delete", "name", "shop/app")
+	undo := d.submit(deletion).form("undo")
+	d.after.Store(new(func() error { // after it has begun, and then after its one tag
+		d.after.Store(new(func() error {
+			d.before.Store(new(func() error { return context.DeadlineExceeded }))
+			return nil
+		}))
 		return nil
 	}))
-	d.submit(tag).lacks("Deleted")
-	d.names("v1", first)
+	d.submit(undo).has("has not confirmed")
+	d.submit(deletion).lacks("Deleted")
+	p := d.click(d.get("/ui/trash"), "Restore shop/app")
+	p.has("hidden until you finish it")
+	d.submit(p.form("undo")).has("Restored shop/app.")
+	d.names("v1", image)
+}
+
+func TestTheTrashOfWhatWasFrozenInThePreviewStays(t *testing.T) {
+	d := newDesk(t)
+	for _, repository := range []string{"shop/app", "shop/held"} {
+		d.plain(repository, "a", "v1")
+		d.plain(repository, "b", "v1")
+	}
+	freeze := func(ttl int64) {
+		d.command(&metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: &metav1.SetFreeze{Repositories: "shop/held", Reason: "audit", Ttl: ttl}}})
+	}
+	freeze(1e12)
+	f := d.get("/ui/trash/empty?repositories=shop/**").form("empty", "name", "shop/**")
+	freeze(0)
+	d.submit(f).has("has changed since the preview", "2 former values")
+	freeze(1e12)
+	p := d.submit(f)
+	p.has("emptied in part", "left out: shop/held")
+	p.lists("shop/held:v1")
 }
 
 func TestAnImageSaysWhatItFreesAndComesBackWithTheTagsThatItHad(t *testing.T) {
@@ -78,7 +188,7 @@ func TestAPlatformIsNotOfferedForDeletionAndAnImageWithoutATagComesBack(t *testi
 	index, amd, _ := d.index("shop/app", "a")
 	p := d.get(deleteApp + "&digest=" + amd.Digest.String())
 	p.offersNo("delete")
-	p.has("a platform of other images", shortDigest(index.Digest.String()))
+	p.has("Can be freed "+size(0), "a platform of other images", shortDigest(index.Digest.String()))
 	p = d.get(deleteApp + "&digest=" + index.Digest.String())
 	p.has("Platforms They stay")
 	d.submit(d.submit(p.form("delete")).form("undo")).has("Restored")
@@ -87,14 +197,7 @@ func TestAPlatformIsNotOfferedForDeletionAndAnImageWithoutATagComesBack(t *testi
 
 func TestARepositoryGoesByItsNameAndComesBackFromTheTrash(t *testing.T) {
 	d := newDesk(t)
-	var tags []string
-	for i := range 1010 { // more than one command removes
-		tags = append(tags, fmt.Sprint("t", i))
-	}
-	var image string
-	for ; len(tags) > 0; tags = tags[10:] {
-		image = d.plain("shop/app", "a", tags[:10]...).Digest.String()
-	}
+	image := d.tagged(1010) // more than one command removes
 	preview := d.get(deleteApp)
 	preview.has("Tags 1,010", "Can be freed 2.")
 	d.submit(preview.form("delete", "name", "shop/ap")).has("is not the name")

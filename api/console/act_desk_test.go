@@ -25,6 +25,8 @@ type desk struct {
 	*shelf
 	// before and after run once, around the next command of the operators' API. An error takes the place of its answer.
 	before, after atomic.Pointer[func() error]
+	// heavy makes a measurement last until its time is over.
+	heavy atomic.Bool
 }
 
 type interrupted struct {
@@ -47,6 +49,14 @@ func (l interrupted) Propose(ctx context.Context, c *metav1.Command) (*metav1.Re
 	}
 	result, err := l.Ledger.Propose(ctx, c)
 	return result, cmp.Or(once(&l.d.after), err)
+}
+
+func (l interrupted) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+	if end, ok := ctx.Deadline(); ok && time.Until(end) <= measureTime && l.d.heavy.Load() {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return l.Ledger.View(ctx, read, fn)
 }
 
 func newDesk(t *testing.T) *desk {
@@ -145,8 +155,22 @@ func (d *desk) submit(f form) shown {
 	return d.post(f.action, f.values)
 }
 
-// lose sends a form whose first command takes effect without an answer, and then sends what the page offers.
+// lose sends what the page offers after cut.
 func (d *desk) lose(f form) shown {
+	d.t.Helper()
+	return d.submit(d.cut(f).form("again"))
+}
+
+// between has something happen after the last look of the next form, and before its command.
+func (d *desk) between(do func()) {
+	d.before.Store(new(func() error {
+		do()
+		return nil
+	}))
+}
+
+// cut sends a form whose first command takes effect without an answer.
+func (d *desk) cut(f form) shown {
 	d.t.Helper()
 	d.after.Store(new(func() error {
 		return meta.Refuse(metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Noun_NOUN_CLUSTER, "the leader went away")
@@ -155,7 +179,7 @@ func (d *desk) lose(f form) shown {
 	if p.has("has not confirmed", "the leader went away"); p.status != http.StatusGatewayTimeout {
 		d.t.Errorf("got %d for a lost answer", p.status)
 	}
-	return d.submit(p.form("again"))
+	return p
 }
 
 func (p shown) offersNo(button string) {

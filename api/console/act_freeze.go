@@ -4,6 +4,8 @@ import (
 	"net/url"
 	"slices"
 
+	"connectrpc.com/connect"
+
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -33,14 +35,25 @@ func (c *Console) renderFreezes(v *visit, form url.Values, why error) error {
 	return v.renderAs(statusOfForm(p.Problem), "act-freeze", p)
 }
 
-// freeze replaces the visitor's freeze of the pattern, so a form that is sent again only counts the time from then.
+// freeze replaces only a freeze that its page has listed: not a colleague's of a moment ago, nor its own when it is sent again.
 func (c *Console) freeze(v *visit) error {
 	ttl, err := spanIn(v.form("for"))
 	if err != nil || ttl == nil { // without one the call would thaw
 		return badRequest("act.bad.span")
 	}
-	pattern := v.form("repositories")
-	res, err := ask(v, c.calls.Care.SetFreeze, &adminv1.SetFreezeRequest{Repositories: pattern, Reason: v.form("reason"), Ttl: ttl})
+	pattern, seen := v.form("repositories"), []uint64{0}
+	for _, text := range v.r.PostForm["seen:"+pattern] {
+		index, err := seenIn(text)
+		if err != nil {
+			return err
+		}
+		seen = append(seen, index)
+	}
+	back := link("/ui/freeze", "repositories", pattern)
+	res, err := ask(v, c.calls.Care.SetFreeze, &adminv1.SetFreezeRequest{Repositories: pattern, Reason: v.form("reason"), Ttl: ttl, Seen: seen})
+	if answered(err, connect.CodeAborted) {
+		return v.done(back, notice{Tone: warn, Key: "act.freeze.already", Args: []string{pattern}})
+	}
 	if refused(err) {
 		return c.renderFreezes(v, v.r.PostForm, err)
 	}
@@ -51,35 +64,25 @@ func (c *Console) freeze(v *visit) error {
 	if len(res.GetWarnings()) > 0 {
 		told.Tone, told.Key = warn, "act.freeze.unmatched"
 	}
-	return v.done(link("/ui/freeze", "repositories", pattern), told)
+	return v.done(back, told)
 }
 
-// thaw leaves a freeze alone that was set after the page was shown.
+// thaw ends the freeze of its row, and no other of that pattern.
 func (c *Console) thaw(v *visit) error {
-	seen, err := indexIn(v.form("seen"))
+	seen, err := seenIn(v.form("seen"))
 	if err != nil {
 		return err
 	}
-	now, err := ask(v, c.calls.Care.ListFreezes, &adminv1.ListFreezesRequest{})
-	if err != nil {
-		return err
-	}
-	pattern, back := v.form("repositories"), link("/ui/freeze", "repositories", v.form("scope"))
-	same := slices.DeleteFunc(now.GetFreezes(), func(f *adminv1.Freeze) bool { return f.GetRepositories() != pattern })
+	pattern := v.form("repositories")
+	res, err := ask(v, c.calls.Care.SetFreeze, &adminv1.SetFreezeRequest{Repositories: pattern, Seen: []uint64{seen}})
 	told := notice{Tone: good, Key: "act.thaw.done", Args: []string{pattern}}
 	switch {
-	case len(same) == 0:
-		told.Tone, told.Key = info, "act.thaw.already"
-	case !slices.ContainsFunc(same, func(f *adminv1.Freeze) bool { return f.GetSet().GetIndex() == seen }):
-		told = notice{Tone: warn, Key: "act.changed"}
-	default:
-		res, err := ask(v, c.calls.Care.SetFreeze, &adminv1.SetFreezeRequest{Repositories: pattern})
-		if err != nil {
-			return err
-		}
-		if len(res.GetFreezes()) > 0 {
-			told.Tone, told.Key = warn, "act.thaw.others"
-		}
+	case notFound(err):
+		told.Tone, told.Key = warn, "act.thaw.already"
+	case err != nil:
+		return err
+	case len(res.GetFreezes()) > 0:
+		told.Tone, told.Key = warn, "act.thaw.others"
 	}
-	return v.done(back, told)
+	return v.done(link("/ui/freeze", "repositories", v.form("scope")), told)
 }

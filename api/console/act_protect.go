@@ -15,8 +15,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// protectTries bounds how often a change of the protections is made anew, when somebody else changed the rules in between.
-const protectTries = 5
+const (
+	// protectTries bounds how often a change of the protections is made anew, when somebody else changed the rules in between.
+	protectTries = 5
+	// madeNameBound keeps the name that is made for a protection within what the rules accept, in characters.
+	madeNameBound = 200
+)
 
 // touches says whether one of the patterns is around or within the scope.
 func (s scope) touches(patterns []string) bool {
@@ -96,7 +100,7 @@ func (c *Console) editProtection(v *visit, name string, dryRun bool, edit func(*
 
 func protectionIn(v *visit) *metav1.Protection {
 	p := &metav1.Protection{Repositories: listIn(v.form("repositories")), Tags: listIn(v.form("tags"))}
-	p.Name = cmp.Or(v.form("name"), strings.Join(p.GetRepositories(), ",")+":"+strings.Join(p.GetTags(), ","))
+	p.Name = cmp.Or(v.form("name"), shorten(strings.Join(p.GetRepositories(), ",")+":"+strings.Join(p.GetTags(), ","), madeNameBound))
 	if v.form("move") != "" {
 		p.Move = []string{policy.Nobody}
 	}
@@ -144,9 +148,10 @@ func (p *liftingPage) Seen() string {
 // Back is the list that the visitor came from.
 func (p *liftingPage) Back() string { return link("/ui/protect", "repository", p.Scope.Text()) }
 
-// lifting previews the end of a protection, or with the fingerprint seen ends it if it is still that.
-func (c *Console) lifting(v *visit, get func(string) string, seen string) (err error) {
-	p, name := &liftingPage{Scope: scope(get("repository"))}, get("name")
+// lifting previews the end of a protection, or with the fingerprint seen ends it if it is still that. The name is in the URL,
+// also of the form: it may have characters that a page writes by their number, or that tidy takes for space.
+func (c *Console) lifting(v *visit, seen string) (err error) {
+	p, name := &liftingPage{Scope: scope(v.query("repository"))}, v.r.URL.Query().Get("name")
 	p.Change, err = c.editProtection(v, name, seen == "", func(was *metav1.Protection) (*metav1.Protection, error) {
 		if p.Protection = was; seen != "" && seen != p.Seen() {
 			return was, nil
@@ -168,6 +173,6 @@ func (c *Console) lifting(v *visit, get func(string) string, seen string) (err e
 	return v.done(p.Back(), notice{Tone: good, Key: "act.lift.done", Args: []string{name}})
 }
 
-func (c *Console) showLifting(v *visit) error { return c.lifting(v, v.query, "") }
+func (c *Console) showLifting(v *visit) error { return c.lifting(v, "") }
 
-func (c *Console) lift(v *visit) error { return c.lifting(v, v.form, v.form("seen")) }
+func (c *Console) lift(v *visit) error { return c.lifting(v, v.form("seen")) }

@@ -44,11 +44,14 @@ func (p *restorePage) Return() string {
 	switch {
 	case p.Run > 0:
 		return link("/ui/retention", "repositories", p.Scope.Text())
-	case p.Kind() == "repository" && p.Back > 0 && !p.Tried, p.Kind() == "repository" && p.Nothing != nil: // it has no page
+	case p.Kind() == "repository" && (p.Back > 0 || p.Cut()) && !p.Tried, p.Kind() == "repository" && p.Nothing != nil: // it has no page
 		return "/ui/"
 	}
 	return p.Home()
 }
+
+// Cut says that a restore of the repository has begun and not ended: else it would have no value in place.
+func (p *restorePage) Cut() bool { return p.Run == 0 && p.Kind() == "repository" && p.Unchanged > 0 }
 
 // Moves says whether the tag names something else now.
 func (p *restorePage) Moves() bool {
@@ -131,7 +134,7 @@ func (c *Console) doRestore(v *visit) error {
 	case p.Run > 0:
 		return v.done(p.Return(), notice{Tone: good, Key: "act.restore.undone",
 			Args: []string{strconv.FormatUint(p.Run, 10), strconv.FormatInt(p.Back, 10), strconv.FormatInt(p.Unchanged, 10)}})
-	case p.Back == 0:
+	case p.Back == 0 && !p.Cut():
 		return v.done(p.Return(), notice{Tone: info, Key: "act.restore.already", Args: name})
 	}
 	return v.done(p.Return(), notice{Tone: good, Key: "act.restore.done", Args: name})

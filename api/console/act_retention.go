@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -31,7 +32,12 @@ func (c *Console) showRetention(v *visit) error {
 		Rules             []ruleView
 		Runs              []*adminv1.RetentionRun
 		Verbs             verbs
-	}{in, now.GetPolicy().GetSchedule(), now.GetWaiting(), ruleViews(rules...), runs[:min(len(runs), runRows)], c.verbsOn(v, in.Pattern())})
+		// Partial says that there may be rules which hold here, and are not the visitor's to see.
+		Partial bool
+	}{
+		in, now.GetPolicy().GetSchedule(), now.GetWaiting(), ruleViews(rules...), runs[:min(len(runs), runRows)], c.verbsOn(v, in.Pattern()),
+		!c.verbsOn(v, policy.Everything).Has("review"),
+	})
 }
 
 // plan is the first tags that go, and the summary of all.
@@ -77,9 +83,9 @@ func planIn(v *visit) (*adminv1.ApplyRetentionRequest, error) {
 	return req, nil
 }
 
-// makePlan judges by the present rules, or by those of a policy. It keeps at most so many rows.
-func (c *Console) makePlan(v *visit, pattern string, policy *metav1.RetentionPolicy, rows int) (p plan, err error) {
-	req := &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: policy, OnlyRemoved: true}
+// makePlan judges by the present rules, or by those that are given. It keeps at most so many rows.
+func (c *Console) makePlan(v *visit, pattern string, rules *metav1.RetentionPolicy, rows int) (p plan, err error) {
+	req := &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: rules, OnlyRemoved: true}
 	err = each(v, c.calls.Retention.PlanRetention, req, func(m *adminv1.PlanRetentionResponse) bool {
 		p.Rows, p.Summary = append(p.Rows, m.GetVerdicts()[:min(len(m.GetVerdicts()), rows-len(p.Rows))]...), m.GetSummary()
 		return true

@@ -24,7 +24,7 @@ func TestARuleIsPreviewedSavedEditedAndRemoved(t *testing.T) {
 	d.plain("shop/app", "2", "dev-2")
 	preview := d.previewRule("newest", "1")
 	preview.lists("shop/app:dev-1")
-	d.get(shopRetention).has("No rules apply")
+	d.get(shopRetention).has("no rules that you may see")
 	d.lose(preview.form("save")).has("already as you asked", "Keeps the newest 1")
 	d.names("dev-1", first)
 
@@ -37,7 +37,7 @@ func TestARuleIsPreviewedSavedEditedAndRemoved(t *testing.T) {
 	d.previewRule("name", "x", "after", "1e9").has("1e9 does not fit")
 
 	remove := d.click(list, "Remove dev").form("save")
-	d.submit(remove).has("The rules are saved", "No rules apply")
+	d.submit(remove).has("The rules are saved", "no rules that you may see")
 	d.submit(remove).has("already as you asked")
 }
 
@@ -108,4 +108,33 @@ func TestALongPlanSaysThatItRemovesAPart(t *testing.T) {
 	plan.has("Tags that go: 502 of 502", "lists the first 500")
 	d.submit(plan.form("run-plan")).has("Tags removed: 500")
 	d.get(plan.url).has("Tags that go: 2 of 2")
+}
+
+func TestARuleFromAboveIsNeitherDeniedNorCopied(t *testing.T) {
+	d := newDesk(t)
+	d.plain("shop/app", "1", "dev-1")
+	d.logIn("root")
+	d.get(shopRetention).has("All tags stay")
+	d.submit(d.previewRule("name", "all", "patterns", "**").form("save"))
+	d.logIn("ann")
+	p := d.get(shopRetention)
+	p.lacks("All tags stay")
+	d.click(p, "Show what would go").lists("shop/app:dev-1")
+
+	d.grant("user:ann", "auditor", "**")
+	p = d.submit(d.click(d.get(shopRetention), "Edit all").form("preview", "name", "mine", "patterns", "shop/**"))
+	p.has("The rule all stays")
+	p.lists("all")
+}
+
+func TestTheUndoOfARunThatWasRefusedIsOfferedAgain(t *testing.T) {
+	d := newDesk(t)
+	image := d.plain("shop/app", "1", "dev-1").Digest.String()
+	plan := d.click(d.submit(d.previewRule().form("save")), "Show what would go")
+	undo := d.click(d.submit(plan.form("run-plan")), "Undo").form("undo")
+	frozen := d.submit(d.get("/ui/freeze?repositories=shop/**").form("freeze", "reason", "audit"))
+	d.submit(undo).has("Refused: 1")
+	d.submit(frozen.form("/ui/freeze/thaw"))
+	d.submit(d.click(d.get(shopRetention), "Undo "+undo.values.Get("run")).form("undo"))
+	d.names("dev-1", image)
 }

@@ -160,17 +160,8 @@ func robotGone(v *visit, name string) error {
 
 // rotateRobot does nothing if the robot has a newer secret than the page has shown: a form that is sent again would end the
 // secret that it gave the first time.
-func (c *Console) rotateRobot(v *visit) error {
-	req := &adminv1.RotateRobotRequest{Name: v.form("name")}
-	robot, err := c.findRobot(v, req.GetName())
-	switch {
-	case err != nil:
-		return err
-	case robot == nil:
-		return robotGone(v, req.GetName())
-	case lastSecret(robot.GetSecrets()).GetId() != v.form("seen"):
-		return v.done(link("/ui/robots/secrets", "name", req.GetName()), notice{Tone: warn, Key: "act.robot.rotated"})
-	}
+func (c *Console) rotateRobot(v *visit) (err error) {
+	req := &adminv1.RotateRobotRequest{Name: v.form("name"), Newest: new(v.form("seen"))}
 	if req.Overlap, err = spanIn(v.form("overlap")); err != nil {
 		return err
 	}
@@ -178,6 +169,9 @@ func (c *Console) rotateRobot(v *visit) error {
 		return err
 	}
 	res, err := ask(v, c.calls.Access.RotateRobot, req)
+	if answered(err, connect.CodeAborted) {
+		return v.done(link("/ui/robots/secrets", "name", req.GetName()), notice{Tone: warn, Key: "act.robot.rotated"})
+	}
 	if refused(err) {
 		return c.renderRobot(v, req.GetName(), v.r.PostForm, err)
 	}

@@ -205,18 +205,25 @@ func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy
 	if stands(p.Was) || p.Was == nil && slices.ContainsFunc(next.GetRules(), stands) {
 		return v.done(p.Back(), notice{Tone: info, Key: "act.rule.already"})
 	}
+	if p.Was != nil { // what the visitor does not administer stays, named or not: under a new name it would stand twice
+		gone, err := ask(v, c.calls.Retention.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: p.Revision, Preview: true})
+		if err != nil {
+			return err
+		}
+		if gone.GetRevision() == p.Revision {
+			return v.done(p.Back(), notice{Tone: bad, Key: "act.rule.foreign", Args: []string{p.Was.GetName()}})
+		}
+	}
 	if p.Is != nil {
 		next.Rules = append(next.Rules, p.Is)
 	}
-	res, err := ask(v, c.calls.Retention.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: p.Revision, Preview: !save})
+	_, err = ask(v, c.calls.Retention.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: p.Revision, Preview: !save})
 	switch {
 	case refused(err) && p.Is != nil:
 		p.Problem = v.problem(err)
 		return v.renderAs(p.Problem.Status, "act-rule", p)
 	case err != nil:
 		return err
-	case res.GetRevision() == p.Revision: // what the visitor does not administer stays, named or not
-		return v.done(p.Back(), notice{Tone: bad, Key: "act.rule.foreign", Args: []string{p.Was.GetName()}})
 	case save:
 		return v.done(p.Back(), notice{Tone: good, Key: "act.rule.done"})
 	}

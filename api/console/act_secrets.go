@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -121,20 +122,17 @@ func (c *Console) renderTokens(v *visit, form url.Values, why error) error {
 
 // createToken does nothing if there is a newer token than the page has shown: reloading a secret's page would make another.
 func (c *Console) createToken(v *visit) error {
-	tokens, err := c.ownTokens(v)
-	if err != nil {
-		return err
-	}
-	if lastSecret(tokens).GetId() != v.form("seen") {
-		return v.done("/ui/tokens", notice{Tone: warn, Key: "act.token.made"})
-	}
 	lifetime, err := spanIn(v.form("lifetime"))
 	if err != nil {
 		return err
 	}
 	res, err := ask(v, c.calls.Access.CreateToken, &adminv1.CreateTokenRequest{
 		Description: v.form("description"), Role: v.form("role"), Repositories: listIn(v.form("repositories")), Lifetime: lifetime,
+		Newest: new(v.form("seen")),
 	})
+	if answered(err, connect.CodeAborted) {
+		return v.done("/ui/tokens", notice{Tone: warn, Key: "act.token.made"})
+	}
 	if refused(err) {
 		return c.renderTokens(v, v.r.PostForm, err)
 	}

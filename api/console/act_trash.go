@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"strings"
@@ -50,8 +51,9 @@ func (c *Console) showTrash(v *visit) error {
 }
 
 type emptyingPage struct {
-	Scope    scope
-	Mistyped bool
+	Scope scope
+	// Warning is the key of why a form that was sent is shown again.
+	Warning string
 	*adminv1.EmptyTrashResponse
 }
 
@@ -67,22 +69,32 @@ func (c *Console) renderEmptying(v *visit, status int, p emptyingPage) (err erro
 	return v.renderAs(status, "act-empty", p)
 }
 
-// doEmptying leaves what has come into the trash since the preview.
+// doEmptying leaves what has come into the trash since the preview. If a thaw or new rights have laid more open, it does nothing.
 func (c *Console) doEmptying(v *visit) error {
 	in := scope(v.form("repositories"))
-	seen, err := indexIn(v.form("seen"))
-	if err != nil || seen == 0 {
-		return badRequest("act.bad.index")
+	seen, seenErr := seenIn(v.form("seen"))
+	shown, err := indexIn(v.form("values"))
+	if err := cmp.Or(seenErr, err); err != nil {
+		return err
 	}
 	if v.form("name") != in.Pattern() {
-		return c.renderEmptying(v, http.StatusUnprocessableEntity, emptyingPage{Scope: in, Mistyped: true})
+		return c.renderEmptying(v, http.StatusUnprocessableEntity, emptyingPage{Scope: in, Warning: "act.delete.mistyped"})
 	}
-	res, err := ask(v, c.calls.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: in.Pattern(), Seen: seen})
+	now, err := ask(v, c.calls.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: in.Pattern(), Seen: seen, Preview: true})
 	if err != nil {
 		return err
 	}
+	if uint64(now.GetValues()) > shown {
+		return c.renderEmptying(v, http.StatusConflict, emptyingPage{Scope: in, Warning: "act.delete.changed"})
+	}
+	res, err := ask(v, c.calls.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: in.Pattern(), Seen: seen})
 	told := notice{Tone: good, Key: "act.empty.done", Args: []string{strconv.FormatInt(res.GetValues(), 10)}}
-	if res.GetValues() == 0 {
+	switch frozen := now.GetErasure().GetRemains(); {
+	case frozen != "" && answered(err, connect.CodeFailedPrecondition): // the call says so of what it leaves, after doing the rest
+		told = notice{Tone: warn, Key: "act.empty.partly", Args: []string{frozen}}
+	case err != nil:
+		return err
+	case res.GetValues() == 0:
 		told = notice{Tone: info, Key: "act.empty.already"}
 	}
 	return v.done(link("/ui/trash", "repositories", in.Text()), told)

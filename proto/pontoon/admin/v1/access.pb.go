@@ -1437,7 +1437,10 @@ type RotateRobotRequest struct {
 	// How long its other secrets go on at most. Absent or 0: they are revoked.
 	Overlap *durationpb.Duration `protobuf:"bytes,2,opt,name=overlap,proto3" json:"overlap,omitempty"`
 	// Absent: that of its newest secret. 0: it never expires.
-	Lifetime      *durationpb.Duration `protobuf:"bytes,3,opt,name=lifetime,proto3" json:"lifetime,omitempty"`
+	Lifetime *durationpb.Duration `protobuf:"bytes,3,opt,name=lifetime,proto3" json:"lifetime,omitempty"`
+	// The id of the newest secret that the caller has seen, empty for none: with a newer one there, none is made (aborted).
+	// It counts from command version 9 on.
+	Newest        *string `protobuf:"bytes,4,opt,name=newest,proto3,oneof" json:"newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1491,6 +1494,13 @@ func (x *RotateRobotRequest) GetLifetime() *durationpb.Duration {
 		return x.Lifetime
 	}
 	return nil
+}
+
+func (x *RotateRobotRequest) GetNewest() string {
+	if x != nil && x.Newest != nil {
+		return *x.Newest
+	}
+	return ""
 }
 
 type RotateRobotResponse struct {
@@ -1981,7 +1991,10 @@ type CreateTokenRequest struct {
 	Role         string   `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
 	Repositories []string `protobuf:"bytes,4,rep,name=repositories,proto3" json:"repositories,omitempty"`
 	// Absent: 90 days. 0: it never expires.
-	Lifetime      *durationpb.Duration `protobuf:"bytes,5,opt,name=lifetime,proto3" json:"lifetime,omitempty"`
+	Lifetime *durationpb.Duration `protobuf:"bytes,5,opt,name=lifetime,proto3" json:"lifetime,omitempty"`
+	// The id of the newest secret that the caller has seen, empty for none: with a newer one there, none is made (aborted).
+	// It counts from command version 9 on.
+	Newest        *string `protobuf:"bytes,6,opt,name=newest,proto3,oneof" json:"newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2049,6 +2062,13 @@ func (x *CreateTokenRequest) GetLifetime() *durationpb.Duration {
 		return x.Lifetime
 	}
 	return nil
+}
+
+func (x *CreateTokenRequest) GetNewest() string {
+	if x != nil && x.Newest != nil {
+		return *x.Newest
+	}
+	return ""
 }
 
 type CreateTokenResponse struct {
@@ -2819,11 +2839,13 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +
 	"\x06secret\x18\x03 \x01(\tR\x06secret\x124\n" +
 	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x94\x01\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xbc\x01\n" +
 	"\x12RotateRobotRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\aoverlap\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\aoverlap\x125\n" +
-	"\blifetime\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\blifetime\"M\n" +
+	"\blifetime\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\blifetime\x12\x1b\n" +
+	"\x06newest\x18\x04 \x01(\tH\x00R\x06newest\x88\x01\x01B\t\n" +
+	"\a_newest\"M\n" +
 	"\x13RotateRobotResponse\x126\n" +
 	"\x06issued\x18\x01 \x01(\v2\x1e.pontoon.admin.v1.IssuedSecretR\x06issued\"o\n" +
 	"\x12RemoveRobotRequest\x12\x12\n" +
@@ -2861,13 +2883,15 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\tlast_used\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\blastUsed\x12!\n" +
 	"\fexpires_soon\x18\t \x01(\bR\vexpiresSoon\x12,\n" +
 	"\x05limit\x18\n" +
-	" \x01(\v2\x16.pontoon.meta.v1.LimitR\x05limit\"\xb9\x01\n" +
+	" \x01(\v2\x16.pontoon.meta.v1.LimitR\x05limit\"\xe1\x01\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\tR\x04role\x12\"\n" +
 	"\frepositories\x18\x04 \x03(\tR\frepositories\x125\n" +
-	"\blifetime\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\blifetime\"M\n" +
+	"\blifetime\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\blifetime\x12\x1b\n" +
+	"\x06newest\x18\x06 \x01(\tH\x00R\x06newest\x88\x01\x01B\t\n" +
+	"\a_newest\"M\n" +
 	"\x13CreateTokenResponse\x126\n" +
 	"\x06issued\x18\x01 \x01(\v2\x1e.pontoon.admin.v1.IssuedSecretR\x06issued\"c\n" +
 	"\x11ListTokensRequest\x12\x12\n" +
@@ -3073,7 +3097,9 @@ func file_pontoon_admin_v1_access_proto_init() {
 	}
 	file_pontoon_admin_v1_access_proto_msgTypes[0].OneofWrappers = []any{}
 	file_pontoon_admin_v1_access_proto_msgTypes[9].OneofWrappers = []any{}
+	file_pontoon_admin_v1_access_proto_msgTypes[22].OneofWrappers = []any{}
 	file_pontoon_admin_v1_access_proto_msgTypes[24].OneofWrappers = []any{}
+	file_pontoon_admin_v1_access_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

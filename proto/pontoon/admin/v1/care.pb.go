@@ -187,7 +187,10 @@ type SetFreezeRequest struct {
 	// What writers are told: one line of at most 200 bytes.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// From now; 400 days at most. Absent: end the freeze.
-	Ttl           *durationpb.Duration `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	Ttl *durationpb.Duration `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// Only freezes with one of these as set.index are ended (else not found) or replaced (else aborted); 0 matches none. Empty is
+	// no condition. It counts from command version 9 on.
+	Seen          []uint64 `protobuf:"varint,4,rep,packed,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -239,6 +242,13 @@ func (x *SetFreezeRequest) GetReason() string {
 func (x *SetFreezeRequest) GetTtl() *durationpb.Duration {
 	if x != nil {
 		return x.Ttl
+	}
+	return nil
+}
+
+func (x *SetFreezeRequest) GetSeen() []uint64 {
+	if x != nil {
+		return x.Seen
 	}
 	return nil
 }
@@ -717,11 +727,12 @@ const file_pontoon_admin_v1_care_proto_rawDesc = "" +
 	"\tauthority\x18\x05 \x01(\tR\tauthority\"\x14\n" +
 	"\x12ListFreezesRequest\"I\n" +
 	"\x13ListFreezesResponse\x122\n" +
-	"\afreezes\x18\x01 \x03(\v2\x18.pontoon.admin.v1.FreezeR\afreezes\"{\n" +
+	"\afreezes\x18\x01 \x03(\v2\x18.pontoon.admin.v1.FreezeR\afreezes\"\x8f\x01\n" +
 	"\x10SetFreezeRequest\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12+\n" +
-	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"y\n" +
+	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x12\n" +
+	"\x04seen\x18\x04 \x03(\x04R\x04seen\"y\n" +
 	"\x11SetFreezeResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x122\n" +
 	"\afreezes\x18\x02 \x03(\v2\x18.pontoon.admin.v1.FreezeR\afreezes\x12\x1a\n" +

@@ -1129,7 +1129,9 @@ type RemoveRepositoryRequest struct {
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Preview bool                   `protobuf:"varint,2,opt,name=preview,proto3" json:"preview,omitempty"`
 	// For an admin: past the trash.
-	ForEver       bool `protobuf:"varint,3,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	ForEver bool `protobuf:"varint,3,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	// The index of a preview: nothing is removed (aborted) if any of it was pushed or restored since. 0 is no condition.
+	Seen          uint64 `protobuf:"varint,4,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1185,13 +1187,22 @@ func (x *RemoveRepositoryRequest) GetForEver() bool {
 	return false
 }
 
+func (x *RemoveRepositoryRequest) GetSeen() uint64 {
+	if x != nil {
+		return x.Seen
+	}
+	return 0
+}
+
 type RemoveRepositoryResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository *Repository            `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	// With for_ever.
 	Erasure *Erasure `protobuf:"bytes,2,opt,name=erasure,proto3" json:"erasure,omitempty"`
 	// Without: until when it can be restored. Absent: the trash does not take it.
-	HeldUntil     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
+	HeldUntil *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
+	// The log index at which this was judged.
+	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1247,6 +1258,13 @@ func (x *RemoveRepositoryResponse) GetHeldUntil() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *RemoveRepositoryResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type RemoveTagRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -1255,7 +1273,9 @@ type RemoveTagRequest struct {
 	Digest  string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	Preview bool   `protobuf:"varint,4,opt,name=preview,proto3" json:"preview,omitempty"`
 	// For an admin: past the trash.
-	ForEver       bool `protobuf:"varint,5,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	ForEver bool `protobuf:"varint,5,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	// The index of a preview: nothing is removed (aborted) if any of it was pushed or restored since. 0 is no condition.
+	Seen          uint64 `protobuf:"varint,6,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1325,6 +1345,13 @@ func (x *RemoveTagRequest) GetForEver() bool {
 	return false
 }
 
+func (x *RemoveTagRequest) GetSeen() uint64 {
+	if x != nil {
+		return x.Seen
+	}
+	return 0
+}
+
 type RemoveTagResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Tag   *Tag                   `protobuf:"bytes,1,opt,name=tag,proto3" json:"tag,omitempty"`
@@ -1335,7 +1362,9 @@ type RemoveTagResponse struct {
 	// With for_ever.
 	Erasure *Erasure `protobuf:"bytes,4,opt,name=erasure,proto3" json:"erasure,omitempty"`
 	// Without: until when it can be restored. Absent: the trash does not take it.
-	HeldUntil     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
+	HeldUntil *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
+	// The log index at which this was judged.
+	Index         uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1405,13 +1434,22 @@ func (x *RemoveTagResponse) GetHeldUntil() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *RemoveTagResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type RemoveManifestRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Digest     string                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	Preview    bool                   `protobuf:"varint,3,opt,name=preview,proto3" json:"preview,omitempty"`
 	// For an admin: past the trash.
-	ForEver       bool `protobuf:"varint,4,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	ForEver bool `protobuf:"varint,4,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	// The index of a preview: nothing is removed (aborted) if any of it was pushed or restored since. 0 is no condition.
+	Seen          uint64 `protobuf:"varint,5,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1474,6 +1512,13 @@ func (x *RemoveManifestRequest) GetForEver() bool {
 	return false
 }
 
+func (x *RemoveManifestRequest) GetSeen() uint64 {
+	if x != nil {
+		return x.Seen
+	}
+	return 0
+}
+
 type RemoveManifestResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Manifest *Manifest              `protobuf:"bytes,1,opt,name=manifest,proto3" json:"manifest,omitempty"`
@@ -1484,7 +1529,9 @@ type RemoveManifestResponse struct {
 	// With for_ever.
 	Erasure *Erasure `protobuf:"bytes,4,opt,name=erasure,proto3" json:"erasure,omitempty"`
 	// Without: until when it can be restored. Absent: the trash does not take it.
-	HeldUntil     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
+	HeldUntil *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
+	// The log index at which this was judged.
+	Index         uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1552,6 +1599,13 @@ func (x *RemoveManifestResponse) GetHeldUntil() *timestamppb.Timestamp {
 		return x.HeldUntil
 	}
 	return nil
+}
+
+func (x *RemoveManifestResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
 }
 
 var File_pontoon_admin_v1_repository_proto protoreflect.FileDescriptor
@@ -1656,18 +1710,20 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\tpushed_by\x18\x06 \x01(\tR\bpushedBy\x12\x18\n" +
 	"\asubject\x18\a \x01(\tR\asubject\x12\x12\n" +
 	"\x04tags\x18\b \x03(\tR\x04tags\x12\x17\n" +
-	"\apart_of\x18\t \x01(\tR\x06partOf\"b\n" +
+	"\apart_of\x18\t \x01(\tR\x06partOf\"v\n" +
 	"\x17RemoveRepositoryRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\apreview\x18\x02 \x01(\bR\apreview\x12\x19\n" +
-	"\bfor_ever\x18\x03 \x01(\bR\aforEver\"\xc8\x01\n" +
+	"\bfor_ever\x18\x03 \x01(\bR\aforEver\x12\x12\n" +
+	"\x04seen\x18\x04 \x01(\x04R\x04seen\"\xde\x01\n" +
 	"\x18RemoveRepositoryResponse\x12<\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.RepositoryR\n" +
 	"repository\x123\n" +
 	"\aerasure\x18\x02 \x01(\v2\x19.pontoon.admin.v1.ErasureR\aerasure\x129\n" +
 	"\n" +
-	"held_until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\"\x91\x01\n" +
+	"held_until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\xa5\x01\n" +
 	"\x10RemoveTagRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -1675,28 +1731,32 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x18\n" +
 	"\apreview\x18\x04 \x01(\bR\apreview\x12\x19\n" +
-	"\bfor_ever\x18\x05 \x01(\bR\aforEver\"\xf0\x01\n" +
+	"\bfor_ever\x18\x05 \x01(\bR\aforEver\x12\x12\n" +
+	"\x04seen\x18\x06 \x01(\x04R\x04seen\"\x86\x02\n" +
 	"\x11RemoveTagResponse\x12'\n" +
 	"\x03tag\x18\x01 \x01(\v2\x15.pontoon.admin.v1.TagR\x03tag\x12%\n" +
 	"\x0eremaining_tags\x18\x02 \x03(\tR\rremainingTags\x12\x1b\n" +
 	"\tpinned_by\x18\x03 \x03(\tR\bpinnedBy\x123\n" +
 	"\aerasure\x18\x04 \x01(\v2\x19.pontoon.admin.v1.ErasureR\aerasure\x129\n" +
 	"\n" +
-	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\"\x84\x01\n" +
+	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\x12\x14\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\"\x98\x01\n" +
 	"\x15RemoveManifestRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x12\x18\n" +
 	"\apreview\x18\x03 \x01(\bR\apreview\x12\x19\n" +
-	"\bfor_ever\x18\x04 \x01(\bR\aforEver\"\xf4\x01\n" +
+	"\bfor_ever\x18\x04 \x01(\bR\aforEver\x12\x12\n" +
+	"\x04seen\x18\x05 \x01(\x04R\x04seen\"\x8a\x02\n" +
 	"\x16RemoveManifestResponse\x126\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x1a.pontoon.admin.v1.ManifestR\bmanifest\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1c\n" +
 	"\treferrers\x18\x03 \x03(\tR\treferrers\x123\n" +
 	"\aerasure\x18\x04 \x01(\v2\x19.pontoon.admin.v1.ErasureR\aerasure\x129\n" +
 	"\n" +
-	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil*\xa1\x01\n" +
+	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\x12\x14\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index*\xa1\x01\n" +
 	"\x05Order\x12\x15\n" +
 	"\x11ORDER_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ORDER_NAME_DESCENDING\x10\x01\x12\x10\n" +

@@ -976,7 +976,10 @@ type IssueSecret struct {
 	// The subject's other random secrets expire at this wall time at the latest. 0: they stay as they are.
 	OthersExpire int64 `protobuf:"varint,3,opt,name=others_expire,json=othersExpire,proto3" json:"others_expire,omitempty"`
 	// They are revoked instead.
-	RevokeOthers  bool `protobuf:"varint,4,opt,name=revoke_others,json=revokeOthers,proto3" json:"revoke_others,omitempty"`
+	RevokeOthers bool `protobuf:"varint,4,opt,name=revoke_others,json=revokeOthers,proto3" json:"revoke_others,omitempty"`
+	// From version 9 on: refused (conflict) if the subject has a random secret that is newer than the one of this id, or with an
+	// id that it does not have, any.
+	Newest        *string `protobuf:"bytes,5,opt,name=newest,proto3,oneof" json:"newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1037,6 +1040,13 @@ func (x *IssueSecret) GetRevokeOthers() bool {
 		return x.RevokeOthers
 	}
 	return false
+}
+
+func (x *IssueSecret) GetNewest() string {
+	if x != nil && x.Newest != nil {
+		return *x.Newest
+	}
+	return ""
 }
 
 // RevokeSecret ends a secret and the tokens that were given for it.
@@ -1374,12 +1384,14 @@ const file_pontoon_meta_v1_access_proto_rawDesc = "" +
 	"\bsections\x18\x03 \x03(\tR\bsections\x12\x1f\n" +
 	"\vend_initial\x18\x04 \x01(\bR\n" +
 	"endInitial\x12#\n" +
-	"\rforget_robots\x18\x05 \x03(\tR\fforgetRobots\"\xa2\x01\n" +
+	"\rforget_robots\x18\x05 \x03(\tR\fforgetRobots\"\xca\x01\n" +
 	"\vIssueSecret\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12/\n" +
 	"\x06secret\x18\x02 \x01(\v2\x17.pontoon.meta.v1.SecretR\x06secret\x12#\n" +
 	"\rothers_expire\x18\x03 \x01(\x03R\fothersExpire\x12#\n" +
-	"\rrevoke_others\x18\x04 \x01(\bR\frevokeOthers\"8\n" +
+	"\rrevoke_others\x18\x04 \x01(\bR\frevokeOthers\x12\x1b\n" +
+	"\x06newest\x18\x05 \x01(\tH\x00R\x06newest\x88\x01\x01B\t\n" +
+	"\a_newest\"8\n" +
 	"\fRevokeSecret\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"F\n" +
@@ -1459,6 +1471,7 @@ func file_pontoon_meta_v1_access_proto_init() {
 		return
 	}
 	file_pontoon_meta_v1_state_proto_init()
+	file_pontoon_meta_v1_access_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

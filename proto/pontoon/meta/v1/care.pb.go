@@ -148,10 +148,12 @@ func (x *Freeze) GetUntil() int64 {
 
 // SetFreeze replaces those freezes of exactly this pattern that the actor may end. Without a ttl it only ends them.
 type SetFreeze struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Repositories  string                 `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	Ttl           int64                  `protobuf:"varint,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Repositories string                 `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
+	Reason       string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Ttl          int64                  `protobuf:"varint,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// From version 9 on: only freezes that were set at one of these log indexes are replaced or ended. Empty is no condition.
+	Seen          []uint64 `protobuf:"varint,4,rep,packed,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -205,6 +207,13 @@ func (x *SetFreeze) GetTtl() int64 {
 		return x.Ttl
 	}
 	return 0
+}
+
+func (x *SetFreeze) GetSeen() []uint64 {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
 }
 
 // PromoteContent gives a repository manifests of another, with their blobs, and writes tags, all or none. The lists are
@@ -289,11 +298,12 @@ const file_pontoon_meta_v1_care_proto_rawDesc = "" +
 	"\tauthority\x18\x02 \x01(\tR\tauthority\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12(\n" +
 	"\x03set\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\x12\x14\n" +
-	"\x05until\x18\x05 \x01(\x03R\x05until\"Y\n" +
+	"\x05until\x18\x05 \x01(\x03R\x05until\"m\n" +
 	"\tSetFreeze\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x10\n" +
-	"\x03ttl\x18\x03 \x01(\x03R\x03ttl\"\x91\x01\n" +
+	"\x03ttl\x18\x03 \x01(\x03R\x03ttl\x12\x12\n" +
+	"\x04seen\x18\x04 \x03(\x04R\x04seen\"\x91\x01\n" +
 	"\x0ePromoteContent\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +

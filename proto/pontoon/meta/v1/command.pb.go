@@ -3815,7 +3815,9 @@ type DeleteManifest struct {
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Digest     []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	// From version 6 on, for an admin: its platforms and signatures go too, and the trash keeps none of them.
-	ForEver       bool `protobuf:"varint,3,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	ForEver bool `protobuf:"varint,3,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	// From version 9 on: refused (conflict) if it came, or one of its tags was written, after this log index. 0 is no condition.
+	Seen          uint64 `protobuf:"varint,4,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3871,13 +3873,22 @@ func (x *DeleteManifest) GetForEver() bool {
 	return false
 }
 
+func (x *DeleteManifest) GetSeen() uint64 {
+	if x != nil {
+		return x.Seen
+	}
+	return 0
+}
+
 type DeleteTag struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
 	Condition  *TagCondition          `protobuf:"bytes,3,opt,name=condition,proto3" json:"condition,omitempty"`
 	// From version 6 on, for an admin: the image goes too unless something else keeps it, and not into the trash.
-	ForEver       bool `protobuf:"varint,4,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	ForEver bool `protobuf:"varint,4,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	// From version 9 on: refused (conflict) if the tag was written after this log index. 0 is no condition.
+	Seen          uint64 `protobuf:"varint,5,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3940,6 +3951,13 @@ func (x *DeleteTag) GetForEver() bool {
 	return false
 }
 
+func (x *DeleteTag) GetSeen() uint64 {
+	if x != nil {
+		return x.Seen
+	}
+	return 0
+}
+
 // DeleteRepository removes at most limit rows of a repository; repeat while Result.count.more.
 // The first one hides the repository and refuses further pushes until it is gone.
 type DeleteRepository struct {
@@ -3948,7 +3966,11 @@ type DeleteRepository struct {
 	Limit      int32                  `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The index of the view that judged all tags for this actor. Where tags are protected, the first step is refused (conflict)
 	// if a tag was made or the rules changed since.
-	Judged        uint64 `protobuf:"varint,3,opt,name=judged,proto3" json:"judged,omitempty"`
+	Judged uint64 `protobuf:"varint,3,opt,name=judged,proto3" json:"judged,omitempty"`
+	// From version 9 on: a deletion begins only if created, tags and manifests are these (conflict). So an empty one only goes on.
+	Seen *Repository `protobuf:"bytes,4,opt,name=seen,proto3" json:"seen,omitempty"`
+	// From version 9 on: Tidy does the rest if no further step follows within so many nanoseconds. 0: it does not.
+	Patience      int64 `protobuf:"varint,5,opt,name=patience,proto3" json:"patience,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4000,6 +4022,20 @@ func (x *DeleteRepository) GetLimit() int32 {
 func (x *DeleteRepository) GetJudged() uint64 {
 	if x != nil {
 		return x.Judged
+	}
+	return 0
+}
+
+func (x *DeleteRepository) GetSeen() *Repository {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
+}
+
+func (x *DeleteRepository) GetPatience() int64 {
+	if x != nil {
+		return x.Patience
 	}
 	return 0
 }
@@ -5637,26 +5673,30 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x0eoptional_blobs\x18\x0e \x03(\fR\roptionalBlobs\">\n" +
 	"\fTagCondition\x12\x16\n" +
 	"\x06absent\x18\x01 \x01(\bR\x06absent\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\fR\x06digest\"c\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\"w\n" +
 	"\x0eDeleteManifest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x19\n" +
-	"\bfor_ever\x18\x03 \x01(\bR\aforEver\"\x95\x01\n" +
+	"\bfor_ever\x18\x03 \x01(\bR\aforEver\x12\x12\n" +
+	"\x04seen\x18\x04 \x01(\x04R\x04seen\"\xa9\x01\n" +
 	"\tDeleteTag\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12;\n" +
 	"\tcondition\x18\x03 \x01(\v2\x1d.pontoon.meta.v1.TagConditionR\tcondition\x12\x19\n" +
-	"\bfor_ever\x18\x04 \x01(\bR\aforEver\"`\n" +
+	"\bfor_ever\x18\x04 \x01(\bR\aforEver\x12\x12\n" +
+	"\x04seen\x18\x05 \x01(\x04R\x04seen\"\xad\x01\n" +
 	"\x10DeleteRepository\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x16\n" +
-	"\x06judged\x18\x03 \x01(\x04R\x06judged\"P\n" +
+	"\x06judged\x18\x03 \x01(\x04R\x06judged\x12/\n" +
+	"\x04seen\x18\x04 \x01(\v2\x1b.pontoon.meta.v1.RepositoryR\x04seen\x12\x1a\n" +
+	"\bpatience\x18\x05 \x01(\x03R\bpatience\"P\n" +
 	"\bAddPulls\x120\n" +
 	"\x05pulls\x18\x01 \x03(\v2\x1a.pontoon.meta.v1.PullCountR\x05pulls\x12\x12\n" +
 	"\x04lost\x18\x02 \x01(\bR\x04lost\"Y\n" +
@@ -5885,11 +5925,12 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*Part)(nil),              // 115: pontoon.meta.v1.Part
 	(*Piece)(nil),             // 116: pontoon.meta.v1.Piece
 	(*Annotation)(nil),        // 117: pontoon.meta.v1.Annotation
-	(CycleTrigger)(0),         // 118: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 119: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 120: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 121: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 122: pontoon.meta.v1.CycleOutcome
+	(*Repository)(nil),        // 118: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),         // 119: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 120: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 121: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 122: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 123: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6008,18 +6049,19 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	117, // 113: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
 	30,  // 114: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
 	30,  // 115: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	35,  // 116: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	118, // 117: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	119, // 118: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	120, // 119: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	121, // 120: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	122, // 121: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 122: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	123, // [123:123] is the sub-list for method output_type
-	123, // [123:123] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	118, // 116: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 117: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	119, // 118: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	120, // 119: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	121, // 120: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	122, // 121: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	123, // 122: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 123: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	124, // [124:124] is the sub-list for method output_type
+	124, // [124:124] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }

@@ -1227,7 +1227,9 @@ type Repository struct {
 	// The log index at which the last tag was made while a protection matched the repository.
 	Tagged uint64 `protobuf:"varint,7,opt,name=tagged,proto3" json:"tagged,omitempty"`
 	// With deleting, which hides it: it is being restored instead.
-	Restoring     bool `protobuf:"varint,8,opt,name=restoring,proto3" json:"restoring,omitempty"`
+	Restoring bool `protobuf:"varint,8,opt,name=restoring,proto3" json:"restoring,omitempty"`
+	// With deleting: the deadline from which on Tidy goes on with it; 0 for none.
+	Abandoned     int64 `protobuf:"varint,9,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1316,6 +1318,13 @@ func (x *Repository) GetRestoring() bool {
 		return x.Restoring
 	}
 	return false
+}
+
+func (x *Repository) GetAbandoned() int64 {
+	if x != nil {
+		return x.Abandoned
+	}
+	return 0
 }
 
 // Usage sums a project.
@@ -4445,7 +4454,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x04keep\x18\x03 \x01(\x03R\x04keep\"G\n" +
 	"\x05Clock\x12!\n" +
 	"\fcluster_time\x18\x01 \x01(\x03R\vclusterTime\x12\x1b\n" +
-	"\twall_time\x18\x02 \x01(\x03R\bwallTime\"\x8d\x02\n" +
+	"\twall_time\x18\x02 \x01(\x03R\bwallTime\"\xab\x02\n" +
 	"\n" +
 	"Repository\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x123\n" +
@@ -4455,7 +4464,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x04tags\x18\x05 \x01(\x03R\x04tags\x12\x1a\n" +
 	"\bdeleting\x18\x06 \x01(\bR\bdeleting\x12\x16\n" +
 	"\x06tagged\x18\a \x01(\x04R\x06tagged\x12\x1c\n" +
-	"\trestoring\x18\b \x01(\bR\trestoring\"\xa5\x01\n" +
+	"\trestoring\x18\b \x01(\bR\trestoring\x12\x1c\n" +
+	"\tabandoned\x18\t \x01(\x03R\tabandoned\"\xa5\x01\n" +
 	"\x05Usage\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\x03R\frepositories\x12\x14\n" +
