@@ -28,3 +28,6 @@ func (v *View) RepositoriesWith(d Digest, n int) (out []string, err error) {
 	})
 	return out, v.err
 }
+
+// DeletesWhole says whether DeleteManifest.whole counts.
+func (v *View) DeletesWhole() bool { return v.system.GetVersion() >= versionOfConsole }

@@ -263,7 +263,7 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 	}
 	t.dropManifest(repository, d, row, true)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
-	if t.cause.GetForEver() {
+	if t.cause.GetForEver() || c.GetWhole() && t.system.GetVersion() >= versionOfConsole {
 		t.doomAround(repository, d, row)
 	}
 	return nil, nil

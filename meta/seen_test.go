@@ -8,7 +8,7 @@ import (
 )
 
 // Nodes of older releases pass over these fields, and all nodes must come to one state (M7).
-func TestWhatWasSeenCountsOnlyOnceEveryNodeKnowsIt(t *testing.T) {
+func TestTheConsolesFieldsCountOnlyOnceEveryNodeKnowsThem(t *testing.T) {
 	for version, want := range map[int]metav1.Kind{versionOfConsole - 1: metav1.Kind_KIND_UNSPECIFIED, versionOfConsole: metav1.Kind_KIND_CONFLICT} {
 		s := newTeller(t)
 		s.must(fmt.Sprintf("init version=%d\nterm n=1 keep=1h\nput repo=r digest=@m tags=a,b\nfreeze repos=x/** ttl=1h why=move", version))
@@ -30,6 +30,13 @@ func TestWhatWasSeenCountsOnlyOnceEveryNodeKnowsIt(t *testing.T) {
 			if _, err := v.Try(c); KindOf(err) != want {
 				t.Errorf("version %d, %v: got %v, expected %v", version, c, err, want)
 			}
+		}
+		v.Close()
+		s.must("put repo=w digest=@p\nput repo=w digest=@i children=@p")
+		s.accepted(&metav1.Command{Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: "w", Digest: digestOf("i").Bytes(), Whole: true}}})
+		v = s.state.View()
+		if _, err := v.Manifest("w", digestOf("p")); (err != nil) != (version == versionOfConsole) || (err != nil) != v.DeletesWhole() {
+			t.Errorf("version %d: the platform of an image that went whole: %v", version, err)
 		}
 		v.Close()
 		s.accepted(&metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{Repository: "r", Limit: 1, Patience: 1}}})

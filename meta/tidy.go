@@ -13,7 +13,7 @@ import (
 //
 //	history    its window is over
 //	held       it lost a claim, perhaps the last
-//	manifest   retention or a deletion for ever took its tag, index or subject
+//	manifest   retention, or a deletion of a whole image or for ever, took its tag, index or subject
 //	doomed     the same, for one that had to wait
 //	meter      the grace is over in which it forgave bytes
 //	life       the window of a deleted repository is over
@@ -117,8 +117,8 @@ func (r *rows) keeper(repository string, d Digest, row *metav1.Manifest, now int
 	return ""
 }
 
-// discard removes a doomed manifest unless something keeps it. Where indexes may be sparse, retention waits for its grace (G8):
-// a push that counts on it would be accepted without it.
+// discard removes a doomed manifest unless something keeps it. Where indexes may be sparse, it waits for its grace (G8) unless
+// it is to go for ever: a push that counts on it would be accepted without it.
 func (t *txn) discard(repository string, d Digest) (work int) {
 	row := t.manifest(repository, d)
 	if row == nil || t.repository(repository).GetDeleting() || t.keeper(repository, d, row, t.now()) != "" {
@@ -129,7 +129,8 @@ func (t *txn) discard(repository string, d Digest) (work int) {
 		return 0
 	}
 	left := row.GetConfirmed() + t.settings().GetGrace() - t.clock
-	if left > 0 && t.settings().GetSparseIndexes() && t.cause.GetEnding() == metav1.Ending_ENDING_RETENTION {
+	waits := t.cause.GetEnding() == metav1.Ending_ENDING_RETENTION || t.cause.GetEnding() == metav1.Ending_ENDING_DELETED && !t.cause.GetForEver()
+	if left > 0 && t.settings().GetSparseIndexes() && waits {
 		t.postpone(chore{inRepository(nil, rangeManifest, repository, d), t.cause}, t.now()+left)
 		return 0
 	}

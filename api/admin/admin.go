@@ -153,7 +153,7 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(adminv1connect.NewDoctorServiceHandler(c.Doctor, opts...))
 	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}, opts...))
 	images := anatomy.NewSource(c.Store)
-	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{past, images}, opts...))
+	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{past, images, c.ReadOnly}, opts...))
 	mux.Handle(adminv1connect.NewBrowseServiceHandler(browse{past, images}, opts...))
 	mux.Handle(adminv1connect.NewHistoryServiceHandler(past, opts...))
 	mux.Handle(adminv1connect.NewCareServiceHandler(care{past, &scales{busy: map[string]bool{}}, c.ReadOnly}, opts...))

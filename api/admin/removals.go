@@ -33,7 +33,7 @@ func mayRemove(noDelete bool, rights policy.Rights) error {
 // removing is look before a removal.
 func (r *repositories) removing(ctx context.Context, repository string, fn func(sight) error) error {
 	return look(ctx, r.ledger, repository, func(v sight) error {
-		if err := mayRemove(r.noDelete, v.rights); err != nil {
+		if err := cmp.Or(mayRemove(r.noDelete, v.rights), r.readOnly); err != nil {
 			return err
 		}
 		return fn(v)
@@ -163,7 +163,7 @@ func (r *repositories) RemoveManifest(ctx context.Context, req *adminv1.RemoveMa
 	}
 	out := &adminv1.RemoveManifestResponse{}
 	err = r.removing(ctx, req.GetRepository(), func(v sight) error {
-		out.Index = v.Index()
+		out.Index, out.Whole = v.Index(), req.GetForEver() || req.GetWhole() && v.DeletesWhole()
 		err := cmp.Or(describe(v.View, req.GetRepository(), d, out), v.guard(req.GetRepository()).DropManifest(d),
 			v.Unwritten(req.GetRepository(), "", d, req.GetSeen()))
 		if err == nil {
@@ -177,7 +177,7 @@ func (r *repositories) RemoveManifest(ctx context.Context, req *adminv1.RemoveMa
 	_, err = r.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),
 		Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{
-			Repository: req.GetRepository(), Digest: d.Bytes(), ForEver: req.GetForEver(), Seen: req.GetSeen(),
+			Repository: req.GetRepository(), Digest: d.Bytes(), ForEver: req.GetForEver(), Whole: out.GetWhole(), Seen: req.GetSeen(),
 		}},
 	})
 	if err != nil {
@@ -212,5 +212,7 @@ func describe(v *meta.View, repository string, d meta.Digest, out *adminv1.Remov
 	for _, item := range referrers {
 		out.Referrers = append(out.Referrers, item.Digest.String())
 	}
-	return nil
+	attached, err := v.Attached(repository, d, 1)
+	out.Attached = len(attached) > 0
+	return err
 }

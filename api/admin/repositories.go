@@ -21,6 +21,8 @@ const namesBound = 100
 type repositories struct {
 	history
 	images *anatomy.Source
+	// readOnly is Config.ReadOnly, for previews.
+	readOnly error
 }
 
 func (r *repositories) ListRepositories(ctx context.Context, req *adminv1.ListRepositoriesRequest) (*adminv1.ListRepositoriesResponse, error) {

@@ -267,3 +267,25 @@ func TestAProtectionOfAnyNameIsMadeAndLifted(t *testing.T) {
 	d.submit(d.click(list, "Lift pasted‹U+200B›").form("lift")).has("Lifted the protection")
 	d.submit(list.form("protect", "repositories", "shop/**", "tags", strings.Repeat("a", 127)+" "+strings.Repeat("b", 127))).has("holds from now on")
 }
+
+func TestAProjectsNameIsNotTakenForARepository(t *testing.T) {
+	d := newDesk(t)
+	d.plain("shop/app", "a", "v1")
+	for _, user := range []string{"ann", "root"} {
+		d.logIn(user)
+		for button, p := range map[string]shown{
+			"create-robot": d.submit(d.newRobot("name", "ci", "repositories", "shop")),
+			"create-token": d.submit(d.get("/ui/tokens").form("create-token", "description", "x", "repositories", "shop")),
+			"protect":      d.submit(d.get("/ui/protect").form("protect", "repositories", "shop", "tags", "v*")),
+			"freeze":       d.submit(d.get("/ui/freeze").form("freeze", "repositories", "shop", "reason", "x")),
+			"preview":      d.previewRule("patterns", "shop"),
+		} {
+			if p.has("shop is a project"); !strings.Contains(p.form(button).values.Encode(), "=shop%2F%2A%2A") {
+				t.Errorf("%s, %s: got %v", user, button, p.form(button).values)
+			}
+		}
+		d.get("/ui/trash?repositories=shop").has("Nothing is in the trash")
+	}
+	d.plain("shop", "a", "v1")
+	d.submit(d.get("/ui/freeze").form("freeze", "repositories", "shop", "reason", "x")).has("shop is frozen")
+}

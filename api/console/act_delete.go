@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -15,15 +16,19 @@ import (
 const (
 	// measureTime is how long a preview waits to learn what it frees: a repository is weighed against its whole project.
 	measureTime = 3 * time.Second
-	// listedTags is the most tags of an image that RemoveManifest answers.
+	// listedTags is the most tags of an image that a preview answers.
 	listedTags = 100
 )
 
 // content names a tag, or else an image, or else a repository.
-type content struct{ Repository, Tag, Digest string }
+type content struct {
+	Repository, Tag, Digest string
+	// List is the query of the list of tags that the visitor came from: who deletes one after the other keeps search and page.
+	List string
+}
 
 func contentIn(get func(string) string) content {
-	return content{get("repository"), get("tag"), get("digest")}
+	return content{get("repository"), get("tag"), get("digest"), get("list")}
 }
 
 // Kind is tag, image or repository.
@@ -50,14 +55,17 @@ func (c content) Name() string {
 }
 
 // Home is the page of its repository.
-func (c content) Home() string { return homeOf(c.Repository) }
+func (c content) Home() string {
+	query, _ := url.ParseQuery(c.List) // what is no query is left out
+	return linkWith(homeOf(c.Repository), query, nil)
+}
 
 // Place is its repository, for the way back.
 func (c content) Place() scope { return scope(c.Repository) }
 
 // At is the URL of a page about it.
 func (c content) At(path string, more ...string) string {
-	return link(path, append([]string{"repository", c.Repository, "tag", c.Tag, "digest", c.Digest}, more...)...)
+	return link(path, append([]string{"repository", c.Repository, "tag", c.Tag, "digest", c.Digest, "list", c.List}, more...)...)
 }
 
 // deletion is what a removal does or would do.
@@ -85,7 +93,9 @@ func (d *deletion) HasPlatforms() bool {
 }
 
 // ManyTags says that the image may have more tags than the call lists.
-func (d *deletion) ManyTags() bool { return len(d.OfImage.GetManifest().GetTags()) >= listedTags }
+func (d *deletion) ManyTags() bool {
+	return len(d.OfImage.GetManifest().GetTags())+len(d.OfTag.GetRemainingTags()) >= listedTags
+}
 
 // Measured is what `pontoon du` takes to measure it.
 func (d *deletion) Measured() string { return strings.TrimSuffix(d.Repository+"@"+d.Digest, "@") }
@@ -106,7 +116,7 @@ func (c *Console) removal(v *visit, d *deletion, seen uint64) (err error) {
 		}
 	case "image":
 		d.OfImage, err = ask(v, c.calls.Repository.RemoveManifest,
-			&adminv1.RemoveManifestRequest{Repository: d.Repository, Digest: d.Digest, ForEver: d.ForEver, Preview: preview, Seen: seen})
+			&adminv1.RemoveManifestRequest{Repository: d.Repository, Digest: d.Digest, ForEver: d.ForEver, Whole: true, Preview: preview, Seen: seen})
 		fate = d.OfImage
 	default:
 		d.OfRepository, err = ask(v, c.calls.Repository.RemoveRepository,
@@ -114,7 +124,7 @@ func (c *Console) removal(v *visit, d *deletion, seen uint64) (err error) {
 		fate = d.OfRepository
 	}
 	d.HeldUntil, d.Erasure, d.Index = fate.GetHeldUntil(), fate.GetErasure(), fate.GetIndex()
-	d.Seen = fingerprint(d.content, d.ForEver, d.HeldUntil == nil, d.OfTag.GetRemainingTags())
+	d.Seen = fingerprint(d.Repository, d.Tag, d.Digest, d.ForEver, d.HeldUntil == nil, d.OfImage.GetWhole(), d.OfTag.GetRemainingTags())
 	return err
 }
 
@@ -133,6 +143,9 @@ type deletionPage struct {
 
 func (c *Console) showDeletion(v *visit) error {
 	p := &deletionPage{deletion: deletion{content: contentIn(v.query), ForEver: v.query("forever") != ""}}
+	if from, err := url.Parse(v.r.Referer()); err == nil && from.EscapedPath() == homeOf(p.Repository) {
+		p.List = from.Query().Encode()
+	}
 	return c.renderDeletion(v, p, http.StatusOK, c.removal(v, &p.deletion, 0))
 }
 
@@ -141,7 +154,7 @@ func (c *Console) renderDeletion(v *visit, p *deletionPage, status int, why erro
 	switch {
 	case why == nil:
 		p.Verbs = c.verbsOn(v, p.Repository)
-		if len(p.OfTag.GetRemainingTags()) == 0 {
+		if len(p.OfTag.GetRemainingTags())+len(p.OfImage.GetUsers()) == 0 {
 			p.Space = c.spaceFreed(v, p.content)
 			p.Unmeasured = p.Space == nil
 		}
@@ -149,6 +162,7 @@ func (c *Console) renderDeletion(v *visit, p *deletionPage, status int, why erro
 		p.Gone, status = true, http.StatusNotFound
 	case answered(why, connect.CodeFailedPrecondition, connect.CodeAborted):
 		p.Refusal = v.problem(why)
+		p.Refusal.Advice, p.Verbs = v.language.html("act.delete.stands"), c.verbsOn(v, p.Repository)
 		status = p.Refusal.Status
 	default:
 		return why

@@ -8,6 +8,10 @@ import (
 	"testing"
 	"time"
 
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -188,9 +192,10 @@ func TestAPlatformIsNotOfferedForDeletionAndAnImageWithoutATagComesBack(t *testi
 	index, amd, _ := d.index("shop/app", "a")
 	p := d.get(deleteApp + "&digest=" + amd.Digest.String())
 	p.offersNo("delete")
-	p.has("Can be freed "+size(0), "a platform of other images", shortDigest(index.Digest.String()))
+	p.lacks("Can be freed")
+	p.has("a platform of other images", shortDigest(index.Digest.String()))
 	p = d.get(deleteApp + "&digest=" + index.Digest.String())
-	p.has("Platforms They stay")
+	p.has("Platforms They go too")
 	d.submit(d.submit(p.form("delete")).form("undo")).has("Restored")
 	d.get(deleteApp + "&digest=" + index.Digest.String()).has("What goes")
 }
@@ -215,7 +220,7 @@ func TestOnlyWhatTheTrashTakesIsPromisedBack(t *testing.T) {
 	d := newDesk(t)
 	d.plain("shop/app", "a", "v1")
 	image := d.plain("shop/app", "b", "v2").Digest.String()
-	forEver := d.click(d.get(deleteApp+"&tag=v1"), "Delete for ever, past the trash…")
+	forEver := d.click(d.get(deleteApp+"&tag=v1"), "Delete for ever, skipping the trash…")
 	forEver.has("This cannot be undone", "Layers leave the store")
 	d.submit(forEver.form("delete")).has("is not the name")
 	d.submit(forEver.form("delete", "name", "shop/app")).has("Deleted shop/app:v1.")
@@ -251,7 +256,8 @@ func TestDeletionsAreByRightAndSayWhatStandsAgainstThem(t *testing.T) {
 	d.get(deleteApp + "&tag=v1").lacks("for ever")
 	d.command(&metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: &metav1.SetFreeze{Repositories: "shop/**", Reason: "audit", Ttl: 1e12}}})
 	p := d.submit(f)
-	p.has("audit")
+	p.has("audit", "must be lifted or ended first")
+	d.click(p, "Freezes").has("audit")
 	p.offersNo("delete")
 	d.names("v1", image)
 }
@@ -277,7 +283,7 @@ func TestTheTrashIsPagedAndEmptiedAsFarAsItWasPreviewed(t *testing.T) {
 	}
 	trash := d.get("/ui/trash?repositories=shop/app")
 	d.click(trash, "Next").lists("shop/app:a")
-	d.get("/ui/trash?repositories=shop").has("shop/**")
+	d.get("/ui/trash?repositories=bank").form("/ui/trash") // a refusal leaves the search standing
 
 	preview := d.click(trash, "Empty the trash")
 	preview.has("51 former values")
@@ -290,4 +296,49 @@ func TestTheTrashIsPagedAndEmptiedAsFarAsItWasPreviewed(t *testing.T) {
 	again.lists("shop/app:late")
 	d.logIn("ben")
 	d.get(trash.url).lacks("Empty the trash")
+}
+
+func TestAnImageGoesAndComesBackWithItsPlatformsAndSignatures(t *testing.T) {
+	d := newDesk(t)
+	index, amd, arm := d.index("shop/app", "a", "v1", "latest")
+	d.artifact("shop/app", "application/spdx+json", &index)
+	d.artifact("shop/app", "application/vnd.in-toto+json", &amd)
+	signed := "sha256-" + index.Digest.Encoded() + ".sig"
+	signature := d.artifact("shop/app", "application/vnd.dev.cosign.simplesigning.v1+json", nil, signed).Digest.String()
+	d.image("shop/app", "arm64", "a", v1.ImageConfig{}, "arm") // keeps this platform
+	d.get(deleteApp).has("Tags 4 Manifests 6")
+	d.get(deleteApp + "&tag=arm").has("Deleting the image instead can free " + size(0)) // the index needs it
+
+	preview := d.get(deleteApp + "&digest=" + index.Digest.String())
+	preview.has("Platforms They go too", "Signatures and SBOMs They go too")
+	deleted := d.submit(preview.form("delete"))
+	d.get(deleteApp).has("Tags 1 Manifests 1")
+	d.names("arm", arm.Digest.String())
+	d.submit(deleted.form("undo")).has("Restored")
+	d.get(deleteApp).has("Tags 4 Manifests 6")
+	d.names(signed, signature)
+	d.get("/ui/trash").lists()
+}
+
+func TestADeletionLeadsBackToTheSearchThatItCameFrom(t *testing.T) {
+	d := newDesk(t)
+	d.plain("shop/app", "a", "dev-1", "dev-2", "v1")
+	const list = "/ui/repositories/shop/app?order=name&q=dev"
+	d.header.Set("Referer", d.server.URL+list)
+	deleted := d.submit(d.get(deleteApp + "&tag=dev-1").form("delete"))
+	if done, undone := deleted.linkOf("Done"), d.submit(deleted.form("undo")).url; done != list || undone != list {
+		t.Errorf("got to %s and %s", done, undone)
+	}
+}
+
+func TestAReadOnlyNodeOffersNoDeletion(t *testing.T) {
+	s := shelfOn(t, func(t testing.TB, changes ...func(*admin.Config)) *rig {
+		return newRig(t, append(changes, func(c *admin.Config) {
+			c.ReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE, "is read-only")
+		})...)
+	})
+	s.plain("shop/app", "a", "v1")
+	p := s.get(deleteApp + "&tag=v1")
+	p.has("is read-only")
+	p.offersNo("delete")
 }

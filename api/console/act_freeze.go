@@ -37,6 +37,9 @@ func (c *Console) renderFreezes(v *visit, form url.Values, why error) error {
 
 // freeze replaces only a freeze that its page has listed: not a colleague's of a moment ago, nor its own when it is sent again.
 func (c *Console) freeze(v *visit) error {
+	if err := c.spellProjects(v, v.r.PostForm, "repositories"); err != nil {
+		return c.renderFreezes(v, v.r.PostForm, err)
+	}
 	ttl, err := spanIn(v.form("for"))
 	if err != nil || ttl == nil { // without one the call would thaw
 		return badRequest("act.bad.span")

@@ -111,6 +111,9 @@ func protectionIn(v *visit) *metav1.Protection {
 }
 
 func (c *Console) protect(v *visit) error {
+	if err := c.spellProjects(v, v.r.PostForm, "repositories"); err != nil {
+		return c.renderProtections(v, v.r.PostForm, err)
+	}
 	next, taken := protectionIn(v), badRequest("act.protect.taken")
 	var isTaken bool
 	change, err := c.editProtection(v, next.GetName(), false, func(was *metav1.Protection) (*metav1.Protection, error) {

@@ -99,11 +99,16 @@ func (c *Console) showPlan(v *visit) error {
 	if err != nil {
 		return err
 	}
+	now, err := ask(v, c.calls.Retention.GetRetention, &adminv1.GetRetentionRequest{})
+	if err != nil {
+		return err
+	}
 	return v.render("act-plan", struct {
-		Scope scope
-		Plan  plan
-		Verbs verbs
-	}{in, p, c.verbsOn(v, in.Pattern())})
+		Scope   scope
+		Plan    plan
+		Waiting bool
+		Verbs   verbs
+	}{in, p, now.GetWaiting() != "", c.verbsOn(v, in.Pattern())})
 }
 
 // runPlan removes no tag that its page did not list, and none that was written since: sent again, it removes nothing.

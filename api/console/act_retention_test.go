@@ -32,6 +32,8 @@ func TestARuleIsPreviewedSavedEditedAndRemoved(t *testing.T) {
 	list := d.submit(d.submit(edit).form("save"))
 	list.has("The rules are saved", "Keeps the newest 1", "within 36 hours")
 	list.lists("dev")
+	d.previewRule("name", "x", "after", "", "newest", "1").has("This rule only keeps")
+	d.click(list, "Show what would go").offersNo("run-plan")
 	d.previewRule().has("another rule has this name")
 	d.previewRule("name", "x", "newest", "1.5").has("1.5 does not fit")
 	d.previewRule("name", "x", "after", "1e9").has("1e9 does not fit")

@@ -104,6 +104,9 @@ func (c *Console) renderNewRobot(v *visit, form url.Values, why error) error {
 }
 
 func (c *Console) createRobot(v *visit) error {
+	if err := c.spellProjects(v, v.r.PostForm, "repositories"); err != nil {
+		return c.renderNewRobot(v, v.r.PostForm, err)
+	}
 	lifetime, err := spanIn(v.form("lifetime"))
 	if err != nil {
 		return err

@@ -118,7 +118,7 @@ type rulePage struct {
 // Fields are those of the form.
 func (p *rulePage) Fields() formFields {
 	return filled(p.Form,
-		formField{Name: "name", Key: "rule", Required: true}, formField{Name: "patterns", Key: "repositories", Required: true},
+		formField{Name: "name", Key: "rule_name", Required: true}, formField{Name: "patterns", Key: "repositories", Required: true},
 		formField{Name: "tags", Key: "tags", Required: true}, formField{Name: "after", Key: "after", Kind: "number"},
 		formField{Name: "newest", Key: "newest", Kind: "number"}, formField{Name: "pulled", Key: "pulled", Kind: "number"})
 }
@@ -196,7 +196,8 @@ func (c *Console) saveRule(v *visit) error {
 // changeRule saves the rule, or else shows what the rules would remove with it.
 func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy, get func(string) string, save bool) (err error) {
 	if get("remove") == "" {
-		if p.Is, err = ruleIn(get); err != nil {
+		p.Is, err = ruleIn(get)
+		if err = cmp.Or(err, c.spellProjects(v, p.Form, "patterns")); err != nil {
 			p.Problem = v.problem(err)
 			return v.renderAs(p.Problem.Status, "act-rule", p)
 		}

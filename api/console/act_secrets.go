@@ -122,6 +122,9 @@ func (c *Console) renderTokens(v *visit, form url.Values, why error) error {
 
 // createToken does nothing if there is a newer token than the page has shown: reloading a secret's page would make another.
 func (c *Console) createToken(v *visit) error {
+	if err := c.spellProjects(v, v.r.PostForm, "repositories"); err != nil {
+		return c.renderTokens(v, v.r.PostForm, err)
+	}
 	lifetime, err := spanIn(v.form("lifetime"))
 	if err != nil {
 		return err

@@ -30,12 +30,15 @@ func (c *Console) showTrash(v *visit) error {
 	req := &adminv1.ListTrashRequest{Repositories: p.Scope.Pattern(), PageSize: listRows, PageToken: v.query("page")}
 	err := each(v, c.calls.History.ListTrash, req, func(m *adminv1.ListTrashResponse) bool {
 		for _, value := range m.GetValues() {
-			p.Rows = append(p.Rows, trashRow{content{value.GetRepository(), value.GetTag(), value.GetDigest()}, value})
+			p.Rows = append(p.Rows, trashRow{content{Repository: value.GetRepository(), Tag: value.GetTag(), Digest: value.GetDigest()}, value})
 		}
 		p.Pager = pagerOf(v, "", m.GetNextPageToken())
 		return true
 	})
-	if answered(err, connect.CodeInvalidArgument, connect.CodeNotFound) {
+	if refused(err) && c.meansProject(v, p.Scope.Text()) {
+		return v.redirect(link("/ui/trash", "repositories", p.Scope.Text()+"/**"))
+	}
+	if answered(err, connect.CodeInvalidArgument, connect.CodeNotFound) || refused(err) && v.who.Name != "" { // strangers are sent to log in
 		p.Problem = v.problem(err)
 		return v.renderAs(p.Problem.Status, "act-trash", p)
 	}

@@ -51,6 +51,7 @@ func newManifestList(a *app) *cobra.Command {
 func newManifestRemove(a *app) *cobra.Command {
 	var d destructive
 	fate := a.lifecycle().Fate()
+	var whole bool
 	cmd := &cobra.Command{
 		Use: "remove REPOSITORY@DIGEST", Short: "Remove a manifest and its tags",
 		Long: "Remove a manifest and its tags. Refused (exit code 4) while an index in the repository names it.\n" +
@@ -68,7 +69,7 @@ func newManifestRemove(a *app) *cobra.Command {
 			}
 			return remove(a, cmd, d, func(preview bool) (*adminv1.RemoveManifestResponse, error) {
 				return c.repositories.RemoveManifest(cmd.Context(), &adminv1.RemoveManifestRequest{
-					Repository: repository, Digest: digest, Preview: preview, ForEver: fate.ForEver,
+					Repository: repository, Digest: digest, Preview: preview, ForEver: fate.ForEver, Whole: whole,
 				})
 			}, func(w io.Writer, verb string, res *adminv1.RemoveManifestResponse) {
 				describeManifest(w, verb, repository, res)
@@ -78,6 +79,7 @@ func newManifestRemove(a *app) *cobra.Command {
 	}
 	d.flags(cmd)
 	fate.Flag(cmd)
+	cmd.Flags().BoolVar(&whole, "whole", false, "also remove its platforms and signatures, unless something else keeps them")
 	return cmd
 }
 
@@ -89,7 +91,9 @@ func describeManifest(w io.Writer, verb, repository string, res *adminv1.RemoveM
 	if users := res.GetUsers(); len(users) > 0 {
 		_, _ = fmt.Fprintf(w, "it is named by %s, so it stays until those are removed\n", strings.Join(users, ", "))
 	}
-	if referrers := res.GetReferrers(); len(referrers) > 0 {
+	if res.GetWhole() {
+		_, _ = fmt.Fprintln(w, "with its platforms and signatures, unless something else keeps them")
+	} else if referrers := res.GetReferrers(); len(referrers) > 0 {
 		_, _ = fmt.Fprintf(w, "%d manifests refer to it and stay: %s\n", len(referrers), strings.Join(referrers, ", "))
 	}
 }

@@ -1449,7 +1449,9 @@ type RemoveManifestRequest struct {
 	// For an admin: past the trash.
 	ForEver bool `protobuf:"varint,4,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
 	// The index of a preview: nothing is removed (aborted) if any of it was pushed or restored since. 0 is no condition.
-	Seen          uint64 `protobuf:"varint,5,opt,name=seen,proto3" json:"seen,omitempty"`
+	Seen uint64 `protobuf:"varint,5,opt,name=seen,proto3" json:"seen,omitempty"`
+	// Its platforms and signatures go too, unless something else keeps them. It counts from command version 9 on.
+	Whole         bool `protobuf:"varint,6,opt,name=whole,proto3" json:"whole,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1519,19 +1521,30 @@ func (x *RemoveManifestRequest) GetSeen() uint64 {
 	return 0
 }
 
+func (x *RemoveManifestRequest) GetWhole() bool {
+	if x != nil {
+		return x.Whole
+	}
+	return false
+}
+
 type RemoveManifestResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Manifest *Manifest              `protobuf:"bytes,1,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	// Indexes that name it, at most 10; while there is one the removal is refused.
 	Users []string `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
-	// Manifests that refer to it, at most 100; they stay.
+	// Manifests that refer to it, at most 100; they stay unless it goes whole.
 	Referrers []string `protobuf:"bytes,3,rep,name=referrers,proto3" json:"referrers,omitempty"`
 	// With for_ever.
 	Erasure *Erasure `protobuf:"bytes,4,opt,name=erasure,proto3" json:"erasure,omitempty"`
 	// Without: until when it can be restored. Absent: the trash does not take it.
 	HeldUntil *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
 	// The log index at which this was judged.
-	Index         uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
+	Index uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
+	// Its platforms and signatures go too, by whole or for_ever.
+	Whole bool `protobuf:"varint,7,opt,name=whole,proto3" json:"whole,omitempty"`
+	// It has a referrer, or a tag of cosign.
+	Attached      bool `protobuf:"varint,8,opt,name=attached,proto3" json:"attached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1606,6 +1619,20 @@ func (x *RemoveManifestResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *RemoveManifestResponse) GetWhole() bool {
+	if x != nil {
+		return x.Whole
+	}
+	return false
+}
+
+func (x *RemoveManifestResponse) GetAttached() bool {
+	if x != nil {
+		return x.Attached
+	}
+	return false
 }
 
 var File_pontoon_admin_v1_repository_proto protoreflect.FileDescriptor
@@ -1740,7 +1767,7 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\aerasure\x18\x04 \x01(\v2\x19.pontoon.admin.v1.ErasureR\aerasure\x129\n" +
 	"\n" +
 	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\x04R\x05index\"\x98\x01\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\"\xae\x01\n" +
 	"\x15RemoveManifestRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -1748,7 +1775,8 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x12\x18\n" +
 	"\apreview\x18\x03 \x01(\bR\apreview\x12\x19\n" +
 	"\bfor_ever\x18\x04 \x01(\bR\aforEver\x12\x12\n" +
-	"\x04seen\x18\x05 \x01(\x04R\x04seen\"\x8a\x02\n" +
+	"\x04seen\x18\x05 \x01(\x04R\x04seen\x12\x14\n" +
+	"\x05whole\x18\x06 \x01(\bR\x05whole\"\xbc\x02\n" +
 	"\x16RemoveManifestResponse\x126\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x1a.pontoon.admin.v1.ManifestR\bmanifest\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1c\n" +
@@ -1756,7 +1784,9 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\aerasure\x18\x04 \x01(\v2\x19.pontoon.admin.v1.ErasureR\aerasure\x129\n" +
 	"\n" +
 	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\x04R\x05index*\xa1\x01\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\x12\x14\n" +
+	"\x05whole\x18\a \x01(\bR\x05whole\x12\x1a\n" +
+	"\battached\x18\b \x01(\bR\battached*\xa1\x01\n" +
 	"\x05Order\x12\x15\n" +
 	"\x11ORDER_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ORDER_NAME_DESCENDING\x10\x01\x12\x10\n" +

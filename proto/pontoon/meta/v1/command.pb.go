@@ -3817,7 +3817,9 @@ type DeleteManifest struct {
 	// From version 6 on, for an admin: its platforms and signatures go too, and the trash keeps none of them.
 	ForEver bool `protobuf:"varint,3,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
 	// From version 9 on: refused (conflict) if it came, or one of its tags was written, after this log index. 0 is no condition.
-	Seen          uint64 `protobuf:"varint,4,opt,name=seen,proto3" json:"seen,omitempty"`
+	Seen uint64 `protobuf:"varint,4,opt,name=seen,proto3" json:"seen,omitempty"`
+	// From version 9 on: its platforms and signatures go too unless something else keeps them, into the trash as it does.
+	Whole         bool `protobuf:"varint,5,opt,name=whole,proto3" json:"whole,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3878,6 +3880,13 @@ func (x *DeleteManifest) GetSeen() uint64 {
 		return x.Seen
 	}
 	return 0
+}
+
+func (x *DeleteManifest) GetWhole() bool {
+	if x != nil {
+		return x.Whole
+	}
+	return false
 }
 
 type DeleteTag struct {
@@ -5673,14 +5682,15 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x0eoptional_blobs\x18\x0e \x03(\fR\roptionalBlobs\">\n" +
 	"\fTagCondition\x12\x16\n" +
 	"\x06absent\x18\x01 \x01(\bR\x06absent\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\fR\x06digest\"w\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\"\x8d\x01\n" +
 	"\x0eDeleteManifest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x19\n" +
 	"\bfor_ever\x18\x03 \x01(\bR\aforEver\x12\x12\n" +
-	"\x04seen\x18\x04 \x01(\x04R\x04seen\"\xa9\x01\n" +
+	"\x04seen\x18\x04 \x01(\x04R\x04seen\x12\x14\n" +
+	"\x05whole\x18\x05 \x01(\bR\x05whole\"\xa9\x01\n" +
 	"\tDeleteTag\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
