@@ -20,7 +20,8 @@ import (
 //	7  people and machines who are known elsewhere (access_accounts.go, access_trades.go); events say what their
 //	   consumers need (events_content.go); freezes and promotions
 //	8  other registries: remotes, proxies, mirrors and adopted stores; verdicts, reports and gates (gates.go)
-//	9  what the console needs: sessions (access_sessions.go), tags in the order of time (tags_recent.go)
+//	9  what the console needs: sessions (access_sessions.go), tags in the order of time (tags_recent.go); commands
+//	   that say what was seen (seen.go), images that go whole, and deletions of repositories that Tidy ends
 const (
 	versionOfRaises    = 2
 	versionOfGC        = 3

@@ -255,6 +255,7 @@ func TestDeletionsAreByRightAndSayWhatStandsAgainstThem(t *testing.T) {
 	d.grant("user:ben", "maintainer", "shop/app")
 	d.get(deleteApp + "&tag=v1").lacks("for ever")
 	d.command(&metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: &metav1.SetFreeze{Repositories: "shop/**", Reason: "audit", Ttl: 1e12}}})
+	d.get(deleteApp + "&tag=v1").offersNo("delete")
 	p := d.submit(f)
 	p.has("audit", "must be lifted or ended first")
 	d.click(p, "Freezes").has("audit")
