@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -153,7 +152,9 @@ func (d Days) Weights(n int) (all Weight, largest []Weight, err error) {
 			project, _ := cutName(key[1:])
 			all.Used, all.Held = all.Used+m.GetUsed(), all.Held+m.GetHeld()
 			largest = append(largest, Weight{project, m.GetUsed(), m.GetHeld()})
-			slices.SortStableFunc(largest, func(a, b Weight) int { return cmp.Compare(b.Used+b.Held, a.Used+a.Held) })
+			for i := len(largest) - 1; i > 0 && m.GetUsed()+m.GetHeld() > largest[i-1].Used+largest[i-1].Held; i-- {
+				largest[i-1], largest[i] = largest[i], largest[i-1]
+			}
 			largest = largest[:min(n, len(largest))]
 		}
 		return true

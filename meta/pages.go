@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/hex"
 	"slices"
+	"sort"
 	"strings"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -210,7 +211,7 @@ type rung[V any] struct {
 
 // sorted makes a ladder of rows that have no range in that order.
 func sorted[V any](rank int, all []rung[V]) ladder[V] {
-	slices.SortFunc(all, func(a, b rung[V]) int { return bytes.Compare(a.place, b.place) })
+	sort.Slice(all, func(i, j int) bool { return bytes.Compare(all[i].place, all[j].place) < 0 }) // slices would be compiled for each V
 	return ladder[V]{rank: rank, climb: func(bound []byte, down bool, each func([]byte, V) bool) {
 		at, _ := slices.BinarySearchFunc(all, bound, func(r rung[V], bound []byte) int { return bytes.Compare(r.place, bound) })
 		rungs := slices.All(all[at:])

@@ -1,14 +1,13 @@
 package console
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"io/fs"
 	"net/http"
 	"path"
-	"time"
+	"strconv"
 )
 
 const assetPath = home + "static/"
@@ -55,5 +54,6 @@ func (all assets) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
 	w.Header().Set("Content-Type", file.kind)
-	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(file.content))
+	w.Header().Set("Content-Length", strconv.Itoa(len(file.content)))
+	_, _ = w.Write(file.content) // fails only for a browser that is gone
 }

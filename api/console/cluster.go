@@ -212,10 +212,11 @@ type nodeRow struct {
 
 // Nodes are the members by name.
 func (p *clusterPage) Nodes() (rows []nodeRow) {
-	for _, m := range p.GetMembers() {
+	members := slices.Clone(p.GetMembers())
+	slices.SortStableFunc(members, func(a, b *adminv1.Member) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	for _, m := range members {
 		rows = append(rows, nodeRow{m, words.Role(m), m.GetContact().AsDuration().Round(10 * time.Microsecond), m.GetLastContact().AsDuration().Round(time.Millisecond)})
 	}
-	slices.SortStableFunc(rows, func(a, b nodeRow) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	return rows
 }
 
