@@ -50,7 +50,8 @@
 //	    condemnation; the row of one that is not due is not forgotten. Who deletes keys asks
 //	    View.Condemned.
 //	G8  What was confirmed to a pusher stays live for the grace from then, or from the last
-//	    renewal, which is at most a quarter of it old. Deletions do not wait for it, and retention only where indexes may be sparse.
+//	    renewal, which is at most a quarter of it old. Deletions do not wait for it. Where indexes may be sparse, retention
+//	    does, and so does what follows the deletion of a whole image.
 //	B6  Each step of an upload adds only what its own attempt wrote, under part
 //	    numbers and keys that nobody else can have used.
 //	B7  A lost blob is answered as absent, and healed by the next push.

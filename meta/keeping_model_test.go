@@ -51,6 +51,8 @@ type shelf struct {
 	at    int64
 	index uint64
 	again bool
+	// patience is from when on Tidy may go on with a doomed one; 0 is never.
+	patience int64
 }
 
 // promised is a value that has ended.
@@ -207,8 +209,14 @@ func (w *depot) follow(v *View, c *metav1.Command) {
 		}
 		w.shelves[repository] = is
 		w.lives(c, was, is)
-		w.endedTags(c, was, is)
-		w.droppedManifests(c, was, is)
+		w.asSeen(c, was)
+		as := c
+		if c.GetTidy() != nil && w.abandoned(was) {
+			as = w.command("delete-repo repo=" + repository)
+			w.seen["deletion ended by Tidy"]++
+		}
+		w.endedTags(as, was, is)
+		w.droppedManifests(as, was, is)
 	}
 	w.meters(v, c)
 	if bad := recentOff(v); bad != "" {
@@ -225,6 +233,30 @@ func (w *depot) lives(c *metav1.Command, was, is shelf) {
 		w.fail("content of a former life was restored into %s", is.Life)
 	case is.Created == w.index && slices.ContainsFunc(w.values, func(p promised) bool { return p.Repository == is.Repository }):
 		w.seen["name taken anew"]++
+	}
+	if step, s := c.GetDeleteRepository(), w.doomed[was.Life]; step.GetRepository() == is.Repository && step.GetPatience() > 0 {
+		s.patience = w.now + step.GetPatience()
+		w.doomed[was.Life] = s
+	}
+}
+
+// abandoned says whether the deletion of a repository was cut long enough ago.
+func (w *depot) abandoned(s shelf) bool {
+	patience := w.doomed[s.Life].patience
+	return s.hidden && !s.restoring && patience > 0 && patience <= w.now
+}
+
+// asSeen judges a deletion that says what its sender has seen.
+func (w *depot) asSeen(c *metav1.Command, was shelf) {
+	seen, aimed := cmp.Or(c.GetDeleteTag().GetSeen(), c.GetDeleteManifest().GetSeen()), targets(c, was)
+	if seen == 0 || len(aimed) == 0 {
+		return
+	}
+	w.seen["deleted as seen"]++
+	for tag, name := range was.tags {
+		if was.written[tag] > seen && (tag == c.GetDeleteTag().GetTag() || c.GetDeleteManifest() != nil && name == aimed[0]) {
+			w.fail("%s:%s was written at %d, and went for a look at %d", was.Repository, tag, was.written[tag], seen)
+		}
 	}
 }
 
@@ -297,7 +329,11 @@ func (w *depot) droppedManifests(c *metav1.Command, was, is shelf) {
 			continue
 		}
 		aimed, all := slices.Contains(targets(c, was), name), c.GetDeleteRepository().GetRepository() == was.Repository
-		follows := (w.forEver(c) || c.GetExpireTags() != nil) && !is.live[artifactOf(name).subject] &&
+		whole := w.remembers && c.GetDeleteManifest().GetWhole()
+		if whole && !aimed {
+			w.seen["followed a whole image"]++
+		}
+		follows := (w.forEver(c) || whole || c.GetExpireTags() != nil) && !is.live[artifactOf(name).subject] &&
 			slices.ContainsFunc(targets(c, was), func(top string) bool { return below(top, name, true) })
 		if !all && !follows && (!aimed || c.GetDeleteTag() != nil) || w.pinned(was, name) {
 			w.fail("%s has lost %s; pinned: %t", was.Repository, name, w.pinned(was, name))
@@ -310,10 +346,10 @@ func (w *depot) droppedManifests(c *metav1.Command, was, is shelf) {
 			p.vague, p.released = true, aimed
 		case all:
 			p.vague = tagged(w.doomed[was.Life]) || w.doomed[was.Life].again
-		case c.GetExpireTags() != nil && !tagged(was) && slices.ContainsFunc(w.values, func(v promised) bool {
+		case (whole || c.GetExpireTags() != nil) && !tagged(was) && slices.ContainsFunc(w.values, func(v promised) bool {
 			return v.inLife == p.inLife && SubjectOfTag(v.tag) != ""
-		}): // an earlier signature is held for as long as the run can be undone
-		case artifactOf(name).subject == "" && (c.GetDeleteManifest() == nil || tagged(was)):
+		}): // an earlier signature is held for as long as this can be undone
+		case artifactOf(name).subject == "" && (c.GetDeleteManifest() == nil || tagged(was) || !aimed):
 			continue
 		}
 		w.values = append(w.values, p)

@@ -38,6 +38,7 @@ func TestWhatIsInItsWindowComesBackAndTheRestGoes(t *testing.T) {
 		"restore_content", "restore_repository", "empty_trash", "expire_tags", "delete_untagged", "condemn_blobs", "forget_keys", "KIND_QUOTA",
 		"KIND_DENIED", "KIND_PRECONDITION", "evicted", "for ever", "name taken anew", "cluster restored", "pushed while counting",
 		"held image back", "signature back", "signature's tag back", "held layer hidden", "promote_content", "KIND_FROZEN",
+		"followed a whole image", "deletion ended by Tidy", "deleted as seen",
 	} {
 		if ran == *depots && seen[what] == 0 {
 			t.Errorf("%s: never, so the depots are too tame", what)
@@ -167,13 +168,14 @@ func (w *depot) step() {
 	}
 }
 
-// goOn proposes the next command of some job. A deletion of a repository repeats until it is done.
+// goOn proposes the next command of some job. A deletion of a repository repeats until it is done, or is cut.
 func (w *depot) goOn() {
 	if w.jobs = slices.DeleteFunc(w.jobs, func(job []*metav1.Command) bool { return len(job) == 0 }); len(w.jobs) == 0 {
 		return
 	}
 	i := w.rng.IntN(len(w.jobs))
-	if c := w.jobs[i][0]; !w.propose(c).GetCount().GetMore() || c.GetDeleteRepository() == nil {
+	if c := w.jobs[i][0]; !w.propose(c).GetCount().GetMore() || c.GetDeleteRepository() == nil ||
+		c.GetDeleteRepository().GetPatience() > 0 && w.rng.IntN(2) == 0 {
 		w.jobs[i] = w.jobs[i][1:]
 	}
 }
@@ -235,15 +237,19 @@ func (w *depot) sign() {
 
 func (w *depot) remove() {
 	repository, tag, manifest := w.some()
-	if how := oneOf(w, []string{"", "", "", "for-ever"}); w.rng.IntN(3) == 0 {
-		w.do("delete-tag repo=%s tag=%s %s", repository, tag, how)
+	line := fmt.Sprintf("delete-manifest repo=%s digest=%s ", repository, manifest)
+	if w.rng.IntN(3) == 0 {
+		line = fmt.Sprintf("delete-tag repo=%s tag=%s ", repository, tag)
+	}
+	if line += oneOf(w, []string{"", "", "whole", "for-ever"}); w.remembers && w.rng.IntN(4) == 0 {
+		w.plan("%s seen=%d", line, w.index-w.rng.Uint64N(min(w.index, 100)))
 	} else {
-		w.do("delete-manifest repo=%s digest=%s %s", repository, manifest, how)
+		w.do("%s", line)
 	}
 }
 
 func (w *depot) removeRepository() {
-	w.plan("delete-repo repo=%s limit=%d", oneOf(w, depotRepositories), 2+w.rng.IntN(10))
+	w.plan("delete-repo repo=%s limit=%d patience=%dm", oneOf(w, depotRepositories), 2+w.rng.IntN(10), 3*w.rng.IntN(3))
 }
 
 // someValue is one that ended lately.
@@ -416,6 +422,11 @@ func (w *depot) settle() {
 		finish()
 	}
 	w.tidied = w.now
+	for _, s := range w.shelves {
+		if w.abandoned(s) {
+			w.fail("the deletion of %s was cut, and nobody ends it", s.Life)
+		}
+	}
 	w.view(w.onlyClaimedIsHeld)
 	w.collect()
 	finish()

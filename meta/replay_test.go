@@ -281,6 +281,7 @@ var oldLogs = []oldLog{
 	{"testdata/log-version8-mirrors.bin", "13 ceb6a3f829d74fdc9e628d14ebb8785b6b4531bf205507110dc4abd1ff146403", mirrorLog},
 	{"testdata/log-version9-recent.bin", "10 a9b2ceb750855d9e334a062a3a32c58a671919712f96c71ff53e326f688d4aff", recentLog},
 	{"testdata/log-version9-days.bin", "11 6ec65085f9314af1a82c9ca69469437b8542a9d14679735fe21ef1ddf461f83e", daysLog},
+	{"testdata/log-version9-deletions.bin", "11 52b747e75f7e9ab18e555aa86002752fc2849575c12cc3995b0a63808032fef9", deletionLog},
 	{"testdata/log-version8-gates.bin", "15 04144f3642ffe68bba79690469fd1e6b1dd3396460a069918ca198cc53cda6d3", gateLog},
 	{"testdata/log-version7-webhooks.bin", "10 411c1ec0ca9a100ae281bf0403253403b27d224eda1e61c0007f6fd0701a8d61", webhookLog},
 }

@@ -45,13 +45,9 @@ func (r *rows) unwritten(repository, tag string, d Digest, seen uint64) error {
 	return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: what was to go was written at index %d, after the look at %d: look again", repository, last, seen)
 }
 
-// imageWritten is a log index. A restored manifest has the stamp of its first push, but history knows that it was away.
+// imageWritten is a log index. A restore stamps a manifest anew; a push of one that is there does not.
 func (r *rows) imageWritten(repository string, d Digest) uint64 {
 	last := r.manifest(repository, d).GetPushed().GetIndex()
-	r.scan(addName(r.life(repository).key(rangeHistory, ""), "@"+d.String()), nil, func(k, _ []byte) bool {
-		last = max(last, r.formerValue(k).GetEnded().GetIndex())
-		return false // the newest comes first
-	})
 	for _, tag := range r.tagsOf(repository, d, -1) {
 		last = max(last, r.tag(repository, tag).GetRevision())
 	}

@@ -47,3 +47,49 @@ func TestTheConsolesFieldsCountOnlyOnceEveryNodeKnowsThem(t *testing.T) {
 		}
 	}
 }
+
+func TestTidyEndsACutDeletionInBoundedStepsAndSparesTheNextOfItsName(t *testing.T) {
+	s := newTeller(t)
+	s.must("init version=9\nterm n=1")
+	var pushes []*metav1.Command
+	for i := range 4*choreStep + 2 {
+		pushes = append(pushes, s.command(fmt.Sprint("put repo=r digest=@m tags=t", i)))
+	}
+	s.accepted(pushes...)
+	s.must("delete-repo repo=r limit=1 patience=1s")
+	s.clock += second
+	leaves := func(story string, want int64) {
+		t.Helper()
+		s.must(story)
+		v := s.state.View()
+		defer v.Close()
+		if got := v.repository("r").GetTags(); got != want {
+			t.Fatalf("%s: %d tags are left, expected %d", story, got, want)
+		}
+	}
+	leaves("tidy", 3*choreStep+1)
+	leaves("tidy", 2*choreStep+1)
+	leaves("delete-repo repo=r limit=1 patience=1s\ntidy", 2*choreStep) // the sender is back
+	s.clock += second
+	leaves("tidy", choreStep)
+	// It ends the deletion while Tidy's next step is due.
+	leaves("delete-repo repo=r limit=1000 patience=1s\nput repo=r digest=@m tags=new\ntidy", 1)
+}
+
+// deletionLog is a log with a deletion that is stale, one of a whole image, and one that is cut.
+func deletionLog(t testing.TB) []LogEntry {
+	return toldLog(t, `
+init version=9
+term n=1 keep=1h
+put repo=r digest=@p
+put repo=r digest=@i children=@p tags=a
+put repo=r digest=@s tags=@i.sig
+put repo=r digest=@t tags=@i.sig
+delete-manifest repo=r digest=@i whole seen=3
+delete-manifest repo=r digest=@i whole seen=4
+put repo=r digest=@m tags=b,c
+delete-repo repo=r limit=1 patience=1s created=3 tags=2 manifests=1
+tick by=1s
+tidy
+`)
+}

@@ -503,13 +503,22 @@ var storyCommands = map[string]func(*metav1.Command, args){
 		c.Kind = &metav1.Command_PutManifest{PutManifest: p}
 	},
 	"delete-manifest": func(c *metav1.Command, a args) {
-		c.Kind = &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: a.str("repo"), ForEver: a.flag("for-ever"), Digest: a.dig("digest").Bytes()}}
+		c.Kind = &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{
+			Repository: a.str("repo"), ForEver: a.flag("for-ever"), Digest: a.dig("digest").Bytes(), Whole: a.flag("whole"), Seen: uint64(a.num("seen")),
+		}}
 	},
 	"delete-tag": func(c *metav1.Command, a args) {
-		c.Kind = &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{Repository: a.str("repo"), ForEver: a.flag("for-ever"), Tag: a.s.tag(a.str("tag")), Condition: a.condition()}}
+		c.Kind = &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{
+			Repository: a.str("repo"), ForEver: a.flag("for-ever"), Tag: a.s.tag(a.str("tag")), Condition: a.condition(), Seen: uint64(a.num("seen")),
+		}}
 	},
 	"delete-repo": func(c *metav1.Command, a args) {
-		c.Kind = &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{Repository: a.str("repo"), Limit: int32(a.num("limit")), Judged: uint64(a.num("judged"))}}
+		c.Kind = &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{
+			Repository: a.str("repo"), Limit: int32(a.num("limit")), Judged: uint64(a.num("judged")), Patience: a.dur("patience"),
+		}}
+		if a.flag("created") {
+			c.GetDeleteRepository().Seen = &metav1.Repository{Created: &metav1.Stamp{Index: uint64(a.num("created"))}, Tags: a.num("tags"), Manifests: a.num("manifests")}
+		}
 	},
 	"pulls": func(c *metav1.Command, a args) {
 		c.Kind = &metav1.Command_AddPulls{AddPulls: &metav1.AddPulls{Pulls: []*metav1.PullCount{{Repository: a.str("repo"), Digest: a.dig("digest").Bytes(), Count: a.num("n")}}}}

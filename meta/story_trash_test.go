@@ -75,6 +75,9 @@ var trashViews = map[string]func(*View, args) (string, error){
 		v.History().EachHeld(func(_ Life, d Digest, _ *metav1.HeldManifest) error { return add(&held, d.String()) })
 		return fmt.Sprintf("tags=%v live=%v held=%v", tags, live, held), v.err
 	},
+	"unwritten?": func(v *View, a args) (string, error) {
+		return "as it was", v.Unwritten(a.str("repo"), "", "", uint64(a.num("seen")))
+	},
 	"quota?": func(v *View, a args) (string, error) {
 		s, err := v.Quotas().Of(a.str("project"))
 		return fmt.Sprintf("used=%d held=%d unnamed=%d counting=%t\n%s", s.Used, s.Held, s.Unnamed, s.Counting, s.Warning()), err

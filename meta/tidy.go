@@ -41,7 +41,8 @@ func (t *change) soon(key []byte) { t.chores = append(t.chores, chore{key, t.cau
 func (t *txn) doChores() {
 	for ; len(t.chores) > 0; t.chores = t.chores[1:] {
 		if c := t.chores[0]; t.work < choreStep {
-			t.work += 1 + t.do(c)
+			work := t.do(c) // which adds to t.work too, and Go leaves the order within one statement open (M1)
+			t.work += 1 + work
 		} else {
 			t.postpone(c, 0)
 		}
@@ -129,8 +130,7 @@ func (t *txn) discard(repository string, d Digest) (work int) {
 		return 0
 	}
 	left := row.GetConfirmed() + t.settings().GetGrace() - t.clock
-	waits := t.cause.GetEnding() == metav1.Ending_ENDING_RETENTION || t.cause.GetEnding() == metav1.Ending_ENDING_DELETED && !t.cause.GetForEver()
-	if left > 0 && t.settings().GetSparseIndexes() && waits {
+	if left > 0 && t.settings().GetSparseIndexes() && undoable(t.cause) {
 		t.postpone(chore{inRepository(nil, rangeManifest, repository, d), t.cause}, t.now()+left)
 		return 0
 	}
@@ -138,6 +138,11 @@ func (t *txn) discard(repository string, d Digest) (work int) {
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
 	t.doomAround(repository, d, row)
 	return weight(row)
+}
+
+// undoable says whether what follows a removal is to come back with its undo: that of retention, or of a whole image.
+func undoable(c *metav1.Cause) bool {
+	return c.GetEnding() == metav1.Ending_ENDING_RETENTION || c.GetEnding() == metav1.Ending_ENDING_DELETED && !c.GetForEver()
 }
 
 // doomAround has platforms, referrers and fallback tags follow a manifest that has gone.
@@ -175,7 +180,7 @@ func (t *txn) doomFormer(repository, tag string) {
 		if row == nil || seen[d] {
 			continue
 		}
-		if t.cause.GetRun() != 0 && t.keeper(repository, d, row, t.now()) == "" { // held as long as the run can be undone
+		if undoable(t.cause) && t.keeper(repository, d, row, t.now()) == "" {
 			t.trash().end(l, "", t.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()}), t.cause.GetEnding())
 		}
 		seen[d] = true

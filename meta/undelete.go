@@ -168,11 +168,12 @@ func (r *revival) attachments(subject Digest) {
 	}
 }
 
-// earlier adds what a fallback tag had named before, and a run has removed with the subject after the moment.
+// earlier adds what a fallback tag had named before, and a run or a deletion has removed after the moment.
 func (r *revival) earlier(tag string) {
 	for _, v := range r.v.lastValues(r.Life, tag) {
 		d := Digest(v.GetDigest())
-		if alone := r.v.lastValues(r.Life, "@"+d.String()); len(alone) > 0 && alone[0].GetRun() != 0 && r.at.Before(alone[0].GetEnded()) {
+		if alone := r.v.lastValues(r.Life, "@"+d.String()); len(alone) > 0 && r.at.Before(alone[0].GetEnded()) &&
+			(alone[0].GetRun() != 0 || alone[0].GetEnding() == metav1.Ending_ENDING_DELETED) {
 			r.image(d, 0)
 		}
 	}
