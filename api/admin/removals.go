@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -49,7 +50,8 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 	err := r.removing(ctx, req.GetName(), func(v sight) error {
 		out.Index, step.Judged = v.Index(), v.Index()
 		row, err := v.Repository(req.GetName())
-		if req.GetSeen() > 0 {
+		// One that is hidden by a removal is only gone on with: the leader may end that first, and a push take the name.
+		if req.GetSeen() > 0 || err != nil && !v.Restoring(req.GetName()) {
 			step.Seen = &metav1.Repository{Created: row.GetCreated(), Tags: row.GetTags(), Manifests: row.GetManifests()}
 		}
 		if err := cmp.Or(v.Unwritten(req.GetName(), "", "", req.GetSeen()), err); err != nil {
@@ -69,23 +71,31 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 	if out.Repository == nil {
 		out.Repository = &adminv1.Repository{Name: req.GetName()}
 	}
-	if err := r.removeRows(ctx, step); err != nil || !req.GetForEver() {
+	taken, err := r.removeRows(ctx, step)
+	if err != nil || !req.GetForEver() {
 		return out, err
+	}
+	if taken {
+		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REPOSITORY,
+			"repository %s: was removed, but not for ever, since it has been pushed to or restored meanwhile: see pontoon trash list", req.GetName())
 	}
 	emptied, err := r.empty(ctx, &adminv1.EmptyTrashRequest{Repositories: req.GetName()})
 	out.Erasure = emptied.GetErasure()
 	return out, err
 }
 
-// removeRows repeats the command until nothing of the repository is left. Each step
-// removes rows or is the last, so it ends; ctx bounds it.
-func (r *repositories) removeRows(ctx context.Context, step *metav1.DeleteRepository) error {
-	for {
+// removeRows repeats the command until nothing of the repository is left. Each step removes rows or is the last, so it ends;
+// ctx bounds it. The leader or another caller may take the last step, and then a push or a restore the name: that stays.
+func (r *repositories) removeRows(ctx context.Context, step *metav1.DeleteRepository) (taken bool, err error) {
+	for begun := false; ; begun = true {
 		res, err := cause(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: step}})
-		if err != nil || !res.GetCount().GetMore() {
-			return err
+		if refusal := new(meta.Error); begun && errors.As(err, &refusal) && refusal.Noun == metav1.Noun_NOUN_REPOSITORY &&
+			(refusal.Kind == metav1.Kind_KIND_UNKNOWN || refusal.Kind == metav1.Kind_KIND_CONFLICT) {
+			return refusal.Kind == metav1.Kind_KIND_CONFLICT, nil
 		}
-		// Another may take the last step, and a push the name: that is not this removal's to begin.
+		if err != nil || !res.GetCount().GetMore() {
+			return false, err
+		}
 		step = &metav1.DeleteRepository{Repository: step.GetRepository(), Limit: step.GetLimit(), Patience: step.GetPatience(), Seen: &metav1.Repository{}}
 	}
 }

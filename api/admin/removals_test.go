@@ -1,0 +1,71 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// overtaken is a ledger in which something happens just before one of the commands.
+type overtaken struct {
+	meta.Ledger
+	after     int
+	meanwhile func()
+}
+
+func (l *overtaken) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	if l.after--; l.after == -1 {
+		l.meanwhile()
+	}
+	return l.Ledger.Propose(ctx, c)
+}
+
+func TestARemovalThatAnotherEndsSparesTheNextOfItsName(t *testing.T) {
+	for name, c := range map[string]struct {
+		cut, pushed, forEver bool
+		want                 metav1.Kind
+	}{
+		"ended":                      {},
+		"ended, for ever":            {forEver: true},
+		"pushed to":                  {pushed: true},
+		"pushed to, for ever":        {pushed: true, forEver: true, want: metav1.Kind_KIND_PRECONDITION},
+		"cut before, then pushed to": {cut: true, pushed: true, want: metav1.Kind_KIND_CONFLICT},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			for i := range removalStep / 10 {
+				var tags []string
+				for j := range 10 {
+					tags = append(tags, fmt.Sprint(i, "-", j))
+				}
+				r.put(t, "a", "old", nil, "", tags...)
+			}
+			step := func() {
+				removal := &metav1.DeleteRepository{Repository: "a", Limit: removalStep}
+				if _, err := cause(t.Context(), r.ledger, &metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: removal}}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			ledger := &overtaken{r.ledger, 1, func() {
+				if step(); c.pushed {
+					r.put(t, "a", "new", nil, "", "new")
+				}
+			}}
+			if c.cut {
+				step()
+				ledger.after = 0
+			}
+			_, err := (&repositories{history: history{ledger: ledger}}).RemoveRepository(t.Context(), &adminv1.RemoveRepositoryRequest{Name: "a", ForEver: c.forEver})
+			if meta.KindOf(err) != c.want || c.want == metav1.Kind_KIND_UNSPECIFIED && err != nil {
+				t.Errorf("got %v, expected %v", err, c.want)
+			}
+			if tags, err := r.repositories.ListTags(t.Context(), &adminv1.ListTagsRequest{Repository: "a"}); (len(tags.GetTags()) == 1) != c.pushed {
+				t.Errorf("afterwards: got %v, %v", tags, err)
+			}
+		})
+	}
+}
