@@ -90,6 +90,11 @@ func (g *gated) leavesTheWayBack(n *node) {
 	}
 	r, repo := at(n.url()), "gone/"+n.name
 	defer r.client.CloseIdleConnections()
-	r.as(r.bearer(g.t, person("ann"), repo)).stock(g.t, repo, "v1") // with rules, a token leaves a row
-	n.operate("repo", "remove", repo, "--yes")                      // and each tag of this an event
+	ann := r.as(r.bearer(g.t, person("ann"), repo)) // with rules, a token leaves a row
+	ann.stock(g.t, repo, "v1")
+	image := repo + "@" + digestOf(ann.stock(g.t, repo, "v2").manifest)
+	if out := n.operate("manifest", "remove", image, "--whole", "--yes"); !strings.Contains(out, "signatures stay") {
+		g.t.Errorf("--whole on %s does not say that it does not count yet: %s", n.name, out)
+	}
+	n.operate("repo", "remove", repo, "--yes") // and each tag of this an event
 }

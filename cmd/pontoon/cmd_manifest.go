@@ -73,6 +73,9 @@ func newManifestRemove(a *app) *cobra.Command {
 				})
 			}, func(w io.Writer, verb string, res *adminv1.RemoveManifestResponse) {
 				describeManifest(w, verb, repository, res)
+				if whole && !res.GetWhole() {
+					_, _ = fmt.Fprintln(w, "its platforms and signatures stay: --whole counts once the upgrade is finalized")
+				}
 				fate.Describe(w, res, "manifest restore "+args[0])
 			})
 		},
