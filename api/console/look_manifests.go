@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
@@ -34,7 +35,10 @@ func (c *Console) manifests(v *visit) error {
 
 // KindKey is the key of a text for the types that everybody knows by a word, and else empty.
 func (manifestsPage) KindKey(m *adminv1.Manifest) string {
-	if slices.ContainsFunc(m.GetTags(), func(tag string) bool { return meta.SubjectOfTag(tag) != "" }) { // cosign writes them as images
+	if i := slices.IndexFunc(m.GetTags(), func(tag string) bool { return meta.SubjectOfTag(tag) != "" }); i >= 0 { // cosign writes them as images
+		if strings.HasSuffix(m.GetTags()[i], ".sig") {
+			return "look.referrer.signature"
+		}
 		return "look.kind.other"
 	}
 	switch cmp.Or(m.GetArtifactType(), m.GetMediaType()) {
