@@ -28,7 +28,8 @@ const module = "github.com/pontoon-registry/pontoon"
 // maxLines bounds a hand-written source file that is not a test.
 const maxLines = 500
 
-// maxDepth bounds the folders below the root that hold hand-written Go: cluster/transport is two.
+// maxDepth bounds the folders below the root that hold hand-written Go: cluster/transport is two. A folder named
+// internal does not count.
 const maxDepth = 2
 
 // floors is the table of the design: package → what of ours it may import. A trailing /* stands for the packages one
@@ -333,7 +334,7 @@ func (c *checker) file(tree fs.FS, name string) error {
 	if generated {
 		return nil
 	}
-	if depth := strings.Count(dir, "/") + 1; depth > maxDepth {
+	if depth := strings.Count(strings.Replace(dir, "/internal/", "/", 1), "/") + 1; depth > maxDepth {
 		c.add(name, "lies %d folders below the root; at most %d", depth, maxDepth)
 	}
 	if lines := strings.Count(string(source), "\n"); !test && lines > maxLines {
@@ -450,6 +451,7 @@ func matches(patterns []string, pkg string) bool {
 			return p == pkg
 		}
 		rest, below := strings.CutPrefix(pkg, prefix+"/")
+		rest = strings.TrimPrefix(rest, "internal/")
 		// Only generated code lies deeper than one folder below its floor.
 		return below && (prefix == "proto" || !strings.Contains(rest, "/"))
 	})

@@ -19,7 +19,7 @@ const (
 	// entryFormat is the newest encoding of Entry that this code knows.
 	entryFormat = 1
 	// NewestVersion is the newest cluster version (M7) that this code knows; version.go says what came with which.
-	NewestVersion = 9
+	NewestVersion = 10
 )
 
 // LogEntry is one entry of the log as it is delivered to the state.

@@ -22,6 +22,7 @@ import (
 //	8  other registries: remotes, proxies, mirrors and adopted stores; verdicts, reports and gates (gates.go)
 //	9  what the console needs: sessions (access_sessions.go), tags in the order of time (tags_recent.go); commands
 //	   that say what was seen (seen.go), images that go whole, and deletions of repositories that Tidy ends
+//	10 safeguards against wrong deletions and policy bypasses
 const (
 	versionOfRaises    = 2
 	versionOfGC        = 3
@@ -31,6 +32,8 @@ const (
 	versionOfElsewhere = 7
 	versionOfRemotes   = 8
 	versionOfConsole   = 9
+
+	versionOfSafeguards = 10
 )
 
 // NeededVersion is the version from which on a cluster may log a command of this
