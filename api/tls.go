@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
 // TLSConfig is the registry listener's TLS. Keys of the configuration file are distribution's, below http.tls.
@@ -136,7 +138,7 @@ func (c TLSConfig) load() (*tls.Config, error) {
 		SessionTicketsDisabled: len(c.ClientCAs) > 0,
 	}
 	if c.CertFile != "" {
-		pair, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
+		pair, err := pemfile.LoadKeyPair(c.CertFile, c.KeyFile)
 		if err != nil {
 			return nil, fmt.Errorf("load certificate %s with key %s: %w", c.CertFile, c.KeyFile, err)
 		}
@@ -158,8 +160,8 @@ func (c TLSConfig) loadCAs() (*x509.CertPool, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read client CA: %w", err)
 		}
-		if !pool.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("read client CA %s: no certificate in it", name)
+		if err := pemfile.AddTo(pool, pem); err != nil {
+			return nil, fmt.Errorf("read client CA %s: %w", name, err)
 		}
 	}
 	return pool, nil

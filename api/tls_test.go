@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -141,7 +142,7 @@ func TestPlainHTTPHasHTTP2OnlyIfToldTo(t *testing.T) {
 func TestClientCertificatesAreDemandedByClientCAs(t *testing.T) {
 	ca, clients, stranger := newAuthority(t), newAuthority(t), newAuthority(t)
 	file := filepath.Join(t.TempDir(), "clients.pem")
-	write(t, file, clients.pem)
+	write(t, file, slices.Concat([]byte("\ufeff"), clients.pem, newAuthority(t).pem)) // a byte order mark must not hide the first CA
 	_, change := withTLS(t, ca, func(c *TLSConfig) { c.ClientCAs = []string{file} })
 	r := start(t, ok, change)
 	sessions := tls.NewLRUClientSessionCache(8) // a client that would rather resume than be judged again

@@ -39,6 +39,7 @@ var floors = map[string][]string{
 	"meta/kv":           {},
 	"meta/policy":       {"proto/*"},
 	"blobs":             {},
+	"blobs/pemfile":     {},
 	"meta/units":        {},
 	"meta/retention":    {"meta/policy", "meta/units", "proto/*"},
 	"meta":              {"meta/kv", "meta/policy", "meta/retention", "meta/units", "proto/*"},
@@ -125,6 +126,9 @@ var floors = map[string][]string{
 	"chaos":             {"chaos/*"},
 	"chaos/*":           {},
 }
+
+// sharedLeaf may be imported by every package that is not deterministic.
+const sharedLeaf = "blobs/pemfile"
 
 // testFloors is what the tests of a package may import besides: real parts from the floors below (meta.Solo, blobs/mem)
 // and the suite that all stores share. Neighbours stay apart in tests too.
@@ -420,7 +424,7 @@ func (c *checker) imports(name, dir string, file *ast.File, test bool) {
 			continue
 		}
 		if ours, ok := strings.CutPrefix(imported, module+"/"); ok {
-			if ours != dir && !matches(allowed, ours) {
+			if ours != dir && !matches(allowed, ours) && (ours != sharedLeaf || slices.Contains(pure, dir)) {
 				c.add(name, "%s may not import %s", dir, ours)
 			}
 			continue

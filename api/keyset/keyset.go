@@ -10,13 +10,14 @@ import (
 	"encoding/base32"
 	"encoding/base64"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
 const (
@@ -76,24 +77,14 @@ func ParseJWKS(body []byte) (*Set, error) {
 
 // ParseBundle reads certificates in PEM. Each is a key, whatever its dates, and an authority for Certified.
 func ParseBundle(body []byte) (*Set, error) {
-	// Package pem passes over a block that is damaged, or that cat has joined to a last line without an end or behind a BOM.
-	const begin = "-----BEGIN CERTIFICATE-----"
-	body = bytes.ReplaceAll(body, []byte(begin), []byte("\n"+begin))
-	s, read := &Set{byID: map[string][]jose.JSONWebKey{}, roots: x509.NewCertPool()}, 0
-	for block, rest := pem.Decode(body); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		cert, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, fmt.Errorf("has a certificate that cannot be read: %w", err)
-		}
+	all, damaged := pemfile.Certificates(body)
+	if damaged > 0 {
+		return nil, fmt.Errorf("has certificates that are cut short or damaged: %d of %d", damaged, damaged+len(all))
+	}
+	s := &Set{byID: map[string][]jose.JSONWebKey{}, roots: x509.NewCertPool()}
+	for _, cert := range all {
 		s.roots.AddCert(cert)
 		s.add(jose.JSONWebKey{Key: cert.PublicKey})
-		read++
-	}
-	if begun := bytes.Count(body, []byte(begin)); read < begun {
-		return nil, fmt.Errorf("has certificates that are cut short or damaged: %d of %d", begun-read, begun)
 	}
 	if len(s.byID) == 0 {
 		return nil, errors.New("has no certificate in PEM")

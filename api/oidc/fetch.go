@@ -89,8 +89,11 @@ func (s source) transport() (*transport, error) {
 	}}
 	if s.ca != "" {
 		pem, err := reread.Text(s.ca)
-		if trust.RootCAs = x509.NewCertPool(); !trust.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("ca: %w", cmp.Or(err, fmt.Errorf("%s has no certificate in PEM", s.ca)))
+		if err != nil {
+			return nil, fmt.Errorf("ca: %w", err)
+		}
+		if trust.RootCAs, err = reread.Authorities(pem); err != nil {
+			return nil, fmt.Errorf("ca: %s %w", s.ca, err)
 		}
 	}
 	if s.bearerFile != "" {

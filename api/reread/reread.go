@@ -15,6 +15,8 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
 // maxBytes bounds a file.
@@ -61,8 +63,8 @@ func Secret(body []byte) (string, error) {
 // Authorities parses a file of certificates.
 func Authorities(body []byte) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(body) {
-		return nil, errors.New("has no certificate in PEM; `openssl x509 -inform der` converts one that Windows exported")
+	if err := pemfile.AddTo(pool, body); err != nil {
+		return nil, err
 	}
 	return pool, nil
 }

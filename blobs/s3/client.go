@@ -20,6 +20,7 @@ import (
 	smithy "github.com/aws/smithy-go/middleware"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
 // connectTime bounds the making of a connection: a host that is gone does not answer at all.
@@ -150,8 +151,8 @@ func readRoots(file string) (*x509.CertPool, error) {
 	if err != nil {
 		roots = x509.NewCertPool() // a machine without any is fine: the file is what was asked for
 	}
-	if !roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("cafile %s: holds no certificate in PEM", file)
+	if err := pemfile.AddTo(roots, pem); err != nil {
+		return nil, fmt.Errorf("cafile %s: %w", file, err)
 	}
 	return roots, nil
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -87,15 +88,13 @@ func (r *Remotes) tidy(ctx context.Context, row *metav1.Remote) error {
 
 // certificates keeps nothing else of a file, so that no key gets into the ledger by a slip.
 func certificates(text string) (string, error) {
+	all, damaged := pemfile.Certificates([]byte(text))
+	if damaged > 0 {
+		return "", fmt.Errorf("the authority's file: %d of %d certificates are truncated or damaged: copy the file again", damaged, damaged+len(all))
+	}
 	var kept []byte
-	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		if _, err := x509.ParseCertificate(block.Bytes); err != nil {
-			return "", fmt.Errorf("the authority's file: %w", err)
-		}
-		kept = append(kept, pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: block.Bytes})...)
+	for _, c := range all {
+		kept = append(kept, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
 	}
 	if text != "" && kept == nil {
 		return "", errors.New("the authority's file has no -----BEGIN CERTIFICATE-----: expected certificates as PEM")

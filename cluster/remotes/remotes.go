@@ -28,6 +28,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -185,7 +186,7 @@ func (r *Remotes) guarded(row *metav1.Remote) *http.Transport {
 		if err != nil { // a system without any
 			roots = x509.NewCertPool()
 		}
-		roots.AppendCertsFromPEM([]byte(row.GetCa()))
+		_ = pemfile.AddTo(roots, []byte(row.GetCa())) // validated when the remote was stored
 		t.TLSClientConfig = &tls.Config{RootCAs: roots}
 	}
 	if r.cfg.Proxy != nil && !strings.Contains(row.GetName(), "/") {

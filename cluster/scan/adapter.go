@@ -19,6 +19,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
@@ -61,8 +62,8 @@ func (a *adapter) trust() error {
 		return err
 	}
 	a.transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
-	if !a.transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(bytes.TrimPrefix(pem, []byte(byteOrderMark))) {
-		return fmt.Errorf("%s has no certificate: expected PEM, in UTF-8", a.CAFile)
+	if err := pemfile.AddTo(a.transport.TLSClientConfig.RootCAs, pem); err != nil {
+		return fmt.Errorf("%s %w", a.CAFile, err)
 	}
 	return nil
 }

@@ -14,6 +14,8 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
 const (
@@ -37,6 +39,9 @@ func Text(file []byte) (string, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), file) // PowerShell's > writes UTF-16
 	if err != nil {
 		return "", fmt.Errorf("is not text: %w", err)
+	}
+	if ascii := pemfile.Normalize(file); bytes.IndexByte(text, 0) >= 0 && bytes.Contains(ascii, []byte("-----BEGIN ")) {
+		text = ascii // UTF-16 without a byte order mark
 	}
 	der := file
 	if plain, err := decode(string(text)); err == nil && bytes.Contains(plain, []byte("-----BEGIN ")) {

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 )
 
@@ -101,7 +102,7 @@ func readOperatorCA(c OperatorCA, now time.Time) (*operated, error) {
 	if err := o.readRoots(c.CA); err != nil {
 		return nil, fmt.Errorf("cluster.tls.ca: %w", err)
 	}
-	leaf, err := tls.LoadX509KeyPair(c.Certificate, c.Key)
+	leaf, err := pemfile.LoadKeyPair(c.Certificate, c.Key)
 	if err != nil {
 		return nil, fmt.Errorf("cluster.tls.certificate %s with key %s: %w", c.Certificate, c.Key, err)
 	}
@@ -134,7 +135,7 @@ func (o *operated) readRoots(file string) error {
 	if err != nil {
 		return err
 	}
-	for {
+	for text = pemfile.Normalize(text); ; {
 		var block *pem.Block
 		if block, text = pem.Decode(text); block == nil {
 			break

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/cluster"
 )
 
@@ -35,8 +36,22 @@ func (e *examination) files() {
 				e.refuse(k.path, fmt.Errorf("%s is not there: %s", path, strings.ReplaceAll(k.file, "FILE", path)))
 			} else if err != nil {
 				e.refuse(k.path, err)
+			} else {
+				e.warnOfDamagedCertificates(k.path, path)
 			}
 		}
+	}
+}
+
+// warnOfDamagedCertificates reports certificate blocks that TLS would skip without an error.
+func (e *examination) warnOfDamagedCertificates(key, path string) {
+	if handed(path) {
+		return
+	}
+	file, _ := os.ReadFile(path) // the setting's own check reports a file that cannot be read
+	if all, damaged := pemfile.Certificates(file); damaged > 0 && len(all) > 0 {
+		e.tell(key, "%s: %d of %d certificates are truncated or damaged, and are ignored: copy the file again", path, damaged, damaged+len(all))
+		e.Warnings = append(e.Warnings, e.keys.notices[len(e.keys.notices)-1])
 	}
 }
 

@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"os"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/redact"
+	"github.com/pontoon-registry/pontoon/api/reread"
 	"github.com/pontoon-registry/pontoon/cluster/audit"
 )
 
@@ -73,8 +73,8 @@ func (c *Config) ForAudit(stdout audit.Sink, log *slog.Logger) (cfg audit.Config
 		if err != nil {
 			return cfg, fmt.Errorf("audit.syslog.cafile: %w", err)
 		}
-		if trust.RootCAs = x509.NewCertPool(); !trust.RootCAs.AppendCertsFromPEM(pem) {
-			return cfg, fmt.Errorf("audit.syslog.cafile: %s has no certificate in PEM", a.SyslogCA)
+		if trust.RootCAs, err = reread.Authorities(pem); err != nil {
+			return cfg, fmt.Errorf("audit.syslog.cafile: %s %w", a.SyslogCA, err)
 		}
 	}
 	cfg.Sinks["syslog"], err = audit.NewSyslog(a.Syslog, c.Cluster.NodeName, trust)

@@ -13,6 +13,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
 // accountDir is where a pod has its service account (kubernetes.io, "Accessing the Kubernetes API from a Pod").
@@ -40,8 +42,8 @@ func openAPI(account string, getenv func(string) string) (*apiServer, error) {
 		files[name] = strings.TrimSpace(string(text))
 	}
 	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM([]byte(files["ca.crt"])) {
-		return nil, errors.New("read the service account: ca.crt holds no certificate")
+	if err := pemfile.AddTo(roots, []byte(files["ca.crt"])); err != nil {
+		return nil, fmt.Errorf("read the service account: ca.crt %w", err)
 	}
 	return &apiServer{
 		base: "https://" + net.JoinHostPort(host, port), namespace: files["namespace"], token: files["token"],

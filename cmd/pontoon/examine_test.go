@@ -132,7 +132,7 @@ func TestWhatAStartRefusesIsRefusedBefore(t *testing.T) {
 		"no PEM":               {"http: {tls: {certificate: D/text, key: D/tls.key}}", "http.tls: load certificate D/text"},
 		"folder":               {"http: {tls: {certificate: D/member, key: D/tls.key}}", "http.tls.certificate: D/member is a directory, expected a file"},
 		"no client CA":         {"http: {tls: {certificate: D/tls.crt, key: D/tls.key, clientcas: [D/none]}}", "http.tls.clientcas: D/none is not there"},
-		"text as client CA":    {"http: {tls: {certificate: D/tls.crt, key: D/tls.key, clientcas: [D/text]}}", "read client CA D/text: no certificate in it"},
+		"text as client CA":    {"http: {tls: {certificate: D/tls.crt, key: D/tls.key, clientcas: [D/text]}}", "read client CA D/text: has no certificate in PEM"},
 		"insecure suite":       {"http: {tls: {certificate: D/tls.crt, key: D/tls.key, ciphersuites: [TLS_RSA_WITH_RC4_128_SHA]}}", "p.yml:2: http.tls.ciphersuites: TLS_RSA_WITH_RC4_128_SHA is known to be insecure"},
 		"bad certificate name": {"http: {tls: {names: [bücher.example]}}", "http.tls.names"},
 		"host without scheme":  {"http: {host: r.example.com}", `p.yml:2: http.host: "r.example.com": expected http:// or https://`},
@@ -158,7 +158,7 @@ func TestWhatAStartRefusesIsRefusedBefore(t *testing.T) {
 		"store is a file":      {"storage: {filesystem: {rootdirectory: D/text}}", "storage.filesystem.rootdirectory: D/text is a file, expected a directory"},
 		"backups not mounted":  {"backup: {directory: D/mount/backup}", "backup.directory: D/mount/backup cannot be made"},
 		"no CA of the bucket":  {"storage: {s3: {bucket: b, regionendpoint: 'https://127.0.0.1:1', accesskey: a, secretkey: b, cafile: D/none}}", "storage.s3.cafile: D/none is not there"},
-		"text as its CA":       {"storage: {s3: {bucket: b, regionendpoint: 'https://127.0.0.1:1', accesskey: a, secretkey: b, cafile: D/text}}", "holds no certificate in PEM"},
+		"text as its CA":       {"storage: {s3: {bucket: b, regionendpoint: 'https://127.0.0.1:1', accesskey: a, secretkey: b, cafile: D/text}}", "has no certificate in PEM"},
 		"too many fields":      {"log: {fields: {" + fields(33) + "}}", "p.yml:2: log.fields: 33 fields, at most 32"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -392,6 +392,18 @@ func TestAStoreWhoseStateWasLostIsRefusedBefore(t *testing.T) {
 	}
 	if err := g.start(t.Context(), g.loaded(fmt.Sprintf(body, "second"))); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("a start says %v", err)
+	}
+}
+
+func TestADamagedCertificateInABundleCausesAWarning(t *testing.T) {
+	g := newGround(t)
+	cert, _ := selfSigned(t, time.Now().Add(time.Hour))
+	if err := os.WriteFile(filepath.Join(g.dir, "bundle"), append(cert, cert[:100]...), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	loaded := g.loaded("http: {tls: {certificate: D/tls.crt, key: D/tls.key, clientcas: [D/bundle]}}")
+	if got := told(t, loaded, desk().Host, config.Asked); !strings.Contains(got, "1 of 2 certificates are truncated or damaged") {
+		t.Errorf("got\n%s", got)
 	}
 }
 

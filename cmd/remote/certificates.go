@@ -10,8 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
 // CertDirs are where docker and podman look for the certificates of registries, for a user with this home.
@@ -38,18 +37,15 @@ func (c Config) tls(host string) (_ *tls.Config, own bool, err error) {
 	}
 	for _, file := range authorities {
 		text, err := os.ReadFile(file)
-		if err == nil { // Windows saves with a byte order mark, or as UTF-16
-			text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
-		}
 		if err != nil {
 			return nil, false, fmt.Errorf("read the certificate authority: %w", err)
 		}
-		if !out.RootCAs.AppendCertsFromPEM(text) {
-			return nil, false, fmt.Errorf("%s: expected certificates in PEM, as `pontoon cluster ca` prints them", file)
+		if err := pemfile.AddTo(out.RootCAs, text); err != nil {
+			return nil, false, fmt.Errorf("%s %w; `pontoon cluster ca` prints a cluster's own authority", file, err)
 		}
 	}
 	for _, file := range c.files(host, ".cert") {
-		pair, err := tls.LoadX509KeyPair(file, strings.TrimSuffix(file, ".cert")+".key")
+		pair, err := pemfile.LoadKeyPair(file, strings.TrimSuffix(file, ".cert")+".key")
 		switch {
 		case err == nil:
 			out.Certificates = append(out.Certificates, pair)

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 	"github.com/pontoon-registry/pontoon/meta/units"
@@ -78,6 +79,9 @@ func textOf(in io.Reader, flag, path string) (*string, error) {
 		in = f
 	}
 	body, err := io.ReadAll(io.LimitReader(yamlfile.UTF8(in), maxFile+1))
+	if flag == "--ca-file" && len(body) <= maxFile && bytes.Contains(pemfile.Normalize(body), []byte("-----BEGIN ")) {
+		body = pemfile.Normalize(body)
+	}
 	text := strings.TrimSpace(string(body))
 	switch {
 	case err != nil:

@@ -2,7 +2,6 @@ package setup
 
 import (
 	"crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
@@ -104,7 +104,7 @@ func (p *plan) ownCertificate() ([]file, error) {
 	if err != nil {
 		return nil, about("--key", err)
 	}
-	pair, err := tls.X509KeyPair(chain, key)
+	pair, err := pemfile.KeyPair(chain, key)
 	if err != nil {
 		return nil, about("--certificate and --key", err)
 	}
@@ -115,7 +115,8 @@ func (p *plan) ownCertificate() ([]file, error) {
 			return nil, about("--certificate", err)
 		}
 	}
-	return []file{{certificateFile, chain, !p.EndsTLS()}, {keyFile, key, !p.EndsTLS()}}, nil
+	// The load balancer may read these files too, and it accepts only plain PEM.
+	return []file{{certificateFile, pemfile.Normalize(chain), !p.EndsTLS()}, {keyFile, pemfile.Normalize(key), !p.EndsTLS()}}, nil
 }
 
 func (p *plan) store() ([]file, error) {
@@ -127,10 +128,13 @@ func (p *plan) store() ([]file, error) {
 		return nil, nil
 	}
 	content, err := read(p.EndpointCA)
-	if err == nil && !x509.NewCertPool().AppendCertsFromPEM(content) {
-		err = fmt.Errorf("%s has no PEM certificate", p.EndpointCA)
+	if err != nil {
+		return nil, about("--endpoint-ca", err)
 	}
-	return []file{{storeCAFile, content, true}}, about("--endpoint-ca", err)
+	if err := pemfile.AddTo(x509.NewCertPool(), content); err != nil {
+		return nil, about("--endpoint-ca", fmt.Errorf("%s %w", p.EndpointCA, err))
+	}
+	return []file{{storeCAFile, pemfile.Normalize(content), true}}, nil
 }
 
 func (p *plan) balancerFile() ([]file, error) {

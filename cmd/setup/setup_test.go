@@ -113,7 +113,7 @@ func TestWhatCannotWorkIsRefusedBeforeAnythingIsWritten(t *testing.T) {
 		{usual + "--user a:b", "--user: got"},
 		{usual + "--bucket s3://b", "--bucket: got"},
 		{usual + "--endpoint ftp://127.0.0.1", "regionendpoint"},
-		{usual + "--endpoint-ca /dev/null", "no PEM"},
+		{usual + "--endpoint-ca /dev/null", "no certificate in PEM"},
 		{usual + "--password-file /dev/null", "one line"},
 		{usual + "--password-file /dev/zero", "longer than"},
 		{usual + "--mount /mnt", "one place"},
