@@ -10,6 +10,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/pontoon-registry/pontoon/api/redact"
+	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -133,7 +134,7 @@ func (a *Authenticator) clusterID() (id string, err error) {
 
 // writeRefusal answers as the registry does, and with "details", which docker shows of a token server.
 func (a *Authenticator) writeRefusal(w http.ResponseWriter, r *http.Request, err error) {
-	status, code, message := http.StatusInternalServerError, "UNKNOWN", redact.Text(err.Error())
+	status, code, message := http.StatusInternalServerError, "UNKNOWN", suggest.ForHost(redact.Text(err.Error()), r.Host)
 	switch meta.KindOf(err) {
 	case metav1.Kind_KIND_INVALID:
 		status, code = http.StatusBadRequest, "UNSUPPORTED"

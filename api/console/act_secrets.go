@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -78,7 +79,7 @@ func (c *Console) showSecret(v *visit, issued *adminv1.IssuedSecret) error {
 	return v.render("act-secret", struct {
 		*adminv1.IssuedSecret
 		Name, Login, Back string
-	}{issued, name, "docker login " + shellWord(host) + " -u " + shellWord(name), back})
+	}{issued, name, "docker login " + suggest.ShellWord(host) + " -u " + suggest.ShellWord(name), back})
 }
 
 // ownTokens are the visitor's, the oldest first.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/pontoon-registry/pontoon/api/suggest"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -86,7 +87,7 @@ func (c *Console) image(v *visit) error {
 		Pulls: c.pullable(v, head.Repository, head.Tag, head.Digest, image.GetOutline()).commands(),
 	}
 	if host, _ := c.registry(v); v.who.CanLogIn {
-		page.LogIn = "docker login " + shellWord(host)
+		page.LogIn = "docker login " + suggest.ShellWord(host)
 	}
 	page.Attached = page.tree(image.GetReferrers())
 	if image.GetConfiguration() != nil || len(image.GetLayers()) > 0 {

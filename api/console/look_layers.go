@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/suggest"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -82,7 +83,7 @@ func (l layerRow) Sharers() (links []choice) {
 func (*imageContent) Line(arguments []string) string {
 	var words []string
 	for _, argument := range arguments {
-		words = append(words, shellWord(argument))
+		words = append(words, suggest.ShellWord(argument))
 	}
 	return strings.Join(words, " ")
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -49,7 +50,7 @@ func (p projectsPage) HasQuotas() bool {
 // pushCommand is what an empty page suggests.
 func (c *Console) pushCommand(v *visit, repository string) string {
 	host, _ := c.registry(v)
-	return "docker push " + shellWord(host+"/"+repository+":TAG")
+	return "docker push " + suggest.ShellWord(host+"/"+repository+":TAG")
 }
 
 type projectPage struct {

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/suggest"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -92,7 +93,7 @@ func (p pullable) line(tool, verb, flagForPlain string, arguments ...string) pul
 		words = append(words, flagForPlain)
 	}
 	for _, argument := range arguments {
-		words = append(words, shellWord(argument))
+		words = append(words, suggest.ShellWord(argument))
 	}
 	return pullCommand{Tool: tool, Line: strings.Join(words, " ")}
 }

@@ -2,20 +2,8 @@ package console
 
 import (
 	"net/url"
-	"regexp"
 	"strings"
 )
-
-// bareWord matches what no shell takes for more than a word.
-var bareWord = regexp.MustCompile(`^[0-9A-Za-z_@+:,./-]+$`)
-
-// shellWord quotes a word for a POSIX shell, if it needs that.
-func shellWord(word string) string {
-	if bareWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
 
 // registry answers how a command names this registry, and whether it has to do without TLS.
 func (c *Console) registry(v *visit) (host string, plain bool) { return registryAt(v.who.Site) }

@@ -35,7 +35,7 @@ func (c *call) authorize(verb policy.Verb) (err error) {
 		c.asked = []policy.Access{{Repository: c.name, Verb: verb}}
 	}
 	if c.who, err = c.Access.Authorize(c.r, c.asked...); c.who.Warning != "" {
-		c.w.Header().Add("Warning", warning(c.who.Warning))
+		c.warn(c.who.Warning)
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/redact"
+	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -41,7 +42,11 @@ func (c *call) writeError(err error) {
 		}
 	}
 	c.errorHeaders(a, err)
-	body, jerr := json.Marshal(map[string][]errorItem{"errors": errorItems(a, err)})
+	items := errorItems(a, err)
+	for i := range items {
+		items[i].Message = suggest.ForHost(items[i].Message, c.r.Host)
+	}
+	body, jerr := json.Marshal(map[string][]errorItem{"errors": items})
 	if jerr != nil {
 		body = []byte(`{"errors":[]}`)
 	}

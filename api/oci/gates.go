@@ -28,7 +28,7 @@ func (c *call) heed(p meta.Pull) error {
 		return p.Refusal
 	}
 	if p.Warning != "" {
-		c.w.Header().Add("Warning", warning(p.Warning))
+		c.warn(p.Warning)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/push"
+	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -331,6 +332,11 @@ func (c *call) writeJSON(status int, mediaType string, body []byte) error {
 		return clientGone(err)
 	}
 	return nil
+}
+
+// warn adds a Warning header to the response.
+func (c *call) warn(text string) {
+	c.w.Header().Add("Warning", warning(suggest.ForHost(text, c.r.Host)))
 }
 
 // warning makes the value of a Warning header.

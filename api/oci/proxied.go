@@ -55,7 +55,7 @@ func (c *call) upstream(fn func(context.Context) error) error {
 // mark tells the client of a doubt, if there is one (RFC 9111, 5.1).
 func (c *call) mark(d proxy.Doubt) {
 	if d.Why != "" {
-		c.w.Header().Add("Warning", warning("Response is Stale: "+d.Why))
+		c.warn("Response is Stale: " + d.Why)
 	}
 	if d.Age > 0 {
 		c.w.Header().Set("Age", strconv.FormatInt(int64(d.Age/time.Second), 10))

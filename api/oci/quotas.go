@@ -21,7 +21,7 @@ func (c *call) warnOfQuota() {
 			return err
 		}
 		if text := s.Warning(); text != "" {
-			c.w.Header().Add("Warning", warning(text))
+			c.warn(text)
 		}
 		return nil
 	})
