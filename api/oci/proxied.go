@@ -98,8 +98,25 @@ func (c *call) throughManifest(tag string, f *found, missing error) (*found, err
 		}
 		f, missing = c.lookManifest("", d, head)
 	}
+	if missing == nil && (f.gates.Warning != "" || f.gates.Refusal != nil) && !c.stale {
+		f, missing = c.throughSignatures(f)
+	}
 	c.countProxied(hit, f.row.GetSize())
 	return f, notMissing(missing)
+}
+
+// throughSignatures evaluates the policies again after the upstream's signatures were fetched. If that fetch fails, a denied pull gets
+// the upstream's error, because the image may be signed.
+func (c *call) throughSignatures(before *found) (*found, error) {
+	head := c.r.Method == http.MethodHead
+	unfetched := c.upstream(func(ctx context.Context) error {
+		return c.Proxy.FetchSignatures(ctx, c.from, before.digest, before.gates.Refusal != nil && !head)
+	})
+	f, err := c.lookManifest("", before.digest, head)
+	if f.tag = before.tag; f.gates.Refusal != nil && unfetched != nil {
+		f.gates.Refusal = unfetched
+	}
+	return f, err
 }
 
 // throughBlob goes on from what lookBlob has answered. A HEAD fetches nothing.

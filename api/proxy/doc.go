@@ -11,7 +11,9 @@
 //	    with a Doubt.
 //	P5  A digest that the cluster has elsewhere is not served for being named. It is fetched, or linked from a repository of the same
 //	    proxy once the upstream has shown it in this one.
-//	P6  A fresh tag costs no call and no write. A known digest never comes here.
+//	P6  A fresh tag costs no call and no write. A known digest never comes here, unless it lacks a required signature.
+//	P7  Signatures, platforms and layers that verification and scans need are fetched without a client's request. These fetches use the
+//	    same jobs as pulls, so the same rate limit, egress rules, allow list and quota apply.
 //
 // A layer on its way, on the node that holds the lock and on another:
 //

@@ -48,10 +48,7 @@ type Layer struct {
 
 // Layer has a layer fetched, and answers as soon as it can be read (P2).
 func (p *Proxy) Layer(ctx context.Context, from *meta.Proxied, d meta.Digest) (Layer, error) {
-	j, err := p.layers.join(p, from, string(d), func(ctx context.Context, e *errand, j *job[*download]) error {
-		j.result = &download{errand: e, digest: d, lock: lockName(from.Proxy.GetRepositories(), d), ended: j.done}
-		return j.result.run(ctx, j.show)
-	})
+	j, err := p.joinDownload(from, d)
 	if err != nil {
 		return Layer{}, err
 	}
@@ -63,6 +60,13 @@ func (p *Proxy) Layer(ctx context.Context, from *meta.Proxied, d meta.Digest) (L
 		return Layer{Row: row}, nil
 	}
 	return Layer{Row: &metav1.Blob{Size: dl.size}, Open: dl.open}, nil
+}
+
+func (p *Proxy) joinDownload(from *meta.Proxied, d meta.Digest) (*job[*download], error) {
+	return p.layers.join(p, from, string(d), func(ctx context.Context, e *errand, j *job[*download]) error {
+		j.result = &download{errand: e, digest: d, lock: lockName(from.Proxy.GetRepositories(), d), ended: j.done}
+		return j.result.run(ctx, j.show)
+	})
 }
 
 // download is the job of one layer on one node.

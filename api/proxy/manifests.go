@@ -151,8 +151,16 @@ func (e *errand) notKept(ctx context.Context, what string, why error) {
 	}
 }
 
-// Manifest returns when the repository has a manifest, as it is upstream. Nothing that it names is fetched with it.
+// Manifest returns when the repository has a manifest, as it is upstream. It does not wait for the manifest's layers or platforms.
 func (p *Proxy) Manifest(ctx context.Context, from *meta.Proxied, d meta.Digest) error {
+	err := p.manifest(ctx, from, d)
+	if err == nil {
+		p.prefetchPlatforms(ctx, from, d)
+	}
+	return err
+}
+
+func (p *Proxy) manifest(ctx context.Context, from *meta.Proxied, d meta.Digest) error {
 	j, err := p.manifests.join(p, from, string(d), func(ctx context.Context, e *errand, j *job[struct{}]) error {
 		ctx, cancel := context.WithTimeout(ctx, askTime)
 		defer cancel()

@@ -58,6 +58,8 @@ type Proxy struct {
 	layers    jobs[*download]
 	tagLists  jobs[[]string]
 	referrers jobs[[]ocispec.Descriptor]
+	// These fetch content for signature verification and scans.
+	signatures, platforms jobs[struct{}]
 
 	manifestCount, blobCount           counts
 	stale, failures, unkept, evictions atomic.Uint64
@@ -79,10 +81,11 @@ func New(c Config) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	const kindsOfJobs = 6
+	const kindsOfJobs = 8
 	p := &Proxy{cfg: c, pusher: pusher, admitted: make(chan func(context.Context), kindsOfJobs*maxJobs), troubles: map[string]trouble{}}
 	p.tagLists.weigh = func(tags []string) int { return len(tags) }
 	p.referrers.weigh = weighReferrers
+	p.signatures.weigh = func(struct{}) int { return 0 } // remembered, so that pulls of an unsigned image share one lookup
 	return p, nil
 }
 

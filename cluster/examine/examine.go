@@ -12,6 +12,7 @@
 package examine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,12 +32,14 @@ import (
 // examineTime bounds the examination of one image, and the writing of its verdict. A move waits 30 s.
 const examineTime = 20 * time.Second
 
-// Config is what an Examiner needs. All of it is required.
+// Config is what an Examiner needs. All fields except FetchLayers are required.
 type Config struct {
 	Ledger meta.Ledger
 	// Open reads a blob from the store that has it.
 	Open func(context.Context, *metav1.Blob) (io.ReadCloser, error)
-	Log  *slog.Logger
+	// FetchLayers fetches the missing layers of a manifest in a pull-through cache, and does nothing in other repositories.
+	FetchLayers func(ctx context.Context, repository string, manifest meta.Digest) error
+	Log         *slog.Logger
 }
 
 // Examiner examines images. Safe for concurrent use.
@@ -157,9 +160,10 @@ func (e *Examiner) record(ctx context.Context, i image, wanted bool) (until time
 	ctx, cancel := context.WithTimeout(ctx, examineTime)
 	defer cancel()
 	var (
-		found  *signature.Found
-		policy *metav1.VerdictPolicy
-		old    *metav1.Verdict
+		found      *signature.Found
+		signatures []meta.Digest
+		policy     *metav1.VerdictPolicy
+		old        *metav1.Verdict
 	)
 	err = e.look(ctx, func(v *meta.View) (err error) {
 		due := false
@@ -167,6 +171,9 @@ func (e *Examiner) record(ctx context.Context, i image, wanted bool) (until time
 			return err
 		}
 		policy = v.VerdictPolicy()
+		if signatures, err = v.Signatures(i.repository, i.digest); err != nil {
+			return err
+		}
 		if found, err = signature.Find(v, i.repository, i.digest); err == nil {
 			old, err = v.Verdict(i.repository, i.digest)
 		}
@@ -177,8 +184,9 @@ func (e *Examiner) record(ctx context.Context, i image, wanted bool) (until time
 	}
 	verdict := &metav1.Verdict{} // of what is gone: it ends the wait
 	if found != nil {
+		unfetched := e.fetch(ctx, i.repository, signatures)
 		if verdict, err = e.reader().Judge(ctx, found, e.signersOf(policy)); err != nil {
-			return until, err
+			return until, errors.Join(err, unfetched)
 		}
 	}
 	verdict.Policy, until = policy.GetRevision(), endOf(verdict)
@@ -196,6 +204,19 @@ func (e *Examiner) record(ctx context.Context, i image, wanted bool) (until time
 	}
 	e.examined.Add(1)
 	return until, nil
+}
+
+// fetch has a pull-through cache fetch the layers that hold signatures. It leaves half of the time to verify those that have arrived.
+func (e *Examiner) fetch(ctx context.Context, repository string, signatures []meta.Digest) (first error) {
+	if e.cfg.FetchLayers == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, examineTime/2)
+	defer cancel()
+	for _, d := range signatures {
+		first = cmp.Or(first, e.cfg.FetchLayers(ctx, repository, d))
+	}
+	return first
 }
 
 // same keeps a signature that stays unreadable from being a write at each try.

@@ -33,6 +33,8 @@ type world struct {
 	hangs atomic.Value
 	// depose ends the duty.
 	depose func()
+	// fetchLayers is that of the next term.
+	fetchLayers func(context.Context, string, meta.Digest) error
 }
 
 func inWorld(t *testing.T, test func(*world)) {
@@ -56,7 +58,7 @@ func (w *world) open(ctx context.Context, b *metav1.Blob) (io.ReadCloser, error)
 }
 
 func (w *world) lead() {
-	e := New(Config{Ledger: w.Solo, Open: w.open, Log: slog.New(slog.DiscardHandler)})
+	e := New(Config{Ledger: w.Solo, Open: w.open, FetchLayers: w.fetchLayers, Log: slog.New(slog.DiscardHandler)})
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var duty sync.WaitGroup
 	duty.Go(func() {
@@ -316,20 +318,23 @@ func TestNothingIsLostWithEventsOrWithALeader(t *testing.T) {
 	})
 }
 
-func TestWhatAProxyFetchedIsExaminedOnlyForAMove(t *testing.T) {
+func TestSignaturesInAPullThroughCacheAreCompletedAndVerified(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.Do(`put_remote {remote {name: "hub" url: "https://hub.example"}}`)
 		w.Do(`set_proxy {proxy {repositories: "hub/**" remote: "hub" allow: "**"}}`)
 		w.Actor = meta.Fetcher()
 		image := w.Image("hub/app", "a")
-		w.Attach("hub/app", image, st.CosignArtifact, w.key.Signs(image))
+		signature := w.Attach("hub/app", image, st.CosignArtifact, w.key.Signs(image))
 		w.Actor = nil
-		w.trust(w.key.Signer("k"))
-		before := w.Figures().Examined
-		w.want("hub/app", image)
-		if w.settle(); before != 0 || w.Figures().Examined != 1 {
-			t.Errorf("%d examinations before a move asked, and %d after", before, w.Figures().Examined)
+		w.depose()
+		w.down.Store(true) // the signature's layer cannot be read until it is fetched
+		w.fetchLayers = func(_ context.Context, repository string, d meta.Digest) error {
+			w.down.Store(repository != "hub/app" || d != st.Packed(signature.Digest))
+			return nil
 		}
+		w.lead()
+		w.trust(w.key.Signer("k"))
+		w.has("hub/app", image, "VALID", moves)
 	})
 }
 

@@ -204,14 +204,14 @@ func (t *term) follow(v *meta.View, event *metav1.Event) error {
 	return nil
 }
 
-// consider leaves a proxy's image until a move asks: of its signatures only those parts are here that somebody has pulled.
+// consider queues an image whose verification is due.
 func (t *term) consider(v *meta.View, i image) error {
 	due, until, err := i.due(v)
 	if err != nil || !due && until.IsZero() {
 		return err
 	}
-	switch proxied, err := v.Proxies().Of(i.repository); {
-	case proxied != nil, meta.KindOf(err) == metav1.Kind_KIND_DENIED: // the latter of one that it may fetch no longer
+	switch _, err := v.Proxies().Of(i.repository); {
+	case meta.KindOf(err) == metav1.Kind_KIND_DENIED: // its proxy no longer allows it, so it can be neither pulled nor completed
 	case err != nil:
 		return err
 	case due:

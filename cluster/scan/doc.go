@@ -16,8 +16,9 @@
 //	S4  Only the settings say what is run or called. A program gets no shell and no secret among its arguments; its time and
 //	    output are bounded, and its process group ends with it. Its right lasts as long as it is waited for.
 //	S5  A VEX statement takes a finding out of the count only if it lies in a repository of Config.HonourVEX.
-//	S6  It scans nothing while the cluster is paused, makes no proxy fetch, and proposes nothing while nothing changes.
+//	S6  It scans nothing while the cluster is paused, and proposes nothing while nothing changes.
 //	S7  No scanner is asked about an image with a layer that it would fetch from an address in the manifest.
+//	S8  The missing layers of an image in a pull-through cache are fetched before its scan. If that fails, the scan fails.
 //
 // # What it does not
 //

@@ -26,7 +26,7 @@ const (
 	// A scan that has failed is tried again after firstRetry, then after four times as long each time, up to a day. A report
 	// of a scanner that names no database lasts a day too.
 	firstRetry, day = time.Minute, 24 * time.Hour
-	// arrival is for how long after a manifest came its missing layers are looked for every firstRetry: a proxy gets them later.
+	// arrival is for how long after a manifest came its missing layers are looked for every firstRetry: a sparse push sends them later.
 	arrival = time.Hour
 	// maxProduct bounds the name of a scanner's program, in bytes, and maxListed the documents of a report.
 	maxProduct, maxListed = 100, 32
@@ -53,6 +53,8 @@ type image struct {
 	report *metav1.Report
 	// absent is a layer that is not here.
 	absent meta.Digest
+	// cached is set in the repository of a pull-through cache.
+	cached bool
 }
 
 func (l *lane) read(ctx context.Context, j job) (m image, err error) {
@@ -64,6 +66,8 @@ func (l *lane) read(ctx context.Context, j job) (m image, err error) {
 		if m.report, err = v.Report(j.digest, l.Name); err != nil {
 			return err
 		}
+		from, _ := v.Proxies().Of(j.repository) // nothing is fetched where the proxy denies it, and absentBlob returns a store error
+		m.cached = from != nil && l.Cache != nil
 		m.absent, err = absentBlob(v, j, m.row)
 		return err
 	})
@@ -95,13 +99,17 @@ func (l *lane) do(ctx context.Context, j job, u urgency) error {
 		return unlessGone(err)
 	}
 	h := l.health.Load()
-	switch due := l.dueAt(m.report, h); {
+	due := l.dueAt(m.report, h)
+	if m.report.GetOutcome() == failed && m.row.GetPushed().GetIndex() > m.report.GetTried().GetIndex() {
+		due = time.Time{} // the scan failed in another repository, which may have lacked a layer
+	}
+	switch {
 	case due.After(time.Now()):
 		if m.report.GetOutcome() == failed {
 			l.queue.postpone(j, due)
 		}
 		return l.revise(ctx, m)
-	case m.absent != "" && u != wanted:
+	case m.absent != "" && !m.cached && u != wanted:
 		if time.Since(time.Unix(0, m.row.GetPushed().GetWallTime())) < arrival {
 			l.queue.postpone(j, time.Now().Add(firstRetry))
 		}
@@ -133,6 +141,8 @@ func (l *lane) examine(ctx context.Context, m image, h *health) (*metav1.Report,
 		r.Trouble = h.trouble
 	case h.consumes != nil && !slices.Contains(h.consumes, m.row.GetMediaType()):
 		r.Outcome, r.Trouble = unscannable, "the scanner takes no "+m.row.GetMediaType()
+	case m.cached:
+		r.Trouble = l.fetchLayers(ctx, m)
 	case m.absent != "":
 		r.Trouble = fmt.Sprintf("layer %s is not in %s", m.absent, m.repository)
 	}
@@ -155,6 +165,32 @@ func (l *lane) examine(ctx context.Context, m image, h *health) (*metav1.Report,
 		l.reported.Store(r.GetDatabaseTime())
 	}
 	return r, found.findings
+}
+
+// fetchLayers completes an image in a pull-through cache, and returns the reason if it cannot. The reason names no proxy, project or
+// quota, because every repository with the same digest shows the report.
+func (l *lane) fetchLayers(ctx context.Context, m image) (trouble string) {
+	fetching, cancel := context.WithTimeout(ctx, l.Timeout)
+	defer cancel()
+	err := l.Cache.FetchLayers(fetching, m.repository, m.digest)
+	if err == nil {
+		if m, err = l.read(ctx, m.job); err == nil && m.absent == "" {
+			return ""
+		}
+	}
+	if ctx.Err() == nil {
+		l.Log.Warn("the layers of a cached image cannot be fetched for its scan", "repository", m.repository, "digest", m.digest.String(), "error", err)
+	}
+	const prefix = "the pull-through cache could not fetch its layers: "
+	switch {
+	case err == nil, meta.KindOf(err) == metav1.Kind_KIND_QUOTA:
+		return prefix + "the quota or the store has no room for them"
+	case meta.NounOf(err) == metav1.Noun_NOUN_FREEZE:
+		return prefix + "the repository is frozen or the registry is read-only"
+	case meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN:
+		return prefix + "the upstream does not have them"
+	}
+	return prefix + "the upstream or the store is unavailable, slow or rate-limited"
 }
 
 // scan gives the target its right, for as long as the scanner is waited for.

@@ -49,7 +49,7 @@ type Scanner struct {
 	Timeout, Check, DatabaseAge time.Duration
 }
 
-// Config describes the duty. All fields but Scanners, HonourVEX and Bearer are required.
+// Config describes the duty. All fields but Scanners, HonourVEX, Bearer and Cache are required.
 type Config struct {
 	Scanners []Scanner
 	// InUse is for how long after its last push or pull an image is scanned again.
@@ -73,8 +73,18 @@ type Config struct {
 	Transport func() *http.Transport
 	// Open reads a blob from an offset.
 	Open func(ctx context.Context, blob *metav1.Blob, offset int64) (io.ReadCloser, error)
+	// Cache completes the images of pull-through caches.
+	Cache Cache
 	// Scanned hears of each scan that has ended: done, failed or unscannable. It must not block.
 	Scanned func(scanner, outcome string, took time.Duration)
+}
+
+// Cache fetches content from the upstream of a pull-through cache. Its methods do nothing in other repositories.
+type Cache interface {
+	// FetchLayers returns when the repository has the configuration and all layers of a manifest.
+	FetchLayers(ctx context.Context, repository string, manifest meta.Digest) error
+	// FetchAttestations fetches the manifests that are attached to an image.
+	FetchAttestations(ctx context.Context, repository string, image meta.Digest) error
 }
 
 // Scans is the duty. Safe for concurrent use.

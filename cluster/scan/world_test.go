@@ -2,6 +2,7 @@ package scan
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -41,6 +42,8 @@ type world struct {
 	down, fails error
 	// takes is the time of a scan, and ponders that of saying how it is.
 	takes, ponders time.Duration
+	// envelope is that of the commands that have none.
+	envelope *metav1.Envelope
 }
 
 func inWorld(t *testing.T, test func(*world)) {
@@ -95,6 +98,19 @@ func (w *world) start() {
 	leading.Go(func() { _ = s.Lead(ctx) })
 	w.stop = func() { cancel(); leading.Wait() }
 	w.wait(5 * time.Second)
+}
+
+// as runs fn with an envelope for its commands.
+func (w *world) as(envelope *metav1.Envelope, fn func()) {
+	w.set(func() { w.envelope = envelope })
+	defer w.set(func() { w.envelope = nil })
+	fn()
+}
+
+// Propose implements meta.Ledger.
+func (w *world) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	w.set(func() { c.Envelope = cmp.Or(c.GetEnvelope(), w.envelope) })
+	return w.Solo.Propose(ctx, c)
 }
 
 func (w *world) wait(d time.Duration) { time.Sleep(d); synctest.Wait() }

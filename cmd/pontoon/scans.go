@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// openScans needs r.auth.
+// openScans needs r.auth and r.proxy.
 func (r *registry) openScans(ledger meta.Ledger, own blobs.Source, metrics *api.Metrics) error {
 	c, err := r.cfg.ForScan()
 	if err != nil {
@@ -21,6 +21,7 @@ func (r *registry) openScans(ledger meta.Ledger, own blobs.Source, metrics *api.
 	}
 	c.Ledger, c.Log, c.Transport, c.Open, c.Scanned = ledger, r.log, r.egress.Transport, r.blobReader(own), metrics.ScanCounter()
 	c.Token, c.User, c.Authority = r.auth.ScannerToken, auth.ScannerUser, r.trust.PublicCA
+	c.Cache = r.proxy
 	c.Registry = func() string {
 		if r.registryURL() == "" { // nothing listens yet
 			return ""
