@@ -7,7 +7,7 @@ import (
 )
 
 // What keeps a manifest in a repository: a tag, a pin, a freeze, an index that names it, a subject that lives there, or a confirmation
-// within the grace (G8). A referrer whose subject is not there is kept too, unless the subject was here once and left
+// (G8) or a pull within the grace. A referrer whose subject is not there is kept too, unless the subject was here once and left
 // longer ago than the grace: one that never came may still come. For that the departure of a subject that
 // leaves referrers behind is noted, from version 3 on, until it comes back or the last of them goes.
 //
@@ -91,6 +91,9 @@ func (r *rows) untagged(repository string, d Digest, row *metav1.Manifest, clock
 		system.GetVersion() >= versionOfLinks && r.followed(repository, d, 1) ||
 		(pins{r, repository, clock - system.GetSkipped()}).keep(false, d) != nil || r.freeze(repository, clock-system.GetSkipped()) != nil ||
 		r.proxyOf(repository) != nil { // which evicts by last use, and is often pulled from by digest
+		return why, false
+	}
+	if system.GetVersion() >= versionOfSafeguards && r.usedWithin(repository, d, clock, grace) {
 		return why, false
 	}
 	if why.Subject == "" {
@@ -214,6 +217,9 @@ func (s *keeping) judge(key string) (out UntaggedManifest, goes bool) {
 		return out, false
 	}
 	out.Why, goes = v.untagged(out.Repository, out.Digest, out.Manifest, v.ClusterTime(), v.system)
+	if goes && v.system.GetVersion() < versionOfSafeguards { // Apply does not check pulls yet
+		goes = !v.usedWithin(out.Repository, out.Digest, v.ClusterTime(), v.settings().GetGrace())
+	}
 	if goes {
 		held := Window(v.system, out.Repository, "") > 0
 		out.Held = held && out.Why.Subject != "" || v.any(v.life(out.Repository).key(rangeClaim, out.Digest))

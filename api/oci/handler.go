@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/push"
@@ -37,6 +38,8 @@ type Handler struct {
 	ignored   ignored
 	buffers   sync.Pool
 	wide      wideBuffers
+	// reporting is true once Run has started. Without Run, no pulls are recorded.
+	reporting atomic.Bool
 }
 
 // endpoint is one method of a target: what it asks of Access, and what it does.
@@ -60,6 +63,8 @@ type call struct {
 	min uint64
 	// sent is true once the header of the answer is out; stale once a View was.
 	sent, stale bool
+	// urgentPull is true if the pull must be recorded before the response is sent.
+	urgentPull bool
 	// from is what fills the repository, once a View has shown that; nil for all but reads through a proxy.
 	from *meta.Proxied
 	// arriving reads the blob while it is fetched; nil for one that is stored.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -107,6 +108,11 @@ func (c *call) lookManifest(tag string, d meta.Digest, head bool) (*found, error
 		}
 		if f.gates, err = c.judgePull(v, f.digest); err != nil {
 			return err
+		}
+		if tag == "" && !head && c.reporting.Load() {
+			if c.urgentPull, err = v.PullIsUrgent(c.name, d, time.Now().UnixNano()); err != nil {
+				return err
+			}
 		}
 		switch {
 		case head && c.mayPush():

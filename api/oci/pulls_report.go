@@ -40,6 +40,7 @@ type reporter struct {
 
 // Run reports the pulls counted on this node until ctx ends, and then once more. It answers nil.
 func (h *Handler) Run(ctx context.Context) error {
+	h.reporting.Store(true)
 	r := &reporter{Handler: h}
 	if _, err := os.Lstat(h.PullsMarker); !errors.Is(err, fs.ErrNotExist) {
 		r.marked, r.pending.lost = true, true
@@ -112,7 +113,7 @@ func (r *reporter) report(ctx context.Context, all bool) {
 // proposeNews stops at the first command that fails.
 func (r *reporter) proposeNews(ctx context.Context) error {
 	if r.pending.lost {
-		if err := r.propose(ctx, &metav1.AddPulls{Lost: true}); err != nil {
+		if err := r.proposePulls(ctx, &metav1.AddPulls{Lost: true}); err != nil {
 			return err
 		}
 		r.pending.lost = false
@@ -128,7 +129,7 @@ func (r *reporter) proposeNews(ctx context.Context) error {
 		for _, key := range keys {
 			add.Pulls = append(add.Pulls, &metav1.PullCount{Repository: key.repository, Digest: key.digest.Bytes(), Count: r.pending.counts[key]})
 		}
-		if err := r.propose(ctx, add); err != nil {
+		if err := r.proposePulls(ctx, add); err != nil {
 			return err
 		}
 		for _, key := range keys {
@@ -140,10 +141,10 @@ func (r *reporter) proposeNews(ctx context.Context) error {
 	return nil
 }
 
-func (r *reporter) propose(ctx context.Context, add *metav1.AddPulls) error {
-	ctx, cancel := context.WithTimeout(ctx, r.ProposeTimeout)
+func (h *Handler) proposePulls(ctx context.Context, add *metav1.AddPulls) error {
+	ctx, cancel := context.WithTimeout(ctx, h.ProposeTimeout)
 	defer cancel()
-	_, err := r.Ledger.Propose(ctx, &metav1.Command{
+	_, err := h.Ledger.Propose(ctx, &metav1.Command{
 		Envelope: &metav1.Envelope{Actor: bookkeeper()},
 		Kind:     &metav1.Command_AddPulls{AddPulls: add},
 	})
