@@ -124,19 +124,19 @@ func (w *world) want(removed, waits string) {
 
 func TestAProjectThatWouldLoseMoreThanATenthWaits(t *testing.T) {
 	inWorld(t, func(w *world, k Keeper) {
-		w.push("a/x", "old", 1)
-		w.push("a/y", "new", 9)
-		w.push("b/x", "old", 1)
-		w.push("b/x", "new", 8)
+		w.push("a/x", "old", 6)
+		w.push("a/y", "new", 54)
+		w.push("b/x", "old", 6)
+		w.push("b/x", "new", 53)
 		w.must(k.retain(w.t.Context()))
 		w.want("[]", "")
 		w.night()
 		for range 2 {
 			w.must(k.retain(w.t.Context()))
-			w.want("[1]", "more than 10 % of the tags of b, and waits there for pontoon retention apply 'b/**'")
+			w.want("[6]", "more than 10 % of the tags of b, and waits there for pontoon retention apply 'b/**'")
 		}
 		w.do(`begin_run {repositories: "b/**"}`)
-		w.want("[0 1]", "")
+		w.want("[0 6]", "")
 	})
 }
 

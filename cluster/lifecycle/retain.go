@@ -29,6 +29,15 @@ type run struct {
 
 type share struct{ tags, removed int64 }
 
+// approvalFloor is how many tags of a project a scheduled run may remove even if they exceed the percentage.
+const approvalFloor = 5
+
+// needsApproval reports whether a scheduled run must leave the project alone. Without the floor, a small project could never lose
+// a single tag. The floor covers at most half of the tags, so it does not let a run empty a small project.
+func (s share) needsApproval(percent int64) bool {
+	return 100*s.removed > percent*s.tags && s.removed > min(approvalFloor, s.tags/2)
+}
+
 // retain makes a run if one is due. One that a former leader left goes on under its id, so that one command undoes it.
 func (k Keeper) retain(ctx context.Context) error {
 	var r *run
@@ -117,7 +126,7 @@ func (r *run) apply(ctx context.Context, rest func() error) error {
 	end := &metav1.EndRun{Run: r.id}
 	for _, j := range r.removals {
 		project := meta.ProjectOf(j.Repository)
-		if sum := r.projects[project]; 100*sum.removed > r.most*sum.tags {
+		if r.projects[project].needsApproval(r.most) {
 			if len(end.Waiting) < meta.MaxWaiting && !slices.Contains(end.Waiting, project) {
 				end.Waiting = append(end.Waiting, project)
 			}
