@@ -65,11 +65,11 @@ func (p Point) Before(s *metav1.Stamp) bool {
 // Life answers the life of a repository that a caller may know: the present one. Where there is none, it is the last that had
 // begun at the moment, with its row, and only for who was its admin. Else it is unknown.
 func (h History) Life(id policy.Identity, repository string, at Point) (l Life, former *metav1.FormerLife, err error) {
-	if l = h.v.life(repository); l.Created > 0 && !h.v.repository(repository).GetDeleting() {
+	if l = h.v.life(repository); h.active(repository) {
 		return l, nil, h.v.err
 	}
 	if l.Created == 0 {
-		h.v.scan(append(oneRow(nil, rangeLife), repository+"@"...), nil, func(k, _ []byte) bool {
+		h.v.scan(livesPrefix(repository), nil, func(k, _ []byte) bool {
 			if one, _ := cutLife(k[1:]); at == (Point{}) || !at.Before(h.v.formerLife(one).GetCreated()) {
 				l = one
 			}
@@ -171,9 +171,9 @@ func (h History) Of(l Life, tag, token string, n int) (values []Value, next stri
 	return values, next, err
 }
 
-// live answers a manifest that the repository has in this life.
+// live returns a manifest of the repository into which values of l are restored: l itself, or the one that has its name now.
 func (h History) live(l Life, d Digest) *metav1.Manifest {
-	if h.v.life(l.Repository) != l {
+	if h.v.life(l.Repository) != l && !h.active(l.Repository) {
 		return nil
 	}
 	return h.v.manifest(l.Repository, d)

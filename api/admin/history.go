@@ -51,6 +51,9 @@ func (h history) ListHistory(ctx context.Context, req *adminv1.ListHistoryReques
 		if err := cmp.Or(v.History().Kept(), err); err != nil {
 			return err
 		}
+		if life, err = v.lifeWithTag(life, req.GetTag()); err != nil {
+			return err
+		}
 		values, next, err := v.History().Of(life, req.GetTag(), req.GetPageToken(), n)
 		for _, value := range values {
 			out.Values = append(out.Values, valueOf(v.View, value))
@@ -58,6 +61,30 @@ func (h history) ListHistory(ctx context.Context, req *adminv1.ListHistoryReques
 		out.NextPageToken = next
 		return err
 	})
+}
+
+// lifeWithTag returns first if it has a history of the tag, or else the most recently deleted repository of the same name that
+// has one and is visible to the caller. If there is none, it returns first.
+func (v sight) lifeWithTag(first meta.Life, tag string) (meta.Life, error) {
+	lives, err := v.visibleDeleted(first.Repository)
+	for _, life := range append([]meta.Life{first}, lives...) {
+		if _, _, missing := v.History().Of(life, tag, "", 1); missing == nil {
+			return life, err
+		}
+	}
+	return first, err
+}
+
+// visibleDeleted lists the deleted repositories of a name that the caller may see, the most recently deleted first.
+func (v sight) visibleDeleted(repository string) (lives []meta.Life, err error) {
+	all, err := v.History().Deleted(repository)
+	for i := 0; i < len(all) && err == nil; i++ {
+		var visible bool
+		if _, visible, err = v.History().Visible(v.id, all[i]); visible {
+			lives = append(lives, all[i])
+		}
+	}
+	return lives, err
 }
 
 func (h history) ListTrash(ctx context.Context, req *adminv1.ListTrashRequest, to *connect.ServerStream[adminv1.ListTrashResponse]) error {
@@ -72,7 +99,7 @@ func (h history) ListTrash(ctx context.Context, req *adminv1.ListTrashRequest, t
 		return to.Send(page)
 	}
 	return h.eachLife(ctx, cmp.Or(req.GetRepositories(), policy.Everything), func(life meta.Life) error {
-		if _, known, err := h.known(ctx, life, meta.Point{}); !known {
+		if _, visible, err := h.visible(ctx, life); !visible {
 			return err
 		}
 		out := &adminv1.ListTrashResponse{}
@@ -179,16 +206,13 @@ func (h history) eachLifeAbove(ctx context.Context, pattern string, after meta.L
 	return err
 }
 
-// known says whether this is the life of its repository that the caller is shown; former is its row if it was deleted.
-func (h history) known(ctx context.Context, life meta.Life, at meta.Point) (former *metav1.FormerLife, known bool, err error) {
-	err = look(ctx, h.ledger, life.Repository, func(v sight) error {
-		shown, row, err := v.History().Life(v.id, life.Repository, at)
-		if former, known = row, err == nil && shown == life; meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-			return nil
-		}
+// visible reports whether the caller may see a life. former is its row if it is deleted.
+func (h history) visible(ctx context.Context, life meta.Life) (former *metav1.FormerLife, visible bool, err error) {
+	err = look(ctx, h.ledger, life.Repository, func(v sight) (err error) {
+		former, visible, err = v.History().Visible(v.id, life)
 		return err
 	})
-	return former, known, err
+	return former, visible && err == nil, err
 }
 
 // eachValue calls see with each value of a life that has ended, or of one tag, and then after each page, outside any View.
@@ -226,7 +250,7 @@ func valueOf(v *meta.View, value meta.Value) *adminv1.Value {
 	out := &adminv1.Value{
 		Repository: value.Repository, Tag: value.Tag, Digest: meta.Digest(value.GetDigest()).String(),
 		Since: actOf(value.GetSince()), Restored: value.GetRestored(), Ended: actOf(value.GetEnded()), Run: value.GetRun(), Rule: value.GetRule(),
-		Restorable: v.History().Restorable(value),
+		Restorable: v.History().Restorable(value), NameReused: v.History().NameReused(value.Life),
 	}
 	if out.Ending, out.Released = value.Words(); value.Claims() {
 		out.HeldUntil = timestamppb.New(time.Unix(0, v.WallTimeOf(value.GetUntil())))

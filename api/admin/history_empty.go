@@ -17,14 +17,15 @@ import (
 )
 
 func (h history) EmptyTrash(ctx context.Context, req *adminv1.EmptyTrashRequest) (*adminv1.EmptyTrashResponse, error) {
-	out, err := h.empty(ctx, req)
+	out, err := h.empty(ctx, req, true)
 	if err == nil && out.GetValues() == 0 {
 		err = h.mistyped(ctx, req.GetRepositories())
 	}
 	return out, err
 }
 
-func (h history) empty(ctx context.Context, req *adminv1.EmptyTrashRequest) (*adminv1.EmptyTrashResponse, error) {
+// empty releases the values that req selects. Unless reused is true, it skips deleted repositories whose name was reused.
+func (h history) empty(ctx context.Context, req *adminv1.EmptyTrashRequest, reused bool) (*adminv1.EmptyTrashResponse, error) {
 	d, err := narrowed(req.GetTag(), req.GetDigest())
 	if err != nil {
 		return nil, err
@@ -58,15 +59,18 @@ func (h history) empty(ctx context.Context, req *adminv1.EmptyTrashRequest) (*ad
 		if project != "" && meta.ProjectOf(life.Repository) != project {
 			return nil
 		}
-		// Earlier lives of a name are not shown, so only emptying their whole project takes them.
+		// A deleted repository that the caller cannot see still counts for the quota, so emptying the whole project takes it.
 		if project == "" || req.GetTag() != "" || d != "" {
-			if _, known, err := h.known(ctx, life, meta.Point{}); !known {
+			if _, visible, err := h.visible(ctx, life); !visible {
 				return err
 			}
 		}
 		var keys [][]byte
 		return h.eachValue(ctx, life, req.GetTag(), func(v sight, value meta.Value) {
 			if !value.Claims() || value.GetEnded().GetIndex() > out.GetIndex() || d != "" && d != meta.Digest(value.GetDigest()) {
+				return
+			}
+			if !reused && v.History().NameReused(life) {
 				return
 			}
 			if refusal := v.Frozen(life.Repository); refusal != nil { // pushes to the others may wait for this space
@@ -157,6 +161,13 @@ func (h history) remains(ctx context.Context, repository, digest string, erasure
 		d, err := meta.ParseDigest(digest)
 		if err == nil {
 			erasure.Remains, err = v.History().Remains(repository, d)
+		}
+		if err != nil || erasure.GetRemains() != "" {
+			return err
+		}
+		deleted, err := v.visibleDeleted(repository)
+		if slices.ContainsFunc(deleted, func(l meta.Life) bool { return v.History().Holding(l, d) }) {
+			erasure.Remains = fmt.Sprintf("the trash of a deleted repository with the same name holds it: run `pontoon trash empty %s@%s`", repository, d)
 		}
 		return err
 	})

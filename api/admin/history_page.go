@@ -53,15 +53,15 @@ func (h history) trashPage(ctx context.Context, req *adminv1.ListTrashRequest) (
 
 // life adds what one life holds above the key after.
 func (p *trashPager) life(ctx context.Context, life meta.Life, after []byte) error {
-	former, known, err := p.known(ctx, life, meta.Point{})
-	for more := known; more && err == nil; {
+	former, visible, err := p.visible(ctx, life)
+	for more := visible; more && err == nil; {
 		err = look(ctx, p.ledger, life.Repository, func(v sight) (err error) {
 			var values []meta.Value
 			if values, more, err = v.History().Values(life, "", after, pageDefault); err != nil {
 				return err
 			}
 			for _, value := range values {
-				held := inTrash(v, value) || v.Restoring(life.Repository) // hidden until its restore is repeated
+				held := onTrashPage(v, value)
 				if held && p.room == 0 || p.visits == 0 {
 					return errPageFull
 				}
@@ -82,12 +82,20 @@ func (p *trashPager) life(ctx context.Context, life meta.Life, after []byte) err
 	return err
 }
 
+// onTrashPage reports whether a value, or the deleted repository that it belongs to, is listed.
+func onTrashPage(v sight, value meta.Value) bool {
+	if v.History().NameReused(value.Life) { // listed until its last content is restored into the new repository
+		return inTrash(v, value) && value.GetEnding() == metav1.Ending_ENDING_WITH_REPOSITORY
+	}
+	return inTrash(v, value) || v.Restoring(value.Repository) // hidden until its restore is repeated
+}
+
 // deletedRepository is the one value that stands for all of a former life.
 func deletedRepository(v sight, life meta.Life, former *metav1.FormerLife) *adminv1.Value {
 	whole := meta.Value{FormerValue: &metav1.FormerValue{Ended: former.GetDeleted(), Ending: metav1.Ending_ENDING_WITH_REPOSITORY}}
 	ending, _ := whole.Words()
 	return &adminv1.Value{
 		Repository: life.Repository, Since: actOf(former.GetCreated()), Ended: actOf(former.GetDeleted()), Ending: ending,
-		HeldUntil: wallTime(v.WallTimeOf(former.GetUntil())), Restorable: true,
+		HeldUntil: wallTime(v.WallTimeOf(former.GetUntil())), Restorable: true, NameReused: v.History().NameReused(life),
 	}
 }

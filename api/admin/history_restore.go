@@ -45,11 +45,35 @@ func (h history) Restore(ctx context.Context, req *adminv1.RestoreRequest, to *c
 			return err
 		}
 	}
-	err := h.eachLife(ctx, req.GetRepositories(), func(life meta.Life) error { return r.life(ctx, life) })
-	if err != nil || r.found {
+	if err := r.lives(ctx); err != nil || r.found {
 		return err
 	}
 	return r.nothing(ctx)
+}
+
+// lives restores from each repository that the request selects. A tag or a digest is restored from one repository only: the
+// current one if it has such a value, or else the most recently deleted one that does.
+func (r *restoring) lives(ctx context.Context) error {
+	if !r.narrow() {
+		return r.eachLife(ctx, r.GetRepositories(), func(life meta.Life) error { return r.life(ctx, life) })
+	}
+	var lives []meta.Life
+	err := r.eachLife(ctx, r.GetRepositories(), func(life meta.Life) error {
+		lives = append(lives, life)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	err = look(ctx, r.ledger, r.GetRepositories(), func(v sight) error {
+		deleted, err := v.History().Deleted(r.GetRepositories())
+		lives = append(slices.DeleteFunc(lives, func(l meta.Life) bool { return slices.Contains(deleted, l) }), deleted...)
+		return err
+	})
+	for i := 0; i < len(lives) && err == nil && !r.found; i++ {
+		err = r.life(ctx, lives[i])
+	}
+	return err
 }
 
 // nothing ends a call that has found no value. That is no failure for repositories which are as they were asked for.
@@ -59,8 +83,7 @@ func (r *restoring) nothing(ctx context.Context) error {
 	case r.GetRun() > 0:
 		why = fmt.Sprintf("run %d has removed nothing that you may restore", r.GetRun())
 	case r.whole():
-		why = "no deleted repository of that name is in the trash; one that is there goes back to a time or an index. " +
-			"If a push has taken the name since, remove that repository, then go back to a time before the first deletion"
+		why = "no deleted repository of that name is in the trash; one that is there goes back to a time or an index"
 	case r.at == meta.Point{}:
 		why = "history has no such value"
 	}
@@ -121,13 +144,13 @@ func definite(err error) bool {
 
 // life restores what is asked for of one repository. Images with tags come first, and bring most of the rest along.
 func (r *restoring) life(ctx context.Context, life meta.Life) error {
-	former, known, err := r.known(ctx, life, r.at)
-	if !known || former == nil && r.whole() {
+	var l *restoringLife
+	err := look(ctx, r.ledger, life.Repository, func(v sight) (err error) {
+		l, err = r.source(v, life)
 		return err
-	}
-	l := &restoringLife{restoring: r, Life: life, former: former, since: r.at}
-	if r.whole() {
-		l.since = meta.Point{Index: former.GetDeleted().GetIndex() - 1}
+	})
+	if err != nil || l == nil {
+		return err
 	}
 	for _, l.attached = range []bool{false, true} {
 		err := r.eachValue(ctx, life, r.GetTag(), func(v sight, value meta.Value) { l.see(ctx, v, value) }, func() error { return l.flush(ctx) })
@@ -141,6 +164,32 @@ func (r *restoring) life(ctx context.Context, life meta.Life) error {
 	return err
 }
 
+// source decides how the call restores from a life. It returns nil if the life is not selected or not visible to the caller.
+func (r *restoring) source(v sight, life meta.Life) (*restoringLife, error) {
+	former, visible, err := v.History().Visible(v.id, life)
+	if err != nil || !visible || former == nil && r.whole() {
+		return nil, err
+	}
+	l := &restoringLife{restoring: r, Life: life, former: former, since: r.at}
+	if r.whole() {
+		l.since = meta.Point{Index: former.GetDeleted().GetIndex() - 1}
+	}
+	target, targetDeleted, err := v.History().Life(v.id, life.Repository, r.at)
+	switch {
+	case meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN:
+		return nil, nil
+	case err != nil || target == life:
+		return l, err
+	case targetDeleted != nil:
+		return nil, nil
+	}
+	l.former, l.merge = nil, true
+	if deleted, err := v.History().Deleted(life.Repository); err != nil || r.whole() && deleted[0] != life {
+		return nil, err
+	}
+	return l, nil
+}
+
 // restoringLife is the part of a call that is about one repository.
 type restoringLife struct {
 	*restoring
@@ -148,6 +197,8 @@ type restoringLife struct {
 	// former is nil unless the repository is deleted; begun says that it is there again, hidden.
 	former *metav1.FormerLife
 	begun  bool
+	// merge is true if the values of a deleted repository are restored into the one that has its name now. former is nil then.
+	merge bool
 	// since is the moment whose signatures come back.
 	since meta.Point
 	// attached is the second pass: fallback tags, and manifests without a tag.
@@ -205,7 +256,7 @@ func (l *restoringLife) see(ctx context.Context, v sight, value meta.Value) {
 	if now != d {
 		c.Replaces = now.String()
 	}
-	if c.err = c.plan(v, value, l.since, l.seen); c.err == nil && l.GetPreview() && len(c.steps) == 1 {
+	if c.err = c.plan(v, value, l); c.err == nil && l.GetPreview() && len(c.steps) == 1 {
 		if l.former != nil {
 			c.steps = slices.Insert(c.steps, 0, l.repository(false))
 		}
@@ -214,8 +265,12 @@ func (l *restoringLife) see(ctx context.Context, v sight, value meta.Value) {
 }
 
 // plan finds the commands, and counts what they bring.
-func (c *comeback) plan(v sight, value meta.Value, at meta.Point, seen uint64) error {
-	steps, err := v.History().Restore(value, at, seen)
+func (c *comeback) plan(v sight, value meta.Value, l *restoringLife) error {
+	restore := v.History().Restore
+	if l.merge {
+		restore = v.History().RestoreInto
+	}
+	steps, err := restore(value, l.since, l.seen)
 	lacks := func(tag string, d []byte) bool {
 		return v.History().Now(meta.Value{Life: value.Life, Tag: tag, FormerValue: &metav1.FormerValue{Digest: d}}) == ""
 	}

@@ -116,7 +116,9 @@ func TestWhoGetsANameLaterGetsNothingOfItsPast(t *testing.T) {
 		t.Helper()
 		a.want(who, "ListHistory", tagA+"}", "not_found")
 		a.want(who, "ListTrash", "", "!"+secret)
+		a.want(who, "ListTrash", "{'pageSize':10}", "!pay/app")
 		a.want(who, "Restore", back, "not_found")
+		a.want(who, "Restore", tagA+"}", "not_found")
 	}
 	a.want("root", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':["+officeRules+
 		",{'name':'heir','who':['user:clerk'],'role':'admin','repositories':['pay/**']}]}}")
@@ -124,7 +126,8 @@ func TestWhoGetsANameLaterGetsNothingOfItsPast(t *testing.T) {
 	blind("clerk")
 	a.want("lead", "ListHistory", tagA+"}", secret)
 	a.push("b")
-	blind("root")
+	blind("dev")
+	blind("clerk")
 	a.want("lead", "RemoveRepository", wholeApp+",'forEver':true}")
 	blind("clerk")
 	a.want("lead", "Restore", back)
@@ -187,9 +190,6 @@ func TestRestoringWhatStandsIsNoFailure(t *testing.T) {
 	a.want("lead", "Restore", wholeApp+",'toIndex':1}", "not_found")
 	a.want("lead", "Restore", "{'repositories':'pay/ap'}", "not_found")
 	a.want("lead", "Restore", "{'repositories':'hidden/**'}", "not_found")
-	a.want("lead", "RemoveRepository", wholeApp+"}")
-	a.push("b")
-	a.want("lead", "Restore", wholeApp+"}", "not_found", "has taken the name")
 }
 
 func TestBeforeTheUpgradeIsFinalizedHistorySaysSo(t *testing.T) {

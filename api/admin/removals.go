@@ -79,7 +79,7 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REPOSITORY,
 			"repository %s: was removed, but not for ever, since it has been pushed to or restored meanwhile: see pontoon trash list", req.GetName())
 	}
-	emptied, err := r.empty(ctx, &adminv1.EmptyTrashRequest{Repositories: req.GetName()})
+	emptied, err := r.empty(ctx, &adminv1.EmptyTrashRequest{Repositories: req.GetName()}, false)
 	out.Erasure = emptied.GetErasure()
 	return out, err
 }

@@ -25,6 +25,8 @@ type restorePage struct {
 	Undo, Tried bool
 	Rows        []*adminv1.Restored
 	More        bool
+	// Reused is true if the values come from a deleted repository whose name was reused.
+	Reused bool
 	// These count the values that come back, those that are in place, and those that are refused.
 	Back, Unchanged, Refused int64
 	Nothing                  *problem
@@ -51,7 +53,9 @@ func (p *restorePage) Return() string {
 }
 
 // Cut says that a restore of the repository has begun and not ended: else it would have no value in place.
-func (p *restorePage) Cut() bool { return p.Run == 0 && p.Kind() == "repository" && p.Unchanged > 0 }
+func (p *restorePage) Cut() bool {
+	return p.Run == 0 && p.Kind() == "repository" && p.Unchanged > 0 && !p.Reused
+}
 
 // Moves says whether the tag names something else now.
 func (p *restorePage) Moves() bool {
@@ -71,6 +75,7 @@ func (c *Console) restore(v *visit, p *restorePage, preview bool) error {
 	return each(v, c.calls.History.Restore, p.request(preview), func(m *adminv1.RestoreResponse) bool {
 		p.Index = m.GetIndex()
 		for _, r := range m.GetRestored() {
+			p.Reused = p.Reused || r.GetValue().GetNameReused()
 			switch {
 			case r.GetRefusal() != "":
 				p.Refused++

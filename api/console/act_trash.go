@@ -19,6 +19,14 @@ type trashRow struct {
 // How is the key of how the value ended.
 func (r trashRow) How() string { return "act.ending." + strings.ReplaceAll(r.GetEnding(), " ", "_") }
 
+// Restore returns the URL of the page that restores the row. Where a name was reused, the log index selects the repository.
+func (r trashRow) Restore() string {
+	if r.GetNameReused() {
+		return r.What.At("/ui/restore", "moment", strconv.FormatUint(r.GetEnded().GetIndex()-1, 10))
+	}
+	return r.What.At("/ui/restore")
+}
+
 func (c *Console) showTrash(v *visit) error {
 	p := struct {
 		Scope             scope

@@ -62,6 +62,9 @@ func (p Program) ending(v *adminv1.Value) string {
 	if v.GetRun() > 0 {
 		text += fmt.Sprintf(" (run %d, rule %s)", v.GetRun(), verb.Cell(v.GetRule()))
 	}
+	if v.GetNameReused() {
+		text += " (earlier repository of this name)"
+	}
 	return text
 }
 

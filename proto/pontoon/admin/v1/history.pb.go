@@ -41,7 +41,9 @@ type Value struct {
 	HeldUntil *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
 	Released  string                 `protobuf:"bytes,11,opt,name=released,proto3" json:"released,omitempty"`
 	// It is held, or its image is still there.
-	Restorable    bool `protobuf:"varint,12,opt,name=restorable,proto3" json:"restorable,omitempty"`
+	Restorable bool `protobuf:"varint,12,opt,name=restorable,proto3" json:"restorable,omitempty"`
+	// The value belongs to a deleted repository, and another repository has had its name since.
+	NameReused    bool `protobuf:"varint,13,opt,name=name_reused,json=nameReused,proto3" json:"name_reused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -156,6 +158,13 @@ func (x *Value) GetReleased() string {
 func (x *Value) GetRestorable() bool {
 	if x != nil {
 		return x.Restorable
+	}
+	return false
+}
+
+func (x *Value) GetNameReused() bool {
+	if x != nil {
+		return x.NameReused
 	}
 	return false
 }
@@ -457,7 +466,8 @@ func (x *ListTrashResponse) GetNextPageToken() string {
 }
 
 // Without a moment or a run, a tag or a digest gets its last value that ended, and deleted repositories come back as they
-// were. Tags that were made after the moment stay.
+// were. Tags that were made after the moment stay. If a push has reused the name of a deleted repository, its values are
+// restored into the new repository.
 type RestoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// May be empty with a run.
@@ -962,7 +972,7 @@ var File_pontoon_admin_v1_history_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_history_proto_rawDesc = "" +
 	"\n" +
-	"\x1epontoon/admin/v1/history.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfc\x02\n" +
+	"\x1epontoon/admin/v1/history.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9d\x03\n" +
 	"\x05Value\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -981,7 +991,9 @@ const file_pontoon_admin_v1_history_proto_rawDesc = "" +
 	"\breleased\x18\v \x01(\tR\breleased\x12\x1e\n" +
 	"\n" +
 	"restorable\x18\f \x01(\bR\n" +
-	"restorable\"[\n" +
+	"restorable\x12\x1f\n" +
+	"\vname_reused\x18\r \x01(\bR\n" +
+	"nameReused\"[\n" +
 	"\x03Act\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x0e\n" +
