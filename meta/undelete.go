@@ -63,7 +63,7 @@ func (t *txn) restoreContent(c *metav1.RestoreContent) (*metav1.Result, error) {
 	l := Life{c.GetRepository(), c.GetLife()}
 	row := t.repository(l.Repository)
 	if row == nil || t.life(l.Repository) != l {
-		return nil, noLife(l.Repository)
+		return nil, t.restoreDeleted(l, c)
 	}
 	if err := t.pushable(l.Repository); err != nil && (!row.GetRestoring() || !t.rights.Allows(policy.Administer, l.Repository)) {
 		return nil, err
@@ -106,7 +106,7 @@ func (t *txn) revive(l Life, d Digest) error {
 		return notHeld(d)
 	}
 	for _, packed := range held.GetManifest().GetChildren() {
-		if child := Digest(packed); child != d && t.has(l.key(rangeHeld, child)) { // also where indexes may be sparse: it would lose its claim
+		if child := Digest(packed); child != d && t.has(l.key(rangeHeld, child)) && t.manifest(l.Repository, child) == nil { // also where indexes may be sparse: it would lose its claim
 			return conflict(metav1.Noun_NOUN_MANIFEST, "manifest %s: was deleted while its index was being restored; try again", child)
 		}
 	}

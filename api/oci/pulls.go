@@ -68,7 +68,7 @@ func (p *pulls) take() (taken tally) {
 // notePull counts that the caller uses a manifest, unless it is a mirror or a scanner.
 func (c *call) notePull(d meta.Digest) {
 	if !c.scanning() && !c.ignored.has(c.who.Subject, c.r.UserAgent()) {
-		c.pulls.add(c.name, d)
+		c.recordPull(d)
 	}
 }
 
