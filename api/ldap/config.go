@@ -56,7 +56,7 @@ type Entries struct{ Base, Filter, Attribute string }
 // Groups says how groups are found. Without a Base nobody has any.
 type Groups struct {
 	Entries
-	// Nested is NestedOff (the default), NestedWalk, or ActiveDirectory for that server's own rule.
+	// Nested is NestedOff (the default), NestedWalk, or ActiveDirectory, which follows only chains of security groups.
 	Nested string
 	// Prefix is put before each name.
 	Prefix string
@@ -150,7 +150,7 @@ func (c Config) withDefaults() Config {
 		// Disabled accounts stay out whatever the filter says. Lists for mail, which people often join by themselves, are no groups.
 		u.Filter = "(&" + cmp.Or(u.Filter, "(objectCategory=person)(objectClass=user)") + "(!(userAccountControl:1.2.840.113556.1.4.803:=2)))"
 		u.Attribute = cmp.Or(u.Attribute, "sAMAccountName")
-		g.Filter = cmp.Or(g.Filter, "(&(objectClass=group)(groupType:1.2.840.113556.1.4.803:=2147483648))")
+		g.Filter = cmp.Or(g.Filter, securityGroup)
 		g.Attribute = cmp.Or(g.Attribute, "sAMAccountName") // unlike cn it is unique in a domain
 	}
 	u.Filter, u.Attribute = cmp.Or(u.Filter, "(|(objectClass=person)(objectClass=posixAccount))"), cmp.Or(u.Attribute, "uid")

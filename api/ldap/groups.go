@@ -16,8 +16,8 @@ const (
 	maxGroups, maxDepth = 2000, 16
 	// perFilter is about how many members one search asks.
 	perFilter = 50
-	// inChain is Active Directory's LDAP_MATCHING_RULE_IN_CHAIN.
-	inChain = "member:1.2.840.113556.1.4.1941:"
+	// securityGroup matches the Active Directory groups with the flag GROUP_TYPE_SECURITY_ENABLED (MS-ADTS 2.2.12).
+	securityGroup = "(&(objectClass=group)(groupType:1.2.840.113556.1.4.803:=2147483648))"
 )
 
 // groups answers the sorted names of a person's groups, or errAbsent if the required one is not among them.
@@ -54,20 +54,66 @@ func (c *conn) groupEntries(dn, name string) ([]*goldap.Entry, error) {
 	if c.cfg.Profile != ActiveDirectory {
 		member += equal("memberUid", name)
 	}
-	direct, err := c.groupsWith(member)
+	direct, err := c.groupsWith(c.cfg.Groups.Entries, member)
 	switch {
 	case err != nil:
 		return nil, err
 	case c.cfg.Groups.Nested == NestedWalk:
-		return c.walk(dn, direct)
-	case c.cfg.Groups.Nested != ActiveDirectory:
-		return direct, nil
+		return c.walk(c.cfg.Groups.Entries, dn, direct)
+	case c.cfg.Groups.Nested == ActiveDirectory:
+		return c.throughSecurityGroups(dn, direct)
 	}
-	all, err := c.groupsWith(equal(inChain, dn))
-	if err == nil && len(all) == 0 && len(direct) > 0 { // OpenLDAP answers a rule that it does not know with success
-		err = errors.New("the server does not know Active Directory's rule for nested groups: set auth.ldap.groups.nested to walk")
+	return direct, nil
+}
+
+// throughSecurityGroups adds to the direct groups those that contain dn through a chain of security groups. As in Windows, the
+// chain may pass through any security group of the domain, and a distribution list ends it. The server's own
+// LDAP_MATCHING_RULE_IN_CHAIN cannot be used, because it follows distribution lists too.
+func (c *conn) throughSecurityGroups(dn string, direct []*goldap.Entry) ([]*goldap.Entry, error) {
+	links := Entries{Base: domainOf(c.cfg.Groups.Base), Filter: securityGroup, Attribute: c.cfg.Groups.Attribute}
+	chain, err := c.groupsWith(links, c.member(dn))
+	if err == nil {
+		chain, err = c.walk(links, dn, chain)
 	}
-	return all, err
+	if err != nil {
+		return nil, err
+	}
+	if len(chain) == 0 && len(direct) > 0 {
+		return direct, c.checkHasGroupTypes()
+	}
+	var members []string
+	for _, group := range chain {
+		members = append(members, c.member(group.DN))
+	}
+	nested, err := c.groupsWith(c.cfg.Groups.Entries, members...)
+	seen := map[string]bool{}
+	return slices.DeleteFunc(append(direct, nested...), func(group *goldap.Entry) bool {
+		duplicate := seen[group.DN]
+		seen[group.DN] = true
+		return duplicate
+	}), err
+}
+
+// checkHasGroupTypes returns an error if the server is not Active Directory, where a search for security groups finds nothing.
+func (c *conn) checkHasGroupTypes() error {
+	found, err := c.first(c.cfg.Groups.request("(groupType=*)", 1))
+	if err == nil && len(found) == 0 {
+		return errors.New("the server's groups have no groupType, so it is not Active Directory: set auth.ldap.groups.nested to walk")
+	}
+	return err
+}
+
+// domainOf returns the trailing DC components of a DN, or the whole DN if it has none.
+func domainOf(base string) string {
+	rdns := parsed(base).RDNs
+	first := len(rdns)
+	for first > 0 && strings.EqualFold(rdns[first-1].Attributes[0].Type, "dc") {
+		first--
+	}
+	if first == 0 || first == len(rdns) {
+		return base
+	}
+	return (&goldap.DN{RDNs: rdns[first:]}).String()
 }
 
 // member is the filters of which a group meets one if it lists dn.
@@ -79,11 +125,11 @@ func (c *conn) member(dn string) string {
 }
 
 // groupsWith finds all groups that meet one of some filters (L3). It reads no list of members, which servers cut short.
-func (c *conn) groupsWith(filters ...string) (all []*goldap.Entry, err error) {
+func (c *conn) groupsWith(in Entries, filters ...string) (all []*goldap.Entry, err error) {
 	for some := range slices.Chunk(filters, perFilter) {
-		found, err := c.SearchWithPaging(c.cfg.Groups.request("(|"+strings.Join(some, "")+")", 0), pageSize)
+		found, err := c.SearchWithPaging(in.request("(|"+strings.Join(some, "")+")", 0), pageSize)
 		if err != nil {
-			return nil, fmt.Errorf("search %s: %w", c.cfg.Groups.Base, err)
+			return nil, fmt.Errorf("search %s: %w", in.Base, err)
 		}
 		all = append(all, found.Entries...)
 	}
@@ -91,7 +137,7 @@ func (c *conn) groupsWith(filters ...string) (all []*goldap.Entry, err error) {
 }
 
 // walk goes upwards from the groups that list dn, level by level. Groups may form loops.
-func (c *conn) walk(dn string, level []*goldap.Entry) (all []*goldap.Entry, err error) {
+func (c *conn) walk(in Entries, dn string, level []*goldap.Entry) (all []*goldap.Entry, err error) {
 	seen := map[string]bool{}
 	for depth := 1; len(level) > 0; depth++ {
 		var members []string
@@ -104,7 +150,7 @@ func (c *conn) walk(dn string, level []*goldap.Entry) (all []*goldap.Entry, err 
 			c.warn("somebody is in too many groups or levels of them, and only the nearest count: narrow auth.ldap.groups.filter", "dn", dn)
 			break
 		}
-		if level, err = c.groupsWith(members...); err != nil {
+		if level, err = c.groupsWith(in, members...); err != nil {
 			return nil, err
 		}
 	}
