@@ -174,6 +174,23 @@ func TestNobodyChoosesAnothersName(t *testing.T) {
 	}
 }
 
+func TestAGoogleAddressOfAnotherDomainNeedsHD(t *testing.T) {
+	file := saved(t, a.jwks())
+	for _, people := range []People{
+		{Allow: claims{"email": {"*@example.com", "*@gmail.com"}}, UsernameClaim: "sub"},
+		{Allow: claims{"sub": {"7"}}},
+		{Allow: claims{"sub": {"7"}}, UsernameClaim: "sub", GroupsClaim: "email"},
+	} {
+		s := running(t, Entry{Profile: "google", JWKS: file, People: &people})
+		judges(t, s, a.token(object{"email": "ann@example.com", "email_verified": true}), "personal Google account")
+		judges(t, s, a.token(object{"email": "ann@notgmail.com", "email_verified": true, "hd": ""}), "personal Google account")
+		judges(t, s, a.token(object{"email": "ann@example.com", "email_verified": true, "hd": "example.com"}), "")
+		judges(t, s, a.token(object{"email": "ann@gmail.com", "email_verified": true}), "")
+	}
+	bySub := running(t, Entry{Profile: "google", JWKS: file, People: &People{Allow: claims{"sub": {"7"}}, UsernameClaim: "sub"}})
+	judges(t, bySub, a.token(object{"email": "ann@example.com", "email_verified": true}), "")
+}
+
 func TestAFormerIssuerNamesAccountsAndSignsNothing(t *testing.T) {
 	const former = "https://old.test"
 	s := running(t, Entry{JWKS: saved(t, a.jwks()), People: &People{Allow: claims{"sub": {"*"}}, UsernameClaim: "sub", FormerIssuers: []string{former}}})

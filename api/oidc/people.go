@@ -78,8 +78,11 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 		return nil, errors.New("has no sub")
 	case c[p.GroupsClaim] == nil && (c["_claim_names/"+p.GroupsClaim] != nil || p.GroupsClaim == "groups" && c.one("hasgroups") == "true"):
 		return nil, errors.New("has a pointer in place of its groups (Azure's overage, above 200 groups): have the issuer send only those assigned to the application")
-	case (p.UsernameClaim == email || p.Allow[email] != nil) && (c.one("email_verified") != "true" || !address.MatchString(c.one(email))):
+	case p.usesEmail() && (c.one("email_verified") != "true" || !address.MatchString(c.one(email))):
 		return nil, errors.New("has no verified e-mail address (email, email_verified): verify it at the issuer, or have people.usernameclaim and people.allow name other claims")
+	case e.Profile == "google" && p.usesEmail() && !googleManagesEmail(c):
+		return nil, fmt.Errorf("is of a personal Google account (it has no hd claim), which does not prove that its owner still has the address %.100q: "+
+			"log in with a Google Workspace account", c.one(email))
 	case !policy.MatchesClaims(p.Allow, c):
 		return nil, fmt.Errorf("is good, but people.allow of %s does not let its owner in: %.100q has %s", e.Name, c.one(p.UsernameClaim), c.tell(p.Allow))
 	case c.one(p.UsernameClaim) == "":
@@ -95,6 +98,19 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 		}
 	}
 	return person, nil
+}
+
+// usesEmail reports whether the email claim admits, names or groups people.
+func (p People) usesEmail() bool {
+	return p.UsernameClaim == email || p.GroupsClaim == email || p.Allow[email] != nil
+}
+
+// googleManagesEmail reports whether Google is authoritative for the token's address. A personal account can be registered with
+// an address of any domain, and keeps email_verified after its owner has lost the mailbox. See
+// https://developers.google.com/identity/gsi/web/guides/verify-google-id-token.
+func googleManagesEmail(c claims) bool {
+	_, domain, _ := strings.Cut(strings.ToLower(c.one(email)), "@")
+	return c.one("hd") != "" || domain == "gmail.com" || domain == "googlemail.com"
 }
 
 // idAt has the issuer in it, since another one may give the same sub to somebody else.
