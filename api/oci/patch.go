@@ -23,9 +23,9 @@ type session struct {
 	end  func()
 }
 
-// key names the upload among the writers. The repository is part of it, so that
-// whoever knows an id cannot end the writer of a repository that is not theirs.
-func (c uploader) key() string { return c.name + "/" + c.ref }
+// key names the upload among the writers. It includes the repository and the caller, because a request interrupts the earlier
+// writer before the upload's owner is checked.
+func (c uploader) key() string { return c.name + "/" + c.ref + "/" + c.who.Subject }
 
 // hold makes this request the upload's writer on this node, until end is called.
 func (c uploader) hold() (*session, error) {

@@ -3,9 +3,11 @@ package push
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -45,13 +47,14 @@ func (r *Repository) own(ctx context.Context, d meta.Digest, length int64) (*Att
 	return r.Attempt(u, length), nil
 }
 
-// Upload reads an upload, ended ones included, in a View that must be a fresh one. One of another repository is unknown.
+// Upload reads an upload, ended ones included, in a View that must be a fresh one. One of another repository, or one that
+// another identity began, is unknown.
 func (r *Repository) Upload(v *meta.View, id string) (*Upload, error) {
 	row, err := v.Upload(id)
 	switch {
 	case err != nil:
 		return nil, err
-	case row.GetRepository() != r.repository:
+	case row.GetRepository() != r.repository || !mayContinue(r.by.Envelope.GetActor(), row):
 		return nil, meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_UPLOAD, "upload: got %q, expected an open upload of %s", id, r.repository)
 	case row.GetStore() != r.cfg.StoreName:
 		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
@@ -59,6 +62,15 @@ func (r *Repository) Upload(v *meta.View, id string) (*Upload, error) {
 	}
 	u := &Upload{ID: id, Upload: row}
 	return u, r.surroundings(v, u)
+}
+
+// mayContinue reports whether the actor began the upload. Anybody may continue an upload that was begun without a login.
+//
+// The row has the actor's name, which does not depend on the token. A user's name lacks the prefix "user:" while the cluster has
+// only the initial rule, so both forms are compared: the rules may change during an upload.
+func mayContinue(actor *metav1.Actor, row *metav1.Upload) bool {
+	owner := row.GetOpened().GetActor()
+	return owner == "" || strings.TrimPrefix(owner, policy.KindUser) == strings.TrimPrefix(actor.GetName(), policy.KindUser)
 }
 
 // surroundings fills in what an upload's row does not say.
