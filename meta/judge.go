@@ -245,6 +245,8 @@ func (t *txn) dispatch(c *metav1.Command) (*metav1.Result, error) {
 		return accounts{&t.change}.forgetAccount(k.ForgetAccount)
 	case *metav1.Command_TradeToken:
 		return accounts{&t.change}.tradeToken(k.TradeToken)
+	case *metav1.Command_SwapFailedBinds:
+		return accounts{&t.change}.swapFailedBinds(k.SwapFailedBinds)
 	case *metav1.Command_OpenSession:
 		return sessions{&t.change}.open(k.OpenSession)
 	case *metav1.Command_EndSession:

@@ -43,6 +43,9 @@ func fates() map[byte]fate {
 		// A session that was ended since must not come back.
 		rangeSession: fateDropped, rangeSessionExpiry: fateDropped,
 
+		// Counts of failed LDAP binds are short-lived.
+		rangeFailedBinds: fateDropped,
+
 		// Followers of events. The cursors of nodes go with them.
 		rangeCursor: fateRewritten, rangeTrimmed: fateKept, rangeWebhook: fateKept, rangeSetAside: fateKept,
 

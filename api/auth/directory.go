@@ -34,10 +34,15 @@ type directory struct {
 	right *memory[Person]
 	wrong *memory[struct{}]
 	doubt atomic.Pointer[error]
+	// accepted maps the credentials that the directory accepted recently to the id of their entry. It logs nobody in.
+	accepted *memory[string]
+	// unshared counts failed binds while the ledger cannot, and absent counts failed logins of names that have no entry.
+	unshared, absent *localFailures
 }
 
 func (d *directory) open(c Config) {
 	d.judge, d.right, d.wrong = newJudge(2*maxBinds, c.Wait), newMemory[Person](c.Remember, maxRemembered), newMemory[struct{}](c.Remember, maxRemembered)
+	d.accepted, d.unshared, d.absent = newMemory[string](acceptedTTL, maxRemembered), newLocalFailures(), newLocalFailures()
 }
 
 // folded is the same for the spellings that a directory takes for one name, so that they share its brakes.
@@ -73,7 +78,9 @@ func (a *Authenticator) prove(r *http.Request, typed, password string) (Person, 
 	p, remembered := d.right.get(c)
 	if !remembered {
 		// The answer is for all who bring the same, so it does not end with the first of them.
-		found, err, _ := d.flight.Do(string(c[:]), func() (any, error) { return a.bind(context.WithoutCancel(r.Context()), in, c, typed, password) })
+		found, err, _ := d.flight.Do(string(c[:]), func() (any, error) {
+			return a.bind(context.WithoutCancel(r.Context()), in, bindRequest{typed, password, a.network(r), c})
+		})
 		if err != nil {
 			return Person{}, err
 		}
@@ -84,9 +91,9 @@ func (a *Authenticator) prove(r *http.Request, typed, password string) (Person, 
 }
 
 // bind asks the directory, and tells the ledger what is new.
-func (a *Authenticator) bind(ctx context.Context, in lane, c credential, typed, password string) (p Person, err error) {
+func (a *Authenticator) bind(ctx context.Context, in lane, req bindRequest) (p Person, err error) {
 	_, busy := a.directory.judge.run(in, func() bool {
-		p, err = a.cfg.Elsewhere.Directory.Login(ctx, typed, password)
+		p, err = a.limitedLogin(ctx, req)
 		return err == nil || errors.Is(err, ErrUnavailable)
 	})
 	switch {
@@ -94,8 +101,10 @@ func (a *Authenticator) bind(ctx context.Context, in lane, c credential, typed, 
 		return p, busy
 	case errors.Is(err, ErrUnavailable):
 		return p, refusalOf(err)
+	case errors.As(err, new(*meta.Error)): // the password was not tried
+		return p, err
 	case err != nil:
-		a.directory.wrong.add(c, struct{}{})
+		a.directory.wrong.add(req.credential, struct{}{})
 		return p, ErrWrongLogin
 	}
 	note, known := &metav1.NoteAccount{Subject: policy.KindUser + p.Name, Account: accountOf(policy.SourceLDAP, p)}, false
@@ -111,7 +120,7 @@ func (a *Authenticator) bind(ctx context.Context, in lane, c credential, typed, 
 		err = a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}})
 	}
 	if p.Groups = nil; err == nil { // the account has them
-		a.directory.right.add(c, p)
+		a.directory.right.add(req.credential, p)
 	}
 	return p, err
 }

@@ -25,7 +25,7 @@
 //	U8  Guesses are bounded. A password without a turn is refused as KIND_QUOTA, be it right or wrong. Random secrets and
 //	    registry tokens cannot be guessed, and are never braked.
 //	U9  No name and no address is ever locked. Wrong passwords use up only the turns of their name at their address, and one
-//	    that is repeated counts once.
+//	    that is repeated counts once. U16 is the exception.
 //	U10 A name has one source. The htpasswd file comes first; else it is the one that the name's account has.
 //	U11 An ID token that no mapping names is a failed login. One is traded once.
 //	U12 The directory is asked last, and never with an empty password or what looks like a token. Logins that wait for it keep
@@ -35,6 +35,9 @@
 //	U14 A session says who, never what, and only to Visitor. It ends by its time, by a logout on every node, and with the line,
 //	    personal token or account that it came from, whose limit it keeps. Its cookie never crosses plain HTTP beyond loopback.
 //	U15 An issuer's answer counts only in the browser that asked, for that issuer, and for a token with that browser's nonce.
+//	U16 The cluster limits the failed binds of each directory entry, so that guesses do not lock the account in the directory.
+//	    At the limit, password logins of that entry are rejected as KIND_QUOTA (directory_limit.go). The ledger stores eight
+//	    bits of a keyed hash of each password that was counted.
 //
 // # What it does not
 //

@@ -22,6 +22,10 @@ type Elsewhere struct {
 	CodeFlow CodeFlow
 	// Recheck is how often the accounts of the Directory are looked up again (auth.ldap.recheck). Default 10 min.
 	Recheck time.Duration
+	// MaxFailures is how many binds of one directory entry may fail in a row, across the cluster (auth.ldap.maxfailures). 0: no limit.
+	MaxFailures int
+	// FailureWindow is how long after the last failed bind the count resets (auth.ldap.failurewindow). Required with MaxFailures.
+	FailureWindow time.Duration
 }
 
 var (

@@ -11,6 +11,9 @@ import (
 type LDAPConfig struct {
 	ldap.Config
 	Recheck time.Duration
+	// MaxFailures and FailureWindow are those of auth.Elsewhere.
+	MaxFailures   int64
+	FailureWindow time.Duration
 }
 
 func ldapKeys(c *Config) []key {
@@ -33,12 +36,16 @@ func ldapKeys(c *Config) []key {
 		{path: "auth.ldap.groups.filter", into: text{&g.Filter, nil}, narrows: true, doc: "what all groups meet that count; default: by profile"},
 		{path: "auth.ldap.groups.attribute", into: text{&g.Attribute, nil}, doc: "has a group's name; default: cn, or sAMAccountName"},
 		{path: "auth.ldap.groups.nested", into: text{&g.Nested, oneOf(ldap.NestedOff, ldap.NestedWalk, ldap.ActiveDirectory)}, def: ldap.NestedOff,
-			doc: "groups of groups: walk searches level by level, activedirectory leaves it to that server"},
+			doc: "groups of groups: walk searches level by level, activedirectory follows chains of security groups"},
 		{path: "auth.ldap.groups.prefix", into: text{&g.Prefix, nil}, narrows: true, doc: "is put before the name of each group"},
 		{path: "auth.ldap.groups.require", into: text{&g.Require, nil}, narrows: true, doc: "the DN of a group: only its members log in"},
 		{path: "auth.ldap.timeout", into: span{&l.Timeout, time.Second, time.Minute}, def: "5s", doc: "how long a login waits for all servers together"},
 		{path: "auth.ldap.recheck", into: span{&l.Recheck, time.Second, day}, def: "10m",
 			doc: "how often the leader looks up all who have logged in, so that tokens follow their groups and end when they leave"},
+		{path: "auth.ldap.maxfailures", into: number{&l.MaxFailures, 0, 100}, def: "4",
+			doc: "failed binds in a row for one account, across the cluster; keep it below the directory's lockout threshold; 0: no limit"},
+		{path: "auth.ldap.failurewindow", into: span{&l.FailureWindow, time.Second, day}, def: "30m",
+			doc: "how long after the last failed bind the count resets; at least as long as the directory takes to reset its own"},
 	}
 }
 

@@ -143,7 +143,7 @@ func (l *Loaded) Shared() map[string]string {
 		shared = append(shared, acmePath+".hosts", acmePath+".directoryurl")
 	}
 	if l.Auth.Has("ldap") {
-		shared = append(shared, "auth.ldap.profile", "auth.ldap.users", "auth.ldap.groups", "auth.ldap.recheck")
+		shared = append(shared, "auth.ldap.profile", "auth.ldap.users", "auth.ldap.groups", "auth.ldap.recheck", "auth.ldap.maxfailures", "auth.ldap.failurewindow")
 	}
 	if l.Auth.Has("token") {
 		shared = append(shared, "auth.token.service", "auth.token.issuer", "auth.token.signingalgorithms", "auth.token.repositories")

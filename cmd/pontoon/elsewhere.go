@@ -40,6 +40,7 @@ func openElsewhere(c *config.Config, metrics *api.Metrics, log *slog.Logger) (e 
 			return nil, err
 		}
 		e.Directory, e.Recheck = e.ldap, c.Auth.LDAP.Recheck
+		e.MaxFailures, e.FailureWindow = int(c.Auth.LDAP.MaxFailures), c.Auth.LDAP.FailureWindow
 	}
 	if c.Auth.Has("token") {
 		if e.tokens, err = tokenserver.Load(c.ForTokenServer(), log); err != nil {

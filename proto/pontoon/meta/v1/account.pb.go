@@ -370,6 +370,189 @@ func (x *Trade) GetJob() *SecretName {
 	return nil
 }
 
+// FailedBinds is the row that counts the recent failed LDAP binds of one directory entry. From version 10 on.
+type FailedBinds struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Oldest first. A bind in progress is counted as failed until it succeeds.
+	Binds []*FailedBind `protobuf:"bytes,1,rep,name=binds,proto3" json:"binds,omitempty"`
+	// The wall time at which the count resets.
+	Expires int64 `protobuf:"varint,2,opt,name=expires,proto3" json:"expires,omitempty"`
+	// The wall time until which other logins wait for the bind in progress. 0 if there is none.
+	PendingUntil  int64 `protobuf:"varint,3,opt,name=pending_until,json=pendingUntil,proto3" json:"pending_until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailedBinds) Reset() {
+	*x = FailedBinds{}
+	mi := &file_pontoon_meta_v1_account_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailedBinds) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailedBinds) ProtoMessage() {}
+
+func (x *FailedBinds) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_account_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailedBinds.ProtoReflect.Descriptor instead.
+func (*FailedBinds) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_account_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *FailedBinds) GetBinds() []*FailedBind {
+	if x != nil {
+		return x.Binds
+	}
+	return nil
+}
+
+func (x *FailedBinds) GetExpires() int64 {
+	if x != nil {
+		return x.Expires
+	}
+	return 0
+}
+
+func (x *FailedBinds) GetPendingUntil() int64 {
+	if x != nil {
+		return x.PendingUntil
+	}
+	return 0
+}
+
+// FailedBind is one failed LDAP bind.
+type FailedBind struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The client's address, or its /64 network for IPv6.
+	Network string `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"`
+	// Eight bits of a keyed hash of the password: enough to recognize a client that repeats an outdated password.
+	Hint          uint32 `protobuf:"varint,2,opt,name=hint,proto3" json:"hint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailedBind) Reset() {
+	*x = FailedBind{}
+	mi := &file_pontoon_meta_v1_account_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailedBind) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailedBind) ProtoMessage() {}
+
+func (x *FailedBind) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_account_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailedBind.ProtoReflect.Descriptor instead.
+func (*FailedBind) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_account_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *FailedBind) GetNetwork() string {
+	if x != nil {
+		return x.Network
+	}
+	return ""
+}
+
+func (x *FailedBind) GetHint() uint32 {
+	if x != nil {
+		return x.Hint
+	}
+	return 0
+}
+
+// SwapFailedBinds replaces the FailedBinds row of a directory entry.
+type SwapFailedBinds struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The SHA-256 of the entry's id.
+	Entry []byte `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
+	// The command is rejected (conflict) if the row differs from this one. Absent: no row is expected.
+	Seen *FailedBinds `protobuf:"bytes,2,opt,name=seen,proto3" json:"seen,omitempty"`
+	// Absent: the row is deleted.
+	Next          *FailedBinds `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SwapFailedBinds) Reset() {
+	*x = SwapFailedBinds{}
+	mi := &file_pontoon_meta_v1_account_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SwapFailedBinds) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SwapFailedBinds) ProtoMessage() {}
+
+func (x *SwapFailedBinds) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_account_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SwapFailedBinds.ProtoReflect.Descriptor instead.
+func (*SwapFailedBinds) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_account_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SwapFailedBinds) GetEntry() []byte {
+	if x != nil {
+		return x.Entry
+	}
+	return nil
+}
+
+func (x *SwapFailedBinds) GetSeen() *FailedBinds {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
+}
+
+func (x *SwapFailedBinds) GetNext() *FailedBinds {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 var File_pontoon_meta_v1_account_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_account_proto_rawDesc = "" +
@@ -399,7 +582,19 @@ const file_pontoon_meta_v1_account_proto_rawDesc = "" +
 	"\aaccount\x18\x05 \x01(\v2\x18.pontoon.meta.v1.AccountR\aaccount\"L\n" +
 	"\x05Trade\x12\x14\n" +
 	"\x05until\x18\x01 \x01(\x03R\x05until\x12-\n" +
-	"\x03job\x18\x02 \x01(\v2\x1b.pontoon.meta.v1.SecretNameR\x03jobBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\x03job\x18\x02 \x01(\v2\x1b.pontoon.meta.v1.SecretNameR\x03job\"\x7f\n" +
+	"\vFailedBinds\x121\n" +
+	"\x05binds\x18\x01 \x03(\v2\x1b.pontoon.meta.v1.FailedBindR\x05binds\x12\x18\n" +
+	"\aexpires\x18\x02 \x01(\x03R\aexpires\x12#\n" +
+	"\rpending_until\x18\x03 \x01(\x03R\fpendingUntil\":\n" +
+	"\n" +
+	"FailedBind\x12\x18\n" +
+	"\anetwork\x18\x01 \x01(\tR\anetwork\x12\x12\n" +
+	"\x04hint\x18\x02 \x01(\rR\x04hint\"\x8b\x01\n" +
+	"\x0fSwapFailedBinds\x12\x14\n" +
+	"\x05entry\x18\x01 \x01(\fR\x05entry\x120\n" +
+	"\x04seen\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.FailedBindsR\x04seen\x120\n" +
+	"\x04next\x18\x03 \x01(\v2\x1c.pontoon.meta.v1.FailedBindsR\x04nextBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_account_proto_rawDescOnce sync.Once
@@ -413,29 +608,35 @@ func file_pontoon_meta_v1_account_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_account_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_account_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_pontoon_meta_v1_account_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_pontoon_meta_v1_account_proto_goTypes = []any{
-	(*Account)(nil),       // 0: pontoon.meta.v1.Account
-	(*NoteAccount)(nil),   // 1: pontoon.meta.v1.NoteAccount
-	(*ForgetAccount)(nil), // 2: pontoon.meta.v1.ForgetAccount
-	(*TradeToken)(nil),    // 3: pontoon.meta.v1.TradeToken
-	(*Trade)(nil),         // 4: pontoon.meta.v1.Trade
-	(*Stamp)(nil),         // 5: pontoon.meta.v1.Stamp
-	(*Secret)(nil),        // 6: pontoon.meta.v1.Secret
-	(*SecretName)(nil),    // 7: pontoon.meta.v1.SecretName
+	(*Account)(nil),         // 0: pontoon.meta.v1.Account
+	(*NoteAccount)(nil),     // 1: pontoon.meta.v1.NoteAccount
+	(*ForgetAccount)(nil),   // 2: pontoon.meta.v1.ForgetAccount
+	(*TradeToken)(nil),      // 3: pontoon.meta.v1.TradeToken
+	(*Trade)(nil),           // 4: pontoon.meta.v1.Trade
+	(*FailedBinds)(nil),     // 5: pontoon.meta.v1.FailedBinds
+	(*FailedBind)(nil),      // 6: pontoon.meta.v1.FailedBind
+	(*SwapFailedBinds)(nil), // 7: pontoon.meta.v1.SwapFailedBinds
+	(*Stamp)(nil),           // 8: pontoon.meta.v1.Stamp
+	(*Secret)(nil),          // 9: pontoon.meta.v1.Secret
+	(*SecretName)(nil),      // 10: pontoon.meta.v1.SecretName
 }
 var file_pontoon_meta_v1_account_proto_depIdxs = []int32{
-	5, // 0: pontoon.meta.v1.Account.created:type_name -> pontoon.meta.v1.Stamp
-	5, // 1: pontoon.meta.v1.Account.changed:type_name -> pontoon.meta.v1.Stamp
-	0, // 2: pontoon.meta.v1.NoteAccount.account:type_name -> pontoon.meta.v1.Account
-	6, // 3: pontoon.meta.v1.TradeToken.secret:type_name -> pontoon.meta.v1.Secret
-	0, // 4: pontoon.meta.v1.TradeToken.account:type_name -> pontoon.meta.v1.Account
-	7, // 5: pontoon.meta.v1.Trade.job:type_name -> pontoon.meta.v1.SecretName
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	8,  // 0: pontoon.meta.v1.Account.created:type_name -> pontoon.meta.v1.Stamp
+	8,  // 1: pontoon.meta.v1.Account.changed:type_name -> pontoon.meta.v1.Stamp
+	0,  // 2: pontoon.meta.v1.NoteAccount.account:type_name -> pontoon.meta.v1.Account
+	9,  // 3: pontoon.meta.v1.TradeToken.secret:type_name -> pontoon.meta.v1.Secret
+	0,  // 4: pontoon.meta.v1.TradeToken.account:type_name -> pontoon.meta.v1.Account
+	10, // 5: pontoon.meta.v1.Trade.job:type_name -> pontoon.meta.v1.SecretName
+	6,  // 6: pontoon.meta.v1.FailedBinds.binds:type_name -> pontoon.meta.v1.FailedBind
+	5,  // 7: pontoon.meta.v1.SwapFailedBinds.seen:type_name -> pontoon.meta.v1.FailedBinds
+	5,  // 8: pontoon.meta.v1.SwapFailedBinds.next:type_name -> pontoon.meta.v1.FailedBinds
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_account_proto_init() }
@@ -451,7 +652,7 @@ func file_pontoon_meta_v1_account_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_account_proto_rawDesc), len(file_pontoon_meta_v1_account_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

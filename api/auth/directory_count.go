@@ -1,0 +1,95 @@
+package auth
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// failureCount reads and writes the failed binds of one directory entry during one login. It uses the ledger, and falls back to
+// this node's memory if there is no quorum or the upgrade is not finalized.
+type failureCount struct {
+	a     *Authenticator
+	entry credential
+	local *localFailures
+	// shared is true until the login falls back to local.
+	shared bool
+	// replicated is the row that was last read from the ledger. The local count starts from it.
+	replicated *metav1.FailedBinds
+}
+
+// mayHaveFailures is false if this node knows of no recent failed bind. It does not wait for other nodes.
+func (c *failureCount) mayHaveFailures() bool {
+	var row *metav1.FailedBinds
+	_ = c.a.local(func(v *meta.View) (err error) { // without a row in the ledger, the local count decides
+		row, err = v.Access().FailedBinds(c.entry)
+		return err
+	})
+	return time.Now().UnixNano() < max(row.GetExpires(), c.local.load(c.entry, nil).GetExpires())
+}
+
+// load returns the current row, which may be nil or expired.
+func (c *failureCount) load(ctx context.Context) *metav1.FailedBinds {
+	if c.shared {
+		ctx, cancel := context.WithTimeout(ctx, proposeTime)
+		defer cancel()
+		stale := false
+		err := c.a.cfg.Ledger.View(ctx, meta.Read{Content: true}, func(v *meta.View) (err error) {
+			stale = v.Stale()
+			c.replicated, err = v.Access().FailedBinds(c.entry)
+			return err
+		})
+		if c.shared = err == nil && !stale; c.shared {
+			return c.replicated
+		}
+	}
+	return c.local.load(c.entry, c.replicated)
+}
+
+// swap replaces the row that load returned, and reports whether it succeeded. A nil next resets the count.
+func (c *failureCount) swap(ctx context.Context, seen, next *metav1.FailedBinds) bool {
+	if !c.shared {
+		return c.local.swap(c.entry, c.replicated, seen, next)
+	}
+	err := c.a.propose(ctx, &metav1.Command{Kind: &metav1.Command_SwapFailedBinds{
+		SwapFailedBinds: &metav1.SwapFailedBinds{Entry: c.entry[:], Seen: seen, Next: next},
+	}})
+	if c.shared = err == nil || meta.KindOf(err) == metav1.Kind_KIND_CONFLICT; err == nil && next == nil {
+		c.local.rows.forget(c.entry)
+	}
+	return err == nil
+}
+
+// localFailures holds counts of failed binds in memory. Safe for concurrent use.
+type localFailures struct {
+	mu   sync.Mutex // makes swap atomic
+	rows *memory[*metav1.FailedBinds]
+}
+
+func newLocalFailures() *localFailures {
+	return &localFailures{rows: newMemory[*metav1.FailedBinds](0, maxMetered)}
+}
+
+// load returns the row of an entry, or initial if there is none.
+func (l *localFailures) load(entry credential, initial *metav1.FailedBinds) *metav1.FailedBinds {
+	if row, ok := l.rows.get(entry); ok {
+		return row
+	}
+	return initial
+}
+
+func (l *localFailures) swap(entry credential, initial, seen, next *metav1.FailedBinds) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !proto.Equal(l.load(entry, initial), seen) {
+		return false
+	}
+	// A reset is kept as a nil row, which hides the initial row until that expires.
+	l.rows.keep(entry, next, time.Until(time.Unix(0, max(next.GetExpires(), initial.GetExpires()))))
+	return true
+}

@@ -1,0 +1,151 @@
+package auth
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"sync"
+	"testing"
+	"time"
+)
+
+const failureWindow = 30 * time.Minute
+
+// countingDirectory counts failed binds as Active Directory does (MS-SAMR 3.1.5.14.6): the count resets after a successful bind,
+// or after a window without a failure.
+type countingDirectory struct {
+	*world
+	failed, most int
+	last         time.Time
+	// refused is a password that has been changed.
+	refused string
+}
+
+func (c *countingDirectory) Login(ctx context.Context, typed, password string) (Person, error) {
+	time.Sleep(10 * time.Millisecond) // simulated time: lets concurrent logins overlap
+	if password == c.refused {
+		password = ""
+	}
+	p, err := c.world.Login(ctx, typed, password)
+	c.change(func() {
+		if err == nil || time.Since(c.last) >= failureWindow {
+			c.failed = 0
+		}
+		if err != nil && !errors.Is(err, ErrAbsent) {
+			c.failed, c.last = c.failed+1, time.Now()
+			c.most = max(c.most, c.failed)
+		}
+	})
+	return p, err
+}
+
+// limited runs a test with three nodes that allow four failed binds. carla has a second name.
+func limited(t *testing.T, test func([]*door, *ledger, *countingDirectory)) {
+	elsewhere(t, func(first *door, l *ledger, w *world) {
+		w.people["c.smith"] = w.people["carla"]
+		nodes, server := []*door{first, l.door(first.t, "n2"), l.door(first.t, "n3")}, &countingDirectory{world: w}
+		for _, d := range nodes {
+			d.cfg.Elsewhere = Elsewhere{Directory: server, MaxFailures: 4, FailureWindow: failureWindow}
+		}
+		test(nodes, l, server)
+	})
+}
+
+// logsInFrom checks the result of a login from the address 192.0.2.HOST.
+func (d *door) logsInFrom(host int, user, password string, words ...string) {
+	d.t.Helper()
+	r := at("GET", "/v2/", as(user, password))
+	r.RemoteAddr = fmt.Sprintf("192.0.2.%d:1", host)
+	d.says(r, nil, words...)
+}
+
+func TestFailedBindsAreLimitedAcrossNodesNamesAndRoutes(t *testing.T) {
+	limited(t, func(nodes []*door, _ *ledger, server *countingDirectory) {
+		names := []string{"carla", "CARLA", " carla", "c.smith"}
+		for round := range 4 { // a steady trickle must not add up either
+			var guesses sync.WaitGroup
+			for i := range 24 {
+				d, name, guess := nodes[i%3], names[i%4], fmt.Sprint("guess", round, i)
+				guesses.Go(func() { d.logsInFrom(i, name, guess) })
+				guesses.Go(func() {
+					d.apply(post(url.Values{"grant_type": {"password"}, "username": {name}, "password": {guess + "!"}}.Encode()))
+				})
+			}
+			guesses.Wait()
+			time.Sleep(failureWindow * 2 / 3)
+		}
+		if server.most != 4 {
+			t.Errorf("the directory counted up to %d failures, expected 4", server.most)
+		}
+		nodes[0].logsInFrom(99, "dan", "d", "yes")
+		time.Sleep(failureWindow)
+		nodes[0].logsInFrom(1, "carla", "c", "yes")
+	})
+}
+
+func TestGuessesLeaveAnAttemptForTheAccountsOwner(t *testing.T) {
+	limited(t, func(nodes []*door, _ *ledger, _ *countingDirectory) {
+		guess := func(host int, name string, results ...string) {
+			t.Helper()
+			for i, result := range results {
+				nodes[0].logsInFrom(host, name, fmt.Sprint("guess", host, i), result)
+			}
+		}
+		const wrong, limit = "is wrong", "could lock its directory account"
+		guess(1, "carla", wrong, wrong, wrong, limit)
+		guess(1, "nobody", wrong, wrong, wrong, limit) // U2
+		nodes[1].logsInFrom(2, "carla", "c", "yes")
+
+		// That login has reset the count. Now only the node that knows the password tries it.
+		guess(3, "carla", wrong, wrong, wrong, limit)
+		guess(4, "carla", wrong, limit)
+		time.Sleep(2 * time.Minute)
+		nodes[2].logsInFrom(2, "carla", "c", limit)
+		nodes[1].logsInFrom(2, "carla", "c", "yes")
+		nodes[2].logsInFrom(2, "carla", "c", "yes")
+	})
+}
+
+func TestAnOutdatedPasswordLeavesAttemptsForTheNewOne(t *testing.T) {
+	limited(t, func(nodes []*door, _ *ledger, server *countingDirectory) {
+		for _, d := range nodes {
+			d.logsInFrom(1, "carla", "c", "yes")
+		}
+		server.refused = "c"
+		for i := range 12 {
+			time.Sleep(2 * time.Minute)
+			nodes[i%3].logsInFrom(1, "carla", "c")
+			nodes[i%3].logsInFrom(1, "dan", "outdated")
+		}
+		if server.most > 5 { // three of carla's, and two of dan's
+			t.Errorf("the directory counted %d failures", server.most)
+		}
+		nodes[0].logsInFrom(1, "dan", "d", "yes")
+	})
+}
+
+func TestConcurrentLoginsWithTheRightPasswordAllSucceed(t *testing.T) {
+	limited(t, func(nodes []*door, _ *ledger, _ *countingDirectory) {
+		var logins sync.WaitGroup
+		for i := range 9 {
+			logins.Go(func() { nodes[i%3].logsInFrom(1, []string{"carla", "Carla", "c.smith"}[i/3], "c", "yes") })
+		}
+		logins.Wait()
+	})
+}
+
+func TestWithoutAQuorumANodeContinuesTheCountAlone(t *testing.T) {
+	limited(t, func(nodes []*door, l *ledger, server *countingDirectory) {
+		nodes[0].logsInFrom(1, "carla", "c", "yes")
+		nodes[0].logsInFrom(2, "carla", "guess", "is wrong")
+		l.alone = true
+		for i := range 6 {
+			nodes[1].logsInFrom(3, "carla", fmt.Sprint("guess", i))
+		}
+		if server.most != 3 {
+			t.Errorf("the directory counted %d failures, expected 3", server.most)
+		}
+		nodes[1].logsInFrom(1, "carla", "c", "yes")
+	})
+}
