@@ -98,6 +98,8 @@ func (p pipeline) strangers(t *testing.T) {
 	for symptom, tokens := range map[string][]string{
 		"no robot trusts its claims": {
 			s.token("github", "repository_id", "740"), s.token("github", "ref", "refs/pull/1/merge"), s.token("github", "iss", s.URL+"/gitlab"),
+			s.token("github", "event_name", "pull_request_target"), s.token("github", "event_name", "workflow_run"),
+			s.token("gitlab", "pipeline_source", "merge_request_event"), s.token("circleci", "oidc.circleci.com/vcs-ref", "refs/heads/pull/1"),
 			s.token("gitlab", "project_id", "21"), s.token("gitlab", "ref_protected", "false"),
 			s.token("circleci", "oidc.circleci.com/vcs-origin", "github.com/fork/shop"), s.token("buildkite", "organization_id", "other"),
 		},

@@ -151,6 +151,11 @@ func (a Access) Preview(rights policy.Rights, c *metav1.ApplyPolicy) (*metav1.Po
 	if err == nil && policy.NamesElsewhere(next) {
 		err = a.Elsewhere()
 	}
+	if err == nil && policy.HasExceptions(next) {
+		if err := needsVersion(versionOfSafeguards, a.system); err != nil {
+			return nil, err
+		}
+	}
 	return next, refused(rights, err)
 }
 

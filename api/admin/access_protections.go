@@ -35,8 +35,21 @@ func (r review) delegated(p *metav1.Protection) bool {
 func (r review) weakened(was *metav1.Protection) bool {
 	members := groupsOf(r.after.Policy())
 	return slices.ContainsFunc(was.GetRepositories(), func(repository string) bool {
-		return slices.ContainsFunc(was.GetTags(), func(tag string) bool { return !r.late() && r.loses(was, members, repository, tag) })
+		return slices.ContainsFunc(slices.Concat(was.GetTags(), r.exceptionsTouching(was, repository)), func(tag string) bool {
+			return !r.late() && !policy.MatchesTag(was.GetExceptTags(), tag) && r.loses(was, members, repository, tag)
+		})
 	})
+}
+
+// exceptionsTouching returns the except_tags of the new rules that overlap the tags of a former protection. They are checked
+// separately, because a protection still matches the pattern * when only latest is excepted.
+func (r review) exceptionsTouching(was *metav1.Protection, repository string) (out []string) {
+	for _, now := range r.after.Protections(repository, "") {
+		out = append(out, filter(now.GetExceptTags(), func(except string) bool {
+			return !r.late() && slices.ContainsFunc(was.GetTags(), func(tag string) bool { return componentsOverlap(tag, except) })
+		})...)
+	}
+	return out
 }
 
 // loses says whether it is found, in time, that a tag is left without a protection as strict as one that it had. The repository
@@ -57,7 +70,7 @@ func (r review) exposed(names []string) (out []string) {
 	for _, name := range names {
 		was, _ := find(r.before.Policy().GetProtections(), name)
 		for repository, tag := range r.tagsIn(was.GetRepositories()) {
-			if policy.MatchesTag(was.GetTags(), tag) && r.loses(was, members, repository, tag) {
+			if policy.Protects(was, tag) && r.loses(was, members, repository, tag) {
 				if out = distinct(append(out, repository+":"+tag)); len(out) > namedBound {
 					return append(out[:namedBound], "and more")
 				}

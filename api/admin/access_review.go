@@ -70,7 +70,14 @@ func (r review) warnings() []string {
 		return r.before.Robot(subject).GetRetired() && len(r.accounts.live(subject))+len(r.accounts.trusters(robot)) > 0
 	}))
 	tell("robots that gain rights, and whose secrets or mappings somebody else made", gainers)
-	tell("patterns of tags that look like regular expressions (a dot is a dot, and * alone is any text)", filter(r.written("tags"), likeRegexp.MatchString))
+	tell("robots that trust GitHub jobs of any event, including pull_request_target (add a claim such as `event_name: push`)",
+		namesOf(r.shown.GetRobots(), trustsAnyGitHubEvent))
+	out = append(out, r.limitWarnings(members)...)
+	tell("patterns of tags that look like regular expressions (a dot is a dot, and * alone is any text)",
+		filter(slices.Concat(r.written("tags"), r.written("except_tags")), likeRegexp.MatchString))
+	tell("protections whose except_tags cover all of their tags", namesOf(r.shown.GetProtections(), func(p *metav1.Protection) bool {
+		return !r.late() && !slices.ContainsFunc(p.GetTags(), func(tag string) bool { return policy.Protects(p, tag) })
+	}))
 	tell("protections of a delegated admin that you remove, or take over so that they can no longer change them", r.altered(r.delegated))
 	tell("protections that get weaker or end", weaker)
 	if tags := r.exposed(weaker); len(tags) > 0 {

@@ -50,6 +50,7 @@ func (c *Console) renderProtections(v *visit, form url.Values, why error) error 
 		in, slices.DeleteFunc(now.GetPolicy().GetProtections(), func(p *metav1.Protection) bool { return !in.touches(p.GetRepositories()) }),
 		filled(form,
 			formField{Name: "repositories", Key: "repositories", Required: true}, formField{Name: "tags", Key: "tags", Required: true},
+			formField{Name: "except_tags", Key: "except"},
 			formField{Name: "move", Key: "move", Kind: "check"}, formField{Name: "delete", Key: "delete", Kind: "check"},
 			formField{Name: "name", Key: "protection"}),
 		v.problem(why), c.verbsOn(v, in.Text()),
@@ -99,7 +100,7 @@ func (c *Console) editProtection(v *visit, name string, dryRun bool, edit func(*
 }
 
 func protectionIn(v *visit) *metav1.Protection {
-	p := &metav1.Protection{Repositories: listIn(v.form("repositories")), Tags: listIn(v.form("tags"))}
+	p := &metav1.Protection{Repositories: listIn(v.form("repositories")), Tags: listIn(v.form("tags")), ExceptTags: listIn(v.form("except_tags"))}
 	p.Name = cmp.Or(v.form("name"), shorten(strings.Join(p.GetRepositories(), ",")+":"+strings.Join(p.GetTags(), ","), madeNameBound))
 	if v.form("move") != "" {
 		p.Move = []string{policy.Nobody}
@@ -145,7 +146,7 @@ type liftingPage struct {
 // Seen is the fingerprint of the protection.
 func (p *liftingPage) Seen() string {
 	was := p.Protection
-	return fingerprint(was.GetRepositories(), was.GetTags(), was.GetMove(), was.GetDelete())
+	return fingerprint(was.GetRepositories(), was.GetTags(), was.GetExceptTags(), was.GetMove(), was.GetDelete())
 }
 
 // Back is the list that the visitor came from.

@@ -43,7 +43,9 @@ func ruleFields(r *metav1.Rule) []field {
 }
 
 func protectionFields(p *metav1.Protection) []field {
-	return []field{{"name", &p.Name}, {"repositories", &p.Repositories}, {"tags", &p.Tags}, {"move", &p.Move}, {"delete", &p.Delete}}
+	return []field{
+		{"name", &p.Name}, {"repositories", &p.Repositories}, {"tags", &p.Tags}, {"except_tags", &p.ExceptTags}, {"move", &p.Move}, {"delete", &p.Delete},
+	}
 }
 
 func robotFields(r *metav1.Robot) []field {

@@ -168,7 +168,11 @@ func (p Program) who() *cobra.Command {
 				p.Columns(w, "WHO\tMAY\tRULES\tGROUPS\tNOTES", rows)
 				may := func(who []string) string { return cmp.Or(strings.Join(who, ", "), "whoever the rules allow") }
 				for _, one := range res.GetProtections() {
-					verb.Say(w, "protection %s (tags %s): move: %s; delete: %s", one.GetName(), verb.Cell(one.GetTags()...), may(one.GetMove()), may(one.GetDelete()))
+					tags := verb.Cell(one.GetTags()...)
+					if except := one.GetExceptTags(); len(except) > 0 {
+						tags += " except " + verb.Cell(except...)
+					}
+					verb.Say(w, "protection %s (tags %s): move: %s; delete: %s", one.GetName(), tags, may(one.GetMove()), may(one.GetDelete()))
 				}
 				verb.Warn(w, res.GetWarnings())
 			})

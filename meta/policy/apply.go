@@ -59,21 +59,20 @@ func checkSize(p *metav1.Policy) error {
 	if n := proto.Size(p); n > MaxPolicy {
 		return fmt.Errorf("the rules take %d bytes, at most %d are accepted: join rules with groups and patterns", n, MaxPolicy)
 	}
-	return cmp.Or(checkProjects("rules", p.GetRules(), maxGranting), checkProjects("protections", p.GetProtections(), maxProtecting))
+	return cmp.Or(
+		checkProjects("rules", p.GetRules(), maxGranting, func(r *metav1.Rule) int { return len(r.GetTags()) }),
+		checkProjects("protections", p.GetProtections(), maxProtecting, func(p *metav1.Protection) int { return len(p.GetTags()) + len(p.GetExceptTags()) }))
 }
 
 // checkProjects bounds the patterns that one tag may be compared with.
-func checkProjects[T interface {
-	GetRepositories() []string
-	GetTags() []string
-}](what string, entries []T, most int) error {
+func checkProjects[T interface{ GetRepositories() []string }](what string, entries []T, most int, tagPatterns func(T) int) error {
 	patterns := map[string]int{}
 	for _, e := range entries {
 		for _, p := range e.GetRepositories() {
 			patterns[project(p)]++
 		}
 		for _, name := range projects(e.GetRepositories()) {
-			if patterns[name] += len(e.GetTags()); patterns[name] > most {
+			if patterns[name] += tagPatterns(e); patterns[name] > most {
 				return fmt.Errorf("the %s of %.80q have more than %d patterns of repositories and tags, which is the most: join patterns with *", what, name, most)
 			}
 		}

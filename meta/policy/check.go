@@ -126,7 +126,11 @@ func checkProtection(p *metav1.Protection) error {
 		}
 		return each(field, who, checkWho)
 	}
-	return cmp.Or(patterns("repositories", p.GetRepositories(), CheckPattern), patterns("tags", p.GetTags(), CheckTagPattern),
+	var exceptions error
+	if len(p.GetExceptTags()) > 0 {
+		exceptions = patterns("except_tags", p.GetExceptTags(), CheckTagPattern)
+	}
+	return cmp.Or(patterns("repositories", p.GetRepositories(), CheckPattern), patterns("tags", p.GetTags(), CheckTagPattern), exceptions,
 		exempt("move", p.GetMove()), exempt("delete", p.GetDelete()))
 }
 

@@ -95,12 +95,22 @@ func (r *Rules) Protections(repository, tag string) (out []*metav1.Protection) {
 	for _, key := range [...]string{Everything, project(repository)} {
 		for _, p := range r.protections[key] {
 			met := key != Everything && slices.Contains(p.GetRepositories(), Everything)
-			if !met && Covers(p.GetRepositories(), repository) && (tag == "" || MatchesTag(p.GetTags(), tag)) {
+			if !met && Covers(p.GetRepositories(), repository) && (tag == "" || Protects(p, tag)) {
 				out = append(out, p)
 			}
 		}
 	}
 	return out
+}
+
+// Protects reports whether a tag matches the protection's tags and none of its exceptions.
+func Protects(p *metav1.Protection, tag string) bool {
+	return MatchesTag(p.GetTags(), tag) && !MatchesTag(p.GetExceptTags(), tag)
+}
+
+// HasExceptions reports whether any protection of a policy has except_tags.
+func HasExceptions(p *metav1.Policy) bool {
+	return slices.ContainsFunc(p.GetProtections(), func(p *metav1.Protection) bool { return len(p.GetExceptTags()) > 0 })
 }
 
 // Owner are the patterns that somebody must administer to revoke or disable a subject. For users, and for robots that never

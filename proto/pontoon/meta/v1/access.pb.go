@@ -249,7 +249,9 @@ type Protection struct {
 	Move   []string `protobuf:"bytes,4,rep,name=move,proto3" json:"move,omitempty"`
 	Delete []string `protobuf:"bytes,5,rep,name=delete,proto3" json:"delete,omitempty"`
 	// Set by Apply: the patterns by which its author was admin. Only an admin of all of them changes it.
-	Owner         []string `protobuf:"bytes,6,rep,name=owner,proto3" json:"owner,omitempty"`
+	Owner []string `protobuf:"bytes,6,rep,name=owner,proto3" json:"owner,omitempty"`
+	// Tags that match one of these patterns are not protected by this entry. From version 10 on.
+	ExceptTags    []string `protobuf:"bytes,7,rep,name=except_tags,json=exceptTags,proto3" json:"except_tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -322,6 +324,13 @@ func (x *Protection) GetDelete() []string {
 func (x *Protection) GetOwner() []string {
 	if x != nil {
 		return x.Owner
+	}
+	return nil
+}
+
+func (x *Protection) GetExceptTags() []string {
+	if x != nil {
+		return x.ExceptTags
 	}
 	return nil
 }
@@ -1327,7 +1336,7 @@ const file_pontoon_meta_v1_access_proto_rawDesc = "" +
 	"\x03who\x18\x02 \x03(\tR\x03who\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\tR\x04role\x12\"\n" +
 	"\frepositories\x18\x04 \x03(\tR\frepositories\x12\x12\n" +
-	"\x04tags\x18\x05 \x03(\tR\x04tags\"\x9a\x01\n" +
+	"\x04tags\x18\x05 \x03(\tR\x04tags\"\xbb\x01\n" +
 	"\n" +
 	"Protection\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
@@ -1335,7 +1344,9 @@ const file_pontoon_meta_v1_access_proto_rawDesc = "" +
 	"\x04tags\x18\x03 \x03(\tR\x04tags\x12\x12\n" +
 	"\x04move\x18\x04 \x03(\tR\x04move\x12\x16\n" +
 	"\x06delete\x18\x05 \x03(\tR\x06delete\x12\x14\n" +
-	"\x05owner\x18\x06 \x03(\tR\x05owner\"\xaf\x01\n" +
+	"\x05owner\x18\x06 \x03(\tR\x05owner\x12\x1f\n" +
+	"\vexcept_tags\x18\a \x03(\tR\n" +
+	"exceptTags\"\xaf\x01\n" +
 	"\x05Robot\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x12\n" +
