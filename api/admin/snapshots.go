@@ -23,6 +23,18 @@ type Backups interface {
 	Read(ctx context.Context, by *metav1.Envelope, hold bool, opened func(id string) error, w io.Writer) (*adminv1.WrittenSnapshot, error)
 }
 
+// restoreWarner is implemented by Backups that know why a snapshot may not be enough for a complete restore.
+type restoreWarner interface {
+	RestoreWarnings(context.Context) []string
+}
+
+func (s *snapshots) warnings(ctx context.Context) []string {
+	if w, ok := s.backups.(restoreWarner); ok {
+		return w.RestoreWarnings(ctx)
+	}
+	return nil
+}
+
 // snapshots serves SnapshotService.
 type snapshots struct {
 	ledger  meta.Ledger
@@ -59,7 +71,7 @@ func (s *snapshots) SaveSnapshot(ctx context.Context, req *adminv1.SaveSnapshotR
 			return err
 		}
 		if !proto.Equal(now, last) {
-			if err := stream.Send(&adminv1.SaveSnapshotResponse{Snapshot: now}); err != nil {
+			if err := stream.Send(&adminv1.SaveSnapshotResponse{Snapshot: now, Warnings: s.warnings(ctx)}); err != nil {
 				return err
 			}
 			last = now
@@ -125,7 +137,7 @@ func (s *snapshots) CompleteSnapshot(ctx context.Context, req *adminv1.CompleteS
 		return nil, err
 	}
 	found, err := s.find(ctx, w.GetId())
-	return &adminv1.CompleteSnapshotResponse{Snapshot: found}, err
+	return &adminv1.CompleteSnapshotResponse{Snapshot: found, Warnings: s.warnings(ctx)}, err
 }
 
 func (s *snapshots) ListSnapshots(ctx context.Context, _ *adminv1.ListSnapshotsRequest) (*adminv1.ListSnapshotsResponse, error) {

@@ -62,6 +62,7 @@ func (l *Loaded) Examine(ctx context.Context, h Host, on Occasion) error {
 	e.schedules()
 	e.console()
 	e.newcomer()
+	e.checkSecretSurvives()
 	if on == Asked {
 		before := len(l.keys.notices)
 		e.owner()

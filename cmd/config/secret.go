@@ -22,6 +22,30 @@ func (c *Config) SecretPath() string {
 	return cmp.Or(c.Cluster.SecretFile, filepath.Join(c.Cluster.DataDir, ownSecret))
 }
 
+// SecretAtRisk returns a warning if the cluster secret would be lost together with the data directory, and otherwise "".
+func (c *Config) SecretAtRisk() string {
+	path := c.SecretPath()
+	file, _ := filepath.Abs(path) // without a working directory both are empty, and the warning is given
+	dir, _ := filepath.Abs(c.Cluster.DataDir)
+	if !within(file, dir) {
+		return ""
+	}
+	remedy := "copy it to a safe place outside that directory, and set cluster.secretfile to the copy"
+	if !exists(path) {
+		remedy = "create one outside that directory with `pontoon cluster secret FILE`, and set cluster.secretfile to it"
+	}
+	return fmt.Sprintf("the cluster secret %s is inside cluster.datadir, and backups do not include it. A restore without it loses webhooks, "+
+		"passwords of remotes, ACME keys and the cluster's certificate authority: %s", path, remedy)
+}
+
+// checkSecretSurvives warns if backups are taken that a restore could not fully use.
+func (e *examination) checkSecretSurvives() {
+	if warning := e.SecretAtRisk(); warning != "" && e.Backup.Enabled {
+		e.tell("cluster.secretfile", "%s", warning)
+		e.Warnings = append(e.Warnings, e.keys.notices[len(e.keys.notices)-1])
+	}
+}
+
 // Secrets reads the cluster's secrets; a node that was given none makes one at its first start.
 func (c *Config) Secrets(log *slog.Logger) ([]string, error) {
 	path := c.SecretPath()

@@ -24,6 +24,8 @@ import (
 // backups is this node's part in backups: the keeper that runs while it leads, and the place they go to.
 type backups struct {
 	keeper *backup.Keeper
+	cfg    *config.Config
+	ledger meta.Ledger
 	backupPlace
 }
 
@@ -48,7 +50,7 @@ func newBackups(ctx context.Context, c *config.Config, n *cluster.Node, ledger m
 	if err != nil {
 		return nil, err
 	}
-	r := &backups{backupPlace: place}
+	r := &backups{cfg: c, ledger: ledger, backupPlace: place}
 	cfg := backup.Config{
 		Ledger: ledger, Schedule: c.Backup.Schedule, Keep: int(c.Backup.Keep), KeepFor: c.Backup.KeepFor,
 		Release: releaseName(), Logger: log, Metrics: m, Now: f.Now(),

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -67,14 +68,16 @@ func (a *app) saveInPlace(ctx context.Context, c *client, s snapshotSave) error 
 	line := a.progress()
 	defer line.end()
 	var last *adminv1.Snapshot
+	var warnings []string
 	for stream.Receive() {
-		last = stream.Msg().GetSnapshot()
+		last, warnings = stream.Msg().GetSnapshot(), stream.Msg().GetWarnings()
 		line.show(fmt.Sprintf("snapshot %s: %s", last.GetId(), words.BackupState(last.GetState())))
 	}
 	line.end()
 	if err := stream.Err(); err != nil {
 		return err
 	}
+	verb.Warn(a.err, warnings)
 	return a.show(last, func(w io.Writer) {
 		if last.GetState() != metav1.BackupState_BACKUP_STATE_COMPLETE {
 			_, _ = fmt.Fprintf(w, "asked for snapshot %s\n", last.GetId())
@@ -124,6 +127,7 @@ func (a *app) saveFile(ctx context.Context, c *client, s snapshotSave) (err erro
 	if err := errors.Join(os.Remove(f.Name()), syncDirectory(filepath.Dir(path))); err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
+	verb.Warn(a.err, res.GetWarnings())
 	done := res.GetSnapshot()
 	return a.show(done, func(w io.Writer) {
 		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", done.GetId(), units.Bytes(done.GetSize()), done.GetIndex(), path)

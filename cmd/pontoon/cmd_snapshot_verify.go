@@ -64,6 +64,9 @@ func (a *app) verify(ctx context.Context, what verifying) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, l.Close()) }()
+	if err := a.warnOfMissingSecret(c.Config, l.View()); err != nil {
+		return err
+	}
 	found := &verification{State: stateFrom(l.Loaded), Layers: -1, Bytes: -1, Wrong: []missingLayer{}}
 	if what.blobs || what.deep {
 		if err := a.verifyLayers(ctx, c.Config, l, what.deep, found); err != nil {

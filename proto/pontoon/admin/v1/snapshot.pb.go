@@ -217,8 +217,10 @@ func (x *SaveSnapshotRequest) GetNoWait() bool {
 }
 
 type SaveSnapshotResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Snapshot      *Snapshot              `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Snapshot *Snapshot              `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	// Reasons why the snapshot may not be enough for a complete restore.
+	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -256,6 +258,13 @@ func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
 func (x *SaveSnapshotResponse) GetSnapshot() *Snapshot {
 	if x != nil {
 		return x.Snapshot
+	}
+	return nil
+}
+
+func (x *SaveSnapshotResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -553,8 +562,10 @@ func (x *CompleteSnapshotRequest) GetName() string {
 }
 
 type CompleteSnapshotResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Snapshot      *Snapshot              `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Snapshot *Snapshot              `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	// Reasons why the snapshot may not be enough for a complete restore.
+	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -592,6 +603,13 @@ func (*CompleteSnapshotResponse) Descriptor() ([]byte, []int) {
 func (x *CompleteSnapshotResponse) GetSnapshot() *Snapshot {
 	if x != nil {
 		return x.Snapshot
+	}
+	return nil
+}
+
+func (x *CompleteSnapshotResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -803,9 +821,10 @@ const file_pontoon_admin_v1_snapshot_proto_rawDesc = "" +
 	"\x06sha256\x18\f \x01(\tR\x06sha256\"B\n" +
 	"\x13SaveSnapshotRequest\x12\x12\n" +
 	"\x04hold\x18\x01 \x01(\bR\x04hold\x12\x17\n" +
-	"\ano_wait\x18\x02 \x01(\bR\x06noWait\"N\n" +
+	"\ano_wait\x18\x02 \x01(\bR\x06noWait\"j\n" +
 	"\x14SaveSnapshotResponse\x126\n" +
-	"\bsnapshot\x18\x01 \x01(\v2\x1a.pontoon.admin.v1.SnapshotR\bsnapshot\")\n" +
+	"\bsnapshot\x18\x01 \x01(\v2\x1a.pontoon.admin.v1.SnapshotR\bsnapshot\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\")\n" +
 	"\x13ReadSnapshotRequest\x12\x12\n" +
 	"\x04hold\x18\x01 \x01(\bR\x04hold\"\x85\x01\n" +
 	"\x14ReadSnapshotResponse\x12\x10\n" +
@@ -823,9 +842,10 @@ const file_pontoon_admin_v1_snapshot_proto_rawDesc = "" +
 	"\x06sha256\x18\a \x01(\fR\x06sha256\"j\n" +
 	"\x17CompleteSnapshotRequest\x12;\n" +
 	"\awritten\x18\x01 \x01(\v2!.pontoon.admin.v1.WrittenSnapshotR\awritten\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"R\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"n\n" +
 	"\x18CompleteSnapshotResponse\x126\n" +
-	"\bsnapshot\x18\x01 \x01(\v2\x1a.pontoon.admin.v1.SnapshotR\bsnapshot\"\x16\n" +
+	"\bsnapshot\x18\x01 \x01(\v2\x1a.pontoon.admin.v1.SnapshotR\bsnapshot\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\x16\n" +
 	"\x14ListSnapshotsRequest\"~\n" +
 	"\x15ListSnapshotsResponse\x128\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x1a.pontoon.admin.v1.SnapshotR\tsnapshots\x12+\n" +
