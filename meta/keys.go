@@ -66,6 +66,7 @@ import (
 //	                        name subject                      nothing: the name that an account has
 //	0x98  session           name subject, name id             Session
 //	0x99  session expiry    u64 expiry, name subject, name id nothing: sessions in the order in which they end
+//	0x3c  failed binds      SHA-256 of a directory entry's id FailedBinds
 //	0x40  history           name life, name tag,
 //	                        u64 ^index, u32 ^n                FormerValue; a life is repository@ and 16 hex digits
 //	0x41  claim             name life, digest, key            nothing: the row of history or held index that keeps it
@@ -166,6 +167,8 @@ const (
 	rangeJob     byte = 0x39
 	rangeTrade   byte = 0x3a
 	rangePerson  byte = 0x3b
+
+	rangeFailedBinds byte = 0x3c
 
 	rangeSession       byte = 0x98
 	rangeSessionExpiry byte = 0x99

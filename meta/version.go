@@ -72,6 +72,8 @@ func NeededVersion(c *metav1.Command) uint32 {
 		return versionOfElsewhere
 	case *metav1.Command_NoteAccount, *metav1.Command_ForgetAccount, *metav1.Command_TradeToken:
 		return versionOfElsewhere
+	case *metav1.Command_SwapFailedBinds:
+		return versionOfSafeguards
 	case *metav1.Command_OpenSession, *metav1.Command_EndSession:
 		return versionOfConsole
 	case *metav1.Command_CreateMirror, *metav1.Command_RemoveMirror, *metav1.Command_SteerMirror, *metav1.Command_AdvanceMirror:

@@ -106,6 +106,9 @@ func (a *app) restore(ctx context.Context, r restoring) (err error) {
 	if err := a.settleSecrets(into, r, done.rights); err != nil {
 		return err
 	}
+	if err := a.warnOfMissingSecret(c.Config, into.View()); err != nil {
+		return err
+	}
 	if r.acceptMissing {
 		if err := a.markMissing(ctx, into, store, done); err != nil {
 			return err

@@ -159,6 +159,7 @@ type Command struct {
 	//	*Command_NoteAccount
 	//	*Command_ForgetAccount
 	//	*Command_TradeToken
+	//	*Command_SwapFailedBinds
 	//	*Command_OpenSession
 	//	*Command_EndSession
 	//	*Command_SetFreeze
@@ -776,6 +777,15 @@ func (x *Command) GetTradeToken() *TradeToken {
 	return nil
 }
 
+func (x *Command) GetSwapFailedBinds() *SwapFailedBinds {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SwapFailedBinds); ok {
+			return x.SwapFailedBinds
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetOpenSession() *OpenSession {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_OpenSession); ok {
@@ -1355,6 +1365,10 @@ type Command_TradeToken struct {
 	TradeToken *TradeToken `protobuf:"bytes,132,opt,name=trade_token,json=tradeToken,proto3,oneof"`
 }
 
+type Command_SwapFailedBinds struct {
+	SwapFailedBinds *SwapFailedBinds `protobuf:"bytes,133,opt,name=swap_failed_binds,json=swapFailedBinds,proto3,oneof"`
+}
+
 type Command_OpenSession struct {
 	OpenSession *OpenSession `protobuf:"bytes,230,opt,name=open_session,json=openSession,proto3,oneof"`
 }
@@ -1621,6 +1635,8 @@ func (*Command_NoteAccount) isCommand_Kind() {}
 func (*Command_ForgetAccount) isCommand_Kind() {}
 
 func (*Command_TradeToken) isCommand_Kind() {}
+
+func (*Command_SwapFailedBinds) isCommand_Kind() {}
 
 func (*Command_OpenSession) isCommand_Kind() {}
 
@@ -5370,7 +5386,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xc23\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x934\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5449,7 +5465,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\fnote_account\x18\x82\x01 \x01(\v2\x1c.pontoon.meta.v1.NoteAccountH\x00R\vnoteAccount\x12H\n" +
 	"\x0eforget_account\x18\x83\x01 \x01(\v2\x1e.pontoon.meta.v1.ForgetAccountH\x00R\rforgetAccount\x12?\n" +
 	"\vtrade_token\x18\x84\x01 \x01(\v2\x1b.pontoon.meta.v1.TradeTokenH\x00R\n" +
-	"tradeToken\x12B\n" +
+	"tradeToken\x12O\n" +
+	"\x11swap_failed_binds\x18\x85\x01 \x01(\v2 .pontoon.meta.v1.SwapFailedBindsH\x00R\x0fswapFailedBinds\x12B\n" +
 	"\fopen_session\x18\xe6\x01 \x01(\v2\x1c.pontoon.meta.v1.OpenSessionH\x00R\vopenSession\x12?\n" +
 	"\vend_session\x18\xe7\x01 \x01(\v2\x1b.pontoon.meta.v1.EndSessionH\x00R\n" +
 	"endSession\x12<\n" +
@@ -5891,56 +5908,57 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*NoteAccount)(nil),       // 71: pontoon.meta.v1.NoteAccount
 	(*ForgetAccount)(nil),     // 72: pontoon.meta.v1.ForgetAccount
 	(*TradeToken)(nil),        // 73: pontoon.meta.v1.TradeToken
-	(*OpenSession)(nil),       // 74: pontoon.meta.v1.OpenSession
-	(*EndSession)(nil),        // 75: pontoon.meta.v1.EndSession
-	(*SetFreeze)(nil),         // 76: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),    // 77: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),     // 78: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),     // 79: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),     // 80: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),    // 81: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),   // 82: pontoon.meta.v1.AdvanceWebhooks
-	(*PutAcme)(nil),           // 83: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),  // 84: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),        // 85: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),      // 86: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),       // 87: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),        // 88: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),      // 89: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),         // 90: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),      // 91: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),      // 92: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),      // 93: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),       // 94: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),          // 95: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),       // 96: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),         // 97: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),        // 98: pontoon.meta.v1.EvictImage
-	(*CreateMirror)(nil),      // 99: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),      // 100: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),       // 101: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),     // 102: pontoon.meta.v1.AdvanceMirror
-	(*SetVerdictPolicy)(nil),  // 103: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),        // 104: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),  // 105: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),     // 106: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),       // 107: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),         // 108: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),      // 109: pontoon.meta.v1.SetExemption
-	(*MeasureDay)(nil),        // 110: pontoon.meta.v1.MeasureDay
-	(*Provenance)(nil),        // 111: pontoon.meta.v1.Provenance
-	(*Refusal)(nil),           // 112: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 113: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 114: pontoon.meta.v1.Node
-	(*Part)(nil),              // 115: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 116: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 117: pontoon.meta.v1.Annotation
-	(*Repository)(nil),        // 118: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),         // 119: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 120: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 121: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 122: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 123: pontoon.meta.v1.CycleOutcome
+	(*SwapFailedBinds)(nil),   // 74: pontoon.meta.v1.SwapFailedBinds
+	(*OpenSession)(nil),       // 75: pontoon.meta.v1.OpenSession
+	(*EndSession)(nil),        // 76: pontoon.meta.v1.EndSession
+	(*SetFreeze)(nil),         // 77: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),    // 78: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),     // 79: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),     // 80: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),     // 81: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),    // 82: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),   // 83: pontoon.meta.v1.AdvanceWebhooks
+	(*PutAcme)(nil),           // 84: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),  // 85: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),        // 86: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),      // 87: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),       // 88: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),        // 89: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),      // 90: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),         // 91: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),      // 92: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),      // 93: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),      // 94: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),       // 95: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),          // 96: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),       // 97: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),         // 98: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),        // 99: pontoon.meta.v1.EvictImage
+	(*CreateMirror)(nil),      // 100: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),      // 101: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),       // 102: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),     // 103: pontoon.meta.v1.AdvanceMirror
+	(*SetVerdictPolicy)(nil),  // 104: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),        // 105: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),  // 106: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),     // 107: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),       // 108: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),         // 109: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),      // 110: pontoon.meta.v1.SetExemption
+	(*MeasureDay)(nil),        // 111: pontoon.meta.v1.MeasureDay
+	(*Provenance)(nil),        // 112: pontoon.meta.v1.Provenance
+	(*Refusal)(nil),           // 113: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 114: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 115: pontoon.meta.v1.Node
+	(*Part)(nil),              // 116: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 117: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 118: pontoon.meta.v1.Annotation
+	(*Repository)(nil),        // 119: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),         // 120: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 121: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 122: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 123: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 124: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6004,74 +6022,75 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	71,  // 58: pontoon.meta.v1.Command.note_account:type_name -> pontoon.meta.v1.NoteAccount
 	72,  // 59: pontoon.meta.v1.Command.forget_account:type_name -> pontoon.meta.v1.ForgetAccount
 	73,  // 60: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
-	74,  // 61: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
-	75,  // 62: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
-	76,  // 63: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	77,  // 64: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	78,  // 65: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	79,  // 66: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	80,  // 67: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	81,  // 68: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	82,  // 69: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	83,  // 70: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	84,  // 71: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	85,  // 72: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	86,  // 73: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	87,  // 74: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	88,  // 75: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	89,  // 76: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	90,  // 77: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	91,  // 78: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	92,  // 79: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	93,  // 80: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	94,  // 81: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	95,  // 82: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	96,  // 83: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	97,  // 84: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	98,  // 85: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	99,  // 86: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	100, // 87: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	101, // 88: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	102, // 89: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	103, // 90: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	104, // 91: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	105, // 92: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	106, // 93: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	107, // 94: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	108, // 95: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	109, // 96: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	110, // 97: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	3,   // 98: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 99: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	111, // 100: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	4,   // 101: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	112, // 102: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 103: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 104: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 105: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 106: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 107: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	113, // 108: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	114, // 109: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	115, // 110: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	116, // 111: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 112: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	117, // 113: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 114: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30,  // 115: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	118, // 116: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 117: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	119, // 118: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	120, // 119: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	121, // 120: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	122, // 121: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	123, // 122: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 123: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	124, // [124:124] is the sub-list for method output_type
-	124, // [124:124] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	74,  // 61: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
+	75,  // 62: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
+	76,  // 63: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
+	77,  // 64: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	78,  // 65: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	79,  // 66: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	80,  // 67: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	81,  // 68: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	82,  // 69: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	83,  // 70: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	84,  // 71: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	85,  // 72: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	86,  // 73: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	87,  // 74: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	88,  // 75: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	89,  // 76: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	90,  // 77: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	91,  // 78: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	92,  // 79: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	93,  // 80: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	94,  // 81: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	95,  // 82: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	96,  // 83: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	97,  // 84: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	98,  // 85: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	99,  // 86: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	100, // 87: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	101, // 88: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	102, // 89: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	103, // 90: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	104, // 91: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	105, // 92: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	106, // 93: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	107, // 94: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	108, // 95: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	109, // 96: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	110, // 97: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	111, // 98: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	3,   // 99: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 100: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	112, // 101: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	4,   // 102: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	113, // 103: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 104: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 105: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 106: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 107: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 108: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	114, // 109: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	115, // 110: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	116, // 111: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	117, // 112: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 113: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	118, // 114: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 115: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30,  // 116: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	119, // 117: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 118: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	120, // 119: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	121, // 120: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	122, // 121: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	123, // 122: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	124, // 123: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 124: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	125, // [125:125] is the sub-list for method output_type
+	125, // [125:125] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6156,6 +6175,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_NoteAccount)(nil),
 		(*Command_ForgetAccount)(nil),
 		(*Command_TradeToken)(nil),
+		(*Command_SwapFailedBinds)(nil),
 		(*Command_OpenSession)(nil),
 		(*Command_EndSession)(nil),
 		(*Command_SetFreeze)(nil),
