@@ -24,6 +24,8 @@ import (
 type Config struct {
 	// Addr is host:port of the registry listener. Default 127.0.0.1:5000. Beyond loopback see Exposure.
 	Addr string
+	// Network is the network of Addr: tcp, tcp4 or tcp6. Default tcp.
+	Network string
 	// Listener replaces Addr when set; Run closes it.
 	Listener net.Listener
 	// DebugAddr is host:port of the debug listener (health in detail, metrics, state). Default 127.0.0.1:5001; "none"
@@ -120,6 +122,7 @@ const (
 // withDefaults answers c with every zero field at its default.
 func (c Config) withDefaults() Config {
 	c.Addr = or(c.Addr, "127.0.0.1:5000")
+	c.Network = or(c.Network, "tcp")
 	c.DebugAddr = or(c.DebugAddr, "127.0.0.1:5001")
 	c.SlowRequest = or(c.SlowRequest, 2*time.Second)
 	c.HeaderTimeout = or(c.HeaderTimeout, 10*time.Second)

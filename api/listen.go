@@ -22,12 +22,12 @@ const debugConnections = 256
 func debugPlaces(registry int) int { return min(max(registry/4, 8), debugConnections) }
 
 // listen answers the configured listener, or opens one at addr.
-func listen(ctx context.Context, given net.Listener, addr, field string) (net.Listener, error) {
+func listen(ctx context.Context, given net.Listener, network, addr, field string) (net.Listener, error) {
 	if given != nil {
 		return given, nil
 	}
 	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "tcp", addr)
+	l, err := lc.Listen(ctx, network, addr)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", field, err)
 	}

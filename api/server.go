@@ -138,11 +138,11 @@ func (s *Server) open(ctx context.Context) (registry, debug net.Listener, err er
 	if err = s.Reload(); err != nil {
 		return nil, nil, err
 	}
-	if registry, err = listen(ctx, s.cfg.Listener, s.cfg.Addr, "http.addr"); err != nil {
+	if registry, err = listen(ctx, s.cfg.Listener, s.cfg.Network, s.cfg.Addr, "http.addr"); err != nil {
 		return nil, nil, err
 	}
 	if s.cfg.DebugListener != nil || s.cfg.DebugAddr != debugOff {
-		debug, err = listen(ctx, s.cfg.DebugListener, s.cfg.DebugAddr, "http.debug.addr")
+		debug, err = listen(ctx, s.cfg.DebugListener, "tcp", s.cfg.DebugAddr, "http.debug.addr")
 	}
 	return registry, debug, err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -39,11 +40,11 @@ func spanIn(choice string) (*durationpb.Duration, error) {
 	case "never", "now":
 		return durationpb.New(0), nil
 	}
-	d, err := time.ParseDuration(choice)
-	if err != nil {
+	n, ok := units.ParseDuration(choice)
+	if !ok {
 		return nil, badRequest("act.bad.span")
 	}
-	return durationpb.New(d), nil
+	return durationpb.New(time.Duration(n)), nil
 }
 
 // lastSecret is the newest of a subject's secrets, or nil.

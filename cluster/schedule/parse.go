@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 // ErrNoInterval is wrapped for @every with a time that is not above zero. Releases before this one took it for a second.
@@ -62,14 +64,14 @@ func (s *Schedule) in(zone string) error {
 
 // readEvery takes whole seconds, one at least.
 func (s *Schedule) readEvery(text string) error {
-	d, err := time.ParseDuration(text)
-	if err != nil {
-		return fmt.Errorf("@every: %w", err)
+	n, ok := units.ParseDuration(text)
+	if !ok {
+		return fmt.Errorf("@every: invalid duration %q, expected one such as 6h or 7d", text)
 	}
-	if d <= 0 {
+	if n <= 0 {
 		return fmt.Errorf("@every %s: %w", text, ErrNoInterval)
 	}
-	s.every = max(d.Truncate(time.Second), time.Second)
+	s.every = max(time.Duration(n).Truncate(time.Second), time.Second)
 	return nil
 }
 

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -20,6 +19,7 @@ import (
 	trail "github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
@@ -153,9 +153,12 @@ func (p Program) keep() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var set *adminv1.SetAuditRetentionRequest
 			if len(args) == 1 {
-				keep, err := config.ParseDuration(strings.TrimSuffix(args[0], "d") + "d")
-				if err != nil || keep == 0 {
-					return p.Usage(cmd, "got %q, expected 1 to 3660 days, such as 400d", args[0])
+				keep, err := config.ParseDuration(args[0])
+				if err != nil {
+					keep, err = config.ParseDuration(args[0] + "d") // a bare number counts days
+				}
+				if err != nil || keep <= 0 || keep%day != 0 || units.MinutesWarning(args[0]) != "" {
+					return p.Usage(cmd, "got %q, expected 1 to 3660 days, such as 400d or 52w; a month is 30d", args[0])
 				}
 				set = &adminv1.SetAuditRetentionRequest{Keep: durationpb.New(keep)}
 			}

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	trail "github.com/pontoon-registry/pontoon/cluster/audit"
-	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -133,15 +132,11 @@ func (once) Type() string   { return "string" }
 type moment struct{ into **timestamppb.Timestamp }
 
 func (m moment) Set(text string) error {
-	if t, ok := verb.ParseTime(text, time.UTC); ok {
-		*m.into = timestamppb.New(t)
-		return nil
-	}
-	ago, err := config.ParseDuration(text)
-	if err != nil || ago < 0 {
+	t, ok := verb.ParseTimeOrAge(text, time.Now(), time.UTC)
+	if !ok {
 		return errors.New("expected so long ago (30d, 12h), a day (2026-11-01) or a time (2026-11-01T09:00:00+01:00)")
 	}
-	*m.into = timestamppb.New(time.Now().Add(-ago))
+	*m.into = timestamppb.New(t)
 	return nil
 }
 

@@ -101,6 +101,7 @@ type S3Config struct {
 // HTTPConfig is section http.
 type HTTPConfig struct {
 	Addr, Host     string
+	Net            string
 	RelativeURLs   bool
 	DrainTimeout   time.Duration
 	DrainDelay     time.Duration
@@ -286,10 +287,11 @@ func Parse(path string, body []byte, h Host) (*Loaded, error) {
 	c.settle(k)
 	k.refuse()
 	c.check(k)
+	k.warnOfUnits(k.keys)
 	if len(k.problems) > 0 {
 		return nil, &Error{Problems: k.problems}
 	}
-	return &Loaded{Config: c, File: path, Notices: k.notices, keys: k}, nil
+	return &Loaded{Config: c, File: path, Notices: k.notices, Warnings: k.warnings, keys: k}, nil
 }
 
 func readBounded(path string) ([]byte, error) {

@@ -31,6 +31,8 @@ type key struct {
 	wish *wish
 	// def is the default as it would be written; empty is the field's zero.
 	def string
+	// written is the value in effect as the file or the environment spelled it; empty for a default.
+	written string
 	// zero says that 0 leaves it open, as distribution has it.
 	zero bool
 	// narrows says that more get in without a value, so that an empty one is taken for a mistake.
@@ -72,6 +74,8 @@ type keyring struct {
 	hidden   map[string]bool
 	problems []Problem
 	notices  []string
+	// warnings are the notices about probable mistakes.
+	warnings []string
 	// noIntervals are schedules that Examine judges: it knows whether the node is new.
 	noIntervals []noInterval
 }
@@ -157,6 +161,7 @@ func (k *keyring) set(key *key, n *yaml.Node, where string) {
 	path, n := key.path, trimmed(n)
 	inFile, before := k.named(path) && !isVariable(k.source[path]), fmt.Sprint(key.into.plain())
 	k.mark(path, where)
+	key.written = n.Value
 	switch {
 	case k.sections[path] && len(n.Value) > wordBound:
 		k.problem(path, "got %s, expected a section with keys such as %s", notASection(n), k.example(path))
@@ -173,6 +178,7 @@ func (k *keyring) set(key *key, n *yaml.Node, where string) {
 // unsay takes back what was said of a key before, if it may be empty; of others nothing is said, and they stay as they are.
 func (k *keyring) unsay(key *key) {
 	if key.def == "" && key.into.set(scalar("")) == nil {
+		key.written = ""
 		delete(k.source, key.path)
 	}
 }

@@ -137,6 +137,7 @@ func httpKeys(c *Config) []key {
 		{path: "http.addr", into: text{&h.Addr, hostPort}, def: "127.0.0.1:5000"},
 		{path: "http.host", into: text{&h.Host, noLogin}, doc: "URL that clients use; default: answers hold relative locations"},
 		{path: "http.relativeurls", into: flag{&h.RelativeURLs}, def: "false", doc: "relative locations although http.host is set"},
+		{path: "http.net", into: text{&h.Net, listenNetwork}, def: "tcp", doc: "tcp4 or tcp6 restricts http.addr to one IP version"},
 		{path: "http.draintimeout", into: span{&h.DrainTimeout, time.Second, day}, def: "1m", zero: true,
 			doc: "how long running requests are awaited at the end"},
 		{path: "http.drain.delay", into: span{&h.DrainDelay, 0, 5 * time.Minute}, def: "5s",

@@ -33,7 +33,7 @@ func entryKeys(section string, e *oidc.Entry, p *oidc.People) []key {
 		{path: "jwks", into: text{&e.JWKS, noLogin}},
 		{path: "ca", into: text{&e.CA, nil}, file: fileCA},
 		{path: "bearerfile", into: text{&e.BearerFile, nil}, file: "put the token there, or correct the path"},
-		{path: "lifetime", into: days{span{&e.Lifetime, time.Minute, 90 * day}}},
+		{path: "lifetime", into: span{&e.Lifetime, time.Minute, 90 * day}},
 		{path: "people.allow", into: table{&p.Allow}},
 		{path: "people.usernameclaim", into: text{&p.UsernameClaim, nil}},
 		{path: "people.groupsclaim", into: text{&p.GroupsClaim, nil}},
@@ -43,16 +43,6 @@ func entryKeys(section string, e *oidc.Entry, p *oidc.People) []key {
 		{path: "people.publishedsecret", into: text{&p.PublishedSecret, nil}, secret: true},
 	}
 	return keysBelow(section, keys)
-}
-
-// days is a span that may be written as 7d too.
-type days struct{ span }
-
-func (v days) set(n *yaml.Node) error {
-	if d, err := ParseDuration(n.Value); err == nil {
-		n = scalar(short(d))
-	}
-	return v.span.set(n)
 }
 
 // issuers is the list of auth.oidc.

@@ -69,7 +69,6 @@ func refusedKeys() map[string]refusal {
 		"reporting.bugsnag":           {reporting, wish{by: "apikey"}},
 		"reporting.newrelic":          {reporting, wish{by: "licensekey"}},
 		"policy":                      {later, wish{}},
-		"http.net":                    {"listeners are TCP: let a proxy listen at the socket", wish{usual: "tcp"}},
 		"http.prefix":                 {"the registry is always served at /v2/: give it a host name of its own", wish{usual: "/"}},
 		"auth.silly":                  {"use htpasswd, or say auth: none", chosen},
 		"storage.inmemory":            {"acknowledged layers must survive a restart: " + driver, chosen},

@@ -44,7 +44,7 @@ func storesKeys() []key {
 func (c *OldStoreConfig) keys(section string) []key {
 	keys := []key{
 		{path: "name", into: text{&c.Name, label}},
-		{path: "bandwidth", into: amount{&c.Bandwidth, 1 << 10, 1 << 40}, def: "32MiB"},
+		{path: "bandwidth", into: rate{amount{&c.Bandwidth, 1 << 10, 1 << 40}}, def: "32MiB"},
 		{path: "redirect.disable", into: flag{&c.Storage.RedirectDisable}},
 	}
 	for _, path := range []string{"delete", "maintenance", "cache", "tag"} {

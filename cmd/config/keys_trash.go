@@ -2,10 +2,7 @@ package config
 
 import (
 	"cmp"
-	"fmt"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -56,19 +53,4 @@ func (t TrashConfig) settings() *metav1.Trash {
 		out.Windows = append(out.Windows, window)
 	}
 	return out
-}
-
-// ParseDuration is time.ParseDuration with whole days before the other units, as in 14d and 1d12h.
-func ParseDuration(s string) (time.Duration, error) {
-	const mostDays = 36500
-	number, rest, found := strings.Cut(strings.TrimSpace(s), "d")
-	if !found {
-		return time.ParseDuration(number)
-	}
-	days, err := strconv.ParseUint(number, 10, 16)
-	part, partErr := time.ParseDuration(cmp.Or(rest, "0"))
-	if err != nil || partErr != nil || days > mostDays || part < 0 || part >= day {
-		return 0, fmt.Errorf("got %q, expected a duration such as 14d, 1d12h or 30m", s)
-	}
-	return time.Duration(days)*day + part, nil
 }

@@ -29,7 +29,7 @@ func TestTheWindowsOfTheTrashReachTheCluster(t *testing.T) {
 
 func TestWrongWindowsAndIgnoredPullersAreRefused(t *testing.T) {
 	for key, values := range map[string][]string{
-		"trash.keep":     {"14", "-1h", "2w", "3651d", "1d-1h", "1.5d", "d"},
+		"trash.keep":     {"14", "-1h", "6mo", "3651d", "522w", "1d-1h", "d"},
 		"trash.patterns": {"ci/**", "=1d", "ci/**=", "ci/**:=1d", "CI=1d", "ci=-1h"},
 		"pulls.ignore":   {"mirror", "agent:", "agent:*", "agent: trivy", "robot:", "user:*", "group:ci"},
 	} {

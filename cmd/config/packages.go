@@ -103,7 +103,7 @@ func (c *Config) ForAPI(h Host, trust *cluster.Trust, m *api.Metrics, log *slog.
 		return api.Config{}, err
 	}
 	return api.Config{
-		Addr: c.HTTP.Addr, DebugAddr: c.HTTP.DebugAddr, MetricsPath: c.HTTP.metricsPath(), H2C: c.HTTP.H2C, Metrics: m, Log: log,
+		Addr: c.HTTP.Addr, Network: c.HTTP.Net, DebugAddr: c.HTTP.DebugAddr, MetricsPath: c.HTTP.metricsPath(), H2C: c.HTTP.H2C, Metrics: m, Log: log,
 		AccessLogOff: c.Log.AccessLogDisabled, SlowRequest: c.Log.SlowRequest,
 		TLS: tls, Headers: c.HTTP.Headers, Host: c.HTTP.Host, RelativeURLs: c.HTTP.RelativeURLs,
 		ProxyTrusted: trusted, ForwardedTrusted: proxies,

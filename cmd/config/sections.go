@@ -68,6 +68,7 @@ func (k *keyring) entry(section string, keys []key, n *yaml.Node) *keyring {
 // keep takes over what was found in an entry.
 func (v *sections) keep(k *keyring, section string, one *keyring) {
 	k.source, k.problems = one.source, append(k.problems, one.problems...)
+	k.warnOfUnits(one.keys)
 	entry := map[string]any{}
 	for _, key := range one.keys {
 		if key.class != honoured {

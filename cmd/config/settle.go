@@ -15,6 +15,7 @@ func (c *Config) settle(k *keyring) {
 	k.locateFiles()
 	k.settleMisplaced()
 	c.settleOld(k)
+	c.settleNetwork(k)
 	c.Storage.Driver = k.choose("storage", "filesystem", "filesystem", "s3")
 	c.Auth.settle(k)
 	plain := c.HTTP.TLS.Mode == "none" // said, not chosen

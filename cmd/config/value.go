@@ -178,6 +178,18 @@ func (v amount) set(n *yaml.Node) error {
 
 func (v amount) plain() any { return bytesOf(*v.at) }
 
+// rate is a number of bytes per second within bounds, such as 32MiB/s or 100Mbit/s.
+type rate struct{ amount }
+
+func (v rate) set(n *yaml.Node) error {
+	size, _, ok := units.ParseRate(n.Value)
+	if n.Kind != yaml.ScalarNode || !ok || size < v.min || size > v.max {
+		return expected(n, "a rate from %s/s to %s/s, such as 32MiB/s or 100Mbit/s", bytesOf(v.min), bytesOf(v.max))
+	}
+	*v.at = size
+	return nil
+}
+
 // bytesOf writes bytes exactly, in the largest unit that divides them.
 func bytesOf(n int64) string {
 	for _, u := range []struct {
@@ -201,6 +213,15 @@ func (v odd) set(n *yaml.Node) error {
 	return v.number.set(n)
 }
 
+// ParseDuration parses a duration such as 30s, 1d12h or 2w. See units.ParseDuration for the syntax.
+func ParseDuration(s string) (time.Duration, error) {
+	n, ok := units.ParseDuration(s)
+	if !ok {
+		return 0, fmt.Errorf("got %q, expected a duration such as 14d, 1d12h or 30m", s)
+	}
+	return time.Duration(n), nil
+}
+
 // span is a duration within bounds.
 type span struct {
 	at       *time.Duration
@@ -208,9 +229,9 @@ type span struct {
 }
 
 func (v span) set(n *yaml.Node) error {
-	d, err := time.ParseDuration(n.Value)
+	d, err := ParseDuration(n.Value)
 	if n.Kind != yaml.ScalarNode || err != nil || d < v.min || d > v.max {
-		return expected(n, "a duration from %s to %s, such as 30s or 1h", short(v.min), short(v.max))
+		return expected(n, "a duration from %s to %s, such as 30s, 1h or 1d", short(v.min), short(v.max))
 	}
 	*v.at = d
 	return nil

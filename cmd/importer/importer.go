@@ -77,7 +77,7 @@ func (p Program) command(cmd *cobra.Command, o *options) *cobra.Command {
 	flags.BoolVar(&o.overwrite, "overwrite", false, "move tags that name another image here")
 	flags.BoolVar(&o.dry, "dry-run", false, "show what would be copied, and change nothing")
 	flags.IntVar(&o.parallel, "parallel", 8, "how many images, and how many layers, are copied at once")
-	flags.DurationVar(&o.patience, "patience", time.Minute, "how long to wait for a side that is down or limits its callers")
+	flags.Var(verb.Duration(&o.patience, time.Minute), "patience", "how long to wait for a side that is down or limits its callers")
 	return cmd
 }
 

@@ -155,6 +155,9 @@ func broken(err error) error {
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("the archive is cut short, or is no tar")
+	case errors.Is(err, zstd.ErrWindowSizeExceeded), errors.Is(err, zstd.ErrDecoderSizeExceeded):
+		return fmt.Errorf("the archive was compressed with a zstd window above the limit of %s: "+
+			"import it with `zstd -dc --long=31 FILE | pontoon import layout -`", units.Bytes(maxWindow))
 	case errors.Is(err, tar.ErrHeader):
 		return errors.New("the archive is damaged, or is no tar")
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -56,7 +57,7 @@ func (p Program) onceRule(cmd *cobra.Command, pattern, age string) (_ *metav1.Re
 		if after, err = config.ParseDuration(age); err != nil || after <= 0 {
 			return nil, p.Usage(cmd, "--%s: got %q, expected an age such as 30d or 12h", olderThan, age)
 		}
-		if strings.HasSuffix(strings.TrimSpace(age), "m") && !strings.ContainsAny(age, "dh") { // with --yes a warning would come too late
+		if units.MinutesWarning(age) != "" { // with --yes a warning would come too late
 			return nil, p.Usage(cmd, "--%s: %s could be months or minutes: write %.0fd for months, or %.0fs for minutes",
 				olderThan, age, after.Minutes()*daysOfMonth, after.Seconds())
 		}

@@ -43,6 +43,7 @@ func (p Program) lifetime(cmd *cobra.Command, span, until string) (*durationpb.D
 		return nil, p.Usage(cmd, "a %s has an end: expected either --for or --until", cmd.Name())
 	}
 	if ttl, err := config.ParseDuration(span); err == nil && ttl > 0 {
+		verb.WarnOfMinutes(cmd.ErrOrStderr(), "for", span)
 		return durationpb.New(ttl), nil
 	}
 	if end, ok := verb.ParseTime(until, time.Local); ok && time.Until(end) > 0 {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"runtime/debug"
 	"slices"
-	"time"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -20,6 +19,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -97,9 +97,10 @@ func (p Program) planText(res *plan) func(io.Writer) {
 // verdictTable writes as Columns does, without keeping a cell: for a long plan that takes more CPU than judging it.
 func (p Program) verdictTable(w io.Writer, verdicts []*adminv1.Verdict) {
 	const gap = 2
-	widths := [...]int{len("ACTION"), len("TAG"), len(time.DateTime), len("RULE")}
+	widths := [...]int{len("ACTION"), len("TAG"), len("PUSHED"), len("RULE")}
 	for _, v := range verdicts {
 		widths[1], widths[3] = max(widths[1], len(v.GetRepository())+1+len(v.GetTag())), max(widths[3], len(v.GetRule()))
+		widths[2] = max(widths[2], len(p.When(v.GetPushed())))
 	}
 	var line []byte
 	spaces := bytes.Repeat([]byte{' '}, slices.Max(widths[:])+gap)
@@ -117,7 +118,7 @@ func (p Program) verdictTable(w io.Writer, verdicts []*adminv1.Verdict) {
 		if v.GetRemove() {
 			action = "remove"
 		}
-		write(action, v.GetRepository()+":"+v.GetTag(), p.When(v.GetPushed()), verb.Cell(v.GetRule()), v.GetReason())
+		write(action, v.GetRepository()+":"+v.GetTag(), p.When(v.GetPushed()), verb.Cell(v.GetRule()), units.Escape(v.GetReason()))
 	}
 }
 

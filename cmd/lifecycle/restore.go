@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -214,11 +213,10 @@ type moment struct{ into *adminv1.RestoreRequest }
 
 func (m moment) Set(text string) error {
 	m.into.ToIndex, m.into.ToTime = 0, nil
+	now := time.Now()
 	if index, err := strconv.ParseUint(text, 10, 64); err == nil && index > 0 {
 		m.into.ToIndex = index
-	} else if ago, err := config.ParseDuration(text); err == nil && ago > 0 {
-		m.into.ToTime = timestamppb.New(time.Now().Add(-ago))
-	} else if t, ok := verb.ParseTime(text, time.Local); ok {
+	} else if t, ok := verb.ParseTimeOrAge(text, now, time.Local); ok && !t.Equal(now) {
 		m.into.ToTime = timestamppb.New(t)
 	} else {
 		return errors.New("expected an index (48213), a time (2026-11-20T09:00:00+01:00) or so long ago (2h, 3d)")

@@ -122,7 +122,7 @@ func (d draft) save(cmd *cobra.Command, c verb.Consent, path string) error {
 		return err
 	}
 	ok, err := d.agreed(cmd, c, &adminv1.SetRetentionResponse{Revision: revision + 1}, func(w io.Writer) {
-		verb.Say(w, "%swould change revision %d", preview, revision)
+		verb.Say(w, "%swould change revision %d", verb.Lines(preview), revision)
 		preview = "" // it is shown once
 	})
 	if d.JSON() {
@@ -135,7 +135,7 @@ func (d draft) save(cmd *cobra.Command, c verb.Consent, path string) error {
 	if err != nil {
 		return err
 	}
-	return d.Show(res, func(w io.Writer) { verb.Say(w, "%sset as revision %d", preview, res.GetRevision()) })
+	return d.Show(res, func(w io.Writer) { verb.Say(w, "%sset as revision %d", verb.Lines(preview), res.GetRevision()) })
 }
 
 // changes asks the node whether setting a policy would change anything.

@@ -3,13 +3,13 @@ package mirror
 import (
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/cmd/verb"
-	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -38,7 +38,7 @@ func (p Program) create() *cobra.Command {
 		Args: p.Exactly(3), PreRunE: p.Filled("tag", "except-tag", "schedule", "overwrite", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
-			if err := w.fill(req.GetRule(), args[1], args[2]); err != nil {
+			if err := w.fill(cmd.ErrOrStderr(), req.GetRule(), args[1], args[2]); err != nil {
 				return p.Usage(cmd, "%v", err)
 			}
 			res, err := call(cmd, p, client.CreateMirror, req)
@@ -63,13 +63,13 @@ func (p Program) create() *cobra.Command {
 	f.BoolVar(&w.noEvents, "no-events", false, "do not follow each push")
 	f.StringVar(&w.overwrite, "overwrite", overwrites[0], "move a tag that differs at the target: always, never, or older, which leaves one that a Pontoon got later")
 	f.BoolVar(&rule.Deletes, "delete", false, "delete at the target the tags that somebody deletes here")
-	f.StringVar(&w.bandwidth, "bandwidth", "", "at most this `SIZE` a second, such as 20MiB")
+	f.StringVar(&w.bandwidth, "bandwidth", "", "at most this `RATE`, such as 20MiB/s or 100Mbit/s")
 	f.Float64Var(&rule.RequestsPerSecond, "requests", 0, "at most so many requests a second")
 	f.BoolVar(&req.Paused, "paused", false, "copy nothing until pontoon mirror resume")
 	return cmd
 }
 
-func (w wish) fill(rule *metav1.MirrorRule, source, target string) error {
+func (w wish) fill(warnings io.Writer, rule *metav1.MirrorRule, source, target string) error {
 	if strings.Contains(source+" "+target, "://") {
 		return errors.New("got a URL, expected the name of a remote before the colon: `pontoon remote add` makes one")
 	}
@@ -90,9 +90,10 @@ func (w wish) fill(rule *metav1.MirrorRule, source, target string) error {
 	if w.bandwidth == "" {
 		return nil
 	}
-	var ok bool
-	if rule.BytesPerSecond, ok = units.ParseBytes(strings.TrimSuffix(w.bandwidth, "/s")); !ok || rule.GetBytesPerSecond() == 0 {
-		return fmt.Errorf("--bandwidth: got %q, expected bytes a second with their unit, such as 20MiB", w.bandwidth)
+	n, err := verb.ParseBandwidth(warnings, w.bandwidth)
+	if err == nil && n == 0 {
+		return errors.New("--bandwidth: got 0, expected a rate such as 20MiB/s; omit the flag for no limit")
 	}
-	return nil
+	rule.BytesPerSecond = n
+	return err
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -58,6 +59,6 @@ func Verb(p Program) *cobra.Command {
 			return h.run(cmd.Context(), wait)
 		},
 	}
-	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "how long to wait; the pod's grace period must hold this and the node's drain")
+	cmd.Flags().Var(verb.Duration(&wait, 10*time.Minute), "wait", "how long to wait; the pod's grace period must hold this and the node's drain")
 	return cmd
 }

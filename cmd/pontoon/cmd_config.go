@@ -99,7 +99,7 @@ func newConfigPrint(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = a.out.Write(body)
+			_, err = a.raw.out.Write(body) // escaping would change the values of the file
 			return err
 		},
 	}

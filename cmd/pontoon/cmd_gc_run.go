@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/api/words"
-	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -48,7 +48,7 @@ func newGCRun(a *app) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.gcRun(cmd, r) },
 	}
 	cmd.Flags().BoolVar(&r.wait, "wait", false, "wait until the cycle has ended; 1 if it left something undone")
-	cmd.Flags().StringVar(&r.giveUp, "give-up-restore-before", "", "give up backups of states before this time")
+	cmd.Flags().StringVar(&r.giveUp, "give-up-restore-before", "", "give up backups of states before this time (local unless it has a zone) or age")
 	cmd.Flags().BoolVarP(&r.yes, "yes", "y", false, "give backups up without asking")
 	cmd.Flags().BoolVar(&r.dry, "dry-run", false, "list what would go, and change nothing")
 	return cmd
@@ -64,6 +64,7 @@ func (a *app) gcRun(cmd *cobra.Command, r gcRun) error {
 		if before, err = parseMoment(r.giveUp, time.Now()); err != nil {
 			return usage(cmd, "--give-up-restore-before: %s", err)
 		}
+		verb.WarnOfMinutes(a.err, "give-up-restore-before", r.giveUp)
 	}
 	c, err := a.dial(cmd.Context())
 	if err != nil {
@@ -80,16 +81,10 @@ func (a *app) gcRun(cmd *cobra.Command, r gcRun) error {
 	return a.gcCycle(cmd.Context(), c, r.wait)
 }
 
-// parseMoment reads a time in the past: now, a duration ago, a day, or RFC 3339.
+// parseMoment parses a time or an age, and rejects a time in the future.
 func parseMoment(s string, now time.Time) (time.Time, error) {
-	at := now
-	if ago, err := config.ParseDuration(s); err == nil && ago >= 0 {
-		at = now.Add(-ago)
-	} else if day, err := time.ParseInLocation(time.DateOnly, s, now.Location()); err == nil {
-		at = day
-	} else if full, err := time.Parse(time.RFC3339, s); err == nil {
-		at = full
-	} else if s != "now" {
+	at, ok := verb.ParseTimeOrAge(s, now, now.Location())
+	if !ok {
 		return time.Time{}, fmt.Errorf("got %q, expected now, a duration ago such as 72h, a day such as 2026-11-20, or a time such as 2026-11-20T15:04:05Z", s)
 	}
 	if at.After(now) {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -47,8 +48,8 @@ func newLockAcquire(a *app) *cobra.Command {
 			return a.acquire(cmd.Context(), w, args[1:])
 		},
 	}
-	cmd.Flags().DurationVar(&w.ttl, "ttl", 30*time.Second, "how long the lock is held unless it is renewed, 1s to 24h")
-	cmd.Flags().DurationVar(&w.wait, "wait", 0, "how long to wait while somebody else holds it")
+	cmd.Flags().Var(verb.Duration(&w.ttl, 30*time.Second), "ttl", "how long the lock is held unless it is renewed, 1s to 24h")
+	cmd.Flags().Var(verb.Duration(&w.wait, 0), "wait", "how long to wait while somebody else holds it")
 	cmd.Flags().StringVar(&w.holder, "holder", "", "who says it holds the lock (default: the user)")
 	return cmd
 }
@@ -139,7 +140,7 @@ func newLockRenew(a *app) *cobra.Command {
 			return a.show(res, func(w io.Writer) { _, _ = fmt.Fprintf(w, "renewed for %s\n", res.GetTtl().AsDuration()) })
 		},
 	}
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "for how long (default: as it was acquired)")
+	cmd.Flags().Var(verb.Duration(&ttl, 0), "ttl", "for how long (default: as it was acquired)")
 	return cmd
 }
 

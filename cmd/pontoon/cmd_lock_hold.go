@@ -79,7 +79,7 @@ func keep(ctx context.Context, c *client, w wanted, g grant, lose context.Cancel
 // child runs the command with the lock in its environment; its exit code becomes ours.
 func (a *app) child(ctx context.Context, w wanted, g grant, command []string) error {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.in, a.out, a.err
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.raw.in, a.raw.out, a.raw.err
 	cmd.Env = append(os.Environ(), "PONTOON_LOCK_NAME="+w.name, "PONTOON_LOCK_TOKEN="+strconv.FormatUint(g.token, 10))
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = killDelay

@@ -60,7 +60,7 @@ func (a *app) settleSecrets(into *cluster.Restoration, r restoring, rights *rest
 // askToRevoke has no default: one answer stops every pipeline, the other may let a thief in. A script's input is not read.
 func (o *printer) askToRevoke(rights *restoredRights) (bool, error) {
 	_, _ = io.WriteString(o.err, rights.origin()) // the answer decides, not the question
-	if terminal(o.in) && terminal(o.err) {
+	if terminal(o.in) && terminal(o.raw.err) {
 		_, _ = fmt.Fprintf(o.err, "Revoke all robots' secrets and personal tokens (%d)? [y/n] ", rights.Secrets)
 		line, _ := bufio.NewReader(io.LimitReader(o.in, 1024)).ReadString('\n')
 		switch strings.ToLower(strings.TrimSpace(line)) {

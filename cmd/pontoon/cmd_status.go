@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -50,7 +51,7 @@ func newStatus(a *app) *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().DurationVar(&w.wait, "wait", 0, "how long to wait until the node is ready, and as many may fail as --tolerance says")
+	cmd.Flags().Var(verb.Duration(&w.wait, 0), "wait", "how long to wait until the node is ready, and as many may fail as --tolerance says")
 	cmd.Flags().IntVar(&w.tolerance, "tolerance", 0, "how many more nodes must be free to fail (default: it is not asked)")
 	return cmd
 }

@@ -281,7 +281,7 @@ func TestMomentsArePastAndManyForms(t *testing.T) {
 			t.Errorf("%s: got %v, %v", text, got, err)
 		}
 	}
-	for _, bad := range []string{"", "-1h", "yesterday", "2026-11-27", "26.11.2026", "2026-11-26 11:00"} {
+	for _, bad := range []string{"", "-1h", "yesterday", "2026-11-27", "26.11.2026", "2026-11-26 13:00"} {
 		if got, err := parseMoment(bad, now); err == nil {
 			t.Errorf("%q: got %v", bad, got)
 		}

@@ -113,7 +113,7 @@ func say(w io.Writer, err error) {
 	if wrong := (*usageError)(nil); !errors.As(err, &wrong) || strings.TrimSuffix(first, ":") != "pontoon" { // usage names the program
 		text = "pontoon: " + text
 	}
-	_, _ = fmt.Fprintln(w, redact.Text(text))
+	_, _ = fmt.Fprintln(w, escapeLines(redact.Text(text)))
 }
 
 // sentence is an error for people: a call's error without its code in front.

@@ -56,7 +56,7 @@ func main() {
 
 // run is the whole program.
 func run(ctx context.Context, args []string, io stdio) error {
-	root := newRoot(&app{printer: printer{stdio: io}, process: process{Host: config.ThisHost(), exit: os.Exit}})
+	root := newRoot(&app{printer: newPrinter(io), process: process{Host: config.ThisHost(), exit: os.Exit}})
 	root.SetArgs(args)
 	return root.ExecuteContext(ctx)
 }

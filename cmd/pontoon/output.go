@@ -16,11 +16,15 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 // printer tells people or scripts what a verb has to say.
 type printer struct {
 	stdio
+	// raw has the same streams without escaping, for terminal control, child processes and the log of a node.
+	raw stdio
 	// output is text or json.
 	output string
 }
@@ -60,22 +64,26 @@ func (o *printer) showJSON(v any) error {
 	return enc.Encode(v)
 }
 
-// columns writes rows as a table.
+// columns writes rows as a table. Cells are escaped, so that a cell cannot add a column or a row.
 func columns(w io.Writer, head string, rows [][]string) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprintln(tw, head) // w is a buffer, which keeps its error
 	for _, row := range rows {
-		_, _ = fmt.Fprintln(tw, strings.Join(row, "\t"))
+		cells := make([]string, len(row))
+		for i, cell := range row {
+			cells[i] = units.Escape(cell)
+		}
+		_, _ = fmt.Fprintln(tw, strings.Join(cells, "\t"))
 	}
 	_ = tw.Flush()
 }
 
-// when writes a time for people.
+// when formats a time in the local zone, with its offset. Every flag that takes a time accepts the result.
 func when(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return "-"
 	}
-	return t.AsTime().Local().Format(time.DateTime)
+	return t.AsTime().Local().Format(time.DateTime + "Z07:00")
 }
 
 // dash stands for an empty column.

@@ -6,6 +6,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 // progress is one line that is written over, for somebody who watches a terminal; for all others it does nothing. Safe for
@@ -27,8 +29,8 @@ const (
 
 func (o *printer) progress() *progress {
 	p := &progress{}
-	if terminal(o.err) && !o.json() {
-		p.out = o.err
+	if terminal(o.raw.err) && !o.json() {
+		p.out = o.raw.err
 	}
 	return p
 }
@@ -67,6 +69,7 @@ func (p *progress) count(what string, done, all int64, unit func(int64) string) 
 // write is for whoever holds mu.
 func (p *progress) write(text string) {
 	if p.out != nil {
+		text = units.Escape(text)
 		_, _ = fmt.Fprintf(p.out, "\r\x1b[K%s", text[:min(len(text), lineBound)]) // a terminal that is gone misses nothing
 		p.drawn, p.shown = time.Now(), true
 	}

@@ -76,7 +76,9 @@ func newRoot(a *app) *cobra.Command {
 	root.AddCommand(a.browse().Project())
 	root.AddCommand(access.Verbs(a.program())...)
 	root.AddCommand(a.lifecycle().Verbs()...)
-	root.AddCommand(setup.Verb(setup.Program{Usage: usage, JSON: a.json, ShowJSON: a.showJSON}))
+	wizard := setup.Verb(setup.Program{Usage: usage, JSON: a.json, ShowJSON: a.showJSON})
+	wizard.SetErr(a.raw.err) // its prompts control the terminal
+	root.AddCommand(wizard)
 	root.AddCommand(login.Verbs(login.Program{Frame: a.frame(), JSON: a.json, ShowJSON: a.showJSON})...)
 	root.AddCommand(newCertificate(a), newDoctor(a), newAudit(a), newEvents(a), newWebhook(a))
 	root.AddCommand(a.remotes().Verb(), newProxy(a), newMirror(a))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"os"
 	"path"
@@ -18,6 +19,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
 
 // latestSource is the name of the newest snapshot in the configured place.
@@ -165,10 +167,7 @@ func parseTarget(s string, now time.Time) (backup.Target, error) {
 	if index, err := strconv.ParseUint(s, 10, 64); err == nil && index > 0 {
 		return backup.Target{Index: index}, nil
 	}
-	if ago, err := config.ParseDuration(s); err == nil && ago > 0 {
-		return backup.Target{WallTime: now.Add(-ago).UnixNano()}, nil
-	}
-	if at, err := time.Parse(time.RFC3339, s); err == nil && at.Unix() > 0 {
+	if at, ok := verb.ParseTimeOrAge(s, now, now.Location()); ok && !at.Equal(now) && at.Unix() > 0 && at.Before(time.Unix(0, math.MaxInt64)) {
 		return backup.Target{WallTime: at.UnixNano()}, nil
 	}
 	return backup.Target{}, &usageError{fmt.Sprintf("--to: got %q, expected an index such as 48213, a time such as 2026-11-26T09:30:00Z, how long ago, such as 10m, or latest", s)}

@@ -16,6 +16,7 @@ import (
 func (a *app) serving(verb func() error) error {
 	// A signal that nobody takes out of here, until the process ends. Ignored it would be so in child processes, too.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	a.stdio = a.raw // the logger quotes values itself
 	if a.err == io.Writer(os.Stderr) {
 		a.err = apart(os.Stderr)
 	}

@@ -178,7 +178,7 @@ func TestOnlyWhatServesOutlivesItsReader(t *testing.T) {
 func TestLastWordsAreInTheLog(t *testing.T) {
 	var out, errs output
 	ended := 0
-	a := &app{printer: printer{stdio: stdio{strings.NewReader(""), &out, &errs}}, process: process{exit: func(code int) { ended = code }}}
+	a := &app{printer: newPrinter(stdio{strings.NewReader(""), &out, &errs}), process: process{exit: func(code int) { ended = code }}}
 	err := a.serving(func() error {
 		_, _ = fmt.Fprintln(a.out, "registry ready")
 		return &config.Error{Problems: []config.Problem{{Text: "the last word"}}}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -65,6 +66,8 @@ func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
 		}
 		*one.into = durationpb.New(d)
 	}
+	verb.WarnOfMinutes(cmd.ErrOrStderr(), "keep", w.keep)
+	verb.WarnOfMinutes(cmd.ErrOrStderr(), "stale", w.stale)
 	if w.size != "" {
 		var ok bool
 		if p.Size, ok = units.ParseBytes(w.size); !ok || p.GetSize() != 0 && p.GetSize() < 1<<20 {

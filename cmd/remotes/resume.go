@@ -54,7 +54,7 @@ func (p Program) agreed(cmd *cobra.Command, consent verb.Consent) (bool, error) 
 	preview := fmt.Sprintf("restored from cluster %s as it was at %s; paused:\n  %s\nwould resume all of it: not in a drill, nor while that cluster runs",
 		res.GetRestoredFrom(), p.When(res.GetMoment()), strings.Join(res.GetWaiting(), "\n  "))
 	if consent.Dry {
-		return false, p.say(res, "%s", preview)
+		return false, p.say(res, "%s", verb.Lines(preview))
 	}
 	err = p.Confirm(cmd, preview+"\n")
 	return err == nil, err

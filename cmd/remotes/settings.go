@@ -15,7 +15,6 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
-	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -35,7 +34,7 @@ func (f *flags) give(cmd *cobra.Command) {
 	set.StringVar(&f.passwordFile, "password-file", "", "with the password or token in this `FILE`; - is the standard input")
 	set.StringVar(&f.caFile, "ca-file", "", "also trust the authorities in this `FILE`, as PEM")
 	set.Float64Var(&f.requests, "requests", 0, "requests a second, of all nodes together; 0 is no limit")
-	set.StringVar(&f.bandwidth, "bandwidth", "", "`SIZE` a second, such as 50MiB, of all nodes together; 0 is no limit")
+	set.StringVar(&f.bandwidth, "bandwidth", "", "`RATE` such as 50MiB/s or 100Mbit/s, of all nodes together; 0 is no limit")
 	set.BoolVar(&f.shared, "shared", false, "let the admins of all projects pull with this remote's login")
 }
 
@@ -47,10 +46,11 @@ func (f *flags) settings(cmd *cobra.Command) (s *adminv1.RemoteSettings, err err
 		RequestsPerSecond: where(given("requests"), f.requests), Shared: where(given("shared"), f.shared),
 	}
 	if given("bandwidth") {
-		n, ok := units.ParseBytes(strings.TrimSuffix(f.bandwidth, "/s"))
-		if s.BytesPerSecond = &n; !ok {
-			return nil, fmt.Errorf("--bandwidth: got %q, expected a size such as 50MiB, or 0", f.bandwidth)
+		n, err := verb.ParseBandwidth(cmd.ErrOrStderr(), f.bandwidth)
+		if err != nil {
+			return nil, err
 		}
+		s.BytesPerSecond = &n
 	}
 	if given("password-file") {
 		s.Password, err = textOf(cmd.InOrStdin(), "--password-file", f.passwordFile)

@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +16,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 // Frame is what the program does for all of its verbs. All fields are required.
@@ -44,13 +47,43 @@ func (c *Consent) Flags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&c.Dry, "dry-run", false, "show what would change, and change nothing")
 }
 
-// Say writes a line. Who cannot take it is told nothing else either.
-func Say(w io.Writer, format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
+// Lines is an argument of Say that the program has composed of several lines.
+type Lines string
 
-// Warn writes a line for each warning.
+// Say writes a line and ignores write errors. Strings and errors among args are escaped, so only format and Lines can start
+// a new line.
+func Say(w io.Writer, format string, args ...any) {
+	_, _ = fmt.Fprintf(w, format+"\n", escapeArgs(args)...)
+}
+
+func escapeArgs(args []any) []any {
+	out := slices.Clone(args)
+	for i, arg := range out {
+		switch arg := arg.(type) {
+		case string:
+			out[i] = untrusted(arg)
+		case error:
+			out[i] = untrusted(arg.Error())
+		}
+	}
+	return out
+}
+
+// untrusted is a string that is escaped after it is formatted.
+type untrusted string
+
+func (u untrusted) Format(f fmt.State, verb rune) {
+	_, _ = io.WriteString(f, units.Escape(fmt.Sprintf(fmt.FormatString(f, verb), string(u))))
+}
+
+// Warn writes each warning. Further lines of a warning are indented, so that they cannot pass for other output.
 func Warn(w io.Writer, warnings []string) {
 	for _, text := range warnings {
-		Say(w, "warning: %s", text)
+		prefix := "warning: "
+		for line := range strings.SplitSeq(text, "\n") {
+			Say(w, "%s%s", prefix, line)
+			prefix = "  "
+		}
 	}
 }
 
@@ -74,16 +107,6 @@ func (p Frame) Filled(names ...string) func(*cobra.Command, []string) error {
 		}
 		return nil
 	}
-}
-
-// ParseTime reads a day or a time, in zone unless it names its own.
-func ParseTime(text string, zone *time.Location) (time.Time, bool) {
-	for _, layout := range []string{time.RFC3339, time.DateOnly, time.DateTime, "2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02 15:04"} {
-		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
-			return t, true
-		}
-	}
-	return time.Time{}, false
 }
 
 // silence is how long a node may send nothing. It sends between its steps, and gives up on one well before.

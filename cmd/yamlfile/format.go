@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 // lineBound is how long the words of a list may be together, in bytes, and still stand in one line.
@@ -26,7 +28,8 @@ func (k Kind) Format(comment string, root *yaml.Node) ([]byte, error) {
 // Word is a text that is read back as it is.
 func Word(s string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
-	if s == "<<" { // the library would leave it bare, and read it as a merge
+	// A bare << would be read as a merge. Output is escaped, and escape sequences are valid only in double quotes.
+	if s == "<<" || units.Escape(s) != s {
 		n.Style = yaml.DoubleQuotedStyle
 	}
 	return n

@@ -1,4 +1,6 @@
-// Package units writes sizes and durations for people, and reads sizes. It promises no precision in what it writes, and has no clock.
+// Package units parses and formats sizes, rates and durations, and escapes untrusted text for display.
+//
+// Formatted sizes and durations are rounded. The package is deterministic and has no clock.
 package units
 
 import (

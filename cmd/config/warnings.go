@@ -1,0 +1,47 @@
+package config
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
+)
+
+// retentionKeys are the durations that decide how long data is kept. In them, 6m may be meant as six months.
+var retentionKeys = []string{
+	"trash.keep", "backup.keepfor", "proxy.ttl", "proxy.stale", "scan.inuse", "cluster.dead.forget",
+	"gc.grace", "gc.delay", "gc.uploads", "gc.orphans",
+}
+
+// unitWarnings returns a warning for each value of the key whose unit may not be the intended one.
+func (key *key) unitWarnings() (warnings []string) {
+	if _, ok := key.into.(rate); ok {
+		_, warning, _ := units.ParseRate(key.written)
+		warnings = append(warnings, warning)
+	}
+	if slices.Contains(retentionKeys, key.path) {
+		warnings = append(warnings, units.MinutesWarning(key.written))
+	}
+	if patterns, ok := key.into.(list); ok && key.path == "trash.patterns" {
+		for _, pattern := range *patterns.at {
+			_, keep, _ := strings.Cut(pattern, "=")
+			warnings = append(warnings, units.MinutesWarning(keep))
+		}
+	}
+	return slices.DeleteFunc(warnings, func(warning string) bool { return warning == "" })
+}
+
+// warnOfUnits records the unit warnings of keys. If a value was rejected, the warning is added to that error instead.
+func (k *keyring) warnOfUnits(keys []key) {
+	for _, key := range keys {
+		rejected := slices.IndexFunc(k.problems, func(p Problem) bool { return p.Key == key.path })
+		for _, warning := range key.unitWarnings() {
+			if rejected >= 0 {
+				k.problems[rejected].Text += "; " + warning
+				continue
+			}
+			k.notice(k.source[key.path], key.path, "%s", warning)
+			k.warnings = append(k.warnings, k.notices[len(k.notices)-1])
+		}
+	}
+}
