@@ -123,6 +123,9 @@ func (r *restoring) check(ctx context.Context) error {
 		if r.index = v.Index(); r.GetMove() {
 			r.seen = cmp.Or(r.GetSeen(), r.index)
 		}
+		if r.at.Index > r.index {
+			return invalid(metav1.Noun_NOUN_CURSOR, "the log has not reached index %d: its last index is %d. For a date, use the form 2026-11-20", r.at.Index, r.index)
+		}
 		return v.History().Kept()
 	})
 }

@@ -110,11 +110,11 @@ func (p Program) change(cmd *cobra.Command, c verb.Consent, ask func(revision *u
 	switch {
 	case len(res.GetChanges()) == 0:
 		return p.Show(res, func(w io.Writer) {
-			verb.Say(w, "%snothing to change: the rules stay at revision %d", preview, revision)
+			verb.Say(w, "%snothing to change: the rules stay at revision %d", verb.Lines(preview), revision)
 		})
 	case c.Dry:
 		return p.Show(res, func(w io.Writer) {
-			verb.Say(w, "%swould change revision %d: %s", preview, revision, tally(res.GetChanges()))
+			verb.Say(w, "%swould change revision %d: %s", verb.Lines(preview), revision, tally(res.GetChanges()))
 		})
 	case !c.Yes:
 		if err := p.Confirm(cmd, fmt.Sprintf("%sThis changes revision %d: %s\n", preview, revision, tally(res.GetChanges()))); err != nil {
@@ -126,7 +126,7 @@ func (p Program) change(cmd *cobra.Command, c verb.Consent, ask func(revision *u
 		return err
 	}
 	return p.Show(res, func(w io.Writer) {
-		verb.Say(w, "%sapplied as revision %d: %s", preview, revision+1, tally(res.GetChanges()))
+		verb.Say(w, "%sapplied as revision %d: %s", verb.Lines(preview), revision+1, tally(res.GetChanges()))
 	})
 }
 

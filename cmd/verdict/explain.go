@@ -52,7 +52,7 @@ func (p Program) explain() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&req.Tag, "tag", "", "ask whether this tag of the repository may move onto the image")
 	f.StringVar(&req.Severity, "severity", "", "list only findings of at least this: "+severityUsage)
-	f.DurationVar(&wait, "wait", 0, "how long to wait until it is examined")
+	f.Var(verb.Duration(&wait, 0), "wait", "how long to wait until it is examined")
 	return cmd
 }
 

@@ -105,10 +105,10 @@ func (p Program) save(cmd *cobra.Command, c verb.Consent, path string, file *ver
 	switch {
 	case preview.GetRevision() == req.GetRevision():
 		return p.Show(preview, func(w io.Writer) {
-			verb.Say(w, "%snothing to change: the policy stays at revision %d", text, req.GetRevision())
+			verb.Say(w, "%snothing to change: the policy stays at revision %d", verb.Lines(text), req.GetRevision())
 		})
 	case c.Dry:
-		return p.Show(preview, func(w io.Writer) { verb.Say(w, "%swould change revision %d", text, req.GetRevision()) })
+		return p.Show(preview, func(w io.Writer) { verb.Say(w, "%swould change revision %d", verb.Lines(text), req.GetRevision()) })
 	case !c.Yes:
 		if err := p.Confirm(cmd, text); err != nil {
 			return err
@@ -121,7 +121,7 @@ func (p Program) save(cmd *cobra.Command, c verb.Consent, path string, file *ver
 		return err
 	}
 	preview.Revision = res.GetRevision()
-	return p.Show(preview, func(w io.Writer) { verb.Say(w, "%sset as revision %d", text, res.GetRevision()) })
+	return p.Show(preview, func(w io.Writer) { verb.Say(w, "%sset as revision %d", verb.Lines(text), res.GetRevision()) })
 }
 
 // effect says how the present tags stand under a policy.
