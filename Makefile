@@ -92,9 +92,8 @@ TestImagesMeetThePolicyOnEachWayToMoveATag|TestAPlantedDefectGoesFromPushToExemp
 TestTheConsoleInABrowser|TestPullCommandsOfTheConsoleRun|TestTheNextLeaderEndsARemovalThatWasCut|$\
 TestADrillBesideTheClusterCostsItNothing|TestLeadersStayOnABusyMachine|TestHostsAreRebuiltWithThisRelease|TestNodesAreUpgradedAndRollBack)$$
 
-# Nothing is handed on where make previous built nothing.
 BINARIES = -binary=$(BIN)/pontoon -faultsbinary=$(BIN)/pontoon-faults \
-	$$([ ! -x $(BIN)/pontoon-previous ] || echo -chaos.previous=$(BIN)/pontoon-previous)
+	-chaos.first=$(BIN)/pontoon-first -chaos.previous=$(BIN)/pontoon-previous
 
 # Other servers, which are not installed here. A name is looked for on the PATH; a path must hold in the folder chaos too.
 program = $(if $(findstring /,$(1)),$(abspath $(1)),$(1))
@@ -151,11 +150,11 @@ compile = $(foreach pattern,$(1),'-gcflags=$(pattern)=-dwarf=false -d=checkptr=0
 .PHONY: check
 check: export LEAN := $(call compile,all,-l) $(call compile,$(HOT)) $(call compile,$(LARGE),-N -l)
 check: export BRIEF := 1
-check: ## all that CI runs: format, lint, protos, build, the tests, the heaviest in their short form
+check: ## all that CI runs: format, lint, protos, compatibility, build, the tests, the heaviest in their short form
 	@$(MAKE) -j2 --output-sync=target SHELL=$(CURDIR)/.ci/timed format packages build
 	@$(MAKE) -j2 --output-sync=target SHELL=$(CURDIR)/.ci/timed servers faults previous
 	@$(MAKE) -j3 --output-sync=target SHELL=$(CURDIR)/.ci/timed $(addprefix -o ,packages build servers faults previous) \
-		rest end-to-end race-core kube lint proto-check mod-check
+		rest end-to-end race-core kube lint compatibility proto-check mod-check
 
 .PHONY: tools
 tools: packages servers linter ## install what the checks need and the machine lacks
@@ -386,25 +385,26 @@ bench-nodes: servers build ## deploy/CAPACITY.md for 3 to 50 nodes: joins, idle 
 drill: servers build ## lose all nodes under load and restore them; restore beside a cluster that runs; GC under load, 10 minutes each
 	go test -count=1 -v -timeout 2h ./chaos -run '^(TestGarbage|TestALostCluster|TestADrill)' -binary=$(BIN)/pontoon -long
 
-# The last release with an older command version than ours: one of the same version may always come back, so it would not show
-# that a release refuses what it does not know. A shallow clone may lack its commit.
-PREVIOUS ?= 6340677
-
+# .ci/releases lists the releases, and fails if the clone lacks one.
 .PHONY: previous
-previous: # bin/pontoon-previous, from which nodes are upgraded, and to which they roll back
-	@mkdir -p $(BIN); rm -f $(BIN)/pontoon-previous; \
-	if ! git -c safe.directory='*' cat-file -e '$(PREVIOUS)^{commit}' 2>/dev/null; then \
-		echo "NOT RUN: upgrade and roll-back, for this clone has no commit $(PREVIOUS): git fetch --unshallow"; exit 0; fi; \
-	dir=$$(mktemp -d); trap 'rm -rf $$dir' EXIT; \
-	git -c safe.directory='*' archive $(PREVIOUS) | tar -x -C $$dir; \
-	cd $$dir && go build -ldflags '-s -w -X main.release=$(PREVIOUS)' -o $(BIN)/pontoon-previous ./cmd/pontoon
+previous: # bin/pontoon-COMMIT for each release; bin/pontoon-first and bin/pontoon-previous link to the oldest and the latest
+	@mkdir -p $(BIN); rm -f $(BIN)/pontoon-first $(BIN)/pontoon-previous; \
+	.ci/releases | while read -r commit tree; do \
+		go -C "$$tree" build -ldflags "-s -w -X main.release=$$commit" -o $(BIN)/pontoon-$$commit ./cmd/pontoon; \
+		[ -e $(BIN)/pontoon-first ] || ln -s pontoon-$$commit $(BIN)/pontoon-first; \
+		ln -sf pontoon-$$commit $(BIN)/pontoon-previous; \
+	done
+
+.PHONY: compatibility
+compatibility: build previous ## fail if a Go name, command, flag, setting, JSON field, route or metric of a release is missing
+	@.ci/releases | go run ./cmd/released $(BIN)
 
 .PHONY: chaos
 chaos: servers build faults previous ## DURATION (5m) of faults under load, then a verdict as the last line (SEED=n repeats the faults; FAULTS=kill-leader,... only these; BALANCED=1 measures availability: all through HAProxy, no two faults at once)
 	go test -c -o $(BIN)/chaos.test ./chaos
-	@cd chaos && exec $(BIN)/chaos.test -test.run '^(TestChaos|TestNodesAreUpgradedAndRollBack|TestHostsAreRebuiltWithThisRelease)$$' -test.v -test.parallel 1 -test.timeout 0 -binary=$(BIN)/pontoon -faultsbinary=$(BIN)/pontoon-faults \
+	@cd chaos && exec $(BIN)/chaos.test -test.run '^(TestChaos|TestNodesAreUpgradedAndRollBack|TestHostsAreRebuiltWithThisRelease)$$' -test.v -test.parallel 1 -test.timeout 0 $(BINARIES) \
 		-chaos.duration=$(or $(DURATION),5m) -chaos.seed=$(or $(SEED),0) -chaos.faults=$(FAULTS) -chaos.dir=$(DIR) \
-		$(if $(BALANCED),-chaos.balanced) $$([ ! -x $(BIN)/pontoon-previous ] || echo -chaos.previous=$(BIN)/pontoon-previous)
+		$(if $(BALANCED),-chaos.balanced)
 
 .PHONY: churn
 churn: servers build ## CYCLES (25) joins, leaves, kills, wiped disks, moves and transfers under load (SEED=n repeats a run)

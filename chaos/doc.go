@@ -64,7 +64,7 @@
 // asked for by flags of the test binary, which the Makefile sets: -long (make e2e, make drill), -cycles and -seed (make churn),
 // -conformance, -restarting and -rules (make conformance), -figures (make bench), -million (make bench-million), -chaos.duration,
 // -chaos.seed, -chaos.faults, -chaos.balanced and -chaos.dir (make chaos).
-// -chaos.previous names an earlier build, from which TestNodesAreUpgradedAndRollBack upgrades and to which it rolls back; the
-// faults of TestChaos cannot hold it, since that build takes no commands and another command version founded the cluster. Power cuts
+// -chaos.first and -chaos.previous name the binaries of the oldest and the latest release, for the tests of upgrades and rollbacks.
+// TestChaos does not use them, because they cannot inject faults and have an older command version. Power cuts
 // and full disks need root and loop devices; where they are not, that is said and the rest is run.
 package chaos

@@ -176,14 +176,14 @@ func TestDoctorFindsAClosedPort(t *testing.T) {
 
 func TestDoctorCopesWithTheReleaseBefore(t *testing.T) {
 	t.Parallel()
-	if *previous == "" {
-		t.Log("NOT RUN: it needs -chaos.previous=<an earlier pontoon>")
+	if *firstRelease == "" {
+		t.Log("NOT RUN: it needs -chaos.first=<the oldest release>")
 		return
 	}
 	layers := newDirectory(t)
 	d := newDeployment(t, layers, options{before: func(d *deployment) {
 		for _, n := range d.nodes {
-			n.binary = *previous
+			n.binary = *firstRelease
 		}
 	}})
 	d.nodes[2].proc.kill()

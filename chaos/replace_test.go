@@ -24,14 +24,8 @@ func (d *deployment) replace(n *node) {
 // while clients push. Every push that was acknowledged is on every node at the end.
 func TestDisksAreReplacedInTurn(t *testing.T) { replaceInTurn(t, "") }
 
-// TestHostsAreRebuiltWithThisRelease is the same where the previous release founded the cluster and leads it at first.
-func TestHostsAreRebuiltWithThisRelease(t *testing.T) {
-	if *previous == "" {
-		t.Log("NOT RUN: it needs -chaos.previous=<an earlier pontoon>")
-		return
-	}
-	replaceInTurn(t, *previous)
-}
+// TestHostsAreRebuiltWithThisRelease is the same where an earlier release founded the cluster and leads it at first.
+func TestHostsAreRebuiltWithThisRelease(t *testing.T) { eachRelease(t, replaceInTurn) }
 
 // replaceInTurn starts with a program, empty for the one under test, which all new disks are served by.
 func replaceInTurn(t *testing.T, program string) {

@@ -110,13 +110,13 @@ func restoreAfterADisaster(s *site, p *taskPage) {
 }
 
 func upgradeAndGoBack(s *site, p *taskPage) {
-	if *previous == "" {
-		p.notRun("it needs -chaos.previous=<an earlier pontoon>")
+	if *firstRelease == "" {
+		p.notRun("it needs -chaos.first=<the oldest release>")
 		return
 	}
 	s.configure("")
-	s.each("umount /usr/local/bin/pontoon && install " + *previous + " /usr/local/bin/pontoon")
-	for _, h := range s.hosts { // the previous release does not find these by itself
+	s.each("umount /usr/local/bin/pontoon && install " + *firstRelease + " /usr/local/bin/pontoon")
+	for _, h := range s.hosts { // the first release does not find these by itself
 		h.edit(siteConfig, "\ncluster:\n", "\ncluster:\n  advertise: "+h.addr+":7947\n  gossip:\n    advertise: "+h.addr+":7946\n")
 		h.edit(siteConfig, "  s3:\n", "  s3:\n    forcepathstyle: true\n")
 	}
@@ -124,7 +124,7 @@ func upgradeAndGoBack(s *site, p *taskPage) {
 	for _, h := range s.hosts {
 		h.edit(siteConfig, "\ncluster:\n", "\n"+p.quoted("cluster.upgrade", ".", ":\n  ")+"\n")
 	}
-	for _, program := range []string{pontoon(s.t), *previous, pontoon(s.t)} {
+	for _, program := range []string{pontoon(s.t), *firstRelease, pontoon(s.t)} {
 		release := strings.Fields(s.front.must(program + " version"))[1]
 		for _, h := range s.hosts {
 			if out := h.must(p.command(1, "PROGRAM", program)); !strings.Contains(out, "release "+release+"\n") {
@@ -144,7 +144,7 @@ func upgradeAndGoBack(s *site, p *taskPage) {
 	first.must("pontoon repo remove --yes " + siteRepo + " && pontoon repo restore --yes " + siteRepo)
 	s.serves(3, s.hosts...)
 	first.edit(siteConfig, "\ntrash:\n  keep: 14d", "")
-	first.must("install " + *previous + " /usr/local/bin/pontoon && systemctl restart pontoon")
+	first.must("install " + *firstRelease + " /usr/local/bin/pontoon && systemctl restart pontoon")
 	first.says("journalctl -u pontoon -n 50", "not known to this release")
 }
 

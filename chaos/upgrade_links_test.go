@@ -9,18 +9,18 @@ import (
 	"time"
 )
 
-// TestAnUpgradeLosesNoLayer takes a cluster of the previous release to this one, node by node and once back, while all of
+// TestAnUpgradeLosesNoLayer takes a cluster of the first release to this one, node by node and once back, while all of
 // them take pushes of images with non-distributable layers. As long as both releases run they hold the same rows. Once
 // the command version is finalized, collection keeps the layers that were pushed before it and after it, and frees what is
 // deleted as it did before: there is no trash until somebody sets one. The bytes of the project are counted exactly,
 // and tags of either release are listed newest first.
 func TestAnUpgradeLosesNoLayer(t *testing.T) {
-	if *previous == "" {
-		t.Log("NOT RUN: an upgrade needs -chaos.previous=<an earlier pontoon>; make previous builds it where the clone has the commit")
+	if *firstRelease == "" {
+		t.Log("NOT RUN: an upgrade needs -chaos.first=<the oldest release>, which make previous builds")
 		return
 	}
 	t.Parallel() // it waits for nodes much of the time
-	u := &upgrade{t: t, old: map[*node]bool{}}
+	u := &upgrade{t: t, release: *firstRelease, old: map[*node]bool{}}
 	layers := newDirectory(t)
 	d := newDeployment(t, layers, options{drain: "100ms", extra: "gc:\n  unsafeshort: true\n  grace: 10s\n  delay: 1s\n  schedule: never\n",
 		before: func(d *deployment) {

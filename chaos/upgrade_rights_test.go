@@ -7,16 +7,16 @@ import (
 	"testing"
 )
 
-// TestAnUpgradeChangesNobodysRights takes a cluster of the previous release with htpasswd to this one, all the way back, and
+// TestAnUpgradeChangesNobodysRights takes a cluster of the first release with htpasswd to this one, all the way back, and
 // there again. In every mixture users may do what they could and are asked for Basic. Rules, secrets, restores, retention, quotas
 // and pins are refused until the command version is finalized. A trash that was configured early holds from then on.
 func TestAnUpgradeChangesNobodysRights(t *testing.T) {
-	if *previous == "" {
-		t.Log("NOT RUN: an upgrade needs -chaos.previous=<an earlier pontoon>; make previous builds it where the clone has the commit")
+	if *firstRelease == "" {
+		t.Log("NOT RUN: an upgrade needs -chaos.first=<the oldest release>, which make previous builds")
 		return
 	}
 	t.Parallel()
-	u := &upgrade{t: t, old: map[*node]bool{}, newer: "trash:\n  keep: 1h\n  patterns: [\"ci/**:latest=1m\"]\n"}
+	u := &upgrade{t: t, release: *firstRelease, old: map[*node]bool{}, newer: "trash:\n  keep: 1h\n  patterns: [\"ci/**:latest=1m\"]\n"}
 	g := newGated(t, newDirectory(t), options{drain: "100ms", before: func(d *deployment) {
 		u.d = d
 		for _, n := range d.nodes {

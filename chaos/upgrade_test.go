@@ -10,24 +10,40 @@ import (
 	"time"
 )
 
-var previous = flag.String("chaos.previous", "", "an earlier pontoon, from which nodes are upgraded and to which they roll back; empty: neither is tested")
+// The binaries of releases, which make previous builds.
+var (
+	firstRelease = flag.String("chaos.first", "", "the pontoon of the oldest release; empty: upgrades from it are not tested")
+	previous     = flag.String("chaos.previous", "", "the pontoon of the latest release; empty: upgrades from it are not tested")
+)
 
-// TestNodesAreUpgradedAndRollBack takes a cluster that the previous release founded through every mixture of both releases,
+// eachRelease runs a subtest for the oldest and for the latest release.
+func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
+	for name, release := range map[string]string{"first": *firstRelease, "previous": *previous} {
+		if release == "" {
+			t.Logf("NOT RUN: it needs -chaos.%s=<the binary of that release>, which make previous builds", name)
+			continue
+		}
+		t.Run(name, func(t *testing.T) { test(t, release) })
+	}
+}
+
+// TestNodesAreUpgradedAndRollBack takes a cluster that a release founded through every mixture of both releases,
 // one node at a time, with kills, while clients write and read. Until the command version is finalized every node may go
 // back; after that the previous release refuses to start, and says why.
 func TestNodesAreUpgradedAndRollBack(t *testing.T) {
 	t.Parallel()
-	if *previous == "" {
-		t.Log("NOT RUN: upgrade and roll-back need -chaos.previous=<an earlier pontoon>; make chaos builds it where it has the commit")
-		return
-	}
+	eachRelease(t, upgradeUnderLoad)
+}
+
+func upgradeUnderLoad(t *testing.T, release string) {
+	t.Parallel()
 	seed := *chaosSeed
 	if seed == 0 {
 		seed = rand.Uint64N(1 << 32)
 	}
 	t.Logf("-chaos.seed=%d does the same in the same order", seed)
 	chance := rand.New(rand.NewPCG(seed, 0))
-	u := &upgrade{t: t, old: map[*node]bool{}}
+	u := &upgrade{t: t, release: release, old: map[*node]bool{}}
 	d := newDeployment(t, newBucket(t), options{drain: "1s", before: func(d *deployment) {
 		u.d = d
 		for _, n := range d.nodes {
@@ -62,10 +78,11 @@ func TestNodesAreUpgradedAndRollBack(t *testing.T) {
 
 // upgrade is who runs which release.
 type upgrade struct {
-	t     testing.TB
-	d     *deployment
-	old   map[*node]bool
-	newer string // YAML at the top level that only this release knows
+	t       testing.TB
+	d       *deployment
+	old     map[*node]bool
+	release string // the binary of the nodes that are old
+	newer   string // YAML at the top level that only this release knows
 }
 
 // install gives a node that does not run another release.
@@ -75,7 +92,7 @@ func (u *upgrade) install(n *node, old bool) {
 	n.binary, u.d.options.cluster = "", []string{"upgrade: manual"}
 	u.d.options.extra = strings.TrimSuffix(u.d.options.extra, u.newer)
 	if old {
-		n.binary = *previous
+		n.binary = u.release
 	} else {
 		u.d.options.extra += u.newer
 	}

@@ -1,27 +1,132 @@
-// Command released is a program that uses every exported name of the release 6340677. Its generated files have a line for
-// each function, constant, variable, field and method, with its type: so this package does not build when a name has moved
-// without leaving an alias. Run, it writes these files anew from the tree of a release:
+// Command released checks that the current tree keeps everything that earlier releases offered: exported Go names, commands,
+// flags, settings, JSON fields, routes and metrics. It derives these lists from each release's source tree and binary, so
+// there is no list to maintain. `make compatibility` runs it:
 //
-//	git worktree add /tmp/release 6340677
-//	go run ./cmd/released /tmp/release cmd/released
+//	.ci/releases | go run ./cmd/released BIN
 //
-// It does not compare what the names do, nor the values of constants. It leaves out packages that nobody imports but tests.
-// Of what buf generates it uses types, fields and constants: the methods follow from these.
+// Each input line has a release's name and source folder. BIN holds pontoon and one pontoon-NAME for each release.
+//
+// The check does not depend on file names or unexported names, and a hidden alias counts as present. It does not compare
+// behaviour, the values of constants, or which command prints which JSON object.
 package main
 
 import (
+	"bufio"
 	"context"
+	_ "embed"
+	"errors"
 	"fmt"
+	"io"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 )
 
+//go:embed exceptions.txt
+var exceptions string
+
+// build is one version of Pontoon.
+type build struct {
+	source *source
+	binary binary
+}
+
 func main() {
-	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: released TREE FOLDER")
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "usage: .ci/releases | released BIN")
 		os.Exit(2)
 	}
-	if err := write(context.Background(), os.Args[1], os.Args[2]); err != nil {
+	if err := run(context.Background(), ".", os.Args[1], os.Stdin, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, tree, bin string, releases io.Reader, out io.Writer) error {
+	current, err := loadSource(ctx, tree)
+	if err != nil {
+		return err
+	}
+	checked, broken := 0, 0
+	lines := bufio.NewScanner(releases)
+	for ; lines.Scan(); checked++ {
+		name, dir, _ := strings.Cut(lines.Text(), " ")
+		released, err := loadSource(ctx, dir)
+		if err != nil {
+			return err
+		}
+		results, err := compare(ctx, build{released, binary(filepath.Join(bin, "pontoon-"+name))}, build{current, binary(filepath.Join(bin, "pontoon"))})
+		if err != nil {
+			return fmt.Errorf("compare with release %s: %w", name, err)
+		}
+		for _, r := range results {
+			broken += r.print(out, name, exceptions)
+		}
+	}
+	switch {
+	case lines.Err() != nil:
+		return fmt.Errorf("read the list of releases: %w", lines.Err())
+	case checked == 0:
+		return errors.New("no release was checked: pipe the output of .ci/releases into this command")
+	case broken > 0:
+		return fmt.Errorf("%d released names are missing or changed: restore them or add aliases (see Compatibility in CONTRIBUTING.md)", broken)
+	}
+	return nil
+}
+
+// result is the outcome of comparing one kind of name.
+type result struct {
+	kind    string
+	checked int
+	missing []string
+}
+
+// add records one released name.
+func (r *result) add(name string, present bool) {
+	r.checked++
+	if !present {
+		r.missing = append(r.missing, name)
+	}
+}
+
+// print writes the result and returns the number of missing names that are not listed in exceptions.
+func (r result) print(out io.Writer, release, exceptions string) (broken int) {
+	fmt.Fprintf(out, "%s: %s: %d checked\n", release, r.kind, r.checked)
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(r.missing))) {
+		if line := r.kind + ": " + name; !slices.Contains(strings.Split(exceptions, "\n"), line) {
+			fmt.Fprintf(out, "%s: MISSING %s\n", release, line)
+			broken++
+		}
+	}
+	return broken
+}
+
+func compare(ctx context.Context, released, current build) ([]result, error) {
+	commands, flags, err := compareCommands(ctx, released.binary, current.binary)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := compareSettings(ctx, released.binary, current.binary)
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := compareNodes(ctx, released.binary, current.binary, released.source.paths())
+	if err != nil {
+		return nil, err
+	}
+	results := append(compareSources(released.source, current.source, nodes.served), commands, flags, settings, nodes.routes, nodes.metrics)
+	for _, r := range results {
+		if r.checked == 0 { // an empty list would always pass
+			return nil, fmt.Errorf("found no %s in the release: the check cannot read it", r.kind)
+		}
+	}
+	return results, nil
+}
+
+func compareSources(released, current *source, served []request) []result {
+	return []result{
+		compareGoNames(released, current), compareJSON(released, current),
+		compareRoutePatterns(released, current, served), compareMetricNames(released, current),
 	}
 }
