@@ -49,7 +49,8 @@ func (a *access) ApplyPolicy(ctx context.Context, req *adminv1.ApplyPolicyReques
 		if len(req.GetSections()) == 0 && !req.GetEndInitial() {
 			return nil, invalid(metav1.Noun_NOUN_POLICY, "sections: got none, expected those of the policy that count: groups, rules, protect, robots")
 		}
-		return &metav1.ApplyPolicy{Policy: req.GetPolicy(), Sections: req.GetSections(), EndInitial: req.GetEndInitial()}, nil
+		given := v.window().restorePolicy(req.GetPolicy(), v.rules().Policy())
+		return &metav1.ApplyPolicy{Policy: given, Sections: req.GetSections(), EndInitial: req.GetEndInitial()}, nil
 	}})
 	if err == nil && whole && req.GetPartial() {
 		change.Warnings = append(change.Warnings, "the file was printed by somebody who sees only a part of the rules, and you administer all: "+
@@ -114,7 +115,7 @@ func (a *access) prepare(ctx context.Context, fn func(sight) error) error {
 func (a *access) preview(v sight, c *metav1.ApplyPolicy, warn bool) (*adminv1.PolicyChange, error) {
 	next, err := v.Access().Preview(v.rights, c)
 	if err != nil {
-		return nil, err
+		return nil, v.window().showDenial(err, c.GetPolicy(), v.rules().Policy())
 	}
 	before, after, w := v.rules(), policy.Compile(next), v.window()
 	out := &adminv1.PolicyChange{Revision: c.GetRevision(), Changes: w.difference(before.Policy(), next)}

@@ -220,7 +220,7 @@ func (a *access) ListGrants(ctx context.Context, req *adminv1.ListGrantsRequest)
 	}
 	out := &adminv1.ListGrantsResponse{}
 	return out, a.survey(ctx, t.repository, func(v sight, people accounts) error {
-		out.Protections, out.Warnings = ownerless(v.rules().Protections(t.repository, t.tag)), people.warnings()
+		out.Protections, out.Warnings = mapped(ownerless(v.rules().Protections(t.repository, t.tag)), v.window().showProtection), people.warnings()
 		if _, err := v.Repository(t.repository); meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 			out.Warnings = append(out.Warnings, "repository "+t.repository+" does not exist: these rights would hold for one of exactly this name")
 		} else if err != nil {

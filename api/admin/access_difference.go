@@ -28,11 +28,13 @@ type entry interface {
 // difference answers how two policies differ, as far as the window shows.
 func (w window) difference(before, after *metav1.Policy) []*adminv1.EntryChange {
 	a, b := w.show(before), w.show(after)
-	return slices.Concat(
+	changes := slices.Concat(
 		differing(policy.SectionGroups, a.GetGroups(), b.GetGroups(), before.GetGroups(), after.GetGroups()),
 		differing(policy.SectionRules, a.GetRules(), b.GetRules(), before.GetRules(), after.GetRules()),
 		differing(policy.SectionProtect, a.GetProtections(), b.GetProtections(), before.GetProtections(), after.GetProtections()),
 		differing(policy.SectionRobots, a.GetRobots(), b.GetRobots(), before.GetRobots(), after.GetRobots()))
+	// An entry may have changed only in patterns outside the window.
+	return filter(changes, func(c *adminv1.EntryChange) bool { return w.whole || c.GetKind() != changed || len(c.GetFields()) > 0 })
 }
 
 // differing compares the entries that are shown. One that only comes into sight, or leaves it, has not changed.

@@ -75,7 +75,7 @@ func componentsOverlap(a, b string) bool {
 }
 
 // show answers a policy as a file has it: the rules and protections that touch the window, the groups that these name, and
-// the robots that belong to it.
+// the robots that belong to it. Patterns outside the window are left out.
 func (w window) show(p *metav1.Policy) *metav1.Policy {
 	out := &metav1.Policy{
 		Revision: p.GetRevision(), Applied: p.GetApplied(), Groups: p.GetGroups(), Rules: p.GetRules(), Protections: ownerless(p.GetProtections()),
@@ -92,6 +92,7 @@ func (w window) show(p *metav1.Policy) *metav1.Policy {
 	out.Applied = nil
 	out.Rules = filter(out.GetRules(), func(r *metav1.Rule) bool { return w.touches(r.GetRepositories()) })
 	out.Protections = filter(out.GetProtections(), func(p *metav1.Protection) bool { return w.touches(p.GetRepositories()) })
+	out.Rules, out.Protections = mapped(out.GetRules(), w.showRule), mapped(out.GetProtections(), w.showProtection)
 	rules, named := policy.Compile(p), slices.Sorted(slices.Values(whoOf(out)))
 	out.Groups = filter(out.GetGroups(), func(g *metav1.Group) bool {
 		_, found := slices.BinarySearch(named, policy.KindGroup+g.GetName())

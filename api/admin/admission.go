@@ -52,8 +52,10 @@ func (a admission) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		var res connect.AnyResponse
 		err := a.admit(ctx, req.Spec().Procedure, requestTime, func(ctx context.Context) (err error) {
-			res, err = next(ctx, req)
-			return err
+			if res, err = next(ctx, req); err != nil || !isAnonymous(ctx) {
+				return err
+			}
+			return hideUsers(res.Any())
 		})
 		a.record(ctx, req.Spec().Procedure, req.Any(), err)
 		if err != nil {
@@ -66,6 +68,9 @@ func (a admission) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 // WrapStreamingHandler implements connect.Interceptor.
 func (a admission) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
+		if isAnonymous(ctx) {
+			conn = anonymousStream{conn}
+		}
 		stream := &heard{StreamingHandlerConn: conn}
 		err := a.admit(ctx, conn.Spec().Procedure, streamTime, func(ctx context.Context) error {
 			return next(ctx, stream)
@@ -91,6 +96,9 @@ func (a admission) admit(ctx context.Context, procedure string, most time.Durati
 		return codeOf(err)
 	}
 	if err := call(ctx); err != nil {
+		if isAnonymous(ctx) {
+			err = hideUsersInError(err)
+		}
 		return codeOf(err)
 	}
 	return nil

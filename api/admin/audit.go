@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -28,28 +27,27 @@ type audit struct {
 	trail  Audit
 }
 
-// SearchAudit implements AuditService. Who reviews a pattern gets the records of its repositories, judged for each message.
+// SearchAudit implements AuditService. An auditor of a pattern gets only its records. Permissions are checked for each message.
 func (a audit) SearchAudit(ctx context.Context, q *adminv1.SearchAuditRequest, to *connect.ServerStream[adminv1.SearchAuditResponse]) error {
 	if id, _ := identityOf(ctx); id.Subject == "" {
 		return a.trail.Search(ctx, q, to.Send)
 	}
 	narrow := func(out *adminv1.SearchAuditResponse) error {
-		return look(ctx, a.ledger, q.GetRepository(), func(v sight) error {
+		return look(ctx, a.ledger, q.GetRepository(), func(v sight) (err error) {
 			if v.rights.Allows(policy.Review, policy.Everything) {
 				return nil
 			}
 			if q.GetAction() == "login" { // an empty answer would pass for an all-clear
 				return v.may(policy.Review, policy.Everything)
 			}
-			out.Records = slices.DeleteFunc(out.Records, func(r *auditv1.Record) bool {
-				return r.GetRepository() == "" || !v.rights.Allows(policy.Review, r.GetRepository())
-			})
 			for _, told := range []*[]string{&out.Missing, &out.Losses} {
 				if len(*told) > 0 {
 					*told = []string{"records of some node: an auditor of ** is told which"}
 				}
 			}
-			return nil
+			scope := auditScope{sight: v, reviewed: v.window()}
+			out.Records, err = scope.limit(out.Records, q.GetSubject())
+			return err
 		})
 	}
 	if err := narrow(&adminv1.SearchAuditResponse{}); err != nil {

@@ -126,6 +126,9 @@ func (a admission) record(ctx context.Context, procedure string, request any, er
 		r.Reason = refusal.Message
 	}
 	describeCall(r, request)
+	if changeActions[procedure] != "" {
+		r.Repository = cmp.Or(r.GetRepository(), changedRepositories(request))
+	}
 	a.audit.Record(r)
 }
 
@@ -168,6 +171,27 @@ func describeCall(r *auditv1.Record, request any) {
 			r.Subject += fmt.Sprintf(" %s: %v", f.Name(), m.Get(f))
 		}
 	}
+}
+
+// changedRepositories returns the name or pattern that a request would change, so that its auditors see a failed attempt.
+func changedRepositories(request any) string {
+	switch q := request.(type) {
+	case interface{ GetRepository() string }:
+		return q.GetRepository()
+	case interface{ GetRepositories() string }:
+		return q.GetRepositories()
+	case *adminv1.SetExemptionRequest:
+		return q.GetExemption().GetRepositories()
+	case *adminv1.SetRevocationRequest:
+		return q.GetRevocation().GetRepositories()
+	case *adminv1.SetProxyRequest:
+		return q.GetProxy().GetRepositories()
+	case *adminv1.CreateMirrorRequest:
+		return q.GetRule().GetRepositories()
+	case *adminv1.ApplyRetentionRequest:
+		return q.GetPlan().GetRepositories()
+	}
+	return ""
 }
 
 func outcomeOf(err error) string {

@@ -23,13 +23,13 @@ func (q quotas) ListQuotas(ctx context.Context, req *adminv1.ListQuotasRequest) 
 		one, err := v.Quotas().Of(req.GetProject())
 		if out.Counting = one.Counting; req.GetProject() != "" {
 			out.Projects = append(out.Projects, projectQuotaOf(one))
-			return cmp.Or(v.may(policy.List, req.GetProject()+"/**"), err)
+			return cmp.Or(v.may(policy.List, projectPattern(req.GetProject())), err)
 		}
 		for after, more := req.GetPageToken(), true; more && err == nil; {
 			var page []meta.Standing
 			page, more, err = v.Quotas().List(after, pageBound)
 			for _, s := range page {
-				if after = s.Project; !v.rights.Allows(policy.List, s.Project+"/**") {
+				if after = s.Project; !v.rights.Allows(policy.List, projectPattern(s.Project)) {
 					continue
 				}
 				if len(out.Projects) == n {
@@ -57,6 +57,15 @@ func (q quotas) SetQuota(ctx context.Context, req *adminv1.SetQuotaRequest) (*ad
 		}
 		return cmp.Or(err, matchErr)
 	})
+}
+
+// projectPattern returns the narrowest pattern that matches all repositories of a project. The project "library" includes the
+// names without a slash, which only ** matches.
+func projectPattern(project string) string {
+	if project == meta.ProjectOf("") {
+		return policy.Everything
+	}
+	return project + "/**"
 }
 
 func projectQuotaOf(s meta.Standing) *adminv1.ProjectQuota {

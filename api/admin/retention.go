@@ -26,11 +26,15 @@ func (r retainer) GetRetention(ctx context.Context, _ *adminv1.GetRetentionReque
 		if err != nil {
 			return err
 		}
-		out.Policy, out.Revision, out.Set = now.Policy, now.State.GetRevision(), actOf(now.State.GetSet())
+		w := v.window()
+		if out.Policy, out.Revision = now.Policy, now.State.GetRevision(); w.whole { // the last change may be another project's
+			out.Set = actOf(now.State.GetSet())
+		}
 		out.Policy.Rules = slices.DeleteFunc(out.Policy.Rules, func(rule *metav1.RetentionRule) bool {
 			return !v.rights.Allows(policy.Review, rule.GetRepositories()...)
 		})
-		out.Waiting = now.Waiting(func(project string) bool { return v.rights.Allows(policy.Review, project+"/**") })
+		out.Policy.Rules = mapped(out.Policy.GetRules(), w.showRetentionRule)
+		out.Waiting = now.Waiting(func(project string) bool { return v.rights.Allows(policy.Review, projectPattern(project)) })
 		runs, err := now.Runs()
 		for _, run := range runs {
 			if v.rights.Allows(policy.Review, run.GetRepositories()) {
@@ -52,7 +56,12 @@ func (r retainer) SetRetention(ctx context.Context, req *adminv1.SetRetentionReq
 	}
 	c := &metav1.Command{Kind: &metav1.Command_SetRetention{SetRetention: &metav1.SetRetention{Revision: req.GetRevision(), Policy: req.GetPolicy()}}}
 	var result *metav1.Result
-	err := look(ctx, r.ledger, "", func(v sight) (err error) {
+	err := look(ctx, r.ledger, "", func(v sight) error {
+		now, err := v.Retention()
+		if err != nil {
+			return err
+		}
+		v.window().restoreRetention(req.GetPolicy(), now.Policy)
 		result, err = v.try(ctx, c)
 		return cmp.Or(mayRemove(r.noDelete, v.rights), err)
 	})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -86,7 +87,9 @@ func (r retainer) PlanRetention(ctx context.Context, req *adminv1.PlanRetentionR
 // begin answers the rules by which a view is judged. The first view is the plan's.
 func (p *planning) begin(v sight) (meta.Retention, error) {
 	now, err := v.Retention()
+	stored := now.Policy
 	if err == nil && p.GetPolicy() != nil {
+		v.window().restoreRetention(p.GetPolicy(), stored)
 		now, err = now.With(p.GetPolicy(), v.rights)
 	}
 	if err == nil {
@@ -95,8 +98,13 @@ func (p *planning) begin(v sight) (meta.Retention, error) {
 	if err != nil || p.summary != nil {
 		return now, err
 	}
+	reviewed, planned, deletes := v.window(), windowOf([]string{string(p.in)}), false
 	for _, rule := range now.Policy.GetRules() {
+		if was, _ := find(stored.GetRules(), rule.GetName()); proto.Equal(was, rule) { // a new rule is checked as it was typed
+			rule = reviewed.showRetentionRule(rule)
+		}
 		p.watch(rule)
+		deletes = deletes || rule.DeleteAfter != nil && planned.touches(rule.GetRepositories())
 	}
 	p.system, err = v.System()
 	p.summary = &adminv1.PlanSummary{ClusterId: p.system.GetClusterId(), Index: v.Index(), Repositories: string(p.in), Era: now.Era(), Once: p.GetOnce()}
@@ -106,7 +114,7 @@ func (p *planning) begin(v sight) (meta.Retention, error) {
 		err = cmp.Or(err, missing)
 	}
 	p.lost = now.State.GetPullsLost()
-	if !slices.ContainsFunc(now.Policy.GetRules(), func(r *metav1.RetentionRule) bool { return r.DeleteAfter != nil }) {
+	if !deletes {
 		p.say("no rule deletes, and what no rule deletes stays")
 	}
 	if doubt := now.Doubt(); doubt != nil && p.GetOnce() == nil {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -87,6 +88,9 @@ func New(cfg Config) (*Console, error) {
 	c.routes()
 	return c, nil
 }
+
+// Routes returns the patterns of all pages and forms, in the syntax of http.ServeMux.
+func (c *Console) Routes() []string { return slices.Clone(c.patterns) }
 
 // routes has a line for each area.
 func (c *Console) routes() {

@@ -44,6 +44,9 @@ func (c *call) writeError(err error) {
 	c.errorHeaders(a, err)
 	items := errorItems(a, err)
 	for i := range items {
+		if c.anonymous() {
+			items[i].Message = redact.Users(items[i].Message)
+		}
 		items[i].Message = suggest.ForHost(items[i].Message, c.r.Host)
 	}
 	body, jerr := json.Marshal(map[string][]errorItem{"errors": items})

@@ -151,8 +151,13 @@ func (p *historyPage) add(value meta.Value, event string, stamp *metav1.Stamp) {
 		"org.opencontainers.distribution.tag.event":     event,
 		"pontoon.tag.revision":                          strconv.FormatUint(stamp.GetIndex(), 10),
 	}
-	if stamp.GetActor() != "" && p.who.Name != "" && strings.TrimPrefix(p.who.Subject, policy.KindForeign) != policy.Anonymous {
+	if stamp.GetActor() != "" && !p.anonymous() {
 		notes["pontoon.tag.actor"] = stamp.GetActor()
 	}
 	p.events, p.below = append(p.events, tagEvent{value.GetMediaType(), value.GetSize(), d.String(), notes}), stamp.GetIndex()
+}
+
+// anonymous reports whether the client has not logged in. Such a client is not shown user names.
+func (c *call) anonymous() bool {
+	return c.who.Name == "" || strings.TrimPrefix(c.who.Subject, policy.KindForeign) == policy.Anonymous
 }

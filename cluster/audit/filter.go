@@ -57,7 +57,7 @@ func newFilter(q *adminv1.SearchAuditRequest) (*filter, error) {
 	case !f.since.Before(f.until):
 		return invalid("since: expected a time before until")
 	}
-	words := []string{bare(q.GetUser()), q.GetRepository(), q.GetTag(), q.GetAction(), q.GetOutcome(), q.GetDigest(), bare(q.GetSubject())}
+	words := []string{bare(q.GetUser()), strings.TrimSuffix(q.GetRepository(), "/**"), q.GetTag(), q.GetAction(), q.GetOutcome(), q.GetDigest(), bare(q.GetSubject())}
 	if f.network.IsSingleIP() {
 		words = append(words, f.network.Addr().String())
 	}
@@ -94,6 +94,23 @@ func (f *filter) reads(s journal.Segment) bool {
 
 func (f *filter) mayMatch(line []byte) bool {
 	return !slices.ContainsFunc(f.needles, func(needle []byte) bool { return !bytes.Contains(line, needle) })
+}
+
+// fillRepository sets the repository of a change whose event has its pattern or project only in the subject. It is applied when
+// records are read, because the stored record of an event must be the same on nodes of every release.
+func fillRepository(r *Record) *Record {
+	if r.GetRepository() != "" || r.GetOutcome() != accepted {
+		return r
+	}
+	switch first, _, _ := strings.Cut(r.GetSubject(), " "); r.GetAction() {
+	case "freeze.set", "freeze.end", "retention.run":
+		r.Repository = first
+	case "quota.set":
+		if r.Repository = first + "/**"; first == meta.EachProject {
+			r.Repository = policy.Everything
+		}
+	}
+	return r
 }
 
 func (f *filter) matches(r *Record) bool {

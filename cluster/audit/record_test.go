@@ -81,6 +81,21 @@ func TestSyslogLosesNoLineToAServerThatHungUp(t *testing.T) {
 	}
 }
 
+func TestSyslogEscapesControlAndBidirectionalCharacters(t *testing.T) {
+	server := must(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))
+	defer server.Close()
+	check(server.SetDeadline(time.Now().Add(time.Minute)))
+	sink := must(NewSyslog("udp://"+server.LocalAddr().String(), "node1", nil))
+	defer sink.Close()
+	const agent = "ü\x1b[2J\u009b2J\x7f\u202egpj.exe\u2066\n"
+	check(sink.Send(t.Context(), append(JSON.Encode(&Record{UserAgent: agent}), '\n')))
+	packet := make([]byte, 4096)
+	_, got, _ := strings.Cut(string(packet[:must(server.Read(packet))]), " audit - ")
+	if strings.ContainsAny(got, "\x1b\u009b\x7f\u202e\u2066\n") || decode([]byte(got)).GetUserAgent() != agent {
+		t.Errorf("got %+q, expected the same JSON value with escapes", got)
+	}
+}
+
 // BenchmarkSearch looks for one robot of 1,000 among 200,000 pulls of 2,000 images.
 func BenchmarkSearch(b *testing.B) {
 	const records = 200_000

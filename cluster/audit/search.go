@@ -154,7 +154,7 @@ func (s *scan) match(from *source, p part, content []byte, yield func(*Record) b
 		}
 		if r := decode(lines.Bytes()); r == nil || !journal.Intact(lines.Bytes()) {
 			err = errEdited
-		} else if s.filter.matches(r) && !yield(r) {
+		} else if s.filter.matches(fillRepository(r)) && !yield(r) {
 			return errEnough
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 const (
@@ -88,8 +90,10 @@ func (s *Syslog) dial(ctx context.Context) (net.Conn, error) {
 	return d.DialContext(ctx, s.scheme, s.address)
 }
 
-func (s *Syslog) message(line []byte) []byte {
-	at := timeOf(line)
+// message frames a line. Records contain text that clients chose, and JSON encoding leaves some control characters and all
+// bidirectional ones as they are.
+func (s *Syslog) message(record []byte) []byte {
+	at, line := timeOf(record), units.Escape(string(record))
 	if s.scheme == "unixgram" { // journald reads only the older form, RFC 3164
 		return fmt.Appendf(nil, "<%d>%s pontoon: %s", syslogPriority, at.Local().Format(time.Stamp), line)
 	}

@@ -1,0 +1,107 @@
+package admin
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// One rule may have patterns of several projects. The show methods leave out the patterns that are outside the caller's
+// window. The restore methods put them back when the caller submits such a rule unchanged, so that it keeps its effect.
+
+func (w window) showPatterns(patterns []string) []string {
+	return filter(patterns, func(p string) bool { return w.touches([]string{p}) })
+}
+
+func (w window) showRule(r *metav1.Rule) *metav1.Rule {
+	r = proto.CloneOf(r)
+	r.Repositories = w.showPatterns(r.GetRepositories())
+	return r
+}
+
+func (w window) showProtection(p *metav1.Protection) *metav1.Protection {
+	p = proto.CloneOf(p)
+	p.Repositories = w.showPatterns(p.GetRepositories())
+	return p
+}
+
+// showRetentionRule limits only the exceptions: a retention rule is shown only to an auditor of all its repositories.
+func (w window) showRetentionRule(r *metav1.RetentionRule) *metav1.RetentionRule {
+	r = proto.CloneOf(r)
+	r.ExceptRepositories = w.showPatterns(r.GetExceptRepositories())
+	return r
+}
+
+// showDenial removes patterns from the error that denies the change of another admin's entry. It keeps those in the window,
+// and those that the caller submitted.
+func (w window) showDenial(err error, given, stored *metav1.Policy) error {
+	const before = " may not change it: that takes an admin of "
+	denial, ok := errors.AsType[*meta.Error](err)
+	if !ok || w.whole {
+		return err
+	}
+	head, list, found := strings.Cut(denial.Message, before)
+	patterns := strings.Split(list, ", ")
+	submitted := slices.Concat(newPatterns(given.GetRules(), stored.GetRules()), newPatterns(given.GetProtections(), ownerless(stored.GetProtections())))
+	shown := filter(patterns, func(p string) bool { return w.touches([]string{p}) || slices.Contains(submitted, p) })
+	if !found || len(shown) == len(patterns) {
+		return err
+	}
+	hidden := *denial
+	hidden.Message = head + before + strings.Join(append(shown, "repositories outside your projects"), ", ")
+	return &hidden
+}
+
+// newPatterns returns the patterns of the given entries that differ from the stored ones.
+func newPatterns[T interface {
+	entry
+	GetRepositories() []string
+}](given, stored []T) (patterns []string) {
+	for _, e := range given {
+		if was, _ := find(stored, e.GetName()); !proto.Equal(was, e) {
+			patterns = append(patterns, e.GetRepositories()...)
+		}
+	}
+	return patterns
+}
+
+func (w window) restorePolicy(given, stored *metav1.Policy) *metav1.Policy {
+	if w.whole {
+		return given
+	}
+	given = proto.CloneOf(cmp.Or(given, &metav1.Policy{}))
+	given.Rules = restoreEntries(given.GetRules(), stored.GetRules(), w.showRule)
+	given.Protections = restoreEntries(given.GetProtections(), ownerless(stored.GetProtections()), w.showProtection)
+	return given
+}
+
+// restoreRetention changes given, which may be nil.
+func (w window) restoreRetention(given, stored *metav1.RetentionPolicy) {
+	if given != nil && !w.whole {
+		given.Rules = restoreEntries(given.GetRules(), stored.GetRules(), w.showRetentionRule)
+	}
+}
+
+// restoreEntries replaces each given entry with the stored entry that is shown as exactly that.
+func restoreEntries[T entry](given, stored []T, show func(T) T) []T {
+	return mapped(given, func(e T) T {
+		if whole, found := find(stored, e.GetName()); found && proto.Equal(show(whole), e) {
+			return whole
+		}
+		return e
+	})
+}
+
+// mapped returns the result of change for each item, in a new slice.
+func mapped[T any](items []T, change func(T) T) (out []T) {
+	for _, item := range items {
+		out = append(out, change(item))
+	}
+	return out
+}
