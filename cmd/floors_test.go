@@ -70,7 +70,7 @@ var floors = map[string][]string{
 	"cluster/remotes":   {"blobs/remote", "cluster/egress", "cluster/pace", "meta", "proto/*"},
 	"cluster/scan":      {"cluster/pace", "meta", "meta/policy", "proto/*"},
 	"cluster/journal":   {"cluster/disk"},
-	"cluster/audit":     {"cluster/disk", "cluster/follow", "cluster/journal", "cluster/pace", "meta", "meta/policy", "blobs", "proto/*"},
+	"cluster/audit":     {"cluster/disk", "cluster/follow", "cluster/journal", "cluster/pace", "meta", "meta/policy", "meta/units", "blobs", "proto/*"},
 	"cluster/acme":      {"cluster/pace", "meta", "proto/*"},
 	"cluster/transfer":  {"meta", "blobs", "blobs/remote", "proto/*"},
 	"cluster/adopted":   {"cluster/pace", "meta", "blobs", "proto/*"},

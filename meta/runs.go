@@ -93,7 +93,13 @@ func (t runs) setRetention(c *metav1.SetRetention) (*metav1.Result, error) {
 	}
 	t.put(oneRow(nil, rangeRetention), next)
 	t.put(oneRow(nil, rangeRetentionState), s)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_RETENTION, Subject: fmt.Sprint(s.GetRevision())})
+	patterns := []string{""}
+	if t.system.GetVersion() >= versionOfSafeguards {
+		patterns = changedPatterns(now, next)
+	}
+	for _, pattern := range patterns {
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_RETENTION, Repository: pattern, Subject: fmt.Sprint(s.GetRevision())})
+	}
 	return counted(1, false), nil
 }
 
