@@ -120,6 +120,12 @@ func (t *txn) followTag(repository string, c *metav1.AdoptTag) error {
 	written := t.tag(repository, c.GetName())
 	row := proto.CloneOf(written)
 	row.Adopted, row.Pushed = true, t.dated(c.GetNow().GetDate())
+	if row.GetPushTime() != nil {
+		row.PushTime = &metav1.PushTime{Time: row.GetPushed().GetWallTime(), Basis: metav1.PushBasis_PUSH_BASIS_RECORDED}
+		if c.GetNow().GetDate() <= 0 {
+			row.PushTime.Basis = metav1.PushBasis_PUSH_BASIS_UNKNOWN
+		}
+	}
 	if before > 0 && ProvenanceOf(row).GetTime() <= before { // two writes there may share a date (M17)
 		row.Provenance = &metav1.Provenance{Time: before + 1}
 	}

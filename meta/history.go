@@ -93,7 +93,7 @@ func (r *rows) valueOf(repository string, row *metav1.Tag) *metav1.FormerValue {
 	m := r.manifest(repository, Digest(row.GetDigest()))
 	return &metav1.FormerValue{
 		Digest: row.GetDigest(), MediaType: m.GetMediaType(), Size: m.GetSize(),
-		Since: cmp.Or(row.GetSince(), row.GetPushed()), Restored: row.GetRestored(),
+		Since: cmp.Or(row.GetSince(), row.GetPushed()), Restored: row.GetRestored(), PushTime: row.GetPushTime(),
 	}
 }
 

@@ -154,3 +154,30 @@ func (t *contents) setPin(c *metav1.SetPin) (*metav1.Result, error) {
 	t.put(key, &metav1.Pin{Set: t.stamp(), Until: t.now() + c.GetTtl()})
 	return nil, nil
 }
+
+// HasPin reports whether this manifest itself is pinned.
+func (v *View) HasPin(repository string, d Digest) (bool, error) {
+	found, _, err := v.pinsUnder(inRepository(nil, rangePin, repository, d), nil, 1, v.now())
+	return len(found) > 0, err
+}
+
+// PinnedUntagged lists the digests of at most n pinned manifests that have no tag, starting after the digest after.
+func (v *View) PinnedUntagged(repository, after string, n int) (digests []string, more bool, err error) {
+	var last Digest
+	var from []byte
+	if after != "" {
+		if last, err = ParseDigest(after); err != nil {
+			return nil, false, err
+		}
+		from = inRepository(nil, rangePin, repository, last)
+	}
+	pin := &metav1.Pin{}
+	return list(&v.rows, nameKey(nil, rangePin, repository), from, n, func(rest, value []byte) (string, bool) {
+		d, _ := cutDigest(rest)
+		if d == last || !v.decode(rest, value, pin) || v.now() >= pin.GetUntil() {
+			return "", false
+		}
+		last = d
+		return d.String(), len(v.tagsOf(repository, d, 1)) == 0
+	})
+}

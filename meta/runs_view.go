@@ -163,6 +163,9 @@ func (r Retention) Judge(repository string, rest func() error) (Judgement, error
 	if slices.ContainsFunc(j.Rules, retention.AsksPulls) {
 		s.addPulls(tags, r.State.GetPullsLost())
 	}
+	if slices.ContainsFunc(j.Rules, retention.Counts) {
+		s.addTypes(tags)
+	}
 	retention.Judge(j.Rules, tags, r.v.ClusterTime(), func() { s.goOn() })
 	pinned, frozen := s.pinned(), r.v.Frozen(repository)
 	for i := 0; i < len(tags) && s.goOn(); i++ {
@@ -211,24 +214,36 @@ func (v *View) skippedSince(index uint64) int64 {
 
 // verdicts are the tags, as never pulled and not judged yet. None has aged by what the clock skipped.
 func (s *survey) verdicts(skippedSince func(index uint64) int64) (out []*Verdict) {
-	row := &metav1.Tag{}
+	var pushes []localPush
+	row, cached := &metav1.Tag{}, fetched(s.r.repository(s.repository))
 	s.each(rangeTag, func(key, value []byte) {
-		if name, _ := cutName(key); SubjectOfTag(name) == "" && s.r.decode(key, value, row) {
-			out = append(out, &Verdict{WallTime: row.GetPushed().GetWallTime(), Tag: retention.Tag{
-				Name: name, Image: string(row.GetDigest()), Revision: row.GetRevision(), Restored: row.GetRestored(),
-				Pushed: row.GetPushed().GetClusterTime() + skippedSince(row.GetRevision()), Pulled: retention.Never,
-				Adopted: row.GetAdopted(), Date: row.GetPushed().GetWallTime(),
-			}})
+		name, _ := cutName(key)
+		if SubjectOfTag(name) != "" || !s.r.decode(key, value, row) {
+			return
+		}
+		v := &Verdict{WallTime: row.GetPushed().GetWallTime(), Tag: retention.Tag{
+			Name: name, Image: string(row.GetDigest()), Revision: row.GetRevision(), Restored: row.GetRestored(),
+			Pushed: row.GetPushed().GetClusterTime() + skippedSince(row.GetRevision()), Pulled: retention.Never, Adopted: row.GetAdopted(),
+		}}
+		setOrigin(&v.Tag, row, cached)
+		out = append(out, v)
+		if row.GetPushTime() == nil && !row.GetAdopted() && row.GetProvenance().GetSource() == "" {
+			pushes = append(pushes, localPush{&v.Tag, cmp.Or(row.GetSince(), row.GetPushed()).GetIndex()})
 		}
 	})
+	followLog(pushes)
 	return out
 }
 
 func (s *survey) addPulls(tags []*retention.Tag, lost *metav1.Stamp) {
 	table := s.pullTable(tags, lost)
+	wallTimes := map[uint64]int64{lost.GetIndex(): lost.GetWallTime()}
+	for _, row := range table.pulls {
+		wallTimes[row.GetLastIndex()] = row.GetLastWallTime()
+	}
 	for i := 0; i < len(tags) && s.goOn(); i++ {
 		if time, index := lastPull(table, Digest(tags[i].Image), lost); index > 0 {
-			tags[i].Pulled = time
+			tags[i].Pulled, tags[i].PulledWall = time, wallTimes[index]
 		}
 	}
 }

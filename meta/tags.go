@@ -52,6 +52,9 @@ func (t *txn) setTag(repository, tag string, d Digest) error {
 		return err
 	}
 	old := t.tag(repository, tag)
+	if t.correctPushTime(repository, tag, old, d) {
+		return nil
+	}
 	before := Digest(old.GetDigest())
 	if before != d {
 		t.noteMove(repository, tag, d)
@@ -63,7 +66,9 @@ func (t *txn) setTag(repository, tag string, d Digest) error {
 		t.del(taggedKey(nil, repository, before, tag))
 		t.letGo(repository, before)
 	}
-	t.replaceTag(repository, tag, old, t.trash().nextValue(repository, tag, old, d))
+	row := t.trash().nextValue(repository, tag, old, d)
+	row.PushTime = t.pushTime(repository, tag, old, d)
+	t.replaceTag(repository, tag, old, row)
 	t.mark(taggedKey(nil, repository, d, tag))
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_PUT_TAG, Repository: repository, Tag: tag, Before: before.Bytes(), After: d.Bytes()})
 	return nil

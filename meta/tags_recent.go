@@ -9,8 +9,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// From version 9 on each tag has a second row, whose key sorts the tags of a repository newest first. It goes by the wall time that
-// people are shown, which for an adopted tag is the old registry's; of two with one time, by the log.
+// From version 9 on each tag has a second row, whose key sorts the tags of a repository newest first. It sorts by push time, or by
+// the time of the last write for a tag written before version 10. Tags with the same time are sorted by log index.
 //
 // The tags of an upgraded cluster get theirs in steps of Tidy. Writes do not ask how far that is: they replace a row that may not
 // be there yet, and a step writes again what they wrote.
@@ -22,7 +22,7 @@ const recentRank = 16
 
 func recentKey(repository, tag string, row *metav1.Tag) []byte {
 	k := nameKey(make([]byte, 0, 3+len(repository)+recentRank+len(tag)), rangeRecent, repository)
-	k = binary.BigEndian.AppendUint64(k, ^uint64(row.GetPushed().GetWallTime()))
+	k = binary.BigEndian.AppendUint64(k, ^uint64(sortTime(row)))
 	return addName(binary.BigEndian.AppendUint64(k, ^row.GetRevision()), tag)
 }
 

@@ -129,7 +129,7 @@ func tagOf(name string, row *metav1.Tag) *adminv1.Tag {
 	return &adminv1.Tag{
 		Name:     name,
 		Digest:   meta.Digest(row.GetDigest()).String(),
-		Pushed:   wall(row.GetPushed()),
+		Pushed:   wallTime(meta.ListedTime(row)),
 		PushedBy: row.GetPushed().GetActor(),
 		Revision: row.GetRevision(),
 		Subject:  meta.SubjectOfTag(name).String(),

@@ -50,6 +50,9 @@ func (c *call) listTags() error {
 	if err != nil {
 		return err
 	}
+	if c.query.Get("pinned") == "true" {
+		return l.listPinned()
+	}
 	all := c.query.Get("n") == ""
 	if all {
 		l.n = tagsAtOnce
@@ -74,6 +77,11 @@ func (l *nameList) readTags() error {
 	return l.view(false, func(v *meta.View) error {
 		if _, err := v.Repository(l.name); err != nil || l.n == 0 {
 			return err
+		}
+		if l.last == "" {
+			if err := l.announcePinned(v); err != nil {
+				return err
+			}
 		}
 		names, more, err := v.TagNames(l.name, l.last, l.n)
 		l.names, l.more = append(l.names, names...), more

@@ -2,6 +2,7 @@ package oci
 
 import (
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -18,11 +19,36 @@ func (c *call) provenance() *metav1.Provenance {
 	return p
 }
 
+// claimedPushTime returns the push time that a mirror or an import sends with a tag. It is nil for other clients, and until the
+// cluster's version allows it. Apply decides whether the caller may set it.
+func (c *call) claimedPushTime() (claim *metav1.PushTime, err error) {
+	if claim = meta.ParsePushed(c.r.Header.Get(meta.HeaderPushed)); claim == nil {
+		return nil, nil
+	}
+	err = c.view(false, func(v *meta.View) error {
+		if !v.RecordsPushTimes() {
+			claim = nil
+		}
+		return nil
+	})
+	return claim, err
+}
+
+// mayCorrectPushTime reports whether a mirror asks for the times of a tag, and may correct its push time.
+func (c *call) mayCorrectPushTime(v *meta.View) bool {
+	return len(c.r.Header[meta.HeaderWritten]) > 0 && v.RecordsPushTimes() &&
+		c.Access.Allows(c.who, policy.Access{Repository: c.name, Verb: policy.Delete})
+}
+
 // tellWritten answers a mirror that asks when a tag was written, and says whether one did. Its look is no pull.
-func (c *call) tellWritten(tag *metav1.Tag) bool {
+func (c *call) tellWritten(f *found) bool {
 	asked := len(c.r.Header[meta.HeaderWritten]) > 0
 	if asked {
-		c.set(meta.HeaderWritten, meta.FormatWritten(meta.ProvenanceOf(tag)))
+		c.set(meta.HeaderWritten, meta.FormatWritten(meta.ProvenanceOf(f.tag)))
+		c.set(meta.HeaderPushed, meta.FormatPushed(meta.PushTimeOf(f.tag)))
+	}
+	if f.writable {
+		c.set(meta.HeaderPushedWritable, "true")
 	}
 	return asked
 }

@@ -65,12 +65,15 @@ func (p *pulls) take() (taken tally) {
 	return taken
 }
 
-// notePull counts that the caller uses a manifest, unless it is a mirror or a scanner.
+// notePull counts that the caller uses a manifest, unless it is one of Pontoon's jobs or is in Config.PullsIgnore.
 func (c *call) notePull(d meta.Digest) {
-	if !c.scanning() && !c.ignored.has(c.who.Subject, c.r.UserAgent()) {
+	if !c.scanning() && !c.isJob() && !c.ignored.has(c.who.Subject, c.r.UserAgent()) {
 		c.recordPull(d)
 	}
 }
+
+// isJob reports whether the caller is a mirror or an import. A pull-through cache is not a job: it pulls for its clients.
+func (c *call) isJob() bool { return len(c.r.Header[meta.HeaderJob]) > 0 }
 
 // countPull tells the metrics how a GET of content ended.
 func (c *call) countPull(err error) {

@@ -45,7 +45,11 @@ func (c *call) putManifest() error {
 	if err := m.platforms(); err != nil {
 		return missingContent(err)
 	}
-	if err := c.pusher(meta.ActorOf(c.who)).Put(c.r.Context(), parsed, tags, condition); err != nil {
+	by := c.caller(meta.ActorOf(c.who))
+	if by.Envelope.PushTime, err = c.claimedPushTime(); err != nil {
+		return err
+	}
+	if err := c.pushes.Into(c.name, by).Put(c.r.Context(), parsed, tags, condition); err != nil {
 		return missingContent(err)
 	}
 	c.warnOfQuota()

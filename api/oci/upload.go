@@ -9,7 +9,12 @@ import (
 
 // pusher is the caller as package push knows them.
 func (c *call) pusher(actor *metav1.Actor) *push.Repository {
-	return c.pushes.Into(c.name, push.Caller{
+	return c.pushes.Into(c.name, c.caller(actor))
+}
+
+// caller describes the request for package push.
+func (c *call) caller(actor *metav1.Actor) push.Caller {
+	return push.Caller{
 		Envelope: &metav1.Envelope{
 			Actor:         actor,
 			ClientAddress: c.r.RemoteAddr,
@@ -19,7 +24,7 @@ func (c *call) pusher(actor *metav1.Actor) *push.Repository {
 			Provenance:    c.provenance(),
 		},
 		Applied: func(res *metav1.Result) { c.revision(res.GetIndex()) },
-	})
+	}
 }
 
 // Pusher answers the Pusher that the handler pushes with.

@@ -6,11 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"iter"
+	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/opencontainers/go-digest"
 )
 
 const (
@@ -32,9 +35,43 @@ func (c *Client) Tags(ctx context.Context, repository string) iter.Seq2[string, 
 	return func(yield func(string, error) bool) {
 		r, err := c.at(http.MethodGet, repository, "tags", "list")
 		if err == nil {
-			err = c.names(ctx, r, "tags", tagPattern, func(tag string) bool { return yield(tag, nil) })
+			err = c.names(ctx, r, "tags", tagPattern, nil, func(tag string) bool { return yield(tag, nil) })
 		}
 		if c.about(&err, "list the tags of %s", repository); err != nil {
+			yield("", err)
+		}
+	}
+}
+
+// References is Tags, followed by the digests of pinned images without a tag. Only Pontoon lists those, and only for its own jobs.
+func (c *Client) References(ctx context.Context, repository string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		pinned, wanted := false, true
+		each := func(reference string) bool {
+			wanted = yield(reference, nil)
+			return wanted
+		}
+		r, err := c.at(http.MethodGet, repository, "tags", "list")
+		if err == nil {
+			maps.Copy(r.header, c.header)
+			err = c.names(ctx, r, "tags", tagPattern, func(h http.Header) { pinned = pinned || h.Get("Pontoon-Pinned") != "" }, each)
+		}
+		if err == nil && pinned && wanted {
+			r.url.RawQuery = "pinned=true"
+			err = c.pages(ctx, *r, func(_ *answer, body []byte) error {
+				var page struct{ Pinned []digest.Digest }
+				if countValues(body) > pageSize+1 || json.Unmarshal(body, &page) != nil {
+					return failure(ErrUnavailable, "the response is not a list of pinned images")
+				}
+				for _, d := range page.Pinned {
+					if d.Validate() == nil && !each(d.String()) {
+						return errEnough
+					}
+				}
+				return nil
+			})
+		}
+		if c.about(&err, "list the tags of %s", repository); err != nil && wanted {
 			yield("", err)
 		}
 	}
@@ -44,7 +81,7 @@ func (c *Client) Tags(ctx context.Context, repository string) iter.Seq2[string, 
 func (c *Client) Catalog(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		r := &request{method: http.MethodGet, url: c.root.JoinPath("_catalog"), scope: "registry:catalog:*"}
-		err := c.names(ctx, r, "repositories", namePattern, func(name string) bool {
+		err := c.names(ctx, r, "repositories", namePattern, nil, func(name string) bool {
 			name, ours := strings.CutPrefix(name, c.under)
 			return !ours || yield(name, nil)
 		})
@@ -57,11 +94,15 @@ func (c *Client) Catalog(ctx context.Context) iter.Seq2[string, error] {
 	}
 }
 
-// names leaves out what is not of the grammar: it could not be asked for, and must not reach a terminal.
-func (c *Client) names(ctx context.Context, r *request, field string, grammar *regexp.Regexp, yield func(string) bool) error {
+// names leaves out what is not of the grammar: it could not be asked for, and must not reach a terminal. header is called
+// for each page, unless it is nil.
+func (c *Client) names(ctx context.Context, r *request, field string, grammar *regexp.Regexp, header func(http.Header), yield func(string) bool) error {
 	var count int
 	var last string
-	read := func(_ *answer, body []byte) error {
+	read := func(a *answer, body []byte) error {
+		if header != nil {
+			header(a.Header)
+		}
 		if countValues(body) > maxPageNames {
 			return failure(ErrUnsupported, "a page of the list has more than %d names", maxPageNames)
 		}

@@ -52,7 +52,10 @@ func (f *feed) each(v *meta.View, row *metav1.Mirror, fn func(meta.EventItem, *m
 func taskOf(v *meta.View, row *metav1.Mirror, e *metav1.Event) *metav1.MirrorTask {
 	rule, task := row.GetRule(), &metav1.MirrorTask{Repository: e.GetRepository(), Reference: e.GetTag()}
 	switch action := e.GetAction(); {
-	case meta.ContentAction(action) == "" || !v.Mirrors().Takes(row, e.GetRepository()):
+	case action != metav1.Action_ACTION_PIN && meta.ContentAction(action) == "" || !v.Mirrors().Takes(row, e.GetRepository()):
+	case action == metav1.Action_ACTION_PIN && copiesPinned(rule):
+		task.Reference = meta.Digest(e.GetAfter()).String()
+		return task
 	case action == metav1.Action_ACTION_PUT_TAG && concerns(rule, e.GetTag()):
 		return task
 	case action == metav1.Action_ACTION_PUSH_MANIFEST:

@@ -94,10 +94,25 @@ func (h here) catalog(ctx context.Context) iter.Seq2[string, error] {
 }
 
 func (h here) tags(ctx context.Context, repository string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for _, list := range []lister{(*meta.View).TagNames, (*meta.View).PinnedUntagged} {
+			for name, err := range h.names(ctx, repository, list) {
+				if !yield(name, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+// lister returns a page of names in a repository.
+type lister func(v *meta.View, repository, after string, n int) (names []string, more bool, err error)
+
+func (h here) names(ctx context.Context, repository string, list lister) iter.Seq2[string, error] {
 	return paged(func(after string) (names []string, more bool, err error) {
 		err = h.read(ctx, repository, func(v *meta.View) (err error) {
 			if v.Mirrors().Takes(h.row, repository) {
-				names, more, err = v.TagNames(repository, after, page)
+				names, more, err = list(v, repository, after, page)
 			}
 			return err
 		})
@@ -113,7 +128,7 @@ func (h here) look(ctx context.Context, repository, reference string) (found val
 			return err
 		}
 		row, err := v.Tag(repository, reference)
-		found = value{meta.Digest(row.GetDigest()), meta.ProvenanceOf(row)}
+		found = value{meta.Digest(row.GetDigest()), meta.ProvenanceOf(row), meta.PushTimeOf(row), v.RecordsPushTimes()}
 		return err
 	})
 	if err != nil {
@@ -144,7 +159,7 @@ func (h here) Manifest(ctx context.Context, repository string, d meta.Digest) (t
 		return err
 	})
 	if err == nil && h.pinned == nil && h.row.GetRule().GetPull() { // it is counted on, so its grace is renewed
-		_, err = h.into(repository, nil).HasManifest(ctx, d)
+		_, err = h.into(repository).HasManifest(ctx, d)
 	}
 	if err != nil || large == nil {
 		return m, err
@@ -188,16 +203,18 @@ func (h here) OpenBlob(ctx context.Context, repository string, d meta.Digest, of
 	return h.m.cfg.Open(ctx, row, offset)
 }
 
-func (h here) into(repository string, written *metav1.Provenance) Pusher {
-	return h.m.cfg.Into(repository, &metav1.Envelope{Actor: actorOf(h.row.GetName()), Mirror: h.row.GetName(), Provenance: written})
+func (h here) envelope() *metav1.Envelope {
+	return &metav1.Envelope{Actor: actorOf(h.row.GetName()), Mirror: h.row.GetName()}
 }
+
+func (h here) into(repository string) Pusher { return h.m.cfg.Into(repository, h.envelope()) }
 
 // HasBlob implements transfer.Target.
 func (h here) HasBlob(ctx context.Context, repository string, d meta.Digest) (bool, error) {
 	if _, err := h.layer(ctx, repository, d); err != nil || h.pinned != nil {
 		return err == nil, unlessAbsent(err)
 	}
-	return h.into(repository, nil).HasBlob(ctx, d)
+	return h.into(repository).HasBlob(ctx, d)
 }
 
 // MountBlob implements transfer.Target. It looks only among the mirror's own repositories: a remote that names the digest of
@@ -211,23 +228,34 @@ func (h here) MountBlob(ctx context.Context, repository string, d meta.Digest, _
 	if err != nil {
 		return false, unlessAbsent(err)
 	}
-	return h.into(repository, nil).Mount(ctx, d, from)
+	return h.into(repository).Mount(ctx, d, from)
 }
 
 // PutBlob implements transfer.Target.
 func (h here) PutBlob(ctx context.Context, repository string, d meta.Digest, size int64, content io.Reader) error {
-	return h.into(repository, nil).Blob(ctx, d, size, content)
+	return h.into(repository).Blob(ctx, d, size, content)
 }
 
 // PutManifest implements transfer.Target for manifests without a tag. Tags go through set.
 func (h here) PutManifest(ctx context.Context, repository string, m transfer.Manifest, _ transfer.Tag) error {
-	_, err := h.into(repository, nil).Manifest(ctx, m.Digest, m.MediaType, m.Body, nil, nil)
+	_, err := h.into(repository).Manifest(ctx, m.Digest, m.MediaType, m.Body, nil, nil)
 	return err
 }
 
-func (h here) set(ctx context.Context, repository, tag string, m transfer.Manifest, was value, written *metav1.Provenance) error {
+func (h here) set(ctx context.Context, repository, tag string, m transfer.Manifest, was value, written *metav1.Provenance, pushed *metav1.PushTime) error {
+	by := h.envelope()
+	by.Provenance = written
+	err := h.read(ctx, repository, func(v *meta.View) error {
+		if v.RecordsPushTimes() {
+			by.PushTime = pushed
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
 	condition := &metav1.TagCondition{Absent: was.digest == "", Digest: was.digest.Bytes()}
-	_, err := h.into(repository, written).Manifest(ctx, m.Digest, m.MediaType, m.Body, []string{tag}, condition)
+	_, err = h.m.cfg.Into(repository, by).Manifest(ctx, m.Digest, m.MediaType, m.Body, []string{tag}, condition)
 	if meta.KindOf(err) == metav1.Kind_KIND_PRECONDITION && meta.NounOf(err) == metav1.Noun_NOUN_TAG {
 		return errMoved
 	}

@@ -118,7 +118,7 @@ func (l landing) PutManifest(ctx context.Context, repository string, m transfer.
 	case to.digest != tag.Was:
 		return errMoved
 	}
-	return l.set(ctx, r.to, tag.Name, m, to, l.p.onward(r, from))
+	return l.set(ctx, r.to, tag.Name, m, to, l.p.onward(r, from), from.pushed)
 }
 
 // outline is what this package reads of a manifest.

@@ -16,8 +16,10 @@
 //	X6  Pontoons that mirror each other agree on the last write of a tag, and then rest (see replaces and echo).
 //	X7  A rule reads and writes only its repositories, and only while its maker is their admin. No exception that a protection
 //	    makes for the maker holds for it.
+//	X8  A tag has the same push time on both sides (see syncPushTime), and a mirror's requests do not count as pulls.
 //
-// Manifests without a tag travel only as parts or referrers of an image. Referrers and signatures are never deleted.
+// A manifest without a tag is copied only if it is pinned, or is a part or a referrer of an image.
+// Referrers and signatures are never deleted.
 package mirror
 
 import (

@@ -41,7 +41,7 @@ type pair struct {
 // newPair writes nothing if it is given a pinned View.
 func newPair(h here, base *remote.Client) *pair {
 	rule := h.row.GetRule()
-	limited := base.Limited(remote.Limits{RequestsPerSecond: rule.GetRequestsPerSecond(), BytesPerSecond: rule.GetBytesPerSecond()})
+	limited := transfer.ForJob(base, "mirror").Limited(remote.Limits{RequestsPerSecond: rule.GetRequestsPerSecond(), BytesPerSecond: rule.GetBytesPerSecond()})
 	p := &pair{rule: rule, base: base, here: h, there: there{transfer.Remote(limited), limited}}
 	if p.source, p.target = p.here, p.there; rule.GetPull() {
 		p.source, p.target = p.target, p.source
@@ -114,13 +114,13 @@ func (p *pair) repositories(ctx context.Context) (names []string, err error) {
 	return slices.Compact(names), nil
 }
 
-// tags lists those of a side that concern the rule, sorted.
+// tags lists the tags of a side that concern the rule, and the digests of its pinned images without a tag, sorted.
 func (p *pair) tags(ctx context.Context, of side, repository string) (tags []string, err error) {
 	for tag, err := range of.tags(ctx, repository) {
 		if err != nil {
 			return nil, err
 		}
-		if meta.ParseTag(tag) == nil && concerns(p.rule, tag) {
+		if _, pinned := digestIn(tag); pinned && copiesPinned(p.rule) || meta.ParseTag(tag) == nil && concerns(p.rule, tag) {
 			tags = append(tags, tag)
 		}
 	}
@@ -144,6 +144,9 @@ func (p *pair) carry(ctx context.Context, t *metav1.MirrorTask) (*metav1.MirrorC
 		_, err := p.sourceTags(ctx, r)
 		return count, err
 	}
+	if d, ok := digestIn(t.GetReference()); ok {
+		return count, p.carryDigest(ctx, r, d, count)
+	}
 	subject, err := p.subjectOf(ctx, r, t.GetReference())
 	switch {
 	case err != nil:
@@ -162,9 +165,6 @@ func (p *pair) carry(ctx context.Context, t *metav1.MirrorTask) (*metav1.MirrorC
 // subjectOf answers the image whose signatures or referrers a reference stands for; nothing for a tag that travels by itself.
 // Such are also a signature that is kept apart from its image, and an image that is tagged with its own digest.
 func (p *pair) subjectOf(ctx context.Context, r route, reference string) (meta.Digest, error) {
-	if d, ok := digestIn(reference); ok {
-		return d, nil
-	}
 	subject := meta.SubjectOfTag(reference)
 	if subject == "" || !selects(p.rule, reference) {
 		return subject, nil
@@ -232,8 +232,12 @@ func (p *pair) carryTag(ctx context.Context, r route, t *metav1.MirrorTask, coun
 			return errMoved // that write may have reached the source by now, and from would undo it
 		}
 	}
-	if err == nil && !keep && to.digest != from.digest {
+	switch {
+	case err != nil, keep:
+	case to.digest != from.digest:
 		changed, err = true, p.setTag(ctx, r, tag, from, to)
+	default:
+		err = p.syncPushTime(ctx, r, tag, from, to)
 	}
 	switch {
 	case err != nil:
@@ -296,13 +300,12 @@ func (p *pair) onward(r route, from value) *metav1.Provenance {
 	return &metav1.Provenance{Time: max(from.written.GetTime(), 1)}
 }
 
-// setTag reads the manifest in this cluster, which has it by now in either direction.
 func (p *pair) setTag(ctx context.Context, r route, tag string, from, to value) error {
-	m, err := p.here.Manifest(ctx, r.here, from.digest)
+	m, pushed, err := p.manifestAndTime(ctx, r, from)
 	if err != nil {
 		return err
 	}
-	return p.target.set(ctx, r.to, tag, m, to, p.onward(r, from))
+	return p.target.set(ctx, r.to, tag, m, to, p.onward(r, from), pushed)
 }
 
 // remove takes a deletion for a value that replaces the target's. A rule that never overwrites deletes only what was deleted here.

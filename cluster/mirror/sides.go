@@ -21,11 +21,12 @@ type side interface {
 	transfer.Target
 	// catalog may have repositories that the rule does not match.
 	catalog(ctx context.Context) iter.Seq2[string, error]
+	// tags yields the tags of a repository, and then the digests of its pinned images without a tag.
 	tags(ctx context.Context, repository string) iter.Seq2[string, error]
 	// look takes a tag or a digest, and answers the zero value for what is not there.
 	look(ctx context.Context, repository, reference string) (value, error)
 	// set answers errMoved where the side can tell that the tag no longer is as it was.
-	set(ctx context.Context, repository, tag string, m transfer.Manifest, was value, written *metav1.Provenance) error
+	set(ctx context.Context, repository, tag string, m transfer.Manifest, was value, written *metav1.Provenance, pushed *metav1.PushTime) error
 }
 
 // value is what a tag names.
@@ -33,6 +34,9 @@ type value struct {
 	digest meta.Digest
 	// written is nil where the registry does not tell: all but Pontoon.
 	written *metav1.Provenance
+	// pushed is nil in the same cases. writable says that the mirror may correct it.
+	pushed   *metav1.PushTime
+	writable bool
 }
 
 var errMoved = errors.New("the tag was moved at the target during the copy")
@@ -46,18 +50,13 @@ type there struct {
 func (t there) catalog(ctx context.Context) iter.Seq2[string, error] { return t.client.Catalog(ctx) }
 
 func (t there) tags(ctx context.Context, repository string) iter.Seq2[string, error] {
-	return t.client.Tags(ctx, repository)
+	return t.client.References(ctx, repository)
 }
 
 // look asks by HEAD, which Docker Hub does not count.
-func (t there) look(ctx context.Context, repository, reference string) (v value, err error) {
-	found, header, err := t.client.With(http.Header{meta.HeaderWritten: {"?"}}).InspectManifest(ctx, repository, reference)
-	if err != nil {
-		return value{}, unlessAbsent(err)
-	}
-	v.written, _ = meta.ParseWritten(header.Get(meta.HeaderWritten)) // nil for others than Pontoon
-	v.digest, err = meta.ParseDigest(found.Digest.String())
-	return v, err
+func (t there) look(ctx context.Context, repository, reference string) (value, error) {
+	s, err := t.Inspect(ctx, repository, reference)
+	return value{s.Digest, s.Written, s.Pushed, s.Writable}, unlessAbsent(err)
 }
 
 // conditional gives the condition only to a Pontoon: the ETags of others need not be digests.
@@ -72,8 +71,12 @@ func (t there) conditional(was value, written *metav1.Provenance) *remote.Client
 	return t.client.With(header)
 }
 
-func (t there) set(ctx context.Context, repository, tag string, m transfer.Manifest, was value, written *metav1.Provenance) error {
-	err := t.conditional(was, written).PutManifest(ctx, repository, tag,
+func (t there) set(ctx context.Context, repository, tag string, m transfer.Manifest, was value, written *metav1.Provenance, pushed *metav1.PushTime) error {
+	client := t.conditional(was, written)
+	if pushed != nil {
+		client = client.With(http.Header{meta.HeaderPushed: {meta.FormatPushed(pushed)}})
+	}
+	err := client.PutManifest(ctx, repository, tag,
 		remote.Manifest{MediaType: m.MediaType, Digest: digest.Digest(m.Digest.String()), Body: m.Body})
 	if errors.Is(err, remote.ErrChanged) {
 		return errMoved

@@ -164,7 +164,7 @@ func (s *survey) compareRepository(ctx context.Context, r route) error {
 	err = context.Cause(ctx)
 	err = cmp.Or(g.Wait(), err)
 	for _, tag := range theirs {
-		if _, both := slices.BinarySearch(ours, tag); err == nil && !both && meta.SubjectOfTag(tag) == "" {
+		if _, both := slices.BinarySearch(ours, tag); err == nil && !both && !attaches(tag) {
 			err = s.note(&adminv1.MirrorDifference{Repository: r.here, Tag: tag, Kind: kindExtra})
 		}
 	}
@@ -172,6 +172,9 @@ func (s *survey) compareRepository(ctx context.Context, r route) error {
 }
 
 func (s *survey) compareTag(ctx context.Context, r route, tag string) error {
+	if d, ok := digestIn(tag); ok {
+		return s.comparePinned(ctx, r, d)
+	}
 	if subject, err := s.subjectOf(ctx, r, tag); err != nil || subject != "" { // it is compared with its image
 		return err
 	}

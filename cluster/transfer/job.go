@@ -76,7 +76,7 @@ func (j *job) claim(ctx context.Context, name string, d meta.Digest) (Tag, error
 	case was != "" && !j.Overwrite:
 		return Tag{Was: was}, fmt.Errorf("%w: %s is %s there, and %s at the source", ErrDiffers, name, was, d)
 	}
-	return Tag{name, was}, nil
+	return Tag{Name: name, Was: was}, nil
 }
 
 // whole copies a manifest with what it names and what is attached to any of that, and then sets the tag.
@@ -104,6 +104,15 @@ func (j *job) whole(ctx context.Context, d meta.Digest, tag Tag, depth int) erro
 	for _, a := range attached {
 		if err := j.attach(ctx, a, depth+1); err != nil {
 			return err
+		}
+	}
+	if depth == 0 && tag.Name != "" && j.config.PushTime != nil && !j.config.Dry {
+		err := j.insist(ctx, func() (err error) {
+			tag.Pushed, err = j.config.PushTime(ctx, j.Image, m.Manifest)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("find the push time of tag %s: %w", tag.Name, err)
 		}
 	}
 	if err := j.put(ctx, m, tag); m.there || !meta.IsNewAtGate(err) {

@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"io"
+	"net/http"
 
 	godigest "github.com/opencontainers/go-digest"
 
@@ -83,5 +84,11 @@ func (r Registry) PutManifest(ctx context.Context, repository string, m Manifest
 	if tag.Name == "" {
 		return r.client.PutManifest(ctx, repository, m.Digest.String(), put)
 	}
-	return r.client.PutTag(ctx, repository, tag.Name, put, spelled(tag.Was))
+	client := r.client
+	if tag.Pushed != nil {
+		client = client.With(http.Header{
+			meta.HeaderPushed: {meta.FormatPushed(tag.Pushed)}, meta.HeaderWritten: {meta.FormatWritten(meta.WriteTimeOf(tag.Pushed))},
+		})
+	}
+	return client.PutTag(ctx, repository, tag.Name, put, spelled(tag.Was))
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // Manifest is one as it is stored. MediaType may be empty where a Source does not know it.
@@ -38,6 +39,8 @@ type Source interface {
 type Tag struct {
 	Name string
 	Was  meta.Digest
+	// Pushed is the tag's original push time, or nil. See Config.PushTime.
+	Pushed *metav1.PushTime
 }
 
 // Target is where images go.
@@ -64,6 +67,8 @@ type Config struct {
 	Dry bool
 	// Sent is told of bytes of layers as they travel, from many goroutines. May be nil.
 	Sent func(bytes int64)
+	// PushTime returns the push time to send with an image's own tag. The Target has all that m names by then. May be nil.
+	PushTime func(ctx context.Context, im Image, m Manifest) (*metav1.PushTime, error)
 }
 
 // Image is one thing to copy. It needs Tag or Digest.

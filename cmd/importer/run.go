@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -24,13 +25,15 @@ type run struct {
 	report           *report
 	// signatures has, by the name of a repository that was listed, the set of its tags that belong to another image.
 	signatures sync.Map
+	// undatedSource is set once the source has turned out not to report push times.
+	undatedSource atomic.Bool
 }
 
 // all answers what ended the run before its time. What is wrong with one image is in the report.
 func (r *run) all(ctx context.Context) error {
 	copier := transfer.New(transfer.Config{
 		Source: listed{r.source, &r.signatures}, Target: pontoon{r.here},
-		Parallel: r.parallel, Patience: r.patience, Dry: r.dry, Sent: r.report.sent,
+		Parallel: r.parallel, Patience: r.patience, Dry: r.dry, Sent: r.report.sent, PushTime: r.pushTime,
 	})
 	err := r.walk(ctx, func(ctx context.Context, im transfer.Image) error {
 		result, err := copier.Copy(ctx, im)

@@ -44,6 +44,7 @@ func newRegistry(url string, t *http.Transport, login func(context.Context) (rem
 	if err != nil {
 		return nil, err
 	}
+	c = transfer.ForJob(c, "import")
 	return &registry{transfer.Remote(c), c, t.CloseIdleConnections}, nil
 }
 

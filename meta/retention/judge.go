@@ -8,7 +8,6 @@ package retention
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -34,6 +33,16 @@ type Tag struct {
 	Date    int64
 	// Pulled is when the image was pulled last, or Never.
 	Pulled int64
+	// Origin is the wall time of the original push, and PulledWall is the wall time of Pulled. They decide the order for the rules
+	// that keep N tags. If Origin is 0, Revision, Pushed and Pulled decide it.
+	Origin, PulledWall int64
+	// Alternative is a second candidate for Origin; 0 for none, and Never if it is unknown. It can only keep more tags.
+	Alternative int64
+	// Undated says that the push time is unknown, so Origin is the time of arrival. Unverified says that Alternative was claimed by a
+	// pusher without delete permission.
+	Undated, Unverified bool
+	// Type is the artifact type, and empty for container images and their indexes. Each type has its own N places.
+	Type string
 	Verdict
 }
 
@@ -48,22 +57,6 @@ type Verdict struct {
 
 // used counts what was never pulled as pulled when it came.
 func (t *Tag) used() int64 { return max(t.Pushed, t.Pulled) }
-
-// usedHere is used, but an adoption is no use: it would oust what was pushed or pulled before it.
-func (t *Tag) usedHere() int64 {
-	if t.Adopted {
-		return max(0, t.Pulled)
-	}
-	return t.used()
-}
-
-// written orders the tags that were written here.
-func (t *Tag) written() int64 {
-	if t.Adopted {
-		return Never
-	}
-	return int64(t.Revision)
-}
 
 // For answers the rules that name a repository.
 func For(p *metav1.RetentionPolicy, repository string) (rules []*metav1.RetentionRule) {
@@ -84,6 +77,9 @@ func Names(r *metav1.RetentionRule, tag string) bool {
 func AsksPulls(r *metav1.RetentionRule) bool {
 	return r.GetKeepPulled() > 0 || r.GetKeepLastPulled() > 0
 }
+
+// Counts reports whether a rule keeps a number of tags, and so depends on Tag.Type.
+func Counts(r *metav1.RetentionRule) bool { return r.GetKeepNewest() > 0 || r.GetKeepLastPulled() > 0 }
 
 // Judge fills in the verdicts of all tags of one repository, by the rules that name it. It calls step for each rule and tag.
 func Judge(rules []*metav1.RetentionRule, tags []*Tag, now int64, step func()) {
@@ -128,48 +124,34 @@ func keepers(r *metav1.RetentionRule, named []*Tag, now int64) (out []keeper) {
 			out = append(out, keeper{what + units.Duration(age), func(t *Tag) bool { return now-since(t) < age }})
 		}
 	}
-	among := func(what string, n int32, rank func(*Tag) int64) {
+	among := func(what string, n int32, by ranking) {
 		if n > 0 {
-			out = append(out, keeper{fmt.Sprintf("among the %d %s", n, what), first(named, int(n), r.GetCountImages(), rank)})
+			out = append(out, keeper{fmt.Sprintf("among the %d %s", n, what), first(named, int(n), r.GetCountImages(), by)})
 		}
 	}
 	pushed := func(t *Tag) int64 { return t.Pushed }
 	if r.GetKeepAlways() {
 		out = append(out, keeper{"kept always", func(*Tag) bool { return true }})
 	}
-	among("newest", r.GetKeepNewest(), (*Tag).written)
+	if r.GetKeepNewest() > 0 {
+		out = append(out, keeper{"its push time is unknown", func(t *Tag) bool { return t.Undated }})
+	}
+	among("newest", r.GetKeepNewest(), byPush)
 	if slices.ContainsFunc(named, func(t *Tag) bool { return t.Adopted }) {
-		among("newest by date", r.GetKeepNewest(), func(t *Tag) int64 { return t.Date })
+		among("newest by date", r.GetKeepNewest(), byDate)
+	}
+	ambiguous := slices.ContainsFunc(named, func(t *Tag) bool { return t.Alternative != 0 })
+	if ambiguous {
+		among("newest by the times at their source", r.GetKeepNewest(), ranking(byPush).alternative)
 	}
 	within("pushed within ", r.GetKeepPushed(), pushed)
 	within("pulled or pushed within ", r.GetKeepPulled(), (*Tag).used)
 	// Two orders: by the first alone a new build would go before its first pull, by the second it would oust what runs.
-	among("pulled last", r.GetKeepLastPulled(), func(t *Tag) int64 { return t.Pulled })
-	among("pulled or pushed last", r.GetKeepLastPulled(), (*Tag).usedHere)
+	among("pulled last", r.GetKeepLastPulled(), byPull)
+	among("pulled or pushed last", r.GetKeepLastPulled(), byUse)
+	if ambiguous {
+		among("pulled or pushed last, by the times at their source", r.GetKeepLastPulled(), ranking(byUse).alternative)
+	}
 	within("younger than ", r.GetDeleteAfter(), pushed)
 	return out
-}
-
-// first tells the n tags or images of the highest rank, and their equals: chance decides nothing. A restored tag takes no
-// place, or undoing a run would oust all that the run had kept.
-func first(tags []*Tag, n int, images bool, rank func(*Tag) int64) func(*Tag) bool {
-	ranks, best := make([]int64, 0, len(tags)), map[string]int64{}
-	for _, t := range tags {
-		switch r := rank(t); {
-		case t.Restored || r == Never:
-		case images:
-			best[t.Image] = max(best[t.Image], r)
-		default:
-			ranks = append(ranks, r)
-		}
-	}
-	var least int64
-	if ranks = slices.AppendSeq(ranks, maps.Values(best)); len(ranks) >= n {
-		slices.Sort(ranks)
-		least = ranks[len(ranks)-n]
-	}
-	return func(t *Tag) bool {
-		of, ok := best[t.Image]
-		return rank(t) >= least || ok && of >= least
-	}
 }

@@ -151,8 +151,10 @@ type FormerValue struct {
 	Run  uint64 `protobuf:"varint,8,opt,name=run,proto3" json:"run,omitempty"`
 	Rule string `protobuf:"bytes,9,opt,name=rule,proto3" json:"rule,omitempty"`
 	// Deadline.
-	Until         int64   `protobuf:"varint,10,opt,name=until,proto3" json:"until,omitempty"`
-	Release       Release `protobuf:"varint,11,opt,name=release,proto3,enum=pontoon.meta.v1.Release" json:"release,omitempty"`
+	Until   int64   `protobuf:"varint,10,opt,name=until,proto3" json:"until,omitempty"`
+	Release Release `protobuf:"varint,11,opt,name=release,proto3,enum=pontoon.meta.v1.Release" json:"release,omitempty"`
+	// From version 10 on: that of the tag, which a restore brings back.
+	PushTime      *PushTime `protobuf:"bytes,12,opt,name=push_time,json=pushTime,proto3" json:"push_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -262,6 +264,13 @@ func (x *FormerValue) GetRelease() Release {
 		return x.Release
 	}
 	return Release_RELEASE_UNSPECIFIED
+}
+
+func (x *FormerValue) GetPushTime() *PushTime {
+	if x != nil {
+		return x.PushTime
+	}
+	return nil
 }
 
 // HeldManifest is a manifest that has left its repository and can come back.
@@ -1934,7 +1943,7 @@ var File_pontoon_meta_v1_lifecycle_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\n" +
-	"\x1fpontoon/meta/v1/lifecycle.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xf1\x02\n" +
+	"\x1fpontoon/meta/v1/lifecycle.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xa9\x03\n" +
 	"\vFormerValue\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1d\n" +
 	"\n" +
@@ -1948,7 +1957,8 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\x04rule\x18\t \x01(\tR\x04rule\x12\x14\n" +
 	"\x05until\x18\n" +
 	" \x01(\x03R\x05until\x122\n" +
-	"\arelease\x18\v \x01(\x0e2\x18.pontoon.meta.v1.ReleaseR\arelease\"\xf1\x01\n" +
+	"\arelease\x18\v \x01(\x0e2\x18.pontoon.meta.v1.ReleaseR\arelease\x126\n" +
+	"\tpush_time\x18\f \x01(\v2\x19.pontoon.meta.v1.PushTimeR\bpushTime\"\xf1\x01\n" +
 	"\fHeldManifest\x125\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x19.pontoon.meta.v1.ManifestR\bmanifest\x12\x12\n" +
 	"\x04body\x18\x02 \x01(\fR\x04body\x12\x14\n" +
@@ -2147,39 +2157,41 @@ var file_pontoon_meta_v1_lifecycle_proto_goTypes = []any{
 	(*Pin)(nil),               // 24: pontoon.meta.v1.Pin
 	(*SetPin)(nil),            // 25: pontoon.meta.v1.SetPin
 	(*Stamp)(nil),             // 26: pontoon.meta.v1.Stamp
-	(*Manifest)(nil),          // 27: pontoon.meta.v1.Manifest
-	(*Judgement)(nil),         // 28: pontoon.meta.v1.Judgement
+	(*PushTime)(nil),          // 27: pontoon.meta.v1.PushTime
+	(*Manifest)(nil),          // 28: pontoon.meta.v1.Manifest
+	(*Judgement)(nil),         // 29: pontoon.meta.v1.Judgement
 }
 var file_pontoon_meta_v1_lifecycle_proto_depIdxs = []int32{
 	26, // 0: pontoon.meta.v1.FormerValue.since:type_name -> pontoon.meta.v1.Stamp
 	26, // 1: pontoon.meta.v1.FormerValue.ended:type_name -> pontoon.meta.v1.Stamp
 	0,  // 2: pontoon.meta.v1.FormerValue.ending:type_name -> pontoon.meta.v1.Ending
 	1,  // 3: pontoon.meta.v1.FormerValue.release:type_name -> pontoon.meta.v1.Release
-	27, // 4: pontoon.meta.v1.HeldManifest.manifest:type_name -> pontoon.meta.v1.Manifest
-	26, // 5: pontoon.meta.v1.HeldManifest.dropped:type_name -> pontoon.meta.v1.Stamp
-	28, // 6: pontoon.meta.v1.HeldManifest.vouched:type_name -> pontoon.meta.v1.Judgement
-	26, // 7: pontoon.meta.v1.FormerLife.created:type_name -> pontoon.meta.v1.Stamp
-	26, // 8: pontoon.meta.v1.FormerLife.deleted:type_name -> pontoon.meta.v1.Stamp
-	0,  // 9: pontoon.meta.v1.Cause.ending:type_name -> pontoon.meta.v1.Ending
-	7,  // 10: pontoon.meta.v1.RestoreContent.tags:type_name -> pontoon.meta.v1.TagValue
-	12, // 11: pontoon.meta.v1.RetentionPolicy.rules:type_name -> pontoon.meta.v1.RetentionRule
-	26, // 12: pontoon.meta.v1.RetentionState.set:type_name -> pontoon.meta.v1.Stamp
-	26, // 13: pontoon.meta.v1.RetentionState.trusted:type_name -> pontoon.meta.v1.Stamp
-	26, // 14: pontoon.meta.v1.RetentionState.scheduled:type_name -> pontoon.meta.v1.Stamp
-	26, // 15: pontoon.meta.v1.RetentionState.pulls_lost:type_name -> pontoon.meta.v1.Stamp
-	26, // 16: pontoon.meta.v1.Run.begun:type_name -> pontoon.meta.v1.Stamp
-	26, // 17: pontoon.meta.v1.Run.ended:type_name -> pontoon.meta.v1.Stamp
-	26, // 18: pontoon.meta.v1.Run.undone:type_name -> pontoon.meta.v1.Stamp
-	11, // 19: pontoon.meta.v1.SetRetention.policy:type_name -> pontoon.meta.v1.RetentionPolicy
-	14, // 20: pontoon.meta.v1.BeginRun.era:type_name -> pontoon.meta.v1.Era
-	7,  // 21: pontoon.meta.v1.ExpireTags.tags:type_name -> pontoon.meta.v1.TagValue
-	20, // 22: pontoon.meta.v1.SetQuota.quota:type_name -> pontoon.meta.v1.Quota
-	26, // 23: pontoon.meta.v1.Pin.set:type_name -> pontoon.meta.v1.Stamp
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	27, // 4: pontoon.meta.v1.FormerValue.push_time:type_name -> pontoon.meta.v1.PushTime
+	28, // 5: pontoon.meta.v1.HeldManifest.manifest:type_name -> pontoon.meta.v1.Manifest
+	26, // 6: pontoon.meta.v1.HeldManifest.dropped:type_name -> pontoon.meta.v1.Stamp
+	29, // 7: pontoon.meta.v1.HeldManifest.vouched:type_name -> pontoon.meta.v1.Judgement
+	26, // 8: pontoon.meta.v1.FormerLife.created:type_name -> pontoon.meta.v1.Stamp
+	26, // 9: pontoon.meta.v1.FormerLife.deleted:type_name -> pontoon.meta.v1.Stamp
+	0,  // 10: pontoon.meta.v1.Cause.ending:type_name -> pontoon.meta.v1.Ending
+	7,  // 11: pontoon.meta.v1.RestoreContent.tags:type_name -> pontoon.meta.v1.TagValue
+	12, // 12: pontoon.meta.v1.RetentionPolicy.rules:type_name -> pontoon.meta.v1.RetentionRule
+	26, // 13: pontoon.meta.v1.RetentionState.set:type_name -> pontoon.meta.v1.Stamp
+	26, // 14: pontoon.meta.v1.RetentionState.trusted:type_name -> pontoon.meta.v1.Stamp
+	26, // 15: pontoon.meta.v1.RetentionState.scheduled:type_name -> pontoon.meta.v1.Stamp
+	26, // 16: pontoon.meta.v1.RetentionState.pulls_lost:type_name -> pontoon.meta.v1.Stamp
+	26, // 17: pontoon.meta.v1.Run.begun:type_name -> pontoon.meta.v1.Stamp
+	26, // 18: pontoon.meta.v1.Run.ended:type_name -> pontoon.meta.v1.Stamp
+	26, // 19: pontoon.meta.v1.Run.undone:type_name -> pontoon.meta.v1.Stamp
+	11, // 20: pontoon.meta.v1.SetRetention.policy:type_name -> pontoon.meta.v1.RetentionPolicy
+	14, // 21: pontoon.meta.v1.BeginRun.era:type_name -> pontoon.meta.v1.Era
+	7,  // 22: pontoon.meta.v1.ExpireTags.tags:type_name -> pontoon.meta.v1.TagValue
+	20, // 23: pontoon.meta.v1.SetQuota.quota:type_name -> pontoon.meta.v1.Quota
+	26, // 24: pontoon.meta.v1.Pin.set:type_name -> pontoon.meta.v1.Stamp
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_lifecycle_proto_init() }

@@ -1,0 +1,48 @@
+package oci
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/url"
+
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// The mirror of another Pontoon also copies pinned images that have no tag. A list of tags tells such a job, by headerPinned, that
+// the repository has some. The same URL with ?pinned=true lists their digests.
+const headerPinned = "Pontoon-Pinned"
+
+// announcePinned sets headerPinned for a job, if the repository has a pinned image without a tag.
+func (c *call) announcePinned(v *meta.View) error {
+	if !c.isJob() {
+		return nil
+	}
+	digests, _, err := v.PinnedUntagged(c.name, "", 1)
+	if len(digests) > 0 {
+		c.w.Header().Set(headerPinned, "true")
+	}
+	return err
+}
+
+// listPinned responds with a page of the digests of pinned images that have no tag.
+func (l *nameList) listPinned() error {
+	err := l.view(false, func(v *meta.View) error {
+		if _, err := v.Repository(l.name); err != nil {
+			return err
+		}
+		digests, more, err := v.PinnedUntagged(l.name, l.last, max(1, min(l.n, tagsAtOnce)))
+		l.names, l.more = append(l.names, digests...), more
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if l.more {
+		l.link("/v2/"+l.name+"/tags/list", url.Values{"pinned": {"true"}, "last": {l.names[len(l.names)-1]}})
+	}
+	body, err := json.Marshal(map[string][]string{"pinned": l.names})
+	if err != nil {
+		return err
+	}
+	return l.writeJSON(http.StatusOK, "application/json", append(body, '\n'))
+}
