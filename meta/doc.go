@@ -40,6 +40,7 @@
 //	M19 A verdict counts for the signatures that it saw, while they are there, and for signers as they were then. What it does not
 //	    cover is KIND_PENDING, and never unsigned. A scanner that is away or has failed refuses nothing.
 //	M20 From version 9 on each tag is once in the order of time, at its last write; after an upgrade, once View.Unordered is false.
+//	    From version 10 on the order is by push time, which only an actor with delete permission can choose (tags_pushtime.go).
 //	G1  An upload is known before its bytes exist.
 //	G2  A commit needs its upload open at the revision that the caller saw.
 //	G3  What a view found to be unneeded or untagged is decided again when it is to go.

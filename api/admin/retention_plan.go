@@ -38,6 +38,8 @@ type planning struct {
 	lost    *metav1.Stamp
 	// frozen is the first freeze that keeps a tag.
 	frozen error
+	// undated and unverified count the tags whose place among the newest is uncertain.
+	undated, unverified int
 }
 
 // ruleCount is how many tags a rule names, and how many of these go.
@@ -173,6 +175,13 @@ func (p *planning) count(j meta.Judgement, v *meta.Verdict) {
 			p.unheld++
 		}
 	}
+	if (v.Undated || v.Unverified) && slices.ContainsFunc(j.Rules, func(r *metav1.RetentionRule) bool { return r.GetKeepNewest() > 0 && retention.Names(r, v.Name) }) {
+		if v.Undated {
+			p.undated++
+		} else {
+			p.unverified++
+		}
+	}
 	for _, rule := range j.Rules {
 		c := p.rules[rule.GetName()]
 		if c == nil {
@@ -210,6 +219,14 @@ func (p *planning) warn() {
 		p.say("no tag stays in %s and %d more", strings.Join(p.emptied[:namedBound], ", "), n-namedBound)
 	} else if n > 0 {
 		p.say("no tag stays in %s", strings.Join(p.emptied, ", "))
+	}
+	if p.undated > 0 {
+		p.say("keep.newest keeps all tags whose push time is unknown (%d): they were imported, mirrored or cached without one. "+
+			"To remove them, use a rule without keep.newest", p.undated)
+	}
+	if p.unverified > 0 {
+		p.say("keep.newest may keep more tags than it names, because some push times are unverified (%d): "+
+			"give the login of the mirror or import the permission to delete, and run the mirror", p.unverified)
 	}
 	if p.unheld > 0 {
 		p.say("%d of the removals cannot be undone: trash.keep gives them no window", p.unheld)

@@ -34,6 +34,8 @@ type found struct {
 	blob *metav1.Blob
 	// renew: a pusher's HEAD must renew the grace (G8).
 	renew bool
+	// writable: the caller is a mirror that may correct the tag's push time.
+	writable bool
 	// gates is what those of its repository say.
 	gates meta.Pull
 }
@@ -67,7 +69,7 @@ func (c *call) getManifest() error {
 		return c.notChanged()
 	}
 	if head {
-		if tag != "" && !c.tellWritten(f.tag) { // all that a client asks which has the image; by digest, pushers ask what they can leave out
+		if tag != "" && !c.tellWritten(f) { // all that a client asks which has the image; by digest, pushers ask what they can leave out
 			c.notePull(f.digest)
 		}
 		c.set("Content-Type", f.row.GetMediaType())
@@ -93,6 +95,7 @@ func (c *call) lookManifest(tag string, d meta.Digest, head bool) (*found, error
 			if f.tag, err = v.Tag(c.name, tag); err != nil {
 				return err
 			}
+			f.writable = head && c.mayCorrectPushTime(v)
 			if f.digest, err = meta.UnpackDigest(f.tag.GetDigest()); err != nil {
 				return err
 			}

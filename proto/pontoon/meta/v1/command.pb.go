@@ -1729,7 +1729,9 @@ type Envelope struct {
 	// From version 8 on: of the tags that the command writes or deletes for a mirror, ours or another cluster's.
 	Provenance *Provenance `protobuf:"bytes,8,opt,name=provenance,proto3" json:"provenance,omitempty"`
 	// The name of our mirror that causes it.
-	Mirror        string `protobuf:"bytes,9,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Mirror string `protobuf:"bytes,9,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// From version 10 on: the original push time of the tags that a mirror or an import writes.
+	PushTime      *PushTime `protobuf:"bytes,10,opt,name=push_time,json=pushTime,proto3" json:"push_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1825,6 +1827,13 @@ func (x *Envelope) GetMirror() string {
 		return x.Mirror
 	}
 	return ""
+}
+
+func (x *Envelope) GetPushTime() *PushTime {
+	if x != nil {
+		return x.PushTime
+	}
+	return nil
 }
 
 type Actor struct {
@@ -5514,7 +5523,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\rset_exemption\x18\xce\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemption\x12?\n" +
 	"\vmeasure_day\x18\xe1\x01 \x01(\v2\x1b.pontoon.meta.v1.MeasureDayH\x00R\n" +
 	"measureDayB\x06\n" +
-	"\x04kind\"\xd0\x02\n" +
+	"\x04kind\"\x88\x03\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12\x1d\n" +
@@ -5528,7 +5537,9 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"provenance\x18\b \x01(\v2\x1b.pontoon.meta.v1.ProvenanceR\n" +
 	"provenance\x12\x16\n" +
-	"\x06mirror\x18\t \x01(\tR\x06mirror\"\xbb\x02\n" +
+	"\x06mirror\x18\t \x01(\tR\x06mirror\x126\n" +
+	"\tpush_time\x18\n" +
+	" \x01(\v2\x19.pontoon.meta.v1.PushTimeR\bpushTime\"\xbb\x02\n" +
 	"\x05Actor\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x16\n" +
@@ -5947,18 +5958,19 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*SetExemption)(nil),      // 110: pontoon.meta.v1.SetExemption
 	(*MeasureDay)(nil),        // 111: pontoon.meta.v1.MeasureDay
 	(*Provenance)(nil),        // 112: pontoon.meta.v1.Provenance
-	(*Refusal)(nil),           // 113: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 114: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 115: pontoon.meta.v1.Node
-	(*Part)(nil),              // 116: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 117: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 118: pontoon.meta.v1.Annotation
-	(*Repository)(nil),        // 119: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),         // 120: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 121: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 122: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 123: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 124: pontoon.meta.v1.CycleOutcome
+	(*PushTime)(nil),          // 113: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),           // 114: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 115: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 116: pontoon.meta.v1.Node
+	(*Part)(nil),              // 117: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 118: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 119: pontoon.meta.v1.Annotation
+	(*Repository)(nil),        // 120: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),         // 121: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 122: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 123: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 124: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 125: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6063,34 +6075,35 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	3,   // 99: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
 	5,   // 100: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
 	112, // 101: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	4,   // 102: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	113, // 103: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 104: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 105: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 106: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 107: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 108: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	114, // 109: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	115, // 110: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	116, // 111: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	117, // 112: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 113: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	118, // 114: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 115: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30,  // 116: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	119, // 117: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 118: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	120, // 119: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	121, // 120: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	122, // 121: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	123, // 122: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	124, // 123: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 124: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	125, // [125:125] is the sub-list for method output_type
-	125, // [125:125] is the sub-list for method input_type
-	125, // [125:125] is the sub-list for extension type_name
-	125, // [125:125] is the sub-list for extension extendee
-	0,   // [0:125] is the sub-list for field type_name
+	113, // 102: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 103: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	114, // 104: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 105: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 106: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 107: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 108: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 109: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	115, // 110: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	116, // 111: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	117, // 112: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	118, // 113: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 114: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	119, // 115: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 116: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	30,  // 117: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	120, // 118: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 119: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	121, // 120: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	122, // 121: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	123, // 122: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	124, // 123: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	125, // 124: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 125: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	126, // [126:126] is the sub-list for method output_type
+	126, // [126:126] is the sub-list for method input_type
+	126, // [126:126] is the sub-list for extension type_name
+	126, // [126:126] is the sub-list for extension extendee
+	0,   // [0:126] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }

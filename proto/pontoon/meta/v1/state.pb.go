@@ -71,6 +71,65 @@ func (RepositoryKind) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{0}
 }
 
+// PushBasis says where a push time comes from.
+type PushBasis int32
+
+const (
+	PushBasis_PUSH_BASIS_UNSPECIFIED PushBasis = 0
+	// A registry recorded the push.
+	PushBasis_PUSH_BASIS_RECORDED PushBasis = 1
+	// The source did not report a push time. This is the time of the build, or of the tag's last write.
+	PushBasis_PUSH_BASIS_ESTIMATED PushBasis = 2
+	// A pusher without delete permission claimed a time, which is stored as the alternative.
+	PushBasis_PUSH_BASIS_UNVERIFIED PushBasis = 3
+	PushBasis_PUSH_BASIS_UNKNOWN    PushBasis = 4
+)
+
+// Enum value maps for PushBasis.
+var (
+	PushBasis_name = map[int32]string{
+		0: "PUSH_BASIS_UNSPECIFIED",
+		1: "PUSH_BASIS_RECORDED",
+		2: "PUSH_BASIS_ESTIMATED",
+		3: "PUSH_BASIS_UNVERIFIED",
+		4: "PUSH_BASIS_UNKNOWN",
+	}
+	PushBasis_value = map[string]int32{
+		"PUSH_BASIS_UNSPECIFIED": 0,
+		"PUSH_BASIS_RECORDED":    1,
+		"PUSH_BASIS_ESTIMATED":   2,
+		"PUSH_BASIS_UNVERIFIED":  3,
+		"PUSH_BASIS_UNKNOWN":     4,
+	}
+)
+
+func (x PushBasis) Enum() *PushBasis {
+	p := new(PushBasis)
+	*p = x
+	return p
+}
+
+func (x PushBasis) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PushBasis) Descriptor() protoreflect.EnumDescriptor {
+	return file_pontoon_meta_v1_state_proto_enumTypes[1].Descriptor()
+}
+
+func (PushBasis) Type() protoreflect.EnumType {
+	return &file_pontoon_meta_v1_state_proto_enumTypes[1]
+}
+
+func (x PushBasis) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PushBasis.Descriptor instead.
+func (PushBasis) EnumDescriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{1}
+}
+
 type UploadOutcome int32
 
 const (
@@ -107,11 +166,11 @@ func (x UploadOutcome) String() string {
 }
 
 func (UploadOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[1].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[2].Descriptor()
 }
 
 func (UploadOutcome) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[1]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[2]
 }
 
 func (x UploadOutcome) Number() protoreflect.EnumNumber {
@@ -120,7 +179,7 @@ func (x UploadOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UploadOutcome.Descriptor instead.
 func (UploadOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{1}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{2}
 }
 
 type Action int32
@@ -372,11 +431,11 @@ func (x Action) String() string {
 }
 
 func (Action) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[2].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[3].Descriptor()
 }
 
 func (Action) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[2]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[3]
 }
 
 func (x Action) Number() protoreflect.EnumNumber {
@@ -385,7 +444,7 @@ func (x Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Action.Descriptor instead.
 func (Action) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{3}
 }
 
 type CycleTrigger int32
@@ -421,11 +480,11 @@ func (x CycleTrigger) String() string {
 }
 
 func (CycleTrigger) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[3].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[4].Descriptor()
 }
 
 func (CycleTrigger) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[3]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[4]
 }
 
 func (x CycleTrigger) Number() protoreflect.EnumNumber {
@@ -434,7 +493,7 @@ func (x CycleTrigger) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CycleTrigger.Descriptor instead.
 func (CycleTrigger) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 // CyclePhase is what a cycle does, in this order.
@@ -481,11 +540,11 @@ func (x CyclePhase) String() string {
 }
 
 func (CyclePhase) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[4].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[5].Descriptor()
 }
 
 func (CyclePhase) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[4]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[5]
 }
 
 func (x CyclePhase) Number() protoreflect.EnumNumber {
@@ -494,7 +553,7 @@ func (x CyclePhase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CyclePhase.Descriptor instead.
 func (CyclePhase) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 type CycleOutcome int32
@@ -531,11 +590,11 @@ func (x CycleOutcome) String() string {
 }
 
 func (CycleOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[5].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[6].Descriptor()
 }
 
 func (CycleOutcome) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[5]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[6]
 }
 
 func (x CycleOutcome) Number() protoreflect.EnumNumber {
@@ -544,7 +603,7 @@ func (x CycleOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CycleOutcome.Descriptor instead.
 func (CycleOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 type BackupState int32
@@ -583,11 +642,11 @@ func (x BackupState) String() string {
 }
 
 func (BackupState) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[6].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[7].Descriptor()
 }
 
 func (BackupState) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[6]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[7]
 }
 
 func (x BackupState) Number() protoreflect.EnumNumber {
@@ -596,7 +655,7 @@ func (x BackupState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use BackupState.Descriptor instead.
 func (BackupState) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 // Stamp says when and by whom.
@@ -1662,7 +1721,9 @@ type Tag struct {
 	// Of a fetched tag: the wall time at which the upstream last confirmed it; 0 if it has not since the write.
 	Confirmed int64 `protobuf:"varint,6,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	// From version 8 on, where pushed does not say all.
-	Provenance    *Provenance `protobuf:"bytes,7,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	Provenance *Provenance `protobuf:"bytes,7,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	// From version 10 on.
+	PushTime      *PushTime `protobuf:"bytes,10,opt,name=push_time,json=pushTime,proto3" json:"push_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1753,6 +1814,76 @@ func (x *Tag) GetProvenance() *Provenance {
 	return nil
 }
 
+func (x *Tag) GetPushTime() *PushTime {
+	if x != nil {
+		return x.PushTime
+	}
+	return nil
+}
+
+// PushTime is the time at which a tag got its digest in the registry where it was first pushed. See meta/tags_pushtime.go.
+type PushTime struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A wall time. It is the time of arrival if the basis is UNKNOWN or UNVERIFIED.
+	Time int64 `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"`
+	// A second candidate for that time; 0 for none, and -1 if it is unknown. Retention keeps the newest tags in both orders.
+	Alternative   int64     `protobuf:"varint,2,opt,name=alternative,proto3" json:"alternative,omitempty"`
+	Basis         PushBasis `protobuf:"varint,3,opt,name=basis,proto3,enum=pontoon.meta.v1.PushBasis" json:"basis,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PushTime) Reset() {
+	*x = PushTime{}
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PushTime) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PushTime) ProtoMessage() {}
+
+func (x *PushTime) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PushTime.ProtoReflect.Descriptor instead.
+func (*PushTime) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *PushTime) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *PushTime) GetAlternative() int64 {
+	if x != nil {
+		return x.Alternative
+	}
+	return 0
+}
+
+func (x *PushTime) GetBasis() PushBasis {
+	if x != nil {
+		return x.Basis
+	}
+	return PushBasis_PUSH_BASIS_UNSPECIFIED
+}
+
 // Provenance says when a tag was written or deleted, and by which way that came here. See meta/provenance.go.
 type Provenance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1768,7 +1899,7 @@ type Provenance struct {
 
 func (x *Provenance) Reset() {
 	*x = Provenance{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1780,7 +1911,7 @@ func (x *Provenance) String() string {
 func (*Provenance) ProtoMessage() {}
 
 func (x *Provenance) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1793,7 +1924,7 @@ func (x *Provenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provenance.ProtoReflect.Descriptor instead.
 func (*Provenance) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Provenance) GetTime() int64 {
@@ -1831,7 +1962,7 @@ type Blob struct {
 
 func (x *Blob) Reset() {
 	*x = Blob{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1974,7 @@ func (x *Blob) String() string {
 func (*Blob) ProtoMessage() {}
 
 func (x *Blob) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1987,7 @@ func (x *Blob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blob.ProtoReflect.Descriptor instead.
 func (*Blob) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Blob) GetSize() int64 {
@@ -1899,7 +2030,7 @@ type Grace struct {
 
 func (x *Grace) Reset() {
 	*x = Grace{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2042,7 @@ func (x *Grace) String() string {
 func (*Grace) ProtoMessage() {}
 
 func (x *Grace) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2055,7 @@ func (x *Grace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grace.ProtoReflect.Descriptor instead.
 func (*Grace) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Grace) GetSince() int64 {
@@ -1956,7 +2087,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1968,7 +2099,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2112,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Object) GetState() isObject_State {
@@ -2049,7 +2180,7 @@ type Uploading struct {
 
 func (x *Uploading) Reset() {
 	*x = Uploading{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2061,7 +2192,7 @@ func (x *Uploading) String() string {
 func (*Uploading) ProtoMessage() {}
 
 func (x *Uploading) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2074,7 +2205,7 @@ func (x *Uploading) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uploading.ProtoReflect.Descriptor instead.
 func (*Uploading) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Uploading) GetUpload() string {
@@ -2093,7 +2224,7 @@ type Live struct {
 
 func (x *Live) Reset() {
 	*x = Live{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2105,7 +2236,7 @@ func (x *Live) String() string {
 func (*Live) ProtoMessage() {}
 
 func (x *Live) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2118,7 +2249,7 @@ func (x *Live) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Live.ProtoReflect.Descriptor instead.
 func (*Live) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Live) GetDigest() []byte {
@@ -2143,7 +2274,7 @@ type Condemned struct {
 
 func (x *Condemned) Reset() {
 	*x = Condemned{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2155,7 +2286,7 @@ func (x *Condemned) String() string {
 func (*Condemned) ProtoMessage() {}
 
 func (x *Condemned) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2168,7 +2299,7 @@ func (x *Condemned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condemned.ProtoReflect.Descriptor instead.
 func (*Condemned) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Condemned) GetIndex() uint64 {
@@ -2213,7 +2344,7 @@ type Referrer struct {
 
 func (x *Referrer) Reset() {
 	*x = Referrer{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2225,7 +2356,7 @@ func (x *Referrer) String() string {
 func (*Referrer) ProtoMessage() {}
 
 func (x *Referrer) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2238,7 +2369,7 @@ func (x *Referrer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referrer.ProtoReflect.Descriptor instead.
 func (*Referrer) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Referrer) GetMediaType() string {
@@ -2282,7 +2413,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2425,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2438,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Part) GetNumber() int32 {
@@ -2351,7 +2482,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2363,7 +2494,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2376,7 +2507,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Piece) GetKey() string {
@@ -2431,7 +2562,7 @@ type Upload struct {
 
 func (x *Upload) Reset() {
 	*x = Upload{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2443,7 +2574,7 @@ func (x *Upload) String() string {
 func (*Upload) ProtoMessage() {}
 
 func (x *Upload) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2456,7 +2587,7 @@ func (x *Upload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upload.ProtoReflect.Descriptor instead.
 func (*Upload) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Upload) GetRepository() string {
@@ -2599,7 +2730,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2611,7 +2742,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2624,7 +2755,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Lock) GetHolder() string {
@@ -2698,7 +2829,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2710,7 +2841,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2723,7 +2854,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Event) GetAction() Action {
@@ -2893,7 +3024,7 @@ type NewFindings struct {
 
 func (x *NewFindings) Reset() {
 	*x = NewFindings{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2905,7 +3036,7 @@ func (x *NewFindings) String() string {
 func (*NewFindings) ProtoMessage() {}
 
 func (x *NewFindings) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2918,7 +3049,7 @@ func (x *NewFindings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewFindings.ProtoReflect.Descriptor instead.
 func (*NewFindings) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NewFindings) GetScanner() string {
@@ -2957,7 +3088,7 @@ type NewFinding struct {
 
 func (x *NewFinding) Reset() {
 	*x = NewFinding{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2969,7 +3100,7 @@ func (x *NewFinding) String() string {
 func (*NewFinding) ProtoMessage() {}
 
 func (x *NewFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2982,7 +3113,7 @@ func (x *NewFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewFinding.ProtoReflect.Descriptor instead.
 func (*NewFinding) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NewFinding) GetId() string {
@@ -3033,7 +3164,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3045,7 +3176,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3058,7 +3189,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Cursor) GetIndex() uint64 {
@@ -3095,7 +3226,7 @@ type AuditRetention struct {
 
 func (x *AuditRetention) Reset() {
 	*x = AuditRetention{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3107,7 +3238,7 @@ func (x *AuditRetention) String() string {
 func (*AuditRetention) ProtoMessage() {}
 
 func (x *AuditRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3120,7 +3251,7 @@ func (x *AuditRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRetention.ProtoReflect.Descriptor instead.
 func (*AuditRetention) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AuditRetention) GetKeep() int64 {
@@ -3166,7 +3297,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3178,7 +3309,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3191,7 +3322,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Node) GetId() string {
@@ -3270,7 +3401,7 @@ type OriginRow struct {
 
 func (x *OriginRow) Reset() {
 	*x = OriginRow{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3282,7 +3413,7 @@ func (x *OriginRow) String() string {
 func (*OriginRow) ProtoMessage() {}
 
 func (x *OriginRow) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3295,7 +3426,7 @@ func (x *OriginRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OriginRow.ProtoReflect.Descriptor instead.
 func (*OriginRow) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *OriginRow) GetBootId() string {
@@ -3339,7 +3470,7 @@ type Pulls struct {
 
 func (x *Pulls) Reset() {
 	*x = Pulls{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3351,7 +3482,7 @@ func (x *Pulls) String() string {
 func (*Pulls) ProtoMessage() {}
 
 func (x *Pulls) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3364,7 +3495,7 @@ func (x *Pulls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pulls.ProtoReflect.Descriptor instead.
 func (*Pulls) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Pulls) GetCount() int64 {
@@ -3406,7 +3537,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3418,7 +3549,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3431,7 +3562,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -3462,7 +3593,7 @@ type Witness struct {
 
 func (x *Witness) Reset() {
 	*x = Witness{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3474,7 +3605,7 @@ func (x *Witness) String() string {
 func (*Witness) ProtoMessage() {}
 
 func (x *Witness) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3487,7 +3618,7 @@ func (x *Witness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Witness.ProtoReflect.Descriptor instead.
 func (*Witness) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Witness) GetIndex() uint64 {
@@ -3529,7 +3660,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3672,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3685,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Chain) GetIndex() uint64 {
@@ -3584,7 +3715,7 @@ type Defect struct {
 
 func (x *Defect) Reset() {
 	*x = Defect{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3596,7 +3727,7 @@ func (x *Defect) String() string {
 func (*Defect) ProtoMessage() {}
 
 func (x *Defect) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3609,7 +3740,7 @@ func (x *Defect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Defect.ProtoReflect.Descriptor instead.
 func (*Defect) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Defect) GetIndex() uint64 {
@@ -3660,7 +3791,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3672,7 +3803,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3685,7 +3816,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Collection) GetRequested() *CycleRequest {
@@ -3739,7 +3870,7 @@ type Linking struct {
 
 func (x *Linking) Reset() {
 	*x = Linking{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3751,7 +3882,7 @@ func (x *Linking) String() string {
 func (*Linking) ProtoMessage() {}
 
 func (x *Linking) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3764,7 +3895,7 @@ func (x *Linking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Linking.ProtoReflect.Descriptor instead.
 func (*Linking) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Linking) GetAfter() []byte {
@@ -3807,7 +3938,7 @@ type CycleRequest struct {
 
 func (x *CycleRequest) Reset() {
 	*x = CycleRequest{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3819,7 +3950,7 @@ func (x *CycleRequest) String() string {
 func (*CycleRequest) ProtoMessage() {}
 
 func (x *CycleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3832,7 +3963,7 @@ func (x *CycleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleRequest.ProtoReflect.Descriptor instead.
 func (*CycleRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CycleRequest) GetFirst() *Stamp {
@@ -3881,7 +4012,7 @@ type Cycle struct {
 
 func (x *Cycle) Reset() {
 	*x = Cycle{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3893,7 +4024,7 @@ func (x *Cycle) String() string {
 func (*Cycle) ProtoMessage() {}
 
 func (x *Cycle) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3906,7 +4037,7 @@ func (x *Cycle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cycle.ProtoReflect.Descriptor instead.
 func (*Cycle) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Cycle) GetBegun() *Stamp {
@@ -4021,7 +4152,7 @@ type CycleCount struct {
 
 func (x *CycleCount) Reset() {
 	*x = CycleCount{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4033,7 +4164,7 @@ func (x *CycleCount) String() string {
 func (*CycleCount) ProtoMessage() {}
 
 func (x *CycleCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4046,7 +4177,7 @@ func (x *CycleCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleCount.ProtoReflect.Descriptor instead.
 func (*CycleCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CycleCount) GetMarked() int64 {
@@ -4136,7 +4267,7 @@ type CycleKept struct {
 
 func (x *CycleKept) Reset() {
 	*x = CycleKept{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4148,7 +4279,7 @@ func (x *CycleKept) String() string {
 func (*CycleKept) ProtoMessage() {}
 
 func (x *CycleKept) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4161,7 +4292,7 @@ func (x *CycleKept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleKept.ProtoReflect.Descriptor instead.
 func (*CycleKept) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{42}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CycleKept) GetKeys() int64 {
@@ -4231,7 +4362,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4243,7 +4374,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4256,7 +4387,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{43}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Backup) GetState() BackupState {
@@ -4361,7 +4492,7 @@ type Departed struct {
 
 func (x *Departed) Reset() {
 	*x = Departed{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4373,7 +4504,7 @@ func (x *Departed) String() string {
 func (*Departed) ProtoMessage() {}
 
 func (x *Departed) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4386,7 +4517,7 @@ func (x *Departed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Departed.ProtoReflect.Descriptor instead.
 func (*Departed) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{44}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Departed) GetSince() int64 {
@@ -4494,7 +4625,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\bchildren\x18\t \x03(\fR\bchildren\x12\x14\n" +
 	"\x05large\x18\n" +
 	" \x01(\bR\x05large\x12%\n" +
-	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\"\xa8\x02\n" +
+	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\"\xe0\x02\n" +
 	"\x03Tag\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
@@ -4505,7 +4636,13 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\tconfirmed\x18\x06 \x01(\x03R\tconfirmed\x12;\n" +
 	"\n" +
 	"provenance\x18\a \x01(\v2\x1b.pontoon.meta.v1.ProvenanceR\n" +
-	"provenance\"R\n" +
+	"provenance\x126\n" +
+	"\tpush_time\x18\n" +
+	" \x01(\v2\x19.pontoon.meta.v1.PushTimeR\bpushTime\"r\n" +
+	"\bPushTime\x12\x12\n" +
+	"\x04time\x18\x01 \x01(\x03R\x04time\x12 \n" +
+	"\valternative\x18\x02 \x01(\x03R\valternative\x120\n" +
+	"\x05basis\x18\x03 \x01(\x0e2\x1a.pontoon.meta.v1.PushBasisR\x05basis\"R\n" +
 	"\n" +
 	"Provenance\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x18\n" +
@@ -4744,7 +4881,13 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x0eRepositoryKind\x12\x1f\n" +
 	"\x1bREPOSITORY_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REPOSITORY_KIND_HOSTED\x10\x01\x12\x19\n" +
-	"\x15REPOSITORY_KIND_PROXY\x10\x02*\x87\x01\n" +
+	"\x15REPOSITORY_KIND_PROXY\x10\x02*\x8d\x01\n" +
+	"\tPushBasis\x12\x1a\n" +
+	"\x16PUSH_BASIS_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13PUSH_BASIS_RECORDED\x10\x01\x12\x18\n" +
+	"\x14PUSH_BASIS_ESTIMATED\x10\x02\x12\x19\n" +
+	"\x15PUSH_BASIS_UNVERIFIED\x10\x03\x12\x16\n" +
+	"\x12PUSH_BASIS_UNKNOWN\x10\x04*\x87\x01\n" +
 	"\rUploadOutcome\x12\x1e\n" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
@@ -4861,114 +5004,118 @@ func file_pontoon_meta_v1_state_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_state_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_pontoon_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(RepositoryKind)(0),    // 0: pontoon.meta.v1.RepositoryKind
-	(UploadOutcome)(0),     // 1: pontoon.meta.v1.UploadOutcome
-	(Action)(0),            // 2: pontoon.meta.v1.Action
-	(CycleTrigger)(0),      // 3: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),        // 4: pontoon.meta.v1.CyclePhase
-	(CycleOutcome)(0),      // 5: pontoon.meta.v1.CycleOutcome
-	(BackupState)(0),       // 6: pontoon.meta.v1.BackupState
-	(*Stamp)(nil),          // 7: pontoon.meta.v1.Stamp
-	(*System)(nil),         // 8: pontoon.meta.v1.System
-	(*Restored)(nil),       // 9: pontoon.meta.v1.Restored
-	(*Settings)(nil),       // 10: pontoon.meta.v1.Settings
-	(*Trash)(nil),          // 11: pontoon.meta.v1.Trash
-	(*Window)(nil),         // 12: pontoon.meta.v1.Window
-	(*Clock)(nil),          // 13: pontoon.meta.v1.Clock
-	(*Repository)(nil),     // 14: pontoon.meta.v1.Repository
-	(*Usage)(nil),          // 15: pontoon.meta.v1.Usage
-	(*Annotation)(nil),     // 16: pontoon.meta.v1.Annotation
-	(*ManifestBody)(nil),   // 17: pontoon.meta.v1.ManifestBody
-	(*Manifest)(nil),       // 18: pontoon.meta.v1.Manifest
-	(*Tag)(nil),            // 19: pontoon.meta.v1.Tag
-	(*Provenance)(nil),     // 20: pontoon.meta.v1.Provenance
-	(*Blob)(nil),           // 21: pontoon.meta.v1.Blob
-	(*Grace)(nil),          // 22: pontoon.meta.v1.Grace
-	(*Object)(nil),         // 23: pontoon.meta.v1.Object
-	(*Uploading)(nil),      // 24: pontoon.meta.v1.Uploading
-	(*Live)(nil),           // 25: pontoon.meta.v1.Live
-	(*Condemned)(nil),      // 26: pontoon.meta.v1.Condemned
-	(*Referrer)(nil),       // 27: pontoon.meta.v1.Referrer
-	(*Part)(nil),           // 28: pontoon.meta.v1.Part
-	(*Piece)(nil),          // 29: pontoon.meta.v1.Piece
-	(*Upload)(nil),         // 30: pontoon.meta.v1.Upload
-	(*Lock)(nil),           // 31: pontoon.meta.v1.Lock
-	(*Event)(nil),          // 32: pontoon.meta.v1.Event
-	(*NewFindings)(nil),    // 33: pontoon.meta.v1.NewFindings
-	(*NewFinding)(nil),     // 34: pontoon.meta.v1.NewFinding
-	(*Cursor)(nil),         // 35: pontoon.meta.v1.Cursor
-	(*AuditRetention)(nil), // 36: pontoon.meta.v1.AuditRetention
-	(*Node)(nil),           // 37: pontoon.meta.v1.Node
-	(*OriginRow)(nil),      // 38: pontoon.meta.v1.OriginRow
-	(*Pulls)(nil),          // 39: pontoon.meta.v1.Pulls
-	(*Applied)(nil),        // 40: pontoon.meta.v1.Applied
-	(*Witness)(nil),        // 41: pontoon.meta.v1.Witness
-	(*Chain)(nil),          // 42: pontoon.meta.v1.Chain
-	(*Defect)(nil),         // 43: pontoon.meta.v1.Defect
-	(*Collection)(nil),     // 44: pontoon.meta.v1.Collection
-	(*Linking)(nil),        // 45: pontoon.meta.v1.Linking
-	(*CycleRequest)(nil),   // 46: pontoon.meta.v1.CycleRequest
-	(*Cycle)(nil),          // 47: pontoon.meta.v1.Cycle
-	(*CycleCount)(nil),     // 48: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),      // 49: pontoon.meta.v1.CycleKept
-	(*Backup)(nil),         // 50: pontoon.meta.v1.Backup
-	(*Departed)(nil),       // 51: pontoon.meta.v1.Departed
-	(Kind)(0),              // 52: pontoon.meta.v1.Kind
+	(PushBasis)(0),         // 1: pontoon.meta.v1.PushBasis
+	(UploadOutcome)(0),     // 2: pontoon.meta.v1.UploadOutcome
+	(Action)(0),            // 3: pontoon.meta.v1.Action
+	(CycleTrigger)(0),      // 4: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),        // 5: pontoon.meta.v1.CyclePhase
+	(CycleOutcome)(0),      // 6: pontoon.meta.v1.CycleOutcome
+	(BackupState)(0),       // 7: pontoon.meta.v1.BackupState
+	(*Stamp)(nil),          // 8: pontoon.meta.v1.Stamp
+	(*System)(nil),         // 9: pontoon.meta.v1.System
+	(*Restored)(nil),       // 10: pontoon.meta.v1.Restored
+	(*Settings)(nil),       // 11: pontoon.meta.v1.Settings
+	(*Trash)(nil),          // 12: pontoon.meta.v1.Trash
+	(*Window)(nil),         // 13: pontoon.meta.v1.Window
+	(*Clock)(nil),          // 14: pontoon.meta.v1.Clock
+	(*Repository)(nil),     // 15: pontoon.meta.v1.Repository
+	(*Usage)(nil),          // 16: pontoon.meta.v1.Usage
+	(*Annotation)(nil),     // 17: pontoon.meta.v1.Annotation
+	(*ManifestBody)(nil),   // 18: pontoon.meta.v1.ManifestBody
+	(*Manifest)(nil),       // 19: pontoon.meta.v1.Manifest
+	(*Tag)(nil),            // 20: pontoon.meta.v1.Tag
+	(*PushTime)(nil),       // 21: pontoon.meta.v1.PushTime
+	(*Provenance)(nil),     // 22: pontoon.meta.v1.Provenance
+	(*Blob)(nil),           // 23: pontoon.meta.v1.Blob
+	(*Grace)(nil),          // 24: pontoon.meta.v1.Grace
+	(*Object)(nil),         // 25: pontoon.meta.v1.Object
+	(*Uploading)(nil),      // 26: pontoon.meta.v1.Uploading
+	(*Live)(nil),           // 27: pontoon.meta.v1.Live
+	(*Condemned)(nil),      // 28: pontoon.meta.v1.Condemned
+	(*Referrer)(nil),       // 29: pontoon.meta.v1.Referrer
+	(*Part)(nil),           // 30: pontoon.meta.v1.Part
+	(*Piece)(nil),          // 31: pontoon.meta.v1.Piece
+	(*Upload)(nil),         // 32: pontoon.meta.v1.Upload
+	(*Lock)(nil),           // 33: pontoon.meta.v1.Lock
+	(*Event)(nil),          // 34: pontoon.meta.v1.Event
+	(*NewFindings)(nil),    // 35: pontoon.meta.v1.NewFindings
+	(*NewFinding)(nil),     // 36: pontoon.meta.v1.NewFinding
+	(*Cursor)(nil),         // 37: pontoon.meta.v1.Cursor
+	(*AuditRetention)(nil), // 38: pontoon.meta.v1.AuditRetention
+	(*Node)(nil),           // 39: pontoon.meta.v1.Node
+	(*OriginRow)(nil),      // 40: pontoon.meta.v1.OriginRow
+	(*Pulls)(nil),          // 41: pontoon.meta.v1.Pulls
+	(*Applied)(nil),        // 42: pontoon.meta.v1.Applied
+	(*Witness)(nil),        // 43: pontoon.meta.v1.Witness
+	(*Chain)(nil),          // 44: pontoon.meta.v1.Chain
+	(*Defect)(nil),         // 45: pontoon.meta.v1.Defect
+	(*Collection)(nil),     // 46: pontoon.meta.v1.Collection
+	(*Linking)(nil),        // 47: pontoon.meta.v1.Linking
+	(*CycleRequest)(nil),   // 48: pontoon.meta.v1.CycleRequest
+	(*Cycle)(nil),          // 49: pontoon.meta.v1.Cycle
+	(*CycleCount)(nil),     // 50: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),      // 51: pontoon.meta.v1.CycleKept
+	(*Backup)(nil),         // 52: pontoon.meta.v1.Backup
+	(*Departed)(nil),       // 53: pontoon.meta.v1.Departed
+	(Kind)(0),              // 54: pontoon.meta.v1.Kind
 }
 var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
-	10, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
-	9,  // 1: pontoon.meta.v1.System.restored:type_name -> pontoon.meta.v1.Restored
-	11, // 2: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
-	12, // 3: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
-	7,  // 4: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
+	11, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
+	10, // 1: pontoon.meta.v1.System.restored:type_name -> pontoon.meta.v1.Restored
+	12, // 2: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
+	13, // 3: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
+	8,  // 4: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
 	0,  // 5: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
-	7,  // 6: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
-	7,  // 7: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
-	16, // 8: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	7,  // 9: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
-	7,  // 10: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
-	20, // 11: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
-	24, // 12: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
-	25, // 13: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
-	26, // 14: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
-	16, // 15: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
-	7,  // 16: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
-	28, // 17: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
-	29, // 18: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
-	1,  // 19: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
-	7,  // 20: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
-	2,  // 21: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
-	20, // 22: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
-	33, // 23: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
-	34, // 24: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
-	7,  // 25: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
-	52, // 26: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	46, // 27: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	47, // 28: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	45, // 29: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	7,  // 30: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	7,  // 31: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	7,  // 32: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	7,  // 33: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	3,  // 34: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	4,  // 35: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	48, // 36: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	49, // 37: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	5,  // 38: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	7,  // 39: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	46, // 40: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	6,  // 41: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	7,  // 42: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	7,  // 43: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	7,  // 44: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	8,  // 6: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
+	8,  // 7: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
+	17, // 8: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	8,  // 9: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
+	8,  // 10: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
+	22, // 11: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
+	21, // 12: pontoon.meta.v1.Tag.push_time:type_name -> pontoon.meta.v1.PushTime
+	1,  // 13: pontoon.meta.v1.PushTime.basis:type_name -> pontoon.meta.v1.PushBasis
+	26, // 14: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
+	27, // 15: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
+	28, // 16: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
+	17, // 17: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
+	8,  // 18: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
+	30, // 19: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
+	31, // 20: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
+	2,  // 21: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
+	8,  // 22: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
+	3,  // 23: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
+	22, // 24: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
+	35, // 25: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
+	36, // 26: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
+	8,  // 27: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	54, // 28: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	48, // 29: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	49, // 30: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	47, // 31: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	8,  // 32: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	8,  // 33: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	8,  // 34: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	8,  // 35: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	4,  // 36: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	5,  // 37: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	50, // 38: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	51, // 39: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	6,  // 40: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	8,  // 41: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	48, // 42: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	7,  // 43: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	8,  // 44: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	8,  // 45: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	8,  // 46: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }
@@ -4977,7 +5124,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 		return
 	}
 	file_pontoon_meta_v1_refusal_proto_init()
-	file_pontoon_meta_v1_state_proto_msgTypes[16].OneofWrappers = []any{
+	file_pontoon_meta_v1_state_proto_msgTypes[17].OneofWrappers = []any{
 		(*Object_Uploading)(nil),
 		(*Object_Live)(nil),
 		(*Object_Condemned)(nil),
@@ -4987,8 +5134,8 @@ func file_pontoon_meta_v1_state_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_state_proto_rawDesc), len(file_pontoon_meta_v1_state_proto_rawDesc)),
-			NumEnums:      7,
-			NumMessages:   45,
+			NumEnums:      8,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
