@@ -49,25 +49,29 @@ func ExemptionID(id string) string {
 	return id
 }
 
-// exemption answers one of a row that covers a finding in a platform of an image, nil if none does.
-func (r *rows) exemption(all []*metav1.Exemption, repository string, image, platform Digest, f *metav1.Finding, now int64) *metav1.Exemption {
+// exemption returns the exemption in a row that covers a finding in a platform of an image, or nil.
+func (j *judging) exemption(all []*metav1.Exemption, image, platform Digest, f *metav1.Finding) *metav1.Exemption {
 	id := untitled(f.GetId())
 	i, _ := slices.BinarySearchFunc(all, id, byVulnerability)
 	for ; i < len(all) && byVulnerability(all[i], id) == 0; i++ {
 		e, only := all[i], Digest(all[i].GetDigest())
-		if now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, repository) && cmp.Or(e.GetPackage(), f.GetPackage()) == f.GetPackage() &&
-			(only == "" || only == image || only == platform || r.has(childKey(nil, repository, platform, only))) {
+		if j.now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, j.repository) && cmp.Or(e.GetPackage(), f.GetPackage()) == f.GetPackage() &&
+			(only == "" || only == image || only == platform || j.contains(only, platform)) {
 			return e
 		}
 	}
 	return nil
 }
 
+// contains reports whether an index contains a platform. Tag moves before version 10 do not look into nested indexes.
+func (j *judging) contains(index, platform Digest) bool {
+	return j.has(childKey(nil, j.repository, platform, index)) || j.strict() && slices.Contains(j.lineage(platform).all, index)
+}
+
 // Exemption answers one that covers a finding in a platform of an image at a wall time, nil if none does.
 func (v *View) Exemption(repository string, image, platform Digest, f *metav1.Finding, now int64) (*metav1.Exemption, error) {
-	return cmp.Or(
-		v.exemption(v.exemptions(repository), repository, image, platform, f, now),
-		v.exemption(v.exemptions(policy.Everything), repository, image, platform, f, now)), v.err
+	j := v.judging(repository, now)
+	return cmp.Or(j.exemption(v.exemptions(repository), image, platform, f), j.exemption(v.exemptions(policy.Everything), image, platform, f)), v.err
 }
 
 // Exemptions lists those that are not over at a wall time, by project and vulnerability.

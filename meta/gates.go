@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -45,6 +44,10 @@ type Ruling struct {
 	// Findings are the first ten that count at a gate. Exempt and InGrace count those that were passed over until then.
 	Findings        []*metav1.Finding
 	Exempt, InGrace int
+	// DenyUnscanned is true for a gate that fails closed. Unscanned is true if a platform of the image lacks a completed scan.
+	DenyUnscanned, Unscanned bool
+	// incomplete is true if the rule is not met and the search for revocations reached a limit.
+	incomplete bool
 	// wanted would end Pending. Without any, the image is nowhere that an examination could find it.
 	wanted []*metav1.Wanted
 }
@@ -69,14 +72,24 @@ type judging struct {
 	now   int64
 	// pulling leaves out what only a move needs.
 	pulling bool
+	// pulled is the manifest of a pull, and pulledBody its body if the caller has supplied it.
+	pulled     Digest
+	pulledBody []byte
 	// budget is how many findings may still be read.
 	budget int
+	// entriesRead counts the lookups of hidesManifest.
+	entriesRead int
 	// These keep a command with many tags and rules from asking twice.
 	natures  map[Digest]nature
 	trees    map[Digest]tree
 	ruled    map[ruleOn]Ruling
 	dossiers map[Digest]*dossier
+	lineages map[Digest]relatives
 }
+
+// strict reports whether a check that reaches a limit or cannot read its input denies. Tag moves before version 10 must replay
+// with their original results. Pulls are not logged, so they are always strict.
+func (j *judging) strict() bool { return j.pulling || j.system.GetVersion() >= versionOfSafeguards }
 
 type ruleOn struct {
 	rule  gateRule
@@ -122,6 +135,11 @@ func (v *View) Gated(repository, tag string) bool {
 	return gated(v.verdicts, v.system, repository, tag)
 }
 
+// HasVerdictRules reports whether a requirement or a gate covers a repository. It reads no row.
+func (v *View) HasVerdictRules(repository string) bool {
+	return len(gateRules(v.verdicts, v.system, repository)) > 0
+}
+
 // Rulings answers what each rule about a tag says of an image at a wall time; without a tag, each rule of the repository.
 func (v *View) Rulings(repository, tag string, d Digest, now int64) ([]Ruling, error) {
 	all := v.judging(repository, now).rulings(tag, d)
@@ -137,6 +155,32 @@ func (v *View) MayMove(repository, tag string, d Digest, now int64) error {
 		return e
 	}
 	return v.err
+}
+
+// FailOpenWarning returns a warning if a gate on one of the tags lets an image pass without a scan, and otherwise "". now is a wall
+// time. It reads no row unless a gate that fails open applies.
+func (v *View) FailOpenWarning(repository string, tags []string, d Digest, now int64) (string, error) {
+	j := v.judging(repository, now)
+	for _, rule := range gateRules(v.verdicts, v.system, repository) {
+		g, ok := rule.(*metav1.Gate)
+		if !ok || g.GetDenyUnscanned() || !onAnyTag(rule, tags) {
+			continue
+		}
+		if r := j.ruling(rule, d); r.failedOpen() {
+			return r.failOpenWarning(), v.err
+		}
+	}
+	return "", v.err
+}
+
+func onAnyTag(r gateRule, tags []string) bool {
+	return slices.ContainsFunc(tags, func(tag string) bool { return onTag(r, tag) })
+}
+
+func (r Ruling) failedOpen() bool { return r.Standing == Met && r.Unscanned }
+
+func (r Ruling) failOpenWarning() string {
+	return r.String() + ". This rule fails open; an admin can set 'unscanned: deny' on it"
 }
 
 func (j *judging) rulings(tag string, d Digest) (all []Ruling) {
@@ -172,10 +216,17 @@ func (j *judging) nature(d Digest) nature {
 		if j.natures == nil {
 			j.natures = map[Digest]nature{}
 		}
-		j.natures[d] = j.rows.nature(d)
+		if j.hasBody(d) {
+			j.natures[d] = natureOf(j.pulledBody)
+		} else {
+			j.natures[d] = j.natureIn(j.repository, d)
+		}
 	}
 	return j.natures[d]
 }
+
+// hasBody reports whether pulledBody is the body of d.
+func (j *judging) hasBody(d Digest) bool { return d == j.pulled && len(j.pulledBody) > 0 }
 
 // tree is what rows.leaves answers.
 type tree struct{ leaves, all []Digest }
@@ -250,7 +301,7 @@ func (t *change) passGates() error {
 func (j *judging) refusal(tag string, d Digest, clock int64) *Error {
 	against := slices.DeleteFunc(j.rulings(tag, d), func(r Ruling) bool { return r.Standing == Met })
 	if len(against) > 0 && j.had(tag, d, clock) {
-		against = slices.DeleteFunc(against, func(r Ruling) bool { return !r.Revoked })
+		against = slices.DeleteFunc(against, func(r Ruling) bool { return !r.Revoked && !r.incomplete })
 	}
 	if len(against) == 0 {
 		return nil
@@ -309,29 +360,4 @@ func reasons(against []Ruling) string {
 		all = append(all, fmt.Sprintf("and %d more", len(against)-told))
 	}
 	return strings.Join(all, "; ")
-}
-
-// advice names the commands that help.
-func (j *judging) advice(tag string, d Digest, against []Ruling) string {
-	image := cmp.Or(j.from, j.repository) + "@" + d.String()
-	var steps []string
-	if !j.stays(d) && (j.from == "" || against[0].Standing == Pending) {
-		image = j.repository + "@" + d.String()
-		steps = append(steps, "nothing is signed or scanned before it is here, so push it by its digest or under a tag without a gate")
-	}
-	if slices.ContainsFunc(against, func(r Ruling) bool { return !r.Gate && r.Standing == Unmet && !r.Revoked }) {
-		steps = append(steps, "sign it with `cosign sign` or `notation sign`")
-		if j.from != "" && j.from != j.repository && len(j.parents(j.from, d, 1)) > 0 {
-			steps = append(steps, "or promote its index first, whose signature does not come along with a platform")
-		}
-	}
-	if i := slices.IndexFunc(against, func(r Ruling) bool { return len(r.Findings) > 0 }); i >= 0 {
-		steps = append(steps, fmt.Sprintf("build it with the fixes, or have an admin run `pontoon verdict exempt %s %s --for 30d --reason TEXT`",
-			ExemptionID(against[i].Findings[0].GetId()), j.repository))
-	}
-	explain := fmt.Sprintf("`pontoon verdict explain %s --tag %s` says more", image, tag)
-	if len(steps) == 0 {
-		return explain
-	}
-	return fmt.Sprintf("What helps: %s; then `pontoon promote %s %s:%s`. %s", strings.Join(steps, "; "), image, j.repository, tag, explain)
 }

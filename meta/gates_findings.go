@@ -11,79 +11,100 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// weighing is one gate's look at the findings of an image, which are those of its platforms.
+// weighing is the evaluation of one gate against the scan reports of an image's platforms.
 type weighing struct {
 	*judging
 	Ruling
 	rule  *metav1.Gate
 	image Digest
-	// enough is how many findings end the look. exempting are the two rows of exemptions, once read.
-	enough    int
+	// enough is the number of findings after which the evaluation stops. counted has their names.
+	enough  int
+	counted map[string]bool
+	// exempting are the two rows of exemptions, once read.
 	exempting [][]*metav1.Exemption
+	// truncated is true if a report omits findings that might count.
+	truncated bool
 }
 
-// gate counts what the scanners of the repository have found, even if they are away now. It waits only for one that can be
-// expected to answer.
+// scanResult is one scanner's report on a platform. report is nil if there is none.
+type scanResult struct {
+	scanner *metav1.Scanner
+	report  *metav1.Report
+}
+
+// gate evaluates a vulnerability rule. Findings count even if their scanner is unavailable now.
 func (j *judging) gate(rule *metav1.Gate, d Digest) Ruling {
-	w := &weighing{judging: j, Ruling: Ruling{Gate: true}, rule: rule, image: d, enough: findingsNamed}
+	w := &weighing{judging: j, rule: rule, image: d, enough: findingsNamed}
+	w.Gate, w.DenyUnscanned = true, rule.GetDenyUnscanned() && j.strict()
 	if j.pulling {
 		w.enough = 1
 	}
-	leaves, all := j.tree(d).leaves, j.tree(d).all
-	unseen, blind := false, ""
-	for _, s := range j.scanners() {
-		for i := 0; i < len(leaves) && reaches(s.GetRepositories(), j.repository); i++ {
-			report := j.report(leaves[i], s.GetName())
-			w.weigh(leaves[i], report)
-			switch {
-			case j.pulling, report.GetScanned() != nil, !j.nature(leaves[i]).runs():
-			case owes(s, report) && !paused(j.system):
-				w.Standing, w.Why, unseen = Pending, s.GetName()+" has not scanned it", !w.want(s, leaves[i]) || unseen
-			default:
-				blind = "it passes unscanned: " + s.GetName() + " " + excuse(s, report)
-			}
+	gaps := w.findGaps(w.weighReports())
+	w.Unscanned = gaps.missing != "" || gaps.waiting != ""
+	switch why := w.denial(); {
+	case why != "":
+		w.Standing, w.Why = Unmet, why
+	case gaps.missing != "" && w.DenyUnscanned:
+		w.Standing, w.Why = Unmet, "it is not scanned, and the rule denies unscanned images: "+gaps.missing
+	case gaps.waiting != "" && (w.DenyUnscanned || !j.pulling):
+		w.Standing, w.Why = Pending, gaps.waiting
+		if !gaps.unreachable {
+			w.wanted = gaps.wanted
 		}
-	}
-	switch {
-	case len(w.Findings) > 0:
-		w.Standing, w.Why = Unmet, w.listing()
-	case j.pulling:
-	case len(all) > maxPlatforms:
-		w.Standing, w.Why = Unmet, fmt.Sprintf("it has more than %d manifests, too many to judge", maxPlatforms)
-	case slices.ContainsFunc(all, func(each Digest) bool { return j.nature(each) == natureUnclear }):
-		w.Standing, w.Why = Unmet, "its manifest has keys with odd capitals, so a runtime may run other content than was scanned"
-	case j.budget < 0:
-		w.Standing, w.Why = Unmet, fmt.Sprintf("more than %d of its findings are exempt or within their grace, too many to judge", findingsRead)
-	case w.Standing == Met:
-		w.Why = blind
-	}
-	if unseen || w.Standing != Pending {
-		w.wanted = nil
+	case w.Unscanned:
+		w.Why = "it passes unscanned: " + cmp.Or(gaps.missing, gaps.waiting)
 	}
 	return w.Ruling
 }
 
-// excuse says why there is no report of a scan that was done, and none is waited for.
-func excuse(s *metav1.Scanner, report *metav1.Report) string {
-	switch {
-	case report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED:
-		return "has failed on it"
-	case s.GetTrouble() != "":
-		return "does not answer"
-	}
-	return "is paused since a restore"
-}
-
-// want asks for a scan where the scanner will find the platform, if there is such a place.
-func (w *weighing) want(s *metav1.Scanner, platform Digest) bool {
-	want := &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SCAN, Repository: w.repository, Digest: platform.Bytes()}
-	if !w.stays(platform) {
-		if want.Repository = w.from; w.from == "" || !reaches(s.GetRepositories(), w.from) {
-			return false
+// weighReports collects the findings that count, and returns the reports by platform.
+func (w *weighing) weighReports() map[Digest][]scanResult {
+	results := map[Digest][]scanResult{}
+	for _, s := range w.scanners() {
+		if !reaches(s.GetRepositories(), w.repository) {
+			continue
+		}
+		for _, platform := range w.tree(w.image).leaves {
+			report := w.report(platform, s.GetName())
+			w.weigh(platform, report)
+			w.truncated = w.truncated || w.mayOmit(report)
+			results[platform] = append(results[platform], scanResult{s, report})
 		}
 	}
-	w.wanted = append(w.wanted, want)
-	return true
+	return results
+}
+
+// mayOmit reports whether findings that did not fit into a report might count. They sort after all findings that it has.
+func (w *weighing) mayOmit(report *metav1.Report) bool {
+	counts := report.GetCounts()
+	if report.GetOmitted() == 0 || len(counts) == 0 {
+		return report.GetOmitted() > 0
+	}
+	last := counts[len(counts)-1]
+	if last.GetSeverity() == w.rule.GetSeverity() {
+		return last.GetFixable() || !w.rule.GetIgnoreUnfixed()
+	}
+	return last.GetSeverity() > w.rule.GetSeverity()
+}
+
+// denial returns why the image fails the rule whether or not its scans are complete, or "".
+func (w *weighing) denial() string {
+	all := w.tree(w.image).all
+	switch {
+	case len(w.Findings) > 0:
+		return w.listing()
+	case len(all) > maxPlatforms:
+		return fmt.Sprintf("it has more than %d manifests, too many to check", maxPlatforms)
+	case w.budget < 0:
+		return "it has findings that are exempt or within their grace period, too many to judge"
+	case w.truncated && w.strict():
+		return fmt.Sprintf("it has more than %d findings, and those omitted from its report may count", MaxFindings)
+	case !w.pulling:
+		return w.unreadable(all...)
+	case w.hasBody(w.image), len(all) > 1 && w.nature(w.image) != natureUnknown: // its platforms are checked when they are pulled
+		return w.unreadable(w.image)
+	}
+	return ""
 }
 
 // weigh reads only the classes of findings that may count.
@@ -111,25 +132,29 @@ func (w *weighing) inGrace(firstSeen int64) bool {
 }
 
 func (w *weighing) count(platform Digest, f *metav1.Finding) {
-	repository := w.repository
 	if w.exempting == nil {
-		w.exempting = [][]*metav1.Exemption{w.exemptions(repository), w.exemptions(policy.Everything)}
+		w.exempting = [][]*metav1.Exemption{w.exemptions(w.repository), w.exemptions(policy.Everything)}
 	}
 	switch {
 	case w.inGrace(f.GetFirstSeen()):
 		w.InGrace++
 	case slices.ContainsFunc(w.exempting, func(all []*metav1.Exemption) bool {
-		return w.exemption(all, repository, w.image, platform, f, w.now) != nil
+		return w.exemption(all, w.image, platform, f) != nil
 	}):
 		w.Exempt++
-	case !slices.ContainsFunc(w.Findings, func(o *metav1.Finding) bool { return findingName(o) == findingName(f) }):
-		w.Findings = append(w.Findings, f)
+	case !w.counted[findingName(f)]:
+		if w.counted == nil {
+			w.counted = map[string]bool{}
+		}
+		w.counted[findingName(f)], w.Findings = true, append(w.Findings, f)
 	}
 }
 
+func bySeverity(a, b *metav1.Finding) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) }
+
 // listing names the findings that count, the most severe first.
 func (w *weighing) listing() string {
-	slices.SortStableFunc(w.Findings, func(a, b *metav1.Finding) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) })
+	slices.SortStableFunc(w.Findings, bySeverity)
 	var all []string
 	for _, f := range w.Findings {
 		fix := "no fix yet"

@@ -10,8 +10,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxCovering bounds the indexes above a platform whose verdicts are looked at: a build that changes only its attestations makes
-// another. Of maxSearched of them the signatures that no verdict has seen are looked for too.
+// maxCovering limits the indexes above a platform whose signatures are considered before version 10; maxRelatives does from then
+// on. A build that changes only its attestations adds an index. The first maxSearched are also searched for unverified signatures.
 const maxCovering, maxSearched = 256, 16
 
 // dossier is what is known of the signatures of one manifest.
@@ -24,9 +24,9 @@ type dossier struct {
 	signatures         []Digest
 	above              []Digest
 	listed, cut, found bool
-	// revokedBelow is the revocation of something that it lists, once descended.
-	revokedBelow *metav1.Revocation
-	descended    bool
+	// contents is the result of checkContents, once descended.
+	contents  Ruling
+	descended bool
 	// words are by the name of the signer.
 	words map[string]word
 }
@@ -71,22 +71,39 @@ func (j *judging) signatureRevoked(one *metav1.Judgement) *metav1.Revocation {
 	return row
 }
 
-// platformRevoked answers the revocation of a manifest below an index, nil if there is none. A pull fetches each by itself.
-func (j *judging) platformRevoked(d Digest) *metav1.Revocation {
-	on := j.dossier(d)
-	if !j.pulling && !on.descended {
-		on.descended = true
-		for _, below := range j.tree(d).all[1:] {
-			on.revokedBelow = cmp.Or(on.revokedBelow, j.imageRevoked(below))
+// checkContents returns an unmet ruling if an index contains a revoked manifest, or may hide one.
+func (j *judging) checkContents(d Digest) Ruling {
+	var all []Digest
+	why := ""
+	switch {
+	case j.pulling: // each platform is pulled and evaluated separately, provided that it is known to belong to the index
+		if j.hasBody(d) && isIndex(j.manifest(j.repository, d)) {
+			why = j.unreadable(d)
+		}
+	case j.strict():
+		all, why = j.descendants(d)
+	default:
+		all = j.tree(d).all
+	}
+	for i := 1; i < len(all); i++ {
+		if revocation := j.imageRevoked(all[i]); revocation != nil {
+			return Ruling{Standing: Unmet, Revoked: true, Why: "it is an index, and of what it lists, " + revokedWhy(revocation)}
 		}
 	}
-	return on.revokedBelow
+	if why != "" {
+		return Ruling{Standing: Unmet, Why: why, incomplete: true}
+	}
+	return Ruling{}
 }
 
 // requirement judges the signatures of an image.
 func (j *judging) requirement(rule *metav1.Requirement, d Digest) Ruling {
-	if revocation := j.platformRevoked(d); revocation != nil {
-		return Ruling{Standing: Unmet, Revoked: true, Why: "it is an index, and of what it lists, " + revokedWhy(revocation)}
+	on := j.dossier(d)
+	if !on.descended {
+		on.contents, on.descended = j.checkContents(d), true
+	}
+	if on.contents.Standing != Met {
+		return on.contents
 	}
 	r := Ruling{Standing: Unmet}
 	if rule.GetAll() {
@@ -111,6 +128,7 @@ func (j *judging) requirement(rule *metav1.Requirement, d Digest) Ruling {
 		return Ruling{}
 	}
 	who, revocation := strings.Join(r.Signers, " or "), j.takenBack(d)
+	r.incomplete = j.strict() && j.mayMissRevocation(d)
 	if rule.GetAll() {
 		who = strings.Join(r.Signers, " and ")
 	}
@@ -175,8 +193,12 @@ func (j *judging) covering(s *dossier) []Digest {
 		return s.above
 	}
 	all := []Digest{s.digest}
-	for i := 0; i < len(all) && len(all) <= maxCovering; i++ {
-		all = append(all, j.parents(j.repository, all[i], 1+maxCovering-len(all))...)
+	if j.strict() {
+		all = j.lineage(s.digest).all
+	} else {
+		for i := 0; i < len(all) && len(all) <= maxCovering; i++ {
+			all = append(all, j.parents(j.repository, all[i], 1+maxCovering-len(all))...)
+		}
 	}
 	if s.found = true; len(all) > 1 && !j.speaksOfAnother(s.digest, j.manifest(j.repository, s.digest)) {
 		s.above = all[1:]

@@ -32,42 +32,69 @@ func (r *rows) leaves(repository string, d Digest) (out, all []Digest) {
 	return out, all
 }
 
-// nature is what a manifest is.
-type nature int
+// nature classifies a manifest.
+type nature metav1.ManifestNature
 
 const (
-	// natureImage is what a node could run.
-	natureImage nature = iota
-	// natureUnclear is what runtimes read in different ways; an index may be so too.
-	natureUnclear
-	// natureStatement speaks of an image: BuildKit's attestations, cosign's signatures. It has an image's config, and only JSON for layers.
-	natureStatement
-	// natureArtifact is all else, such as a chart or an index.
-	natureArtifact
+	// natureUnknown is the nature of a large manifest that was adopted, or pushed before version 10.
+	natureUnknown = nature(metav1.ManifestNature_MANIFEST_NATURE_UNSPECIFIED)
+	// natureImage is an image that a runtime can run.
+	natureImage = nature(metav1.ManifestNature_MANIFEST_NATURE_IMAGE)
+	// natureUnclear is an image or index that clients parse in different ways.
+	natureUnclear = nature(metav1.ManifestNature_MANIFEST_NATURE_AMBIGUOUS)
+	// natureStatement is a BuildKit attestation or a cosign signature. It has an image's config, and only JSON layers.
+	natureStatement = nature(metav1.ManifestNature_MANIFEST_NATURE_STATEMENT)
+	// natureArtifact is anything else, such as a chart or an index.
+	natureArtifact = nature(metav1.ManifestNature_MANIFEST_NATURE_ARTIFACT)
 )
 
-func (n nature) runs() bool { return n == natureImage || n == natureUnclear }
+// runs reports whether a runtime might run the manifest, so that it needs a scan.
+func (n nature) runs() bool { return n != natureStatement && n != natureArtifact }
 
-// nature goes by what a runtime goes by. An artifact type or an annotation would let a pusher hide an image from gates. A body
-// that lies in the store passes for an image: the scanner will say.
-func (r *rows) nature(d Digest) nature {
-	type outlined struct{ MediaType string }
-	var m struct {
-		Config *outlined
-		Layers []outlined
-	}
-	body := r.body(d)
+// outline holds the fields by which a runtime decides whether it can run a manifest.
+type outline struct {
+	Config *struct{ MediaType string }
+	Layers []outlinedLayer
+}
+
+type outlinedLayer struct{ MediaType string }
+
+// natureOf classifies a manifest body as a runtime would. It ignores the artifact type and annotations, with which a pusher could
+// hide an image from policies.
+func natureOf(body []byte) nature {
+	var m outline
 	switch {
+	case len(body) == 0:
+		return natureUnknown
 	case ambiguous(body):
 		return natureUnclear
 	case json.Unmarshal(body, &m) != nil:
 		return natureImage
 	case m.Config == nil, !slices.Contains(imageConfigs, m.Config.MediaType):
 		return natureArtifact
-	case len(m.Layers) > 0 && !slices.ContainsFunc(m.Layers, func(l outlined) bool { return !isStatement(l.MediaType) }):
+	case len(m.Layers) > 0 && !slices.ContainsFunc(m.Layers, func(l outlinedLayer) bool { return !isStatement(l.MediaType) }):
 		return natureStatement
 	}
 	return natureImage
+}
+
+// NatureOf returns the value of PutManifest.nature for a large manifest. It is unspecified until the cluster has version 10.
+func (v *View) NatureOf(body []byte) metav1.ManifestNature {
+	if v.system.GetVersion() < versionOfSafeguards {
+		return metav1.ManifestNature_MANIFEST_NATURE_UNSPECIFIED
+	}
+	return metav1.ManifestNature(natureOf(body))
+}
+
+// nature classifies a manifest whose body is in the metadata store.
+func (r *rows) nature(d Digest) nature { return natureOf(r.body(d)) }
+
+// natureIn also classifies a large manifest, by the value recorded when it was pushed to the repository.
+func (r *rows) natureIn(repository string, d Digest) nature {
+	if n := r.nature(d); n != natureUnknown {
+		return n
+	}
+	return nature(r.manifest(repository, d).GetNature())
 }
 
 // body is empty for a manifest that lies in the store.
@@ -113,5 +140,5 @@ func isStatement(mediaType string) bool {
 // signatures and charts are none.
 func (v *View) Platforms(repository string, d Digest) ([]Digest, error) {
 	all, _ := v.leaves(repository, d)
-	return slices.DeleteFunc(all, func(leaf Digest) bool { return !v.nature(leaf).runs() }), v.err
+	return slices.DeleteFunc(all, func(leaf Digest) bool { return !v.natureIn(repository, leaf).runs() }), v.err
 }

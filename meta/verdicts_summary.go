@@ -49,8 +49,8 @@ func (v *View) Summary(repository string, d Digest, now int64) (s Summary, err e
 			if err != nil {
 				return s, err
 			}
-			scanned = scanned || r.GetScanned() != nil
-			unscannable = unscannable && r.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE
+			scanned = scanned || r.GetScanned() != nil && !unsupported(r)
+			unscannable = unscannable && unsupported(r)
 			s.count(r)
 		}
 		switch s.Platforms++; {

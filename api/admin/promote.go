@@ -46,7 +46,11 @@ func (c care) Promote(ctx context.Context, req *adminv1.PromoteRequest) (*adminv
 			_, err = cause(ctx, c.ledger, steps[i])
 		}
 	}
-	return &adminv1.PromoteResponse{Digest: p.Digest.String(), Before: plan.Before.String(), Manifests: plan.Manifests, AttachedTags: plan.AttachedTags}, err
+	out := &adminv1.PromoteResponse{Digest: p.Digest.String(), Before: plan.Before.String(), Manifests: plan.Manifests, AttachedTags: plan.AttachedTags}
+	if err == nil && !req.GetPreview() {
+		out.Warnings = failOpenWarnings(ctx, c.ledger, p)
+	}
+	return out, err
 }
 
 // stillFrozen is Frozen, but moves the View on to the present before it refuses: an idle cluster's clock is that of its last

@@ -48,6 +48,9 @@ func (s verdicts) ExplainVerdict(ctx context.Context, req *adminv1.ExplainVerdic
 		if e.out.Image, err = tagVerdict(v.View, e.repository, tag, e.image, e.now); err != nil {
 			return err
 		}
+		if e.out.Blocking, err = v.Blocking(e.repository, tag, e.image, e.now); err != nil {
+			return err
+		}
 		e.View, e.out.Standing = v.View, worst(e.out.GetImage().GetRulings())
 		return cmp.Or(e.move(req.GetTag()), e.signatures(), eachReport(v.View, e.repository, e.image, e.report), e.referrers())
 	})

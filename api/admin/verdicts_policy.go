@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,6 +39,9 @@ func (s verdicts) SetVerdictPolicy(ctx context.Context, req *adminv1.SetVerdictP
 	var result *metav1.Result
 	err := look(ctx, s.ledger, policy.Everything, func(v sight) (err error) {
 		if result, err = v.try(ctx, c); err != nil {
+			return err
+		}
+		if err := v.SupportsVerdictPolicy(p); err != nil {
 			return err
 		}
 		for _, signer := range p.GetSigners() {
@@ -80,7 +84,16 @@ func verdictRules(p *metav1.VerdictPolicy) (all []verdictRule) {
 func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
 	out, err := v.Unwatched(p)
 	for i, gate := range out {
-		out[i] = unwatched(gate)
+		out[i] = unwatched(p, gate)
+	}
+	caches, unread := v.Proxies().All()
+	if err := cmp.Or(err, unread); err != nil {
+		return nil, err
+	}
+	for _, g := range p.GetGates() {
+		if text := failsOpen(g, caches); text != "" {
+			out = append(out, text)
+		}
 	}
 	for _, r := range verdictRules(p) {
 		for _, pattern := range r.GetRepositories() {
@@ -103,24 +116,57 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
 	return out, err
 }
 
-func unwatched(gate string) string {
-	return fmt.Sprintf("gate %s names repositories that no scanner is for, and lets all images there pass: add one to the settings", gate)
+// failsOpen returns a warning if a gate lets unscanned images pass, and otherwise "".
+func failsOpen(g *metav1.Gate, caches []*metav1.Proxy) string {
+	inCache := slices.ContainsFunc(caches, func(c *metav1.Proxy) bool {
+		return policy.Covers(g.GetRepositories(), c.GetRepositories()) ||
+			slices.ContainsFunc(g.GetRepositories(), func(pattern string) bool { return policy.Covers([]string{c.GetRepositories()}, pattern) })
+	})
+	switch {
+	case !g.GetDenyUnscanned():
+		return fmt.Sprintf("gate %s fails open: an image passes if its scan failed or no scanner is available, and can be pulled before it is "+
+			"scanned. Add 'unscanned: deny' to fail closed", g.GetName())
+	case inCache && !g.GetRefusePulls():
+		return fmt.Sprintf("gate %s fails open in a pull-through cache, where only pulls are checked. Add 'pulls: refuse' to fail closed", g.GetName())
+	}
+	return ""
+}
+
+// unwatched describes a gate that covers repositories without a scanner.
+func unwatched(p *metav1.VerdictPolicy, gate string) string {
+	effect := "lets all images there pass"
+	if slices.ContainsFunc(p.GetGates(), func(g *metav1.Gate) bool { return g.GetName() == gate && g.GetDenyUnscanned() }) {
+		effect = "denies all images there"
+	}
+	return fmt.Sprintf("gate %s names repositories that no scanner is for, and %s: add one to the settings", gate, effect)
 }
 
 // verdictAdvice says where gates are blind.
 func verdictAdvice(v *meta.View) (out []string, err error) {
 	gates, unread := v.Unwatched(v.VerdictPolicy())
 	for _, gate := range gates[:min(len(gates), namedBound)] {
-		out = append(out, unwatched(gate))
+		out = append(out, unwatched(v.VerdictPolicy(), gate))
 	}
 	scanners, err := v.Scanners()
 	for _, s := range scanners {
 		switch made := time.Unix(0, s.GetDatabaseTime()); {
 		case s.GetTrouble() != "":
-			out = append(out, fmt.Sprintf("scanner %s does not answer, so gates let new images pass: %s", s.GetName(), s.GetTrouble()))
+			out = append(out, fmt.Sprintf("scanner %s does not answer, so gates let new images pass, or deny them with 'unscanned: deny': %s", s.GetName(), s.GetTrouble()))
 		case meta.OldDatabase(s, time.Now().UnixNano()):
 			out = append(out, fmt.Sprintf("the database of scanner %s is of %s, and knows nothing newer: update it", s.GetName(), made.UTC().Format(time.DateOnly)))
 		}
 	}
 	return out, cmp.Or(unread, err)
+}
+
+// failOpenWarnings returns a warning if a gate let a completed promotion pass without a scan.
+func failOpenWarnings(ctx context.Context, ledger meta.Ledger, p meta.Promotion) (out []string) {
+	_ = ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // the promotion has succeeded in any case
+		text, err := v.FailOpenWarning(p.Repository, []string{p.Tag}, p.Digest, time.Now().UnixNano())
+		if text != "" {
+			out = append(out, text)
+		}
+		return err
+	})
+	return out
 }

@@ -29,6 +29,8 @@ import (
 const (
 	// Longest is how long a move waits at most.
 	Longest = 30 * time.Second
+	// longestPull is how long a pull is held at most. containerd waits 30 s for a response header.
+	longestPull = 20 * time.Second
 	// Places is how many wait in one Room.
 	Places = 256
 	// reserve is what a wait leaves of a deadline, if that is not most of it.
@@ -63,12 +65,28 @@ func (r *Room) Propose(ctx context.Context, ledger meta.Ledger, c *metav1.Comman
 		if c.GetEnvelope() != nil {
 			c.Envelope.Origin = nil // or it would get the result of the first
 		}
-		if err := w.wait(waiting, c, err); err != nil {
+		try := func(v *meta.View) error {
+			_, err := v.Try(c)
+			return err
+		}
+		if err := w.wait(waiting, try, err); err != nil {
 			return nil, err
 		}
 		result, err = propose(ctx, c)
 	}
 	return result, err
+}
+
+// Until holds a pull that was refused with KIND_PENDING. It requests the missing scans and verifications, and calls check on this
+// node's state until that returns another result. It returns the last result of check, or refusal if the Room is full.
+func (r *Room) Until(ctx context.Context, ledger meta.Ledger, refusal error, check func(*meta.View) error) error {
+	defer r.taken.Add(-1)
+	if r.taken.Add(1) > Places {
+		return refusal
+	}
+	waiting, cancel := context.WithTimeout(ctx, min(longestPull, patience(ctx)))
+	defer cancel()
+	return (&waiter{ledger: ledger}).wait(waiting, check, refusal)
 }
 
 func pending(err error) bool { return err != nil && meta.KindOf(err) == metav1.Kind_KIND_PENDING }
@@ -88,13 +106,13 @@ type waiter struct {
 	asked  time.Time
 }
 
-// wait answers nil once the command would pass, and else its last refusal. A ledger without a leader only makes it go on.
-func (w *waiter) wait(ctx context.Context, c *metav1.Command, refusal error) error {
+// wait returns nil once check passes, and otherwise its last refusal. It keeps waiting while the cluster has no leader.
+func (w *waiter) wait(ctx context.Context, check func(*meta.View) error, refusal error) error {
 	for pause := firstLook; ; pause = min(2*pause, lastLook) {
 		var wanted []*metav1.Wanted
 		err := w.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
 			var e *meta.Error
-			if _, err = v.Try(c); err != nil && !errors.As(err, &e) {
+			if err = check(v); err != nil && !errors.As(err, &e) {
 				return err
 			}
 			if refusal = err; !pending(refusal) {

@@ -5,30 +5,86 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Apply judges gates when a tag moves (M18), and package push waits for what they miss. This file has what they do to a pull.
+// Apply enforces signature and vulnerability policies when a tag moves (M18). This file enforces them on pulls, and adds their
+// warnings to responses.
 
-// judgePull passes over a scanner, which must get what it is to judge, and a HEAD by digest, by which pushers ask what they can
-// leave out.
-func (c *call) judgePull(v *meta.View, d meta.Digest) (meta.Pull, error) {
-	if v.VerdictPolicy() == nil || c.scanning() {
+// judgePull evaluates the policy for the pull of a manifest. body is nil unless the caller has read it. Scanners are exempt, and so
+// is a HEAD by digest, with which a pusher checks what it can skip.
+func (c *call) judgePull(v *meta.View, d meta.Digest, body []byte) (meta.Pull, error) {
+	if !v.HasVerdictRules(c.name) || c.scanning() {
 		return meta.Pull{}, nil
 	}
-	tag, _, err := reference(c.ref) // a proxy looks by digest for what was asked by tag
+	tag, _, err := reference(c.ref) // a proxy looks up by digest what was requested by tag
 	if err != nil || tag == "" && c.r.Method == http.MethodHead {
 		return meta.Pull{}, err
 	}
-	return v.JudgePull(c.name, tag, d, time.Now().UnixNano())
+	if body == nil {
+		if body, err = v.ManifestBody(d); err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN { // a large body is in the store
+			return meta.Pull{}, err
+		}
+	}
+	return v.JudgePullOf(c.name, tag, d, body, time.Now().UnixNano())
 }
 
-// heed warns, or refuses. Builders ask HEAD before they push, and signers GET what they sign: neither is refused.
-func (c *call) heed(p meta.Pull) error {
-	if p.Refusal != nil && c.r.Method == http.MethodGet && !c.mayPush() {
-		return p.Refusal
+// enforcePolicy denies a pull, holds it until a scan has completed, or adds warnings to its response.
+func (c *call) enforcePolicy(f *found) (err error) {
+	if !f.gates.Evaluated {
+		return nil
 	}
-	if p.Warning != "" {
-		c.warn(p.Warning)
+	evaluate := func(v *meta.View) (err error) {
+		f.gates, err = c.judgePull(v, f.digest, f.body)
+		return err
 	}
-	return nil
+	if f.blob != nil { // the first evaluation did not have the body
+		if f.body, err = (stored{c, f.digest, f.blob}).manifest(); err != nil {
+			return c.refetchable(err)
+		}
+		if err := c.Ledger.View(c.r.Context(), meta.Read{Local: true}, evaluate); err != nil {
+			return err
+		}
+	}
+	err = c.pullRefusal(f.gates)
+	if meta.KindOf(err) == metav1.Kind_KIND_PENDING && f.gates.FailClosed {
+		err = c.heldPulls.Until(c.r.Context(), c.Ledger, err, func(v *meta.View) error {
+			if err := evaluate(v); err != nil {
+				return err
+			}
+			return c.pullRefusal(f.gates)
+		})
+	}
+	if err == nil {
+		c.warnOfPolicy(f.gates.Warning)
+		c.warnOfPolicy(f.gates.FailOpen)
+	}
+	return err
+}
+
+// pullRefusal returns the refusal unless the request is exempt. Builders send HEAD before they push, and signers GET the image that
+// they sign. Nobody pushes to a pull-through cache, so a rule that fails closed exempts no client there.
+func (c *call) pullRefusal(p meta.Pull) error {
+	if p.Refusal == nil || c.r.Method != http.MethodGet || c.mayPush() && (c.from == nil || !p.FailClosed) {
+		return nil
+	}
+	return p.Refusal
+}
+
+// warnIfUnscanned tells a pusher that a vulnerability rule let the image pass without a scan. This node's state has the push (C2).
+func (m pushedManifest) warnIfUnscanned() {
+	if len(m.tagged) == 0 {
+		return
+	}
+	_ = m.Ledger.View(m.r.Context(), meta.Read{Local: true}, func(v *meta.View) error { // the push has succeeded in any case
+		text, err := v.FailOpenWarning(m.name, m.tagged, m.Digest, time.Now().UnixNano())
+		m.warnOfPolicy(text)
+		return err
+	})
+}
+
+func (c *call) warnOfPolicy(text string) {
+	if text != "" {
+		c.warn(text)
+	}
 }

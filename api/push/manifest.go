@@ -78,6 +78,12 @@ func (r *Repository) Put(ctx context.Context, m *Manifest, tags []string, condit
 
 // putLarge stores a body that is too large for the log as an upload like any other, which the manifest's command commits.
 func (r *Repository) putLarge(ctx context.Context, m *Manifest, cmd *metav1.Command) error {
+	if err := r.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		cmd.GetPutManifest().Nature = v.NatureOf(m.Body)
+		return nil
+	}); err != nil {
+		return err
+	}
 	a, err := r.own(ctx, m.Digest, int64(len(m.Body)))
 	if err != nil {
 		return err

@@ -29,6 +29,7 @@ func (p Program) promote() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			verb.Warn(cmd.ErrOrStderr(), res.GetWarnings())
 			return p.Show(res, func(w io.Writer) { describePromotion(w, req, res) })
 		},
 	}

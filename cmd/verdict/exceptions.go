@@ -2,12 +2,16 @@ package verdict
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"io"
+	"math"
 	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
@@ -20,14 +24,19 @@ func (p Program) exempt() *cobra.Command {
 	var span, until string
 	e := &adminv1.Exemption{}
 	cmd := &cobra.Command{
-		Use: "exempt ID REPOSITORY|PATTERN|IMAGE", Short: "Keep a vulnerability from counting at gates, for a time",
+		Use: "exempt ID... REPOSITORY|PATTERN|IMAGE", Short: "Keep vulnerabilities from counting at gates, for a time",
 		Long: "Keep a vulnerability from counting at the gates of repositories that you administer, or only for one image there. For a\n" +
-			"promotion, name its target. Exempting the same again, or more, under the same name replaces the exemption.",
+			"promotion, name its target. Exempting the same again, or more, under the same name replaces the exemption.\n" +
+			"Each ID gets its own exemption.",
 		Example: "  pontoon verdict exempt CVE-2024-3094 'team/**' --for 30d --reason 'xz is not run, ticket 4711'\n" +
 			"  pontoon verdict exempt CVE-2024-3094 team/app@sha256:... --until 2027-03-01 --reason 'hotfix'",
-		Args: p.between(2, 2), PreRunE: p.Filled("for", "until", "name", "package"),
+		Args: p.between(2, math.MaxInt), PreRunE: p.Filled("for", "until", "name", "package"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if e.Repositories, e.Digest, err = p.place(cmd, args[1], false); err != nil {
+			ids := args[:len(args)-1]
+			if len(ids) > 1 && e.GetName() != "" {
+				return p.Usage(cmd, "--name applies to one exemption, but %d IDs were given", len(ids))
+			}
+			if e.Repositories, e.Digest, err = p.place(cmd, args[len(ids)], false); err != nil {
 				return err
 			}
 			if e.Until, err = p.end(cmd, span, until); err != nil {
@@ -36,14 +45,7 @@ func (p Program) exempt() *cobra.Command {
 			if e.GetReason() == "" {
 				return p.Usage(cmd, "--reason is missing: say why it need not count")
 			}
-			e.Id, e.Name = args[0], nameOf(cmp.Or(e.GetName(), strings.TrimSuffix(args[0]+"-"+e.GetPackage(), "-")))
-			res, err := call(cmd.Context(), p, client.SetExemption, &adminv1.SetExemptionRequest{Exemption: e})
-			if err != nil {
-				return err
-			}
-			return p.Show(res, func(w io.Writer) {
-				verb.Say(w, "exempted %s in %s as %s until %s", plain(e.GetId()), scope(res.GetExemption()), plain(e.GetName()), p.When(e.GetUntil()))
-			})
+			return p.exemptAll(cmd.Context(), e, ids)
 		},
 	}
 	f := cmd.Flags()
@@ -53,6 +55,30 @@ func (p Program) exempt() *cobra.Command {
 	f.StringVar(&e.Name, "name", "", "tells several exemptions of one place apart (default: the ID and the package, in lower case)")
 	f.StringVar(&e.Package, "package", "", "only in the package of this name")
 	return cmd
+}
+
+// exemptAll sets a copy of an exemption for each ID. It stops at the first error; repeating it is safe.
+func (p Program) exemptAll(ctx context.Context, template *adminv1.Exemption, ids []string) error {
+	all := &adminv1.ListExceptionsResponse{}
+	var result proto.Message = all
+	for i, id := range ids {
+		e := proto.CloneOf(template)
+		e.Id, e.Name = id, nameOf(cmp.Or(e.GetName(), strings.TrimSuffix(id+"-"+e.GetPackage(), "-")))
+		res, err := call(ctx, p, client.SetExemption, &adminv1.SetExemptionRequest{Exemption: e})
+		if err != nil && i > 0 {
+			return fmt.Errorf("exempt %s, after %d of %d IDs were exempted: %w", plain(id), i, len(ids), err)
+		} else if err != nil {
+			return err
+		}
+		if all.Exemptions = append(all.Exemptions, res.GetExemption()); len(ids) == 1 {
+			result = res
+		}
+	}
+	return p.Show(result, func(w io.Writer) {
+		for _, e := range all.GetExemptions() {
+			verb.Say(w, "exempted %s in %s as %s until %s", plain(e.GetId()), scope(e), plain(e.GetName()), p.When(e.GetUntil()))
+		}
+	})
 }
 
 // nameOf makes a name of an id such as RHSA-2024:1234.
@@ -154,9 +180,10 @@ func (p Program) revoke() *cobra.Command {
 				verb.Say(w, "lifted the revocation of %s", what)
 				return
 			}
-			verb.Say(w, "revoked %s; `pontoon verdict list --failing` shows the tags that needed it", what)
+			verb.Say(w, "revoked %s; `pontoon verdict list --failing%s` shows the tags that needed it", what, connectionFlags(cmd))
 			if r.GetRepositories() != "**" {
-				verb.Say(w, "a copy that is elsewhere, or is pushed there, still passes. For all repositories: pontoon verdict revoke '**' --%s %s --reason TEXT", r.GetWhat(), res.GetRevocation().GetId())
+				verb.Say(w, "a copy that is elsewhere, or is pushed there, still passes. For all repositories: `pontoon verdict revoke '**' --%s %s --reason TEXT%s`",
+					r.GetWhat(), res.GetRevocation().GetId(), connectionFlags(cmd))
 			}
 		})
 	}

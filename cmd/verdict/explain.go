@@ -3,6 +3,7 @@ package verdict
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"strings"
 	"time"
@@ -38,7 +39,7 @@ func (p Program) explain() *cobra.Command {
 			err = p.Show(res, func(w io.Writer) {
 				p.signatures(w, res)
 				p.reports(w, res)
-				p.rulings(w, res, req.GetTag())
+				p.rulings(w, res, req.GetTag(), connectionFlags(cmd))
 			})
 			switch {
 			case err != nil, res.GetStanding() == met:
@@ -132,18 +133,23 @@ func note(f *adminv1.Vulnerability) string {
 	return plain(meta.Line(f.GetTitle(), 80))
 }
 
-func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag string) {
+func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag, flags string) {
 	image, all := res.GetImage(), true
 	if verb.Say(w, ""); len(image.GetRulings()) == 0 {
 		verb.Say(w, "no rule is about it")
 	}
 	for _, r := range image.GetRulings() {
 		verb.Say(w, "%s %s: %s", strings.Replace(r.GetKind(), "require", "requirement", 1), r.GetRule(), strings.TrimSuffix(r.GetStanding()+": "+plain(r.GetWhy()), ": -"))
+		if r.GetDeniesUnscanned() {
+			verb.Say(w, "  fails closed (unscanned: deny)")
+		} else if r.GetKind() == "gate" {
+			verb.Say(w, "  fails open (unscanned: allow)")
+		}
 		if r.GetExempt()+r.GetInGrace() > 0 {
 			verb.Say(w, "  not counted: %d exempt, %d in their days of grace", r.GetExempt(), r.GetInGrace())
 		}
 		if all = all && r.GetStanding() == met; r.GetStanding() != met && res.GetStanding() != met {
-			verb.Say(w, "  %s", remedy(image, r))
+			verb.Say(w, "  %s", remedy(res, r, flags))
 		}
 	}
 	switch {
@@ -157,16 +163,23 @@ func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag s
 	}
 }
 
-// remedy says what to do about a rule that is not met.
-func remedy(image *adminv1.TagVerdict, r *adminv1.Ruling) string {
+// remedy returns what to do about a rule that is not met. flags are added to the commands that it suggests.
+func remedy(res *adminv1.ExplainVerdictResponse, r *adminv1.Ruling, flags string) string {
+	image, gate := res.GetImage(), r.GetKind() == "gate"
 	switch {
 	case r.GetStanding() == pending:
 		return "ask again, or with --wait"
-	case r.GetKind() == "gate":
-		return "build it anew with the fixed versions, or have an admin run: pontoon verdict exempt " + meta.ExemptionID(cmp.Or(r.GetFindings()...)) + " " +
-			image.GetRepository() + " --for 30d --reason TEXT"
-	case image.GetSigned() == "revoked", len(r.GetSigners()) == 0: // none is missing where a platform is revoked
-		return "`pontoon verdict revocations` says who revoked what: sign it with another key, or take another image"
+	case len(r.GetFindings()) > 0 && len(res.GetBlocking()) > 0:
+		return fmt.Sprintf("rebuild it with the fixed packages, or have an admin run `pontoon verdict exempt %s %s --for 30d --reason TEXT%s`",
+			plain(strings.Join(res.GetBlocking(), " ")), image.GetRepository(), flags)
+	case len(r.GetFindings()) > 0:
+		return "rebuild it with the fixed packages"
+	case r.GetDeniesUnscanned() && r.GetUnscanned():
+		return "get each of its platforms scanned, which may need an admin to repair or add a scanner"
+	case !gate && (image.GetSigned() == "revoked" || strings.Contains(r.GetWhy(), "was revoked")):
+		return "sign it with another key, or use another image. `pontoon verdict revocations" + flags + "` lists the revocations"
+	case len(r.GetSigners()) == 0:
+		return "push an image that the rule can check"
 	}
 	return "have it signed by " + verb.Cell(r.GetSigners()...) + ", with cosign or notation, as REGISTRY/" + image.GetRepository() + "@" + image.GetDigest()
 }

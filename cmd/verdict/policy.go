@@ -59,7 +59,7 @@ func (p Program) apply() *cobra.Command {
 			"No tag moves or goes by this. A rule is asked when a tag is to move.\n\n" +
 			"  signers:\n    - {name: release, key: cosign.pub}\n" +
 			"  require:\n    - {name: signed, repositories: team/**, tags: prod-*, signed_by: release}\n" +
-			"  gates:\n    - {name: sound, repositories: team/**, tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d}\n\n" +
+			"  gates:\n    - {name: sound, repositories: team/**, tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d, unscanned: deny}\n\n" +
 			"Exit code 4: the policy has changed since the preview.",
 		Example: "  pontoon verdict policy apply policy.yml --dry-run",
 		Args:    p.between(1, 1),

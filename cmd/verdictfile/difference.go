@@ -76,6 +76,7 @@ func entries(p *metav1.VerdictPolicy) map[string][]string {
 		add(entry, g.GetIgnoreUnfixed(), "ignore_unfixed", "true")
 		add(entry, g.GetGraceDays() > 0, "grace", fmt.Sprintf("%dd", g.GetGraceDays()))
 		add(entry, g.GetRefusePulls(), "pulls", "refuse")
+		add(entry, g.GetDenyUnscanned(), "unscanned", "deny")
 	}
 	return all
 }

@@ -125,11 +125,12 @@ func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
 }
 
 func (r *reader) gate(n *yaml.Node) *metav1.Gate {
-	s, name := r.entry("gates", n, "repositories", "tags", "severity", "ignore_unfixed", "grace", "pulls")
+	s, name := r.entry("gates", n, "repositories", "tags", "severity", "ignore_unfixed", "grace", "pulls", "unscanned")
 	r.needs(n, s, "repositories", "severity")
 	g := &metav1.Gate{
 		Name: name, Repositories: r.Patterns(s, "repositories", policy.CheckPattern), Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
 		IgnoreUnfixed: r.choice(s, "ignore_unfixed", "false", "true"), RefusePulls: r.choice(s, "pulls", "warn", "refuse"),
+		DenyUnscanned: r.choice(s, "unscanned", "allow", "deny"),
 	}
 	if g.Severity, _ = meta.ParseSeverity(r.Word(s, "severity")); g.GetSeverity() == 0 && s["severity"] != nil {
 		r.Unexpected(s["severity"], "severity", "the lowest that counts: critical, high, medium, low or negligible")

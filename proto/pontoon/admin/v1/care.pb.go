@@ -650,8 +650,10 @@ type PromoteResponse struct {
 	// What the tag named before; empty if it is new.
 	Before string `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
 	// How many the target lacked.
-	Manifests     int32 `protobuf:"varint,3,opt,name=manifests,proto3" json:"manifests,omitempty"`
-	AttachedTags  int32 `protobuf:"varint,4,opt,name=attached_tags,json=attachedTags,proto3" json:"attached_tags,omitempty"`
+	Manifests    int32 `protobuf:"varint,3,opt,name=manifests,proto3" json:"manifests,omitempty"`
+	AttachedTags int32 `protobuf:"varint,4,opt,name=attached_tags,json=attachedTags,proto3" json:"attached_tags,omitempty"`
+	// Set if a vulnerability rule let the image pass without a scan.
+	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -714,6 +716,13 @@ func (x *PromoteResponse) GetAttachedTags() int32 {
 	return 0
 }
 
+func (x *PromoteResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_pontoon_admin_v1_care_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_care_proto_rawDesc = "" +
@@ -763,12 +772,13 @@ const file_pontoon_admin_v1_care_proto_rawDesc = "" +
 	"repository\x12\x10\n" +
 	"\x03tag\x18\x04 \x01(\tR\x03tag\x12\x18\n" +
 	"\apreview\x18\x05 \x01(\bR\apreview\x12)\n" +
-	"\x10replace_attached\x18\x06 \x01(\bR\x0freplaceAttached\"\x84\x01\n" +
+	"\x10replace_attached\x18\x06 \x01(\bR\x0freplaceAttached\"\xa0\x01\n" +
 	"\x0fPromoteResponse\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x1c\n" +
 	"\tmanifests\x18\x03 \x01(\x05R\tmanifests\x12#\n" +
-	"\rattached_tags\x18\x04 \x01(\x05R\fattachedTags2\xf5\x02\n" +
+	"\rattached_tags\x18\x04 \x01(\x05R\fattachedTags\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings2\xf5\x02\n" +
 	"\vCareService\x12_\n" +
 	"\vListFreezes\x12$.pontoon.admin.v1.ListFreezesRequest\x1a%.pontoon.admin.v1.ListFreezesResponse\"\x03\x90\x02\x01\x12T\n" +
 	"\tSetFreeze\x12\".pontoon.admin.v1.SetFreezeRequest\x1a#.pontoon.admin.v1.SetFreezeResponse\x12_\n" +

@@ -537,9 +537,12 @@ type Ruling struct {
 	Exempt   int32    `protobuf:"varint,7,opt,name=exempt,proto3" json:"exempt,omitempty"`
 	InGrace  int32    `protobuf:"varint,8,opt,name=in_grace,json=inGrace,proto3" json:"in_grace,omitempty"`
 	// Of a requirement: who has yet to sign.
-	Signers       []string `protobuf:"bytes,9,rep,name=signers,proto3" json:"signers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Signers []string `protobuf:"bytes,9,rep,name=signers,proto3" json:"signers,omitempty"`
+	// Of a gate: whether it fails closed, and whether the image lacks a completed scan.
+	DeniesUnscanned bool `protobuf:"varint,10,opt,name=denies_unscanned,json=deniesUnscanned,proto3" json:"denies_unscanned,omitempty"`
+	Unscanned       bool `protobuf:"varint,11,opt,name=unscanned,proto3" json:"unscanned,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Ruling) Reset() {
@@ -635,6 +638,20 @@ func (x *Ruling) GetSigners() []string {
 	return nil
 }
 
+func (x *Ruling) GetDeniesUnscanned() bool {
+	if x != nil {
+		return x.DeniesUnscanned
+	}
+	return false
+}
+
+func (x *Ruling) GetUnscanned() bool {
+	if x != nil {
+		return x.Unscanned
+	}
+	return false
+}
+
 type ExplainVerdictRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -715,10 +732,12 @@ type ExplainVerdictResponse struct {
 	Refusal    string            `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	Signatures []*ImageSignature `protobuf:"bytes,4,rep,name=signatures,proto3" json:"signatures,omitempty"`
 	// When they were examined, and by which revision of the policy.
-	Examined      *Act          `protobuf:"bytes,5,opt,name=examined,proto3" json:"examined,omitempty"`
-	Policy        uint64        `protobuf:"varint,6,opt,name=policy,proto3" json:"policy,omitempty"`
-	Reports       []*ScanReport `protobuf:"bytes,7,rep,name=reports,proto3" json:"reports,omitempty"`
-	Attachments   []*Attachment `protobuf:"bytes,8,rep,name=attachments,proto3" json:"attachments,omitempty"`
+	Examined    *Act          `protobuf:"bytes,5,opt,name=examined,proto3" json:"examined,omitempty"`
+	Policy      uint64        `protobuf:"varint,6,opt,name=policy,proto3" json:"policy,omitempty"`
+	Reports     []*ScanReport `protobuf:"bytes,7,rep,name=reports,proto3" json:"reports,omitempty"`
+	Attachments []*Attachment `protobuf:"bytes,8,rep,name=attachments,proto3" json:"attachments,omitempty"`
+	// The vulnerabilities that must all be exempted for the image to pass its gates. Empty if there are more than 100.
+	Blocking      []string `protobuf:"bytes,9,rep,name=blocking,proto3" json:"blocking,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -805,6 +824,13 @@ func (x *ExplainVerdictResponse) GetReports() []*ScanReport {
 func (x *ExplainVerdictResponse) GetAttachments() []*Attachment {
 	if x != nil {
 		return x.Attachments
+	}
+	return nil
+}
+
+func (x *ExplainVerdictResponse) GetBlocking() []string {
+	if x != nil {
+		return x.Blocking
 	}
 	return nil
 }
@@ -1744,7 +1770,7 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\arulings\x18\t \x03(\v2\x18.pontoon.admin.v1.RulingR\arulings\x1a;\n" +
 	"\rFindingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\"\xec\x01\n" +
+	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\"\xb5\x02\n" +
 	"\x06Ruling\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x1a\n" +
@@ -1754,14 +1780,17 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\bfindings\x18\x06 \x03(\tR\bfindings\x12\x16\n" +
 	"\x06exempt\x18\a \x01(\x05R\x06exempt\x12\x19\n" +
 	"\bin_grace\x18\b \x01(\x05R\ainGrace\x12\x18\n" +
-	"\asigners\x18\t \x03(\tR\asigners\"\x83\x01\n" +
+	"\asigners\x18\t \x03(\tR\asigners\x12)\n" +
+	"\x10denies_unscanned\x18\n" +
+	" \x01(\bR\x0fdeniesUnscanned\x12\x1c\n" +
+	"\tunscanned\x18\v \x01(\bR\tunscanned\"\x83\x01\n" +
 	"\x15ExplainVerdictRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x1c\n" +
 	"\treference\x18\x02 \x01(\tR\treference\x12\x10\n" +
 	"\x03tag\x18\x03 \x01(\tR\x03tag\x12\x1a\n" +
-	"\bseverity\x18\x04 \x01(\tR\bseverity\"\x87\x03\n" +
+	"\bseverity\x18\x04 \x01(\tR\bseverity\"\xa3\x03\n" +
 	"\x16ExplainVerdictResponse\x122\n" +
 	"\x05image\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.TagVerdictR\x05image\x12\x1a\n" +
 	"\bstanding\x18\x02 \x01(\tR\bstanding\x12\x18\n" +
@@ -1772,7 +1801,8 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\bexamined\x18\x05 \x01(\v2\x15.pontoon.admin.v1.ActR\bexamined\x12\x16\n" +
 	"\x06policy\x18\x06 \x01(\x04R\x06policy\x126\n" +
 	"\areports\x18\a \x03(\v2\x1c.pontoon.admin.v1.ScanReportR\areports\x12>\n" +
-	"\vattachments\x18\b \x03(\v2\x1c.pontoon.admin.v1.AttachmentR\vattachments\"\xfe\x01\n" +
+	"\vattachments\x18\b \x03(\v2\x1c.pontoon.admin.v1.AttachmentR\vattachments\x12\x1a\n" +
+	"\bblocking\x18\t \x03(\tR\bblocking\"\xfe\x01\n" +
 	"\x0eImageSignature\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\tR\x04keys\x12\x16\n" +

@@ -480,8 +480,10 @@ type Gate struct {
 	Severity      Severity `protobuf:"varint,4,opt,name=severity,proto3,enum=pontoon.meta.v1.Severity" json:"severity,omitempty"`
 	IgnoreUnfixed bool     `protobuf:"varint,5,opt,name=ignore_unfixed,json=ignoreUnfixed,proto3" json:"ignore_unfixed,omitempty"`
 	// For so many days after a vulnerability was first seen in this registry it does not count.
-	GraceDays     uint32 `protobuf:"varint,6,opt,name=grace_days,json=graceDays,proto3" json:"grace_days,omitempty"`
-	RefusePulls   bool   `protobuf:"varint,7,opt,name=refuse_pulls,json=refusePulls,proto3" json:"refuse_pulls,omitempty"`
+	GraceDays   uint32 `protobuf:"varint,6,opt,name=grace_days,json=graceDays,proto3" json:"grace_days,omitempty"`
+	RefusePulls bool   `protobuf:"varint,7,opt,name=refuse_pulls,json=refusePulls,proto3" json:"refuse_pulls,omitempty"`
+	// Fail closed: an image without a completed scan does not meet the rule. Takes effect from version 10.
+	DenyUnscanned bool `protobuf:"varint,8,opt,name=deny_unscanned,json=denyUnscanned,proto3" json:"deny_unscanned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -561,6 +563,13 @@ func (x *Gate) GetGraceDays() uint32 {
 func (x *Gate) GetRefusePulls() bool {
 	if x != nil {
 		return x.RefusePulls
+	}
+	return false
+}
+
+func (x *Gate) GetDenyUnscanned() bool {
+	if x != nil {
+		return x.DenyUnscanned
 	}
 	return false
 }
@@ -1963,7 +1972,7 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x04tags\x18\x03 \x03(\tR\x04tags\x12\x18\n" +
 	"\asigners\x18\x04 \x03(\tR\asigners\x12\x10\n" +
 	"\x03all\x18\x05 \x01(\bR\x03all\x12!\n" +
-	"\frefuse_pulls\x18\x06 \x01(\bR\vrefusePulls\"\xf2\x01\n" +
+	"\frefuse_pulls\x18\x06 \x01(\bR\vrefusePulls\"\x99\x02\n" +
 	"\x04Gate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x03(\tR\frepositories\x12\x12\n" +
@@ -1972,7 +1981,8 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x0eignore_unfixed\x18\x05 \x01(\bR\rignoreUnfixed\x12\x1d\n" +
 	"\n" +
 	"grace_days\x18\x06 \x01(\rR\tgraceDays\x12!\n" +
-	"\frefuse_pulls\x18\a \x01(\bR\vrefusePulls\"f\n" +
+	"\frefuse_pulls\x18\a \x01(\bR\vrefusePulls\x12%\n" +
+	"\x0edeny_unscanned\x18\b \x01(\bR\rdenyUnscanned\"f\n" +
 	"\x10SetVerdictPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x126\n" +
 	"\x06policy\x18\x02 \x01(\v2\x1e.pontoon.meta.v1.VerdictPolicyR\x06policy\"\xf3\x01\n" +
