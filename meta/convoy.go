@@ -104,7 +104,7 @@ func (t *txn) unpack(repository string, d Digest, held *metav1.HeldManifest, old
 		Annotations: row.GetAnnotations(),
 	}
 	if row.GetLarge() {
-		c.Upload = &metav1.CommitUpload{}
+		c.Upload, c.Nature = &metav1.CommitUpload{}, row.GetNature()
 	}
 	m, err := checkManifest(c)
 	if err := cmp.Or(err, m.nameOptional(row.GetOptionalBlobs())); err != nil {

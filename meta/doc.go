@@ -38,7 +38,9 @@
 //	M18 No tag moves onto a digest against a requirement or a gate, judged by rows alone; but back to one that it had within its window
 //	    and of which nothing is revoked, and as a proxy's upstream says. Tags of signatures have no gates.
 //	M19 A verdict counts for the signatures that it saw, while they are there, and for signers as they were then. What it does not
-//	    cover is KIND_PENDING, and never unsigned. A scanner that is away or has failed refuses nothing.
+//	    cover is KIND_PENDING, and never unsigned. From version 10, a gate with deny_unscanned is met only if every platform is present
+//	    and has a completed scan. Other gates let an image pass if its scan failed or no scanner is available, and say so in the ruling.
+//	    A check that reaches a limit or cannot read a manifest denies: for pulls always, for tag moves from version 10.
 //	M20 From version 9 on each tag is once in the order of time, at its last write; after an upgrade, once View.Unordered is false.
 //	    From version 10 on the order is by push time, which only an actor with delete permission can choose (tags_pushtime.go).
 //	G1  An upload is known before its bytes exist.
@@ -70,6 +72,6 @@
 //	N5  A bound on one command's cost by the number of manifests that name one
 //	    absent blob, of tags that name one deleted manifest, or of repositories that one
 //	    unneeded blob was pushed to: all are changed in one step. Nor by the referrers and former values of one that goes.
-//	N6  That a signature is sound or a finding true: Apply believes examiners and scanners. Nor that findings stop a hostile pusher,
-//	    who can make a scan fail, or add a platform to a sparse index later. Signatures do.
+//	N6  That a signature is sound or a finding true: Apply believes examiners and scanners. Nor that a gate without deny_unscanned stops a
+//	    hostile pusher, who can make a scan fail or add a platform to a sparse index later.
 package meta

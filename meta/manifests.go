@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"slices"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -132,6 +133,9 @@ func (t *txn) writeManifest(c *metav1.PutManifest, m named, old *metav1.Manifest
 		Subject: c.GetSubject(), ArtifactType: c.GetArtifactType(), Annotations: c.GetAnnotations(),
 		Blobs: packAll(m.blobs), Children: packAll(m.children), Large: c.GetUpload() != nil,
 		OptionalBlobs: packAll(m.optional),
+	}
+	if row.GetLarge() && t.system.GetVersion() >= versionOfSafeguards {
+		row.Nature = cmp.Or(c.GetNature(), old.GetNature())
 	}
 	if old == nil {
 		t.holdBody(m.digest, c)

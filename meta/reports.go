@@ -210,6 +210,9 @@ func (t reports) homes(first string, d Digest) []string {
 // conclude ends a scan. One that has failed leaves all that an earlier one said.
 func (t reports) conclude(row, said *metav1.Report) *metav1.Report {
 	if said.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED {
+		if unsupported(row) && t.system.GetVersion() >= versionOfSafeguards {
+			row.Scanned = nil // or the image would count as scanned
+		}
 		row.Outcome, row.Trouble, row.Tried, row.Failures = said.GetOutcome(), said.GetTrouble(), t.stamp(), row.GetFailures()+1
 		return row
 	}

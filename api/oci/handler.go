@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/await"
 	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -35,6 +36,7 @@ type Handler struct {
 	pushes    *push.Pusher
 	writers   writers
 	pulls     pulls
+	heldPulls await.Room
 	ignored   ignored
 	buffers   sync.Pool
 	wide      wideBuffers

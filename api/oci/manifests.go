@@ -55,7 +55,7 @@ func (c *call) getManifest() error {
 	if err != nil {
 		return err
 	}
-	if err := c.heed(f.gates); err != nil {
+	if err := c.enforcePolicy(f); err != nil {
 		return err
 	}
 	if f.renew {
@@ -78,7 +78,7 @@ func (c *call) getManifest() error {
 		c.w.WriteHeader(http.StatusOK)
 		return nil
 	}
-	if f.blob != nil {
+	if f.blob != nil && f.body == nil {
 		if f.body, err = (stored{c, f.digest, f.blob}).manifest(); err != nil {
 			return c.refetchable(err)
 		}
@@ -109,7 +109,7 @@ func (c *call) lookManifest(tag string, d meta.Digest, head bool) (*found, error
 				return lostManifest(f.digest, err)
 			}
 		}
-		if f.gates, err = c.judgePull(v, f.digest); err != nil {
+		if f.gates, err = c.judgePull(v, f.digest, nil); err != nil {
 			return err
 		}
 		if tag == "" && !head && c.reporting.Load() {

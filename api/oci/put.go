@@ -53,6 +53,7 @@ func (c *call) putManifest() error {
 		return missingContent(err)
 	}
 	c.warnOfQuota()
+	m.warnIfUnscanned()
 	return m.created()
 }
 

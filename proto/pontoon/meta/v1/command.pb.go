@@ -3647,6 +3647,8 @@ type PutManifest struct {
 	// What the manifest names and clients may fetch elsewhere: it may be absent, and is needed where it is not. Older
 	// versions than 4 ignore it.
 	OptionalBlobs [][]byte `protobuf:"bytes,14,rep,name=optional_blobs,json=optionalBlobs,proto3" json:"optional_blobs,omitempty"`
+	// Set only with upload. Versions before 10 ignore it.
+	Nature        ManifestNature `protobuf:"varint,20,opt,name=nature,proto3,enum=pontoon.meta.v1.ManifestNature" json:"nature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3777,6 +3779,13 @@ func (x *PutManifest) GetOptionalBlobs() [][]byte {
 		return x.OptionalBlobs
 	}
 	return nil
+}
+
+func (x *PutManifest) GetNature() ManifestNature {
+	if x != nil {
+		return x.Nature
+	}
+	return ManifestNature_MANIFEST_NATURE_UNSPECIFIED
 }
 
 // TagCondition is M6; at most one field is set.
@@ -5688,7 +5697,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\bMarkLost\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x10\n" +
-	"\x03key\x18\x03 \x01(\tR\x03key\"\xeb\x03\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\"\xa4\x04\n" +
 	"\vPutManifest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -5707,7 +5716,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\vannotations\x18\v \x03(\v2\x1b.pontoon.meta.v1.AnnotationR\vannotations\x12\x12\n" +
 	"\x04tags\x18\f \x03(\tR\x04tags\x12;\n" +
 	"\tcondition\x18\r \x01(\v2\x1d.pontoon.meta.v1.TagConditionR\tcondition\x12%\n" +
-	"\x0eoptional_blobs\x18\x0e \x03(\fR\roptionalBlobs\">\n" +
+	"\x0eoptional_blobs\x18\x0e \x03(\fR\roptionalBlobs\x127\n" +
+	"\x06nature\x18\x14 \x01(\x0e2\x1f.pontoon.meta.v1.ManifestNatureR\x06nature\">\n" +
 	"\fTagCondition\x12\x16\n" +
 	"\x06absent\x18\x01 \x01(\bR\x06absent\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\"\x8d\x01\n" +
@@ -5965,12 +5975,13 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*Part)(nil),              // 117: pontoon.meta.v1.Part
 	(*Piece)(nil),             // 118: pontoon.meta.v1.Piece
 	(*Annotation)(nil),        // 119: pontoon.meta.v1.Annotation
-	(*Repository)(nil),        // 120: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),         // 121: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 122: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 123: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 124: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 125: pontoon.meta.v1.CycleOutcome
+	(ManifestNature)(0),       // 120: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),        // 121: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),         // 122: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 123: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 124: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 125: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 126: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6090,20 +6101,21 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	22,  // 114: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
 	119, // 115: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
 	30,  // 116: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	30,  // 117: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	120, // 118: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 119: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	121, // 120: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	122, // 121: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	123, // 122: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	124, // 123: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	125, // 124: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 125: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	126, // [126:126] is the sub-list for method output_type
-	126, // [126:126] is the sub-list for method input_type
-	126, // [126:126] is the sub-list for extension type_name
-	126, // [126:126] is the sub-list for extension extendee
-	0,   // [0:126] is the sub-list for field type_name
+	120, // 117: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 118: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	121, // 119: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 120: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	122, // 121: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	123, // 122: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	124, // 123: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	125, // 124: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	126, // 125: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 126: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	127, // [127:127] is the sub-list for method output_type
+	127, // [127:127] is the sub-list for method input_type
+	127, // [127:127] is the sub-list for extension type_name
+	127, // [127:127] is the sub-list for extension extendee
+	0,   // [0:127] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }

@@ -71,6 +71,66 @@ func (RepositoryKind) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{0}
 }
 
+// ManifestNature classifies a manifest for policies. It is stored for large manifests, whose body Apply cannot read.
+type ManifestNature int32
+
+const (
+	ManifestNature_MANIFEST_NATURE_UNSPECIFIED ManifestNature = 0
+	// An image that a runtime can run.
+	ManifestNature_MANIFEST_NATURE_IMAGE ManifestNature = 1
+	// A manifest that clients parse in different ways.
+	ManifestNature_MANIFEST_NATURE_AMBIGUOUS ManifestNature = 2
+	// A signature or attestation with the config of an image.
+	ManifestNature_MANIFEST_NATURE_STATEMENT ManifestNature = 3
+	// Anything else, such as an index or a chart.
+	ManifestNature_MANIFEST_NATURE_ARTIFACT ManifestNature = 4
+)
+
+// Enum value maps for ManifestNature.
+var (
+	ManifestNature_name = map[int32]string{
+		0: "MANIFEST_NATURE_UNSPECIFIED",
+		1: "MANIFEST_NATURE_IMAGE",
+		2: "MANIFEST_NATURE_AMBIGUOUS",
+		3: "MANIFEST_NATURE_STATEMENT",
+		4: "MANIFEST_NATURE_ARTIFACT",
+	}
+	ManifestNature_value = map[string]int32{
+		"MANIFEST_NATURE_UNSPECIFIED": 0,
+		"MANIFEST_NATURE_IMAGE":       1,
+		"MANIFEST_NATURE_AMBIGUOUS":   2,
+		"MANIFEST_NATURE_STATEMENT":   3,
+		"MANIFEST_NATURE_ARTIFACT":    4,
+	}
+)
+
+func (x ManifestNature) Enum() *ManifestNature {
+	p := new(ManifestNature)
+	*p = x
+	return p
+}
+
+func (x ManifestNature) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ManifestNature) Descriptor() protoreflect.EnumDescriptor {
+	return file_pontoon_meta_v1_state_proto_enumTypes[1].Descriptor()
+}
+
+func (ManifestNature) Type() protoreflect.EnumType {
+	return &file_pontoon_meta_v1_state_proto_enumTypes[1]
+}
+
+func (x ManifestNature) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ManifestNature.Descriptor instead.
+func (ManifestNature) EnumDescriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{1}
+}
+
 // PushBasis says where a push time comes from.
 type PushBasis int32
 
@@ -114,11 +174,11 @@ func (x PushBasis) String() string {
 }
 
 func (PushBasis) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[1].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[2].Descriptor()
 }
 
 func (PushBasis) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[1]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[2]
 }
 
 func (x PushBasis) Number() protoreflect.EnumNumber {
@@ -127,7 +187,7 @@ func (x PushBasis) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PushBasis.Descriptor instead.
 func (PushBasis) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{1}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{2}
 }
 
 type UploadOutcome int32
@@ -166,11 +226,11 @@ func (x UploadOutcome) String() string {
 }
 
 func (UploadOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[2].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[3].Descriptor()
 }
 
 func (UploadOutcome) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[2]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[3]
 }
 
 func (x UploadOutcome) Number() protoreflect.EnumNumber {
@@ -179,7 +239,7 @@ func (x UploadOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UploadOutcome.Descriptor instead.
 func (UploadOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{3}
 }
 
 type Action int32
@@ -431,11 +491,11 @@ func (x Action) String() string {
 }
 
 func (Action) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[3].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[4].Descriptor()
 }
 
 func (Action) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[3]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[4]
 }
 
 func (x Action) Number() protoreflect.EnumNumber {
@@ -444,7 +504,7 @@ func (x Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Action.Descriptor instead.
 func (Action) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 type CycleTrigger int32
@@ -480,11 +540,11 @@ func (x CycleTrigger) String() string {
 }
 
 func (CycleTrigger) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[4].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[5].Descriptor()
 }
 
 func (CycleTrigger) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[4]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[5]
 }
 
 func (x CycleTrigger) Number() protoreflect.EnumNumber {
@@ -493,7 +553,7 @@ func (x CycleTrigger) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CycleTrigger.Descriptor instead.
 func (CycleTrigger) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 // CyclePhase is what a cycle does, in this order.
@@ -540,11 +600,11 @@ func (x CyclePhase) String() string {
 }
 
 func (CyclePhase) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[5].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[6].Descriptor()
 }
 
 func (CyclePhase) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[5]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[6]
 }
 
 func (x CyclePhase) Number() protoreflect.EnumNumber {
@@ -553,7 +613,7 @@ func (x CyclePhase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CyclePhase.Descriptor instead.
 func (CyclePhase) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 type CycleOutcome int32
@@ -590,11 +650,11 @@ func (x CycleOutcome) String() string {
 }
 
 func (CycleOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[6].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[7].Descriptor()
 }
 
 func (CycleOutcome) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[6]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[7]
 }
 
 func (x CycleOutcome) Number() protoreflect.EnumNumber {
@@ -603,7 +663,7 @@ func (x CycleOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CycleOutcome.Descriptor instead.
 func (CycleOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 type BackupState int32
@@ -642,11 +702,11 @@ func (x BackupState) String() string {
 }
 
 func (BackupState) Descriptor() protoreflect.EnumDescriptor {
-	return file_pontoon_meta_v1_state_proto_enumTypes[7].Descriptor()
+	return file_pontoon_meta_v1_state_proto_enumTypes[8].Descriptor()
 }
 
 func (BackupState) Type() protoreflect.EnumType {
-	return &file_pontoon_meta_v1_state_proto_enumTypes[7]
+	return &file_pontoon_meta_v1_state_proto_enumTypes[8]
 }
 
 func (x BackupState) Number() protoreflect.EnumNumber {
@@ -655,7 +715,7 @@ func (x BackupState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use BackupState.Descriptor instead.
 func (BackupState) EnumDescriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 // Stamp says when and by whom.
@@ -1595,6 +1655,8 @@ type Manifest struct {
 	Large bool `protobuf:"varint,10,opt,name=large,proto3" json:"large,omitempty"`
 	// What it names and may be absent, from version 4 on; none of these is in blobs.
 	OptionalBlobs [][]byte `protobuf:"bytes,11,rep,name=optional_blobs,json=optionalBlobs,proto3" json:"optional_blobs,omitempty"`
+	// Set only if large, from version 10.
+	Nature        ManifestNature `protobuf:"varint,15,opt,name=nature,proto3,enum=pontoon.meta.v1.ManifestNature" json:"nature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1704,6 +1766,13 @@ func (x *Manifest) GetOptionalBlobs() [][]byte {
 		return x.OptionalBlobs
 	}
 	return nil
+}
+
+func (x *Manifest) GetNature() ManifestNature {
+	if x != nil {
+		return x.Nature
+	}
+	return ManifestNature_MANIFEST_NATURE_UNSPECIFIED
 }
 
 type Tag struct {
@@ -4611,7 +4680,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"media_type\x18\x01 \x01(\tR\tmediaType\x12\x12\n" +
 	"\x04body\x18\x02 \x01(\fR\x04body\x12\"\n" +
-	"\frepositories\x18\x03 \x01(\x03R\frepositories\"\xf8\x02\n" +
+	"\frepositories\x18\x03 \x01(\x03R\frepositories\"\xb1\x03\n" +
 	"\bManifest\x12.\n" +
 	"\x06pushed\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\x06pushed\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\x03R\tconfirmed\x12\x1d\n" +
@@ -4625,7 +4694,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\bchildren\x18\t \x03(\fR\bchildren\x12\x14\n" +
 	"\x05large\x18\n" +
 	" \x01(\bR\x05large\x12%\n" +
-	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\"\xe0\x02\n" +
+	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\x127\n" +
+	"\x06nature\x18\x0f \x01(\x0e2\x1f.pontoon.meta.v1.ManifestNatureR\x06nature\"\xe0\x02\n" +
 	"\x03Tag\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
@@ -4881,7 +4951,13 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x0eRepositoryKind\x12\x1f\n" +
 	"\x1bREPOSITORY_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REPOSITORY_KIND_HOSTED\x10\x01\x12\x19\n" +
-	"\x15REPOSITORY_KIND_PROXY\x10\x02*\x8d\x01\n" +
+	"\x15REPOSITORY_KIND_PROXY\x10\x02*\xa8\x01\n" +
+	"\x0eManifestNature\x12\x1f\n" +
+	"\x1bMANIFEST_NATURE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15MANIFEST_NATURE_IMAGE\x10\x01\x12\x1d\n" +
+	"\x19MANIFEST_NATURE_AMBIGUOUS\x10\x02\x12\x1d\n" +
+	"\x19MANIFEST_NATURE_STATEMENT\x10\x03\x12\x1c\n" +
+	"\x18MANIFEST_NATURE_ARTIFACT\x10\x04*\x8d\x01\n" +
 	"\tPushBasis\x12\x1a\n" +
 	"\x16PUSH_BASIS_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13PUSH_BASIS_RECORDED\x10\x01\x12\x18\n" +
@@ -5004,118 +5080,120 @@ func file_pontoon_meta_v1_state_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_state_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_pontoon_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
 var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(RepositoryKind)(0),    // 0: pontoon.meta.v1.RepositoryKind
-	(PushBasis)(0),         // 1: pontoon.meta.v1.PushBasis
-	(UploadOutcome)(0),     // 2: pontoon.meta.v1.UploadOutcome
-	(Action)(0),            // 3: pontoon.meta.v1.Action
-	(CycleTrigger)(0),      // 4: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),        // 5: pontoon.meta.v1.CyclePhase
-	(CycleOutcome)(0),      // 6: pontoon.meta.v1.CycleOutcome
-	(BackupState)(0),       // 7: pontoon.meta.v1.BackupState
-	(*Stamp)(nil),          // 8: pontoon.meta.v1.Stamp
-	(*System)(nil),         // 9: pontoon.meta.v1.System
-	(*Restored)(nil),       // 10: pontoon.meta.v1.Restored
-	(*Settings)(nil),       // 11: pontoon.meta.v1.Settings
-	(*Trash)(nil),          // 12: pontoon.meta.v1.Trash
-	(*Window)(nil),         // 13: pontoon.meta.v1.Window
-	(*Clock)(nil),          // 14: pontoon.meta.v1.Clock
-	(*Repository)(nil),     // 15: pontoon.meta.v1.Repository
-	(*Usage)(nil),          // 16: pontoon.meta.v1.Usage
-	(*Annotation)(nil),     // 17: pontoon.meta.v1.Annotation
-	(*ManifestBody)(nil),   // 18: pontoon.meta.v1.ManifestBody
-	(*Manifest)(nil),       // 19: pontoon.meta.v1.Manifest
-	(*Tag)(nil),            // 20: pontoon.meta.v1.Tag
-	(*PushTime)(nil),       // 21: pontoon.meta.v1.PushTime
-	(*Provenance)(nil),     // 22: pontoon.meta.v1.Provenance
-	(*Blob)(nil),           // 23: pontoon.meta.v1.Blob
-	(*Grace)(nil),          // 24: pontoon.meta.v1.Grace
-	(*Object)(nil),         // 25: pontoon.meta.v1.Object
-	(*Uploading)(nil),      // 26: pontoon.meta.v1.Uploading
-	(*Live)(nil),           // 27: pontoon.meta.v1.Live
-	(*Condemned)(nil),      // 28: pontoon.meta.v1.Condemned
-	(*Referrer)(nil),       // 29: pontoon.meta.v1.Referrer
-	(*Part)(nil),           // 30: pontoon.meta.v1.Part
-	(*Piece)(nil),          // 31: pontoon.meta.v1.Piece
-	(*Upload)(nil),         // 32: pontoon.meta.v1.Upload
-	(*Lock)(nil),           // 33: pontoon.meta.v1.Lock
-	(*Event)(nil),          // 34: pontoon.meta.v1.Event
-	(*NewFindings)(nil),    // 35: pontoon.meta.v1.NewFindings
-	(*NewFinding)(nil),     // 36: pontoon.meta.v1.NewFinding
-	(*Cursor)(nil),         // 37: pontoon.meta.v1.Cursor
-	(*AuditRetention)(nil), // 38: pontoon.meta.v1.AuditRetention
-	(*Node)(nil),           // 39: pontoon.meta.v1.Node
-	(*OriginRow)(nil),      // 40: pontoon.meta.v1.OriginRow
-	(*Pulls)(nil),          // 41: pontoon.meta.v1.Pulls
-	(*Applied)(nil),        // 42: pontoon.meta.v1.Applied
-	(*Witness)(nil),        // 43: pontoon.meta.v1.Witness
-	(*Chain)(nil),          // 44: pontoon.meta.v1.Chain
-	(*Defect)(nil),         // 45: pontoon.meta.v1.Defect
-	(*Collection)(nil),     // 46: pontoon.meta.v1.Collection
-	(*Linking)(nil),        // 47: pontoon.meta.v1.Linking
-	(*CycleRequest)(nil),   // 48: pontoon.meta.v1.CycleRequest
-	(*Cycle)(nil),          // 49: pontoon.meta.v1.Cycle
-	(*CycleCount)(nil),     // 50: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),      // 51: pontoon.meta.v1.CycleKept
-	(*Backup)(nil),         // 52: pontoon.meta.v1.Backup
-	(*Departed)(nil),       // 53: pontoon.meta.v1.Departed
-	(Kind)(0),              // 54: pontoon.meta.v1.Kind
+	(ManifestNature)(0),    // 1: pontoon.meta.v1.ManifestNature
+	(PushBasis)(0),         // 2: pontoon.meta.v1.PushBasis
+	(UploadOutcome)(0),     // 3: pontoon.meta.v1.UploadOutcome
+	(Action)(0),            // 4: pontoon.meta.v1.Action
+	(CycleTrigger)(0),      // 5: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),        // 6: pontoon.meta.v1.CyclePhase
+	(CycleOutcome)(0),      // 7: pontoon.meta.v1.CycleOutcome
+	(BackupState)(0),       // 8: pontoon.meta.v1.BackupState
+	(*Stamp)(nil),          // 9: pontoon.meta.v1.Stamp
+	(*System)(nil),         // 10: pontoon.meta.v1.System
+	(*Restored)(nil),       // 11: pontoon.meta.v1.Restored
+	(*Settings)(nil),       // 12: pontoon.meta.v1.Settings
+	(*Trash)(nil),          // 13: pontoon.meta.v1.Trash
+	(*Window)(nil),         // 14: pontoon.meta.v1.Window
+	(*Clock)(nil),          // 15: pontoon.meta.v1.Clock
+	(*Repository)(nil),     // 16: pontoon.meta.v1.Repository
+	(*Usage)(nil),          // 17: pontoon.meta.v1.Usage
+	(*Annotation)(nil),     // 18: pontoon.meta.v1.Annotation
+	(*ManifestBody)(nil),   // 19: pontoon.meta.v1.ManifestBody
+	(*Manifest)(nil),       // 20: pontoon.meta.v1.Manifest
+	(*Tag)(nil),            // 21: pontoon.meta.v1.Tag
+	(*PushTime)(nil),       // 22: pontoon.meta.v1.PushTime
+	(*Provenance)(nil),     // 23: pontoon.meta.v1.Provenance
+	(*Blob)(nil),           // 24: pontoon.meta.v1.Blob
+	(*Grace)(nil),          // 25: pontoon.meta.v1.Grace
+	(*Object)(nil),         // 26: pontoon.meta.v1.Object
+	(*Uploading)(nil),      // 27: pontoon.meta.v1.Uploading
+	(*Live)(nil),           // 28: pontoon.meta.v1.Live
+	(*Condemned)(nil),      // 29: pontoon.meta.v1.Condemned
+	(*Referrer)(nil),       // 30: pontoon.meta.v1.Referrer
+	(*Part)(nil),           // 31: pontoon.meta.v1.Part
+	(*Piece)(nil),          // 32: pontoon.meta.v1.Piece
+	(*Upload)(nil),         // 33: pontoon.meta.v1.Upload
+	(*Lock)(nil),           // 34: pontoon.meta.v1.Lock
+	(*Event)(nil),          // 35: pontoon.meta.v1.Event
+	(*NewFindings)(nil),    // 36: pontoon.meta.v1.NewFindings
+	(*NewFinding)(nil),     // 37: pontoon.meta.v1.NewFinding
+	(*Cursor)(nil),         // 38: pontoon.meta.v1.Cursor
+	(*AuditRetention)(nil), // 39: pontoon.meta.v1.AuditRetention
+	(*Node)(nil),           // 40: pontoon.meta.v1.Node
+	(*OriginRow)(nil),      // 41: pontoon.meta.v1.OriginRow
+	(*Pulls)(nil),          // 42: pontoon.meta.v1.Pulls
+	(*Applied)(nil),        // 43: pontoon.meta.v1.Applied
+	(*Witness)(nil),        // 44: pontoon.meta.v1.Witness
+	(*Chain)(nil),          // 45: pontoon.meta.v1.Chain
+	(*Defect)(nil),         // 46: pontoon.meta.v1.Defect
+	(*Collection)(nil),     // 47: pontoon.meta.v1.Collection
+	(*Linking)(nil),        // 48: pontoon.meta.v1.Linking
+	(*CycleRequest)(nil),   // 49: pontoon.meta.v1.CycleRequest
+	(*Cycle)(nil),          // 50: pontoon.meta.v1.Cycle
+	(*CycleCount)(nil),     // 51: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),      // 52: pontoon.meta.v1.CycleKept
+	(*Backup)(nil),         // 53: pontoon.meta.v1.Backup
+	(*Departed)(nil),       // 54: pontoon.meta.v1.Departed
+	(Kind)(0),              // 55: pontoon.meta.v1.Kind
 }
 var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
-	11, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
-	10, // 1: pontoon.meta.v1.System.restored:type_name -> pontoon.meta.v1.Restored
-	12, // 2: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
-	13, // 3: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
-	8,  // 4: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
+	12, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
+	11, // 1: pontoon.meta.v1.System.restored:type_name -> pontoon.meta.v1.Restored
+	13, // 2: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
+	14, // 3: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
+	9,  // 4: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
 	0,  // 5: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
-	8,  // 6: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
-	8,  // 7: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
-	17, // 8: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	8,  // 9: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
-	8,  // 10: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
-	22, // 11: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
-	21, // 12: pontoon.meta.v1.Tag.push_time:type_name -> pontoon.meta.v1.PushTime
-	1,  // 13: pontoon.meta.v1.PushTime.basis:type_name -> pontoon.meta.v1.PushBasis
-	26, // 14: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
-	27, // 15: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
-	28, // 16: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
-	17, // 17: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
-	8,  // 18: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
-	30, // 19: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
-	31, // 20: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
-	2,  // 21: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
-	8,  // 22: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
-	3,  // 23: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
-	22, // 24: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
-	35, // 25: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
-	36, // 26: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
-	8,  // 27: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
-	54, // 28: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	48, // 29: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	49, // 30: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	47, // 31: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	8,  // 32: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	8,  // 33: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	8,  // 34: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	8,  // 35: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	4,  // 36: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	5,  // 37: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	50, // 38: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	51, // 39: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	6,  // 40: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	8,  // 41: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	48, // 42: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	7,  // 43: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	8,  // 44: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	8,  // 45: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	8,  // 46: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	9,  // 6: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
+	9,  // 7: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
+	18, // 8: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	1,  // 9: pontoon.meta.v1.Manifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	9,  // 10: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 11: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
+	23, // 12: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
+	22, // 13: pontoon.meta.v1.Tag.push_time:type_name -> pontoon.meta.v1.PushTime
+	2,  // 14: pontoon.meta.v1.PushTime.basis:type_name -> pontoon.meta.v1.PushBasis
+	27, // 15: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
+	28, // 16: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
+	29, // 17: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
+	18, // 18: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
+	9,  // 19: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
+	31, // 20: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
+	32, // 21: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
+	3,  // 22: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
+	9,  // 23: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
+	4,  // 24: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
+	23, // 25: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
+	36, // 26: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
+	37, // 27: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
+	9,  // 28: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	55, // 29: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	49, // 30: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	50, // 31: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	48, // 32: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	9,  // 33: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	9,  // 34: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	9,  // 35: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	9,  // 36: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	5,  // 37: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	6,  // 38: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	51, // 39: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	52, // 40: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	7,  // 41: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	9,  // 42: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	49, // 43: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	8,  // 44: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	9,  // 45: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	9,  // 46: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 47: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	48, // [48:48] is the sub-list for method output_type
+	48, // [48:48] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }
@@ -5134,7 +5212,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_state_proto_rawDesc), len(file_pontoon_meta_v1_state_proto_rawDesc)),
-			NumEnums:      8,
+			NumEnums:      9,
 			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   0,

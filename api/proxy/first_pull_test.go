@@ -1,0 +1,40 @@
+package proxy_test
+
+import (
+	"net/http"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func TestTheFirstPullThroughACacheIsHeldUntilTheScanIsDone(t *testing.T) {
+	for status, found := range map[int][]*metav1.Finding{
+		http.StatusOK: nil, http.StatusForbidden: {{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH}},
+	} {
+		run(t, func(w *world) {
+			image, n := w.up.AddImage("app", "", []byte("layer")), w.nodes[0]
+			w.up.AddIndex("app", "v1", image.Descriptor)
+			w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "s"}}}}}))
+			w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: &metav1.VerdictPolicy{
+				Gates: []*metav1.Gate{{
+					Name: "g", Repositories: []string{"hub/**"}, Tags: []string{"v*"}, Severity: metav1.Severity_SEVERITY_HIGH, RefusePulls: true, DenyUnscanned: true,
+				}},
+			}}}}))
+			n.get("hub/app/manifests/v1")
+			n.want(http.StatusTooManyRequests, http.MethodGet, manifestPath(image.Descriptor)) // no scan completes in time
+
+			var pull sync.WaitGroup
+			defer pull.Wait()
+			pull.Go(func() { n.want(status, http.MethodGet, manifestPath(image.Descriptor)) })
+			synctest.Wait()
+			d, err := meta.ParseDigest(image.Digest.String())
+			w.must(err)
+			w.must(w.propose(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
+				Repository: "hub/app", Digest: d.Bytes(), Scanner: "s", Add: found, Report: &metav1.Report{Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE},
+			}}}))
+		})
+	}
+}
