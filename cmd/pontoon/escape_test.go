@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"connectrpc.com/connect"
 )
 
 func TestATableCellCannotAddARowOrAColumn(t *testing.T) {
@@ -32,8 +34,8 @@ func TestOutputIsEscapedWhereverAWriteEnds(t *testing.T) {
 
 func TestErrorMessagesAreEscaped(t *testing.T) {
 	var out strings.Builder
-	say(&out, errors.New("held by \x1b]0;x\a\u202e\nretry"))
-	if want := `pontoon: held by \u001b]0;x\u0007\u202e` + "\nretry\n"; out.String() != want {
+	say(&out, connect.NewWireError(connect.CodeAborted, errors.New("held by \x1b]0;x\a\u202e\nforged")))
+	if want := `pontoon: held by \u001b]0;x\u0007\u202e` + "\n  forged\n"; out.String() != want {
 		t.Errorf("got %q, want %q", out.String(), want)
 	}
 }

@@ -109,6 +109,9 @@ func exitOfCode(code connect.Code) int {
 // say writes the last sentence of a process that failed.
 func say(w io.Writer, err error) {
 	text := sentence(err)
+	if connect.IsWireError(err) { // a newline may come from a name that another user chose
+		text = strings.ReplaceAll(text, "\n", "\n  ")
+	}
 	first, _, _ := strings.Cut(text, " ")
 	if wrong := (*usageError)(nil); !errors.As(err, &wrong) || strings.TrimSuffix(first, ":") != "pontoon" { // usage names the program
 		text = "pontoon: " + text

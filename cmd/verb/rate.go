@@ -11,7 +11,7 @@ import (
 func ParseBandwidth(warnings io.Writer, text string) (int64, error) {
 	n, warning, ok := units.ParseRate(text)
 	if !ok {
-		return 0, fmt.Errorf("--bandwidth: got %q, expected a rate such as 20MiB/s or 100Mbit/s", text)
+		return 0, fmt.Errorf("--bandwidth: got %q, expected bytes or bits per second with their unit, such as 20MiB/s or 100Mbit/s", text)
 	}
 	if warning != "" {
 		Say(warnings, "warning: --bandwidth: %s", warning)
