@@ -40,7 +40,8 @@ func (m mirrors) CreateMirror(ctx context.Context, req *adminv1.CreateMirrorRequ
 		return nil, err
 	}
 	rule.RemoteRepositories = cmp.Or(rule.GetRemoteRepositories(), rule.GetRepositories())
-	if err := look(ctx, m.ledger, rule.GetRepositories(), func(sight) error { return m.copier.Check(rule) }); err != nil {
+	check := func(v sight) error { return cmp.Or(m.copier.Check(rule), v.CheckScheduleVersion(rule.GetSchedule())) }
+	if err := look(ctx, m.ledger, rule.GetRepositories(), check); err != nil {
 		return nil, err
 	}
 	c := &metav1.CreateMirror{Name: req.GetName(), Rule: rule, Paused: req.GetPaused()}
