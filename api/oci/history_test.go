@@ -63,6 +63,7 @@ func TestHistoryHasEachEventOfATagNewestFirst(t *testing.T) {
 	r.putManifest(repo, "manifests", r.index()) // changes nothing
 	for query, want := range map[string][]string{
 		"": all, "n=1": all, "n=2": all, "n=4": all, "n=0": nil, "n=1&digest=" + two: all[1:3], "digest=" + sha(nil): nil,
+		"before=" + strings.Replace(last, "T", "%20", 1): all[1:],
 		"before=" + last: all[1:], "since=" + first: all[:3], "n=1&since=" + first + "&before=" + last: all[1:3],
 	} {
 		r.wantEvents(path+"?"+query, want...)
