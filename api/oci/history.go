@@ -104,7 +104,11 @@ func (p *historyPage) parse() (err error) {
 
 // moment reads a time of the query, where the + of a zone that was not escaped has become a space.
 func (p *historyPage) moment(name string) (time.Time, error) {
-	t, err := time.Parse(time.RFC3339, strings.ReplaceAll(p.query.Get(name), " ", "+"))
+	text := p.query.Get(name)
+	if date, clock, _ := strings.Cut(text, " "); len(date) == len(time.DateOnly) { // RFC 3339 allows a space, which commands print
+		text = date + "T" + clock
+	}
+	t, err := time.Parse(time.RFC3339, strings.ReplaceAll(text, " ", "+"))
 	if err != nil && p.query.Has(name) {
 		return t, invalid(metav1.Noun_NOUN_CURSOR, "%s: got %q, expected a time such as 2026-05-04T03:02:01Z", name, clip(p.query.Get(name)))
 	}

@@ -6,12 +6,12 @@ package retentionfile
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/pontoon-registry/pontoon/meta/units"
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
@@ -160,8 +160,6 @@ func (r *reader) number(s yamlfile.Section, key string, least int64) int32 {
 	return int32(n)
 }
 
-var minutes = regexp.MustCompile(`^\d+m$`)
-
 func (r *reader) age(s yamlfile.Section, key string) int64 {
 	n := s[key]
 	if n == nil {
@@ -171,8 +169,8 @@ func (r *reader) age(s yamlfile.Section, key string) int64 {
 	if err != nil || age <= 0 {
 		r.Unexpected(n, key, "an age above zero, such as 90d or 12h")
 	}
-	if minutes.MatchString(n.Value) {
-		r.warn("line %d: %s means minutes; a month is 30d", n.Line, n.Value)
+	if warning := units.MinutesWarning(n.Value); warning != "" {
+		r.warn("line %d: %s", n.Line, warning)
 	}
 	return int64(age)
 }

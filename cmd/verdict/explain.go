@@ -88,7 +88,7 @@ func (p Program) signatures(w io.Writer, res *adminv1.ExplainVerdictResponse) {
 		if s.GetUntil() != nil {
 			text += "\n            until: " + p.When(s.GetUntil())
 		}
-		verb.Say(w, "  %-9s %s", s.GetResult(), text)
+		verb.Say(w, "  %-9s %s", s.GetResult(), verb.Lines(text))
 	}
 	for _, a := range res.GetAttachments() {
 		verb.Say(w, "%-11s %s %s", plain(a.GetKind()), plain(a.GetType()), a.GetDigest())
