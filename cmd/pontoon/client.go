@@ -107,7 +107,7 @@ func (a *app) checkRegistry(cmd *cobra.Command) error {
 		return usage(cmd, "--registry is missing or empty, expected HOST[:PORT]")
 	case a.socket != "":
 		return usage(cmd, "got --registry and --socket, expected one of them")
-	case slices.Contains(machineVerbs, strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")):
+	case slices.Contains(machineVerbs, commandPath(cmd)):
 		return usage(cmd, "this verb means the machine that it runs on: run it on that node, without --registry")
 	}
 	return nil

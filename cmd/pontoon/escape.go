@@ -12,6 +12,9 @@ import (
 // escapingWriter escapes control and bidirectional characters, except newlines and tabs. All commands print through it, so
 // text from a registry or an archive cannot control the terminal. JSON keeps its value. It is safe for concurrent use.
 type escapingWriter struct {
+	// edit, if set before the first write, changes the text before it is escaped.
+	edit func(string) string
+
 	mu sync.Mutex // guards the fields below
 	to io.Writer
 	// partial is the start of a character that the previous write ended in.
@@ -29,7 +32,10 @@ func (w *escapingWriter) Write(p []byte) (int, error) {
 		}
 	}
 	w.partial = strings.Clone(text[end:])
-	if _, err := io.WriteString(w.to, escapeLines(text[:end])); err != nil {
+	if text = text[:end]; w.edit != nil {
+		text = w.edit(text)
+	}
+	if _, err := io.WriteString(w.to, escapeLines(text)); err != nil {
 		return 0, err
 	}
 	return len(p), nil

@@ -121,6 +121,9 @@ func say(w io.Writer, err error) {
 
 // sentence is an error for people: a call's error without its code in front.
 func sentence(err error) string {
+	if completed, ok := errors.AsType[*completedError](err); ok {
+		return completed.text
+	}
 	var call *connect.Error
 	if errors.As(err, &call) {
 		return call.Message()

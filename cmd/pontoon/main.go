@@ -18,6 +18,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"os/signal"
@@ -56,7 +57,12 @@ func main() {
 
 // run is the whole program.
 func run(ctx context.Context, args []string, io stdio) error {
-	root := newRoot(&app{printer: newPrinter(io), process: process{Host: config.ThisHost(), exit: os.Exit}})
+	a := &app{printer: newPrinter(io), process: process{Host: config.ThisHost(), exit: os.Exit}}
+	root := newRoot(a)
 	root.SetArgs(args)
-	return root.ExecuteContext(ctx)
+	err := root.ExecuteContext(ctx)
+	if _, misused := errors.AsType[*usageError](err); err != nil && !misused && a.complete != nil {
+		return &completedError{err, a.complete(sentence(err))}
+	}
+	return err
 }

@@ -27,6 +27,8 @@ type app struct {
 	registry       remote.Config
 	// remote is the client of that registry, once it was dialled.
 	remote *client
+	// complete adds the connection flags to suggested commands. It is nil if there are none.
+	complete func(text string) string
 }
 
 // newRoot builds the tree of verbs.
@@ -56,7 +58,10 @@ func newRoot(a *app) *cobra.Command {
 			}
 			return unknownVerb(cmd, args)
 		},
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return cmp.Or(a.checkFlags(), a.checkRegistry(cmd)) },
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+			a.completeSuggestions(cmd)
+			return cmp.Or(a.checkFlags(), a.checkRegistry(cmd))
+		},
 	}
 	root.SetIn(a.in)
 	root.SetOut(a.out)
