@@ -87,9 +87,12 @@ func (s *source) routes() map[route]bool {
 	return routes
 }
 
+// isHandler reports whether t is an http.Handler, or a function that returns nothing or an error.
 func isHandler(t types.Type) bool {
-	_, isFunc := t.Underlying().(*types.Signature)
-	return isFunc || types.NewMethodSet(t).Lookup(nil, "ServeHTTP") != nil
+	if f, ok := t.Underlying().(*types.Signature); ok {
+		return f.Results().Len() == 0 || f.Results().At(0).Type().String() == "error"
+	}
+	return types.NewMethodSet(t).Lookup(nil, "ServeHTTP") != nil
 }
 
 // paths returns each constant that could be a URL path or the end of one, with wildcards filled in. The procedures of the
