@@ -45,7 +45,11 @@ func (v Value) Words() (ending, released string) {
 		_, name, _ = strings.Cut(strings.TrimSuffix(name, "UNSPECIFIED"), "_")
 		return strings.ReplaceAll(strings.ToLower(name), "_", " ")
 	}
-	return word(v.GetEnding().String()), word(v.GetRelease().String())
+	how := v.GetEnding()
+	if how == metav1.Ending_ENDING_MOVED && v.GetRun() != 0 { // a replaced image
+		how = metav1.Ending_ENDING_RETENTION
+	}
+	return word(how.String()), word(v.GetRelease().String())
 }
 
 // Point is a moment of the past: a log index, or else a wall time in Unix nanoseconds. Zero is none.

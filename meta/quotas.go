@@ -164,7 +164,7 @@ func (t quotas) standing(repository string) Standing {
 	if !t.remembers() || t.quota(ProjectOf(repository)) == nil {
 		return Standing{}
 	}
-	return t.rows.standing(ProjectOf(repository), t.system, t.clock)
+	return t.rows.standing(ProjectOf(repository), t.system, t.clock).in(repository)
 }
 
 // judge refuses a command that has taken a project beyond its quota. What adds nothing passes, however full that is.
@@ -173,7 +173,7 @@ func (t quotas) judge(before *rows, repository string) error {
 	if is.Quota == nil {
 		return nil
 	}
-	was := before.standing(is.Project, t.system, t.clock)
+	was := before.standing(is.Project, t.system, t.clock).in(repository)
 	tags, limit := is.Tags-was.Tags, is.Quota.GetTags()
 	if tags > 0 && limit > 0 && is.Tags > limit && is.Tags <= limit+max(limit, minSpareTags) {
 		tags -= t.newSignatures(before, repository)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -25,6 +26,8 @@ type Standing struct {
 	Counting bool
 	// rest is in how many nanoseconds Unnamed begins anew.
 	rest int64
+	// prune is the pattern for which a denial suggests `manifest prune`. It is empty below version 10, because Apply stores the text.
+	prune string
 }
 
 func (r *rows) standing(project string, system *metav1.System, clock int64) Standing {
@@ -35,7 +38,18 @@ func (r *rows) standing(project string, system *metav1.System, clock int64) Stan
 		Counting: system.GetVersion() < versionOfHistory || len(system.GetUnmetered()) > 0,
 		rest:     m.GetUnnamedSince() + system.GetSettings().GetGrace() - clock,
 	}
+	if system.GetVersion() >= versionOfSafeguards {
+		s.prune = "'" + project + "/**'"
+	}
 	s.Inherited = s.Quota != nil && !r.has(nameKey(nil, rangeQuota, project))
+	return s
+}
+
+// in returns s for a push to a repository of the project.
+func (s Standing) in(repository string) Standing {
+	if s.prune != "" && !strings.Contains(repository, "/") { // the project's pattern does not match such a name
+		s.prune = repository
+	}
 	return s
 }
 
@@ -52,14 +66,22 @@ func (s Standing) refuse(format string, args ...any) *Error {
 // admit judges more bytes and tags.
 func (s Standing) admit(size, tags int64) error {
 	if limit := s.Quota.GetBytes(); s.exceeds(s.Used, size, limit) {
-		return s.refuse("%s used, %s asked, the limit is %s. Removing a tag leaves its image: "+
-			"pontoon manifest remove REPOSITORY@DIGEST --for-ever frees that at once (pontoon tag history has the digest), as does pontoon retention apply",
-			units.Bytes(s.Used), units.Bytes(size), units.Bytes(limit))
+		return s.refuse("%s used, %s asked, the limit is %s. %s", units.Bytes(s.Used), units.Bytes(size), units.Bytes(limit), s.spaceAdvice())
 	}
 	if limit := s.Quota.GetTags(); s.exceeds(s.Tags, tags, limit) {
 		return s.refuse("%d tags used, %d asked, the limit is %d. Deleting tags makes room (pontoon tag remove, pontoon retention apply)", s.Tags, tags, limit)
 	}
 	return nil
+}
+
+// spaceAdvice returns the text that explains how to free used bytes.
+func (s Standing) spaceAdvice() string {
+	if s.prune == "" {
+		return "Removing a tag leaves its image: " +
+			"pontoon manifest remove REPOSITORY@DIGEST --for-ever frees that at once (pontoon tag history has the digest), as does pontoon retention apply"
+	}
+	return "An image still counts after its tag is moved or deleted. To free such images, have an admin of the project run `pontoon manifest prune " + s.prune +
+		"`. If that is not enough, delete images that have tags or were pulled recently"
 }
 
 // admitBesideTrash refuses new bytes once deleted images alone are more than may be held.
@@ -155,6 +177,6 @@ func (q Quotas) List(after string, n int) (out []Standing, more bool, err error)
 // digest is not known. The refusal is KIND_QUOTA.
 func (q Quotas) AdmitUpload(repository string, d Digest, size, more int64) error {
 	s, _ := q.Of(ProjectOf(repository))
-	err := s.admitUpload(&q.v.rows, d, size, more)
+	err := s.in(repository).admitUpload(&q.v.rows, d, size, more)
 	return cmp.Or(q.v.err, err)
 }

@@ -142,7 +142,7 @@ func (t *txn) discard(repository string, d Digest) (work int) {
 
 // undoable says whether what follows a removal is to come back with its undo: that of retention, or of a whole image.
 func undoable(c *metav1.Cause) bool {
-	return c.GetEnding() == metav1.Ending_ENDING_RETENTION || c.GetEnding() == metav1.Ending_ENDING_DELETED && !c.GetForEver()
+	return c.GetRun() != 0 || c.GetEnding() == metav1.Ending_ENDING_RETENTION || c.GetEnding() == metav1.Ending_ENDING_DELETED && !c.GetForEver()
 }
 
 // doomAround has platforms, referrers and fallback tags follow a manifest that has gone.

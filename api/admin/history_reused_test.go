@@ -83,3 +83,24 @@ func TestErasingARestoredImageNamesItsCopyInTheOldTrash(t *testing.T) {
 	a.want("lead", "EmptyTrash", wholeApp+",'digest':'"+index.String()+"'}", "'values':'1'")
 	a.want("lead", "ListTrash", "", "!"+index.String())
 }
+
+func TestARestoreIntoAReusedNameIsVerifiedLikeAPush(t *testing.T) {
+	a := newAttic(t)
+	signed := a.push("a")
+	signature := a.push(signatureOf(signed)).Bytes()
+	a.push("unsigned")
+	a.want("lead", "RemoveRepository", wholeApp+"}")
+	a.push("new")
+	signer := &metav1.Signer{Name: "ci", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: "key"}}}
+	a.do(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: &metav1.VerdictPolicy{
+		Signers: []*metav1.Signer{signer}, Requirements: []*metav1.Requirement{{Name: "r", Repositories: []string{app}, Signers: []string{"ci"}}},
+	}}}})
+	id := meta.SignerID(signer)
+	a.serve(func(c *Config) {
+		c.Ledger = examining{c.Ledger, &metav1.Verdict{Seen: [][]byte{signature}, Signers: [][]byte{id}, Judgements: []*metav1.Judgement{
+			{Manifest: signature, Signer: id, Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID},
+		}}}
+	})
+	a.want("lead", "Restore", wholeApp+"}", "it has no signature")
+	a.is("a new sig 4")
+}

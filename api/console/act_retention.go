@@ -49,6 +49,9 @@ type plan struct {
 // Cut says that more go than are listed.
 func (p plan) Cut() bool { return int64(len(p.Rows)) < p.Summary.GetRemoved() }
 
+// RemovedTags returns how many tags the plan removes, without the replaced images.
+func (p plan) RemovedTags() int64 { return p.Summary.GetRemoved() - p.Summary.GetReplacedImages() }
+
 // Carried is the summary as the form has it.
 func (p plan) Carried() (string, error) {
 	s := p.Summary

@@ -63,6 +63,7 @@ func TestEachFieldOfARuleSurvivesItsForm(t *testing.T) {
 		Name: "r", Repositories: []string{"a/**", "b/c"}, ExceptRepositories: []string{"a/x"}, Tags: []string{"*"}, ExceptTags: []string{"v*", "w"},
 		KeepAlways: true, KeepNewest: 3, KeepLastPulled: 4, CountImages: true,
 		KeepPushed: int64(time.Second), KeepPulled: int64(3650*24*time.Hour + 7*time.Minute), DeleteAfter: new(int64(0)),
+		DeleteReplaced: new(int64(time.Hour)),
 	}
 	for fields, i := want.ProtoReflect().Descriptor().Fields(), 0; i < fields.Len(); i++ {
 		if !want.ProtoReflect().Has(fields.Get(i)) {
@@ -139,4 +140,16 @@ func TestTheUndoOfARunThatWasRefusedIsOfferedAgain(t *testing.T) {
 	d.submit(frozen.form("/ui/freeze/thaw"))
 	d.submit(d.click(d.get(shopRetention), "Undo "+undo.values.Get("run")).form("undo"))
 	d.names("dev-1", image)
+}
+
+func TestAProjectAdminRemovesReplacedImagesWithARule(t *testing.T) {
+	d := newDesk(t)
+	old := d.plain("shop/app", "1", "dev-1").Digest.String()
+	d.plain("shop/app", "2", "dev-1")
+	list := d.submit(d.previewRule("after", "", "replaced", "0").form("save"))
+	list.has("Deletes replaced images")
+	plan := d.click(list, "Show what would go")
+	plan.has("Tags that go: 0 of 1.", "Replaced images to remove: 1.")
+	d.submit(plan.form("run-plan"))
+	d.get(deleteApp + "&digest=" + old).has("is not there")
 }

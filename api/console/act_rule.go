@@ -28,14 +28,18 @@ const (
 // ruleView is a rule of retention for templates.
 type ruleView struct {
 	*metav1.RetentionRule
-	Pushed, Pulled, After time.Duration
-	Deletes               bool
+	Pushed, Pulled, After, ReplacedAfter time.Duration
+	Deletes, DeletesReplaced             bool
 }
 
 func ruleViews(rules ...*metav1.RetentionRule) (out []ruleView) {
 	for _, r := range rules {
 		if r != nil {
-			out = append(out, ruleView{r, time.Duration(r.GetKeepPushed()), time.Duration(r.GetKeepPulled()), time.Duration(r.GetDeleteAfter()), r.DeleteAfter != nil})
+			out = append(out, ruleView{
+				RetentionRule: r, Pushed: time.Duration(r.GetKeepPushed()), Pulled: time.Duration(r.GetKeepPulled()),
+				After: time.Duration(r.GetDeleteAfter()), Deletes: r.DeleteAfter != nil,
+				ReplacedAfter: time.Duration(r.GetDeleteReplaced()), DeletesReplaced: r.DeleteReplaced != nil,
+			})
 		}
 	}
 	return out
@@ -62,6 +66,7 @@ func formOfRule(r *metav1.RetentionRule) url.Values {
 	set("pushed", days(r.GetKeepPushed()), r.GetKeepPushed() > 0)
 	set("pulled", days(r.GetKeepPulled()), r.GetKeepPulled() > 0)
 	set("after", days(r.GetDeleteAfter()), r.DeleteAfter != nil)
+	set("replaced", days(r.GetDeleteReplaced()), r.DeleteReplaced != nil)
 	return form
 }
 
@@ -98,6 +103,9 @@ func ruleIn(get func(string) string) (r *metav1.RetentionRule, err error) {
 	if get("after") != "" {
 		r.DeleteAfter = new(age("after"))
 	}
+	if get("replaced") != "" {
+		r.DeleteReplaced = new(age("replaced"))
+	}
 	return r, err
 }
 
@@ -128,6 +136,7 @@ func (p *rulePage) More() formFields {
 	return filled(p.Form,
 		formField{Name: "except_patterns", Key: "except_repositories"}, formField{Name: "except_tags", Key: "except_tags"},
 		formField{Name: "pushed", Key: "pushed", Kind: "number"}, formField{Name: "last_pulled", Key: "last_pulled", Kind: "number"},
+		formField{Name: "replaced", Key: "replaced", Kind: "number"},
 		formField{Name: "count_images", Key: "count_images", Kind: "check"}, formField{Name: "always", Key: "always", Kind: "check"})
 }
 

@@ -29,12 +29,24 @@ type run struct {
 
 type share struct{ tags, removed int64 }
 
+// add counts the tags among the verdicts. Replaced images do not count: one moving tag leaves any number of them.
+func (s *share) add(verdicts []*meta.Verdict) {
+	for _, v := range verdicts {
+		if meta.NamesReplacedImage(v.Name) {
+			continue
+		}
+		if s.tags++; v.Remove {
+			s.removed++
+		}
+	}
+}
+
 // approvalFloor is how many tags of a project a scheduled run may remove even if they exceed the percentage.
 const approvalFloor = 5
 
 // needsApproval reports whether a scheduled run must leave the project alone. Without the floor, a small project could never lose
 // a single tag. The floor covers at most half of the tags, so it does not let a run empty a small project.
-func (s share) needsApproval(percent int64) bool {
+func (s *share) needsApproval(percent int64) bool {
 	return 100*s.removed > percent*s.tags && s.removed > min(approvalFloor, s.tags/2)
 }
 
@@ -103,9 +115,9 @@ func (r *run) plan(ctx context.Context, rest func() error) (err error) {
 			project := meta.ProjectOf(j.Repository)
 			sum := cmp.Or(r.projects[project], &share{})
 			r.projects[project] = sum
-			sum.tags += int64(len(j.Verdicts))
+			sum.add(j.Verdicts)
 			j.Rules, j.Verdicts = nil, slices.DeleteFunc(j.Verdicts, func(v *meta.Verdict) bool { return !v.Remove })
-			if sum.removed += int64(len(j.Verdicts)); len(j.Verdicts) > 0 {
+			if len(j.Verdicts) > 0 {
 				r.removals = append(r.removals, j)
 			}
 		}

@@ -28,3 +28,15 @@ func TestAScheduleCleansUpASmallProjectButDoesNotEmptyIt(t *testing.T) {
 		})
 	}
 }
+
+func TestReplacedImagesDoNotCountForTheSafetyLimit(t *testing.T) {
+	inWorld(t, func(w *world, k Keeper) {
+		w.do(`set_retention {revision: 1 policy {schedule: "@every 24h" rules {name: "r" repositories: "**" tags: "*" delete_replaced: 0}}}`)
+		for i := range 9 {
+			w.do(`put_manifest {repository: "a/x" digest: "\x01%032d" media_type: "m" body: "b" size: 1 tags: "cache"}`, i)
+		}
+		w.night()
+		w.must(k.retain(w.t.Context()))
+		w.want("[8]", "")
+	})
+}

@@ -61,7 +61,8 @@ func (p Program) run(cmd *cobra.Command, c verb.Consent, res *plan) error {
 	if c.Yes {
 		verb.Warn(cmd.ErrOrStderr(), res.GetSummary().GetWarnings())
 		if kept := int64(len(res.GetVerdicts())) - res.GetSummary().GetRemoved(); kept > 0 {
-			verb.Say(cmd.ErrOrStderr(), "the plan keeps %s: --dry-run says why", verb.Count(kept, "matching tag"))
+			images := countReplaced(res.GetVerdicts()) - res.GetSummary().GetReplacedImages()
+			verb.Say(cmd.ErrOrStderr(), "the plan keeps %s%s: --dry-run says why", verb.Count(kept-images, "matching tag"), andReplaced(images))
 		}
 	}
 	return p.carryOut(cmd, removals(res))
@@ -93,7 +94,8 @@ func (p Program) carryOut(cmd *cobra.Command, res *plan) error {
 		for _, v := range all.GetSpared() {
 			verb.Say(w, "spared %s:%s: %s", v.GetRepository(), v.GetTag(), strings.TrimPrefix(v.GetRule()+": "+v.GetReason(), ": "))
 		}
-		verb.Say(w, "run %d removed %s, and spared %d", all.GetRun(), verb.Count(all.GetRemoved(), "tag"), len(all.GetSpared()))
+		replaced := countReplaced(res.GetVerdicts()) - countReplaced(all.GetSpared())
+		verb.Say(w, "run %d removed %s%s, and spared %d", all.GetRun(), verb.Count(all.GetRemoved()-replaced, "tag"), andReplaced(replaced), len(all.GetSpared()))
 	})
 }
 

@@ -13,8 +13,8 @@ import (
 )
 
 func newManifest(a *app) *cobra.Command {
-	return group("manifest", "List, show, remove and restore manifests",
-		newManifestList(a), a.browse().ManifestShow(), newManifestRemove(a), a.lifecycle().ManifestRestore())
+	return group("manifest", "List, show, remove, prune and restore manifests",
+		newManifestList(a), a.browse().ManifestShow(), newManifestRemove(a), a.lifecycle().ManifestPrune(), a.lifecycle().ManifestRestore())
 }
 
 func newManifestList(a *app) *cobra.Command {

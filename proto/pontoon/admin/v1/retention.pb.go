@@ -450,10 +450,11 @@ func (x *PlanRetentionResponse) GetSummary() *PlanSummary {
 type Verdict struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	Tag        string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
-	Digest     string                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
-	Revision   uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
-	Remove     bool                   `protobuf:"varint,5,opt,name=remove,proto3" json:"remove,omitempty"`
+	// For a replaced image: TAG@DIGEST, with the last tag that it had.
+	Tag      string `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
+	Digest   string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	Remove   bool   `protobuf:"varint,5,opt,name=remove,proto3" json:"remove,omitempty"`
 	// The rule of retention or the protection that decided, if any, and how, for people.
 	Rule          string                 `protobuf:"bytes,6,opt,name=rule,proto3" json:"rule,omitempty"`
 	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -558,9 +559,11 @@ type PlanSummary struct {
 	Warnings     []string               `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	Era          *v1.Era                `protobuf:"bytes,7,opt,name=era,proto3" json:"era,omitempty"`
 	// That of the request. It then stands for the present rules in ApplyRetention.
-	Once          *v1.RetentionRule `protobuf:"bytes,8,opt,name=once,proto3" json:"once,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Once *v1.RetentionRule `protobuf:"bytes,8,opt,name=once,proto3" json:"once,omitempty"`
+	// How many of the removed are replaced images. They do not count for tags.
+	ReplacedImages int64 `protobuf:"varint,9,opt,name=replaced_images,json=replacedImages,proto3" json:"replaced_images,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PlanSummary) Reset() {
@@ -647,6 +650,13 @@ func (x *PlanSummary) GetOnce() *v1.RetentionRule {
 		return x.Once
 	}
 	return nil
+}
+
+func (x *PlanSummary) GetReplacedImages() int64 {
+	if x != nil {
+		return x.ReplacedImages
+	}
+	return 0
 }
 
 // A long plan takes several calls, of 4 MiB at most: the first begins a run, the others name it.
@@ -1435,7 +1445,7 @@ const file_pontoon_admin_v1_retention_proto_rawDesc = "" +
 	"\x06remove\x18\x05 \x01(\bR\x06remove\x12\x12\n" +
 	"\x04rule\x18\x06 \x01(\tR\x04rule\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x122\n" +
-	"\x06pushed\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x06pushed\"\x8c\x02\n" +
+	"\x06pushed\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x06pushed\"\xb5\x02\n" +
 	"\vPlanSummary\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -1445,7 +1455,8 @@ const file_pontoon_admin_v1_retention_proto_rawDesc = "" +
 	"\aremoved\x18\x05 \x01(\x03R\aremoved\x12\x1a\n" +
 	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12&\n" +
 	"\x03era\x18\a \x01(\v2\x14.pontoon.meta.v1.EraR\x03era\x122\n" +
-	"\x04once\x18\b \x01(\v2\x1e.pontoon.meta.v1.RetentionRuleR\x04once\"\xa7\x01\n" +
+	"\x04once\x18\b \x01(\v2\x1e.pontoon.meta.v1.RetentionRuleR\x04once\x12'\n" +
+	"\x0freplaced_images\x18\t \x01(\x03R\x0ereplacedImages\"\xa7\x01\n" +
 	"\x15ApplyRetentionRequest\x121\n" +
 	"\x04plan\x18\x01 \x01(\v2\x1d.pontoon.admin.v1.PlanSummaryR\x04plan\x125\n" +
 	"\bverdicts\x18\x02 \x03(\v2\x19.pontoon.admin.v1.VerdictR\bverdicts\x12\x10\n" +
