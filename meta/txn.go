@@ -44,6 +44,8 @@ type errand struct {
 	// cause is why values end now, restoring that those which begin are no pushes.
 	cause     *metav1.Cause
 	restoring bool
+	// restoredFrom is the deleted repository that a restore copies from. It is zero for a restore within one repository.
+	restoredFrom Life
 	// promotedFrom is the source of a promotion.
 	promotedFrom string
 	// adoptedFrom is the store of an adoption.

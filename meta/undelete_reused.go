@@ -20,7 +20,7 @@ func (t *txn) restoreDeleted(l Life, c *metav1.RestoreContent) error {
 	if err := cmp.Or(t.access().mayKnow(identityOf(t.env.GetActor()), t.rights, l), t.pushable(l.Repository)); err != nil {
 		return err
 	}
-	t.restoring = true
+	t.restoring, t.restoredFrom = true, l
 	return t.unload(l.Repository, c.GetManifests(), c.GetTags(), func(d Digest) error {
 		if t.held(l, d).GetFetched() { // M16
 			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: the deleted repository was a pull-through cache, and its images cannot be restored into a repository that takes pushes", l.Repository)

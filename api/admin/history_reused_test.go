@@ -104,3 +104,14 @@ func TestARestoreIntoAReusedNameIsVerifiedLikeAPush(t *testing.T) {
 	a.want("lead", "Restore", wholeApp+"}", "it has no signature")
 	a.is("a new sig 4")
 }
+
+func TestATagRestoredIntoAReusedNameKeepsItsPushTime(t *testing.T) {
+	a := newAttic(t)
+	a.push("a")
+	pushed := valueIn(a.want("lead", "ListTags", tagA+"}"), "pushed")
+	a.want("lead", "RemoveRepository", wholeApp+"}")
+	a.push("b")
+	a.days(1)
+	a.want("lead", "Restore", wholeApp+"}")
+	a.want("lead", "ListTags", tagA+"}", "'pushed':'"+pushed+"'")
+}
