@@ -119,7 +119,12 @@ func (t trash) endTag(repository, tag string) {
 
 // end writes a row of history, newest first. Without a tag it is about a manifest.
 func (t trash) end(l Life, tag string, v *metav1.FormerValue, how metav1.Ending) {
-	d, keep := Digest(v.GetDigest()), Window(t.system, l.Repository, tag)
+	t.endFor(l, tag, v, how, Window(t.system, l.Repository, tag))
+}
+
+// endFor is end with a window of keep nanoseconds.
+func (t trash) endFor(l Life, tag string, v *metav1.FormerValue, how metav1.Ending, keep int64) {
+	d := Digest(v.GetDigest())
 	v.Ended, v.Ending, v.Run, v.Rule, v.Until = t.stamp(), how, t.cause.GetRun(), t.cause.GetRule(), t.now()+keep
 	if how == metav1.Ending_ENDING_WITH_REPOSITORY { // it comes back as it was, or not at all
 		v.Until = t.formerLife(l).GetUntil()

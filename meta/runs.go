@@ -178,6 +178,10 @@ func (t runs) expireTags(c *metav1.ExpireTags) (*metav1.Result, error) {
 	result := counted(0, false)
 	count := result.GetCount()
 	for _, v := range c.GetTags() {
+		if t.expireReplaced(c, v) {
+			count.Rows++
+			continue
+		}
 		t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_RETENTION, Run: c.GetRun(), Rule: v.GetRule()}
 		if d := Digest(v.GetDigest()); t.asJudged(c, v, s) && t.dropTag(repository, v.GetTag(), d) == nil {
 			t.letGo(repository, d)

@@ -117,7 +117,8 @@ type Judgement struct {
 	Repository string
 	// Rules name it. Without any there are no verdicts.
 	Rules []*metav1.RetentionRule
-	// Verdicts are in the order of their tags. Fallback tags have none: they live and go with their subject.
+	// Verdicts are in the order of their tags. Fallback tags have none: they live and go with their subject. Those of
+	// replaced images come last (NamesReplacedImage).
 	Verdicts []*Verdict
 	// Tags counts those too that Once leaves out.
 	Tags            int
@@ -174,6 +175,7 @@ func (r Retention) Judge(repository string, rest func() error) (Judgement, error
 		}
 		r.spare(repository, tags[i], pinned[Digest(tags[i].Image)] || len(pinned) > maxWalk, frozen)
 	}
+	j.Verdicts = append(j.Verdicts, r.judgeReplaced(s, j.Rules)...)
 	if err := cmp.Or(r.v.err, s.err, rest()); err != nil {
 		return Judgement{}, err
 	}

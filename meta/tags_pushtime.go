@@ -165,7 +165,7 @@ func (t *txn) accept(claim *metav1.PushTime, arrival int64) *metav1.PushTime {
 // formerPushTime returns the push time that a tag had when it last named d, or nil if its history has no such value.
 func (t *txn) formerPushTime(repository, tag string, d Digest) (p *metav1.PushTime) {
 	read := 0
-	t.scan(addName(t.life(repository).key(rangeHistory, ""), tag), nil, func(k, _ []byte) bool {
+	t.scan(addName(cmp.Or(t.restoredFrom, t.life(repository)).key(rangeHistory, ""), tag), nil, func(k, _ []byte) bool {
 		if v := t.formerValue(k); Digest(v.GetDigest()) == d {
 			p = PushTimeOf(&metav1.Tag{PushTime: v.GetPushTime(), Since: v.GetSince()})
 		}

@@ -63,7 +63,8 @@ func (r retainer) SetRetention(ctx context.Context, req *adminv1.SetRetentionReq
 		}
 		v.window().restoreRetention(req.GetPolicy(), now.Policy)
 		result, err = v.try(ctx, c)
-		return cmp.Or(mayRemove(r.noDelete, v.rights), err, v.CheckScheduleVersion(req.GetPolicy().GetSchedule()))
+		return cmp.Or(mayRemove(r.noDelete, v.rights), v.CheckRuleVersion(req.GetPolicy().GetRules()...), err,
+			v.CheckScheduleVersion(req.GetPolicy().GetSchedule()))
 	})
 	if err == nil && !req.GetPreview() {
 		result, err = cause(ctx, r.ledger, c)

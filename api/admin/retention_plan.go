@@ -90,6 +90,7 @@ func (r retainer) PlanRetention(ctx context.Context, req *adminv1.PlanRetentionR
 func (p *planning) begin(v sight) (meta.Retention, error) {
 	now, err := v.Retention()
 	stored := now.Policy
+	err = cmp.Or(err, v.CheckRuleVersion(p.GetPolicy().GetRules()...), v.CheckRuleVersion(p.GetOnce()))
 	if err == nil && p.GetPolicy() != nil {
 		v.window().restoreRetention(p.GetPolicy(), stored)
 		now, err = now.With(p.GetPolicy(), v.rights)
@@ -106,7 +107,7 @@ func (p *planning) begin(v sight) (meta.Retention, error) {
 			rule = reviewed.showRetentionRule(rule)
 		}
 		p.watch(rule)
-		deletes = deletes || rule.DeleteAfter != nil && planned.touches(rule.GetRepositories())
+		deletes = deletes || (rule.DeleteAfter != nil || rule.DeleteReplaced != nil) && planned.touches(rule.GetRepositories())
 	}
 	p.system, err = v.System()
 	p.summary = &adminv1.PlanSummary{ClusterId: p.system.GetClusterId(), Index: v.Index(), Repositories: string(p.in), Era: now.Era(), Once: p.GetOnce()}
@@ -145,7 +146,7 @@ func (p *planning) say(format string, args ...any) {
 // tell sends and counts the verdicts about one repository.
 func (p *planning) tell(j meta.Judgement, send func(*adminv1.PlanRetentionResponse) error) error {
 	p.unmet = slices.DeleteFunc(p.unmet, func(e exception) bool { return e.has(j.Repository) })
-	before := p.summary.GetRemoved()
+	before := p.removedTags()
 	out := &adminv1.PlanRetentionResponse{}
 	for some := range slices.Chunk(j.Verdicts, pageBound/4) {
 		out.Verdicts = out.Verdicts[:0]
@@ -161,7 +162,7 @@ func (p *planning) tell(j meta.Judgement, send func(*adminv1.PlanRetentionRespon
 			return err
 		}
 	}
-	if n := p.summary.GetRemoved() - before; n > 0 && n == int64(j.Tags) {
+	if n := p.removedTags() - before; n > 0 && n == int64(j.Tags) {
 		p.emptied = append(p.emptied, j.Repository)
 	}
 	p.frozen = cmp.Or(p.frozen, j.Frozen)
@@ -170,6 +171,10 @@ func (p *planning) tell(j meta.Judgement, send func(*adminv1.PlanRetentionRespon
 }
 
 func (p *planning) count(j meta.Judgement, v *meta.Verdict) {
+	if meta.NamesReplacedImage(v.Name) {
+		p.countReplaced(j, v)
+		return
+	}
 	if p.summary.Tags++; v.Remove {
 		if p.summary.Removed++; meta.Window(p.system, j.Repository, v.Name) == 0 {
 			p.unheld++

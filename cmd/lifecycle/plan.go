@@ -90,7 +90,8 @@ func (p Program) planText(res *plan) func(io.Writer) {
 		}
 		s := res.GetSummary()
 		verb.Warn(w, s.GetWarnings())
-		verb.Say(w, "would remove %d of %s judged, in %s", s.GetRemoved(), verb.Count(s.GetTags(), "tag"), s.GetRepositories())
+		verb.Say(w, "would remove %d of %s judged%s, in %s", s.GetRemoved()-s.GetReplacedImages(), verb.Count(s.GetTags(), "tag"),
+			andReplaced(s.GetReplacedImages()), s.GetRepositories())
 	}
 }
 
@@ -162,7 +163,7 @@ func readPlan(path string, in io.Reader, pattern string) (*plan, error) {
 		return refuse("is about %s, and %s is no part of that", s.GetRepositories(), pattern)
 	default:
 		res.Verdicts = slices.DeleteFunc(res.Verdicts, func(v *adminv1.Verdict) bool { return !policy.Covers([]string{pattern}, v.GetRepository()) })
-		s.Repositories, s.Removed = pattern, int64(len(res.GetVerdicts()))
+		s.Repositories, s.Removed, s.ReplacedImages = pattern, int64(len(res.GetVerdicts())), countReplaced(res.GetVerdicts())
 	}
 	return res, nil
 }

@@ -105,7 +105,7 @@ func (r *reader) add(n *yaml.Node, rule *metav1.RetentionRule) {
 }
 
 func (r *reader) rule(n *yaml.Node) *metav1.RetentionRule {
-	s := r.Section("rules", n, "name", "repositories", "except_repositories", "tags", "except_tags", "keep", "delete")
+	s := r.Section("rules", n, "name", "repositories", "except_repositories", "tags", "except_tags", "keep", "delete", "delete_replaced")
 	rule := &metav1.RetentionRule{
 		Name:               r.Word(s, "name"),
 		Repositories:       r.Patterns(s, "repositories", policy.CheckPattern),
@@ -118,6 +118,9 @@ func (r *reader) rule(n *yaml.Node) *metav1.RetentionRule {
 	}
 	if s["delete"] != nil {
 		rule.DeleteAfter = new(r.age(r.either("delete", s["delete"], "now", "{after: 90d}", "after"), "after"))
+	}
+	if s["delete_replaced"] != nil {
+		rule.DeleteReplaced = new(r.age(r.either("delete_replaced", s["delete_replaced"], "now", "{after: 7d}", "after"), "after"))
 	}
 	return rule
 }

@@ -61,6 +61,8 @@ func fieldsOf(r *metav1.RetentionRule) (f fields) {
 	f.add(!r.GetKeepAlways() && len(keep) > 0, "keep", keep.node(yaml.FlowStyle))
 	f.add(r != nil && r.DeleteAfter != nil && r.GetDeleteAfter() == 0, "delete", yamlfile.Word("now"))
 	f.add(r.GetDeleteAfter() > 0, "delete", fields{yamlfile.Word("after"), ageOf(r.GetDeleteAfter())}.node(yaml.FlowStyle))
+	f.add(r != nil && r.DeleteReplaced != nil && r.GetDeleteReplaced() == 0, "delete_replaced", yamlfile.Word("now"))
+	f.add(r.GetDeleteReplaced() > 0, "delete_replaced", fields{yamlfile.Word("after"), ageOf(r.GetDeleteReplaced())}.node(yaml.FlowStyle))
 	return f
 }
 

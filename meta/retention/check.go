@@ -78,7 +78,7 @@ func order(p *metav1.RetentionPolicy) error {
 
 // Check says what is malformed in a rule.
 func Check(r *metav1.RetentionRule) error {
-	numbers := []int64{int64(r.GetKeepNewest()), int64(r.GetKeepLastPulled()), r.GetKeepPushed(), r.GetKeepPulled(), r.GetDeleteAfter()}
+	numbers := []int64{int64(r.GetKeepNewest()), int64(r.GetKeepLastPulled()), r.GetKeepPushed(), r.GetKeepPulled(), r.GetDeleteAfter(), r.GetDeleteReplaced()}
 	repositories, tags := slices.Concat(r.GetRepositories(), r.GetExceptRepositories()), slices.Concat(r.GetTags(), r.GetExceptTags())
 	switch name := r.GetName(); {
 	case len(name) > maxName || strings.Contains(name, "*") || policy.CheckTagPattern(name) != nil:
@@ -91,7 +91,7 @@ func Check(r *metav1.RetentionRule) error {
 		return errors.New("a number or an age is negative")
 	case r.GetKeepAlways() && r.DeleteAfter != nil:
 		return errors.New("it both keeps always and deletes")
-	case !r.GetKeepAlways() && r.DeleteAfter == nil && slices.Max(numbers) == 0:
+	case !r.GetKeepAlways() && r.DeleteAfter == nil && r.DeleteReplaced == nil && slices.Max(numbers) == 0:
 		return errors.New("it neither keeps nor deletes")
 	}
 	var err error

@@ -575,9 +575,10 @@ func (x *RestoreContent) GetTags() []*TagValue {
 
 // TagValue is a tag as somebody saw it, or wants it.
 type TagValue struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Tag    string                 `protobuf:"bytes,1,opt,name=tag,proto3" json:"tag,omitempty"`
-	Digest []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// From version 10 on, ExpireTags also takes TAG@DIGEST for a replaced image.
+	Tag    string `protobuf:"bytes,1,opt,name=tag,proto3" json:"tag,omitempty"`
+	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	// RestoreContent moves a tag that is there only if it was not written after this. ExpireTags wants exactly this.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// ExpireTags: the rule that decided, and whether a pull could have kept the tag.
@@ -895,9 +896,12 @@ type RetentionRule struct {
 	KeepPushed int64 `protobuf:"varint,10,opt,name=keep_pushed,json=keepPushed,proto3" json:"keep_pushed,omitempty"`
 	KeepPulled int64 `protobuf:"varint,11,opt,name=keep_pulled,json=keepPulled,proto3" json:"keep_pulled,omitempty"`
 	// Absent: the rule deletes nothing. 0: at once.
-	DeleteAfter   *int64 `protobuf:"varint,12,opt,name=delete_after,json=deleteAfter,proto3,oneof" json:"delete_after,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DeleteAfter *int64 `protobuf:"varint,12,opt,name=delete_after,json=deleteAfter,proto3,oneof" json:"delete_after,omitempty"`
+	// From version 10 on: delete the images that these tags named earlier, once they have had no tag and no pull for this long.
+	// Absent: keep them.
+	DeleteReplaced *int64 `protobuf:"varint,13,opt,name=delete_replaced,json=deleteReplaced,proto3,oneof" json:"delete_replaced,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RetentionRule) Reset() {
@@ -1010,6 +1014,13 @@ func (x *RetentionRule) GetKeepPulled() int64 {
 func (x *RetentionRule) GetDeleteAfter() int64 {
 	if x != nil && x.DeleteAfter != nil {
 		return *x.DeleteAfter
+	}
+	return 0
+}
+
+func (x *RetentionRule) GetDeleteReplaced() int64 {
+	if x != nil && x.DeleteReplaced != nil {
+		return *x.DeleteReplaced
 	}
 	return 0
 }
@@ -2007,7 +2018,7 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\x0fRetentionPolicy\x124\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1e.pontoon.meta.v1.RetentionRuleR\x05rules\x12\x1a\n" +
 	"\bschedule\x18\x02 \x01(\tR\bschedule\x12#\n" +
-	"\rapprove_above\x18\x03 \x01(\x05R\fapproveAbove\"\xb7\x03\n" +
+	"\rapprove_above\x18\x03 \x01(\x05R\fapproveAbove\"\xf9\x03\n" +
 	"\rRetentionRule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x03(\tR\frepositories\x12/\n" +
@@ -2026,8 +2037,10 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"keepPushed\x12\x1f\n" +
 	"\vkeep_pulled\x18\v \x01(\x03R\n" +
 	"keepPulled\x12&\n" +
-	"\fdelete_after\x18\f \x01(\x03H\x00R\vdeleteAfter\x88\x01\x01B\x0f\n" +
-	"\r_delete_after\"\xe1\x02\n" +
+	"\fdelete_after\x18\f \x01(\x03H\x00R\vdeleteAfter\x88\x01\x01\x12,\n" +
+	"\x0fdelete_replaced\x18\r \x01(\x03H\x01R\x0edeleteReplaced\x88\x01\x01B\x0f\n" +
+	"\r_delete_afterB\x12\n" +
+	"\x10_delete_replaced\"\xe1\x02\n" +
 	"\x0eRetentionState\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12(\n" +
 	"\x03set\x18\x02 \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\x120\n" +
