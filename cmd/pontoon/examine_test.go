@@ -429,7 +429,7 @@ func TestABucketIsAskedWhenItAnswers(t *testing.T) {
 	}
 	defer server.Stop()
 	inBucket := func(bucket, endpoint string) string {
-		return fmt.Sprintf("storage: {delete: {enabled: true}, s3: {bucket: %s, regionendpoint: %q, accesskey: %q, secretkey: %q, forcepathstyle: true, rootdirectory: /old}}",
+		return fmt.Sprintf("cluster: {secretfile: D/secret}\nstorage: {delete: {enabled: true}, s3: {bucket: %s, regionendpoint: %q, accesskey: %q, secretkey: %q, forcepathstyle: true, rootdirectory: /old}}",
 			bucket, endpoint, server.AccessKey, server.SecretKey)
 	}
 	if got := told(t, g.loaded(inBucket(server.Bucket, server.Endpoint)), desk().Host, config.Asked); got != "" {
