@@ -61,3 +61,46 @@ func (c *scannerCollector) Collect(out chan<- prometheus.Metric) {
 		}
 	}
 }
+
+// ScanFailures is that of cluster/scan.
+type ScanFailures = struct {
+	Name       string
+	Degraded   bool
+	Scans, VEX int
+}
+
+// WatchScanFailures makes every scrape call source. Call it once.
+func (m *Metrics) WatchScanFailures(source func() []ScanFailures) error {
+	desc := func(name, help string) *prometheus.Desc {
+		return prometheus.NewDesc(name, "On the leader: "+help, []string{"scanner"}, nil)
+	}
+	return m.registry.Register(&scanFailureCollector{
+		source:   source,
+		degraded: desc("pontoon_scanner_degraded", "1 if the scanner is too old, cannot update its database, or does not know the age of its database."),
+		scans:    desc("pontoon_scan_failing_images", "images whose last scan failed."),
+		vex:      desc("pontoon_scan_unreadable_vex_images", "images with a VEX document that cannot be read."),
+	})
+}
+
+type scanFailureCollector struct {
+	source               func() []ScanFailures
+	degraded, scans, vex *prometheus.Desc
+}
+
+func (c *scanFailureCollector) Describe(out chan<- *prometheus.Desc) {
+	out <- c.degraded
+	out <- c.scans
+	out <- c.vex
+}
+
+func (c *scanFailureCollector) Collect(out chan<- prometheus.Metric) {
+	for _, f := range c.source() {
+		degraded := 0.0
+		if f.Degraded {
+			degraded = 1
+		}
+		out <- prometheus.MustNewConstMetric(c.degraded, prometheus.GaugeValue, degraded, f.Name)
+		out <- prometheus.MustNewConstMetric(c.scans, prometheus.GaugeValue, float64(f.Scans), f.Name)
+		out <- prometheus.MustNewConstMetric(c.vex, prometheus.GaugeValue, float64(f.VEX), f.Name)
+	}
+}

@@ -96,7 +96,8 @@ func (r *rows) pack(repository string, d Digest, row *metav1.Manifest) *metav1.H
 }
 
 // unpack links the blobs of a packed manifest, and writes it as a push does (M4). old is its row there, or nil.
-func (t *txn) unpack(repository string, d Digest, held *metav1.HeldManifest, old *metav1.Manifest) error {
+// copied says how it arrived.
+func (t *txn) unpack(repository string, d Digest, held *metav1.HeldManifest, old *metav1.Manifest, copied *metav1.ManifestCopy) error {
 	row := held.GetManifest()
 	c := &metav1.PutManifest{
 		Repository: repository, Digest: d.Bytes(), MediaType: row.GetMediaType(), Body: held.GetBody(), Size: row.GetSize(),
@@ -119,7 +120,7 @@ func (t *txn) unpack(repository string, d Digest, held *metav1.HeldManifest, old
 	}
 	absent, err := t.present(repository, m)
 	if err == nil {
-		t.writeManifest(c, m, old, absent)
+		t.writeManifest(c, m, old, absent, copied)
 	}
 	return err
 }

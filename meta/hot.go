@@ -100,6 +100,8 @@ func weigh(key []byte, row proto.Message, encoded int) int {
 		items = 4*(len(row.GetJudgements())+len(row.GetFormer())) + len(row.GetSeen()) + len(row.GetSigners())
 	case *metav1.Report:
 		items = len(row.GetCounts()) + len(row.GetCovered()) + 2*len(row.GetDocuments())
+	case *metav1.AttachmentReport:
+		items = 2 * (len(row.GetDocuments()) + len(row.GetStatements()))
 	case *metav1.Exemptions:
 		items = 3 * len(row.GetExemptions())
 	case *metav1.Revocations:

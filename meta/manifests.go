@@ -57,7 +57,7 @@ func (t *txn) putManifest(c *metav1.PutManifest) (*metav1.Result, error) {
 		}
 	}
 	t.ensureRepository(repository)
-	t.writeManifest(c, m, old, absent)
+	t.writeManifest(c, m, old, absent, t.pushedCopy(c, m, old))
 	for _, tag := range c.GetTags() {
 		if err := t.setTag(repository, tag, m.digest); err != nil {
 			return nil, err
@@ -126,7 +126,7 @@ func refuseMissing(noun metav1.Noun, repository string, missing []Digest) error 
 
 // writeManifest writes the rows of a manifest that was judged. One that is there
 // already is confirmed; if the push says other facts of the same bytes, these count from now on.
-func (t *txn) writeManifest(c *metav1.PutManifest, m named, old *metav1.Manifest, absent map[Digest]bool) {
+func (t *txn) writeManifest(c *metav1.PutManifest, m named, old *metav1.Manifest, absent map[Digest]bool, copied *metav1.ManifestCopy) {
 	repository := c.GetRepository()
 	row := &metav1.Manifest{
 		Pushed: t.stamp(), Confirmed: t.clock, MediaType: c.GetMediaType(), Size: c.GetSize(),
@@ -152,6 +152,7 @@ func (t *txn) writeManifest(c *metav1.PutManifest, m named, old *metav1.Manifest
 			}))
 		}
 	}
+	t.recordCopy(repository, m.digest, row, old, copied)
 	t.put(inRepository(nil, rangeManifest, repository, m.digest), row)
 	t.drawLinks(repository, m, row, absent)
 	t.arrive(repository, m.digest)
@@ -279,6 +280,7 @@ func (t *txn) dropManifest(repository string, d Digest, row *metav1.Manifest, gr
 	t.del(inRepository(nil, rangeManifest, repository, d))
 	t.del(inRepository(nil, rangePulls, repository, d))
 	t.forgetVerdict(repository, d)
+	reports{&t.change}.forgetAttachments(repository, d)
 	t.dropLinks(repository, d, row, graced)
 	if row.GetLarge() {
 		t.unrefer(repository, d, d, graced)

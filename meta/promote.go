@@ -27,7 +27,12 @@ func (t *txn) promoteContent(c *metav1.PromoteContent) (*metav1.Result, error) {
 		}
 		t.ensureRepository(to)
 		t.copyVerdict(from, to, d)
-		return t.unpack(to, d, t.pack(from, d, row), old)
+		reports{&t.change}.promoteAttachments(from, to, d)
+		copied := cmp.Or(old.GetCopy(), CopyOf(old))
+		if old == nil {
+			copied = promotedCopy(from, row)
+		}
+		return t.unpack(to, d, t.pack(from, d, row), old, copied)
 	}
 	rest := c.GetManifests()
 	for _, v := range c.GetTags() { // each right after its manifest: webhooks tell such a pair of events as one push

@@ -150,8 +150,15 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 	if err := checkReport(c); err != nil || t.manifest(c.GetRepository(), d) == nil {
 		return counted(0, false), err
 	}
+	isolated := t.system.GetVersion() >= versionOfSafeguards
+	if isolated && c.GetAttachments() != nil {
+		return t.putAttachments(c)
+	}
 	row := cmp.Or(t.report(d, scanner), &metav1.Report{Scanner: scanner})
-	was, news := map[string]*metav1.Finding{}, &metav1.NewFindings{Scanner: scanner}
+	if isolated && c.GetDropDocuments() {
+		row.Documents = nil
+	}
+	was, news := map[string]*metav1.Finding{}, []*metav1.Finding(nil)
 	for _, f := range c.GetRemove() {
 		was[findingName(f)] = t.remove(d, row, f)
 	}
@@ -159,7 +166,7 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 		old := cmp.Or(t.remove(d, row, f), was[findingName(f)])
 		t.add(d, row, f)
 		if !f.GetVexHonoured() && (old == nil || old.GetVexHonoured() || old.GetSeverity() < f.GetSeverity()) {
-			note(news, f)
+			news = append(news, f)
 		}
 	}
 	if total(row) > 2*MaxFindings { // between two steps it has some of both scans
@@ -171,11 +178,9 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 	t.put(reportKey(nil, rangeReport, d, scanner), row)
 	for _, repository := range t.homes(c.GetRepository(), d) {
 		t.answer(repository, d)
-		if news.GetCount() > 0 {
-			t.event(&metav1.Event{Action: metav1.Action_ACTION_NEW_FINDINGS, Repository: repository, After: d.Bytes(), Subject: scanner, Findings: news})
-		}
+		t.announce(repository, d, scanner, news)
 	}
-	return counted(int64(news.GetCount()), false), nil
+	return counted(int64(len(news)), false), nil
 }
 
 func note(news *metav1.NewFindings, f *metav1.Finding) {

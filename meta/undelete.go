@@ -110,7 +110,7 @@ func (t *txn) revive(l Life, d Digest) error {
 			return conflict(metav1.Noun_NOUN_MANIFEST, "manifest %s: was deleted while its index was being restored; try again", child)
 		}
 	}
-	return t.unpack(l.Repository, d, held, nil)
+	return t.unpack(l.Repository, d, held, nil, CopyOf(held.GetManifest()))
 }
 
 // Restore answers the commands that bring a value back, in order: its image with all platforms, and the signatures and

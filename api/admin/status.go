@@ -41,9 +41,8 @@ func (s *status) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*a
 			out.Advice = append(out.Advice, more...)
 		}
 		if err == nil {
-			var more []string
-			more, err = verdictAdvice(v)
-			out.Advice = append(out.Advice, more...)
+			out.ScanAdvice, err = scanAdvice(v)
+			out.Advice = append(out.Advice, out.GetScanAdvice()...)
 		}
 		if err == nil && s.remotes != nil {
 			out.Advice = append(out.Advice, s.remotes.Advice(v)...)

@@ -145,10 +145,15 @@ func (p *Proxy) FetchSignatures(ctx context.Context, from *meta.Proxied, d meta.
 	default:
 		_, err = j.within(ctx, from, tagPatience)
 	}
-	if keptHere(err) { // a freeze or a protection decides which signatures the repository has
+	if err == nil || keptHere(err) { // a freeze or a protection decides which signatures the repository has
 		return nil
 	}
-	return err
+	return p.look(ctx, func(v *meta.View) error { // the signature may have arrived by the way that worked
+		if lacks, unread := v.Proxies().LacksSignature(from.Repository, d, time.Now().UnixNano()); !lacks {
+			return unread
+		}
+		return err
+	})
 }
 
 // FetchAttestations fetches the manifests of the attestations and other referrers that the upstream has for an image and for the

@@ -32,6 +32,7 @@ const (
 	typeOldReport = "application/vnd.scanner.adapter.vuln.report.harbor+json; version=1.0"
 
 	propertyDatabase      = "harbor.scanner-adapter/vulnerability-database-updated-at"
+	propertyNextUpdate    = "harbor.scanner-adapter/vulnerability-database-next-update-at"
 	propertyAuthorization = "harbor.scanner-adapter/registry-authorization-type"
 )
 
@@ -90,6 +91,12 @@ func (a *adapter) about(ctx context.Context) (about, error) {
 	// As in Harbor, an adapter that does not say what it wants gets a password.
 	out := about{product: metadata.Scanner.String(), bearer: a.bearer || strings.EqualFold(metadata.Properties[propertyAuthorization], "Bearer")}
 	out.database, _ = time.Parse(time.RFC3339, metadata.Properties[propertyDatabase]) // it need not say
+	if !out.database.IsZero() {
+		out.updateDue = out.database.Add(day)
+	}
+	if next, err := time.Parse(time.RFC3339, metadata.Properties[propertyNextUpdate]); err == nil && next.After(out.database) && next.Before(out.updateDue) {
+		out.updateDue = next
+	}
 	for _, wanted := range []string{typeReport, typeOldReport} {
 		for _, c := range metadata.Capabilities {
 			if cmp.Or(c.Type, "vulnerability") == "vulnerability" && slices.ContainsFunc(c.Produces, func(t string) bool { return sameType(t, wanted) }) {
@@ -190,7 +197,11 @@ func (a *adapter) call(ctx context.Context, path, accept string, request []byte,
 		req.Method = http.MethodPost
 		req.Header.Set("Content-Type", typeRequest)
 	}
-	res, err := a.transport.RoundTrip(req)
+	return roundTrip(a.transport, req, limit)
+}
+
+func roundTrip(transport *http.Transport, req *http.Request, limit int) (reply, error) {
+	res, err := transport.RoundTrip(req)
 	if err != nil {
 		return reply{}, err
 	}

@@ -37,6 +37,12 @@ type about struct {
 	product string
 	// database is when that was made; zero if it does not say.
 	database time.Time
+	// updateDue is from when on a scan makes the scanner update its database; zero if the update needs no scan.
+	updateDue time.Time
+	// warning is a problem that does not stop the scanner. It contains no secret.
+	warning string
+	// serial is true for a Trivy that can run only one scan at a time.
+	serial bool
 	// Only of an adapter: the manifests that it takes, the report to ask for, and whether it wants a token or a password.
 	consumes []string
 	produces string

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -248,7 +247,7 @@ func TestTrivysReportSaysWhatWasRecognised(t *testing.T) {
 
 // TestTrivysLoginForItsDatabaseAndTheRightToAnImageNeverMeet has a script in the place of the program.
 func TestTrivysLoginForItsDatabaseAndTheRightToAnImageNeverMeet(t *testing.T) {
-	y := &trivy{runner: script(t, "").runner, path: filepath.Join(t.TempDir(), "trivy"), log: slog.New(slog.DiscardHandler)}
+	y := &trivy{runner: script(t, "").runner, path: filepath.Join(t.TempDir(), "trivy")}
 	y.env["TRIVY_PASSWORD"] = "login"
 	err := os.WriteFile(y.path, []byte(`#!/bin/sh
 		case "$*" in

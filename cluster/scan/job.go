@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -94,14 +92,17 @@ func absentBlob(v *meta.View, j job, row *metav1.Manifest) (meta.Digest, error) 
 
 // do brings the report of a job up to date. An error is the ledger's or the store's; the scanner's go into the report.
 func (l *lane) do(ctx context.Context, j job, u urgency) error {
+	refresh := l.refresher.take(j)
 	m, err := l.read(ctx, j)
 	if err != nil {
 		return unlessGone(err)
 	}
+	defer func() { l.failures.update(j, m.report.GetOutcome() == failed) }()
 	h := l.health.Load()
 	due := l.dueAt(m.report, h)
-	if m.report.GetOutcome() == failed && m.row.GetPushed().GetIndex() > m.report.GetTried().GetIndex() {
-		due = time.Time{} // the scan failed in another repository, which may have lacked a layer
+	// A scan that failed before the image arrived here failed in another repository, which may have lacked a layer.
+	if refresh || m.report.GetOutcome() == failed && m.row.GetPushed().GetIndex() > m.report.GetTried().GetIndex() {
+		due = time.Time{}
 	}
 	switch {
 	case due.After(time.Now()):
@@ -122,15 +123,22 @@ func (l *lane) do(ctx context.Context, j job, u urgency) error {
 	}
 	report.Duration = int64(time.Since(began))
 	l.Scanned(l.Name, strings.ToLower(strings.TrimPrefix(report.GetOutcome().String(), "SCAN_OUTCOME_")), time.Since(began))
-	if report.GetOutcome() == failed {
-		l.Log.Warn("a scan has failed", "scanner", l.Name, "repository", j.repository, "digest", j.digest.String(), "error", report.GetTrouble())
-		signal(l.doubt)
-		l.queue.postpone(j, time.Now().Add(firstRetry))
+	if report.GetOutcome() != failed {
+		if report.GetOutcome() == done {
+			l.refresher.offer(j, true)
+		}
+		return l.record(ctx, j, report, findings)
 	}
-	if report.Documents, err = l.annotate(ctx, j, findings); err != nil {
+	l.Log.Warn("a scan has failed", "scanner", l.Name, "repository", j.repository, "digest", j.digest.String(), "error", report.GetTrouble())
+	signal(l.doubt)
+	l.queue.postpone(j, time.Now().Add(firstRetry))
+	if err := l.write(ctx, j, report, nil); err != nil {
 		return err
 	}
-	return l.write(ctx, j, report, findings)
+	if m, err = l.read(ctx, j); err != nil {
+		return unlessGone(err)
+	}
+	return l.revise(ctx, m) // the vulnerabilities of an earlier scan remain, and the statements about them may have changed
 }
 
 // examine answers a report whatever happens.
@@ -209,44 +217,23 @@ func (l *lane) scan(ctx context.Context, is about, t *target) (found result, err
 	return found, nil
 }
 
-// revise holds the findings of the last scan against the documents of now.
-func (l *lane) revise(ctx context.Context, m image) error {
-	var old, findings []*metav1.Finding
-	err := l.view(ctx, func(v *meta.View) error {
-		found, err := l.documents(v, m.job)
-		if err != nil || len(found)+len(m.report.GetDocuments()) == 0 {
-			return err
-		}
-		for last, more := (*metav1.Finding)(nil), true; more && err == nil; {
-			var rows []*metav1.Finding
-			if rows, more, err = v.Findings(m.digest, l.Name, last, page); len(rows) > 0 {
-				old, last = append(old, rows...), rows[len(rows)-1]
-			}
-		}
-		return err
-	})
-	if err != nil || m.report.GetOutcome() != done {
-		return unlessGone(err)
-	}
-	for _, f := range old {
-		findings = append(findings, proto.CloneOf(f))
-	}
-	report := proto.CloneOf(m.report)
-	if report.Documents, err = l.annotate(ctx, m.job, findings); err != nil {
+func (l *lane) write(ctx context.Context, j job, report *metav1.Report, findings []*metav1.Finding) error {
+	steps, err := l.plan(ctx, j, report, findings)
+	if err != nil {
 		return err
 	}
-	if sameDocuments(report.GetDocuments(), m.report.GetDocuments()) && slices.EqualFunc(old, findings, func(a, b *metav1.Finding) bool { return proto.Equal(a, b) }) {
-		return nil
-	}
-	return l.write(ctx, m.job, report, findings)
+	return l.proposeAll(ctx, steps)
 }
 
-func (l *lane) write(ctx context.Context, j job, report *metav1.Report, findings []*metav1.Finding) error {
-	var steps []*metav1.PutReport
-	err := l.view(ctx, func(v *meta.View) (err error) {
+func (l *lane) plan(ctx context.Context, j job, report *metav1.Report, findings []*metav1.Finding) (steps []*metav1.PutReport, err error) {
+	err = l.view(ctx, func(v *meta.View) (err error) {
 		steps, err = v.PlanReport(j.repository, j.digest, report, findings)
 		return err
 	})
+	return steps, err
+}
+
+func (l *lane) proposeAll(ctx context.Context, steps []*metav1.PutReport) (err error) {
 	for i := 0; i < len(steps) && err == nil; i++ {
 		err = l.propose(ctx, &metav1.Command{Kind: &metav1.Command_PutReport{PutReport: steps[i]}})
 	}

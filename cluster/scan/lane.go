@@ -35,7 +35,9 @@ type lane struct {
 	// doubt has the scanner asked at once, and unswept asks for a sweep. Each has room for one.
 	doubt, unswept chan struct{}
 	// vouched has, by the manifest of a VEX statement, the jobs that it is about: the event of a deletion names no subject.
-	vouched vouched
+	vouched   vouched
+	failures  failures
+	refresher refresher
 }
 
 // health is what was last heard of a scanner.
@@ -86,6 +88,7 @@ func (l *lane) run(ctx context.Context) {
 		next := min(pause, l.Check)
 		if pause = 2 * next; l.ask(ctx) {
 			pause, next = askSoon, l.Check
+			l.refreshDatabase()
 		}
 		select {
 		case <-ctx.Done():
@@ -132,6 +135,9 @@ func (l *lane) hear(is about, err error) {
 		if was == nil || was.trouble != "" {
 			l.Log.Info("a scanner is up", "scanner", l.Name)
 			now.since = time.Now()
+		}
+		if is.warning != "" && is.warning != now.warning {
+			l.Log.Warn("a scanner is degraded", "scanner", l.Name, "error", is.warning)
 		}
 		is.database = believable(is.database)
 		now.about, now.trouble = is, ""

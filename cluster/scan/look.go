@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -21,8 +22,17 @@ func (t *term) look(ctx context.Context) error {
 		if rows, err = v.Scanners(); err != nil {
 			return err
 		}
+		if !t.isolated && v.IsolatesAttachments() { // an upgrade was finalized
+			t.isolated = true
+			for _, l := range t.lanes {
+				signal(l.unswept)
+			}
+		}
 		return t.takeWanted(v)
 	})
+	for _, l := range t.lanes {
+		err = cmp.Or(err, l.recount(ctx))
+	}
 	if err == nil {
 		err = t.publish(ctx, rows)
 	}
@@ -98,6 +108,9 @@ func (t *term) takeEvent(v *meta.View, e *metav1.Event) error {
 			return err
 		}
 		image = meta.Digest(e.GetAfter())
+		for _, l := range t.lanes { // it may be a copied VEX document that was pushed again
+			l.offer(l.vouched.take(image)...)
+		}
 	}
 	return t.offer(v, e.GetRepository(), image)
 }
@@ -143,6 +156,7 @@ func (t *term) publish(ctx context.Context, old []*metav1.Scanner) error {
 		row := &metav1.Scanner{
 			Name: l.Name, Repositories: l.Repositories, DatabaseAge: int64(l.DatabaseAge),
 			Program: was.GetProgram(), DatabaseTime: was.GetDatabaseTime(), Trouble: was.GetTrouble(), Since: was.GetSince(),
+			Warning: was.GetWarning(), Failures: was.GetFailures(),
 		}
 		if h := l.health.Load(); h != nil {
 			if row.Trouble = h.trouble; h.product != "" {
@@ -150,6 +164,9 @@ func (t *term) publish(ctx context.Context, old []*metav1.Scanner) error {
 			}
 			if database := l.database(h); !database.IsZero() {
 				row.DatabaseTime = database.UnixNano()
+			}
+			if t.isolated {
+				row.Warning, row.Failures = h.warning, l.failures.messages()
 			}
 		}
 		same = same && proto.Equal(row, was)

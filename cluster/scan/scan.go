@@ -49,13 +49,16 @@ type Scanner struct {
 	Timeout, Check, DatabaseAge time.Duration
 }
 
-// Config describes the duty. All fields but Scanners, HonourVEX, Bearer and Cache are required.
+// Config describes the duty. All fields but Scanners, HonourVEX, HonourCopiedVEX, Bearer and Cache are required.
 type Config struct {
 	Scanners []Scanner
 	// InUse is for how long after its last push or pull an image is scanned again.
 	InUse time.Duration
 	// HonourVEX are patterns of repositories. Danger: who may push to one of them can open every gate for an image that they have.
 	HonourVEX []string
+	// HonourCopiedVEX are patterns of repositories. Where HonourVEX matches too, the statements that a mirror, an import or a proxy
+	// copied there count as well.
+	HonourCopiedVEX []string
 
 	Ledger meta.Ledger
 	Log    *slog.Logger
@@ -69,7 +72,7 @@ type Config struct {
 	Token  func(scanner, repository string, image meta.Digest, lifetime time.Duration) (string, error)
 	User   string
 	Bearer bool
-	// Transport makes one for an adapter.
+	// Transport makes one for an adapter or a Trivy server.
 	Transport func() *http.Transport
 	// Open reads a blob from an offset.
 	Open func(ctx context.Context, blob *metav1.Blob, offset int64) (io.ReadCloser, error)
@@ -102,7 +105,7 @@ func Open(c Config) (*Scans, error) {
 		r := runner{home: filepath.Join(c.Directory, one.Name), scratch: s.scratch(), env: one.Env, authority: c.Authority}
 		switch {
 		case one.Trivy != "":
-			s.drivers = append(s.drivers, &trivy{runner: r, path: one.Trivy, log: c.Log.With("scanner", one.Name)})
+			s.drivers = append(s.drivers, &trivy{runner: r, path: one.Trivy, transport: c.Transport})
 		case len(one.Command) > 0:
 			s.drivers = append(s.drivers, &program{r, one.Command})
 		default:
@@ -134,6 +137,8 @@ type term struct {
 	lanes []*lane
 	// cursor is the last event that was dealt with. Its zero is before the first look.
 	cursor meta.EventCursor
+	// isolated is true once the cluster has version 10.
+	isolated bool
 }
 
 // Lead does the duty until ctx ends. Calls must not overlap. Without scanners it removes the rows of former ones, and rests.
@@ -174,6 +179,7 @@ func (s *Scans) Lead(ctx context.Context) error {
 func (t *term) begin(ctx context.Context) (may bool) {
 	err := t.view(ctx, func(v *meta.View) error {
 		paused, err := v.Paused()
+		t.isolated = v.IsolatesAttachments()
 		may, t.cursor = !paused && v.Proxies().Possible() == nil && t.Registry() != "", meta.EventCursor{Index: v.Index(), N: 1<<32 - 1}
 		return err
 	})

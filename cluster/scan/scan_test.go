@@ -183,11 +183,11 @@ func TestSBOMsAndVEXAreFoundWhereverToolsPutThem(t *testing.T) {
 		w.attach("a/x", d, "application/vnd.cyclonedx+json", "4")
 		w.attach("a/x", d, "application/vnd.cncf.notary.signature+json", "5")
 		w.put("a/x", "", annotated(object{
-			"subject": describe(meta.MediaTypeIndex, index), "layers": []object{w.layer("a/x", "application/vnd.dev.sigstore.bundle.v0.3+json", "6")},
+			"subject": describe(meta.MediaTypeIndex, index), "layers": []object{w.layer("a/x", "application/vnd.dev.sigstore.bundle.v0.3+json", `{"statements": []}`)},
 		}, "dev.sigstore.bundle.predicateType", "https://openvex.dev/ns"))
 		w.scans(soon, "")
-		w.reports(d, "DONE CVE-1 vex/cyclonedx/tag sbom/cyclonedx/referrer vex/openvex/referrer sbom/spdx/index")
-		w.reports(other, "DONE CVE-1")
+		w.reportsIn("a/x", d, "DONE CVE-1 vex/openvex/referrer vex/cyclonedx/tag sbom/cyclonedx/referrer sbom/spdx/index")
+		w.reportsIn("a/x", other, "DONE CVE-1")
 	})
 }
 
@@ -197,42 +197,9 @@ func vexOf(status, when string) string {
 	return `{"timestamp": "` + when + `-01-01T00:00:00Z", "statements": [{"vulnerability": {"name": "CVE-1"}, "status": "` + status + `"}]}`
 }
 
-func TestAVEXStatementOpensNoGateUnlessTheOperatorSaysSo(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.do(`set_verdict_policy {policy {gates {name: "g" repositories: "a/x" tags: "prod" severity: SEVERITY_HIGH}}}`)
-		d := w.image("a/x", "v")
-		passes := func(want bool, report string) {
-			t.Helper()
-			w.wait(soon)
-			w.reports(d, "DONE CVE-1 "+report)
-			w.look(func(v *meta.View) error {
-				if err := v.MayMove("a/x", "prod", d, time.Now().UnixNano()); (err == nil) != want {
-					t.Errorf("with %s the gate says %v", report, err)
-				}
-				return nil
-			})
-		}
-		const one, two = " vex/openvex/referrer", " vex/openvex/referrer vex/openvex/referrer"
-		own := w.attach("a/x", d, typeVEX, vexOf("not_affected", "2020"))
-		passes(false, "not_affected"+one)
-		w.cfg.HonourVEX = []string{"a/x"}
-		w.start()
-		passes(true, "not_affected honoured"+one)
-		later := w.attach("a/x", d, typeVEX, vexOf("affected", "2021"))
-		passes(false, two[1:])
-		w.do(`delete_manifest {repository: "a/x" digest: %s}`, text(later))
-		w.attach("b/anybody", w.image("b/anybody", "v"), typeVEX, vexOf("fixed", "2022"))
-		passes(true, "not_affected honoured"+two)
-		w.cfg.HonourVEX, w.cfg.InUse = nil, time.Second
-		w.start()
-		passes(false, "fixed"+two)
-		w.cfg.HonourVEX, w.cfg.InUse = []string{"a/x"}, time.Hour
-		w.start()
-		passes(true, "not_affected honoured"+two)
-		w.do(`delete_manifest {repository: "a/x" digest: %s}`, text(own))
-		passes(false, "fixed"+one)
-		w.scans(soon, "v")
-	})
+func statementsIn(body []byte) []statement {
+	doc, _ := parseVEX(body) // the callers check the statements
+	return doc.statements
 }
 
 func TestAStatementIsAboutItsProductsOnly(t *testing.T) {
@@ -303,7 +270,7 @@ func TestADocumentThatWouldTakeTooLongCountsForNothing(t *testing.T) {
 		for range findings {
 			byID["CVE-1"] = append(byID["CVE-1"], finding("CVE-1", "drip", "1.0", "", "High", ""))
 		}
-		if (&document{}).weigh(all, byID, latest); len(latest) != want {
+		if err := (&document{}).weigh(all, byID, latest); len(latest) != want || (err == nil) != (want > 0) {
 			t.Errorf("it is about %d of %d findings, want %d", len(latest), findings, want)
 		}
 	}

@@ -1,12 +1,14 @@
 package scan
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
 const (
@@ -97,12 +99,16 @@ func (l *lane) consider(v *meta.View, repository string, image meta.Digest) erro
 		if err != nil {
 			return err
 		}
-		if l.dueAt(report, l.health.Load()).After(time.Now()) && report.GetOutcome() != failed && !slices.ContainsFunc(report.GetDocuments(), isVEX) {
-			found, err := l.documents(v, j)
-			if err != nil {
+		if report.GetOutcome() == done {
+			l.refresher.offer(j, false)
+		}
+		if l.dueAt(report, l.health.Load()).After(time.Now()) && report.GetOutcome() != failed && len(report.GetDocuments()) == 0 {
+			own, unread := v.Attachments(repository, d, l.Name)
+			found, err := l.documents(v, []string{repository}, d)
+			if err := cmp.Or(unread, err); err != nil {
 				return err
 			}
-			if sameDocuments(rowsOf(found), report.GetDocuments()) {
+			if !slices.ContainsFunc(own.GetDocuments(), isVEX) && sameDocuments(rowsOf(found), own.GetDocuments()) && !policy.Covers(l.HonourCopiedVEX, repository) {
 				continue
 			}
 		}
@@ -124,7 +130,7 @@ func (l *lane) recent(repository string) lister {
 			if err != nil {
 				return nil, false, err
 			}
-			report, err := v.Report(after, l.Name)
+			report, err := v.ReportIn(repository, after, l.Name)
 			if err != nil {
 				return nil, false, err
 			}

@@ -4,62 +4,108 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
+	"net/http"
 	"strings"
 	"sync"
 	"time"
 )
 
-// updateEvery is how often Trivy may look for a new database. It would not look more often by itself. Once that is overdue,
-// scans wait for it.
-const updateEvery, overdue = time.Hour, 6 * time.Hour
+const (
+	// updateEvery is how often Trivy may look for a new database. It would not look more often by itself. Once that is overdue,
+	// scans wait for it. A failed update is retried after updateRetry.
+	updateEvery, overdue, updateRetry = time.Hour, 6 * time.Hour, 5 * time.Minute
+	// Before 0.63, Trivy lacks flags that every run uses. Before 0.68, a scan locks the database, and a concurrent scan may fail
+	// (https://github.com/aquasecurity/trivy/pull/9750).
+	usableMinor, supportedMinor = 63, 68
+)
 
 // trivy is the program of that name. Its database is fetched by runs of their own, so that the login for that and the right
 // to an image never meet, and a scan does not wait for a download that fails.
 type trivy struct {
 	runner
-	path string
-	log  *slog.Logger
+	path      string
+	transport func() *http.Transport
 	// database is held for writing while its files are replaced.
 	database sync.RWMutex
-	// updated is the time of the last try that left a database; about alone uses it.
+	// updated is the time from which the next update is scheduled, and stale the error of the last; about alone uses them.
 	updated time.Time
+	stale   error
+}
+
+// trivyVersion is what `trivy version --format json` prints, and what a Trivy server returns at /version.
+type trivyVersion struct {
+	Version         string
+	VulnerabilityDB struct{ UpdatedAt time.Time }
+}
+
+// before reports whether the version is older than 0.minor. A build without a version number is assumed to be recent.
+func (v trivyVersion) before(minor int) bool {
+	var own int
+	_, err := fmt.Sscanf(strings.TrimPrefix(v.Version, "v"), "0.%d", &own)
+	return err == nil && own < minor
 }
 
 func (y *trivy) about(ctx context.Context) (about, error) {
-	var stale error
-	due := y.env["TRIVY_SERVER"] == "" && y.lockForUpdate()
-	if due {
-		stale = y.update(ctx)
-		y.database.Unlock()
+	server := y.env["TRIVY_SERVER"]
+	if (server == "" || y.env["TRIVY_JAVA_DB_REPOSITORY"] != "") && y.lockForUpdate() {
+		y.stale, y.updated = y.update(ctx), time.Now()
+		if y.database.Unlock(); y.stale != nil {
+			y.updated = y.updated.Add(updateRetry - updateEvery)
+		}
 	}
-	var version struct {
-		Version         string
-		VulnerabilityDB struct{ UpdatedAt time.Time }
-		Server          struct{ VulnerabilityDB struct{ UpdatedAt time.Time } }
-	}
+	var version trivyVersion
 	out, err := y.run(ctx, []string{y.path, "version", "--format", "json"}, nil)
 	if err == nil {
 		err = decode(out, &version)
 	}
 	if err != nil {
+		y.updated = time.Time{}
 		return about{}, err
 	}
-	is := about{product: "Trivy " + version.Version, database: version.VulnerabilityDB.UpdatedAt}
+	is := about{product: "Trivy " + version.Version, database: version.VulnerabilityDB.UpdatedAt, serial: version.before(supportedMinor)}
+	var old, undated error
+	if is.serial {
+		old = fmt.Errorf("version %s is too old: install Trivy 0.%d or later", version.Version, supportedMinor)
+	}
 	switch {
-	case y.env["TRIVY_SERVER"] != "":
-		is.database = version.Server.VulnerabilityDB.UpdatedAt
+	case version.before(usableMinor):
+		y.updated = time.Time{}
+		return about{}, old
+	case server != "":
+		is.database, undated = y.serverDatabase(ctx, server)
 	case is.database.IsZero():
 		y.updated = time.Time{}
-		return about{}, errors.Join(errors.New("it has no database"), stale)
-	case stale != nil:
-		y.log.Warn("a scanner cannot update its database, and goes on with the one that it has", "error", hide(stale, secretsOf(y.env)))
+		return about{}, errors.Join(errors.New("it has no database"), old, y.stale)
 	}
-	if due {
-		y.updated = time.Now()
+	if err := errors.Join(old, y.stale, undated); err != nil {
+		is.warning = hide(errors.New(strings.ReplaceAll(err.Error(), "\n", "; ")), secretsOf(y.env))
 	}
 	return is, nil
+}
+
+// serverDatabase returns the date of a Trivy server's database, which the client does not print.
+func (y *trivy) serverDatabase(ctx context.Context, server string) (time.Time, error) {
+	ctx, cancel := context.WithTimeout(ctx, metadataTime)
+	defer cancel()
+	transport := y.transport()
+	defer transport.CloseIdleConnections()
+	var version trivyVersion
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(server, "/")+"/version", nil)
+	if err != nil {
+		return time.Time{}, errors.New("TRIVY_SERVER is not a URL")
+	}
+	r, err := roundTrip(transport, req, maxMetadata)
+	if err == nil {
+		err = r.into(&version, http.StatusOK)
+	}
+	if err == nil && version.VulnerabilityDB.UpdatedAt.IsZero() {
+		err = errors.New("the response has no date")
+	}
+	if err != nil {
+		return time.Time{}, fmt.Errorf("the age of the server's database is unknown: get /version from TRIVY_SERVER: %w", err)
+	}
+	return version.VulnerabilityDB.UpdatedAt, nil
 }
 
 // lockForUpdate takes the database if an update is due. It looks for a moment without scans for a while: who waits for the lock
@@ -73,12 +119,18 @@ func (y *trivy) lockForUpdate() bool {
 	return true
 }
 
+// update downloads the databases that this node needs. A server has the vulnerability database, but clients identify Java archives.
 func (y *trivy) update(ctx context.Context) (err error) {
-	if y.env["TRIVY_SKIP_DB_UPDATE"] != "true" {
-		_, err = y.run(ctx, y.image("--download-db-only"), nil)
+	download := func(name, flag string) {
+		if _, failed := y.run(ctx, y.image(flag), nil); failed != nil {
+			err = errors.Join(err, fmt.Errorf("update the %s database: %w", name, failed))
+		}
 	}
-	if err == nil && y.env["TRIVY_JAVA_DB_REPOSITORY"] != "" {
-		_, err = y.run(ctx, y.image("--download-java-db-only"), nil)
+	if y.env["TRIVY_SERVER"] == "" && y.env["TRIVY_SKIP_DB_UPDATE"] != "true" {
+		download("vulnerability", "--download-db-only")
+	}
+	if y.env["TRIVY_JAVA_DB_REPOSITORY"] != "" {
+		download("Java", "--download-java-db-only")
 	}
 	return err
 }
@@ -87,7 +139,7 @@ func (y *trivy) image(args ...string) []string {
 	return append([]string{y.path, "image", "--quiet", "--skip-version-check", "--disable-telemetry"}, args...)
 }
 
-func (y *trivy) scan(ctx context.Context, _ about, t target) (result, error) {
+func (y *trivy) scan(ctx context.Context, is about, t target) (result, error) {
 	// The cache on disk takes one process at a time.
 	argv := y.image("--format", "json", "--scanners", "vuln", "--image-src", "remote", "--cache-backend", "memory", "--skip-db-update",
 		"--offline-scan", "--list-all-pkgs=false", "--exit-code", "0", "--timeout", "24h")
@@ -102,8 +154,12 @@ func (y *trivy) scan(ctx context.Context, _ about, t target) (result, error) {
 	for _, login := range []string{"TRIVY_USERNAME", "TRIVY_PASSWORD", "TRIVY_REGISTRY_TOKEN"} {
 		delete(r.env, login)
 	}
-	y.database.RLock()
-	defer y.database.RUnlock()
+	lock := y.database.RLocker()
+	if is.serial {
+		lock = &y.database
+	}
+	lock.Lock()
+	defer lock.Unlock()
 	out, err := r.run(ctx, append(argv, "--", t.reference()), &t)
 	var report trivyReport
 	if err == nil {

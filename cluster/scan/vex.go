@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -18,60 +19,21 @@ import (
 
 const (
 	// maxVEX bounds a document that is read, in bytes, and maxEffort what it may take to hold it against the findings, in bytes
-	// that are compared. Beyond either it is only listed.
+	// that are compared. Beyond either it is reported as not read.
 	maxVEX, maxEffort = 1 << 20, 64 << 20
 	// digestEffort is that of looking for one digest in a name.
 	digestEffort = 128
 )
 
-// annotate answers the documents of an image, and writes into its findings what their OpenVEX statements say (S5). Of several
-// about one finding an honoured one counts before others, and then the latest.
-func (l *lane) annotate(ctx context.Context, j job, findings []*metav1.Finding) ([]*metav1.Document, error) {
-	var found []document
-	if err := l.view(ctx, func(v *meta.View) (err error) {
-		found, err = l.documents(v, j)
-		return err
-	}); err != nil {
-		return nil, err
-	}
-	byID := map[string][]*metav1.Finding{}
-	for _, f := range findings {
-		id := strings.ToUpper(f.GetId())
-		f.Vex, f.VexHonoured, byID[id] = "", false, append(byID[id], f)
-	}
-	latest := map[*metav1.Finding]statement{}
-	for _, d := range found {
-		if d.GetFormat() != "openvex" || len(findings) == 0 {
-			continue
-		}
-		l.vouched.add(meta.Digest(d.GetManifest()), j)
-		body, err := l.body(ctx, d)
-		if ctx.Err() != nil {
-			return nil, context.Cause(ctx)
-		}
-		if err != nil {
-			l.Log.Warn("a VEX document cannot be read, and counts for nothing until it can", "repository", d.repository, "error", err)
-			l.queue.postpone(j, time.Now().Add(firstRetry))
-		}
-		d.weigh(statementsIn(body), byID, latest)
-	}
-	for f, s := range latest {
-		if s.says() != "" {
-			f.Vex, f.VexHonoured = s.says(), s.from.honoured
-		}
-	}
-	return rowsOf(found), nil
-}
-
-// weigh puts a document's statements into latest, where they outweigh what is there. The pusher of an image chooses both its
-// findings and its statements, so the product of the two is bounded first.
-func (d *document) weigh(all []statement, byID map[string][]*metav1.Finding, latest map[*metav1.Finding]statement) {
+// weigh puts a document's statements into latest, where they outweigh what is there: a trusted one outweighs others, and then the
+// latest. The pusher of an image chooses both its findings and its statements, so the product of the two is bounded first.
+func (d *document) weigh(all []statement, byID map[string][]*metav1.Finding, latest map[*metav1.Finding]statement) error {
 	var effort int64
 	for _, s := range all {
 		each := int64(digestEffort + effortOf(s.Products, len(d.subjects)) + effortOf(s.Subcomponents, len(d.subjects)))
 		for _, id := range s.Vulnerability {
 			if effort += each * int64(len(byID[strings.ToUpper(id)])); effort > maxEffort {
-				return
+				return errors.New("it has too many statements and products for the vulnerabilities of this image")
 			}
 		}
 	}
@@ -79,12 +41,23 @@ func (d *document) weigh(all []statement, byID map[string][]*metav1.Finding, lat
 		s.from = d
 		for _, id := range s.Vulnerability {
 			for _, f := range byID[strings.ToUpper(id)] {
-				if last, is := latest[f]; s.isAbout(f) && (!is || d.honoured == last.from.honoured && !s.Timestamp.Before(last.Timestamp)) {
+				if last, is := latest[f]; s.isAbout(f) && (!is || s.outweighs(last)) {
 					latest[f] = statement{Status: s.Status, Justification: s.Justification, Timestamp: s.Timestamp, from: d}
 				}
 			}
 		}
 	}
+	if len(latest) > meta.MaxStatements {
+		return fmt.Errorf("the statements apply to more than %d vulnerabilities", meta.MaxStatements)
+	}
+	return nil
+}
+
+func (s statement) outweighs(other statement) bool {
+	if s.from.honoured != other.from.honoured {
+		return s.from.honoured
+	}
+	return !s.Timestamp.Before(other.Timestamp.Time)
 }
 
 func effortOf(all []component, subjects int) (effort int) {
@@ -94,12 +67,32 @@ func effortOf(all []component, subjects int) (effort int) {
 	return effort
 }
 
-// body answers nil for a document that is absent or too large.
-func (l *lane) body(ctx context.Context, d document) ([]byte, error) {
-	if digest, invalid := meta.ParseDigest(d.layer.Digest.String()); invalid == nil {
-		return l.blob(ctx, d.repository, digest, maxVEX)
+// body reads a VEX document. The error is fit for a report. A failure that may pass has the job retried.
+func (l *lane) body(ctx context.Context, j job, d *document) ([]byte, error) {
+	digest, err := meta.ParseDigest(d.layer.Digest.String())
+	switch {
+	case err != nil:
+		return nil, errors.New("its layer has an invalid digest")
+	case d.layer.Size > maxVEX:
+		return nil, fmt.Errorf("it is larger than %d MiB", maxVEX>>20)
 	}
-	return nil, nil // manifestOf takes what the door would not
+	body, err := l.blob(ctx, d.repository, digest, maxVEX)
+	if err == nil && body == nil && l.Cache != nil {
+		fetching, cancel := context.WithTimeout(ctx, callTime)
+		defer cancel()
+		if err = l.Cache.FetchLayers(fetching, d.repository, meta.Digest(d.GetManifest())); err == nil {
+			body, err = l.blob(ctx, d.repository, digest, maxVEX)
+		}
+	}
+	switch {
+	case err != nil: // it may name the store, which is not for all who read reports
+		l.Log.Warn("the layer of a VEX document cannot be read, and is retried", "repository", d.repository, "digest", digest.String(), "error", err)
+		l.queue.postpone(j, time.Now().Add(firstRetry))
+		return nil, errors.New("the registry could not read its layer")
+	case body == nil:
+		return nil, fmt.Errorf("its layer is not in the repository, or is larger than %d MiB", maxVEX>>20)
+	}
+	return body, nil
 }
 
 // blob answers nil for one that is absent or has more than limit bytes.
@@ -134,7 +127,7 @@ type statement struct {
 	Products              []component
 	Subcomponents         []component // before 0.2.0
 	Status, Justification string
-	Timestamp             time.Time
+	Timestamp             timestamp
 	from                  *document
 }
 
@@ -191,39 +184,7 @@ func (c *component) UnmarshalJSON(raw []byte) error {
 	return err
 }
 
-// statementsIn opens a Sigstore bundle, a DSSE envelope and an in-toto statement, as far as there are such. What cannot be
-// read has none.
-func statementsIn(body []byte) []statement {
-	for range 4 {
-		var v struct {
-			DSSEEnvelope, Predicate json.RawMessage
-			Payload                 []byte
-			Timestamp               time.Time
-			Statements              many[statement]
-		}
-		switch err := decode(body, &v); {
-		case err != nil:
-			return nil
-		case v.DSSEEnvelope != nil:
-			body = v.DSSEEnvelope
-		case v.Payload != nil:
-			body = v.Payload
-		case v.Predicate != nil:
-			body = v.Predicate
-		default:
-			for i, s := range v.Statements {
-				if s.Timestamp.IsZero() {
-					v.Statements[i].Timestamp = v.Timestamp
-				}
-			}
-			return v.Statements
-		}
-	}
-	return nil
-}
-
-// says is empty for a statement that takes nothing back. It has only the specification's words: the report is shown in other
-// repositories too.
+// says is empty for a statement that takes nothing back. It has only the specification's words.
 func (s statement) says() string {
 	known := []string{
 		"component_not_present", "vulnerable_code_not_present", "vulnerable_code_not_in_execute_path",

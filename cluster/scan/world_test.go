@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
@@ -31,27 +32,32 @@ type world struct {
 	t     *testing.T
 	store *kv.Store
 	cfg   Config
+	duty  *Scans
 	stop  func()
 
 	mu    sync.Mutex // guards all below
 	blobs map[string][]byte
 	names map[meta.Digest]string
 	// asked are the names of the images that the scanner was asked about.
-	asked       []string
-	database    time.Time
-	down, fails error
+	asked               []string
+	database, updateDue time.Time
+	warning             string
+	down, fails         error
 	// takes is the time of a scan, and ponders that of saying how it is.
 	takes, ponders time.Duration
 	// envelope is that of the commands that have none.
 	envelope *metav1.Envelope
 }
 
-func inWorld(t *testing.T, test func(*world)) {
+func inWorld(t *testing.T, test func(*world)) { inWorldOfVersion(t, meta.NewestVersion, test) }
+
+func inWorldOfVersion(t *testing.T, version uint32, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, stop: func() {}, blobs: map[string][]byte{}, names: map[meta.Digest]string{}, database: time.Now()}
 		var err error
 		w.store, err = kv.OpenMemory()
 		w.must(err)
+		w.initCluster(version)
 		w.openLedger()
 		defer func() { w.stop(); w.must(errors.Join(w.Close(), w.store.Close())) }()
 		w.cfg = Config{
@@ -79,6 +85,19 @@ func (w *world) must(err error) {
 	}
 }
 
+// initCluster is meta.NewSolo's first step, for any version.
+func (w *world) initCluster(version uint32) {
+	entry, err := proto.Marshal(&metav1.Entry{Format: 1, WallTime: time.Now().UnixNano(), Commands: []*metav1.Command{
+		{Kind: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{ClusterId: "solo", Epoch: "solo", Incarnation: 1, Version: version, Name: "solo"}}},
+		{Kind: &metav1.Command_OpenTerm{OpenTerm: &metav1.OpenTerm{Term: 1, NodeId: "solo", Settings: meta.DefaultSettings()}}},
+	}})
+	w.must(err)
+	state, err := meta.Open(w.store)
+	w.must(err)
+	_, err = state.Apply([]meta.LogEntry{{Index: 1, Term: 1, Data: entry}})
+	w.must(errors.Join(err, state.Close()))
+}
+
 func (w *world) openLedger() {
 	var err error
 	w.Solo, err = meta.NewSolo(w.store, func() int64 { return time.Now().UnixNano() })
@@ -90,6 +109,7 @@ func (w *world) start() {
 	w.stop()
 	s, err := Open(w.cfg)
 	w.must(err)
+	w.duty = s
 	for i := range s.drivers {
 		s.drivers[i] = w
 	}
@@ -130,7 +150,7 @@ func (w *world) about(ctx context.Context) (about, error) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return about{product: "Test 1", database: w.database}, w.down
+	return about{product: "Test 1", database: w.database, updateDue: w.updateDue, warning: w.warning}, w.down
 }
 
 func (w *world) scan(ctx context.Context, _ about, t target) (result, error) {
@@ -274,19 +294,27 @@ func (w *world) scanners() (rows []*metav1.Scanner) {
 }
 
 // reports checks the outcome of an image's report, its trouble, findings and documents.
-func (w *world) reports(d meta.Digest, want string) (r *metav1.Report) {
+func (w *world) reports(d meta.Digest, want string) *metav1.Report {
+	w.t.Helper()
+	return w.reportsIn("any", d, want)
+}
+
+// reportsIn is reports with the attachments of a repository.
+func (w *world) reportsIn(repository string, d meta.Digest, want string) (r *metav1.Report) {
 	w.t.Helper()
 	w.look(func(v *meta.View) (err error) {
-		r, err = v.Report(d, "s")
+		r, err = v.ReportIn(repository, d, "s")
+		own, _ := v.Attachments(repository, d, "s")
 		findings, _, unread := v.Findings(d, "s", nil, 10)
 		got := strings.TrimPrefix(r.GetOutcome().String(), "SCAN_OUTCOME_") + " " + r.GetTrouble()
 		for _, f := range findings {
+			f = meta.WithStatement(own, f)
 			if got += " " + f.GetId() + " " + f.GetVex(); f.GetVexHonoured() {
 				got += " honoured"
 			}
 		}
 		for _, d := range r.GetDocuments() {
-			got += " " + d.GetKind() + "/" + d.GetFormat() + "/" + d.GetPlace()
+			got += " " + d.GetKind() + "/" + d.GetFormat() + "/" + d.GetPlace() + " " + d.GetTrouble()
 		}
 		if got = strings.Join(strings.Fields(got), " "); got != want {
 			w.t.Errorf("the report is %q, want %q", got, want)

@@ -23,6 +23,7 @@ type ScanConfig struct {
 	Registry, Directory string
 	InUse               time.Duration
 	HonourVEX           []string
+	HonourCopiedVEX     []string
 }
 
 var (
@@ -38,7 +39,9 @@ func scanKeys(c *ScanConfig) []key {
 		{path: "scan.directory", into: text{&c.Directory, nil}, doc: "for the databases and layers of programs; default: scan in the data directory"},
 		{path: "scan.inuse", into: span{&c.InUse, time.Hour, 3650 * day}, def: "720h", doc: "for how long after its last push or pull an image is scanned again"},
 		{path: "scan.honourvex", into: list{&c.HonourVEX, repositoryPattern},
-			doc: "danger: who may push to these repositories can take findings out of every gate with a VEX statement"},
+			doc: "danger: who may push to these repositories can take findings out of their gates with a VEX statement"},
+		{path: "scan.honourcopiedvex", into: list{&c.HonourCopiedVEX, repositoryPattern},
+			doc: "danger: in these repositories of scan.honourvex, VEX statements also count if a mirror, an import or a proxy copied them"},
 	}
 }
 
@@ -136,5 +139,8 @@ func (s *scanner) settle(k *keyring, section string) {
 // ForScan is what package scan is told by the settings.
 func (c *Config) ForScan() (scan.Config, error) {
 	directory, err := filepath.Abs(cmp.Or(c.Scan.Directory, filepath.Join(c.Cluster.DataDir, "scan")))
-	return scan.Config{Scanners: c.Scan.Scanners, InUse: c.Scan.InUse, HonourVEX: c.Scan.HonourVEX, Directory: directory, Bearer: c.Auth.Has("token")}, err
+	return scan.Config{
+		Scanners: c.Scan.Scanners, InUse: c.Scan.InUse, HonourVEX: c.Scan.HonourVEX, HonourCopiedVEX: c.Scan.HonourCopiedVEX,
+		Directory: directory, Bearer: c.Auth.Has("token"),
+	}, err
 }

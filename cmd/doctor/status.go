@@ -47,6 +47,9 @@ func judgeStatus(s *adminv1.GetStatusResponse) (out findings) {
 	if store := s.GetStore(); store.GetKnown() && !store.GetOwned() {
 		out = append(out, warning("store", "%s: see `pontoon gc status`", store.GetProblem())...)
 	}
+	for _, text := range s.GetScanAdvice() {
+		out = append(out, warning("scan", "%s", text)...)
+	}
 	for _, who := range s.GetCluster().GetMissing() {
 		out = append(out, note("network", "%s; if that node is gone for good, drop it from cluster.join", who)...)
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api"
@@ -32,5 +33,5 @@ func (r *registry) openScans(ledger meta.Ledger, own blobs.Source, metrics *api.
 		return err
 	}
 	r.node.Lead(cluster.Duty{Name: "scans", Run: func(ctx context.Context, _ cluster.Leadership) error { return r.scans.Lead(ctx) }})
-	return metrics.WatchScanners(r.scans.Figures)
+	return errors.Join(metrics.WatchScanners(r.scans.Figures), metrics.WatchScanFailures(r.scans.Failures))
 }

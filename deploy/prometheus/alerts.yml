@@ -350,6 +350,27 @@ groups:
         annotations:
           summary: "The databases of {{ $value }} of the scanners are old."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+      - alert: PontoonScannerDegraded
+        expr: max by (job, scanner) (pontoon_scanner_degraded{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The scanner {{ $labels.scanner }} is too old or has a problem with its database."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/SCANNERS.md#alerts
+      - alert: PontoonScansFail
+        expr: max by (job, scanner) (pontoon_scan_failing_images{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The scanner {{ $labels.scanner }} fails to scan {{ $value }} of the images."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/SCANNERS.md#alerts
+      - alert: PontoonVEXUnreadable
+        expr: max by (job, scanner) (pontoon_scan_unreadable_vex_images{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A VEX document of {{ $value }} of the images cannot be read."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/SCANNERS.md#alerts
       - alert: PontoonGateWithoutScanner
         expr: max by (job) (pontoon_verdict_unwatched_gates{job=~"pontoon.*"}) > 0
         for: 15m

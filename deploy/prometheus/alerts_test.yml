@@ -262,6 +262,26 @@ tests:
           - {labels: '{alertname="PontoonVulnerableImages", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonSignaturesUnreadable", severity="warning", job="pontoon-bad"}', value: 1}
 
+  - name: failed scans, unreadable VEX documents and a degraded scanner, across a change of leader
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_scanner_degraded{job="pontoon-bad", instance="1", scanner="trivy"}', values: 1x7 stale}
+      - {series: 'pontoon_scanner_degraded{job="pontoon-bad", instance="2", scanner="trivy"}', values: _x8 1x7}
+      - {series: 'pontoon_scanner_degraded{job="pontoon-well", scanner="trivy"}', values: 1x9 0x5}
+      - {series: 'pontoon_scan_failing_images{job="pontoon-bad", instance="1", scanner="trivy"}', values: 1x7 stale}
+      - {series: 'pontoon_scan_failing_images{job="pontoon-bad", instance="2", scanner="trivy"}', values: _x8 1x7}
+      - {series: 'pontoon_scan_failing_images{job="pontoon-well", scanner="trivy"}', values: 1x9 0x5}
+      - {series: 'pontoon_scan_unreadable_vex_images{job="pontoon-bad", instance="1", scanner="trivy"}', values: 1x7 stale}
+      - {series: 'pontoon_scan_unreadable_vex_images{job="pontoon-bad", instance="2", scanner="trivy"}', values: _x8 1x7}
+      - {series: 'pontoon_scan_unreadable_vex_images{job="pontoon-well", scanner="trivy"}', values: 1x9 0x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="PontoonScannerDegraded", severity="warning", job="pontoon-bad", scanner="trivy"}', value: 1}
+          - {labels: '{alertname="PontoonScansFail", severity="warning", job="pontoon-bad", scanner="trivy"}', value: 1}
+          - {labels: '{alertname="PontoonVEXUnreadable", severity="warning", job="pontoon-bad", scanner="trivy"}', value: 1}
+
   - name: over a tenth of the images unscanned
     interval: 1m
     input_series:

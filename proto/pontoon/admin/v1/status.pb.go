@@ -70,7 +70,9 @@ type GetStatusResponse struct {
 	Expiring      []*Secret `protobuf:"bytes,5,rep,name=expiring,proto3" json:"expiring,omitempty"`
 	ExpiringCount int32     `protobuf:"varint,6,opt,name=expiring_count,json=expiringCount,proto3" json:"expiring_count,omitempty"`
 	// What an operator should know of trash, retention and quotas, a sentence each.
-	Advice        []string `protobuf:"bytes,7,rep,name=advice,proto3" json:"advice,omitempty"`
+	Advice []string `protobuf:"bytes,7,rep,name=advice,proto3" json:"advice,omitempty"`
+	// The entries of advice that are about vulnerability scans.
+	ScanAdvice    []string `protobuf:"bytes,8,rep,name=scan_advice,json=scanAdvice,proto3" json:"scan_advice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -150,6 +152,13 @@ func (x *GetStatusResponse) GetExpiringCount() int32 {
 func (x *GetStatusResponse) GetAdvice() []string {
 	if x != nil {
 		return x.Advice
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetScanAdvice() []string {
+	if x != nil {
+		return x.ScanAdvice
 	}
 	return nil
 }
@@ -914,7 +923,7 @@ var File_pontoon_admin_v1_status_proto protoreflect.FileDescriptor
 const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\n" +
 	"\x1dpontoon/admin/v1/status.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/access.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xde\x02\n" +
+	"\x10GetStatusRequest\"\xff\x02\n" +
 	"\x11GetStatusResponse\x120\n" +
 	"\x04node\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.NodeStatusR\x04node\x129\n" +
 	"\acluster\x18\x02 \x01(\v2\x1f.pontoon.admin.v1.ClusterStatusR\acluster\x122\n" +
@@ -922,7 +931,9 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\x05store\x18\x04 \x01(\v2\x1d.pontoon.admin.v1.StoreStatusR\x05store\x124\n" +
 	"\bexpiring\x18\x05 \x03(\v2\x18.pontoon.admin.v1.SecretR\bexpiring\x12%\n" +
 	"\x0eexpiring_count\x18\x06 \x01(\x05R\rexpiringCount\x12\x16\n" +
-	"\x06advice\x18\a \x03(\tR\x06advice\"\xe5\x01\n" +
+	"\x06advice\x18\a \x03(\tR\x06advice\x12\x1f\n" +
+	"\vscan_advice\x18\b \x03(\tR\n" +
+	"scanAdvice\"\xe5\x01\n" +
 	"\vStoreStatus\x12\x14\n" +
 	"\x05owned\x18\x01 \x01(\bR\x05owned\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x14\n" +

@@ -35,7 +35,11 @@ type Scanner struct {
 	// Why it does not answer, at most 500 bytes. No move waits for it meanwhile.
 	Trouble string `protobuf:"bytes,6,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	// Set by Apply: since when it has had trouble, or none.
-	Since         *Stamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
+	Since *Stamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
+	// From version 10 on: a problem that does not stop the scanner, such as a failed update of its database.
+	Warning string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
+	// From version 10 on: one message for failed scans, and one for VEX documents that cannot be read.
+	Failures      []string `protobuf:"bytes,9,rep,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -115,6 +119,20 @@ func (x *Scanner) GetTrouble() string {
 func (x *Scanner) GetSince() *Stamp {
 	if x != nil {
 		return x.Since
+	}
+	return nil
+}
+
+func (x *Scanner) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
+}
+
+func (x *Scanner) GetFailures() []string {
+	if x != nil {
+		return x.Failures
 	}
 	return nil
 }
@@ -213,7 +231,7 @@ var File_pontoon_meta_v1_scanner_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_scanner_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/scanner.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xeb\x01\n" +
+	"\x1dpontoon/meta/v1/scanner.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xa1\x02\n" +
 	"\aScanner\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x03(\tR\frepositories\x12\x18\n" +
@@ -221,7 +239,9 @@ const file_pontoon_meta_v1_scanner_proto_rawDesc = "" +
 	"\rdatabase_time\x18\x04 \x01(\x03R\fdatabaseTime\x12!\n" +
 	"\fdatabase_age\x18\x05 \x01(\x03R\vdatabaseAge\x12\x18\n" +
 	"\atrouble\x18\x06 \x01(\tR\atrouble\x12,\n" +
-	"\x05since\x18\a \x01(\v2\x16.pontoon.meta.v1.StampR\x05since\"@\n" +
+	"\x05since\x18\a \x01(\v2\x16.pontoon.meta.v1.StampR\x05since\x12\x18\n" +
+	"\awarning\x18\b \x01(\tR\awarning\x12\x1a\n" +
+	"\bfailures\x18\t \x03(\tR\bfailures\"@\n" +
 	"\bScanners\x124\n" +
 	"\bscanners\x18\x01 \x03(\v2\x18.pontoon.meta.v1.ScannerR\bscanners\"C\n" +
 	"\vSetScanners\x124\n" +

@@ -1,0 +1,66 @@
+package scan
+
+import (
+	"sync"
+	"time"
+)
+
+// Harbor's adapter for Trivy downloads a database only during a scan, and images are scanned again only after the database has
+// changed. While nothing is pushed, each would wait for the other. So one image is scanned again when the database is due (S9).
+
+const (
+	// The first such scan follows the last scan after refreshChecks times Scanner.Check. The pause doubles up to maxRefreshPause
+	// while the database stays the same.
+	refreshChecks, maxRefreshPause = 10, time.Hour
+)
+
+// refresher schedules the scans that make an adapter update its database. Safe for concurrent use.
+type refresher struct {
+	mu sync.Mutex // guards all below
+	// sample is an image in use that has a report. It is zero if none is known.
+	sample job
+	// forced is the job to scan although its report is current.
+	forced job
+	// last is the time of the last scan or request, and pause the time from then until the next request.
+	last  time.Time
+	pause time.Duration
+}
+
+// offer notes an image that can be scanned again. scanned is true if its scan has just completed.
+func (r *refresher) offer(j job, scanned bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.sample = j; scanned {
+		r.last = time.Now()
+	}
+}
+
+// take reports, once, whether a job is to be scanned although its report is current.
+func (r *refresher) take(j job) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.forced != j {
+		return false
+	}
+	r.forced = job{}
+	return true
+}
+
+// refreshDatabase queues the scan of one image if the scanner's database is due for an update.
+func (l *lane) refreshDatabase() {
+	h, r := l.health.Load(), &l.refresher
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	first := min(refreshChecks*l.Check, maxRefreshPause)
+	switch {
+	case h.updateDue.IsZero() || time.Now().Before(h.updateDue):
+		r.pause = 0
+	case time.Since(r.last) < max(r.pause, first):
+	case r.sample != job{}:
+		r.forced, r.sample, r.last, r.pause = r.sample, job{}, time.Now(), min(max(2*r.pause, first), maxRefreshPause)
+		l.queue.add(r.forced, again) // without room, other scans update the database
+	case r.pause > 0: // the last sample was deleted or has failed, so a sweep looks for another
+		r.pause = 0
+		signal(l.unswept)
+	}
+}
