@@ -84,7 +84,9 @@ type judging struct {
 	trees    map[Digest]tree
 	ruled    map[ruleOn]Ruling
 	dossiers map[Digest]*dossier
-	lineages map[Digest]relatives
+	// statements are by platform and scanner.
+	statements map[string]*metav1.AttachmentReport
+	lineages   map[Digest]relatives
 }
 
 // strict reports whether a check that reaches a limit or cannot read its input denies. Tag moves before version 10 must replay

@@ -116,7 +116,7 @@ func (w *weighing) weigh(platform Digest, report *metav1.Report) {
 			w.InGrace += int(c.GetCount())
 		default:
 			w.scan(classKey(platform, report.GetScanner(), c.GetSeverity(), classOfCount(c)), nil, func(k, value []byte) bool {
-				if f := (&metav1.Finding{}); w.decode(k, value, f) {
+				if f := (&metav1.Finding{}); w.decode(k, value, f) && !w.suppressed(platform, report.GetScanner(), f) {
 					w.count(platform, f)
 				}
 				w.budget--

@@ -114,6 +114,8 @@ import (
 //	                        name package, name version        Finding
 //	0x87  sighting          name id                           Sighting
 //	0x88  exemption         name first component, or **       Exemptions
+//	0x89  attachments       name repository, digest,
+//	                        name scanner                      AttachmentReport
 //	0x90  recent            name repository, u64 ^wall time,
 //	                        u64 ^revision, name tag           nothing: the tags of a repository, newest first
 //	0x94  day               u64 day mod DaysKept,
@@ -218,6 +220,7 @@ const (
 	rangeFinding       byte = 0x86
 	rangeSighting      byte = 0x87
 	rangeExemption     byte = 0x88
+	rangeAttachments   byte = 0x89
 
 	rangeRecent byte = 0x90
 	rangeDay    byte = 0x94
@@ -358,6 +361,7 @@ func rangeName(r byte) string {
 		rangeDoomed: "doomed", rangeProxy: "proxy", rangeNamespace: "namespace",
 		rangeVerdictPolicy: "verdict policy", rangeVerdict: "verdict", rangeWanted: "wanted", rangeRevocation: "revocation",
 		rangeScanners: "scanners", rangeReport: "report", rangeFinding: "finding", rangeSighting: "sighting", rangeExemption: "exemption",
+		rangeAttachments: "attachments",
 	}
 	if name := names[r]; name != "" {
 		return name

@@ -69,6 +69,7 @@ func fates() map[byte]fate {
 		// What gates ask for is a right of sorts. What was examined goes with the images, and names its signers by their content.
 		rangeVerdictPolicy: fateNewest, rangeRevocation: fateNewest, rangeExemption: fateNewest, rangeWanted: fateDropped,
 		rangeVerdict: fateKept, rangeScanners: fateKept, rangeReport: fateKept, rangeFinding: fateKept, rangeSighting: fateKept,
+		rangeAttachments: fateKept,
 	}
 }
 

@@ -45,7 +45,7 @@ func (v *View) Summary(repository string, d Digest, now int64) (s Summary, err e
 	for _, platform := range platforms {
 		scanned, unscannable := false, true
 		for _, scanner := range scanners {
-			r, err := v.Report(platform, scanner.GetName())
+			r, err := v.ReportIn(repository, platform, scanner.GetName())
 			if err != nil {
 				return s, err
 			}

@@ -102,12 +102,13 @@ func (e *explanation) signatures() error {
 }
 
 func (e *explanation) report(platform meta.Digest, scanner string) error {
-	row, err := e.Report(platform, scanner)
-	if err != nil {
+	row, unread := e.ReportIn(e.repository, platform, scanner)
+	trouble, err := scanTrouble(e.View, e.repository, platform, scanner, row)
+	if err := cmp.Or(unread, err); err != nil {
 		return err
 	}
 	r := &adminv1.ScanReport{
-		Platform: platform.String(), Scanner: scanner, Outcome: pending, Trouble: row.GetTrouble(), Program: row.GetProgram(),
+		Platform: platform.String(), Scanner: scanner, Outcome: pending, Trouble: trouble, Program: row.GetProgram(),
 		DatabaseTime: wallTime(row.GetDatabaseTime()), Scanned: wallTime(row.GetScanned().GetWallTime()), Covered: row.GetCovered(),
 		Unlisted: row.GetOmitted() + row.GetSuppressed(),
 	}
@@ -127,6 +128,10 @@ func (e *explanation) report(platform meta.Digest, scanner string) error {
 }
 
 func (e *explanation) findings(platform meta.Digest, r *adminv1.ScanReport) error {
+	own, err := e.Attachments(e.repository, platform, r.GetScanner())
+	if err != nil {
+		return err
+	}
 	for after, more := (*metav1.Finding)(nil), true; more; {
 		page, next, err := e.Findings(platform, r.GetScanner(), after, pageDefault)
 		if err := cmp.Or(err, e.rest()); err != nil {
@@ -144,7 +149,7 @@ func (e *explanation) findings(platform meta.Digest, r *adminv1.ScanReport) erro
 			r.Findings = append(r.Findings, &adminv1.Vulnerability{
 				Id: f.GetId(), Severity: meta.SeverityName(f.GetSeverity()), Package: f.GetPackage(), Version: f.GetVersion(), Fixed: f.GetFixed(),
 				Title: f.GetTitle(), Link: f.GetLink(), FirstSeen: wallTime(f.GetFirstSeen()), Exemption: exemption.GetName(),
-				Vex: f.GetVex(), VexHonoured: f.GetVexHonoured(),
+				Vex: meta.WithStatement(own, f).GetVex(), VexHonoured: meta.WithStatement(own, f).GetVexHonoured(),
 			})
 		}
 		more = next

@@ -1537,7 +1537,9 @@ type Document struct {
 	Format string `protobuf:"bytes,2,opt,name=format,proto3" json:"format,omitempty"`
 	Place  string `protobuf:"bytes,3,opt,name=place,proto3" json:"place,omitempty"`
 	// The manifest that holds it.
-	Manifest      []byte `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`
+	Manifest []byte `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`
+	// From version 10 on: why some or all statements of a VEX document were not read.
+	Trouble       string `protobuf:"bytes,40,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1600,6 +1602,76 @@ func (x *Document) GetManifest() []byte {
 	return nil
 }
 
+func (x *Document) GetTrouble() string {
+	if x != nil {
+		return x.Trouble
+	}
+	return ""
+}
+
+// AttachmentReport is the part of a scan report that depends on the attachments in one repository. From version 10 on.
+type AttachmentReport struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Documents []*Document            `protobuf:"bytes,1,rep,name=documents,proto3" json:"documents,omitempty"`
+	// The vulnerabilities that a VEX statement applies to, sorted by id, package and version.
+	Statements []*Finding `protobuf:"bytes,2,rep,name=statements,proto3" json:"statements,omitempty"`
+	// The repository is trusted, so a promotion copies this row.
+	Trusted       bool `protobuf:"varint,3,opt,name=trusted,proto3" json:"trusted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AttachmentReport) Reset() {
+	*x = AttachmentReport{}
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttachmentReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttachmentReport) ProtoMessage() {}
+
+func (x *AttachmentReport) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttachmentReport.ProtoReflect.Descriptor instead.
+func (*AttachmentReport) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *AttachmentReport) GetDocuments() []*Document {
+	if x != nil {
+		return x.Documents
+	}
+	return nil
+}
+
+func (x *AttachmentReport) GetStatements() []*Finding {
+	if x != nil {
+		return x.Statements
+	}
+	return nil
+}
+
+func (x *AttachmentReport) GetTrusted() bool {
+	if x != nil {
+		return x.Trusted
+	}
+	return false
+}
+
 // FindingCount sums the findings of one severity that have a fix, or those that have none.
 type FindingCount struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -1614,7 +1686,7 @@ type FindingCount struct {
 
 func (x *FindingCount) Reset() {
 	*x = FindingCount{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +1698,7 @@ func (x *FindingCount) String() string {
 func (*FindingCount) ProtoMessage() {}
 
 func (x *FindingCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +1711,7 @@ func (x *FindingCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingCount.ProtoReflect.Descriptor instead.
 func (*FindingCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FindingCount) GetSeverity() Severity {
@@ -1681,14 +1753,18 @@ type PutReport struct {
 	Remove []*Finding `protobuf:"bytes,4,rep,name=remove,proto3" json:"remove,omitempty"`
 	Add    []*Finding `protobuf:"bytes,5,rep,name=add,proto3" json:"add,omitempty"`
 	// Only in the last step.
-	Report        *Report `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`
+	Report *Report `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`
+	// From version 10 on: replaces the attachments of the repository, and changes nothing in the shared report.
+	Attachments *AttachmentReport `protobuf:"bytes,40,opt,name=attachments,proto3" json:"attachments,omitempty"`
+	// From version 10 on: removes the documents that an earlier version stored in the shared report.
+	DropDocuments bool `protobuf:"varint,41,opt,name=drop_documents,json=dropDocuments,proto3" json:"drop_documents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutReport) Reset() {
 	*x = PutReport{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1776,7 @@ func (x *PutReport) String() string {
 func (*PutReport) ProtoMessage() {}
 
 func (x *PutReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1789,7 @@ func (x *PutReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutReport.ProtoReflect.Descriptor instead.
 func (*PutReport) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PutReport) GetRepository() string {
@@ -1758,6 +1834,20 @@ func (x *PutReport) GetReport() *Report {
 	return nil
 }
 
+func (x *PutReport) GetAttachments() *AttachmentReport {
+	if x != nil {
+		return x.Attachments
+	}
+	return nil
+}
+
+func (x *PutReport) GetDropDocuments() bool {
+	if x != nil {
+		return x.DropDocuments
+	}
+	return false
+}
+
 // Exemption keeps a vulnerability from counting at gates, for a while.
 type Exemption struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1780,7 +1870,7 @@ type Exemption struct {
 
 func (x *Exemption) Reset() {
 	*x = Exemption{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1882,7 @@ func (x *Exemption) String() string {
 func (*Exemption) ProtoMessage() {}
 
 func (x *Exemption) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1895,7 @@ func (x *Exemption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemption.ProtoReflect.Descriptor instead.
 func (*Exemption) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Exemption) GetName() string {
@@ -1874,7 +1964,7 @@ type Exemptions struct {
 
 func (x *Exemptions) Reset() {
 	*x = Exemptions{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +1976,7 @@ func (x *Exemptions) String() string {
 func (*Exemptions) ProtoMessage() {}
 
 func (x *Exemptions) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1899,7 +1989,7 @@ func (x *Exemptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemptions.ProtoReflect.Descriptor instead.
 func (*Exemptions) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Exemptions) GetExemptions() []*Exemption {
@@ -1919,7 +2009,7 @@ type SetExemption struct {
 
 func (x *SetExemption) Reset() {
 	*x = SetExemption{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +2021,7 @@ func (x *SetExemption) String() string {
 func (*SetExemption) ProtoMessage() {}
 
 func (x *SetExemption) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2034,7 @@ func (x *SetExemption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExemption.ProtoReflect.Descriptor instead.
 func (*SetExemption) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SetExemption) GetExemption() *Exemption {
@@ -2072,17 +2162,24 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\n" +
 	"suppressed\x18\r \x01(\x05R\n" +
 	"suppressed\x12\x1a\n" +
-	"\bfailures\x18\x0e \x01(\x05R\bfailures\"h\n" +
+	"\bfailures\x18\x0e \x01(\x05R\bfailures\"\x82\x01\n" +
 	"\bDocument\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06format\x18\x02 \x01(\tR\x06format\x12\x14\n" +
 	"\x05place\x18\x03 \x01(\tR\x05place\x12\x1a\n" +
-	"\bmanifest\x18\x04 \x01(\fR\bmanifest\"\x8d\x01\n" +
+	"\bmanifest\x18\x04 \x01(\fR\bmanifest\x12\x18\n" +
+	"\atrouble\x18( \x01(\tR\atrouble\"\x9f\x01\n" +
+	"\x10AttachmentReport\x127\n" +
+	"\tdocuments\x18\x01 \x03(\v2\x19.pontoon.meta.v1.DocumentR\tdocuments\x128\n" +
+	"\n" +
+	"statements\x18\x02 \x03(\v2\x18.pontoon.meta.v1.FindingR\n" +
+	"statements\x12\x18\n" +
+	"\atrusted\x18\x03 \x01(\bR\atrusted\"\x8d\x01\n" +
 	"\fFindingCount\x125\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x19.pontoon.meta.v1.SeverityR\bseverity\x12\x18\n" +
 	"\afixable\x18\x02 \x01(\bR\afixable\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x05R\x05count\x12\x16\n" +
-	"\x06oldest\x18\x04 \x01(\x03R\x06oldest\"\xec\x01\n" +
+	"\x06oldest\x18\x04 \x01(\x03R\x06oldest\"\xd8\x02\n" +
 	"\tPutReport\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -2091,7 +2188,9 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\ascanner\x18\x03 \x01(\tR\ascanner\x120\n" +
 	"\x06remove\x18\x04 \x03(\v2\x18.pontoon.meta.v1.FindingR\x06remove\x12*\n" +
 	"\x03add\x18\x05 \x03(\v2\x18.pontoon.meta.v1.FindingR\x03add\x12/\n" +
-	"\x06report\x18\x06 \x01(\v2\x17.pontoon.meta.v1.ReportR\x06report\"\xdd\x01\n" +
+	"\x06report\x18\x06 \x01(\v2\x17.pontoon.meta.v1.ReportR\x06report\x12C\n" +
+	"\vattachments\x18( \x01(\v2!.pontoon.meta.v1.AttachmentReportR\vattachments\x12%\n" +
+	"\x0edrop_documents\x18) \x01(\bR\rdropDocuments\"\xdd\x01\n" +
 	"\tExemption\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x0e\n" +
@@ -2149,7 +2248,7 @@ func file_pontoon_meta_v1_verdict_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_verdict_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pontoon_meta_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_pontoon_meta_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_pontoon_meta_v1_verdict_proto_goTypes = []any{
 	(SignatureResult)(0),     // 0: pontoon.meta.v1.SignatureResult
 	(Examination)(0),         // 1: pontoon.meta.v1.Examination
@@ -2172,51 +2271,55 @@ var file_pontoon_meta_v1_verdict_proto_goTypes = []any{
 	(*Sighting)(nil),         // 18: pontoon.meta.v1.Sighting
 	(*Report)(nil),           // 19: pontoon.meta.v1.Report
 	(*Document)(nil),         // 20: pontoon.meta.v1.Document
-	(*FindingCount)(nil),     // 21: pontoon.meta.v1.FindingCount
-	(*PutReport)(nil),        // 22: pontoon.meta.v1.PutReport
-	(*Exemption)(nil),        // 23: pontoon.meta.v1.Exemption
-	(*Exemptions)(nil),       // 24: pontoon.meta.v1.Exemptions
-	(*SetExemption)(nil),     // 25: pontoon.meta.v1.SetExemption
-	(*Signer)(nil),           // 26: pontoon.meta.v1.Signer
-	(*Stamp)(nil),            // 27: pontoon.meta.v1.Stamp
+	(*AttachmentReport)(nil), // 21: pontoon.meta.v1.AttachmentReport
+	(*FindingCount)(nil),     // 22: pontoon.meta.v1.FindingCount
+	(*PutReport)(nil),        // 23: pontoon.meta.v1.PutReport
+	(*Exemption)(nil),        // 24: pontoon.meta.v1.Exemption
+	(*Exemptions)(nil),       // 25: pontoon.meta.v1.Exemptions
+	(*SetExemption)(nil),     // 26: pontoon.meta.v1.SetExemption
+	(*Signer)(nil),           // 27: pontoon.meta.v1.Signer
+	(*Stamp)(nil),            // 28: pontoon.meta.v1.Stamp
 }
 var file_pontoon_meta_v1_verdict_proto_depIdxs = []int32{
-	26, // 0: pontoon.meta.v1.VerdictPolicy.signers:type_name -> pontoon.meta.v1.Signer
+	27, // 0: pontoon.meta.v1.VerdictPolicy.signers:type_name -> pontoon.meta.v1.Signer
 	6,  // 1: pontoon.meta.v1.VerdictPolicy.requirements:type_name -> pontoon.meta.v1.Requirement
 	7,  // 2: pontoon.meta.v1.VerdictPolicy.gates:type_name -> pontoon.meta.v1.Gate
-	27, // 3: pontoon.meta.v1.VerdictPolicy.applied:type_name -> pontoon.meta.v1.Stamp
+	28, // 3: pontoon.meta.v1.VerdictPolicy.applied:type_name -> pontoon.meta.v1.Stamp
 	3,  // 4: pontoon.meta.v1.Gate.severity:type_name -> pontoon.meta.v1.Severity
 	5,  // 5: pontoon.meta.v1.SetVerdictPolicy.policy:type_name -> pontoon.meta.v1.VerdictPolicy
 	10, // 6: pontoon.meta.v1.Verdict.judgements:type_name -> pontoon.meta.v1.Judgement
-	27, // 7: pontoon.meta.v1.Verdict.examined:type_name -> pontoon.meta.v1.Stamp
+	28, // 7: pontoon.meta.v1.Verdict.examined:type_name -> pontoon.meta.v1.Stamp
 	10, // 8: pontoon.meta.v1.Verdict.former:type_name -> pontoon.meta.v1.Judgement
 	0,  // 9: pontoon.meta.v1.Judgement.result:type_name -> pontoon.meta.v1.SignatureResult
 	9,  // 10: pontoon.meta.v1.PutVerdict.verdict:type_name -> pontoon.meta.v1.Verdict
 	1,  // 11: pontoon.meta.v1.Wanted.examination:type_name -> pontoon.meta.v1.Examination
-	27, // 12: pontoon.meta.v1.Wanted.asked:type_name -> pontoon.meta.v1.Stamp
+	28, // 12: pontoon.meta.v1.Wanted.asked:type_name -> pontoon.meta.v1.Stamp
 	12, // 13: pontoon.meta.v1.WantExaminations.wanted:type_name -> pontoon.meta.v1.Wanted
 	2,  // 14: pontoon.meta.v1.Revocation.what:type_name -> pontoon.meta.v1.Revoked
-	27, // 15: pontoon.meta.v1.Revocation.set:type_name -> pontoon.meta.v1.Stamp
+	28, // 15: pontoon.meta.v1.Revocation.set:type_name -> pontoon.meta.v1.Stamp
 	14, // 16: pontoon.meta.v1.Revocations.revocations:type_name -> pontoon.meta.v1.Revocation
 	14, // 17: pontoon.meta.v1.SetRevocation.revocation:type_name -> pontoon.meta.v1.Revocation
 	3,  // 18: pontoon.meta.v1.Finding.severity:type_name -> pontoon.meta.v1.Severity
 	4,  // 19: pontoon.meta.v1.Report.outcome:type_name -> pontoon.meta.v1.ScanOutcome
 	20, // 20: pontoon.meta.v1.Report.documents:type_name -> pontoon.meta.v1.Document
-	27, // 21: pontoon.meta.v1.Report.tried:type_name -> pontoon.meta.v1.Stamp
-	27, // 22: pontoon.meta.v1.Report.scanned:type_name -> pontoon.meta.v1.Stamp
-	21, // 23: pontoon.meta.v1.Report.counts:type_name -> pontoon.meta.v1.FindingCount
-	3,  // 24: pontoon.meta.v1.FindingCount.severity:type_name -> pontoon.meta.v1.Severity
-	17, // 25: pontoon.meta.v1.PutReport.remove:type_name -> pontoon.meta.v1.Finding
-	17, // 26: pontoon.meta.v1.PutReport.add:type_name -> pontoon.meta.v1.Finding
-	19, // 27: pontoon.meta.v1.PutReport.report:type_name -> pontoon.meta.v1.Report
-	27, // 28: pontoon.meta.v1.Exemption.set:type_name -> pontoon.meta.v1.Stamp
-	23, // 29: pontoon.meta.v1.Exemptions.exemptions:type_name -> pontoon.meta.v1.Exemption
-	23, // 30: pontoon.meta.v1.SetExemption.exemption:type_name -> pontoon.meta.v1.Exemption
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	28, // 21: pontoon.meta.v1.Report.tried:type_name -> pontoon.meta.v1.Stamp
+	28, // 22: pontoon.meta.v1.Report.scanned:type_name -> pontoon.meta.v1.Stamp
+	22, // 23: pontoon.meta.v1.Report.counts:type_name -> pontoon.meta.v1.FindingCount
+	20, // 24: pontoon.meta.v1.AttachmentReport.documents:type_name -> pontoon.meta.v1.Document
+	17, // 25: pontoon.meta.v1.AttachmentReport.statements:type_name -> pontoon.meta.v1.Finding
+	3,  // 26: pontoon.meta.v1.FindingCount.severity:type_name -> pontoon.meta.v1.Severity
+	17, // 27: pontoon.meta.v1.PutReport.remove:type_name -> pontoon.meta.v1.Finding
+	17, // 28: pontoon.meta.v1.PutReport.add:type_name -> pontoon.meta.v1.Finding
+	19, // 29: pontoon.meta.v1.PutReport.report:type_name -> pontoon.meta.v1.Report
+	21, // 30: pontoon.meta.v1.PutReport.attachments:type_name -> pontoon.meta.v1.AttachmentReport
+	28, // 31: pontoon.meta.v1.Exemption.set:type_name -> pontoon.meta.v1.Stamp
+	24, // 32: pontoon.meta.v1.Exemptions.exemptions:type_name -> pontoon.meta.v1.Exemption
+	24, // 33: pontoon.meta.v1.SetExemption.exemption:type_name -> pontoon.meta.v1.Exemption
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_verdict_proto_init() }
@@ -2232,7 +2335,7 @@ func file_pontoon_meta_v1_verdict_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_verdict_proto_rawDesc), len(file_pontoon_meta_v1_verdict_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
