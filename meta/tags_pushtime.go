@@ -123,6 +123,8 @@ func (t *txn) pushTime(repository, tag string, old *metav1.Tag, d Digest) *metav
 	}
 	p := &metav1.PushTime{Time: t.nextPushTime(repository), Basis: metav1.PushBasis_PUSH_BASIS_RECORDED}
 	switch claim, written := t.env.GetPushTime(), t.env.GetProvenance(); {
+	case t.fetching(): // a pull-through cache learns only the digest
+		p.Basis = metav1.PushBasis_PUSH_BASIS_UNKNOWN
 	case t.restoring:
 		if former := t.formerPushTime(repository, tag, d); former != nil {
 			return &metav1.PushTime{Time: former.GetTime(), Alternative: p.GetTime(), Basis: former.GetBasis()}

@@ -130,6 +130,11 @@ func TestAdoptedTagsWithoutADateAndCachedTagsAreKept(t *testing.T) {
 			proxy+fmt.Sprintf(`follow_tag {repository: "hub/app" tag: %q digest: %+q}`, tag, digestOf(tag).Bytes()))
 	}
 	l.keepsNewest("hub/app", 1, "v1 v2")
+	l.view(func(v *View) {
+		if got := PushTimeOf(v.tag("hub/app", "v1")); got.GetBasis() != metav1.PushBasis_PUSH_BASIS_UNKNOWN {
+			t.Errorf("an import from the cache would get %v", got)
+		}
+	})
 }
 
 func TestAMalformedPushTimeIsUnknown(t *testing.T) {
