@@ -180,10 +180,10 @@ func (p Program) revoke() *cobra.Command {
 				verb.Say(w, "lifted the revocation of %s", what)
 				return
 			}
-			verb.Say(w, "revoked %s; `pontoon verdict list --failing%s` shows the tags that needed it", what, connectionFlags(cmd))
+			verb.Say(w, "revoked %s; `pontoon verdict list --failing` shows the tags that needed it", what)
 			if r.GetRepositories() != "**" {
-				verb.Say(w, "a copy that is elsewhere, or is pushed there, still passes. For all repositories: `pontoon verdict revoke '**' --%s %s --reason TEXT%s`",
-					r.GetWhat(), res.GetRevocation().GetId(), connectionFlags(cmd))
+				verb.Say(w, "a copy that is elsewhere, or is pushed there, still passes. For all repositories: `pontoon verdict revoke '**' --%s %s --reason TEXT`",
+					r.GetWhat(), res.GetRevocation().GetId())
 			}
 		})
 	}

@@ -39,7 +39,7 @@ func (p Program) explain() *cobra.Command {
 			err = p.Show(res, func(w io.Writer) {
 				p.signatures(w, res)
 				p.reports(w, res)
-				p.rulings(w, res, req.GetTag(), connectionFlags(cmd))
+				p.rulings(w, res, req.GetTag())
 			})
 			switch {
 			case err != nil, res.GetStanding() == met:
@@ -133,7 +133,7 @@ func note(f *adminv1.Vulnerability) string {
 	return plain(meta.Line(f.GetTitle(), 80))
 }
 
-func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag, flags string) {
+func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag string) {
 	image, all := res.GetImage(), true
 	if verb.Say(w, ""); len(image.GetRulings()) == 0 {
 		verb.Say(w, "no rule is about it")
@@ -149,7 +149,7 @@ func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag, 
 			verb.Say(w, "  not counted: %d exempt, %d in their days of grace", r.GetExempt(), r.GetInGrace())
 		}
 		if all = all && r.GetStanding() == met; r.GetStanding() != met && res.GetStanding() != met {
-			verb.Say(w, "  %s", remedy(res, r, flags))
+			verb.Say(w, "  %s", remedy(res, r))
 		}
 	}
 	switch {
@@ -163,21 +163,21 @@ func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag, 
 	}
 }
 
-// remedy returns what to do about a rule that is not met. flags are added to the commands that it suggests.
-func remedy(res *adminv1.ExplainVerdictResponse, r *adminv1.Ruling, flags string) string {
+// remedy returns what to do about a rule that is not met.
+func remedy(res *adminv1.ExplainVerdictResponse, r *adminv1.Ruling) string {
 	image, gate := res.GetImage(), r.GetKind() == "gate"
 	switch {
 	case r.GetStanding() == pending:
 		return "ask again, or with --wait"
 	case len(r.GetFindings()) > 0 && len(res.GetBlocking()) > 0:
-		return fmt.Sprintf("rebuild it with the fixed packages, or have an admin run `pontoon verdict exempt %s %s --for 30d --reason TEXT%s`",
-			plain(strings.Join(res.GetBlocking(), " ")), image.GetRepository(), flags)
+		return fmt.Sprintf("rebuild it with the fixed packages, or have an admin run `pontoon verdict exempt %s %s --for 30d --reason TEXT`",
+			plain(strings.Join(res.GetBlocking(), " ")), image.GetRepository())
 	case len(r.GetFindings()) > 0:
 		return "rebuild it with the fixed packages"
 	case r.GetDeniesUnscanned() && r.GetUnscanned():
 		return "get each of its platforms scanned, which may need an admin to repair or add a scanner"
 	case !gate && (image.GetSigned() == "revoked" || strings.Contains(r.GetWhy(), "was revoked")):
-		return "sign it with another key, or use another image. `pontoon verdict revocations" + flags + "` lists the revocations"
+		return "sign it with another key, or use another image. `pontoon verdict revocations` lists the revocations"
 	case len(r.GetSigners()) == 0:
 		return "push an image that the rule can check"
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
@@ -45,16 +44,6 @@ func call[Req, Res any](ctx context.Context, p Program, method func(client, cont
 	ctx, cancel := context.WithTimeout(ctx, p.CallTime)
 	defer cancel()
 	return method(c, ctx, req)
-}
-
-// connectionFlags returns the flags with which a suggested command reaches the same registry as cmd, each after a space.
-func connectionFlags(cmd *cobra.Command) (flags string) {
-	for _, name := range []string{"registry", "registry-ca"} {
-		if f := cmd.Flag(name); f != nil && f.Changed {
-			flags += " --" + name + " " + suggest.ShellWord(f.Value.String())
-		}
-	}
-	return flags
 }
 
 // between counts arguments, and refuses an empty one, as of a variable that is not set.
