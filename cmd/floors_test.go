@@ -107,7 +107,7 @@ var floors = map[string][]string{
 	"cmd/mirror":        {"cmd/verb", "meta/units", "proto/*"},
 	"cmd/remotes":       {"cmd/verb", "cmd/yamlfile", "meta/units", "proto/*"},
 	"cmd/proxying":      {"cmd/config", "cmd/verb", "meta/policy", "meta/units", "proto/*"},
-	"cmd/verdict":       {"api/suggest", "cmd/config", "cmd/verb", "cmd/verdictfile", "cmd/yamlfile", "meta", "proto/*"},
+	"cmd/verdict":       {"cmd/config", "cmd/verb", "cmd/verdictfile", "cmd/yamlfile", "meta", "proto/*"},
 	"cmd/verdictfile":   {"cluster/signature", "cmd/config", "cmd/yamlfile", "meta", "meta/policy", "proto/*"},
 	"cmd/yamlfile":      {"cmd/config", "meta/units"},
 	"cmd/retentionfile": {"cmd/config", "cmd/yamlfile", "cluster/schedule", "meta/policy", "meta/retention", "meta/units", "proto/*"},
