@@ -10,7 +10,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// From version 10 on, a manifest that was copied into a repository records how it arrived. Whoever copies an image does not vouch
+// From version 10 on, a manifest that was copied into a repository records how it arrived. A user who copies an image does not vouch
 // for its attachments, so a VEX statement in a copy is trusted only as far as the repositories that it came from.
 
 // maxPromotions limits the repositories that a copy records.

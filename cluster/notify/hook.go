@@ -152,7 +152,7 @@ func findings(v *meta.View, e *metav1.Event) *payload.Findings {
 	for _, f := range e.GetFindings().GetWorst() {
 		out.Worst = append(out.Worst, payload.Finding{ID: f.GetId(), Severity: f.GetSeverity(), Package: f.GetPackage(), Version: f.GetVersion(), Fixed: f.GetFixed()})
 	}
-	report, _ := v.Report(meta.Digest(e.GetAfter()), out.Scanner)
+	report, _ := v.ReportIn(e.GetRepository(), meta.Digest(e.GetAfter()), out.Scanner)
 	out.Took = time.Duration(report.GetDuration())
 	for _, c := range report.GetCounts() {
 		if out.Totals[meta.SeverityName(c.GetSeverity())] += c.GetCount(); c.GetFixable() {

@@ -148,7 +148,7 @@ func (l *lane) apply(ctx context.Context, j job, d *document, byID map[string][]
 	if err != nil {
 		return err
 	}
-	// Whoever may push to an untrusted repository can move a tag or build an index, and so present a statement for another image.
+	// A pusher in an untrusted repository can move a tag or build an index, and so present a statement for another image.
 	if !policy.Covers(l.HonourVEX, d.repository) && d.GetPlace() != "referrer" && !parsed.isAboutAny(d.subjects) {
 		d.distrust("it was written for another image")
 	}

@@ -39,7 +39,7 @@ func scanKeys(c *ScanConfig) []key {
 		{path: "scan.directory", into: text{&c.Directory, nil}, doc: "for the databases and layers of programs; default: scan in the data directory"},
 		{path: "scan.inuse", into: span{&c.InUse, time.Hour, 3650 * day}, def: "720h", doc: "for how long after its last push or pull an image is scanned again"},
 		{path: "scan.honourvex", into: list{&c.HonourVEX, repositoryPattern},
-			doc: "danger: who may push to these repositories can take findings out of their gates with a VEX statement"},
+			doc: "danger: anyone who can push to these repositories can take findings out of their gates with a VEX statement"},
 		{path: "scan.honourcopiedvex", into: list{&c.HonourCopiedVEX, repositoryPattern},
 			doc: "danger: in these repositories of scan.honourvex, VEX statements also count if a mirror, an import or a proxy copied them"},
 	}
