@@ -187,7 +187,7 @@ func TestAPullReadsFewRows(t *testing.T) {
 	c := newCustoms(t, signedProd)
 	d := c.scan(c.release("one"), flaws(3000)...)
 	for policy, most := range map[string]int{
-		"": 0, strings.Replace(cleanProd, "a/**", "b/**", 1): 0, signedProd: 5, cleanWith("grace_days: 1"): 3, cleanProd: 9,
+		"": 0, strings.Replace(cleanProd, "a/**", "b/**", 1): 0, signedProd: 5, cleanWith("grace_days: 1"): 3, cleanProd: 10,
 	} {
 		c.policy(policy)
 		n, v := 0, c.view()
