@@ -29,3 +29,20 @@ func TestFailedBindsAreSwappedAtomicallyAndSwept(t *testing.T) {
 		t.Errorf("%d rows are left", len(rows))
 	}
 }
+
+// bindsLog creates, replaces, sweeps and deletes rows of failed binds.
+func bindsLog(t testing.TB) []LogEntry {
+	swap := func(entry string, seen, next *metav1.FailedBinds) *metav1.Command {
+		return &metav1.Command{Kind: &metav1.Command_SwapFailedBinds{
+			SwapFailedBinds: &metav1.SwapFailedBinds{Entry: []byte(strings.Repeat(entry, 32)), Seen: seen, Next: next},
+		}}
+	}
+	live := &metav1.FailedBinds{Binds: []*metav1.FailedBind{{Network: "192.0.2.1", Hint: 7}}, Expires: 1 << 62}
+	s := &teller{t: t, state: newState(t), names: map[string]string{}}
+	s.must("init version=10\nterm n=1")
+	s.accepted(swap("b", nil, live), swap("c", nil, live))
+	s.accepted(swap("b", live, &metav1.FailedBinds{Expires: -1}))
+	s.accepted(swap("a", nil, live))
+	s.accepted(swap("a", live, nil))
+	return s.log
+}

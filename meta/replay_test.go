@@ -284,6 +284,7 @@ var oldLogs = []oldLog{
 	{"testdata/log-version9-deletions.bin", "11 52b747e75f7e9ab18e555aa86002752fc2849575c12cc3995b0a63808032fef9", deletionLog},
 	{"testdata/log-version8-gates.bin", "15 04144f3642ffe68bba79690469fd1e6b1dd3396460a069918ca198cc53cda6d3", gateLog},
 	{"testdata/log-version7-webhooks.bin", "10 411c1ec0ca9a100ae281bf0403253403b27d224eda1e61c0007f6fd0701a8d61", webhookLog},
+	{"testdata/log-version10-binds.bin", "6 356a924cd79564b09ce6950b1f455be5fc2dfee8c5fdf36df444bccd0dcafdab", bindsLog},
 }
 
 // toldLog is the log that a story leaves.

@@ -208,7 +208,7 @@ func (r *rig) busy(repo, loc string) {
 	deadline := time.Now().Add(time.Minute)
 	for time.Now().Before(deadline) {
 		r.handler.writers.mu.Lock()
-		w := r.handler.writers.active[repo+"/"+uploadAt(loc)]
+		w := r.handler.writers.active[repo+"/"+uploadAt(loc)+"/"] // without a login
 		r.handler.writers.mu.Unlock()
 		if w != nil {
 			return
