@@ -24,6 +24,7 @@ func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 		"link_manifests":    4,
 		"put_acme":          7,
 		"renew_certificate": 7,
+		"swap_failed_binds": 10,
 	}
 	for _, name := range []string{"request_cycle", "begin_cycle", "advance_cycle", "condemn_blobs", "delete_untagged", "forget_keys",
 		"open_backup", "complete_backup", "retire_backup", "forget_backup"} {
