@@ -377,10 +377,10 @@ func mendAMirror(s *site, p *taskPage) {
 	h, name := s.hosts[0], []string{"NAME", "team/dr"}
 	h.must("pontoon remote add team/standby http://" + s.front.addr + ":8099 && pontoon mirror create team/dr 'team/**' team/standby:")
 	s.push(teamRepo, "v1")
-	h.says(p.quoted("pontoon mirror status"), "failing")
+	h.says(p.quoted("pontoon mirror list"), "failing")
 	serve(true)
 	h.says(p.command(1, name...), "405")
-	h.says(p.quoted("pontoon mirror forget", name...)+" --dry-run", "would forget")
+	h.says(p.quoted("pontoon mirror clear-failures", name...)+" --dry-run", "would forget")
 	serve(false)
 	h.says(p.command(2, name...), "the same, 0 not")
 }

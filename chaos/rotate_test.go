@@ -27,7 +27,7 @@ func (n *node) nextOf(ctx context.Context) (string, error) {
 	return next, nil
 }
 
-// TestTheClusterSecretRotatesUnderLoad as deploy/runbook/secret.md says, by what `pontoon cluster trust` says, while clients
+// TestTheClusterSecretRotatesUnderLoad as deploy/docs/runbooks/secret.md says, by what `pontoon cluster trust` says, while clients
 // push and resolve through the balancer without retrying anything.
 func TestTheClusterSecretRotatesUnderLoad(t *testing.T) {
 	t.Parallel()
@@ -82,7 +82,7 @@ func TestTheClusterSecretRotatesUnderLoad(t *testing.T) {
 // turn is one step of a rotation: what the secret file holds, and what is then safe to do next.
 type turn struct{ secrets, next string }
 
-// rotation is how the secret of the cluster is replaced, step by step, as deploy/runbook/secret.md says.
+// rotation is how the secret of the cluster is replaced, step by step, as deploy/docs/runbooks/secret.md says.
 func (d *deployment) rotation(fresh string) []turn {
 	d.t.Helper()
 	text, err := os.ReadFile(d.secret)

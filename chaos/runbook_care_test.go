@@ -83,7 +83,7 @@ func freeSpace(s *site, p *taskPage) {
 	h.must(p.quoted("pontoon trash empty", "REPOSITORY", "team/old") + " --yes")
 	h.must(p.quoted("pontoon gc run --dry-run"))
 	s.await("the store to hold one layer", func() error {
-		_, err := h.try(p.quoted("pontoon gc run --give-up", "TIME", "now") + " --yes")
+		_, err := h.try(p.quoted("pontoon gc run --expire-backups-before", "TIME", "now") + " --yes")
 		if left := strings.Fields(s.front.must(storedLayers)); len(left) != 1 {
 			return errors.Join(fmt.Errorf("it has %v", left), err)
 		}
@@ -96,7 +96,7 @@ func bringAnImageBack(s *site, p *taskPage) {
 	s.found()
 	h, digest := s.hosts[0], s.push(teamRepo, "dev-1")
 	values := []string{"REPOSITORY", teamRepo, "TAG", "dev-1", "PROJECT", "team"}
-	remove := "pontoon manifest remove --yes " + teamRepo + "@" + digest
+	remove := "pontoon manifest delete --yes " + teamRepo + "@" + digest
 	h.must(remove)
 	h.says(p.command(1, values...), "deleted")
 	h.must(p.command(2, values...))
@@ -108,7 +108,7 @@ func bringAnImageBack(s *site, p *taskPage) {
 	}
 	s.client(s.balancer).stock(s.t, teamRepo, "dev-1")
 	restore("pontoon tag restore", "dev-1", digest)
-	h.must("pontoon repo remove --yes " + teamRepo)
+	h.must("pontoon repo delete --yes " + teamRepo)
 	restore("pontoon repo restore REPOSITORY", "dev-1", digest)
 	before := time.Now().Format(time.RFC3339Nano)
 	h.must(remove)
@@ -116,7 +116,7 @@ func bringAnImageBack(s *site, p *taskPage) {
 
 	digest = s.push(teamRepo, "dev-2")
 	h.write("home/retention.yml", noBuilds, 0o644)
-	h.must("pontoon retention set retention.yml --yes && pontoon retention apply --yes")
+	h.must("pontoon retention update retention.yml --yes && pontoon retention run --yes")
 	history := h.must(p.command(1, "REPOSITORY", teamRepo, "TAG", "dev-2"))
 	run := regexp.MustCompile(`run (\d+)`).FindStringSubmatch(history)
 	if run == nil {

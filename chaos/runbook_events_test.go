@@ -55,7 +55,7 @@ frontend receiver
 		return p.command(2, values...)
 	}
 	h.says(create("wrong", "another"), "401")
-	h.must("pontoon webhook remove team/wrong --yes")
+	h.must("pontoon webhook delete team/wrong --yes")
 	h.says(create("ci", "key"), "200 OK")
 	s.push(teamRepo, "told")
 	receiver.says("journalctl -u receiver -n 100 | grep ^200", siteName+"/"+teamRepo+":told")

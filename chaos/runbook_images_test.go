@@ -96,7 +96,7 @@ func TestClientsTellOfAFreeze(t *testing.T) {
 	must(t, first.login(s.balancer, person("owner")))
 	_, err := first.push(remote)
 	must(t, err)
-	s.nodes[0].operate("freeze", "**", "--for", "2h", "--reason", "the audit")
+	s.nodes[0].operate("freeze", "create", "**", "--for", "2h", "--reason", "the audit")
 	for _, name := range names {
 		d := newDesk(t, name, daemons, s.env)
 		must(t, d.login(s.balancer, person("owner")))
@@ -132,7 +132,7 @@ func TestAPromotionNeedsNoStore(t *testing.T) {
 	b.server.kill()
 	t.Log(d.nodes[1].operate("promote", teamRepo+":rc7", "prod/app:v7"))
 	b.restart()
-	n.operate("repo", "remove", teamRepo, "--for-ever", "--yes")
+	n.operate("repo", "delete", teamRepo, "--permanent", "--yes")
 	eventually(t, time.Minute, "the store to be back", func() error {
 		return at(n.url()).says(t.Context(), http.StatusOK, http.MethodGet, "/v2/prod/app/manifests/"+large.Digest)
 	})

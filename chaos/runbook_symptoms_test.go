@@ -8,7 +8,7 @@ import (
 // TestTheRunbookExplainsEachSymptom brings about the cause of each row of its table. The row's command must then say what the row says.
 func TestTheRunbookExplainsEachSymptom(t *testing.T) {
 	t.Parallel()
-	for _, row := range readPage(t, runbookIndex).table("symptom") {
+	for _, row := range readPage(t, troubleshooting).table("symptom") {
 		symptom, command, words := row[0], row[1], row[2]
 		atSite(t, symptom, func(s *site) {
 			m, ok := mishaps()[symptom]
@@ -50,7 +50,7 @@ func mishaps() map[string]mishap {
 			h.crash()
 			h.must("rm -r /var/lib/pontoon; pontoon cluster secret > /etc/pontoon/secret; systemctl start pontoon")
 		}},
-		"a node of a new cluster ends at once": {before: running, cause: func(s *site, h *siteHost) {
+		"a node of a new cluster exits immediately": {before: running, cause: func(s *site, h *siteHost) {
 			h.says("pontoon gc status", "store ours")
 			for _, h := range s.hosts {
 				h.crash()
@@ -62,18 +62,18 @@ func mishaps() map[string]mishap {
 				return err
 			})
 		}},
-		"a node ends with exit code 4": {before: running, cause: func(s *site, h *siteHost) {
+		"a node exits with code 4": {before: running, cause: func(s *site, h *siteHost) {
 			s.hosts[1].must("pontoon cluster remove --force --yes " + h.name)
 		}},
-		"a node ends with exit code 71":  {before: running, cause: typing("mkdir /var/lib/away; mv /var/lib/pontoon/* /var/lib/away")},
-		"the balancer has one node down": {before: running, cause: func(s *site, _ *siteHost) { s.hosts[2].crash() }},
-		"the balancer has all nodes down": {before: configured, cause: func(s *site, _ *siteHost) {
+		"a node exits with code 71":               {before: running, cause: typing("mkdir /var/lib/away; mv /var/lib/pontoon/* /var/lib/away")},
+		"the load balancer reports one node down": {before: running, cause: func(s *site, _ *siteHost) { s.hosts[2].crash() }},
+		"the load balancer reports all nodes down": {before: configured, cause: func(s *site, _ *siteHost) {
 			for _, h := range s.hosts {
 				h.edit(siteConfig, `trusted: ["`+s.front.addr, `trusted: ["`+shippedNet+".9")
 			}
 			s.each("systemctl start pontoon")
 		}},
-		"a node turns unready": {
+		"a node becomes unready": {
 			before: func(s *site) {
 				s.hosts[0].must("mount -t tmpfs -o size=512m tmpfs /var/lib/pontoon")
 				s.found()
@@ -97,7 +97,7 @@ func mishaps() map[string]mishap {
 			s.refuses("answered 503")
 			s.pulls(s.balancer, siteRepo, "v0", s.images["v0"])
 		}},
-		"writes pause now and then": {before: running, anyway: true, cause: func(s *site, _ *siteHost) {
+		"writes pause occasionally": {before: running, anyway: true, cause: func(s *site, _ *siteHost) {
 			leader, others := s.leader()
 			leader.must("systemctl kill --signal=STOP pontoon")
 			s.await("a write without the leader", func() error {
@@ -105,28 +105,28 @@ func mishaps() map[string]mishap {
 			})
 			leader.must("systemctl kill --signal=CONT pontoon")
 		}},
-		"a push is slow":               {before: running, anyway: true, cause: func(s *site, _ *siteHost) { s.pushSlowly() }},
-		"a pull fails at one layer":    {before: running, cause: func(s *site, _ *siteHost) { s.front.must(storedLayers + " -delete") }},
-		"removed tags free no space":   {before: running, cause: typing("pontoon tag remove --yes " + siteRepo + ":v0; pontoon gc run --wait")},
-		"removed images free no space": {before: running, cause: typing("pontoon repo remove --yes " + siteRepo)},
-		"an image is gone":             {before: running, cause: typing("pontoon tag remove --yes " + siteRepo + ":v0")},
+		"a push is slow":                 {before: running, anyway: true, cause: func(s *site, _ *siteHost) { s.pushSlowly() }},
+		"a pull fails at one layer":      {before: running, cause: func(s *site, _ *siteHost) { s.front.must(storedLayers + " -delete") }},
+		"deleting tags frees no space":   {before: running, cause: typing("pontoon tag delete --yes " + siteRepo + ":v0; pontoon gc run --wait")},
+		"deleting images frees no space": {before: running, cause: typing("pontoon repo delete --yes " + siteRepo)},
+		"an image is missing":            {before: running, cause: typing("pontoon tag delete --yes " + siteRepo + ":v0")},
 		`a push is denied with "quota of project"`: {before: running, cause: func(s *site, h *siteHost) {
 			s.push(teamRepo, "full")
-			h.must("pontoon quota set team --bytes 4KiB")
+			h.must("pontoon quota update team --bytes 4KiB")
 			s.refuses("quota of project team")
 		}},
-		"scheduled retention removes nothing": {before: running, cause: func(s *site, h *siteHost) {
+		"scheduled retention deletes nothing": {before: running, cause: func(s *site, h *siteHost) {
 			s.push(teamRepo, "dev-1")
 			h.write("home/retention.yml", "schedule: '@every 1s'\n"+noBuilds, 0o644)
-			h.must("pontoon retention set retention.yml --yes")
+			h.must("pontoon retention update retention.yml --yes")
 		}},
-		`clients say "unknown authority"`: {before: running, anyway: true, cause: func(s *site, h *siteHost) {
+		`clients report "unknown authority"`: {before: running, anyway: true, cause: func(s *site, h *siteHost) {
 			s.authority = ""
 			s.refuses("unknown authority")
-			s.authority = h.must(readPage(s.t, runbookIndex).quoted("pontoon cluster ca"))
+			s.authority = h.must(readPage(s.t, troubleshooting).quoted("pontoon cluster ca"))
 			s.serves(3, s.hosts...)
 		}},
-		`clients say "certificate has expired"`: {
+		`clients report "certificate has expired"`: {
 			before: func(s *site) {
 				s.certify(time.Now().AddDate(1, 0, 0))
 				s.configure(ownCertificate)

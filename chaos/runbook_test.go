@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	runbookIndex = "../deploy/RUNBOOK.md"
-	runbookPages = "../deploy/runbook/"
+	runbookPages    = "../deploy/docs/runbooks/"
+	runbookIndex    = "README.md"
+	troubleshooting = "../deploy/docs/admin/troubleshooting.md"
 )
 
 // scenarios bring about what a page of the runbook is for, type its commands, and check the outcome. They go by the name of the page.
@@ -54,9 +55,8 @@ func (all scenarios) run(t *testing.T) {
 // TestThePagesOfTheRunbookHaveScenarios, one or two commands that exist, and a link in the index. Each symptom has a scenario too.
 func TestThePagesOfTheRunbookHaveScenarios(t *testing.T) {
 	t.Parallel()
-	index, all := readPage(t, runbookIndex), plannedTasks()
+	index, all := readPage(t, runbookPages+runbookIndex), plannedTasks()
 	maps.Copy(all, emergencies())
-	tasks, _, _ := strings.Cut(index.text, "\n## Symptoms")
 	files, err := os.ReadDir(runbookPages)
 	if err != nil {
 		t.Fatal(err)
@@ -64,6 +64,9 @@ func TestThePagesOfTheRunbookHaveScenarios(t *testing.T) {
 	var names, symptoms []string
 	helps := map[string]string{}
 	for _, file := range files {
+		if file.Name() == runbookIndex {
+			continue
+		}
 		name := strings.TrimSuffix(file.Name(), ".md")
 		names = append(names, name)
 		commands := readTask(t, name).commands
@@ -77,11 +80,11 @@ func TestThePagesOfTheRunbookHaveScenarios(t *testing.T) {
 		if n := len(commands); n < 1 || n > 2 {
 			t.Errorf("%s has %d lines in sh blocks, want one or two", file.Name(), n)
 		}
-		if !strings.Contains(tasks, "(runbook/"+file.Name()+")") {
-			t.Errorf("RUNBOOK.md does not list %s", file.Name())
+		if !strings.Contains(index.text, "("+file.Name()+")") {
+			t.Errorf("%s does not list %s", runbookIndex, file.Name())
 		}
 	}
-	for _, row := range index.table("symptom") {
+	for _, row := range readPage(t, troubleshooting).table("symptom") {
 		symptoms = append(symptoms, row[0])
 	}
 	haveScenarios(t, names, all)

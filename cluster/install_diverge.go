@@ -121,7 +121,7 @@ func (h *healing) compare(ctx context.Context) bool {
 	case notesDiffer:
 		h.cfg.Metrics.Diverged(false)
 		h.log.Error("the states of voters differ and no majority tells which is right: nothing is stopped. "+
-			"Compare them when all voters answer; see deploy/FAILURES.md, \"A node's state diverged\"", "index", v.index, "hashes", v.hashes())
+			"Compare them when all voters answer; see deploy/docs/admin/failures.md, \"A node's state diverged\"", "index", v.index, "hashes", v.hashes())
 	case othersOdd:
 		h.cfg.Metrics.Diverged(false)
 		h.log.Warn("the state of another voter differs from the majority's; it replaces it by itself", "index", v.index, "odd", v.odd)

@@ -225,7 +225,7 @@ func TestARemovedSecretOpensNothingAndKeepsNothingOpen(t *testing.T) {
 	})
 }
 
-// TestASecretReplacedAtOnceCostsSecondsOnly: the fast way, for one that was stolen, as deploy/runbook/secret.md says.
+// TestASecretReplacedAtOnceCostsSecondsOnly: the fast way, for one that was stolen, as deploy/docs/runbooks/secret.md says.
 func TestASecretReplacedAtOnceCostsSecondsOnly(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

@@ -115,7 +115,7 @@ func Elections(all []*adminv1.Election, now time.Time) string {
 		text += fmt.Sprintf(", after a silence of %s", s.Round(10*time.Millisecond))
 	}
 	if recent >= tooMany {
-		text += ". THAT IS MANY: see \"The leader changes often\" in deploy/FAILURES.md"
+		text += ". THAT IS MANY: see \"The leader changes often\" in deploy/docs/admin/failures.md"
 	}
 	return text
 }

@@ -9,7 +9,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/replace.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/replace.md
       - alert: PontoonAllNodesDown
         expr: max by (job) (up{job=~"pontoon.*"}) == 0 or absent(up{job=~"pontoon.*"})
         for: 2m
@@ -26,26 +26,26 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Writes stop if one more node fails."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/replace.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/replace.md
       - alert: PontoonNoLeader
         expr: max by (job) (pontoon_raft_leader_known{job=~"pontoon.*"}) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "No node knows a leader, so pushes and pulls by tag fail."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/quorum.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/quorum.md
       - alert: PontoonLeaderUnstable
         expr: sum by (job) (increase(pontoon_elections_won_total{job=~"pontoon.*", cause=~"silence|late"}[30m])) >= 3
         labels: {severity: warning}
         annotations:
           summary: "The leader fell silent or was late three times or more in half an hour."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/FAILURES.md#the-leader-changes-often
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/failures.md#the-leader-changes-often
       - alert: PontoonLogDropped
         expr: sum without (level) (increase(pontoon_log_dropped_total{job=~"pontoon.*"}[10m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops lines of its log."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/FAILURES.md#nobody-reads-the-log
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/failures.md#log-output-is-blocked
 
   - name: pontoon-requests
     rules:
@@ -57,7 +57,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests get a 5xx."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/RUNBOOK.md#symptoms
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/troubleshooting.md#symptoms
       - alert: PontoonSlowPulls
         expr: |
           max by (job) (
@@ -77,21 +77,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The data disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/disk.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/disk.md
       - alert: PontoonDiskFilling
         expr: 1 - pontoon_disk_free_bytes{job=~"pontoon.*"} / pontoon_disk_size_bytes{job=~"pontoon.*"} > 0.85
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "The data disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/disk.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/disk.md
       - alert: PontoonDiskFull
         expr: pontoon_disk_level{job=~"pontoon.*"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is not ready, because its data disk is full."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/FAILURES.md#the-disk-is-full
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/failures.md#the-disk-is-full
       # The trash (held_bytes) is left out: it stays at its limit by releasing the oldest values.
       - alert: PontoonQuotaFilling
         expr: |
@@ -177,28 +177,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Snapshots cannot be taken, or old ones not removed."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/BACKUP.md#backups
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/backup.md#troubleshoot-backups
       - alert: PontoonBackupLogLags
         expr: max by (job) (pontoon_backup_log_lag_seconds{job=~"pontoon.*"}) > 60
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The backups lack the writes of the last {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/BACKUP.md#backups
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/backup.md#troubleshoot-backups
       - alert: PontoonBackupOverdue
         expr: min by (job) (pontoon_task_due{job=~"pontoon.*", task="backup"}) == 1
         for: 2h
         labels: {severity: critical}
         annotations:
           summary: "The scheduled snapshot is over two hours late."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/BACKUP.md#backups
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/backup.md#troubleshoot-backups
       - alert: PontoonCollectionOverdue
         expr: min by (job) (pontoon_task_due{job=~"pontoon.*", task="gc"}) == 1
         for: 6h
         labels: {severity: warning}
         annotations:
           summary: "Garbage collection is over six hours late."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/space.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/space.md
       - alert: PontoonRetentionOverdue
         expr: min by (job) (pontoon_task_due{job=~"pontoon.*", task="retention"}) == 1
         for: 6h
@@ -255,14 +255,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A certificate that clients see expires in {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/certificates.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/certificates.md
       - alert: PontoonNodeCertificateExpires
         expr: pontoon_cluster_certificate_expiry_seconds{job=~"pontoon.*"} < 7 * 86400
         for: 15m
         labels: {severity: critical}
         annotations:
           summary: "The certificate that {{ $labels.instance }} shows to other nodes expires in {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/certificates.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/certificates.md
 
   - name: pontoon-feeds
     rules:
@@ -300,42 +300,42 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A mirror is {{ $value | humanizeDuration }} behind."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/mirror.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/mirror.md
       - alert: PontoonMirrorHalted
         expr: max by (job) (pontoon_mirror_halted{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Nothing is copied for {{ $value }} of the mirrors."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/mirror.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/mirror.md
       - alert: PontoonMirrorFailsOnTags
         expr: max by (job) (pontoon_mirror_failed_tags{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Mirrors fail on {{ $value }} of their tags."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/mirror.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/mirror.md
       - alert: PontoonWebhookLags
         expr: max by (job) (pontoon_webhook_lag_seconds{job=~"pontoon.*"}) > 60
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "An event has waited {{ $value | humanizeDuration }} for the receiver of a webhook."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/webhook.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/webhook.md
       - alert: PontoonWebhookHalted
         expr: max by (job) (pontoon_webhook_halted{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Nothing is sent for {{ $value }} of the webhooks."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/webhook.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/webhook.md
       - alert: PontoonEventsSetAside
         expr: max by (job) (pontoon_webhook_set_aside{job=~"pontoon.*"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Webhooks have set {{ $value }} of their events aside."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/runbook/webhook.md
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/webhook.md
       - alert: PontoonScannerDown
         expr: max by (job, scanner) (1 - pontoon_scanner_up{job=~"pontoon.*"}) > 0
         for: 15m
@@ -419,4 +419,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cluster was restored, and its mirrors, webhooks, scans, retention and eviction wait."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/BACKUP.md#a-restored-cluster-is-paused
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/backup.md#a-restored-cluster-is-paused
