@@ -317,7 +317,7 @@ installs: soak-tools build ## as root: make release in two clones, go install, a
 	go test -count=1 -v -timeout 2h ./chaos -run '^TestInstalls' -binary=$(BIN)/pontoon
 
 .PHONY: runbook
-runbook: soak-tools build previous ## as root: type the commands of each page and symptom of deploy/RUNBOOK.md on a cluster
+runbook: soak-tools build previous ## as root: type the commands of each runbook and each symptom of deploy/docs/admin/troubleshooting.md on a cluster
 	$(SCRATCH) go test -count=1 -v -timeout 1h -parallel $(PARALLEL) ./chaos -run Runbook $(BINARIES)
 
 .PHONY: browser-tools
@@ -373,12 +373,12 @@ bench: servers build faults previous ## the figures of this machine, and ratios 
 		-figures.json='$(abspath $(or $(JSON),$(BIN)/bench.json))' $(PEERS)
 
 .PHONY: bench-million
-bench-million: servers build ## deploy/CAPACITY.md for each number of manifests in MILLION: reads, pushes, restart, a new node, GC, snapshot, restore (PREPARED=folder keeps the filled states)
+bench-million: servers build ## deploy/docs/reference/benchmarks.md for each number of manifests in MILLION: reads, pushes, restart, a new node, GC, snapshot, restore (PREPARED=folder keeps the filled states)
 	for n in $(MILLION); do go test -count=1 -v -timeout 3h ./chaos -run '^TestFiguresOf(ManyManifests|ForgettingAndRemembering)$$' \
 		-binary=$(BIN)/pontoon -million=$$n -prepared=$(PREPARED) || exit; done
 
 .PHONY: bench-nodes
-bench-nodes: servers build ## deploy/CAPACITY.md for 3 to 50 nodes: joins, idle cost, pushes
+bench-nodes: servers build ## deploy/docs/reference/benchmarks.md for 3 to 50 nodes: joins, idle cost, pushes
 	go test -count=1 -v -timeout 1h ./chaos -run '^TestFiguresOfManyNodes$$' -binary=$(BIN)/pontoon -figures
 
 .PHONY: drill

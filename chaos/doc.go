@@ -19,7 +19,8 @@
 //
 // # The runbook
 //
-// Each page of deploy/runbook and each symptom of deploy/RUNBOOK.md has a scenario (runbook_test.go), which types the page's
+// Each page of deploy/docs/runbooks and each symptom of deploy/docs/admin/troubleshooting.md has a scenario
+// (runbook_test.go), which types the page's
 // commands on hosts in namespaces (site_test.go). systemctl, journalctl and ssh are stand-ins there; all else is real.
 // make runbook runs them all, and needs Debian's docker-registry.
 //

@@ -105,7 +105,7 @@ func restoreAfterADisaster(s *site, p *taskPage) {
 	s.serves(1, first)
 	s.rejoin(s.hosts[1:])
 	first.says("pontoon gc status", "NOTHING IS DELETED")
-	first.must(p.quoted("pontoon gc adopt", "OLD-ID", old.Cluster.ID) + " --yes")
+	first.must(p.quoted("pontoon gc take-ownership", "OLD-ID", old.Cluster.ID) + " --yes")
 	first.says("pontoon gc status", "store ours")
 }
 
@@ -141,7 +141,7 @@ func upgradeAndGoBack(s *site, p *taskPage) {
 		h.edit(siteConfig, "\ncluster:\n", "\n"+p.quoted("trash.keep: 14d", ".", ":\n  ")+"\ncluster:\n")
 		h.must(p.command(1, "PROGRAM", pontoon(s.t)))
 	}
-	first.must("pontoon repo remove --yes " + siteRepo + " && pontoon repo restore --yes " + siteRepo)
+	first.must("pontoon repo delete --yes " + siteRepo + " && pontoon repo restore --yes " + siteRepo)
 	s.serves(3, s.hosts...)
 	first.edit(siteConfig, "\ntrash:\n  keep: 14d", "")
 	first.must("install " + *firstRelease + " /usr/local/bin/pontoon && systemctl restart pontoon")
