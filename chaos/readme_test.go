@@ -116,10 +116,12 @@ func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 				t.Fatal(err)
 			}
 			switch {
-			case strings.HasPrefix(block[1], "schedule:"):
+			case strings.HasPrefix(block[1], "schedule:"), strings.Contains(block[1], "delete_replaced:"):
 				acceptRules(t, path, "retention", "set")
 			case strings.HasPrefix(block[1], "signers:"):
 				// It names a key: TestAPlantedDefectGoesFromPushToExemption applies it.
+			case strings.HasPrefix(block[1], "gates:"):
+				acceptRules(t, path, "policy", "apply")
 			case accessSection.MatchString(block[1]):
 				acceptRules(t, path, "access", "apply")
 			case strings.HasPrefix(block[1], "rule_files:"), strings.HasPrefix(block[1], " "):
