@@ -57,3 +57,18 @@ func (t *change) provenance(old *metav1.Tag) *metav1.Provenance {
 	}
 	return &metav1.Provenance{Time: at, Relayed: given.GetRelayed(), Source: given.GetSource()}
 }
+
+// JobImport is the value of HeaderJob in the requests of an import.
+const JobImport = "import"
+
+// TagDeletionTime returns the wall time at which a tag was last deleted, or 0 if the tag exists or has no history.
+func (v *View) TagDeletionTime(repository, tag string) (int64, error) {
+	if v.tag(repository, tag) != nil {
+		return 0, v.err
+	}
+	values, _, err := v.History().Values(v.life(repository), tag, nil, 1)
+	if len(values) == 0 {
+		return 0, err
+	}
+	return values[0].GetEnded().GetWallTime(), err
+}

@@ -19,6 +19,24 @@ func (c *call) provenance() *metav1.Provenance {
 	return p
 }
 
+// placeImportAfterDeletion moves the write time of an import past the deletion of its tags. An import sends the original time,
+// and mirrors would take a tag that is deleted and imported again for older than the value that they copied before.
+func (c *call) placeImportAfterDeletion(written *metav1.Provenance, tags []string) error {
+	if written == nil || c.r.Header.Get(meta.HeaderJob) != meta.JobImport {
+		return nil
+	}
+	return c.view(false, func(v *meta.View) error {
+		for _, tag := range tags {
+			deleted, err := v.TagDeletionTime(c.name, tag)
+			if err != nil {
+				return err
+			}
+			written.Time = max(written.GetTime(), deleted+1)
+		}
+		return nil
+	})
+}
+
 // claimedPushTime returns the push time that a mirror or an import sends with a tag. It is nil for other clients, and until the
 // cluster's version allows it. Apply decides whether the caller may set it.
 func (c *call) claimedPushTime() (claim *metav1.PushTime, err error) {

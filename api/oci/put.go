@@ -49,6 +49,9 @@ func (c *call) putManifest() error {
 	if by.Envelope.PushTime, err = c.claimedPushTime(); err != nil {
 		return err
 	}
+	if err := c.placeImportAfterDeletion(by.Envelope.GetProvenance(), tags); err != nil {
+		return err
+	}
 	if err := c.pushes.Into(c.name, by).Put(c.r.Context(), parsed, tags, condition); err != nil {
 		return missingContent(err)
 	}

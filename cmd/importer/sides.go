@@ -44,7 +44,7 @@ func newRegistry(url string, t *http.Transport, login func(context.Context) (rem
 	if err != nil {
 		return nil, err
 	}
-	c = transfer.ForJob(c, "import")
+	c = transfer.ForJob(c, meta.JobImport)
 	return &registry{transfer.Remote(c), c, t.CloseIdleConnections}, nil
 }
 
