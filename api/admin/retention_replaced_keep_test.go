@@ -1,0 +1,16 @@
+package admin
+
+import "testing"
+
+func TestAnotherRuleKeepsAReplacedImageThatWasPulled(t *testing.T) {
+	a := newAttic(t)
+	index, _ := a.replace()
+	a.rules("* 'deleteReplaced':0", "cache 'keepPulled':7d", "other 'keepPulled':90d")
+	a.pull(index)
+	a.days(6)
+	a.apply(a.plan())
+	a.is("cache sig sig 7")
+	a.days(1)
+	a.apply(a.plan())
+	a.is("cache 1")
+}
