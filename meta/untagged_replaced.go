@@ -75,15 +75,14 @@ func (s *survey) replacedImages() []*replacedImage {
 
 // judgeReplaced returns a verdict for each replaced image that had a tag which a rule with delete_replaced matches.
 func (r Retention) judgeReplaced(s *survey, rules []*metav1.RetentionRule) (out []*Verdict) {
-	rules = slices.DeleteFunc(slices.Clone(rules), func(rule *metav1.RetentionRule) bool { return !deletesReplaced(rule) })
-	if len(rules) == 0 || r.v.system.GetVersion() < versionOfSafeguards || fetched(r.v.repository(s.repository)) { // a cache evicts by use
+	if !slices.ContainsFunc(rules, deletesReplaced) || r.v.system.GetVersion() < versionOfSafeguards || fetched(r.v.repository(s.repository)) { // a cache evicts by use
 		return nil
 	}
 	for _, image := range s.replacedImages() {
 		matching := slices.DeleteFunc(slices.Clone(rules), func(rule *metav1.RetentionRule) bool {
 			return !slices.ContainsFunc(image.tags, func(tag string) bool { return retention.Names(rule, tag) })
 		})
-		if !s.goOn() || len(matching) == 0 {
+		if !s.goOn() || !slices.ContainsFunc(matching, deletesReplaced) {
 			continue
 		}
 		out = append(out, &Verdict{WallTime: image.row.GetPushed().GetWallTime(), Tag: retention.Tag{
@@ -94,13 +93,14 @@ func (r Retention) judgeReplaced(s *survey, rules []*metav1.RetentionRule) (out 
 	return out
 }
 
-// replacedVerdict decides by the rules that match any former tag of the image. The longest of their periods applies.
+// replacedVerdict decides by the rules that match any former tag of the image. The longest of their periods applies, including
+// keep.pulled of a rule without delete_replaced.
 func (r Retention) replacedVerdict(repository string, image *replacedImage, rules []*metav1.RetentionRule) retention.Verdict {
 	for _, tag := range image.tags {
 		if protection := undeletable(r.v.rules, repository, tag); protection != "" {
 			return retention.Verdict{Rule: protection, Reason: "its former tag " + tag + " is protected from deletion"}
 		}
-		if !slices.ContainsFunc(rules, func(rule *metav1.RetentionRule) bool { return retention.Names(rule, tag) }) {
+		if !slices.ContainsFunc(rules, func(rule *metav1.RetentionRule) bool { return deletesReplaced(rule) && retention.Names(rule, tag) }) {
 			return retention.Verdict{Reason: "it also had the tag " + tag + ", which no rule with delete_replaced matches"}
 		}
 	}
@@ -126,7 +126,7 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 	case age < grace && (confirmed || r.v.settings().GetSparseIndexes()): // G8
 		return retention.Verdict{Reason: "a push may still need it, for up to " + units.Duration(grace)}
 	}
-	return retention.Verdict{Remove: true, Unpulled: true, Rule: rules[0].GetName(), Reason: "replaced image without a tag"}
+	return retention.Verdict{Remove: true, Unpulled: true, Rule: rules[slices.IndexFunc(rules, deletesReplaced)].GetName(), Reason: "replaced image without a tag"}
 }
 
 // expireReplaced deletes a replaced image with its platforms and attachments, if nothing has changed since it was evaluated.

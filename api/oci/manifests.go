@@ -69,7 +69,8 @@ func (c *call) getManifest() error {
 		return c.notChanged()
 	}
 	if head {
-		if tag != "" && !c.tellWritten(f) { // all that a client asks which has the image; by digest, pushers ask what they can leave out
+		// A client that has the image sends only a HEAD. Pushers send one by digest to find what they can skip, which is no pull.
+		if tag != "" && !c.tellWritten(f) || tag == "" && !c.mayPush() && len(c.r.Header[meta.HeaderWritten]) == 0 {
 			c.notePull(f.digest)
 		}
 		c.set("Content-Type", f.row.GetMediaType())
@@ -112,7 +113,7 @@ func (c *call) lookManifest(tag string, d meta.Digest, head bool) (*found, error
 		if f.gates, err = c.judgePull(v, f.digest, nil); err != nil {
 			return err
 		}
-		if tag == "" && !head && c.reporting.Load() {
+		if tag == "" && (!head || !c.mayPush()) && c.reporting.Load() {
 			if c.urgentPull, err = v.PullIsUrgent(c.name, d, time.Now().UnixNano()); err != nil {
 				return err
 			}
