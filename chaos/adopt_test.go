@@ -112,7 +112,7 @@ func (n *node) adopts(flags string, words ...string) {
 	}
 }
 
-// TestWhatDistributionWroteIsAdopted goes the way of deploy/ADOPT.md. Beside distribution 3 the cluster keeps its own layers in
+// TestWhatDistributionWroteIsAdopted follows deploy/docs/admin/import-in-place.md. Beside distribution 3 the cluster keeps its own layers in
 // the same place.
 func TestWhatDistributionWroteIsAdopted(t *testing.T) {
 	t.Parallel()

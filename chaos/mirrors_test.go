@@ -194,7 +194,7 @@ func TestAMirrorPushesUnderKills(t *testing.T) {
 		d := newDeployment(t, newBucket(t), options{quiet: true, extra: openToLoopback})
 		door, same := at(d.url()), strings.NewReplacer()
 		m.fill(door, "team", true)
-		page := strings.Split(strings.NewReplacer("https://standby.example.com", o.url(), "'", "").Replace(strings.Join(readPage(t, "../deploy/MIRRORS.md").commands, "\n")), "\n")
+		page := strings.Split(strings.NewReplacer("https://standby.example.com", o.url(), "'", "").Replace(strings.Join(readPage(t, "../deploy/docs/admin/replication.md").commands, "\n")), "\n")
 		typed := func(line int, more ...string) string {
 			return d.nodes[0].operate(append(strings.Fields(page[line])[1:], more...)...)
 		}

@@ -40,8 +40,8 @@ func TestAPlantedDefectGoesFromPushToExemption(t *testing.T) {
 	ctx, scanner, in := t.Context(), newStandIn(t, plantedDefect()), newInbox(t, func(string) int { return http.StatusOK })
 	d := newDeployment(t, newDirectory(t), options{quiet: true, drain: "0s", extra: scanner.settings()})
 	n, door := d.others(d.leader(time.Minute))[0], at(d.url())
-	q, page := newQuill(t), readPage(t, "../deploy/VERDICTS.md")
-	n.setVerdicts(strings.NewReplacer("cosign.pub", q.public, "    grace: 7d\n", "").Replace(yamlBlock.FindStringSubmatch(page.text)[1]))
+	q, page := newQuill(t), readPage(t, "../deploy/docs/admin/policies.md")
+	n.setVerdicts(strings.NewReplacer("cosign.pub", q.public, "name: vulnerabilities", "name: sound").Replace(yamlBlock.FindStringSubmatch(page.text)[1]))
 	n.operate("webhook", "create", "team/events", in.URL+"/events", "--action", "finding")
 	n.operate("webhook", "create", "team/harbor", in.URL+"/harbor", "--action", "finding.new", "--format", "harbor")
 	n.ends(2, strings.Fields("webhook create team/old "+in.URL+" --action finding --format distribution"), "expected for the format distribution")
@@ -76,7 +76,7 @@ func TestAPlantedDefectGoesFromPushToExemption(t *testing.T) {
 		t.Fatalf("the promotion that waited while the leader died: %v", err)
 	}
 
-	n.ends(4, typed("verdict explain"), "by release", "GO-2026-0001  critical  example.com/leaky  v1.0.0   v1.0.1", "pontoon verdict exempt GO-2026-0001 team/app")
+	n.ends(4, typed("policy explain"), "by release", "GO-2026-0001  critical  example.com/leaky  v1.0.0   v1.0.1", "pontoon verdict exempt GO-2026-0001 team/app")
 	n.ends(1, typed("promote"), "GO-2026-0001 (critical) in example.com/leaky v1.0.0, fixed in v1.0.1")
 	n.ends(0, strings.Fields("verdict list --id GO-2026-0001"), "team/app:dev-7", "1 critical")
 	n.ends(0, strings.Fields("events --action finding"), `1 new by govulncheck, the worst "GO-2026-0001"`)
@@ -84,9 +84,9 @@ func TestAPlantedDefectGoesFromPushToExemption(t *testing.T) {
 	in.await(t, "/harbor", `"severity":"Critical".*"summary":{"fixable":1,"summary":{"Critical":1},"total":1}.*"type":"SCANNING_COMPLETED"`)
 	n.replies(http.StatusNotFound, "/v2/team/app/manifests/prod-7")
 
-	n.ends(0, typed("verdict exempt"))
+	n.ends(0, typed("vulnerability exemption create"))
 	n = d.loseLeader()
-	n.ends(0, typed("verdict explain"), "exempt: go-2026-0001")
+	n.ends(0, typed("policy explain"), "exempt: go-2026-0001")
 	n.ends(0, typed("promote"))
 
 	// The database learns of another defect. What runs is pulled with a warning, and the next tag does not move.
@@ -111,7 +111,7 @@ func TestAPlantedDefectGoesFromPushToExemption(t *testing.T) {
 
 // ofVerdicts says whether TestTheAlertsOfVerdictsFireAndClear has the cause of an alert.
 func ofVerdicts(r alertRule) bool {
-	return strings.Contains(r.Annotations["runbook_url"], "VERDICTS.md")
+	return strings.Contains(r.Annotations["runbook_url"], "admin/policies.md")
 }
 
 // TestTheAlertsOfVerdictsFireAndClear in a real Prometheus.

@@ -1,4 +1,4 @@
-# Pins what the pods of this cluster run; see LIFECYCLE.md. Put your registry in place of registry.example.com, then:
+# Pins what the pods of this cluster run; see docs/admin/trash.md. Put your registry in place of registry.example.com, then:
 #
 #   pontoon robot create pins --role pinner --repositories '**' > secret
 #   kubectl create namespace pontoon     # unless it is there

@@ -102,7 +102,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Project {{ $labels.project }} is at {{ $value | humanizePercentage }} of its quota ({{ $labels.resource }})."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/LIFECYCLE.md#quotas
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/quotas.md#free-space-in-a-full-project
       - alert: PontoonQuotaFilling
         expr: |
           max by (job, project, resource) (
@@ -112,13 +112,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Project {{ $labels.project }} is at {{ $value | humanizePercentage }} of its quota ({{ $labels.resource }})."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/LIFECYCLE.md#quotas
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/quotas.md#free-space-in-a-full-project
       - alert: PontoonQuotaRefuses
         expr: sum by (job) (increase(pontoon_quota_refusals_total{job=~"pontoon.*"}[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: "A quota refused a push. The audit trail says whose."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/LIFECYCLE.md#quotas
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/quotas.md#free-space-in-a-full-project
       - alert: PontoonStoreDown
         expr: sum by (job) (pontoon_storage_breaker_open{job=~"pontoon.*", driver!="backup"}) > 0
         for: 2m
@@ -205,14 +205,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Retention is over six hours late. See the leader's log."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/LIFECYCLE.md#retention
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/retention.md#approve-a-large-deletion
       - alert: PontoonRetentionWaits
         expr: max by (job) (pontoon_retention_waiting{job=~"pontoon.*"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Retention waits for somebody to approve a plan."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/LIFECYCLE.md#retention
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/retention.md#approve-a-large-deletion
 
   - name: pontoon-access
     rules:
@@ -293,7 +293,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not get what it asks the upstream of a proxy for."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/PROXY.md#when-an-upstream-fails
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/pull-through-cache.md#troubleshooting
       - alert: PontoonMirrorLags
         expr: max by (job) (pontoon_mirror_lag_seconds{job=~"pontoon.*"}) > 60
         for: 15m
@@ -342,77 +342,77 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The scanner {{ $labels.scanner }} does not answer, and gates let new images pass."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/policies.md#alerts
       - alert: PontoonScannerDatabaseOld
         expr: max by (job) (pontoon_verdict_old_databases{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The databases of {{ $value }} of the scanners are old."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/policies.md#alerts
       - alert: PontoonScannerDegraded
         expr: max by (job, scanner) (pontoon_scanner_degraded{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The scanner {{ $labels.scanner }} is too old or has a problem with its database."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/SCANNERS.md#alerts
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/vulnerability-scanning.md#alerts
       - alert: PontoonScansFail
         expr: max by (job, scanner) (pontoon_scan_failing_images{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The scanner {{ $labels.scanner }} fails to scan {{ $value }} of the images."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/SCANNERS.md#alerts
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/vulnerability-scanning.md#alerts
       - alert: PontoonVEXUnreadable
         expr: max by (job, scanner) (pontoon_scan_unreadable_vex_images{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "A VEX document of {{ $value }} of the images cannot be read."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/SCANNERS.md#alerts
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/vulnerability-scanning.md#alerts
       - alert: PontoonGateWithoutScanner
         expr: max by (job) (pontoon_verdict_unwatched_gates{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "No scanner is for the repositories of {{ $value }} of the gates."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/policies.md#alerts
       - alert: PontoonImagesUnscanned
         expr: max by (job) (pontoon_verdict_platforms{job=~"pontoon.*", scan="unscanned"}) / max by (job) (sum by (job, instance) (pontoon_verdict_platforms{job=~"pontoon.*"})) > 0.1
         for: 6h
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the tagged images are not scanned."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/policies.md#alerts
       - alert: PontoonUnsignedImages
         expr: max by (job) (pontoon_verdict_failing_tags{job=~"pontoon.*", kind="require"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The images of {{ $value }} of the tags lack a signature that the policy requires."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/policies.md#alerts
       - alert: PontoonVulnerableImages
         expr: max by (job) (pontoon_verdict_failing_tags{job=~"pontoon.*", kind="gate"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The images of {{ $value }} of the tags have findings that count at their gate."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/policies.md#alerts
       - alert: PontoonSignaturesUnreadable
         expr: max by (job) (pontoon_examinations_failing{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The signatures of {{ $value }} of the images cannot be read."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/VERDICTS.md#alerts
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/policies.md#alerts
       - alert: PontoonRemoteLocked
         expr: max by (job) (pontoon_remotes_locked{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The passwords of {{ $value }} of the remotes must be given again."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/REMOTES.md#passwords
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/remotes.md#passwords
       - alert: PontoonPausedSinceRestore
         expr: max by (job) (pontoon_restore_paused{job=~"pontoon.*"}) > 0
         for: 15m
