@@ -151,7 +151,7 @@ func TestRefusedPushesDoNotFillTheQuota(t *testing.T) {
 	r.putManifest("team/a", "v", r.image("team/a", nil, content("first", 700)))
 	for i := range 6 { // at the manifest, and at the second layer
 		layer := func(name string, size int) []byte { return content(fmt.Sprint(name, i), size) }
-		r.denied(r.offer("team/a", "w", r.image("team/a", nil, layer("a", 200), layer("b", 200))), 403, " manifest remove")
+		r.denied(r.offer("team/a", "w", r.image("team/a", nil, layer("a", 200), layer("b", 200))), 403, " manifest prune")
 		r.want(r.sendLayer("PUT", layer("c", 300), true), 201)
 		r.denied(r.sendLayer("PATCH", layer("d", 400), false), 403, byQuota)
 		if s := r.team(); s.Unnamed != 0 {
