@@ -39,6 +39,7 @@ require (
 	github.com/sigstore/sigstore-go v1.3.0 // keyless signatures: logs, timestamps, trusted roots. Hold at v1.3.0: v1.4 wants Go 1.27
 	github.com/sony/gobreaker/v2 v2.4.0 // the breaker before the store: small, no dependencies, calls of two steps
 	github.com/spf13/cobra v1.10.2 // the command line: help, completion, flags as people know them
+	github.com/spf13/pflag v1.0.10 // the flags of cobra, for their aliases
 	github.com/veraison/go-cose v1.3.0 // signatures of notation: the keys in a COSE envelope, bounded before its library computes with them
 	go.etcd.io/bbolt v1.5.0 // options of the log's file
 	go.uber.org/goleak v1.3.0 // tests: no goroutine is left behind
@@ -169,7 +170,6 @@ require (
 	github.com/sigstore/sigstore v1.10.8 // indirect
 	github.com/sigstore/timestamp-authority/v2 v2.1.3 // indirect
 	github.com/sirupsen/logrus v1.9.4 // indirect
-	github.com/spf13/pflag v1.0.10 // indirect
 	github.com/stretchr/objx v0.5.3 // indirect
 	github.com/stretchr/testify v1.12.1 // indirect
 	github.com/theupdateframework/go-tuf v0.7.0 // indirect

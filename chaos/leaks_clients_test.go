@@ -110,7 +110,7 @@ func (s *stakeout) pasteIntoRequests() {
 }
 
 func (s *stakeout) pasteIntoCommands() {
-	s.typed("unknown verb", "token", s.token.password)
+	s.typed("unknown command", "token", s.token.password)
 	s.typed("pontoon: ", "robot", "rotate", s.robot.password)
 	s.typed("got a secret", "token", "create", "--user", s.robot.password, "--role", "viewer", "--repositories", "**")
 	s.typed("pontoon: ", "user", "disable", s.token.password)

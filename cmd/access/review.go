@@ -122,7 +122,7 @@ func (p Program) check() *cobra.Command {
 
 func (p Program) verbs() *cobra.Command {
 	return &cobra.Command{
-		Use: "verbs PATTERN", Short: "List what you may do with a repository, or with all that a pattern matches",
+		Use: "permissions PATTERN", Aliases: []string{"verbs"}, Short: "List what you may do with a repository, or with all that a pattern matches",
 		Example: "  pontoon --registry registry.example.com access verbs 'payments/**'",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -148,8 +148,8 @@ func (p Program) origin(g *adminv1.GroupOrigin, rule string) string {
 
 func (p Program) who() *cobra.Command {
 	return &cobra.Command{
-		Use: "who REPOSITORY[:TAG]", Short: "List everybody who may do something with a repository or tag",
-		Example: "  pontoon access who payments/api:v2",
+		Use: "subjects REPOSITORY[:TAG]", Aliases: []string{"who"}, Short: "List everybody who may do something with a repository or tag",
+		Example: "  pontoon access subjects payments/api:v2",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			repository, tag, err := p.target(cmd, args[0])

@@ -141,8 +141,8 @@ func (p Program) robotRevoke() *cobra.Command {
 func (p Program) robotRemove() *cobra.Command {
 	var c verb.Consent
 	cmd := &cobra.Command{
-		Use: "remove NAME", Short: "Take a robot out of all rules, and forget its secrets for good",
-		Example: "  pontoon robot remove ci --dry-run\n  pontoon robot remove ci --yes",
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Take a robot out of all rules, and forget its secrets for good",
+		Example: "  pontoon robot delete ci --dry-run\n  pontoon robot delete ci --yes",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return p.change(cmd, c, func(revision *uint64, dry bool) (*adminv1.PolicyChange, error) {

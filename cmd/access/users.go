@@ -126,10 +126,10 @@ func (p Program) userList() *cobra.Command {
 
 func (p Program) userForget() *cobra.Command {
 	return &cobra.Command{
-		Use: "forget NAME", Short: "Free the name of a user from LDAP or OIDC, and remove their tokens",
+		Use: "delete NAME", Aliases: []string{"forget"}, Short: "Free the name of a user from LDAP or OIDC, and remove their tokens",
 		Long: "Free the name of a user from LDAP or OIDC, and remove their tokens. Whoever logs in under it next has what the rules give\n" +
 			"that name. To keep somebody out, use `pontoon user disable`.",
-		Example: "  pontoon user forget ann@example.com",
+		Example: "  pontoon user delete ann@example.com",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			subject := policy.KindUser + strings.TrimPrefix(args[0], policy.KindUser)

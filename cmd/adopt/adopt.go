@@ -30,11 +30,11 @@ const tellEvery = 5 * time.Second
 func Verb(p Program) *cobra.Command {
 	req := &adminv1.AdoptRequest{}
 	cmd := &cobra.Command{
-		Use: "adopt STORE", Short: "Take over the images in distribution's bucket or directory, without copying layers",
+		Use: "in-place STORE", Aliases: []string{"adopt"}, Short: "Take over the images in distribution's bucket or directory, without copying layers",
 		Long: "Take over the images in distribution's own bucket or directory, which is named under the setting stores. No layer is\n" +
 			"copied, and nothing is written there. Run it while the old registry serves, and once more while that is read-only: a\n" +
 			"further pass writes only what has changed, and undoes no push to this registry. Repeat a pass that was cut.",
-		Example: "  pontoon import adopt old --dry-run\n  pontoon import adopt old\n  pontoon import adopt old --harbor harbor",
+		Example: "  pontoon import in-place old --dry-run\n  pontoon import in-place old\n  pontoon import in-place old --harbor harbor",
 		Args:    p.Exactly(1), PreRunE: p.Filled("repositories", "harbor"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Store = args[0]
@@ -45,7 +45,8 @@ func Verb(p Program) *cobra.Command {
 	cmd.Flags().StringVar(&req.Repositories, "repositories", "", "only those of this `pattern`, such as 'team/**'")
 	cmd.Flags().StringVar(&req.Harbor, "harbor", "", "the store is Harbor's: take artifacts and tags from the API of this `remote`")
 	cmd.Flags().BoolVar(&req.WithoutTags, "without-tags", false, "go on although the store has no tag at all")
-	cmd.Flags().BoolVar(&req.Again, "again", false, "bring back what was adopted before and has been deleted here")
+	cmd.Flags().BoolVar(&req.Again, "reimport-deleted", false, "bring back what was adopted before and has been deleted here")
+	verb.FlagAlias(cmd, "again", "reimport-deleted")
 	return cmd
 }
 

@@ -146,9 +146,9 @@ const day = 24 * time.Hour
 
 func (p Program) keep() *cobra.Command {
 	return &cobra.Command{
-		Use: "keep [DAYS]", Short: "Show or set for how long all nodes keep their audit trail",
+		Use: "retention [DAYS]", Aliases: []string{"keep"}, Short: "Show or set for how long all nodes keep their audit trail",
 		Long:    "A change is recorded in the trail. A longer time counts at once, a shorter one after a week.",
-		Example: "  pontoon audit keep\n  pontoon audit keep 400d",
+		Example: "  pontoon audit retention\n  pontoon audit retention 400d",
 		Args:    p.atMost(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var set *adminv1.SetAuditRetentionRequest

@@ -25,7 +25,7 @@ func (p Program) search() *cobra.Command {
 		Long: "Shows the records that match all filters, oldest first, with times in UTC. With -o json each is one line.\n" +
 			"If a node or a file could not be read, it is named at the end, and the exit code is 5.",
 		Example: "  pontoon audit --repository payments/api --tag v1.4 --action delete\n" +
-			"  pontoon audit --who robot:payments-ci --since 30d\n" +
+			"  pontoon audit --actor robot:payments-ci --since 30d\n" +
 			"  pontoon audit --action login --outcome refused --since 1h",
 		Args: p.atMost(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -60,7 +60,8 @@ func (p Program) search() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.Var(once{&q.User}, "who", "a `NAME`, with or without its kind: ann, robot:ci, anonymous")
+	f.Var(once{&q.User}, "actor", "a `NAME`, with or without its kind: ann, robot:ci, anonymous")
+	verb.FlagAlias(cmd, "who", "actor")
 	f.Var(once{&q.Repository}, "repository", "a `NAME`, or a pattern such as payments/**")
 	f.Var(once{&q.Tag}, "tag", "a `TAG`, or a pattern such as v*")
 	f.Var(once{&q.Action}, "action", "an `ACTION` such as tag.delete, or a half of one: delete, push, pull, tag, secret, login")

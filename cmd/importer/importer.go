@@ -77,7 +77,8 @@ func (p Program) command(cmd *cobra.Command, o *options) *cobra.Command {
 	flags.BoolVar(&o.overwrite, "overwrite", false, "move tags that name another image here")
 	flags.BoolVar(&o.dry, "dry-run", false, "show what would be copied, and change nothing")
 	flags.IntVar(&o.parallel, "parallel", 8, "how many images, and how many layers, are copied at once")
-	flags.Var(verb.Duration(&o.patience, time.Minute), "patience", "how long to wait for a side that is down or limits its callers")
+	flags.Var(verb.Duration(&o.patience, time.Minute), "retry-timeout", "how long to wait for a side that is down or limits its callers")
+	verb.FlagAlias(cmd, "patience", "retry-timeout")
 	return cmd
 }
 

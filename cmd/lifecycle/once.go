@@ -49,7 +49,7 @@ func (p Program) onceRule(cmd *cobra.Command, pattern, age string) (_ *metav1.Re
 	if repositories == "" || tags == "" {
 		return nil, p.Usage(cmd, "got %q, expected REPOSITORIES:TAGS, as in 'team/**:dev-*' or 'team/app:*'", pattern)
 	}
-	if cmd.Flags().Changed("for-ever") || cmd.Flags().Changed("if-digest") {
+	if cmd.Flags().Changed("permanent") || cmd.Flags().Changed("if-digest") {
 		return nil, p.Usage(cmd, "--for-ever and --if-digest are for one tag, without a pattern or an age")
 	}
 	var after time.Duration

@@ -16,16 +16,21 @@ import (
 const nameUsage = "tells your pins of one image apart, such as a cluster or a ticket"
 
 func (p Program) pin() *cobra.Command {
+	return oldForm{p.pinCreate()}.attach(p.Group("pin", "Protect images from deletion for a limited time",
+		verb.Replaces("pin IMAGE", p.pinCreate()), p.pinList(), p.pinRemove(), p.pinKubernetes()))
+}
+
+func (p Program) pinCreate() *cobra.Command {
 	var span, until string
 	req := &adminv1.SetPinRequest{}
 	cmd := &cobra.Command{
-		Use: "pin " + byTag + "|" + byDigest, Short: "Keep an image from being deleted, for a time",
+		Use: "create " + byTag + "|" + byDigest, Short: "Keep an image from being deleted, for a time",
 		Long: "Keep an image from being deleted by anybody, for 400 days at most. A tag stands for the image that it names now, and\n" +
 			"may still move. Pinning again under the same name sets a new end.",
-		Example: "  pontoon pin team/app:v1 --for 30d\n  pontoon pin team/app@sha256:... --until 2027-03-01 --name audit",
+		Example: "  pontoon pin create team/app:v1 --for 30d\n  pontoon pin create team/app@sha256:... --until 2027-03-01 --name audit",
 		Args:    p.between(1, 1), PreRunE: p.Filled("for", "until", "name"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.Ttl, err = p.lifetime(cmd, span, until); err != nil {
+			if req.Ttl, err = p.lifetime(cmd, "pin", span, until); err != nil {
 				return err
 			}
 			return p.setPin(cmd, args[0], req)
@@ -34,13 +39,12 @@ func (p Program) pin() *cobra.Command {
 	cmd.Flags().StringVar(&span, "for", "", "how long, such as 30d or 12h")
 	cmd.Flags().StringVar(&until, "until", "", "a day or a time, local unless it has a zone")
 	cmd.Flags().StringVar(&req.Name, "name", "manual", nameUsage)
-	cmd.AddCommand(p.pinList(), p.pinRemove(), p.pinKubernetes())
 	return cmd
 }
 
-func (p Program) lifetime(cmd *cobra.Command, span, until string) (*durationpb.Duration, error) {
+func (p Program) lifetime(cmd *cobra.Command, noun, span, until string) (*durationpb.Duration, error) {
 	if (span == "") == (until == "") {
-		return nil, p.Usage(cmd, "a %s has an end: expected either --for or --until", cmd.Name())
+		return nil, p.Usage(cmd, "a %s has an end: expected either --for or --until", noun)
 	}
 	if ttl, err := config.ParseDuration(span); err == nil && ttl > 0 {
 		verb.WarnOfMinutes(cmd.ErrOrStderr(), "for", span)
@@ -77,8 +81,8 @@ func (p Program) setPin(cmd *cobra.Command, image string, req *adminv1.SetPinReq
 func (p Program) pinRemove() *cobra.Command {
 	req := &adminv1.SetPinRequest{}
 	cmd := &cobra.Command{
-		Use: "remove " + byTag + "|" + byDigest, Short: "End your pin of an image, or everybody's",
-		Example: "  pontoon pin remove team/app:v1\n  pontoon pin remove team/app@sha256:... --all",
+		Use: "delete " + byTag + "|" + byDigest, Aliases: []string{"remove"}, Short: "End your pin of an image, or everybody's",
+		Example: "  pontoon pin delete team/app:v1\n  pontoon pin delete team/app@sha256:... --all",
 		Args:    p.between(1, 1), PreRunE: p.Filled("name"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if req.GetEndAll() && cmd.Flags().Changed("name") {

@@ -42,7 +42,7 @@ func (p Program) pinKubernetes() *cobra.Command {
 			"  pontoon --registry registry.example.com pin kubernetes --name production",
 		Args: p.between(0, 1), PreRunE: p.Filled("host", "name", "for"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ttl, err := p.lifetime(cmd, k.span, "")
+			ttl, err := p.lifetime(cmd, "pin", k.span, "")
 			if err := cmp.Or(err, k.hosts(cmd)); err != nil {
 				return err
 			}

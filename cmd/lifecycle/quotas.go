@@ -19,10 +19,10 @@ import (
 func (p Program) quotaSet() *cobra.Command {
 	size, tags, held, unnamed := limit{bytes: true}, limit{}, limit{bytes: true}, limit{bytes: true}
 	cmd := &cobra.Command{
-		Use: "set PROJECT", Short: "Set limits of a project, or with '*' of each that has none of its own",
+		Use: "update PROJECT", Aliases: []string{"set"}, Short: "Set limits of a project, or with '*' of each that has none of its own",
 		Long: "Set limits of a project, or with '*' of each that has none of its own. Limits that are not given stay as they are,\n" +
 			"also those that the project had from '*'. 0 or none lifts one.",
-		Example: "  pontoon quota set team --bytes 500GiB --held 100GiB\n  pontoon quota set '*' --tags 10000",
+		Example: "  pontoon quota update team --bytes 500GiB --trash 100GiB\n  pontoon quota update '*' --tags 10000",
 		Args:    p.between(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !size.given && !tags.given && !held.given && !unnamed.given {
@@ -40,15 +40,17 @@ func (p Program) quotaSet() *cobra.Command {
 	}
 	cmd.Flags().Var(&size, "bytes", "the `SIZE` of what its manifests need, such as 500GiB or 1.5TB")
 	cmd.Flags().Var(&tags, "tags", "the `NUMBER` of its tags")
-	cmd.Flags().Var(&held, "held", "the `SIZE` of its trash; beyond it the oldest values of moved tags are released")
-	cmd.Flags().Var(&unnamed, "unnamed", "the `SIZE` of uploads that no manifest names yet; without it, twice --bytes")
+	cmd.Flags().Var(&held, "trash", "the `SIZE` of its trash; beyond it the oldest values of moved tags are released")
+	verb.FlagAlias(cmd, "held", "trash")
+	cmd.Flags().Var(&unnamed, "unreferenced", "the `SIZE` of uploads that no manifest names yet; without it, twice --bytes")
+	verb.FlagAlias(cmd, "unnamed", "unreferenced")
 	return cmd
 }
 
 func (p Program) quotaRemove() *cobra.Command {
 	return &cobra.Command{
-		Use: "remove PROJECT", Short: "Remove a project's own quota; that of '*' counts then",
-		Example: "  pontoon quota remove team",
+		Use: "delete PROJECT", Aliases: []string{"remove"}, Short: "Remove a project's own quota; that of '*' counts then",
+		Example: "  pontoon quota delete team",
 		Args:    p.between(1, 1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return p.setQuota(cmd, args[0], false, nil) },
 	}

@@ -34,7 +34,7 @@ const restoreHelp = "\n\nSignatures and SBOMs come back with their image. A tag 
 func (p Program) TagRestore() *cobra.Command {
 	r := &restoring{Program: p}
 	cmd := r.ofReference(byTag, "Give a tag its last value again, or an earlier one",
-		"  pontoon tag restore team/app:v1\n  pontoon tag restore team/app:latest --to 2h --move")
+		"  pontoon tag restore team/app:v1\n  pontoon tag restore team/app:latest --to 2h --overwrite")
 	cmd.Flags().Var(moment{&r.req}, "to", toUsage)
 	cmd.Flags().StringVar(&r.req.Digest, "digest", "", "the value with this digest")
 	cmd.PreRunE = p.Filled("digest")
@@ -90,7 +90,8 @@ func (r *restoring) ofReference(form, short, example string) *cobra.Command {
 func (r *restoring) complete(cmd *cobra.Command) *cobra.Command {
 	cmd.Long = cmd.Short + "." + restoreHelp
 	r.consent.Flags(cmd)
-	cmd.Flags().BoolVar(&r.req.Move, "move", false, "also move tags back that name something else now")
+	cmd.Flags().BoolVar(&r.req.Move, "overwrite", false, "also move tags back that name something else now")
+	verb.FlagAlias(cmd, "move", "overwrite")
 	return cmd
 }
 

@@ -78,13 +78,13 @@ func (p Program) set() *cobra.Command {
 	var c verb.Consent
 	var project string
 	cmd := &cobra.Command{
-		Use: "set FILE", Short: "Make the rules what a file says, after showing the difference and what they would remove",
+		Use: "update FILE", Aliases: []string{"set"}, Short: "Make the rules what a file says, after showing the difference and what they would remove",
 		Long: "Make the rules what a file says, as far as you administer their repositories. FILE may be - for standard input.\n" +
 			"This removes no tag: the schedule does, or `pontoon retention apply`. A tag goes if a rule deletes it and none keeps it.\n\n" +
 			"  schedule: \"0 3 * * *\"\n  rules:\n    - name: dev\n      repositories: team/**\n      tags: dev-*\n" +
 			"      keep: {newest: 5, pulled: 3d}     # or always; also last_pulled, pushed, count: images\n" +
 			"      delete: {after: 7d}               # or now\n\nExit code 4: the rules have changed since the preview.",
-		Example: "  pontoon retention set retention.yml --dry-run\n  pontoon retention set harbor.json --project team",
+		Example: "  pontoon retention update retention.yml --dry-run\n  pontoon retention update harbor.json --project team",
 		Args:    p.between(1, 1), PreRunE: p.Filled("project"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d, err := p.draft(cmd, args[0], project)

@@ -22,10 +22,10 @@ func (p Program) apply() *cobra.Command {
 	var c verb.Consent
 	var path string
 	cmd := &cobra.Command{
-		Use: "apply [PATTERN]", Short: "Show a plan, ask, and remove its tags",
+		Use: "run [PATTERN]", Aliases: []string{"apply"}, Short: "Show a plan, ask, and remove its tags",
 		Long: "Show a plan, ask, and remove those of its tags that the present rules remove too and that nobody has written since.\n\n" +
 			"This is also the approval that a schedule may wait for, even if the plan removes nothing.",
-		Example: "  pontoon retention apply 'team/**'\n  pontoon retention apply --plan plan.json --yes",
+		Example: "  pontoon retention run 'team/**'\n  pontoon retention run --plan plan.json --yes",
 		Args:    p.between(0, 1), PreRunE: p.Filled("plan"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			var res *plan
@@ -117,8 +117,8 @@ func parts(verdicts []*adminv1.Verdict) (out []*adminv1.ApplyRetentionRequest) {
 
 func (p Program) runs() *cobra.Command {
 	return &cobra.Command{
-		Use: "runs", Short: "List the runs, the last first",
-		Example: "  pontoon retention runs",
+		Use: "history", Aliases: []string{"runs"}, Short: "List the runs, the last first",
+		Example: "  pontoon retention history",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			now, err := p.retention(cmd)

@@ -119,7 +119,8 @@ func (p Program) Fate() *Fate { return &Fate{p: p} }
 
 // Flag gives --for-ever to the verb.
 func (f *Fate) Flag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.ForEver, "for-ever", false, "past the trash, so that it cannot be restored; for admins")
+	cmd.Flags().BoolVar(&f.ForEver, "permanent", false, "past the trash, so that it cannot be restored; for admins")
+	verb.FlagAlias(cmd, "for-ever", "permanent")
 }
 
 // Describe says when the bytes go, or until when the command undo brings them back.

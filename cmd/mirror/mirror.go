@@ -26,7 +26,7 @@ type Program struct {
 
 // Verb builds the group.
 func Verb(p Program) *cobra.Command {
-	return p.Group("mirror", "Replicate images to and from other registries", p.create(), p.status(), p.run(), p.verify(),
+	return p.Group("mirror", "Replicate images to and from other registries", p.create(), p.status(), p.show(), p.run(), p.verify(),
 		p.switcher("pause", "Let a mirror copy nothing; its events wait", metav1.Steering_STEERING_PAUSE),
 		p.switcher("resume", "Let a paused mirror go on where it was", metav1.Steering_STEERING_RESUME),
 		p.forget(), p.remove())
@@ -104,9 +104,9 @@ func (p Program) agreed(cmd *cobra.Command, consent verb.Consent, name, what str
 func (p Program) forget() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "forget NAME", Short: "Stop trying the tags and deletions that a mirror fails on",
+		Use: "clear-failures NAME", Aliases: []string{"forget"}, Short: "Stop trying the tags and deletions that a mirror fails on",
 		Long:    "Stop trying the tags and deletions that a mirror fails on. The next run meets the tags again, unless they are gone.",
-		Example: "  pontoon mirror forget team/dr", Args: p.named,
+		Example: "  pontoon mirror clear-failures team/dr", Args: p.named,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if yes, err := p.agreed(cmd, consent, args[0], "forget what this mirror fails on"); !yes {
 				return err
@@ -125,8 +125,8 @@ func (p Program) forget() *cobra.Command {
 func (p Program) remove() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "remove NAME", Short: "Remove a mirror; the images stay on both sides",
-		Example: "  pontoon mirror remove team/dr", Args: p.named,
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Remove a mirror; the images stay on both sides",
+		Example: "  pontoon mirror delete team/dr", Args: p.named,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if yes, err := p.agreed(cmd, consent, args[0], "remove this mirror; the images stay on both sides"); !yes {
 				return err

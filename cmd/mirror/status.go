@@ -15,10 +15,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+func (p Program) show() *cobra.Command {
+	return verb.Replaces("mirror status NAME", &cobra.Command{
+		Use: "show NAME", Short: "Show a mirror with its rule, progress and failures",
+		Example: "  pontoon mirror show team/dr -o json", Args: p.named, RunE: p.status().RunE,
+	})
+}
+
+// status builds the list command. As released, it also accepts a name, and then does the same as show.
 func (p Program) status() *cobra.Command {
 	return &cobra.Command{
-		Use: "status [NAME]", Aliases: []string{"list"}, Short: "Show how far behind each mirror is, or one with its rule and what it fails on",
-		Example: "  pontoon mirror status\n  pontoon mirror status team/dr -o json",
+		Use: "list", Aliases: []string{"status"}, Short: "List mirrors with their state and lag",
+		Example: "  pontoon mirror list",
 		Args:    func(cmd *cobra.Command, args []string) error { return p.Exactly(min(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			res, err := call(cmd, p, client.ListMirrors, &adminv1.ListMirrorsRequest{Name: cmp.Or(args...)})

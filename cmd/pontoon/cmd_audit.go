@@ -11,7 +11,7 @@ import (
 )
 
 func newAudit(a *app) *cobra.Command {
-	return audit.Verb(audit.Program{
+	cmd := audit.Verb(audit.Program{
 		Dial: func(ctx context.Context) (adminv1connect.AuditServiceClient, error) {
 			c, err := a.dial(ctx)
 			if err != nil {
@@ -21,6 +21,15 @@ func newAudit(a *app) *cobra.Command {
 		},
 		CallTime: callTime, JSON: a.json, Show: a.show, Usage: usage,
 	})
+	// audit runs a search and has subcommands too, so an argument is a misspelled subcommand.
+	cmd.SuggestionsMinimumDistance = 2
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return unknownVerb(cmd, args)
+		}
+		return nil
+	}
+	return cmd
 }
 
 func newEvents(a *app) *cobra.Command {

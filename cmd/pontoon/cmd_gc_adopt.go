@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -14,7 +15,7 @@ func newGCAdopt(a *app) *cobra.Command {
 	var d destructive
 	req := &adminv1.AdoptStoreRequest{}
 	cmd := &cobra.Command{
-		Use: "adopt", Short: "Take the owner mark of the store, so that this cluster deletes from it",
+		Use: "take-ownership", Aliases: []string{"adopt"}, Short: "Take the owner mark of the store, so that this cluster deletes from it",
 		Long: "Only the cluster that has the store's owner mark deletes from it. A restored cluster serves and pushes without the mark\n" +
 			"and deletes nothing, so a restore beside a running cluster costs that one nothing. When the old cluster is gone for\n" +
 			"good, take the mark from it here, naming it; it deletes nothing from then on, even if it comes back.\n\n" +
@@ -25,8 +26,8 @@ func newGCAdopt(a *app) *cobra.Command {
 			"What the old cluster wrote stays even then, also what is deleted here: it may live, and need it. --forget-epoch E is for\n" +
 			"one that is gone. It lets go what lies under the epoch E and is deleted here, and deletes what this cluster never knew:\n" +
 			"what the old one was sent after the point of the restore. There is no way back from that.",
-		Example: "  pontoon gc adopt --from 5a0c1f1e2d3b4a59 --dry-run\n  pontoon gc adopt --from 5a0c1f1e2d3b4a59 --yes\n" +
-			"  pontoon gc adopt --forget-epoch 6f1c2b3a --yes       # later, when nothing of the old cluster is missed",
+		Example: "  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --dry-run\n  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --yes\n" +
+			"  pontoon gc take-ownership --delete-epoch 6f1c2b3a --yes       # later, when nothing of the old cluster is missed",
 		Args: exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := a.dial(cmd.Context())
@@ -41,7 +42,8 @@ func newGCAdopt(a *app) *cobra.Command {
 	cmd.Flags().StringVar(&req.From, "from", "", "id of the cluster that has the mark")
 	cmd.Flags().BoolVar(&req.AcceptMissing, "accept-missing", false, "although layers are gone that this cluster needs: mark them lost")
 	cmd.Flags().BoolVar(&req.NewStore, "new-store", false, "the store that had the layers is gone for good, and this one takes its place: mark all of them lost")
-	cmd.Flags().StringArrayVar(&req.ForgetEpochs, "forget-epoch", nil, "delete what is stored under this epoch and unknown here; may be repeated")
+	cmd.Flags().StringArrayVar(&req.ForgetEpochs, "delete-epoch", nil, "delete what is stored under this epoch and unknown here; may be repeated")
+	verb.FlagAlias(cmd, "forget-epoch", "delete-epoch")
 	return cmd
 }
 

@@ -43,12 +43,13 @@ func newGCRun(a *app) *cobra.Command {
 			"protect may go. What can then no longer be restored is named and asked for first. Backups on hold stay.\n" +
 			"gc.delay still counts: a key is deleted no sooner than that after it was condemned.",
 		Example: "  pontoon gc run --dry-run\n  pontoon gc run --wait\n" +
-			"  pontoon gc run --give-up-restore-before 72h --wait           # 72 hours ago; also now, 2026-11-20, RFC 3339",
+			"  pontoon gc run --expire-backups-before 72h --wait           # 72 hours ago; also now, 2026-11-20, RFC 3339",
 		Args: exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.gcRun(cmd, r) },
 	}
 	cmd.Flags().BoolVar(&r.wait, "wait", false, "wait until the cycle has ended; 1 if it left something undone")
-	cmd.Flags().StringVar(&r.giveUp, "give-up-restore-before", "", "give up backups of states before this time (local unless it has a zone) or age")
+	cmd.Flags().StringVar(&r.giveUp, "expire-backups-before", "", "give up backups of states before this time (local unless it has a zone) or age")
+	verb.FlagAlias(cmd, "give-up-restore-before", "expire-backups-before")
 	cmd.Flags().BoolVarP(&r.yes, "yes", "y", false, "give backups up without asking")
 	cmd.Flags().BoolVar(&r.dry, "dry-run", false, "list what would go, and change nothing")
 	return cmd
@@ -59,12 +60,12 @@ func (a *app) gcRun(cmd *cobra.Command, r gcRun) error {
 		return usage(cmd, "--wait and --dry-run: a dry run has nothing to wait for")
 	}
 	var before time.Time
-	if cmd.Flags().Changed("give-up-restore-before") {
+	if cmd.Flags().Changed("expire-backups-before") {
 		var err error
 		if before, err = parseMoment(r.giveUp, time.Now()); err != nil {
 			return usage(cmd, "--give-up-restore-before: %s", err)
 		}
-		verb.WarnOfMinutes(a.err, "give-up-restore-before", r.giveUp)
+		verb.WarnOfMinutes(a.err, "expire-backups-before", r.giveUp)
 	}
 	c, err := a.dial(cmd.Context())
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -53,10 +54,10 @@ func newManifestRemove(a *app) *cobra.Command {
 	fate := a.lifecycle().Fate()
 	var whole bool
 	cmd := &cobra.Command{
-		Use: "remove REPOSITORY@DIGEST", Short: "Remove a manifest and its tags",
+		Use: "delete REPOSITORY@DIGEST", Aliases: []string{"remove"}, Short: "Remove a manifest and its tags",
 		Long: "Remove a manifest and its tags. Refused (exit code 4) while an index in the repository names it.\n" +
 			"What refers to it (signatures, SBOMs) stays.",
-		Example: "  pontoon manifest remove team/app@sha256:... --dry-run\n  pontoon manifest remove team/app@sha256:... --yes",
+		Example: "  pontoon manifest delete team/app@sha256:... --dry-run\n  pontoon manifest delete team/app@sha256:... --yes",
 		Args:    exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			repository, digest, err := splitReference(cmd, args[0], "@", "REPOSITORY@DIGEST")
@@ -82,7 +83,8 @@ func newManifestRemove(a *app) *cobra.Command {
 	}
 	d.flags(cmd)
 	fate.Flag(cmd)
-	cmd.Flags().BoolVar(&whole, "whole", false, "also remove its platforms and signatures, unless something else keeps them")
+	cmd.Flags().BoolVar(&whole, "recursive", false, "also remove its platforms and signatures, unless something else keeps them")
+	verb.FlagAlias(cmd, "whole", "recursive")
 	return cmd
 }
 

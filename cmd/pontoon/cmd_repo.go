@@ -20,10 +20,10 @@ func newRepoRemove(a *app) *cobra.Command {
 	var d destructive
 	fate := a.lifecycle().Fate()
 	cmd := &cobra.Command{
-		Use: "remove NAME", Short: "Remove a repository with all its tags and manifests",
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Remove a repository with all its tags and manifests",
 		Long: "Remove a repository with all its tags and manifests. Storage is freed later, by garbage collection.\n\n" +
 			"A removal that was cut may be repeated.",
-		Example: "  pontoon repo remove team/app --dry-run\n  pontoon repo remove team/app --yes",
+		Example: "  pontoon repo delete team/app --dry-run\n  pontoon repo delete team/app --yes",
 		Args:    exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := a.dial(cmd.Context())

@@ -65,18 +65,18 @@ func writeSnapshots(w io.Writer, res *adminv1.ListSnapshotsResponse) {
 
 func newSnapshotRelease(a *app) *cobra.Command {
 	return newSnapshotGiveUp(a, true, &cobra.Command{
-		Use: "release ID", Short: "Give a snapshot up, also one on hold",
+		Use: "delete ID", Aliases: []string{"release"}, Short: "Give a snapshot up, also one on hold",
 		Long: "Give a snapshot up, also one on hold: what only it protects in the store may be deleted from now on, and its objects\n" +
 			"are, unless it is in a file.",
-		Example: "  pontoon snapshot release 6f0e4c0d9a3b4f0f8c0a4f6d1e2b3c4d",
+		Example: "  pontoon snapshot delete 6f0e4c0d9a3b4f0f8c0a4f6d1e2b3c4d",
 	})
 }
 
 func newSnapshotRetire(a *app) *cobra.Command {
 	return newSnapshotGiveUp(a, false, &cobra.Command{
-		Use: "retire ID", Short: "Give a snapshot up, unless it is on hold",
+		Use: "expire ID", Aliases: []string{"retire"}, Short: "Give a snapshot up, unless it is on hold",
 		Long:    "Give a snapshot up as retention would, unless it is on hold.",
-		Example: "  pontoon snapshot retire 6f0e4c0d9a3b4f0f8c0a4f6d1e2b3c4d",
+		Example: "  pontoon snapshot expire 6f0e4c0d9a3b4f0f8c0a4f6d1e2b3c4d",
 	})
 }
 

@@ -267,7 +267,7 @@ func nextSteps(w io.Writer, c *config.Config, d *restored) {
 		"  1. Start this node: pontoon serve. `pontoon status` says when it is ready; `pontoon repo list` shows what is there.\n"+
 		"  2. Empty the data directories of all other nodes and start them with cluster.join set to this one: they join as new nodes.\n"+
 		"  3. Nothing is deleted from the store yet. When the old cluster is gone for good, and this is the right moment:\n"+
-		"     pontoon gc adopt --from %s\n"+
+		"     pontoon gc take-ownership --from %s\n"+
 		"     What the old one wrote and is deleted here goes with --forget-epoch %s, later: there is no way back from that.\n"+
 		"     Wrong moment? Stop, empty the data directories and restore to another: nothing is lost before step 3.\n"+
 		"  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n", d.from.ClusterID, d.from.Epoch)

@@ -21,12 +21,12 @@ func newTagRemove(a *app) *cobra.Command {
 	fate := a.lifecycle().Fate()
 	var digest string
 	cmd := &cobra.Command{
-		Use: "remove REPOSITORY:TAG", Short: "Remove a tag, or many by pattern and age",
+		Use: "delete REPOSITORY:TAG", Aliases: []string{"remove"}, Short: "Remove a tag, or many by pattern and age",
 		Long: "Remove a tag. Its manifest stays, except with --for-ever.\n\n" +
 			"With * on either side or --older-than it is a run of retention by this one rule, for an admin: images go with their last tag,\n" +
 			"what is pinned, protected or frozen stays, and `pontoon retention undo` brings the rest back. Rules that are set keep nothing.",
-		Example: "  pontoon tag remove team/app:v1 --dry-run\n  pontoon tag remove team/app:v1 --if-digest sha256:... --yes\n" +
-			"  pontoon tag remove 'team/**:dev-*' --older-than 30d",
+		Example: "  pontoon tag delete team/app:v1 --dry-run\n  pontoon tag delete team/app:v1 --if-digest sha256:... --yes\n" +
+			"  pontoon tag delete 'team/**:dev-*' --older-than 30d",
 		Args: exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			repository, tag, err := splitReference(cmd, args[0], ":", "REPOSITORY:TAG")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -87,9 +88,12 @@ func newRoot(a *app) *cobra.Command {
 	root.AddCommand(login.Verbs(login.Program{Frame: a.frame(), JSON: a.json, ShowJSON: a.showJSON})...)
 	root.AddCommand(newCertificate(a), newDoctor(a), newAudit(a), newEvents(a), newWebhook(a))
 	root.AddCommand(a.remotes().Verb(), newProxy(a), newMirror(a))
-	root.AddCommand(newImport(a), newVerdict(a))
+	root.AddCommand(newImport(a))
+	root.AddCommand(newPolicyCommands(a)...)
 	addTopics(root)
 	refuseUnknownHelp(root)
+	groupCommands(root)
+	verb.HideAliases(root)
 	root.CompletionOptions.HiddenDefaultCmd = false
 	return root
 }
@@ -137,6 +141,12 @@ func (o *printer) checkFlags() error {
 
 func (o *printer) json() bool { return o.output == "json" }
 
+// synonyms has the words that other tools use for a subcommand. They lead to a suggestion.
+var synonyms = map[string][]string{
+	"create": {"add", "new"}, "list": {"ls"}, "show": {"get", "describe", "inspect"}, "update": {"set", "edit"},
+	"delete": {"remove", "rm"}, "remove": {"delete", "rm"}, "apply": {"set", "update"},
+}
+
 // group is a verb that only holds others.
 func group(use, short string, children ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
@@ -147,9 +157,7 @@ func group(use, short string, children ...*cobra.Command) *cobra.Command {
 		SuggestionsMinimumDistance: 2,
 	}
 	for _, child := range children {
-		if child.Name() == "remove" {
-			child.SuggestFor = []string{"delete", "rm"}
-		}
+		child.SuggestFor = synonyms[child.Name()]
 	}
 	cmd.AddCommand(children...)
 	return cmd
@@ -170,12 +178,15 @@ func newGarbageCollect() *cobra.Command {
 // unknownVerb answers for a verb that only holds others: none of them was named.
 func unknownVerb(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
-		return usage(cmd, "a verb is missing, expected one of%s", verbs(cmd))
+		return usage(cmd, "a command is missing, expected one of%s", verbs(cmd))
 	}
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-		return usage(cmd, "unknown verb %q (did you mean %s?)", args[0], strings.Join(near, " or "))
+		return usage(cmd, "unknown command %q (did you mean %s?)", args[0], strings.Join(slices.Compact(near), " or "))
 	}
-	return usage(cmd, "unknown verb %q", args[0])
+	if cmd.HasParent() {
+		return usage(cmd, "unknown command %q, expected one of%s", args[0], verbs(cmd))
+	}
+	return usage(cmd, "unknown command %q: `pontoon help` lists all commands and topics", args[0])
 }
 
 // refuseUnknownHelp lets help name a word that it does not know. By itself it shows the help of the verb above, since that takes

@@ -74,7 +74,7 @@ Clients log in with docker login HOST, and pontoon --registry HOST uses that log
   pontoon token create --user alice    # a token in the place of her password
   pontoon robot create --help          # a login for CI or Kubernetes
   pontoon user disable alice           # on all nodes, now`},
-	{[]string{"permission", "role", "permissions", "roles", "rights", "rbac", "acl", "policy", "grant", "group", "anonymous", "denied"},
+	{[]string{"permission", "role", "permissions", "roles", "rights", "rbac", "acl", "grant", "group", "anonymous", "denied"},
 		"access apply, check, who", `Rules in a file give roles (viewer, developer, maintainer, admin, auditor, pinner) on repositories:
 
   groups:
@@ -156,7 +156,7 @@ func (t topic) command() *cobra.Command {
 					return cmd.Help()
 				}
 			}
-			return &usageError{fmt.Sprintf("%s %s: no verb has this name.\n%s", cmd.Root().Name(), cmd.CalledAs(), t.text)}
+			return &usageError{fmt.Sprintf("%s %s: this is a help topic, not a command.\n%s", cmd.Root().Name(), cmd.CalledAs(), t.text)}
 		},
 	}
 	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) { _, _ = fmt.Fprintln(cmd.OutOrStdout(), t.text) })

@@ -16,8 +16,8 @@ import (
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
-func newVerdict(a *app) *cobra.Command {
-	return verdict.Verb(verdict.Program{
+func newPolicyCommands(a *app) []*cobra.Command {
+	p := verdict.Program{
 		Frame: a.frame(), Unmet: &codedError{code: exitConflict}, Pending: &codedError{code: exitUnavailable},
 		Dial: func(ctx context.Context) (adminv1connect.VerdictServiceClient, error) {
 			c, err := a.dial(ctx)
@@ -26,7 +26,8 @@ func newVerdict(a *app) *cobra.Command {
 			}
 			return c.verdicts, nil
 		},
-	})
+	}
+	return append(verdict.Commands(p), verdict.Verb(p))
 }
 
 // signatures is what the operators' API needs for a policy.

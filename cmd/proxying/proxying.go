@@ -109,8 +109,8 @@ func (p Program) table(w io.Writer, all ...*adminv1.Proxy) {
 func (p Program) remove() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "remove PREFIX", Short: "Remove a proxy; what it has fetched stays until you remove those repositories",
-		Example: "  pontoon proxy remove hub", Args: p.Exactly(1),
+		Use: "delete PREFIX", Aliases: []string{"remove"}, Short: "Remove a proxy; what it has fetched stays until you remove those repositories",
+		Example: "  pontoon proxy delete hub", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			one, err := p.find(cmd, args[0])
 			if err != nil {

@@ -28,11 +28,13 @@ func (w *wishes) flags(p Program, cmd *cobra.Command) {
 	f.StringVar(&w.upstream, "upstream", "", "what stands there in the place of the prefix: a `PATH` such as library")
 	f.StringSliceVar(&w.allow, "allow", nil, "a `PATTERN` of the upstream's repositories that may be fetched; '**' is all that the remote may read")
 	f.StringSliceVar(&w.namespaces, "ns", nil, "stand in for this `REGISTRY` when containerd names it, such as docker.io")
-	f.StringVar(&w.fresh, "fresh", w.fresh, "for this `DURATION` a confirmed tag is served without asking; 0 asks at every pull")
-	f.StringVar(&w.stale, "stale", w.stale, "for this `DURATION` after its confirmation a tag is served while the upstream fails; 0 is no limit")
+	f.StringVar(&w.fresh, "tag-ttl", w.fresh, "for this `DURATION` a confirmed tag is served without asking; 0 asks at every pull")
+	verb.FlagAlias(cmd, "fresh", "tag-ttl")
+	f.StringVar(&w.stale, "max-stale", w.stale, "for this `DURATION` after its confirmation a tag is served while the upstream fails; 0 is no limit")
+	verb.FlagAlias(cmd, "stale", "max-stale")
 	f.StringVar(&w.keep, "keep", w.keep, "for this `DURATION` after its last pull an image stays; 0 is for ever")
 	f.StringVar(&w.size, "size", w.size, "above this `SIZE` the images go that were pulled longest ago; 0 is no limit")
-	cmd.PreRunE = p.Filled("remote", "allow", "fresh", "stale", "keep", "size")
+	cmd.PreRunE = p.Filled("remote", "allow", "tag-ttl", "max-stale", "keep", "size")
 }
 
 // into changes what has a value. An empty --upstream or --ns takes those away.
@@ -56,7 +58,7 @@ func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
 	for _, one := range []struct {
 		flag, text string
 		into       **durationpb.Duration
-	}{{"fresh", w.fresh, &p.Fresh}, {"stale", w.stale, &p.Stale}, {"keep", w.keep, &p.Keep}} {
+	}{{"tag-ttl", w.fresh, &p.Fresh}, {"max-stale", w.stale, &p.Stale}, {"keep", w.keep, &p.Keep}} {
 		if one.text == "" {
 			continue
 		}
@@ -67,7 +69,7 @@ func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
 		*one.into = durationpb.New(d)
 	}
 	verb.WarnOfMinutes(cmd.ErrOrStderr(), "keep", w.keep)
-	verb.WarnOfMinutes(cmd.ErrOrStderr(), "stale", w.stale)
+	verb.WarnOfMinutes(cmd.ErrOrStderr(), "max-stale", w.stale)
 	if w.size != "" {
 		var ok bool
 		if p.Size, ok = units.ParseBytes(w.size); !ok || p.GetSize() != 0 && p.GetSize() < 1<<20 {
@@ -95,11 +97,11 @@ func words(given []string, clean func(string) string) (out []string) {
 func (p Program) add() *cobra.Command {
 	w := &wishes{fresh: "30s", keep: "7d"}
 	cmd := &cobra.Command{
-		Use: "add PREFIX --remote NAME --allow PATTERN", Short: "Let the repositories below a prefix fetch what they lack from a remote",
+		Use: "create PREFIX --remote NAME --allow PATTERN", Aliases: []string{"add"}, Short: "Let the repositories below a prefix fetch what they lack from a remote",
 		Long: "Let the repositories below a prefix fetch what they lack from a remote; '**' is all repositories. They take no pushes.\n" +
 			"Whoever may pull there reads what --allow matches, with the login of the remote.",
-		Example: "  pontoon proxy add hub --remote hub --allow 'library/*' --ns docker.io\n" +
-			"  pontoon proxy add team/vendor --remote team/vendor --upstream releases --allow 'releases/**' --size 200GiB",
+		Example: "  pontoon proxy create hub --remote hub --allow 'library/*' --ns docker.io\n" +
+			"  pontoon proxy create team/vendor --remote team/vendor --upstream releases --allow 'releases/**' --size 200GiB",
 		Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if w.remote == "" || len(w.allow) == 0 {
@@ -115,9 +117,9 @@ func (p Program) add() *cobra.Command {
 func (p Program) set() *cobra.Command {
 	w := &wishes{}
 	cmd := &cobra.Command{
-		Use: "set PREFIX", Short: "Change a proxy; what is not given stays as it is",
+		Use: "update PREFIX", Aliases: []string{"set"}, Short: "Change a proxy; what is not given stays as it is",
 		Long:    "Change a proxy; what is not given stays as it is. --allow and --ns replace their lists. A change counts for what was fetched before it too.",
-		Example: "  pontoon proxy set hub --keep 30d --size 500GiB\n  pontoon proxy set hub --allow 'library/*,grafana/*'",
+		Example: "  pontoon proxy update hub --keep 30d --size 500GiB\n  pontoon proxy update hub --allow 'library/*,grafana/*'",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			one, err := p.find(cmd, args[0])

@@ -136,8 +136,8 @@ func tellCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res *adminv1.CheckR
 func (p Program) remove() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "remove NAME", Short: "Remove a remote that no proxy and no mirror uses, with its password",
-		Example: "  pontoon remote remove team/ghcr", Args: p.named(1, 1),
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Remove a remote that no proxy and no mirror uses, with its password",
+		Example: "  pontoon remote delete team/ghcr", Args: p.named(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			all, err := call(cmd, p, (*Client).ListRemotes, &adminv1.ListRemotesRequest{})
 			if err != nil {

@@ -99,10 +99,10 @@ func textOf(in io.Reader, flag, path string) (*string, error) {
 func (p Program) add() *cobra.Command {
 	var f flags
 	cmd := &cobra.Command{
-		Use: "add [PROJECT/]NAME URL", Short: "Name another registry, and the login there",
+		Use: "create [PROJECT/]NAME URL", Aliases: []string{"add"}, Short: "Name another registry, and the login there",
 		Long: "Name another registry, and the login there. Without PROJECT/ it is the cluster's.\n" +
 			"The password is kept sealed, and never shown again.",
-		Example: "  pontoon remote add hub docker.io --user ada --password-file token.txt\n  pontoon remote add team/ghcr https://ghcr.io --bandwidth 50MiB",
+		Example: "  pontoon remote create hub docker.io --user ada --password-file token.txt\n  pontoon remote create team/ghcr https://ghcr.io --bandwidth 50MiB",
 		Args:    p.named(2, 2), PreRunE: p.Filled("user", "password-file", "ca-file", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.url = args[1]
@@ -124,9 +124,9 @@ func (p Program) add() *cobra.Command {
 func (p Program) set() *cobra.Command {
 	var f flags
 	cmd := &cobra.Command{
-		Use: "set NAME", Short: "Change what is given of a remote, such as its password",
+		Use: "update NAME", Aliases: []string{"set"}, Short: "Change what is given of a remote, such as its password",
 		Long:    "Change what is given of a remote, such as its password. The password does not go along to another URL or user.",
-		Example: "  pontoon remote set hub --password-file token.txt\n  pontoon remote set hub --requests 10",
+		Example: "  pontoon remote update hub --password-file token.txt\n  pontoon remote update hub --requests 10",
 		Args:    p.named(1, 1), PreRunE: p.Filled("url", "user", "password-file", "ca-file", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := f.settings(cmd)

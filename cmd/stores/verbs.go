@@ -152,11 +152,11 @@ func (p Program) settle() *cobra.Command {
 	var consent verb.Consent
 	var wait, stop bool
 	cmd := &cobra.Command{
-		Use: "settle STORE", Short: "Copy adopted layers to the cluster's own store, so that the old one is no longer needed",
+		Use: "migrate STORE", Aliases: []string{"settle"}, Short: "Copy adopted layers to the cluster's own store, so that the old one is no longer needed",
 		Long: "Copy adopted layers to the cluster's own store, so that the old one is no longer needed. The leader does it in the background,\n" +
 			"beside pulls and pushes, and a new leader goes on. Buckets at one endpoint copy by themselves, and on one file system each layer\n" +
 			"gets a hard link. Otherwise the bytes pass the leader, at the store's bandwidth. The old store is left as it is.",
-		Example: "  pontoon import settle old --wait\n  pontoon import settle old --stop", Args: p.Exactly(1),
+		Example: "  pontoon import migrate old --wait\n  pontoon import migrate old --stop", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if stop && wait {
 				return p.Usage(cmd, "got --stop and --wait, expected one of them")
@@ -239,11 +239,11 @@ func (p Program) giveUp() *cobra.Command {
 	var consent verb.Consent
 	var gone bool
 	cmd := &cobra.Command{
-		Use: "give-up STORE", Short: "Say that the old registry never runs again: garbage collection may then delete adopted objects",
+		Use: "decommission STORE", Aliases: []string{"give-up"}, Short: "Say that the old registry never runs again: garbage collection may then delete adopted objects",
 		Long: "Say that the old registry never runs again. From then on garbage collection treats adopted objects as the cluster's own: it deletes\n" +
 			"those that no layer uses, once their delay is over and no backup needs them. It deletes nothing that was not adopted.\n" +
 			"This cannot be taken back, and nothing more can be adopted there. To delete the old files by hand, settle is enough.",
-		Example: "  pontoon import give-up old --dry-run\n  pontoon import give-up old --gone   # the bucket was deleted too early", Args: p.Exactly(1),
+		Example: "  pontoon import decommission old --dry-run\n  pontoon import decommission old --store-lost   # the bucket was deleted too early", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := p.one(cmd, args[0], true)
 			if err != nil {
@@ -263,7 +263,8 @@ func (p Program) giveUp() *cobra.Command {
 			return p.show(cmd, args[0])
 		},
 	}
-	cmd.Flags().BoolVar(&gone, "gone", false, "the store does not exist any more: mark its layers lost, so that pushes heal them; nothing is deleted")
+	cmd.Flags().BoolVar(&gone, "store-lost", false, "the store does not exist any more: mark its layers lost, so that pushes heal them; nothing is deleted")
+	verb.FlagAlias(cmd, "gone", "store-lost")
 	consent.Flags(cmd)
 	return cmd
 }

@@ -20,16 +20,18 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
+const reasonUsage = "the reason (required); everyone who can pull from the repositories can read it"
+
 func (p Program) exempt() *cobra.Command {
 	var span, until string
 	e := &adminv1.Exemption{}
 	cmd := &cobra.Command{
-		Use: "exempt ID... REPOSITORY|PATTERN|IMAGE", Short: "Keep vulnerabilities from counting at gates, for a time",
+		Use: "create ID... REPOSITORY|PATTERN|IMAGE", Short: "Keep vulnerabilities from counting at gates, for a time",
 		Long: "Keep a vulnerability from counting at the gates of repositories that you administer, or only for one image there. For a\n" +
 			"promotion, name its target. Exempting the same again, or more, under the same name replaces the exemption.\n" +
 			"Each ID gets its own exemption.",
-		Example: "  pontoon verdict exempt CVE-2024-3094 'team/**' --for 30d --reason 'xz is not run, ticket 4711'\n" +
-			"  pontoon verdict exempt CVE-2024-3094 team/app@sha256:... --until 2027-03-01 --reason 'hotfix'",
+		Example: "  pontoon vulnerability exemption create CVE-2024-3094 'team/**' --for 30d --reason 'xz is not run, ticket 4711'\n" +
+			"  pontoon vulnerability exemption create CVE-2024-3094 team/app@sha256:... --until 2027-03-01 --reason 'hotfix'",
 		Args: p.between(2, math.MaxInt), PreRunE: p.Filled("for", "until", "name", "package"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			ids := args[:len(args)-1]
@@ -51,7 +53,7 @@ func (p Program) exempt() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&span, "for", "", "how long, such as 30d or 12h")
 	f.StringVar(&until, "until", "", "a day or a time, local unless it has a zone")
-	f.StringVar(&e.Reason, "reason", "", "why, for all who may pull there")
+	f.StringVar(&e.Reason, "reason", "", reasonUsage)
 	f.StringVar(&e.Name, "name", "", "tells several exemptions of one place apart (default: the ID and the package, in lower case)")
 	f.StringVar(&e.Package, "package", "", "only in the package of this name")
 	return cmd
@@ -103,8 +105,8 @@ func (p Program) end(cmd *cobra.Command, span, until string) (*timestamppb.Times
 
 func (p Program) unexempt() *cobra.Command {
 	return &cobra.Command{
-		Use: "unexempt NAME REPOSITORY|PATTERN", Short: "End an exemption before its time",
-		Example: "  pontoon verdict unexempt cve-2024-3094 'team/**'",
+		Use: "delete NAME REPOSITORY|PATTERN", Short: "End an exemption before its time",
+		Example: "  pontoon vulnerability exemption delete cve-2024-3094 'team/**'",
 		Args:    p.between(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			e := &adminv1.Exemption{Name: nameOf(args[0])}
@@ -122,7 +124,7 @@ func (p Program) unexempt() *cobra.Command {
 
 func (p Program) exemptions() *cobra.Command {
 	return &cobra.Command{
-		Use: "exemptions", Short: "List the exemptions that have not ended", Example: "  pontoon verdict exemptions", Args: p.Exactly(0),
+		Use: "list", Short: "List the exemptions that have not ended", Example: "  pontoon vulnerability exemption list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := call(cmd.Context(), p, client.ListExceptions, &adminv1.ListExceptionsRequest{})
 			if err != nil {
@@ -143,22 +145,43 @@ func (p Program) exemptions() *cobra.Command {
 }
 
 func (p Program) revoke() *cobra.Command {
-	var key, signature string
 	req := &adminv1.SetRevocationRequest{Revocation: &adminv1.Revocation{}}
-	cmd := &cobra.Command{
-		Use: "revoke IMAGE|REPOSITORY|PATTERN", Short: "Take back the signatures of an image, one signature, or all of a key",
-		Long: "Take back the signatures of an image, later ones too, or with --image, --key or --signature those in repositories that you\n" +
-			"administer. No tag that needs such a signature moves onto the image, not even back. Tags that name it stay.",
-		Example: "  pontoon verdict revoke team/app:v1 --reason 'built from a bad commit'\n" +
-			"  pontoon verdict revoke '**' --key cosign.pub --reason 'the key has leaked'\n  pontoon verdict revoke '**' --key cosign.pub --lift",
-		Args: p.between(1, 1), PreRunE: p.Filled("image", "key", "signature"),
-	}
+	cmd := p.setRevocation(req, &cobra.Command{
+		Use: "create IMAGE|REPOSITORY|PATTERN", Short: "Revoke the signatures of an image, one signature, or a signing key",
+		Long: "Revoke all signatures of an image, including future ones. With --image, --key or --signature, revoke the matching\n" +
+			"signatures in repositories that you administer.\n\n" +
+			"A tag that requires a revoked signature can no longer be moved or restored to the image. Existing tags are kept.",
+		Example: "  pontoon signature revocation create team/app:v1 --reason 'built from a bad commit'\n" +
+			"  pontoon signature revocation create '**' --key cosign.pub --reason 'the key has leaked'",
+	})
+	cmd.Flags().StringVar(&req.Revocation.Reason, "reason", "", reasonUsage)
+	return cmd
+}
+
+func (p Program) unrevoke() *cobra.Command {
+	return p.setRevocation(&adminv1.SetRevocationRequest{Revocation: &adminv1.Revocation{}, Lift: true}, &cobra.Command{
+		Use: "delete IMAGE|REPOSITORY|PATTERN", Short: "Delete a revocation, so that the signatures are valid again",
+		Example: "  pontoon signature revocation delete '**' --key cosign.pub",
+	})
+}
+
+// revokeOrLift builds `verdict revoke`, which creates a revocation, or deletes it with --lift.
+func (p Program) revokeOrLift() *cobra.Command {
+	req := &adminv1.SetRevocationRequest{Revocation: &adminv1.Revocation{}}
+	cmd := p.setRevocation(req, &cobra.Command{Use: "revoke IMAGE|REPOSITORY|PATTERN", Short: "Create or delete a signature revocation"})
+	cmd.Flags().StringVar(&req.Revocation.Reason, "reason", "", reasonUsage)
+	cmd.Flags().BoolVar(&req.Lift, "lift", false, "delete the revocation")
+	return cmd
+}
+
+// setRevocation completes a command that sends req.
+func (p Program) setRevocation(req *adminv1.SetRevocationRequest, cmd *cobra.Command) *cobra.Command {
+	var key, signature string
+	cmd.Args, cmd.PreRunE = p.between(1, 1), p.Filled("image", "key", "signature")
 	r, f := req.GetRevocation(), cmd.Flags()
 	f.StringVar(&r.Id, "image", "", "the `DIGEST` of an image, in all repositories of a pattern")
 	f.StringVar(&key, "key", "", "a `FILE` with a public key or a certificate, or the key as explain shows it")
 	f.StringVar(&signature, "signature", "", "the `ID` of one signature, as explain shows it")
-	f.StringVar(&r.Reason, "reason", "", "why, for all who may pull there")
-	f.BoolVar(&req.Lift, "lift", false, "end the revocation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		var image string
 		if r.Repositories, image, err = p.place(cmd, args[0], false); err != nil {
@@ -209,7 +232,7 @@ func (p Program) revoked(cmd *cobra.Command, r *adminv1.Revocation, kinds [][2]s
 
 func (p Program) revocations() *cobra.Command {
 	return &cobra.Command{
-		Use: "revocations", Short: "List what is revoked", Example: "  pontoon verdict revocations", Args: p.Exactly(0),
+		Use: "list", Short: "List what is revoked", Example: "  pontoon signature revocation list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := call(cmd.Context(), p, client.ListExceptions, &adminv1.ListExceptionsRequest{})
 			if err != nil {

@@ -20,12 +20,46 @@ const met, pending, unmet = "met", "pending", "unmet"
 
 const severityUsage = "critical, high, medium, low, negligible or unknown"
 
-func (p Program) list() *cobra.Command {
-	req := &adminv1.ListVerdictsRequest{PageSize: 1000}
-	cmd := &cobra.Command{
-		Use: "list [REPOSITORY|PATTERN]", Short: "List tags with who signed them, their findings, and what the policy says",
-		Example: "  pontoon verdict list 'team/**' --failing\n  pontoon verdict list --id CVE-2024-3094 -o json",
-		Args:    p.between(0, 1), PreRunE: p.Filled("severity", "id"),
+func (p Program) status() *cobra.Command {
+	req := &adminv1.ListVerdictsRequest{}
+	cmd := p.listTags(req, "status", "List tags with their signers, vulnerabilities and policy status",
+		"  pontoon policy status 'team/**' --failing")
+	cmd.Flags().BoolVar(&req.Failing, "failing", false, "list only tags that violate a policy")
+	unsignedFlag(cmd, req)
+	p.vulnerabilityFlags(cmd, req)
+	return cmd
+}
+
+func (p Program) signatureList() *cobra.Command {
+	req := &adminv1.ListVerdictsRequest{}
+	cmd := p.listTags(req, "list", "List tags with their signers", "  pontoon signature list 'team/**' --unsigned")
+	unsignedFlag(cmd, req)
+	return cmd
+}
+
+func (p Program) vulnerabilityList() *cobra.Command {
+	req := &adminv1.ListVerdictsRequest{}
+	cmd := p.listTags(req, "list", "List tags with their vulnerability counts",
+		"  pontoon vulnerability list 'team/**' --severity high\n  pontoon vulnerability list --id CVE-2024-3094 -o json")
+	p.vulnerabilityFlags(cmd, req)
+	return cmd
+}
+
+func unsignedFlag(cmd *cobra.Command, req *adminv1.ListVerdictsRequest) {
+	cmd.Flags().BoolVar(&req.Unsigned, "unsigned", false, "list only tags without a valid signature by a signer of the policy")
+}
+
+func (p Program) vulnerabilityFlags(cmd *cobra.Command, req *adminv1.ListVerdictsRequest) {
+	cmd.Flags().StringVar(&req.Severity, "severity", "", "list only tags with a vulnerability of this `SEVERITY` or higher: "+severityUsage)
+	cmd.Flags().StringVar(&req.Vulnerability, "id", "", "list only tags with the vulnerability that has this `ID`, such as CVE-2024-3094")
+	cmd.PreRunE = p.Filled("severity", "id")
+}
+
+// listTags builds a command that prints the tags that req selects.
+func (p Program) listTags(req *adminv1.ListVerdictsRequest, name, summary, example string) *cobra.Command {
+	req.PageSize = 1000
+	return &cobra.Command{
+		Use: name + " [REPOSITORY|PATTERN]", Short: summary, Example: example, Args: p.between(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := p.Dial(cmd.Context())
 			if err != nil {
@@ -53,12 +87,6 @@ func (p Program) list() *cobra.Command {
 			})
 		},
 	}
-	f := cmd.Flags()
-	f.BoolVar(&req.Unsigned, "unsigned", false, "only tags that no signer of the policy vouches for")
-	f.BoolVar(&req.Failing, "failing", false, "only tags that do not meet a rule")
-	f.StringVar(&req.Severity, "severity", "", "only tags with a finding of at least this: "+severityUsage)
-	f.StringVar(&req.Vulnerability, "id", "", "only tags with this finding, such as CVE-2024-3094")
-	return cmd
 }
 
 // short is enough of a digest to tell it from others.

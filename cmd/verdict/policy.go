@@ -23,7 +23,7 @@ func (p Program) show() *cobra.Command {
 	return &cobra.Command{
 		Use: "show", Short: "Print the policy as it was given",
 		Long:    "Print the policy as it was given. With -o json the answer has the content of the files that it names too.",
-		Example: "  pontoon verdict policy show > policy.yml",
+		Example: "  pontoon policy show > policy.yml",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := call(cmd.Context(), p, client.GetVerdictPolicy, &adminv1.GetVerdictPolicyRequest{})
@@ -61,7 +61,7 @@ func (p Program) apply() *cobra.Command {
 			"  require:\n    - {name: signed, repositories: team/**, tags: prod-*, signed_by: release}\n" +
 			"  gates:\n    - {name: sound, repositories: team/**, tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d, unscanned: deny}\n\n" +
 			"Exit code 4: the policy has changed since the preview.",
-		Example: "  pontoon verdict policy apply policy.yml --dry-run",
+		Example: "  pontoon policy apply policy.yml --dry-run",
 		Args:    p.between(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			body, err := yamlfile.Read(args[0], cmd.InOrStdin(), yamlfile.MaxBytes)

@@ -28,11 +28,34 @@ type Program struct {
 	Unmet, Pending error
 }
 
-// Verb builds `verdict`.
+// Commands builds the commands policy, signature and vulnerability.
+func Commands(p Program) []*cobra.Command {
+	return []*cobra.Command{
+		p.Group("policy", "Manage signature and vulnerability policies",
+			verb.Replaces("verdict policy apply", p.apply()), verb.Replaces("verdict policy show", p.show()),
+			verb.Replaces("verdict explain", p.explain()), verb.Replaces("verdict list", p.status())),
+		p.Group("signature", "List image signatures and revoke them", p.signatureList(),
+			p.Group("revocation", "Revoke signatures and signing keys", verb.Replaces("verdict revoke", p.revoke()),
+				verb.Replaces("verdict revocations", p.revocations()), verb.Replaces("verdict revoke --lift", p.unrevoke()))),
+		p.Group("vulnerability", "List vulnerabilities (CVEs) and manage exemptions", p.vulnerabilityList(),
+			p.Group("exemption", "Exempt vulnerabilities from policies for a limited time", verb.Replaces("verdict exempt", p.exempt()),
+				verb.Replaces("verdict exemptions", p.exemptions()), verb.Replaces("verdict unexempt", p.unexempt()))),
+	}
+}
+
+// Verb builds the hidden command `verdict`, which has the commands of Commands under their old names.
 func Verb(p Program) *cobra.Command {
-	return p.Group("verdict", "See who signed images and what scanners found, and set onto what tags may move",
-		p.list(), p.explain(), p.Group("policy", "Show and set the signers, requirements and gates", p.show(), p.apply()),
-		p.exempt(), p.unexempt(), p.exemptions(), p.revoke(), p.revocations())
+	cmd := p.Group("verdict", "Old name of the commands policy, signature and vulnerability",
+		renamed("list", p.status()), p.explain(), p.Group("policy", "Show and apply the policy", p.show(), p.apply()),
+		renamed("exempt", p.exempt()), renamed("unexempt", p.unexempt()), renamed("exemptions", p.exemptions()),
+		p.revokeOrLift(), renamed("revocations", p.revocations()))
+	cmd.Hidden = true
+	return cmd
+}
+
+func renamed(name string, cmd *cobra.Command) *cobra.Command {
+	cmd.Use = name + strings.TrimPrefix(cmd.Use, cmd.Name())
+	return cmd
 }
 
 // call finds the node and makes one call.

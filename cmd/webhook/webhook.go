@@ -29,7 +29,7 @@ type Program struct {
 
 // Verb builds the group.
 func Verb(p Program) *cobra.Command {
-	return p.Group("webhook", "Tell other programs of pushes, pulls and deletions", p.create(), p.list(), p.remove(), p.test(), p.resend())
+	return p.Group("webhook", "Tell other programs of pushes, pulls and deletions", p.create(), p.list(), p.show(), p.remove(), p.test(), p.resend())
 }
 
 func call[Req, Res any](cmd *cobra.Command, p Program, method func(client, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
@@ -46,10 +46,24 @@ func (p Program) say(res proto.Message, format string, args ...any) error {
 	return p.Show(res, func(w io.Writer) { verb.Say(w, format, args...) })
 }
 
+func (p Program) show() *cobra.Command {
+	return verb.Replaces("webhook list NAME", &cobra.Command{
+		Use: "show NAME", Short: "Show a webhook with its dead-lettered events", Example: "  pontoon webhook show team/flux",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if slices.Contains(args, "") {
+				return p.Usage(cmd, "NAME is empty")
+			}
+			return p.Exactly(1)(cmd, args)
+		},
+		RunE: p.list().RunE,
+	})
+}
+
+// list builds the list command. As released, it also accepts a name, and then does the same as show.
 func (p Program) list() *cobra.Command {
 	return &cobra.Command{
-		Use: "list [NAME]", Short: "List your webhooks and how they are, or one with the events that it has set aside",
-		Example: "  pontoon webhook list\n  pontoon webhook list team/flux",
+		Use: "list", Short: "List your webhooks with their state and lag",
+		Example: "  pontoon webhook list",
 		Args:    func(cmd *cobra.Command, args []string) error { return p.Exactly(min(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			res, err := call(cmd, p, client.ListWebhooks, &adminv1.ListWebhooksRequest{Name: cmp.Or(args...)})
@@ -110,8 +124,8 @@ func (p Program) agreed(cmd *cobra.Command, consent verb.Consent, name string, i
 func (p Program) remove() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "remove NAME", Short: "Remove a webhook, with the events that it has not delivered",
-		Example: "  pontoon webhook remove team/flux", Args: p.Exactly(1),
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Remove a webhook, with the events that it has not delivered",
+		Example: "  pontoon webhook delete team/flux", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if yes, err := p.agreed(cmd, consent, args[0], nil, "remove this webhook, with the events that it has not delivered"); !yes {
 				return err
