@@ -36,7 +36,7 @@ func (p Program) apply() *cobra.Command {
 			"Each of the sections groups, rules, protect and robots that the file has is replaced, as far as you administer it. Secrets\n" +
 			"stay as they are. A robot that is no longer named is disabled. `pontoon help permission` has an example.\n\n" +
 			"Exit code 4: the rules have changed since the preview, or since --revision.",
-		Example: "  pontoon access apply access.yml --dry-run\n  pontoon access apply access.yml --end initial\n" +
+		Example: "  pontoon access apply access.yml --dry-run\n  pontoon access apply access.yml --remove-rule initial\n" +
 			"  pontoon access show --revision 7 | pontoon access apply - --yes     # go back",
 		Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -64,7 +64,8 @@ func (p Program) apply() *cobra.Command {
 	}
 	c.Flags(cmd)
 	cmd.Flags().Uint64("revision", 0, "only if the rules are still at this revision, which a dry run names")
-	cmd.Flags().StringVar(&end, "end", "", "`initial`: end the rule by which every user of the htpasswd file may do everything")
+	cmd.Flags().StringVar(&end, "remove-rule", "", "`initial`: end the rule by which every user of the htpasswd file may do everything")
+	verb.FlagAlias(cmd, "end", "remove-rule")
 	return cmd
 }
 

@@ -108,7 +108,7 @@ func (a *app) checkRegistry(cmd *cobra.Command) error {
 	case a.socket != "":
 		return usage(cmd, "got --registry and --socket, expected one of them")
 	case slices.Contains(machineVerbs, commandPath(cmd)):
-		return usage(cmd, "this verb means the machine that it runs on: run it on that node, without --registry")
+		return usage(cmd, "this command works only on the local machine: run it on the node, without --registry")
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func (p Program) explain() *cobra.Command {
 		Long: "Show an image's signatures, findings, SBOMs and VEX, what each rule says, and what to do. The rules are those of its tag,\n" +
 			"or for a digest all of its repository. With --tag they are asked whether that tag may move onto the image.\n\n" +
 			"Exit code 0: it passes. 4: a rule refuses it. 5: it is not examined yet, or no node answers. 3: there is no such image.",
-		Example: "  pontoon verdict explain team/app:v1\n  pontoon verdict explain team/app@sha256:... --tag prod-1 --wait 5m     # in a pipeline",
+		Example: "  pontoon policy explain team/app:v1\n  pontoon policy explain team/app@sha256:... --tag prod-1 --wait 5m     # in a pipeline",
 		Args:    p.between(1, 1), PreRunE: p.Filled("tag", "severity"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.Repository, req.Reference, err = p.place(cmd, args[0], true); err != nil {
