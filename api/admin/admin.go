@@ -183,7 +183,7 @@ func New(c Config) (http.Handler, error) {
 	mux.Handle(door.beforeBody(adminv1connect.RetentionServiceApplyRetentionProcedure, large))
 	_, large = adminv1connect.NewVerdictServiceHandler(newVerdicts(c, past), append(opts, connect.WithReadMaxBytes(policyBound))...)
 	mux.Handle(door.beforeBody(adminv1connect.VerdictServiceSetVerdictPolicyProcedure, large))
-	return mux, nil
+	return withVersionHeader(mux), nil
 }
 
 type identityKey struct{}

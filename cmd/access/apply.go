@@ -2,8 +2,6 @@ package access
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -51,9 +49,6 @@ func (p Program) apply() *cobra.Command {
 				res, err := call(cmd.Context(), p, service.ApplyPolicy, &adminv1.ApplyPolicyRequest{
 					Policy: file.Policy, Sections: file.Sections, EndInitial: end != "", Revision: revision, DryRun: dry, Partial: file.Partial,
 				})
-				if err == nil && dry {
-					err = p.checkExceptionsSupported(cmd.Context(), file, res.GetChange())
-				}
 				if file.Ragged > 0 && slices.ContainsFunc(res.GetChange().GetChanges(), takesAway) {
 					err = &config.Error{Problems: []config.Problem{config.ProblemAt(args[0], file.Ragged, "",
 						"ends in the middle of a line, and lacks something that the rules have now: is it cut? If it is whole, end the line")}}
@@ -67,22 +62,6 @@ func (p Program) apply() *cobra.Command {
 	cmd.Flags().StringVar(&end, "remove-rule", "", "`initial`: end the rule by which every user of the htpasswd file may do everything")
 	verb.FlagAlias(cmd, "end", "remove-rule")
 	return cmd
-}
-
-// checkExceptionsSupported returns an error if the file has except_tags and the node is of a release that ignores the field. A node
-// that supports it either lists it in the preview or already has it in its rules.
-func (p Program) checkExceptionsSupported(ctx context.Context, file *File, preview *adminv1.PolicyChange) error {
-	listed := slices.ContainsFunc(preview.GetChanges(), func(c *adminv1.EntryChange) bool {
-		return slices.ContainsFunc(c.GetFields(), func(f *adminv1.FieldChange) bool { return f.GetField() == "except_tags" })
-	})
-	if listed || !policy.HasExceptions(file.Policy) {
-		return nil
-	}
-	now, err := call(ctx, p, service.GetPolicy, &adminv1.GetPolicyRequest{})
-	if err != nil || policy.HasExceptions(now.GetPolicy()) {
-		return err
-	}
-	return errors.New("the node does not support except_tags: upgrade all nodes and finalize the upgrade first")
 }
 
 // takesAway says whether a change could come of text that is missing.

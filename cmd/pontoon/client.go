@@ -114,6 +114,8 @@ func (a *app) checkRegistry(cmd *cobra.Command) error {
 }
 
 func newClient(hc connect.HTTPClient, base string) *client {
+	checked, history := connect.WithInterceptors(connect.UnaryInterceptorFunc(checkNodeVersion)), lifecycle.NewClient(hc, base)
+	history.RetentionServiceClient = adminv1connect.NewRetentionServiceClient(hc, base, checked, connect.WithAcceptCompression("gzip", nil, nil))
 	return &client{
 		status:       adminv1connect.NewStatusServiceClient(hc, base, connect.WithProtoJSON()),
 		repositories: adminv1connect.NewRepositoryServiceClient(hc, base, connect.WithProtoJSON()),
@@ -127,15 +129,15 @@ func newClient(hc connect.HTTPClient, base string) *client {
 		members:      adminv1connect.NewMemberServiceClient(hc, base, connect.WithProtoJSON()),
 		oldStores:    adminv1connect.NewOldStoreServiceClient(hc, base, connect.WithProtoJSON()),
 		collection:   adminv1connect.NewCollectionServiceClient(hc, base, connect.WithProtoJSON()),
-		snapshots:    adminv1connect.NewSnapshotServiceClient(hc, base), // binary: it carries files
-		access:       adminv1connect.NewAccessServiceClient(hc, base),   // and whole policies
-		audit:        adminv1connect.NewAuditServiceClient(hc, base),    // and millions of records
+		snapshots:    adminv1connect.NewSnapshotServiceClient(hc, base),        // binary: it carries files
+		access:       adminv1connect.NewAccessServiceClient(hc, base, checked), // and whole policies
+		audit:        adminv1connect.NewAuditServiceClient(hc, base),           // and millions of records
 		adopt:        adminv1connect.NewAdoptServiceClient(hc, base),
 		feed:         adminv1connect.NewFeedServiceClient(hc, base),
-		lifecycle:    lifecycle.NewClient(hc, base),
+		lifecycle:    history,
 		mirrors:      adminv1connect.NewMirrorServiceClient(hc, base),
 		remotes:      remotes.NewClient(hc, base),
-		verdicts:     adminv1connect.NewVerdictServiceClient(hc, base),
+		verdicts:     adminv1connect.NewVerdictServiceClient(hc, base, checked),
 	}
 }
 
