@@ -218,10 +218,13 @@ func (j *judging) nature(d Digest) nature {
 		if j.natures == nil {
 			j.natures = map[Digest]nature{}
 		}
-		if j.hasBody(d) {
+		switch {
+		case j.hasBody(d):
 			j.natures[d] = natureOf(j.pulledBody)
-		} else {
+		case j.strict():
 			j.natures[d] = j.natureIn(j.repository, d)
+		default:
+			j.natures[d] = classify(j.body(d), isJSONLayer)
 		}
 	}
 	return j.natures[d]

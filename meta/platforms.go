@@ -61,7 +61,10 @@ type outlinedLayer struct{ MediaType string }
 
 // natureOf classifies a manifest body as a runtime would. It ignores the artifact type and annotations, with which a pusher could
 // hide an image from policies.
-func natureOf(body []byte) nature {
+func natureOf(body []byte) nature { return classify(body, isStatement) }
+
+// classify is natureOf with a test for the media types of layers that no runtime unpacks.
+func classify(body []byte, isStatement func(mediaType string) bool) nature {
 	var m outline
 	switch {
 	case len(body) == 0:
@@ -132,7 +135,15 @@ var imageConfigs = []string{
 	"application/octet-stream", "application/json", "text/html", mediaTypeSchema1, mediaTypeSchema1Signed, "",
 }
 
+// isStatement reports whether a layer is a JSON document that no runtime unpacks. Docker ignores case, and unpacks every layer with
+// its own prefix or that of OCI images, whatever the suffix (checkSupportedMediaType in moby).
 func isStatement(mediaType string) bool {
+	lower := strings.ToLower(mediaType)
+	return isJSONLayer(mediaType) && !strings.Contains(lower, ".image.") && !strings.HasPrefix(lower, "application/vnd.docker.")
+}
+
+// isJSONLayer is the test that tag moves use in place of isStatement before version 10.
+func isJSONLayer(mediaType string) bool {
 	return strings.HasSuffix(mediaType, "+json") && !strings.Contains(mediaType, ".image.")
 }
 
