@@ -141,9 +141,9 @@ func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag s
 	for _, r := range image.GetRulings() {
 		verb.Say(w, "%s %s: %s", strings.Replace(r.GetKind(), "require", "requirement", 1), r.GetRule(), strings.TrimSuffix(r.GetStanding()+": "+plain(r.GetWhy()), ": -"))
 		if r.GetDeniesUnscanned() {
-			verb.Say(w, "  fails closed (unscanned: deny)")
+			verb.Say(w, "  fails closed: an image without a completed scan is denied")
 		} else if r.GetKind() == "gate" {
-			verb.Say(w, "  fails open (unscanned: allow)")
+			verb.Say(w, "  fails open: an image without a completed scan passes")
 		}
 		if r.GetExempt()+r.GetInGrace() > 0 {
 			verb.Say(w, "  not counted: %d exempt, %d in their days of grace", r.GetExempt(), r.GetInGrace())
