@@ -17,7 +17,7 @@ import (
 
 const (
 	monitoringDir  = "../deploy/prometheus/"
-	monitoringPage = "../deploy/MONITORING.md"
+	monitoringPage = "../deploy/docs/admin/monitoring.md"
 	// longestWait is the longest `for` of the shortened rules, alertPatience how long anything may take to fire or clear.
 	longestWait, alertPatience = 16 * time.Second, 2 * time.Minute
 )

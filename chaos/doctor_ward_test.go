@@ -139,7 +139,7 @@ func (w *ward) dataOf(n *node) string { return filepath.Join(w.data, n.name) }
 // allowAllBut gives the nodes the policy of the page about storage, less one action.
 func (w *ward) allowAllBut(action string) {
 	w.t.Helper()
-	page, err := os.ReadFile("../deploy/STORAGE.md")
+	page, err := os.ReadFile("../deploy/docs/admin/storage.md")
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -79,7 +79,7 @@ func (ca *operatorsCA) sign(name string, template *x509.Certificate) (*x509.Cert
 	return cert, key
 }
 
-// TestNodesTrustEachOtherByAnOperatorsOwnAuthority configured as deploy/OPERATIONS.md says, from the first start on.
+// TestNodesTrustEachOtherByAnOperatorsOwnAuthority configured as deploy/docs/admin/tls-and-secrets.md says, from the first start on.
 func TestNodesTrustEachOtherByAnOperatorsOwnAuthority(t *testing.T) {
 	t.Parallel()
 	ca := newOperatorsCA(t)

@@ -25,14 +25,14 @@ const makeStandIn = `#!/bin/sh
 exec grep -q "^$1:" "%s/Makefile"
 `
 
-// TestTheBlocksOfTheReadmeRun pastes every shell block of the README and of the page about configuration, in order, into one
+// TestTheBlocksOfTheReadmeRun pastes every shell block of the README and of the first tutorial, in order, into one
 // shell that stops at the first failure. The folder holds what a clone holds of what they name, and port 5000 is replaced by
 // one that is free.
 func TestTheBlocksOfTheReadmeRun(t *testing.T) {
 	t.Parallel()
 	addr := freeAddr(t)
 	script := ""
-	for _, page := range []string{"../README.md", "../deploy/CONFIGURATION.md"} {
+	for _, page := range []string{"../README.md", "../deploy/docs/tutorials/first-image.md"} {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

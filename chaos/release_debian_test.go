@@ -13,6 +13,8 @@ const (
 	// nodeState prints whether the unit starts at boot and whether it runs.
 	nodeState = "echo $(systemctl is-enabled pontoon) $(systemctl is-active pontoon)"
 	nodePID   = "systemctl show --property MainPID --value pontoon"
+
+	secretsPage = "../deploy/docs/admin/tls-and-secrets.md"
 )
 
 // TestInstallsOnThreeBareHosts types what the pages say, with real apt, ssh, systemd and HAProxy: from the package to a push,
@@ -44,7 +46,7 @@ func TestInstallsOnThreeBareHosts(t *testing.T) {
 	}
 	pull()
 
-	hosts[1].run(blockUnder(t, installPage, "Secrets that only root may read"))
+	hosts[1].run(blockUnder(t, secretsPage, "systemd credentials"))
 	hosts[1].run(nodeIsBack + "; ! runuser -u pontoon -- test -r /etc/credstore/pontoon.secret")
 
 	purgeAndReturn(t, hosts[2], next)
@@ -78,7 +80,7 @@ func bareHosts(t *testing.T) (hosts []*debianHost) {
 // typeTheStart enters the commands of the page, and returns where the last one pushed to. It adds the store's address and keys,
 // and answers the question for the password.
 func typeTheStart(t *testing.T, h *debianHost) string {
-	commands := strings.Split(blockUnder(t, "../deploy/OPERATIONS.md", "Start three nodes"), "\n")
+	commands := readPage(t, "../deploy/docs/tutorials/production-cluster.md").commands
 	if len(commands) > 10 {
 		t.Errorf("the page has %d commands, want ten at most", len(commands))
 	}

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-const installPage = "../deploy/INSTALL.md"
+const installPage = "../deploy/docs/admin/install.md"
 
 // TestTheFilesOfARelease packages the binary under test, which takes seconds. TestInstallsOfAWholeRelease builds for every system.
 func TestTheFilesOfARelease(t *testing.T) {

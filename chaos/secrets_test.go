@@ -73,7 +73,7 @@ func configureCredentials(h *siteHost) {
 	hash, err := bcrypt.GenerateFromPassword([]byte(sitePassword), bcrypt.MinCost)
 	s.check(err)
 	h.write("home/htpasswd", fmt.Sprintf("ann:%s\nbob:%[1]s\n", hash), 0o600)
-	h.write("home/config.yml", runnableBlock.FindStringSubmatch(readPage(s.t, "../deploy/SECRETS.md").text)[1]+`version: 0.1
+	h.write("home/config.yml", yamlBlock.FindStringSubmatch(readPage(s.t, secretsPage).text)[1]+`version: 0.1
 notifications: {endpoints: [{name: r, url: "http://127.0.0.1:8080"}]}
 auth: {htpasswd: {path: $CREDENTIALS_DIRECTORY/htpasswd}}
 http: {addr: ":5000", tls: {certificate: $CREDENTIALS_DIRECTORY/tls.pem, key: $CREDENTIALS_DIRECTORY/tls.pem}}

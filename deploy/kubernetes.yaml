@@ -1,5 +1,5 @@
-# Pontoon without Helm. KUBERNETES.md, "Without Helm", has the Secret to make first.
-# Made from the chart by `make manifests`: change a copy of this file.
+# Pontoon without Helm. First create the Secret: see "Without Helm" in docs/admin/kubernetes.md.
+# Generated from the chart by `make manifests`. Edit a copy of this file.
 ---
 # Source: pontoon/templates/networkpolicy.yaml
 apiVersion: networking.k8s.io/v1

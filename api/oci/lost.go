@@ -21,7 +21,7 @@ import (
 // A byte that changed is looked for by a Cache, in every whole layer, and by a store that keeps a checksum of the
 // whole object (S3 of a layer that fits one part). The answer is cut before it is whole. The object is then read
 // a few times more, and marked if its digest is wrong each time, and the same: what spoils bytes on their way spoils others each time.
-// Of another one that an operator learns of, the object is deleted, and the next pull marks it (deploy/STORAGE.md).
+// Of another one that an operator learns of, the object is deleted, and the next pull marks it (deploy/docs/admin/storage.md).
 
 // markLost tells the ledger that the bytes of a blob are not there, and answers what the client hears.
 func (b stored) markLost(why string) error {

@@ -27,10 +27,10 @@ type statement struct {
 	Resource  string
 }
 
-// statements are those that deploy/STORAGE.md tells operators to write.
+// statements are those that deploy/docs/admin/storage.md tells operators to write.
 func statements(t *testing.T, bucket, user string) []statement {
 	t.Helper()
-	page, err := os.ReadFile("../../deploy/STORAGE.md")
+	page, err := os.ReadFile("../../deploy/docs/admin/storage.md")
 	if err != nil {
 		t.Fatal(err)
 	}

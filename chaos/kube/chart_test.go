@@ -29,7 +29,7 @@ func TestTheChartIsLintedDecodedAndItsSettingsAreAccepted(t *testing.T) {
 		"--set=storage=filesystem,persistence.existingClaim=mine,rbac.create=false,serviceAccount.create=false,networkPolicy.enabled=false," +
 			"replicaCount=0,offline.args={snapshot,restore,latest,--to,7}",
 	}
-	page, err := os.ReadFile("../../deploy/KUBERNETES.md")
+	page, err := os.ReadFile("../../deploy/docs/admin/kubernetes.md")
 	must(t, err)
 	blocks := pageValues.FindAllStringSubmatch(string(page), -1)
 	must(t, unless(len(blocks) > 0, "the page has no values"))
@@ -167,8 +167,8 @@ func TestValuesThatCannotWorkAreRefusedByName(t *testing.T) {
 	}
 }
 
-const manifestsHead = `# Pontoon without Helm. KUBERNETES.md, "Without Helm", has the Secret to make first.
-# Made from the chart by ` + "`make manifests`" + `: change a copy of this file.
+const manifestsHead = `# Pontoon without Helm. First create the Secret: see "Without Helm" in docs/admin/kubernetes.md.
+# Generated from the chart by ` + "`make manifests`" + `. Edit a copy of this file.
 `
 
 func TestThePlainManifestsAreCurrentAndCarryNoSecret(t *testing.T) {

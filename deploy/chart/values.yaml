@@ -1,11 +1,11 @@
-# Values have the names of the docker-registry chart where it has them. KUBERNETES.md explains the tasks.
+# Value names follow the docker-registry chart where possible. See docs/admin/kubernetes.md.
 
-# 3 or more. 0 stops all nodes and keeps the cluster. A change restarts no pod.
+# At least 3. 0 stops all nodes and keeps their data. Changing it does not restart existing pods.
 replicaCount: 3
 
 image:
   repository: ghcr.io/pontoon-registry/pontoon
-  # Default: the appVersion of the chart. A digest, sha256:..., wins over the tag.
+  # Default: the chart's appVersion. A digest (sha256:...) overrides the tag.
   tag: ""
   digest: ""
   pullPolicy: IfNotPresent
@@ -14,7 +14,7 @@ nameOverride: ""
 fullnameOverride: ""
 clusterDomain: cluster.local
 
-# Where layers are: s3, or filesystem for a volume that all pods share.
+# Layer storage: s3, or filesystem for a volume that all pods share.
 storage: s3
 s3:
   bucket: ""
@@ -25,30 +25,30 @@ s3:
   encrypt: false
   secure: true
   skipverify: false
-# The volume of storage: filesystem. It stays when the release is uninstalled.
+# The shared volume for storage: filesystem. It is kept on uninstall.
 persistence:
   enabled: true
   accessMode: ReadWriteMany
   size: 100Gi
-  # Empty: the default class. "-": none.
+  # Empty: the default storage class. "-": no storage class.
   storageClass: ""
   existingClaim: ""
-# The volume of each pod, with tags, manifests and Raft's log. Kubernetes does not let these change later.
+# Each pod's volume for metadata and the Raft log. Kubernetes does not allow changing these values later.
 state:
   size: 10Gi
   storageClass: ""
 
-# With Argo CD or `helm template`, set haSharedSecretRef and htpasswdRef: there, each rendering makes new secrets.
+# With Argo CD or `helm template`, set haSharedSecretRef and htpasswdRef. Otherwise every rendering generates new secrets.
 secrets:
-  # The cluster secret, one a line. Default: made at the install, and kept.
+  # Cluster secrets, one per line. Default: generated on install and kept on upgrade.
   haSharedSecret: ""
   # Or the name of your own Secret with the key haSharedSecret.
   haSharedSecretRef: ""
-  # Lines of `htpasswd -Bn USER`. Default: the user admin, with a password that is made at the install, and kept.
+  # Output of `htpasswd -Bn USER`. Default: the user admin, with a password generated on install and kept on upgrade.
   htpasswd: ""
   # Or the name of your own Secret with the key htpasswd.
   htpasswdRef: ""
-  # Without keys the nodes use the pod's identity at AWS: see serviceAccount.annotations.
+  # Without keys, nodes use the pod's AWS identity: see serviceAccount.annotations.
   s3:
     accessKey: ""
     secretKey: ""
@@ -58,7 +58,7 @@ secrets:
 # A Secret with tls.crt and tls.key. Default: the cluster issues a certificate.
 tlsSecretName: ""
 
-# Settings as in config.yml; `pontoon config keys` lists them. They go over those of the chart. A change rolls the pods.
+# Settings as in config.yml; see `pontoon config keys`. They override the chart's settings. A change restarts the pods one at a time.
 configData:
   # console: {enabled: true}  # the web console, at /ui/
   log:
@@ -92,38 +92,38 @@ metrics:
     enabled: false
     interval: 30s
     labels: {}
-  # The text of alerts.yml and dashboard.json of deploy/prometheus, by --set-file.
+  # Contents of alerts.yml and dashboard.json from deploy/prometheus. Use --set-file.
   rules: ""
   dashboard: ""
 
 networkPolicy:
   enabled: true
-  # Peers that reach the registry. Empty: everybody, as kubelets and outside clients need.
+  # Peers allowed to connect to the registry. Empty allows all, which kubelets and external clients need.
   from: []
-  # Peers that reach the metrics. Empty: nobody.
+  # Peers allowed to connect to the metrics port. Empty allows none.
   metricsFrom:
     - namespaceSelector:
         matchLabels:
           kubernetes.io/metadata.name: monitoring
 
 rollout:
-  # How long a pod that is to stop waits until the others can do without it.
+  # How long a terminating pod waits for the other nodes to have a quorum without it.
   waitSeconds: 600
-  # How long it may take to stop after that. Raise it with http.draintimeout.
+  # Time allowed for shutdown after that. Increase it if you increase http.draintimeout.
   stopSeconds: 160
-# How long a new pod is ready before the next one is replaced.
+# How long a new pod must be ready before the next pod is replaced.
 minReadySeconds: 5
 updateStrategy:
   type: RollingUpdate
 podDisruptionBudget:
-  # minAvailable, if set, takes the place of this.
+  # If minAvailable is set, it is used instead.
   maxUnavailable: 1
 
-# hard: no two pods on one machine. soft: where possible; a machine may then take the majority with it.
+# hard: at most one pod per machine. soft: best effort, so one machine failure can cause quorum loss.
 podAntiAffinity: hard
-# A podAntiAffinity in here replaces that of the chart.
+# A podAntiAffinity here replaces the chart's.
 affinity: {}
-# Default: over zones, where possible.
+# Default: spread across zones where possible.
 topologySpreadConstraints: []
 nodeSelector: {}
 tolerations: []
@@ -142,7 +142,7 @@ serviceAccount:
   name: ""
   annotations: {}
 rbac:
-  # Lets pods read how many of them there should be. Without that right no node leaves when you scale down.
+  # Lets pods read the StatefulSet's replica count, their only permission. Without it, nodes do not leave the cluster on scale-down.
   create: true
 
 securityContext:
@@ -166,7 +166,7 @@ extraVolumes: []
 extraVolumeMounts: []
 initContainers: []
 
-# With replicaCount 0: runs pontoon once with these arguments on the volume of one pod, to recover or to restore.
+# For recovery or restore, with replicaCount 0: runs pontoon once with these arguments on the volume of one pod.
 offline:
   ordinal: 0
   args: []

@@ -1,5 +1,5 @@
 # Three nodes, an S3 server and HAProxy on one machine: `docker compose up --wait`, then push to 127.0.0.1:5000.
-# It has neither TLS nor a login, so the port is published on loopback only. KUBERNETES.md, "Compose", has more.
+# It has neither TLS nor a login, so the port is published on loopback only. See "Docker Compose" in docs/admin/kubernetes.md.
 name: pontoon
 
 x-node: &node

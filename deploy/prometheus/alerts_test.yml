@@ -433,4 +433,4 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: No node answers Prometheus, or it has no job for them.
-              runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/MONITORING.md#scrape-the-nodes
+              runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/monitoring.md#scrape-the-nodes
