@@ -1,4 +1,4 @@
-# Alerts for Prometheus; MONITORING.md says how to load them. Each cluster is one job whose name begins with "pontoon".
+# Alerts for Prometheus; docs/admin/monitoring.md says how to load them. Each cluster is one job whose name begins with "pontoon".
 # A new alert needs a row in that page, a case in alerts_test.yml, and a cause in chaos/alerts_test.go.
 groups:
   - name: pontoon-nodes
@@ -16,7 +16,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node answers Prometheus, or it has no job for them."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/MONITORING.md#scrape-the-nodes
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/monitoring.md#scrape-the-nodes
       # The leader judges, because a node that is cut off sees only itself. A node that runs alone never had any tolerance.
       - alert: PontoonNoFailureTolerance
         expr: |
@@ -67,7 +67,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One pull in twenty waits {{ $value | humanizeDuration }} or more for its answer to begin."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/MONITORING.md#pulls-are-slow
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/monitoring.md#pulls-are-slow
 
   - name: pontoon-storage
     rules:
@@ -125,48 +125,48 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The store of layers does not answer {{ $value }} of the nodes."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/STORAGE.md#the-store-is-slow-or-down
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/storage.md#storage-is-slow-or-down
       - alert: PontoonStoreRefuses
         expr: sum by (job) (pontoon_storage_refusing{job=~"pontoon.*"}) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "The store of layers refuses {{ $value }} of the nodes."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/STORAGE.md#the-store-refuses-or-is-another-one
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/storage.md#storage-rejects-requests-or-is-the-wrong-one
       - alert: PontoonOldStoreUnreadable
         expr: count by (job) (pontoon_adopted_unreadable_stores{job=~"pontoon.*"} > 0)
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} of the nodes cannot read an adopted store: pulls of its layers fail there."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/STORAGE.md#an-adopted-store-is-in-trouble
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/storage.md#problems-with-imported-storage
       - alert: PontoonOldStoreStuck
         expr: max by (job) (pontoon_adopted_stuck_stores{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Adopted layers cannot be verified or copied."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/STORAGE.md#an-adopted-store-is-in-trouble
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/storage.md#problems-with-imported-storage
       - alert: PontoonAdoptedLayersLost
         expr: max by (job) (pontoon_adopted_lost_layers{job=~"pontoon.*"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} of the adopted layers are missing or wrong."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/STORAGE.md#an-adopted-store-is-in-trouble
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/storage.md#problems-with-imported-storage
       - alert: PontoonWrongStore
         expr: sum by (job) (pontoon_storage_other{job=~"pontoon.*"}) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "The cluster's layers are not in the store of {{ $value }} of the nodes."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/STORAGE.md#the-store-refuses-or-is-another-one
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/storage.md#storage-rejects-requests-or-is-the-wrong-one
       - alert: PontoonLayerLost
         expr: sum by (job) (increase(pontoon_blobs_lost_total{job=~"pontoon.*"}[1h])) > 0
         labels: {severity: critical}
         annotations:
           summary: "A layer is missing or damaged in the store. The log names it."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/STORAGE.md#a-layer-is-lost
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/storage.md#a-layer-is-lost
 
   - name: pontoon-tasks
     rules:
@@ -241,7 +241,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The keys of issuer {{ $labels.issuer }} cannot be fetched or read."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/CONFIGURATION.md#issuers-of-id-tokens
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/configuration.md#oidc-issuers
       - alert: PontoonRobotSecretExpires
         expr: min by (job) (pontoon_robot_secret_expiry_seconds{job=~"pontoon.*"}) < 7 * 86400
         for: 15m
