@@ -9,8 +9,8 @@ func (c *Config) checkProxies(k *keyring) {
 	proxies, _ := prefixes("", c.HTTP.Forwarded)
 	for _, proxy := range proxies {
 		if i := slices.IndexFunc(balancers, proxy.Overlaps); i >= 0 {
-			k.notice(k.source[key], key, "%s overlaps %s of http.proxyprotocol.trusted: an address in both counts as a TCP balancer, "+
-				"whose X-Forwarded-For is not believed", proxy, balancers[i])
+			k.notice(k.source[key], key, "%s overlaps %s of http.proxyprotocol.trusted: an address in both is treated as a TCP load balancer, "+
+				"so its X-Forwarded-For header is ignored", proxy, balancers[i])
 		}
 	}
 }

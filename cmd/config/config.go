@@ -305,7 +305,7 @@ func readBounded(path string) ([]byte, error) {
 		return nil, err
 	}
 	if len(body) > configBound {
-		return nil, fmt.Errorf("longer than %d bytes", configBound)
+		return nil, fmt.Errorf("the file is larger than %d bytes", configBound)
 	}
 	return body, nil
 }

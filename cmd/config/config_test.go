@@ -109,7 +109,7 @@ func TestWhatIsWrongIsNamedWithPlaceKeyAndRemedy(t *testing.T) {
 		"unknown key":         {"version: 0.1\nhttp:\n  adr: :5000\n", nil, "p.yml:3: http.adr: unknown key (did you mean http.addr?)"},
 		"unknown section":     {"version: 0.1\nstorrage: {}\n", nil, "p.yml:2: storrage: unknown key (did you mean storage?)"},
 		"wrong section":       {"version: 0.1\nstorage: {bucket: x}\n", nil, "p.yml:2: storage.bucket: unknown key (did you mean storage.s3.bucket?)"},
-		"twice":               {"version: 0.1\nhttp: {addr: a:1, addr: b:2}\n", nil, "p.yml:2: http.addr: is there twice"},
+		"twice":               {"version: 0.1\nhttp: {addr: a:1, addr: b:2}\n", nil, "p.yml:2: http.addr: is set twice"},
 		"no version":          {"log: {level: info}\n", nil, `p.yml: version: is missing, expected "version: 0.1" as the first line`},
 		"wrong version":       {"version: 2\n", nil, `p.yml:1: version: got "2", expected 0.1`},
 		"no port":             {"version: 0.1\nhttp: {addr: localhost}\n", nil, `p.yml:2: http.addr: got "localhost", expected host:port with a port of 0 to 65535`},
@@ -119,34 +119,34 @@ func TestWhatIsWrongIsNamedWithPlaceKeyAndRemedy(t *testing.T) {
 		"text for section":    {"version: 0.1\nhttp: yes\n", nil, `p.yml:2: http: got "yes", expected a section with keys such as addr, host, relativeurls`},
 		"section for text":    {"version: 0.1\nhttp: {addr: {a: b}}\n", nil, "p.yml:2: http.addr: got a section, expected text"},
 		"wrong scalar":        {"version: 0.1\nauth: silly\n", nil, `p.yml:2: auth: got "silly", expected none or htpasswd`},
-		"refused":             {"version: 0.1\nmiddleware:\n  storage: [{name: x}]\n", nil, "p.yml:2: middleware: not supported: nothing can be loaded into Pontoon"},
+		"refused":             {"version: 0.1\nmiddleware:\n  storage: [{name: x}]\n", nil, "p.yml:2: middleware: not supported: Pontoon has no middleware or plugins"},
 		"refused driver":      {"version: 0.1\nstorage: {gcs: {bucket: x}}\n", nil, "p.yml:2: storage.gcs: not supported: use storage.filesystem"},
 		"refused by variable": {"", []string{"REGISTRY_HTTP_PREFIX=/x/"}, "$REGISTRY_HTTP_PREFIX: http.prefix: not supported"},
 		"bad variable":        {"", []string{"REGISTRY_HTTP_ADDR=5000"}, `$REGISTRY_HTTP_ADDR: http.addr: got "5000", expected host:port`},
 		"gap in a list":       {"", []string{"REGISTRY_CLUSTER_JOIN_1=b"}, "$REGISTRY_CLUSTER_JOIN_1: cluster.join: got entry 1 of a list with 0 entries"},
-		"value and file":      {"", []string{"REGISTRY_HTTP_HOST=x", "REGISTRY_HTTP_HOST_FILE=/x"}, "$REGISTRY_HTTP_HOST_FILE: both it and $REGISTRY_HTTP_HOST are set"},
+		"value and file":      {"", []string{"REGISTRY_HTTP_HOST=x", "REGISTRY_HTTP_HOST_FILE=/x"}, "$REGISTRY_HTTP_HOST_FILE: conflicts with $REGISTRY_HTTP_HOST: set only one"},
 		"no such file":        {"", []string{"REGISTRY_HTTP_HOST_FILE=/nowhere/x"}, "$REGISTRY_HTTP_HOST_FILE: http.host: open /nowhere/x"},
 
 		"two drivers": {"version: 0.1\nstorage: {filesystem: {}, s3: {bucket: x}}\n", nil,
-			"p.yml:2: storage: both filesystem (p.yml:2) and s3 (p.yml:2) are named, expected one: set REGISTRY_STORAGE to choose"},
+			"p.yml:2: storage: both filesystem (p.yml:2) and s3 (p.yml:2) are configured, expected one: remove one, or choose with REGISTRY_STORAGE"},
 		"no bucket":      {"version: 0.1\nstorage: s3\n", nil, "storage.s3.bucket: is missing"},
-		"half a key":     {"version: 0.1\nstorage: {s3: {bucket: b, accesskey: k}}\n", nil, "accesskey and secretkey go together"},
-		"no certificate": {"version: 0.1\nhttp: {tls: {key: k}}\n", nil, "certificate and key go together"},
+		"half a key":     {"version: 0.1\nstorage: {s3: {bucket: b, accesskey: k}}\n", nil, "set both accesskey and secretkey"},
+		"no certificate": {"version: 0.1\nhttp: {tls: {key: k}}\n", nil, "requires both certificate and key"},
 		"beyond loopback without login": {"version: 0.1\nhttp: {addr: ':5000', tls: none}\n", nil,
 			"p.yml:2: http.addr :5000 can be reached from other machines, so anybody there could push and delete"},
 		"join without secret": {"version: 0.1\nstorage: {s3: {bucket: x}}\ncluster: {join: [a, b]}\n", nil,
-			"cluster.secretfile: is missing: nodes trust each other by a shared secret"},
+			"cluster.secretfile: is missing: nodes authenticate each other with a shared secret"},
 		"ten to join": {"version: 0.1\nstorage: {s3: {bucket: x}}\ncluster: {join: [a, b, c, d, e, f, g, h, i, j], secretfile: s}\n", nil,
-			"cluster.join: has 10 addresses, and at most 9 nodes found a cluster: say in cluster.expect"},
+			"cluster.join: has 10 addresses, but at most 9 nodes can bootstrap a cluster: set cluster.expect"},
 		"join without shared store": {"version: 0.1\ncluster: {join: [a, b], secretfile: s}\n", nil,
-			"storage: a directory of this node alone"},
-		"one to join":         {"version: 0.1\nstorage: {s3: {bucket: x}}\ncluster: {join: [a], secretfile: s}\n", nil, "cluster.expect: is 1 beside a join list"},
+			"storage: a local directory"},
+		"one to join":         {"version: 0.1\nstorage: {s3: {bucket: x}}\ncluster: {join: [a], secretfile: s}\n", nil, "cluster.expect: is 1, but cluster.join is set"},
 		"htpasswd without it": {"version: 0.1\nauth: htpasswd\n", nil, "auth.htpasswd.path: is missing"},
 		"two documents":       {"version: 0.1\n---\nversion: 0.1\n", nil, "more than one YAML document"},
 		"no YAML":             {"version: [\n", nil, "p.yml: yaml: line"},
 		"a code page":         {"version: 0.1\nlog: {fields: {ort: K\xf6ln}}\n", nil, "p.yml:2: is not UTF-8: save the file as UTF-8"},
-		"a web page's space":  {"version: 0.1\nlog:\n  level:\u00a0info\n  formatter: text\n", nil, "p.yml:3: has a no-break space"},
-		"a fence":             {"```yaml\nversion: 0.1\n", nil, "p.yml:1: is the fence of a Markdown block, and not YAML: leave it out"},
+		"a web page's space":  {"version: 0.1\nlog:\n  level:\u00a0info\n  formatter: text\n", nil, "p.yml:3: contains a no-break space"},
+		"a fence":             {"```yaml\nversion: 0.1\n", nil, "p.yml:1: is a Markdown code fence, not YAML: remove this line"},
 		"a tab":               {"version: 0.1\nhttp:\n\taddr: a:1\n", nil, "p.yml:3: is indented with a tab, expected spaces"},
 		"a bare *":            {"version: 0.1\ngc:\n  schedule: */5 * * * *\n", nil, "p.yml:3: has a value that begins with a character"},
 		"a bare @":            {"version: 0.1\ngc:\n  schedule: @every 6h\n", nil, "p.yml:3: has a value that begins with a character"},
@@ -180,7 +180,7 @@ func TestAnOperatorsOwnAuthorityIsNamedWholeOrNotAtAll(t *testing.T) {
 	if c.Cluster.TLS.CA != "/a" {
 		t.Errorf("got %+v from the environment", c.Cluster.TLS)
 	}
-	want := "p.yml:2: cluster.tls: certificate, key, ca and names go together: set all four"
+	want := "p.yml:2: cluster.tls: requires all of certificate, key, ca and names"
 	if got := problems(t, "version: 0.1\ncluster: {tls: {certificate: /c, key: /k, ca: /a}}\n"); got != want {
 		t.Errorf("got\n%s\nexpected\n%s", got, want)
 	}
@@ -199,10 +199,10 @@ func TestNeedlessKeysAreANoticeThatSaysWhy(t *testing.T) {
 		"REGISTRY_PORT_5000_TCP_ADDR=10.0.0.1", "REGISTRY_STORAGE_S3_CHUNKSIZE=10")
 	got := strings.Join(c.Notices, "\n")
 	for _, want := range []string{
-		"p.yml:2: http.secret: needless here: uploads are in the cluster's state",
-		"p.yml:4: storage.cache: needless here",
-		"$REGISTRY_REDIS_ADDR: redis: needless here",
-		"$REGISTRY_TYPO: is no setting of Pontoon and was ignored",
+		"p.yml:2: http.secret: ignored: upload state is replicated to all nodes",
+		"p.yml:4: storage.cache: ignored",
+		"$REGISTRY_REDIS_ADDR: redis: ignored",
+		"$REGISTRY_TYPO: is not a Pontoon setting and was ignored",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("expected %q in\n%s", want, got)

@@ -96,7 +96,7 @@ func (k *keyring) ofClients(v variable) bool {
 	default:
 		return false
 	}
-	k.notice("$"+v.name, "", "names the logins of clients such as podman, which are no setting of Pontoon, and was ignored")
+	k.notice("$"+v.name, "", "was ignored: it points to the credentials file of a client such as podman, not to a Pontoon setting")
 	return true
 }
 
@@ -110,7 +110,7 @@ func (k *keyring) emptied(v variable) {
 		key.wish.add(rest, "")
 	case key.class != honoured || k.sections[key.path]:
 	case strings.HasPrefix(key.path, "auth.ldap.") && !key.secret && key.def == "" && k.source[key.path] != "":
-		k.problems = append(k.problems, Problem{Where: "$" + v.name, Key: key.path, Text: "is empty, and would take back what the file says of who logs in: unset it"})
+		k.problems = append(k.problems, Problem{Where: "$" + v.name, Key: key.path, Text: "is empty, which would clear this login setting of the configuration file: unset the variable"})
 	case len(rest) == 0 && !key.narrows:
 		k.put(key.path, scalar(""), "$"+v.name)
 	}
@@ -139,7 +139,7 @@ func (k *keyring) override(v variable, set map[string]bool) {
 		return
 	}
 	if set[base] {
-		k.problems = append(k.problems, Problem{Where: where, Text: "both it and $" + base + " are set, expected one"})
+		k.problems = append(k.problems, Problem{Where: where, Text: "conflicts with $" + base + ": set only one of them"})
 		return
 	}
 	v.value = k.locate(v.value)
@@ -163,15 +163,15 @@ func (k *keyring) override(v variable, set map[string]bool) {
 // ignore says why a variable has no effect.
 func (k *keyring) ignore(v variable) {
 	if name := strings.TrimSuffix(dotted(v.path), ".file"); k.sections[name] {
-		k.notice("$"+v.name, "", "gives no section with keys such as %s, and was ignored", k.example(name))
+		k.notice("$"+v.name, "", "was ignored: expected a YAML section with keys such as %s", k.example(name))
 		return
 	}
 	if key, rest := k.find(v.path); key != nil && len(rest) > 0 && takes(key, slices.Concat([]string{"0"}, rest)) {
-		k.notice("$"+v.name, "", "names no entry of a list and was ignored: set %s to a list in YAML, or number its entries as in %[1]s_0_%s",
+		k.notice("$"+v.name, "", "was ignored because it has no list index: set %s to a YAML list, or add an index as in %[1]s_0_%s",
 			envName(key.path), strings.Join(rest, "_"))
 		return
 	}
-	k.notice("$"+v.name, "", "is no setting of Pontoon and was ignored%s", k.nearest(dotted(v.path)))
+	k.notice("$"+v.name, "", "is not a Pontoon setting and was ignored%s", k.nearest(dotted(v.path)))
 }
 
 // readValue reads the file of a NAME_FILE variable.
@@ -252,6 +252,7 @@ func (k *keyring) putPath(path []string, s, where string) bool {
 		return false
 	}
 	key, rest := k.find(path)
+	spelled := dotted(path[:len(path)-len(rest)])
 	switch {
 	case key == nil:
 		k.put(dotted(path), structure(s), where) // a section
@@ -261,9 +262,10 @@ func (k *keyring) putPath(path []string, s, where string) bool {
 		k.source[key.path] = where
 		return true
 	case key.class == needless || len(rest) == 0:
-		k.put(key.path, k.nodeFor(key, s), where)
+		k.put(spelled, k.nodeFor(key, s), where)
 		return true
 	}
+	k.checkOneName(key, spelled, where)
 	k.mark(key.path, where)
 	if err := putInto(key, rest, s); err != nil {
 		k.problem(key.path, "%s", err)

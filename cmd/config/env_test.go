@@ -40,7 +40,7 @@ func TestTheTokenOfAnotherToolStopsNoNode(t *testing.T) {
 
 func TestAVariableWithinAListLeadsToThatList(t *testing.T) {
 	for name, want := range map[string]string{
-		"NOTIFICATIONS_ENDPOINTS_URL": "set $REGISTRY_NOTIFICATIONS_ENDPOINTS to a list in YAML, or number its entries as in $REGISTRY_NOTIFICATIONS_ENDPOINTS_0_URL",
+		"NOTIFICATIONS_ENDPOINTS_URL": "set $REGISTRY_NOTIFICATIONS_ENDPOINTS to a YAML list, or add an index as in $REGISTRY_NOTIFICATIONS_ENDPOINTS_0_URL",
 		"AUTH_OIDC_ISSUER":            "$REGISTRY_AUTH_OIDC_0_ISSUER",
 	} {
 		if got := fmt.Sprint(mustParse(t, "version: 0.1\n", EnvPrefix+name+"=x").Notices); !strings.Contains(got, want) {

@@ -33,7 +33,7 @@ func (e *examination) files() {
 			if path == redacted {
 				e.refuse(k.path, ErrMisplaced)
 			} else if err := readable(path); errors.Is(err, fs.ErrNotExist) {
-				e.refuse(k.path, fmt.Errorf("%s is not there: %s", path, strings.ReplaceAll(k.file, "FILE", path)))
+				e.refuse(k.path, fmt.Errorf("%s does not exist: %s", path, strings.ReplaceAll(k.file, "FILE", path)))
 			} else if err != nil {
 				e.refuse(k.path, err)
 			} else {
@@ -148,7 +148,7 @@ func (e *examination) login() {
 	}
 	if e.on == Asked {
 		for _, fault := range access.Unusable() {
-			e.tell("auth.htpasswd.path", "%s, %s: nobody logs in by it", e.Auth.Path, fault)
+			e.tell("auth.htpasswd.path", "%s, %s: this line cannot be used to log in", e.Auth.Path, fault)
 			e.Warnings = append(e.Warnings, e.keys.notices[len(e.keys.notices)-1])
 		}
 	}
@@ -170,7 +170,7 @@ func (e *examination) listener() {
 	}
 	e.Expiring = server.Expiring()
 	if ends := server.CertificateExpiry(); e.on == Asked && !ends.IsZero() && time.Now().After(ends) {
-		e.tell("http.tls.certificate", "%s has run out at %s, and clients refuse it: renew it; a node that runs takes the new file by itself",
+		e.tell("http.tls.certificate", "%s expired at %s, so clients reject it: renew it; a running node reloads the file automatically",
 			e.HTTP.TLS.Certificate, ends.UTC().Format(time.RFC3339))
 	}
 }
@@ -198,7 +198,9 @@ func (e *examination) server() (*api.Server, error) {
 type unopened struct{}
 
 // Ready implements api.Node.
-func (unopened) Ready(context.Context) error { return errors.New("it was only looked at") }
+func (unopened) Ready(context.Context) error {
+	return errors.New("the server was created only to validate the configuration")
+}
 
 // Started implements api.Node.
 func (unopened) Started() bool { return false }
@@ -248,11 +250,11 @@ func (e *examination) reach(ctx context.Context, c cluster.Config) {
 		}
 		e.Reach = r
 	case cluster.MayCome(err) || ctx.Err() != nil:
-		unknown := "is not said, and where other nodes reach this one"
+		unknown := "is not set, and this node's address"
 		if c.Advertise != "" {
-			unknown = "is " + c.Advertise + ", and where gossip reaches this node"
+			unknown = "is " + c.Advertise + ", but this node's gossip address"
 		}
-		e.tell("cluster.advertise", "%s cannot be found out now; a start waits for it, and ends without it: %s", unknown, oneLine(err.Error()))
+		e.tell("cluster.advertise", "%s cannot be determined now; at startup the node waits for it, and exits if it stays unknown: %s", unknown, oneLine(err.Error()))
 	default:
 		e.refuse("cluster.advertise", err)
 	}
@@ -264,14 +266,14 @@ func (e *examination) joins() {
 	for _, addr := range e.Cluster.Join {
 		host, _, err := net.SplitHostPort(addr)
 		if _, not := netip.ParseAddr(host); err != nil || host == "" || not != nil && strings.ContainsRune(host, ':') {
-			e.tell("cluster.join", "%q is no address that another node could have: write a name or an address, and a port if it is not 7946", addr)
+			e.tell("cluster.join", "%q is not a valid node address: use a host name or an IP address, with a port if it is not 7946", addr)
 		}
 		if seen[addr] && !e.keys.named("cluster.expect") {
-			e.tell("cluster.join", "has %s twice, so %d nodes are waited for before a cluster is founded: drop one, or say cluster.expect", addr, e.Cluster.Expect)
+			e.tell("cluster.join", "lists %s twice, so a new cluster waits for %d nodes: remove the duplicate, or set cluster.expect", addr, e.Cluster.Expect)
 		}
 		seen[addr] = true
 		if key := e.listensAt(portOf(addr)); key != "" {
-			e.tell("cluster.join", "%q has the port of %s: nodes find each other at that of cluster.gossip.addr, %s", addr, key, portOf(e.Cluster.GossipAddr))
+			e.tell("cluster.join", "%q uses the port of %s: use the port of cluster.gossip.addr, %s", addr, key, portOf(e.Cluster.GossipAddr))
 		}
 	}
 }

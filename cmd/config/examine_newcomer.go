@@ -10,12 +10,12 @@ import (
 // write, and whoever has written it, either way, hears no more of it.
 func (e *examination) newcomer() {
 	if e.HTTP.TLS.Mode == "issued" && !e.keys.says("http.tls") {
-		e.tell("http.tls", "is not said, so %s speaks HTTPS, with a certificate that the cluster issues, and answers plain HTTP with 400: "+
-			"say `http.tls: none` if something in front of it speaks TLS, or set http.tls.certificate and http.tls.key", e.HTTP.Addr)
+		e.tell("http.tls", "is not set, so %s serves HTTPS with a certificate that the cluster issues, and rejects plain HTTP with status 400: "+
+			"set `http.tls: none` if a proxy terminates TLS, or set http.tls.certificate and http.tls.key", e.HTTP.Addr)
 	}
 	if e.fromDistribution() && !e.keys.named("storage.delete") {
-		e.tell("storage.delete", "is not said, so clients may delete, which distribution refuses then: "+
-			"say `storage.delete.enabled: false`, or true if that is meant")
+		e.tell("storage.delete", "is not set, so clients can delete images, unlike in distribution: "+
+			"set `storage.delete.enabled: false` to prevent this, or true to confirm it")
 	}
 	e.lasting()
 }
@@ -31,7 +31,7 @@ func (e *examination) fromDistribution() bool {
 func (e *examination) lasting() {
 	data, layers := e.Cluster.DataDir, e.Storage.Filesystem.RootDirectory
 	if e.Storage.Driver == "filesystem" && e.Storage.Filesystem.Shared && within(layers, data) {
-		e.tell("storage.filesystem.rootdirectory", "%s is inside cluster.datadir: who empties that to replace this node deletes the layers of all; mount it elsewhere", layers)
+		e.tell("storage.filesystem.rootdirectory", "%s is inside cluster.datadir: emptying that directory to replace this node would delete the layers of all nodes; mount it outside cluster.datadir", layers)
 	}
 	if e.keys.named("cluster.datadir") || !e.Cluster.Alone() || e.wrong("cluster.datadir") {
 		return // it was chosen, or other nodes have the same
@@ -41,12 +41,12 @@ func (e *examination) lasting() {
 	case e.Storage.Driver == "filesystem" && e.keys.named("storage.filesystem.rootdirectory") && !within(layers, data):
 		also := ""
 		if passing {
-			also = ", but goes with this container"
+			also = ", but is deleted with this container"
 		}
-		e.tell("cluster.datadir", "%s holds tags and manifests and must last as long as the layers in %s%s: mount and save both, and say `cluster.datadir: %s`",
+		e.tell("cluster.datadir", "%s holds tags and manifests and must be as durable as the layers in %s%s: mount and back up both, and set `cluster.datadir: %s`",
 			data, layers, also, data)
 	case passing && (e.Storage.Driver == "s3" || !e.host.Passing(distributionRoot)):
-		e.tell("cluster.datadir", "%s holds tags and manifests and goes with this container: mount a volume there, and say `cluster.datadir: %s`", data, data)
+		e.tell("cluster.datadir", "%s holds tags and manifests and is deleted with this container: mount a volume there, and set `cluster.datadir: %s`", data, data)
 	}
 }
 

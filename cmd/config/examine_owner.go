@@ -27,13 +27,13 @@ func (e *examination) owner() {
 		}
 		for _, path := range textsOf(k.into) {
 			if at := who.barred(path, 4); at != "" {
-				e.tell(k.path, "%s may not be read by %s, to whom cluster.datadir belongs and who so runs the node: %s", path, who.name, who.remedy(at))
+				e.tell(k.path, "%s is not readable by %s, who owns cluster.datadir and runs the node: run %s", path, who.name, who.remedy(at))
 			}
 		}
 	}
 	if root := e.Storage.Filesystem.RootDirectory; e.Storage.Driver == "filesystem" && exists(root) {
 		if at := who.barred(root, 2); at != "" {
-			e.tell("storage.filesystem.rootdirectory", "%s cannot be written by %s, to whom cluster.datadir belongs and who so runs the node: `chown -R %s %s`",
+			e.tell("storage.filesystem.rootdirectory", "%s is not writable by %s, who owns cluster.datadir and runs the node: run `chown -R %s %s`",
 				root, who.name, who.name, at)
 		}
 	}

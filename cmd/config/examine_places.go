@@ -24,9 +24,9 @@ func (e *examination) directories() {
 	data := e.Cluster.DataDir
 	if !e.wrong("cluster.datadir") {
 		if err := usable(data); err != nil {
-			way := "name a directory that lasts and that this user may write"
+			way := "choose a persistent directory that this user can write to"
 			if uid, gid, there := belongsTo(data); there && int(uid) != os.Geteuid() {
-				way = "ask and start as " + identify(uid, gid).name + ", to whom it belongs, or name another"
+				way = "run pontoon as its owner, " + identify(uid, gid).name + ", or choose another directory"
 			}
 			e.refuse("cluster.datadir", fmt.Errorf("%w: %s", err, way))
 			return
@@ -43,7 +43,7 @@ func (e *examination) directories() {
 	}
 	if e.Cache.Size > 0 && e.Cache.Directory != "" { // a node serves without it
 		if err := usable(e.Cache.Directory); err != nil {
-			e.tell("cache.directory", "%v: layers come from the store until that is mended", err)
+			e.tell("cache.directory", "%v: layers are served from storage until this is fixed", err)
 		}
 	}
 	if e.Audit.Directory != "" {
@@ -61,7 +61,7 @@ func usable(dir string) error {
 	}
 	made := ""
 	if at != dir {
-		made = dir + " cannot be made, since "
+		made = dir + " cannot be created because "
 	}
 	if err == nil && !info.IsDir() {
 		return fmt.Errorf("%s%s is %s, expected a directory", made, at, kindOfFile(info.Mode()))
@@ -70,7 +70,7 @@ func usable(dir string) error {
 		err = unix.Access(at, unix.R_OK|unix.W_OK|unix.X_OK)
 	}
 	if err != nil {
-		return fmt.Errorf("%s%s cannot be written by this user (%d): %w", made, at, os.Geteuid(), reason(err))
+		return fmt.Errorf("%s%s is not writable by this user (%d): %w", made, at, os.Geteuid(), reason(err))
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func reason(err error) error {
 func storeDirectory(root, data string) error {
 	parent := filepath.Dir(root)
 	if !exists(root) && !exists(parent) && !within(data, parent) {
-		return fmt.Errorf("%s cannot be made, since %s is not there: mount what belongs there, or make it", root, parent)
+		return fmt.Errorf("%s cannot be created because %s does not exist: mount or create that directory", root, parent)
 	}
 	if exists(filepath.Join(root, "_objects")) {
 		return nil
@@ -131,9 +131,9 @@ func ownAddress(ctx context.Context, addr string) error {
 	case err == nil:
 		return c.Close()
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return fmt.Errorf("%s is no address of this host: name one that is, or :%s for all of them", host, portOf(addr))
+		return fmt.Errorf("%s is not an address of this host: use one of its addresses, or :%s for all interfaces", host, portOf(addr))
 	case errors.Is(err, syscall.EACCES):
-		return fmt.Errorf("port %s is not for this user (%d): take one from %d on, or give the process CAP_NET_BIND_SERVICE", port, os.Geteuid(), privileged)
+		return fmt.Errorf("port %s is privileged, and this user (%d) cannot bind it: use port %d or higher, or give the process CAP_NET_BIND_SERVICE", port, os.Geteuid(), privileged)
 	}
 	return nil
 }

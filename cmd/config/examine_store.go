@@ -72,7 +72,7 @@ func (e *examination) fits(key string, c S3Config) bool {
 	case why == "":
 		return true
 	case e.member() || !e.Cluster.Alone():
-		e.tell(key, "%s; only a cluster that began there goes on", why)
+		e.tell(key, "%s; only a cluster that already uses this bucket can start", why)
 		return true
 	}
 	e.refuse(key, errors.New(why))
@@ -107,7 +107,7 @@ func (e *examination) answers(ctx context.Context, s *s3.Store) bool {
 	case s3.Unreachable(err) && !e.member():
 		e.refuse("storage.s3", fmt.Errorf("open storage.s3: %w", err))
 	case errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil:
-		e.tell("storage.s3", "the bucket did not answer within %v, so it was not looked at; the first start of a node needs it: %s", bucketTime, oneLine(err.Error()))
+		e.tell("storage.s3", "the bucket did not respond within %v and was not checked; a node needs it for its first start: %s", bucketTime, oneLine(err.Error()))
 	default:
 		e.refuse("storage.s3", fmt.Errorf("open storage.s3: %w", err))
 	}
@@ -124,7 +124,7 @@ func (e *examination) member() bool {
 }
 
 func (e *examination) legacy(key, where string) {
-	e.tell(key, "%s holds images of distribution in %s, which are not read unless `pontoon import adopt` has taken them over. "+
-		"Or run the old registry on another port and copy them, `pontoon import registry OLD-HOST:PORT`: only then remove that folder. "+
-		"Never remove it after an adoption, unless `pontoon import status` says that it is not needed any more", where, legacy)
+	e.tell(key, "%s contains images of distribution in %s. They are not served until you import them with `pontoon import in-place`. "+
+		"Alternatively, run the old registry on another port, copy them with `pontoon import registry OLD-HOST:PORT`, and only then delete that directory. "+
+		"After an import in place, do not delete it until `pontoon import status` shows that it is no longer needed", where, legacy)
 }

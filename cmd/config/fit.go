@@ -34,7 +34,7 @@ func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitt
 		if err := cluster.HasState(c.Cluster.DataDir); err == nil {
 			return nil, nil, fmt.Errorf("start a new node: %w", wrong)
 		}
-		log.Warn("this node has less than it needs, and goes on since it has a state", "error", wrong)
+		log.Warn("resource limits are below the minimum; starting anyway because this node already has data", "error", wrong)
 	}
 	for _, k := range []struct {
 		key  string
@@ -46,7 +46,7 @@ func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitt
 		{"storage.s3.memory", &c.Storage.S3.Memory, p.uploads},
 	} {
 		if k.held < *k.at {
-			log.Warn("lowered to what this process is given", "key", k.key, "configured", *k.at, "now", k.held,
+			log.Warn("setting lowered to fit the resource limits of this process", "key", k.key, "configured", *k.at, "now", k.held,
 				"files", g.files, "memory", mebibytes(g.memory))
 			*k.at = k.held
 		}

@@ -36,7 +36,7 @@ func ReadGiven(log *slog.Logger) Given {
 		case err == nil:
 			least(int64(min(bytes, math.MaxInt64)))
 		case !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) && !errors.Is(err, memlimit.ErrCgroupsNotSupported):
-			log.Warn("the memory limit of this process is not known: set GOMEMLIMIT where it has one", "error", err)
+			log.Warn("cannot read the memory limit of this process: if it has one, set GOMEMLIMIT", "error", err)
 		}
 	}
 	return g

@@ -25,6 +25,10 @@ const (
 type key struct {
 	path  string
 	class class
+	// formerly is the path under which the key was released, if it has been renamed since. Both paths are accepted.
+	formerly string
+	// spelled is the path that was used to set the key, and spelledAt is where.
+	spelled, spelledAt string
 	// into receives the value; nil unless honoured.
 	into value
 	// wish is what was said of a refused key; nil for others.
@@ -87,6 +91,9 @@ func newKeyring(keys []key) *keyring {
 	for i := range keys {
 		key := &keys[i]
 		k.byPath[key.path] = key
+		if key.formerly != "" {
+			k.byPath[key.formerly] = key
+		}
 		for s := parentOf(key.path); s != ""; s = parentOf(s) {
 			k.sections[s] = true
 		}
@@ -132,10 +139,13 @@ func (k *keyring) named(path string) bool { return k.source[path] != "" }
 // put gives a node to whatever path is: a key, a section, or neither.
 func (k *keyring) put(path string, n *yaml.Node, where string) {
 	key := k.byPath[path]
+	if key != nil && !empty(n) {
+		k.checkOneName(key, path, where)
+	}
 	switch {
 	case key != nil && key.class == needless:
 		if !empty(n) {
-			k.notice(where, path, "needless here: %s", key.doc)
+			k.notice(where, path, "ignored: %s", key.doc)
 		}
 	case key != nil && key.class == refused:
 		key.wish.said, k.source[path] = n, where
@@ -148,12 +158,21 @@ func (k *keyring) put(path string, n *yaml.Node, where string) {
 		k.problems = append(k.problems, Problem{Where: where, Key: path,
 			Text: fmt.Sprintf("got %s, expected a section with keys such as %s", notASection(n), k.example(path))})
 	case key.narrows && key.leavesOpen(trimmed(n)):
-		k.problems = append(k.problems, Problem{Where: where, Key: path, Text: "is empty, which may let in more than was meant: give it a value, or remove the key"})
+		k.problems = append(k.problems, Problem{Where: where, Key: path, Text: "is empty, which could allow more access than intended: set a value, or remove the key"})
 	case key.leavesOpen(n):
 		k.unsay(key)
 	default:
 		k.set(key, n, where)
 	}
+}
+
+// checkOneName records the path by which a key is set, and reports a renamed key that is set by both its paths.
+func (k *keyring) checkOneName(key *key, path, where string) {
+	if key.spelled != "" && key.spelled != path {
+		k.problems = append(k.problems, Problem{Where: where, Key: path,
+			Text: fmt.Sprintf("is the same setting as %s (%s): keep only %s", key.spelled, key.spelledAt, key.path)})
+	}
+	key.spelled, key.spelledAt = path, where
 }
 
 // set gives a key its value.

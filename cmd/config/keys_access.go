@@ -19,7 +19,7 @@ func (a AdminConfig) Ranges() ([]netip.Prefix, error) { return prefixes("admin.a
 
 func (c *Config) checkAdmin(k *keyring) {
 	if len(c.Admin.Allow) > 0 && !c.Auth.Login() {
-		k.problem("admin.allow", "needs a login, or anybody there could run the cluster: set auth.htpasswd.path, or leave admin.allow out")
+		k.problem("admin.allow", "requires authentication, or anyone in these ranges could administer the cluster: set auth.htpasswd.path, or remove admin.allow")
 	}
 }
 
@@ -33,6 +33,6 @@ func (c *Config) NoTokens() error {
 	if safe || !c.Auth.Login() || c.Auth.Has("token") {
 		return nil
 	}
-	return errors.New("with rules, clients fetch tokens, and this node knows no https address for that: " +
-		"set http.host to the https URL that clients use, or leave it out and turn http.tls on")
+	return errors.New("access rules require an https address from which clients fetch tokens, and this node has none: " +
+		"set http.host to the https URL that clients use, or remove it and turn on http.tls")
 }

@@ -38,14 +38,18 @@ type ACMEConfig struct {
 func acmeKeys(c *Config) []key {
 	a := &c.HTTP.TLS.ACME
 	return []key{
-		{path: acmePath + ".enabled", into: flag{&a.Enabled}, def: "false", doc: "order the certificate by ACME, and accept the authority's terms"},
-		{path: acmePath + ".cachefile", into: text{&a.cacheFile, nil}, doc: "any value enables it, as in distribution; the file is not used"},
-		{path: acmePath + ".hosts", into: list{at: &a.Hosts}, doc: "DNS names whose port 443 reaches the nodes; default: that of http.host"},
-		{path: acmePath + ".email", into: text{&a.Email, nil}, doc: "the contact of a new account"},
-		{path: acmePath + ".directoryurl", into: text{&a.DirectoryURL, noLogin}, def: "https://acme-v02.api.letsencrypt.org/directory"},
-		{path: acmePath + ".cafile", into: text{&a.CAFile, nil}, file: fileCA, doc: "the authority of that server's own certificate; default: the system's"},
-		{path: acmePath + ".eab.keyid", into: text{&a.KeyID, nil}, doc: "external account binding, where the authority asks for one"},
-		{path: hmacPath, into: text{&a.HMACKey, nil}, secret: true, doc: "in base64url"},
+		{path: acmePath + ".enabled", into: flag{&a.Enabled}, def: "false",
+			doc: "Obtains the TLS certificate through ACME, for example from Let's Encrypt, and accepts the CA's terms of service."},
+		{path: acmePath + ".cachefile", into: text{&a.cacheFile, nil}, doc: "Any value turns on ACME, as in distribution. The file is not used."},
+		{path: acmePath + ".hosts", into: list{at: &a.Hosts},
+			doc: "DNS names in the certificate. Port 443 of each name must reach the nodes. Default: the host of http.host."},
+		{path: acmePath + ".email", into: text{&a.Email, nil}, doc: "Contact address for a new ACME account."},
+		{path: acmePath + ".directoryurl", into: text{&a.DirectoryURL, noLogin}, def: "https://acme-v02.api.letsencrypt.org/directory",
+			doc: "Directory URL of the ACME server."},
+		{path: acmePath + ".cafile", into: text{&a.CAFile, nil}, file: fileCA,
+			doc: "PEM file with the CA certificate that verifies the ACME server. Default: the system's CAs."},
+		{path: acmePath + ".eab.keyid", into: text{&a.KeyID, nil}, doc: "Key ID for external account binding (EAB), if the CA requires it."},
+		{path: hmacPath, into: text{&a.HMACKey, nil}, secret: true, doc: "HMAC key for external account binding, in base64url."},
 	}
 }
 
@@ -59,7 +63,7 @@ func (c *Config) settleACME(k *keyring) {
 	case !a.Enabled:
 		return
 	case t.Mode == "files":
-		k.problem(acmePath, "is enabled, and http.tls.certificate is set: drop one of them")
+		k.problem(acmePath, "conflicts with http.tls.certificate: remove one of them")
 		return
 	}
 	t.Mode = "acme"
@@ -76,7 +80,7 @@ func (c *Config) settleACME(k *keyring) {
 
 func (a *ACMEConfig) check(k *keyring) {
 	if n := len(a.Hosts); n == 0 || n > maxHosts {
-		k.problem(acmePath+".hosts", "got %d names, expected 1 to %d: list those that clients use", n, maxHosts)
+		k.problem(acmePath+".hosts", "got %d names, expected 1 to %d: list the DNS names that clients use", n, maxHosts)
 	}
 	for _, host := range a.Hosts {
 		if !hostName.MatchString(host) || len(host) > 253 {
@@ -90,7 +94,7 @@ func (a *ACMEConfig) check(k *keyring) {
 		k.problem(acmePath+".directoryurl", "got %q, expected a URL that begins with https://", a.DirectoryURL)
 	}
 	if (a.KeyID == "") != (a.HMACKey == "") {
-		k.problem(acmePath+".eab", "keyid and hmackey go together: set both")
+		k.problem(acmePath+".eab", "requires both keyid and hmackey")
 	} else if _, err := hmacKey(a.HMACKey); err != nil {
 		k.problem(hmacPath, "%s", err)
 	}
@@ -100,7 +104,7 @@ func (a *ACMEConfig) check(k *keyring) {
 func hmacKey(text string) ([]byte, error) {
 	key, err := base64.RawURLEncoding.DecodeString(strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(text))
 	if err != nil {
-		return nil, errors.New("is not base64url: copy it as the authority shows it")
+		return nil, errors.New("is not base64url: copy it exactly as the CA shows it")
 	}
 	return key, nil
 }
@@ -124,7 +128,7 @@ func (c *Config) ForACME(log *slog.Logger) (acme.Config, error) {
 
 func (e *examination) acme() {
 	if a := e.HTTP.TLS.ACME; len(a.Hosts) > 0 && !a.Enabled && !e.keys.named(acmePath+".enabled") {
-		e.tell(acmePath, "has hosts and orders nothing: say `enabled: true`, or `enabled: false` if that is meant")
+		e.tell(acmePath, "has hosts but is not enabled, so no certificate is ordered: set `enabled: true`, or `enabled: false` to confirm this")
 	}
 	if !e.unread(acmePath) {
 		_, err := e.ForACME(e.log)

@@ -22,13 +22,13 @@ func TestACMEIsEnabledAsInDistribution(t *testing.T) {
 	}
 	for variable, want := range map[string]string{
 		"REGISTRY_HTTP_HOST=":                 "got 0 names",
-		"REGISTRY_HTTP_TLS_CERTIFICATE=a.pem": "drop one",
+		"REGISTRY_HTTP_TLS_CERTIFICATE=a.pem": "remove one",
 		v + "HOSTS_0=*.test":                  "expected a DNS name",
 		v + "HOSTS_0=a.test:443":              "expected a DNS name",
 		v + "HOSTS_0=192.0.2.1":               "expected a DNS name",
 		v + "EMAIL=ops":                       "one address",
 		v + "DIRECTORYURL=http://ca.test":     "https://",
-		v + "EAB_KEYID=1":                     "go together",
+		v + "EAB_KEYID=1":                     "requires both keyid and hmackey",
 		v + "EAB={keyid: a, hmackey: hush!}":  "not base64url",
 	} {
 		if got := problems(t, file, variable); !strings.Contains(got, want) || strings.Contains(got, "hush") {

@@ -26,21 +26,26 @@ type AuditConfig struct {
 func auditKeys(c *Config) []key {
 	a := &c.Audit
 	return []key{
-		{path: "audit.directory", into: text{&a.Directory, nil}, doc: "where the audit trail is written; default: audit in cluster.datadir"},
-		{path: "audit.format", into: text{&a.Format, oneOf("json", "ecs")}, def: "json", doc: "ecs: the names of the Elastic Common Schema"},
-		{path: "audit.pulls", into: text{&a.Pulls, oneOf("manifests", "all", "none")}, def: "manifests", doc: "which pulls are recorded: manifests, all (layers too) or none"},
-		{path: "audit.rotate", into: span{&a.Rotate, time.Second, day}, def: "1h", doc: "after how long a file is compressed, and copied to the backups"},
+		{path: "audit.directory", into: text{&a.Directory, nil}, doc: "Directory of the audit log. Default: audit in cluster.datadir."},
+		{path: "audit.format", into: text{&a.Format, oneOf("json", "ecs")}, def: "json",
+			doc: "Field names in audit records: json (Pontoon's names) or ecs (Elastic Common Schema)."},
+		{path: "audit.pulls", into: text{&a.Pulls, oneOf("manifests", "all", "none")}, def: "manifests",
+			doc: "Which pulls are recorded: manifests, all (also layers) or none."},
+		{path: "audit.rotate", into: span{&a.Rotate, time.Second, day}, def: "1h",
+			doc: "How often an audit log file is closed, compressed and copied to the backups."},
 		{path: "audit.maxsize", into: amount{&a.MaxSize, 0, 1 << 40}, def: "0",
-			doc: "what the files may take; 0: a tenth of their file system, at most 10GiB. `pontoon audit keep` says for how long"},
-		{path: "audit.stdout", into: flag{&a.Stdout}, def: "false", doc: "write each record to standard output too"},
-		{path: "audit.syslog.address", into: text{&a.Syslog, optional(syslogAddress)}, doc: "send each record there too: udp://, tcp:// or tls://HOST:PORT, or unix:///dev/log"},
-		{path: "audit.syslog.cafile", into: text{&a.SyslogCA, nil}, file: fileCA, doc: "the authority of that server's certificate; default: the system's"},
+			doc: "Maximum size of the audit log on disk. 0 means a tenth of the file system, at most 10GiB. To set how long records are kept, use `pontoon audit retention`."},
+		{path: "audit.stdout", into: flag{&a.Stdout}, def: "false", doc: "Also writes each audit record to standard output."},
+		{path: "audit.syslog.address", into: text{&a.Syslog, optional(syslogAddress)},
+			doc: "Syslog server that also receives each audit record: udp://, tcp:// or tls://HOST:PORT, or unix:///dev/log."},
+		{path: "audit.syslog.cafile", into: text{&a.SyslogCA, nil}, file: fileCA,
+			doc: "PEM file with the CA certificate that verifies the syslog server. Default: the system's CAs."},
 	}
 }
 
 func (c *Config) checkAudit(k *keyring) {
 	if size := c.Audit.MaxSize; size != 0 && size < 1<<20 {
-		k.problem("audit.maxsize", "got %d bytes, expected at least 1MiB: give it a unit, as in 500MiB", size)
+		k.problem("audit.maxsize", "got %d bytes, expected at least 1MiB: add a unit, as in 500MiB", size)
 	}
 }
 

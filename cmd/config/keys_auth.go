@@ -40,7 +40,7 @@ func (a *AuthConfig) settle(k *keyring) {
 		switch path := join("auth", way); {
 		case way != said && !k.named(path):
 		case outright && way == rival:
-			k.notice(k.source[path], path, "is ignored, since REGISTRY_AUTH is %s: unset that variable to have both", said)
+			k.notice(k.source[path], path, "is ignored because REGISTRY_AUTH is %s: unset that variable to use both", said)
 		default:
 			a.ways = append(a.ways, way)
 		}
@@ -55,7 +55,7 @@ func (a *AuthConfig) settle(k *keyring) {
 
 func (c *Config) checkAuth(k *keyring) {
 	if c.Auth.Has("htpasswd") && c.Auth.Path == "" {
-		k.problem("auth.htpasswd.path", "is missing: name the file, made with `htpasswd -Bc FILE USER`")
+		k.problem("auth.htpasswd.path", "is missing: set it to a file created with `htpasswd -Bc FILE USER`")
 	}
 	if c.Auth.Has("ldap") {
 		k.keyed(c.Auth.LDAP.Validate())

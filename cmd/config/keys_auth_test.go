@@ -51,7 +51,7 @@ func TestMistakesAboutIssuersAreNamed(t *testing.T) {
 		{entry + "{name: x, issuer: 'http://id.test', audience: r}", "https"},
 		{entry + google + "jwks: 'http://id.test'}", "https"},
 		{entry + google + "profile: kubernetes}", "expected google"},
-		{entry + google + "bearerfile: eyJhbGciOiJSUzI1NiIsImtpZCI6}", "not what the file holds"},
+		{entry + google + "bearerfile: eyJhbGciOiJSUzI1NiIsImtpZCI6}", "not its content"},
 		{entry + google + "people: }", "people.allow: is missing"},
 		{entry + google + "people: {allow: {hd: '*', email_verified: true}}}", "anybody can have an account"},
 		{entry + google + "people: {allow: {email: '*example.com'}}}", "anybody can have an account"},

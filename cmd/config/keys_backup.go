@@ -26,35 +26,40 @@ func (b BackupConfig) OwnBucket() bool { return b.ownBucket }
 func backupKeys(c *Config) []key {
 	b := &c.Backup
 	s3 := &b.S3
-	same := "default: that of storage.s3"
+	same := " Default: the value in storage.s3."
 	keys := []key{
-		{path: "backup.enabled", into: flag{&b.Enabled}, doc: "default: true with storage.s3 or a place named here, else false"},
+		{path: "backup.enabled", into: flag{&b.Enabled},
+			doc: "Takes automatic backups of the metadata. Default: true if storage.s3, backup.s3 or backup.directory is set."},
 		{path: "backup.schedule", into: text{&b.Schedule, backupSchedule}, def: backup.DefaultSchedule, blank: true,
-			doc: "when full snapshots are taken: five cron fields, @daily, or @every and a duration"},
+			doc: "When full snapshots are taken: a cron expression with five fields, @daily, or @every and a duration."},
 		{path: "backup.log", into: flag{&b.Log}, def: "true",
-			doc: "archive the log every 2s; false: what was written since the last full snapshot is lost with the cluster"},
+			doc: "Archives the Raft log every 2s. If false, losing the cluster loses all changes since the last full snapshot."},
 		{path: "backup.keep", into: number{&b.Keep, 1, 1000}, def: "7",
-			doc: "full snapshots that stay however old they are; storage keeps what was deleted since the oldest one"},
+			doc: "Number of full snapshots that are kept regardless of age. Layers that were deleted after the oldest snapshot stay in storage."},
 		{path: "backup.keepfor", into: span{&b.KeepFor, 0, 3650 * day}, def: "168h",
-			doc: "how long every full snapshot stays, however many there are; and what one in a file needs"},
-		{path: "backup.directory", into: text{&b.Directory, nil}, doc: "a directory that every node mounts, for backups; default: beside the layers"},
+			doc: "How long every full snapshot is kept, regardless of their number. The layers of a snapshot that was saved to a file are kept equally long."},
+		{path: "backup.directory", into: text{&b.Directory, nil},
+			doc: "Directory for backups. Every node must mount it. Default: backups are stored with the layers."},
 
-		{path: "backup.s3.bucket", into: text{&s3.Bucket, nil}, doc: "another bucket for backups; " + same},
-		{path: "backup.s3.region", into: text{&s3.Region, nil}, doc: same},
-		{path: "backup.s3.regionendpoint", into: text{&s3.RegionEndpoint, nil}, doc: same},
-		{path: "backup.s3.accesskey", into: text{&s3.AccessKey, nil}, secret: true, doc: same},
-		{path: "backup.s3.secretkey", into: text{&s3.SecretKey, nil}, secret: true, doc: same},
-		{path: "backup.s3.sessiontoken", into: text{&s3.SessionToken, nil}, secret: true, doc: same},
-		{path: "backup.s3.forcepathstyle", into: flag{&s3.ForcePathStyle}, doc: same},
-		{path: "backup.s3.rootdirectory", into: text{&s3.RootDirectory, nil}, doc: same},
-		{path: "backup.s3.secure", into: flag{&s3.Secure}, doc: same},
-		{path: "backup.s3.skipverify", into: flag{&s3.SkipVerify}, doc: same},
-		{path: "backup.s3.cafile", into: text{&s3.CAFile, nil}, file: fileCA, doc: same},
-		{path: "backup.s3.proxy", into: text{&s3.Proxy, nil}, secret: true, doc: same},
-		{path: "backup.s3.encrypt", into: flag{&s3.Encrypt}, doc: same},
-		{path: "backup.s3.keyid", into: text{&s3.KeyID, nil}, doc: same},
-		{path: "backup.s3.storageclass", into: text{&s3.StorageClass, nil}, doc: same},
-		{path: "backup.s3.checksums", into: text{&s3.Checksums, oneOf("supported", "required")}, doc: same},
+		{path: "backup.s3.bucket", into: text{&s3.Bucket, nil}, doc: "Separate bucket for backups." + same},
+		{path: "backup.s3.region", into: text{&s3.Region, nil}, doc: "Region of the backup bucket." + same},
+		{path: "backup.s3.regionendpoint", into: text{&s3.RegionEndpoint, nil},
+			doc: "URL or host:port of the S3-compatible service for backups." + same},
+		{path: "backup.s3.accesskey", into: text{&s3.AccessKey, nil}, secret: true, doc: "Access key ID for the backup bucket." + same},
+		{path: "backup.s3.secretkey", into: text{&s3.SecretKey, nil}, secret: true, doc: "Secret access key for the backup bucket." + same},
+		{path: "backup.s3.sessiontoken", into: text{&s3.SessionToken, nil}, secret: true, doc: "Session token for the backup bucket." + same},
+		{path: "backup.s3.forcepathstyle", into: flag{&s3.ForcePathStyle}, doc: "Always puts the name of the backup bucket in the URL path." + same},
+		{path: "backup.s3.rootdirectory", into: text{&s3.RootDirectory, nil}, doc: "Prefix of all object keys in the backup bucket." + same},
+		{path: "backup.s3.secure", into: flag{&s3.Secure}, doc: "Uses TLS if the backup endpoint has no scheme." + same},
+		{path: "backup.s3.skipverify", into: flag{&s3.SkipVerify},
+			doc: "Skips verification of the backup endpoint's TLS certificate. Warning: this is insecure." + same},
+		{path: "backup.s3.cafile", into: text{&s3.CAFile, nil}, file: fileCA, doc: "PEM file with the CA certificate of the backup endpoint." + same},
+		{path: "backup.s3.proxy", into: text{&s3.Proxy, nil}, secret: true, doc: "URL of an HTTP proxy for requests to the backup bucket." + same},
+		{path: "backup.s3.encrypt", into: flag{&s3.Encrypt}, doc: "Requests server-side encryption of backups." + same},
+		{path: "backup.s3.keyid", into: text{&s3.KeyID, nil}, doc: "ID of the KMS key that encrypts backups." + same},
+		{path: "backup.s3.storageclass", into: text{&s3.StorageClass, nil}, doc: "S3 storage class of backups." + same},
+		{path: "backup.s3.checksums", into: text{&s3.Checksums, oneOf("supported", "required")},
+			doc: "When to send checksum headers to the backup bucket: supported or required." + same},
 	}
 	for i, key := range keys { // none, where the layers' bucket has one
 		keys[i].blank = key.blank || strings.HasPrefix(key.path, "backup.s3.") && key.path != "backup.s3.bucket"
@@ -94,14 +99,14 @@ func (c *Config) settleBackup(k *keyring) {
 func (c *Config) checkBackup(k *keyring) {
 	b := c.Backup
 	if b.Directory != "" && b.ownBucket {
-		k.problem("backup", "both directory and s3 are named, expected one")
+		k.problem("backup", "both directory and s3 are set, expected one")
 		return
 	}
 	if !b.Enabled || b.S3 == (S3Config{}) || b.Directory != "" {
 		return
 	}
 	if b.S3.Bucket == "" {
-		k.problem("backup.s3.bucket", "is missing: name the bucket for backups")
+		k.problem("backup.s3.bucket", "is missing: set it to the bucket for backups")
 		return
 	}
 	if b.ownBucket {

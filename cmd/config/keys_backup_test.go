@@ -42,7 +42,7 @@ func TestBackupsAreOnWhereThereIsAPlaceForThem(t *testing.T) {
 
 func TestWhatCannotBeABackupIsRefused(t *testing.T) {
 	for file, want := range map[string]string{
-		"version: 0.1\nbackup: {directory: /b, s3: {bucket: b}}\n":    "backup: both directory and s3 are named",
+		"version: 0.1\nbackup: {directory: /b, s3: {bucket: b}}\n":    "backup: both directory and s3 are set",
 		"version: 0.1\nbackup: {s3: {region: r}}\n":                   "backup.s3.bucket: is missing",
 		"version: 0.1\nbackup: {s3: {bucket: b}}\n":                   "backup.s3: region: must be set",
 		bucketConfig + "backup: {s3: {bucket: b, accesskey: ''}}\n":   "accesskey and secretkey",

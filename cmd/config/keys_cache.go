@@ -16,18 +16,19 @@ type CacheConfig struct {
 
 func cacheKeys(c *Config) []key {
 	return []key{
-		{path: "cache.size", into: amount{&c.Cache.Size, 0, 1 << 50}, def: "0", doc: "what copies of hot layers may take on this node's disk; 0: there are none"},
+		{path: "cache.size", into: amount{&c.Cache.Size, 0, 1 << 50}, def: "0",
+			doc: "Maximum size of the layer cache on this node's disk. 0 turns the cache off."},
 		{path: "cache.transit", into: amount{&c.Cache.Transit, 0, 1 << 50}, def: "16GiB",
-			doc: "what layers may take there besides while a proxy fetches them; with 0 their clients wait until they are in the store"},
-		{path: "cache.directory", into: text{&c.Cache.Directory, nil}, doc: "where they are; default: cache in cluster.datadir"},
+			doc: "Additional disk space for layers that a pull-through cache is fetching. With 0, clients wait until such a layer is in the object store."},
+		{path: "cache.directory", into: text{&c.Cache.Directory, nil}, doc: "Directory of the layer cache. Default: cache in cluster.datadir."},
 		{path: "cache.minfree", into: amount{&c.Cache.MinFree, 0, 1 << 50}, def: "1GiB",
-			doc: "what the cache leaves free on its file system; at least twice cluster.disk.minfree, and the ballast"},
+			doc: "Space that the layer cache leaves free on its file system. It leaves at least twice cluster.disk.minfree plus cluster.disk.ballast."},
 	}
 }
 
 func (c *Config) checkCache(k *keyring) {
 	if size := c.Cache.Size; size != 0 && size < 1<<20 {
-		k.problem("cache.size", "got %d bytes, expected at least 1MiB: give it a unit, as in 20GiB", size)
+		k.problem("cache.size", "got %d bytes, expected at least 1MiB: add a unit, as in 20GiB", size)
 	}
 }
 

@@ -15,7 +15,7 @@ func TestTheCacheIsOffUnlessItHasASizeAndLeavesTheLedgerItsSpace(t *testing.T) {
 			t.Errorf("%q: got a size of %d with %d free, want %d", text, c.Size, c.Keep, want)
 		}
 	}
-	if _, err := Parse("p.yml", []byte("version: 0.1\ncache: {size: 50}"), Host{}); err == nil || !strings.Contains(err.Error(), "give it a unit") {
+	if _, err := Parse("p.yml", []byte("version: 0.1\ncache: {size: 50}"), Host{}); err == nil || !strings.Contains(err.Error(), "add a unit") {
 		t.Errorf("a size without a unit: %v", err)
 	}
 }

@@ -14,7 +14,7 @@ func (c ConsoleConfig) Ranges() ([]netip.Prefix, error) { return prefixes("conso
 // console tells who has narrowed the operators' API that admins have a wider way in.
 func (e *examination) console() {
 	if e.Console.Enabled && len(e.Console.Allow) == 0 && len(e.Admin.Allow) > 0 {
-		e.tell("console.enabled", "admin.allow does not hold for the console, where an admin makes robots and deletes repositories from any address: "+
-			"console.allow names its ranges")
+		e.tell("console.enabled", "admin.allow does not apply to the console, so an admin can create robot accounts and delete repositories from any address: "+
+			"set console.allow to restrict it")
 	}
 }

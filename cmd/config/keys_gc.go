@@ -16,22 +16,23 @@ const (
 func gcKeys(c *Config) []key {
 	g := &c.GC
 	return []key{
-		{path: "gc.enabled", into: flag{&g.Enabled}, def: "true", doc: "whether this node collects garbage while it leads"},
+		{path: "gc.enabled", into: flag{&g.Enabled}, def: "true", doc: "Runs garbage collection while this node is the leader."},
 		{path: "gc.schedule", into: text{&g.Schedule, gcSchedule}, def: "@every 6h", blank: true,
-			doc: "when: five cron fields, @daily, @every and a duration, or never (only on request)"},
+			doc: "When garbage collection runs: a cron expression with five fields, @daily, @every and a duration, or never (only on request)."},
 		{path: "gc.grace", into: span{&g.Grace, shortest, 30 * day}, def: "1h",
-			doc: "how long what was pushed stays without a manifest that needs it; at least 1m"},
+			doc: "How long pushed content is kept while no manifest refers to it. At least 1m, unless gc.unsafeshort is set."},
 		{path: "gc.delay", into: span{&g.Delay, shortest, 90 * day}, def: "24h",
-			doc: "how long storage keeps what nothing needs any more; at least 1h20m. Backups keep it longer"},
+			doc: "How long unreferenced layers stay in storage before they are deleted. Backups keep them longer. At least 1h20m, unless gc.unsafeshort is set."},
 		{path: "gc.uploads", into: span{&g.Uploads, shortest, 30 * day}, def: "24h",
-			doc: "how long an upload lives after its last step; at least 1h"},
+			doc: "How long an unfinished upload is kept after its last request. At least 1h, unless gc.unsafeshort is set."},
 		{path: "gc.orphans", into: span{&g.Orphans, shortest, 365 * day}, def: "24h",
-			doc: "how old an object must be that no upload is known for; at least 24h"},
+			doc: "Minimum age at which an object that belongs to no known upload is deleted. At least 24h, unless gc.unsafeshort is set."},
 		{path: "gc.untagged", into: flag{&g.Untagged}, def: "false",
-			doc: "danger: manifests go that no tag, index or living subject keeps; who pulls by digest alone loses them"},
-		{path: "gc.deletespersecond", into: number{&g.DeletesPerSecond, 1, 100_000}, def: "500", doc: "layers condemned, and keys deleted from the store, at most"},
+			doc: "Deletes manifests that have no tag, belong to no index and are not attached to an existing image. Warning: this deletes images that are pulled only by digest."},
+		{path: "gc.deletespersecond", into: number{&g.DeletesPerSecond, 1, 100_000}, def: "500",
+			doc: "Maximum number of layers marked for deletion, and of objects deleted from storage, per second."},
 		{path: "gc.unsafeshort", into: flag{&g.UnsafeShort}, def: "false",
-			doc: "danger, for tests: grace, delay, uploads and orphans may be as short as 1s"},
+			doc: "Allows gc.grace, gc.delay, gc.uploads and gc.orphans to be as short as 1s. Warning: for tests only, because layers in use can be deleted."},
 	}
 }
 
@@ -47,8 +48,8 @@ func gcSchedule(s string) string {
 func (c *Config) checkGC(k *keyring) {
 	g := c.GC
 	if g.UnsafeShort {
-		k.notice(k.source["gc.unsafeshort"], "gc.unsafeshort", "DANGER: grace %v, delay %v, uploads %v and orphans %v have no floors: "+
-			"layers that clients still push or pull may be deleted. This is for tests, never for images that anybody needs",
+		k.notice(k.source["gc.unsafeshort"], "gc.unsafeshort", "DANGER: grace %v, delay %v, uploads %v and orphans %v are not checked against their minimums: "+
+			"layers can be deleted while clients push or pull them. Use this only for tests",
 			short(g.Grace), short(g.Delay), short(g.Uploads), short(g.Orphans))
 		return
 	}
@@ -60,7 +61,7 @@ func (c *Config) checkGC(k *keyring) {
 		{"gc.uploads", g.Uploads, uploadsFloor}, {"gc.orphans", g.Orphans, orphanFloor},
 	} {
 		if f.got < f.want {
-			k.problem(f.path, "got %s, must be at least %s, unless gc.unsafeshort says that it is a test", short(f.got), short(f.want))
+			k.problem(f.path, "got %s, must be at least %s, unless gc.unsafeshort is set (for tests only)", short(f.got), short(f.want))
 		}
 	}
 }

@@ -48,7 +48,7 @@ func TestTheScheduleOfCollectionIsChecked(t *testing.T) {
 			t.Errorf("%q: got %q", bad, got)
 		}
 	}
-	if got := problems(t, "version: 0.1\ngc: {interval: 6h}\n"); !strings.Contains(got, "gc.interval: not supported: write gc.schedule") {
+	if got := problems(t, "version: 0.1\ngc: {interval: 6h}\n"); !strings.Contains(got, "gc.interval: not supported: set gc.schedule") {
 		t.Errorf("an old key: %s", got)
 	}
 }

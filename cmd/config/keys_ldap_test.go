@@ -27,7 +27,7 @@ func TestWrongSettingsOfADirectoryHaveTheirLine(t *testing.T) {
 func TestAnEmptyVariableLetsNobodyElseIn(t *testing.T) {
 	const file, variable = "version: 0.1\nauth:\n  ldap:\n    url: ldaps://a.invalid\n    users:\n      base: dc=org\n", "REGISTRY_AUTH_LDAP_USERS_FILTER="
 	mustParse(t, file, variable)
-	if got := problems(t, file+"      filter: (ou=staff)\n", variable); !strings.Contains(got, "would take back") {
+	if got := problems(t, file+"      filter: (ou=staff)\n", variable); !strings.Contains(got, "would clear this login setting") {
 		t.Errorf("got %s", got)
 	}
 }

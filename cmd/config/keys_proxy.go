@@ -29,18 +29,27 @@ func proxyKeys(c *Config) []key {
 	const longest = time.Duration(meta.MaxProxyTime)
 	p := &c.Proxy
 	return []key{
-		{path: "proxy.remoteurl", into: text{&p.RemoteURL, nil}, secret: true, doc: "the registry from which missing images are fetched; `pontoon proxy add` makes further proxies"},
-		{path: "proxy.username", into: text{&p.Username, nil}},
-		{path: "proxy.password", into: text{&p.Password, nil}, secret: true},
-		{path: "proxy.exec.command", into: text{&p.Command, nil}, doc: "a credential helper of docker, in the place of username and password"},
-		{path: "proxy.exec.lifetime", into: span{&p.Lifetime, -longest, longest}, doc: "how long its answer holds; 0: for one login; below 0: for ever"},
-		{path: "proxy.ttl", into: span{&p.ttl, 0, longest}, def: "168h", doc: "how long an image stays after its last pull; 0: for ever"},
-		{path: "proxy.repositories", into: text{&p.repositories, nil}, def: policy.Everything, doc: "what is fetched and takes no pushes: all, or those below a prefix, such as hub/**"},
-		{path: "proxy.allow", into: list{&p.allow, nil}, narrows: true, doc: "patterns of the upstream's repositories that may be fetched; default: all"},
-		{path: "proxy.namespaces", into: list{&p.namespaces, nil}, doc: "the registries that it stands in for, as containerd names them: docker.io"},
-		{path: "proxy.fresh", into: span{&p.fresh, 0, longest}, def: "0s", doc: "how long a confirmed tag is served without asking the upstream"},
-		{path: "proxy.stale", into: span{&p.stale, 0, longest}, def: "0s", doc: "how long after that confirmation it is served while the upstream fails; 0: as long as it is here"},
-		{path: "proxy.size", into: amount{&p.size, 0, 1 << 60}, def: "0", doc: "bytes of layers above which images are evicted; 0: no limit"},
+		{path: "proxy.remoteurl", into: text{&p.RemoteURL, nil}, secret: true,
+			doc: "URL of the upstream registry of a pull-through cache, as in distribution. To create more caches, use `pontoon proxy create`."},
+		{path: "proxy.username", into: text{&p.Username, nil}, doc: "User name for the upstream registry."},
+		{path: "proxy.password", into: text{&p.Password, nil}, secret: true, doc: "Password for the upstream registry."},
+		{path: "proxy.exec.command", into: text{&p.Command, nil},
+			doc: "Docker credential helper that supplies the upstream credentials, instead of username and password."},
+		{path: "proxy.exec.lifetime", into: span{&p.Lifetime, -longest, longest},
+			doc: "How long the credentials from the helper are reused. 0 means for one login, and a negative value means forever."},
+		{path: "proxy.ttl", into: span{&p.ttl, 0, longest}, def: "168h", doc: "How long a cached image is kept after its last pull. 0 means forever."},
+		{path: "proxy.repositories", into: text{&p.repositories, nil}, def: policy.Everything,
+			doc: "Local repositories that belong to the cache and reject pushes: all, or those under a prefix, such as `hub/**`."},
+		{path: "proxy.allow", into: list{&p.allow, nil}, narrows: true,
+			doc: "Patterns of the upstream repositories that can be fetched. Default: all."},
+		{path: "proxy.namespaces", into: list{&p.namespaces, nil},
+			doc: "Registries for which containerd uses this cache as a mirror, such as docker.io."},
+		{path: "proxy.tagttl", formerly: "proxy.fresh", into: span{&p.fresh, 0, longest}, def: "0s",
+			doc: "How long a cached tag is served before it is checked against the upstream again."},
+		{path: "proxy.maxstale", formerly: "proxy.stale", into: span{&p.stale, 0, longest}, def: "0s",
+			doc: "How long after its last successful check a cached tag is served while the upstream fails. 0 means as long as it is cached."},
+		{path: "proxy.size", into: amount{&p.size, 0, 1 << 60}, def: "0",
+			doc: "Total size of cached layers above which images are evicted. 0 means no limit."},
 	}
 }
 
@@ -77,7 +86,7 @@ func (c *Config) checkProxy(k *keyring) {
 		k.problem("proxy.password", "expected both username and password, or neither")
 	}
 	if cmp.Or(p.Command, p.Username) != "" && len(p.allow) == 0 {
-		k.notice(k.source["proxy.remoteurl"], "proxy.allow", "is not set, so whoever may pull here reads all that the proxy's login may read upstream: "+
-			"list those repositories, or say ['**']")
+		k.notice(k.source["proxy.remoteurl"], "proxy.allow", "is not set, so anyone who can pull from the cache can read everything that its upstream credentials can read: "+
+			"list the allowed repositories, or set ['**'] to allow all")
 	}
 }

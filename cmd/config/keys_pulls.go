@@ -15,9 +15,10 @@ func pullsKeys(c *Config) []key {
 	return []key{
 		{path: "pulls.ignore", into: list{&c.Pulls.Ignore, func(s string) string {
 			if oci.CheckIgnored(s) != nil {
-				return "scanners, user:NAME, robot:NAME, or a pattern for some user agents such as agent:trivy*"
+				return "scanners, user:NAME, robot:NAME, or a user agent pattern such as agent:trivy*"
 			}
 			return ""
-		}}, def: oci.Scanners, doc: "whose pulls keep no image from retention: robot:mirror, user:ann, agent:trivy*; scanners stands for the well-known ones and regsync"},
+		}}, def: oci.Scanners,
+			doc: "Clients whose pulls do not count as use in retention rules, such as robot:mirror, user:ann or `agent:trivy*`. The entry scanners matches well-known scanners and regsync."},
 	}
 }

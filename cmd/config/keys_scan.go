@@ -34,14 +34,17 @@ var (
 func scanKeys(c *ScanConfig) []key {
 	return []key{
 		{path: scannersPath, into: &sections{what: "scanners", blank: func(s string) []key { return new(scanner).keys(s) }},
-			doc: "a list, each with name and one of url, trivy and command; also headers, cafile, env, repositories, concurrency, timeout, check, databaseage"},
-		{path: "scan.registry", into: text{&c.Registry, origin}, doc: "the URL at which scanners pull; default: http.host, or else the leader's own listener"},
-		{path: "scan.directory", into: text{&c.Directory, nil}, doc: "for the databases and layers of programs; default: scan in the data directory"},
-		{path: "scan.inuse", into: span{&c.InUse, time.Hour, 3650 * day}, def: "720h", doc: "for how long after its last push or pull an image is scanned again"},
-		{path: "scan.honourvex", into: list{&c.HonourVEX, repositoryPattern},
-			doc: "danger: anyone who can push to these repositories can take findings out of their gates with a VEX statement"},
-		{path: "scan.honourcopiedvex", into: list{&c.HonourCopiedVEX, repositoryPattern},
-			doc: "danger: in these repositories of scan.honourvex, VEX statements also count if a mirror, an import or a proxy copied them"},
+			doc: "Vulnerability scanners. Each needs a name and exactly one of url, trivy and command."},
+		{path: "scan.registry", into: text{&c.Registry, origin},
+			doc: "URL from which scanners pull images. Default: http.host, otherwise the leader's own address."},
+		{path: "scan.directory", into: text{&c.Directory, nil},
+			doc: "Directory for the databases and layers of scanner programs. Default: scan in cluster.datadir."},
+		{path: "scan.inuse", into: span{&c.InUse, time.Hour, 3650 * day}, def: "720h",
+			doc: "How long after its last push or pull an image is still rescanned."},
+		{path: "scan.trustvex", formerly: "scan.honourvex", into: list{&c.HonourVEX, repositoryPattern},
+			doc: "Repositories in which VEX statements are trusted. Warning: anyone who can push to them can exclude vulnerabilities from vulnerability policies."},
+		{path: "scan.trustcopiedvex", into: list{&c.HonourCopiedVEX, repositoryPattern},
+			doc: "Repositories of scan.trustvex in which VEX statements are also trusted if replication, an import or a pull-through cache copied them. Warning: this trusts everyone who can push to the source."},
 	}
 }
 
@@ -68,18 +71,24 @@ type scanner struct {
 
 func (s *scanner) keys(section string) []key {
 	return keysBelow(section, []key{
-		{path: "name", into: text{&s.Name, nil}},
-		{path: "url", into: text{&s.URL, nil}, secret: true},
-		{path: "headers", into: table{&s.Headers}, secret: true},
-		{path: "cafile", into: text{&s.CAFile, nil}, file: fileCA},
-		{path: "trivy", into: text{&s.Trivy, nil}},
-		{path: "command", into: list{&s.Command, nil}},
-		{path: "env", into: table{&s.env}, secret: true},
-		{path: "repositories", into: list{&s.Repositories, repositoryPattern}},
-		{path: "concurrency", into: number{&s.Concurrency, 1, 64}, def: "2"},
-		{path: "timeout", into: span{&s.Timeout, time.Second, day}, def: "15m"},
-		{path: "check", into: span{&s.Check, time.Second, day}, def: "1m"},
-		{path: "databaseage", into: span{&s.DatabaseAge, time.Hour, 3650 * day}, def: "72h"},
+		{path: "name", into: text{&s.Name, nil},
+			doc: "Name of the scanner in scan reports: up to 32 lowercase letters, digits and hyphens. After a rename, all images are scanned again."},
+		{path: "url", into: text{&s.URL, nil}, secret: true, doc: "URL of a Harbor scanner adapter, with or without /api/v1."},
+		{path: "headers", into: table{&s.Headers}, secret: true, doc: "HTTP headers for each request to the adapter, such as Authorization."},
+		{path: "cafile", into: text{&s.CAFile, nil}, file: fileCA,
+			doc: "PEM file with the CA certificate that verifies the adapter. Default: the system's CAs."},
+		{path: "trivy", into: text{&s.Trivy, nil}, doc: "Trivy executable: an absolute path, or a name on the PATH."},
+		{path: "command", into: list{&s.Command, nil}, doc: "Another scanner program and its arguments. It is not run through a shell."},
+		{path: "env", into: table{&s.env}, secret: true, doc: "Additional environment variables for Trivy or the command."},
+		{path: "repositories", into: list{&s.Repositories, repositoryPattern}, doc: "Patterns of the repositories to scan. Default: all."},
+		{path: "concurrency", into: number{&s.Concurrency, 1, 64}, def: "2",
+			doc: "Maximum number of concurrent scans. If it is above 1, one slot is reserved for new images."},
+		{path: "timeout", into: span{&s.Timeout, time.Second, day}, def: "15m",
+			doc: "Timeout for one scan, including its time in the scanner's own queue."},
+		{path: "check", into: span{&s.Check, time.Second, day}, def: "1m",
+			doc: "How often the scanner's health and the date of its database are checked."},
+		{path: "databaseage", into: span{&s.DatabaseAge, time.Hour, 3650 * day}, def: "72h",
+			doc: "Age at which the scanner's vulnerability database is reported as outdated."},
 	})
 }
 
@@ -90,15 +99,15 @@ func (c *ScanConfig) read(k *keyring) {
 		one := k.entry(section, s.keys(section), Resolve(n))
 		for j, p := range one.problems {
 			if p.Key == join(section, "headers") || p.Key == join(section, "env") { // without what came
-				one.problems[j].Text = "expected names with their values, each on a line of its own"
+				one.problems[j].Text = "expected a map with one `NAME: value` on each line"
 			}
 		}
 		s.settle(one, section)
 		if slices.ContainsFunc(c.Scanners, func(other scan.Scanner) bool { return other.Name == s.Name }) {
-			one.problem(join(section, "name"), "is that of another scanner, expected its own")
+			one.problem(join(section, "name"), "is already used by another scanner: choose a unique name")
 		}
 		if i == scan.MaxScanners {
-			one.problem(section, "is one too many: expected at most %d scanners", scan.MaxScanners)
+			one.problem(section, "exceeds the limit of %d scanners", scan.MaxScanners)
 		}
 		all.keep(k, section, one)
 		c.Scanners = append(c.Scanners, s.Scanner)
@@ -107,7 +116,7 @@ func (c *ScanConfig) read(k *keyring) {
 
 func (s *scanner) settle(k *keyring, section string) {
 	if !scannerName.MatchString(s.Name) {
-		k.problem(section, "needs a name of at most 32 small letters, digits and hyphens, such as `name: trivy`")
+		k.problem(section, "needs a name of at most 32 lowercase letters, digits and hyphens, such as `name: trivy`")
 	}
 	program := s.Trivy
 	if len(s.Command) > 0 {
@@ -117,20 +126,20 @@ func (s *scanner) settle(k *keyring, section string) {
 	case (s.URL == "") == (program == ""), s.Trivy != "" && len(s.Command) > 0:
 		k.problem(section, "expected exactly one of url (an adapter), trivy (the path of that program) and command (a list: another program and its arguments)")
 	case s.URL != "" && len(s.env) > 0, s.URL == "" && (len(s.Headers) > 0 || s.CAFile != ""):
-		k.problem(section, "headers and cafile are for a url, env is for a program: remove what does not belong")
+		k.problem(section, "headers and cafile apply only to url, and env only to trivy or command: remove the keys that do not apply")
 	case s.URL != "":
 		if err := notify.CheckTarget(s.URL, s.Headers); err != nil {
 			k.problem(section, "%s", err)
 		} else if strings.ContainsAny(s.URL, "@?#") {
-			k.problem(join(section, "url"), "expected one without a login or a query: put Authorization into headers")
+			k.problem(join(section, "url"), "must not contain credentials or a query: set Authorization in headers instead")
 		}
 	case !filepath.IsAbs(program) && strings.ContainsAny(program, "/ "):
-		k.problem(section, "expected the program by an absolute path or a name on the PATH, and each argument as an entry of the list: no shell reads it")
+		k.problem(section, "expected an absolute path or a program name on the PATH, with each argument as a separate list entry: the command is not run through a shell")
 	}
 	s.Env = map[string]string{}
 	for name, values := range s.env {
 		if !variableName.MatchString(name) {
-			k.problem(join(section, "env"), "expected names of letters, digits and underscores, each with a colon and its value")
+			k.problem(join(section, "env"), "expected `NAME: value` entries whose names consist of letters, digits and underscores")
 		}
 		s.Env[strings.ToUpper(name)] = strings.Join(values, ",") // those that came as variables have lost their case
 	}

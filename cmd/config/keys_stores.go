@@ -36,24 +36,29 @@ func (c OldStoreConfig) Place() string {
 func storesKeys() []key {
 	return []key{{
 		path: storesPath, into: &sections{what: "stores", blank: func(s string) []key { return new(OldStoreConfig).keys(s) }},
-		doc: "buckets and directories of registries that were there before, to adopt layers in: a list, each with name, and s3 or filesystem as in storage; also bandwidth",
+		doc: "Buckets or directories of previous registries, for `pontoon import in-place`. An entry without s3 or filesystem refers to the location in storage.",
 	}}
 }
 
 // keys are those of section storage, so that distribution's can be pasted. What does not bear on reading is passed over.
 func (c *OldStoreConfig) keys(section string) []key {
 	keys := []key{
-		{path: "name", into: text{&c.Name, label}},
-		{path: "bandwidth", into: rate{amount{&c.Bandwidth, 1 << 10, 1 << 40}}, def: "32MiB"},
-		{path: "redirect.disable", into: flag{&c.Storage.RedirectDisable}},
+		{path: "name", into: text{&c.Name, label}, doc: "Name of the store in `pontoon import` commands. Required. It cannot be main."},
+		{path: "bandwidth", into: rate{amount{&c.Bandwidth, 1 << 10, 1 << 40}}, def: "32MiB",
+			doc: "Maximum rate at which layers are read from this store to verify or migrate them."},
+		{path: "redirect.disable", into: flag{&c.Storage.RedirectDisable},
+			doc: "If false, layer downloads are redirected to this store instead of passing through the node."},
 	}
 	for _, path := range []string{"delete", "maintenance", "cache", "tag"} {
-		keys = append(keys, key{path: path, class: needless, doc: "this store is only read"})
+		keys = append(keys, key{path: path, class: needless, doc: "this store is read-only"})
 	}
 	for _, k := range append(storageKeys(&c.Storage), otherKeys()...) {
 		driver, _, _ := strings.Cut(strings.TrimPrefix(k.path, "storage."), ".")
+		if k.class == honoured {
+			k.doc = "The same as " + k.path + ", for this store."
+		}
 		if k.path, _ = strings.CutPrefix(k.path, "storage."); k.path == "s3.objectacl" {
-			k.class, k.doc = needless, "this store is only read"
+			k.class, k.doc = needless, "this store is read-only"
 		}
 		if slices.Contains([]string{"s3", "filesystem", "azure", "gcs", "oss", "swift"}, driver) {
 			keys = append(keys, k)
@@ -71,7 +76,7 @@ func (c *Config) readStores(k *keyring) {
 		s.settle(one, section, c.Storage)
 		for _, other := range c.Stores {
 			if other.Name == s.Name || other.Place() == s.Place() {
-				one.problem(section, "has the name or the place of store %s (%s), expected its own", other.Name, other.Place())
+				one.problem(section, "has the same name or location as store %s (%s): both must be unique", other.Name, other.Place())
 			}
 		}
 		all.keep(k, section, one)
@@ -81,19 +86,19 @@ func (c *Config) readStores(k *keyring) {
 
 func (c *OldStoreConfig) settle(k *keyring, section string, own StorageConfig) {
 	if c.Name == "" || c.Name == OwnStore {
-		k.problem(section, "needs a name, and another than %s, which is that of section storage: such as `name: old`", OwnStore)
+		k.problem(section, "needs a name, such as `name: old`; %s is reserved for the storage section", OwnStore)
 	}
 	bucket, directory := k.named(join(section, "s3")), k.named(join(section, "filesystem"))
 	switch {
 	case bucket && directory:
-		k.problem(section, "both s3 and filesystem are named, expected one")
+		k.problem(section, "both s3 and filesystem are set, expected one")
 	case bucket:
 		c.Storage.Driver = "s3"
 		c.Storage.S3.check(k, join(section, "s3"))
 	case directory:
 		c.Storage.Driver = "filesystem"
 		if c.Storage.Filesystem.RootDirectory == "" {
-			k.problem(join(section, "filesystem.rootdirectory"), "is missing: name the directory that holds docker/registry; distribution's default is /var/lib/registry")
+			k.problem(join(section, "filesystem.rootdirectory"), "is missing: set it to the directory that contains docker/registry; distribution's default is /var/lib/registry")
 		}
 	default:
 		c.Own, c.Storage.Driver, c.Storage.S3, c.Storage.Filesystem = true, own.Driver, own.S3, own.Filesystem

@@ -36,8 +36,8 @@ func TestAStoreThatCannotBeMeantIsRefused(t *testing.T) {
 	for stores, says := range map[string]string{
 		"[{filesystem: {rootdirectory: /a}}]":                                     "needs a name",
 		"[{name: main}]":                                                          "needs a name",
-		"[{name: a}, {name: b}]":                                                  "the name or the place of store a",
-		"[{name: a}, {name: a, filesystem: {rootdirectory: /a}}]":                 "the name or the place of store a",
+		"[{name: a}, {name: b}]":                                                  "the same name or location as store a",
+		"[{name: a}, {name: a, filesystem: {rootdirectory: /a}}]":                 "the same name or location as store a",
 		"[{name: a, filesystem: }]":                                               "stores.0.filesystem.rootdirectory: is missing",
 		"[{name: a, s3: {region: r}}]":                                            "stores.0.s3.bucket: is missing",
 		"[{name: a, s3: {region: r, bucket: b}, filesystem: {rootdirectory: /}}]": "both s3 and filesystem",

@@ -26,13 +26,15 @@ func trashKeys(c *Config) []key {
 				return "a duration up to 3650d, such as 14d or 36h, or 0"
 			}
 			return ""
-		}}, doc: "how long what was deleted or replaced can be restored, and takes space; default: 14d, and 0 in an upgraded cluster"},
+		}},
+			doc: "How long deleted and overwritten images can be restored, up to 3650d. They use storage for that time. Default: 14d, or 0 in a cluster that was upgraded from a release without a trash."},
 		{path: "trash.patterns", into: list{&c.Trash.Patterns, func(s string) string {
 			if _, ok := windowOf(s); !ok {
-				return "repositories, perhaps tags, and a duration, such as ci/**=2d or team/app:latest=12h"
+				return "REPOSITORIES[:TAGS]=DURATION, such as ci/**=2d or team/app:latest=12h"
 			}
 			return ""
-		}}, doc: "other windows, such as ci/**:latest=1d; the first that matches counts"},
+		}},
+			doc: "Overrides of trash.keep, each REPOSITORIES=DURATION or REPOSITORIES:TAGS=DURATION, such as `ci/**:latest=1d`. The first match applies."},
 	}
 }
 

@@ -30,12 +30,15 @@ type EgressConfig struct{ Allow, Deny []string }
 func webhookKeys(c *Config) []key {
 	return []key{
 		{path: endpointsPath, into: &sections{what: "endpoints", blank: func(s string) []key { return new(endpoint).keys(s) }},
-			doc: "receivers of all events: a list, each with name and url; also disabled, headers, timeout, threshold, backoff, ignoredmediatypes, ignore"},
-		{path: "notifications.events.includereferences", into: flag{&c.Notifications.references}, def: "false", doc: "their events list what a manifest names"},
-		{path: "notifications.patience", into: span{&c.Notifications.Patience, time.Second, 30 * day}, def: "10m",
-			doc: "how long any webhook fails on an event before that may be set aside"},
-		{path: "egress.allow", into: list{&c.Egress.Allow, prefix}, doc: "ranges that webhooks, remotes and scans may reach; the narrowest range decides"},
-		{path: "egress.deny", into: list{&c.Egress.Deny, prefix}, doc: "ranges that they may not, beside loopback, link-local and the cluster's own addresses"},
+			doc: "Endpoints that receive all events, as in distribution. Each needs a name and a url."},
+		{path: "notifications.events.includereferences", into: flag{&c.Notifications.references}, def: "false",
+			doc: "Includes the layers and manifests that a manifest refers to in the events for these endpoints."},
+		{path: "notifications.retrytimeout", formerly: "notifications.patience", into: span{&c.Notifications.Patience, time.Second, 30 * day}, def: "10m",
+			doc: "How long any webhook retries a failing event before the event can be dead-lettered."},
+		{path: "egress.allow", into: list{&c.Egress.Allow, prefix},
+			doc: "IP ranges that webhooks, remote registries and scans can connect to. The most specific range in egress.allow and egress.deny applies."},
+		{path: "egress.deny", into: list{&c.Egress.Deny, prefix},
+			doc: "IP ranges that webhooks, remote registries and scans cannot connect to, in addition to loopback, link-local and the cluster's own addresses."},
 	}
 }
 
@@ -56,16 +59,18 @@ type endpoint struct {
 
 func (e *endpoint) keys(section string) []key {
 	return keysBelow(section, []key{
-		{path: "name", into: text{&e.Name, nil}},
-		{path: "disabled", into: flag{&e.disabled}},
-		{path: "url", into: text{&e.URL, nil}, secret: true},
-		{path: "headers", into: table{&e.Headers}, secret: true},
-		{path: "timeout", into: span{&e.Timeout, time.Millisecond, day}, def: "1s", zero: true},
-		{path: "threshold", into: number{&e.Threshold, 1, 1 << 30}, def: "10", zero: true},
-		{path: "backoff", into: span{&e.Backoff, time.Millisecond, day}, def: "1s", zero: true},
-		{path: "ignoredmediatypes", into: list{&e.ignored, nil}},
-		{path: "ignore.mediatypes", into: list{&e.IgnoreMediaTypes, nil}},
-		{path: "ignore.actions", into: list{&e.IgnoreActions, nil}},
+		{path: "name", into: text{&e.Name, nil}, doc: "Unique name of the endpoint. Its position in the event stream is stored under this name."},
+		{path: "disabled", into: flag{&e.disabled}, doc: "Turns the endpoint off."},
+		{path: "url", into: text{&e.URL, nil}, secret: true, doc: "URL to which events are sent."},
+		{path: "headers", into: table{&e.Headers}, secret: true, doc: "HTTP headers for each request, such as Authorization."},
+		{path: "timeout", into: span{&e.Timeout, time.Millisecond, day}, def: "1s", zero: true, doc: "Timeout for one request."},
+		{path: "threshold", into: number{&e.Threshold, 1, 1 << 30}, def: "10", zero: true,
+			doc: "Number of consecutive failures after which backoff applies."},
+		{path: "backoff", into: span{&e.Backoff, time.Millisecond, day}, def: "1s", zero: true,
+			doc: "Time between retries after threshold is reached."},
+		{path: "ignoredmediatypes", into: list{&e.ignored, nil}, doc: "The same as ignore.mediatypes. Both lists apply."},
+		{path: "ignore.mediatypes", into: list{&e.IgnoreMediaTypes, nil}, doc: "Events for these media types are not sent."},
+		{path: "ignore.actions", into: list{&e.IgnoreActions, nil}, doc: "Events with these actions of distribution, such as pull, are not sent."},
 	})
 }
 
@@ -76,7 +81,7 @@ func (c *NotificationsConfig) read(k *keyring, h HTTPConfig) {
 		one := k.entry(section, e.keys(section), Resolve(n))
 		for j, p := range one.problems {
 			if p.Key == join(section, "headers") { // without what came
-				one.problems[j].Text = "expected names with their values, such as Authorization: [Bearer TOKEN]"
+				one.problems[j].Text = "expected header names and values, such as Authorization: [Bearer TOKEN]"
 			}
 		}
 		if e.disabled || e.URL == "" && len(one.problems) == 0 { // what is off is no reason to refuse
@@ -91,12 +96,12 @@ func (c *NotificationsConfig) read(k *keyring, h HTTPConfig) {
 		// Distribution needs no names. Here the place among the events goes by them.
 		for e.Name == "" || slices.ContainsFunc(c.Endpoints, func(other notify.Endpoint) bool { return other.Name == e.Name }) {
 			e.Name = fmt.Sprintf("%s-%d", cmp.Or(e.Name, "endpoint"), i)
-			k.notice(one.source[section], section, "has no name of its own, and is called %s: name it before you reorder the list", e.Name)
+			k.notice(one.source[section], section, "has no unique name and is called %s: set its name before you reorder the list", e.Name)
 		}
 		// Many receivers read only one of the two media types, and answer 200 to the other.
 		if !slices.ContainsFunc(slices.Collect(maps.Keys(e.Headers)), func(name string) bool { return strings.EqualFold(name, "Content-Type") }) {
-			k.notice(one.source[section], section, "is sent the media type of distribution 3, which a receiver for distribution 2 may ignore without an error: "+
-				"say `Content-Type: [application/vnd.docker.distribution.events.v1+json]` in its headers for that, or else the same with v2")
+			k.notice(one.source[section], section, "receives events with the media type of distribution 3, which a receiver for distribution 2 may silently ignore: "+
+				"for such a receiver, add `Content-Type: [application/vnd.docker.distribution.events.v1+json]` to headers; otherwise add it with v2")
 		}
 		all.keep(k, section, one)
 		e.IgnoreMediaTypes, e.References = append(e.IgnoreMediaTypes, e.ignored...), c.references

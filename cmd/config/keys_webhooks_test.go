@@ -30,7 +30,7 @@ notifications:
 		t.Errorf("%s\n%v, %v", printed, c.Shared(), err)
 	}
 	for entry, words := range map[string]string{
-		"{url: a.test/CANARY}": "begins with https", "{url: 'http://a', headers: CANARY}": "names with their values",
+		"{url: a.test/CANARY}": "begins with https", "{url: 'http://a', headers: CANARY}": "header names and values",
 		"{ulr: 'http://a/CANARY'}": "unknown key", "'http://a/CANARY'": "expected a section",
 	} {
 		_, err := Parse("p.yml", []byte("version: 0.1\nnotifications: {endpoints: ["+entry+"]}"), laptop())

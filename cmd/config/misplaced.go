@@ -31,10 +31,10 @@ var (
 	extension = regexp.MustCompile(`\.[a-z]{2,8}$`)
 )
 
-const unrepeated = "text that is not repeated, since it may hold a secret"
+const unrepeated = "text that is not shown because it may contain a secret"
 
 // ErrMisplaced is said in place of a path of which Misplaced is true.
-var ErrMisplaced = errors.New("names no file that is there: expected the path of a file, not what the file holds")
+var ErrMisplaced = errors.New("the file does not exist: expected the path of a file, not its content")
 
 // generated says whether a part of a text looks like a random key: it is long, and has both cases, or letters and digits.
 func generated(s string) bool {

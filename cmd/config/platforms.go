@@ -8,12 +8,12 @@ import (
 	"github.com/pontoon-registry/pontoon/api/oci"
 )
 
-// platforms is a list of sections with architecture and os.
+// platforms is a list of entries with architecture and os.
 type platforms struct{ at *[]oci.Platform }
 
 func (p platforms) set(n *yaml.Node) error {
 	if n.Kind != yaml.SequenceNode {
-		return expected(n, "a list of sections with architecture and os")
+		return expected(n, "a list of entries with architecture and os")
 	}
 	if len(n.Content) > listBound {
 		return fmt.Errorf("got %d entries, expected at most %d", len(n.Content), listBound)

@@ -126,12 +126,12 @@ func tooLittle(g Given, c *Config) error {
 	}
 	switch {
 	case g.files > 0 && g.files < leastFiles:
-		return fmt.Errorf("this process may open %d files at once, a node needs at least %d: %s", g.files, leastFiles, moreFiles)
+		return fmt.Errorf("the open file limit is %d, but a node needs at least %d: %s", g.files, leastFiles, moreFiles)
 	case g.memory > 0 && g.memory < least:
-		return fmt.Errorf("this process may take %s of memory, a node needs at least %s: raise the limit of its container or service",
+		return fmt.Errorf("the memory limit is %s, but a node needs at least %s: raise the limit of its container or service",
 			mebibytes(g.memory), mebibytes(least))
 	case g.fileSize > 0 && g.fileSize < 2*c.Cluster.LogBytes:
-		return fmt.Errorf("this process may write files of at most %s, a node needs twice cluster.log.size, %s: raise the limit (ulimit -f; "+
+		return fmt.Errorf("the file size limit is %s, but a node needs twice cluster.log.size, %s: raise the limit (ulimit -f; "+
 			"LimitFSIZE of a service)", mebibytes(g.fileSize), mebibytes(2*c.Cluster.LogBytes))
 	}
 	return nil
@@ -143,7 +143,7 @@ const moreFiles = "raise the limit (ulimit -n; LimitNOFILE of a service; --ulimi
 // tooFewFiles says how many connections the file descriptors are enough for, where that is fewer than http.maxconnections; else nil.
 func tooFewFiles(g Given, c *Config) error {
 	if p := divide(Given{files: g.files}, c); p.clients < c.HTTP.MaxConnections {
-		return fmt.Errorf("this process may open %d files at once, enough for %d connections of clients, and http.maxconnections is %d: %s, or lower the setting",
+		return fmt.Errorf("the open file limit is %d, enough for %d client connections, but http.maxconnections is %d: %s, or lower the setting",
 			g.files, p.clients, c.HTTP.MaxConnections, moreFiles)
 	}
 	return nil

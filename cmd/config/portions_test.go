@@ -98,7 +98,7 @@ func TestWhatIsLoweredIsSaidWithBothNumbers(t *testing.T) {
 	if c.HTTP.MaxConnections >= 8192 || c.Storage.S3.MaxCalls != 102 || c.Storage.S3.Memory >= 256<<20 {
 		t.Errorf("in effect are %d connections, %d calls, %d bytes", c.HTTP.MaxConnections, c.Storage.S3.MaxCalls, c.Storage.S3.Memory)
 	}
-	if err := c.Limits.Check().Run(t.Context()); err == nil || !strings.Contains(err.Error(), "may open 1024 files at once, enough for ") ||
+	if err := c.Limits.Check().Run(t.Context()); err == nil || !strings.Contains(err.Error(), "open file limit is 1024, enough for ") ||
 		!strings.Contains(err.Error(), "http.maxconnections is 8192: raise the limit") {
 		t.Errorf("the status says %v", err)
 	}

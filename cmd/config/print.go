@@ -125,20 +125,3 @@ func plant(n *yaml.Node, path []string, leaf *yaml.Node) {
 	n.Content = append(n.Content, name, section)
 	plant(section, path[1:], leaf)
 }
-
-// KeyDoc is a line of the table of keys, for people.
-type KeyDoc struct {
-	Key     string `json:"key"`
-	Class   string `json:"class"`
-	Default string `json:"default"`
-	Doc     string `json:"doc"`
-}
-
-// Keys is the table of keys for people.
-func Keys(h Host) []KeyDoc {
-	var all []KeyDoc
-	for _, k := range keysOf(&Config{}, h) {
-		all = append(all, KeyDoc{k.path, [...]string{"honoured", "needless", "refused"}[k.class], k.def, k.doc})
-	}
-	return all
-}

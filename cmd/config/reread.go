@@ -137,7 +137,7 @@ func (l *Loaded) Shared() map[string]string {
 	shared := []string{
 		"gc", "trash", "pulls", "validation", "access", "audit.pulls", "storage.delete", "cluster.voters", "cluster.dead", "cluster.upgrade",
 		"backup.enabled", "backup.schedule", "backup.log", "backup.keep", "backup.keepfor", "backup.s3.bucket", "backup.s3.rootdirectory",
-		"notifications", "egress", "scan.scanners", "scan.inuse", "scan.honourvex", "scan.honourcopiedvex",
+		"notifications", "egress", "scan.scanners", "scan.inuse", "scan.trustvex", "scan.trustcopiedvex",
 	}
 	if l.HTTP.TLS.Mode == "acme" {
 		shared = append(shared, acmePath+".hosts", acmePath+".directoryurl")

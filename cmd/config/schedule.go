@@ -42,7 +42,7 @@ func (c *Config) settleSchedules(k *keyring) {
 func (e *examination) schedules() {
 	for _, s := range e.keys.noIntervals {
 		if errors.Is(cluster.HasState(e.Cluster.DataDir), cluster.ErrHasState) {
-			e.tell(s.path, "%s; until then %s counts", s.err, s.counts)
+			e.tell(s.path, "%s; until then, %s is used", s.err, s.counts)
 		} else {
 			e.refuse(s.path, s.err)
 		}

@@ -57,7 +57,7 @@ func (c *Config) Secrets(log *slog.Logger) ([]string, error) {
 	secrets, warning, err := cluster.ReadSecretFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("cluster.secretfile %s is not there: make it once with `pontoon cluster secret %s` "+
+		return nil, fmt.Errorf("cluster.secretfile %s does not exist: create it once with `pontoon cluster secret %s` "+
 			"and copy it to every node", path, path)
 	case errors.Is(err, fs.ErrPermission):
 		return nil, fmt.Errorf("cluster.secretfile: %s", notForUs(path))
@@ -73,9 +73,9 @@ func (c *Config) Secrets(log *slog.Logger) ([]string, error) {
 // noSecret adds the way on to what is wrong with the file of secrets, such as that it was emptied.
 func (c *Config) noSecret(err error) error {
 	if c.Cluster.SecretFile == "" {
-		return fmt.Errorf("%w: remove the file, and the next start makes a new secret; who trusts the authority of `pontoon cluster ca` needs the new one then", err)
+		return fmt.Errorf("%w: delete the file, and the next start creates a new secret; clients that trust the certificate from `pontoon cluster ca` then need the new certificate", err)
 	}
-	return fmt.Errorf("%w: copy the file from another node, or make one for a new cluster with `pontoon cluster secret`", err)
+	return fmt.Errorf("%w: copy the file from another node, or create one for a new cluster with `pontoon cluster secret`", err)
 }
 
 // notForUs says of a file that only others may read whom this node runs as, and what root types about it.
@@ -87,7 +87,7 @@ func notForUs(path string) string {
 	if g, err := user.LookupGroupId(group); err == nil {
 		group = g.Name
 	}
-	return fmt.Sprintf("%s may not be read by %s, as whom this node runs: `chgrp %s %s && chmod 640 %s`, and that group must be let into the folders above",
+	return fmt.Sprintf("%s is not readable by %s, who runs this node: run `chgrp %s %s && chmod 640 %s`, and give that group access to the parent directories",
 		path, who, group, path, path)
 }
 
@@ -95,12 +95,12 @@ func notForUs(path string) string {
 func WriteSecret(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("make a cluster secret: %w", err)
+		return fmt.Errorf("create a cluster secret: %w", err)
 	}
 	_, err = f.WriteString(cluster.GenerateSecret() + "\n")
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		// Such as a full disk: half a secret would be taken for a whole one, or refused, at every later start.
-		return errors.Join(fmt.Errorf("make a cluster secret: %w", err), os.Remove(path))
+		return errors.Join(fmt.Errorf("create a cluster secret: %w", err), os.Remove(path))
 	}
 	return nil
 }

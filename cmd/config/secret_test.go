@@ -15,7 +15,7 @@ func TestAnEmptiedSecretNamesTheNextStep(t *testing.T) {
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for file, way := range map[string]string{"": "remove the file, and the next start makes a new secret", path: "copy the file from another node"} {
+	for file, way := range map[string]string{"": "delete the file, and the next start creates a new secret", path: "copy the file from another node"} {
 		c.Cluster.SecretFile = file
 		if _, err := c.Secrets(slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), way) {
 			t.Errorf("secretfile %q: got %v", file, err)

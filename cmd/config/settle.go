@@ -72,7 +72,7 @@ func (c *Config) settleOld(k *keyring) {
 		at   *int64
 	}{{"catalog.maxentries", &c.Catalog}, {"tags.maxtags", &c.Tags}} {
 		if *page.at > pageBound {
-			k.notice(k.source[page.path], page.path, "is %d, and a page has at most %d", *page.at, pageBound)
+			k.notice(k.source[page.path], page.path, "is %d, and was lowered to the maximum page size, %d", *page.at, pageBound)
 			*page.at = pageBound
 		}
 	}
@@ -110,7 +110,7 @@ func (k *keyring) choose(section, def string, options ...string) string {
 		return meant[0]
 	}
 	first, second := meant[0], meant[1]
-	k.problem(section, "both %s (%s) and %s (%s) are named, expected one: set %s to choose",
+	k.problem(section, "both %s (%s) and %s (%s) are configured, expected one: remove one, or choose with %s",
 		first, cmp.Or(k.source[join(section, first)], where), second, cmp.Or(k.source[join(section, second)], where),
 		envName(section)[1:])
 	return first
@@ -126,7 +126,7 @@ func (k *keyring) chooseTLS(addr string) string {
 	files := k.named("http.tls.certificate") || k.named("http.tls.key")
 	switch {
 	case said == "none" && files && k.source["http.tls"] != envName("http.tls"):
-		k.problem("http.tls", "both none and a certificate (%s) are named, expected one",
+		k.problem("http.tls", "both none and a certificate (%s) are set, expected one",
 			cmp.Or(k.source["http.tls.certificate"], k.source["http.tls.key"]))
 	case said == "none":
 		return "none"
@@ -164,10 +164,10 @@ func (c *Config) checkStorage(k *keyring) {
 
 func (c S3Config) check(k *keyring, section string) {
 	if c.Bucket == "" {
-		k.problem(section+".bucket", "is missing: name the bucket that holds the layers")
+		k.problem(section+".bucket", "is missing: set it to the bucket that holds the layers")
 	}
 	if (c.AccessKey == "") != (c.SecretKey == "") {
-		k.problem(section+".accesskey", "accesskey and secretkey go together: set both, or none for the SDK's own chain")
+		k.problem(section+".accesskey", "set both accesskey and secretkey, or neither to use the credential chain of the AWS SDK")
 	}
 	if c.Bucket != "" && (c.AccessKey == "") == (c.SecretKey == "") {
 		for _, err := range flatten(c.ForDriver().Validate()) {
@@ -179,16 +179,16 @@ func (c S3Config) check(k *keyring, section string) {
 func (c *Config) checkHTTP(k *keyring) {
 	t := c.HTTP.TLS
 	if t.Mode == "files" && (t.Certificate == "" || t.Key == "") {
-		k.problem("http.tls", "certificate and key go together: set both")
+		k.problem("http.tls", "requires both certificate and key")
 	}
 	if t.Mode == "files" && len(t.Names) > 0 {
-		k.problem("http.tls.names", "are for a certificate that the cluster issues, but certificate and key are set: drop one of them")
+		k.problem("http.tls.names", "applies only to a certificate that the cluster issues: remove it, or remove certificate and key")
 	}
 	if t.ClientAuth != "" && len(t.ClientCAs) == 0 {
 		k.problem("http.tls.clientauth", "needs http.tls.clientcas")
 	}
 	if t.Mode == "none" && len(t.ClientCAs) > 0 {
-		k.problem("http.tls.clientcas", "need TLS: set http.tls.certificate and http.tls.key")
+		k.problem("http.tls.clientcas", "requires TLS: set http.tls.certificate and http.tls.key")
 	}
 	// api owns the rule; the cluster's own certificate counts as TLS.
 	err := api.Exposure{
@@ -217,29 +217,29 @@ func flatten(err error) []error {
 func (c *Config) checkCluster(k *keyring) {
 	n := c.Cluster
 	if t := n.TLS; k.says("cluster.tls") && (t.Certificate == "" || t.Key == "" || t.CA == "" || len(t.Names) == 0) {
-		k.problem("cluster.tls", "certificate, key, ca and names go together: set all four")
+		k.problem("cluster.tls", "requires all of certificate, key, ca and names")
 	}
 	if n.DeadForget < n.DeadReplace {
-		k.problem("cluster.dead.forget", "is %v, must be at least cluster.dead.replace, %v", n.DeadForget, n.DeadReplace)
+		k.problem("cluster.dead.remove", "is %v, must be at least cluster.dead.replace, %v", n.DeadForget, n.DeadReplace)
 	}
 	if n.Alone() {
 		return
 	}
 	if n.SecretFile == "" {
-		k.problem("cluster.secretfile", "is missing: nodes trust each other by a shared secret; make it once with "+
-			"`pontoon cluster secret /etc/pontoon/secret`, copy that file to every node, and name it here")
+		k.problem("cluster.secretfile", "is missing: nodes authenticate each other with a shared secret; create it once with "+
+			"`pontoon cluster secret /etc/pontoon/secret`, copy the file to every node, and set this key to its path")
 	}
 	if len(n.Join) == 0 {
-		k.problem("cluster.join", "is missing: cluster.expect is %d, so name the nodes to join", n.Expect)
+		k.problem("cluster.join", "is missing: cluster.expect is %d, so list the nodes to join", n.Expect)
 	}
 	if n.Expect > mostFounders {
-		k.problem("cluster.join", "has %d addresses, and at most %d nodes found a cluster: say in cluster.expect how many do, such as 3", n.Expect, mostFounders)
+		k.problem("cluster.join", "has %d addresses, but at most %d nodes can bootstrap a cluster: set cluster.expect, for example to 3", n.Expect, mostFounders)
 	}
 	if n.Expect == 1 {
-		k.problem("cluster.expect", "is 1 beside a join list: say how many nodes found the cluster, such as 3")
+		k.problem("cluster.expect", "is 1, but cluster.join is set: set it to the number of nodes that bootstrap the cluster, such as 3")
 	}
 	if c.Storage.Driver == "filesystem" && !c.Storage.Filesystem.Shared {
-		k.problem("storage", "%s", fmt.Sprintf("a directory of this node alone (%s) cannot hold the layers of a cluster: use storage.s3, "+
-			"or, if every node mounts that same directory, say storage.filesystem.shared: true", c.Storage.Filesystem.RootDirectory))
+		k.problem("storage", "%s", fmt.Sprintf("a local directory (%s) cannot hold the layers of a cluster: use storage.s3, "+
+			"or set storage.filesystem.shared: true if every node mounts the same directory", c.Storage.Filesystem.RootDirectory))
 	}
 }

@@ -68,7 +68,7 @@ type mention struct{}
 
 func (mention) set(n *yaml.Node) error {
 	if on := true; n.Value != "" && (flag{&on}).set(n) == nil && !on {
-		return expected(n, "no value: to switch it off, remove the key")
+		return expected(n, "no value: to turn it off, remove the key")
 	}
 	return nil
 }
@@ -302,7 +302,7 @@ func (l list) replace(items []string) error {
 // setAt replaces or appends one entry (REGISTRY_..._0).
 func (l list) setAt(i int, s string) error {
 	if i > len(*l.at) {
-		return fmt.Errorf("got entry %d of a list with %d entries, expected them without gaps from 0", i, len(*l.at))
+		return fmt.Errorf("got entry %d of a list with %d entries, expected consecutive indexes from 0", i, len(*l.at))
 	}
 	items := slices.Clone(*l.at)
 	if i == len(items) {
@@ -320,7 +320,7 @@ type table struct{ at *map[string][]string }
 
 func (t table) set(n *yaml.Node) error {
 	if n.Kind != yaml.MappingNode {
-		return expected(n, "names with their values")
+		return expected(n, "a map of names and values")
 	}
 	all := Entries(n)
 	if len(all)/2 > listBound {

@@ -9,7 +9,7 @@ import (
 
 // retentionKeys are the durations that decide how long data is kept. In them, 6m may be meant as six months.
 var retentionKeys = []string{
-	"trash.keep", "backup.keepfor", "proxy.ttl", "proxy.stale", "scan.inuse", "cluster.dead.forget",
+	"trash.keep", "backup.keepfor", "proxy.ttl", "proxy.maxstale", "scan.inuse", "cluster.dead.remove",
 	"gc.grace", "gc.delay", "gc.uploads", "gc.orphans",
 }
 

@@ -51,7 +51,7 @@ func Document(path string, body []byte, want string) (*yaml.Node, *Problem) {
 		}
 		return nil, new(ProblemAt(path, line, "", cmp.Or(why, err.Error())))
 	case !errors.Is(dec.Decode(&second), io.EOF):
-		return nil, new(ProblemAt(path, second.Line, "", "holds more than one YAML document, expected one"))
+		return nil, new(ProblemAt(path, second.Line, "", "contains more than one YAML document, expected one"))
 	case doc.Content[0].Kind == yaml.ScalarNode && len(doc.Content[0].Value) > wordBound: // such as a file of secrets
 		return nil, new(ProblemAt(path, doc.Content[0].Line, "", "got "+notASection(doc.Content[0])+", expected "+want))
 	}
@@ -72,23 +72,23 @@ func foreign(body []byte) (line int, why string) {
 		case !utf8.Valid(text), bytes.IndexByte(text, 0) >= 0:
 			return line, "is not UTF-8: save the file as UTF-8"
 		case bytes.HasPrefix(bytes.TrimSpace(text), []byte("```")):
-			return line, "is the fence of a Markdown block, and not YAML: leave it out"
+			return line, "is a Markdown code fence, not YAML: remove this line"
 		case bytes.ContainsRune(text, '\u00a0'):
-			return line, "has a no-break space, as text from web pages has: write a plain one"
+			return line, "contains a no-break space, probably copied from a web page: replace it with a normal space"
 		}
 	}
 	return 0, ""
 }
 
 // unquoted says what to do about a value such as that of a schedule.
-const unquoted = "has a value that begins with a character that YAML keeps for itself, such as @ or *: put quotes around it"
+const unquoted = "has a value that begins with a character that is reserved in YAML, such as @ or *: put quotes around it"
 
 // explain says what to do about errors of the parser that do not. What the file has there may be a secret, and is not repeated.
 func explain(body []byte, err error) (line int, why string) {
 	if _, name, ok := strings.Cut(err.Error(), "unknown anchor '"); ok {
 		name, _, _ = strings.Cut(name, "'")
 		before, _, _ := strings.Cut(string(body), "*"+name)
-		return 1 + strings.Count(before, "\n"), "refers to an anchor that is not there: put quotes around a value that begins with *"
+		return 1 + strings.Count(before, "\n"), "refers to an undefined YAML anchor: put quotes around a value that begins with *"
 	}
 	if _, err := fmt.Sscanf(err.Error(), "yaml: line %d:", &line); err != nil {
 		line = 1 // of which the parser says no number
@@ -125,12 +125,12 @@ func (k *keyring) walk(section string, n *yaml.Node, where string) {
 		switch {
 		case section == "" && k.template(path, all[i+1]):
 			if !strings.HasPrefix(path, "x-") {
-				k.notice(place, path, "is no setting, and only its anchor counts%s", k.nearest(path))
+				k.notice(place, path, "is not a setting, and is used only as a YAML anchor%s", k.nearest(path))
 			}
 		case name.Kind != yaml.ScalarNode || name.Value == "":
-			k.problems = append(k.problems, Problem{Where: place, Key: section, Text: "got a key that is no name"})
+			k.problems = append(k.problems, Problem{Where: place, Key: section, Text: "has a key that is empty or not text"})
 		case seen[name.Value]:
-			k.problems = append(k.problems, Problem{Where: place, Key: path, Text: "is there twice"})
+			k.problems = append(k.problems, Problem{Where: place, Key: path, Text: "is set twice"})
 		default:
 			seen[name.Value] = true
 			k.put(path, child, place)
