@@ -105,7 +105,7 @@ func (w *ward) stoppedNodes() {
 	squatter.Close()
 
 	if os.Chown(w.dataOf(n), 65532, 65532) == nil { // the test's folders and files are closed to that user
-		n.diagnosed(stopped, "warning config node3 .*may not be read by", "problem fsync node3 .*permission denied")
+		n.diagnosed(stopped, "warning config node3 .*is not readable by", "problem fsync node3 .*permission denied")
 		if err := os.Chown(w.dataOf(n), 0, 0); err != nil {
 			w.t.Fatal(err)
 		}

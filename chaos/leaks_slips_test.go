@@ -33,10 +33,10 @@ func slips() []slip {
 		{name: "wrong keys", yaml: layers + "    secretkey: [CANARY]\n    secret_key: CANARY\n    secure: CANARY", says: "expected true or false"},
 		{name: "open brace", yaml: v, env: "REGISTRY_STORAGE={s3: {secretkey: CANARY", says: "$REGISTRY_STORAGE"},
 		{name: "file of secrets as configuration", yaml: "CANARY", says: ":1: got"},
-		{name: "value for _FILE", yaml: keyed, env: "REGISTRY_STORAGE_S3_SECRETKEY_FILE=CANARY", says: "names no file"},
-		{name: "secret for its file", yaml: v + "cluster: {secretfile: CANARY}", says: "names no file"},
-		{name: "key for its file", yaml: v + `http: {tls: {certificate: BESIDE, key: "` + key + `"}}`, says: "names no file"},
-		{name: "users for their file", yaml: v, env: "REGISTRY_AUTH_HTPASSWD_PATH=ann:$2y$05$CANARY", says: "names no file"},
+		{name: "value for _FILE", yaml: keyed, env: "REGISTRY_STORAGE_S3_SECRETKEY_FILE=CANARY", says: "not its content"},
+		{name: "secret for its file", yaml: v + "cluster: {secretfile: CANARY}", says: "not its content"},
+		{name: "key for its file", yaml: v + `http: {tls: {certificate: BESIDE, key: "` + key + `"}}`, says: "not its content"},
+		{name: "users for their file", yaml: v, env: "REGISTRY_AUTH_HTPASSWD_PATH=ann:$2y$05$CANARY", says: "not its content"},
 		{name: "password for hash", yaml: v + "auth: {htpasswd: {path: BESIDE}}", beside: "ann:CANARY\nCANARY\n", says: "plain text"},
 		{name: "secret for certificate", yaml: v + "http: {tls: {certificate: BESIDE, key: BESIDE}}", beside: "CANARY", says: "PEM"},
 		{name: "login in host", yaml: v + "http: {host: 'https://me:ESCAPED@NOWHERE'}", says: "without user and password"},
@@ -82,6 +82,6 @@ func TestNoSecretLeaksByASlipInTheConfiguration(t *testing.T) {
 		_, _ = d.command(nil, "setup", "--hosts", "127.0.0.2,127.0.0.3,127.0.0.4", "--name", "127.0.0.1", "--mount", "/mnt",
 			"--user", "ann", "--password-file", password, "--dir", filepath.Join(dir, "etc"))
 	}
-	d.saw("pontoon setup", "names no file")
+	d.saw("pontoon setup", "not its content")
 	d.keepFiles("files of setup", filepath.Join(dir, "etc"))
 }

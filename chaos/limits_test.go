@@ -113,7 +113,7 @@ func TestANewNodeIsRefusedTooFewFileDescriptors(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("a new node starts with 200 descriptors")
 	}
-	if log := tail(fresh.log.Name(), 10); !strings.Contains(log, "200 files at once") || !strings.Contains(log, "ulimit -n") {
+	if log := tail(fresh.log.Name(), 10); !strings.Contains(log, "open file limit is 200") || !strings.Contains(log, "ulimit -n") {
 		t.Errorf("it says\n%s", log)
 	}
 	status := func() string {
@@ -129,7 +129,7 @@ func TestANewNodeIsRefusedTooFewFileDescriptors(t *testing.T) {
 		t.Fatal(err)
 	}
 	start(t, dir, "again", env, "sh", "-c", `ulimit -n 200 && exec "$0" serve`, pontoon(t))
-	if said := status(); !strings.Contains(said, "problem   limits: this process may open 200 files at once") {
+	if said := status(); !strings.Contains(said, "problem   limits: the open file limit is 200") {
 		t.Errorf("status says\n%s", said)
 	}
 }

@@ -102,7 +102,7 @@ func TestALineByWhichNobodyLogsInIsAWarning(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := judgeConfig(t.Context(), l, host).report().GetFindings()
-	if worst := got[len(got)-1]; worst.GetLevel() != levelWarning || !strings.Contains(worst.GetText(), "nobody logs in by it") {
+	if worst := got[len(got)-1]; worst.GetLevel() != levelWarning || !strings.Contains(worst.GetText(), "this line cannot be used to log in") {
 		t.Errorf("got %v", got)
 	}
 }

@@ -126,25 +126,25 @@ func (g ground) start(ctx context.Context, l *config.Loaded) error {
 // named with its place by examine.
 func TestWhatAStartRefusesIsRefusedBefore(t *testing.T) {
 	for name, row := range map[string]struct{ body, want string }{
-		"no certificate":       {"http: {tls: {certificate: D/none, key: D/tls.key}}", "p.yml:2: http.tls.certificate: D/none is not there: put"},
-		"no key":               {"http: {tls: {certificate: D/tls.crt, key: D/none}}", "http.tls.key: D/none is not there"},
+		"no certificate":       {"http: {tls: {certificate: D/none, key: D/tls.key}}", "p.yml:2: http.tls.certificate: D/none does not exist: put"},
+		"no key":               {"http: {tls: {certificate: D/tls.crt, key: D/none}}", "http.tls.key: D/none does not exist"},
 		"another's key":        {"http: {tls: {certificate: D/other.crt, key: D/tls.key}}", "private key does not match public key"},
 		"no PEM":               {"http: {tls: {certificate: D/text, key: D/tls.key}}", "http.tls: load certificate D/text"},
 		"folder":               {"http: {tls: {certificate: D/member, key: D/tls.key}}", "http.tls.certificate: D/member is a directory, expected a file"},
-		"no client CA":         {"http: {tls: {certificate: D/tls.crt, key: D/tls.key, clientcas: [D/none]}}", "http.tls.clientcas: D/none is not there"},
+		"no client CA":         {"http: {tls: {certificate: D/tls.crt, key: D/tls.key, clientcas: [D/none]}}", "http.tls.clientcas: D/none does not exist"},
 		"text as client CA":    {"http: {tls: {certificate: D/tls.crt, key: D/tls.key, clientcas: [D/text]}}", "read client CA D/text: has no certificate in PEM"},
 		"insecure suite":       {"http: {tls: {certificate: D/tls.crt, key: D/tls.key, ciphersuites: [TLS_RSA_WITH_RC4_128_SHA]}}", "p.yml:2: http.tls.ciphersuites: TLS_RSA_WITH_RC4_128_SHA is known to be insecure"},
 		"bad certificate name": {"http: {tls: {names: [bücher.example]}}", "http.tls.names"},
 		"host without scheme":  {"http: {host: r.example.com}", `p.yml:2: http.host: "r.example.com": expected http:// or https://`},
 		"own header":           {"http: {headers: {Content-Length: [1]}}", "p.yml:2: http.headers: Content-Length is set by the registry itself"},
-		"other's address":      {"http: {addr: '192.0.2.1:0'}\nauth: none", "p.yml:2: http.addr: 192.0.2.1 is no address of this host"},
-		"no users file":        {"auth: {htpasswd: {path: D/none}}", "auth.htpasswd.path: D/none is not there: make it with `htpasswd -Bc D/none USER`"},
+		"other's address":      {"http: {addr: '192.0.2.1:0'}\nauth: none", "p.yml:2: http.addr: 192.0.2.1 is not an address of this host"},
+		"no users file":        {"auth: {htpasswd: {path: D/none}}", "auth.htpasswd.path: D/none does not exist: create it with `htpasswd -Bc D/none USER`"},
 		"old hash":             {"auth: {htpasswd: {path: D/md5}}", `auth.htpasswd.path: read D/md5: line 1: user "ada": expected a bcrypt hash`},
 		"realm":                {"auth: {htpasswd: {path: D/users, realm: \"a\\tb\"}}", "auth.htpasswd.realm: \"a\\tb\": expected 1 to 255 bytes of UTF-8 without control"},
-		"no secret":            {"cluster: {secretfile: D/none}", "cluster.secretfile: D/none is not there: make it once with `pontoon cluster secret D/none`"},
+		"no secret":            {"cluster: {secretfile: D/none}", "cluster.secretfile: D/none does not exist: create it once with `pontoon cluster secret D/none`"},
 		"short secret":         {"cluster: {secretfile: D/short}", "cluster.secretfile: read cluster secret D/short: secret 1 has 4 characters"},
 		"folder as secret":     {"cluster: {secretfile: D/member}", "cluster.secretfile: D/member is a directory"},
-		"own CA absent":        {"cluster: {addr: '127.0.0.1:0', tls: {certificate: D/tls.crt, key: D/tls.key, ca: D/none, names: [r.example.com]}}", "cluster.tls.ca: D/none is not there"},
+		"own CA absent":        {"cluster: {addr: '127.0.0.1:0', tls: {certificate: D/tls.crt, key: D/tls.key, ca: D/none, names: [r.example.com]}}", "cluster.tls.ca: D/none does not exist"},
 		"own CA is none":       {"cluster: {addr: '127.0.0.1:0', tls: {certificate: D/tls.crt, key: D/tls.key, ca: D/tls.crt, names: [r.example.com]}}", "cluster.tls.ca: D/tls.crt: \"CN=r\" is not a certificate authority"},
 		"names of nodes":       {"cluster: {addr: '127.0.0.1:0', tls: {certificate: D/tls.crt, key: D/tls.key, ca: D/tls.crt, names: ['a b']}}", "cluster: OperatorCA: name \"a b\""},
 		"data is a file":       {"cluster: {datadir: D/text}", "cluster.datadir: D/text is a file, expected a directory"},
@@ -154,10 +154,10 @@ func TestWhatAStartRefusesIsRefusedBefore(t *testing.T) {
 		"half a restore":       {"cluster: {datadir: D/restoring}", "a restore began in D/restoring and did not end"},
 		"long socket":          {"cluster: {datadir: D/" + strings.Repeat("x", 100) + "}", "choose a shorter cluster.datadir"},
 		"file for the socket":  {"cluster: {datadir: D/taken}", "a file is in its place: remove it"},
-		"store not mounted":    {"storage: {filesystem: {rootdirectory: D/mount/registry}}", "storage.filesystem.rootdirectory: D/mount/registry cannot be made, since D/mount is not there"},
+		"store not mounted":    {"storage: {filesystem: {rootdirectory: D/mount/registry}}", "storage.filesystem.rootdirectory: D/mount/registry cannot be created because D/mount does not exist"},
 		"store is a file":      {"storage: {filesystem: {rootdirectory: D/text}}", "storage.filesystem.rootdirectory: D/text is a file, expected a directory"},
-		"backups not mounted":  {"backup: {directory: D/mount/backup}", "backup.directory: D/mount/backup cannot be made"},
-		"no CA of the bucket":  {"storage: {s3: {bucket: b, regionendpoint: 'https://127.0.0.1:1', accesskey: a, secretkey: b, cafile: D/none}}", "storage.s3.cafile: D/none is not there"},
+		"backups not mounted":  {"backup: {directory: D/mount/backup}", "backup.directory: D/mount/backup cannot be created"},
+		"no CA of the bucket":  {"storage: {s3: {bucket: b, regionendpoint: 'https://127.0.0.1:1', accesskey: a, secretkey: b, cafile: D/none}}", "storage.s3.cafile: D/none does not exist"},
 		"text as its CA":       {"storage: {s3: {bucket: b, regionendpoint: 'https://127.0.0.1:1', accesskey: a, secretkey: b, cafile: D/text}}", "has no certificate in PEM"},
 		"too many fields":      {"log: {fields: {" + fields(33) + "}}", "p.yml:2: log.fields: 33 fields, at most 32"},
 	} {
@@ -285,10 +285,10 @@ func TestWhoComesFromDistributionIsTold(t *testing.T) {
 	for _, on := range []config.Occasion{config.Starting, config.Asked, config.Elsewhere} {
 		got := told(t, g.loaded(registry2), desk().Host, on)
 		for _, want := range []string{
-			"p.yml:3: http.tls: is not said, so :0 speaks HTTPS", "say `http.tls: none`",
-			"p.yml:2: storage.delete: is not said, so clients may delete", "say `storage.delete.enabled: false`",
-			"cluster.datadir: " + g.dir + "/data holds tags and manifests and must last as long as the layers in " + g.dir + "/layers",
-			"p.yml:2: storage.filesystem.rootdirectory: " + g.dir + "/layers holds images of distribution in docker/registry/v2/, which are not read",
+			"p.yml:3: http.tls: is not set, so :0 serves HTTPS", "set `http.tls: none`",
+			"p.yml:2: storage.delete: is not set, so clients can delete", "set `storage.delete.enabled: false`",
+			"cluster.datadir: " + g.dir + "/data holds tags and manifests and must be as durable as the layers in " + g.dir + "/layers",
+			"p.yml:2: storage.filesystem.rootdirectory: " + g.dir + "/layers contains images of distribution in docker/registry/v2/. They are not served",
 		} {
 			if on == config.Elsewhere && strings.Contains(want, "docker/registry") {
 				continue
@@ -326,7 +326,7 @@ func TestAContainerThatMountsTheLayersOnlyIsTold(t *testing.T) {
 	container := desk().Host
 	container.Passing = func(dir string) bool { return dir != "/var/lib/registry" }
 	got := told(t, g.loaded("log: {level: info}"), container, config.Starting)
-	if !strings.Contains(got, g.dir+"/data holds tags and manifests and goes with this container") {
+	if !strings.Contains(got, g.dir+"/data holds tags and manifests and is deleted with this container") {
 		t.Errorf("got\n%s", got)
 	}
 }
@@ -346,7 +346,7 @@ func TestRootIsToldWhatTheUserOfTheNodeCannotRead(t *testing.T) {
 	root := desk().Host
 	root.EUID = 0
 	got := told(t, g.loaded("cluster: {datadir: D/member, secretfile: D/secret}\nhttp: {tls: {certificate: D/tls.crt, key: D/tls.key}}"), root, config.Asked)
-	if !strings.Contains(got, "cluster.secretfile: "+g.dir+"/secret may not be read by nobody, to whom cluster.datadir belongs") || strings.Contains(got, "http.tls") {
+	if !strings.Contains(got, "cluster.secretfile: "+g.dir+"/secret is not readable by nobody, who owns cluster.datadir") || strings.Contains(got, "http.tls") {
 		t.Errorf("got\n%s", got)
 	}
 }
@@ -362,14 +362,14 @@ func TestWhereOtherNodesReachThisOneIsToldWhenAsked(t *testing.T) {
 	if !strings.Contains(got, "cluster.advertise: is 0.0.0.0:7947, at which other nodes find nobody") {
 		t.Errorf("got\n%s", got)
 	}
-	for _, want := range []string{"cluster.join: has 127.0.0.1:7946 twice", `cluster.join: ":7946" is no address`} {
+	for _, want := range []string{"cluster.join: lists 127.0.0.1:7946 twice", `cluster.join: ":7946" is not a valid node address`} {
 		if all := strings.Join(l.Notices, "\n"); !strings.Contains(all, want) {
 			t.Errorf("expected %q in\n%s", want, all)
 		}
 	}
 	l = g.loaded("storage: {filesystem: {rootdirectory: D/layers, shared: true}}\ncluster: {join: ['fe80::7', 'fe80::8'], secretfile: D/secret, advertise: '[fe80::7%lo]:7947'}")
 	_ = verdictOf(t.Context(), l, config.Asked)
-	if all := strings.Join(l.Notices, "\n"); !strings.Contains(all, "is [fe80::7%lo]:7947, and where gossip reaches this node cannot be found out") {
+	if all := strings.Join(l.Notices, "\n"); !strings.Contains(all, "is [fe80::7%lo]:7947, but this node's gossip address cannot be determined") {
 		t.Errorf("got\n%s", all)
 	}
 }
@@ -409,7 +409,7 @@ func TestADamagedCertificateInABundleCausesAWarning(t *testing.T) {
 
 func TestACertificateThatHasRunOutIsTold(t *testing.T) {
 	g := newGround(t)
-	if got := told(t, g.loaded("http: {tls: {certificate: D/old.crt, key: D/old.key}}"), desk().Host, config.Asked); !strings.Contains(got, "old.crt has run out at") {
+	if got := told(t, g.loaded("http: {tls: {certificate: D/old.crt, key: D/old.key}}"), desk().Host, config.Asked); !strings.Contains(got, "old.crt expired at") {
 		t.Errorf("got\n%s", got)
 	}
 }
@@ -443,7 +443,7 @@ func TestABucketIsAskedWhenItAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, on := range []config.Occasion{config.Starting, config.Asked} {
-		if got := told(t, g.loaded(inBucket(server.Bucket, server.Endpoint)), desk().Host, on); !strings.Contains(got, "the bucket "+server.Bucket+" holds images of distribution") {
+		if got := told(t, g.loaded(inBucket(server.Bucket, server.Endpoint)), desk().Host, on); !strings.Contains(got, "the bucket "+server.Bucket+" contains images of distribution") {
 			t.Errorf("a bucket of distribution: got\n%s", got)
 		}
 	}
@@ -453,7 +453,7 @@ func TestABucketIsAskedWhenItAnswers(t *testing.T) {
 	}
 	defer func() { _ = silent.Close() }()
 	begun := time.Now()
-	if got := told(t, g.loaded(inBucket("b", "http://"+silent.Addr().String())), desk().Host, config.Asked); !strings.Contains(got, "did not answer within 2s") {
+	if got := told(t, g.loaded(inBucket("b", "http://"+silent.Addr().String())), desk().Host, config.Asked); !strings.Contains(got, "did not respond within 2s") {
 		t.Errorf("a silent bucket: got\n%s", got)
 	}
 	if took := time.Since(begun); took > 20*time.Second {
@@ -476,7 +476,7 @@ func TestAnIntervalThatIsNoneIsRefusedToANewNode(t *testing.T) {
 	}
 	l := g.loaded(body)
 	got = told(t, l, desk().Host, config.Starting)
-	if !strings.Contains(got, "gc.schedule: @every 0s: expected a time above zero, such as @every 6h; until then @every 6h counts") || !strings.Contains(got, "until then @daily counts") {
+	if !strings.Contains(got, "gc.schedule: @every 0s: expected a time above zero, such as @every 6h; until then, @every 6h is used") || !strings.Contains(got, "until then, @daily is used") {
 		t.Errorf("a member: got\n%s", got)
 	}
 	if l.GC.Schedule != "@every 6h" || l.Backup.Schedule != "@daily" {
