@@ -21,7 +21,7 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 	payments := slapd.Group("payments", "cn=backend")
 	directory := slapd.Start(t, ann+staff+payments)
 
-	page, groups := readManual(t, "ldap"), readManual(t, "groups")
+	page, groups := readManual(t, "admin/auth/ldap"), readManual(t, "admin/auth/groups")
 	g := newGated(t, newBucket(t), options{
 		extra: page.block("binddn", "ldap1.example.org", directory.TLSAddr, "ldap2.example.org", directory.Addr,
 			"/etc/pontoon/ldap-ca.crt", directory.CA, "/etc/pontoon/ldap-password", page.save("password", slapd.ServicePassword+"\n")),
@@ -70,7 +70,7 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 	must(t, login(first, account{name: "guest", password: "guest-password"}, http.StatusUnauthorized))
 	must(t, login(first, account{name: "ann", password: "ben-password"}, http.StatusUnauthorized))
 	groups.must(groups.block("access check"), "in group payments by ldap", "in group release by the rules' own section groups")
-	groups.must(groups.block("access who"), "user:ann", "ldap")
+	groups.must(groups.block("access subjects"), "user:ann", "ldap")
 	token := account{name: "ann", password: page.must(page.block("token create"))}
 	page.export("PASSWORD=" + token.password)
 	page.must(page.block("auth login"))
@@ -112,5 +112,5 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 		page.explains(login(n, token, http.StatusOK), "is no longer in the directory")
 		eventually(t, time.Minute, "ben's login", func() error { return login(n, ben, http.StatusOK) })
 	}
-	groups.must(groups.block("user forget"), "user:ann is forgotten")
+	groups.must(groups.block("user delete"), "user:ann is forgotten")
 }

@@ -34,7 +34,7 @@ type stakeout struct {
 	image             stocked
 }
 
-// TestNoSecretLeaksFromACluster holds what SECURITY.md promises of secrets.
+// TestNoSecretLeaksFromACluster holds what deploy/docs/concepts/security.md promises of secrets.
 func TestNoSecretLeaksFromACluster(t *testing.T) {
 	t.Parallel()
 	s := newStakeout(t)

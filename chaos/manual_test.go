@@ -9,11 +9,16 @@ import (
 	"testing"
 )
 
-const accessPages = "../deploy/access/"
+const manualPages = "../deploy/docs/"
 
 var runnableBlock = regexp.MustCompile("(?ms)^```(?:sh|yaml)\n(.*?)^```$")
 
-// manual is a page of deploy/access, and a shell with a home of its own in which its reader types. The test fails unless it has
+// isLoginPage reports whether a page, given by its path from the root of the tree, describes a login method.
+func isLoginPage(page string) bool {
+	return filepath.Dir(page) == "deploy/docs/admin/auth" && filepath.Base(page) != "README.md"
+}
+
+// manual is a page of deploy/docs, and a shell with a home of its own in which its reader types. The test fails unless it has
 // asked for every sh and yaml block.
 type manual struct {
 	*taskPage
@@ -24,7 +29,7 @@ type manual struct {
 
 func readManual(t *testing.T, name string, values ...string) *manual {
 	t.Helper()
-	m := &manual{taskPage: readPage(t, accessPages+name+".md"), shell: newProgram(t, "bash"), values: values}
+	m := &manual{taskPage: readPage(t, manualPages+name+".md"), shell: newProgram(t, "bash"), values: values}
 	m.unused = m.blocks()
 	bin := t.TempDir()
 	must(t, os.Symlink(pontoon(t), filepath.Join(bin, "pontoon")))
@@ -113,8 +118,8 @@ func TestThePagesAboutLoginsAreExecuted(t *testing.T) {
 		tests.Write(text)
 	}
 	for page := range pages(t) {
-		name, ok := strings.CutPrefix("../"+strings.TrimSuffix(page, ".md"), accessPages)
-		if ok && !strings.Contains(tests.String(), `readManual(t, "`+name+`"`) {
+		name := strings.TrimPrefix("../"+strings.TrimSuffix(page, ".md"), manualPages)
+		if isLoginPage(page) && !strings.Contains(tests.String(), `readManual(t, "`+name+`"`) {
 			t.Errorf("no test executes %s", page)
 		}
 	}

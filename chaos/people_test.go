@@ -33,7 +33,7 @@ func TestThePageAboutPeopleIsExecuted(t *testing.T) {
 	provider, err := mockoidc.Run()
 	must(t, err)
 	t.Cleanup(func() { provider.Shutdown() })
-	m := readManual(t, "people", "podman login", "skopeo login --tls-verify=false")
+	m := readManual(t, "admin/auth/oidc", "podman login", "skopeo login --tls-verify=false")
 	n := newDeployment(t, newDirectory(t), options{first: 1, extra: m.block("auth:", "https://id.example.com", provider.Issuer(),
 		"CLIENT-ID", fmt.Sprintf("%q", provider.ClientID)) + fmt.Sprintf("        publishedsecret: %q\n", provider.ClientSecret)}).nodes[0]
 	m.on(n, n.addr)
@@ -60,7 +60,7 @@ func TestThePageAboutPeopleIsExecuted(t *testing.T) {
 	m.explains(as(command, "1", true, "guests"), "does not let its owner in")
 	m.explains(as(command, "1", false, "staff"), "has no verified e-mail address")
 	m.explains(as(command, "2", true, "staff"), "belongs to somebody else")
-	m.must(m.quoted("pontoon user forget"))
+	m.must(m.quoted("pontoon user delete"))
 	must(t, as(m.block("--print"), "2", true, "staff"))
 	_, err = m.try(command + " --device")
 	m.explains(err, "offers no device flow")

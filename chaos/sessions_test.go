@@ -109,7 +109,7 @@ auth:
 	must(t, gil.shows(first.url()+"/ui/login/oidc?provider=corp&next="+page, nil, tagged))
 	secrets := []string{code, ann.session().Value, ben.session().Value, gil.session().Value}
 
-	m, stranger := readManual(t, "sessions"), newCookieHolder(t)
+	m, stranger := readManual(t, "admin/auth/sessions"), newCookieHolder(t)
 	if !strings.Contains(m.text, "https://registry.example.com"+callback+"\n") {
 		t.Errorf("the page does not name the redirect URI %s", callback)
 	}

@@ -72,7 +72,7 @@ func TestAForeignTokenServerDecidesAsThePageSays(t *testing.T) {
 	defer server.Close()
 
 	// crane follows no realm at a private IP address other than the registry's own.
-	page := readManual(t, "token-servers", "https://auth.example.com", strings.Replace(server.URL, "127.0.0.1", "localhost", 1))
+	page := readManual(t, "admin/auth/token-servers", "https://auth.example.com", strings.Replace(server.URL, "127.0.0.1", "localhost", 1))
 	page.values = append(page.values, "/etc/pontoon/token.crt", page.save("token.crt", old.cert))
 	broken := "REGISTRY_AUTH_OIDC=[{name: ci, audience: container_registry, issuer: '" + server.URL + "'}]" // it has no discovery
 	g := newGated(t, newBucket(t), options{extra: page.block("realm:"), env: []string{broken}}, "olga")

@@ -121,7 +121,7 @@ func TestWebhooksLoseNothingWhileLeadersDie(t *testing.T) {
 		}
 		return http.StatusOK
 	})
-	m := readManual(t, "../WEBHOOKS", "https://receiver.example.com", in.URL, "10.96.4.0/24", "127.0.0.1")
+	m := readManual(t, "admin/webhooks", "https://receiver.example.com", in.URL, "10.96.4.0/24", "127.0.0.1")
 	extra := m.block("egress:") + m.block("notifications:") + "  patience: 1s\n"
 	g := newGated(t, newBucket(t), options{quiet: true, extra: extra, env: []string{"REGISTRY_ADMIN_ALLOW=127.0.0.0/8"}}, "ann")
 	g.govern(`rules: [{name: ann, who: ["user:ann"], role: admin, repositories: ["**"]}]`)

@@ -52,12 +52,12 @@ func askProvider(m *manual, image string, token func(audience string) string, an
 
 func TestThePageAboutTheKubeletIsExecuted(t *testing.T) {
 	t.Parallel()
-	m, s := readManual(t, "kubelet"), newJobIssuers(t)
+	m, s := readManual(t, "admin/auth/kubelet"), newJobIssuers(t)
 	g := newGated(t, newDirectory(t), options{first: 1, extra: s.standIn(m)}, "owner")
 	door := at(g.nodes[0].url())
 	image := door.as(person("owner").basic()).stock(t, "shop/app", "v1")
 	g.govern(m.block("robots:", "rules:", `  - {name: web, trust: [{issuer: kubernetes, claims: {sub: "system:serviceaccount:shop:web"}}]}`+"\nrules:"))
-	shipped, err := os.ReadFile(accessPages + "kubelet-provider.yaml")
+	shipped, err := os.ReadFile("../deploy/access/kubelet-provider.yaml")
 	must(t, err)
 	m.save("kubelet-provider.yaml", string(shipped))
 	m.must(m.block("install", "/etc/kubernetes", m.shell.home))

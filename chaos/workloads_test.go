@@ -44,7 +44,7 @@ type pipeline struct {
 
 func TestThePageAboutWorkloadsIsExecuted(t *testing.T) {
 	t.Parallel()
-	p := pipeline{issuers: newJobIssuers(t), manual: readManual(t, "workloads", "https://", "http://", "docker login", "crane auth login",
+	p := pipeline{issuers: newJobIssuers(t), manual: readManual(t, "admin/auth/workloads", "https://", "http://", "docker login", "crane auth login",
 		"--audience "+jobAudience, "--audience "+jobAudience, `"`+jobAudience, `"`+jobAudience)}
 	p.deployment = newDeployment(t, newDirectory(t), options{extra: p.issuers.standIn(p.manual, "hangs", "lies", "dies")})
 	p.door = at(p.url())

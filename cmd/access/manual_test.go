@@ -12,13 +12,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+// manual returns the pages that describe the sections of the access rules file.
 func manual(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile("../../deploy/ACCESS.md")
-	if err != nil {
-		t.Fatal(err)
+	var all strings.Builder
+	for _, page := range []string{"rbac.md", "immutable-tags.md", "robot-accounts.md"} {
+		text, err := os.ReadFile("../../deploy/docs/admin/" + page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all.Write(text)
 	}
-	return string(text)
+	return all.String()
 }
 
 // table answers the cells of the manual's table whose first column has this head, without the line below the heads.

@@ -1,4 +1,4 @@
-# Lets kubelets ask for tokens with the registry's audience: see kubelet.md. Replace registry.example.com.
+# Lets kubelets ask for tokens with the registry's audience: see deploy/docs/admin/auth/kubelet.md. Replace registry.example.com.
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -1,4 +1,4 @@
-# For the kubelet's --image-credential-provider-config: see kubelet.md. Replace registry.example.com.
+# For the kubelet's --image-credential-provider-config: see deploy/docs/admin/auth/kubelet.md. Replace registry.example.com.
 ---
 apiVersion: kubelet.config.k8s.io/v1
 kind: CredentialProviderConfig
