@@ -106,7 +106,7 @@ func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 	t.Parallel()
 	found := 0
 	for page, text := range pages(t) {
-		if strings.HasPrefix("../"+page, accessPages) {
+		if isLoginPage(page) {
 			continue // their blocks are parts of files, and readManual sees that each is used
 		}
 		for _, block := range yamlBlock.FindAllStringSubmatch(text, -1) {

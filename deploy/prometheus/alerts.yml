@@ -221,20 +221,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} logins of one name failed in a row. The audit trail says whose."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/ACCESS.md#401-and-403
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/user/push-denied.md#401-unauthorized
       - alert: PontoonLoginsBraked
         expr: sum by (job) (increase(pontoon_logins_total{job=~"pontoon.*", result="braked"}[10m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "Logins are braked, because somebody tries many passwords."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/ACCESS.md#wrong-passwords
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/rate-limits.md#login-throttling
       - alert: PontoonLDAPFails
         expr: max by (job) (pontoon_ldap_servers_failing{job=~"pontoon.*"} + pontoon_ldap_recheck_failing{job=~"pontoon.*"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "An LDAP server fails, or accounts cannot be looked up again."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/access/ldap.md#when-the-directory-fails
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/auth/ldap.md#directory-outages
       - alert: PontoonIssuerFails
         expr: max by (job, issuer) (pontoon_issuer_keys_failing{job=~"pontoon.*"}) == 1
         for: 10m
@@ -248,7 +248,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A robot's secret expires in {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/ACCESS.md#rotate-and-revoke
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/robot-accounts.md#rotate-or-revoke-a-secret
       - alert: PontoonPublicCertificateExpires
         expr: min by (job) (pontoon_public_certificate_expiry_seconds{job=~"pontoon.*"}) < 7 * 86400
         for: 15m
@@ -272,7 +272,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Syslog or standard output is {{ $value | humanizeDuration }} behind the audit trail."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/AUDIT.md#where-it-goes
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/audit-log.md#forward-to-syslog-or-a-siem
       # A syslog server that is down has the alert above.
       - alert: PontoonAuditFails
         expr: count by (job) (pontoon_audit_failing{job=~"pontoon.*"} == 1 unless pontoon_audit_lag_seconds{job=~"pontoon.*"} > 60)
@@ -280,13 +280,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The audit trail of {{ $value }} of the nodes is not written or not copied to the backups."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/AUDIT.md#how-long-it-stays
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/audit-log.md#storage-and-retention
       - alert: PontoonAuditLost
         expr: increase(pontoon_audit_lost_total{job=~"pontoon.*"}[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has lost audit records."
-          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/AUDIT.md#how-long-it-stays
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/audit-log.md#storage-and-retention
       - alert: PontoonUpstreamFails
         expr: increase(pontoon_proxy_failures_total{job=~"pontoon.*"}[10m]) > 0
         for: 15m
