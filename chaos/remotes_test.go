@@ -15,7 +15,7 @@ func TestRemotesShareABudgetAndOutlastLeadersAndSecrets(t *testing.T) {
 	eachOutsider(t, func(t *testing.T, kind outsiderKind) {
 		o := newOutsider(t, kind, outsiderOptions{})
 		must(t, pushSmall(t.Context(), o.direct(), "alpine", "3"))
-		m := readManual(t, "../docs/admin/remotes", "docker.io", o.url(), "hub", string(kind))
+		m := readManual(t, "admin/remotes", "docker.io", o.url(), "hub", string(kind))
 		m.on(d.nodes[0], d.nodes[0].addr)
 		m.save("token.txt", "CANARY\r\n")
 		m.must(m.block("remote create"), "has alpine:3 as sha256:", "ada")

@@ -161,7 +161,7 @@ func trivyScans(t *testing.T, secure bool) {
 	ann := account{name: "ann", password: "CANARY"} // Trivy cuts a password at each space
 	users := filepath.Join(t.TempDir(), "users")
 	g := newDeployment(t, newBucket(t), options{first: 1, bare: true, tls: secure, env: []string{"REGISTRY_AUTH_HTPASSWD_PATH=" + users}, before: func(d *deployment) {
-		m := readManual(t, "../docs/admin/vulnerability-scanning", "registry.example.com", d.nodes[0].addr, "TRIVY_USERNAME: trivy", "TRIVY_USERNAME: "+ann.name, "SECRET", ann.password)
+		m := readManual(t, "admin/vulnerability-scanning", "registry.example.com", d.nodes[0].addr, "TRIVY_USERNAME: trivy", "TRIVY_USERNAME: "+ann.name, "SECRET", ann.password)
 		replaceFile(t, users, htpasswd(t, ann))
 		d.options.extra = m.block("TRIVY_DB_REPOSITORY:")
 		m.unused = nil // the next test has them, but for the one that needs the internet
@@ -211,7 +211,7 @@ func trivyScans(t *testing.T, secure bool) {
 // TestAttestationsAreListedAndHonouredVEXCounts has the page's adapter and a program that pulls with crane.
 func TestAttestationsAreListedAndHonouredVEXCounts(t *testing.T) {
 	s, in, ctx := newStandIn(t, plantedDefect()), newInbox(t, func(string) int { return http.StatusOK }), t.Context()
-	m := readManual(t, "../docs/admin/vulnerability-scanning", "https://scanner.example.com:8443", s.URL, "10.96.4.0/24", "127.0.0.1", `"prod/**"`, `"**"`,
+	m := readManual(t, "admin/vulnerability-scanning", "https://scanner.example.com:8443", s.URL, "10.96.4.0/24", "127.0.0.1", `"prod/**"`, `"**"`,
 		"  registry: https://registry.example.com\n", "")
 	own := m.save("scan-image", "#!/bin/sh\ncrane validate --remote \"$2\" --fast >&2 && echo '{\"vulnerabilities\": []}'\n")
 	must(t, os.Chmod(own, 0o700))
