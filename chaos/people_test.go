@@ -59,7 +59,7 @@ func TestThePageAboutPeopleIsExecuted(t *testing.T) {
 
 	m.explains(as(command, "1", true, "guests"), "does not let its owner in")
 	m.explains(as(command, "1", false, "staff"), "has no verified e-mail address")
-	m.explains(as(command, "2", true, "staff"), "belongs to somebody else")
+	m.explains(as(command, "2", true, "staff"), "belongs to another user")
 	m.must(m.quoted("pontoon user delete"))
 	must(t, as(m.block("--print"), "2", true, "staff"))
 	_, err = m.try(command + " --device")

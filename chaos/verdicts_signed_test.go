@@ -127,7 +127,7 @@ func newLineup(t *testing.T, o *outsider) *lineup {
 	add("tagged", "", signTagged)
 	add("certified", "", certified(time.Hour))
 	add("unsigned", "it has no signature", func(string) {})
-	add("wrong", "are of others", signOther)
+	add("wrong", "from other signers", signOther)
 	add("expired", "has expired", certified(-time.Second))
 	add("revoked", "was revoked (a bad commit)", signRelease)
 	add("leaked", "was revoked (it has leaked)", signLeaked)

@@ -233,5 +233,5 @@ func mendAWebhook(s *site, p *taskPage) {
 	h.says(p.command(1, name...), "active 0s 0")
 	h.says(p.quoted("pontoon cluster resume"), "is not paused")
 	h.must("pontoon webhook remove team/ci --dry-run && pontoon webhook remove team/ci --yes")
-	h.says(p.command(1, name...), "none of yours")
+	h.says(p.command(1, name...), "not found in your projects")
 }

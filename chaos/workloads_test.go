@@ -136,7 +136,7 @@ func (p pipeline) revocations(t *testing.T) {
 		t.Errorf("--expires 1h lasts until %v", got.Until)
 	}
 	_, err = p.trade(token, "--robot shop-ci")
-	p.explains(err, "was traded before")
+	p.explains(err, "was already exchanged")
 	job := p.door.as(account{name: got.Username, password: got.Password}.basic())
 	must(t, job.says(t.Context(), http.StatusOK, http.MethodGet, "/v2/"))
 	p.must(p.quoted("pontoon robot revoke"))

@@ -47,7 +47,7 @@ func loadRules(r *rows) *policy.Rules {
 	r.read(oneRow(nil, rangePolicyHistory), &history)
 	p, err := Access{r: r}.Policy(history.GetNewest())
 	if err != nil {
-		r.fail(&kv.Error{Op: "read the rules of access", Err: err})
+		r.fail(&kv.Error{Op: "read the access rules", Err: err})
 	}
 	return policy.Compile(p)
 }
@@ -59,7 +59,7 @@ func (a Access) Policy(revision uint64) (*metav1.Policy, error) {
 	}
 	row := &metav1.Policy{}
 	if !a.r.read(indexKey(nil, rangePolicy, revision), row) && a.r.err == nil {
-		return nil, unknown(metav1.Noun_NOUN_POLICY, "revision %d of the rules: is not there", revision)
+		return nil, unknown(metav1.Noun_NOUN_POLICY, "revision %d of the access rules: not found", revision)
 	}
 	return row, a.r.err
 }
@@ -144,7 +144,7 @@ func beginnings(patterns []string) (out []string) {
 // Preview answers the policy as the command would leave it, or the refusal that it would get. The revision is the one before.
 func (a Access) Preview(rights policy.Rights, c *metav1.ApplyPolicy) (*metav1.Policy, error) {
 	if now := a.rules.Policy(); c.GetRevision() != now.GetRevision() && rights.Allows(policy.Administer, "") {
-		return nil, conflict(metav1.Noun_NOUN_POLICY, "the rules are at revision %d now, not at %d: look at the difference again",
+		return nil, conflict(metav1.Noun_NOUN_POLICY, "the access rules have changed to revision %d since revision %d: preview the changes again",
 			now.GetRevision(), c.GetRevision())
 	}
 	next, err := rights.Apply(c)

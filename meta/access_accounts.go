@@ -42,14 +42,14 @@ func (a Access) Accounts() (subjects []string) {
 // vouch refuses a login whose mapping or account has ended, and gives it the groups that its account has now.
 func (a Access) vouch(id *policy.Identity) error {
 	if id.Trust != "" && a.rules.Trust(id.Subject, id.Trust) == nil {
-		return loginEnded("the mapping by which an ID token was that of %s has changed or ended", id.Subject)
+		return loginEnded("the mapping of this ID token to %s has changed or was removed", id.Subject)
 	}
 	if id.Source == "" {
 		return nil
 	}
 	switch row := a.Account(id.Subject); {
 	case row.GetSource() != id.Source, id.Secret == "" && id.Issued != row.GetCreated().GetIndex():
-		return loginEnded("the account of %s that this token was given for has ended", id.Subject)
+		return loginEnded("the account of %s that this token was issued for no longer exists", id.Subject)
 	case row.GetAbsent():
 		return loginEnded("%s is no longer in the directory", id.Subject)
 	default:
@@ -66,9 +66,9 @@ func CheckAccount(subject string, a *metav1.Account) error {
 		return invalid(metav1.Noun_NOUN_SECRET, "account: %v", err)
 	case !strings.HasPrefix(subject, policy.KindUser), policy.KindLogin+a.GetSource() == policy.Htpasswd,
 		a.GetId() == "", len(a.GetId()) > maxAccountID, !utf8.ValidString(a.GetId()):
-		return invalid(metav1.Noun_NOUN_SECRET, "account: expected a user from elsewhere, with an id of 1 to %d bytes of text", maxAccountID)
+		return invalid(metav1.Noun_NOUN_SECRET, "account: expected a user of an external identity provider, with an id of 1 to %d bytes of text", maxAccountID)
 	case n > maxGroups:
-		return invalid(metav1.Noun_NOUN_SECRET, "%s is in %d groups, at most %d are accepted: have %s tell fewer", subject, n, maxGroups, a.GetSource())
+		return invalid(metav1.Noun_NOUN_SECRET, "%s is in %d groups, at most %d are accepted: configure %s to send fewer groups", subject, n, maxGroups, a.GetSource())
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func unchanged(subject string, row *metav1.Account, seen uint64) error {
 	if seen == 0 || seen == row.GetChanged().GetIndex() {
 		return nil
 	}
-	return conflict(metav1.Noun_NOUN_SECRET, "%s: has changed meanwhile", subject)
+	return conflict(metav1.Noun_NOUN_SECRET, "%s: changed concurrently", subject)
 }
 
 // noteAccount lets a directory give a name to another entry, since its admins choose names. At an issuer, people may choose theirs.
@@ -106,10 +106,10 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 		t.dropAccount(subject)
 	case issuerMoved(was, row):
 		former, _, _ := strings.Cut(was.GetId(), "#")
-		return nil, loginEnded("the name %s was given by the issuer %s: if that is the same provider, an admin adds it to people.formerissuers of %s; "+
-			"else `pontoon user forget` frees the name", subject, former, was.GetSource())
+		return nil, loginEnded("the name %s came from the issuer %s: if that is the same provider, an admin can add it to people.formerissuers of %s; "+
+			"otherwise `pontoon user delete` frees the name", subject, former, was.GetSource())
 	default:
-		return nil, loginEnded("the name %s belongs to somebody else, of %s: an admin can free it with `pontoon user forget`", subject, was.GetSource())
+		return nil, loginEnded("the name %s belongs to another user, from %s: an admin can free it with `pontoon user delete`", subject, was.GetSource())
 	}
 	if err := t.rename(subject, row); err != nil {
 		return nil, err

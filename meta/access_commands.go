@@ -138,7 +138,7 @@ func (t accounts) needs(c *metav1.Command) error {
 		*metav1.Command_OpenBackup, *metav1.Command_CompleteBackup, *metav1.Command_RetireBackup, *metav1.Command_ForgetBackup, *metav1.Command_RenewCertificate:
 		return t.may(policy.Administer, policy.Everything)
 	}
-	return &policy.DeniedError{Message: "only a node causes this command"}
+	return &policy.DeniedError{Message: "only a node can send this command"}
 }
 
 // may judges a verb on a repository and on tags of it. Fallback tags go by their subject's, which Guard looks up.
@@ -159,7 +159,7 @@ func (t accounts) manages(subject string, patterns []string) error {
 		return nil
 	}
 	return &policy.DeniedError{Message: t.rights.Subject() + " may not manage " + clip(subject) +
-		": that takes an admin of **, or for a robot an admin of its first rights and of all that it has now"}
+		": that requires an admin of **, or for a robot an admin of both its original and its current permissions"}
 }
 
 // inPerson says whether the actor is this user, with their password or in a session straight from their issuer. A token that could
@@ -178,7 +178,7 @@ func (t accounts) mayIssue(subject string) error {
 	if t.inPerson(subject) {
 		return nil
 	}
-	return &policy.DeniedError{Message: "a personal token is made by its user, logged in with their password, by `pontoon login`, or on a node's socket"}
+	return &policy.DeniedError{Message: "to create a personal access token, log in with your password or with `pontoon login`, or use the admin socket of a node"}
 }
 
 // mayRevoke lets any secret end itself. Who has no password ends their other tokens with the one of their login.
@@ -199,7 +199,7 @@ func (t accounts) mayDisable(c *metav1.DisableSubject) error {
 	}
 	err := t.manages(subject, t.rules.Reach(subject))
 	if err == nil && t.read(nameKey(nil, rangeDisabled, subject), row) && row.GetFromAbove() && !t.rights.Allows(policy.Administer, policy.Everything) {
-		return &policy.DeniedError{Message: subject + " was disabled by an admin of **, and only such a one enables it"}
+		return &policy.DeniedError{Message: subject + " was disabled by an admin of **, and only an admin of ** can enable it"}
 	}
 	return err
 }

@@ -105,9 +105,9 @@ func (a Access) Rights(id policy.Identity) (policy.Rights, error) {
 	case disabled:
 		err = loginEnded("%s is disabled", id.Subject)
 	case strings.HasPrefix(id.Subject, policy.KindRobot) && (robot == nil || robot.GetRetired()):
-		err = loginEnded("%s is disabled: the rules do not name it", id.Subject)
+		err = loginEnded("%s is disabled: it is not in the access rules", id.Subject)
 	case id.Secret != "" && (secret.Secret == nil || secret.GetCreated().GetIndex() != id.Issued):
-		err = loginEnded("the login of %s that this token was given for has ended", id.Subject)
+		err = loginEnded("the login of %s that this token was issued for has ended", id.Subject)
 	case secret.GetRevoked() != nil:
 		err = loginEnded("secret %s of %s was revoked", id.Secret, id.Subject)
 	case secret.Ended(id.Time):
@@ -129,9 +129,9 @@ func loginEnded(format string, args ...any) error {
 func wrongAddress(id policy.Identity) error {
 	if !id.Address.IsValid() {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET,
-			"%s may come from listed addresses only, and the balancer did not tell the client's: it must send the PROXY protocol, or be in http.forwarded.trusted", id.Subject)
+			"%s is limited to listed addresses, but the client's address is unknown: the load balancer must send the PROXY protocol or be in http.forwarded.trusted", id.Subject)
 	}
-	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET, "%s may not come from %s: the address is not in its list", id.Subject, id.Address)
+	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET, "%s may not connect from %s: the address is not in its list", id.Subject, id.Address)
 }
 
 // accounts are the rules of the policy, of subjects and of their secrets.
@@ -150,7 +150,7 @@ func (t accounts) known(subject string) error {
 		return invalid(metav1.Noun_NOUN_SECRET, "%v", err)
 	}
 	if strings.HasPrefix(subject, policy.KindRobot) && t.rules.Robot(subject) == nil {
-		return unknown(metav1.Noun_NOUN_SECRET, "%s: is not there", subject)
+		return unknown(metav1.Noun_NOUN_SECRET, "%s: not found", subject)
 	}
 	return nil
 }
@@ -217,7 +217,7 @@ func (t accounts) keepSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.R
 			i = slices.IndexFunc(others, SecretItem.GetTraded)
 		}
 		if i < 0 {
-			return nil, tooLarge(metav1.Noun_NOUN_SECRET, "%s: has %d secrets, which is the most: revoke one", subject, MaxSecrets)
+			return nil, tooLarge(metav1.Noun_NOUN_SECRET, "%s: has the maximum of %d secrets: revoke one", subject, MaxSecrets)
 		}
 		t.del(secretKey(nil, subject, others[i].ID))
 	}
@@ -235,7 +235,7 @@ func (t accounts) revokeSecret(c *metav1.RevokeSecret) (*metav1.Result, error) {
 	secrets := slices.DeleteFunc(t.secretsOf(c.GetSubject()), func(s SecretItem) bool { return c.GetId() != "" && s.ID != c.GetId() })
 	jobs := t.revokeJobs(c.GetSubject(), c.GetId())
 	if len(secrets) == 0 && jobs == 0 && c.GetId() != "" {
-		return nil, unknown(metav1.Noun_NOUN_SECRET, "%s: has no secret of that id", c.GetSubject())
+		return nil, unknown(metav1.Noun_NOUN_SECRET, "%s: has no secret with that id", c.GetSubject())
 	}
 	if c.GetId() == "" {
 		sessions(t).endAll(c.GetSubject())

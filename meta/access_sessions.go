@@ -58,7 +58,7 @@ func (a Access) inSession(id policy.Identity) error {
 // mayOpen lets no session buy another: it would never end.
 func (t sessions) mayOpen() error {
 	if !strings.HasPrefix(t.rights.Subject(), policy.KindUser) || t.env.GetActor().GetSession() != "" {
-		return &policy.DeniedError{Message: "a session is opened by a user, with their password, a personal token or at their issuer"}
+		return &policy.DeniedError{Message: "only a user can open a session, with a password, a personal access token or single sign-on"}
 	}
 	return nil
 }

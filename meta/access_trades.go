@@ -40,11 +40,11 @@ func (t accounts) tradeToken(c *metav1.TradeToken) (_ *metav1.Result, err error)
 	trade := &metav1.Trade{Until: c.GetTokenExpires() + tradeMargin}
 	switch {
 	case len(c.GetTokenSha256()) != sha256.Size || s.GetExpires() == 0:
-		return nil, invalid(metav1.Noun_NOUN_SECRET, "trade: expected the SHA-256 of a token, and a secret that expires")
+		return nil, invalid(metav1.Noun_NOUN_SECRET, "token exchange: expected the SHA-256 of a token, and a secret that expires")
 	case trade.GetUntil() <= t.wall:
 		return nil, loginEnded("the ID token has expired by the leader's clock")
 	case t.has(tradeKey(c)):
-		return nil, loginEnded("this ID token was traded before: keep the secret that it was traded for, or get another token")
+		return nil, loginEnded("this ID token was already exchanged: use the secret from that exchange, or get a new token")
 	case t.access().IsDisabled(subject):
 		return nil, loginEnded("%s is disabled", subject)
 	}
@@ -66,7 +66,7 @@ func (t accounts) tradeToken(c *metav1.TradeToken) (_ *metav1.Result, err error)
 
 func (t accounts) startJob(subject string, row *metav1.Secret) (*metav1.SecretName, error) {
 	if t.rules.Trust(subject, row.GetTrust()) == nil {
-		return nil, loginEnded("no mapping of %s names this ID token", subject)
+		return nil, loginEnded("no mapping of %s matches this ID token", subject)
 	}
 	id := SecretID([sha256.Size]byte(row.GetSha256()))
 	row.Created = t.stamp()

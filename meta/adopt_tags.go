@@ -75,7 +75,7 @@ func (s Seen) Course(g Guard, c *metav1.AdoptTag) (TagCourse, error) {
 }
 
 func keptTag(c *metav1.AdoptTag, here *metav1.Tag) error {
-	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG, "it was written here and stays %s; there it is %s. To take that, remove the tag here first",
+	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG, "the tag was written here and keeps %s; in the old registry it is %s. To import it, delete the tag here first",
 		Digest(here.GetDigest()), Digest(c.GetNow().GetDigest()))
 }
 
@@ -86,7 +86,7 @@ func (t *txn) adoptTag(store, repository string, c *metav1.AdoptTag) error {
 	}
 	seen, here := t.seenTag(store, repository, name), t.tag(repository, name)
 	if !bytes.Equal(seen.GetDigest(), c.GetWas()) && !bytes.Equal(seen.GetDigest(), now.GetDigest()) {
-		return conflict(metav1.Noun_NOUN_TAG, "tag %s: another pass has written it meanwhile", name)
+		return conflict(metav1.Noun_NOUN_TAG, "tag %s: another import wrote it concurrently", name)
 	}
 	if now == nil {
 		t.del(seenKey(store, repository, name))

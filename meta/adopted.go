@@ -42,7 +42,7 @@ func (t *contents) putAdoptedStore(name string, row *metav1.AdoptedStore) {
 }
 
 func notAdopted(name string) *Error {
-	return unknown(metav1.Noun_NOUN_STORE, "store %q: nothing was adopted in it", clip(name))
+	return unknown(metav1.Noun_NOUN_STORE, "store %q: nothing was imported from it in place", clip(name))
 }
 
 // decided says whether a decision was made in this cluster.
@@ -63,9 +63,9 @@ func (t adoptions) adoptStore(c *metav1.AdoptStore) (*metav1.Result, error) {
 	row := t.adoptedStore(name)
 	switch {
 	case row == nil && t.any(nameKey(nil, rangeObject, name)):
-		return nil, conflict(metav1.Noun_NOUN_STORE, "store %q: is the cluster's own", clip(name))
+		return nil, conflict(metav1.Noun_NOUN_STORE, "store %q: is the cluster's own store", clip(name))
 	case row == nil && len(t.adoptedStores(t.system, t.clock)) >= maxAdoptedStores:
-		return nil, tooLarge(metav1.Noun_NOUN_STORE, "store %q: at most %d can be adopted", clip(name), maxAdoptedStores)
+		return nil, tooLarge(metav1.Noun_NOUN_STORE, "store %q: at most %d stores can be imported in place", clip(name), maxAdoptedStores)
 	case row == nil:
 		row = &metav1.AdoptedStore{Adopted: t.stamp()}
 	case decided(row.GetGivenUp(), t.system):
@@ -79,7 +79,7 @@ func (t adoptions) adoptStore(c *metav1.AdoptStore) (*metav1.Result, error) {
 }
 
 func givenUp(name string) *Error {
-	return conflict(metav1.Noun_NOUN_STORE, "store %q: was given up, so its objects may be deleted at any time and none can be adopted", clip(name))
+	return conflict(metav1.Noun_NOUN_STORE, "store %q: is decommissioned, so its objects may be deleted at any time and cannot be imported", clip(name))
 }
 
 // putWithPlaces refuses a place that another store has: to give up the one would delete layers of the other.
@@ -90,11 +90,11 @@ func (t adoptions) putWithPlaces(name string, row *metav1.AdoptedStore, places [
 	others := t.adoptedStores(t.system, t.clock)
 	for _, place := range places {
 		if len(place) > maxPlace {
-			return tooLarge(metav1.Noun_NOUN_STORE, "store %q: its place has %d bytes, at most %d are accepted", clip(name), len(place), maxPlace)
+			return tooLarge(metav1.Noun_NOUN_STORE, "store %q: its location has %d bytes, at most %d are accepted", clip(name), len(place), maxPlace)
 		}
 		for _, other := range others {
 			if other.Name != name && slices.Contains(other.GetPlaces(), place) {
-				return conflict(metav1.Noun_NOUN_STORE, "store %q: %s is adopted as %q already; use that name", clip(name), place, other.Name)
+				return conflict(metav1.Noun_NOUN_STORE, "store %q: %s is already imported as %q; use that name", clip(name), place, other.Name)
 			}
 		}
 		row.Places = append(slices.DeleteFunc(row.Places, func(p string) bool { return p == place }), place)
@@ -216,7 +216,7 @@ func (t *contents) forgotten(store string, count *metav1.CountResult) error {
 		return nil
 	}
 	if !decided(row.GetGivenUp(), t.system) {
-		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "store %q: its keys are kept until it is given up", clip(store))
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "store %q: its keys are kept until it is decommissioned", clip(store))
 	}
 	row.Unused = &metav1.BlobSum{Blobs: row.GetUnused().GetBlobs() - count.GetRows(), Bytes: row.GetUnused().GetBytes() - count.GetBytes()}
 	t.putAdoptedStore(store, row)

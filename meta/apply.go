@@ -13,7 +13,7 @@ import (
 
 // ErrFormat stops a node whose release is too old for what it is asked to
 // apply: going on would be divergence (M2, M7).
-var ErrFormat = errors.New("not known to this release of Pontoon: install a newer one")
+var ErrFormat = errors.New("not supported by this release of Pontoon: install a newer release")
 
 const (
 	// entryFormat is the newest encoding of Entry that this code knows.

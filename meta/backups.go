@@ -65,14 +65,14 @@ func (t backups) openBackup(c *metav1.OpenBackup) (*metav1.Result, error) {
 	if !isUploadID(c.GetId()) {
 		return nil, invalid(metav1.Noun_NOUN_BACKUP, "backup id: got %q, expected %d lowercase hexadecimal digits", clip(c.GetId()), idLength)
 	}
-	if err := checkName(metav1.Noun_NOUN_BACKUP, "place of backup", c.GetPlace()); err != nil {
+	if err := checkName(metav1.Noun_NOUN_BACKUP, "backup location", c.GetPlace()); err != nil {
 		return nil, err
 	}
 	if t.backup(c.GetId()) != nil {
 		return nil, conflict(metav1.Noun_NOUN_BACKUP, "backup %s: the id was used before", c.GetId())
 	}
 	if all, _ := t.backups(); len(all) >= maxBackups {
-		return nil, tooLarge(metav1.Noun_NOUN_BACKUP, "backups: there are %d, at most %d are kept; release some of them first", len(all), maxBackups)
+		return nil, tooLarge(metav1.Noun_NOUN_BACKUP, "backups: %d exist, and at most %d are kept; delete some first", len(all), maxBackups)
 	}
 	t.putBackup(c.GetId(), &metav1.Backup{
 		State: metav1.BackupState_BACKUP_STATE_OPEN, Opened: t.stamp(), Place: c.GetPlace(), Hold: c.GetHold(),
@@ -87,7 +87,7 @@ func (t backups) completeBackup(c *metav1.CompleteBackup) (*metav1.Result, error
 		return nil, err
 	}
 	if row.GetState() != metav1.BackupState_BACKUP_STATE_OPEN {
-		return nil, conflict(metav1.Noun_NOUN_BACKUP, "backup %s: is not open any more", c.GetId())
+		return nil, conflict(metav1.Noun_NOUN_BACKUP, "backup %s: is no longer open", c.GetId())
 	}
 	if i := c.GetIndex(); i < row.GetOpened().GetIndex() || i > t.index {
 		return nil, invalid(metav1.Noun_NOUN_BACKUP, "backup %s: got a view of index %d, expected one from %d, where it was opened, to %d",
@@ -118,7 +118,7 @@ func (t backups) retireBackup(c *metav1.RetireBackup) (*metav1.Result, error) {
 	}
 	if row.GetHold() && !c.GetRelease() {
 		return nil, Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_BACKUP,
-			"backup %s: is on hold; `pontoon snapshot release` gives it up", c.GetId())
+			"backup %s: is on hold; `pontoon snapshot delete %[1]s` deletes it anyway", c.GetId())
 	}
 	row.State, row.Retired = metav1.BackupState_BACKUP_STATE_RETIRED, t.stamp()
 	t.putBackup(c.GetId(), row, metav1.Action_ACTION_RETIRE_BACKUP)
@@ -132,7 +132,7 @@ func (t backups) forgetBackup(c *metav1.ForgetBackup) (*metav1.Result, error) {
 		return nil, err
 	}
 	if row.GetState() != metav1.BackupState_BACKUP_STATE_RETIRED {
-		return nil, conflict(metav1.Noun_NOUN_BACKUP, "backup %s: is not retired", c.GetId())
+		return nil, conflict(metav1.Noun_NOUN_BACKUP, "backup %s: has not expired", c.GetId())
 	}
 	t.del(nameKey(nil, rangeBackup, c.GetId()))
 	return nil, nil
@@ -150,7 +150,7 @@ func (t backups) backupOf(id string) (*metav1.Backup, error) {
 }
 
 func noBackup(id string) *Error {
-	return unknown(metav1.Noun_NOUN_BACKUP, "backup %s: is not there", clip(id))
+	return unknown(metav1.Noun_NOUN_BACKUP, "backup %s: not found", clip(id))
 }
 
 func (t backups) putBackup(id string, row *metav1.Backup, action metav1.Action) {

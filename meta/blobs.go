@@ -116,10 +116,10 @@ func (t *txn) markLost(c *metav1.MarkLost) (*metav1.Result, error) {
 	}
 	blob := t.blob(d)
 	if blob == nil {
-		return nil, unknown(metav1.Noun_NOUN_BLOB, "blob %s: is not there", d)
+		return nil, unknown(metav1.Noun_NOUN_BLOB, "blob %s: not found", d)
 	}
 	if blob.GetStore() != c.GetStore() || blob.GetKey() != c.GetKey() {
-		return nil, conflict(metav1.Noun_NOUN_BLOB, "blob %s: is stored elsewhere by now", d)
+		return nil, conflict(metav1.Noun_NOUN_BLOB, "blob %s: has moved to another storage key", d)
 	}
 	if blob.GetLost() {
 		return nil, nil
@@ -164,7 +164,7 @@ func (v *View) Layer(repository string, d Digest) (*metav1.Blob, error) {
 // large manifest bodies and for GC, never to answer who may read. A lost one is unknown.
 func (v *View) BlobLocation(d Digest) (*metav1.Blob, error) {
 	row := v.blob(d)
-	return answer(v, row, row != nil && !row.GetLost(), metav1.Noun_NOUN_BLOB, "blob %s: is not there", d)
+	return answer(v, row, row != nil && !row.GetLost(), metav1.Noun_NOUN_BLOB, "blob %s: not found", d)
 }
 
 // MountSource answers a repository in which the blob is a live layer and that may accepts; unknown if there is none
@@ -172,7 +172,7 @@ func (v *View) BlobLocation(d Digest) (*metav1.Blob, error) {
 func (v *View) MountSource(d Digest, may func(repository string) bool) (string, error) {
 	const bound = 1000
 	if blob := v.blob(d); v.err == nil && (blob == nil || blob.GetLost()) {
-		return "", unknown(metav1.Noun_NOUN_BLOB, "blob %s: is not there", d)
+		return "", unknown(metav1.Noun_NOUN_BLOB, "blob %s: not found", d)
 	}
 	tried := 0
 	for _, r := range []byte{rangeReference, rangeGrace} {
@@ -193,7 +193,7 @@ func (v *View) MountSource(d Digest, may func(repository string) bool) (string, 
 			}
 		}
 	}
-	return answer(v, "", false, metav1.Noun_NOUN_BLOB, "blob %s: is in no repository that may be read", d)
+	return answer(v, "", false, metav1.Noun_NOUN_BLOB, "blob %s: is not in any repository that you may read", d)
 }
 
 // NeedsConfirm says whether what a pusher was just told exists should be

@@ -33,7 +33,7 @@ func TagPage[T any](v *View, repository string, q Query, item func(TagItem) T) (
 	}
 	switch q.Order {
 	case LargestFirst:
-		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR, "order: tags have none by size, only by name, by version and by time")
+		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR, "order: tags cannot be sorted by size, only by name, version or time")
 	case ByVersion, ByVersionDescending:
 		if n, most := v.repository(repository).GetTags(), cmp.Or(q.sorted, MaxVersions); n > int64(most) {
 			return Page[T]{}, tooLarge(metav1.Noun_NOUN_TAG, "order: %d tags are too many to sort by version, at most %d are: list them by name or by time", n, most)
@@ -99,7 +99,7 @@ func (b Browser) Repositories(project string, q Query) (Page[RepositoryItem], er
 }
 
 func noVersions() error {
-	return invalid(metav1.Noun_NOUN_CURSOR, "order: only tags have one by version: sort by name, by time or by size")
+	return invalid(metav1.Noun_NOUN_CURSOR, "order: only tags can be sorted by version: sort by name, time or size")
 }
 
 func rankOf(o Order) int {
@@ -175,7 +175,7 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 		return over, read <= q.mostSorted()
 	})
 	if read > q.mostSorted() {
-		return Page[Project]{}, tooLarge(metav1.Noun_NOUN_PROJECT, "more than %d projects and repositories are too many to sum up: ask for one project", q.mostSorted())
+		return Page[Project]{}, tooLarge(metav1.Noun_NOUN_PROJECT, "more than %d projects and repositories are too many to total: select one project", q.mostSorted())
 	}
 	if only != "" && sums[only] == nil && b.ListsAll(only) {
 		sums[only] = &metav1.Usage{} // it may have a quota, and a trash

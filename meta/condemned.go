@@ -84,9 +84,9 @@ func forgettable(key string, row *metav1.Object, must stays) error {
 	var why string
 	switch c := row.GetCondemned(); {
 	case c == nil:
-		why = "is not condemned"
+		why = "is not marked for deletion"
 	case must.judge(c).Backup != "":
-		why = fmt.Sprintf("was condemned at index %d, and backup %s reaches back to %d", c.GetIndex(), must.oldest.ID, must.index)
+		why = fmt.Sprintf("was marked for deletion at index %d, and backup %s can restore index %d", c.GetIndex(), must.oldest.ID, must.index)
 	case must.judge(c).Until != 0:
 		why = fmt.Sprintf("is kept for %d s more", (c.GetNotBefore()-must.clock+second-1)/second)
 	default:

@@ -114,7 +114,7 @@ func (t *txn) unpack(repository string, d Digest, held *metav1.HeldManifest, old
 	for _, packed := range held.GetBlobs() {
 		blob := t.blob(Digest(packed))
 		if blob == nil || blob.GetLost() {
-			return unknown(metav1.Noun_NOUN_BLOB, "blob %s: the store has lost it; a push of it heals that", Digest(packed))
+			return unknown(metav1.Noun_NOUN_BLOB, "blob %s: is missing from the object store; push it again to repair it", Digest(packed))
 		}
 		t.link(repository, Digest(packed), blob.GetSize())
 	}

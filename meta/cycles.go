@@ -50,21 +50,21 @@ func (t cycles) requestCycle(c *metav1.RequestCycle) (*metav1.Result, error) {
 	for _, epoch := range c.GetForgetEpochs() {
 		if !isEpoch(epoch) || epoch == t.system.GetEpoch() {
 			return nil, invalid(metav1.Noun_NOUN_CYCLE,
-				"epoch to forget: got %q, expected 1 to 32 lowercase letters and digits, and not this cluster's own", clip(epoch))
+				"epoch to delete: got %q, expected 1 to 32 lowercase letters and digits, and not this cluster's own", clip(epoch))
 		}
 		ask.ForgetEpochs = append(ask.ForgetEpochs, epoch)
 	}
 	slices.Sort(ask.ForgetEpochs)
 	ask.ForgetEpochs = slices.Compact(ask.ForgetEpochs)
 	if n := len(ask.GetForgetEpochs()); n > maxForget {
-		return nil, tooLarge(metav1.Noun_NOUN_CYCLE, "epochs to forget: got %d, at most %d are accepted", n, maxForget)
+		return nil, tooLarge(metav1.Noun_NOUN_CYCLE, "epochs to delete: got %d, at most %d are accepted", n, maxForget)
 	}
 	row.Requested = ask
 	row.Forgotten = append(row.Forgotten, c.GetForgetEpochs()...)
 	slices.Sort(row.Forgotten)
 	row.Forgotten = slices.Compact(row.Forgotten)
 	if n := len(row.Forgotten); n > maxForgotten {
-		return nil, tooLarge(metav1.Noun_NOUN_CYCLE, "epochs that were ever forgotten: got %d, at most %d are kept", n, maxForgotten)
+		return nil, tooLarge(metav1.Noun_NOUN_CYCLE, "deleted epochs: got %d in total, at most %d are recorded", n, maxForgotten)
 	}
 	t.putCollection(row)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_REQUEST_CYCLE})
@@ -75,10 +75,10 @@ func (t cycles) requestCycle(c *metav1.RequestCycle) (*metav1.Result, error) {
 func (t cycles) beginCycle(c *metav1.BeginCycle) (*metav1.Result, error) {
 	row := t.collection()
 	if run := row.GetRunning(); run != nil {
-		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle: %d runs already", run.GetBegun().GetIndex())
+		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle: %d is already running", run.GetBegun().GetIndex())
 	}
 	if t.has(indexKey(nil, rangeCycle, t.index)) {
-		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle: one began and ended at this very moment; try again")
+		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle: another cycle began and ended at the same log index; try again")
 	}
 	run := &metav1.Cycle{
 		Begun: t.stamp(), Trigger: c.GetTrigger(), Untagged: c.GetUntagged(), Phase: metav1.CyclePhase_CYCLE_PHASE_UNTAGGED,
@@ -88,7 +88,7 @@ func (t cycles) beginCycle(c *metav1.BeginCycle) (*metav1.Result, error) {
 	case metav1.CycleTrigger_CYCLE_TRIGGER_SCHEDULE:
 	case metav1.CycleTrigger_CYCLE_TRIGGER_REQUEST:
 		if row.GetRequested() == nil {
-			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CYCLE, "cycle: nobody asks for one")
+			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CYCLE, "cycle: no cycle is requested")
 		}
 		run.Request, run.ForgetEpochs = row.GetRequested(), row.GetRequested().GetForgetEpochs()
 		row.Requested = nil
@@ -104,7 +104,7 @@ func (t cycles) beginCycle(c *metav1.BeginCycle) (*metav1.Result, error) {
 func (t cycles) runs(cycle uint64) (*metav1.Collection, error) {
 	row := t.collection()
 	if run := row.GetRunning(); run == nil || run.GetBegun().GetIndex() != cycle {
-		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle %d: does not run", cycle)
+		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle %d: is not running", cycle)
 	}
 	return row, nil
 }
@@ -142,7 +142,7 @@ func (t cycles) advanceCycle(c *metav1.AdvanceCycle) (*metav1.Result, error) {
 
 func checkAdvance(run *metav1.Cycle, c *metav1.AdvanceCycle) error {
 	if r := c.GetRevision(); r != 0 && r != run.GetRevision() {
-		return conflict(metav1.Noun_NOUN_CYCLE, "cycle %d: somebody else has moved it on: expected revision %d, it is %d", c.GetCycle(), r, run.GetRevision())
+		return conflict(metav1.Noun_NOUN_CYCLE, "cycle %d: changed concurrently: expected revision %d, it is %d", c.GetCycle(), r, run.GetRevision())
 	}
 	if p := c.GetPhase(); p != metav1.CyclePhase_CYCLE_PHASE_UNSPECIFIED &&
 		(p < run.GetPhase() || p > metav1.CyclePhase_CYCLE_PHASE_ORPHANS) {

@@ -105,9 +105,9 @@ func (v *View) Days() Days { return Days{v} }
 func (d Days) Gap() string {
 	switch {
 	case d.v.system.GetVersion() < versionOfConsole:
-		return "days are recorded once the upgrade is finalized: pontoon cluster finalize"
+		return "daily usage is recorded once the upgrade is finalized: run `pontoon cluster finalize`"
 	case len(d.v.system.GetUnmetered()) > 0:
-		return "the bytes of projects are being counted after an upgrade: until that ends they are too low, and not recorded"
+		return "project sizes are being measured after an upgrade: until that finishes they are too low, and are not recorded"
 	}
 	return ""
 }

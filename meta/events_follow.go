@@ -49,7 +49,7 @@ func cursorKey(node, name string) []byte { return addName(nameKey(nil, rangeCurs
 
 // moveCursor ignores a step back, which is a deposed leader's.
 func (t *change) moveCursor(c *metav1.MoveCursor) (*metav1.Result, error) {
-	if err := checkName(metav1.Noun_NOUN_CURSOR, "name of the follower", c.GetName()); err != nil {
+	if err := checkName(metav1.Noun_NOUN_CURSOR, "name of the event consumer", c.GetName()); err != nil {
 		return nil, err
 	}
 	if node := c.GetNodeId(); node != "" && !t.has(nameKey(nil, rangeNode, node)) {
@@ -106,7 +106,7 @@ func (r *rows) auditRetention(now int64) (row *metav1.AuditRetention, inForce in
 func (t *change) keepAudit(c *metav1.KeepAudit) (*metav1.Result, error) {
 	keep := c.GetKeep()
 	if keep < day || keep > auditMost || keep%day != 0 {
-		return nil, invalid(metav1.Noun_NOUN_SIZE, "retention of the audit trail: got %d hours, expected 1 to %d whole days", keep/hour, auditMost/day)
+		return nil, invalid(metav1.Noun_NOUN_SIZE, "retention of the audit log: got %d hours, expected 1 to %d whole days", keep/hour, auditMost/day)
 	}
 	if old, inForce := t.auditRetention(t.clock); keep != old.GetKeep() {
 		t.put(oneRow(nil, rangeAuditRetention), &metav1.AuditRetention{Keep: keep, Former: inForce, Set: t.stamp()})

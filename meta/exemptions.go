@@ -129,16 +129,16 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 	}
 	switch err := checkExemption(e, t.wall); {
 	case e.GetUntil() == 0 && was == nil:
-		return nil, unknown(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: is not there, or over", name, pattern)
+		return nil, unknown(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: not found, or expired", name, pattern)
 	case e.GetUntil() == 0:
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_EXEMPTION, Repository: pattern, Subject: name})
 	case err != nil:
 		return nil, err
 	case was != nil && !includes(e, was): // the usual name is that of the vulnerability, whatever the image
-		return nil, conflict(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: is about another vulnerability, image or package, and would end "+
-			"for that: give this one another --name, or unexempt first", name, pattern)
+		return nil, conflict(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: applies to another vulnerability, image or package, and would be "+
+			"replaced: choose another --name, or delete that exemption first", name, pattern)
 	case len(all) >= maxExemptions:
-		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "exemption: the project has %d, and no more are accepted: end some, and exempt for a pattern", len(all))
+		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "exemption: the project has the maximum of %d: delete some, or use a pattern", len(all))
 	default:
 		e.Set = t.stamp()
 		i, _ := slices.BinarySearchFunc(all, e.GetId(), byVulnerability)

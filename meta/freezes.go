@@ -132,7 +132,7 @@ func checkFreeze(c *metav1.SetFreeze) error {
 	case ttl < 0 || ttl > maxFreeze:
 		return invalid(metav1.Noun_NOUN_FREEZE, "freeze: got an end in %s, expected one within %s", units.Duration(ttl), units.Duration(maxFreeze))
 	case ttl > 0 && (strings.Trim(reason, " ") == "" || len(reason) > maxReason || strings.ContainsFunc(reason, unicode.IsControl)):
-		return invalid(metav1.Noun_NOUN_FREEZE, "freeze: got the reason %q, expected one line of 1 to %d bytes, which writers are told", clip(reason), maxReason)
+		return invalid(metav1.Noun_NOUN_FREEZE, "freeze: got the reason %q, expected one line of 1 to %d bytes to show to clients", clip(reason), maxReason)
 	}
 	return nil
 }
@@ -156,15 +156,15 @@ func (t *change) setFreeze(c *metav1.SetFreeze) (*metav1.Result, error) {
 	f := &metav1.Freeze{Repositories: pattern, Authority: own, Reason: c.GetReason(), Set: t.stamp(), Until: t.now() + c.GetTtl()}
 	switch n := len(others); {
 	case c.GetTtl() == 0 && len(unseen) > 0 && !slices.ContainsFunc(all, meant):
-		return nil, unknown(metav1.Noun_NOUN_FREEZE, "that freeze of %s has ended, and another stands: look again", pattern)
+		return nil, unknown(metav1.Noun_NOUN_FREEZE, "the freeze of %s was replaced by another freeze: refresh and try again", pattern)
 	case c.GetTtl() > 0 && slices.ContainsFunc(unseen, func(f *metav1.Freeze) bool { return f.GetAuthority() == own }):
-		return nil, conflict(metav1.Noun_NOUN_FREEZE, "%s has a freeze that this would replace unseen: look again", pattern)
+		return nil, conflict(metav1.Noun_NOUN_FREEZE, "%s was frozen in the meantime: refresh and try again", pattern)
 	case c.GetTtl() == 0 && n == len(all):
 		return nil, t.noFreeze(pattern)
 	case c.GetTtl() == 0:
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_FREEZE, Subject: pattern})
 	case n == len(all) && (n >= 2*maxFreezes || n >= maxFreezes && f.GetAuthority() != policy.Everything):
-		return nil, tooLarge(metav1.Noun_NOUN_FREEZE, "freeze: the project has %d, and no more are accepted: end some, and freeze a pattern", n)
+		return nil, tooLarge(metav1.Noun_NOUN_FREEZE, "freeze: the project has the maximum of %d: delete some, or use a pattern", n)
 	default:
 		others = append(others, f)
 		t.mark(dueKey(f.GetUntil(), freezeKey(nil, pattern)))
@@ -178,11 +178,11 @@ func (t *change) setFreeze(c *metav1.SetFreeze) (*metav1.Result, error) {
 func (t *change) noFreeze(pattern string) error {
 	switch f := t.freeze(pattern, t.now()); {
 	case f == nil:
-		return unknown(metav1.Noun_NOUN_FREEZE, "no freeze has the pattern %s: pontoon freeze list shows them", pattern)
+		return unknown(metav1.Noun_NOUN_FREEZE, "no freeze has the pattern %s: see `pontoon freeze list`", pattern)
 	case t.rights.Allows(policy.Administer, f.GetAuthority()):
-		return unknown(metav1.Noun_NOUN_FREEZE, "%s is frozen as a part of %s, which can only be ended whole", pattern, f.GetRepositories())
+		return unknown(metav1.Noun_NOUN_FREEZE, "%s is frozen as part of %s, and that freeze can only be deleted as a whole", pattern, f.GetRepositories())
 	default:
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_FREEZE, "%s was frozen by an admin of %s, and only such a one ends that", f.GetRepositories(), f.GetAuthority())
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_FREEZE, "%s was frozen by an admin of %s, and only such an admin can delete the freeze", f.GetRepositories(), f.GetAuthority())
 	}
 }
 

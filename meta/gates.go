@@ -323,12 +323,12 @@ func (j *judging) refusal(tag string, d Digest, clock int64) *Error {
 	e := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_VERDICT}
 	switch {
 	case unmet:
-		e.Message = fmt.Sprintf("%s:%s may not move onto %s: %s. %s", j.repository, tag, d, reasons(against), j.advice(tag, d, against))
+		e.Message = fmt.Sprintf("policy denies tag %s:%s: %s. %s", j.repository, tag, reasons(against), j.advice(tag, d, against))
 	case unseen:
 		e.Message = fmt.Sprintf("%s %s:%s (%s). %s", newAtGate, j.repository, tag, reasons(against), j.advice(tag, d, against))
 	default:
 		e.Kind, e.wanted = metav1.Kind_KIND_PENDING, wanted
-		e.Message = fmt.Sprintf("%s:%s: %s is not examined yet, try again (%s)", j.repository, tag, d, reasons(against))
+		e.Message = fmt.Sprintf("%s:%s: %s is still being verified or scanned, try again (%s)", j.repository, tag, d, reasons(against))
 	}
 	return e
 }

@@ -32,9 +32,9 @@ func (j *judging) advice(tag string, d Digest, against []Ruling) string {
 	switch {
 	case needsPush:
 	case source == j.repository:
-		sentences = append(sentences, fmt.Sprintf("For details, run `pontoon verdict explain %s --tag %s`", image, tag))
+		sentences = append(sentences, fmt.Sprintf("For details, run `pontoon policy explain %s --tag %s`", image, tag))
 	default: // --tag would evaluate the rules of the source
-		sentences = append(sentences, fmt.Sprintf("To see its signatures and vulnerabilities, run `pontoon verdict explain %s`", image))
+		sentences = append(sentences, fmt.Sprintf("To see its signatures and vulnerabilities, run `pontoon policy explain %s`", image))
 	}
 	return strings.Join(sentences, ". ")
 }
@@ -50,7 +50,7 @@ func (j *judging) remedies(tag string, d Digest, against []Ruling) (steps []stri
 	if slices.ContainsFunc(against, func(r Ruling) bool { return len(r.Findings) > 0 }) {
 		step := "rebuild it with the fixed packages"
 		if ids := j.blocking(tag, d); len(ids) > 0 {
-			step += fmt.Sprintf(", or have an admin run `pontoon verdict exempt %s %s --for 30d --reason TEXT`", strings.Join(ids, " "), j.repository)
+			step += fmt.Sprintf(", or have an admin run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`", strings.Join(ids, " "), j.repository)
 		}
 		steps = append(steps, step)
 	}

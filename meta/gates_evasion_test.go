@@ -127,7 +127,7 @@ func TestAGateSaysWhenItLetsPassWhatWasNotScanned(t *testing.T) {
 	failed, clean := c.image("failed"), c.scan(c.image("clean"))
 	c.report(c.planned(failed, metav1.ScanOutcome_SCAN_OUTCOME_FAILED)...)
 	c.must(c.text(`set_scanners {scanners {name: "s" trouble: "refused"}}`))
-	for d, want := range map[Digest]string{failed: "it passes unscanned: s has failed on it", c.image("new"): "it passes unscanned: s does not answer", clean: ""} {
+	for d, want := range map[Digest]string{failed: "it passes unscanned: s failed to scan it", c.image("new"): "it passes unscanned: s is unavailable", clean: ""} {
 		if all, err := c.view().Rulings(app, "prod", d, c.wall); err != nil || all[0].Standing != Met || all[0].Why != want {
 			t.Errorf("got %+v, %v; expected %q", all, err, want)
 		}
@@ -150,12 +150,12 @@ func TestAnExemptionDoesNotEndThatOfAnotherImage(t *testing.T) {
 func TestTheRefusalNamesAnExemptionThatWorks(t *testing.T) {
 	c := newCustoms(t, cleanProd)
 	d := c.scan(c.image("one"), flaw("RHSA-2023:5455: glibc security update (Important)", "high", "2"))
-	c.expect(c.move(d), "denied", "exempt RHSA-2023:5455 a/app")
+	c.expect(c.move(d), "denied", "exemption create RHSA-2023:5455 a/app")
 	c.expect(c.exempt(`id: "RHSA-2023:5455,CVE-1" repositories: "a/app"`), "invalid", "one vulnerability")
 	c.must(c.exempt(`id: "RHSA-2023:5455" repositories: "a/app"`))
 	c.must(c.move(d))
 	for _, id := range []string{"a;reboot;b", "$(x)", "--lift"} {
-		c.expect(c.move(c.scan(c.image(id), flaw(id, "high", "2"))), "denied", "exempt ID a/app")
+		c.expect(c.move(c.scan(c.image(id), flaw(id, "high", "2"))), "denied", "exemption create ID a/app")
 	}
 }
 

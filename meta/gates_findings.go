@@ -96,9 +96,9 @@ func (w *weighing) denial() string {
 	case len(all) > maxPlatforms:
 		return fmt.Sprintf("it has more than %d manifests, too many to check", maxPlatforms)
 	case w.budget < 0:
-		return "it has findings that are exempt or within their grace period, too many to judge"
+		return "it has too many exempt or recent vulnerabilities to check"
 	case w.truncated && w.strict():
-		return fmt.Sprintf("it has more than %d findings, and those omitted from its report may count", MaxFindings)
+		return fmt.Sprintf("it has more than %d vulnerabilities, and the report omits some that may violate the rule", MaxFindings)
 	case !w.pulling:
 		return w.unreadable(all...)
 	case w.hasBody(w.image), len(all) > 1 && w.nature(w.image) != natureUnknown: // its platforms are checked when they are pulled
@@ -164,7 +164,7 @@ func (w *weighing) listing() string {
 		all = append(all, fmt.Sprintf("%s (%s) in %s %s, %s", f.GetId(), SeverityName(f.GetSeverity()), f.GetPackage(), f.GetVersion(), fix))
 	}
 	if len(all) == w.enough {
-		all = append(all, "and perhaps more")
+		all = append(all, "and possibly more")
 	}
 	return "it has " + strings.Join(all, "; ")
 }

@@ -195,13 +195,13 @@ func TestTheTagOfASignatureHidesNoImageBeyondALimitOrBehindAnEscape(t *testing.T
 
 func TestADenialSuggestsOnlyCommandsThatCanWork(t *testing.T) {
 	c := newCustoms(t, signedProd)
-	c.expect(c.move(c.build("not stored")), "denied", "push it by its digest", "!verdict explain")
+	c.expect(c.move(c.build("not stored")), "denied", "push it by its digest", "!policy explain")
 	stored := c.image("stored")
-	c.expect(c.move(stored), "denied", "`pontoon verdict explain a/app@"+stored.String()+" --tag prod`")
-	c.expect(c.promote(stored, "a/other"), "denied", "`pontoon verdict explain a/app@"+stored.String()+"`")
+	c.expect(c.move(stored), "denied", "`pontoon policy explain a/app@"+stored.String()+" --tag prod`")
+	c.expect(c.promote(stored, "a/other"), "denied", "`pontoon policy explain a/app@"+stored.String()+"`")
 
 	c.policy(cleanProd + `gates {name: "h" repositories: "a/**" tags: "prod" severity: SEVERITY_LOW ignore_unfixed: true}`)
 	c.scan(stored, append(flaws(12), flaw("CVE-low", "low", "2"), flaw("CVE-unfixed", "low", ""))...)
-	c.expect(c.move(stored), "denied", "exempt CVE-00000 CVE-00001 ", " CVE-00011 CVE-low a/app --for", "!CVE-unfixed")
+	c.expect(c.move(stored), "denied", "exemption create CVE-00000 CVE-00001 ", " CVE-00011 CVE-low a/app --for", "!CVE-unfixed")
 	c.expect(c.move(c.scan(stored, flaws(101)...)), "denied", "rebuild it", "!verdict exempt")
 }

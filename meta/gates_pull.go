@@ -106,7 +106,7 @@ func (j *judging) failsPull(r Ruling, d Digest) bool {
 
 // report sets the warning and the refusal for the rules that an image fails.
 func (p *Pull) report(image string, failed []Ruling) {
-	explain := fmt.Sprintf("See `pontoon verdict explain %s`", image)
+	explain := fmt.Sprintf("See `pontoon policy explain %s`", image)
 	p.Warning = fmt.Sprintf("%s. %s", failed[0], explain)
 	refused := slices.DeleteFunc(failed, func(r Ruling) bool { return !r.RefusePulls })
 	slices.SortStableFunc(refused, func(a, b Ruling) int { return cmp.Compare(b.Standing, a.Standing) })
@@ -114,13 +114,13 @@ func (p *Pull) report(image string, failed []Ruling) {
 	switch {
 	case len(refused) == 0:
 	case refused[0].Standing == Pending:
-		e := Refuse(metav1.Kind_KIND_PENDING, metav1.Noun_NOUN_VERDICT, "%s is not examined yet, try again (%s)", image, reasons(refused))
+		e := Refuse(metav1.Kind_KIND_PENDING, metav1.Noun_NOUN_VERDICT, "%s is still being verified or scanned, try again (%s)", image, reasons(refused))
 		for _, r := range refused {
 			e.wanted = append(e.wanted, r.wanted...)
 		}
 		p.Refusal = e
 	default:
-		p.Refusal = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%s may not be pulled: %s. %s", image, reasons(refused), explain)
+		p.Refusal = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "policy denies the pull: %s. %s", reasons(refused), explain)
 	}
 }
 

@@ -87,7 +87,7 @@ func (j *judging) checkContents(d Digest) Ruling {
 	}
 	for i := 1; i < len(all); i++ {
 		if revocation := j.imageRevoked(all[i]); revocation != nil {
-			return Ruling{Standing: Unmet, Revoked: true, Why: "it is an index, and of what it lists, " + revokedWhy(revocation)}
+			return Ruling{Standing: Unmet, Revoked: true, Why: "in a manifest of this index, " + revokedWhy(revocation)}
 		}
 	}
 	if why != "" {
@@ -135,9 +135,9 @@ func (j *judging) requirement(rule *metav1.Requirement, d Digest) Ruling {
 	if r.Revoked = revocation != nil; r.Revoked && !slices.Contains(whys, revokedWhy(revocation)) {
 		whys = append(whys, revokedWhy(revocation))
 	}
-	switch r.Why = "it is still to be seen whether " + who + " signed it"; {
+	switch r.Why = "its signature by " + who + " is not verified yet"; {
 	case r.Standing == Unmet, r.Revoked && len(r.wanted) == 0 && !j.pulling: // no examination could outweigh the revocation
-		r.Standing, r.Why, r.wanted = Unmet, fmt.Sprintf("it needs a signature of %s, and %s", who, strings.Join(whys, ", and ")), nil
+		r.Standing, r.Why, r.wanted = Unmet, fmt.Sprintf("it needs a signature by %s, and %s", who, strings.Join(whys, ", and ")), nil
 	case r.Revoked:
 		r.Why = revokedWhy(revocation) + ", and " + r.Why
 	}
@@ -222,7 +222,7 @@ func (j *judging) hear(s *metav1.Signer, on *dossier) word {
 	case on.revoked != nil:
 		return word{standing: Unmet, why: revokedWhy(on.revoked)}
 	case !vouchesIn(s, j.repository):
-		return word{standing: Unmet, why: s.GetName() + " does not vouch in this repository"}
+		return word{standing: Unmet, why: s.GetName() + " is not a trusted signer in this repository"}
 	}
 	why, stale := "", make([]bool, len(on.verdicts))
 	for i, verdict := range on.verdicts {
@@ -249,11 +249,11 @@ func (j *judging) hear(s *metav1.Signer, on *dossier) word {
 	case w.standing == Pending:
 		return w
 	case on.cut:
-		why = cmp.Or(why, "it has too many referrers for all to be examined: delete those that are junk")
+		why = cmp.Or(why, "it has too many referrers to verify: delete the ones that are not needed")
 	case len(on.signatures) == 0:
 		why = "it has no signature"
 	}
-	return word{standing: Unmet, why: cmp.Or(why, "the signatures that it has are of others, or not valid")}
+	return word{standing: Unmet, why: cmp.Or(why, "its signatures are invalid or from other signers")}
 }
 
 func refusedWhy(s *metav1.Signer, one *metav1.Judgement) string {

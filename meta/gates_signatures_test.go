@@ -39,8 +39,8 @@ func TestEachImageMeetsARequirementOnEachWayToMoveATag(t *testing.T) {
 		"signed":     {examined("ci", nothing), []string{"ok"}},
 		"by its tag": {func(c *customs, d Digest) { c.cosign(d, "ci"); c.examine(app, d) }, []string{"ok"}},
 		"unsigned":   {func(*customs, Digest) {}, []string{"denied", "requirement r", "no signature", "cosign sign", "pontoon promote a/app@sha256:"}},
-		"by another": {examined("qa", nothing), []string{"denied", "of others"}},
-		"unexamined": {func(c *customs, d Digest) { c.sign(d, "ci") }, []string{"pending", "not examined yet, try again", "!no signature"}},
+		"by another": {examined("qa", nothing), []string{"denied", "other signers"}},
+		"unexamined": {func(c *customs, d Digest) { c.sign(d, "ci") }, []string{"pending", "still being verified or scanned, try again", "!no signature"}},
 		"expired": {examined("ci", func(_ *customs, _ Digest, j *metav1.Judgement) {
 			j.Result, j.Until = metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED, 1
 		}), []string{"denied", "has expired"}},
@@ -133,7 +133,7 @@ func TestJunkHidesNeitherTheFirstNorTheLastSignature(t *testing.T) {
 		c.sign(d, fmt.Sprint(i))
 	}
 	c.examine(app, d)
-	c.expect(c.move(d), "denied", "signature of qa,", "too many referrers")
+	c.expect(c.move(d), "denied", "signature by qa,", "too many referrers")
 	c.sign(d, "qa")
 	c.examine(app, d)
 	c.must(c.move(d))
@@ -318,7 +318,7 @@ func TestAPolicyOfGatesIsCheckedAndRevisioned(t *testing.T) {
 	for policy, words := range map[string]string{
 		`signers {name: "x"}`:   "expected a key",
 		twoSigners + twoSigners: "twice",
-		`requirements {name: "r" repositories: "**" signers: "x"}`:    `none that is called "x"`,
+		`requirements {name: "r" repositories: "**" signers: "x"}`:    `no signer named "x"`,
 		`requirements {name: "r" repositories: "**"}`:                 "signers: got 0",
 		`gates {name: "g" repositories: "**"}`:                        "severity",
 		`gates {name: "g" severity: SEVERITY_LOW}`:                    "repositories: got 0",

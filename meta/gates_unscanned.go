@@ -68,9 +68,9 @@ func (w *weighing) addGaps(gaps *scanGaps, platform Digest, results []scanResult
 		switch name := r.scanner.GetName(); {
 		case unsupported(r.report), r.report.GetScanned() != nil:
 		case r.report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED:
-			gaps.missing = name + " has failed on it"
+			gaps.missing = name + " failed to scan it"
 		case r.scanner.GetTrouble() != "":
-			gaps.missing = name + " does not answer"
+			gaps.missing = name + " is unavailable"
 		case !owes(r.scanner, r.report) || paused(w.system):
 			gaps.missing = name + " is paused since a restore"
 		default:

@@ -93,7 +93,7 @@ func TestAnUnscannedPlatformBlocksATagMoveButNotThePullOfAnotherPlatform(t *test
 	c.pulls("", good, "quiet")
 	c.pulls("", failed, "denied")
 	c.pulls("prod", c.indexOf(failed, absent), "quiet") // as in a pull-through cache
-	c.expect(c.put(app, index, "prod-2"), "denied", "has failed on it")
+	c.expect(c.put(app, index, "prod-2"), "denied", "failed to scan it")
 	c.expect(c.move(c.indexOf(good, absent)), "denied", absent.String()+" is not in the repository")
 }
 

@@ -166,7 +166,7 @@ func (h History) Of(l Life, tag, token string, n int) (values []Value, next stri
 	}
 	former, more, err := h.Values(l, tag, append(addName(l.key(rangeHistory, ""), tag), place...), n-len(values))
 	if values = append(values, former...); err == nil && len(values) == 0 && token == "" {
-		return nil, "", unknown(metav1.Noun_NOUN_TAG, "tag %s: repository %s has no history of it", clip(tag), clip(l.Repository))
+		return nil, "", unknown(metav1.Noun_NOUN_TAG, "tag %s: has no history in repository %s", clip(tag), clip(l.Repository))
 	}
 	if more {
 		key := values[len(values)-1].Key
@@ -205,7 +205,7 @@ func (h History) Remains(repository string, d Digest) (why string, err error) {
 	if row := h.v.manifest(repository, d); row != nil {
 		why = h.v.keeper(repository, d, row, h.v.now())
 	} else if h.v.held(h.v.life(repository), d) != nil {
-		why = "an index in the trash names it"
+		why = "an index in the trash references it"
 	}
 	return why, h.v.err
 }

@@ -72,7 +72,7 @@ func (o object) integer(field string) (int64, error) {
 func (o object) without(fields ...string) error {
 	for _, f := range fields {
 		if _, ok := o[f]; ok {
-			return badManifest(f, "must not stand in a manifest of this media type")
+			return badManifest(f, "is not allowed in a manifest of this media type")
 		}
 	}
 	return nil

@@ -66,7 +66,7 @@ func (t locks) acquireLock(c *metav1.AcquireLock) (*metav1.Result, error) {
 			c.GetName(), old.GetHolder(), (old.GetExpires()-t.clock+second-1)/second)
 	}
 	if old.GetToken() == t.index {
-		return nil, conflict(metav1.Noun_NOUN_LOCK, "lock %s: was granted and released at this very moment; try again", c.GetName())
+		return nil, conflict(metav1.Noun_NOUN_LOCK, "lock %s: was acquired and released at the same log index; try again", c.GetName())
 	}
 	row := &metav1.Lock{Holder: c.GetHolder(), Token: t.index, Expires: t.clock + c.GetTtl(), Ttl: c.GetTtl(), Acquired: t.stamp()}
 	t.put(nameKey(nil, rangeLock, c.GetName()), row)
@@ -92,7 +92,7 @@ func (t locks) releaseLock(c *metav1.ReleaseLock) (*metav1.Result, error) {
 	if c.GetForce() {
 		old := t.lock(c.GetName())
 		if !isHeld(old, t.clock) {
-			return nil, unknown(metav1.Noun_NOUN_LOCK, "lock %s: nobody holds it", clip(c.GetName()))
+			return nil, unknown(metav1.Noun_NOUN_LOCK, "lock %s: is not held", clip(c.GetName()))
 		}
 		token = old.GetToken()
 	}
@@ -152,7 +152,7 @@ func granted(l *metav1.Lock) *metav1.Result {
 // Lock looks a lock up; a released or expired one is unknown.
 func (v *View) Lock(name string) (*metav1.Lock, error) {
 	row := v.lock(name)
-	return answer(v, row, isHeld(row, v.ClusterTime()), metav1.Noun_NOUN_LOCK, "lock %s: nobody holds it", clip(name))
+	return answer(v, row, isHeld(row, v.ClusterTime()), metav1.Noun_NOUN_LOCK, "lock %s: is not held", clip(name))
 }
 
 // LockItem is a lock with its name.

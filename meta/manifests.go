@@ -119,7 +119,7 @@ func refuseMissing(noun metav1.Noun, repository string, missing []Digest) error 
 	if noun == metav1.Noun_NOUN_MANIFEST {
 		what = "manifests"
 	}
-	e := unknown(noun, "manifest: %d of the %s that it names are not in repository %s; push them first", len(missing), what, repository)
+	e := unknown(noun, "manifest: %d of the %s that it references are not in repository %s; push them first", len(missing), what, repository)
 	e.Names = digestNames(missing[:min(len(missing), namesBound)])
 	return e
 }
@@ -250,7 +250,7 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 	}
 	if parents := t.parents(repository, d, namesBound); len(parents) > 0 && !t.settings().GetSparseIndexes() {
 		refusal := Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_MANIFEST,
-			"manifest %s: indexes of repository %s name it; delete them first", d, repository)
+			"manifest %s: indexes in repository %s reference it; delete them first", d, repository)
 		refusal.Names = digestNames(parents)
 		return nil, refusal
 	}

@@ -42,7 +42,7 @@ func (v *View) Manifests(repository string, after Digest, n int) (rows []Manifes
 func (v *View) ManifestBody(d Digest) ([]byte, error) {
 	body := lookup[metav1.ManifestBody](&v.rows, digestKey(v.key[:0], rangeManifestBody, d)).GetBody()
 	if v.err == nil && len(body) == 0 {
-		return nil, unknown(metav1.Noun_NOUN_MANIFEST, "manifest %s: has no body in the ledger", d)
+		return nil, unknown(metav1.Noun_NOUN_MANIFEST, "manifest %s: its body is not in the metadata store", d)
 	}
 	return body, v.err
 }

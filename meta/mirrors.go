@@ -43,9 +43,9 @@ func checkMirrorRule(r *metav1.MirrorRule) error {
 	case err != nil:
 		return badMirror("%v", err)
 	case r.GetPull() && r.GetEvents():
-		return badMirror("a mirror that pulls cannot follow events, since other registries have no feed: give it a schedule")
+		return badMirror("a pull mirror cannot follow events, because other registries have no event feed: give it a schedule")
 	case r.GetDeletes() && !r.GetEvents():
-		return badMirror("deletions travel only by their events, never because a list lacks a tag: that takes a mirror that pushes and follows events")
+		return badMirror("deletions are replicated only from events, so they need a push mirror that follows events")
 	case r.GetOverwrite() < 0 || r.GetOverwrite() > metav1.Overwrite_OVERWRITE_NEVER:
 		return badMirror("overwrite: got %d, expected older, always or never", r.GetOverwrite())
 	case r.GetBytesPerSecond() != 0 && r.GetBytesPerSecond() < 1<<10:
@@ -70,14 +70,14 @@ func (t mirrors) admit(name string, r *metav1.MirrorRule) error {
 	case !ok || ParseTag(own) != nil:
 		return badMirror("name of a mirror for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", r.GetRepositories(), name, prefix)
 	case t.mirror(name) != nil:
-		return conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: is there already: remove it, or take another name", name)
+		return conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: already exists: delete it, or choose another name", name)
 	case len(t.mirrorsUnder("")) >= maxMirrors, prefix != "" && len(t.mirrorsUnder(prefix)) >= maxProjectMirrors:
-		return tooLarge(metav1.Noun_NOUN_MIRROR, "a project may have %d mirrors, and the cluster %d: remove one", maxProjectMirrors, maxMirrors)
+		return tooLarge(metav1.Noun_NOUN_MIRROR, "a project may have %d mirrors, and the cluster %d: delete one", maxProjectMirrors, maxMirrors)
 	case strings.HasPrefix(t.rights.Subject(), policy.KindForeign):
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "the rights of a token server's token cannot be judged later: make the mirror as a user or robot")
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "the permissions of a token server's token cannot be checked later: create the mirror as a user or robot")
 	}
 	if p := t.proxyOf(r.GetRepositories()); p != nil {
-		return conflict(metav1.Noun_NOUN_MIRROR, "%s is filled by the proxy %s: no mirror writes there, or sends what it has fetched", r.GetRepositories(), p.GetRepositories())
+		return conflict(metav1.Noun_NOUN_MIRROR, "%s is the pull-through cache %s: a mirror cannot write to it or copy from it", r.GetRepositories(), p.GetRepositories())
 	}
 	if err := t.mayUseRemote(r.GetRemote(), project); err != nil {
 		return err
@@ -85,7 +85,7 @@ func (t mirrors) admit(name string, r *metav1.MirrorRule) error {
 	if !r.GetPull() && !strings.HasPrefix(r.GetRemote(), prefix) && !t.rights.Allows(policy.Administer, policy.Everything) {
 		// Its login may write wherever the cluster's own mirrors do.
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
-			"remote %s is the cluster's, and only an admin of ** pushes with its login: add a remote %sNAME with a login of your own", r.GetRemote(), prefix)
+			"remote %s belongs to the cluster, so only an admin of ** can push with its credentials: create a remote %sNAME with your own", r.GetRemote(), prefix)
 	}
 	return nil
 }
@@ -177,7 +177,7 @@ func (t mirrors) steer(c *metav1.SteerMirror) (*metav1.Result, error) {
 		t.forget(m)
 		t.note(metav1.Action_ACTION_STEER_MIRROR, m, " failures forgotten")
 	default:
-		return nil, badMirror("steering: got %d, expected run, pause, resume or forget", c.GetSteering())
+		return nil, badMirror("mirror action: got %d, expected run, pause, resume or forget", c.GetSteering())
 	}
 	t.keep(m)
 	return counted(int64(had-m.GetSetbacks()), false), nil
@@ -227,7 +227,7 @@ func (t mirrors) fence(c *metav1.Command) error {
 	m := t.mirror(name)
 	own := []string{m.GetRule().GetRepositories()}
 	if !m.GetRule().GetPull() || !policy.Covers(own, repository) || !policy.Covers(own, cmp.Or(c.GetMountBlob().GetFrom(), repository)) {
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "mirror %s: is gone, or is not for %s", clip(name), clip(repository))
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "mirror %s: was deleted, or does not apply to %s", clip(name), clip(repository))
 	}
 	return t.access().halted(m)
 }

@@ -75,15 +75,15 @@ func AskedFor(e *metav1.Event) bool {
 func (a Access) halted(m *metav1.Mirror) error {
 	rights, ended := a.ofMaker(m.GetMaker(), m.GetRule().GetRepositories())
 	if owners := RemoteOwners(m.GetRule().GetRemote()); ended == nil && !m.GetRule().GetPull() && !rights.Allows(policy.Administer, owners) {
-		ended = fmt.Errorf("only an admin of %s pushes with the login of remote %s", owners, m.GetRule().GetRemote())
+		ended = fmt.Errorf("only an admin of %s can push with the credentials of remote %s", owners, m.GetRule().GetRemote())
 	}
 	switch {
 	case paused(a.system):
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "the cluster was restored: unless this is a drill, run `pontoon cluster resume`")
 	case m.GetPaused():
-		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "it waits for `pontoon mirror resume %s`", m.GetName())
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "it is paused until you run `pontoon mirror resume %s`", m.GetName())
 	case ended != nil:
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "its maker's rights have ended: %s", strings.TrimPrefix(ended.Error(), "authentication required: "))
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "its creator no longer has the required permissions: %s", strings.TrimPrefix(ended.Error(), "authentication required: "))
 	}
 	return a.r.err
 }
@@ -99,7 +99,7 @@ func (r *rows) ownMirror(rights policy.Rights, name string) (*metav1.Mirror, err
 	if m := r.mirror(name); r.err != nil || m != nil && rights.Allows(policy.Administer, m.GetRule().GetRepositories()) {
 		return m, r.err
 	}
-	return nil, unknown(metav1.Noun_NOUN_MIRROR, "mirror %.80q: is none of yours: see `pontoon mirror status`", name)
+	return nil, unknown(metav1.Noun_NOUN_MIRROR, "mirror %.80q: not found in your projects: see `pontoon mirror list`", name)
 }
 
 func (r *rows) mirrorsUnder(prefix string) (all []*metav1.Mirror) {

@@ -51,7 +51,7 @@ func (t cluster) removeNode(c *metav1.RemoveNode) (*metav1.Result, error) {
 	}
 	key := nameKey(nil, rangeNode, c.GetId())
 	if !t.has(key) {
-		return nil, unknown(metav1.Noun_NOUN_NODE, "node %s: is not in the address book", c.GetId())
+		return nil, unknown(metav1.Noun_NOUN_NODE, "node %s: is not a known member", c.GetId())
 	}
 	t.del(key)
 	t.del(nameKey(nil, rangeOrigin, c.GetId()))

@@ -76,5 +76,5 @@ func (t *contents) condemn(store, key string, size int64, multipart string) {
 // Object is what the ledger knows of a storage key.
 func (v *View) Object(store, key string) (*metav1.Object, error) {
 	row := v.object(store, key)
-	return answer(v, row, row != nil, metav1.Noun_NOUN_STORE, "storage key %s: not in the ledger", clip(key))
+	return answer(v, row, row != nil, metav1.Noun_NOUN_STORE, "storage key %s: not in the metadata store", clip(key))
 }

@@ -76,7 +76,7 @@ func (t origins) repeated(c *metav1.Command) *metav1.Result {
 	first := &metav1.Result{}
 	if t.read(resultKey(t.key[:0], o.GetNodeId(), o.GetBootId(), o.GetSequence()), first) {
 		if r := first.GetRefusal(); r != nil {
-			r.Message = "this command was refused when it first arrived"
+			r.Message = "this command was rejected when it first arrived"
 		}
 		return first
 	}

@@ -171,7 +171,7 @@ func (l ladder[V]) place(token string) ([]byte, error) {
 	digits, name, _ := strings.Cut(token, ":")
 	rank, err := hex.DecodeString(digits)
 	if err != nil || len(rank) != l.rank {
-		return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: got %q, expected one of a page in this order: begin at the first page", clip(token))
+		return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: got %q, expected a token from a page in this order: start at the first page", clip(token))
 	}
 	return append(rank, name...), nil
 }

@@ -13,7 +13,7 @@ const defectsKept = 100
 func (g *group) panicked(index uint64, n uint32, c *metav1.Command, message string) (*metav1.Result, error) {
 	g.panics++
 	refusal := Refuse(metav1.Kind_KIND_INTERNAL, metav1.Noun_NOUN_UNSPECIFIED,
-		"a defect of Pontoon stopped this command; nothing was changed; the operator finds it under log index %d", index)
+		"the command failed because of a bug in Pontoon, and changed nothing; the details are recorded under log index %d", index)
 	return &metav1.Result{Refusal: refusal.Proto(), Index: index}, g.defect(index, n, c, message)
 }
 

@@ -116,7 +116,7 @@ func (p *manifestParser) kind(mediaType string) error {
 		}
 	case MediaTypeArtifact:
 	case "":
-		return badManifest("mediaType", "neither the Content-Type nor the body says what the manifest is")
+		return badManifest("mediaType", "neither the Content-Type nor the body gives the manifest's media type")
 	default:
 		return badManifest("mediaType", "got %q, expected an OCI or Docker manifest, index, list or artifact manifest", clip(mediaType))
 	}

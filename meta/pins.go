@@ -68,7 +68,7 @@ func (p pins) on(d Digest) error {
 		return err
 	}
 	pin := found[0]
-	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PIN, "%s@%s is pinned by %s (%s) for another %s, or until pontoon pin remove",
+	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PIN, "%s@%s is pinned by %s (%s) for another %s, unless the pin is deleted with `pontoon pin delete %[1]s@%[2]s`",
 		p.repository, pin.Digest, cmp.Or(pin.GetSet().GetActor(), policy.Anonymous), pin.Name, units.Duration(pin.GetUntil()-p.now))
 }
 
@@ -141,12 +141,12 @@ func (t *contents) setPin(c *metav1.SetPin) (*metav1.Result, error) {
 	}
 	switch {
 	case c.GetTtl() == 0 && ended == 0:
-		return nil, unknown(metav1.Noun_NOUN_PIN, "%s@%s: has no pin of yours that is called %s", repository, d, c.GetName())
+		return nil, unknown(metav1.Noun_NOUN_PIN, "%s@%s: you have no pin named %s", repository, d, c.GetName())
 	case c.GetTtl() == 0 || c.GetEndAll():
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_UNPIN, Repository: repository, Before: d.Bytes(), Subject: c.GetName()})
 		return nil, nil
 	case len(all)-ended >= maxPins:
-		return nil, tooLarge(metav1.Noun_NOUN_PIN, "%s@%s: has %d pins, and no more are accepted", repository, d, maxPins)
+		return nil, tooLarge(metav1.Noun_NOUN_PIN, "%s@%s: has the maximum of %d pins", repository, d, maxPins)
 	case ended == 0:
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_PIN, Repository: repository, After: d.Bytes(), Subject: c.GetName()})
 	}

@@ -114,8 +114,8 @@ func (w *promoting) takes(tag string, d Digest) bool {
 		w.AttachedTags++
 		return true
 	case !w.v.listsAll(there, d):
-		w.err = conflict(metav1.Noun_NOUN_TAG, "%s:%s has other signatures or attachments than %s has under that tag: "+
-			"--replace-attached gives them up for those of the source", w.Repository, tag, w.From)
+		w.err = conflict(metav1.Noun_NOUN_TAG, "%s:%s has different signatures or attachments than %s has under that tag: "+
+			"use --replace-attached to replace them with those of the source", w.Repository, tag, w.From)
 	}
 	return false
 }

@@ -83,7 +83,7 @@ func (t *change) unmixed(c *metav1.Command) error {
 		return nil
 	case *metav1.Command_DeleteRepository:
 		if t.fetching() && (!fetched(t.repository(repository)) || t.repository(repository).GetManifests() > 0) {
-			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: is not one that eviction has left empty", clip(repository))
+			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: was not emptied by cache eviction", clip(repository))
 		}
 		return nil
 	}
@@ -97,15 +97,15 @@ func (t *change) unmixed(c *metav1.Command) error {
 	}
 	switch {
 	case t.fetching() && p == nil:
-		return conflict(metav1.Noun_NOUN_PROXY, "repository %s: no proxy fills it", clip(repository))
+		return conflict(metav1.Noun_NOUN_PROXY, "repository %s: is not a pull-through cache", clip(repository))
 	case t.fetching():
 		return nil
 	case p != nil:
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
-			"%s is filled by the proxy %s, and takes no pushes: push to its upstream, or to a repository outside it", clip(repository), p.GetRepositories())
+			"%s is in the pull-through cache %s, which does not accept pushes: push to its upstream, or to a repository outside the cache", clip(repository), p.GetRepositories())
 	case fetched(row):
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
-			"%s holds what a proxy has fetched, and takes no pushes: remove the repository first", clip(repository))
+			"%s holds cached images, and does not accept pushes: delete the repository first", clip(repository))
 	}
 	return nil
 }
@@ -131,10 +131,10 @@ func CheckProxy(p *metav1.Proxy) error {
 		return bad("repositories of a proxy: got %q, expected all below a prefix, such as hub/**, or **", clip(pattern))
 	}
 	if p.GetUpstream() != "" && ParseRepository(p.GetUpstream()) != nil {
-		return bad("upstream: got %q, expected what the names of repositories begin with there, such as library", clip(p.GetUpstream()))
+		return bad("upstream: got %q, expected a prefix of the upstream's repository names, such as library", clip(p.GetUpstream()))
 	}
 	if n := len(p.GetAllow()); n == 0 || n > maxProxyEntries {
-		return bad("allow: got %d patterns, expected 1 to %d of the upstream's repositories that may be fetched; ** is all that the remote may read", n, maxProxyEntries)
+		return bad("allow: got %d patterns, expected 1 to %d patterns of upstream repositories that may be fetched; ** allows all", n, maxProxyEntries)
 	}
 	for _, allowed := range p.GetAllow() {
 		if err := policy.CheckPattern(allowed); err != nil {
@@ -146,14 +146,14 @@ func CheckProxy(p *metav1.Proxy) error {
 	}
 	for _, ns := range p.GetNamespaces() {
 		if len(ns) > maxName || !namespace.MatchString(ns) {
-			return bad("namespaces: got %q, expected a registry in lower case as images name it, such as docker.io or registry.example.com:5000", clip(ns))
+			return bad("namespaces: got %q, expected a registry host in lower case, such as docker.io or registry.example.com:5000", clip(ns))
 		}
 	}
 	switch times := []int64{p.GetFresh(), p.GetStale(), p.GetKeep()}; {
 	case slices.Min(times) < 0 || slices.Max(times) > MaxProxyTime:
-		return bad("fresh, stale and keep: expected durations from 0 to %s", units.Duration(MaxProxyTime))
+		return bad("tag TTL, max stale and keep: expected durations from 0 to %s", units.Duration(MaxProxyTime))
 	case p.GetStale() > 0 && p.GetStale() < p.GetFresh():
-		return bad("stale: got %s, expected 0 or at least fresh, %s: both count from the upstream's last answer", units.Duration(p.GetStale()), units.Duration(p.GetFresh()))
+		return bad("max stale: got %s, expected 0 or at least the tag TTL, %s: both count from the upstream's last response", units.Duration(p.GetStale()), units.Duration(p.GetFresh()))
 	case p.GetSize() < 0 || p.GetSize() > maxLimit:
 		return bad("size: expected bytes from 0, which is no limit, to 2^60")
 	}
@@ -171,9 +171,9 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	old := t.proxyAt(prefixOf(p.GetRepositories()))
 	switch now := old.GetSet().GetIndex(); {
 	case c.GetRevision() == 0 && old != nil:
-		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: is there already: pontoon proxy set changes it", p.GetRepositories())
+		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: already exists: change it with `pontoon proxy update`", p.GetRepositories())
 	case c.GetRevision() != now:
-		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: was changed or removed meanwhile: look at it again", p.GetRepositories())
+		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: was changed or deleted concurrently: try again", p.GetRepositories())
 	}
 	if err := t.mayChange(old, p); err != nil {
 		return nil, err
@@ -186,7 +186,7 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	t.forget(old)
 	for _, ns := range p.GetNamespaces() {
 		if other := (&metav1.ProxyNamespace{}); t.read(nameKey(nil, rangeNamespace, ns), other) && other.GetRepositories() != p.GetRepositories() {
-			return nil, conflict(metav1.Noun_NOUN_PROXY, "namespace %s: leads to the proxy %s already", ns, other.GetRepositories())
+			return nil, conflict(metav1.Noun_NOUN_PROXY, "namespace %s: is already used by the proxy %s", ns, other.GetRepositories())
 		}
 		t.put(nameKey(nil, rangeNamespace, ns), &metav1.ProxyNamespace{Repositories: p.GetRepositories()})
 	}
@@ -206,11 +206,11 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 func (t proxies) mayChange(old, p *metav1.Proxy) error {
 	switch {
 	case old != nil && old.GetRemote() == "" && !t.fetching():
-		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_PROXY, "proxy %s: comes from the section proxy of the nodes' settings: change it there", old.GetRepositories())
+		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_PROXY, "proxy %s: is defined in the proxy section of the configuration file: change it there", old.GetRepositories())
 	case p != nil && p.GetRemote() == "" && !t.fetching():
-		return invalid(metav1.Noun_NOUN_PROXY, "proxy %s: expected the name of a remote: see pontoon remote list", p.GetRepositories())
+		return invalid(metav1.Noun_NOUN_PROXY, "proxy %s: expected the name of a remote: see `pontoon remote list`", p.GetRepositories())
 	case !slices.Equal(old.GetNamespaces(), p.GetNamespaces()) && !t.rights.Allows(policy.Administer, policy.Everything):
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "a namespace decides what all hosts get for the images of a registry: only an admin of ** gives or takes one")
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "only an admin of ** can add or remove a namespace, because it affects the pulls of all hosts")
 	case p.GetRemote() == "":
 		return nil
 	}
@@ -222,11 +222,11 @@ func (t proxies) mayChange(old, p *metav1.Proxy) error {
 func (t proxies) vacant(pattern string) (err error) {
 	project, _, _ := strings.Cut(pattern, "/")
 	if len(t.proxiesUnder("")) >= maxProxies || len(t.proxiesUnder(project+"/")) >= maxProjectProxies {
-		return tooLarge(metav1.Noun_NOUN_PROXY, "a project may have %d proxies, and the cluster %d: remove one", maxProjectProxies, maxProxies)
+		return tooLarge(metav1.Noun_NOUN_PROXY, "a project may have %d proxies, and the cluster %d: delete one", maxProjectProxies, maxProxies)
 	}
 	t.repositoriesUnder(prefixOf(pattern), func(name string, row *metav1.Repository) bool {
 		if !fetched(row) {
-			err = conflict(metav1.Noun_NOUN_PROXY, "%s covers %s, which holds what was pushed: give the proxy a prefix of its own", pattern, name)
+			err = conflict(metav1.Noun_NOUN_PROXY, "%s includes %s, which has pushed images: give the proxy its own prefix", pattern, name)
 		}
 		return err == nil
 	})
@@ -250,7 +250,7 @@ func (t proxies) forget(p *metav1.Proxy) {
 func (t proxies) remove(c *metav1.RemoveProxy) (*metav1.Result, error) {
 	old := t.proxyAt(prefixOf(c.GetRepositories()))
 	if old == nil || old.GetRepositories() != c.GetRepositories() {
-		return nil, unknown(metav1.Noun_NOUN_PROXY, "no proxy has the pattern %q: pontoon proxy list shows them", clip(c.GetRepositories()))
+		return nil, unknown(metav1.Noun_NOUN_PROXY, "no proxy has the pattern %q: see `pontoon proxy list`", clip(c.GetRepositories()))
 	}
 	if err := t.mayChange(old, nil); err != nil {
 		return nil, err

@@ -56,9 +56,9 @@ func TestWhatAProxyMayWriteAndWhere(t *testing.T) {
 	s := newTeller(t)
 	s.must(strings.TrimSpace(aProxy) + "\nput repo=team/a digest=@m")
 	for _, c := range [][2]string{
-		{"put repo=team/a digest=@n blobs=@absent fetched", "no proxy fills it"},
-		{"put repo=hubby/a digest=@n fetched", "no proxy fills it"},
-		{"evict repo=team/a digest=@m fetched", "no proxy fills it"},
+		{"put repo=team/a digest=@n blobs=@absent fetched", "is not a pull-through cache"},
+		{"put repo=hubby/a digest=@n fetched", "is not a pull-through cache"},
+		{"evict repo=team/a digest=@m fetched", "is not a pull-through cache"},
 		{"evict repo=team/a digest=@m", "is in use"},
 		{"follow repo=hub/a tag=v1 digest=@amd fetched", "precondition"}, // a late answer of the upstream
 		{"follow repo=hub/a tag=v2 digest=@arm fetched", "is not in repository"},

@@ -48,7 +48,7 @@ func (r *rows) proxied(repository string) (*Proxied, error) {
 	}
 	if !policy.Covers(proxy.GetAllow(), name) {
 		return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
-			"the proxy %s may not fetch %s: its admin can allow that with pontoon proxy set", proxy.GetRepositories(), name)
+			"the pull-through cache %s is not allowed to fetch %s: its admin can allow it with `pontoon proxy update`", proxy.GetRepositories(), name)
 	}
 	return &Proxied{proxy, repository, name}, nil
 }
@@ -65,7 +65,7 @@ func (p Proxies) Named(ns, name string) (string, error) {
 		}
 	}
 	if proxy := p.v.proxyOf(name); proxy.GetRepositories() == policy.Everything && len(proxy.GetNamespaces()) > 0 {
-		return "", unknown(metav1.Noun_NOUN_REPOSITORY, "no proxy stands in for the registry %q", clip(ns))
+		return "", unknown(metav1.Noun_NOUN_REPOSITORY, "no pull-through cache is configured for the registry %q", clip(ns))
 	}
 	return name, p.v.err
 }

@@ -66,10 +66,10 @@ func (s Standing) refuse(format string, args ...any) *Error {
 // admit judges more bytes and tags.
 func (s Standing) admit(size, tags int64) error {
 	if limit := s.Quota.GetBytes(); s.exceeds(s.Used, size, limit) {
-		return s.refuse("%s used, %s asked, the limit is %s. %s", units.Bytes(s.Used), units.Bytes(size), units.Bytes(limit), s.spaceAdvice())
+		return s.refuse("%s used, %s requested, the limit is %s. %s", units.Bytes(s.Used), units.Bytes(size), units.Bytes(limit), s.spaceAdvice())
 	}
 	if limit := s.Quota.GetTags(); s.exceeds(s.Tags, tags, limit) {
-		return s.refuse("%d tags used, %d asked, the limit is %d. Deleting tags makes room (pontoon tag remove, pontoon retention apply)", s.Tags, tags, limit)
+		return s.refuse("%d tags used, %d requested, the limit is %d. Delete tags with `pontoon tag delete` or `pontoon retention run`", s.Tags, tags, limit)
 	}
 	return nil
 }
@@ -77,8 +77,8 @@ func (s Standing) admit(size, tags int64) error {
 // spaceAdvice returns the text that explains how to free used bytes.
 func (s Standing) spaceAdvice() string {
 	if s.prune == "" {
-		return "Removing a tag leaves its image: " +
-			"pontoon manifest remove REPOSITORY@DIGEST --for-ever frees that at once (pontoon tag history has the digest), as does pontoon retention apply"
+		return "Deleting a tag keeps its image: " +
+			"free it with `pontoon manifest delete REPOSITORY@DIGEST --permanent`; `pontoon tag history REPOSITORY:TAG` shows the digest"
 	}
 	return "An image still counts after its tag is moved or deleted. To free such images, have an admin of the project run `pontoon manifest prune " + s.prune +
 		"`. If that is not enough, delete images that have tags or were pulled recently"
@@ -89,7 +89,7 @@ func (s Standing) admitBesideTrash(r *rows, size int64) error {
 	if !s.exceeds(0, s.Held, s.Quota.GetHeld()) || r.any(nameKey(nil, rangeMoved, s.Project)) || r.unfinished() {
 		return nil
 	}
-	return s.refuse("deleted images hold %s, the limit for them is %s (%s used, %s asked). The project's admin frees them: pontoon trash empty --project %s",
+	return s.refuse("the trash holds %s, and its limit is %s (%s used, %s requested). A project admin can run `pontoon trash empty --project %s`",
 		units.Bytes(s.Held), units.Bytes(s.Quota.GetHeld()), units.Bytes(s.Used), units.Bytes(size), s.Project)
 }
 
@@ -104,8 +104,8 @@ func (s Standing) admitUpload(r *rows, d Digest, size, more int64) error {
 		}
 	}
 	if limit := s.unnamedLimit(); s.exceeds(s.Unnamed, more, limit) {
-		e := s.refuse("%s uploaded that no manifest names yet, %s asked, the limit is %s. They count until their manifests come, for %s at most; "+
-			"pontoon quota set %s --unnamed raises the limit", units.Bytes(s.Unnamed), units.Bytes(more), units.Bytes(limit), units.Duration(s.rest), s.Project)
+		e := s.refuse("%s of uploaded blobs are not referenced by a manifest, %s requested, the limit is %s. They count until their manifests are pushed, for at most %s; "+
+			"an admin can raise the limit with `pontoon quota update %s --unreferenced SIZE`", units.Bytes(s.Unnamed), units.Bytes(more), units.Bytes(limit), units.Duration(s.rest), s.Project)
 		e.Names = []string{limitOfUnnamed}
 		return e
 	}

@@ -54,7 +54,7 @@ func (v *View) Remotes() (all []*metav1.Remote, err error) {
 func (v *View) RemoteUsers(name string) ([]string, error) { return v.remoteUsers(name), v.err }
 
 func noRemote(name string) error {
-	return unknown(metav1.Noun_NOUN_REMOTE, "remote %.80q: is not there: see `pontoon remote list`", name)
+	return unknown(metav1.Noun_NOUN_REMOTE, "remote %.80q: not found: see `pontoon remote list`", name)
 }
 
 func (r *rows) remote(name string) *metav1.Remote {
@@ -82,7 +82,7 @@ func (t *change) mayUseRemote(name, project string) error {
 	case row == nil, !own && !row.GetShared():
 		return noRemote(name)
 	case owners != policy.Everything && owners != project+"/"+policy.Everything:
-		return invalid(metav1.Noun_NOUN_REMOTE, "remote %s: is a project's, and serves only %s: add another", name, owners)
+		return invalid(metav1.Noun_NOUN_REMOTE, "remote %s: belongs to a project, and can be used only for %s: create another remote", name, owners)
 	case project == "" && !own:
 		return noRemote(name)
 	}
@@ -112,14 +112,14 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	case proto.Size(row) > maxRemoteBytes:
 		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "remote %s: has more than %d bytes with its password and its certificates", name, maxRemoteBytes)
 	case row.GetShared() && owners != policy.Everything:
-		return nil, invalid(metav1.Noun_NOUN_REMOTE, "remote %s: is a project's, and only one of the cluster can be shared", name)
+		return nil, invalid(metav1.Noun_NOUN_REMOTE, "remote %s: belongs to a project, and only a remote of the cluster can be shared", name)
 	case was != nil && c.GetRevision() == 0:
-		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: is there already: change it with `pontoon remote set`, or take another name", name)
+		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: already exists: change it with `pontoon remote update`, or choose another name", name)
 	case was.GetChanged().GetIndex() != c.GetRevision(), was.GetChanged().GetIndex() == t.index:
-		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: was changed or removed meanwhile: try again", name)
+		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: was changed or deleted concurrently: try again", name)
 	case was != nil:
 	case t.count("") >= maxRemotes, owners != policy.Everything && t.count(strings.TrimSuffix(owners, policy.Everything)) >= maxProjectRemotes:
-		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "a project may have %d remotes, and the cluster %d: remove one", maxProjectRemotes, maxRemotes)
+		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "a project may have %d remotes, and the cluster %d: delete one", maxProjectRemotes, maxRemotes)
 	default:
 		action = metav1.Action_ACTION_ADD_REMOTE
 	}
@@ -140,7 +140,7 @@ func (t remotes) remove(c *metav1.RemoveRemote) (*metav1.Result, error) {
 		return nil, noRemote(name)
 	}
 	if users := t.remoteUsers(name); len(users) > 0 {
-		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REMOTE, "remote %s: is used by %s: remove those first", name, strings.Join(users, ", "))
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REMOTE, "remote %s: is used by %s: delete those first", name, strings.Join(users, ", "))
 	}
 	t.del(nameKey(nil, rangeRemote, name))
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_REMOTE, Repository: RemoteOwners(name), Subject: name})

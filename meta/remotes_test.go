@@ -39,18 +39,18 @@ func TestRemotesAreTheirOwnersAndBounded(t *testing.T) {
 	s := newTeller(t)
 	s.must("init version=8\nterm n=1\nrule name=lead who=user:lead role=admin repos=a/** end\nremote name=a/r bytes=1 as=user:lead")
 	for _, c := range [][2]string{
-		{"remote name=a/r", "is there already"},
-		{"remote name=a/r revision=3", "meanwhile"},
-		{"remote name=a/gone revision=4", "meanwhile"},
+		{"remote name=a/r", "already exists"},
+		{"remote name=a/r revision=3", "concurrently"},
+		{"remote name=a/gone revision=4", "concurrently"},
 		{"remote name=hub as=user:lead", "denied"},
 		{"remote name=b/r as=user:lead", "denied"},
 		{"remove-remote name=b/r as=user:lead", "denied"},
 		{"reseal-remote name=a/r revision=4 as=user:lead", "denied"},
 		{"remote name=a/b/c", "invalid"},
 		{"remote name=a/", "invalid"},
-		{"remote name=a/s shared", "only one of the cluster"},
+		{"remote name=a/s shared", "only a remote of the cluster"},
 		{"remote name=a/s bytes=40000", "too_large"},
-		{"remove-remote name=a/s", "is not there"},
+		{"remove-remote name=a/s", "not found"},
 		{"reseal-remote name=a/r revision=3", "ok"},
 	} {
 		if got := s.tell([]string{c[0]}); !strings.Contains(got, c[1]) {

@@ -107,7 +107,7 @@ func (t reports) setScanners(c *metav1.SetScanners) (*metav1.Result, error) {
 			return nil, err
 		}
 		if i > 0 && row.GetScanners()[i-1].GetName() == s.GetName() {
-			return nil, invalid(metav1.Noun_NOUN_SCANNER, "scanner %.80q: stands twice", s.GetName())
+			return nil, invalid(metav1.Noun_NOUN_SCANNER, "scanner %.80q: is listed twice", s.GetName())
 		}
 		s.Since = t.stamp()
 		if at, ok := slices.BinarySearchFunc(was, s, byOwnName); ok && (was[at].GetTrouble() == "") == (s.GetTrouble() == "") {
@@ -135,7 +135,7 @@ func checkReport(c *metav1.PutReport) error {
 	findings := slices.Concat(c.GetRemove(), c.GetAdd())
 	for _, f := range findings {
 		if f.GetId() == "" || hasNUL(f.GetId()+f.GetPackage()+f.GetVersion()) || proto.Size(f) > maxFindingBytes || known(f.GetSeverity()) != f.GetSeverity() {
-			return invalid(metav1.Noun_NOUN_SCANNER, "finding %.80q: expected an id, a known severity, no NUL and at most %d bytes", f.GetId(), maxFindingBytes)
+			return invalid(metav1.Noun_NOUN_SCANNER, "vulnerability %.80q: expected an id, a known severity, no NUL and at most %d bytes", f.GetId(), maxFindingBytes)
 		}
 	}
 	if r := c.GetReport(); r != nil && (r.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSPECIFIED || proto.Size(r) > maxReportBytes) {
@@ -170,7 +170,7 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 		}
 	}
 	if total(row) > 2*MaxFindings { // between two steps it has some of both scans
-		return nil, tooLarge(metav1.Noun_NOUN_SCANNER, "report: has more than %d findings", 2*MaxFindings)
+		return nil, tooLarge(metav1.Noun_NOUN_SCANNER, "report: has more than %d vulnerabilities", 2*MaxFindings)
 	}
 	if c.GetReport() != nil {
 		row = t.conclude(row, c.GetReport())

@@ -39,7 +39,7 @@ func (t *contents) pushable(repository string) error {
 	}
 	row := t.repository(repository)
 	if row.GetRestoring() {
-		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being restored; if that was cut, pontoon repo restore goes on", repository)
+		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being restored; if the restore was interrupted, run `pontoon repo restore` again", repository)
 	}
 	if row.GetDeleting() {
 		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted", repository)
@@ -99,10 +99,10 @@ func (t *txn) deleteRepository(c *metav1.DeleteRepository) (*metav1.Result, erro
 	}
 	row := t.repository(name)
 	if row == nil {
-		return nil, unknown(metav1.Noun_NOUN_REPOSITORY, "repository %s: is not there", name)
+		return nil, unknown(metav1.Noun_NOUN_REPOSITORY, "repository %s: not found", name)
 	}
 	if t.remembers() && row.GetCreated().GetIndex() == t.index { // the next of its name would have the same life
-		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: was made at this very moment; try again", name)
+		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: was created at the same log index; try again", name)
 	}
 	t.trash().endLife(name, row)
 	if !row.GetDeleting() || row.GetRestoring() {
@@ -233,7 +233,7 @@ func (t *contents) forgetRepository(name string) {
 // Repository looks a repository up; one that is being deleted is unknown.
 func (v *View) Repository(name string) (*metav1.Repository, error) {
 	row := v.repository(name)
-	return answer(v, row, row != nil && !row.GetDeleting(), metav1.Noun_NOUN_REPOSITORY, "repository %s: is not there", clip(name))
+	return answer(v, row, row != nil && !row.GetDeleting(), metav1.Noun_NOUN_REPOSITORY, "repository %s: not found", clip(name))
 }
 
 // Restoring says whether a repository is on its way back from the trash, and hidden until it is whole.

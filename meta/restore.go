@@ -22,7 +22,7 @@ const (
 )
 
 // ErrUnrestored is answered for a store in which a Restore began and did not end: nothing in it is to be believed.
-var ErrUnrestored = errors.New("a restore began in this state and did not end: begin again with an empty directory")
+var ErrUnrestored = errors.New("an earlier restore into this directory did not finish: start again with an empty directory")
 
 // Restoration says whose a restored state becomes.
 type Restoration struct {
@@ -94,9 +94,9 @@ func newRestorer(store *kv.Store, snap *kv.Snapshot, to Restoration) (*restorer,
 	}
 	switch {
 	case m.system.GetClusterId() == "":
-		return nil, errors.New("it holds no cluster")
+		return nil, errors.New("it contains no cluster")
 	case m.index > math.MaxInt64 || m.term > math.MaxInt64 || m.clock.GetClusterTime() > math.MaxInt64-restoreTime:
-		return nil, fmt.Errorf("index %d, term %d or clock %d cannot move on", m.index, m.term, m.clock.GetClusterTime())
+		return nil, fmt.Errorf("index %d, term %d or clock %d cannot be increased", m.index, m.term, m.clock.GetClusterTime())
 	case to.ClusterID == "" || to.ClusterID == m.system.GetClusterId() || !isEpoch(to.Epoch) || to.Epoch == m.system.GetEpoch() || to.NodeID == "" || len(to.Configuration) == 0:
 		return nil, errors.New("the new cluster needs an id and an epoch of its own, a node and a configuration")
 	}
@@ -223,7 +223,7 @@ func (r *restorer) rights() {
 	newest := &rows{src: stored{m.snap}}
 	defer func() { r.fail(errors.Join(newest.err, m.snap.Close())) }()
 	if id := m.system.GetClusterId(); id != r.system.GetClusterId() {
-		r.fail(fmt.Errorf("the rights are of cluster %q, the state is of %s", id, r.system.GetClusterId()))
+		r.fail(fmt.Errorf("the access rules belong to cluster %q, and the state to %s", id, r.system.GetClusterId()))
 		return
 	}
 	for _, taken := range rangesThatAre(fateNewest) {

@@ -78,7 +78,7 @@ func checkRevocation(r *metav1.Revocation) error {
 		_, err := UnpackDigest(r.GetId())
 		return err
 	case what != metav1.Revoked_REVOKED_SIGNATURE && what != metav1.Revoked_REVOKED_KEY, len(r.GetId()) != sha256.Size:
-		return invalid(metav1.Noun_NOUN_VERDICT, "revocation: expected an image, or the SHA-256 of a signature or a key as `pontoon verdict explain` shows it")
+		return invalid(metav1.Noun_NOUN_VERDICT, "revocation: expected an image, or the SHA-256 of a signature or a key as `pontoon policy explain` shows it")
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func (t *change) setRevocation(c *metav1.SetRevocation) (*metav1.Result, error) 
 	i := slices.IndexFunc(all, func(o *metav1.Revocation) bool { return o.GetRepositories() == pattern })
 	if i >= 0 {
 		if above := all[i].GetAuthority(); !t.rights.Allows(policy.Administer, above) {
-			return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%s was revoked by an admin of %s, and only such a one changes that", name, above)
+			return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%s was revoked by an admin of %s, and only such an admin can change that", name, above)
 		}
 		all = slices.Delete(all, i, i+1)
 	}

@@ -51,7 +51,7 @@ func upheaval(then, now *metav1.Era) string {
 		return "the cluster was restored or recovered"
 	}
 	if jump := now.GetClockOffset() - then.GetClockOffset(); max(jump, -jump) > maxJump {
-		return "the clock jumped, or the cluster stood still, for " + units.Duration(max(jump, -jump))
+		return "the clock jumped, or the cluster was stopped, for " + units.Duration(max(jump, -jump))
 	}
 	return ""
 }
@@ -59,20 +59,20 @@ func upheaval(then, now *metav1.Era) string {
 // doubt refuses scheduled runs where ages, pulls and pins may not be what people believe.
 func doubt(system *metav1.System, s *metav1.RetentionState, now *metav1.Era) error {
 	if paused(system) {
-		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the cluster was restored: the schedule of retention waits for pontoon cluster resume")
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the cluster was restored: scheduled retention is paused until you run `pontoon cluster resume`")
 	}
 	why := upheaval(eraOf(s.GetIncarnation(), s.GetTrusted().GetClusterTime(), s.GetTrusted().GetWallTime()), now)
 	if s.GetTrusted() == nil || why == "" {
 		return nil
 	}
-	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "%s: retention waits until an admin of ** has run pontoon retention apply", why)
+	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "%s: retention is paused until an admin of ** runs `pontoon retention run`", why)
 }
 
 func staleRules(now, seen uint64) error {
 	if now == seen {
 		return nil
 	}
-	return conflict(metav1.Noun_NOUN_RETENTION, "the rules of retention are at revision %d now, not at %d: look again", now, seen)
+	return conflict(metav1.Noun_NOUN_RETENTION, "the retention rules have changed to revision %d since revision %d: try again", now, seen)
 }
 
 // setRetention counts the revisions that it made.
@@ -109,10 +109,10 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 		return nil, refused(t.rights, err)
 	}
 	if from := t.system.GetRestored(); from != nil && c.GetPlanned() < from.GetIndex()+restoreIndexes {
-		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan is from before the cluster was restored: make another")
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan was made before the cluster was restored: create a new plan")
 	}
 	if why := upheaval(c.GetEra(), t.era()); why != "" && c.GetEra() != nil {
-		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan is from before %s: make another", why)
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan was made before %s: create a new plan", why)
 	}
 	if err := doubt(t.system, s, t.era()); err != nil && c.GetScheduled() {
 		return nil, err
@@ -140,7 +140,7 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 func (t runs) run(id uint64) (*metav1.Run, error) {
 	row := &metav1.Run{}
 	if !t.read(indexKey(nil, rangeRun, id), row) || !t.rights.Allows(policy.Administer, row.GetRepositories()) {
-		return nil, unknown(metav1.Noun_NOUN_RETENTION, "run %d: is not there, or not yours", id)
+		return nil, unknown(metav1.Noun_NOUN_RETENTION, "run %d: not found in your projects", id)
 	}
 	return row, nil
 }
@@ -170,7 +170,7 @@ func (t runs) expireTags(c *metav1.ExpireTags) (*metav1.Result, error) {
 		return nil, err
 	}
 	if row.GetEnded() != nil || !policy.Covers([]string{row.GetRepositories()}, repository) {
-		return nil, conflict(metav1.Noun_NOUN_RETENTION, "run %d: has ended, or is not about %s", c.GetRun(), clip(repository))
+		return nil, conflict(metav1.Noun_NOUN_RETENTION, "run %d: has ended, or does not apply to %s", c.GetRun(), clip(repository))
 	}
 	if err := doubt(t.system, s, t.era()); err != nil && row.GetScheduled() {
 		return nil, err

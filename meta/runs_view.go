@@ -85,7 +85,7 @@ func (r Retention) Waiting(may func(project string) bool) string {
 	if projects[0] == ProjectOf("") { // no narrower pattern has the names without a slash
 		pattern = policy.Everything
 	}
-	text := fmt.Sprintf("retention would remove more than %d %% of the tags of %s, and waits there for pontoon retention apply '%s'",
+	text := fmt.Sprintf("retention would delete more than %d %% of the tags of %s, and is paused there until you run `pontoon retention run '%s'`",
 		retention.ApproveAbove(r.Policy), strings.Join(projects, ", "), pattern)
 	if len(projects) > 1 {
 		text += ", and likewise for the others"

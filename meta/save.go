@@ -15,7 +15,7 @@ func (t uploads) saveUpload(c *metav1.SaveUpload) (*metav1.Result, error) {
 		return nil, err
 	}
 	if u.GetOffset() > 0 && c.GetAttempt() != u.GetAttempt() {
-		return nil, conflict(metav1.Noun_NOUN_UPLOAD, "upload %s: attempt %s continues at %d without having taken it",
+		return nil, conflict(metav1.Noun_NOUN_UPLOAD, "upload %s: attempt %s continues at %d without having acquired the upload",
 			c.GetId(), clip(c.GetAttempt()), u.GetOffset())
 	}
 	if c.GetOffset() < u.GetOffset() {

@@ -42,7 +42,7 @@ func (r *rows) unwritten(repository, tag string, d Digest, seen uint64) error {
 	if last <= seen {
 		return nil
 	}
-	return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: what was to go was written at index %d, after the look at %d: look again", repository, last, seen)
+	return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: the content to delete was written at index %d, after the preview at index %d: refresh and try again", repository, last, seen)
 }
 
 // imageWritten is a log index. A restore stamps a manifest anew; a push of one that is there does not.
@@ -75,7 +75,7 @@ func (t *change) asCounted(name string, row, seen *metav1.Repository) error {
 		!row.GetDeleting() && row.GetCreated().GetIndex() == seen.GetCreated().GetIndex() && row.GetTags() == seen.GetTags() && row.GetManifests() == seen.GetManifests() {
 		return nil
 	}
-	return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: has changed since it was looked at: look again", name)
+	return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: has changed since the preview: refresh and try again", name)
 }
 
 // noneNewer judges a subject's random secrets, the oldest first, by the id of the newest that was seen.
@@ -89,5 +89,5 @@ func (t *change) noneNewer(secrets []SecretItem, newest *string) error {
 			return nil
 		}
 	}
-	return conflict(metav1.Noun_NOUN_SECRET, "%s: has got the secret %s since its secrets were looked at: look again", last.Subject, last.ID)
+	return conflict(metav1.Noun_NOUN_SECRET, "%s: has the new secret %s since the preview: refresh and try again", last.Subject, last.ID)
 }

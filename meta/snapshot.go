@@ -33,7 +33,7 @@ const (
 )
 
 // ErrExport is answered for what is no export of a state, or is damaged.
-var ErrExport = errors.New("not a whole exported state")
+var ErrExport = errors.New("not a complete state export")
 
 // Export writes the state at the view's index. Memory does not grow with it.
 func (v *audit) Export(w io.Writer) error {

@@ -27,7 +27,7 @@ func (s *State) Swap(store *kv.Store, back bool, retired func()) error {
 		return fmt.Errorf("swap state: %w", err)
 	}
 	if at := s.now.Load().index; m.index < at && !back {
-		return errors.Join(fmt.Errorf("swap state: the other is at index %d, this one at %d: reads would go back in time", m.index, at), m.snap.Close())
+		return errors.Join(fmt.Errorf("swap state: the new state is at index %d, and the current state at %d: reads would go back in time", m.index, at), m.snap.Close())
 	}
 	old := s.home
 	s.mu.Lock()
@@ -63,7 +63,7 @@ func Seal(store *kv.Store) (*metav1.Witness, error) {
 		return nil, fmt.Errorf("seal checkpoint: %w", r.err)
 	}
 	if len(w.GetConfiguration()) == 0 {
-		return nil, errors.New("seal checkpoint: the state has witnessed no configuration yet")
+		return nil, errors.New("seal checkpoint: the state has no Raft configuration yet")
 	}
 	// A witness of Raft's own entries, which the state never sees, may be ahead of what is applied.
 	if w.GetIndex() < applied.GetIndex() {

@@ -31,7 +31,7 @@ type cluster struct{ *change }
 // initCluster names the cluster, once.
 func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
 	if id := t.system.GetClusterId(); id != "" {
-		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "cluster: is initialised already, as %s", id)
+		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "cluster: is already initialized, as %s", id)
 	}
 	if err := checkName(metav1.Noun_NOUN_CLUSTER, "cluster id", c.GetClusterId()); err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func checkSettings(s *metav1.Settings) error {
 // ready refuses everything before the cluster has a name, and settings.
 func (t *change) ready() error {
 	if t.system.GetClusterId() == "" || t.settings() == nil {
-		return Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "cluster: is not initialised yet")
+		return Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "cluster: is not initialized yet")
 	}
 	return nil
 }

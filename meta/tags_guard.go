@@ -101,7 +101,7 @@ func (g Guard) DropRepository() error {
 // judgedAt refuses if what DropRepository saw at an index may have changed since.
 func (g Guard) judgedAt(index uint64, row *metav1.Repository) error {
 	if g.protected() && index < max(row.GetTagged(), g.access.rules.Policy().GetApplied().GetIndex()) {
-		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: its tags or the rules have changed since they were judged: try again", g.repository)
+		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: its tags or the access rules changed concurrently: try again", g.repository)
 	}
 	return nil
 }
@@ -128,7 +128,7 @@ func (g Guard) walk(act policy.Act, tag string, manifests []Digest, why string) 
 			seen[d], err = true, w.manifest(d)
 		}
 		if err == nil && len(w.manifests)+w.tags > maxWalk {
-			return tooLarge(metav1.Noun_NOUN_TAG, "more than %d tags and manifests depend on this, too many to judge at once: delete them first", maxWalk)
+			return tooLarge(metav1.Noun_NOUN_TAG, "more than %d tags and manifests depend on this, too many to check at once: delete them first", maxWalk)
 		}
 	}
 	if subject := SubjectOfTag(tag); err == nil && subject != "" && w.tags == 0 {
@@ -171,7 +171,7 @@ func (w *walker) manifest(d Digest) error {
 		}
 	}
 	if subject := w.access.r.manifest(w.repository, d).GetSubject(); len(subject) > 0 {
-		w.manifests, w.why = append(w.manifests, Digest(subject)), d.String()+" is attached to an image, and goes by the tags of that image"
+		w.manifests, w.why = append(w.manifests, Digest(subject)), d.String()+" is attached to an image, so the rules for that image's tags apply"
 	}
 	w.manifests = append(w.manifests, w.digests(inRepository(nil, rangeChild, w.repository, d))...)
 	return nil
@@ -184,7 +184,7 @@ func (w *walker) untagged(tag string, subject Digest) error {
 	if row.GetPushed().GetActor() == w.rights.Subject() || row == nil && w.act == policy.Drop {
 		return nil
 	}
-	w.why = "the image that it belongs to has no tag, and somebody else pushed it, or nobody"
+	w.why = "its image has no tag, and was not pushed by you"
 	return w.rights.Judge(w.asked, tag)
 }
 
@@ -199,7 +199,7 @@ func (g Guard) digests(prefix []byte) (out []Digest) {
 }
 
 func signs(tag string) string {
-	return tag + " holds signatures or attachments of an image, and goes by the tags of that image"
+	return tag + " holds signatures or attachments of an image, so the rules for that image's tags apply"
 }
 
 func tombstoneKey(repository, tag string) []byte {

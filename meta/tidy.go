@@ -111,7 +111,7 @@ func (r *rows) keeper(repository string, d Digest, row *metav1.Manifest, now int
 	case subject != "" && r.manifest(repository, subject) != nil:
 		return "it is attached to " + subject.String()
 	case r.followed(repository, d, 1):
-		return "something that has a tag is attached to it"
+		return "a tagged manifest is attached to it"
 	case pins{r, repository, now}.keep(false, d) != nil:
 		return "it is pinned"
 	}

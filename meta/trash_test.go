@@ -254,7 +254,7 @@ func TestARestoreOfTheClusterAgesNoTagAndWaitsForANewPlan(t *testing.T) {
 		v.Close()
 		scheduled := s.command("begin-run scheduled")
 		results, err := s.apply(saved, scheduled)
-		if err != nil || !strings.Contains(showResult(results[0]), "make another") || !strings.Contains(showResult(results[1]), "retention waits") {
+		if err != nil || !strings.Contains(showResult(results[0]), "create a new plan") || !strings.Contains(showResult(results[1]), "retention is paused") {
 			t.Fatalf("a saved plan and the schedule: %v, %v", results, err)
 		}
 		s.must("begin-run")

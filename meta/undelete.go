@@ -23,7 +23,7 @@ func (a Access) mayKnow(id policy.Identity, rights policy.Rights, l Life) error 
 }
 
 func noLife(repository string) error {
-	return unknown(metav1.Noun_NOUN_REPOSITORY, "repository %s: is not there, nor in the trash as one whose admin you were", clip(repository))
+	return unknown(metav1.Noun_NOUN_REPOSITORY, "repository %s: not found, and not in the trash with you as an admin", clip(repository))
 }
 
 // restoreRepository begins or ends the restore of a deleted repository. Doing either twice is doing it once.
@@ -38,9 +38,9 @@ func (t *txn) restoreRepository(c *metav1.RestoreRepository) (*metav1.Result, er
 	}
 	switch {
 	case row != nil && t.life(l.Repository) != l:
-		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: another has its name now", l.Repository)
+		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: another repository now has this name", l.Repository)
 	case row != nil && !row.GetRestoring(), row == nil && c.GetDone():
-		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted; pontoon repo remove ends that, then restore it", l.Repository)
+		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted; finish that with `pontoon repo delete`, then restore it", l.Repository)
 	case row == nil:
 		t.ensureRepository(l.Repository)
 		row = t.repository(l.Repository)
@@ -83,7 +83,7 @@ func (t *txn) restoreTag(repository string, v *metav1.TagValue) error {
 	case now == d && (t.promotedFrom == "" || SubjectOfTag(v.GetTag()) != ""): // a promotion renews the age, which fallback tags lack
 		return nil
 	case now != d && row.GetRevision() > v.GetRevision():
-		e := Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG, "tag %s: was pushed since, and is %s now", v.GetTag(), now)
+		e := Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG, "tag %s: was pushed again, and is now %s", v.GetTag(), now)
 		e.Current = now.String()
 		return e
 	}
@@ -91,7 +91,7 @@ func (t *txn) restoreTag(repository string, v *metav1.TagValue) error {
 }
 
 func notHeld(d Digest) error {
-	return unknown(metav1.Noun_NOUN_MANIFEST, "manifest %s: is neither there nor held", d)
+	return unknown(metav1.Noun_NOUN_MANIFEST, "manifest %s: is neither in the repository nor in the trash", d)
 }
 
 // revive makes a held manifest live.
@@ -118,7 +118,7 @@ func (t *txn) revive(l Life, d Digest) error {
 // so it shows nothing that is not whole (M11). If it is there, it moves only unless it was written after the index seen.
 func (h History) Restore(v Value, at Point, seen uint64) ([]*metav1.RestoreContent, error) {
 	if !h.Restorable(v) {
-		return nil, cmp.Or(h.v.err, error(unknown(metav1.Noun_NOUN_MANIFEST, "its image is held no longer: %s", whyReleased[v.GetRelease()])))
+		return nil, cmp.Or(h.v.err, error(unknown(metav1.Noun_NOUN_MANIFEST, "its image is no longer in the trash: %s", whyReleased[v.GetRelease()])))
 	}
 	r := &revival{History: h, Life: v.Life, asked: at, at: cmp.Or(at, Point{Index: v.GetEnded().GetIndex() - 1})}
 	r.row = func(d Digest) *metav1.Manifest { return cmp.Or(h.live(v.Life, d), h.v.held(v.Life, d).GetManifest()) }
@@ -129,10 +129,10 @@ func (h History) Restore(v Value, at Point, seen uint64) ([]*metav1.RestoreConte
 }
 
 var whyReleased = map[metav1.Release]string{
-	metav1.Release_RELEASE_UNSPECIFIED: "its window is over",
-	metav1.Release_RELEASE_WINDOW:      "its window is over, or trash.keep gave it none",
-	metav1.Release_RELEASE_QUOTA:       "the project's trash was beyond its quota",
-	metav1.Release_RELEASE_EMPTIED:     "it was removed for ever",
+	metav1.Release_RELEASE_UNSPECIFIED: "its time in the trash has expired",
+	metav1.Release_RELEASE_WINDOW:      "its time in the trash has expired, or trash.keep is 0 for it",
+	metav1.Release_RELEASE_QUOTA:       "the project's trash exceeded its quota",
+	metav1.Release_RELEASE_EMPTIED:     "it was deleted permanently",
 }
 
 // revival finds what comes back with one value.

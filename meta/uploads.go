@@ -82,7 +82,7 @@ func (t uploads) takeUpload(c *metav1.TakeUpload) (*metav1.Result, error) {
 		return nil, err
 	}
 	if c.GetAttempt() == u.GetAttempt() {
-		return nil, conflict(metav1.Noun_NOUN_UPLOAD, "upload %s: attempt %s writes it already", c.GetId(), clip(c.GetAttempt()))
+		return nil, conflict(metav1.Noun_NOUN_UPLOAD, "upload %s: attempt %s is already writing it", c.GetId(), clip(c.GetAttempt()))
 	}
 	if err := u.reserve(takenBase(u.Upload), c.GetReserve()); err != nil {
 		return nil, err
@@ -257,7 +257,7 @@ func (t uploads) countUploads(n int64) {
 // Upload looks an upload up, ended ones (outcome set) included until they expire.
 func (v *View) Upload(id string) (*metav1.Upload, error) {
 	u := v.upload(id)
-	return answer(v, u, u != nil && v.ClusterTime() < u.GetExpires(), metav1.Noun_NOUN_UPLOAD, "upload %s: is not there", clip(id))
+	return answer(v, u, u != nil && v.ClusterTime() < u.GetExpires(), metav1.Noun_NOUN_UPLOAD, "upload %s: not found", clip(id))
 }
 
 // UploadItem is an upload with its id.

@@ -64,7 +64,7 @@ func checkSection[T hasName](section string, entries []T, check func(T) error) e
 	for _, entry := range entries {
 		name, err := entry.GetName(), check(entry)
 		if seen[name] {
-			err = errors.New("the name stands twice")
+			err = errors.New("the name is used twice")
 		}
 		if err := cmp.Or(checkWord(name), err); err != nil {
 			return &PolicyError{section, name, err}
@@ -118,7 +118,7 @@ func checkRequirement(p *metav1.VerdictPolicy, r *metav1.Requirement) error {
 	}
 	for _, name := range r.GetSigners() {
 		if signerNamed(p, name) == nil {
-			return fmt.Errorf("signers: the policy has none that is called %.80q", name)
+			return fmt.Errorf("signers: the policy has no signer named %.80q", name)
 		}
 	}
 	return checkGateRule(r)
@@ -134,7 +134,7 @@ func signerNamed(p *metav1.VerdictPolicy, name string) *metav1.Signer {
 func checkGate(g *metav1.Gate) error {
 	switch {
 	case g.GetSeverity() <= metav1.Severity_SEVERITY_UNSPECIFIED || g.GetSeverity() > metav1.Severity_SEVERITY_CRITICAL:
-		return errors.New("severity: expected the lowest that counts: negligible, low, medium, high or critical")
+		return errors.New("severity: expected the lowest severity that the rule blocks: negligible, low, medium, high or critical")
 	case g.GetGraceDays() > maxGraceDays:
 		return fmt.Errorf("grace: got %d days, at most %d are accepted", g.GetGraceDays(), maxGraceDays)
 	}
@@ -147,7 +147,7 @@ func (t *change) setVerdictPolicy(c *metav1.SetVerdictPolicy) (*metav1.Result, e
 	}
 	was, next := t.verdicts, &metav1.VerdictPolicy{}
 	if c.GetRevision() != was.GetRevision() {
-		return nil, conflict(metav1.Noun_NOUN_VERDICT, "policy: revision %d was seen, and it is %d now: look at it again", c.GetRevision(), was.GetRevision())
+		return nil, conflict(metav1.Noun_NOUN_VERDICT, "policy: has changed from revision %d to %d: preview the changes again", c.GetRevision(), was.GetRevision())
 	}
 	proto.Merge(next, c.GetPolicy())
 	slices.SortFunc(next.GetSigners(), byOwnName)

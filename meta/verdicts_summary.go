@@ -137,7 +137,7 @@ func (v *View) Judged(repository string, d Digest, now int64) (out []Judged, err
 		case !valid(row):
 			j.Result = strings.ToLower(strings.TrimPrefix(result.String(), "SIGNATURE_RESULT_"))
 		case j.Signer == "":
-			j.Result, j.Reason = "untrusted", "its signer has left the policy, or does not vouch in this repository"
+			j.Result, j.Reason = "untrusted", "its signer is no longer in the policy, or is not trusted in this repository"
 		}
 		out = append(out, j)
 	}

@@ -115,7 +115,7 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	}
 	for _, n := range nodes {
 		if !understands(n, next) {
-			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NODE, "cluster version: got %d, but node %s (%s, release %q) understands %d to %d",
+			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NODE, "cluster version: got %d, but node %s (%s, release %q) supports %d to %d",
 				next, n.GetId(), clip(n.GetName()), clip(n.GetRelease()), n.GetMinVersion(), n.GetMaxVersion())
 		}
 	}
@@ -162,7 +162,7 @@ func (t cluster) understood(n *metav1.Node) error {
 	if now < versionOfRaises || understands(n, now) {
 		return nil
 	}
-	return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE, "node %s: understands the command versions %d to %d, the cluster has %d",
+	return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE, "node %s: supports the command versions %d to %d, and the cluster has %d",
 		n.GetId(), n.GetMinVersion(), n.GetMaxVersion(), now)
 }
 

@@ -40,7 +40,7 @@ func (m *moment) WallTime() int64 { return m.clock.GetWallTime() }
 // System is the row about the cluster, with its settings.
 func (m *moment) System() (*metav1.System, error) {
 	if m.system.GetClusterId() == "" {
-		return nil, unknown(metav1.Noun_NOUN_CLUSTER, "cluster: not initialised yet")
+		return nil, unknown(metav1.Noun_NOUN_CLUSTER, "cluster: not initialized yet")
 	}
 	return m.system, nil
 }

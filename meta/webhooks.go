@@ -42,9 +42,9 @@ func (t webhooks) admit(w *metav1.Webhook) error {
 	case proto.Size(w) > maxWebhookBytes:
 		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "webhook: has more than %d bytes with its URL, secret and headers", maxWebhookBytes)
 	case len(t.webhooksUnder("")) >= maxWebhooks, prefix != "" && len(t.webhooksUnder(prefix)) >= maxProjectWebhooks:
-		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "a project may have %d webhooks, and the cluster %d: remove one", maxProjectWebhooks, maxWebhooks)
+		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "a project may have %d webhooks, and the cluster %d: delete one", maxProjectWebhooks, maxWebhooks)
 	case strings.HasPrefix(t.rights.Subject(), policy.KindForeign):
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_WEBHOOK, "the rights of a token server's token cannot be judged later: make the webhook as a user or robot")
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_WEBHOOK, "the permissions of a token server's token cannot be checked later: create the webhook as a user or robot")
 	}
 	return nil
 }
@@ -70,7 +70,7 @@ func (t webhooks) create(c *metav1.CreateWebhook) (*metav1.Result, error) {
 		return nil, err
 	}
 	if t.webhook(w.GetName()) != nil {
-		return nil, conflict(metav1.Noun_NOUN_WEBHOOK, "webhook %s: is there already: remove it, or take another name", w.GetName())
+		return nil, conflict(metav1.Noun_NOUN_WEBHOOK, "webhook %s: already exists: delete it, or choose another name", w.GetName())
 	}
 	row := &metav1.Webhook{
 		Name: w.GetName(), Repositories: w.GetRepositories(), Actions: w.GetActions(), Format: w.GetFormat(), Sealed: w.GetSealed(),
@@ -119,7 +119,7 @@ func (t webhooks) resend(c *metav1.ResendNotices) (*metav1.Result, error) {
 	}
 	for _, id := range c.GetIds() {
 		if !t.has(setAsideKey(w.GetName(), id)) {
-			return nil, unknown(metav1.Noun_NOUN_WEBHOOK, "webhook %s: has not set aside the event %.80q", w.GetName(), id)
+			return nil, unknown(metav1.Noun_NOUN_WEBHOOK, "webhook %s: has no dead-lettered event %.80q", w.GetName(), id)
 		}
 	}
 	chosen := slices.DeleteFunc(t.setAside(w.GetName()), func(s *metav1.SetAside) bool {
@@ -187,7 +187,7 @@ func (t webhooks) shelve(w *metav1.Webhook, s *metav1.WebhookStep) error {
 	case t.has(key):
 		t.put(key, s.GetSetAside())
 	case w.GetSetAside() >= MaxSetAside:
-		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "webhook %s: has set aside %d events, which is the most", w.GetName(), MaxSetAside)
+		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "webhook %s: has the maximum of %d dead-lettered events", w.GetName(), MaxSetAside)
 	default:
 		t.put(key, s.GetSetAside())
 		t.note(metav1.Action_ACTION_SET_ASIDE, w)

@@ -103,7 +103,7 @@ func (r *rows) ownWebhook(rights policy.Rights, name string) (*metav1.Webhook, e
 	if w := r.webhook(name); r.err != nil || w != nil && rights.Allows(policy.Administer, w.GetRepositories()) {
 		return w, r.err
 	}
-	return nil, unknown(metav1.Noun_NOUN_WEBHOOK, "webhook %.80q: is none of yours: see `pontoon webhook list`", name)
+	return nil, unknown(metav1.Noun_NOUN_WEBHOOK, "webhook %.80q: not found in your projects: see `pontoon webhook list`", name)
 }
 
 func (r *rows) webhooksUnder(prefix string) (all []*metav1.Webhook) {

@@ -36,7 +36,7 @@ func TestARunByOneRuleTakesOnlyItsTagsAndApprovesNothing(t *testing.T) {
 	plan.Plan.Once = &metav1.RetentionRule{Name: "once", Repositories: []string{"**"}, Tags: []string{"dev-*"}, DeleteAfter: new(int64(604800e9))}
 	a.apply(plan)
 	a.is("dev-new dev-safe other 3")
-	a.want("root", "PlanRetention", "", "retention waits")
+	a.want("root", "PlanRetention", "", "retention is paused")
 }
 
 // TestNoLoginKeepsOthersFromMeasuring. Each step runs while the measurements before it rest.

@@ -36,7 +36,7 @@ func TestAPromotionWaitsForItsVerdictAndAPreviewDoesNot(t *testing.T) {
 			{Manifest: signature, Signer: id, Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID},
 		}}}
 	})
-	a.want("root", "Promote", promotion+",'preview':true}", "failed_precondition", "not examined yet")
+	a.want("root", "Promote", promotion+",'preview':true}", "failed_precondition", "still being verified or scanned")
 	a.want("root", "Promote", promotion+"}", d.String())
 	a.want("root", "Promote", promotion+"}", "'before':'"+d.String())
 }

@@ -43,10 +43,10 @@ func TestARestoreTramplesNoNewerPush(t *testing.T) {
 	first := a.push("a")
 	back := fmt.Sprintf("%s,'toIndex':%d", tagA, a.days(0))
 	a.put(t, app, "second", nil, "", "a")
-	a.want("dev", "Restore", back+"}", "was pushed since")
+	a.want("dev", "Restore", back+"}", "was pushed again")
 	seen := valueIn(a.want("dev", "Restore", back+",'move':true,'preview':true}", "replaces", "!refusal"), "index")
 	third := a.put(t, app, "third", nil, "", "a")
-	a.want("dev", "Restore", back+",'move':true,'seen':"+seen+"}", "was pushed since")
+	a.want("dev", "Restore", back+",'move':true,'seen':"+seen+"}", "was pushed again")
 	a.want("robot", "Restore", back+",'move':true}", "allows only the tags")
 	a.want("dev", "ListTags", tagA+"}", third.String())
 	a.want("dev", "Restore", back+",'move':true}", "!refusal")
@@ -70,7 +70,7 @@ func TestASignatureComesBackOnlyIfItStoodAtTheMoment(t *testing.T) {
 	a.want("dev", "Restore", fmt.Sprintf("%s,'toIndex':%d}", tagA, then), "'attachedTags':1")
 	a.is("a sig sig 6")
 	a.put(t, app, "another", nil, "", signatureOf(index))
-	a.want("dev", "Restore", fmt.Sprintf("%s,'toIndex':%d}", wholeApp, then), "was pushed since")
+	a.want("dev", "Restore", fmt.Sprintf("%s,'toIndex':%d}", wholeApp, then), "was pushed again")
 }
 
 func TestAProjectGoesBackToATime(t *testing.T) {
@@ -142,7 +142,7 @@ func TestWhatIsRemovedForEverStaysAway(t *testing.T) {
 	a.want("lead", "RemoveTag", "{'repository':'pay/app','tag':'dev-1','forEver':true}", "tag b names it")
 	a.remove(index, ",'forEver':true", "notBefore", "!remains", "!heldUntil")
 	a.is("b 1")
-	a.want("lead", "Restore", tagA+"}", "removed for ever")
+	a.want("lead", "Restore", tagA+"}", "deleted permanently")
 
 	a.remove(a.push("a"), "")
 	seen := valueIn(a.want("lead", "EmptyTrash", "{'project':'pay','preview':true}", "'values':'1'"), "index")
@@ -150,7 +150,7 @@ func TestWhatIsRemovedForEverStaysAway(t *testing.T) {
 	a.want("lead", "EmptyTrash", "{'project':'pay','seen':"+seen+"}", "'values':'1'")
 	a.want("lead", "ListTrash", "", "'tag':'c'", "!'tag':'a'")
 	a.want("lead", "RemoveRepository", wholeApp+",'forEver':true}", "notBefore")
-	a.want("lead", "Restore", wholeApp+"}", "removed for ever")
+	a.want("lead", "Restore", wholeApp+"}", "deleted permanently")
 	a.want("lead", "ListRepositories", "", "!pay/app")
 }
 

@@ -176,10 +176,10 @@ func TestAnIDTokenIsTheRobotThatTrustsIt(t *testing.T) {
 		d.pulls(main, "expired")
 		d.pulls(bearer, "yes")
 		l.do(`apply_policy {revision: 1 sections: 'robots' policy {robots {name: 'ci' trust {issuer: 'ci' claims {name: 'sub' values: 'app:other'}}}}}`)
-		d.pulls(bearer, "has changed or ended")
-		d.pulls(job, "has changed or ended")
+		d.pulls(bearer, "has changed or was removed")
+		d.pulls(job, "has changed or was removed")
 		l.do(`apply_policy {revision: 2 sections: 'robots' policy {robots {name: 'ci' trust {issuer: 'ci' claims {name: 'sub' values: 'app:*'}}}}}`)
-		d.pulls(job, "has changed or ended")
+		d.pulls(job, "has changed or was removed")
 		l.do(`apply_policy {revision: 3 sections: 'robots' policy {robots {name: 'ci' trust {issuer: 'ci' claims {name: 'sub' values: 'app:*'}}}
 			robots {name: 'a-rival' trust {issuer: 'ci' since: 1 claims {name: 'sub' values: 'app:main'}}
 				trust {issuer: 'ci' claims {name: 'sub' values: 'toy'} claims {name: 'ref' values: 'main'}}}}}`)
@@ -193,8 +193,8 @@ func TestAnIDTokenIsTradedOnceForTheTimeOfAJob(t *testing.T) {
 	elsewhere(t, func(d *door, l *ledger, _ *world) {
 		token := idToken("app:main", nil)
 		job, other, shared := d.traded(token), d.traded(idToken("app:main", nil)), as("ci", l.issue("robot:ci", ""))
-		d.expect(d.traded(token), "traded before")
-		d.expect(d.traded(strings.Replace(token, ".", ".\n", 1)+"other"), "traded before")
+		d.expect(d.traded(token), "already exchanged")
+		d.expect(d.traded(strings.Replace(token, ".", ".\n", 1)+"other"), "already exchanged")
 		d.expect(d.traded(idToken("fork", nil)), "401")
 		time.Sleep(59 * time.Minute)
 		bearer := d.bearer(other)
@@ -223,10 +223,10 @@ func TestANameHasOneSource(t *testing.T) {
 		d.pulls(as("ann", "a"), "is wrong")
 		d.pulls(as("ANN", "a"), "belongs to a user of the htpasswd file")
 		d.expect(d.traded(idToken("", &Person{Name: "ben", ID: "1"})), "htpasswd file")
-		d.expect(d.traded(idToken("", &Person{Name: "carla", ID: "c"})), "somebody else, of ldap")
+		d.expect(d.traded(idToken("", &Person{Name: "carla", ID: "c"})), "another user, from ldap")
 		first := d.traded(idToken("", &Person{"gil", "1", []string{"dev", "\xff"}}))
 		d.pulls(first, "yes user:gil")
-		d.expect(d.traded(idToken("", &Person{Name: "gil", ID: "2"})), "somebody else, of corp")
+		d.expect(d.traded(idToken("", &Person{Name: "gil", ID: "2"})), "another user, from corp")
 		d.pulls(d.traded(idToken("", &Person{Name: "gil", ID: "1"})), "DENIED")
 		d.pulls(first, "DENIED") // groups are the account's
 		l.door(d.t, "n2").pulls(first, "not in this node's configuration")
@@ -234,7 +234,7 @@ func TestANameHasOneSource(t *testing.T) {
 		bearer := d.bearer(as("carla", "c"))
 		w.people["carla"] = Person{"carla", "new", []string{"dev"}}
 		d.pulls(as("carla", "new"), "yes")
-		d.pulls(bearer, "has ended")
+		d.pulls(bearer, "no longer exists")
 		d.pulls(as("carla", "c"), "has just ended")
 	})
 }
@@ -275,7 +275,7 @@ func TestAccountsFollowAnIssuerThatHasMoved(t *testing.T) {
 		}
 		before := trade("gil", "old#1")
 		d.expect(trade("gil", "new#1"), "people.formerissuers")
-		d.expect(trade("gil", "new#2", "old#2"), "somebody else")
+		d.expect(trade("gil", "new#2", "old#2"), "another user")
 		d.pulls(trade("gil", "new#1", "older#1", "old#1"), "yes user:gil")
 		d.pulls(before, "yes user:gil")
 		d.pulls(trade("hal", "new#3"), "yes user:hal")

@@ -303,7 +303,7 @@ func TestAnIssuersAnswerCountsOnlyInTheBrowserThatAsked(t *testing.T) {
 			"audience":        func(t *IDToken) { t.Person = nil },
 			"expired":         func(t *IDToken) { t.Expires = time.Time{} },
 			"htpasswd file":   func(t *IDToken) { t.Person.Name = "ann" },
-			"somebody else, ": func(t *IDToken) { t.Person.ID = "2" },
+			"another user, ": func(t *IDToken) { t.Person.ID = "2" },
 		} {
 			d.expect(stranger.comeBack(d, stranger.depart(d, spoil)), want)
 		}

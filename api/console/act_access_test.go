@@ -255,7 +255,7 @@ func TestOfTwoFreezesOfAPatternAThawEndsThatOfItsRow(t *testing.T) {
 	roots := d.get(page).form("/ui/freeze/thaw")
 	d.logIn("ann")
 	d.submit(d.get(page).form("freeze", "reason", "a move"))
-	d.submit(roots).has("only such a one ends that")
+	d.submit(roots).has("only such an admin can delete the freeze")
 	d.get(page).has("legal hold", "a move")
 }
 

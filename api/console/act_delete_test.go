@@ -271,7 +271,7 @@ func TestATagGoesBackUnlessItWasPushedAfterThePreview(t *testing.T) {
 	preview := d.click(d.get("/ui/trash"), "Restore shop/app:v1")
 	preview.has("The tag names " + shortDigest(second) + " now. This moves it to " + shortDigest(first))
 	third := d.plain("shop/app", "c", "v1").Digest.String()
-	d.submit(preview.form("undo")).has("Restored: 0. Refused: 1", "was pushed since")
+	d.submit(preview.form("undo")).has("Restored: 0. Refused: 1", "was pushed again")
 	d.names("v1", third)
 	d.submit(d.get(preview.url).form("undo")).has("Restored shop/app:v1.")
 	d.names("v1", first)

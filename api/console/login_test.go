@@ -127,7 +127,7 @@ func TestWithoutLoginsAVisitorLooksAndAdministersNothing(t *testing.T) {
 		_, err := ask(v, g.console.calls.Access.CreateRobot, &adminv1.CreateRobotRequest{Name: "ci", Role: "admin", Repositories: []string{"**"}})
 		return err
 	})()
-	if connect.CodeOf(err) != connect.CodePermissionDenied || !strings.Contains(err.Error(), "takes the socket of a node") {
+	if connect.CodeOf(err) != connect.CodePermissionDenied || !strings.Contains(err.Error(), "requires the admin socket of a node") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -44,7 +44,7 @@ func TestAPushOfATagWaitsForTheScanOfWhatIsHere(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		w := httptest.NewRecorder()
 		r.handler.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "PUT", "/v2/a/manifests/prod", bytes.NewReader(image)))
-		if late := ctx.Err() != nil; !late && (w.Code != http.StatusTooManyRequests || w.Header().Get("Retry-After") != "1" || !strings.Contains(w.Body.String(), "not examined yet")) {
+		if late := ctx.Err() != nil; !late && (w.Code != http.StatusTooManyRequests || w.Header().Get("Retry-After") != "1" || !strings.Contains(w.Body.String(), "still being verified or scanned")) {
 			t.Errorf("a wait in vain: %d %v %s", w.Code, w.Header(), w.Body)
 		}
 		cancel()

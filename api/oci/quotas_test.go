@@ -165,7 +165,7 @@ func TestAskingAgainDoesNotLiftTheLimitOfUnnamedBytes(t *testing.T) {
 	r := newRig(t, nil).withQuota(&metav1.Quota{Unnamed: 100})
 	r.want(r.sendLayer("PUT", content("a", 100), true), 201)
 	for range 2 {
-		r.denied(r.sendLayer("PUT", content("b", 100), true), 403, " quota set team --unnamed")
+		r.denied(r.sendLayer("PUT", content("b", 100), true), 403, " quota update team --unreferenced")
 	}
 }
 

@@ -407,7 +407,7 @@ func TestWhatIsFetchedAndWhatIsPushedStayApart(t *testing.T) {
 		}
 
 		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: &metav1.RemoveProxy{Repositories: "hub/**"}}}))
-		refused("remove the repository first")
+		refused("delete the repository first")
 		n.pull("v1", image)
 		w.must(w.setProxy(func(*metav1.Proxy) {}))
 	})

@@ -231,7 +231,7 @@ func TestASlowPassDoesNotUndoALaterOne(t *testing.T) {
 		_, err := s.try("")
 		return err
 	}
-	s.pass("", "manifests: 1 blobs: 2 failed_tags: 1", "refused team/app latest|another pass")
+	s.pass("", "manifests: 1 blobs: 2 failed_tags: 1", "refused team/app latest|another import")
 	s.has(app, map[string]string{"latest": newer})
 }
 

@@ -60,7 +60,7 @@ func TestProtectionsFreezesAndProxiesHold(t *testing.T) {
 	s.do(`put_remote {remote {name: "hub" url: "https://hub.example"}}`)
 	s.do(`set_proxy {proxy {repositories: "hub/**" remote: "hub" allow: "**"}}`)
 	for _, request := range []string{"dry_run: true", ""} {
-		s.pass(request, "manifests: 1 blobs: 1 new_tags: 1 failed_tags: 2 failed_repositories: 2", "refused hub/app|filled by the proxy",
+		s.pass(request, "manifests: 1 blobs: 1 new_tags: 1 failed_tags: 2 failed_repositories: 2", "refused hub/app|pull-through cache",
 			"refused team/app v1|releases", "refused team/app v2|releases", "refused cold/app|frozen")
 	}
 	s.has(app, map[string]string{"v1": v1, "v2": v2, "v3": v3})
@@ -208,7 +208,7 @@ func TestGivingUpForgetsThePassesAndEndsThem(t *testing.T) {
 		}
 	})
 	for _, request := range []string{"dry_run: true", ""} {
-		if _, err := s.try(request); err == nil || !strings.Contains(err.Error(), "given up") {
+		if _, err := s.try(request); err == nil || !strings.Contains(err.Error(), "decommissioned") {
 			t.Errorf("got %v", err)
 		}
 	}

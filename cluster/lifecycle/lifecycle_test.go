@@ -175,7 +175,7 @@ func TestAfterAJumpOrARecoveryTheScheduleWaitsForApproval(t *testing.T) {
 			happen(w)
 			_ = k.retain(w.t.Context()) // before any entry has the new time, only Apply can refuse
 			w.night()
-			if _, err := w.Propose(w.t.Context(), saved); err == nil || !strings.Contains(err.Error(), why+": make another") {
+			if _, err := w.Propose(w.t.Context(), saved); err == nil || !strings.Contains(err.Error(), why+": create a new plan") {
 				w.t.Errorf("a plan from before: %v", err)
 			}
 			w.do(`begin_run {repositories: "a/**"}`)

@@ -32,7 +32,7 @@ func TestAProxyThatCannotWorkIsRefusedWithoutItsSecrets(t *testing.T) {
 		"remoteurl: 'https://hub.example', repositories: hub":      "such as hub/**",
 		"remoteurl: 'https://hub.example', allow: ['*/a']":         "allow",
 		"remoteurl: 'https://hub.example', namespaces: ['a.io/b']": "such as docker.io",
-		"remoteurl: 'https://hub.example', fresh: 1h, stale: 1m":   "at least fresh",
+		"remoteurl: 'https://hub.example', fresh: 1h, stale: 1m":   "at least the tag TTL",
 	} {
 		if got := problems(t, "version: 0.1\nproxy: {"+section+"}\n"); !strings.Contains(got, want) || strings.Contains(got, "HUSH") {
 			t.Errorf("%s: got %q, want %q", section, got, want)

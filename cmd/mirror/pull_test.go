@@ -115,7 +115,7 @@ func TestNoMirrorWritesIntoAProxyOrSendsWhatItHasFetched(t *testing.T) {
 		w.far.AddImage("team/app", "v1", []byte("2"))
 		w.says("create team/in far: team/**")
 		w.fails("run team/in", "1 copied", "1 tag failed")
-		w.says("status team/in", "takes no pushes")
+		w.says("status team/in", "does not accept pushes")
 
 		im := w.image("fetched")
 		w.says("create team/out team/** far:out/**")
@@ -136,9 +136,9 @@ func TestTheMirrorOfAProjectStaysInIt(t *testing.T) {
 		w.as = "ann"
 		w.fails("create hr/x hr/** team/far:", "may not")
 		w.fails("create x ** team/far:", "may not")
-		w.fails("create team/x team/** far:", "only an admin of ** pushes")
+		w.fails("create team/x team/** far:", "only an admin of ** can push")
 		for _, line := range []string{"status all", "run all", "verify all", "pause all", "remove all --yes"} {
-			w.fails(line, "none of yours")
+			w.fails(line, "not found in your projects")
 		}
 		out, _ := w.cli("status")
 		w.equal(out, "")
@@ -165,7 +165,7 @@ func TestTheMirrorOfAProjectStaysInIt(t *testing.T) {
 		w.do(`disable_subject {subject: "user:ann" disabled: true}`)
 		w.push("team/web:v1", "1")
 		w.arrive("out/web", "")
-		w.says("status team/out", "stopped", "its maker's rights have ended")
+		w.says("status team/out", "stopped", "its creator no longer has the required permissions")
 		w.do(`disable_subject {subject: "user:ann"}`)
 		w.arrive("out/web", "v1")
 	})

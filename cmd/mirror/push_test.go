@@ -428,7 +428,7 @@ func TestWhatCannotWorkIsRefusedWithItsCause(t *testing.T) {
 	inWorld(t, plain, func(w *world) {
 		w.says("create team/taken team/** far:")
 		for line, words := range map[string]string{
-			"team/taken team/** far:":                        "is there already",
+			"team/taken team/** far:":                        "already exists",
 			"x team/** far:":                                 "expected team/NAME",
 			"team/x team/** nowhere:":                        "nowhere",
 			"team/x team/** team/**":                         "exactly one",
@@ -443,8 +443,8 @@ func TestWhatCannotWorkIsRefusedWithItsCause(t *testing.T) {
 			"team/x team/** far: --overwrite yes":            "older, always or never",
 			"team/x team/** far: --bandwidth fast":           "with their unit",
 			"team/x team/** far: --requests NaN":             "requests a second",
-			"team/x far: team/** --delete":                   "never because a list lacks",
-			"team/x team/** far: --delete --no-events":       "never because a list lacks",
+			"team/x far: team/** --delete":                   "replicated only from events",
+			"team/x team/** far: --delete --no-events":       "replicated only from events",
 			"hr/x hr/** team/far:":                           "serves only team/**",
 			"team/x team/** far: --bandwidth 1B --no-events": "at least 1 KiB",
 		} {

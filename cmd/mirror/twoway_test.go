@@ -276,6 +276,6 @@ func TestAMakerWhoIsLeftWithAProjectNoLongerPushesWithTheLoginOfTheCluster(t *te
 		w.push("team/app:v1", "1")
 		w.arrive("own/app", "v1")
 		w.arrive("team/app", "")
-		w.says("status team/out", "stopped", "only an admin of ** pushes")
+		w.says("status team/out", "stopped", "only an admin of ** can push")
 	})
 }

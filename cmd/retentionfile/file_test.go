@@ -86,7 +86,7 @@ func TestWhatIsEmptyOrUnclearIsRefusedWithItsLine(t *testing.T) {
 	}
 	refused(t, "rules:\n", "", "f:1")
 	refused(t, "approve_above: 5%\n", "", "no key rules")
-	refused(t, begun, "", "neither keeps nor deletes")
+	refused(t, begun, "", "neither a keep nor a delete action")
 	refused(t, strings.Replace(everyKey, "name: c", "name: b", 1), "", "twice")
 	refused(t, everyKey, "team", "no policy of Harbor")
 }

@@ -39,7 +39,7 @@ func guard(op string, err *error) {
 // the lock taken for good: whoever asks for it afterwards is refused, and does not wait for ever.
 func (s *Store) write(op string, do func() error) (err error) {
 	if broken := s.broken.Load(); broken != nil {
-		return &Error{Op: op, Err: fmt.Errorf("the store takes nothing since a write failed: %w", *broken)}
+		return &Error{Op: op, Err: fmt.Errorf("the metadata store rejects writes since a write failed: %w", *broken)}
 	}
 	panicked := true
 	defer func() {

@@ -57,7 +57,7 @@ func (r Rights) Apply(c *metav1.ApplyPolicy) (*metav1.Policy, error) {
 
 func checkSize(p *metav1.Policy) error {
 	if n := proto.Size(p); n > MaxPolicy {
-		return fmt.Errorf("the rules take %d bytes, at most %d are accepted: join rules with groups and patterns", n, MaxPolicy)
+		return fmt.Errorf("the rules have %d bytes, at most %d are accepted: combine rules with groups and patterns", n, MaxPolicy)
 	}
 	return cmp.Or(
 		checkProjects("rules", p.GetRules(), maxGranting, func(r *metav1.Rule) int { return len(r.GetTags()) }),
@@ -73,7 +73,7 @@ func checkProjects[T interface{ GetRepositories() []string }](what string, entri
 		}
 		for _, name := range projects(e.GetRepositories()) {
 			if patterns[name] += tagPatterns(e); patterns[name] > most {
-				return fmt.Errorf("the %s of %.80q have more than %d patterns of repositories and tags, which is the most: join patterns with *", what, name, most)
+				return fmt.Errorf("the %s of %.80q exceed the limit of %d repository and tag patterns: combine patterns with *", what, name, most)
 			}
 		}
 	}
@@ -113,7 +113,7 @@ func (e editor) gather() error {
 			e.mine[project(p)] = append(e.mine[project(p)], p)
 		}
 		if len(e.mine[project(p)]) > maxAdministered {
-			return fmt.Errorf("%s is admin by more than %d patterns in the project %s, which is the most: have them joined", e.subject, maxAdministered, project(p))
+			return fmt.Errorf("%s is an admin through more than %d patterns in the project %s, which exceeds the limit: combine them", e.subject, maxAdministered, project(p))
 		}
 	}
 	for _, p := range e.limit.GetRepositories() {
@@ -149,7 +149,7 @@ func (e editor) demand(section, name string, patterns []string) error {
 	if len(lacking) == 0 {
 		return nil
 	}
-	return &DeniedError{Rule: name, Message: fmt.Sprintf("%s: %q: %s may not change it: that takes an admin of %s", section, name, e.subject, some(lacking))}
+	return &DeniedError{Rule: name, Message: fmt.Sprintf("%s: %q: %s may not change it: that requires an admin of %s", section, name, e.subject, some(lacking))}
 }
 
 // replace puts the given entries in the place of those that the caller administers.
@@ -229,7 +229,7 @@ func (e editor) matchSomebody() error {
 			return !isGroup || groups[name] == nil || len(groups[name].GetMembers()) > 0
 		})
 		if !somebody && old[rule.GetName()] == nil {
-			return &InvalidError{SectionRules, rule.GetName(), -1, errors.New("who: the rule matches nobody, for its groups are empty")}
+			return &InvalidError{SectionRules, rule.GetName(), -1, errors.New("who: the rule matches nobody, because its groups are empty")}
 		}
 	}
 	return nil

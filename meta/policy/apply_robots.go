@@ -49,7 +49,7 @@ func (e editor) robots() error {
 			return err
 		}
 		if !robots[name].GetRetired() {
-			return &InvalidError{SectionRobots, name, -1, errors.New("only a robot that is there and no longer named can be removed")}
+			return &InvalidError{SectionRobots, name, -1, errors.New("a robot can be deleted only if it exists and no rule refers to it")}
 		}
 		delete(robots, name)
 	}
@@ -78,7 +78,7 @@ func checkReach(r *Rules) error {
 		}
 	}
 	if total > maxReach {
-		return fmt.Errorf("counted for each robot, the rules have %d patterns, at most %d are accepted: join patterns with *", total, maxReach)
+		return fmt.Errorf("counted for each robot, the rules have %d patterns, at most %d are accepted: combine patterns with *", total, maxReach)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (e editor) namedRobots(after *Rules) (map[string]*metav1.Robot, error) {
 			continue
 		}
 		if listed {
-			return nil, &InvalidError{SectionRobots, name, -1, errors.New("it is not listed, but a rule, group or protection names it")}
+			return nil, &InvalidError{SectionRobots, name, -1, errors.New("it is not listed, but a rule, group or protection refers to it")}
 		}
 		robots[name] = e.active(name, robots[name])
 	}

@@ -66,7 +66,7 @@ func checkSection[T entry](section string, entries []T, check func(T) error) (fa
 	for i, e := range entries {
 		err := cmp.Or(checkName(e.GetName()), check(e))
 		if err == nil && seen[e.GetName()] {
-			err = errors.New("the name is there twice")
+			err = errors.New("the name is used twice")
 		}
 		seen[e.GetName()] = true
 		if err != nil {
@@ -78,7 +78,7 @@ func checkSection[T entry](section string, entries []T, check func(T) error) (fa
 
 func checkRule(r *metav1.Rule) error {
 	if r.GetName() == InitialName && !proto.Equal(r, Initial().GetRules()[0]) {
-		return errors.New("the name belongs to the rule that a cluster begins with, which can only be ended: choose another")
+		return errors.New("the name is reserved for the rule that a new cluster starts with: choose another")
 	}
 	if len(r.GetWho()) == 0 || slices.Contains(r.GetWho(), Nobody) {
 		return errors.New("who: the rule matches nobody; name somebody, or remove the rule")
@@ -92,7 +92,7 @@ func checkRule(r *metav1.Rule) error {
 	case len(r.GetTags()) == 0:
 		return nil
 	case !RoleHas(r.GetRole(), Push) || RoleHas(r.GetRole(), Administer):
-		return fmt.Errorf("tags: they limit what a developer or maintainer pushes and deletes, and would not limit the role %s", r.GetRole())
+		return fmt.Errorf("tags: applies only to pushes and deletions by a developer or maintainer, not to the role %s", r.GetRole())
 	}
 	return patterns("tags", r.GetTags(), CheckTagPattern)
 }
@@ -180,7 +180,7 @@ func checkWho(who string) error {
 	case strings.HasPrefix(who, KindUser), strings.HasPrefix(who, KindRobot):
 		return CheckSubject(who)
 	case who == Nobody:
-		return errors.New("nobody stands alone")
+		return errors.New("nobody cannot be combined with other subjects")
 	}
 	return fmt.Errorf("got %.80q, expected user:NAME, robot:NAME, group:NAME, everybody or anonymous", who)
 }

@@ -47,7 +47,7 @@ func CheckPattern(pattern string) error {
 // CheckTagPattern refuses a pattern that no tag can match. * stands for any characters.
 func CheckTagPattern(pattern string) error {
 	if len(pattern) > maxName {
-		return errors.New("a pattern of tags is longer than any tag")
+		return errors.New("a tag pattern is longer than any tag")
 	}
 	if !tagName.MatchString(strings.ReplaceAll(pattern, "*", "x")) {
 		return fmt.Errorf("pattern %q matches nothing: a tag has up to 128 letters, digits, . _ and -, and * is the only wildcard", pattern)

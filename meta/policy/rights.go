@@ -149,7 +149,7 @@ func (r Rights) Judge(a Access, tag string) error {
 	}
 	who := r.subject
 	if who == Passerby {
-		who, why = "a visitor", "in a registry without logins that takes the socket of a node"
+		who, why = "a visitor", "in a registry without authentication, this requires the admin socket of a node"
 	}
 	what := cmp.Or(a.Repository, "any repository")
 	if tag != "" {

@@ -33,7 +33,7 @@ func Replace(now, given *metav1.RetentionPolicy, rights policy.Rights) (*metav1.
 	next, most := &metav1.RetentionPolicy{Schedule: given.GetSchedule(), ApproveAbove: given.GetApproveAbove()}, MaxPolicy
 	if !rights.Allows(policy.Administer, policy.Everything) {
 		if next.Schedule != "" && next.Schedule != now.GetSchedule() || next.ApproveAbove != 0 && ApproveAbove(next) != ApproveAbove(now) {
-			return nil, &policy.DeniedError{Message: "all projects share one schedule and its limit, and only an admin of ** changes them"}
+			return nil, &policy.DeniedError{Message: "all projects share one schedule and its limit, and only an admin of ** can change them"}
 		}
 		next.Schedule, next.ApproveAbove, most = now.GetSchedule(), now.GetApproveAbove(), maxDelegated
 	}
@@ -90,9 +90,9 @@ func Check(r *metav1.RetentionRule) error {
 	case slices.Min(numbers) < 0:
 		return errors.New("a number or an age is negative")
 	case r.GetKeepAlways() && r.DeleteAfter != nil:
-		return errors.New("it both keeps always and deletes")
+		return errors.New("it has both keep: always and a delete action")
 	case !r.GetKeepAlways() && r.DeleteAfter == nil && r.DeleteReplaced == nil && slices.Max(numbers) == 0:
-		return errors.New("it neither keeps nor deletes")
+		return errors.New("it has neither a keep nor a delete action")
 	}
 	var err error
 	for _, p := range repositories {
