@@ -26,8 +26,8 @@ type figure struct {
 
 func figures(f NodeFigures, now time.Time) []figure {
 	list := []figure{
-		{"pontoon_raft_leader", "1 on the node that leads.", truth(f.Leader), prometheus.GaugeValue},
-		{"pontoon_raft_leader_known", "1 while the node knows who leads.", truth(f.LeaderKnown), prometheus.GaugeValue},
+		{"pontoon_raft_leader", "1 on the leader.", truth(f.Leader), prometheus.GaugeValue},
+		{"pontoon_raft_leader_known", "1 while the node knows the current leader.", truth(f.LeaderKnown), prometheus.GaugeValue},
 		{"pontoon_raft_term", "Raft term.", float64(f.Term), prometheus.GaugeValue},
 		{"pontoon_raft_applied_index", "Log index that this node's state has reached.", float64(f.Applied), prometheus.GaugeValue},
 		{"pontoon_raft_commit_index", "Log index that this node knows to be committed.", float64(f.Committed), prometheus.GaugeValue},
@@ -35,14 +35,14 @@ func figures(f NodeFigures, now time.Time) []figure {
 		{"pontoon_raft_voters", "Voters in the cluster.", float64(f.Voters), prometheus.GaugeValue},
 		{"pontoon_failure_tolerance", "Voters that may still fail before writes stop.", float64(f.FailureTolerance), prometheus.GaugeValue},
 		{"pontoon_queue_bytes", "Bytes of commands that wait on this node for the leader's log.", float64(f.QueueBytes), prometheus.GaugeValue},
-		{"pontoon_leader_silence_seconds", "Longest silence between two heartbeats of a leader in the last minute or two; 0 on who led all the while.",
+		{"pontoon_leader_silence_seconds", "Longest gap between two leader heartbeats in the last minute or two; 0 on a node that was the leader throughout.",
 			f.LeaderSilence.Seconds(), prometheus.GaugeValue},
-		{"pontoon_state_panics_total", "Commands that panicked in this node's state and were refused: each is a defect (M2).", float64(f.Panics), prometheus.CounterValue},
+		{"pontoon_state_panics_total", "Commands that caused a panic in this node's state machine and were rejected. Each one is a bug.", float64(f.Panics), prometheus.CounterValue},
 		{"pontoon_disk_size_bytes", "Size of the file system of the data directory; 0 if it is not known.", float64(f.DiskSize), prometheus.GaugeValue},
 		{"pontoon_disk_free_bytes", "Bytes free under the data directory.", float64(f.DiskFree), prometheus.GaugeValue},
 		{"pontoon_disk_wanted_bytes", "Bytes that must be free (cluster.disk.minfree).", float64(f.DiskWanted), prometheus.GaugeValue},
-		{"pontoon_disk_ballast_bytes", "Bytes of the ballast; 0 when it was given back.", float64(f.Ballast), prometheus.GaugeValue},
-		{"pontoon_disk_level", "0: room; 1: low, the node does not lead and is not ready; 2: full, it keeps out of Raft.", float64(f.DiskLevel), prometheus.GaugeValue},
+		{"pontoon_disk_ballast_bytes", "Size of the ballast file in bytes; 0 after it was released.", float64(f.Ballast), prometheus.GaugeValue},
+		{"pontoon_disk_level", "0: enough space; 1: low, the node does not lead and is not ready; 2: full, it does not take part in Raft.", float64(f.DiskLevel), prometheus.GaugeValue},
 	}
 	for name, expires := range map[string]time.Time{"cluster": f.ClusterCertificate, "public": f.PublicCertificate} {
 		if !expires.IsZero() {
@@ -128,7 +128,7 @@ func (c *projectCollector) Collect(ch chan<- prometheus.Metric) {
 // WatchTasks makes every scrape ask source for the tasks that have a schedule, and whether each is due. Call it once.
 func (m *Metrics) WatchTasks(source func() map[string]bool) error {
 	return m.registry.Register(&taskCollector{source: source, desc: prometheus.NewDesc("pontoon_task_due",
-		"1 from when its schedule asks for a task (backup, gc, retention) until that has ended; absent without a schedule.", []string{"task"}, nil)})
+		"1 from the scheduled time of a task (backup, gc, retention) until the task has finished; absent without a schedule.", []string{"task"}, nil)})
 }
 
 type taskCollector struct {

@@ -218,7 +218,7 @@ func (c Config) validateMetricsPath() error {
 		return nil
 	}
 	if !strings.HasPrefix(p, "/") || path.Clean(p) != p || strings.ContainsAny(p, "{}%? ") || ownPath(p) {
-		return fmt.Errorf("http.debug.prometheus.path %q: expected a path such as %s, where nothing else is", p, metricsPath)
+		return fmt.Errorf("http.debug.prometheus.path %q: expected an unused path such as %s", p, metricsPath)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (s *Server) drain(base context.Context, front *http.Server, door *arrivals,
 	if !errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("close registry listener: %w", err)
 	} else {
-		s.cfg.Log.Warn("requests cut at the end of http.draintimeout", "requests", s.requests.count())
+		s.cfg.Log.Warn("requests were cancelled at the end of http.draintimeout", "requests", s.requests.count())
 		err = nil
 	}
 	cut(ErrDraining)
@@ -49,7 +49,7 @@ func (s *Server) drain(base context.Context, front *http.Server, door *arrivals,
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(base), cutGrace)
 	defer cancel()
 	if !s.requests.wait(ctx) {
-		err = errors.Join(err, fmt.Errorf("%d requests did not end within %v of being cut", s.requests.count(), cutGrace))
+		err = errors.Join(err, fmt.Errorf("%d requests did not end within %v of being cancelled", s.requests.count(), cutGrace))
 	}
 	return err
 }

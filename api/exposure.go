@@ -26,11 +26,11 @@ func (e Exposure) Check() error {
 	var errs []error
 	if !e.TLS && !e.TLSNone {
 		errs = append(errs, fmt.Errorf("http.addr %s can be reached from other machines, so passwords and layers would cross the network "+
-			"unencrypted: set http.tls.certificate and http.tls.key, or say `http.tls: none` if something in front of it speaks TLS", e.Addr))
+			"unencrypted: set http.tls.certificate and http.tls.key, or set `http.tls: none` if a proxy in front of it terminates TLS", e.Addr))
 	}
 	if !e.Login && !e.LoginNone {
 		errs = append(errs, fmt.Errorf("http.addr %s can be reached from other machines, so anybody there could push and delete: "+
-			"set auth.htpasswd.realm and auth.htpasswd.path, or say `auth: none` if that is meant "+
+			"set auth.htpasswd.realm and auth.htpasswd.path, or set `auth: none` if that is intended "+
 			"(as variables: REGISTRY_AUTH_HTPASSWD_PATH=FILE, made with `htpasswd -Bc FILE USER`, or REGISTRY_AUTH=none)", e.Addr))
 	}
 	return errors.Join(errs...)

@@ -228,7 +228,7 @@ func (c *check) call(ctx context.Context) error {
 	case err := <-answer: // both at once: the check's own words say more
 		return err
 	case <-time.After(10 * time.Millisecond): // it may be about to say them
-		return fmt.Errorf("no answer within %v", c.Timeout)
+		return fmt.Errorf("no response within %v", c.Timeout)
 	}
 }
 

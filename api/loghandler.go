@@ -46,7 +46,7 @@ func (q *LogQueue) logger(write func(io.Writer) slog.Handler, plain *plainLines,
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.tell = func(lines, errs uint64) {
-		log.Warn("lines were dropped: the log did not take them in time", "lines", lines, "errors", errs)
+		log.Warn("log lines were dropped: the output was not read in time", "lines", lines, "errors", errs)
 	}
 	return log
 }
@@ -103,7 +103,7 @@ func (m *Metrics) WatchLog(log *slog.Logger) error {
 	}
 	for rank, level := range [logRanks]string{"debug", "info", "warn", "error"} {
 		if err := m.registry.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "pontoon_log_dropped_total", Help: "Lines that are missing in the log, because nobody took them in time, by level.",
+			Name: "pontoon_log_dropped_total", Help: "Log lines that were dropped because the output was not read in time, by level.",
 			ConstLabels: prometheus.Labels{"level": level},
 		}, func() float64 { return float64(h.queue.droppedOf(rank)) })); err != nil {
 			return err

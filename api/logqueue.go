@@ -91,7 +91,7 @@ func (q *LogQueue) Send(ctx context.Context, line []byte) error {
 			return err
 		}
 	}
-	return errors.New("nobody takes what is written there")
+	return errors.New("the output is not being read")
 }
 
 func (q *LogQueue) add(rank int, text []byte) (int, error) {
@@ -154,7 +154,7 @@ func (q *LogQueue) Check() error {
 	case q.failed != nil:
 		return fmt.Errorf("the log cannot be written; lines that were dropped: %d: %w", lost, q.failed)
 	case stuck >= stuckAfter:
-		return fmt.Errorf("nobody has taken a line of the log for %v; lines that were dropped: %d", stuck.Round(time.Second), lost)
+		return fmt.Errorf("the log has not been read for %v; lines that were dropped: %d", stuck.Round(time.Second), lost)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ import (
 func (m *Metrics) WatchAccess(ledger meta.Ledger, failedInARow func() int) error {
 	m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "pontoon_logins_failed_in_a_row",
-		Help: "The longest run of failed logins of one name on this node. A good login ends a run, and so do 15 minutes without a failure.",
+		Help: "The highest number of consecutive failed logins for one name on this node. A successful login, or 15 minutes without a failure, resets the count.",
 	}, func() float64 { return float64(failedInARow()) }))
 	return m.registry.Register(&figureCollector{
 		figures: func(now time.Time) (list []figure) {
@@ -45,11 +45,11 @@ func secretFigures(secrets []*adminv1.Secret, now time.Time) (list []figure) {
 			continue
 		}
 		if robots++; robots == 1 {
-			list = append(list, figure{"pontoon_robot_secret_expiry_seconds", "Time until the first of the robots' secrets that expire soon does.",
+			list = append(list, figure{"pontoon_robot_secret_expiry_seconds", "Time until the next robot secret expires, among those that expire soon.",
 				s.GetExpires().AsTime().Sub(now).Seconds(), prometheus.GaugeValue})
 		}
 	}
 	return append(list,
-		figure{"pontoon_robot_secrets_expiring", "Secrets of robots that expire within 14 days; `pontoon robot list` names them.", float64(robots), prometheus.GaugeValue},
+		figure{"pontoon_robot_secrets_expiring", "Robot secrets that expire within 14 days; `pontoon robot list` shows them.", float64(robots), prometheus.GaugeValue},
 		figure{"pontoon_personal_tokens_expiring", "Personal tokens that expire within 14 days.", float64(len(secrets) - robots), prometheus.GaugeValue})
 }

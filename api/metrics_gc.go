@@ -29,15 +29,15 @@ func erased() []string { return []string{"condemned", "orphan"} }
 
 func (m *Metrics) registerCollection() {
 	c := &m.collection
-	c.cycles = m.counter("registry_gc_cycles_total", "Cycles of garbage collection that this node ended, by outcome.", "outcome")
-	c.keys = m.counter("registry_gc_deleted_keys_total", "Keys deleted from the store: condemned by the ledger, or orphans that it never knew.", "what")
+	c.cycles = m.counter("registry_gc_cycles_total", "Garbage collection cycles that this node finished, by outcome.", "outcome")
+	c.keys = m.counter("registry_gc_deleted_keys_total", "Keys deleted from the object store: condemned (marked for deletion), or orphans that are not in the metadata.", "what")
 	c.bytes = m.counter("registry_gc_deleted_bytes_total", "Bytes freed in the store.", "what")
-	c.condemned = m.counter("registry_gc_condemned_blobs_total", "Blobs that nothing needed.").WithLabelValues()
+	c.condemned = m.counter("registry_gc_condemned_blobs_total", "Blobs that were marked for deletion because nothing references them.").WithLabelValues()
 	c.untagged = m.counter("registry_gc_untagged_manifests_total", "Untagged manifests deleted (gc.untagged).").WithLabelValues()
-	c.aborted = m.counter("registry_gc_aborted_uploads_total", "Multipart uploads aborted that nobody goes on with.").WithLabelValues()
-	c.failed = m.counter("registry_gc_failed_keys_total", "Keys and uploads that the store did not let go.").WithLabelValues()
-	c.phase = m.gauge("registry_gc_phase", "What runs on this node: 0 nothing, 1 untagged, 2 mark, 3 sweep, 4 orphans.").WithLabelValues()
-	c.marked = m.gauge("registry_gc_last_marked_blobs", "Blobs that the last cycle which this node ended looked at.").WithLabelValues()
+	c.aborted = m.counter("registry_gc_aborted_uploads_total", "Abandoned multipart uploads that were aborted.").WithLabelValues()
+	c.failed = m.counter("registry_gc_failed_keys_total", "Keys and uploads that the object store failed to delete.").WithLabelValues()
+	c.phase = m.gauge("registry_gc_phase", "Garbage collection phase on this node: 0 none, 1 untagged, 2 mark, 3 sweep, 4 orphans.").WithLabelValues()
+	c.marked = m.gauge("registry_gc_last_marked_blobs", "Blobs checked by the last cycle that this node finished.").WithLabelValues()
 	for _, o := range cycleOutcomes() {
 		c.cycles.WithLabelValues(o)
 	}
@@ -97,23 +97,23 @@ func (m *Metrics) WatchCollection(source func() CollectionFigures) error {
 
 func collectionFigures(f CollectionFigures, now time.Time) []figure {
 	list := []figure{
-		{"registry_gc_bucket_findings", "Settings of the bucket that stand against the registry; see `pontoon gc status`.", float64(f.Findings), prometheus.GaugeValue},
-		{"registry_gc_bucket_findings_grave", "Of these: layers, uploads or backups that are needed may be lost.", float64(f.Grave), prometheus.GaugeValue},
+		{"registry_gc_bucket_findings", "Bucket settings that conflict with the registry; see `pontoon gc status`.", float64(f.Findings), prometheus.GaugeValue},
+		{"registry_gc_bucket_findings_grave", "Bucket settings that can cause the loss of layers, uploads or backups.", float64(f.Grave), prometheus.GaugeValue},
 	}
 	if f.Looked {
 		list = append(list,
-			figure{"registry_gc_mark_held", "1 while the store's owner mark is this cluster's; 0: nothing is deleted.", truth(f.MarkHeld), prometheus.GaugeValue},
-			figure{"registry_gc_swept_through_index", "Log index up to which condemned keys may be gone, by the owner mark.", float64(f.SweptThrough), prometheus.GaugeValue})
+			figure{"registry_gc_mark_held", "1 while this cluster holds the store's ownership marker. At 0, nothing is deleted.", truth(f.MarkHeld), prometheus.GaugeValue},
+			figure{"registry_gc_swept_through_index", "Log index up to which keys marked for deletion may have been deleted, according to the ownership marker.", float64(f.SweptThrough), prometheus.GaugeValue})
 	}
 	if f.Cycles {
 		k := f.Kept
 		list = append(list,
-			figure{"registry_gc_reclaimable_bytes", "Bytes that are condemned and wait to be deleted, as of the last cycle.", float64(k.GetBytes()), prometheus.GaugeValue},
-			figure{"registry_gc_kept_keys", "Keys that are condemned and wait to be deleted, as of the last cycle.", float64(k.GetKeys()), prometheus.GaugeValue},
-			figure{"registry_gc_kept_for_backup_keys", "Of these: a backup may need them.", float64(k.GetForBackup()), prometheus.GaugeValue},
-			figure{"registry_gc_kept_for_delay_keys", "Of these: gc.delay is not over.", float64(k.GetForDelay()), prometheus.GaugeValue},
-			figure{"registry_gc_kept_for_mark_keys", "Of these: the store is not this cluster's.", float64(k.GetForMark()), prometheus.GaugeValue},
-			figure{"registry_gc_kept_for_epoch_keys", "Of these: another cluster wrote them, and nobody said to forget its epoch.", float64(k.GetForEpoch()), prometheus.GaugeValue})
+			figure{"registry_gc_reclaimable_bytes", "Bytes that are marked for deletion and not deleted yet, as of the last cycle.", float64(k.GetBytes()), prometheus.GaugeValue},
+			figure{"registry_gc_kept_keys", "Keys that are marked for deletion and not deleted yet, as of the last cycle.", float64(k.GetKeys()), prometheus.GaugeValue},
+			figure{"registry_gc_kept_for_backup_keys", "Keys marked for deletion that a backup may still need.", float64(k.GetForBackup()), prometheus.GaugeValue},
+			figure{"registry_gc_kept_for_delay_keys", "Keys marked for deletion whose gc.delay has not passed.", float64(k.GetForDelay()), prometheus.GaugeValue},
+			figure{"registry_gc_kept_for_mark_keys", "Keys marked for deletion that are kept because this cluster does not own the store.", float64(k.GetForMark()), prometheus.GaugeValue},
+			figure{"registry_gc_kept_for_epoch_keys", "Keys marked for deletion that another cluster wrote, and whose epoch was not released for deletion.", float64(k.GetForEpoch()), prometheus.GaugeValue})
 	}
 	if !f.LastEnded.IsZero() {
 		list = append(list, figure{"registry_gc_last_cycle_age_seconds", "Seconds since the last cycle ended.", max(0, now.Sub(f.LastEnded).Seconds()), prometheus.GaugeValue})

@@ -37,18 +37,18 @@ func oneOf(list []string, v string) string {
 }
 
 func (m *Metrics) registerStorage() {
-	m.storage = m.histogram("registry_storage_action_seconds", "Time of calls to the store of layers.", slow(), "driver", "action")
-	m.storageTotal = m.counter("registry_storage_action_total", "Calls to the store of layers.", "action")
-	m.storageErrors = m.counter("pontoon_storage_errors_total", "Calls to the store of layers that failed.", "driver", "action")
-	m.storageBytes = m.counter("pontoon_storage_bytes_total", "Bytes moved to or from the store of layers.", "driver", "action")
+	m.storage = m.histogram("registry_storage_action_seconds", "Duration of calls to the object store.", slow(), "driver", "action")
+	m.storageTotal = m.counter("registry_storage_action_total", "Calls to the object store.", "action")
+	m.storageErrors = m.counter("pontoon_storage_errors_total", "Calls to the object store that failed.", "driver", "action")
+	m.storageBytes = m.counter("pontoon_storage_bytes_total", "Bytes transferred to or from the object store.", "driver", "action")
 	m.storageRefused = m.counter("pontoon_storage_refused_total",
-		"Calls that the store was not asked: its breaker is open, or too many are in flight (busy).", "driver", "why")
+		"Calls that were not sent to the object store, because the circuit breaker is open or too many are in flight (busy).", "driver", "why")
 	m.storageRepeated = m.counter("pontoon_storage_repeated_total",
-		"What was asked of the store again after it had failed: calls, and streams that broke (read).", "driver", "action")
-	m.storageOpen = m.gauge("pontoon_storage_breaker_open", "1 while the store does not answer and is left alone; layers answer 503.", "driver")
+		"Retries against the object store: failed calls, and interrupted streams (read).", "driver", "action")
+	m.storageOpen = m.gauge("pontoon_storage_breaker_open", "1 while the object store is unavailable and the circuit breaker is open; layer requests get 503.", "driver")
 	m.lostBlobs = m.counter("pontoon_blobs_lost_total", "Blobs that this node found missing or damaged in the store and marked lost.").WithLabelValues()
 	m.otherPulls = m.counter("registry_pulls_total",
-		"GETs of manifests and blobs, by result. Refused are unauthenticated, denied, not_found and refused; failed is error.", "what", "result")
+		"GETs of manifests and blobs, by result. unauthenticated, denied, not_found and refused are client errors; error is a registry failure.", "what", "result")
 	m.pulls = map[[2]string]prometheus.Counter{}
 	for _, what := range things() {
 		for _, result := range pullResults() {
@@ -56,8 +56,8 @@ func (m *Metrics) registerStorage() {
 		}
 	}
 	m.pushes = m.counter("pontoon_pushes_total", "Manifests and blobs committed.", "what")
-	m.overQuota = m.counter("pontoon_quota_refusals_total", "Requests of pushes that the quota of a project refused.").WithLabelValues()
-	m.layerBytes = m.counter("pontoon_blob_bytes_total", "Bytes of blobs that clients sent or took.", "direction")
+	m.overQuota = m.counter("pontoon_quota_refusals_total", "Push requests that a project's quota denied.").WithLabelValues()
+	m.layerBytes = m.counter("pontoon_blob_bytes_total", "Bytes of blobs that clients uploaded or downloaded.", "direction")
 }
 
 // ObserveStorage counts one call to a store: bytes are those that it moved, 0 where none do.
@@ -121,13 +121,13 @@ func (m *Metrics) Login(result string) {
 }
 
 func (m *Metrics) registerCluster() {
-	m.proposals = m.counter("pontoon_proposals_total", "Commands that this node proposed and that have their answer, by kind of refusal, ok without.", "result")
+	m.proposals = m.counter("pontoon_proposals_total", "Completed commands that this node proposed, by kind of error, or ok.", "result")
 	m.proposalSeconds = m.histogram("pontoon_proposal_seconds", "Time from proposing a command to its result on this node.", fast()).WithLabelValues()
 	m.entryCommands = m.histogram("pontoon_log_entry_commands", "Commands in one log entry, on the leader.", powers()).WithLabelValues()
 	m.readBatch = m.histogram("pontoon_read_index_batch_size", "Reads that shared one round of the read index.", powers()).WithLabelValues()
 	m.readSeconds = m.histogram("pontoon_read_index_seconds", "Time of one round of the read index.", fast()).WithLabelValues()
 	m.readErrors = m.counter("pontoon_read_index_errors_total", "Rounds of the read index that failed.").WithLabelValues()
-	m.diverged = m.counter("pontoon_state_diverged_total", "Comparisons that found voters whose states differ; odd: this node's own is the odd one (M9).", "odd")
+	m.diverged = m.counter("pontoon_state_diverged_total", "State comparisons that found voters with different states; odd means that this node differs from the majority.", "odd")
 	m.diverged.WithLabelValues("true")
 	m.diverged.WithLabelValues("false")
 	m.proposals.WithLabelValues("ok")

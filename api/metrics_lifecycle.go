@@ -25,11 +25,11 @@ func (m *Metrics) WatchLifecycle(ledger meta.Ledger) error {
 	}
 	return m.registry.Register(&lifecycleCollector{
 		ledger:  ledger,
-		usage:   desc("pontoon_quota_usage", "What a project with a quota has: used_bytes, held_bytes, tags. Only the 500 fullest projects.", "project", "resource"),
-		limit:   desc("pontoon_quota_limit", "What it may have; absent where there is no limit.", "project", "resource"),
+		usage:   desc("pontoon_quota_usage", "Usage of projects with a quota: used_bytes, held_bytes (trash) and tags. Only the 500 fullest projects.", "project", "resource"),
+		limit:   desc("pontoon_quota_limit", "Quota limits of those projects; absent where there is no limit.", "project", "resource"),
 		held:    desc("pontoon_trash_held_bytes", "Bytes that only deleted or replaced images need, summed over all projects."),
-		freezes: desc("pontoon_freezes", "Freezes that have not ended; `pontoon freeze list` shows them."),
-		waiting: desc("pontoon_retention_waiting", "1 while scheduled retention waits for somebody to approve a plan."),
+		freezes: desc("pontoon_freezes", "Active freezes; `pontoon freeze list` shows them."),
+		waiting: desc("pontoon_retention_waiting", "1 while scheduled retention waits for the approval of a plan."),
 		lastRun: desc("pontoon_retention_last_run_timestamp_seconds", "When the last scheduled run ended, or the schedule was set; absent without one."),
 	})
 }

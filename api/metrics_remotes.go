@@ -19,9 +19,9 @@ type RemoteFigures = struct {
 func (m *Metrics) WatchRemotes(ledger meta.Ledger, source func() RemoteFigures) error {
 	figures := func(f RemoteFigures, paused bool) []figure {
 		return []figure{
-			{"pontoon_remotes_locked", "Remotes whose password is sealed with a secret that this node does not have.", float64(f.Locked), prometheus.GaugeValue},
-			{"pontoon_remote_logins_total", "Logins of this node that the token servers of other registries have answered.", float64(f.Logins), prometheus.CounterValue},
-			{"pontoon_remote_withheld_total", "Requests that this node did not send to other registries, since the budget was used up.", float64(f.Refused), prometheus.CounterValue},
+			{"pontoon_remotes_locked", "Remotes whose password is encrypted with a secret that this node does not have.", float64(f.Locked), prometheus.GaugeValue},
+			{"pontoon_remote_logins_total", "Token requests of this node that other registries responded to.", float64(f.Logins), prometheus.CounterValue},
+			{"pontoon_remote_withheld_total", "Requests that this node did not send to other registries because the rate limit was reached.", float64(f.Refused), prometheus.CounterValue},
 			{"pontoon_restore_paused", "1 from a restore until the cluster is resumed.", truth(paused), prometheus.GaugeValue},
 		}
 	}

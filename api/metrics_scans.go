@@ -16,8 +16,8 @@ type ScannerFigure = struct {
 
 // ScanCounter answers the function that counts a scan. Call it once.
 func (m *Metrics) ScanCounter() func(scanner, outcome string, took time.Duration) {
-	scans := m.counter("pontoon_scans_total", "Scans that this node has had done as the leader, by how they ended: done, failed or unscannable.", "scanner", "outcome")
-	seconds := m.histogram("pontoon_scan_duration_seconds", "How long scans that were done took, with their time in the scanner's own queue.",
+	scans := m.counter("pontoon_scans_total", "Scans that this node ran as the leader, by result: done, failed or unscannable.", "scanner", "outcome")
+	seconds := m.histogram("pontoon_scan_duration_seconds", "Duration of completed scans, including the time in the scanner's own queue.",
 		[]float64{1, 2, 5, 10, 30, 60, 120, 300, 900, 3600}, "scanner")
 	return func(scanner, outcome string, took time.Duration) {
 		if scans.WithLabelValues(scanner, outcome).Inc(); outcome == "done" {
@@ -31,8 +31,8 @@ func (m *Metrics) WatchScanners(source func() []ScannerFigure) error {
 	by := []string{"scanner"}
 	return m.registry.Register(&scannerCollector{
 		source:  source,
-		up:      prometheus.NewDesc("pontoon_scanner_up", "On the leader: 1 if the scanner answers.", by, nil),
-		age:     prometheus.NewDesc("pontoon_scanner_database_age_seconds", "On the leader: age of the scanner's database, if it says.", by, nil),
+		up:      prometheus.NewDesc("pontoon_scanner_up", "On the leader: 1 if the scanner is available.", by, nil),
+		age:     prometheus.NewDesc("pontoon_scanner_database_age_seconds", "On the leader: age of the scanner's database, if the scanner reports it.", by, nil),
 		waiting: prometheus.NewDesc("pontoon_scan_waiting", "On the leader: images in the queue for the scanner.", by, nil),
 	})
 }

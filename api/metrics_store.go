@@ -17,8 +17,8 @@ type StoreFigures struct {
 func (m *Metrics) WatchStore(source func() StoreFigures) error {
 	figures := func(f StoreFigures) []figure {
 		return []figure{
-			{"pontoon_storage_refusing", "1 while the store answers and refuses to take or to give layers; `pontoon status` says why.", truth(f.Refusing), prometheus.GaugeValue},
-			{"pontoon_storage_other", "1 while this node has another store than the one that the cluster's layers are in.", truth(f.Other), prometheus.GaugeValue},
+			{"pontoon_storage_refusing", "1 while the object store responds but rejects reads or writes of layers; `pontoon status` shows why.", truth(f.Refusing), prometheus.GaugeValue},
+			{"pontoon_storage_other", "1 while this node is configured with a different store than the one that holds the cluster's layers.", truth(f.Other), prometheus.GaugeValue},
 		}
 	}
 	return m.registry.Register(&figureCollector{

@@ -28,11 +28,11 @@ func (m *Metrics) WatchCensus(source func() *CensusFigures) error {
 	return m.registry.Register(&censusCollector{
 		source:    source,
 		images:    desc("pontoon_verdict_images", "tagged images that are signed, unsigned, unverified, untrusted, expired, revoked or pending.", "signatures"),
-		findings:  desc("pontoon_verdict_vulnerable_images", "tagged images by the highest severity of their findings.", "severity"),
-		platforms: desc("pontoon_verdict_platforms", "platforms of tagged images that a scanner is for: scanned, unscannable or unscanned.", "scan"),
-		ruled:     desc("pontoon_verdict_ruled_tags", "tags that a requirement or a gate is about."),
-		unmet:     desc("pontoon_verdict_failing_tags", "tags whose image does not meet a rule of this kind now: require or gate.", "kind"),
-		unwatched: desc("pontoon_verdict_unwatched_gates", "gates with repositories that no scanner is for."),
+		findings:  desc("pontoon_verdict_vulnerable_images", "tagged images by the highest severity of their vulnerabilities.", "severity"),
+		platforms: desc("pontoon_verdict_platforms", "platforms of tagged images that have a scanner: scanned, unscannable or unscanned.", "scan"),
+		ruled:     desc("pontoon_verdict_ruled_tags", "tags that a signature or vulnerability policy applies to."),
+		unmet:     desc("pontoon_verdict_failing_tags", "tags whose image violates a rule, by kind: require (signatures) or gate (vulnerabilities).", "kind"),
+		unwatched: desc("pontoon_verdict_unwatched_gates", "vulnerability policies that apply to repositories without a scanner."),
 		old:       desc("pontoon_verdict_old_databases", "scanners whose database is older than their settings allow."),
 	})
 }
@@ -79,9 +79,9 @@ type ExaminerFigures = struct {
 func (m *Metrics) WatchExaminer(source func() ExaminerFigures) error {
 	figures := func(f ExaminerFigures) []figure {
 		return []figure{
-			{"pontoon_examinations_total", "Images whose signatures this node has examined as the leader.", float64(f.Examined), prometheus.CounterValue},
-			{"pontoon_examination_failures_total", "Tries of this node to read signatures that have failed.", float64(f.Failed), prometheus.CounterValue},
-			{"pontoon_examinations_waiting", "On the leader: images whose signatures are to be examined.", float64(f.Waiting), prometheus.GaugeValue},
+			{"pontoon_examinations_total", "Images whose signatures this node has verified as the leader.", float64(f.Examined), prometheus.CounterValue},
+			{"pontoon_examination_failures_total", "Failed attempts of this node to read signatures.", float64(f.Failed), prometheus.CounterValue},
+			{"pontoon_examinations_waiting", "On the leader: images whose signatures are waiting for verification.", float64(f.Waiting), prometheus.GaugeValue},
 			{"pontoon_examinations_failing", "On the leader: images whose signatures cannot be read now.", float64(f.Failing), prometheus.GaugeValue},
 		}
 	}

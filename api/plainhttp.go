@@ -34,7 +34,7 @@ var plainMethods = []string{"GET ", "HEAD ", "POST ", "PUT ", "PATCH ", "DELETE 
 func plainAnswer(c TLSConfig) []byte {
 	text := "Client sent an HTTP request to an HTTPS server: use https://"
 	if c.CertFile == "" {
-		text += ", or say `http.tls: none` in the registry's configuration if something in front of it speaks TLS"
+		text += ", or set `http.tls: none` in the registry's configuration if a proxy in front of it terminates TLS"
 	}
 	type entry struct {
 		Code    string `json:"code"`

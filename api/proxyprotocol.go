@@ -32,7 +32,7 @@ func trustProxies(l net.Listener, trusted []netip.Prefix, timeout time.Duration,
 		stranger: newNotices(log, slog.LevelWarn, "a PROXY protocol header came from an address that http.proxyprotocol.trusted does not have; such connections are refused"),
 		garbled:  newNotices(log, slog.LevelWarn, "a PROXY protocol header cannot be used; such connections are closed"),
 		silent: newNotices(log, slog.LevelInfo, "no PROXY protocol header came from an address in http.proxyprotocol.trusted; "+
-			"it counts as the client, and who connects through it could send a header of their own"),
+			"it is treated as the client, and anyone who connects through it could send a forged header"),
 	}
 }
 

@@ -95,7 +95,7 @@ func (c TLSConfig) suites() ([]uint16, error) {
 		if slices.ContainsFunc(tls.InsecureCipherSuites(), byName) {
 			return nil, fmt.Errorf("http.tls.ciphersuites: %s is known to be insecure", name)
 		}
-		return nil, fmt.Errorf("http.tls.ciphersuites: %q is no suite that this release knows", name)
+		return nil, fmt.Errorf("http.tls.ciphersuites: %q is not a suite that this release supports", name)
 	}
 	return ids, nil
 }

@@ -294,7 +294,7 @@ func TestTLSConfigNamesFieldAndBound(t *testing.T) {
 		"old":       {func(c *TLSConfig) { c.MinVersion = "tls1.0" }, "http.tls.minimumtls tls1.0: refused"},
 		"unknown":   {func(c *TLSConfig) { c.MinVersion = "ssl3" }, "expected tls1.2 or tls1.3"},
 		"insecure":  {func(c *TLSConfig) { c.CipherSuites = []string{"TLS_RSA_WITH_RC4_128_SHA"} }, "TLS_RSA_WITH_RC4_128_SHA is known to be insecure"},
-		"no suite":  {func(c *TLSConfig) { c.CipherSuites = []string{"TLS_FOO"} }, "is no suite"},
+		"no suite":  {func(c *TLSConfig) { c.CipherSuites = []string{"TLS_FOO"} }, "is not a suite"},
 		"auth only": {func(c *TLSConfig) { c.ClientAuth = clientIfGiven }, "needs http.tls.clientcas"},
 		"bad auth":  {func(c *TLSConfig) { c.ClientAuth = "request-client-cert" }, "expected require-and-verify-client-cert"},
 		"interval":  {func(c *TLSConfig) { c.ReloadInterval = time.Millisecond }, "http.tls.reloadinterval: 1ms is not between 1s and 1h0m0s"},

@@ -64,11 +64,11 @@ func (m *Metrics) WatchWebhooks(source func() WebhookFigures) error {
 	figures := func(f WebhookFigures) []figure {
 		return []figure{
 			{"pontoon_webhook_lag_seconds", "On the leader: age of the oldest event that a webhook has yet to deliver.", f.Lag.Seconds(), prometheus.GaugeValue},
-			{"pontoon_webhook_set_aside", "On the leader: events that webhooks have set aside.", float64(f.SetAside), prometheus.GaugeValue},
+			{"pontoon_webhook_set_aside", "On the leader: dead-lettered webhook events.", float64(f.SetAside), prometheus.GaugeValue},
 			{"pontoon_webhook_halted", "On the leader: webhooks that are stopped or paused.", float64(f.Halted), prometheus.GaugeValue},
-			{"pontoon_webhook_delivered_total", "Requests of this node that a receiver took.", float64(f.Delivered), prometheus.CounterValue},
-			{"pontoon_webhook_failures_total", "Requests of this node that a receiver did not take.", float64(f.Failed), prometheus.CounterValue},
-			{"pontoon_webhook_pulls_dropped_total", "Pulls from this node that a webhook asked for and did not get.", float64(f.Dropped), prometheus.CounterValue},
+			{"pontoon_webhook_delivered_total", "Webhook requests of this node that a receiver accepted.", float64(f.Delivered), prometheus.CounterValue},
+			{"pontoon_webhook_failures_total", "Webhook requests of this node that failed.", float64(f.Failed), prometheus.CounterValue},
+			{"pontoon_webhook_pulls_dropped_total", "Pull events of this node that a webhook subscribes to and that were not delivered.", float64(f.Dropped), prometheus.CounterValue},
 		}
 	}
 	return m.registry.Register(&figureCollector{

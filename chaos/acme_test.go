@@ -92,7 +92,7 @@ func (s *acmeSite) shown(former *x509.Certificate, hosts ...*siteHost) (leaf *x5
 func orderByACME(plain *site, p *taskPage) {
 	plain.found()
 	first := plain.hosts[0]
-	first.says(p.command(2), "orders no certificates")
+	first.says(p.command(2), "does not request certificates")
 	s := withPebble(plain, 90*24*time.Hour)
 	leader, others := s.leader()
 	for _, h := range append(others, leader) {

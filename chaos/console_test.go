@@ -169,7 +169,7 @@ func (s *showroom) logsInByOIDC(u *consoleUser) {
 		u.follow("corp")
 	}
 	as("guests")
-	u.sees("does not let its owner in")
+	u.sees("does not admit its owner")
 	u.judge("login-oidc-refused")
 	u.expects(http.StatusUnauthorized, http.StatusForbidden)
 	as("staff")

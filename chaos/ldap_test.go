@@ -81,7 +81,7 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 		cause string
 		begin func()
 	}{
-		{"no answer within", func() { directory.Signal(syscall.SIGSTOP) }},
+		{"no response within", func() { directory.Signal(syscall.SIGSTOP) }},
 		{"connection refused", directory.Kill},
 		{"nothing in " + slapd.People, func() { directory.Serve("") }},
 	} {

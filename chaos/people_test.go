@@ -57,7 +57,7 @@ func TestThePageAboutPeopleIsExecuted(t *testing.T) {
 	must(t, as(command+" "+m.quoted("--port", "8250", port)+" 2>&1 | grep "+port+"%2Fcallback", "1", true, "staff"))
 	refused(pushLine(t, n.addr)+"-new", "DENIED")
 
-	m.explains(as(command, "1", true, "guests"), "does not let its owner in")
+	m.explains(as(command, "1", true, "guests"), "does not admit its owner")
 	m.explains(as(command, "1", false, "staff"), "has no verified e-mail address")
 	m.explains(as(command, "2", true, "staff"), "belongs to another user")
 	m.must(m.quoted("pontoon user delete"))

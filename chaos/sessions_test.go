@@ -115,7 +115,7 @@ auth:
 	}
 	robot := first.issue("ci", "robot", "create", "ci", "--role", "viewer", "--repositories", "team/**")
 	m.explains(stranger.shows(first.url()+"/ui/login", loginForm(robot), "Log out"), "the console is for people")
-	m.explains(stranger.shows(first.url()+callback+"?state=a&code=b", nil, "Log out"), "was not begun in this browser")
+	m.explains(stranger.shows(first.url()+callback+"?state=a&code=b", nil, "Log out"), "was started in another browser")
 
 	cookie := http.Header{"Cookie": {ann.session().String()}}
 	_, err = at(first.url()).want(t.Context(), http.StatusUnauthorized, http.MethodGet, s.byTag(), cookie, nil)

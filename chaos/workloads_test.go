@@ -153,10 +153,10 @@ func (p pipeline) outages(t *testing.T) {
 		t.Fatalf("the issuer was not asked: %v", err)
 	}
 	for _, name := range []string{"lies", "dies"} {
-		p.explains(node.takes(t, s.token(name)), "cannot be asked now")
+		p.explains(node.takes(t, s.token(name)), "is unavailable")
 		must(t, node.takes(t, s.token("github")))
 	}
-	p.explains(<-waited, "cannot be asked now")
+	p.explains(<-waited, "is unavailable")
 	p.must(p.quoted("pontoon status")+" 2>&1 || true", "lies", "names the issuer")
 
 	began, before, forged := time.Now(), s.fetches.Load(), s.forged("github")

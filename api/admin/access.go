@@ -47,14 +47,14 @@ func (a *access) ApplyPolicy(ctx context.Context, req *adminv1.ApplyPolicyReques
 	change, err := a.edit(ctx, edit{revision: req.Revision, dryRun: req.GetDryRun(), warn: true, command: func(v sight) (*metav1.ApplyPolicy, error) {
 		whole = v.rights.Allows(policy.Administer, policy.Everything)
 		if len(req.GetSections()) == 0 && !req.GetEndInitial() {
-			return nil, invalid(metav1.Noun_NOUN_POLICY, "sections: got none, expected those of the policy that count: groups, rules, protect, robots")
+			return nil, invalid(metav1.Noun_NOUN_POLICY, "sections: got none, expected the sections to apply: groups, rules, protect, robots")
 		}
 		given := v.window().restorePolicy(req.GetPolicy(), v.rules().Policy())
 		return &metav1.ApplyPolicy{Policy: given, Sections: req.GetSections(), EndInitial: req.GetEndInitial()}, nil
 	}})
 	if err == nil && whole && req.GetPartial() {
-		change.Warnings = append(change.Warnings, "the file was printed by somebody who sees only a part of the rules, and you administer all: "+
-			"whatever it lacks is removed. Start from your own `pontoon access show`")
+		change.Warnings = append(change.Warnings, "the file was exported by a user who sees only a part of the rules, and you administer all of them: "+
+			"entries that it lacks are removed. Start from your own `pontoon access show`")
 	}
 	return &adminv1.ApplyPolicyResponse{Change: change}, err
 }
@@ -106,7 +106,7 @@ func (a *access) prepare(ctx context.Context, fn func(sight) error) error {
 		}
 		if needed := meta.NeededVersion(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{}}); system.GetVersion() < needed {
 			return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_POLICY, "rules, robots and tokens need command version %d, the cluster has %d: "+
-				"run this release on all nodes, then `pontoon cluster finalize`; after that no node can go back", needed, system.GetVersion())
+				"upgrade all nodes, then run `pontoon cluster finalize`; after that, a rollback is not possible", needed, system.GetVersion())
 		}
 		return fn(v)
 	})
@@ -162,7 +162,7 @@ func (a *access) ListRevisions(ctx context.Context, req *adminv1.ListRevisionsRe
 	}
 	from, err := strconv.ParseUint(cmp.Or(req.GetPageToken(), "0"), 10, 64)
 	if err != nil {
-		return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: expected one that a page answered")
+		return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: expected a token from a previous page")
 	}
 	out := &adminv1.ListRevisionsResponse{}
 	err = look(ctx, a.ledger, "", func(v sight) error {

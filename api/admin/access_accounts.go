@@ -75,7 +75,7 @@ func (a accounts) obstacle(subject string) string {
 	case a.stranger(subject):
 		return a.notHere()
 	case strings.HasPrefix(subject, policy.KindRobot) && len(a.live(subject)) == 0 && len(a.rules.Robot(subject).GetTrust()) == 0:
-		return "has no secret that works"
+		return "has no valid secret"
 	}
 	return ""
 }

@@ -30,7 +30,7 @@ type target struct {
 
 func (t target) check() error {
 	if strings.Contains(t.String(), "*") {
-		return invalid(metav1.Noun_NOUN_POLICY, "got %.80q, expected one repository or tag: this takes no patterns (`pontoon access show` has the rules)", t)
+		return invalid(metav1.Noun_NOUN_POLICY, "got %.80q, expected one repository or tag, not a pattern (`pontoon access show` lists the rules)", t)
 	}
 	if t.tag == "" {
 		return meta.ParseRepository(t.repository)
@@ -92,7 +92,7 @@ func (t target) notes(v sight, people accounts, rights policy.Rights) (out []str
 		if foreign {
 			from = []string{"listed addresses"}
 		}
-		out = append(out, "may come only from "+some(from))
+		out = append(out, "may connect only from "+some(from))
 	}
 	for _, verb := range []policy.Verb{policy.Push, policy.Delete} {
 		if _, all := rights.Grant(policy.Access{Repository: t.repository, Verb: verb}, policy.AllTags); all || t.tag != "" {
@@ -131,7 +131,7 @@ func (v sight) supposed(people accounts, who string) policy.Identity {
 func (v sight) asked(people accounts, req *adminv1.CheckAccessRequest) (id policy.Identity, err error) {
 	switch who := cmp.Or(req.GetSubject(), v.id.Subject); {
 	case who == "":
-		return id, invalid(metav1.Noun_NOUN_POLICY, "subject: is missing: no rule limits the socket, so say whom you mean (--as user:NAME)")
+		return id, invalid(metav1.Noun_NOUN_POLICY, "subject: is required on the admin socket, where no rule applies: use --as user:NAME")
 	case who == v.id.Subject:
 		id = v.id
 	case who == policy.Anonymous, who == policy.Everybody, strings.HasPrefix(who, policy.KindGroup) && checkName("group", who) == nil:
@@ -222,7 +222,7 @@ func (a *access) ListGrants(ctx context.Context, req *adminv1.ListGrantsRequest)
 	return out, a.survey(ctx, t.repository, func(v sight, people accounts) error {
 		out.Protections, out.Warnings = mapped(ownerless(v.rules().Protections(t.repository, t.tag)), v.window().showProtection), people.warnings()
 		if _, err := v.Repository(t.repository); meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-			out.Warnings = append(out.Warnings, "repository "+t.repository+" does not exist: these rights would hold for one of exactly this name")
+			out.Warnings = append(out.Warnings, "repository "+t.repository+" does not exist: these permissions would apply to a repository with exactly this name")
 		} else if err != nil {
 			return err
 		}

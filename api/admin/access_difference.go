@@ -71,7 +71,7 @@ func find[T entry](entries []T, name string) (e T, found bool) {
 
 // unlimited is what a list stands for that is left out: who takes the last tag from a rule must see that it grants more.
 var unlimited = map[protoreflect.Name]string{
-	"tags": "(all tags)", "from": "(all addresses)", "move": "(whoever may push)", "delete": "(whoever may delete)",
+	"tags": "(all tags)", "from": "(all addresses)", "move": "(anyone with push permission)", "delete": "(anyone with delete permission)",
 }
 
 func fieldChanges(was, now protoreflect.Message) (out []*adminv1.FieldChange) {

@@ -45,7 +45,7 @@ func (a accounts) capitals(subject string) string {
 
 func otherCapitals(among []string, subject string) string {
 	if i := slices.IndexFunc(among, func(s string) bool { return strings.EqualFold(s, subject) }); i >= 0 {
-		return "capitals count, and there is " + among[i]
+		return "names are case-sensitive, and there is " + among[i]
 	}
 	return ""
 }

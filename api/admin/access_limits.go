@@ -32,7 +32,7 @@ func (r review) limitWarnings(members groups) (out []string) {
 		return !r.late() && len(r.before.Robot(subject).GetOwner()) == 0 && r.after.OwnerWidened(subject)
 	})
 	if len(widened) > 0 {
-		out = append(out, fmt.Sprintf("robots whose first rights have more than 10 patterns, so that only admins of the whole projects, or of **, "+
+		out = append(out, fmt.Sprintf("robots whose original permissions have more than 10 patterns, so that only admins of the whole projects, or of **, "+
 			"can rotate or revoke their secrets (grant at most 10 patterns first to avoid this): %s", some(widened)))
 	}
 	return out

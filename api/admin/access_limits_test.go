@@ -22,7 +22,7 @@ func TestAPreviewWarnsOfLimitsThatWouldFailLater(t *testing.T) {
 	request := func(rules ...string) string {
 		return "{'sections':['rules'],'policy':{'rules':[" + officeRules + "," + strings.Join(rules, ",") + "]}}"
 	}
-	const tooMany, widened = "is admin by more than 200 patterns in the project team", "first rights have more than 10 patterns"
+	const tooMany, widened = "is admin by more than 200 patterns in the project team", "original permissions have more than 10 patterns"
 	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:dev", "admin", 0, 200))), "!"+tooMany)
 	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:dev", "maintainer", 0, 201))), "!"+tooMany)
 	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:root", "admin", 0, 201))), "!"+tooMany)

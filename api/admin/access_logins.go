@@ -76,7 +76,7 @@ func (l logins) warnings() []string {
 	if l.login {
 		return nil
 	}
-	return []string{"this node asks for no login (auth: none), so rules and secrets do nothing here; protections hold"}
+	return []string{"this node has no authentication (auth: none), so rules and secrets have no effect here; protections still apply"}
 }
 
 // checkTrusts refuses a new mapping by which nobody would get in. Old ones may stay, so that rights can always be taken away.

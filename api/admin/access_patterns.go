@@ -41,7 +41,7 @@ func (w window) showRetentionRule(r *metav1.RetentionRule) *metav1.RetentionRule
 // showDenial removes patterns from the error that denies the change of another admin's entry. It keeps those in the window,
 // and those that the caller submitted.
 func (w window) showDenial(err error, given, stored *metav1.Policy) error {
-	const before = " may not change it: that takes an admin of "
+	const before = " may not change it: that requires an admin of "
 	denial, ok := errors.AsType[*meta.Error](err)
 	if !ok || w.whole {
 		return err

@@ -27,8 +27,8 @@ type review struct {
 
 func (r review) late() bool { return time.Now().After(r.until) }
 
-const unfinished = "the rules or tags are too many to look through in time: " +
-	"more robots may gain rights, more tags may lose protection, and more patterns may match nothing"
+const unfinished = "there are too many rules or tags to check in time: " +
+	"more robots may gain permissions, more tags may lose protection, and more patterns may match nothing"
 
 func (r review) warnings() []string {
 	out, weaker, gainers := r.accounts.warnings(), r.altered(r.weakened), r.gainers() // first, since they matter most where time runs out
@@ -38,17 +38,17 @@ func (r review) warnings() []string {
 		}
 	}
 	if hasInitial(r.after) && !hasInitial(r.before) {
-		out = append(out, "the rule initial comes back, so every user of the htpasswd file may pull, push and delete everywhere again: keep it out with --end initial")
+		out = append(out, "the rule initial is restored, so every user of the htpasswd file may pull, push and delete everywhere again: prevent that with --remove-rule initial")
 	} else if hasInitial(r.after) && !r.after.OnlyInitial() && len(r.accounts.users) > 0 {
-		out = append(out, "the rule initial still stands, so every user of the htpasswd file may pull, push and delete everywhere: end it with --end initial")
+		out = append(out, "the rule initial is still active, so every user of the htpasswd file may pull, push and delete everywhere: remove it with --remove-rule initial")
 	}
 	who, members := r.newFirst(whoOf(r.shown)), groupsOf(r.shown)
 	strangers, undefined := "users who are not in this node's htpasswd file", "groups that are not defined, and match nobody"
 	if len(r.accounts.sources) > 0 {
-		strangers, undefined = "users who have not logged in yet (capitals count)", "groups that nobody has logged in with yet (capitals count)"
+		strangers, undefined = "users who have not logged in yet (names are case-sensitive)", "groups that nobody has logged in with yet (names are case-sensitive)"
 	}
-	tell("groups that are defined here, and have further members elsewhere", r.accounts.enrol(members, who))
-	tell("ways to log in that this node does not have", filter(who, r.accounts.lacks))
+	tell("groups that are defined here, and have more members from an identity provider", r.accounts.enrol(members, who))
+	tell("login methods that this node does not have", filter(who, r.accounts.lacks))
 	tell(strangers, filter(who, r.accounts.stranger))
 	tell(undefined, filter(who, func(word string) bool {
 		_, defined := members[word]
@@ -59,27 +59,27 @@ func (r review) warnings() []string {
 	tell("rules by which anonymous may write, without any login", namesOf(r.shown.GetRules(), func(rule *metav1.Rule) bool {
 		return slices.Contains(rule.GetWho(), policy.Anonymous) && policy.RoleHas(rule.GetRole(), policy.Push)
 	}))
-	tell("robots without a secret (`pontoon robot rotate NAME` makes one)", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
+	tell("robots without a secret (`pontoon robot rotate NAME` creates one)", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
 		return len(r.accounts.live(policy.KindRobot+robot.GetName())) == 0 && len(robot.GetTrust()) == 0
 	}))
-	tell("robots that are no longer named, and get disabled", namesOf(r.after.Policy().GetRobots(), func(robot *metav1.Robot) bool {
+	tell("robots that are no longer in the rules, and get disabled", namesOf(r.after.Policy().GetRobots(), func(robot *metav1.Robot) bool {
 		return robot.GetRetired() && !r.before.Robot(policy.KindRobot+robot.GetName()).GetRetired()
 	}))
-	tell("robots that come back, and whose old secrets or mappings work again", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
+	tell("robots that are added again, and whose old secrets or mappings become valid", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
 		subject := policy.KindRobot + robot.GetName()
 		return r.before.Robot(subject).GetRetired() && len(r.accounts.live(subject))+len(r.accounts.trusters(robot)) > 0
 	}))
-	tell("robots that gain rights, and whose secrets or mappings somebody else made", gainers)
+	tell("robots that gain permissions, and whose secrets or mappings another user created", gainers)
 	tell("robots that trust GitHub jobs of any event, including pull_request_target (add a claim such as `event_name: push`)",
 		namesOf(r.shown.GetRobots(), trustsAnyGitHubEvent))
 	out = append(out, r.limitWarnings(members)...)
-	tell("patterns of tags that look like regular expressions (a dot is a dot, and * alone is any text)",
+	tell("tag patterns that look like regular expressions (a dot is literal, and * matches any text)",
 		filter(slices.Concat(r.written("tags"), r.written("except_tags")), likeRegexp.MatchString))
 	tell("protections whose except_tags cover all of their tags", namesOf(r.shown.GetProtections(), func(p *metav1.Protection) bool {
 		return !r.late() && !slices.ContainsFunc(p.GetTags(), func(tag string) bool { return policy.Protects(p, tag) })
 	}))
 	tell("protections of a delegated admin that you remove, or take over so that they can no longer change them", r.altered(r.delegated))
-	tell("protections that get weaker or end", weaker)
+	tell("protections that are weakened or removed", weaker)
 	if tags := r.exposed(weaker); len(tags) > 0 {
 		out = append(out, "tags that lose protection: "+strings.Join(tags, ", "))
 	}
@@ -91,7 +91,7 @@ func (r review) warnings() []string {
 		return !then.Allows(policy.Administer, p)
 	}))
 	if r.hasAdmin(r.before) && !r.hasAdmin(r.after) {
-		out = append(out, "no admin of ** is left who can log in: only the socket of a node can name one again")
+		out = append(out, "no admin of ** remains who can log in: you will need the admin socket of a node to add one")
 	}
 	return out
 }

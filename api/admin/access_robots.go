@@ -21,7 +21,7 @@ func (a *access) CreateRobot(ctx context.Context, req *adminv1.CreateRobotReques
 		return nil, err
 	}
 	var rule *metav1.Rule
-	warning := "no rule names it yet: it may do only what everybody may"
+	warning := "no rule applies to it yet: it has only the permissions of everybody"
 	if req.GetRole() != "" || len(req.GetRepositories())+len(req.GetTags()) > 0 {
 		rule = &metav1.Rule{Name: "robot-" + req.GetName(), Who: []string{subject}, Role: req.GetRole(), Repositories: req.GetRepositories(), Tags: req.GetTags()}
 		warning = "its rule is " + rule.GetName() + ": if you keep the rules in a file, add it there (`pontoon access show`), or the next apply removes it"
@@ -34,7 +34,7 @@ func (a *access) CreateRobot(ctx context.Context, req *adminv1.CreateRobotReques
 	}
 	issued, err := a.issue(ctx, &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: endOf(req.GetLifetime().AsDuration())}}, warning)
 	if err != nil {
-		return nil, fmt.Errorf("%s was made, but has no secret yet (`pontoon robot rotate %s`): %w", subject, req.GetName(), err)
+		return nil, fmt.Errorf("%s was created, but has no secret yet (run `pontoon robot rotate %s`): %w", subject, req.GetName(), err)
 	}
 	return &adminv1.CreateRobotResponse{Issued: issued}, nil
 }
@@ -43,14 +43,14 @@ func (a *access) CreateRobot(ctx context.Context, req *adminv1.CreateRobotReques
 func withRobot(now *metav1.Policy, robot *metav1.Robot, rule *metav1.Rule) (*metav1.ApplyPolicy, error) {
 	if _, taken := find(now.GetRobots(), robot.GetName()); taken {
 		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_POLICY,
-			"robot %s: is there already: `pontoon robot rotate` gives it a secret, `pontoon robot remove` frees its name", robot.GetName())
+			"robot %s: already exists: `pontoon robot rotate %[1]s` gives it a new secret, and `pontoon robot delete %[1]s` frees its name", robot.GetName())
 	}
 	c := &metav1.ApplyPolicy{Sections: []string{policy.SectionRobots}, Policy: &metav1.Policy{Robots: append(slices.Clone(now.GetRobots()), robot)}}
 	if rule == nil {
 		return c, nil
 	}
 	if _, taken := find(now.GetRules(), rule.GetName()); taken {
-		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_POLICY, "rule %s: is there already: give the robot another name", rule.GetName())
+		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_POLICY, "rule %s: already exists: give the robot another name", rule.GetName())
 	}
 	c.Sections, c.Policy.Rules = append(c.Sections, policy.SectionRules), append(slices.Clone(now.GetRules()), rule)
 	return c, nil
@@ -63,10 +63,10 @@ func (v sight) manages(subject string) error {
 	}
 	if !v.rights.Allows(policy.Administer, v.rules().Reach(subject)...) {
 		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
-			"%s may not manage %s: that takes an admin of all that it has rights on", v.id.Subject, subject)
+			"%s may not manage %s: that requires an admin of all repositories that it can access", v.id.Subject, subject)
 	}
 	if v.rules().Robot(subject) == nil {
-		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s: is not there", subject)
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s: not found", subject)
 	}
 	return nil
 }
@@ -91,14 +91,14 @@ func (a *access) RotateRobot(ctx context.Context, req *adminv1.RotateRobotReques
 	c := &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: endOf(lifetime)}, OthersExpire: endOf(overlap), RevokeOthers: overlap == 0, Newest: req.Newest}
 	var warnings []string
 	for _, s := range people.live(subject) {
-		fate := "is revoked, since no overlap was asked for"
+		fate := "is revoked, because no overlap was requested"
 		if until := c.GetOthersExpire(); until != 0 {
 			fate = "works until " + time.Unix(0, min(until, cmp.Or(s.GetExpires(), until))).UTC().Format(time.RFC3339)
 		}
 		warnings = append(warnings, "the former secret "+s.ID+" "+fate)
 	}
 	if people.off(subject) {
-		warnings = append(warnings, subject+" is disabled: `pontoon robot enable` lets it in")
+		warnings = append(warnings, subject+" is disabled: use `pontoon robot enable` to let it log in")
 	}
 	issued, err := a.issue(ctx, c, warnings...)
 	return &adminv1.RotateRobotResponse{Issued: issued}, err

@@ -76,7 +76,7 @@ func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenReques
 		switch {
 		case req.GetUser() != "":
 		case v.id.Subject == "":
-			return invalid(metav1.Noun_NOUN_SECRET, "user: is missing: the socket is no user, so say whose token it is (--user NAME)")
+			return invalid(metav1.Noun_NOUN_SECRET, "user: is required on the admin socket: use --user NAME")
 		case !strings.HasPrefix(v.id.Subject, policy.KindUser):
 			return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET, "%s has no personal tokens: its admin rotates its secret", v.id.Subject)
 		default:
@@ -94,7 +94,7 @@ func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenReques
 	secret := &metav1.Secret{Source: source, Description: req.GetDescription(), Expires: endOf(cmp.Or(req.GetLifetime(), durationpb.New(tokenLifetime)).AsDuration())}
 	if id, _ := identityOf(ctx); id.TokensUntil != 0 && (secret.Expires == 0 || secret.Expires > id.TokensUntil) {
 		secret.Expires = id.TokensUntil
-		warnings = append(warnings, fmt.Sprintf("this token ends on %s, as one of `pontoon login` would: %s does not tell the registry who has left",
+		warnings = append(warnings, fmt.Sprintf("this token expires on %s, like a token from `pontoon login`, because %s does not notify the registry when a user leaves",
 			time.Unix(0, id.TokensUntil).UTC().Format(time.RFC3339), id.Source))
 	}
 	switch {
@@ -111,7 +111,7 @@ func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenReques
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "%v", err)
 	}
 	if only := req.GetRepositories(); len(granted) == 0 || len(only) > 0 && !windowOf(only).touches(granted) {
-		warnings = append(warnings, "this token opens nothing now: no rule gives "+subject+" a role on "+cmp.Or(some(only), "any repository"))
+		warnings = append(warnings, "this token has no access now: no rule gives "+subject+" a role on "+cmp.Or(some(only), "any repository"))
 	}
 	issued, err := a.issue(ctx, &metav1.IssueSecret{Subject: subject, Secret: secret, Newest: req.Newest}, warnings...)
 	return &adminv1.CreateTokenResponse{Issued: issued}, err
@@ -151,7 +151,7 @@ func (v sight) ownerOf(id string) (subject string, err error) {
 	}
 	err = v.Access().AllSecrets(find)
 	if err == nil && subject == "" {
-		err = meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "secret %q: is not among those that you may see", id)
+		err = meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "secret %q: not found among the secrets that you may see", id)
 	}
 	return subject, err
 }
@@ -161,10 +161,10 @@ func (a *access) DisableSubject(ctx context.Context, req *adminv1.DisableSubject
 	out := &adminv1.DisableSubjectResponse{Warnings: a.users().warnings()}
 	err := a.prepare(ctx, func(v sight) error {
 		if req.GetEnable() && v.rules().Robot(subject).GetRetired() {
-			out.Warnings = append(out.Warnings, subject+" still cannot log in: the rules do not name it")
+			out.Warnings = append(out.Warnings, subject+" still cannot log in: it is not in the access rules")
 		}
 		if !req.GetEnable() && subject == v.id.Subject {
-			out.Warnings = append(out.Warnings, "you have locked yourself out: another admin, or the socket of a node, lets you in again")
+			out.Warnings = append(out.Warnings, "you have locked yourself out: another admin can enable you again, or use the admin socket of a node")
 		}
 		// Apply refuses an unknown robot, and a caller who may not know of users.
 		if err := checkSubject(subject); err != nil || !strings.HasPrefix(subject, policy.KindUser) || !v.rights.Allows(policy.Administer, policy.Everything) {
@@ -198,11 +198,11 @@ func (a accounts) foresee(req *adminv1.DisableSubjectRequest, out *adminv1.Disab
 	alike := otherCapitals(known, user)
 	early := len(a.sources) > 0 && alike == "" && !req.GetEnable() // somebody may be kept out before their first login
 	if !slices.Contains(known, user) && !early {
-		hint := cmp.Or(alike, "`pontoon user list` has the names")
+		hint := cmp.Or(alike, "`pontoon user list` shows the names")
 		if name := strings.TrimPrefix(user, policy.KindUser); a.rules.Robot(policy.KindRobot+name) != nil {
 			hint = "for the robot, run `pontoon robot " + verb + " " + name + "`"
 		}
-		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s %s, and no rule or secret names them: %s", user, a.notHere(), hint)
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s %s, and no rule or secret refers to them: %s", user, a.notHere(), hint)
 	}
 	if req.GetEnable() {
 		return nil
@@ -212,11 +212,11 @@ func (a accounts) foresee(req *adminv1.DisableSubjectRequest, out *adminv1.Disab
 		return slices.ContainsFunc(a.live(policy.KindRobot+r.GetName()), func(s meta.SecretItem) bool { return s.GetCreated().GetActor() == user })
 	})
 	if len(robots) > 0 {
-		out.Warnings = append(out.Warnings, "robots with live secrets that "+user+" made (`pontoon robot rotate NAME` ends them): "+some(robots))
+		out.Warnings = append(out.Warnings, "robots with valid secrets that "+user+" created (`pontoon robot rotate NAME` revokes them): "+some(robots))
 	}
 	robots = namesOf(a.rules.Policy().GetRobots(), func(r *metav1.Robot) bool { return slices.Contains(a.trusters(r), user) })
 	if len(robots) > 0 {
-		out.Warnings = append(out.Warnings, "robots that trust ID tokens that "+user+" chose (`pontoon access show` has them): "+some(robots))
+		out.Warnings = append(out.Warnings, "robots that trust ID tokens that "+user+" configured (see `pontoon access show`): "+some(robots))
 	}
 	return nil
 }

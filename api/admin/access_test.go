@@ -79,8 +79,8 @@ func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
 	o.want("root", "ApplyPolicy", "{"+dry+",'sections':['groups'],'policy':{'groups':[{'name':'pay'},{'name':'hidden','members':['robot:ci']}]}}",
 		"groups that are empty: pay'", "ci (by user:lead)")
 	o.want("root", "ApplyPolicy", strings.Replace(same, ",'tags':['dev-*']", "", 1), "'removed':['dev-*'],'added':['(all tags)']")
-	o.want("socket", "ApplyPolicy", strings.Replace(same, "user:root", "user:rot", 1), "no admin of ** is left", "!yourself")
-	o.want("root", "ApplyPolicy", rulesOf(), "get disabled: ci, hidden'", "no longer admin of: **", "no admin of ** is left")
+	o.want("socket", "ApplyPolicy", strings.Replace(same, "user:root", "user:rot", 1), "no admin of ** remains", "!yourself")
+	o.want("root", "ApplyPolicy", rulesOf(), "get disabled: ci, hidden'", "no longer admin of: **", "no admin of ** remains")
 	o.want("socket", "ApplyPolicy", same, "old secrets or mappings work again: ci, hidden'")
 	o.want("socket", "CreateRobot", "{'name':'ci'}", "aborted")
 	o.serve(func(c *Config) { c.Users = nil })
@@ -90,8 +90,8 @@ func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
 func TestTheEndOfInitialNamesWhoLosesWhat(t *testing.T) {
 	o := newOffice(t)
 	o.want("root", "ApplyPolicy", rulesOf(officeRules, "{'name':'initial','who':['login:htpasswd'],'role':'maintainer','repositories':['**']}"),
-		"initial comes back", "!losses")
-	o.want("root", "ApplyPolicy", releases, "initial still stands", "!comes back")
+		"initial is restored", "!losses")
+	o.want("root", "ApplyPolicy", releases, "initial is still active", "!is restored")
 	o.serve(func(c *Config) { c.Users = func() []string { return append(officeUsers(), "x", "y") } })
 	o.want("root", "ListGrants", "{'repository':'any'}", "{'subject':'user:x','verbs':['list','pull','push','delete','pin'],'rules':['initial']}")
 	o.want("root", "ApplyPolicy", "{'endInitial':true}", "!'root'", "!still stands",
@@ -275,7 +275,7 @@ func TestTheAddressesOfARobotAreToldOnlyToWhoReviewsIt(t *testing.T) {
 	o.want("root", "RevokeSecret", "{'subject':'robot:far'}")
 	const question = "{'repository':'pay/api','subject':'robot:far','verb':'pull'}"
 	for _, method := range []string{"CheckAccess", "ListGrants"} {
-		o.want("auditor", method, question, "has no secret that works", "only from 192.0.2.0/24")
+		o.want("auditor", method, question, "has no valid secret", "only from 192.0.2.0/24")
 		o.want("lead", method, question, "only from listed addresses", "!192.0.2")
 	}
 	o.want("lead", "CheckAccess", question, "!secret")

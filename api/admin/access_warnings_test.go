@@ -61,8 +61,8 @@ func TestDisablingAUserSaysWhatEndsAndWhatStays(t *testing.T) {
 
 func TestATokenThatOpensNothingSaysSo(t *testing.T) {
 	o := newOffice(t)
-	o.want("dev", "CreateToken", "{'repositories':['pya/**']}", "opens nothing")
-	o.want("socket", "CreateToken", "{'user':'new'}", "opens nothing")
+	o.want("dev", "CreateToken", "{'repositories':['pya/**']}", "has no access")
+	o.want("socket", "CreateToken", "{'user':'new'}", "has no access")
 	for _, request := range []string{"", "{'repositories':['**']}", "{'repositories':['pay/api','other']}"} {
 		o.want("dev", "CreateToken", request, "!warnings")
 	}
@@ -76,7 +76,7 @@ func TestQuestionsAboutWhatIsAbsentDoNotMislead(t *testing.T) {
 	o.want("dev", "CheckAccess", with("'verb':'push'", signature), "'allowed':true", "once: then")
 	o.want("lead", "ListGrants", "{'repository':'pay/aip'}", "does not exist")
 	o.want("lead", "ListGrants", "{'repository':'pay/api'}", "!does not exist")
-	o.want("lead", "ListGrants", "{'repository':'pay/**'}", "invalid_argument", "takes no patterns")
+	o.want("lead", "ListGrants", "{'repository':'pay/**'}", "invalid_argument", "not a pattern")
 }
 
 func TestRemovingATagTellsOfItsTombstone(t *testing.T) {

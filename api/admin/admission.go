@@ -88,7 +88,7 @@ func (admission) WrapStreamingClient(next connect.StreamingClientFunc) connect.S
 func (a admission) admit(ctx context.Context, procedure string, most time.Duration, call func(context.Context) error) error {
 	if _, ok := identityOf(ctx); !ok {
 		return codeOf(meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED,
-			"this call needs the operators' socket of the node"))
+			"this call requires the admin socket of the node"))
 	}
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, rightKey{}, rights[procedure]), most)
 	defer cancel()

@@ -42,7 +42,7 @@ func (a audit) SearchAudit(ctx context.Context, q *adminv1.SearchAuditRequest, t
 			}
 			for _, told := range []*[]string{&out.Missing, &out.Losses} {
 				if len(*told) > 0 {
-					*told = []string{"records of some node: an auditor of ** is told which"}
+					*told = []string{"records of one node: a registry-wide auditor can see which node"}
 				}
 			}
 			scope := auditScope{sight: v, reviewed: v.window()}

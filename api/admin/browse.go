@@ -140,7 +140,7 @@ func queryOf(req listRequest) (meta.Query, error) {
 		adminv1.Order_ORDER_VERSION: meta.ByVersion, adminv1.Order_ORDER_VERSION_DESCENDING: meta.ByVersionDescending,
 	}[req.GetOrder()]
 	if !known {
-		return meta.Query{}, invalid(metav1.Noun_NOUN_CURSOR, "order: got %d, which this release does not know", req.GetOrder())
+		return meta.Query{}, invalid(metav1.Noun_NOUN_CURSOR, "order: got %d, which this release does not support", req.GetOrder())
 	}
 	n, err := pageSize(req.GetPageSize())
 	return meta.Query{Search: req.GetSearch(), Order: order, Token: req.GetPageToken(), Size: n}, err

@@ -18,7 +18,7 @@ type certificate struct {
 func (c certificate) RenewCertificate(ctx context.Context, _ *adminv1.RenewCertificateRequest) (*adminv1.RenewCertificateResponse, error) {
 	if c.off {
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CLUSTER,
-			"this node orders no certificates: enable http.tls.letsencrypt, or replace the file of http.tls.certificate")
+			"this node does not request certificates by ACME: enable http.tls.letsencrypt, or replace the file in http.tls.certificate")
 	}
 	_, err := cause(ctx, c.ledger, &metav1.Command{Kind: &metav1.Command_RenewCertificate{RenewCertificate: &metav1.RenewCertificate{}}})
 	return &adminv1.RenewCertificateResponse{}, err

@@ -15,7 +15,7 @@ func ExaminePath(path string) error {
 	}
 	info, err := os.Lstat(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("look at the operators' socket: %w", err)
+		return fmt.Errorf("check the admin socket: %w", err)
 	}
 	if err == nil && info.Mode()&fs.ModeSocket == 0 {
 		return inTheWay(path)
@@ -28,5 +28,5 @@ func tooLong(path string) error {
 }
 
 func inTheWay(path string) error {
-	return fmt.Errorf("socket %s: a file is in its place: remove it", path)
+	return fmt.Errorf("socket %s: a file exists at that path: remove it", path)
 }

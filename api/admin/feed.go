@@ -121,7 +121,7 @@ func (f *feed) count(subject string, n int) error {
 	defer f.mu.Unlock()
 	if f.total+n > maxFollowers || f.followers[subject]+n > maxOwnFollowers {
 		return meta.Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_CURSOR,
-			"a node takes %d readers of the feed for each login, and %d in all: end one, or use another node", maxOwnFollowers, maxFollowers)
+			"a node allows %d event readers for each login, and %d in total: stop one, or use another node", maxOwnFollowers, maxFollowers)
 	}
 	f.total += n
 	if f.followers[subject] += n; f.followers[subject] == 0 {
@@ -146,7 +146,7 @@ func (f *feed) await(ctx context.Context, at meta.EventCursor) error {
 	})
 	select {
 	case <-f.draining:
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node ends: go on after %s at another", at.ID())
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is shutting down: continue after %s on another node", at.ID())
 	case <-beat.Done():
 		return ctx.Err()
 	}
@@ -166,9 +166,9 @@ func (w *watch) read(v sight, out *adminv1.WatchEventsResponse) (bool, error) {
 	}
 	switch {
 	case v.Stale():
-		return false, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "this node has no quorum, so it does not know what has changed")
+		return false, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "this node has no quorum, so it cannot list recent changes")
 	case w.at.Index > v.Index():
-		return false, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CURSOR, "after: got %s, and the log ends at %d: is it of another cluster?", w.at.ID(), v.Index())
+		return false, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CURSOR, "after: got %s, and the log ends at %d: is the position from another cluster?", w.at.ID(), v.Index())
 	case !w.begun && w.GetAfter() != "":
 		w.at = meta.EndOf(v.Index())
 	case w.begun && trimmed.Compare(w.at) > 0:

@@ -62,7 +62,7 @@ func (c care) SetFreeze(ctx context.Context, req *adminv1.SetFreezeRequest) (*ad
 			return err
 		}
 		if !matches && set.GetTtl() > 0 {
-			out.Warnings = []string{set.GetRepositories() + " matches no repository now, so the freeze only refuses new ones: is it spelled right?"}
+			out.Warnings = []string{set.GetRepositories() + " matches no repository now, so the freeze only blocks new ones: is it spelled right?"}
 		}
 		out.Freezes, err = freezesNear(v, set.GetRepositories())
 		return err

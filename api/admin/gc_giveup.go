@@ -11,7 +11,7 @@ import (
 // GiveUpRestore judges all backups at one index, then retires them one by one: one that was retired meanwhile is no error.
 func (c *collection) GiveUpRestore(ctx context.Context, req *adminv1.GiveUpRestoreRequest) (*adminv1.GiveUpRestoreResponse, error) {
 	if req.GetBefore() == nil || !req.GetBefore().IsValid() {
-		return nil, invalid(metav1.Noun_NOUN_BACKUP, "before: is missing or no date, expected a time: backups of earlier states are given up")
+		return nil, invalid(metav1.Noun_NOUN_BACKUP, "before: expected a time; backups of earlier states will expire")
 	}
 	before := req.GetBefore().AsTime().UnixNano()
 	out := &adminv1.GiveUpRestoreResponse{}

@@ -46,8 +46,8 @@ func (c *collection) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest,
 		if busy {
 			moved = time.Now()
 		} else if time.Since(moved) > c.begin {
-			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CYCLE, "no node has begun the cycle within %v: either nobody leads, "+
-				"or gc.enabled is false on the node that does (pontoon status); the request stays", c.begin)
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CYCLE, "no node started the cycle within %v: either there is no leader, "+
+				"or gc.enabled is false on the leader (see `pontoon status`); the request remains queued", c.begin)
 		}
 		select {
 		case <-tick.C:
@@ -112,7 +112,7 @@ func (c *collection) VerifyStore(ctx context.Context, req *adminv1.VerifyStoreRe
 
 func (c *collection) AdoptStore(ctx context.Context, req *adminv1.AdoptStoreRequest, stream *connect.ServerStream[adminv1.AdoptStoreResponse]) error {
 	if len(req.GetFrom()) > nameBound {
-		return invalid(metav1.Noun_NOUN_CLUSTER, "from: got %d bytes, at most %d: the id of the cluster that has the mark", len(req.GetFrom()), nameBound)
+		return invalid(metav1.Noun_NOUN_CLUSTER, "from: got %d bytes, at most %d: expected the id of the cluster in the ownership marker", len(req.GetFrom()), nameBound)
 	}
 	if err := checkEpochs(req.GetForgetEpochs()); err != nil {
 		return err
@@ -170,7 +170,7 @@ func (c *collection) mayForget(ctx context.Context, epochs []string) error {
 		needed := meta.NeededVersion(requestCycle(epochs))
 		if now := system.GetVersion(); now < needed {
 			return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CYCLE,
-				"forget_epochs: needs command version %d, the cluster has %d: it rises when all nodes run this release (pontoon cluster finalize)", needed, now)
+				"forget_epochs: needs command version %d, the cluster has %d: upgrade all nodes, then run `pontoon cluster finalize`", needed, now)
 		}
 		if slices.Contains(epochs, system.GetEpoch()) {
 			return invalid(metav1.Noun_NOUN_CYCLE, "forget_epochs: %s is this cluster's own epoch", system.GetEpoch())

@@ -142,7 +142,7 @@ func TestWhoWaitsForACycleThatNobodyBeginsIsToldSo(t *testing.T) {
 	if !stream.Receive() || stream.Msg().GetRequest() == 0 {
 		t.Fatalf("got %v, %v", stream.Msg(), stream.Err())
 	}
-	if stream.Receive() || !strings.Contains(stream.Err().Error(), "gc.enabled is false on the node that does") {
+	if stream.Receive() || !strings.Contains(stream.Err().Error(), "gc.enabled is false on the leader") {
 		t.Errorf("got %v, %v", stream.Msg(), stream.Err())
 	}
 }

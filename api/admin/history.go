@@ -154,8 +154,8 @@ func (s selection) unknown() error {
 		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_REPOSITORY, "%s matches no repository: %s", s,
 			cmp.Or(beyond(string(s)), "is it spelled right?"))
 	}
-	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_REPOSITORY, "repository %s: is not there; %s", s,
-		cmp.Or(beyond(s.name()+"/**"), "all below it is '"+s.name()+"/**'"))
+	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_REPOSITORY, "repository %s: not found; %s", s,
+		cmp.Or(beyond(s.name()+"/**"), "the pattern for all repositories below it is '"+s.name()+"/**'"))
 }
 
 // found refuses a selection that matches no repository, unless it is all. The caller must have a right on all of it.

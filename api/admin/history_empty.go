@@ -93,7 +93,7 @@ func (h history) empty(ctx context.Context, req *adminv1.EmptyTrashRequest, reus
 	case err != nil || out.GetValues() == 0:
 		return out, cmp.Or(err, frozen)
 	case frozen != nil && !req.GetPreview():
-		return nil, fmt.Errorf("the trash is emptied only where nothing is frozen: %w", frozen)
+		return nil, fmt.Errorf("the trash of a frozen repository cannot be emptied: %w", frozen)
 	case frozen != nil:
 		if len(left) > namedBound {
 			left[namedBound] = "and more"

@@ -78,14 +78,14 @@ func (r *restoring) lives(ctx context.Context) error {
 
 // nothing ends a call that has found no value. That is no failure for repositories which are as they were asked for.
 func (r *restoring) nothing(ctx context.Context) error {
-	why := "nothing that stood at that moment was deleted or moved since"
+	why := "nothing that existed at that time was deleted or moved since"
 	switch {
 	case r.GetRun() > 0:
-		why = fmt.Sprintf("run %d has removed nothing that you may restore", r.GetRun())
+		why = fmt.Sprintf("run %d deleted nothing that you may restore", r.GetRun())
 	case r.whole():
-		why = "no deleted repository of that name is in the trash; one that is there goes back to a time or an index"
+		why = "the trash has no deleted repository with that name; to restore an existing repository, give a time or an index"
 	case r.at == meta.Point{}:
-		why = "history has no such value"
+		why = "the tag's history has no such value"
 	}
 	refusal := meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_TAG, "%s: %s", r.GetRepositories(), why)
 	if r.GetRun() > 0 || r.narrow() {
@@ -112,7 +112,7 @@ func (r *restoring) check(ctx context.Context) error {
 	}
 	if t := r.GetToTime(); t != nil {
 		if t.GetSeconds() <= 0 || t.AsTime().After(time.Now()) {
-			return invalid(metav1.Noun_NOUN_CURSOR, "the time to go back to: expected one in the past")
+			return invalid(metav1.Noun_NOUN_CURSOR, "the time to restore: expected a time in the past")
 		}
 		r.at.WallTime = t.AsTime().UnixNano()
 	}
@@ -253,7 +253,7 @@ func (l *restoringLife) see(ctx context.Context, v sight, value meta.Value) {
 	c := &comeback{Restored: &adminv1.Restored{Value: valueOf(v.View, value), Unchanged: now == d}}
 	l.page = append(l.page, c)
 	if l.former != nil && (l.narrow() || l.GetRun() > 0) {
-		c.Refusal = "its repository is deleted: pontoon repo restore brings that back first"
+		c.Refusal = "its repository is deleted: restore that first with `pontoon repo restore`"
 		return
 	}
 	if now != d {

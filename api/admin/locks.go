@@ -78,7 +78,7 @@ func (l *locks) ReleaseLock(ctx context.Context, req *adminv1.ReleaseLockRequest
 		return nil, err
 	}
 	if req.GetToken() == 0 && !req.GetForce() {
-		return nil, invalid(metav1.Noun_NOUN_LOCK, "token: got 0, expected the token that acquire answered, or force")
+		return nil, invalid(metav1.Noun_NOUN_LOCK, "token: got 0, expected the token that acquire returned, or force")
 	}
 	_, err := l.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),

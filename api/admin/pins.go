@@ -72,7 +72,7 @@ func (p pins) explain(ctx context.Context, req *adminv1.SetPinRequest, refusal e
 			return cmp.Or(err, refusal)
 		}
 		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_PIN,
-			"%v. A pin stays with its image, and tag %s has left one that is pinned: pontoon pin remove %s@%s", refusal, tag, repository, d)
+			"%v. A pin belongs to an image, and tag %s has moved away from a pinned one: run `pontoon pin delete %s@%s`", refusal, tag, repository, d)
 	})
 }
 

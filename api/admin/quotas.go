@@ -90,10 +90,10 @@ func advice(v *meta.View) (out []string, err error) {
 	out = append(out, adopted...)
 	out = append(out, pauseAdvice(v)...)
 	if system.GetSettings().GetTrash().GetIsDefault() && !system.GetFoundedWithTrash() {
-		out = append(out, "what is deleted cannot be restored, since this cluster was upgraded: set trash.keep to 14d, or to 0 to go on without a trash")
+		out = append(out, "deleted images cannot be restored, because an upgraded cluster has no trash by default: set trash.keep to 14d, or to 0 to run without a trash")
 	}
 	if len(system.GetUnmetered()) > 0 {
-		out = append(out, "the bytes of projects are being counted: until that ends, quotas only warn")
+		out = append(out, "project sizes are being measured: until that finishes, quotas only warn")
 	}
 	now, err := v.Retention()
 	if waiting := now.Waiting(func(string) bool { return true }); waiting != "" {

@@ -77,7 +77,7 @@ func operator(login Login, r *http.Request) (policy.Identity, error) {
 	id, err := login.Authorize(r)
 	if err == nil && (id.Subject == "" || id.Subject == policy.Anonymous || id.Scopes != nil) {
 		err = meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED,
-			"authentication required: the operators' API takes a name with its password or secret (Basic), and no registry token")
+			"authentication required: the admin API accepts a name with its password or secret (Basic), not a registry token")
 	}
 	return id, err
 }

@@ -21,7 +21,7 @@ const (
 	usersBound      = 10
 )
 
-const onlyOperators = "storage.delete.enabled is false: only an admin of **, or the socket of a node, removes anything"
+const onlyOperators = "storage.delete.enabled is false: deletions require an admin of **, or the admin socket of a node"
 
 // mayRemove judges by Config.NoDelete alone.
 func mayRemove(noDelete bool, rights policy.Rights) error {
@@ -77,7 +77,7 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 	}
 	if taken {
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REPOSITORY,
-			"repository %s: was removed, but not for ever, since it has been pushed to or restored meanwhile: see pontoon trash list", req.GetName())
+			"repository %s: was deleted, but not permanently, because it was pushed to or restored in the meantime: see `pontoon trash list`", req.GetName())
 	}
 	emptied, err := r.empty(ctx, &adminv1.EmptyTrashRequest{Repositories: req.GetName()}, false)
 	out.Erasure = emptied.GetErasure()

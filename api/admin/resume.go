@@ -60,17 +60,17 @@ func pausedDuties(v *meta.View) (out []string, err error) {
 		names = slices.Replace(names, namedBound, len(names), fmt.Sprintf("and %d more", len(names)-namedBound))
 	}
 	if len(names) > 0 {
-		out = append(out, "webhooks "+strings.Join(names, ", ")+": they send what they had not sent at the restored moment, and all since")
+		out = append(out, "webhooks "+strings.Join(names, ", ")+": they send the events that were pending at the restored time, and all later events")
 	}
 	s, unread := v.Schedule()
 	if schedule := s.State.GetSchedule(); schedule != "" {
-		out = append(out, "retention, on the schedule "+schedule+": pins and pulls after the restored moment are lost, so read `pontoon retention plan` first")
+		out = append(out, "retention, on the schedule "+schedule+": pins and pulls after the restored time are lost, so check `pontoon retention plan` first")
 	}
 	scanners, unlisted := v.Scanners()
 	for _, s := range scanners {
-		out = append(out, "scans by "+s.GetName()+": it is asked about what was pushed since, and again about the images in use")
+		out = append(out, "scans by "+s.GetName()+": it scans the images pushed since then, and rescans the images in use")
 	}
-	return append(out, "proxies, if there are any: they evict again"), cmp.Or(err, unread, unlisted)
+	return append(out, "pull-through caches, if there are any: they evict images again"), cmp.Or(err, unread, unlisted)
 }
 
 func (h resume) ResumeCluster(ctx context.Context, _ *adminv1.ResumeClusterRequest) (*adminv1.ResumeClusterResponse, error) {

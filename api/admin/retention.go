@@ -108,7 +108,7 @@ func (r retainer) planned(ctx context.Context, req *adminv1.ApplyRetentionReques
 	for _, v := range req.GetVerdicts() {
 		name := v.GetRepository()
 		if meta.ParseRepository(name) != nil || !in.has(name) {
-			return nil, invalid(metav1.Noun_NOUN_RETENTION, "the plan is about %s, and names %.255q", in, name)
+			return nil, invalid(metav1.Noun_NOUN_RETENTION, "the plan applies to %s, but lists %.255q", in, name)
 		}
 		if !v.GetRemove() {
 			continue
@@ -121,7 +121,7 @@ func (r retainer) planned(ctx context.Context, req *adminv1.ApplyRetentionReques
 	return planned, look(ctx, r.ledger, string(in), func(v sight) error {
 		system, err := v.System()
 		if err == nil && system.GetClusterId() != req.GetPlan().GetClusterId() {
-			err = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan is of another cluster, or from before a restore: make another")
+			err = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan is from another cluster, or from before a restore: create a new plan")
 		}
 		if err == nil && req.GetRun() == 0 {
 			err = in.found(v.View)
@@ -171,7 +171,7 @@ func (r retainer) expire(ctx context.Context, repository string, once *metav1.Re
 // agree takes from a judgement what the plan does not name. Each verdict of the plan then says why its tag stays, if it does.
 func agree(j meta.Judgement, planned map[string]*adminv1.Verdict) {
 	for _, p := range planned {
-		p.Remove, p.Rule, p.Reason = false, "", "gone already, or no rule names it"
+		p.Remove, p.Rule, p.Reason = false, "", "already deleted, or no rule matches it"
 	}
 	for _, v := range j.Verdicts {
 		switch p := planned[v.Name]; {

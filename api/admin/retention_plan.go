@@ -80,7 +80,7 @@ func (r retainer) PlanRetention(ctx context.Context, req *adminv1.PlanRetentionR
 		if p.summary.GetRemoved() == 0 {
 			return p.frozen
 		}
-		p.say("frozen tags stay: %v", p.frozen)
+		p.say("frozen tags are kept: %v", p.frozen)
 	}
 	p.warn()
 	return to.Send(&adminv1.PlanRetentionResponse{Summary: p.summary})
@@ -118,7 +118,7 @@ func (p *planning) begin(v sight) (meta.Retention, error) {
 	}
 	p.lost = now.State.GetPullsLost()
 	if !deletes {
-		p.say("no rule deletes, and what no rule deletes stays")
+		p.say("no rule deletes tags, so all tags are kept")
 	}
 	if doubt := now.Doubt(); doubt != nil && p.GetOnce() == nil {
 		p.say("%v", doubt)
@@ -210,7 +210,7 @@ func (p *planning) warn() {
 		if c := p.rules[name]; c.named == 0 {
 			p.say("rule %s matches no tag", name)
 		} else if c.removed == 0 && c.overruled != "" {
-			p.say("rule %s removes nothing: rule %s keeps tags that it names, and keeping wins", name, c.overruled)
+			p.say("rule %s deletes nothing: rule %s keeps the tags that it matches, and keep rules override delete rules", name, c.overruled)
 		} else if p.GetOnce() == nil { // a rule for one run gets no verdict on what it excepts
 			for _, pattern := range c.unmet {
 				p.say("rule %s: its exception %s matches no tag", name, pattern)
@@ -221,9 +221,9 @@ func (p *planning) warn() {
 		p.say("rule %s: its exception %s matches no repository in %s", e.rule, e.selection, p.in)
 	}
 	if n := len(p.emptied); n > namedBound {
-		p.say("no tag stays in %s and %d more", strings.Join(p.emptied[:namedBound], ", "), n-namedBound)
+		p.say("no tag remains in %s and %d more", strings.Join(p.emptied[:namedBound], ", "), n-namedBound)
 	} else if n > 0 {
-		p.say("no tag stays in %s", strings.Join(p.emptied, ", "))
+		p.say("no tag remains in %s", strings.Join(p.emptied, ", "))
 	}
 	if p.undated > 0 {
 		p.say("keep.newest keeps all tags whose push time is unknown (%d): they were imported, mirrored or cached without one. "+
@@ -234,9 +234,9 @@ func (p *planning) warn() {
 			"give the login of the mirror or import the permission to delete, and run the mirror", p.unverified)
 	}
 	if p.unheld > 0 {
-		p.say("%d of the removals cannot be undone: trash.keep gives them no window", p.unheld)
+		p.say("%d of the deletions cannot be undone: trash.keep is 0 for them", p.unheld)
 	}
 	if p.pulls && p.lost != nil {
-		p.say("counts of pulls may have been lost up to %s: all that was there counts as pulled then", wall(p.lost).AsTime().Format(time.RFC3339))
+		p.say("pull counts may have been lost up to %s: all images that existed then count as pulled at that time", wall(p.lost).AsTime().Format(time.RFC3339))
 	}
 }

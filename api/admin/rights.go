@@ -173,7 +173,7 @@ func judgeMethod(ctx context.Context, ledger meta.Ledger, procedure string) erro
 	case id.Subject == "":
 	case rightOf(ctx).scope == onSocket, ledger == nil:
 		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_NODE,
-			"this call means the node that answers it, and behind a balancer that is any: make it on that node, by its socket")
+			"this call applies to a single node, and a load balancer may choose any: use the admin socket on that node")
 	case originOf(ctx).visit && tellsOfOutage(procedure):
 		// A browser has no socket to turn to. The last rules that the node knows count for as long as they do for pulls.
 		return ledger.View(ctx, meta.Read{Content: true, Local: id.Subject == policy.Passerby}, func(v *meta.View) error {
@@ -203,7 +203,7 @@ func look(ctx context.Context, ledger meta.Ledger, repository string, fn func(si
 	return ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		if id.Subject != "" && v.Stale() {
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER,
-				"this node has no quorum, so it does not know who may do what now: use the socket of a node")
+				"this node has no quorum, so it cannot check permissions: use the admin socket of a node")
 		}
 		s := sight{View: v, id: id}
 		if s.rights, err = v.Access().Rights(id); err != nil {
@@ -221,7 +221,7 @@ func look(ctx context.Context, ledger meta.Ledger, repository string, fn func(si
 func (v sight) may(verb policy.Verb, repository string) error {
 	err := v.Access().Judge(v.id, policy.Access{Repository: repository, Verb: verb})
 	if err != nil && selection(repository).name() != "" && v.rights.Allows(verb, repository+"/**") {
-		return fmt.Errorf("%w; that is one repository, and your right is on those below it, '%s/**'", err, repository)
+		return fmt.Errorf("%w; that is a single repository, and your permission is on the repositories below it, '%s/**'", err, repository)
 	}
 	return err
 }

@@ -120,14 +120,14 @@ func (f frames) Write(p []byte) (n int, err error) {
 func (s *snapshots) CompleteSnapshot(ctx context.Context, req *adminv1.CompleteSnapshotRequest) (*adminv1.CompleteSnapshotResponse, error) {
 	w, name := req.GetWritten(), req.GetName()
 	if len(name) < 1 || len(name) > fileNameBound {
-		return nil, invalid(metav1.Noun_NOUN_BACKUP, "name: got %d bytes, expected 1 to %d: what the file is called", len(name), fileNameBound)
+		return nil, invalid(metav1.Noun_NOUN_BACKUP, "name: got %d bytes, expected a file name of 1 to %d", len(name), fileNameBound)
 	}
 	open, err := s.find(ctx, w.GetId())
 	if err != nil {
 		return nil, err
 	}
 	if open.GetPlace() != filePlace {
-		return nil, invalid(metav1.Noun_NOUN_BACKUP, "snapshot %s: is none in a file; the leader completes it", w.GetId())
+		return nil, invalid(metav1.Noun_NOUN_BACKUP, "snapshot %s: is not a file snapshot; the leader completes it", w.GetId())
 	}
 	_, err = s.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{
 		Id: w.GetId(), Index: w.GetIndex(), Term: w.GetTerm(), ClusterTime: w.GetClusterTime(), WallTime: w.GetWallTime(),

@@ -45,11 +45,11 @@ func bind(ctx context.Context, path string) (*net.UnixListener, error) {
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "unix", path)
 	if err != nil {
-		return nil, fmt.Errorf("listen on the operators' socket: %w", err)
+		return nil, fmt.Errorf("listen on the admin socket: %w", err)
 	}
 	// Between Listen and Chmod the peer check alone guards; the mode is the second lock, not the first.
 	if err := os.Chmod(path, 0o600); err != nil {
-		return nil, errors.Join(fmt.Errorf("protect the operators' socket: %w", err), l.Close())
+		return nil, errors.Join(fmt.Errorf("protect the admin socket: %w", err), l.Close())
 	}
 	return l.(*net.UnixListener), nil // what a unix address gives
 }
@@ -61,7 +61,7 @@ func clearStale(ctx context.Context, path string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look at the operators' socket: %w", err)
+		return fmt.Errorf("check the admin socket: %w", err)
 	}
 	if info.Mode()&fs.ModeSocket == 0 {
 		return inTheWay(path)
@@ -70,14 +70,14 @@ func clearStale(ctx context.Context, path string) error {
 	c, err := dialer.DialContext(ctx, "unix", path)
 	if err == nil {
 		_ = c.Close()
-		return fmt.Errorf("socket %s: another pontoon process answers on it: "+
-			"stop that one, or give this one a cluster.datadir of its own", path)
+		return fmt.Errorf("socket %s: another pontoon process is listening on it: "+
+			"stop that process, or give this one its own cluster.datadir", path)
 	}
 	if !errors.Is(err, syscall.ECONNREFUSED) {
-		return fmt.Errorf("look who is behind the operators' socket: %w", err)
+		return fmt.Errorf("connect to the existing admin socket: %w", err)
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("replace the operators' socket of a dead process: %w", err)
+		return fmt.Errorf("replace the admin socket of a dead process: %w", err)
 	}
 	return nil
 }
@@ -128,7 +128,7 @@ func (s *socket) keep(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	s.log.Warn("the operators' socket was deleted, and was made anew", "path", s.path)
+	s.log.Warn("the admin socket was deleted, and has been created again", "path", s.path)
 	s.now.SetUnlinkOnClose(false)
 	_ = s.now.Close() // Accept goes on with the next
 	s.now = next
@@ -166,7 +166,7 @@ func (s *socket) Accept() (net.Conn, error) {
 		if err == nil {
 			return &peer{Conn: c, id: id}, nil
 		}
-		s.log.Warn("operators' socket: connection refused", "reason", err)
+		s.log.Warn("admin socket: connection refused", "reason", err)
 		_ = c.Close()
 	}
 }

@@ -25,7 +25,7 @@ func TestTheSocketIsItsOwnersOnly(t *testing.T) {
 func TestASocketThatAnswersIsNotReplaced(t *testing.T) {
 	r := newRig(t)
 	_, err := Listen(t.Context(), r.path, slog.New(slog.DiscardHandler))
-	if err == nil || !strings.Contains(err.Error(), "another pontoon process answers on it") {
+	if err == nil || !strings.Contains(err.Error(), "another pontoon process is listening on it") {
 		t.Errorf("got %v", err)
 	}
 	if _, err := r.status.GetStatus(t.Context(), nil); err != nil && connect.CodeOf(err) == connect.CodeUnavailable {
@@ -60,7 +60,7 @@ func TestAFileInTheSocketsPlaceIsLeftAlone(t *testing.T) {
 	if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Listen(t.Context(), path, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "a file is in its place") {
+	if _, err := Listen(t.Context(), path, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "a file exists at that path") {
 		t.Errorf("got %v", err)
 	}
 	if body, err := os.ReadFile(path); err != nil || string(body) != "precious" {

@@ -40,9 +40,9 @@ func (s *scales) take(subject string) error {
 	}
 	switch {
 	case s.busy[subject]:
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is measuring for you already: try again when that has ended")
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is already measuring sizes for you: try again when that has finished")
 	case subject != "" && logins >= measuresAtOnce:
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is measuring for %d others: try again later, or ask another", logins)
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is measuring sizes for %d other users: try again later, or use another node", logins)
 	}
 	s.busy[subject] = true
 	return nil
@@ -104,7 +104,7 @@ func (c care) measure(ctx context.Context, m meta.Measurement) (rows []meta.Spac
 		}
 		if name != "" && total.Trash == 0 {
 			if _, err := v.Repository(name); err != nil {
-				return fmt.Errorf("%w; %s", err, cmp.Or(beyond(name+"/**"), "all below it is '"+name+"/**'"))
+				return fmt.Errorf("%w; %s", err, cmp.Or(beyond(name+"/**"), "the pattern for all repositories below it is '"+name+"/**'"))
 			}
 		}
 		last = &adminv1.MeasureSpaceResponse{Total: spaceOf(total), Index: v.Index(), By: string(m.By), Partial: !v.rights.Allows(policy.Pull, policy.Everything)}
@@ -160,7 +160,7 @@ func (c care) delays(v sight, pattern string) (out []string, err error) {
 	if e.GetSnapshots() == 0 {
 		return out, err
 	}
-	backups := "backups keep what is deleted now until they are retired"
+	backups := "backups keep deleted layers until those backups expire"
 	if held := e.GetHeldSnapshots(); len(held) > 0 && v.rights.Allows(policy.Review, policy.Everything) {
 		backups += "; on hold: " + strings.Join(held, ", ")
 	} else if until := e.GetSnapshotsUntil(); until != nil && len(held) == 0 {

@@ -105,11 +105,11 @@ func storeAdvice(v *meta.View) (out []string, err error) {
 	rows, err := v.AdoptedStores()
 	for _, s := range rows {
 		if n := s.GetServed().GetBlobs(); n > 0 && !s.IsGivenUp && !s.IsGone {
-			out = append(out, fmt.Sprintf("%d layers are served from the adopted store %s, and new images may share them: "+
-				"do not run the old registry's garbage-collect before `pontoon import settle %[2]s` has copied them", n, s.Name))
+			out = append(out, fmt.Sprintf("%d layers are served from the imported store %s, and new images may share them: "+
+				"do not run the old registry's garbage-collect before `pontoon import migrate %[2]s` has copied them", n, s.Name))
 		}
 		if n := s.GetFaulty().GetBlobs(); n > 0 {
-			out = append(out, fmt.Sprintf("%d layers of the adopted store %s are missing or wrong: `pontoon import status` names them", n, s.Name))
+			out = append(out, fmt.Sprintf("%d layers of the imported store %s are missing or corrupt: `pontoon import status` lists them", n, s.Name))
 		}
 	}
 	return out, err

@@ -36,10 +36,10 @@ func TestStatusWarnsOfAnOldRegistryUntilItIsGivenUp(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	o.want("auditor", "GetStatus", "", "garbage-collect", "missing or wrong")
+	o.want("auditor", "GetStatus", "", "garbage-collect", "missing or corrupt")
 	o.want("auditor", "ListOldStores", "", "'served':{'layers':'1','bytes':'7'}", "'fault':'wrong','repositories':['pay/old']", "node b does not answer")
 	o.want("auditor", "ListOldStores", "{'name':'other'}", "not_found")
 	o.want("root", "DecideOldStore", "{'name':'old','decision':'delete'}", "invalid_argument")
 	o.want("root", "DecideOldStore", "{'name':'old','decision':'give-up'}")
-	o.want("auditor", "GetStatus", "", "!garbage-collect", "missing or wrong")
+	o.want("auditor", "GetStatus", "", "!garbage-collect", "missing or corrupt")
 }

@@ -28,7 +28,7 @@ func (u usage) GetUsage(ctx context.Context, req *adminv1.GetUsageRequest) (*adm
 		return nil, invalid(metav1.Noun_NOUN_SIZE, "days: got %d, expected 1 to %d, or 0 for %d", n, meta.DaysKept, usageDays)
 	}
 	if err := meta.ParseRepository(project + "/a"); project != "" && (err != nil || strings.Contains(project, "/")) {
-		return nil, invalid(metav1.Noun_NOUN_PROJECT, "project: got %.100q, expected what stands before the first slash of a repository", project)
+		return nil, invalid(metav1.Noun_NOUN_PROJECT, "project: got %.100q, expected the part of a repository name before the first slash", project)
 	}
 	out, today := &adminv1.GetUsageResponse{}, meta.DayOf(time.Now().UnixNano())
 	return out, look(ctx, u.ledger, "", func(v sight) (err error) {
@@ -40,7 +40,7 @@ func (u usage) GetUsage(ctx context.Context, req *adminv1.GetUsageRequest) (*adm
 			return err
 		}
 		if !v.Browse(v.rights).ListsAll(project) {
-			return fmt.Errorf("%w; the figures of %s have all names without a slash in them", v.may(policy.List, policy.Everything), project)
+			return fmt.Errorf("%w; the statistics of %s include all repository names without a slash", v.may(policy.List, policy.Everything), project)
 		}
 		now, err := v.Quotas().Of(project)
 		if err == nil {

@@ -64,7 +64,7 @@ func (s verdicts) SetRevocation(ctx context.Context, req *adminv1.SetRevocationR
 	case row.GetWhat() == metav1.Revoked_REVOKED_IMAGE:
 		image = r.GetId()
 	case err != nil || len(id) != sha256.Size:
-		return nil, invalid(metav1.Noun_NOUN_VERDICT, "%s: got %.80q, expected 64 hex digits as `pontoon verdict explain` shows them", r.GetWhat(), r.GetId())
+		return nil, invalid(metav1.Noun_NOUN_VERDICT, "%s: got %.80q, expected 64 hex digits as `pontoon policy explain` shows them", r.GetWhat(), r.GetId())
 	default:
 		row.Id = id
 	}

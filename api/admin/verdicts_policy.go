@@ -33,7 +33,7 @@ func (s verdicts) GetVerdictPolicy(ctx context.Context, _ *adminv1.GetVerdictPol
 func (s verdicts) SetVerdictPolicy(ctx context.Context, req *adminv1.SetVerdictPolicyRequest) (*adminv1.SetVerdictPolicyResponse, error) {
 	p, out := req.GetPolicy(), &adminv1.SetVerdictPolicyResponse{}
 	if p == nil {
-		return nil, invalid(metav1.Noun_NOUN_VERDICT, "policy: is missing; one that asks for nothing is {}")
+		return nil, invalid(metav1.Noun_NOUN_VERDICT, "policy: is missing; an empty policy is {}")
 	}
 	c := &metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Revision: req.GetRevision(), Policy: p}}}
 	var result *metav1.Result
@@ -104,12 +104,12 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
 			case selection(pattern).name() != "" && meta.KindOf(selection(pattern).meantAsProject(v)) == metav1.Kind_KIND_UNKNOWN:
 				out = append(out, fmt.Sprintf("rule %s: %v", r.GetName(), selection(pattern).unknown()))
 			default:
-				out = append(out, fmt.Sprintf("rule %s: no repository matches %s yet; names have no host in front", r.GetName(), pattern))
+				out = append(out, fmt.Sprintf("rule %s: no repository matches %s yet; names do not include the host", r.GetName(), pattern))
 			}
 		}
 		for _, pattern := range r.GetTags() {
 			if before, _, dotted := strings.Cut(pattern, ".*"); dotted && strings.TrimRight(before, "0123456789*") == before { // v1.* is meant so
-				out = append(out, fmt.Sprintf("rule %s: %s is no regular expression: its dot is a dot, and * stands for any characters", r.GetName(), pattern))
+				out = append(out, fmt.Sprintf("rule %s: %s is not a regular expression: a dot is literal, and * matches any characters", r.GetName(), pattern))
 			}
 		}
 	}
@@ -138,7 +138,7 @@ func unwatched(p *metav1.VerdictPolicy, gate string) string {
 	if slices.ContainsFunc(p.GetGates(), func(g *metav1.Gate) bool { return g.GetName() == gate && g.GetDenyUnscanned() }) {
 		effect = "denies all images there"
 	}
-	return fmt.Sprintf("gate %s names repositories that no scanner is for, and %s: add one to the settings", gate, effect)
+	return fmt.Sprintf("gate %s applies to repositories that have no scanner, and %s: add a scanner to the settings", gate, effect)
 }
 
 // verdictAdvice says where gates are blind.
@@ -151,9 +151,9 @@ func verdictAdvice(v *meta.View) (out []string, err error) {
 	for _, s := range scanners {
 		switch made := time.Unix(0, s.GetDatabaseTime()); {
 		case s.GetTrouble() != "":
-			out = append(out, fmt.Sprintf("scanner %s does not answer, so gates let new images pass, or deny them with 'unscanned: deny': %s", s.GetName(), s.GetTrouble()))
+			out = append(out, fmt.Sprintf("scanner %s is unavailable, so gates let new images pass, or deny them with 'unscanned: deny': %s", s.GetName(), s.GetTrouble()))
 		case meta.OldDatabase(s, time.Now().UnixNano()):
-			out = append(out, fmt.Sprintf("the database of scanner %s is of %s, and knows nothing newer: update it", s.GetName(), made.UTC().Format(time.DateOnly)))
+			out = append(out, fmt.Sprintf("the database of scanner %s was last updated on %s: update it", s.GetName(), made.UTC().Format(time.DateOnly)))
 		}
 	}
 	return out, cmp.Or(unread, err)

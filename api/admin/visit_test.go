@@ -55,7 +55,7 @@ func TestATokenLastsNoLongerThanItsMakersIssuerAllows(t *testing.T) {
 	id := o.ids["dev"]
 	id.TokensUntil = 4102444800e9
 	o.visitedBy(id)
-	o.want("socket", "CreateToken", "{'lifetime':'0s'}", "'expires':'2100-01-01T00:00:00Z'", "this token ends on")
+	o.want("socket", "CreateToken", "{'lifetime':'0s'}", "'expires':'2100-01-01T00:00:00Z'", "this token expires on")
 	o.want("socket", "CreateToken", "{'lifetime':'3000000000s'}", "'expires':'2100-01-01T00:00:00Z'")
-	o.want("socket", "CreateToken", "{'lifetime':'60s'}", "!2100-", "!this token ends on")
+	o.want("socket", "CreateToken", "{'lifetime':'60s'}", "!2100-", "!this token expires on")
 }

@@ -55,7 +55,7 @@ func suggestProject(req *adminv1.CreateWebhookRequest, err error) error {
 		return err
 	}
 	helped := *e
-	helped.Message += fmt.Sprintf("; a webhook without a project is for all repositories: name it PROJECT/%s, such as team/%[1]s", req.GetName())
+	helped.Message += fmt.Sprintf("; a webhook without a project applies to all repositories: name it PROJECT/%s, such as team/%[1]s", req.GetName())
 	return &helped
 }
 

@@ -129,8 +129,8 @@ func (r *Reader) stored(ctx context.Context, d meta.Digest, into any) error {
 
 var (
 	// errStore stands for all that a store says, which may name its buckets and paths.
-	errStore     = errors.New("the store of layers did not give it: try again, or ask its operator")
-	errMalformed = errors.New("it is not the JSON that its type stands for")
+	errStore     = errors.New("the object store did not return it: try again, or ask the registry's operator")
+	errMalformed = errors.New("it is not valid JSON for its media type")
 )
 
 func (s *Source) fetch(ctx context.Context, d meta.Digest, blob *metav1.Blob, into any) error {
@@ -150,7 +150,7 @@ func (s *Source) fetch(ctx context.Context, d meta.Digest, blob *metav1.Blob, in
 		return errStore
 	}
 	if want := godigest.Digest(d.String()); want.Algorithm().FromBytes(body) != want {
-		return errors.New("what the store gave has another digest: its operator should run pontoon gc verify")
+		return errors.New("the object store returned content with another digest: the operator should run `pontoon gc verify`")
 	}
 	return decode(body, into)
 }

@@ -367,8 +367,8 @@ func TestWhatIsPushedDoesNotDecideHowMuchIsAnswered(t *testing.T) {
 
 func TestAStoreThatFailsCostsOnlyWhatLiesThere(t *testing.T) {
 	for want, open := range map[string]Open{
-		"did not give it": func(context.Context, *metav1.Blob) (io.ReadCloser, error) { return nil, errors.New("bucket secret") },
-		"did not give it: try": func(ctx context.Context, _ *metav1.Blob) (io.ReadCloser, error) {
+		"did not return it": func(context.Context, *metav1.Blob) (io.ReadCloser, error) { return nil, errors.New("bucket secret") },
+		"did not return it: try": func(ctx context.Context, _ *metav1.Blob) (io.ReadCloser, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		},

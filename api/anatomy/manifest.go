@@ -105,7 +105,7 @@ func (r *Reader) manifest(ctx context.Context, d meta.Digest) *manifest {
 	var body json.RawMessage
 	switch {
 	case r.read >= 2*enough:
-		m.unread = errors.New("one call reads no more manifests")
+		m.unread = errors.New("the limit of manifests for one call is reached")
 	case row.GetLarge():
 		m.unread = r.stored(ctx, d, &body)
 	default:
@@ -130,7 +130,7 @@ func (m *manifest) parse(body []byte) error {
 	for key := range keys {
 		for _, known := range []string{"config", "layers", "blobs", "manifests"} {
 			if key != known && strings.EqualFold(key, known) {
-				return fmt.Errorf("it has the key %q, which some clients take for %q and others pass over", key, known)
+				return fmt.Errorf("it has the key %q, which some clients read as %q and others ignore", key, known)
 			}
 		}
 	}

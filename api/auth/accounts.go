@@ -32,10 +32,10 @@ func (a *Authenticator) providers() []Provider {
 // confirmSource refuses a user of a source that this node does not believe, and one whose name the file has (U10).
 func (a *Authenticator) confirmSource(name, source string) error {
 	if a.users.set().lines[name] != "" {
-		return unauthenticated("the name %s belongs to a user of the htpasswd file, so %s cannot give it", name, source)
+		return unauthenticated("the name %s belongs to a user of the htpasswd file, so %s cannot use it", name, source)
 	}
 	if !slices.Contains(a.Sources(), source) {
-		return unauthenticated("%s%s is known by %s, which is not in this node's configuration", policy.KindUser, name, source)
+		return unauthenticated("%s%s logged in through %s, which is not in this node's configuration", policy.KindUser, name, source)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (a *Authenticator) follow(account *metav1.Account, former []string) error {
 // upgraded refuses logins from elsewhere while a node of an older release may apply their commands, by other rules.
 func upgraded(access meta.Access) error {
 	if err := access.Elsewhere(); err != nil {
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "a login from elsewhere: %v", err)
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "login through an identity provider: %v", err)
 	}
 	return nil
 }

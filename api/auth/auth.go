@@ -105,7 +105,7 @@ func (c Config) Validate() error {
 		return nil
 	case ModeHtpasswd, ModeElsewhere:
 	default:
-		return fmt.Errorf("auth: %q is no mode: expected %s or %s", c.Mode, ModeHtpasswd, ModeNone)
+		return fmt.Errorf("auth: %q is not a mode: expected %s or %s", c.Mode, ModeHtpasswd, ModeNone)
 	}
 	if c.Realm == "" || len(c.Realm) > 255 || !utf8.ValidString(c.Realm) || strings.ContainsFunc(c.Realm, unicode.IsControl) {
 		return fmt.Errorf("auth.htpasswd.realm %q: expected 1 to 255 bytes of UTF-8 without control characters", c.Realm)

@@ -219,7 +219,7 @@ func TestOneLineLocksNobodyElseOut(t *testing.T) {
 		if logIn(a, "alice", "old") == nil || logIn(a, "old", "") == nil {
 			t.Errorf("%s: somebody came in by a line that does not count", name)
 		}
-		if got := strings.Join(a.Unusable(), "\n"); (c.fault == "") != (got == "") || !strings.HasPrefix(got, c.fault) || log.count("cannot be used") != len(a.Unusable()) {
+		if got := strings.Join(a.Unusable(), "\n"); (c.fault == "") != (got == "") || !strings.HasPrefix(got, c.fault) || log.count("is invalid") != len(a.Unusable()) {
 			t.Errorf("%s: got fault %q, expected %q, and as many warnings", name, got, c.fault)
 		}
 	}
@@ -291,7 +291,7 @@ func TestChangedFileIsReadAgainAndABrokenOneIsNot(t *testing.T) {
 				}
 			}
 		}
-		if got := log.count("cannot be used"); got != 2 {
+		if got := log.count("is invalid"); got != 2 {
 			t.Errorf("%d warnings for two broken files", got)
 		}
 		if err := os.Remove(path); err != nil {

@@ -190,7 +190,7 @@ func (a *Authenticator) judge(v *meta.View, r *http.Request, l *login, asked []p
 			return err
 		}
 		if l.row == nil && l.stale && (l.sum != nil || l.Issued > v.Index()) {
-			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node knew nothing of this login before")
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node cannot verify a new login")
 		}
 	}
 	if err := cmp.Or(l.confirmSecret(), a.confirmUser(l), a.confirmTrust(access, l)); err != nil {

@@ -111,7 +111,7 @@ func (t *tokens) key(id string) ([]byte, error) {
 	keys := t.keys()
 	i := slices.IndexFunc(keys, func(k Key) bool { return k.ID == id })
 	if i < 0 {
-		return nil, unauthenticated("the token is signed with a key that this node does not have: of another cluster, or of a former cluster secret")
+		return nil, unauthenticated("the token is signed with an unknown key: it is from another cluster, or from a former cluster secret")
 	}
 	return keys[i].Key, nil
 }
@@ -171,7 +171,7 @@ func bearerToken(h http.Header) (token string, ok bool) {
 func (a *Authenticator) byToken(token string) (*login, error) {
 	v, err := a.tokens.verify(token)
 	if err == nil && v.Method == policy.MethodScan {
-		err = unauthenticated("the token is a part of a scanner's: send all of it")
+		err = unauthenticated("the token is an incomplete scanner token: send all of it")
 	}
 	if err != nil {
 		return claimed(methodToken), err
@@ -195,10 +195,10 @@ func (l *login) confirmToken(v *meta.View, r *http.Request, asked []policy.Acces
 		return nil
 	}
 	if system, err := v.System(); err != nil || system.GetClusterId() != l.cluster && l.Method != methodForeign {
-		return unauthenticated("the token is of another cluster")
+		return unauthenticated("the token is from another cluster")
 	}
 	if l.line != "" && l.Secret == "" && !v.Stale() && recordsLines(v) {
-		return unauthenticated("the token was given out without a quorum, and has ended now that there is one")
+		return unauthenticated("the token was issued without a quorum, and expired when the quorum returned")
 	}
 	if !l.expired.IsZero() && !l.finishes(v, r) {
 		return unauthenticated("the token expired on %s", l.expired.UTC().Format(time.RFC3339))

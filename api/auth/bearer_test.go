@@ -87,7 +87,7 @@ func TestBadTokensAreRefusedWithTheirCause(t *testing.T) {
 		with("HS256", "RS256"):                      "signed with HS256",
 		"":                                          "expected a token",
 		signed(goodHeader, goodClaims, newKey):      "signature is wrong",
-		with("old", "new"):                          "a key that this node does not have",
+		with("old", "new"):                          "an unknown key",
 		with("solo", "other"):                       "another cluster",
 		with("9000000000", "2000"):                  "expired on 1970",
 		with("1000", "8000000000"):                  "not valid for another",

@@ -43,7 +43,7 @@ func (a *Authenticator) HasHost() bool { return a.cfg.Host != "" }
 // siteOf refuses where a password or a cookie would cross a network in the clear (U7).
 func (a *Authenticator) siteOf(r *http.Request) (site, error) {
 	if a.users == nil || a.cfg.Ledger == nil {
-		return site{}, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "this registry has no logins")
+		return site{}, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "this registry has no authentication")
 	}
 	s := site{URL: a.Site(r)}
 	if exposed(&s.URL) && !Forwarded(r.Header) {

@@ -30,7 +30,7 @@ type Elsewhere struct {
 
 var (
 	// ErrUnavailable says that an issuer or the directory gave no answer that can be believed.
-	ErrUnavailable = errors.New("cannot be asked now")
+	ErrUnavailable = errors.New("is unavailable")
 	// ErrAbsent says that a directory which demonstrably works has nobody of a name who may log in.
 	ErrAbsent = errors.New("is not in the directory")
 )

@@ -346,7 +346,7 @@ func TestTokensEndForWhoLeftAndForNoOutage(t *testing.T) {
 			d.pulls(as("dan", secret), token)
 			d.expect(d.Rechecked(d.t.Context()), doubt)
 		}
-		after(time.Hour, "yes", "cannot be asked", func() { w.fault = ErrUnavailable })
+		after(time.Hour, "yes", "is unavailable", func() { w.fault = ErrUnavailable })
 		after(time.Hour, "yes", "entryUUID", func() { w.people["dan"] = Person{"dan", ByDN, nil} })
 		d.pulls(as("dan", ByDN), "UNAVAILABLE")
 		after(time.Hour, "yes", "3 of 3", func() { clear(w.people) })

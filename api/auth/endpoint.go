@@ -109,7 +109,7 @@ func (a *Authenticator) applicant(r *http.Request) (*login, error) {
 	user, password := r.PostForm.Get("username"), r.PostForm.Get("password")
 	switch kind := r.PostForm.Get("grant_type"); {
 	case kind == "refresh_token":
-		return claimed(methodUnknown), unauthenticated("this registry gives out no refresh tokens: log in again with a user and a password or secret")
+		return claimed(methodUnknown), unauthenticated("this registry does not issue refresh tokens: log in again with a user and a password or secret")
 	case kind != "password":
 		return nil, badRequest("grant_type: expected password, in a form of the type application/x-www-form-urlencoded")
 	case user == "" && password == "":
@@ -154,7 +154,7 @@ func (a *Authenticator) writeRefusal(w http.ResponseWriter, r *http.Request, err
 		status, code = http.StatusServiceUnavailable, "UNAVAILABLE"
 		w.Header().Set("Retry-After", "1")
 	default:
-		a.cfg.Log.ErrorContext(r.Context(), "no token could be given out", "error", err)
+		a.cfg.Log.ErrorContext(r.Context(), "no token could be issued", "error", err)
 		message = "the registry failed on this request; its log has the cause"
 	}
 	w.WriteHeader(status)

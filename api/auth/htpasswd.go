@@ -59,7 +59,7 @@ func parseHtpasswd(file []byte) (users map[string][]byte, faults []string) {
 // parseEntry reads one line. The user is answered also where the hash cannot be used.
 func parseEntry(entry string) (user string, hash []byte, err error) {
 	if strings.IndexByte(entry, 0) >= 0 {
-		return "", nil, errors.New("is UTF-16 without the mark that tells of it: save the file as UTF-8")
+		return "", nil, errors.New("is UTF-16 without a byte order mark: save the file as UTF-8")
 	}
 	user, text, ok := strings.Cut(entry, ":")
 	if !ok {

@@ -94,7 +94,7 @@ func (p *passwords) use(users map[string][]byte, seen sighting) {
 	p.current.Store(newUserSet(users, p.ttl, p.current.Load()))
 	p.seen = seen
 	for _, fault := range seen.passed {
-		p.log.Warn("htpasswd: a line cannot be used, and nobody logs in by it", "path", p.path, "fault", fault)
+		p.log.Warn("htpasswd: a line is invalid, and its user cannot log in", "path", p.path, "fault", fault)
 	}
 }
 
@@ -157,7 +157,7 @@ func (p *passwords) look() {
 	if err != nil {
 		seen.fault = err.Error()
 		if seen.fault != p.seen.fault {
-			p.log.Warn("changed htpasswd file cannot be used; the users before it stay", "path", p.path, "error", err)
+			p.log.Warn("the changed htpasswd file is invalid; the previous users stay in use", "path", p.path, "error", err)
 		}
 		p.seen = seen
 		return

@@ -28,7 +28,7 @@ func (a *Authenticator) Recheck(ctx context.Context) error {
 		}
 		err := a.recheck(ctx)
 		if a.directory.doubt.Store(&err); err != nil && ctx.Err() == nil {
-			a.cfg.Log.Warn("not all accounts of the directory could be looked up again; their tokens go on", "error", err)
+			a.cfg.Log.Warn("some LDAP accounts could not be rechecked; their tokens stay valid", "error", err)
 		}
 	}
 }
@@ -60,8 +60,8 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 		err = cmp.Or(err, a.lookAgain(ctx, subjects[i], &found))
 	}
 	if found.lost > 1 && 2*found.lost > found.present {
-		found.losses, err = nil, fmt.Errorf("%d of %d accounts are gone from the directory or from all their groups, which is too many to believe: "+
-			"check auth.ldap, or run `pontoon user forget` for those who have left", found.lost, found.present)
+		found.losses, err = nil, fmt.Errorf("%d of %d accounts are missing from the directory or from all their groups, which suggests a configuration error: "+
+			"check auth.ldap, or run `pontoon user delete` for users who have left", found.lost, found.present)
 	}
 	for _, c := range append(found.losses, found.news...) {
 		if failed := a.propose(ctx, c); ctx.Err() != nil || meta.KindOf(failed) == metav1.Kind_KIND_UNAVAILABLE {

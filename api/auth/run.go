@@ -50,7 +50,7 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		case <-a.users.changed:
 		}
 		if err := errors.Join(a.revokeLines(ctx), a.noteUses(ctx)); err != nil {
-			a.cfg.Log.DebugContext(ctx, "the ledger was not told of logins", "error", err)
+			a.cfg.Log.DebugContext(ctx, "logins could not be recorded", "error", err)
 		}
 	}
 }

@@ -83,9 +83,9 @@ func (a *Authenticator) proveScanner(r *http.Request, token string) (*verified, 
 	case err != nil:
 		return nil, err
 	case cluster != v.Issuer:
-		return nil, unauthenticated("the token is of another cluster")
+		return nil, unauthenticated("the token is from another cluster")
 	case time.Since(v.Expiry.Time()) > Leeway:
-		return nil, unauthenticated("the scanner's token expired on %s: its timeout among scan.scanners is over", v.Expiry.Time().UTC().Format(time.RFC3339))
+		return nil, unauthenticated("the scanner's token expired on %s: the scan exceeded its timeout in scan.scanners", v.Expiry.Time().UTC().Format(time.RFC3339))
 	}
 	return v, nil
 }

@@ -93,5 +93,5 @@ func TestOnlyAWholeScannersTokenOfThisClusterIsOne(t *testing.T) {
 	if token, err = d.tokens.sign(c); err != nil {
 		t.Fatal(err)
 	}
-	d.pulls("Bearer "+scannerPrefix+token, "KIND_UNAUTHENTICATED", "of another cluster")
+	d.pulls("Bearer "+scannerPrefix+token, "KIND_UNAUTHENTICATED", "from another cluster")
 }

@@ -121,7 +121,7 @@ func (a *Authenticator) logOut(r *http.Request) error {
 		}
 	}
 	if l == nil || !l.row.GetTraded() {
-		return badRequest("expected, by Basic, a name and a secret that an ID token was traded for")
+		return badRequest("expected Basic authentication with a secret that was exchanged for an ID token")
 	}
 	return a.proposeAs(r.Context(), l.Identity, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: &metav1.RevokeSecret{Subject: l.Subject, Id: l.Secret}}})
 }

@@ -211,7 +211,7 @@ func (a *Authenticator) openSession(w http.ResponseWriter, r *http.Request, s si
 }
 
 // ErrNotTold is in the chain of a logout that holds in this browser alone: a copy of the cookie may still count.
-var ErrNotTold = errors.New("the cluster was not told of the logout")
+var ErrNotTold = errors.New("the logout could not be recorded in the cluster")
 
 // LogOut removes the browser's cookie, and ends its session on every node. After any error but ErrNotTold it has done neither.
 func (a *Authenticator) LogOut(w http.ResponseWriter, r *http.Request) error {

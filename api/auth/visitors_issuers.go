@@ -110,7 +110,7 @@ func (a *Authenticator) Return(w http.ResponseWriter, r *http.Request, provider 
 	kept, _ := url.ParseQuery(s.read(r, tripCookie)) // what cannot be read has no seed
 	trip := s.trip(provider, kept.Get("seed"))
 	if kept.Get("seed") == "" || !same(r.URL.Query().Get("state"), trip.State) { // the cookie stays: any link may lead here
-		return "", unauthenticated("this login was not begun in this browser at this address, another was begun since, or it took more than %.0f minutes: log in again", tripTime.Minutes())
+		return "", unauthenticated("this login was started in another browser or at another address, was replaced by a newer one, or took more than %.0f minutes: log in again", tripTime.Minutes())
 	}
 	s.remove(w, tripCookie)
 	l, err := a.byCode(r, trip)
@@ -153,7 +153,7 @@ func (a *Authenticator) redeem(r *http.Request, trip Trip) (*IDToken, error) {
 		return nil, refusalOf(err)
 	}
 	if nonce := token.Claims["nonce"]; token.Person == nil || token.Issuer != trip.Provider || len(nonce) != 1 || !same(nonce[0], trip.Nonce) {
-		return nil, unauthenticated("the ID token is that of another login: its issuer, audience or nonce differs")
+		return nil, unauthenticated("the ID token belongs to another login: its issuer, audience or nonce differs")
 	}
 	return token, nil
 }

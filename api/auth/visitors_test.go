@@ -287,14 +287,14 @@ func TestAnIssuersAnswerCountsOnlyInTheBrowserThatAsked(t *testing.T) {
 		other.cfg.Elsewhere = d.cfg.Elsewhere
 		gil, stranger, good := browser{}, browser{}, func(*IDToken) {}
 		back := gil.depart(d, good)
-		d.expect(stranger.comeBack(d, back), "not begun in this browser")
-		d.expect(stranger.comeBack(d, CallbackPath+"corp?code=x&state="+site{}.trip("corp", "").State), "not begun in this browser")
+		d.expect(stranger.comeBack(d, back), "started in another browser")
+		d.expect(stranger.comeBack(d, CallbackPath+"corp?code=x&state="+site{}.trip("corp", "").State), "started in another browser")
 		stranger.depart(d, good)
-		d.expect(stranger.comeBack(d, back), "not begun in this browser")
-		d.expect(gil.comeBack(d, CallbackPath+"corp?state=other&error=access_denied"), "not begun in this browser")
+		d.expect(stranger.comeBack(d, back), "started in another browser")
+		d.expect(gil.comeBack(d, CallbackPath+"corp?state=other&error=access_denied"), "started in another browser")
 		d.expect(gil.comeBack(d, strings.Replace(back, "corp", "ci", 1)), "INVALID")
 		d.expect(gil.comeBack(other, back), "<yes> /ui/image?a=b;c")
-		d.expect(gil.comeBack(d, back), "not begun in this browser")
+		d.expect(gil.comeBack(d, back), "started in another browser")
 
 		for want, spoil := range map[string]func(*IDToken){
 			"nonce differs":   func(t *IDToken) { t.Claims["nonce"] = []string{"another"} },

@@ -18,7 +18,7 @@ func likeJWT(s string) bool {
 // byIDToken proves a token. Whose it is, the state says.
 func (a *Authenticator) byIDToken(r *http.Request, user, token string) (*login, error) {
 	if a.cfg.Elsewhere.Issuers == nil {
-		return claimed(methodWorkload), unauthenticated("this registry takes no ID tokens: it has no auth.oidc")
+		return claimed(methodWorkload), unauthenticated("this registry does not accept ID tokens: auth.oidc is not configured")
 	}
 	proven, err := a.cfg.Elsewhere.Issuers.Verify(r.Context(), token)
 	if err != nil {
@@ -33,7 +33,7 @@ func (a *Authenticator) byIDToken(r *http.Request, user, token string) (*login, 
 func (a *Authenticator) byWorkload(r *http.Request, user, token string) (*login, error) {
 	l, err := a.byIDToken(r, user, token)
 	if err == nil && l.idToken.Person != nil {
-		return claimed(policy.MethodOIDC), unauthenticated("the ID token is a person's, and no password: run `pontoon login`")
+		return claimed(policy.MethodOIDC), unauthenticated("a person's ID token cannot be used as a password: run `pontoon login`")
 	}
 	return l, err
 }
@@ -48,7 +48,7 @@ func (a *Authenticator) mapWorkload(access meta.Access, l *login) error {
 		return a.CheckTrust(token.Issuer, t.Claims) != nil // the issuer may have been another when it was written
 	})
 	if len(mapped) == 0 {
-		return unauthenticated("the ID token is good, but no robot trusts its claims (issuer %s, sub %.200q)%s", token.Issuer, token.subject(), a.nearest(access.Rules(), token))
+		return unauthenticated("the ID token is valid, but no robot trusts its claims (issuer %s, sub %.200q)%s", token.Issuer, token.subject(), a.nearest(access.Rules(), token))
 	}
 	chosen, err := choose(access.Rules(), mapped, policy.KindRobot+l.typed)
 	l.Subject, l.Trust = chosen.Subject, chosen.ID

@@ -58,7 +58,7 @@ func TestARobotPushesAtOnceAndItsSecretIsShownOnce(t *testing.T) {
 	d.opens("ci", made.secret(), policy.Delete, false)
 
 	again, list := d.submit(f), d.get("/ui/robots")
-	again.has("is there already")
+	again.has("already exists")
 	list.has("nightly builds", "developer shop/**", "Active")
 	if anySecret.MatchString(again.body + list.body) {
 		t.Error("the secret was shown again")
@@ -70,7 +70,7 @@ func TestARobotWhoseAnswerWasLostGetsASecretAfterAll(t *testing.T) {
 	d := newDesk(t)
 	d.submit(d.newRobot("name", "a"))
 	p := d.lose(d.newRobot("name", "ci"))
-	p.has("is there already", "No secret")
+	p.has("already exists", "No secret")
 	d.opens("ci", d.submit(p.form("rotate")).secret(), policy.Push, true)
 }
 

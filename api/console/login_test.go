@@ -162,7 +162,7 @@ func TestAnIssuerThatHangsHoldsUpNoPageAndThenSaysSo(t *testing.T) {
 		held <- len(g.console.turns)
 		close(issuer.fail)
 	}()
-	g.get("/ui/login/oidc?provider=corp").has("The login failed", "cannot be asked now", "Log in with corp")
+	g.get("/ui/login/oidc?provider=corp").has("The login failed", "is unavailable", "Log in with corp")
 	if n := <-held; n != 0 {
 		t.Errorf("%d turns were held", n)
 	}

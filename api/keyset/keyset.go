@@ -44,7 +44,7 @@ func ParseToken(token string, algorithms []jose.SignatureAlgorithm) (*jose.JSONW
 		return nil, fmt.Errorf("is signed with %.12q, expected a key pair and one of %v", other.Got, algorithms)
 	}
 	if err != nil {
-		return nil, errors.New("is no signed JWT") // the cause may repeat a part of it
+		return nil, errors.New("is not a signed JWT") // the cause may repeat a part of it
 	}
 	return signed, nil
 }

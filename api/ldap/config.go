@@ -74,7 +74,7 @@ func (c Config) Validate() error {
 	case len(c.URLs) == 0 || len(c.URLs) > maxServers:
 		return wrong("url", "got %d, expected 1 to %d such as ldaps://ldap.example.org", len(c.URLs), maxServers)
 	case c.BindDN == "" && c.Password+c.PasswordFile != "":
-		return wrong("binddn", "is missing: say whose password it is")
+		return wrong("binddn", "is missing: it is required with a password")
 	case c.BindDN != "" && (c.Password == "") == (c.PasswordFile == ""):
 		return wrong("binddn", "needs one of password and passwordfile")
 	case !slices.Contains([]string{"", OpenLDAP, ActiveDirectory}, c.Profile):

@@ -34,7 +34,7 @@ type socket struct {
 func (s *socket) Read(p []byte) (int, error) {
 	n, err := s.Conn.Read(p)
 	if s.read.Add(int64(n)) > maxAnswer {
-		return 0, errors.New("the answer is longer than 4MiB")
+		return 0, errors.New("the response is longer than 4MiB")
 	}
 	return n, err
 }
@@ -52,7 +52,7 @@ func (s *server) dial(ctx context.Context) (*conn, error) {
 		t := tls.Client(line, trust)
 		if err := t.HandshakeContext(ctx); err != nil {
 			raw.Close()
-			return nil, fmt.Errorf("shake hands: %w%s", err, remedy(err, "if this port is for StartTLS, write ldap://"))
+			return nil, fmt.Errorf("TLS handshake: %w%s", err, remedy(err, "if this port is for StartTLS, write ldap://"))
 		}
 		line = t
 	}
@@ -77,7 +77,7 @@ func remedy(err error, otherScheme string) string {
 	}
 	switch {
 	case has("unknown authority"):
-		return ": name the file of its authority as auth.ldap.ca"
+		return ": set auth.ldap.ca to the file of its certificate authority"
 	case has("x509:"):
 		return ": the server needs a certificate that is valid now for the host in auth.ldap.url"
 	case has("EOF", "connection reset", "handshake failure", "not look like a TLS handshake", "unable to read LDAP response"):

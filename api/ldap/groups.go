@@ -147,7 +147,7 @@ func (c *conn) walk(in Entries, dn string, level []*goldap.Entry) (all []*goldap
 			}
 		}
 		if len(all) > maxGroups || depth == maxDepth && len(members) > 0 {
-			c.warn("somebody is in too many groups or levels of them, and only the nearest count: narrow auth.ldap.groups.filter", "dn", dn)
+			c.warn("a user is in too many groups or levels of groups, so only the nearest are used: narrow auth.ldap.groups.filter", "dn", dn)
 			break
 		}
 		if level, err = c.groupsWith(in, members...); err != nil {

@@ -212,7 +212,7 @@ func TestCertificatesAreVerifiedBothWays(t *testing.T) {
 	s := slapd.Start(t, company(), "security tls=1")
 	for _, url := range []string{"ldap://" + s.Addr, "ldaps://" + s.TLSAddr} {
 		finds(t, open(t, s, at(url)), "ann", nil)
-		fails(t, open(t, s, at(url), func(c *Config) { c.CAFile = "" }), "ann", "its authority as auth.ldap.ca")
+		fails(t, open(t, s, at(url), func(c *Config) { c.CAFile = "" }), "ann", "set auth.ldap.ca to the file")
 		fails(t, open(t, s, at(strings.Replace(url, "127.0.0.1", "localhost", 1))), "ann", "match localhost")
 	}
 	fails(t, open(t, s, plain), "ann", "Confidentiality Required")

@@ -20,7 +20,7 @@ const (
 )
 
 // errGaveUp is the end of a call whose caller has gone, which says nothing of the server.
-var errGaveUp = errors.New("the caller gave up")
+var errGaveUp = errors.New("the caller cancelled the request")
 
 // rest is how long a server is not asked once its breaker has opened.
 func (c *Config) rest() time.Duration { return 2 * c.Timeout }
@@ -73,15 +73,15 @@ func (s *server) use(caller context.Context, within time.Duration, fn func(*conn
 	switch {
 	case verdict(err):
 		if s.failure.Swap(nil) != nil {
-			s.cfg.Log.Info("a server of the directory answers again", "server", s.url.String())
+			s.cfg.Log.Info("an LDAP server is responding again", "server", s.url.String())
 		}
 	case caller.Err() == nil && !errors.Is(err, gobreaker.ErrOpenState) && !errors.Is(err, gobreaker.ErrTooManyRequests):
 		why := fmt.Sprintf("%.500s", err)
 		if ctx.Err() != nil {
-			why = fmt.Sprintf("no answer within %v (%s)", within.Round(10*time.Millisecond), why)
+			why = fmt.Sprintf("no response within %v (%s)", within.Round(10*time.Millisecond), why)
 		}
 		s.failure.Store(&why)
-		s.warn("a server of the directory gave no answer that can be believed", "error", why)
+		s.warn("an LDAP server gave no usable response", "error", why)
 	}
 	return err
 }

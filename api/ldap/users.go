@@ -55,7 +55,7 @@ func (c *conn) findsAny(key string, e Entries, filter string) error {
 		return err
 	}
 	if len(found) == 0 {
-		return fmt.Errorf("nothing in %s meets %s: check base, filter, and what auth.ldap.binddn may read", r.BaseDN, r.Filter)
+		return fmt.Errorf("nothing in %s matches %s: check base, filter, and what auth.ldap.binddn may read", r.BaseDN, r.Filter)
 	}
 	_, err = e.name(found[0])
 	return err
@@ -82,7 +82,7 @@ func (c *conn) user(name string) (*goldap.Entry, error) {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
-		c.warn("two entries of the directory have one name, so neither logs in", "one", found[0].DN, "other", found[1].DN)
+		c.warn("two entries of the directory have the same name, so neither can log in", "one", found[0].DN, "other", found[1].DN)
 		return nil, errAmbiguous
 	}
 	if err := c.prove(); err != nil {

@@ -106,5 +106,5 @@ func (c *call) deletionOn() error {
 	if c.Delete {
 		return nil
 	}
-	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "deletion is switched off by the configuration")
+	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "deletion is disabled in the configuration")
 }

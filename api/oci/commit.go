@@ -79,7 +79,7 @@ func (c uploader) committed(u *push.Upload, d meta.Digest) error {
 		err = c.confirm(&metav1.ConfirmContent{Repository: c.name, Blobs: [][]byte{d.Bytes()}})
 	}
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-		return unknown(metav1.Noun_NOUN_UPLOAD, "upload %s: its blob is not here any more, start over", u.ID)
+		return unknown(metav1.Noun_NOUN_UPLOAD, "upload %s: its blob no longer exists, start over", u.ID)
 	}
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ func parseCursor(s string) (cursor, error) {
 	if len(s) > maxCursor {
 		return cursor{}, invalid(metav1.Noun_NOUN_CURSOR, "next: got %d bytes, expected at most %d", len(s), maxCursor)
 	}
-	malformed := invalid(metav1.Noun_NOUN_CURSOR, "next: got %q, expected the cursor of a Link header of ours", clip(s))
+	malformed := invalid(metav1.Noun_NOUN_CURSOR, "next: got %q, expected the cursor from a Link header of this registry", clip(s))
 	b, err := base64.RawURLEncoding.Strict().DecodeString(s)
 	if err != nil || len(b) < 2 || (b[0] != bySubject && b[0] != byTag) {
 		return cursor{}, malformed

@@ -35,10 +35,10 @@ func (f *fault) Error() string { return f.err.Error() }
 func (f *fault) Unwrap() error { return f.err }
 
 // errTakenOver ends an attempt because a later request writes the same upload.
-var errTakenOver = errors.New("a later request writes this upload")
+var errTakenOver = errors.New("a newer request is writing this upload")
 
 // errStalled ends a body that brings no byte.
-var errStalled = errors.New("no byte within the idle timeout")
+var errStalled = errors.New("no data received within the idle timeout")
 
 func invalid(noun metav1.Noun, format string, args ...any) *meta.Error {
 	return meta.Refuse(metav1.Kind_KIND_INVALID, noun, format, args...)

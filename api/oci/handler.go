@@ -263,7 +263,7 @@ func (c *call) unproven(err error) error {
 	}
 	header := c.w.Header()
 	header["Warning"] = slices.DeleteFunc(header["Warning"], func(text string) bool { return text == staleWarning })
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node knew nothing of it before: %v", err)
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node has no earlier copy of it: %v", err)
 }
 
 // propose commits one command as the caller's act, which Apply judges.

@@ -95,7 +95,7 @@ func (p *historyPage) parse() (err error) {
 	if last := p.query.Get("last"); last != "" {
 		index, batch, found := strings.Cut(last, "-")
 		if p.below, err = strconv.ParseUint(index, 10, 64); err != nil || !found {
-			return invalid(metav1.Noun_NOUN_CURSOR, "last: got %q, expected what the Link of the page before has", clip(last))
+			return invalid(metav1.Noun_NOUN_CURSOR, "last: got %q, expected the value from the previous page's Link header", clip(last))
 		}
 		p.batch = batch
 	}

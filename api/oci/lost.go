@@ -28,8 +28,8 @@ func (b stored) markLost(why string) error {
 	ctx, cancel := b.lasting(settle)
 	defer cancel()
 	if err := b.mayBeLost(ctx); err != nil {
-		b.Log.ErrorContext(ctx, "blob is not in the store, and not marked lost, since the store may be another than it was: "+
-			"look at the bucket, the root directory and its mount", "why", why, "digest", b.digest.String(), "key", b.row.GetKey(), "error", err)
+		b.Log.ErrorContext(ctx, "blob is missing from the store, and was not marked as lost because the store may be misconfigured: "+
+			"check the bucket, the root directory and its mount", "why", why, "digest", b.digest.String(), "key", b.row.GetKey(), "error", err)
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "blob %s: the store is not the one that it was pushed to", b.digest)
 	}
 	repositories := b.repositoriesOf(ctx)
@@ -37,7 +37,7 @@ func (b stored) markLost(why string) error {
 		Digest: b.digest.Bytes(), Store: b.row.GetStore(), Key: b.row.GetKey(),
 	}}})
 	if meta.KindOf(err) == metav1.Kind_KIND_CONFLICT {
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "blob %s: it was stored anew a moment ago; ask again", b.digest)
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "blob %s: it was just stored again; retry the request", b.digest)
 	}
 	b.Log.ErrorContext(ctx, "blob is lost: push it again, to any repository", "why", why, "digest", b.digest.String(), "size", b.row.GetSize(),
 		"store", b.row.GetStore(), "key", b.row.GetKey(), "repositories", repositories, "repository", b.name, "marked", err == nil)
@@ -102,7 +102,7 @@ func (b stored) suspect(err error) error {
 		}
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "blob %s: its bytes were damaged on their way from the store", b.digest)
 	default:
-		why = "its bytes are not those of its digest"
+		why = "its content does not match its digest"
 	}
 	lost := b.markLost(why)
 	if b.sent { // the answer is cut, whatever is said
@@ -121,12 +121,12 @@ func (b stored) damaged(ctx context.Context, store blobs.Source, found error) bo
 	for i := range looks {
 		computed, err := b.reread(ctx, store)
 		if err != nil {
-			b.Log.WarnContext(ctx, "blob came damaged from the store, and could not be read again: it is not marked lost now, the next pull looks again",
+			b.Log.WarnContext(ctx, "blob from the store was corrupt and could not be read again: it is not marked as lost, and the next pull checks again",
 				"digest", b.digest.String(), "key", b.row.GetKey(), "found", found, "error", err)
 			return false
 		}
 		if computed == b.digest || i > 0 && computed != wrong {
-			b.Log.WarnContext(ctx, "blob came damaged from the store, and not each time in the same way: it is not marked lost, look at what lies between",
+			b.Log.WarnContext(ctx, "blob from the store was corrupt in a different way each time: it is not marked as lost; check the network path to the store",
 				"digest", b.digest.String(), "key", b.row.GetKey(), "error", found)
 			return false
 		}

@@ -149,7 +149,7 @@ func (s *session) breakOff(a *push.Attempt, err error, keep bool) error {
 		defer cancel()
 		if serr := a.Keep(ctx); serr != nil {
 			a.Abandon()
-			s.Log.InfoContext(ctx, "upload not saved after its client broke off", "upload", s.ref, "error", serr)
+			s.Log.InfoContext(ctx, "upload not saved after its client disconnected", "upload", s.ref, "error", serr)
 		}
 	}
 	switch {

@@ -34,7 +34,7 @@ func (m pushedManifest) platforms() error {
 	if err != nil || len(missing) == 0 {
 		return err
 	}
-	refusal := unknown(metav1.Noun_NOUN_MANIFEST, "manifest: %d of those whose platform must be there are not in repository %s; push them first", len(missing), m.name)
+	refusal := unknown(metav1.Noun_NOUN_MANIFEST, "manifest: %d manifests of required platforms are not in repository %s; push them first", len(missing), m.name)
 	refusal.Names = missing
 	return refusal
 }

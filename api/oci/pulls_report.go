@@ -44,7 +44,7 @@ func (h *Handler) Run(ctx context.Context) error {
 	r := &reporter{Handler: h}
 	if _, err := os.Lstat(h.PullsMarker); !errors.Is(err, fs.ErrNotExist) {
 		r.marked, r.pending.lost = true, true
-		h.Log.InfoContext(ctx, "this node ended before it had reported all pulls: for retention, every image counts as pulled now")
+		h.Log.InfoContext(ctx, "this node stopped before it had reported all pulls: for retention, every image counts as pulled now")
 	}
 	for r.await(ctx) {
 		r.report(ctx, r.unmarkable || !time.Now().Before(r.due))
@@ -158,7 +158,7 @@ func (r *reporter) mark(ctx context.Context) {
 	}
 	err := touch(r.PullsMarker)
 	if err != nil && !r.unmarkable {
-		r.Log.WarnContext(ctx, "pending pulls cannot be noted on disk: retention will not hear of them if this node is killed", "error", err)
+		r.Log.WarnContext(ctx, "pending pulls cannot be saved to disk: retention will miss them if this node is killed", "error", err)
 	}
 	r.marked, r.unmarkable = err == nil, err != nil
 }

@@ -28,7 +28,7 @@ func (c *call) putManifest() error {
 		return err
 	}
 	if condition != nil && len(tags) == 0 {
-		return invalid(metav1.Noun_NOUN_TAG, "precondition: it speaks of tags, and the request writes none")
+		return invalid(metav1.Noun_NOUN_TAG, "precondition: it applies to tags, and the request writes no tag")
 	}
 	body, err := c.manifestBody()
 	if err != nil {

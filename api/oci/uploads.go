@@ -102,7 +102,7 @@ func (c uploader) mountSource(d meta.Digest, from string) (source string, err er
 	})
 	if err == nil && !inScope(source) {
 		return "", meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_POLICY,
-			"authentication required: the token was not asked for with a scope for the source of this mount")
+			"authentication required: the token has no scope for the source repository of this mount")
 	}
 	return source, err
 }

@@ -142,5 +142,5 @@ func (c *cache) problem() error {
 	if last.keys == nil {
 		return fmt.Errorf("%w (none of its tokens is accepted)", last.err)
 	}
-	return fmt.Errorf("%w (its known keys count until %s)", last.err, last.fetched.Add(keptFor).UTC().Format(time.RFC3339))
+	return fmt.Errorf("%w (its known keys stay valid until %s)", last.err, last.fetched.Add(keptFor).UTC().Format(time.RFC3339))
 }

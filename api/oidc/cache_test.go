@@ -16,7 +16,7 @@ import (
 
 const (
 	hangs, dies = "hangs", "dies"
-	unavailable = "cannot be asked now"
+	unavailable = "is unavailable"
 )
 
 // standIn is an issuer without a network, which the clock of synctest cannot wait for.

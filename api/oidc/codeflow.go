@@ -54,7 +54,7 @@ func (s *Issuers) Redeem(ctx context.Context, t auth.Trip, code string) (string,
 	if no, ok := errors.AsType[*oauth2.RetrieveError](err); ok && no.ErrorCode != "" && no.Response.StatusCode < http.StatusInternalServerError {
 		return "", fmt.Errorf("%s refused the code of this login: %.40q %.300q", f.Name, no.ErrorCode, strings.ReplaceAll(no.ErrorDescription, code, "…"))
 	} else if ok {
-		err = fmt.Errorf("its token endpoint answers %d", no.Response.StatusCode) // the body may be anything
+		err = fmt.Errorf("its token endpoint responds with %d", no.Response.StatusCode) // the body may be anything
 	}
 	if err != nil {
 		f.log.WarnContext(ctx, "the code of a login cannot be redeemed", "error", err)
@@ -70,7 +70,7 @@ func (s *Issuers) Redeem(ctx context.Context, t auth.Trip, code string) (string,
 func (s *Issuers) client(ctx context.Context, t auth.Trip) (*codeFlow, *oauth2.Config, error) {
 	f := s.flows[t.Provider]
 	if f == nil {
-		return nil, nil, fmt.Errorf("%.40q is no entry of auth.oidc with `people`", t.Provider)
+		return nil, nil, fmt.Errorf("%.40q is not an entry of auth.oidc with `people`", t.Provider)
 	}
 	endpoint := f.endpoint(ctx)
 	if endpoint.AuthURL == "" {
@@ -80,7 +80,7 @@ func (s *Issuers) client(ctx context.Context, t auth.Trip) (*codeFlow, *oauth2.C
 }
 
 func (f *codeFlow) unavailable() error {
-	return fmt.Errorf("the issuer %s %w: the node's log says why", f.Name, auth.ErrUnavailable)
+	return fmt.Errorf("the issuer %s %w: the node's log shows why", f.Name, auth.ErrUnavailable)
 }
 
 // source has no bearer file: that is for keys alone.

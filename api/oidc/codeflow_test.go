@@ -68,7 +68,7 @@ func TestABrowserGoesWithAChallengeAndItsCodeWithTheVerifier(t *testing.T) {
 	if got := sure(p.Redeem(t.Context(), someTrip(), "good")); got != want {
 		t.Errorf("the issuer got %s, expected %s", got, want)
 	}
-	for code, words := range map[string]string{"spent": `"invalid_grant" "… was used"`, "bare": "no ID token", "moved": "cannot be asked", "down": "cannot be asked"} {
+	for code, words := range map[string]string{"spent": `"invalid_grant" "… was used"`, "bare": "no ID token", "moved": "is unavailable", "down": "is unavailable"} {
 		_, err := p.Redeem(t.Context(), someTrip(), code)
 		if says(t, err, words); errors.Is(err, auth.ErrUnavailable) != strings.HasPrefix(words, "cannot") {
 			t.Errorf("%s: got %v", code, err)

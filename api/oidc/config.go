@@ -83,7 +83,7 @@ func (e Entry) checkIssuer() error {
 	case (e.JWKS == "" || e.People != nil) && (!private(e.Issuer) || strings.ContainsAny(e.Issuer, "?#")):
 		return errors.New("issuer: expected an https URL without a login or query (http only on loopback)")
 	case e.Audience == "":
-		return errors.New("audience: is missing, so tokens made for other services would count: name the registry's host, or for people the client's id")
+		return errors.New("audience: is missing, so tokens for other services would be accepted: set the registry's host, or for people the client's id")
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (e Entry) checkKeys() error {
 func (e Entry) checkBeside(others Config) error {
 	for _, other := range others {
 		if other.Name == e.Name {
-			return fmt.Errorf("name: %s is there twice", e.Name)
+			return fmt.Errorf("name: %s is used twice", e.Name)
 		}
 		if other.Settled().Issuer == e.Issuer && other.Audience == e.Audience {
 			return fmt.Errorf("audience: %s has the same issuer and audience: give each entry an audience of its own", other.Name)

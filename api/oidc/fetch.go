@@ -62,7 +62,7 @@ func (s source) discover(ctx context.Context, t *transport) (doc document, _ err
 	case err != nil:
 		return doc, err
 	case json.Unmarshal(body, &doc) != nil || doc.Keys == "" || len(doc.Keys) > maxURL:
-		return doc, fmt.Errorf("%s is no discovery document: expected JSON with issuer and jwks_uri", at)
+		return doc, fmt.Errorf("%s is not a discovery document: expected JSON with issuer and jwks_uri", at)
 	case doc.Issuer != s.issuer:
 		return doc, fmt.Errorf("%s names the issuer %.200q, expected exactly %q", at, doc.Issuer, s.issuer)
 	}
@@ -134,7 +134,7 @@ func (t *transport) get(ctx context.Context, at string) ([]byte, error) {
 	}
 	res, err := (&http.Client{Transport: t}).Do(r)
 	if _, untrusted := errors.AsType[x509.UnknownAuthorityError](err); untrusted {
-		return nil, fmt.Errorf("%w: if that authority is yours, name its file as ca in this entry of auth.oidc", err)
+		return nil, fmt.Errorf("%w: if you trust that authority, set ca in this entry of auth.oidc to its file", err)
 	}
 	if err != nil {
 		return nil, err
@@ -142,13 +142,13 @@ func (t *transport) get(ctx context.Context, at string) ([]byte, error) {
 	defer res.Body.Close()
 	switch body, err := io.ReadAll(io.LimitReader(res.Body, keyset.MaxBytes+1)); {
 	case res.StatusCode == http.StatusUnauthorized || res.StatusCode == http.StatusForbidden:
-		return nil, fmt.Errorf("%s answers %d: if it wants a login, set bearerfile, and jwks to the URL of the keys", at, res.StatusCode)
+		return nil, fmt.Errorf("%s responds with %d: if it requires a login, set bearerfile, and set jwks to the URL of the keys", at, res.StatusCode)
 	case res.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("%s answers %d", at, res.StatusCode)
+		return nil, fmt.Errorf("%s responds with %d", at, res.StatusCode)
 	case err != nil:
 		return nil, fmt.Errorf("read %s: %w", at, err)
 	case len(body) > keyset.MaxBytes:
-		return nil, fmt.Errorf("%s answers more than %d bytes", at, keyset.MaxBytes)
+		return nil, fmt.Errorf("%s responds with more than %d bytes", at, keyset.MaxBytes)
 	default:
 		return bytes.TrimPrefix(body, []byte("\ufeff")), nil
 	}

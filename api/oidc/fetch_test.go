@@ -65,7 +65,7 @@ func TestAnIssuerThatLiesGivesNoKeys(t *testing.T) {
 	_, s := serve(t, answering("\ufeff"+a.jwks())) // as a file in a bucket may be
 	fetches(t, s, "")
 	fetches(t, source{s.issuer + "/", "", s.ca, s.bearerFile}, "expected exactly")
-	fetches(t, source{s.issuer, "", "", s.bearerFile}, "name its file as ca")
+	fetches(t, source{s.issuer, "", "", s.bearerFile}, "set ca in this entry")
 	says(t, os.WriteFile(s.bearerFile, []byte("replaced"), 0o600), "")
 	fetches(t, s, "set bearerfile")
 }

@@ -156,9 +156,9 @@ func (s *Issuers) entryOf(said jwt.Claims) (found *entry, _ error) {
 func checkTimes(said jwt.Claims) error {
 	switch {
 	case said.Expiry == nil:
-		return errors.New("has no exp, and would never end")
+		return errors.New("has no exp, so it would never expire")
 	case time.Since(said.Expiry.Time()) > auth.Leeway:
-		return fmt.Errorf("expired at %s: `pontoon login` trades a fresh one for a secret that lasts", said.Expiry.Time().UTC().Format(time.RFC3339))
+		return fmt.Errorf("expired at %s: `pontoon login` exchanges a fresh token for a longer-lived secret", said.Expiry.Time().UTC().Format(time.RFC3339))
 	case max(time.Until(said.NotBefore.Time()), time.Until(said.IssuedAt.Time())) > auth.Leeway:
 		return errors.New("is not valid yet: compare the clocks of the registry and the issuer")
 	}
@@ -176,7 +176,7 @@ func (e *entry) prove(ctx context.Context, token *jose.JSONWebSignature) error {
 	case sure:
 		return fmt.Errorf("is signed by no key of the issuer %s", e.Name)
 	}
-	return fmt.Errorf("needs a key of the issuer %s, which %w: `pontoon status` says why", e.Name, auth.ErrUnavailable)
+	return fmt.Errorf("needs a key of the issuer %s, which %w: `pontoon status` shows why", e.Name, auth.ErrUnavailable)
 }
 
 // CheckTrust implements auth.Issuers.

@@ -118,7 +118,7 @@ func TestOnlyTokensOfTheIssuerForThisRegistryCount(t *testing.T) {
 		{sign(jose.HS256, []byte(a.private()[32:]), payload(nil), "kid", a), `"HS256"`},
 		{raw(`{"alg":"none"}`) + "." + parts[1] + ".", `"none"`},
 		{parts[0] + "." + raw(payload(object{"sub": "8"})) + "." + parts[2], "no key"},
-		{"ey..", "no signed JWT"},
+		{"ey..", "not a signed JWT"},
 	} {
 		judges(t, s, c[0], c[1])
 	}
@@ -154,7 +154,7 @@ func TestNobodyChoosesAnothersName(t *testing.T) {
 		{object{"azp": "x"}, "another client"},
 		{object{"aud": []string{"registry", "x"}}, "another client"},
 		{object{"sub": ""}, "no sub"},
-		{object{"groups": "guests"}, "does not let"},
+		{object{"groups": "guests"}, "does not admit"},
 		{object{"groups": nil, "_claim_names": object{"groups": "src1"}}, "overage"},
 	} {
 		ann := object{"email": "ann@example.com", "email_verified": true, "groups": []string{"staff"}}

@@ -73,7 +73,7 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 	p := e.People
 	switch {
 	case (len(c["aud"]) > 1 || c["azp"] != nil) && c.one("azp") != e.Audience: // OpenID Connect Core, section 3.1.3.7
-		return nil, fmt.Errorf("was given to another client: expected %q as its azp", e.Audience)
+		return nil, fmt.Errorf("was issued to another client: expected %q as its azp", e.Audience)
 	case c.one("sub") == "":
 		return nil, errors.New("has no sub")
 	case c[p.GroupsClaim] == nil && (c["_claim_names/"+p.GroupsClaim] != nil || p.GroupsClaim == "groups" && c.one("hasgroups") == "true"):
@@ -84,7 +84,7 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 		return nil, fmt.Errorf("is of a personal Google account (it has no hd claim), which does not prove that its owner still has the address %.100q: "+
 			"log in with a Google Workspace account", c.one(email))
 	case !policy.MatchesClaims(p.Allow, c):
-		return nil, fmt.Errorf("is good, but people.allow of %s does not let its owner in: %.100q has %s", e.Name, c.one(p.UsernameClaim), c.tell(p.Allow))
+		return nil, fmt.Errorf("is valid, but people.allow of %s does not admit its owner: %.100q has %s", e.Name, c.one(p.UsernameClaim), c.tell(p.Allow))
 	case c.one(p.UsernameClaim) == "":
 		return nil, fmt.Errorf("has no single %s, which people.usernameclaim names: people.scopes may lack its scope", p.UsernameClaim)
 	}

@@ -72,13 +72,13 @@ func (e *errand) asked(ctx context.Context, noun metav1.Noun, what string, err e
 	case errors.Is(err, remote.ErrLimited):
 		return limited{unavailable(e.from, "limits requests"), time.Now().Add(remote.RetryAfter(err))}
 	case errors.Is(err, remote.ErrDenied):
-		return unavailable(e.from, "refuses the proxy's login, or there is none to be had")
+		return unavailable(e.from, "rejects the proxy's credentials, or none are available")
 	case errors.Is(err, remote.ErrCorrupt), errors.Is(err, blobs.ErrCorrupt):
-		return unavailable(e.from, "sends other bytes than those of "+what)
+		return unavailable(e.from, "sends content that does not match "+what)
 	case errors.Is(err, remote.ErrUnsupported), errors.Is(err, remote.ErrRejected):
 		return unavailable(e.from, "has "+what+" in a form that is not supported, or rejects the request")
 	}
-	return unavailable(e.from, "does not answer")
+	return unavailable(e.from, "does not respond")
 }
 
 // told is the end of a job as clients hear it. Nothing that went wrong in this cluster may read as "not there", or as their fault.
@@ -91,7 +91,7 @@ func (e *errand) told(ctx context.Context, err error) error {
 		return err
 	}
 	if ctx.Err() == nil {
-		e.cfg.Log.InfoContext(ctx, "a proxy has not fetched what was asked for", "repository", e.from.Repository, "error", err)
+		e.cfg.Log.InfoContext(ctx, "a pull-through cache could not fetch the requested content", "repository", e.from.Repository, "error", err)
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY, "the proxy %s could not fetch it now: try again", e.from.Proxy.GetRepositories())
 }
@@ -119,9 +119,9 @@ func (p *Proxy) heard(ctx context.Context, proxy *metav1.Proxy, err error) {
 	}
 	switch {
 	case err != nil && !failed:
-		p.cfg.Log.WarnContext(ctx, "the upstream of a proxy fails: what is here is served, the rest is not", "proxy", pattern, "error", err)
+		p.cfg.Log.WarnContext(ctx, "the upstream of a pull-through cache is failing: only cached content is served", "proxy", pattern, "error", err)
 	case err == nil && failed:
-		p.cfg.Log.InfoContext(ctx, "the upstream of a proxy answers again", "proxy", pattern, "after", now.Sub(was.since).Round(time.Second))
+		p.cfg.Log.InfoContext(ctx, "the upstream of a pull-through cache is responding again", "proxy", pattern, "after", now.Sub(was.since).Round(time.Second))
 	}
 }
 

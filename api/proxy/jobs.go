@@ -80,7 +80,7 @@ func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, what string, work func(con
 		own = &share{lists: make(chan struct{}, maxLists)}
 	}
 	if js.total >= maxJobs || own.running >= maxProxyJobs {
-		return nil, unavailable(from, "has too many requests of this node to answer")
+		return nil, unavailable(from, "has too many pending requests from this node")
 	}
 	if js.all == nil {
 		js.all, js.shares = map[jobKey]*job[T]{}, map[string]*share{}
@@ -152,7 +152,7 @@ func (j *job[T]) wait(ctx context.Context) (result T, err error) {
 
 // within is wait for who has something else to answer. Patience counts from the job's beginning, so only its first requests wait.
 func (j *job[T]) within(ctx context.Context, from *meta.Proxied, patience time.Duration) (T, error) {
-	ctx, cancel := context.WithDeadlineCause(ctx, j.began.Add(patience), unavailable(from, "does not answer in time"))
+	ctx, cancel := context.WithDeadlineCause(ctx, j.began.Add(patience), unavailable(from, "does not respond in time"))
 	defer cancel()
 	return j.wait(ctx)
 }

@@ -33,7 +33,7 @@ func (e *errand) stat(ctx context.Context, d meta.Digest) (int64, error) {
 	defer cancel()
 	size, err := e.client.StatBlob(ctx, e.from.Upstream, godigest.Digest(d.String()))
 	if err == nil && size < 0 {
-		err = errors.New("HEAD of a layer: the answer has no length")
+		err = errors.New("HEAD of a layer: the response has no length")
 	}
 	return size, e.asked(ctx, metav1.Noun_NOUN_BLOB, "blob "+d.String(), err)
 }

@@ -22,7 +22,7 @@ func (p *Proxy) Lead(ctx context.Context) error {
 		err := errors.Join(p.reconcile(ctx), p.evict(ctx, evictions))
 		if err != nil && ctx.Err() == nil && err.Error() != logged {
 			logged = err.Error()
-			p.cfg.Log.WarnContext(ctx, "the leader cannot keep proxies in order, and goes on trying", "error", err)
+			p.cfg.Log.WarnContext(ctx, "the leader failed to maintain the pull-through caches, and will retry", "error", err)
 		}
 		if !sleep(ctx, leadEvery) {
 			return nil

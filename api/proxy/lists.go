@@ -89,7 +89,7 @@ func listed[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.Prox
 		case j.share.lists <- struct{}{}:
 			defer func() { <-j.share.lists }()
 		case <-ctx.Done():
-			return unavailable(from, "has too many lists to give to this node")
+			return unavailable(from, "has too many pending list requests from this node")
 		}
 		list, err := ask(ctx, e)
 		if err == nil {

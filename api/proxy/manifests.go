@@ -147,7 +147,7 @@ func (e *errand) follow(ctx context.Context, tag string, row *metav1.Tag, d meta
 func (e *errand) notKept(ctx context.Context, what string, why error) {
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		e.unkept.Add(1)
-		e.cfg.Log.WarnContext(ctx, "a proxy has not kept what it fetched, and will fetch it again", "repository", e.from.Repository, "what", what, "error", why)
+		e.cfg.Log.WarnContext(ctx, "a pull-through cache could not store the fetched content, and will fetch it again", "repository", e.from.Repository, "what", what, "error", why)
 	}
 }
 

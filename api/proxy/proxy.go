@@ -135,7 +135,7 @@ func (p *Proxy) errand(ctx context.Context, from *meta.Proxied) (*errand, error)
 	client, err := p.cfg.Upstream(ctx, from.Proxy.GetRemote())
 	if err != nil {
 		p.heard(ctx, from.Proxy, err)
-		return nil, unavailable(from, "cannot be asked: pontoon proxy list says why")
+		return nil, unavailable(from, "cannot be contacted: `pontoon proxy list` shows why")
 	}
 	return &errand{p, from, client, p.pusher.Into(from.Repository, fetcher()), known}, nil
 }

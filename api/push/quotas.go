@@ -77,7 +77,7 @@ func (a *Attempt) discard(ctx context.Context, finished ...string) {
 		left = errors.Join(left, a.cfg.Store.Delete(ctx, keys...))
 	}
 	if left != nil {
-		a.cfg.Log.InfoContext(ctx, "bytes of a refused upload are left to garbage collection", "upload", a.id, "error", left)
+		a.cfg.Log.InfoContext(ctx, "bytes of a rejected upload are left to garbage collection", "upload", a.id, "error", left)
 	}
 }
 

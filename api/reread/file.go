@@ -56,7 +56,7 @@ func (f *File[T]) look() *reading[T] {
 	now := f.read(*last)
 	f.last.Store(now)
 	if now.err != nil && last.err == nil {
-		f.log.Warn("a changed file cannot be used; what it held before stays in use", "error", now.err)
+		f.log.Warn("a changed file is invalid; its previous content stays in use", "error", now.err)
 	} else if !bytes.Equal(now.body, last.body) {
 		f.log.Info("file read again", "file", f.path)
 	}

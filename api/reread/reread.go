@@ -25,7 +25,7 @@ const maxBytes = 16 << 20
 // Text answers a regular file as UTF-8, also if Windows has saved it. It opens no pipe, which would wait for its writer.
 func Text(path string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && (!info.Mode().IsRegular() || info.Size() > maxBytes) {
-		return nil, fmt.Errorf("%s is read again and again: expected a regular file of at most 16MiB", path)
+		return nil, fmt.Errorf("%s is reloaded periodically: expected a regular file of at most 16MiB", path)
 	}
 	body, err := os.ReadFile(path)
 	if err == nil {

@@ -48,7 +48,7 @@ func (c Config) Validate() error {
 	for _, name := range c.algorithms() {
 		demand(slices.Contains(keyset.Algorithms(), name), "signingalgorithms: got %.12q, expected those of key pairs: %v", name, keyset.Algorithms())
 	}
-	demand(len(c.Repositories) > 0, "repositories: is empty, so no token would count: write ** for all")
+	demand(len(c.Repositories) > 0, "repositories: is empty, so no token would be accepted: write ** for all")
 	for _, pattern := range c.Repositories {
 		err := policy.CheckPattern(pattern)
 		demand(err == nil, "repositories: %v", err)

@@ -94,7 +94,7 @@ func (s *Server) prove(token string, k keys) (*auth.ForeignToken, error) {
 		return nil, err
 	}
 	if !k.bundle.Certified(signed) && !k.bundle.Signed(signed) && !k.jwks.Signed(signed) {
-		return nil, fmt.Errorf("is signed by no key of auth.token.rootcertbundle or auth.token.jwks (its kid is %.80q; one that is no fingerprint needs jwks)",
+		return nil, fmt.Errorf("is signed by no key of auth.token.rootcertbundle or auth.token.jwks (its kid is %.80q; a kid that is not a fingerprint needs jwks)",
 			signed.Signatures[0].Header.KeyID)
 	}
 	var c struct {
@@ -109,7 +109,7 @@ func (s *Server) prove(token string, k keys) (*auth.ForeignToken, error) {
 	case !c.Audience.Contains(s.cfg.Service):
 		return nil, fmt.Errorf("is for another service, expected %q of auth.token.service as its aud", s.cfg.Service)
 	case c.Expiry == nil:
-		return nil, errors.New("has no exp, and would never end")
+		return nil, errors.New("has no exp, so it would never expire")
 	case time.Until(c.NotBefore.Time()) > auth.Leeway:
 		return nil, errors.New("is not valid yet: compare the clocks of the registry and the token server")
 	}

@@ -43,14 +43,14 @@ func Collection(s *adminv1.GetCollectionResponse, when When) (out Lines) {
 		out.add("kept", "%s", text)
 	}
 	if m := s.GetMark(); m.GetHeld() {
-		out.add("store", "ours, swept through index %d", m.GetSweptThrough())
+		out.add("store", "owned by this cluster, swept through index %d", m.GetSweptThrough())
 	} else {
 		out.add("store", "NOTHING IS DELETED: %s", m.GetProblem())
 	}
 	if o := s.GetOldest(); o != nil {
 		out.add("restorable", "back to %s", Restorable(o, when))
 	} else {
-		out.add("restorable", "nothing: there is no backup, so what is condemned goes after gc.delay")
+		out.add("restorable", "nothing: there is no backup, so layers marked for deletion are deleted after gc.delay")
 	}
 	return append(out, Findings(s.GetFindings())...)
 }
@@ -87,14 +87,14 @@ func Outcome(o metav1.CycleOutcome) string {
 
 // Count says what a cycle did; what it did not, it does not say.
 func Count(n *metav1.CycleCount) string {
-	parts := []string{fmt.Sprintf("%d blobs looked at", n.GetMarked())}
+	parts := []string{fmt.Sprintf("%d blobs checked", n.GetMarked())}
 	add := func(count int64, format string, args ...any) {
 		if count > 0 {
 			parts = append(parts, fmt.Sprintf(format, args...))
 		}
 	}
 	add(n.GetUntaggedManifests(), "%d untagged manifests deleted", n.GetUntaggedManifests())
-	add(n.GetCondemnedBlobs(), "%d condemned (%s)", n.GetCondemnedBlobs(), units.Bytes(n.GetCondemnedBytes()))
+	add(n.GetCondemnedBlobs(), "%d marked for deletion (%s)", n.GetCondemnedBlobs(), units.Bytes(n.GetCondemnedBytes()))
 	add(n.GetDeletedKeys(), "%d keys deleted (%s)", n.GetDeletedKeys(), units.Bytes(n.GetDeletedBytes()))
 	add(n.GetOrphanKeys(), "%d orphans deleted (%s)", n.GetOrphanKeys(), units.Bytes(n.GetOrphanBytes()))
 	add(n.GetAbortedMultiparts(), "%d multipart uploads aborted", n.GetAbortedMultiparts())
@@ -115,8 +115,8 @@ func Kept(k *metav1.CycleKept) string {
 	}
 	add(k.GetForDelay(), "until gc.delay is over")
 	add(k.GetForBackup(), "because a backup may need them")
-	add(k.GetForMark(), "because the store is not ours")
-	add(k.GetForEpoch(), "because another cluster wrote them (see `pontoon gc adopt --forget-epoch`)")
+	add(k.GetForMark(), "because this cluster does not own the store")
+	add(k.GetForEpoch(), "because another cluster wrote them (see `pontoon gc take-ownership --delete-epoch`)")
 	text := fmt.Sprintf("%d keys, %s", k.GetKeys(), units.Bytes(k.GetBytes()))
 	if len(parts) > 0 {
 		text += ": " + strings.Join(parts, ", ")
@@ -131,7 +131,7 @@ func Linking(l *adminv1.LinkWalk) string {
 
 // held are the words for what a hold counts; see gc.Holder.
 var held = map[string]string{
-	"untagged": "manifests without a tag", "grace": "layers that no manifest needs", "upload": "open uploads", "delay": "deleted layers, for a while",
+	"untagged": "manifests without a tag", "grace": "layers that no manifest needs", "upload": "open uploads", "delay": "deleted layers within gc.delay",
 	"backup": "deleted layers that a backup may need", "epoch": "deleted layers that another cluster wrote", "snapshot": "backups",
 	"trash": "layers of images in the trash",
 }
@@ -149,7 +149,7 @@ func Holds(s *adminv1.GetCollectionResponse, when When) (texts []string) {
 		texts = append(texts, text)
 	}
 	if s.GetHoldsPartial() {
-		texts = append(texts, "and more: there is too much to count it at once")
+		texts = append(texts, "and more: there is too much to count at once")
 	}
 	return texts
 }

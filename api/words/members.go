@@ -15,7 +15,7 @@ func Tolerance(c *adminv1.ClusterStatus) string {
 		return "none yet: this node is in no cluster"
 	}
 	if c.GetFailureTolerance() < 0 {
-		return fmt.Sprintf("LOST: fewer than a majority of %d voters answer; writes wait", c.GetVoters())
+		return fmt.Sprintf("LOST: fewer than a majority of %d voters respond; writes are blocked", c.GetVoters())
 	}
 	return fmt.Sprintf("%d voters, %d more may fail", c.GetVoters(), c.GetFailureTolerance())
 }
@@ -44,7 +44,7 @@ func Reach(m *adminv1.Member) string {
 
 // Silence says why a member does not answer, as far as the node knows that was asked: one of an earlier release does not.
 func Silence(m *adminv1.Member) string {
-	return cmp.Or(m.GetProblem(), "no answer from "+cmp.Or(m.GetAddress(), "it, and its address is not known"))
+	return cmp.Or(m.GetProblem(), "no response from "+cmp.Or(m.GetAddress(), "it, and its address is not known"))
 }
 
 // LastHeard is how long ago the member heard from a leader.

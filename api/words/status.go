@@ -66,7 +66,7 @@ func store(s *adminv1.StoreStatus, when When) (out Lines) {
 		out.add("garbage", "last cycle %s at %s, %s wait to be deleted", s.GetOutcome(), when(s.GetCollected()), units.Bytes(s.GetReclaimable()))
 	}
 	if n := s.GetFindings(); n > 0 {
-		out.add("problem", "%d settings of the bucket stand against the registry: see `pontoon gc status`", n)
+		out.add("problem", "%d bucket settings conflict with the registry: see `pontoon gc status`", n)
 	}
 	return out
 }
@@ -80,7 +80,7 @@ const (
 
 // causes are the words for Election.cause.
 var causes = []struct{ name, text string }{
-	{"start", "at a start"}, {"silence", "after a silence of the leader"}, {"late", "after late answers to the leader"}, {"handover", "handed over"},
+	{"start", "at a start"}, {"silence", "after the leader stopped responding"}, {"late", "after late responses to the leader"}, {"handover", "handed over"},
 }
 
 // Elections says how often the leader changed lately, and why.
@@ -98,7 +98,7 @@ func Elections(all []*adminv1.Election, now time.Time) string {
 		}
 	}
 	if total == 0 {
-		return "none known of the last day"
+		return "none known in the last day"
 	}
 	var why []string
 	for _, c := range causes {
@@ -110,7 +110,7 @@ func Elections(all []*adminv1.Election, now time.Time) string {
 	if total == len(all) && total >= 32 { // the members remember no more
 		more = " or more"
 	}
-	text := fmt.Sprintf("%d%s known of the last day: %s; the last %s ago", total, more, strings.Join(why, ", "), now.Sub(all[0].GetAt().AsTime()).Round(time.Second))
+	text := fmt.Sprintf("%d%s known in the last day: %s; the last %s ago", total, more, strings.Join(why, ", "), now.Sub(all[0].GetAt().AsTime()).Round(time.Second))
 	if s := all[0].GetSilence().AsDuration(); s > 0 {
 		text += fmt.Sprintf(", after a silence of %s", s.Round(10*time.Millisecond))
 	}

@@ -20,13 +20,13 @@ func TestStatusSaysHowOftenTheLeaderChangedAndWhy(t *testing.T) {
 		return e
 	}
 	for want, all := range map[string][]*adminv1.Election{
-		"none known of the last day": {won(25*time.Hour, "start", 0)},
-		"2 known of the last day: 1 at a start, 1 handed over; the last 10s ago": {
+		"none known in the last day": {won(25*time.Hour, "start", 0)},
+		"2 known in the last day: 1 at a start, 1 handed over; the last 10s ago": {
 			won(10*time.Second, "handover", 0), won(time.Hour, "start", 0), won(30*time.Hour, "silence", time.Second)},
-		"3 known of the last day: 2 after a silence of the leader, 1 after late answers to the leader; the last 1m0s ago, after a silence of 950ms. " +
+		"3 known in the last day: 2 after the leader stopped responding, 1 after late responses to the leader; the last 1m0s ago, after a silence of 950ms. " +
 			"THAT IS MANY: see \"The leader changes often\" in deploy/docs/admin/failures.md": {
 			won(time.Minute, "silence", 951*time.Millisecond), won(2*time.Minute, "late", 0), won(3*time.Minute, "silence", time.Second)},
-		"3 known of the last day: 3 after a silence of the leader; the last 2h0m0s ago, after a silence of 1s": {
+		"3 known in the last day: 3 after the leader stopped responding; the last 2h0m0s ago, after a silence of 1s": {
 			won(2*time.Hour, "silence", time.Second), won(2*time.Hour, "silence", time.Second), won(2*time.Hour, "silence", time.Second)},
 	} {
 		if got := Elections(all, now); got != want {

@@ -40,7 +40,7 @@ func TestMistakesAboutIssuersAreNamed(t *testing.T) {
 		{"", "auth.oidc: is missing", "REGISTRY_AUTH=oidc"},
 		{"", "$REGISTRY_AUTH: auth.token.realm: expected", "REGISTRY_AUTH=token"},
 		{withToken, `got "HS256"`, "REGISTRY_AUTH_TOKEN_SIGNINGALGORITHMS=[RS256, HS256]"},
-		{withToken, "no token would count", "REGISTRY_AUTH_TOKEN_REPOSITORIES=[]"},
+		{withToken, "no token would be accepted", "REGISTRY_AUTH_TOKEN_REPOSITORIES=[]"},
 		{entry + "{name: x, audiance: r}", "p.yml:6: auth.oidc.1.audiance: unknown key (did you mean auth.oidc.1.audience?)"},
 		{entry + "{name: x, profile: gitlab}", "p.yml:6: auth.oidc.1.audience: is missing"},
 		{entry + "{name: x, profile: circleci}", "issuer: is missing"},

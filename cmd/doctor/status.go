@@ -32,7 +32,7 @@ func judgeStatus(s *adminv1.GetStatusResponse) (out findings) {
 	}
 	for _, c := range n.GetChecks() {
 		switch name := c.GetName(); {
-		case name == "store" && strings.HasPrefix(c.GetDetail(), "no answer within"): // the trial has more patience than readiness
+		case name == "store" && strings.HasPrefix(c.GetDetail(), "no response within"): // the trial has more patience than readiness
 			out = append(out, warning(name, "is slow, %s: %s", c.GetDetail(), lookAtStore)...)
 		case name == "files": // the examination of the configuration reads them itself
 		case !c.GetOk():

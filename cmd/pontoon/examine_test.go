@@ -153,7 +153,7 @@ func TestWhatAStartRefusesIsRefusedBefore(t *testing.T) {
 		"half a directory":     {"cluster: {datadir: D/half}", "holds a log but no node.json"},
 		"half a restore":       {"cluster: {datadir: D/restoring}", "a restore began in D/restoring and did not end"},
 		"long socket":          {"cluster: {datadir: D/" + strings.Repeat("x", 100) + "}", "choose a shorter cluster.datadir"},
-		"file for the socket":  {"cluster: {datadir: D/taken}", "a file is in its place: remove it"},
+		"file for the socket":  {"cluster: {datadir: D/taken}", "a file exists at that path: remove it"},
 		"store not mounted":    {"storage: {filesystem: {rootdirectory: D/mount/registry}}", "storage.filesystem.rootdirectory: D/mount/registry cannot be created because D/mount does not exist"},
 		"store is a file":      {"storage: {filesystem: {rootdirectory: D/text}}", "storage.filesystem.rootdirectory: D/text is a file, expected a directory"},
 		"backups not mounted":  {"backup: {directory: D/mount/backup}", "backup.directory: D/mount/backup cannot be created"},

@@ -73,7 +73,7 @@ func TestAPolicyThatGuardsNothingIsWarnedOf(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.push("team/app:v1", "a")
 		w.apply(strings.Replace(gating, "team/**", "team", 1), "warning: gate sound names repositories that no scanner is for", "all below it is 'team/**'")
-		w.apply(strings.NewReplacer("team/**", "taem/**", "prod-*", "prod-.*").Replace(gating), "no repository matches taem/**", "prod-.* is no regular expression")
+		w.apply(strings.NewReplacer("team/**", "taem/**", "prod-*", "prod-.*").Replace(gating), "no repository matches taem/**", "prod-.* is not a regular expression")
 		status := func() string {
 			res, err := adminv1connect.NewStatusServiceClient(w.client(), remotetest.URL).GetStatus(w.t.Context(), &adminv1.GetStatusRequest{})
 			w.must(err)
