@@ -141,7 +141,7 @@ func TestCheckThatHangsIsReportedAndNotBegunAgain(t *testing.T) {
 			<-release // as a dead network mount: no context ends it
 			return nil
 		}}}})
-		for i, want := range []string{"no answer within 1s", "the previous run has not returned"} {
+		for i, want := range []string{"no response within 1s", "the previous run has not returned"} {
 			rep := h.Report(t.Context())
 			if rep.Ready || rep.Checks[1].Error != want {
 				t.Errorf("report %d: %+v", i, rep)

@@ -203,5 +203,5 @@ func TestADenialSuggestsOnlyCommandsThatCanWork(t *testing.T) {
 	c.policy(cleanProd + `gates {name: "h" repositories: "a/**" tags: "prod" severity: SEVERITY_LOW ignore_unfixed: true}`)
 	c.scan(stored, append(flaws(12), flaw("CVE-low", "low", "2"), flaw("CVE-unfixed", "low", ""))...)
 	c.expect(c.move(stored), "denied", "exemption create CVE-00000 CVE-00001 ", " CVE-00011 CVE-low a/app --for", "!CVE-unfixed")
-	c.expect(c.move(c.scan(stored, flaws(101)...)), "denied", "rebuild it", "!verdict exempt")
+	c.expect(c.move(c.scan(stored, flaws(101)...)), "denied", "rebuild it", "!exemption create")
 }

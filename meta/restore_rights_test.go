@@ -122,7 +122,7 @@ func TestARestoreFreesNoProtectedName(t *testing.T) {
 func TestARestoreTakesNoRightsOfAnotherCluster(t *testing.T) {
 	l, to := newTimeline(t), aRestoration
 	to.Newest = imported(t, l.back().State)
-	if err := Restore(imported(t, l.State), to); err == nil || !strings.Contains(err.Error(), `rights are of cluster "new"`) {
+	if err := Restore(imported(t, l.State), to); err == nil || !strings.Contains(err.Error(), `access rules belong to cluster "new"`) {
 		t.Errorf("got %v", err)
 	}
 }

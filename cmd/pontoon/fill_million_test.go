@@ -57,7 +57,7 @@ func TestADataDirectoryIsFilledWithoutRequests(t *testing.T) {
 	}
 	garbage := filledBlobs(*fillCount) - *fillCount
 	out, err := s.verb(t.Context(), "gc", "run", "--wait")
-	if err != nil || !strings.Contains(out, fmt.Sprintf("%d blobs looked at, %d condemned", filledBlobs(*fillCount), garbage)) {
+	if err != nil || !strings.Contains(out, fmt.Sprintf("%d blobs checked, %d marked for deletion", filledBlobs(*fillCount), garbage)) {
 		t.Errorf("%v: %s", err, out)
 	}
 }

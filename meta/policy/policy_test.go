@@ -200,7 +200,7 @@ func TestTheCostOfAChangeIsBounded(t *testing.T) {
 		t.Errorf("robots times patterns: %v", err)
 	}
 	changed(t, changed(t, r, "", wide+many(400, " who: 'robot:r%d'")+"}"), "", "", SectionRules) // what was taken can be taken back
-	if _, err := change(t, r, "", many(501, "protections {name: 'p%d' repositories: 'a/b' tags: 'v' move: 'nobody'}")); err == nil || !strings.Contains(err.Error(), "more than 1000 patterns") {
+	if _, err := change(t, r, "", many(501, "protections {name: 'p%d' repositories: 'a/b' tags: 'v' move: 'nobody'}")); err == nil || !strings.Contains(err.Error(), "exceed the limit of 1000") {
 		t.Errorf("protections of one project: %v", err)
 	}
 }
