@@ -36,7 +36,7 @@ func ValidateArchiveName(name string) error {
 		return err
 	}
 	if first, _, _ := strings.Cut(name, "/"); !strings.Contains(first, "-") {
-		return fmt.Errorf("object name %.200q: its first element must hold a dash, so that it is no epoch", name)
+		return fmt.Errorf("object name %.200q: its first element must contain a dash, to distinguish it from an epoch", name)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (r *retryArchive) Put(ctx context.Context, name string, body []byte) error 
 		found, read := r.Archive.Get(ctx, name)
 		switch {
 		case read != nil:
-			return fmt.Errorf("put %s: read what an earlier try may have left: %w", name, read)
+			return fmt.Errorf("put %s: read the result of an earlier attempt: %w", name, read)
 		case !bytes.Equal(found, body):
 			return err
 		}

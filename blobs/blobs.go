@@ -74,14 +74,14 @@ var (
 	// ErrCorrupt: what is stored is not what was saved (length, checksum or ETag).
 	ErrCorrupt = errors.New("stored bytes differ from what was saved")
 	// ErrNoRoom: the upload is beyond the store's bound (part numbers, size), or the disk is full.
-	ErrNoRoom = errors.New("no room in the store")
+	ErrNoRoom = errors.New("no space left in the store")
 	// ErrTakeover: the store cannot continue this upload under another attempt; the client must start over.
 	ErrTakeover = errors.New("upload cannot be continued by another request")
 	// ErrUnavailable: the store does not answer, or asks to slow down. Nothing can be said of the effect.
 	ErrUnavailable = errors.New("store unavailable")
 	// ErrRefused: this node did not ask the store, because it does not answer or has too much to do already.
 	// It comes with ErrUnavailable; that nothing was done is certain.
-	ErrRefused = errors.New("not asked")
+	ErrRefused = errors.New("request not sent")
 	// ErrExists: a conditional write found the object there.
 	ErrExists = errors.New("object exists")
 	// ErrChanged: a conditional write found another version of the object.

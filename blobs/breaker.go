@@ -69,7 +69,7 @@ func NewBreaker(store Store, probe func(context.Context) error, w Watcher) *Brea
 }
 
 // errNoAnswerYet marks the end of a call that says nothing of the store.
-var errNoAnswerYet = errors.New("nothing was heard of the store")
+var errNoAnswerYet = errors.New("no response from the store")
 
 // Check answers nil while the store answers, else why not; it asks the probe
 // when nothing was heard for a while. It is for health checks: a node whose
@@ -80,7 +80,7 @@ func (b *Breaker) Check(ctx context.Context) error {
 	}
 	done, err := b.cb.Allow()
 	if err != nil {
-		return fmt.Errorf("the store did not answer %d calls in a row; the next try is due within %v", breakerFailures, breakerRest)
+		return fmt.Errorf("%d consecutive requests to the store failed; the next attempt is within %v", breakerFailures, breakerRest)
 	}
 	return b.ask(ctx, done)
 }
@@ -120,7 +120,7 @@ func (b *Breaker) enter(ctx context.Context, verb string) (end func(error), err 
 	}
 	if err != nil {
 		b.watch.Refused(RefusedOpen)
-		return nil, fmt.Errorf("%s: %w: %w: the store did not answer the last calls", verb, ErrRefused, ErrUnavailable)
+		return nil, fmt.Errorf("%s: %w: %w: recent requests to the store failed", verb, ErrRefused, ErrUnavailable)
 	}
 	began, once := time.Now(), sync.Once{}
 	return func(err error) {

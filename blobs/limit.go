@@ -46,7 +46,7 @@ func (l *limit) enter(ctx context.Context, verb string) (leave func(), err error
 	case l.queue <- struct{}{}:
 		defer func() { <-l.queue }()
 	default:
-		return nil, l.refuse(verb, fmt.Sprintf("and %d wait", cap(l.queue)))
+		return nil, l.refuse(verb, fmt.Sprintf("and %d are waiting", cap(l.queue)))
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, l.wait, errBusy)
 	defer cancel()

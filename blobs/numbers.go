@@ -19,7 +19,7 @@ func NewNumbers(a Attempt, reserve int32) (Numbers, error) {
 	}
 	for _, p := range a.From.Parts {
 		if a.PartBase <= p.Number {
-			return Numbers{}, fmt.Errorf("part base %d: must be above part %d, which the upload has", a.PartBase, p.Number)
+			return Numbers{}, fmt.Errorf("part base %d: must be above the upload's existing part %d", a.PartBase, p.Number)
 		}
 	}
 	if a.PartBase < 1 {
@@ -32,7 +32,7 @@ func NewNumbers(a Attempt, reserve int32) (Numbers, error) {
 // reserved ones are in use: the saves did not keep up.
 func (n *Numbers) Take() (int32, error) {
 	if n.next > n.limit {
-		return 0, fmt.Errorf("part %d is beyond the %d that may be unsaved: %w", n.next, MaxUnsaved, ErrUnavailable)
+		return 0, fmt.Errorf("part %d exceeds the limit of %d unsaved parts: %w", n.next, MaxUnsaved, ErrUnavailable)
 	}
 	n.next++
 	return n.next - 1, nil

@@ -114,7 +114,7 @@ func (s *steady) again(broke error) error {
 			return nil
 		}
 		if !interrupted(err) || errors.Is(err, ErrRefused) {
-			return fmt.Errorf("%w; opening the rest: %w", broke, err)
+			return fmt.Errorf("%w; reopen to read the rest: %w", broke, err)
 		}
 	}
 }

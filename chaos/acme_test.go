@@ -104,7 +104,7 @@ func orderByACME(plain *site, p *taskPage) {
 	s.open()
 	first.must(p.command(2))
 	leaf := s.shown(nil, s.hosts...)
-	first.says("pontoon status", "ends at "+leaf.NotAfter.UTC().Format(time.DateOnly))
+	first.says("pontoon status", "expires at "+leaf.NotAfter.UTC().Format(time.DateOnly))
 	first.says("pontoon doctor", "lasts until "+leaf.NotAfter.UTC().Format(time.DateOnly))
 	first.says("curl -s 127.0.0.1:5001/metrics", p.quoted("pontoon_public")+" 7.77")
 	s.serves(3, s.hosts...)
@@ -185,7 +185,7 @@ func (s *acmeSite) drill(stored *x509.Certificate) {
 	s.open()
 	first.edit(siteConfig, acmeName, acmeName+", drill.test")
 	first.must("find /var/lib/pontoon -mindepth 1 -delete && runuser -u pontoon -- pontoon snapshot restore latest && systemctl start pontoon")
-	first.says("pontoon status --wait 2m", "may be a drill")
+	first.says("pontoon status --wait 2m", "may be a recovery test")
 	pause(s.t.Context(), 15*time.Second) // three looks of the leader
 	s.ordered(2)
 	if !s.shown(nil, first).Equal(stored) {

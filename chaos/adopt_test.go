@@ -154,7 +154,7 @@ func moveIn(t *testing.T, kind outsiderKind, place formerPlace) {
 	short := garbage{grace: 2 * time.Second, delay: time.Second, backup: []string{"  enabled: false"}}
 	d := newDeployment(t, own, options{bare: true, drain: "0s", extra: extra + short.yaml()})
 	d.nodes[0].adopts("--dry-run", "would adopt 11 manifests, 11 blobs", "8 new")
-	d.nodes[0].adopts("", "adopted 11 manifests, 11 blobs", "1 former value", "8 new", "unfinished uploads are not adopted: 1")
+	d.nodes[0].adopts("", "adopted 11 manifests, 11 blobs", "1 former value", "8 new", "unfinished uploads are not imported: 1")
 	images.pull(t, "the first pass", at(d.nodes[1].url()))
 
 	image("team/app:latest", "third")
@@ -218,7 +218,7 @@ func TestWhatOthersLeftBehindIsExplained(t *testing.T) {
 		formerImages{}.put(t, there, "team/app:multi", manifest{MediaType: mediaIndex, Manifests: []descriptor{child}})
 		images.put(t, there, "team/app:v1", formerImage(t, there, "team/app", "v1"))
 		old.kill()
-		want := "as zot writes them"
+		want := "written by zot"
 		if kind == distribution2 {
 			want = "missing  team/app:multi: its manifest"
 			if out, err := exec.Command(kind.program(t), "garbage-collect", "--delete-untagged", old.config).CombinedOutput(); err != nil {

@@ -363,7 +363,7 @@ func (n *node) adopt() (string, error) {
 		return "", fmt.Errorf("%s should not own the bucket yet: %s", n.name, out)
 	}
 	for range 10 { // an owner that sweeps may write the mark in between, and then adopt refuses
-		if out, err = n.cli("gc", "adopt", "--from", status.Mark.Cluster, "--yes"); err == nil || !strings.Contains(err.Error(), "changed meanwhile") {
+		if out, err = n.cli("gc", "adopt", "--from", status.Mark.Cluster, "--yes"); err == nil || !strings.Contains(err.Error(), "changed in the meantime") {
 			break
 		}
 	}

@@ -123,7 +123,7 @@ func (n *node) saysItsDirectoryIsGone() error {
 	if code := n.proc.cmd.ProcessState.ExitCode(); code != exitTaken {
 		return n.proc.accuse("lost its data directory and ended with exit code %d, want %d", code, exitTaken)
 	}
-	if log := tail(filepath.Join(n.logs, n.name+".log"), 20); !strings.Contains(log, "the data directory was taken away") {
+	if log := tail(filepath.Join(n.logs, n.name+".log"), 20); !strings.Contains(log, "the data directory is no longer available") {
 		return n.proc.accuse("lost its data directory and does not say so: %s", log)
 	}
 	return nil

@@ -57,7 +57,7 @@ func snapshotStorm(ctx context.Context, a *arena, chance *rand.Rand) (func(conte
 	}
 	n.start()
 	heal := func(ctx context.Context) error {
-		if err := n.tells(ctx, from, "a state was installed", time.Minute); err != nil {
+		if err := n.tells(ctx, from, "installed a snapshot", time.Minute); err != nil {
 			return err
 		}
 		n.waitReady()
@@ -88,7 +88,7 @@ func (a *arena) killReceiver(ctx context.Context, n *node, pieces int) (has bool
 				return nil
 			}
 		}
-		err := n.tells(ctx, from, "a state was installed", 50*time.Millisecond)
+		err := n.tells(ctx, from, "installed a snapshot", 50*time.Millisecond)
 		has = err == nil
 		return err
 	})

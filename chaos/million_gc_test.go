@@ -93,7 +93,7 @@ func timesAsLong(these, those []time.Duration, p int) float64 {
 // cycle runs one, as the schedule would. Its spell is the one that the node tells, without the start of the program that asks for it.
 func (f *forgettingFigures) cycle() spell {
 	f.Helper()
-	const ended = "garbage collection: a cycle ended"
+	const ended = "garbage collection: cycle finished"
 	seen := len(f.node.logLines(f, ended))
 	ran := f.node.cpu()
 	_, err := f.node.cli("gc", "run")

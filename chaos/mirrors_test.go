@@ -242,7 +242,7 @@ func TestAMirrorPushesUnderKills(t *testing.T) {
 		m.arrivesAt(o.direct(), same)
 		d.nodes[0].operate("tag", "remove", "team/app:v0", "--yes")
 		if kind == distribution2 {
-			d.nodes[0].prints("does not delete a tag by its name", "mirror", "status", "team/dr")
+			d.nodes[0].prints("does not support deleting a tag by name", "mirror", "status", "team/dr")
 		} else {
 			delete(m.digests, "team/app:v0")
 			mirrorRests(d.nodes[1], "team/dr")

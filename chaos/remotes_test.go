@@ -50,7 +50,7 @@ func TestRemotesShareABudgetAndOutlastLeadersAndSecrets(t *testing.T) {
 		says(d.others(leader)[0], "alpine:3", "too many requests (429")
 		for _, n := range d.nodes {
 			eventually(t, time.Minute, n.name+" to keep to the pause", func() error {
-				if got := check(n, "alpine:3"); !strings.Contains(got, "not asked") {
+				if got := check(n, "alpine:3"); !strings.Contains(got, "request not sent") {
 					return fmt.Errorf("it says %s", got)
 				}
 				return nil
@@ -60,7 +60,7 @@ func TestRemotesShareABudgetAndOutlastLeadersAndSecrets(t *testing.T) {
 		leader.proc.kill()
 		d.leader(time.Minute)
 		for _, n := range d.others(leader) {
-			says(n, "alpine:3", "not asked")
+			says(n, "alpine:3", "request not sent")
 		}
 		if n := o.requests("", ""); n > 0 {
 			t.Errorf("%d requests within the pause", n)

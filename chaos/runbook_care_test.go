@@ -32,7 +32,7 @@ func rotateTheSecret(s *site, p *taskPage) {
 	stale := s.host(14)
 	stale.copyFiles()
 	stale.must("cat " + first.folder + "/home/old > /etc/pontoon/secret && systemctl start pontoon")
-	stale.says("pontoon status", "has another cluster secret")
+	stale.says("pontoon status", "has a different cluster secret")
 	s.authority = before
 	s.refuses("unknown authority")
 }

@@ -125,7 +125,7 @@ func (n *node) deposed() (last time.Time) {
 			Time time.Time `json:"time"`
 			Msg  string    `json:"msg"`
 		}
-		if json.Unmarshal([]byte(line), &entry) == nil && entry.Msg == "this node leads no longer" {
+		if json.Unmarshal([]byte(line), &entry) == nil && entry.Msg == "this node is no longer the leader" {
 			last = entry.Time
 		}
 	}

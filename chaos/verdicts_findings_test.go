@@ -44,7 +44,7 @@ func TestAPlantedDefectGoesFromPushToExemption(t *testing.T) {
 	n.setVerdicts(strings.NewReplacer("cosign.pub", q.public, "name: vulnerabilities", "name: sound").Replace(yamlBlock.FindStringSubmatch(page.text)[1]))
 	n.operate("webhook", "create", "team/events", in.URL+"/events", "--action", "finding")
 	n.operate("webhook", "create", "team/harbor", in.URL+"/harbor", "--action", "finding.new", "--format", "harbor")
-	n.ends(2, strings.Fields("webhook create team/old "+in.URL+" --action finding --format distribution"), "expected for the format distribution")
+	n.ends(2, strings.Fields("webhook create team/old "+in.URL+" --action finding --format distribution"), "the format distribution supports only")
 	typed := func(begin string) []string {
 		for _, line := range strings.Split(strings.Join(page.commands, "\n"), "\n") {
 			if strings.HasPrefix(line, "pontoon "+begin) {

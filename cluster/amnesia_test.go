@@ -60,7 +60,7 @@ func (s *simCluster) forgetOne(t testing.TB) {
 			t.Errorf("an acknowledged write is lost while a majority of the disks is whole: the others read %q, %v", got, err)
 		}
 		return
-	} else if !strings.Contains(err.Error(), "let the node join as a new one") {
+	} else if !strings.Contains(err.Error(), "let the node join as a new node") {
 		t.Errorf("the node refuses to start, and does not say what to do: %v", err)
 	}
 	// As it says: emptied it is a new node, which takes the place of its name.

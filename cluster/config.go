@@ -255,7 +255,7 @@ func (c *Config) validateBounds() error {
 	case c.Expect < 0 || c.Expect > maxExpect:
 		return fmt.Errorf("cluster: Expect is %d, must be 1 to %d", c.Expect, maxExpect)
 	case c.Expect == 1 && len(c.Join) > 0:
-		return errors.New("cluster: Expect is 1 but Join names other nodes: a node that joins never forms a cluster by itself")
+		return errors.New("cluster: Expect is 1 but Join names other nodes: a joining node never forms a cluster by itself")
 	case c.Expect > 1 && len(c.Join) == 0:
 		return fmt.Errorf("cluster: Expect is %d but Join is empty: the nodes could never find each other", c.Expect)
 	case c.Voters < 1 || c.Voters > maxVoters || c.Voters%2 == 0:
@@ -281,7 +281,7 @@ func (c *Config) validateBounds() error {
 func (c *Config) validateNetwork() error {
 	if c.Listen == "" {
 		if len(c.Join) > 0 || c.GossipListen != "" {
-			return errors.New("cluster: Join or GossipListen without Listen: a node without a listener is alone")
+			return errors.New("cluster: Join and GossipListen require Listen: a node without a listener runs standalone")
 		}
 		return nil
 	}
@@ -330,7 +330,7 @@ func (c *Config) expected(ctx context.Context) (int, error) {
 		// A name that does not resolve yet is one node that has not started yet.
 		addresses, err := net.DefaultResolver.LookupHost(ctx, host)
 		if err == nil && len(distinctFamilies(addresses)) > 1 {
-			return 0, fmt.Errorf("cluster.join entry %q stands for %d addresses: set cluster.expect to the number of nodes that form the cluster", entry, len(addresses))
+			return 0, fmt.Errorf("cluster.join entry %q resolves to %d addresses: set cluster.expect to the number of nodes that form the cluster", entry, len(addresses))
 		}
 	}
 	return max(2, len(c.Join)), nil

@@ -116,7 +116,7 @@ func openDirectory(path string) (*directory, error) {
 func lockDirectory(path string) (*directory, error) {
 	for _, sub := range []string{path, filepath.Join(path, "raft")} {
 		if err := os.MkdirAll(sub, 0o700); err != nil {
-			return nil, fmt.Errorf("make data directory: %w", err)
+			return nil, fmt.Errorf("create data directory: %w", err)
 		}
 	}
 	lock, err := takeLock(path)
@@ -145,19 +145,19 @@ func takeLock(path string) (*os.File, error) {
 func (d *directory) load() error {
 	log, err := disk.HasContent(filepath.Join(d.path, logFile))
 	if err != nil {
-		return fmt.Errorf("look for the log: %w", err)
+		return fmt.Errorf("check for the Raft log: %w", err)
 	}
 	switch named, err := disk.HasContent(filepath.Join(d.path, "node.json")); {
 	case err != nil:
 		return fmt.Errorf("read identity: %w", err)
 	case !named && log:
 		// A log without an identity is a directory that lost half of itself.
-		return fmt.Errorf("data directory %s holds a log but no node.json, or an empty one: the node's identity was lost; %s", d.path, disk.StartAnew)
+		return fmt.Errorf("data directory %s has a Raft log, but node.json is missing or empty: the node's identity was lost; %s", d.path, disk.StartAnew)
 	case !named:
 		// Empty files are what a power cut leaves of a first start: nothing was promised by then.
 		d.identity, d.fresh = identity{Format: 1, NodeID: randomID()}, true
 		if err := disk.WriteJSON(filepath.Join(d.path, "node.json"), d.identity); err != nil {
-			return fmt.Errorf("make identity: %w", err)
+			return fmt.Errorf("create identity: %w", err)
 		}
 	default:
 		if err := disk.ReadJSON(filepath.Join(d.path, "node.json"), &d.identity); err != nil {
@@ -173,7 +173,7 @@ func (d *directory) load() error {
 		return departedError(d.identity.NodeID, d.identity.ClusterID, gone)
 	}
 	if d.identity.Format != 1 || d.identity.NodeID == "" {
-		return fmt.Errorf("read identity: node.json has format %d and node id %q; this release knows format 1", d.identity.Format, d.identity.NodeID)
+		return fmt.Errorf("read identity: node.json has format %d and node id %q; this release supports format 1", d.identity.Format, d.identity.NodeID)
 	}
 	err = disk.ReadJSON(filepath.Join(d.path, "peers.json"), &d.peers)
 	var system *fs.PathError

@@ -50,9 +50,9 @@ func (s *spaceWatch) run(ctx context.Context) error {
 		}
 		switch {
 		case now != before && now == disk.Roomy:
-			s.log.Info("there is free space again: this node goes on")
+			s.log.Info("disk space is available again: this node resumes normal operation")
 		case now > before:
-			s.log.Error("this node is not ready, and leads only where nobody else can", "error", s.space.Low(), "raft", map[bool]string{true: "out", false: "follows"}[now == disk.Full])
+			s.log.Error("low disk space: this node is not ready, and becomes leader only if no other node can", "error", s.space.Low(), "raft", map[bool]string{true: "out", false: "follows"}[now == disk.Full])
 		}
 		before = now
 		if _, leads := s.raft.leads(); leads && now > disk.Roomy {
@@ -70,7 +70,7 @@ func (s *spaceWatch) run(ctx context.Context) error {
 
 // look answers the level, and says once what keeps it from knowing.
 func (s *spaceWatch) look(said *string) disk.Level {
-	done := s.disk.Begin("ask for its free space") // a hung disk may not answer this either
+	done := s.disk.Begin("check the free space") // a hung disk may not answer this either
 	_, err := s.space.Look()
 	ours := s.taken.missing() == ""
 	done()
@@ -79,7 +79,7 @@ func (s *spaceWatch) look(said *string) disk.Level {
 		err = s.space.Secure()
 	}
 	if text := fmt.Sprint(err); err != nil && ours && text != *said { // else takenWatch has the word
-		s.log.Warn("the free space is not known, or the ballast could not be made", "error", err)
+		s.log.Warn("failed to check the free space or to create the ballast file", "error", err)
 		*said = text
 	}
 	return s.space.Last().Level
@@ -95,7 +95,7 @@ func (s *spaceWatch) yield(ctx context.Context) {
 		return
 	}
 	if _, err := s.handover.over(ctx, func() raft.Future { return s.handover.to(id) }); err != nil {
-		s.log.Debug("leadership could not be handed over for want of space; it will be tried again", "to", id, "error", err)
+		s.log.Debug("failed to transfer leadership while disk space is low; retrying", "to", id, "error", err)
 	}
 }
 

@@ -16,11 +16,11 @@ import (
 )
 
 // ErrTaken ends a node whose data directory was taken away under it: what it writes and votes from then on would be forgotten.
-var ErrTaken = errors.New("the data directory was taken away")
+var ErrTaken = errors.New("the data directory is no longer available")
 
 // ErrOnly comes with ErrTaken where nothing should start the node again before an operator has looked: it was alone, so that start
 // would make an empty registry, and what that is sent would be gone once the directory is back.
-var ErrOnly = errors.New("no other node has what was in it")
+var ErrOnly = errors.New("no other node has a copy of its data")
 
 const (
 	// takenEvery is how often a node looks whether its data directory is still there. It believes the second look in a row.
@@ -58,7 +58,7 @@ type takenWatch struct {
 func (t *takenWatch) run(ctx context.Context) error {
 	before := ""
 	return every(ctx, t.cfg.brisk(takenEvery), func(ctx context.Context) error {
-		done := t.disk.Begin("look at its data directory")
+		done := t.disk.Begin("check the data directory")
 		what := t.missing()
 		done()
 		if what == "" || before == "" {
@@ -71,7 +71,7 @@ func (t *takenWatch) run(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, takenPatience)
 			defer cancel()
 			if failed := t.handover.stepDown(ctx); failed != nil {
-				t.log.Warn("leadership was not handed over; the others will elect", "error", failed)
+				t.log.Warn("failed to transfer leadership; the other nodes will elect a leader", "error", failed)
 			}
 		}
 		return err
@@ -101,10 +101,10 @@ func (t *takenWatch) missing() string {
 			case errors.Is(bare, fs.ErrNotExist) && name == "LOCK":
 				return "it was emptied, or is hidden by another file system that was mounted or unmounted there"
 			}
-			return name + " is not in it any more"
+			return name + " is missing from it"
 		case err != nil || name == "node.json": // saved by renaming another file
 		case !t.dir.knows(name, now):
-			return name + " is another file than it was: the directory was replaced"
+			return name + " is a different file now: the directory was replaced"
 		}
 	}
 	return ""
@@ -113,21 +113,20 @@ func (t *takenWatch) missing() string {
 // because says what to do about what is missing. A copy is no way on: it is marked, so that nothing starts there.
 func (t *takenWatch) because(what string) error {
 	root, left := t.dir.path, identity{}
-	then := "start it again: it goes on with what is there, or says what it lacks"
+	then := "restart the node: it continues with the remaining files, or reports what is missing"
 	log, lerr := os.Stat(filepath.Join(root, logFile))
 	switch err := disk.ReadJSON(filepath.Join(root, "node.json"), &left); {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
-		then = "if it was only moved or unmounted, bring it back before the next start; else that start makes a new node there, which " +
-			"takes this one's place in the cluster"
+		then = "if it was only moved or unmounted, put it back before the next start; otherwise that start creates a new node, which replaces this node in the cluster"
 		if config, _ := t.roster.agreed(); len(config.Servers) == 1 && lerr != nil {
-			return fmt.Errorf("%w: %s was in use by this node, and %s; %w: bring it back, or restore a backup there, before the next start, "+
-				"which else makes a new node with an empty registry", ErrTaken, root, what, ErrOnly)
+			return fmt.Errorf("%w: %s was in use by this node, and %s; %w: put it back, or restore a backup there, before the next start; otherwise that start "+
+				"creates a new node with an empty registry", ErrTaken, root, what, ErrOnly)
 		}
 	case err == nil && lerr == nil && !t.dir.knows(logFile, log) && left.NodeID == t.id:
-		then = "empty it and let the node join as a new one"
+		then = "empty it and let the node join as a new node"
 		left.Departed = &departed{How: howCopied, When: time.Now()}
 		if err := disk.WriteJSON(filepath.Join(root, "node.json"), left); err != nil {
-			then += fmt.Sprintf("; never start on it (it could not be marked: %v)", err)
+			then += fmt.Sprintf("; never start a node on this copy (marking it as a copy failed: %v)", err)
 		}
 	}
 	return fmt.Errorf("%w: %s was in use by this node, and %s; %s", ErrTaken, root, what, then)

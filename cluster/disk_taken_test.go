@@ -47,15 +47,15 @@ func TestANodeEndsWhenItsDataDirectoryIsTakenAway(t *testing.T) {
 		says string
 		next string
 	}{
-		"removed": {os.RemoveAll, "makes a new node", fresh},
-		"emptied": {func(dir string) error { return errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)) }, "makes a new node", fresh},
-		"moved":   {func(dir string) error { return os.Rename(dir, dir+".old") }, "bring it back", fresh},
+		"removed": {os.RemoveAll, "creates a new node", fresh},
+		"emptied": {func(dir string) error { return errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)) }, "creates a new node", fresh},
+		"moved":   {func(dir string) error { return os.Rename(dir, dir+".old") }, "put it back", fresh},
 		"replaced by a copy": {func(dir string) error {
 			return errors.Join(os.CopyFS(dir+".copy", os.DirFS(dir)), os.Rename(dir, dir+".old"), os.Rename(dir+".copy", dir))
-		}, "let the node join as a new one", "took the place of its data directory"},
+		}, "let the node join as a new node", "took the place of its data directory"},
 		"its files replaced": {func(dir string) error {
 			return errors.Join(os.CopyFS(dir+".copy", os.DirFS(dir)), os.RemoveAll(filepath.Join(dir, "raft")), os.Rename(filepath.Join(dir+".copy", "raft"), filepath.Join(dir, "raft")))
-		}, "let the node join as a new one", "took the place of its data directory"},
+		}, "let the node join as a new node", "took the place of its data directory"},
 		"the log removed":         {func(dir string) error { return os.Remove(filepath.Join(dir, "raft", "log.db")) }, "raft/log.db", "log was lost"},
 		"the log's tail removed":  {func(dir string) error { return os.Remove(filepath.Join(dir, "raft", "log.tail")) }, "raft/log.tail", again},
 		"the state removed":       {func(dir string) error { return os.RemoveAll(filepath.Join(dir, "state")) }, "state", again},
@@ -177,7 +177,7 @@ func TestEmptyFilesOfAFirstStartAreNone(t *testing.T) {
 		for _, c := range []struct{ name, content, says string }{
 			{"raft/log.db", "", "its log was lost"},
 			{"raft/log.db", strings.Repeat("\x00", 32<<10), "is damaged"},
-			{"node.json", "", "no node.json, or an empty one"},
+			{"node.json", "", "node.json is missing or empty"},
 			{"node.json", `{"format": 1, "node_`, "the file is damaged"},
 		} {
 			path := filepath.Join(cfg.DataDir, c.name)

@@ -114,14 +114,14 @@ func TestAHungDiskOfTheLeaderDoesNotHangTheCluster(t *testing.T) {
 			}
 		}
 		eventually(t, "the hung node is unready and says why", func() error {
-			if err := leader.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "the disk under "+leader.Node.cfg.DataDir+" hangs: to store") {
+			if err := leader.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "the disk of "+leader.Node.cfg.DataDir+" is not responding: the attempt to store") {
 				return fmt.Errorf("it says %w", err)
 			}
 			return nil
 		})
 		select {
 		case err := <-aborted[leader.id]:
-			if !strings.Contains(err.Error(), "hangs: to store") || !strings.Contains(err.Error(), "start it again") {
+			if !strings.Contains(err.Error(), "is not responding: the attempt to store") || !strings.Contains(err.Error(), "restart it") {
 				t.Errorf("the process ended with %v", err)
 			}
 		case <-time.After(time.Minute):
@@ -145,7 +145,7 @@ func TestAHungDiskOfAFollowerFailsNoRequest(t *testing.T) {
 		stop := load(t, []*running{leader, other})
 		select {
 		case err := <-aborted[hung.id]:
-			if !strings.Contains(err.Error(), "the disk under "+hung.Node.cfg.DataDir+" hangs") {
+			if !strings.Contains(err.Error(), "the disk of "+hung.Node.cfg.DataDir+" is not responding") {
 				t.Errorf("the process ended with %v", err)
 			}
 		case <-time.After(time.Minute):
@@ -200,7 +200,7 @@ func TestAHungCommitOfTheStateIsSeen(t *testing.T) {
 			})
 		}
 		eventually(t, "the hung commit closes the gate", func() error {
-			if err := n.gate.closed(); err == nil || !strings.Contains(err.Error(), "hangs: to commit to the state") {
+			if err := n.gate.closed(); err == nil || !strings.Contains(err.Error(), "is not responding: the attempt to commit to the state") {
 				return fmt.Errorf("the gate says %w", err)
 			}
 			return nil
@@ -471,9 +471,9 @@ func TestWhatHangsIsNamed(t *testing.T) {
 		trouble error
 		want    string
 	}{
-		{nil, "the disk under /data hangs: to commit has taken 3s"},
-		{fmt.Errorf("open 000123.sst: %w", syscall.EMFILE), "too few file descriptors for the state under /data: to commit has taken 3s: open 000123.sst: too many open files; raise"},
-		{syscall.EROFS, "the state under /data cannot be written: to commit has taken 3s: read-only file system"},
+		{nil, "the disk under /data is not responding: the attempt to commit has taken 3s"},
+		{fmt.Errorf("open 000123.sst: %w", syscall.EMFILE), "too few file descriptors for the metadata in /data: the attempt to commit has taken 3s: open 000123.sst: too many open files; raise"},
+		{syscall.EROFS, "cannot write the metadata in /data: the attempt to commit has taken 3s: read-only file system"},
 	} {
 		err := hangs("/data", "commit", 3*time.Second, c.trouble)
 		if !strings.Contains(err.Error(), c.want) || c.trouble != nil && !errors.Is(err, c.trouble) {

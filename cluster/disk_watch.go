@@ -34,12 +34,12 @@ func (g *diskGate) closed() error {
 func hangs(dir, what string, took time.Duration, trouble error) error {
 	switch {
 	case outOfFiles(trouble):
-		return fmt.Errorf("there are too few file descriptors for the state under %s: to %s has taken %v: %w; raise the limit (ulimit -n, "+
-			"or LimitNOFILE of the service), or lower http.maxconnections", dir, what, took, trouble)
+		return fmt.Errorf("too few file descriptors for the metadata in %s: the attempt to %s has taken %v: %w; raise the limit (ulimit -n, or LimitNOFILE "+
+			"of the service), or lower http.maxconnections", dir, what, took, trouble)
 	case trouble != nil:
-		return fmt.Errorf("the state under %s cannot be written: to %s has taken %v: %w", dir, what, took, trouble)
+		return fmt.Errorf("cannot write the metadata in %s: the attempt to %s has taken %v: %w", dir, what, took, trouble)
 	}
-	return fmt.Errorf("the disk under %s hangs: to %s has taken %v", dir, what, took)
+	return fmt.Errorf("the disk of %s is not responding: the attempt to %s has taken %v", dir, what, took)
 }
 
 // outOfFiles says whether an error is that the process, or the machine, has no file descriptors left.
@@ -88,7 +88,7 @@ func briefly(do func() error) error {
 
 // abort says why the process ends, and ends it.
 func abort(cfg *Config, log *slog.Logger, err error) {
-	_ = briefly(func() error { log.Error("the process ends", "error", err); return nil })
+	_ = briefly(func() error { log.Error("fatal disk error: the process exits", "error", err); return nil })
 	cfg.Abort(err)
 }
 
@@ -97,8 +97,7 @@ func (g *diskGate) watch(ctx context.Context) error {
 	return every(ctx, disk.TickEvery, func(context.Context) error {
 		g.disk.Tick(time.Now())
 		if what, took := g.disk.Stuck(); took > abortAfter {
-			err := fmt.Errorf("%w; the process ends, so that the others know this node as gone; "+
-				"start it again once that is mended", hangs(g.cfg.DataDir, what, took.Round(time.Second), g.stores.Trouble()))
+			err := fmt.Errorf("%w; the process exits so that the other nodes detect the failure; restart it after you fix the problem", hangs(g.cfg.DataDir, what, took.Round(time.Second), g.stores.Trouble()))
 			abort(g.cfg, g.log, err)
 			return err
 		}

@@ -64,5 +64,5 @@ func reachesBack(logs *raftlog.Store, index uint64) error {
 }
 
 func compacted(after uint64) error {
-	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_CURSOR, "the log no longer goes back to entry %d", after)
+	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_CURSOR, "the log has been compacted past entry %d", after)
 }

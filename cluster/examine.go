@@ -21,7 +21,7 @@ func ExamineDirectory(path, clusterID string) error {
 	}
 	log, err := disk.HasContent(filepath.Join(path, logFile))
 	if err != nil {
-		return fmt.Errorf("look for the log: %w", err)
+		return fmt.Errorf("check for the Raft log: %w", err)
 	}
 	if !named && !log {
 		return nil // a new node: load would make its identity
@@ -70,8 +70,7 @@ func LastPeers(dataDir string) (addresses []string) {
 }
 
 func unfinishedRestore(path string) error {
-	return fmt.Errorf("a restore began in %s and did not end: call `pontoon snapshot restore` again, "+
-		"or empty the directory and let the node join as a new one", path)
+	return fmt.Errorf("a restore in %s did not finish: run `pontoon snapshot restore` again, or empty the directory and let the node join as a new node", path)
 }
 
 func otherOwner(owner, epoch string) error {

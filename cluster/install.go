@@ -68,16 +68,16 @@ func (i *installer) install(ctx context.Context, req *raft.InstallSnapshotReques
 	}
 	defer i.installing.Unlock()
 	if req.SnapshotVersion < raft.SnapshotVersionMin || req.SnapshotVersion > raft.SnapshotVersionMax {
-		return nil, fmt.Errorf("snapshot version is %d, this release knows %d to %d", req.SnapshotVersion, raft.SnapshotVersionMin, raft.SnapshotVersionMax)
+		return nil, fmt.Errorf("snapshot version is %d, this release supports %d to %d", req.SnapshotVersion, raft.SnapshotVersionMin, raft.SnapshotVersionMax)
 	}
 	answer, err := i.unneeded(req)
 	if err != nil || answer != nil {
 		return answer, err
 	}
-	i.log.Info("a snapshot is being received", "from", string(req.ID), "index", req.LastLogIndex, "bytes", req.Size)
+	i.log.Info("receiving a snapshot", "from", string(req.ID), "index", req.LastLogIndex, "bytes", req.Size)
 	in, err := i.download(req, data)
 	if err != nil {
-		i.log.Warn("a snapshot was not received", "from", string(req.ID), "index", req.LastLogIndex, "error", err)
+		i.log.Warn("failed to receive a snapshot", "from", string(req.ID), "index", req.LastLogIndex, "error", err)
 		return nil, fmt.Errorf("receive snapshot: %w", err)
 	}
 	if err := i.cfg.Step("downloaded"); err != nil {
@@ -156,13 +156,13 @@ func (i *installer) verify(store *kv.Store, req *raft.InstallSnapshotRequest) (_
 	switch {
 	// The state hears of a new life by the log, after the nodes (Recover): it may be behind.
 	case system.GetClusterId() != who.ClusterID || system.GetIncarnation() > who.Incarnation:
-		return nil, fmt.Errorf("it is of cluster %q, incarnation %d; this node belongs to %q, %d",
+		return nil, fmt.Errorf("the snapshot is from cluster %q, incarnation %d; this node belongs to %q, %d",
 			system.GetClusterId(), system.GetIncarnation(), who.ClusterID, who.Incarnation)
 	case w.GetIndex() != req.LastLogIndex || w.GetTerm() != req.LastLogTerm || applied > w.GetIndex():
-		return nil, fmt.Errorf("it witnesses entry %d of term %d and has applied %d; the leader said %d of term %d",
+		return nil, fmt.Errorf("the snapshot records entry %d of term %d and has applied %d; the leader announced entry %d of term %d",
 			w.GetIndex(), w.GetTerm(), applied, req.LastLogIndex, req.LastLogTerm)
 	case w.GetConfigurationIndex() != req.ConfigurationIndex || !bytes.Equal(w.GetConfiguration(), req.Configuration):
-		return nil, fmt.Errorf("its configuration is that of entry %d; the leader said %d, or another one", w.GetConfigurationIndex(), req.ConfigurationIndex)
+		return nil, fmt.Errorf("the snapshot has the Raft configuration of entry %d; the leader announced entry %d, or a different configuration", w.GetConfigurationIndex(), req.ConfigurationIndex)
 	}
 	return w, nil
 }

@@ -58,8 +58,8 @@ func (i *integrity) trusted() error {
 	if d == nil {
 		return nil
 	}
-	return refusal.Unavailable("the state of node %s differs from that of a majority of the voters since index %d at the latest: "+
-		"it serves nothing until it has replaced its state with the leader's, which it does by itself", i.id, d.index)
+	return refusal.Unavailable("the state of node %s diverged from the majority of the voters at or before index %d: the node serves no requests until it "+
+		"has automatically replaced its state with the leader's", i.id, d.index)
 }
 
 // healing compares this node's state with the others', and replaces it when it is the odd one.
@@ -120,14 +120,14 @@ func (h *healing) compare(ctx context.Context) bool {
 	switch v.says {
 	case notesDiffer:
 		h.cfg.Metrics.Diverged(false)
-		h.log.Error("the states of voters differ and no majority tells which is right: nothing is stopped. "+
-			"Compare them when all voters answer; see deploy/docs/admin/failures.md, \"A node's state diverged\"", "index", v.index, "hashes", v.hashes())
+		h.log.Error("the states of the voters diverged and no majority agrees, so no node is stopped. Compare the states when all voters are reachable; see "+
+			"deploy/docs/admin/failures.md, \"A node's state diverged\"", "index", v.index, "hashes", v.hashes())
 	case othersOdd:
 		h.cfg.Metrics.Diverged(false)
-		h.log.Warn("the state of another voter differs from the majority's; it replaces it by itself", "index", v.index, "odd", v.odd)
+		h.log.Warn("the state of another voter diverged from the majority; that node replaces its state automatically", "index", v.index, "odd", v.odd)
 	case selfOdd:
 		h.cfg.Metrics.Diverged(true)
-		h.log.Error("the state of this node differs from the majority's: it stops serving and replaces its state", "index", v.index, "hashes", v.hashes())
+		h.log.Error("the state of this node diverged from the majority: the node stops serving and replaces its state", "index", v.index, "hashes", v.hashes())
 		h.integrity.diverged.Store(&divergence{index: v.index, theirs: v.theirs, applied: h.applied()})
 	}
 	return v.says != notesMissing && v.says != notesDiffer

@@ -155,7 +155,7 @@ func TestANodeWithADamagedStateHealsItself(t *testing.T) {
 						err := n.View(t.Context(), meta.Read{Content: true}, func(*meta.View) error { return nil })
 						_, perr := n.Propose(t.Context(), putNode("x", "y:1"))
 						rerr := n.Ready(t.Context())
-						refused.Store(refusal.IsUnavailable(err) && refusal.IsUnavailable(perr) && rerr != nil && strings.Contains(err.Error(), "differs from that of a majority"))
+						refused.Store(refusal.IsUnavailable(err) && refusal.IsUnavailable(perr) && rerr != nil && strings.Contains(err.Error(), "diverged from the majority"))
 						firstBefore, _ = n.logs.FirstIndex()
 					}
 					if name == "stub is written" {

@@ -38,7 +38,7 @@ func (i *installer) replace(ctx context.Context, in *incoming, unneeded func() (
 	defer cancel()
 	release, err := i.raft.alone(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("install snapshot: raft does not answer what it was asked: %w", err)
+		return nil, fmt.Errorf("install snapshot: Raft did not complete its pending requests: %w", err)
 	}
 	defer release()
 
@@ -84,7 +84,7 @@ func (i *installer) exchange(in *incoming) error {
 			return err
 		}
 	}
-	i.log.Info("a state was installed", "index", in.witness.GetIndex(), "took", time.Since(began))
+	i.log.Info("installed a snapshot", "index", in.witness.GetIndex(), "took", time.Since(began))
 	return i.cfg.Step("stub is written")
 }
 
@@ -136,7 +136,7 @@ func (i *installer) writeStub(in *incoming) error {
 func lockWithin(mu *sync.Mutex, d time.Duration) error {
 	for deadline := time.Now().Add(d); !mu.TryLock(); {
 		if time.Now().After(deadline) {
-			return fmt.Errorf("what uses raft did not end within %v", d)
+			return fmt.Errorf("operations that use Raft did not finish within %v", d)
 		}
 		time.Sleep(time.Millisecond)
 	}

@@ -27,7 +27,7 @@ func (h *healing) mend(ctx context.Context) {
 		return h.heal(ctx, d)
 	}()
 	if err != nil && ctx.Err() == nil {
-		h.log.Warn("the state of this node was not replaced yet, it will be tried again", "error", err)
+		h.log.Warn("failed to replace the state of this node; retrying", "error", err)
 	}
 }
 
@@ -37,7 +37,7 @@ func (h *healing) resume(d *divergence) error {
 		return fmt.Errorf("the log is being replayed: at %d of %d", at, d.applied)
 	}
 	h.integrity.diverged.CompareAndSwap(d, nil)
-	h.log.Info("the state of this node was replaced; it serves again", "index", h.applied())
+	h.log.Info("the state of this node was replaced; the node is serving again", "index", h.applied())
 	return nil
 }
 
@@ -50,7 +50,7 @@ func (h *healing) heal(ctx context.Context, d *divergence) error {
 	defer h.installer.installing.Unlock()
 	leader, tenure := h.leaders.Now()
 	if leader == "" || leader == h.id {
-		return errors.New("no other node leads")
+		return errors.New("no other node is the leader")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -99,7 +99,7 @@ func (h *healing) agreesWith(in *incoming, d *divergence) (err error) {
 		return err
 	}
 	if string(sum) != d.theirs {
-		return fmt.Errorf("the state that came differs from the majority's at %d as well", d.index)
+		return fmt.Errorf("the received state also differs from the majority at index %d", d.index)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func (h *healing) unfit(in *incoming) (*raft.InstallSnapshotResponse, error) {
 func (h *healing) give() (*raft.InstallSnapshotRequest, io.ReadCloser, error) {
 	term, leads := h.raft.leads()
 	if !leads || h.integrity.diverged.Load() != nil {
-		return nil, nil, fmt.Errorf("node %s does not lead, or its own state is not trusted", h.id)
+		return nil, nil, fmt.Errorf("node %s is not the leader, or its own state is not trusted", h.id)
 	}
 	m, data, err := h.outgoing.Open()
 	if err != nil {

@@ -57,20 +57,20 @@ type Duty struct {
 }
 
 // errDeposed ends the context of duties.
-var errDeposed = errors.New("this node no longer leads")
+var errDeposed = errors.New("this node is no longer the leader")
 
 // run waits for leadership, and is the stack under it:
 //
 //	follower ─elected─► reign(term): open the term ─► duties ─ term over ─► duties end ─► follower
 func (l *leading) run(ctx context.Context) error {
 	if err := l.elections.load(l.cfg.DataDir); err != nil {
-		l.log.Warn("status does not know the elections that this node won before its start", "error", err)
+		l.log.Warn("failed to load the election history; the status omits elections that this node won before it started", "error", err)
 	}
 	for ctx.Err() == nil {
 		next := l.turns.next()
 		if term, leads := l.raft.leads(); leads {
 			if err := l.reign(ctx, term); err != nil && ctx.Err() == nil {
-				l.log.Warn("leading failed", "term", term, "error", err)
+				l.log.Warn("failed to act as leader", "term", term, "error", err)
 				pace.Sleep(ctx, openRetry)
 			}
 			continue
@@ -93,15 +93,15 @@ func (l *leading) reign(ctx context.Context, term uint64) error {
 
 	cause, silent := l.pulse.Elected(term)
 	l.elections.add(Election{Term: term, At: time.Now(), NodeID: l.id, Cause: cause, Silence: silent})
-	l.log.Info("this node leads", "term", term, "cause", cause, "before", l.pulse.Before(), "silence", silent.Round(time.Millisecond))
-	defer l.log.Info("this node leads no longer", "term", term)
+	l.log.Info("this node is now the leader", "term", term, "cause", cause, "before", l.pulse.Before(), "silence", silent.Round(time.Millisecond))
+	defer l.log.Info("this node is no longer the leader", "term", term)
 
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(errDeposed)
 	var g errgroup.Group
 	g.Go(func() error {
 		if err := l.elections.save(l.cfg.DataDir); err != nil {
-			l.log.Warn("status will not know of this election after a restart", "error", err)
+			l.log.Warn("failed to save the election history; the status will omit this election after a restart", "error", err)
 		}
 		return nil
 	})
@@ -153,7 +153,7 @@ func (l *leading) open(term uint64) (*opened, error) {
 	}
 	results, ok := future.Response().([]*metav1.Result)
 	if !ok || len(results) != len(commands) {
-		return nil, errors.New("the state did not answer")
+		return nil, errors.New("the state machine returned no result")
 	}
 	if err := meta.FromRefusal(results[len(results)-1].GetRefusal()); err != nil {
 		return nil, err
@@ -183,7 +183,7 @@ func (l *leading) perform(ctx context.Context, d Duty, in Leadership) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		l.log.Warn("a duty failed, it will be tried again", "duty", d.Name, "term", in.Term, "after", wait, "error", err)
+		l.log.Warn("a leader job failed; retrying", "duty", d.Name, "term", in.Term, "after", wait, "error", err)
 		if !pace.Sleep(ctx, wait) {
 			return
 		}

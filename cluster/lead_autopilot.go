@@ -262,9 +262,9 @@ func (v *voting) founders() int {
 
 // RemoveFailedServer removes a node that nothing has been heard of for long, or whose place is taken.
 func (p *pilot) RemoveFailedServer(s *autopilot.Server) {
-	why := fmt.Sprintf("silent for %v", p.silent(string(s.ID)).Round(time.Second))
+	why := fmt.Sprintf("unreachable for %v", p.silent(string(s.ID)).Round(time.Second))
 	if other := p.superseded(string(s.ID)); other != "" {
-		why = "node " + other + " has its name and took its place"
+		why = "node " + other + " has the same name and replaced it"
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), changeTime)
 	defer cancel()
@@ -273,7 +273,7 @@ func (p *pilot) RemoveFailedServer(s *autopilot.Server) {
 		return // it was removed, or promoted, since autopilot looked
 	}
 	if err := p.removal.expel(ctx, string(s.ID), &metav1.Envelope{Actor: &metav1.Actor{Name: "system:voters", Method: "system"}}); err != nil {
-		p.log.Warn("a dead member could not be removed, it will be tried again", "member", s.ID, "name", s.Name, "error", err)
+		p.log.Warn("failed to remove a dead member; retrying", "member", s.ID, "name", s.Name, "error", err)
 		return
 	}
 	p.log.Warn("removed a dead member", "member", s.ID, "name", s.Name, "reason", why)
@@ -312,14 +312,14 @@ func (p *pilot) cause(s *autopilot.State) string {
 		if m.Health.Healthy {
 			continue
 		}
-		what := "lags or does not hear the leader"
+		what := "is lagging or cannot reach the leader"
 		if m.Stats.LastContact < 0 {
-			what = "has not answered for " + p.silent(string(id)).Round(100*time.Millisecond).String()
+			what = "has not responded for " + p.silent(string(id)).Round(100*time.Millisecond).String()
 		}
 		sick = append(sick, fmt.Sprintf("node %s (%s) %s", id, m.Server.Name, what))
 	}
 	if len(sick) == 0 {
-		return fmt.Sprintf("a voter was removed or lost its vote, %d are left", len(s.Voters))
+		return fmt.Sprintf("a voter was removed or demoted, %d are left", len(s.Voters))
 	}
 	return strings.Join(sick, "; ")
 }

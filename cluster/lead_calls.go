@@ -41,8 +41,8 @@ func askedOnce[T any](ctx context.Context, c *leaderCalls, here func(context.Con
 	leader, _ := c.leaders.Now()
 	switch leader {
 	case "":
-		return nothing, refusal.Unavailable("no leader: a majority of the voters cannot be reached, or an election is under way; " +
-			"if that majority is lost for good, see `pontoon cluster recover`")
+		return nothing, refusal.Unavailable("no leader: a majority of the voters cannot be reached, or an election is in progress; if that majority is " +
+			"permanently lost, see `pontoon cluster recover`")
 	case c.self:
 		return here(ctx)
 	}
@@ -123,7 +123,7 @@ func (n *Node) StepDown(ctx context.Context) error { return n.handover.stepDown(
 // MayLeave says why this node may not leave now, or nil.
 func (n *Node) MayLeave(ctx context.Context, force bool, by *metav1.Envelope) error {
 	if n.dir.who().ClusterID == "" {
-		return meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "this node is in no cluster yet: stop it")
+		return meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "this node has not joined a cluster yet: just stop it")
 	}
 	_, err := n.Remove(ctx, n.id, force, true, by)
 	return err

@@ -111,7 +111,7 @@ func (b *bookkeeper) sweep(ctx context.Context) error {
 		if err := b.removal.strike(ctx, id, &metav1.Envelope{Actor: &metav1.Actor{Name: "system:book", Method: "system"}}); err != nil {
 			return err
 		}
-		b.log.Info("the address book forgets a node that is no member", "id", id, "name", m.GetName())
+		b.log.Info("removing a former member from the address book", "id", id, "name", m.GetName())
 	}
 	b.ghosts = seen
 	return nil

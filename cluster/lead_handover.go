@@ -50,12 +50,12 @@ func (h *handover) unfit(id raft.ServerID) error {
 	since := time.Since(h.stuck[id])
 	h.mu.Unlock()
 	if since < stuckFor {
-		return fmt.Errorf("node %s could not take over %v ago: its log lacks entries", id, since.Round(time.Millisecond))
+		return fmt.Errorf("a leadership transfer to node %s failed %v ago: its log is missing entries", id, since.Round(time.Millisecond))
 	}
 	term, _ := h.raft.leads()
 	heard := h.host.Raft().Heard(term, string(id))
 	if silent := time.Since(heard); !heard.IsZero() && silent > 2*h.cfg.scaled(raftTimeout) {
-		return fmt.Errorf("node %s has not answered for %v", id, silent.Round(time.Millisecond))
+		return fmt.Errorf("node %s has not responded for %v", id, silent.Round(time.Millisecond))
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (h *handover) ablest(ctx context.Context) (id raft.ServerID, low bool, err 
 	}
 	asking.Wait()
 	if best == nil {
-		return "", false, errors.New("no voter that could take over has answered")
+		return "", false, errors.New("no voter that could become leader has responded")
 	}
 	return id, best.GetLowOnSpace(), nil
 }
@@ -170,7 +170,7 @@ func (h *handover) over(ctx context.Context, hand func() raft.Future) (string, e
 				return id, nil
 			}
 			if !ledger.Pause(ctx, tenure, attempt) {
-				return "", fmt.Errorf("hand over leadership: no other node leads: %w", context.Cause(ctx))
+				return "", fmt.Errorf("transfer leadership: no other node became leader: %w", context.Cause(ctx))
 			}
 			continue
 		}
@@ -180,10 +180,10 @@ func (h *handover) over(ctx context.Context, hand func() raft.Future) (string, e
 		select {
 		case err := <-done:
 			if err != nil {
-				return "", fmt.Errorf("hand over leadership: %w", err)
+				return "", fmt.Errorf("transfer leadership: %w", err)
 			}
 		case <-ctx.Done():
-			return "", fmt.Errorf("hand over leadership: %w", context.Cause(ctx))
+			return "", fmt.Errorf("transfer leadership: %w", context.Cause(ctx))
 		}
 		for again := false; !again; {
 			id, tenure := h.leaders.Now()
@@ -191,7 +191,7 @@ func (h *handover) over(ctx context.Context, hand func() raft.Future) (string, e
 				return id, nil
 			}
 			if !ledger.Pause(ctx, tenure, 0) {
-				return "", fmt.Errorf("hand over leadership: %w", context.Cause(ctx))
+				return "", fmt.Errorf("transfer leadership: %w", context.Cause(ctx))
 			}
 			now, leads := h.raft.leads()
 			again = leads && now != term // the other one failed, and this node was elected once more
@@ -202,14 +202,14 @@ func (h *handover) over(ctx context.Context, hand func() raft.Future) (string, e
 // transfer is Node.Transfer on the leader.
 func (h *handover) transfer(ctx context.Context, node string, by *metav1.Envelope) (string, error) {
 	if h.term.opened.Load() == nil {
-		return "", refusal.Unavailable("node %s does not lead, or has just begun to", h.id)
+		return "", refusal.Unavailable("node %s is not the leader, or was only just elected", h.id)
 	}
 	refuse := func(format string, args ...any) error {
 		return meta.Refuse(preconditionKind, metav1.Noun_NOUN_NODE, format, args...)
 	}
 	voting := voters(h.raft.configuration())
 	if len(voting) < 2 && node == "" {
-		return "", refuse("node %s is the only voter: there is nobody to lead instead", h.id)
+		return "", refuse("node %s is the only voter: no other node can become leader", h.id)
 	}
 	hand, to := func() raft.Future { return h.toAblest(ctx) }, ""
 	if node != "" {
@@ -220,11 +220,11 @@ func (h *handover) transfer(ctx context.Context, node string, by *metav1.Envelop
 		case id == h.id:
 			return id, nil
 		case !slices.Contains(voting, id):
-			return "", refuse("node %s has no vote, so it cannot lead", id)
+			return "", refuse("node %s is not a voter, so it cannot become leader", id)
 		}
 		to, hand = id, func() raft.Future { return h.to(raft.ServerID(id)) }
 	}
-	h.log.Info("leadership is handed over", "to", node, "by", by.GetActor().GetName())
+	h.log.Info("transferring leadership", "to", node, "by", by.GetActor().GetName())
 	return h.transferBy(ctx, to, hand)
 }
 
@@ -237,9 +237,9 @@ func (h *handover) transferBy(ctx context.Context, to string, hand func() raft.F
 	case err == nil && (to == "" || leader == to):
 		return leader, nil
 	case err == nil:
-		return "", refusal.Unavailable("leadership was lost to node %s before it was handed over", leader)
+		return "", refusal.Unavailable("leadership was lost to node %s before the transfer completed", leader)
 	case leads:
-		return "", meta.Refuse(preconditionKind, metav1.Noun_NOUN_NODE, "%v: the other node may be down or lag; this one leads on", err)
+		return "", meta.Refuse(preconditionKind, metav1.Noun_NOUN_NODE, "%v: the other node may be down or lagging; this node remains the leader", err)
 	}
-	return "", refusal.Unavailable("leadership was lost before it was handed over: %v", err)
+	return "", refusal.Unavailable("leadership was lost before the transfer completed: %v", err)
 }

@@ -86,7 +86,7 @@ func (t *teller) tell() {
 		telling.Go(func() {
 			err := t.host.Raft().Tell(id, transport.Commit{Leader: t.id, Term: term, Index: index, EntryTerm: entry.Term})
 			if err != nil {
-				t.log.Debug("a follower was not told of a commit; it hears of it with the next append", "error", err)
+				t.log.Debug("failed to notify a follower of a commit; the next append notifies it", "error", err)
 			}
 		})
 	}

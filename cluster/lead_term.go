@@ -45,10 +45,10 @@ func (t *leaderTerm) stamp() (clusterTime, wallTime int64, err error) {
 	}
 	o := t.opened.Load()
 	if term, leads := t.raft.leads(); o == nil || !leads || term != o.term {
-		return 0, 0, refusal.Unavailable("node %s does not lead, or has just begun to", t.id)
+		return 0, 0, refusal.Unavailable("node %s is not the leader, or was only just elected", t.id)
 	}
 	if err := t.space.Low(); err != nil {
-		return 0, 0, refusal.Unavailable("node %s leads but takes no writes: %v", t.id, err)
+		return 0, 0, refusal.Unavailable("node %s is the leader but does not accept writes: %v", t.id, err)
 	}
 	return o.base + int64(time.Since(o.since)), t.cfg.Now().UnixNano(), nil
 }
@@ -71,7 +71,7 @@ func (t *leaderTerm) readIndex() (ledger.ReadIndex, error) {
 	before, leads := t.raft.leads()
 	o := t.opened.Load()
 	if !leads || o == nil || o.term != before {
-		return ledger.ReadIndex{}, refusal.Unavailable("node %s does not lead, or has just begun to", t.id)
+		return ledger.ReadIndex{}, refusal.Unavailable("node %s is not the leader, or was only just elected", t.id)
 	}
 	index, indexTerm, err := t.committed()
 	if err != nil {
@@ -79,7 +79,7 @@ func (t *leaderTerm) readIndex() (ledger.ReadIndex, error) {
 	}
 	at := ledger.ReadIndex{Term: before, Index: index, IndexTerm: indexTerm, Voters: voters(t.raft.configuration())}
 	if after, leads := t.raft.leads(); !leads || after != before {
-		return ledger.ReadIndex{}, refusal.Unavailable("node %s was deposed while it answered", t.id)
+		return ledger.ReadIndex{}, refusal.Unavailable("node %s lost leadership while it handled the request", t.id)
 	}
 	return at, nil
 }

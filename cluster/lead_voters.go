@@ -142,14 +142,14 @@ func (r raftNow) AddNonvoter(raft.ServerID, raft.ServerAddress, uint64, time.Dur
 // AddVoter gives a vote to a member without one, and to nobody else: autopilot judges by
 // a state that is older than its own last step, and than a removal, which this would undo.
 func (r raftNow) AddVoter(id raft.ServerID, a raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
-	return r.change(id, raft.Nonvoter, "a node votes from now on", func(index uint64) raft.IndexFuture {
+	return r.change(id, raft.Nonvoter, "promoted a node to voter", func(index uint64) raft.IndexFuture {
 		return r.raft.now().AddVoter(id, a, index, changeTime)
 	})
 }
 
 // DemoteVoter is as careful.
 func (r raftNow) DemoteVoter(id raft.ServerID, _ uint64, _ time.Duration) raft.IndexFuture {
-	return r.change(id, raft.Voter, "a node votes no longer", func(index uint64) raft.IndexFuture {
+	return r.change(id, raft.Voter, "demoted a node to non-voter", func(index uint64) raft.IndexFuture {
 		return r.raft.now().DemoteVoter(id, index, changeTime)
 	})
 }

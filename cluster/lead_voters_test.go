@@ -120,7 +120,7 @@ func TestRemovalsAreJudged(t *testing.T) {
 		want                  string
 	}{
 		{0, 0, 0, true, "is the last voter"},
-		{1, 2, 2, false, "no further voter may fail (2 voters are left)"},
+		{1, 2, 2, false, "no further voter failure (2 voters are left)"},
 		{1, 2, 2, true, ""},
 		{0, 1, 1, false, ""}, // of two
 		{0, 2, 2, false, ""}, // the dead one of three

@@ -40,7 +40,7 @@ func (n *Node) Lock(ctx context.Context, name string, ttl time.Duration) (_ cont
 	if late := time.Since(sent); late >= ttl {
 		// The ledger may have let somebody else in already: such a context would be dead from the start.
 		_ = h.release(ctx) // else it goes by itself
-		return nil, 0, nil, fmt.Errorf("lock %s: %w", name, refusal.Unavailable("the grant took %v to come, longer than the lock lasts", late.Round(time.Millisecond)))
+		return nil, 0, nil, fmt.Errorf("lock %s: %w", name, refusal.Unavailable("acquiring the lock took %v, longer than its lease", late.Round(time.Millisecond)))
 	}
 	held, lose := context.WithCancelCause(ctx)
 	renewed := make(chan struct{})
@@ -50,7 +50,7 @@ func (n *Node) Lock(ctx context.Context, name string, ttl time.Duration) (_ cont
 	}) {
 		lose(context.Canceled)
 		_ = h.release(ctx) // else it goes by itself
-		return nil, 0, nil, fmt.Errorf("lock %s: %w", name, refusal.Unavailable("node %s stops", n.id))
+		return nil, 0, nil, fmt.Errorf("lock %s: %w", name, refusal.Unavailable("node %s is stopping", n.id))
 	}
 	return held, h.token, sync.OnceValue(func() error {
 		lose(context.Canceled)

@@ -35,7 +35,7 @@ type admission struct {
 func (a *admission) admit(ctx context.Context, r *clusterv1.JoinRequest) (*clusterv1.JoinResponse, error) {
 	who := a.dir.who()
 	if who.ClusterID == "" {
-		return nil, refusal.Unavailable("node %s is in no cluster itself", a.id)
+		return nil, refusal.Unavailable("node %s has not joined a cluster itself", a.id)
 	}
 	if err := a.admissible(ctx, who, r); err != nil {
 		return nil, err
@@ -43,7 +43,7 @@ func (a *admission) admit(ctx context.Context, r *clusterv1.JoinRequest) (*clust
 	leader, _ := a.leaders.Now()
 	if a.term.opened.Load() == nil {
 		if leader == a.id {
-			return nil, refusal.Unavailable("node %s has just begun to lead", a.id)
+			return nil, refusal.Unavailable("node %s was only just elected leader", a.id)
 		}
 		at, _ := a.peers.resolve(leader)
 		return &clusterv1.JoinResponse{LeaderId: leader, LeaderAddress: at}, nil
@@ -56,7 +56,7 @@ func (a *admission) admit(ctx context.Context, r *clusterv1.JoinRequest) (*clust
 		if err := a.raft.now().AddNonvoter(raft.ServerID(id), raft.ServerAddress(id), 0, time.Second).Error(); err != nil {
 			return nil, refusal.Unavailable("node %s could not be added: %v", id, err)
 		}
-		a.log.Info("a node joins", "joiner", id, "name", r.GetNode().GetName(), "address", r.GetNode().GetAddress())
+		a.log.Info("a node is joining", "joiner", id, "name", r.GetNode().GetName(), "address", r.GetNode().GetAddress())
 	}
 	return &clusterv1.JoinResponse{Admitted: true, ClusterId: who.ClusterID, Incarnation: who.Incarnation, Nodes: a.roster.nodes()}, nil
 }
@@ -70,12 +70,12 @@ func (a *admission) admissible(ctx context.Context, who identity, r *clusterv1.J
 	}
 	switch {
 	case node.GetId() != caller:
-		return refuse(metav1.Kind_KIND_DENIED, "the certificate is of node %q but the request of node %q", caller, node.GetId())
+		return refuse(metav1.Kind_KIND_DENIED, "the certificate belongs to node %q, but the request is for node %q", caller, node.GetId())
 	case r.GetClusterId() != "" && r.GetClusterId() != who.ClusterID:
-		return refuse(metav1.Kind_KIND_DENIED, "this is cluster %s, the node means cluster %s (ClusterID)", who.ClusterID, r.GetClusterId())
+		return refuse(metav1.Kind_KIND_DENIED, "this is cluster %s, but the node is configured for cluster %s (ClusterID)", who.ClusterID, r.GetClusterId())
 	case r.GetPrivateStore() || a.cfg.PrivateStore:
-		return refuse(metav1.Kind_KIND_DENIED, "layers are in a directory that is not declared to be shared by all nodes: "+
-			"set storage.filesystem.shared on every node if they mount the same one, or use storage.s3")
+		return refuse(metav1.Kind_KIND_DENIED, "the storage directory is not declared as shared by all nodes: set storage.filesystem.shared on every node if "+
+			"they mount the same directory, or use storage.s3")
 	}
 	if err := a.upgrade.by(node); err != nil {
 		return err
@@ -99,8 +99,8 @@ func (a *admission) nameIsFree(ctx context.Context, node *metav1.Node) error {
 			continue
 		}
 		if _, err := a.health.of(ctx, m.GetId()); err == nil {
-			return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_NODE, "the name %q is that of node %s at %s, which answers: "+
-				"give this node another name (cluster.node)", node.GetName(), m.GetId(), m.GetAddress())
+			return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_NODE, "the name %q is in use by node %s at %s, which is running: give this node "+
+				"another name (cluster.node)", node.GetName(), m.GetId(), m.GetAddress())
 		}
 	}
 	return nil

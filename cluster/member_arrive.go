@@ -114,7 +114,7 @@ func (a *arrival) waits(ctx context.Context) string {
 	why := unsettled(members, a.id, a.cfg.Voters)
 	// A leader that had all this time has decided: by another cluster.voters, say, or because it hears from who is silent here.
 	if patience := min(a.cfg.DeadReplace, arrivalMost) + a.cfg.brisk(arrivalSpare); why != "" && now.Sub(a.since) > patience {
-		a.log.Warn("ready all the same: the leader has had the time to change the votes and did not; is cluster.voters the same on all nodes?",
+		a.log.Warn("reporting ready although the leader did not change the voters in time; check that cluster.voters is the same on all nodes",
 			"waited", now.Sub(a.since).Round(time.Second), "for", why)
 		return ""
 	}
@@ -150,7 +150,7 @@ func (a *arrival) sights(ctx context.Context) ([]seen, uint64) {
 func unsettled(members []seen, self string, most int) string {
 	at := slices.IndexFunc(members, func(m seen) bool { return m.id == self })
 	if at < 0 || members[at].coming {
-		return "joined; waits to be told who the members are"
+		return "joined; waiting for the member list"
 	}
 	members = slices.Clone(members)
 	members[at].answers = true // whatever it heard last: it is the one that asks
@@ -166,17 +166,17 @@ func unsettled(members []seen, self string, most int) string {
 	})
 	silent := ""
 	if len(demote) > 0 {
-		silent = " Silent: " + named(members, demote) + "."
+		silent = " Unreachable: " + named(members, demote) + "."
 	}
 	switch {
 	case slices.Contains(promote, self) && silent != "":
-		return "joined; waits for its vote: it gets that of a node which does not answer, once that is known to be dead (cluster.dead.replace) or replaced." + silent
+		return "joined; waiting to become a voter: this node takes the vote of an unreachable node after that node is declared dead (cluster.dead.replace) or replaced." + silent
 	case slices.Contains(promote, self):
-		return "joined; waits for its vote: the leader gives it once this node has kept up for some seconds"
+		return "joined; waiting to become a voter: the leader promotes this node after it has kept up with the log for a few seconds"
 	case len(promote) > 0:
-		return "joined; waits until others have their votes: " + named(members, promote) + "." + silent
+		return "joined; waiting for other nodes to become voters: " + named(members, promote) + "." + silent
 	case silent != "":
-		return "joined; waits until a node that does not answer has lost its vote: one more failure could stop the cluster." + silent
+		return "joined; waiting for an unreachable voter to be demoted: one more failure could stop the cluster." + silent
 	}
 	return ""
 }

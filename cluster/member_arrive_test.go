@@ -34,29 +34,29 @@ func TestANewcomerSettlesOnceTheVotesAreWhereTheyBelong(t *testing.T) {
 	}{
 		{"l", "it founded a cluster alone, or was restored", 5, ""},
 		{"l v v", "it votes", 5, ""},
-		{"l v s", "a third gets a vote", 5, "waits for its vote"},
-		{"l s", "a second gets one", 5, "waits for its vote"},
+		{"l v s", "a third gets a vote", 5, "waiting to become a voter"},
+		{"l s", "a second gets one", 5, "waiting to become a voter"},
 		{"l s", "one votes, the rest stands by", 1, ""},
 		{"l v v s", "the fourth of four stands by", 5, ""},
-		{"l v v s s", "the fifth makes five voters", 5, "waits for its vote"},
+		{"l v v s s", "the fifth makes five voters", 5, "waiting to become a voter"},
 		{"l v v s s", "three vote", 3, ""},
 		{"l v v v v s", "five vote", 5, ""},
-		{"l v1 V2 s2", "its disk was wiped", 5, "Silent: V2 n2"},
-		{"l v1 V2 S2", "its disk was wiped, and it has not heard the leader for a while", 5, "Silent: V2 n2"},
+		{"l v1 V2 s2", "its disk was wiped", 5, "Unreachable: V2 n2"},
+		{"l v1 V2 S2", "its disk was wiped, and it has not heard the leader for a while", 5, "Unreachable: V2 n2"},
 		{"l v1 V2 v2", "it votes, its old self too: of four three must answer, and three do", 5, "one more failure could stop"},
 		{"l v1 S2 v2", "its old self is a member and votes no more", 5, ""},
 		{"l v1 v2", "its old self is forgotten", 5, ""},
-		{"l v1 v2 V3 s3", "wiped, of four", 5, "Silent: V3 n3"},
-		{"l v1 v2 V3 V4 s3 s4", "two were wiped, of five", 5, "Silent"},
-		{"l v1 v2 v3 V4 v3 s4", "the other one of them does not vote yet", 5, "waits"},
+		{"l v1 v2 V3 s3", "wiped, of four", 5, "Unreachable: V3 n3"},
+		{"l v1 v2 V3 V4 s3 s4", "two were wiped, of five", 5, "Unreachable"},
+		{"l v1 v2 v3 V4 v3 s4", "the other one of them does not vote yet", 5, "waiting"},
 		{"l V2 v2", "of two there is nothing to win by taking the old vote away", 5, ""},
 		{"l v V s", "a voter is down: this one gets its vote, or it comes back", 5, "cluster.dead.replace"},
-		{"l v v v V s s", "another one gets the dead one's vote; until then two more failures are too many", 5, "others"},
+		{"l v v v V s s", "another one gets the dead one's vote; until then two more failures are too many", 5, "other nodes"},
 		{"l v V v", "a voter is down: of four three must answer", 5, "one more failure could stop"},
 		{"l v v V v", "a voter is down, and nobody stands by for it", 5, ""},
 		{"l v v S s", "one that stood by is down", 5, ""},
-		{"l c c", "it founded, the others are on their way", 5, "others"},
-		{"c l c", "it is on its way itself", 5, "waits to be told"},
+		{"l c c", "it founded, the others are on their way", 5, "other nodes"},
+		{"c l c", "it is on its way itself", 5, "waiting for the member list"},
 	} {
 		members := sightsOf(c.members)
 		why := unsettled(members, members[len(members)-1].id, c.most)
@@ -122,7 +122,7 @@ func TestWhoJoinsWhileAVoterIsDownWaitsForItsVote(t *testing.T) {
 					t.Fatal("ready without a vote")
 				}
 				if !strings.Contains(err.Error(), "cluster.dead.replace") || !strings.Contains(err.Error(), dead.id) || !fresh.Started() ||
-					!strings.Contains(fresh.Status(t.Context()).Phase, "waits for its vote") {
+					!strings.Contains(fresh.Status(t.Context()).Phase, "waiting to become a voter") {
 					return err
 				}
 				return nil
@@ -174,7 +174,7 @@ func TestALeaderThatGivesNoVoteForLongHasDecided(t *testing.T) {
 			a := &arrival{id: n.id, cfg: &n.Node.cfg, log: n.log, dir: n.dir, raft: n.raft, roster: n.roster, leaders: n.leaders,
 				health: n.health, fresh: n.fresh, phase: n.phase}
 			eventually(t, "it waits, and then no longer", func() error {
-				if why := a.waits(t.Context()); !strings.Contains(why, "waits for its vote") {
+				if why := a.waits(t.Context()); !strings.Contains(why, "waiting to become a voter") {
 					return fmt.Errorf("at first it says %q", why)
 				}
 				a.since = a.since.Add(-time.Hour)

@@ -55,7 +55,7 @@ func (e *ownEntry) tellGossip() {
 		return
 	}
 	if err := e.gossip.UpdateMeta(gossipMeta(e.cfg, e.advertise, e.dir.who())); err != nil {
-		e.log.Debug("gossip was not told", "error", err)
+		e.log.Debug("failed to publish this node's details through gossip", "error", err)
 	}
 }
 
@@ -72,7 +72,7 @@ func (e *ownEntry) announce(ctx context.Context) error {
 			self.Name = name
 			done, err := e.announceOnce(ctx, self)
 			if err != nil && ctx.Err() == nil {
-				e.log.Debug("the address book does not have this node yet", "error", err)
+				e.log.Debug("this node is not in the address book yet", "error", err)
 			}
 			name, known, every = self.GetName(), known || done, formEvery
 			if done {
@@ -94,7 +94,7 @@ func (e *ownEntry) announceOnce(ctx context.Context, self *metav1.Node) (bool, e
 		if m.GetId() == e.id && m.GetName() != self.GetName() {
 			// A name is a place (pilot.superseded): who takes one that is held has its holder removed at its next restart.
 			if err := e.admission.nameIsFree(ctx, self); err != nil {
-				e.log.Warn("this node keeps the name that it had", "name", m.GetName(), "error", err)
+				e.log.Warn("this node keeps its previous name", "name", m.GetName(), "error", err)
 				self.Name = m.GetName()
 			}
 		}

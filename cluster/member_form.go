@@ -42,7 +42,8 @@ const (
 )
 
 // startOver is what an operator can do about a node that pledged and is gone: a pledge is for good.
-const startOver = "; if it has ended, its log says why; if it will never be back, stop all that pledged to it, empty their data directories (nothing is in them yet) and start again"
+const startOver = "; if that node has exited, see its log; if it will never return, stop all nodes that agreed to form a cluster with it, empty their " +
+	"data directories (they hold no data yet) and start again"
 
 // errRefused wraps what ends the node: waiting would not help, an operator must act.
 var errRefused = errors.New("refused")
@@ -119,7 +120,7 @@ func (f *forming) lookAround(ctx context.Context) (map[string]*clusterv1.Describ
 			defer mu.Unlock()
 			if err != nil {
 				silent[p.ID] = p.ClusterID
-				f.log.Debug("a node in sight does not answer", "peer", p.ID, "address", p.NodeAddr, "error", err)
+				f.log.Debug("a discovered node is not responding", "peer", p.ID, "address", p.NodeAddr, "error", err)
 				return
 			}
 			sights[p.ID] = d
@@ -132,12 +133,12 @@ func (f *forming) lookAround(ctx context.Context) (map[string]*clusterv1.Describ
 		maps.DeleteFunc(silent, func(_, cluster string) bool { return cluster != "" && cluster == s.GetClusterId() })
 	}
 	if len(silent) > 0 {
-		why := "gossip sees it, but its node address does not answer"
+		why := "it was discovered by gossip, but its node address does not respond"
 		// Containers on several hosts often have one address, each in a network of its own.
 		if slices.ContainsFunc(peers, func(p gossip.Peer) bool { _, is := silent[p.ID]; return is && p.NodeAddr == f.advertise }) {
-			why = "it says that it is at " + f.advertise + ", as this node does: say in cluster.advertise of each where the others reach it"
+			why = "it advertises " + f.advertise + ", the same address as this node: set cluster.advertise on each node to the address where the others reach it"
 		}
-		return nil, fmt.Errorf("waiting for %s to answer: %s", strings.Join(slices.Sorted(maps.Keys(silent)), ", "), why)
+		return nil, fmt.Errorf("waiting for %s to respond: %s", strings.Join(slices.Sorted(maps.Keys(silent)), ", "), why)
 	}
 	return sights, nil
 }
@@ -155,11 +156,11 @@ func (f *forming) tryJoin(ctx context.Context, sights map[string]*clusterv1.Desc
 	case len(ids) == 0:
 		return false, nil
 	case f.cfg.ClusterID != "" && members[f.cfg.ClusterID] == nil:
-		return false, fmt.Errorf("ClusterID is %s, but only %s is in sight: see cluster.id", f.cfg.ClusterID, strings.Join(ids, " and "))
+		return false, fmt.Errorf("ClusterID is %s, but only %s was discovered: check cluster.id", f.cfg.ClusterID, strings.Join(ids, " and "))
 	case f.cfg.ClusterID != "":
 		return true, f.join(ctx, members[f.cfg.ClusterID])
 	case len(ids) > 1: // an old one may live beside one that was restored from its backup
-		return false, fmt.Errorf("%d clusters are in sight, %s: set cluster.id to the one that is meant", len(ids), strings.Join(ids, " and "))
+		return false, fmt.Errorf("discovered %d clusters, %s: set cluster.id to the cluster to join", len(ids), strings.Join(ids, " and "))
 	}
 	return true, f.join(ctx, members[ids[0]])
 }
@@ -167,7 +168,7 @@ func (f *forming) tryJoin(ctx context.Context, sights map[string]*clusterv1.Desc
 // join asks the members in turn, and the leader that they name.
 func (f *forming) join(ctx context.Context, members []string) error {
 	slices.Sort(members)
-	err := error(errors.New("no member of the cluster answered"))
+	err := error(errors.New("no member of the cluster responded"))
 	for asked := 0; len(members) > 0 && asked < 2*maxExpect; asked++ {
 		var answer *clusterv1.JoinResponse
 		if answer, err = f.askToJoin(ctx, members[0]); err != nil {
@@ -184,7 +185,7 @@ func (f *forming) join(ctx context.Context, members []string) error {
 		if leader := answer.GetLeaderId(); leader != "" {
 			members = append([]string{leader}, members...)
 		}
-		err = errors.New("the cluster has no leader now; if that lasts, bring a majority of its voters back")
+		err = errors.New("the cluster has no leader; if this persists, bring a majority of its voters back")
 	}
 	return fmt.Errorf("join cluster: %w", err)
 }
@@ -240,14 +241,14 @@ func (f *forming) negotiate(ctx context.Context, expect int, sights map[string]*
 	case err != nil:
 		return err
 	case who.Pledge == nil:
-		return fmt.Errorf("waiting for %d nodes to form a cluster, %d in sight%s", expect, len(sights)+1, f.absent())
+		return fmt.Errorf("waiting for %d nodes to form a cluster, %d discovered%s", expect, len(sights)+1, f.absent())
 	case who.Pledge.Founder != f.id && sights[who.Pledge.Founder] == nil:
-		return fmt.Errorf("waiting for node %s, which is out of sight, to found the cluster of %s%s",
+		return fmt.Errorf("waiting for node %s, which is unreachable, to bootstrap the cluster of %s%s",
 			who.Pledge.Founder, strings.Join(who.Pledge.Members, ", "), startOver)
 	case who.Pledge.Founder != f.id:
-		return fmt.Errorf("waiting for node %s to found the cluster of %s", who.Pledge.Founder, strings.Join(who.Pledge.Members, ", "))
+		return fmt.Errorf("waiting for node %s to bootstrap the cluster of %s", who.Pledge.Founder, strings.Join(who.Pledge.Members, ", "))
 	case len(who.Pledge.Members) != expect:
-		return fmt.Errorf("pledged to form a cluster of %d nodes, but cluster.expect is %d now: empty the data directory to start over", len(who.Pledge.Members), expect)
+		return fmt.Errorf("this node agreed to form a cluster of %d nodes, but cluster.expect is now %d: empty the data directory to start over", len(who.Pledge.Members), expect)
 	}
 	if err := f.gatherPledges(ctx, who.Pledge); err != nil {
 		return err
@@ -291,10 +292,10 @@ func (f *forming) gatherPledges(ctx context.Context, p *pledge) error {
 		answer, err := peer.Pledge(ask, &clusterv1.PledgeRequest{Pledge: p.proto()})
 		cancel()
 		if err != nil {
-			return fmt.Errorf("waiting for the pledge of node %s: %w%s", id, refusal.FromStatus(err), startOver)
+			return fmt.Errorf("waiting for node %s to agree to form the cluster: %w%s", id, refusal.FromStatus(err), startOver)
 		}
 		if !answer.GetAgreed() {
-			return fmt.Errorf("waiting for node %s to pledge to %s; it is pledged to %q", id, strings.Join(p.Members, ", "), answer.GetPledge().GetMembers())
+			return fmt.Errorf("waiting for node %s to agree to the members %s; it has agreed to %q", id, strings.Join(p.Members, ", "), answer.GetPledge().GetMembers())
 		}
 	}
 	return nil
@@ -316,7 +317,7 @@ func (f *forming) found(ctx context.Context, as founding) error {
 		return true
 	})
 	if err == nil {
-		f.log.Info("founded a cluster", "cluster", as.ClusterID, "epoch", as.Epoch)
+		f.log.Info("bootstrapped a new cluster", "cluster", as.ClusterID, "epoch", as.Epoch)
 	}
 	return err
 }

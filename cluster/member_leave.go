@@ -51,7 +51,7 @@ const (
 )
 
 // ErrDeparted ends a node that is no member of its cluster any more.
-var ErrDeparted = errors.New("this node is no member of its cluster any more")
+var ErrDeparted = errors.New("this node is no longer a member of its cluster")
 
 // Ways to end a membership, as node.json says them.
 const (
@@ -62,7 +62,7 @@ const (
 
 // departedError says what to do.
 func departedError(node, cluster string, d *departed) error {
-	return fmt.Errorf("%w: node %s of cluster %s %s at %s; to join again, empty the data directory: the node comes back as a new one",
+	return fmt.Errorf("%w: node %s of cluster %s %s at %s; to join again as a new node, empty the data directory",
 		ErrDeparted, node, cluster, d.How, d.When.UTC().Format(time.RFC3339))
 }
 
@@ -150,7 +150,7 @@ func (m *membership) forgetAddresses(members map[string]bool) error {
 			continue
 		}
 		if err := m.dir.forgetPeer(id); err != nil {
-			return fmt.Errorf("forget the address of node %s: %w", id, err)
+			return fmt.Errorf("remove the address of node %s: %w", id, err)
 		}
 	}
 	return nil

@@ -20,9 +20,9 @@ func (h *health) silence(id string, err error) string {
 	}
 	text := err.Error()
 	for _, why := range []struct{ part, text string }{
-		{"certificate", "%s has another cluster secret or authority (cluster.secretfile, cluster.tls)"},
-		{"identify peer", "%s is no longer this node, or shows another one's certificate"},
-		{"connection refused", "%s refuses connections: it is down, or a firewall is before it"},
+		{"certificate", "%s has a different cluster secret or CA (cluster.secretfile, cluster.tls)"},
+		{"identify peer", "%s now belongs to another node, or presents another node's certificate"},
+		{"connection refused", "%s refuses connections: the node is down, or a firewall blocks it"},
 		{"no route", "%s cannot be reached from here"},
 		{"unreachable", "%s cannot be reached from here"},
 	} {
@@ -31,9 +31,9 @@ func (h *health) silence(id string, err error) string {
 		}
 	}
 	if code := status.Code(err); code == codes.DeadlineExceeded || code == codes.Unavailable {
-		return fmt.Sprintf("no answer from %s", at)
+		return fmt.Sprintf("no response from %s", at)
 	}
-	return fmt.Sprintf("%s answers with an error: %s", at, status.Convert(err).Message())
+	return fmt.Sprintf("%s returned an error: %s", at, status.Convert(err).Message())
 }
 
 // explain gives members that do not answer the reason that gossip knows, where that says more, and answers who is missing besides.

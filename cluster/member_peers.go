@@ -29,7 +29,7 @@ type peers struct {
 // service is that of another node, on the control lane.
 func (p *peers) service(id string) (clusterv1.NodeServiceClient, error) {
 	if p.host == nil {
-		return nil, refusal.Unavailable("this node has no listener, so no peers")
+		return nil, refusal.Unavailable("this node has no cluster listener, so it has no peers")
 	}
 	conn, err := p.host.Conn(id, transport.Control)
 	if err != nil {
@@ -85,7 +85,7 @@ func (p *peers) describe(ctx context.Context, id string) (*clusterv1.DescribeRes
 // describeAt asks whatever node is at an address who it is.
 func (p *peers) describeAt(ctx context.Context, address string) (*clusterv1.DescribeResponse, error) {
 	if p.host == nil || address == "" {
-		return nil, refusal.Unavailable("no address to ask")
+		return nil, refusal.Unavailable("no peer address is known")
 	}
 	conn, err := p.host.Dial(address)
 	if err != nil {
@@ -166,14 +166,14 @@ func (p *peers) follow(ctx context.Context, moved gossip.Peer) {
 		return
 	}
 	p.gossip.Follow(moved.ID, moved.NodeAddr)
-	p.log.Info("a node has moved", "id", moved.ID, "from", known, "to", moved.NodeAddr)
+	p.log.Info("a node changed its address", "id", moved.ID, "from", known, "to", moved.NodeAddr)
 }
 
 func (p *peers) seekReturned(ctx context.Context) {
 	for id, m := range p.gossip.Moved() {
 		if !p.isAt(ctx, id, m.To) && p.isAt(ctx, id, m.From) {
 			p.gossip.Unfollow(id, m)
-			p.log.Info("a node has moved back", "id", id, "from", m.To, "to", m.From)
+			p.log.Info("a node returned to its previous address", "id", id, "from", m.To, "to", m.From)
 		}
 	}
 }

@@ -50,7 +50,7 @@ func awaitReach(ctx context.Context, cfg *Config, log *slog.Logger, dir *directo
 		who := dir.who()
 		return cfg.reach(ctx, bound.String(), who.ClusterID != "", dir.address(who.NodeID))
 	}, func(err error) {
-		log.Warn("waiting for an address under which other nodes reach this one", "for", reachFor.String(), "error", err)
+		log.Warn("waiting for an address at which other nodes can reach this node", "for", reachFor.String(), "error", err)
 	})
 	if err != nil {
 		return Reach{}, err
@@ -58,7 +58,7 @@ func awaitReach(ctx context.Context, cfg *Config, log *slog.Logger, dir *directo
 	for _, w := range r.Warnings {
 		log.Warn(w)
 	}
-	log.Info("other nodes are told where this one is", "address", r.Node, "gossip", r.Gossip, "because", r.How)
+	log.Info("advertising this node's address", "address", r.Node, "gossip", r.Gossip, "because", r.How)
 	return r, nil
 }
 
@@ -96,7 +96,7 @@ func (c *Config) reach(ctx context.Context, listen string, member bool, last add
 		if *key.value == "" || !gossip.IsUnspecified(*key.value) {
 			continue
 		}
-		text := fmt.Sprintf("%s is %s, at which other nodes find nobody: name an address of this host, or leave it out", key.name, *key.value)
+		text := fmt.Sprintf("%s is %s, which other nodes cannot connect to: use an address of this host, or remove the setting", key.name, *key.value)
 		if !member { // releases before this one took it, and their clusters go on
 			return Reach{}, errors.New(text)
 		}
@@ -108,7 +108,7 @@ func (c *Config) reach(ctx context.Context, listen string, member bool, last add
 	})
 	node, err := said.reachNode(listen, own)
 	if err != nil && len(warnings) > 0 && len(c.Join) == 0 { // alone, as ever
-		node, err = gossip.Found{At: c.Advertise, How: "cluster.advertise says so"}, nil
+		node, err = gossip.Found{At: c.Advertise, How: "set by cluster.advertise"}, nil
 	}
 	if err != nil {
 		return Reach{}, err
@@ -127,9 +127,9 @@ func (c *Config) reach(ctx context.Context, listen string, member bool, last add
 func (c *Config) reachNode(listen string, own func() (gossip.Found, error)) (gossip.Found, error) {
 	switch {
 	case c.Advertise != "":
-		return gossip.Found{At: c.Advertise, How: "cluster.advertise says so"}, nil
+		return gossip.Found{At: c.Advertise, How: "set by cluster.advertise"}, nil
 	case !gossip.IsUnspecified(listen):
-		return gossip.Found{At: listen, How: "cluster.addr says so"}, nil
+		return gossip.Found{At: listen, How: "set by cluster.addr"}, nil
 	}
 	f, err := own()
 	if err != nil {

@@ -41,7 +41,7 @@ func (r *removal) alone() (end func()) {
 // here is Node.Remove on the leader.
 func (r *removal) here(ctx context.Context, node string, force, dryRun bool, by *metav1.Envelope) (string, error) {
 	if r.term.opened.Load() == nil {
-		return "", refusal.Unavailable("node %s does not lead, or has just begun to", r.id)
+		return "", refusal.Unavailable("node %s is not the leader, or was only just elected", r.id)
 	}
 	id, err := r.roster.named(node)
 	if err != nil {
@@ -56,15 +56,15 @@ func (r *removal) here(ctx context.Context, node string, force, dryRun bool, by 
 	if id == r.id {
 		// A leader does not remove itself: it would lead a cluster that it is not in until the entry is committed.
 		if err := r.handover.stepDown(ctx); err != nil {
-			return "", refusal.Unavailable("the leader cannot be removed before another leads: %v", err)
+			return "", refusal.Unavailable("the leader cannot be removed until another node is the leader: %v", err)
 		}
-		return "", refusal.Unavailable("node %s has handed leadership over in order to be removed", r.id)
+		return "", refusal.Unavailable("node %s transferred leadership so that it can be removed", r.id)
 	}
 	if spare != "" {
 		if err := r.raft.now().AddVoter(raft.ServerID(spare), raft.ServerAddress(spare), 0, changeTime).Error(); err != nil {
-			return "", refusal.Unavailable("node %s could not be given the vote of %s: %v", spare, id, err)
+			return "", refusal.Unavailable("node %s could not be promoted to replace voter %s: %v", spare, id, err)
 		}
-		r.log.Info("a node votes from now on", "voter", spare, "instead_of", id)
+		r.log.Info("promoted a node to voter", "voter", spare, "instead_of", id)
 	}
 	if err := r.expel(ctx, id, by); err != nil {
 		return "", err
@@ -116,12 +116,11 @@ func judgeRemoval(id string, before, left, healthy int, force bool) error {
 	}
 	switch {
 	case left == 0:
-		return refuse("node %s is the last voter: without it there is no cluster; to end the cluster, stop its nodes", id)
+		return refuse("node %s is the last voter and cannot be removed; to shut the cluster down, stop its nodes", id)
 	case after < 0 && !force:
-		return refuse("without node %s only %d of %d voters answer, fewer than a majority: writes would stop; "+
-			"bring the others back first, or say --force", id, healthy, left)
+		return refuse("without node %s only %d of %d voters are reachable, fewer than a majority: writes would stop; bring the others back first, or use --force", id, healthy, left)
 	case before > 0 && after == 0 && !force:
-		return refuse("without node %s no further voter may fail (%d voters are left): let another node join first, or say --force", id, left)
+		return refuse("without node %s the cluster tolerates no further voter failure (%d voters are left): add another node first, or use --force", id, left)
 	}
 	return nil
 }
@@ -162,7 +161,7 @@ func (r *removal) removeBy(ctx context.Context, node string, dryRun bool, ask fu
 	id, err := r.calls.untilKnown(ctx, func() (string, error) { return ask(node, true) })
 	switch {
 	case meta.KindOf(err) == metav1.Kind_KIND_OUTCOME_UNKNOWN:
-		return "", refusal.Unavailable("node %s was not removed, its removal could not be judged: %v", node, err)
+		return "", refusal.Unavailable("node %s was not removed because the safety check could not run: %v", node, err)
 	case err != nil || dryRun:
 		return id, err
 	}
@@ -209,7 +208,7 @@ func (r *removal) strike(ctx context.Context, id string, by *metav1.Envelope) er
 		return nil // it never got so far as to be announced
 	}
 	if err != nil {
-		return fmt.Errorf("forget node %s: %w", id, err)
+		return fmt.Errorf("remove the record of node %s: %w", id, err)
 	}
 	return nil
 }

@@ -261,7 +261,7 @@ func TestANodeLeavesAndItsDirectoryKnows(t *testing.T) {
 			if err == nil {
 				t.Fatal("one of three may leave")
 			}
-			if meta.KindOf(err) != preconditionKind || !strings.Contains(err.Error(), "no further voter may fail") {
+			if meta.KindOf(err) != preconditionKind || !strings.Contains(err.Error(), "no further voter failure") {
 				return err
 			}
 			return nil
@@ -635,7 +635,7 @@ func TestTheLeaderSaysWhyLessMayFail(t *testing.T) {
 			followers[0].halt(t)
 			var missing error
 			eventually(t, "it dropped", func() error {
-				missing = said.has("failure tolerance dropped", "to=0", "node "+followers[0].id, "has not answered for")
+				missing = said.has("failure tolerance dropped", "to=0", "node "+followers[0].id, "has not responded for")
 				if now, leads := leader.raft.leads(); !leads || now != term {
 					return nil
 				}

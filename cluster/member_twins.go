@@ -41,8 +41,8 @@ func (t *twins) refuse(ctx context.Context) error {
 	}
 	for _, place := range slices.Compact(places) {
 		if place != t.advertise && t.answersAt(ctx, place) {
-			return fmt.Errorf("node %s also answers at %s: the data directory was copied; a node id belongs to one directory, "+
-				"empty this one and let the node join as a new one", t.id, place)
+			return fmt.Errorf("node %s also responds at %s: the data directory was copied; each node needs its own directory, so empty this one and let the "+
+				"node join as a new node", t.id, place)
 		}
 	}
 	_, gossip := t.addresses()
@@ -74,13 +74,13 @@ func (t *twins) watch(ctx context.Context) error {
 			continue // where this node was before, or a stranger's word
 		}
 		if time.Duration(d.GetUptime()) > time.Since(t.began) {
-			return fmt.Errorf("node %s also runs at %s, and for longer: the data directory was copied; a node id belongs to one directory, "+
-				"empty this one and let the node join as a new one", t.id, at)
+			return fmt.Errorf("node %s also runs at %s and started earlier: the data directory was copied; each node needs its own directory, so empty this one "+
+				"and let the node join as a new node", t.id, at)
 		}
 		if said != at {
 			said = at
-			t.log.Error("another node runs on a copy of this one's data directory; it should end by itself: stop it if it does not, "+
-				"and let it join as a new one with an empty directory", "address", at)
+			t.log.Error("another node runs on a copy of this node's data directory and should exit by itself; if it does not, stop it, empty its directory and "+
+				"let it join as a new node", "address", at)
 		}
 	}
 }

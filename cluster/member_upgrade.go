@@ -37,7 +37,7 @@ const (
 // committed, and comes after it in the log, stays: a row of some hundred bytes, which nothing uses.
 func (u *upgrade) permit(c *metav1.Command) error {
 	if o := c.GetRegisterOrigin(); o != nil && u.roster.expelled(o.GetNodeId()) {
-		return refusal.Unavailable("node %s is no member", o.GetNodeId())
+		return refusal.Unavailable("node %s is not a member", o.GetNodeId())
 	}
 	needed := meta.NeededVersion(c)
 	if needed <= OldestVersion && c.GetRaiseVersion() == nil {
@@ -45,18 +45,18 @@ func (u *upgrade) permit(c *metav1.Command) error {
 	}
 	if have := u.roster.version(); needed > have && have > 0 {
 		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER,
-			"the command needs the command version %d, the cluster has %d: upgrade all nodes%s", needed, have, finalizeHint(u.cfg.ManualUpgrade))
+			"this operation requires command version %d, the cluster has %d: upgrade all nodes%s", needed, have, finalizeHint(u.cfg.ManualUpgrade))
 	}
 	all, behind := u.byAll()
 	if next := c.GetRaiseVersion().GetVersion(); next > all {
-		return meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "the command version %d is not understood by %s", next, behind)
+		return meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "command version %d is not supported by %s", next, behind)
 	}
 	return nil
 }
 
 func finalizeHint(manual bool) string {
 	if manual {
-		return ", then call `pontoon cluster finalize`"
+		return ", then run `pontoon cluster finalize`"
 	}
 	return ""
 }
@@ -91,11 +91,11 @@ func (u *upgrade) by(node *metav1.Node) error {
 func understands(cluster, oldest, newest uint32) error {
 	switch {
 	case cluster > newest:
-		return fmt.Errorf("the cluster has command version %d, this release knows %d to %d: install the release that the other nodes run, or a newer one",
+		return fmt.Errorf("the cluster has command version %d, this release supports %d to %d: install the release that the other nodes run, or a newer one",
 			cluster, oldest, newest)
 	case cluster < oldest && cluster > 0:
-		return fmt.Errorf("the cluster has command version %d, this release needs at least %d: install a release between on all nodes, "+
-			"let the version rise (`pontoon cluster finalize` where cluster.upgrade is manual), then install this one", cluster, oldest)
+		return fmt.Errorf("the cluster has command version %d, this release needs at least %d: install an intermediate release on all nodes, wait for the "+
+			"version to rise (`pontoon cluster finalize` if cluster.upgrade is manual), then install this release", cluster, oldest)
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func (u *upgrade) raise(ctx context.Context, before, version uint32, by *metav1.
 	if err != nil {
 		return fmt.Errorf("raise the command version to %d: %w", version, err)
 	}
-	u.log.Info("the cluster's command version rose: older releases can neither join nor be installed again",
+	u.log.Info("raised the cluster's command version: older releases can no longer join or be reinstalled",
 		"from", before, "to", version, "by", by.GetActor().GetName())
 	return nil
 }
@@ -138,14 +138,14 @@ func (u *upgrade) raise(ctx context.Context, before, version uint32, by *metav1.
 // here is Node.Finalize on the leader.
 func (u *upgrade) here(ctx context.Context, by *metav1.Envelope) (*clusterv1.FinalizeResponse, error) {
 	if u.term.opened.Load() == nil {
-		return nil, refusal.Unavailable("node %s does not lead, or has just begun to", u.id)
+		return nil, refusal.Unavailable("node %s is not the leader, or was only just elected", u.id)
 	}
 	now := u.roster.version()
 	all, behind := u.byAll()
 	switch {
 	case all < u.cfg.newest && all <= now:
-		return nil, meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "the command version stays %d: %s does not understand more; "+
-			"upgrade it, or remove it if it is gone for good", now, behind)
+		return nil, meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "the command version stays at %d: %s does not support a newer one; upgrade it, "+
+			"or remove it if it is permanently gone", now, behind)
 	case all <= now:
 		return &clusterv1.FinalizeResponse{Before: now, Version: now}, nil
 	}

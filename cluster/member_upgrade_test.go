@@ -62,7 +62,7 @@ func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 		for i := range nodes {
 			// The door of the leader, asked by each: the old ones would stop at it (M2).
 			if _, err := nodes[i].Propose(t.Context(), proto.CloneOf(tooNew)); meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED ||
-				!strings.Contains(err.Error(), "needs the command version 2, the cluster has 1") {
+				!strings.Contains(err.Error(), "requires command version 2, the cluster has 1") {
 				t.Errorf("node %d: %v", i, err)
 			}
 			raise := &metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: 2}}}
@@ -130,7 +130,7 @@ func TestAManualUpgradeWaitsForFinalize(t *testing.T) {
 		})
 		newer := newcomer(t, nodes[0], func(c *Config) { c.oldest, c.newest = 2, CommandVersion+1 })
 		<-newer.ended
-		if newer.err == nil || !strings.Contains(newer.err.Error(), "this release needs at least 2: install a release between") {
+		if newer.err == nil || !strings.Contains(newer.err.Error(), "this release needs at least 2: install an intermediate release") {
 			t.Errorf("a release that has forgotten version 1: %v", newer.err)
 		}
 		nodes[2] = upgraded(t, nodes[2], nodes[0], manual)

@@ -120,7 +120,7 @@ func (e *engine) shut() error {
 	case err := <-done:
 		return err
 	case <-time.After(stopPatience):
-		return errors.New("stop: raft hangs")
+		return errors.New("stop: Raft is not responding")
 	}
 }
 
@@ -185,7 +185,7 @@ func (e *engine) compact(ctx context.Context) error {
 		}
 		began, before := time.Now(), e.logs.Bytes()
 		if err := e.compactNow(); err != nil {
-			e.log.Info("the log is not compacted now", "bytes", before, "bound", e.cfg.LogBytes, "error", err)
+			e.log.Info("log compaction was skipped", "bytes", before, "bound", e.cfg.LogBytes, "error", err)
 			return nil // an error of the disk has ended the node already
 		}
 		e.log.Info("the log was compacted", "before", before, "after", e.logs.Bytes(), "took", time.Since(began))
@@ -197,7 +197,7 @@ func (e *engine) compact(ctx context.Context) error {
 // is installed, which wipes the log anyhow.
 func (e *engine) compactNow() error {
 	if !e.replacing.TryLock() {
-		return errors.New("a state is being installed, or the node is stopping")
+		return errors.New("a snapshot is being installed, or the node is stopping")
 	}
 	defer e.replacing.Unlock()
 	from, next := e.logs.Tail(e.cfg.LogBytes / 2)

@@ -117,7 +117,7 @@ func (r *reading) catchUp(ctx context.Context, patience time.Duration, minIndex 
 		return err
 	}
 	if minIndex > index {
-		return meta.Refuse(preconditionKind, clusterNoun, "the state asked for is that of index %d, the leader knows %d", minIndex, index)
+		return meta.Refuse(preconditionKind, clusterNoun, "the request needs index %d, but the leader is at index %d", minIndex, index)
 	}
 	if r.applied() < index {
 		ctx, cancel := context.WithDeadline(ctx, until)

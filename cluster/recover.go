@@ -53,7 +53,7 @@ func OpenRecovery(dataDir string) (_ *Recovery, err error) {
 		}
 	}()
 	if _, err := os.Stat(filepath.Join(dataDir, "node.json")); err != nil {
-		return nil, fmt.Errorf("look for a node in %s: %w", dataDir, err) // opening would make one
+		return nil, fmt.Errorf("check for a node in %s: %w", dataDir, err) // opening would make one
 	}
 	if r.dir, err = openDirectory(dataDir); err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (r *Recovery) look() error {
 		return fmt.Errorf("read the end of the log: %w", err)
 	}
 	if last == 0 {
-		return fmt.Errorf("node %s has no log: it has just joined and knows nothing; recover on another node", r.NodeID)
+		return fmt.Errorf("node %s has no log: it has just joined and holds no data; recover on another node", r.NodeID)
 	}
 	var entry raft.Log
 	if err := r.logs.GetLog(last, &entry); err != nil {

@@ -196,7 +196,7 @@ func TestARecoveryIsRefusedWhereItWouldHarm(t *testing.T) {
 		if _, err := OpenRecovery(n.cfg.DataDir); err == nil || !strings.Contains(err.Error(), "another process uses it") {
 			t.Errorf("of a node that runs: %v", err)
 		}
-		if _, err := OpenRecovery(t.TempDir()); err == nil || !strings.Contains(err.Error(), "look for a node in") {
+		if _, err := OpenRecovery(t.TempDir()); err == nil || !strings.Contains(err.Error(), "check for a node in") {
 			t.Errorf("of nothing: %v", err)
 		}
 		cfg := testConfig(t, nil)

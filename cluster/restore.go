@@ -21,11 +21,11 @@ import (
 )
 
 // ErrHasState is answered for a data directory that holds a node already: a restore never writes over one.
-var ErrHasState = errors.New("the data directory holds a node's state already")
+var ErrHasState = errors.New("the data directory already holds a node's state")
 
 // ErrUnclaimed is answered beside ErrHasState when that node is of no cluster yet: a start on the directory could still found
 // an empty one.
-var ErrUnclaimed = errors.New("the node is of no cluster")
+var ErrUnclaimed = errors.New("the node belongs to no cluster")
 
 // Restoration makes the first node of a new cluster in an empty data directory, from the state of another cluster. Its
 // caller fills Store, calls perhaps TakeRights, then Found, perhaps Record, and Finish. OpenRestoration pairs with Close.
@@ -78,7 +78,7 @@ func openRestoration(dataDir string, step func(string) error) (_ *Restoration, e
 		return nil, err
 	}
 	if err := r.wipe(); err != nil {
-		return nil, fmt.Errorf("remove what an earlier restore left in %s: %w", dataDir, err)
+		return nil, fmt.Errorf("remove the files of an earlier restore in %s: %w", dataDir, err)
 	}
 	if err := r.step("wiped"); err != nil {
 		return nil, err
@@ -109,20 +109,20 @@ func Room(dir string) func() error {
 func HasState(dataDir string) error {
 	who := identity{}
 	if err := disk.ReadJSON(filepath.Join(dataDir, "node.json"), &who); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("look for a node in %s: %w", dataDir, err)
+		return fmt.Errorf("check for a node in %s: %w", dataDir, err)
 	}
 	if who.ClusterID != "" {
-		return fmt.Errorf("%w: %s is that of node %s of cluster %s; restore into an empty one", ErrHasState, dataDir, who.NodeID, who.ClusterID)
+		return fmt.Errorf("%w: %s belongs to node %s of cluster %s; restore into an empty directory", ErrHasState, dataDir, who.NodeID, who.ClusterID)
 	}
 	if who.Pledge != nil || who.Founding != nil {
-		return fmt.Errorf("%w: node %s in %s has given its word to form a cluster; restore into an empty directory", ErrHasState, who.NodeID, dataDir)
+		return fmt.Errorf("%w: node %s in %s has already agreed to form a cluster; restore into an empty directory", ErrHasState, who.NodeID, dataDir)
 	}
 	if who.Restoring {
 		return nil
 	}
 	for _, name := range []string{state.PointerFile, state.FirstStore, filepath.Join("raft", "log.db")} {
 		if _, err := os.Lstat(filepath.Join(dataDir, name)); !errors.Is(err, fs.ErrNotExist) {
-			return errors.Join(fmt.Errorf("%w: there is %s in %s, but %w: it was started and found none, or it is damaged; restore into an empty directory",
+			return errors.Join(fmt.Errorf("%w: found %s in %s, but %w: it was started and found no cluster, or it is damaged; restore into an empty directory",
 				ErrHasState, name, dataDir, ErrUnclaimed), err)
 		}
 	}
@@ -213,7 +213,7 @@ func (r *Restoration) Finish() (*metav1.System, error) {
 		return nil, err
 	}
 	if err := state.Point(r.dir.path, r.path); err != nil {
-		return nil, fmt.Errorf("point to the state: %w", err)
+		return nil, fmt.Errorf("write the state pointer: %w", err)
 	}
 	if err := r.step("pointed"); err != nil {
 		return nil, err

@@ -223,7 +223,7 @@ func TestARestoreThatWasKilledIsDoneAgain(t *testing.T) {
 					t.Fatal(err)
 				}
 				cfg.DataDir = left
-				if n, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "a restore began in") {
+				if n, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "did not finish: run `pontoon snapshot restore` again") {
 					t.Fatalf("it starts on half a restore: %v, %v", err, errors.Join(n.Close()))
 				}
 				if _, err := OpenRecovery(left); err == nil {

@@ -179,7 +179,7 @@ func TestARemovedSecretOpensNothingAndKeepsNothingOpen(t *testing.T) {
 			t.Errorf("connections of the old secret stood for %v", took)
 		}
 		eventually(t, "the thief is refused", func() error {
-			if err := ask(); err == nil || !strings.Contains(err.Error(), "does not hold this cluster's secret") {
+			if err := ask(); err == nil || !strings.Contains(err.Error(), "does not have this cluster's secret") {
 				return fmt.Errorf("it got %w", err)
 			}
 			return nil
@@ -209,7 +209,7 @@ func TestARemovedSecretOpensNothingAndKeepsNothingOpen(t *testing.T) {
 			return nil
 		})
 		eventually(t, "gossip refuses the stale node", func() error {
-			if absent := strings.Join(stale.gossip.Absent(), "; "); !strings.Contains(absent, "has another cluster secret") {
+			if absent := strings.Join(stale.gossip.Absent(), "; "); !strings.Contains(absent, "has a different cluster secret") {
 				return fmt.Errorf("it misses %q", absent)
 			}
 			return nil

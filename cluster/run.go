@@ -30,7 +30,7 @@ const (
 // answered (Raft forgets to, once shut down); Raft; and then the transport under it.
 func (n *Node) Run(ctx context.Context) error {
 	if n.dir.fresh {
-		n.log.Info("there was no node in the data directory: this is a new one", "directory", n.dir.path)
+		n.log.Info("the data directory holds no node: creating a new node", "directory", n.dir.path)
 	}
 	below, stopBelow := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopBelow()
@@ -49,7 +49,7 @@ func (n *Node) Run(ctx context.Context) error {
 		<-ctx.Done()
 		close(n.ending)
 		if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) { // told now: the rest may hang
-			n.log.Error("the node stops", "error", cause)
+			n.log.Error("the node is stopping", "error", cause)
 		}
 		return nil
 	})
@@ -72,7 +72,7 @@ func (n *Node) Run(ctx context.Context) error {
 	select {
 	case <-answered:
 	case <-time.After(stopPatience):
-		err = errors.Join(err, errors.New("stop: raft did not answer what it has in flight"))
+		err = errors.Join(err, errors.New("stop: Raft did not complete its pending requests"))
 	}
 	err = errors.Join(err, n.engine.stop())
 	n.pulse.Wait()

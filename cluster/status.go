@@ -125,7 +125,7 @@ func (n *Node) Ready(context.Context) error {
 		return fmt.Errorf("not ready: %s", n.phase.now())
 	}
 	if age > readyAge {
-		return fmt.Errorf("not ready: no read index for %v: no quorum, or this node is cut off or catches up", age.Round(time.Second))
+		return fmt.Errorf("not ready: no read index for %v: there is no quorum, or this node is disconnected or catching up", age.Round(time.Second))
 	}
 	if n.dir.who().Newcomer {
 		return fmt.Errorf("not ready: %s", n.phase.now())
@@ -142,7 +142,7 @@ func watchDefects(ctx context.Context, cfg *Config, log *slog.Logger, state *met
 	for ; ctx.Err() == nil; cfg.lookAgain(ctx, defectsEvery) {
 		all, err := state.Defects()
 		if err != nil {
-			log.Warn("the defects that the state noted cannot be read", "error", err)
+			log.Warn("failed to read the internal errors recorded in the state", "error", err)
 			continue
 		}
 		if !begun && len(all) > 0 {
@@ -162,7 +162,7 @@ func tellDefects(log *slog.Logger, all []*metav1.Defect, told uint64) uint64 {
 			continue
 		}
 		last = max(last, d.GetIndex())
-		log.Error("a command met a defect of Pontoon and was refused, on every node alike; it changed nothing: please report this line",
+		log.Error("a command hit a bug in Pontoon and was rejected on every node; it changed nothing: please report this line",
 			"index", d.GetIndex(), "command", d.GetCommand(), "says", d.GetMessage())
 	}
 	return last

@@ -81,7 +81,7 @@ func checkCluster(cfg *Config, dir *directory, state *meta.State) error {
 	who := dir.who()
 	if in := system.GetClusterId(); in != "" {
 		if who.ClusterID != "" && who.ClusterID != in {
-			return fmt.Errorf("the state belongs to cluster %s but node.json to %s: the data directory was put together from two", in, who.ClusterID)
+			return fmt.Errorf("the state belongs to cluster %s but node.json to %s: the data directory mixes files of two nodes", in, who.ClusterID)
 		}
 		if who, err = dir.change(func(i *identity) bool {
 			// Recover raises the directory's first: the state hears of it by the log.

@@ -71,7 +71,7 @@ func TestTwoClustersInSightAreRefusedUntilOneIsNamed(t *testing.T) {
 			eventually(t, "it says that there are two, or joins one", func() error {
 				err := undecided.Ready(t.Context())
 				joined = err == nil
-				if !joined && !strings.Contains(err.Error(), "2 clusters are in sight") {
+				if !joined && !strings.Contains(err.Error(), "discovered 2 clusters") {
 					return err
 				}
 				return nil
@@ -117,7 +117,7 @@ func TestStrangersInGossipChangeNothing(t *testing.T) {
 	} {
 		stranger := newcomer(t, n, change)
 		eventually(t, "the stranger has tried", func() error {
-			if err := stranger.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "1 in sight") {
+			if err := stranger.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "1 discovered") {
 				return fmt.Errorf("got %w", err)
 			}
 			return nil
@@ -215,7 +215,7 @@ func TestADirectoryPutTogetherFromTwoIsRefused(t *testing.T) {
 		if err := os.WriteFile(path, bytes.ReplaceAll(text, []byte(n.ClusterID()), []byte("0123")), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := tryStart(t, cfg); err == nil || !strings.Contains(err.Error(), "put together from two") {
+		if _, err := tryStart(t, cfg); err == nil || !strings.Contains(err.Error(), "mixes files of two nodes") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -238,7 +238,7 @@ func TestATruncatedLogIsRefusedWithWhatToDo(t *testing.T) {
 			t.Fatal(err)
 		}
 		cfg.Dial = nil
-		if _, err := tryStart(t, cfg); err == nil || !strings.Contains(err.Error(), "empty its data directory and let it join as a new one") {
+		if _, err := tryStart(t, cfg); err == nil || !strings.Contains(err.Error(), "empty its data directory and let it join as a new node") {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -81,7 +81,7 @@ func (r *stream) read(p []byte) (int, error) {
 		}
 		in, err := r.s.Store.Open(r.ctx, r.key, r.at, r.end-r.at)
 		if err != nil {
-			return 0, fmt.Errorf("%w; opening the rest: %w", io.ErrUnexpectedEOF, err)
+			return 0, fmt.Errorf("%w; reopen to read the rest: %w", io.ErrUnexpectedEOF, err)
 		}
 		r.plain = in
 	}
@@ -153,7 +153,7 @@ func (s *store) fill(ctx context.Context, key string, offset int64, p []byte) er
 		return err
 	}
 	if _, err := io.ReadFull(in, make([]byte, 1)); !errors.Is(err, io.EOF) {
-		return errors.Join(errors.New("the range does not end"), err)
+		return errors.Join(errors.New("the response is longer than the requested range"), err)
 	}
 	return nil
 }

@@ -82,11 +82,11 @@ func (l layout) seal(i int64, b *block, h hash.Hash) ([]byte, error) {
 	trailer := all[l.bytesOf(i) : len(all)-4]
 	m, ok := h.(encoding.BinaryMarshaler)
 	if !ok {
-		return nil, fmt.Errorf("the hash of %s tells no state", l.digest)
+		return nil, fmt.Errorf("the hash of %s cannot export its state", l.digest)
 	}
 	state, err := m.MarshalBinary()
 	if err != nil {
-		return nil, fmt.Errorf("keep the state of the hash: %w", err)
+		return nil, fmt.Errorf("save the state of the hash: %w", err)
 	}
 	clear(trailer)
 	trailer[0] = byte(copy(trailer[1:], state))
@@ -118,10 +118,10 @@ func newSum(digest string, state []byte) (*sum, error) {
 	}
 	u, ok := s.Hash.(encoding.BinaryUnmarshaler)
 	if !ok {
-		return nil, fmt.Errorf("the hash of %s takes no state", digest)
+		return nil, fmt.Errorf("the hash of %s cannot import a state", digest)
 	}
 	if err := u.UnmarshalBinary(state); err != nil {
-		return nil, fmt.Errorf("go on with the hash of %s: %w", digest, err)
+		return nil, fmt.Errorf("resume the hash of %s: %w", digest, err)
 	}
 	return s, nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // errHangs is a call to the disk that nobody waits for any more.
-var errHangs = fmt.Errorf("the disk has not answered for %v", patience)
+var errHangs = fmt.Errorf("the disk has not responded for %v", patience)
 
 // disk makes every system call on the cache's files, each on a goroutine of its own: a call that hangs cannot be interrupted, but its
 // caller can leave (K1). Safe for concurrent use.
@@ -106,7 +106,7 @@ func (d *disk) rest(why error) {
 	}
 	d.mu.Unlock()
 	if news {
-		d.log.Warn("the disk of the cache fails: layers come from the store until it works again", "error", why)
+		d.log.Warn("the layer cache disk is failing: layers are served from the store until it recovers", "error", why)
 	}
 }
 
@@ -153,7 +153,7 @@ func (d *disk) wait() {
 		case d.slots <- struct{}{}:
 			defer d.release()
 		case <-late.C:
-			d.log.Warn("calls to the disk of the cache have not ended")
+			d.log.Warn("operations on the layer cache disk have not finished")
 			return
 		}
 	}
@@ -165,7 +165,7 @@ type space struct{ bytes, inodes int64 }
 func spaceOf(dir string) (space, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
-		return space{}, fmt.Errorf("ask for the free space of %s: %w", dir, err)
+		return space{}, fmt.Errorf("check the free space of %s: %w", dir, err)
 	}
 	free := space{int64(s.Bavail) * int64(s.Bsize), int64(min(s.Ffree, 1<<40))} //nolint:unconvert // the types differ between systems
 	if s.Files == 0 {

@@ -11,8 +11,8 @@ import (
 )
 
 var (
-	errGone    = errors.New("the layer has left the cache")
-	errStalled = fmt.Errorf("the fill has brought nothing for %v", stall)
+	errGone    = errors.New("the layer was evicted from the cache")
+	errStalled = fmt.Errorf("the cache fill has received no data for %v", stall)
 )
 
 // file is an entry as one of its readers has it. Not safe for concurrent use.
@@ -110,7 +110,7 @@ func (f *file) spoilt(ctx context.Context, why error) {
 		f.c.drop(f.entry, &f.c.figures.Damaged)
 	})
 	if news && !errors.Is(why, os.ErrNotExist) { // to delete them is allowed
-		f.c.cfg.Log.WarnContext(ctx, "a file of the cache is damaged, and is removed", "file", f.name, "error", why)
+		f.c.cfg.Log.WarnContext(ctx, "removing a damaged file from the layer cache", "file", f.name, "error", why)
 	}
 }
 

@@ -31,7 +31,7 @@ const (
 )
 
 // errLate is a question that a peer has not answered in time.
-var errLate = errors.New("no answer in time")
+var errLate = errors.New("timed out waiting for a response")
 
 // ErrNotHere is the answer of a node that works, and does not give the layer.
 var ErrNotHere = errors.New("the layer is not in this node's cache")
@@ -260,7 +260,7 @@ func (l *loan) ask(ctx context.Context, peer candidate, offset int64, within tim
 // blame is for a layer with the wrong digest.
 func (l *loan) blame(ctx context.Context) {
 	if l.lender != "" {
-		l.c.shun(ctx, l.lender, distrustTime, fmt.Errorf("with its bytes %s had another digest", l.digest))
+		l.c.shun(ctx, l.lender, distrustTime, fmt.Errorf("the data it sent does not match the digest %s", l.digest))
 	}
 }
 
@@ -277,6 +277,6 @@ func (c *Cache) shun(ctx context.Context, node string, d time.Duration, why erro
 		}
 	})
 	if news {
-		c.cfg.Log.InfoContext(ctx, "a node is not asked for layers for a while", "node", node, "for", d, "why", why)
+		c.cfg.Log.InfoContext(ctx, "temporarily not requesting layers from a node", "node", node, "for", d, "why", why)
 	}
 }

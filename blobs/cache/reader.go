@@ -87,7 +87,7 @@ func (r *reader) fromFile() ([]byte, error) {
 		return nil, fmt.Errorf("read %s: %w: %w", r.layer.Digest, blobs.ErrUnavailable, err)
 	}
 	if err != nil {
-		r.c.cfg.Log.DebugContext(r.ctx, "layer comes from the store, not from the cache", "digest", r.layer.Digest, "offset", r.at, "why", err)
+		r.c.cfg.Log.DebugContext(r.ctx, "serving a layer from the store instead of the cache", "digest", r.layer.Digest, "offset", r.at, "why", err)
 		r.c.locked(func() { r.c.figures.Fallbacks++ })
 		r.file.close()
 		r.file = nil
@@ -137,7 +137,7 @@ func (r *reader) fromSource() (_ []byte, err error) {
 	if r.whole {
 		_, _ = r.sum.Write(p[:n])               // a hash takes all
 		if int64(n) == left && !r.sum.right() { // K3
-			err = fmt.Errorf("read %s: it has another digest: %w", r.layer.Digest, blobs.ErrCorrupt)
+			err = fmt.Errorf("read %s: the content does not match the digest: %w", r.layer.Digest, blobs.ErrCorrupt)
 		}
 	}
 	switch {

@@ -70,7 +70,7 @@ func (c *Cache) tidy(ctx context.Context) {
 		return
 	}
 	if c.swept(err) { // such files count, and the rest of the room is used
-		c.cfg.Log.WarnContext(ctx, "files of the cache cannot be removed", "error", err)
+		c.cfg.Log.WarnContext(ctx, "failed to remove files from the layer cache", "error", err)
 	}
 	var arrivals int
 	if c.locked(func() { arrivals = len(c.arrivals) }); c.cfg.Size == 0 && arrivals == 0 {
@@ -243,7 +243,7 @@ func (c *Cache) purge(ctx context.Context) {
 		cancel()
 		if err != nil {
 			c.locked(func() { c.unsure, c.purged = true, time.Now().Add(restTime-purgeEvery) })
-			c.cfg.Log.DebugContext(ctx, "the cache does not know which layers are needed; it asks again", "error", err)
+			c.cfg.Log.DebugContext(ctx, "the layer cache failed to determine which layers are still needed; retrying", "error", err)
 			return
 		}
 		c.locked(func() {

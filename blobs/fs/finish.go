@@ -50,7 +50,7 @@ func (s *Store) isWhole(p blobs.Piece) (bool, error) {
 		return false, fmt.Errorf("piece %s: %w", p.Key, known(err))
 	}
 	if info.Size() < p.Size {
-		return false, fmt.Errorf("piece %s has %d bytes, the ledger says %d: %w", p.Key, info.Size(), p.Size, blobs.ErrCorrupt)
+		return false, fmt.Errorf("piece %s has %d bytes, the metadata records %d: %w", p.Key, info.Size(), p.Size, blobs.ErrCorrupt)
 	}
 	return info.Mode().Perm()&0o222 == 0 && info.Size() == p.Size, nil
 }
@@ -84,7 +84,7 @@ func (s *Store) join(ctx context.Context, attempt blobs.Name, p blobs.Progress) 
 		}
 		return key, nil
 	}
-	return "", fmt.Errorf("%d joins were begun and not ended: %w", maxJoins, blobs.ErrUnavailable)
+	return "", fmt.Errorf("%d attempts to join the pieces did not finish: %w", maxJoins, blobs.ErrUnavailable)
 }
 
 func (s *Store) fill(ctx context.Context, f *os.File, p blobs.Progress) error {
@@ -95,7 +95,7 @@ func (s *Store) fill(ctx context.Context, f *os.File, p blobs.Progress) error {
 	}
 	info, err := f.Stat()
 	if err == nil && info.Size() != p.Size {
-		err = fmt.Errorf("joined %d bytes, the ledger says %d: %w", info.Size(), p.Size, blobs.ErrCorrupt)
+		err = fmt.Errorf("joined %d bytes, the metadata records %d: %w", info.Size(), p.Size, blobs.ErrCorrupt)
 	}
 	if err != nil {
 		return err

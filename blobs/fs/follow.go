@@ -10,7 +10,7 @@ import (
 )
 
 // ErrMissing says that there is no directory at the store's path: perhaps what it lies on is not mounted.
-var ErrMissing = errors.New("the directory is not there")
+var ErrMissing = errors.New("the directory does not exist")
 
 // dir is where files are; see Follow.
 func (s *Store) dir() *os.Root { return s.now.Load() }
@@ -104,17 +104,17 @@ func (s *Store) Serves(epoch string) error {
 func Refusal(err error) string {
 	switch {
 	case errors.Is(err, syscall.EROFS):
-		return "the directory is mounted read-only: mount it writable, and look why it is not (the system does it when a disk fails)"
+		return "the directory is mounted read-only: remount it writable and find the cause (a failing disk can cause this)"
 	case errors.Is(err, syscall.EACCES), errors.Is(err, syscall.EPERM):
-		return "the system refuses access to the directory: it and all below must belong to the user that runs pontoon"
+		return "access to the directory is denied: the directory and its contents must belong to the user that runs pontoon"
 	case errors.Is(err, syscall.ENOSPC):
-		return "the disk is full: free space, or see `pontoon gc run`"
+		return "the disk is full: free up space, or see `pontoon gc run`"
 	case errors.Is(err, syscall.EDQUOT):
-		return "the quota of the user that runs pontoon is used up: raise it, or see `pontoon gc run`"
+		return "the disk quota of the user that runs pontoon is exceeded: raise it, or see `pontoon gc run`"
 	case errors.Is(err, syscall.ESTALE), errors.Is(err, syscall.ENOTCONN):
 		return "the mount of the directory is stale: unmount it and mount it again"
 	case errors.Is(err, syscall.EIO):
-		return "the system reports input/output errors of the directory: look at the disk, or at the server that it is mounted from"
+		return "the directory has input/output errors: check the disk, or the server that it is mounted from"
 	}
 	return ""
 }

@@ -59,7 +59,7 @@ func (c Config) Validate() error {
 		return errors.New("fs: root must be set to a directory")
 	}
 	if c.Perm != 0 && c.Perm&0o700 != 0o700 || c.Perm&^0o777 != 0 {
-		return fmt.Errorf("fs: perm %#o: must be within 0700 to 0777 and give the owner all", c.Perm)
+		return fmt.Errorf("fs: perm %#o: must be within 0700 to 0777 and give the owner all permissions", c.Perm)
 	}
 	return nil
 }
@@ -235,7 +235,7 @@ func known(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, os.ErrClosed):
-		return fmt.Errorf("%w: its directory is not there, or is another one by now: %w", blobs.ErrUnavailable, err)
+		return fmt.Errorf("%w: its directory is missing or was replaced: %w", blobs.ErrUnavailable, err)
 	case errors.Is(err, iofs.ErrNotExist):
 		return fmt.Errorf("%w: %w", blobs.ErrNotFound, err)
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT), errors.Is(err, syscall.EFBIG):

@@ -52,7 +52,7 @@ func (s *Store) get(name string) ([]byte, string, error) {
 	line, body, ok := bytes.Cut(all, []byte("\n"))
 	version, isObject := strings.CutPrefix(string(line), magic)
 	if !ok || !isObject || version == "" || len(all) > maxFile {
-		return nil, "", fmt.Errorf("the file has no line with a version, or over 1 MiB: %w", blobs.ErrCorrupt)
+		return nil, "", fmt.Errorf("the file has no version line, or exceeds 1 MiB: %w", blobs.ErrCorrupt)
 	}
 	return body, version, nil
 }

@@ -176,7 +176,7 @@ func (s *Store) Link(ctx context.Context, from *Old, key string, size int64, to 
 
 func (s *Store) link(ctx context.Context, from *Old, key string, size int64, to blobs.Name) error {
 	if has, err := from.Stat(ctx, key); err != nil || has != size {
-		return cmp.Or(err, fmt.Errorf("it has %d bytes, the ledger says %d: %w", has, size, blobs.ErrCorrupt))
+		return cmp.Or(err, fmt.Errorf("it has %d bytes, the metadata records %d: %w", has, size, blobs.ErrCorrupt))
 	}
 	source, err := filepath.EvalSymlinks(filepath.Join(from.root, key))
 	if err := cmp.Or(err, to.Validate()); err != nil {

@@ -100,7 +100,7 @@ func (s *Store) create(key string) (*os.File, error) {
 		}
 		return f, known(err)
 	}
-	return nil, fmt.Errorf("its folder is removed again and again: %w", blobs.ErrUnavailable)
+	return nil, fmt.Errorf("its directory was removed repeatedly: %w", blobs.ErrUnavailable)
 }
 
 // absorb copies a small last piece to the beginning of the file, verified (B6).
@@ -122,7 +122,7 @@ func (w *writer) absorb(ctx context.Context) error {
 func (s *Store) statPiece(p blobs.Piece) error {
 	size, err := s.Stat(context.Background(), p.Key)
 	if err == nil && size < p.Size {
-		err = fmt.Errorf("piece %s has %d bytes, the ledger says %d: %w", p.Key, size, p.Size, blobs.ErrCorrupt)
+		err = fmt.Errorf("piece %s has %d bytes, the metadata records %d: %w", p.Key, size, p.Size, blobs.ErrCorrupt)
 	}
 	return err
 }
@@ -135,7 +135,7 @@ func (s *Store) copyPiece(ctx context.Context, w io.Writer, p blobs.Piece) error
 	}
 	defer func() { _ = f.Close() }() // only read
 	if size < p.Size {
-		return fmt.Errorf("piece %s has %d bytes, the ledger says %d: %w", p.Key, size, p.Size, blobs.ErrCorrupt)
+		return fmt.Errorf("piece %s has %d bytes, the metadata records %d: %w", p.Key, size, p.Size, blobs.ErrCorrupt)
 	}
 	buf := make([]byte, min(1<<20, p.Size))
 	sum := uint32(0)
@@ -154,7 +154,7 @@ func (s *Store) copyPiece(ctx context.Context, w io.Writer, p blobs.Piece) error
 		rest -= int64(n)
 	}
 	if sum != p.CRC32C {
-		return fmt.Errorf("piece %s: CRC-32C is %08x, the ledger says %08x: %w", p.Key, sum, p.CRC32C, blobs.ErrCorrupt)
+		return fmt.Errorf("piece %s: CRC-32C is %08x, the metadata records %08x: %w", p.Key, sum, p.CRC32C, blobs.ErrCorrupt)
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ func (c *Client) GetJSON(ctx context.Context, pathAndQuery string, into any) (er
 	defer c.about(&err, "get %s", path)
 	to, err := url.Parse(strings.TrimSuffix(c.root.String(), "/v2/") + pathAndQuery)
 	if err != nil || !strings.HasPrefix(path, "/") {
-		return failure(ErrRejected, "that is no path")
+		return failure(ErrRejected, "invalid path")
 	}
 	l, err := c.login(ctx)
 	if err != nil {
@@ -36,7 +36,7 @@ func (c *Client) GetJSON(ctx context.Context, pathAndQuery string, into any) (er
 	}
 	body, err := a.read(maxPage)
 	if err == nil && json.Unmarshal(body, into) != nil {
-		return failure(ErrUnavailable, "the answer is not the JSON that was expected")
+		return failure(ErrUnavailable, "the response is not the expected JSON")
 	}
 	return err
 }

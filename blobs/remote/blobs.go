@@ -40,7 +40,7 @@ func (c *Client) askBlob(ctx context.Context, method, repository string, d diges
 
 func checkDigest(d digest.Digest) error {
 	if d.Validate() != nil {
-		return failure(ErrRejected, "%.80q is no digest", d.String())
+		return failure(ErrRejected, "%.80q is not a valid digest", d.String())
 	}
 	return nil
 }
@@ -143,7 +143,7 @@ func (b *download) Read(p []byte) (n int, err error) {
 	if b.hash != nil {
 		b.hash.Hash().Write(p[:n])
 		if ended(b.err) && b.hash.Digest() != b.want {
-			n, b.err = 0, failure(ErrCorrupt, "its bytes have the digest %s", b.hash.Digest())
+			n, b.err = 0, failure(ErrCorrupt, "its content has the digest %s", b.hash.Digest())
 		}
 	}
 	if !ended(b.err) {
@@ -171,7 +171,7 @@ func (b *download) next(p []byte) (int, error) {
 		return n, io.EOF
 	}
 	if ended(err) {
-		err = failure(ErrUnavailable, "the answer ends %d bytes early", b.left)
+		err = failure(ErrUnavailable, "the response ends %d bytes early", b.left)
 	}
 	return n, err
 }

@@ -24,7 +24,7 @@ var (
 	// ErrUnavailable: no answer, half of one, or one that is not a registry's. Nothing can be said of the effect.
 	ErrUnavailable = errors.New("unavailable")
 	// ErrNoRoom: the registry's disk or quota is full, or it takes nothing so large.
-	ErrNoRoom = errors.New("no room")
+	ErrNoRoom = errors.New("no space left")
 	// ErrCorrupt: bytes do not fit their digest.
 	ErrCorrupt = errors.New("corrupt")
 	// ErrUnsupported: the registry does not do this, or has what this package does not take.
@@ -32,7 +32,7 @@ var (
 	// ErrRejected: the registry refuses this name or content.
 	ErrRejected = errors.New("rejected")
 	// ErrChanged: the condition of a request does not hold (412). It comes with ErrRejected.
-	ErrChanged = errors.New("changed meanwhile")
+	ErrChanged = errors.New("changed concurrently")
 )
 
 // maxText bounds, in characters, what an error repeats of a registry's words. maxWait bounds the wait that one may ask for.
@@ -107,7 +107,7 @@ func contentType(res *http.Response) string {
 func isPage(res *http.Response) bool { return contentType(res) == "text/html" }
 
 func pageError(res *http.Response) *Error {
-	return &Error{Kind: ErrUnavailable, Status: res.StatusCode, Message: "the answer is a web page, not a registry's: check the URL, and what stands before the registry"}
+	return &Error{Kind: ErrUnavailable, Status: res.StatusCode, Message: "the response is a web page, not a registry response: check the URL and any proxy in front of the registry"}
 }
 
 // refusal reads an answer that is no success. hidden are the secrets that were sent, in case the answer repeats them.

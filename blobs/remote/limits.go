@@ -37,7 +37,7 @@ func (c *Client) spend(ctx context.Context, cost Cost) error {
 			c.note(turn.Budget)
 		}
 		if turn.Refused {
-			return &Error{Kind: ErrLimited, Wait: turn.Wait, Message: "not asked: the budget of requests is used up for " + (turn.Wait + time.Second - 1).Truncate(time.Second).String()}
+			return &Error{Kind: ErrLimited, Wait: turn.Wait, Message: "request not sent: the request rate limit is exhausted for " + (turn.Wait + time.Second - 1).Truncate(time.Second).String()}
 		}
 		if turn.Wait > 0 {
 			select {

@@ -109,7 +109,7 @@ func (c *Client) names(ctx context.Context, r *request, field string, grammar *r
 		var page map[string]json.RawMessage
 		var names []string
 		if json.Unmarshal(body, &page) != nil || json.Unmarshal(page[field], &names) != nil {
-			return failure(ErrUnavailable, "the answer is no list of %s", field)
+			return failure(ErrUnavailable, "the response is not a list of %s", field)
 		}
 		if len(names) == 0 || names[len(names)-1] == last { // it has ignored ?last=
 			return nil
@@ -155,7 +155,7 @@ func (c *Client) pages(ctx context.Context, r request, read func(*answer, []byte
 	for len(seen) < maxPages {
 		a, err := c.do(ctx, &r)
 		if e, ok := errors.AsType[*Error](err); ok && errors.Is(e.Kind, ErrNotFound) && len(seen) > 0 {
-			return failure(ErrUnavailable, "the list's next page is not there")
+			return failure(ErrUnavailable, "the next page of the list does not exist")
 		}
 		if err != nil {
 			return err

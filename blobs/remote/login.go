@@ -79,7 +79,7 @@ func (c *Client) RefusesLogin(ctx context.Context) bool {
 }
 
 func (c *Client) noRegistry() error {
-	return failure(ErrUnavailable, "no registry answers at %s: check the URL, and what stands before the registry", c.root)
+	return failure(ErrUnavailable, "no registry found at %s: check the URL and any proxy in front of the registry", c.root)
 }
 
 // knownChallenge asks /v2/ before anything else is asked: some registries tell strangers 404 of what a login would find.
@@ -93,7 +93,7 @@ func (c *Client) knownChallenge(ctx context.Context) (*challenge, error) {
 	case c.probing <- struct{}{}:
 		defer func() { <-c.probing }()
 	case <-long.C:
-		return nil, failure(ErrUnavailable, "no answer for %v", c.cfg.Patience)
+		return nil, failure(ErrUnavailable, "no response for %v", c.cfg.Patience)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -183,7 +183,7 @@ func (c *Client) prove(ctx context.Context, how *challenge, scope, refused strin
 
 // failure is the error of a failed login, which is never ErrNotFound (R5).
 func (t Token) failure() error {
-	e := &Error{Kind: ErrUnavailable, Status: t.Status, Message: "the token server says: " + t.Problem}
+	e := &Error{Kind: ErrUnavailable, Status: t.Status, Message: "the token server returned: " + t.Problem}
 	switch t.Status {
 	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden:
 		e.Kind = ErrDenied
@@ -196,7 +196,7 @@ func (t Token) failure() error {
 func (c *Client) fetchToken(ctx context.Context, how *challenge, scope string) (Token, error) {
 	realm, err := c.root.Parse(how.realm)
 	if err != nil || how.realm == "" {
-		return Token{}, failure(ErrUnavailable, "it asks for a token, and names no token server that can be read")
+		return Token{}, failure(ErrUnavailable, "the registry requires a token but names no valid token server")
 	}
 	l, err := c.login(ctx)
 	if err == nil { // each name has a token of its own, and whoever pulls through a proxy can make names up
@@ -231,7 +231,7 @@ func (c *Client) fetchToken(ctx context.Context, how *challenge, scope string) (
 	err = cmp.Or(err, json.Unmarshal(body, &said))
 	t := Token{Value: cmp.Or(said.Token, said.AccessToken), Life: defaultLife}
 	if err != nil || len(t.Value) > MaxToken || !tokenPattern.MatchString(t.Value) {
-		return Token{}, &Error{Kind: ErrUnavailable, Status: a.StatusCode, Message: "something that is no token"}
+		return Token{}, &Error{Kind: ErrUnavailable, Status: a.StatusCode, Message: "an invalid token"}
 	}
 	if seconds, err := said.ExpiresIn.Float64(); err == nil && seconds >= 1 {
 		t.Life = time.Duration(min(seconds, maxLife.Seconds()) * float64(time.Second))

@@ -61,7 +61,7 @@ func (c *Client) askManifest(ctx context.Context, method, repository, ref string
 	case isPage(a.Response):
 		err = pageError(a.Response)
 	case strings.HasPrefix(contentType(a.Response), schema1):
-		err = failure(ErrUnsupported, "the manifest has Docker's schema 1: push the image again with a current client")
+		err = failure(ErrUnsupported, "the manifest uses Docker schema 1: push the image again with a current client")
 	default:
 		return a, nil
 	}
@@ -175,7 +175,7 @@ func (c *Client) getManifest(ctx context.Context, repository, ref string) (Manif
 		return Manifest{}, failure(ErrCorrupt, "the manifest has the digest %s, expected %s", got, m.Digest)
 	}
 	if !json.Valid(m.Body) {
-		return Manifest{}, failure(ErrUnavailable, "the answer is no manifest: it is not JSON")
+		return Manifest{}, failure(ErrUnavailable, "the response is not a manifest: it is not JSON")
 	}
 	if m.MediaType == "" {
 		o, guessed := m.outline(), v1.MediaTypeImageManifest
@@ -227,7 +227,7 @@ func (c *Client) putManifest(ctx context.Context, repository, ref string, m Mani
 		return nil, failure(ErrCorrupt, "the registry has stored the manifest as %s, which is not its digest", d)
 	}
 	if tag != nil && a.Header.Get("Oci-Tag") == "" {
-		return nil, failure(ErrUnsupported, "the registry cannot give a tag to a manifest with a digest of %s", m.Digest.Algorithm())
+		return nil, failure(ErrUnsupported, "the registry cannot tag a manifest with a %s digest", m.Digest.Algorithm())
 	}
 	return a, nil
 }

@@ -53,7 +53,7 @@ func (c *Client) askReferrers(ctx context.Context, repository string, d digest.D
 		}
 		var page v1.Index
 		if json.Unmarshal(body, &page) != nil || page.SchemaVersion == 0 && page.Manifests == nil {
-			return failure(ErrUnavailable, "the answer is no index")
+			return failure(ErrUnavailable, "the response is not an index")
 		}
 		if size += len(body); size > maxPage {
 			return failure(ErrUnsupported, "the list has more than %d bytes", maxPage)

@@ -92,10 +92,10 @@ type Limits struct {
 // Validate refuses what is negative, or so small that a request would wait for hours.
 func (l Limits) Validate() error {
 	if r := l.RequestsPerSecond; r != 0 && (r < 0.1 || math.IsNaN(r) || math.IsInf(r, 0)) {
-		return fmt.Errorf("requests a second: got %v, expected 0.1 or more, or 0 for no limit", r)
+		return fmt.Errorf("requests per second: got %v, expected 0.1 or more, or 0 for no limit", r)
 	}
 	if b := l.BytesPerSecond; b != 0 && b < 1024 {
-		return fmt.Errorf("bytes a second: got %d, expected 1024 or more, or 0 for no limit", b)
+		return fmt.Errorf("bytes per second: got %d, expected 1024 or more, or 0 for no limit", b)
 	}
 	return nil
 }
@@ -159,11 +159,11 @@ func ParseURL(text string) (*url.URL, error) {
 	case len(text) > maxURL:
 		return nil, fmt.Errorf("the URL has %d bytes: expected %d at most", len(text), maxURL)
 	case err != nil, u.Hostname() == "":
-		return nil, errors.New("the URL cannot be read: " + expected)
+		return nil, errors.New("the URL is invalid: " + expected)
 	case u.Scheme != "https" && u.Scheme != "http":
 		return nil, fmt.Errorf("the URL begins with %.20s://: %s", u.Scheme, expected)
 	case u.User != nil:
-		return nil, errors.New("the URL holds a user or password: give them apart from it")
+		return nil, errors.New("the URL contains a user or password: give them separately")
 	case u.RawQuery != "" || u.Fragment != "":
 		return nil, errors.New("the URL has a ? or #: " + expected)
 	}
@@ -172,7 +172,7 @@ func ParseURL(text string) (*url.URL, error) {
 	}
 	u = &url.URL{Scheme: u.Scheme, Host: strings.ToLower(u.Host), Path: strings.TrimSuffix(strings.TrimRight(u.Path, "/"), "/v2")}
 	if _, under, ok := strings.Cut(u.Path, "/v2/"); ok && !namePattern.MatchString(under) {
-		return nil, errors.New("what follows /v2/ in the URL must be the beginning of a repository's name")
+		return nil, errors.New("the path after /v2/ in the URL must be a repository name prefix")
 	}
 	if u.Host == hubName || u.Host == "index."+hubName {
 		u.Host = hubHost

@@ -98,7 +98,7 @@ func (a *answer) elsewhere(e *Error, asked *url.URL) *Error {
 	if !errors.Is(e.Kind, ErrLimited) && !errors.Is(e.Kind, ErrNoRoom) && (!errors.Is(e.Kind, ErrNotFound) || !registry) {
 		e.Kind = ErrUnavailable
 	}
-	e.Message = plain("redirected to " + a.from.Host + ", which says: " + e.Message)
+	e.Message = plain("redirected to " + a.from.Host + ", which returned: " + e.Message)
 	return e
 }
 
@@ -138,11 +138,11 @@ func (c *Client) follow(ctx context.Context, r *request, trusted *url.URL, autho
 	to := r.url
 	for range maxRedirects {
 		if to.Scheme != "https" && to.Scheme != c.root.Scheme {
-			return nil, failure(ErrUnavailable, "it sends us to %s://%s, which is not HTTPS: behind a proxy, it must be told its public URL", to.Scheme, to.Host)
+			return nil, failure(ErrUnavailable, "the registry redirects to %s://%s, which is not HTTPS: if it is behind a proxy, configure its public URL", to.Scheme, to.Host)
 		}
 		if !sameOrigin(to, trusted) {
 			if authorization = ""; r.private {
-				return nil, failure(ErrUnavailable, "the token server redirects to %s, which is not given the login", to.Host)
+				return nil, failure(ErrUnavailable, "the token server redirects to %s, and credentials are not sent there", to.Host)
 			}
 		}
 		a, err := c.exchange(ctx, r, to, authorization)
@@ -181,7 +181,7 @@ func (c *Client) exchange(ctx context.Context, r *request, to *url.URL, authoriz
 	req, err := http.NewRequestWithContext(watched, r.method, to.String(), bytes.NewReader(r.body))
 	if err != nil {
 		w.end()
-		return nil, failure(ErrUnavailable, "it sends us to a URL that cannot be read")
+		return nil, failure(ErrUnavailable, "the registry redirects to an invalid URL")
 	}
 	if r.header != nil {
 		req.Header = r.header.Clone()
@@ -210,7 +210,7 @@ func (c *Client) exchange(ctx context.Context, r *request, to *url.URL, authoriz
 func (a *answer) location() (*url.URL, error) {
 	to, err := a.from.Parse(a.Header.Get("Location"))
 	if err != nil || a.Header.Get("Location") == "" {
-		return nil, &Error{Kind: ErrUnavailable, Status: a.StatusCode, Message: "the answer has no Location that can be read"}
+		return nil, &Error{Kind: ErrUnavailable, Status: a.StatusCode, Message: "the response has no valid Location header"}
 	}
 	to.User = nil
 	return to, nil
@@ -223,7 +223,7 @@ func (a *answer) read(most int64) ([]byte, error) {
 	defer slow.Stop()
 	body, err := io.ReadAll(io.LimitReader(a.Body, most+1))
 	if int64(len(body)) > most {
-		return nil, failure(ErrUnsupported, "the answer has more than %d bytes", most)
+		return nil, failure(ErrUnsupported, "the response has more than %d bytes", most)
 	}
 	return body, err
 }
@@ -264,7 +264,7 @@ func (w *watch) explain(err error) error {
 	case w.outer() != nil:
 		return w.outer()
 	case errors.Is(w.cause(), errSilent):
-		return failure(ErrUnavailable, "no answer, or no more of it, for %v", w.patience)
+		return failure(ErrUnavailable, "no response data for %v", w.patience)
 	}
 	e := failure(ErrUnavailable, "%v", err)
 	if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) && !errors.Is(err, io.EOF) {

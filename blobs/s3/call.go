@@ -18,7 +18,7 @@ import (
 const bytesPerSecond = 256 << 10
 
 // errSlow is the cause with which a call ends that ran into our own deadline.
-var errSlow = errors.New("the store did not answer in time")
+var errSlow = errors.New("the store did not respond in time")
 
 // call makes one call to the store: within the limit of calls in flight, under
 // a deadline that allows for moving size bytes, with its error mapped.
@@ -30,7 +30,7 @@ func (b *bucket) call(ctx context.Context, size int64, fn func(context.Context) 
 	case b.calls <- struct{}{}:
 		defer func() { <-b.calls }()
 	case <-ctx.Done():
-		return known(ctx, fmt.Errorf("wait for one of %d calls to end", cap(b.calls)))
+		return known(ctx, fmt.Errorf("wait for one of %d requests to finish", cap(b.calls)))
 	}
 	b.address(ctx)
 	if err := fn(ctx); err != nil {
@@ -94,7 +94,7 @@ func codeOf(err error) (code string, status int) {
 var ErrNoBucket = errors.New("no such bucket")
 
 // errForeign is a 404 without S3's words, such as a proxy's: no key may count as lost by it (B7).
-var errForeign = fmt.Errorf("%w: a 404 that is not S3's", blobs.ErrUnavailable)
+var errForeign = fmt.Errorf("%w: a 404 response that did not come from S3", blobs.ErrUnavailable)
 
 // unexplained says that a HEAD was refused. Its answer has no body, so a key that is missing looks like a bucket, or an
 // access key, that the server does not know: who needs to tell them apart asks again by a GET.

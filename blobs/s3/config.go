@@ -106,7 +106,7 @@ func (c Config) Validate() error {
 	}
 	refuse(c.Bucket == "" || strings.ContainsAny(c.Bucket, "/ \t\n"), "bucket %q: must be the name of a bucket", c.Bucket)
 	refuse(c.Region == "", "region: must be set, or regionendpoint")
-	refuse((c.AccessKey == "") != (c.SecretKey == ""), "accesskey and secretkey: both or neither")
+	refuse((c.AccessKey == "") != (c.SecretKey == ""), "accesskey and secretkey: set both or neither")
 	refuse(c.SessionToken != "" && c.AccessKey == "", "sessiontoken: needs accesskey and secretkey")
 	refuse(c.KeyID != "" && !c.Encrypt, "keyid: needs encrypt: true")
 	refuse(c.Checksums != "supported" && c.Checksums != "required", "checksums %q: must be supported or required", c.Checksums)
@@ -129,7 +129,7 @@ func (c Config) Validate() error {
 // Unfit says why no new registry can begin in the bucket; empty for one that is fit. What began there with an earlier release goes on.
 func (c Config) Unfit() string {
 	if strings.HasSuffix(c.Bucket, "--x-s3") || strings.HasSuffix(c.Bucket, "--xa-s3") { // the second is an access point of the first
-		return fmt.Sprintf("bucket %s: is a directory bucket, which lists no keys in order: a registry needs a general purpose bucket", c.Bucket)
+		return fmt.Sprintf("bucket %s: is a directory bucket, which does not list keys in order: use a general purpose bucket", c.Bucket)
 	}
 	return ""
 }

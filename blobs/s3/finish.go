@@ -34,7 +34,7 @@ func (s *Store) finish(ctx context.Context, attempt blobs.Name, p blobs.Progress
 	case len(p.Parts) == 0 && len(p.Pieces) == 1:
 		return blobs.Finished{Key: p.Pieces[0].Key, Size: p.Size}, s.verifyLength(ctx, p.Pieces[0].Key, p.Size)
 	case len(p.Pieces) > 1:
-		return blobs.Finished{}, fmt.Errorf("%d pieces, at most the tail is one", len(p.Pieces))
+		return blobs.Finished{}, fmt.Errorf("%d pieces, expected at most one (the tail)", len(p.Pieces))
 	}
 	err := s.join(ctx, p)
 	if len(p.Pieces) == 1 && errors.Is(err, blobs.ErrCorrupt) && hasCode(err, "InvalidPart") {
@@ -86,7 +86,7 @@ func (s *Store) uneven(p blobs.Progress, err error) error {
 	if p.Size <= evenSize {
 		return fmt.Errorf("complete %s: %w: %v", p.MultipartKey, blobs.ErrTakeover, err) //nolint:errorlint // it is no ErrCorrupt
 	}
-	const mend = "the server takes only parts of one size, set storage.s3.equalparts: true"
+	const mend = "the server accepts only parts of equal size, set storage.s3.equalparts: true"
 	return fmt.Errorf("complete %s: %w: %s (%v)", p.MultipartKey, blobs.ErrUnsupported, mend, err) //nolint:errorlint // see above
 }
 
@@ -112,7 +112,7 @@ func (s *Store) verifyLength(ctx context.Context, key string, want int64) error 
 		return err
 	}
 	if size != want {
-		return fmt.Errorf("%s has %d bytes, the ledger says %d: %w", key, size, want, blobs.ErrCorrupt)
+		return fmt.Errorf("%s has %d bytes, the metadata records %d: %w", key, size, want, blobs.ErrCorrupt)
 	}
 	return nil
 }

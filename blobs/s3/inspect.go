@@ -47,8 +47,8 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, 
 		case errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil:
 			return nil, fmt.Errorf("inspect bucket %s: %s: %w", s.config.Bucket, look.setting, err)
 		case hasStatus(err, http.StatusForbidden):
-			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read (access denied): "+
-				"allow %s, or look yourself that it is neither versioned nor expires objects or uploads", look.setting, look.action)})
+			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s, or check manually that "+
+				"the bucket is not versioned and does not expire objects or uploads", look.setting, look.action)})
 		default:
 			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read: %v", look.setting, err)})
 		}
@@ -81,11 +81,11 @@ func (in *inspector) versioning(ctx context.Context) (found []Finding, err error
 		}
 		switch out.Status {
 		case types.BucketVersioningStatusEnabled:
-			found = []Finding{{Name: "versioning", Text: "the bucket keeps versions, so what is deleted from it only hides: no space comes back. " +
-				"Suspend versioning, or add a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker"}}
+			found = []Finding{{Name: "versioning", Text: "the bucket has versioning enabled, so deleting objects frees no space. Suspend versioning, or add a " +
+				"lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker"}}
 		case types.BucketVersioningStatusSuspended:
-			found = []Finding{{Name: "versioning", Text: "the bucket kept versions once, and objects from that time only hide when they are deleted. " +
-				"Add a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker"}}
+			found = []Finding{{Name: "versioning", Text: "the bucket had versioning enabled in the past, so deleting objects from that time frees no space. Add " +
+				"a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker"}}
 		}
 		return nil
 	})
@@ -102,11 +102,11 @@ func (in *inspector) lock(ctx context.Context) (found []Finding, err error) {
 		if lock == nil || lock.ObjectLockEnabled != types.ObjectLockEnabledEnabled {
 			return nil
 		}
-		text := "the bucket has object lock: objects that are locked stay, and cost, until their retention ends. Use a bucket without it"
+		text := "the bucket has object lock: locked objects use space until their retention ends. Use a bucket without object lock"
 		if lock.Rule != nil && lock.Rule.DefaultRetention != nil {
 			r := lock.Rule.DefaultRetention
-			text = fmt.Sprintf("the bucket locks every object (%s, %d days, %d years): nothing that is deleted gives its space back before. "+
-				"Remove the default retention, or use a bucket without object lock", r.Mode, aws.ToInt32(r.Days), aws.ToInt32(r.Years))
+			text = fmt.Sprintf("the bucket locks every object (%s, %d days, %d years): deleting an object frees no space during that time. Remove the default "+
+				"retention, or use a bucket without object lock", r.Mode, aws.ToInt32(r.Days), aws.ToInt32(r.Years))
 		}
 		found = []Finding{{Name: "objectlock", Text: text}}
 		return nil
@@ -154,15 +154,15 @@ func (in *inspector) judgeRule(rule types.LifecycleRule) (found []Finding) {
 	expires := !tagged && rule.Expiration != nil && (rule.Expiration.Days != nil || rule.Expiration.Date != nil)
 	if below := strings.TrimPrefix(prefix, in.prefix); !in.mayBeLayers(prefix) {
 		if expires && strings.HasPrefix(below, smallObjects) {
-			grave("backups", "deletes backups by age, and the registry still counts on them: a restore finds none, or pieces. "+
-				"Remove it: backup.keep and backup.keepfor bound them")
+			grave("backups", "deletes backups by age while the registry still relies on them: a restore may find them missing or incomplete. Remove the rule: "+
+				"backup.keep and backup.keepfor already limit backups")
 		}
 		return found
 	}
 	if a := rule.AbortIncompleteMultipartUpload; a != nil { // of the whole prefix: uploads have no tags
 		if days := aws.ToInt32(a.DaysAfterInitiation); time.Duration(days)*24*time.Hour <= in.uploads {
-			grave("uploads", "aborts uploads %d days after they began, but one may rest for %v (gc.uploads) and go on: pushes fail. "+
-				"Let it wait for 7 days, or remove it: expired uploads are aborted by the registry", days, in.uploads)
+			grave("uploads", "aborts uploads %d days after they began, but an upload may be idle for %v (gc.uploads) and then resume: such pushes fail. Set the "+
+				"rule to 7 days, or remove it: the registry aborts expired uploads itself", days, in.uploads)
 		}
 	}
 	if tagged {

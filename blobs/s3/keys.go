@@ -87,7 +87,7 @@ func (k *Keys) Retrieve(ctx context.Context) (aws.Credentials, error) {
 }
 
 // errNoKeys says that there is nothing to sign a request with.
-var errNoKeys = errors.New("no credentials are to be had")
+var errNoKeys = errors.New("no credentials are available")
 
 // loadShared reads what the SDK shares between its clients: region and credentials.
 func loadShared(ctx context.Context, c Config) (aws.Config, error) {
@@ -101,7 +101,7 @@ func loadShared(ctx context.Context, c Config) (aws.Config, error) {
 	}
 	shared, err := config.LoadDefaultConfig(ctx, options...)
 	if err == nil && shared.Credentials == nil {
-		err = errors.New("the SDK's chain has none")
+		err = errors.New("the AWS SDK credential chain found none")
 	}
 	if err != nil {
 		return shared, fmt.Errorf("read credentials: %w", err)

@@ -145,7 +145,7 @@ func (s *Store) AbortMultipart(ctx context.Context, key, id string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("abort %s: parts still arrive: %w", key, blobs.ErrUnavailable)
+	return fmt.Errorf("abort %s: parts are still being uploaded: %w", key, blobs.ErrUnavailable)
 }
 
 func (b *bucket) abortOnce(ctx context.Context, full *string, id string) (gone bool, err error) {

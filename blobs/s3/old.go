@@ -133,7 +133,7 @@ func (s *Store) copyParts(ctx context.Context, source *string, size int64, key s
 				return err
 			}
 			if out.CopyPartResult == nil {
-				return fmt.Errorf("the answer names no part: %w", blobs.ErrUnsupported)
+				return fmt.Errorf("the response identifies no part: %w", blobs.ErrUnsupported)
 			}
 			if p.ETag = aws.ToString(out.CopyPartResult.ETag); out.CopyPartResult.ChecksumCRC32C != nil {
 				p.Checksum = checksumName + *out.CopyPartResult.ChecksumCRC32C

@@ -161,11 +161,11 @@ func (b *body) Read(p []byte) (int, error) {
 func (b *body) readPiece(p []byte, piece blobs.Piece, offset int64) (int, error) {
 	if b.r == nil {
 		if offset != 0 { // the SDK seeks to the beginning only
-			return 0, fmt.Errorf("piece %s: cannot be read from its middle", piece.Key)
+			return 0, fmt.Errorf("piece %s: cannot be read from an offset", piece.Key)
 		}
 		size, err := b.s.Stat(b.ctx, piece.Key)
 		if err == nil && size != piece.Size {
-			err = fmt.Errorf("piece %s has %d bytes, the ledger says %d: %w", piece.Key, size, piece.Size, blobs.ErrCorrupt)
+			err = fmt.Errorf("piece %s has %d bytes, the metadata records %d: %w", piece.Key, size, piece.Size, blobs.ErrCorrupt)
 		}
 		if err != nil {
 			return 0, err

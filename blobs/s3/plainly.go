@@ -85,7 +85,7 @@ func sumBody(ctx context.Context, in middleware.BuildInput, next middleware.Buil
 		err = req.RewindStream()
 	}
 	if err != nil {
-		return middleware.BuildOutput{}, middleware.Metadata{}, fmt.Errorf("sum the body: %w", err)
+		return middleware.BuildOutput{}, middleware.Metadata{}, fmt.Errorf("compute the checksum of the body: %w", err)
 	}
 	req.Header.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum.Sum(nil)))
 	return next.HandleBuild(ctx, in)

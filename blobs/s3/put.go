@@ -117,7 +117,7 @@ func (b *bucket) create(ctx context.Context, key string) (id string, err error) 
 		})
 	})
 	if err == nil && id == "" {
-		err = fmt.Errorf("the answer has no upload id: %w", blobs.ErrUnavailable)
+		err = fmt.Errorf("the response has no upload id: %w", blobs.ErrUnavailable)
 	}
 	if err != nil {
 		return "", fmt.Errorf("create multipart upload %s: %w", key, err)

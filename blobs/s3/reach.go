@@ -28,13 +28,13 @@ func mendOf(err error) string {
 	)
 	switch {
 	case errors.As(err, &stranger):
-		return "; if that is an authority of your own, name the file with its certificate in cafile"
+		return "; if you use a private CA, set cafile to the file with its certificate"
 	case errors.As(err, &other):
-		return "; regionendpoint must have a name that the certificate is for"
+		return "; the host name in regionendpoint must match the certificate"
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return "; if it speaks HTTP, begin regionendpoint with http://, or set secure: false"
+		return "; if the store uses plain HTTP, begin regionendpoint with http://, or set secure: false"
 	case errors.As(err, &name) && name.IsNotFound:
-		return "; is the name in regionendpoint right, or without one that of region?"
+		return "; check the host name in regionendpoint, or region if regionendpoint is not set"
 	}
 	return ""
 }

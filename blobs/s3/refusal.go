@@ -15,24 +15,24 @@ import (
 var refusals = map[string]string{
 	"InvalidAccessKeyId":    stranger,
 	"XAdminUserNotFound":    stranger, // versitygw's word, with 404
-	"SignatureDoesNotMatch": "the secret key is not that of the access key: was it rotated? Give the node the new one (secretkey) and send SIGHUP",
-	"ExpiredToken":          "the temporary credentials have ended: give the node new ones and send SIGHUP",
-	"InvalidToken":          "it does not accept the session token: give the node new credentials and send SIGHUP",
-	"TokenRefreshRequired":  "the temporary credentials have ended: give the node new ones and send SIGHUP",
+	"SignatureDoesNotMatch": "the secret key does not match the access key: if it was rotated, update secretkey and send SIGHUP",
+	"ExpiredToken":          "the temporary credentials have expired: update them and send SIGHUP",
+	"InvalidToken":          "the session token was rejected: update the credentials and send SIGHUP",
+	"TokenRefreshRequired":  "the temporary credentials have expired: update them and send SIGHUP",
 	"AccessDenied":          denied,
 	"AllAccessDisabled":     denied,
-	"AccountProblem":        "there is a problem with the account, says the provider: ask there",
-	"InvalidPayer":          "there is a problem with the account, says the provider: ask there",
-	"NoSuchBucket":          "it has no such bucket any more: see bucket and regionendpoint",
-	"RequestTimeTooSkewed":  "the clocks of this machine and of the store differ too much: set them (NTP)",
+	"AccountProblem":        "the provider reports a problem with the account: contact the provider",
+	"InvalidPayer":          "the provider reports a problem with the account: contact the provider",
+	"NoSuchBucket":          "the bucket no longer exists: check bucket and regionendpoint",
+	"RequestTimeTooSkewed":  "the clocks of this machine and of the store differ too much: synchronize them (NTP)",
 	"QuotaExceeded":         full,
 	"XMinioStorageFull":     full,
 	"InsufficientStorage":   full,
-	"InvalidObjectState":    "the objects are in an archive class: see storageclass and the bucket's lifecycle rules",
-	"InvalidBucketName":     "no bucket can have such a name: see bucket",
-	"InvalidStorageClass":   "it has no such class of storage: see storageclass",
-	"KMS.DisabledException": "the KMS key is disabled: see keyid",
-	"BadRequest":            "it does not understand the request: if it speaks HTTPS, begin regionendpoint with https://", // a 400 without S3's words
+	"InvalidObjectState":    "the objects are in an archive storage class: check storageclass and the bucket's lifecycle rules",
+	"InvalidBucketName":     "the bucket name is invalid: check bucket",
+	"InvalidStorageClass":   "the storage class is not supported: check storageclass",
+	"KMS.DisabledException": "the KMS key is disabled: check keyid",
+	"BadRequest":            "the store could not parse the request: if it uses HTTPS, begin regionendpoint with https://", // a 400 without S3's words
 
 	"SecondLevelDomainForbidden": noPath, // Alibaba's
 	"PathStyleDomainForbidden":   noPath, // Tencent's
@@ -40,11 +40,11 @@ var refusals = map[string]string{
 }
 
 const (
-	stranger = "it does not know the access key: was it rotated? Give the node the new one (accesskey, secretkey) and send SIGHUP"
-	denied   = "it refuses access: see the policy of the bucket and of the user that the access key belongs to"
-	noPath   = "it wants the bucket's name in the host: set forcepathstyle: false"
-	encrypts = "it cannot encrypt as it is asked to: see encrypt and keyid"
-	full     = "it is full, or a quota is used up: raise it, or see `pontoon gc run`"
+	stranger = "the access key is unknown: if it was rotated, update accesskey and secretkey and send SIGHUP"
+	denied   = "access is denied: check the policies of the bucket and of the user that owns the access key"
+	noPath   = "the store requires the bucket name in the host name: set forcepathstyle: false"
+	encrypts = "the store cannot use the requested encryption: check encrypt and keyid"
+	full     = "the store is full, or a quota is exceeded: raise it, or see `pontoon gc run`"
 )
 
 // Refusal says in a sentence what to mend when an error is the server's answer to everybody; empty for one that is of a
@@ -57,9 +57,9 @@ func Refusal(err error) string {
 	switch code {
 	case "AuthorizationHeaderMalformed", "PermanentRedirect", "IllegalLocationConstraintException":
 		if is := regionOf(err); is != "" {
-			return "region is not that of the bucket: set region: " + is
+			return "region does not match the bucket: set region: " + is
 		}
-		return "region is not that of the bucket: " + cmp.Or(messageOf(err), "see region")
+		return "region does not match the bucket: " + cmp.Or(messageOf(err), "check region")
 	}
 	if refusesEncryption(err) {
 		return encrypts
@@ -73,11 +73,11 @@ func Refusal(err error) string {
 	case status == http.StatusInsufficientStorage:
 		return full
 	case errors.Is(err, errNoKeys):
-		return "this node has no credentials: name accesskey and secretkey, or see what the SDK's own chain finds"
+		return "this node has no credentials: set accesskey and secretkey, or check the AWS SDK credential chain"
 	case ofOneRequest(code, status):
 		return ""
 	}
-	return fmt.Sprintf("it answers %s (%d): %s", code, status, cmp.Or(messageOf(err), "without a reason"))
+	return fmt.Sprintf("the store responded with %s (%d): %s", code, status, cmp.Or(messageOf(err), "no reason given"))
 }
 
 // ofOneRequest says that an answer is no refusal of everybody: no 4xx, one that blobs has an error for, such as a missing

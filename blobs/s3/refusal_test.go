@@ -25,13 +25,13 @@ func TestARefusalIsNeitherAMissingKeyNorSilence(t *testing.T) {
 		status int
 		want   string
 	}{
-		"XAdminUserNotFound": {404, "was it rotated?"},
-		"InvalidAccessKeyId": {403, "was it rotated?"},
+		"XAdminUserNotFound": {404, "if it was rotated"},
+		"InvalidAccessKeyId": {403, "if it was rotated"},
 		"AccountProblem":     {403, "problem with the account"},
 		"InvalidToken":       {400, "session token"},
-		"ExpiredToken":       {400, "have ended"},
-		"AllAccessDisabled":  {403, "refuses access"},
-		"NoSuchBucket":       {404, "no such bucket"},
+		"ExpiredToken":       {400, "have expired"},
+		"AllAccessDisabled":  {403, "access is denied"},
+		"NoSuchBucket":       {404, "bucket no longer exists"},
 		"QuotaExceeded":      {403, "quota"},
 		"SomethingNew":       {400, "SomethingNew (400): by the test"},
 		"SomethingGone":      {404, "SomethingGone (404): by the test"},
@@ -77,8 +77,8 @@ func TestErrorsNameTheSettingThatMendsThem(t *testing.T) {
 		{301, "PermanentRedirect", "use the endpoint", "set region: eu-south-9"},
 		{400, "AuthorizationHeaderMalformed", "the region is wrong", "set region: eu-south-9"},
 		{403, "SecondLevelDomainForbidden", "use the third level", "set forcepathstyle: false"},
-		{400, "InvalidStorageClass", "no such class", "see storageclass"},
-		{501, "NotImplemented", "Server side encryption specified but KMS is not configured", "see encrypt"},
+		{400, "InvalidStorageClass", "no such class", "check storageclass"},
+		{501, "NotImplemented", "Server side encryption specified but KMS is not configured", "check encrypt"},
 		{400, "", "Client sent an HTTP request to an HTTPS server.\n", "begin regionendpoint with https://"},
 	} {
 		body := c.message

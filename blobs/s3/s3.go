@@ -137,9 +137,9 @@ func (s *Store) checkBucket(ctx context.Context) error {
 		return fmt.Errorf("%s has no such bucket, create it first: %w", where, err)
 	}
 	if text := Refusal(err); text != "" {
-		return fmt.Errorf("%s refuses access, %s: %w", where, text, err)
+		return fmt.Errorf("%s rejected the request, %s: %w", where, text, err)
 	}
-	return fmt.Errorf("ask %s: %w", where, err)
+	return fmt.Errorf("connect to %s: %w", where, err)
 }
 
 // Close lets go of idle connections. All streams and writers must have ended.
@@ -292,7 +292,7 @@ func (s *Store) Presign(ctx context.Context, key string, lifetime time.Duration)
 }
 
 // errSilent is the cause with which a stream ends that brings no bytes.
-var errSilent = errors.New("no byte came in time")
+var errSilent = errors.New("timed out waiting for data")
 
 // stream is the body of an answer; want counts down to its right end.
 type stream struct {
@@ -345,7 +345,7 @@ func (r *stream) end(p []byte) (int, error) {
 	defer r.timer.Stop()
 	n, err := r.body.Read(p[:1])
 	if n > 0 {
-		return 0, fmt.Errorf("%w: more bytes than were asked for", blobs.ErrCorrupt)
+		return 0, fmt.Errorf("%w: more bytes than were requested", blobs.ErrCorrupt)
 	}
 	if errors.Is(err, io.EOF) && r.sum != nil && *r.sum != r.crc {
 		return 0, wrongSum(r.crc, *r.sum)

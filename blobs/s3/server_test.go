@@ -312,10 +312,10 @@ func openAndCheck(t *testing.T, c Config) error {
 func TestOpenOrCheckSaysWhatIsWrong(t *testing.T) {
 	server := blobstest.StartS3(t)
 	for want, change := range map[string]func(*Config){
-		"no such bucket": func(c *Config) { c.Bucket = "another" },
-		"refuses access": func(c *Config) { c.SecretKey = "wrong" },
-		"region is not":  func(c *Config) { c.Region = "eu-north-9" },
-		"cafile":         func(c *Config) { c.CAFile = "/dev/null" },
+		"no such bucket":        func(c *Config) { c.Bucket = "another" },
+		"rejected the request":  func(c *Config) { c.SecretKey = "wrong" },
+		"region does not match": func(c *Config) { c.Region = "eu-north-9" },
+		"cafile":                func(c *Config) { c.CAFile = "/dev/null" },
 	} {
 		c := against(server, Config{})
 		change(&c)

@@ -139,11 +139,11 @@ func (t *trial) read(ctx context.Context) {
 // deletes says whether an object can be removed without a trace. With versions even the deletion of nothing leaves a marker.
 func (t *trial) deletes(ctx context.Context) bool {
 	if versions, err := (&inspector{bucket: &t.s.bucket}).versioning(ctx); len(versions) > 0 || err != nil && !unset(err) {
-		t.leaveOut("PutObject, CompleteMultipartUpload and DeleteObjects, since the bucket may keep versions of them")
+		t.leaveOut("PutObject, CompleteMultipartUpload and DeleteObjects, because the bucket may keep versions of the test objects")
 		return false
 	}
 	if !t.try("DeleteObjects", "s3:DeleteObject", func() error { return t.s.Delete(ctx, trialPlain) }) {
-		t.leaveOut("PutObject and CompleteMultipartUpload, since their objects would stay")
+		t.leaveOut("PutObject and CompleteMultipartUpload, because the test objects could not be deleted")
 		return false
 	}
 	return true
@@ -158,7 +158,7 @@ func (t *trial) aborts(ctx context.Context) bool {
 		return nil
 	})
 	if !may {
-		t.leaveOut("multipart uploads, since they would stay")
+		t.leaveOut("multipart uploads, because they could not be aborted")
 	}
 	return may
 }

@@ -65,7 +65,7 @@ func (s *Store) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, erro
 		return nil, err
 	}
 	if len(a.From.Pieces) > 1 {
-		return nil, fmt.Errorf("resume %s: %d pieces, at most the tail is one", a.Key(0), len(a.From.Pieces))
+		return nil, fmt.Errorf("resume %s: %d pieces, expected at most one (the tail)", a.Key(0), len(a.From.Pieces))
 	}
 	numbers, err := blobs.NewNumbers(a, s.Reserve(a.From, a.Length))
 	if err != nil {
@@ -98,7 +98,7 @@ func (w *writer) resume(ctx context.Context) error {
 		return err
 	}
 	if size != tail.Size {
-		return fmt.Errorf("tail %s has %d bytes, the ledger says %d: %w", tail.Key, size, tail.Size, blobs.ErrCorrupt)
+		return fmt.Errorf("tail %s has %d bytes, the metadata records %d: %w", tail.Key, size, tail.Size, blobs.ErrCorrupt)
 	}
 	if goal := w.s.cut.end(w.start) - w.start; size > goal {
 		return fmt.Errorf("tail %s has %d bytes, a part at most %d: %w", tail.Key, size, goal, blobs.ErrTakeover)
@@ -137,7 +137,7 @@ func (w *writer) load(ctx context.Context, tail blobs.Piece) error {
 		return err
 	}
 	if w.pending.crc != tail.CRC32C {
-		return fmt.Errorf("tail %s: CRC-32C is %08x, the ledger says %08x: %w", tail.Key, w.pending.crc, tail.CRC32C, blobs.ErrCorrupt)
+		return fmt.Errorf("tail %s: CRC-32C is %08x, the metadata records %08x: %w", tail.Key, w.pending.crc, tail.CRC32C, blobs.ErrCorrupt)
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func (w *writer) flight(index int, number int32, c content) {
 	w.s.pool.landed(w.account, c.slabs)
 	w.tidy(c.spilled)
 	if err == nil && part.ETag == "" {
-		err = fmt.Errorf("part %d: the answer has no ETag: %w", number, blobs.ErrUnavailable)
+		err = fmt.Errorf("part %d: the response has no ETag: %w", number, blobs.ErrUnavailable)
 	}
 	if err != nil {
 		_ = w.fail(err) // the next call answers it

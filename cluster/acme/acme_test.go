@@ -74,7 +74,7 @@ func TestTheCertificateOutlivesTheClusterSecret(t *testing.T) {
 
 	s.must(s.trust.Reload([]string{secondSecret})) // while no node ran
 	s.ahead = -time.Hour
-	s.lead("cannot be opened")
+	s.lead("cannot be decrypted")
 	s.renew()
 	s.lead("")
 	s.ordered(2)
@@ -112,14 +112,14 @@ func TestNoNewLeaderShortensTheWait(t *testing.T) {
 func TestARestoredClusterWaits(t *testing.T) {
 	now, c := time.Now(), Config{Directory: "https://ca.test"}
 	s := standing{
-		system: &metav1.System{ClusterId: "drill", Version: meta.NewestVersion, Restored: &metav1.Restored{RestoredWallTime: now.UnixNano()}},
+		system: &metav1.System{ClusterId: "recovery test", Version: meta.NewestVersion, Restored: &metav1.Restored{RestoredWallTime: now.UnixNano()}},
 		row:    &metav1.Acme{RequestedIn: "real"},
 		opened: opened{keys: &metav1.AcmeKeys{Pending: &metav1.AcmeOrder{Directory: c.Directory, ClusterId: "real"}}},
 	}
 	if s.due(c, now.Add(59*time.Minute)) || !s.due(c, now.Add(61*time.Minute)) || s.resumable(c) {
 		t.Error("it does not wait for an hour, and then order for itself")
 	}
-	if s.row.RequestedIn = "drill"; !s.due(c, now) {
+	if s.row.RequestedIn = "recovery test"; !s.due(c, now) {
 		t.Error("it waits although its operator has asked")
 	}
 }

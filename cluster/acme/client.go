@@ -21,7 +21,7 @@ const (
 
 func (c Config) client(accountKey []byte) (*protocol.Client, error) {
 	if c.Directory == "" {
-		return nil, errors.New("no directory is named") // the library would choose one
+		return nil, errors.New("no ACME directory URL is set") // the library would choose one
 	}
 	key, err := parseKey(accountKey)
 	if err != nil {

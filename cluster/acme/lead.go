@@ -104,7 +104,7 @@ func (a *attempt) fail(ctx context.Context, why error) error {
 	// These are the authority's words, and they reach terminals.
 	a.row.Problem = fmt.Sprintf("%.1000s", strings.Join(strings.FieldsFunc(strings.ToValidUTF8(why.Error(), "?"), unicode.IsControl), " "))
 	a.row.NextAttempt = max(a.row.GetNextAttempt(), a.now().Add(retryAfter(why)).UnixNano())
-	a.cfg.Log.Warn("no certificate came from the ACME authority", "attempt", a.row.GetAttempts(), "error", why, "next", time.Unix(0, a.row.GetNextAttempt()))
+	a.cfg.Log.Warn("failed to obtain a certificate from the ACME CA", "attempt", a.row.GetAttempts(), "error", why, "next", time.Unix(0, a.row.GetNextAttempt()))
 	return a.save(ctx, "")
 }
 
@@ -123,7 +123,7 @@ func (a *attempt) finish(ctx context.Context, chain [][]byte) error {
 	if err := a.save(ctx, fmt.Sprintf("serial %x until %s", c.Leaf.SerialNumber, when(c.Leaf.NotAfter))); err != nil {
 		return err
 	}
-	a.cfg.Log.Info("a certificate came from the ACME authority", "hosts", order.GetHosts(), "expires", c.Leaf.NotAfter)
+	a.cfg.Log.Info("obtained a certificate from the ACME CA", "hosts", order.GetHosts(), "expires", c.Leaf.NotAfter)
 	return nil
 }
 

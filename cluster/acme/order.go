@@ -28,7 +28,7 @@ func (a *attempt) obtain(ctx context.Context, mayOrder bool) ([][]byte, error) {
 		return nil, err
 	}
 	if err := a.cfg.register(ctx, client); err != nil {
-		return nil, fmt.Errorf("find or make the account: %w", err)
+		return nil, fmt.Errorf("find or create the account: %w", err)
 	}
 	order, err := a.order(ctx, client, mayOrder)
 	if err != nil {
@@ -36,7 +36,7 @@ func (a *attempt) obtain(ctx context.Context, mayOrder bool) ([][]byte, error) {
 	}
 	if order.Status == protocol.StatusPending || order.Status == protocol.StatusInvalid { // its authorizations say why
 		if err := a.prove(ctx, client, order); err != nil {
-			return nil, fmt.Errorf("prove the names, whose port 443 must reach the nodes by plain TCP: %w", err)
+			return nil, fmt.Errorf("validate the host names (their port 443 must reach the nodes by TCP passthrough): %w", err)
 		}
 	}
 	chain, err := collect(ctx, client, a.keys.GetPending())
@@ -111,7 +111,7 @@ func (a *attempt) publish(ctx context.Context, client *protocol.Client, order *p
 	return untried, a.save(ctx, "")
 }
 
-var errNoChallenge = errors.New("the authority does not offer the challenge tls-alpn-01")
+var errNoChallenge = errors.New("the CA does not offer the tls-alpn-01 challenge")
 
 // collect finalizes an order unless that was done, and fetches its chain.
 func collect(ctx context.Context, client *protocol.Client, pending *metav1.AcmeOrder) ([][]byte, error) {

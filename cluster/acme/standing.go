@@ -83,13 +83,13 @@ func (s standing) problem(c Config, now time.Time) error {
 	var what string
 	switch {
 	case s.closed != nil:
-		what = fmt.Sprintf("the stored certificate cannot be opened (%v)", s.closed)
+		what = fmt.Sprintf("the stored certificate cannot be decrypted (%v)", s.closed)
 	case !fits(s.keys.GetServed(), c):
 		what = fmt.Sprintf("no certificate yet for %s from %s", strings.Join(c.Hosts, ", "), c.Directory)
 	case now.After(s.certificate.Leaf.NotAfter):
-		what = "the certificate expired at " + when(s.certificate.Leaf.NotAfter) + ", and clients refuse it"
+		what = "the certificate expired at " + when(s.certificate.Leaf.NotAfter) + ", and clients reject it"
 	case s.wanted(c, now) && s.row.GetProblem() != "", s.certificate.Leaf.NotAfter.Sub(now) < lifetime(s.certificate.Leaf)/6:
-		what = "the certificate is not renewed, and ends at " + when(s.certificate.Leaf.NotAfter)
+		what = "the certificate has not been renewed and expires at " + when(s.certificate.Leaf.NotAfter)
 	default:
 		return nil
 	}
@@ -102,15 +102,15 @@ func (s standing) outlook(c Config, now time.Time) string {
 	case !s.possible():
 		return "finalize the upgrade first"
 	case now.Before(s.heldUntil()):
-		return "this cluster was restored and may be a drill, so it orders from " + when(s.heldUntil()) + " on" + sooner
+		return "this cluster was restored and may be a recovery test, so it orders no certificate before " + when(s.heldUntil()) + sooner
 	case s.row.GetProblem() != "":
 		return fmt.Sprintf("attempt %d failed: %s; the next is at %s%s", s.row.GetAttempts(), s.row.GetProblem(), when(s.nextAttempt()), sooner)
 	case s.interrupted(c):
-		return "an order is under way"
+		return "an order is in progress"
 	case now.Before(s.nextAttempt()):
 		return "the next attempt is at " + when(s.nextAttempt()) + sooner
 	}
-	return "the leader is about to order, if it has the same settings"
+	return "the leader will order a certificate shortly, if it has the same settings"
 }
 
 func when(t time.Time) string { return t.UTC().Format(time.RFC3339) }

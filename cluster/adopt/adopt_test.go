@@ -127,10 +127,10 @@ func TestWhatIsBrokenIsToldAndTheRestAdopted(t *testing.T) {
 	s.image("Team/App", "v1", "good")
 
 	res := s.pass("", "manifests: 2 blobs: 3 new_tags: 3 failed_tags: 8 failed_manifests: 8 failed_repositories: 1",
-		about(missing, gone, "its object is gone"), "missing team/app gone|its blob "+digestOfText("gone").String(),
-		about(damaged, zero, "has 0 bytes"), "damaged team/app zero", about(damaged, short, "3 bytes of another digest, expected 5"), "damaged team/app short",
+		about(missing, gone, "its object is missing"), "missing team/app gone|its blob "+digestOfText("gone").String(),
+		about(damaged, zero, "has 0 bytes"), "damaged team/app zero", about(damaged, short, "does not match its digest: it has 3 bytes, expected 5"), "damaged team/app short",
 		about(missing, orphaned, digestOfText(child).String()), "missing team/app orphaned|validation.manifests.sparse",
-		about(missing, bodiless, "its object is gone"), about(damaged, altered, "another digest"), about(damaged, garbage, "JSON"),
+		about(missing, bodiless, "its object is missing"), about(damaged, altered, "does not match its digest"), about(damaged, garbage, "JSON"),
 		about(schema1, ancient, ""), "schema1 team/app ancient", "damaged team/app empty|expected a digest", "missing team/app dangling",
 		`name team/app "a\x1b[2J\xff"`, "name Team/App|lowercase")
 	s.has(app, map[string]string{"good": good, "mended": good, "liar": liar})
@@ -193,7 +193,7 @@ func TestALaterPassFollowsTheOldRegistryAndUndoesNothing(t *testing.T) {
 	s.do(`delete_manifest {repository: %q digest: %+q}`, app, digestOfText(unwanted).Bytes())
 
 	s.pass("", "manifests: 1 blobs: 1 new_tags: 2 moved_tags: 2 deleted_tags: 1 unchanged_tags: 5 kept_tags: 3",
-		"kept team/whole v1|whole repository is gone", "kept team/app earlier", "kept team/app both|"+digestOfText(v2).String(), about(deleted, retracted, ""), "deleted team/whole "+digestOfText(v1).String())
+		"kept team/whole v1|whole repository was deleted", "kept team/app earlier", "kept team/app both|"+digestOfText(v2).String(), about(deleted, retracted, ""), "deleted team/whole "+digestOfText(v1).String())
 	want := map[string]string{
 		"same": v1, "moved": v2, "renewed": v1, "ours": ours, "both": ours, "ours-deleted": ours, "removed-moved": v2, "new": v2, "earlier": earlier, "confirmed": v1,
 	}
@@ -283,7 +283,7 @@ func TestAStoreThatFailsOrVanishesDeletesNoTag(t *testing.T) {
 		}
 		return nil
 	}
-	if _, err := s.try(""); err == nil || !strings.Contains(err.Error(), "has become empty") {
+	if _, err := s.try(""); err == nil || !strings.Contains(err.Error(), "is now empty") {
 		t.Errorf("got %v", err)
 	}
 	s.has(app, want)
@@ -365,14 +365,14 @@ func TestAPatternLeavesOtherRepositoriesAlone(t *testing.T) {
 func TestOtherStoresAreRecognised(t *testing.T) {
 	hex := strings.Repeat("ab", 32)
 	for key, want := range map[string]string{
-		"zot/team/app/blobs/sha256/" + hex:                 "as zot writes them",
+		"zot/team/app/blobs/sha256/" + hex:                 "written by zot",
 		"app/oci-layout":                                   "pontoon import layout",
-		"datastorage/registry/sha256/ab/" + hex:            "is Quay's",
+		"datastorage/registry/sha256/ab/" + hex:            "belongs to Quay",
 		"prod/" + dataKey(digestOfText("x")):               `add "prod" to its rootdirectory`,
 		"blobs/sha256/ab/" + hex + "/data":                 "must end before docker/registry/v2/",
 		"notes.txt":                                        "has no docker/registry/v2/",
 		dataKey(digestOfText("x")):                         "has nothing under",
-		linkKey(app, inRevisions, digestOfText("tagless")): "So has Harbor's",
+		linkKey(app, inRevisions, digestOfText("tagless")): "Harbor keeps tags in its database",
 	} {
 		s := newSite(t)
 		s.write(key, "")

@@ -66,7 +66,7 @@ func (r *repository) flush(ctx context.Context) error {
 	for _, it := range items {
 		switch err := r.write(ctx, []item{it}); {
 		case meta.KindOf(err) == metav1.Kind_KIND_QUOTA:
-			return flawed(refused, "the rest of it is passed over: %v", err)
+			return flawed(refused, "the rest of it is skipped: %v", err)
 		case isRefusal(err):
 			if err := r.passOver(it, refusal(err)); err != nil {
 				return err
@@ -152,7 +152,7 @@ func (r *repository) count(it item) error {
 	n := &adminv1.AdoptCounts{}
 	switch {
 	case it.forget != "":
-		return r.tell(it.forget.String(), flawed(deleted, "it was deleted there. Here only its tags go; pontoon manifest remove takes the rest"), nil)
+		return r.tell(it.forget.String(), flawed(deleted, "it was deleted at the source. Only its tags are deleted here; to delete the manifest, use pontoon manifest delete"), nil)
 	case it.manifest.GetFacts() != nil:
 		n.Manifests = 1
 	case it.tag == nil:

@@ -38,7 +38,7 @@ func flawOf(ctx context.Context, err error) (*flaw, error) {
 	case err == nil, ctx.Err() != nil, passing(err):
 		return nil, err
 	case errors.Is(err, blobs.ErrNotFound):
-		return flawed(missing, "it has a link, and its object is gone"), nil
+		return flawed(missing, "its link exists, but its object is missing"), nil
 	}
 	return flawed(damaged, "it cannot be read: %v", err), nil
 }
@@ -50,7 +50,7 @@ func refusal(err error) *flaw {
 	case e.Kind == metav1.Kind_KIND_PRECONDITION && e.Noun == metav1.Noun_NOUN_TAG:
 		return flawed(kept, "%v", err)
 	case e.Kind == metav1.Kind_KIND_UNKNOWN && e.Noun == metav1.Noun_NOUN_BLOB && len(e.Names) > 0:
-		return flawed(damaged, "its blob %s was found lost or wrong; a push of it heals that", e.Names[0])
+		return flawed(damaged, "its blob %s is missing or corrupt; push the blob again to repair it", e.Names[0])
 	}
 	return flawed(refused, "%v", err)
 }

@@ -45,11 +45,11 @@ func (p *pass) openHarbor(ctx context.Context, name string) (*harbor, error) {
 	var projects []struct{}
 	err = p.read(ctx, func() error { return client.GetJSON(ctx, "/api/v2.0/projects?page_size=1", &projects) })
 	if err == nil && len(projects) == 0 {
-		err = errors.New("it shows this login none")
+		err = errors.New("no projects are visible to these credentials")
 	}
 	if err != nil && ctx.Err() == nil {
 		return nil, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE,
-			"remote %s: expected Harbor 2 and a login that may read its projects: %v", name, err)
+			"remote %s: expected Harbor 2 and credentials that can read its projects: %v", name, err)
 	}
 	return &harbor{p, client}, err
 }
@@ -67,7 +67,7 @@ func (h *harbor) get(ctx context.Context, repository, rest string, into any) (fo
 	case err == nil, passing(err), ctx.Err() != nil:
 		return err == nil, err
 	default:
-		return false, flawed(refused, "Harbor does not tell of it: %v", err)
+		return false, flawed(refused, "Harbor returned no information about it: %v", err)
 	}
 }
 
@@ -95,7 +95,7 @@ func (h *harbor) artifacts(ctx context.Context, repository string) (map[string]*
 		case len(some) < harborPage:
 			return all, nil
 		case len(all) == before, len(all) > maxKeys:
-			return nil, flawed(refused, "Harbor's list of its artifacts does not end")
+			return nil, flawed(refused, "Harbor's list of its artifacts has too many pages")
 		}
 	}
 }
@@ -122,7 +122,7 @@ func (r *repository) askHarbor(ctx context.Context) error {
 	for _, a := range all {
 		d, err := meta.ParseDigest(a.Digest)
 		if err != nil {
-			return flawed(damaged, "Harbor's list of its artifacts: %v", err)
+			return flawed(damaged, "list its artifacts in Harbor: %v", err)
 		}
 		for _, tag := range a.Tags {
 			r.tags[tag.Name] = &metav1.SeenTag{Digest: d.Bytes(), Date: max(0, tag.Pushed.UnixMilli()) * 1e6, Harbor: r.req.GetHarbor()}
@@ -134,7 +134,7 @@ func (r *repository) askHarbor(ctx context.Context) error {
 		}
 	}
 	if gone := before - len(r.manifests); gone > 0 {
-		return r.tell("", flawed(deleted, "manifests in the store that Harbor has deleted, and which are left out: %d", gone), nil)
+		return r.tell("", flawed(deleted, "skipped manifests that are in the store but deleted in Harbor: %d", gone), nil)
 	}
 	return nil
 }

@@ -129,7 +129,7 @@ func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
 	s.remote(h.handler())
 	const harbor = `harbor: "harbor"`
 	left := []string{"deleted team/app|left out: 1", "deleted team/dropped|left out: 1"}
-	if got := s.pass(harbor, "manifests: 104 blobs: 3 new_tags: 104", left...).GetWarnings(); !strings.Contains(fmt.Sprint(got), "no longer has, and which were left out: 2") {
+	if got := s.pass(harbor, "manifests: 104 blobs: 3 new_tags: 104", left...).GetWarnings(); !strings.Contains(fmt.Sprint(got), "no longer in Harbor: 2") {
 		t.Errorf("got %q", got)
 	}
 	want := map[string]string{"latest": list, "soon-gone": list, signed: signature}
@@ -145,7 +145,7 @@ func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
 	only := ` repositories: "team/app"`
 	s.pass(only, "failed_repositories: 1", "refused team/app|--harbor harbor")
 	h.change(func() { h.status = http.StatusForbidden })
-	s.pass(harbor+only, "failed_repositories: 1", "refused team/app|Harbor does not tell")
+	s.pass(harbor+only, "failed_repositories: 1", "refused team/app|Harbor returned no information")
 	h.change(func() { h.status = http.StatusBadGateway })
 	if _, err := s.try(harbor); !passing(err) {
 		t.Errorf("got %v", err)

@@ -109,7 +109,7 @@ func (r *repository) fetch(ctx context.Context, m *manifest) (err error) {
 // parse is A3. The store has no media type: as in distribution, it is the manifest's own, or follows from its shape.
 func (m *manifest) parse() (err error) {
 	if d := digest.Digest(m.digest.String()); len(m.body) <= meta.MaxManifest && d.Algorithm().FromBytes(m.body) != d {
-		return flawed(damaged, "its object has %d bytes of another digest", len(m.body))
+		return flawed(damaged, "its object (%d bytes) does not match its digest", len(m.body))
 	}
 	var shape struct {
 		MediaType                string
@@ -126,7 +126,7 @@ func (m *manifest) parse() (err error) {
 	}
 	switch m.facts, err = meta.ParseManifest(shape.MediaType, m.body); {
 	case meta.KindOf(err) == metav1.Kind_KIND_UNSUPPORTED:
-		return flawed(schema1, "Docker schema 1 is not served here: pull it and push it again, with skopeo copy --format v2s2")
+		return flawed(schema1, "Docker schema 1 is not supported: convert the image with skopeo copy --format v2s2")
 	case err != nil:
 		return flawed(damaged, "%v", err)
 	}
@@ -163,7 +163,7 @@ func (r *repository) adoptManifest(ctx context.Context, m *manifest, depth int) 
 // adoptChildren gives an index a flaw if it cannot do without one that has one.
 func (r *repository) adoptChildren(ctx context.Context, m *manifest, depth int) error {
 	if depth == maxDepth {
-		m.flaw = flawed(refused, "it is an index below %d others", maxDepth)
+		m.flaw = flawed(refused, "it is an index nested inside %d other indexes", maxDepth)
 		return nil
 	}
 	if err := r.adoptManifests(ctx, m.facts.Children, depth+1); err != nil || r.settings.GetSparseIndexes() {
@@ -171,7 +171,7 @@ func (r *repository) adoptChildren(ctx context.Context, m *manifest, depth int) 
 	}
 	for _, child := range m.facts.Children {
 		if f := r.done[child]; f != nil {
-			m.flaw = flawed(f.kind, "its manifest %s: %s; validation.manifests.sparse can let indexes do without", child, f.reason)
+			m.flaw = flawed(f.kind, "its manifest %s: %s; set validation.manifests.sparse to allow indexes with missing manifests", child, f.reason)
 			break
 		}
 	}

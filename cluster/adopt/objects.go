@@ -100,6 +100,6 @@ func (p *pass) examine(ctx context.Context, o *object, said int64) error {
 		if _, err := io.Copy(sum, content); err != nil || sum.Verified() {
 			return broken(err)
 		}
-		return flawed(damaged, "its object has %d bytes of another digest, expected %d", o.row.GetSize(), said)
+		return flawed(damaged, "its object does not match its digest: it has %d bytes, expected %d", o.row.GetSize(), said)
 	})
 }

@@ -39,8 +39,8 @@ func (p *pass) recognise(ctx context.Context) error {
 	if !found {
 		return p.other(ctx, nil)
 	}
-	return p.refuse("has repositories and not one tag. So has Harbor's, which keeps tags in its database: " +
-		"add Harbor as a remote (pontoon remote add), and name that with --harbor. If it is not Harbor's, --without-tags goes on")
+	return p.refuse("has repositories but no tags. Harbor keeps tags in its database: if this is Harbor's store, add Harbor as a remote (pontoon remote " +
+		"create) and pass its name with --harbor. Otherwise, use --without-tags")
 }
 
 // other says what a store is whose listing had no repository, or failed at once.
@@ -54,7 +54,7 @@ func (p *pass) other(ctx context.Context, failed error) error {
 	if err = cmp.Or(failed, err); err != nil {
 		return p.refuse(fmt.Sprintf("cannot be listed: %v", err))
 	}
-	return p.refuse("has nothing under " + repositories + ": expected the bucket and rootdirectory of distribution's own configuration")
+	return p.refuse("has nothing under " + repositories + ": use the bucket and rootdirectory from distribution's own configuration")
 }
 
 // whose says what a key tells of its store, and what to do; nothing for most.
@@ -62,14 +62,14 @@ func whose(key string) string {
 	above, _, nested := strings.Cut(key, "/"+root)
 	switch {
 	case nested:
-		return fmt.Sprintf("has distribution's keys further down: add %q to its rootdirectory", above)
+		return fmt.Sprintf("has distribution's keys in a subdirectory: add %q to its rootdirectory", above)
 	case deepKey.MatchString(key):
-		return "begins inside distribution's keys: its rootdirectory must end before " + root
+		return "points inside distribution's keys: its rootdirectory must end before " + root
 	case path.Base(key) == "oci-layout", zotKey.MatchString(key):
-		return "holds OCI layouts, as zot writes them. Where zot shares a layer, all copies but one may be empty, so it cannot be adopted: " +
-			"copy from the running zot with pontoon import registry, or a directory with pontoon import layout"
+		return "holds OCI layouts written by zot and cannot be imported in place, because zot may leave duplicates of a layer empty: copy from the running " +
+			"zot with pontoon import registry, or from a directory with pontoon import layout"
 	case quayKey.MatchString(key):
-		return "is Quay's, which has manifests and tags in its database only: copy from the running Quay with pontoon import registry"
+		return "belongs to Quay, which keeps manifests and tags only in its database: copy from the running Quay with pontoon import registry"
 	}
 	return ""
 }

@@ -114,10 +114,10 @@ func (p *pass) warn(ctx context.Context) error {
 		retention, err := v.Retention()
 		if stay := units.Duration(meta.AdoptedStay); wrote {
 			if len(retention.Policy.GetRules()) > 0 {
-				warnings = append(warnings, "retention spares adopted tags for "+stay+", and judges them from then on: see pontoon retention plan before that")
+				warnings = append(warnings, "retention keeps imported tags for "+stay+", and then applies its rules to them: check `pontoon retention plan` before that")
 			}
 			if p.Untagged {
-				warnings = append(warnings, "gc.untagged is on: adopted manifests without a tag go after "+stay+", unless they are tagged or pinned by then")
+				warnings = append(warnings, "gc.untagged is on: imported manifests without a tag are deleted after "+stay+", unless they are tagged or pinned by then")
 			}
 		}
 		if err != nil || !p.req.GetDryRun() {
@@ -137,10 +137,10 @@ func (p *pass) aboutHarbor() []string {
 	tagless, dangling, stale := p.report.tagless.Load(), p.report.dangling.Load(), p.report.stale.Load()
 	switch {
 	case stale > 0:
-		return []string{fmt.Sprintf("tags in the store that Harbor no longer has, and which were left out: %d", stale)}
+		return []string{fmt.Sprintf("skipped tags that are in the store but no longer in Harbor: %d", stale)}
 	case p.harbor == nil && tagless+dangling > 0 && !p.req.GetWithoutTags():
-		return []string{fmt.Sprintf("repositories without a tag: %d; tags whose manifest is gone: %d. If this is Harbor's store, "+
-			"its tags are stale or missing, and deleted images are still in it: use --harbor", tagless, dangling)}
+		return []string{fmt.Sprintf("repositories without a tag: %d; tags whose manifest is missing: %d. If this is Harbor's store, its tags are stale or "+
+			"missing, and deleted images are still in it: use --harbor", tagless, dangling)}
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func overQuota(v *meta.View, projects map[string]growth) (warnings []string, err
 		}
 		g, q := projects[project], s.Quota
 		if q.GetBytes() > 0 && s.Used+g.bytes > q.GetBytes() || q.GetTags() > 0 && s.Tags+g.tags > q.GetTags() {
-			warnings = append(warnings, fmt.Sprintf("project %s would have at least %s and %d tags, which is beyond its quota: raise that first, with pontoon quota set",
+			warnings = append(warnings, fmt.Sprintf("project %s would have at least %s and %d tags, which exceeds its quota: raise the quota first with pontoon quota update",
 				project, units.Bytes(s.Used+g.bytes), s.Tags+g.tags))
 		}
 	}

@@ -50,7 +50,7 @@ func (r *repository) adopt(ctx context.Context) error {
 		}
 	}
 	if r.uploads > 0 {
-		return r.tell("", flawed(uploads, "unfinished uploads are not adopted: %d", r.uploads), nil)
+		return r.tell("", flawed(uploads, "unfinished uploads are not imported: %d", r.uploads), nil)
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (r *repository) locate(ctx context.Context, in string, d meta.Digest, liste
 	case errors.Is(err, blobs.ErrNotFound):
 		return "", flawed(missing, "the repository does not have it")
 	case err == nil && d.Algorithm() != meta.SHA256:
-		return "", flawed(refused, "distribution keeps it under another digest, its SHA-256: copy it with pontoon import registry")
+		return "", flawed(refused, "distribution stores it under its SHA-256 digest instead: copy it with pontoon import registry")
 	}
 	return dataKey(d), err
 }

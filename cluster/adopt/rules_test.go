@@ -72,7 +72,7 @@ func TestQuotasHoldAndADryRunSaysSo(t *testing.T) {
 	want := map[string]string{"a": s.image(app, "a", "1")}
 	b, c := s.image(app, "b", "2"), s.image(app, "c", "3")
 	s.do(`set_quota {project: "team" quota {tags: 1}}`)
-	if got := s.pass("dry_run: true", "manifests: 3 blobs: 4 new_tags: 3").GetWarnings(); !strings.Contains(fmt.Sprint(got), "3 tags, which is beyond its quota") {
+	if got := s.pass("dry_run: true", "manifests: 3 blobs: 4 new_tags: 3").GetWarnings(); !strings.Contains(fmt.Sprint(got), "3 tags, which exceeds its quota") {
 		t.Errorf("got %q", got)
 	}
 	s.pass("", "manifests: 3 blobs: 4 new_tags: 1 failed_repositories: 1", "refused team/app|quota of project team")
@@ -166,7 +166,7 @@ func TestAnUnverifiedLayerPoisonsNoPush(t *testing.T) {
 	}
 	s.do(`note_verified {store: "old" blobs {digest: %+q fault: BLOB_FAULT_WRONG}}`, digestOfText("found").Bytes())
 	again := s.image(app, "", "found", doc{"annotations": doc{"a": "b"}})
-	s.pass("", "manifests: 1 new_tags: 1 unchanged_tags: 3 failed_manifests: 1", about(damaged, again, "found lost or wrong"))
+	s.pass("", "manifests: 1 new_tags: 1 unchanged_tags: 3 failed_manifests: 1", about(damaged, again, "missing or corrupt"))
 	if b := s.layer(app, "found"); b != nil {
 		t.Errorf("what was found wrong is served again: %v", b)
 	}

@@ -133,7 +133,7 @@ func (r *repository) judge(ctx context.Context, changes []*change) error {
 					return err
 				case c.course == meta.TagDeleted && r.keys == 0 && r.harbor == nil:
 					// Distribution never removes the folder of a repository. Somebody has, as one does after moving its clients.
-					c.flaw = flawed(kept, "the whole repository is gone there, and its tags stay here; pontoon repo remove takes them")
+					c.flaw = flawed(kept, "the whole repository was deleted at the source, and its tags are kept here; to delete them, use pontoon repo delete")
 				}
 			}
 			return nil
@@ -149,7 +149,7 @@ func (r *repository) judge(ctx context.Context, changes []*change) error {
 		if empty, err := r.store.empty(ctx); err != nil || !empty {
 			return err
 		}
-		return r.refuse("has become empty: no tag is deleted for that")
+		return r.refuse("is now empty at the source: no tags are deleted")
 	})
 }
 

@@ -99,7 +99,7 @@ func (s *Stores) named(name string) (*Store, error) {
 		names = append(names, store.Name)
 	}
 	return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
-		"store %.80q: is not among the `stores` in the settings of node %s, which are %q: add it on every node", name, s.cfg.Node, names)
+		"store %.80q: not in the `stores` setting of node %s, which lists %q: add it on every node", name, s.cfg.Node, names)
 }
 
 // Source answers the store of that name, to read from. Where the settings lack it, the error is a refusal that says so.
@@ -169,7 +169,7 @@ func (s *Stores) Decide(ctx context.Context, by *metav1.Envelope, name string, v
 		for _, seen := range s.ask(ctx, name, nil) {
 			if !seen.silent && seen.GetProblem() == "" {
 				err = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE,
-					"store %s: is not gone, node %s reads it at %s; `pontoon import settle %[1]s` saves what it has", name, seen.node, seen.GetPlace())
+					"store %s: is not lost, node %s can read it at %s; run `pontoon import migrate %[1]s` to copy its layers", name, seen.node, seen.GetPlace())
 			}
 		}
 	}
@@ -189,9 +189,10 @@ func (s *Stores) Deletable(ctx context.Context, name string) (blobs.Old, error) 
 	case err != nil:
 		return nil, err
 	case !row.IsGivenUp:
-		return nil, fmt.Errorf("store %s: was not given up", name)
+		return nil, fmt.Errorf("store %s: was not decommissioned", name)
 	case !slices.Contains(row.GetPlaces(), store.Place):
-		return nil, fmt.Errorf("store %s: is %s on this node, and was given up elsewhere; if it is the same, run `pontoon import give-up %[1]s` again", name, store.Place)
+		return nil, fmt.Errorf("store %s: is %s on this node, but was decommissioned at another location; if it is the same store, run `pontoon import "+
+			"decommission %[1]s` again", name, store.Place)
 	}
 	return store.Blobs, nil
 }
@@ -201,7 +202,7 @@ func (s *Stores) view(ctx context.Context, read meta.Read, fn func(*meta.View) e
 	defer cancel()
 	return s.cfg.Ledger.View(ctx, read, func(v *meta.View) error {
 		if v.Stale() && !read.Local {
-			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum proves the state fresh")
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: cannot confirm that the state is current")
 		}
 		return fn(v)
 	})

@@ -81,7 +81,7 @@ func (j job) examine(ctx context.Context, blob meta.AdoptedBlob) (metav1.BlobFau
 	}
 	second, err := j.read(ctx, j.store.Blobs, blob.GetKey(), blob, io.Discard)
 	if err == nil && second != first {
-		err = errors.New("its bytes differ each time that they are read: look at what lies between this node and the store")
+		err = errors.New("its content differs on every read: check the network and any proxy between this node and the store")
 	}
 	return metav1.BlobFault_BLOB_FAULT_WRONG, err
 }
@@ -112,14 +112,14 @@ func (j job) read(ctx context.Context, from blobs.Source, key string, blob meta.
 }
 
 // errDiffers ends a copy whose bytes are not those of the digest.
-var errDiffers = errors.New("its copy has another digest")
+var errDiffers = errors.New("the copy has a different digest")
 
 // settle copies a blob under an upload (A4): inside the store where that can be done, else through this node.
 func (j job) settle(ctx context.Context, blob meta.AdoptedBlob, upload string) error {
 	key, err := j.attempt(ctx, blob, upload, j.copyInside)
 	if err != nil && ctx.Err() == nil {
 		if !errors.Is(err, blobs.ErrUnsupported) {
-			j.pass.cfg.Log.DebugContext(ctx, "adopted blob is copied through this node", "digest", blob.Digest.String(), "why", err)
+			j.pass.cfg.Log.DebugContext(ctx, "copying an imported blob through this node", "digest", blob.Digest.String(), "why", err)
 		}
 		key, err = j.attempt(ctx, blob, upload, j.copyThrough)
 	}

@@ -95,7 +95,7 @@ func (p *pass) turn(ctx context.Context, row meta.Adopted) bool {
 	} else {
 		p.rest = min(max(2*p.rest, restLeast), restMost)
 		p.until = time.Now().Add(p.rest)
-		p.cfg.Log.WarnContext(ctx, "adopted layers could not be verified or copied, and are tried again", "store", p.name, "in", p.rest, "error", p.failed)
+		p.cfg.Log.WarnContext(ctx, "failed to verify or copy layers that were imported in place; retrying", "store", p.name, "in", p.rest, "error", p.failed)
 	}
 	p.after, p.failed = "", nil
 	return false
@@ -204,7 +204,7 @@ func (p *pass) record(ctx context.Context, b *batch) error {
 	}
 	for _, found := range b.verified {
 		if found.GetFault() != sound && !b.row.IsGone {
-			p.cfg.Log.ErrorContext(ctx, "adopted blob is lost: push it again, to any repository",
+			p.cfg.Log.ErrorContext(ctx, "a blob that was imported in place is lost: push it again, to any repository",
 				"store", p.name, "digest", meta.Digest(found.GetDigest()).String(), "fault", found.GetFault().String())
 		}
 	}

@@ -74,9 +74,9 @@ func (s *Stores) look(ctx context.Context, name string) (*Store, error) {
 	}
 	if len(known.served) > 0 && ctx.Err() == nil && s.note(s.unreadable, name, err) {
 		if err != nil {
-			s.cfg.Log.ErrorContext(ctx, "this node cannot read an adopted store: pulls of its layers fail here", "store", name, "error", err)
+			s.cfg.Log.ErrorContext(ctx, "this node cannot read an imported store: pulls of its layers fail on this node", "store", name, "error", err)
 		} else {
-			s.cfg.Log.InfoContext(ctx, "this node reads an adopted store again", "store", name)
+			s.cfg.Log.InfoContext(ctx, "this node can read an imported store again", "store", name)
 		}
 	}
 	return store, err
@@ -132,7 +132,7 @@ func (s *Store) judge(ctx context.Context, by signs) error {
 		}
 	}
 	if len(served) > 0 && !known {
-		return fmt.Errorf("store %s (%s) has none of the layers that were adopted in %s: is it the right one? Another registry's needs another name",
+		return fmt.Errorf("store %s (%s) has none of the layers that were imported from %s: check its location. The store of a different registry needs a different name",
 			s.Name, s.Place, strings.Join(by.places, ", "))
 	}
 	// Where the old registry, or the collector, has deleted every layer, links are left.
@@ -144,8 +144,8 @@ func (s *Store) judge(ctx context.Context, by signs) error {
 	case err != nil && !errors.Is(err, blobs.ErrNotFound):
 		return fmt.Errorf("store %s (%s) cannot be read: %w", s.Name, s.Place, err)
 	case len(some) == 0:
-		return fmt.Errorf("store %s (%s) has nothing below %s: is it mounted, and is that distribution's rootdirectory? "+
-			"Other layouts, such as those of zot and Quay, come by `pontoon import registry`", s.Name, s.Place, folder)
+		return fmt.Errorf("store %s (%s) has nothing below %s: check that it is mounted and is distribution's rootdirectory. For other layouts, such as zot "+
+			"and Quay, use `pontoon import registry`", s.Name, s.Place, folder)
 	}
 	return nil
 }
@@ -258,7 +258,7 @@ func (s *Stores) agreed(ctx context.Context, name string) (places []string, err 
 		case seen.GetProblem() != "":
 			return nil, refuse("node %s: %s", seen.node, seen.GetProblem())
 		case !slices.Equal(seen.GetSizes(), all[0].GetSizes()):
-			return nil, refuse("store %s: node %s sees other layers in %s than node %s in %s; every node needs the same bucket or mount",
+			return nil, refuse("store %s: node %s sees different layers in %s than node %s in %s; every node needs the same bucket or mount",
 				name, seen.node, seen.GetPlace(), s.cfg.Node, store.Place)
 		case !slices.Contains(places, seen.GetPlace()):
 			places = append(places, seen.GetPlace())
@@ -275,7 +275,7 @@ func (s *Stores) MayBeLost(ctx context.Context, name, key string, size int64) er
 	}
 	has := func(seen sight) bool { return slices.Equal(seen.GetSizes(), []int64{size}) }
 	if i := slices.IndexFunc(all, has); i > 0 {
-		return fmt.Errorf("store %s: node %s has %s in %s, and this node has not in %s", name, all[i].node, key, all[i].GetPlace(), all[0].GetPlace())
+		return fmt.Errorf("store %s: node %s has %s in %s, but this node does not find it in %s", name, all[i].node, key, all[i].GetPlace(), all[0].GetPlace())
 	}
 	return nil
 }
@@ -303,11 +303,11 @@ func (s *Stores) Problems(ctx context.Context, name string) (out []string) {
 	for _, seen := range s.ask(ctx, name, nil) {
 		switch {
 		case seen.silent:
-			out = append(out, fmt.Sprintf("node %s does not answer", seen.node))
+			out = append(out, fmt.Sprintf("node %s is not responding", seen.node))
 		case seen.GetProblem() != "":
 			out = append(out, fmt.Sprintf("node %s: %s", seen.node, seen.GetProblem()))
 		case seen.GetTrouble() != "":
-			out = append(out, fmt.Sprintf("node %s, which leads, tries again later: %s", seen.node, seen.GetTrouble()))
+			out = append(out, fmt.Sprintf("node %s, the leader, will retry: %s", seen.node, seen.GetTrouble()))
 		}
 	}
 	return out

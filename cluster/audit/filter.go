@@ -45,13 +45,13 @@ func newFilter(q *adminv1.SearchAuditRequest) (*filter, error) {
 	case strings.ContainsAny(q.GetTag(), ":/@ "):
 		return invalid("tag: got %.200q, expected a tag without its repository, or a pattern with *", q.GetTag())
 	case !slices.ContainsFunc(Actions(), f.hasAction):
-		return invalid("action: got %.50q, expected one of these, or a half of one: %s", q.GetAction(), strings.Join(Actions(), ", "))
+		return invalid("action: got %.50q, expected one of these, or the part before or after the dot: %s", q.GetAction(), strings.Join(Actions(), ", "))
 	case !slices.Contains([]string{"", accepted, refused, failed}, q.GetOutcome()):
 		return invalid("outcome: got %.50q, expected accepted, refused or failed", q.GetOutcome())
 	case strings.Contains(q.GetUser(), "*"), !slices.Contains(kinds, strings.TrimSuffix(q.GetUser(), bare(q.GetUser()))):
-		return invalid("who: got %.200q, expected the name of one user or robot, such as ann or robot:ci", q.GetUser())
+		return invalid("actor: got %.200q, expected the name of one user or robot, such as ann or robot:ci", q.GetUser())
 	case strings.Trim(bare(q.GetDigest()), "0123456789abcdef") != "":
-		return invalid("digest: got %.200q, expected its beginning, with or without sha256:", q.GetDigest())
+		return invalid("digest: got %.200q, expected a digest prefix, with or without sha256:", q.GetDigest())
 	case q.GetIp() != "" && !f.network.IsValid():
 		return invalid("ip: got %.50q, expected an address, or a range such as 10.1.0.0/16", q.GetIp())
 	case !f.since.Before(f.until):

@@ -29,7 +29,7 @@ func (r *Reading) lossOf(record *Record) string {
 		return ""
 	}
 	r.mourned[gone] = true
-	lost := "its pulls and refusals are not in the backups"
+	lost := "its records of pulls and denied requests are not in the backups"
 	if s := r.byID[gone]; s != nil {
 		var until time.Time
 		for _, p := range s.parts {
@@ -40,7 +40,7 @@ func (r *Reading) lossOf(record *Record) string {
 		if !until.Before(at) {
 			return ""
 		}
-		lost = "the backups have its trail until " + until.Format(time.RFC3339)
+		lost = "the backups have its audit log until " + until.Format(time.RFC3339)
 	}
 	return fmt.Sprintf("%s: node %.8s was removed, and %s", at.Format(time.RFC3339), gone, lost)
 }

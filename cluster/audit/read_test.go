@@ -27,13 +27,13 @@ func TestASearchHasAllNodesOrNamesThem(t *testing.T) {
 		s.finds(one, "pull", "1 2 3 4 5")
 		s.verifies(one, "")
 		s.conns["two"].Close()
-		s.finds(one, "pull", "1 2 3 4 .* node two .* does not answer.*")
-		s.verifies(one, ".* node two .* does not answer.*")
+		s.finds(one, "pull", "1 2 3 4 .* node two .* is not responding.*")
+		s.verifies(one, ".* node two .* is not responding.*")
 		s.remove("two")
 		s.finds(one, "pull", "1 2 3 4")
 		s.open("lost")
 		s.remove("lost")
-		s.finds(one, "pull", "1 2 3 4 .* node lost was removed, and its pulls and refusals are not in the backups")
+		s.finds(one, "pull", "1 2 3 4 .* node lost was removed, and its records of pulls and denied requests are not in the backups")
 	})
 }
 
@@ -128,7 +128,7 @@ func TestARemovedCopyAndARenamedFileAreFound(t *testing.T) {
 		s.verifies(trail, "gap .* the copy in the backups was removed")
 		s.archive = nil
 		check(os.Rename(file, strings.ReplaceAll(file, "-20000101T", "-19990101T")))
-		s.verifies(s.open("solo"), "edit .* its name has other times .*")
+		s.verifies(s.open("solo"), "edit .* the times in its name do not match .*")
 	})
 }
 

@@ -132,7 +132,7 @@ func (s *scan) content(ctx context.Context, from *source, p part) ([]byte, error
 
 var (
 	errEnough = errors.New("no more records are wanted")
-	errEdited = errors.New("lines are missing, or were edited and are left out: run `pontoon audit verify`")
+	errEdited = errors.New("some lines are missing, or were edited and are omitted: run `pontoon audit verify`")
 )
 
 func (s *scan) match(from *source, p part, content []byte, yield func(*Record) bool) error {

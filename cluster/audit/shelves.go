@@ -171,10 +171,10 @@ func (p *peer) read(ctx context.Context, s journal.Segment) ([]byte, error) {
 }
 
 // errSilent is of a shelf that is not worth asking again.
-var errSilent = errors.New("does not answer")
+var errSilent = errors.New("is not responding")
 
 // errBehind is of a node whose files lack its newest records.
-var errBehind = errors.New("it cannot write its newest records; `pontoon status` there says why")
+var errBehind = errors.New("it cannot write its newest records; run `pontoon status` on that node for the reason")
 
 func explain(err error) error {
 	switch s := status.Convert(err); s.Code() {
@@ -185,7 +185,7 @@ func explain(err error) error {
 	case codes.DataLoss:
 		return errBehind
 	case codes.Unimplemented:
-		return errors.New("its release keeps no audit trail")
+		return errors.New("its release has no audit log")
 	case codes.Unknown:
 		return errors.New(s.Message())
 	default:

@@ -147,7 +147,7 @@ func ReadFolder(ctx context.Context, dir string) (*Reading, error) {
 		}
 	}
 	if len(r.sources)+len(r.missing) == 0 {
-		return nil, fmt.Errorf("%s has no audit trail: expected files such as changes.jsonl in it, or in its folders; of the backups, name pontoon-audit/CLUSTER", dir)
+		return nil, fmt.Errorf("%s has no audit log: expected files such as changes.jsonl in it or its subdirectories; for a backup, give the path of pontoon-audit/CLUSTER", dir)
 	}
 	return r, nil
 }
@@ -159,11 +159,11 @@ func (t *Trail) read(ctx context.Context, allCopies bool, use func(*Reading) err
 		defer func() { <-t.readers }()
 	default:
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE,
-			"this node reads the audit trail for %d others: try again, or ask another node", maxReadings)
+			"this node is already serving %d audit log queries: try again, or use another node", maxReadings)
 	}
 	r, c := &Reading{archive: t.cfg.Archive, byID: map[string]*source{}, mourned: map[string]bool{}, core: t.core}, readCluster(ctx, t.cfg.Ledger)
 	if c.system == nil {
-		r.lacks("all other nodes: this one knows of no cluster")
+		r.lacks("all other nodes: this node is not in a cluster")
 		r.archive = nil
 	}
 	c.members[t.cfg.NodeID] = cmp.Or(c.members[t.cfg.NodeID], "this one")
@@ -178,7 +178,7 @@ func (t *Trail) read(ctx context.Context, allCopies bool, use func(*Reading) err
 	asking.Wait()
 	for i, s := range r.sources {
 		if s.member = errs[i] == nil; !s.member {
-			r.lacks("the pulls and refusals of node %s, unless they are in the backups: %v", s.name, errs[i])
+			r.lacks("the pulls and denied requests of node %s, unless they are in the backups: %v", s.name, errs[i])
 		}
 	}
 	for _, cluster := range []string{c.system.GetClusterId(), c.system.GetRestored().GetClusterId()} {
@@ -197,7 +197,7 @@ func (t *Trail) shelfOf(id string) shelf {
 	}
 	return &peer{dial: func() (grpc.ClientConnInterface, error) {
 		if t.cfg.Dial == nil {
-			return nil, errors.New("this node has no listener, so it reaches no other")
+			return nil, errors.New("this node has no cluster listener, so it cannot reach other nodes")
 		}
 		return t.cfg.Dial(id)
 	}}
@@ -206,7 +206,7 @@ func (t *Trail) shelfOf(id string) shelf {
 func (r *Reading) addCopies(ctx context.Context, prefix string, all bool) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	patience := time.AfterFunc(listTime, func() { cancel(fmt.Errorf("their place %w", errSilent)) })
+	patience := time.AfterFunc(listTime, func() { cancel(fmt.Errorf("the backup storage %w", errSilent)) })
 	defer patience.Stop()
 	asked := map[string]bool{} // by node and stream
 	err := listArchive(ctx, r.archive, prefix, func(node string, segment journal.Segment) bool {
@@ -226,7 +226,7 @@ func (r *Reading) addCopies(ctx context.Context, prefix string, all bool) {
 		return !s.hasRest(segment)
 	})
 	if err != nil {
-		r.lacks("what only the backups have: %v", cmp.Or(context.Cause(ctx), err))
+		r.lacks("records that are only in the backups: %v", cmp.Or(context.Cause(ctx), err))
 		r.archive, r.partial = nil, true
 	}
 }
@@ -249,7 +249,7 @@ func (r *Reading) readOwn(ctx context.Context, s *source, p part) (content []byt
 	defer cancel()
 	r.aside(func() { content, err = s.own.read(ctx, p.Segment) })
 	if errors.Is(err, errSilent) {
-		r.lacks("the rest of node %s, unless it is in the backups: %v", s.name, err)
+		r.lacks("the remaining records of node %s, unless they are in the backups: %v", s.name, err)
 		s.own = nil
 	}
 	return content, err
@@ -263,7 +263,7 @@ func (r *Reading) readCopy(ctx context.Context, s *source, p part) (content []by
 	defer cancel()
 	r.aside(func() { content, err = r.archive.Get(ctx, s.copies+p.Name()) })
 	if err != nil && (errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil) {
-		r.lacks("the rest of what only the backups have: %v", err)
+		r.lacks("the remaining records that are only in the backups: %v", err)
 		r.archive, r.partial, err = nil, true, errSilent
 	}
 	return content, err

@@ -56,8 +56,8 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	at := s.cursor()
 	if r, ok := readRetention(ctx, s.cfg.Ledger); ok {
 		if at.Index > r.index {
-			s.report("write the changes of this log", fmt.Errorf("its files end at revision %d, and the cluster is at %d: "+
-				"stop the node, and move its folder in audit.directory away", at.Index, r.index))
+			s.report("write the changes of this log", fmt.Errorf("its files end at revision %d, but the cluster is at %d: stop the node, and move its folder "+
+				"out of audit.directory", at.Index, r.index))
 		}
 		for _, stream := range streams {
 			err = errors.Join(err, s.expire(stream, r))
@@ -164,7 +164,7 @@ func (s *sweeper) evict(stream string, through journal.Segment, lost uint64) err
 	err := s.remove(through, note)
 	if err == nil {
 		s.dropped.Add(lost)
-		s.cfg.Log.Warn("audit records were removed before their time: raise audit.maxsize, or turn backups on", "stream", stream, "records", lost, "until", through.To)
+		s.cfg.Log.Warn("audit records were deleted before their retention period ended: raise audit.maxsize, or enable backups", "stream", stream, "records", lost, "until", through.To)
 	}
 	return err
 }

@@ -56,7 +56,7 @@ func (s *Syslog) Send(ctx context.Context, line []byte) (err error) {
 	select {
 	case <-s.ended:
 		if err := s.Close(); s.scheme == "udp" {
-			return errors.Join(fmt.Errorf("nobody listens at %s", s.address), err)
+			return errors.Join(fmt.Errorf("nothing is listening at %s", s.address), err)
 		}
 	default:
 	}

@@ -210,9 +210,9 @@ func (t *Trail) report(part string, err error) {
 	defer t.mu.Unlock()
 	switch failing := t.problems[part] != nil; {
 	case err != nil && !failing:
-		t.cfg.Log.Warn("the audit trail has a problem; the node serves all the same", "cannot", part, "error", err)
+		t.cfg.Log.Warn("audit logging failed; the node continues to serve requests", "cannot", part, "error", err)
 	case err == nil && failing:
-		t.cfg.Log.Info("a problem of the audit trail has ended", "can", part)
+		t.cfg.Log.Info("audit logging recovered", "can", part)
 	}
 	t.problems[part] = err
 }
@@ -222,7 +222,7 @@ func (t *Trail) Check(context.Context) error { return cmp.Or(t.hangs(), t.proble
 
 func (t *Trail) hangs() error {
 	if began := t.settling.Load(); began != nil && time.Since(*began) > hangTime {
-		return fmt.Errorf("the audit trail has waited for its disk for %v", time.Since(*began).Round(time.Second))
+		return fmt.Errorf("the audit log has waited for its disk for %v", time.Since(*began).Round(time.Second))
 	}
 	return nil
 }
@@ -233,7 +233,7 @@ func (t *Trail) problem(prefix string) error {
 	defer t.mu.Unlock()
 	for _, part := range slices.Sorted(maps.Keys(t.problems)) {
 		if err := t.problems[part]; err != nil && strings.HasPrefix(part, prefix) {
-			return fmt.Errorf("the audit trail cannot %s: %w", part, err)
+			return fmt.Errorf("the audit log cannot %s: %w", part, err)
 		}
 	}
 	return nil

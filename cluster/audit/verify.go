@@ -164,7 +164,7 @@ func (v *verification) notes(s *source, p part, lines []byte) (floor uint64) {
 		}
 	}
 	if renamed {
-		v.find(journal.Edit, s, p.File(), "its name has other times than its records, so searches pass it over")
+		v.find(journal.Edit, s, p.File(), "the times in its name do not match its records, so searches skip it")
 	}
 	return floor
 }

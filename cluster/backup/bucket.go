@@ -109,7 +109,7 @@ func oneCluster(all []Stored) error {
 		}
 	}
 	if len(clusters) > 1 {
-		return fmt.Errorf("open snapshot: there are snapshots of %d clusters, name one of %s", len(clusters), strings.Join(clusters, ", "))
+		return fmt.Errorf("open snapshot: found snapshots of %d clusters, specify one of %s", len(clusters), strings.Join(clusters, ", "))
 	}
 	return nil
 }
@@ -123,10 +123,10 @@ func OpenStored(ctx context.Context, archive blobs.Archive, p Place) (*Snapshot,
 	m := s.Manifest()
 	if m.ClusterID != p.ClusterID || m.Incarnation != p.Incarnation {
 		return nil, fmt.Errorf("open snapshot: %w", fileError(p.Folder+manifestName, ErrOtherCluster,
-			"it says cluster %s, incarnation %d", m.ClusterID, m.Incarnation))
+			"it names cluster %s, incarnation %d", m.ClusterID, m.Incarnation))
 	}
 	if m.Index != p.Index {
-		return nil, fmt.Errorf("open snapshot: %w", fileError(p.Folder+manifestName, ErrAltered, "it says index %d", m.Index))
+		return nil, fmt.Errorf("open snapshot: %w", fileError(p.Folder+manifestName, ErrAltered, "it names index %d", m.Index))
 	}
 	s.log = OpenLog(archive, p.ClusterID, p.Incarnation)
 	return s, nil

@@ -104,7 +104,7 @@ func TestAStoreThatIsDownIsToldOfAndCaughtUpWith(t *testing.T) {
 		if w.metrics.count(StepLog) < 60 || w.metrics.count(StepFull) < 2 || w.metrics.count(StepFull) > 20 {
 			t.Errorf("failures %v", w.metrics.failed)
 		}
-		if n := strings.Count(w.lines.String(), "the log is not archived"); n < 60 || n > 75 {
+		if n := strings.Count(w.lines.String(), "log archiving failed"); n < 60 || n > 75 {
 			t.Errorf("it was told %d times in 70 minutes", n)
 		}
 		w.archive.Set()
@@ -291,7 +291,7 @@ func TestAPlaceThatIsEmptyGetsABackupAtOnce(t *testing.T) {
 		synctest.Wait()
 		stop()
 		w.emptied = false
-		if !strings.Contains(w.lines.String(), "is not in the place of backups") {
+		if !strings.Contains(w.lines.String(), "is missing from the backup storage") {
 			t.Error("nobody is told")
 		}
 		w.settled()

@@ -10,11 +10,11 @@ var (
 	// ErrMissing: the manifest or the log names a file that is not there.
 	ErrMissing = errors.New("is missing")
 	// ErrTruncated: the file ends before its end.
-	ErrTruncated = errors.New("is cut short")
+	ErrTruncated = errors.New("is truncated")
 	// ErrAltered: the file is not what was written.
-	ErrAltered = errors.New("was altered: it is not what was written")
+	ErrAltered = errors.New("was modified or corrupted after it was written")
 	// ErrNewerFormat: a newer release wrote it.
-	ErrNewerFormat = errors.New("has a format that this release does not read: use the release that wrote it, or a newer one")
+	ErrNewerFormat = errors.New("has a format that this release cannot read: use the release that wrote it, or a newer one")
 	// ErrOtherCluster: it belongs to another cluster, or to another life of this one, than its place says.
 	ErrOtherCluster = errors.New("belongs to another cluster")
 	// ErrGap: entries of the log are in no segment.
@@ -22,7 +22,7 @@ var (
 	// ErrNoSnapshot: the archive has no complete snapshot that fits what was asked for.
 	ErrNoSnapshot = errors.New("no such snapshot")
 	// ErrUnreached: what is archived ends before the moment that was asked for.
-	ErrUnreached = errors.New("is not reached")
+	ErrUnreached = errors.New("cannot be reached")
 )
 
 // FileError is what is wrong with one file of a backup.

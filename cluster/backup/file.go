@@ -18,7 +18,7 @@ const giveUpTime = 5 * time.Second
 func (k *Keeper) Request(ctx context.Context, by *metav1.Envelope, hold bool) (id string, err error) {
 	if k.cfg.Archive == nil {
 		return "", meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_BACKUP,
-			"backups have no place here: set backup.enabled and backup.directory or backup.s3.bucket, or name a file")
+			"no backup storage is configured: set backup.enabled and backup.directory or backup.s3.bucket, or specify a file")
 	}
 	id = NewID()
 	if err := k.proposeAs(ctx, by, openBackup(id, PlaceArchive, hold)); err != nil {
@@ -52,7 +52,7 @@ func (k *Keeper) SaveFile(ctx context.Context, by *metav1.Envelope, hold bool, o
 // retire gives up a file that was not written.
 func (k *Keeper) retire(ctx context.Context, by *metav1.Envelope, id string) error {
 	if err := k.proposeAs(ctx, by, retireBackup(id, true)); err != nil {
-		return fmt.Errorf("retire backup %s: %w", id, err)
+		return fmt.Errorf("expire backup %s: %w", id, err)
 	}
 	return nil
 }

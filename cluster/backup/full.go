@@ -60,16 +60,16 @@ func (k *Keeper) due(s *seen, now time.Time) string {
 		}
 	}
 	if opened == nil {
-		return "there is none"
+		return "no backup exists"
 	}
 	if last := s.latest(); last.GetIndex() < k.needFrom() {
-		return fmt.Sprintf("the archived log goes on from index %d, beyond the last backup, which is of index %d", k.needFrom(), last.GetIndex())
+		return fmt.Sprintf("the archived log continues from index %d, after the last backup at index %d", k.needFrom(), last.GetIndex())
 	}
 	if p, ok := parseName(s.latest().GetName() + manifestName); !ok || p.Incarnation != s.incarnation {
-		return "the last one is of this cluster's life before a recovery"
+		return "the last backup was taken before the cluster was recovered"
 	}
 	if !k.schedule.Next(s.openedAt(opened, now)).After(now) {
-		return "the schedule says so"
+		return "scheduled"
 	}
 	return ""
 }
@@ -141,7 +141,7 @@ func (k *Keeper) readBack(ctx context.Context, place Place, w *Written) error {
 	if err == nil {
 		err = s.Verify(ctx, nil)
 		if err == nil && !bytes.Equal(s.SHA256(), w.SHA256) {
-			err = fileError(place.Folder+manifestName, ErrAltered, "it is another than was written")
+			err = fileError(place.Folder+manifestName, ErrAltered, "it differs from what was written")
 		}
 	}
 	var damaged *FileError
@@ -167,7 +167,7 @@ func (s *idempotentSink) put(ctx context.Context, file string, body []byte) erro
 		return read
 	}
 	if !bytes.Equal(found, body) {
-		return fmt.Errorf("%w, with other bytes: another release wrote it at this index; the next try is of a later one", err)
+		return fmt.Errorf("%w, with different content: another release wrote it at this index; the next attempt uses a later index", err)
 	}
 	return nil
 }

@@ -37,8 +37,8 @@ func (s *shipper) find(ctx context.Context) (ready bool, err error) {
 	from, head := lastRun(all)
 	switch {
 	case head > applied:
-		return false, fmt.Errorf("%w: the archive has the log up to entry %d, this cluster has %d: another cluster with id %s writes here; "+
-			"stop it, or give this one another place for its backups", ErrOtherCluster, head, applied, s.clusterID)
+		return false, fmt.Errorf("%w: the archive has the log up to entry %d, this cluster has %d: another cluster with id %s writes here; stop it, or give "+
+			"this cluster a different backup location", ErrOtherCluster, head, applied, s.clusterID)
 	case head == 0:
 		from, head = s.begin(rows, looked)
 	default:
@@ -95,7 +95,7 @@ func (s *shipper) proven(ctx context.Context, all []Listed, head uint64) (uint64
 	theirs, err := OpenLog(s.k.cfg.Archive, s.clusterID, s.incarnation).Read(ctx, last)
 	var damaged *FileError
 	if errors.As(err, &damaged) && !errors.Is(err, ErrOtherCluster) {
-		s.k.cfg.Logger.Error("the last segment of the archived log is damaged; its range is archived again", "error", err)
+		s.k.cfg.Logger.Error("the last segment of the archived log is damaged; archiving its entries again", "error", err)
 		return last.First - 1, nil
 	}
 	if err != nil {

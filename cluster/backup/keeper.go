@@ -103,7 +103,7 @@ func (k *Keeper) keep(ctx context.Context) {
 			continue // no quorum is everybody's trouble; an old cluster has no backups
 		}
 		if full.over() {
-			full.tell(ctx, k, StepFull, "the backup failed and is tried again; until it succeeds, a restore goes back to the last verified one",
+			full.tell(ctx, k, StepFull, "backup failed; retrying. Until it succeeds, a restore uses the last verified backup",
 				k.fullStep(ctx, s))
 		}
 		if retain.over() {
@@ -116,7 +116,7 @@ func (k *Keeper) keep(ctx context.Context) {
 			if err == nil && done {
 				swept = time.Time{} // what a retired snapshot leaves of the log goes soon
 			}
-			retain.tell(ctx, k, StepRetain, "old backups were not removed; they take room, and what they protect stays in the store", err)
+			retain.tell(ctx, k, StepRetain, "failed to delete old backups; they still use space, and the layers that they protect stay in the store", err)
 		}
 	}
 }
@@ -182,14 +182,14 @@ func (k *Keeper) look(ctx context.Context, read meta.Read) (*seen, error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("look at backups: %w", err)
+		return nil, fmt.Errorf("check backups: %w", err)
 	}
 	k.tellVerified(s)
 	return s, nil
 }
 
 // errStale is a read that was answered without a quorum, where the operator allows that.
-var errStale = errors.New("the state may be stale: no quorum answers")
+var errStale = errors.New("the state may be stale: no quorum")
 
 func (k *Keeper) view(ctx context.Context, fn func(*meta.View) error) error {
 	return k.viewAs(ctx, meta.Read{}, fn)

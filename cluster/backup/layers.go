@@ -40,9 +40,9 @@ type Layer struct {
 
 // What can be wrong with a layer.
 var (
-	errLayerMissing = errors.New("the store does not have it")
-	errLayerLost    = errors.New("it was lost before already")
-	errLayerAltered = errors.New("its bytes have another digest")
+	errLayerMissing = errors.New("it is missing from the store")
+	errLayerLost    = errors.New("it was already lost before")
+	errLayerAltered = errors.New("its content does not match its digest")
 )
 
 // Layers compares every layer that the state needs with what the store lists, by a merge of two ordered streams: memory
@@ -99,7 +99,7 @@ func (c *comparison) compare(row meta.ObjectItem) error {
 		return err
 	}
 	if blob == nil {
-		return fmt.Errorf("the ledger has key %s live for %s, and no such blob", row.Key, d)
+		return fmt.Errorf("the metadata lists key %s as live for %s, but has no such blob", row.Key, d)
 	}
 	listed, found, err := c.seek(row.Key)
 	if err == nil && !found && !blob.GetLost() && (c.unsorted || c.asked < listDoubts) {
@@ -115,7 +115,7 @@ func (c *comparison) compare(row meta.ObjectItem) error {
 	case !found:
 		l.Wrong = errLayerMissing
 	case listed.Size != blob.GetSize():
-		l.Wrong = fmt.Errorf("the store has %d bytes of it, it has %d", listed.Size, blob.GetSize())
+		l.Wrong = fmt.Errorf("the store has %d bytes of it, expected %d", listed.Size, blob.GetSize())
 	}
 	if l.Wrong != nil {
 		if l.Repositories, err = c.v.NeededBy(d, layerHolders); err != nil || len(l.Repositories) == 0 {

@@ -145,9 +145,9 @@ func TestEveryLayerThatIsNeededIsLookedFor(t *testing.T) {
 
 	for _, deep := range []bool{false, true} {
 		all, read := l.found(deep)
-		wrong := map[meta.Digest]string{gone: "does not have it", short: "has 5 bytes"}
+		wrong := map[meta.Digest]string{gone: "missing from the store", short: "has 5 bytes"}
 		if deep {
-			wrong[altered] = "another digest"
+			wrong[altered] = "does not match its digest"
 		}
 		for d, x := range all {
 			want, bad := wrong[d]

@@ -38,7 +38,7 @@ func (t Target) String() string {
 	case t.WallTime != 0:
 		return clock(t.WallTime)
 	}
-	return "the last moment that is archived"
+	return "the latest archived time"
 }
 
 // clock is a wall time for people.
@@ -119,7 +119,7 @@ type replayError struct {
 
 func (e *replayError) Error() string {
 	if e.unread {
-		return fmt.Sprintf("%v; all before it is there: go to index %d instead", e.cause, e.sound)
+		return fmt.Sprintf("%v; everything before it is intact: restore to index %d instead", e.cause, e.sound)
 	}
 	return e.cause.Error()
 }
@@ -164,10 +164,10 @@ func (l *loader) compare() error {
 	}
 	file := l.snapshot.from.full(manifestName)
 	if v.Index() != m.Index || v.Term() != m.Term || hex.EncodeToString(v.Hash()) != m.Chain {
-		return fileError(file, ErrAltered, "it says index %d of term %d, its rows are of index %d, term %d, or of another history", m.Index, m.Term, v.Index(), v.Term())
+		return fileError(file, ErrAltered, "it names index %d of term %d, but its rows are from index %d, term %d, or from a different history", m.Index, m.Term, v.Index(), v.Term())
 	}
 	if system.GetClusterId() != m.ClusterID || system.GetIncarnation() != m.Incarnation || system.GetEpoch() != m.Epoch {
-		return fileError(file, ErrOtherCluster, "it says cluster %s, incarnation %d; its rows are of %s, %d", m.ClusterID, m.Incarnation, system.GetClusterId(), system.GetIncarnation())
+		return fileError(file, ErrOtherCluster, "it names cluster %s, incarnation %d, but its rows are from %s, %d", m.ClusterID, m.Incarnation, system.GetClusterId(), system.GetIncarnation())
 	}
 	return nil
 }
@@ -195,7 +195,7 @@ func (l *loader) replay() error {
 		}
 		if _, hash := l.state.Hash(); e.Chain != nil && !bytes.Equal(hash, e.Chain) {
 			return fmt.Errorf("replay log: %w", fileError(logFolder(log.clusterID, log.incarnation), ErrAltered,
-				"after entry %d the state is not what the cluster's was: a segment is of another history", e.Index))
+				"after entry %d the state differs from the cluster's: a segment is from a different history", e.Index))
 		}
 		if e.Chain != nil {
 			l.sound = e.Index
@@ -261,7 +261,7 @@ func (l *loader) reached() error {
 	}
 	what := "the archive ends at"
 	if l.snapshot.Log() == nil {
-		what = "a file has no log, this one is of"
+		what = "a snapshot file has no log, and this file is at"
 	}
 	return fmt.Errorf("%s %w: %s index %d, %s", l.to, ErrUnreached, what, at.Index, clock(at.WallTime))
 }

@@ -196,7 +196,7 @@ func TestADamagedLogIsNotReplayed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hint := fmt.Sprintf("go to index %d instead", good)
+	hint := fmt.Sprintf("restore to index %d instead", good)
 	headless := segmentOf(a.log, 0, good) // of a node that did not know the head: what it holds counts all the same
 	headless.Chain = ""
 	p, err := newPacker()
@@ -240,7 +240,7 @@ func TestADamagedLogIsNotReplayed(t *testing.T) {
 	s.Chain = hex.EncodeToString(a.hashes[s.Through])
 	s.Entries[0] = entryOf(t, s.Entries[0].Index, push(9999, 10))
 	putSegment(t, a.archive, s)
-	if _, _, err := a.loadTo(Target{Index: s.Through}); !errors.Is(err, ErrAltered) || !strings.Contains(err.Error(), "another history") {
+	if _, _, err := a.loadTo(Target{Index: s.Through}); !errors.Is(err, ErrAltered) || !strings.Contains(err.Error(), "a different history") {
 		t.Errorf("another history: %v", err)
 	}
 }

@@ -106,7 +106,7 @@ func decodeManifest(file string, b []byte) (*Manifest, error) {
 	case len(b) == len(whole)-1 && bytes.HasPrefix(whole, b):
 		return nil, fileError(file, ErrTruncated, "it has %d bytes of %d", len(b), len(whole))
 	case !bytes.Equal(b, whole):
-		return nil, fileError(file, ErrAltered, "its sum differs")
+		return nil, fileError(file, ErrAltered, "its checksum does not match")
 	}
 	if err := m.check(); err != nil {
 		return nil, fileError(file, ErrAltered, "%v", err)

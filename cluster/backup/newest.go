@@ -25,7 +25,7 @@ type Newest struct {
 // Doubt; a full disk and the end of ctx are errors. progress may be nil.
 func LoadNewest(ctx context.Context, s *Snapshot, have *Loaded, empty func() (*kv.Store, error), progress func(Progress)) (*Newest, error) {
 	if s.Log() == nil {
-		return &Newest{Loaded: have, Doubt: errors.New("a file does not tell what happened after it was saved")}, nil
+		return &Newest{Loaded: have, Doubt: errors.New("a snapshot file has no record of changes made after it was saved")}, nil
 	}
 	q := &search{log: s.Log(), have: have, empty: empty, progress: progress}
 	found, err := q.newest(ctx)
@@ -115,7 +115,7 @@ func (q *search) recovered(ctx context.Context, incarnation uint64) error {
 			return fmt.Errorf("look for later incarnations: %w", err)
 		}
 		if p, ok := parseName(o.Key); ok && p.Incarnation > incarnation {
-			return fmt.Errorf("the cluster was recovered and went on as incarnation %d: %w", p.Incarnation, ErrNoSnapshot)
+			return fmt.Errorf("the cluster was recovered and continued as incarnation %d: %w", p.Incarnation, ErrNoSnapshot)
 		}
 	}
 	return nil

@@ -92,7 +92,7 @@ func (s *Snapshot) Verify(ctx context.Context, progress func(read int64)) error 
 		}
 	}
 	if !bytes.Equal(held, sum.Sum(nil)) {
-		return fmt.Errorf("verify snapshot: %w", fileError(s.from.full(manifestName), ErrAltered, "the sum of all rows differs"))
+		return fmt.Errorf("verify snapshot: %w", fileError(s.from.full(manifestName), ErrAltered, "the checksum of all rows does not match"))
 	}
 	return nil
 }
@@ -117,9 +117,9 @@ func (r *rowsReader) Read(p []byte) (int, error) {
 	case r.chunks.err != nil && !errors.Is(r.chunks.err, io.EOF):
 		err = r.chunks.err // it names the chunk
 	case r.read > size:
-		n, err = 0, fileError(file, ErrAltered, "its chunks hold more than the %d bytes that it says", size)
+		n, err = 0, fileError(file, ErrAltered, "its chunks hold more than the declared %d bytes", size)
 	case errors.Is(err, io.EOF) && r.read < size:
-		err = fileError(file, ErrAltered, "its chunks hold %d of the %d bytes that it says", r.read, size)
+		err = fileError(file, ErrAltered, "its chunks hold %d of the declared %d bytes", r.read, size)
 	case err != nil && !errors.Is(err, io.EOF):
 		err = fileError(file, ErrAltered, "its chunks cannot be decompressed: %v", err)
 	}

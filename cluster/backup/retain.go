@@ -15,9 +15,9 @@ import (
 func (k *Keeper) retainStep(ctx context.Context, s *seen) (done bool, err error) {
 	for _, b := range k.superfluous(s) {
 		if err := k.propose(ctx, retireBackup(b.ID, false)); err != nil {
-			return done, fmt.Errorf("retire backup %s: %w", b.ID, err)
+			return done, fmt.Errorf("expire backup %s: %w", b.ID, err)
 		}
-		k.cfg.Logger.Info("backup retired", "backup", b.ID, "state", b.GetState().String(), "index", b.GetIndex())
+		k.cfg.Logger.Info("backup expired", "backup", b.ID, "state", b.GetState().String(), "index", b.GetIndex())
 		done = true
 	}
 	for _, b := range s.rows {
@@ -70,7 +70,7 @@ func (k *Keeper) forget(ctx context.Context, s *seen, b meta.BackupItem) error {
 	}
 	c := &metav1.Command{Kind: &metav1.Command_ForgetBackup{ForgetBackup: &metav1.ForgetBackup{Id: b.ID}}}
 	if err := k.propose(ctx, c); err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
-		return fmt.Errorf("forget: %w", err)
+		return fmt.Errorf("remove its record: %w", err)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func (s *Segment) check() error {
 	case s.ClusterID == "" || s.After >= s.Through || len(s.Entries) == 0:
 		return errors.New("cluster id or range is out of bounds")
 	case err != nil || len(chain) != 0 && len(chain) != sha256.Size:
-		return errors.New("the chain's head is none")
+		return errors.New("the head of the hash chain is invalid")
 	case s.Entries[len(s.Entries)-1].Index != s.Through:
 		return fmt.Errorf("the last entry is not %d", s.Through)
 	}
@@ -82,7 +82,7 @@ type packer struct{ z *zstd.Encoder }
 func newPacker() (*packer, error) {
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(window))
 	if err != nil {
-		return nil, fmt.Errorf("make compressor: %w", err)
+		return nil, fmt.Errorf("create compressor: %w", err)
 	}
 	return &packer{z}, nil
 }
@@ -123,14 +123,14 @@ func decodeSegment(file string, b []byte) (*Segment, error) {
 	frame, tail := b[:max(len(b)-len(sumFrame)-sha256.Size, 0)], b[max(len(b)-len(sumFrame)-sha256.Size, 0):]
 	sum, ok := bytes.CutPrefix(tail, []byte(sumFrame))
 	if !ok {
-		return nil, fileError(file, ErrTruncated, "it has %d bytes and no sum at its end", len(b))
+		return nil, fileError(file, ErrTruncated, "it has %d bytes and no checksum at its end", len(b))
 	}
 	if want := sha256.Sum256(frame); !bytes.Equal(sum, want[:]) {
-		return nil, fileError(file, ErrAltered, "its sum differs")
+		return nil, fileError(file, ErrAltered, "its checksum does not match")
 	}
 	z, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxMemory(maxSegment))
 	if err != nil {
-		return nil, fmt.Errorf("make decompressor: %w", err)
+		return nil, fmt.Errorf("create decompressor: %w", err)
 	}
 	defer z.Close()
 	plain, err := z.DecodeAll(frame, nil)
@@ -139,7 +139,7 @@ func decodeSegment(file string, b []byte) (*Segment, error) {
 	}
 	rest, ok := bytes.CutPrefix(plain, []byte(segmentMagic))
 	if !ok || len(rest) < 8 {
-		return nil, fileError(file, ErrAltered, "it is no log segment")
+		return nil, fileError(file, ErrAltered, "it is not a log segment")
 	}
 	if f := binary.BigEndian.Uint32(rest); f > segmentFormat {
 		return nil, fileError(file, ErrNewerFormat, "format %d, this release reads %d", f, segmentFormat)
@@ -157,7 +157,7 @@ func decodeSegment(file string, b []byte) (*Segment, error) {
 // parseSegment reads what follows the magic.
 func parseSegment(b []byte) (*Segment, error) {
 	if len(b) < 8 || binary.BigEndian.Uint32(b) != segmentFormat {
-		return nil, errors.New("its head is too short, or of no format")
+		return nil, errors.New("its header is too short or has no valid format")
 	}
 	n := binary.BigEndian.Uint32(b[4:])
 	if b = b[8:]; n > maxHeader || int(n) > len(b) {
@@ -169,12 +169,12 @@ func parseSegment(b []byte) (*Segment, error) {
 	}
 	for b = b[n:]; len(b) > 0; {
 		if len(b) < entryHead {
-			return nil, errors.New("an entry is cut short")
+			return nil, errors.New("an entry is truncated")
 		}
 		e := meta.LogEntry{Index: binary.BigEndian.Uint64(b), Term: binary.BigEndian.Uint64(b[8:])}
 		size := int64(binary.BigEndian.Uint32(b[16:])) - 1
 		if b = b[entryHead:]; size > int64(len(b)) {
-			return nil, fmt.Errorf("entry %d is cut short", e.Index)
+			return nil, fmt.Errorf("entry %d is truncated", e.Index)
 		}
 		if size >= 0 {
 			e.Data, b = b[:size:size], b[size:]

@@ -57,7 +57,7 @@ func (s *shipper) run(ctx context.Context) {
 		s.tellLag()
 		if err == nil {
 			if !s.trouble.IsZero() {
-				s.k.cfg.Logger.Info("the log is archived again", "head", s.head)
+				s.k.cfg.Logger.Info("log archiving has resumed", "head", s.head)
 			}
 			s.trouble = time.Time{}
 			continue
@@ -68,7 +68,7 @@ func (s *shipper) run(ctx context.Context) {
 		s.k.cfg.Metrics.BackupFailed(StepLog)
 		if time.Since(s.trouble) >= troubleEvery {
 			s.trouble = time.Now()
-			s.k.cfg.Logger.Error("the log is not archived; what is written now would be lost with this cluster until it is",
+			s.k.cfg.Logger.Error("log archiving failed; until it resumes, new writes cannot be restored if the cluster is lost",
 				"waiting", s.wait(), "head", s.head, "error", err)
 		}
 	}
@@ -122,8 +122,8 @@ func (s *shipper) shipOne(ctx context.Context) (more bool, err error) {
 	}
 	entries, chain, err := s.k.cfg.Log.Entries(s.head, segmentBytes)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-		s.k.cfg.Logger.Error("the log was compacted before it was archived: a full backup is taken now; "+
-			"between the last one and that no restore can stop", "from", s.head, "to", applied, "error", err)
+		s.k.cfg.Logger.Error("the log was compacted before it was archived: taking a full backup now; point-in-time restore is not possible between the "+
+			"previous backup and this one", "from", s.head, "to", applied, "error", err)
 		s.head, s.waiting = applied, time.Time{}
 		s.k.setLogFrom(applied)
 		return false, nil
@@ -200,7 +200,7 @@ func (s *shipper) put(ctx context.Context, segment *Segment) error {
 	}
 	if !bytes.Equal(back, body) {
 		// The next try has more entries, and so another name; a reader takes the one that reaches farther.
-		return errors.Join(fmt.Errorf("read the archived log back: %w", fileError(name, ErrAltered, "it is not what was written")),
+		return errors.Join(fmt.Errorf("read the archived log back: %w", fileError(name, ErrAltered, "it differs from what was written")),
 			s.k.cfg.Archive.Delete(ctx, name))
 	}
 	return nil
@@ -223,8 +223,8 @@ func (s *shipper) sameAs(name string, theirs *Segment, ours []meta.LogEntry) err
 		same = a.Index == b.Index && a.Term == b.Term && bytes.Equal(a.Data, b.Data)
 	}
 	if !same {
-		return fileError(name, ErrOtherCluster, "another cluster with id %s writes here, such as a copy of this one's disks: "+
-			"stop it, or give this one another place for its backups", s.clusterID)
+		return fileError(name, ErrOtherCluster, "another cluster with id %s writes here, such as a copy of this cluster's disks: stop it, or give this "+
+			"cluster a different backup location", s.clusterID)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (k *Keeper) sweep(ctx context.Context) error {
 			kept[there.Incarnation] = append(kept[there.Incarnation], there)
 			continue
 		}
-		k.cfg.Logger.Info("what is left of a backup is removed", "name", there.Folder, "bytes", there.Size)
+		k.cfg.Logger.Info("deleting the leftover files of a backup", "name", there.Folder, "bytes", there.Size)
 		if err := k.removeFolder(ctx, there.Folder); err != nil {
 			return err
 		}
@@ -51,8 +51,8 @@ func (k *Keeper) sweep(ctx context.Context) error {
 			return err
 		}
 		if life > s.incarnation {
-			return fmt.Errorf("%w: the archive has backups of incarnation %d of cluster %s, this is incarnation %d: "+
-				"a copy of this cluster was recovered elsewhere; find out which of the two is to live", ErrOtherCluster, life, s.clusterID, s.incarnation)
+			return fmt.Errorf("%w: the archive has backups of incarnation %d of cluster %s, this is incarnation %d: a copy of this cluster was recovered "+
+				"elsewhere; decide which of the two to keep", ErrOtherCluster, life, s.clusterID, s.incarnation)
 		}
 		if err := k.sweepLog(ctx, s, life, kept[life]); err != nil {
 			return err
@@ -71,7 +71,7 @@ func (k *Keeper) miss(before *seen, stored []Stored) {
 		}
 		if !slices.ContainsFunc(stored, func(there Stored) bool { return there.Folder == b.GetName() && there.Complete }) {
 			k.missing[b.ID] = true
-			k.cfg.Logger.Error("a complete backup is not in the place of backups; was the place changed, or emptied?", "backup", b.ID, "name", b.GetName())
+			k.cfg.Logger.Error("a completed backup is missing from the backup storage; check whether the location was changed or emptied", "backup", b.ID, "name", b.GetName())
 		}
 	}
 }

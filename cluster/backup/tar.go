@@ -98,7 +98,7 @@ func (t *tarSource) index(size int64) error {
 		}
 		h, err := tar.NewReader(bytes.NewReader(block)).Next()
 		if err != nil || h.Typeflag != tar.TypeReg || h.Format != tar.FormatUSTAR || h.Size < 0 || h.Size > maxManifest {
-			return fileError(t.path, ErrAltered, "at byte %d there is no header of a file of a snapshot", at)
+			return fileError(t.path, ErrAltered, "no valid snapshot file header at byte %d", at)
 		}
 		if h.Name != chunkName(n) && h.Name != manifestName {
 			return fileError(t.path, ErrAltered, "at byte %d there is %.100q, expected %s or %s", at, h.Name, chunkName(n), manifestName)
@@ -136,7 +136,7 @@ func (t *tarSource) zeros(at, n int64) error {
 		return fmt.Errorf("read %s: %w", t.path, err)
 	}
 	if len(bytes.TrimLeft(b, "\x00")) > 0 {
-		return fileError(t.path, ErrAltered, "from byte %d on there are not %d zeros", at, n)
+		return fileError(t.path, ErrAltered, "at byte %d, expected %d zero bytes", at, n)
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // StartAnew is the way on from a data directory that lost a part of itself.
-const StartAnew = "empty the directory and let the node join as a new one (one that was alone: restore a backup into it)"
+const StartAnew = "empty the directory and let the node join as a new node (for a single-node cluster, restore a backup into it)"
 
 // HasContent says whether a file is there and has any bytes.
 func HasContent(path string) (bool, error) {

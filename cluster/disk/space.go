@@ -67,7 +67,7 @@ func (s *Space) Ask(free func(dir string) (int64, error)) { s.free = free }
 func Free(dir string) (int64, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
-		return 0, fmt.Errorf("ask for the free space of %s: %w", dir, err)
+		return 0, fmt.Errorf("check the free space of %s: %w", dir, err)
 	}
 	return int64(s.Bavail) * int64(s.Bsize), nil //nolint:unconvert // the types differ between systems
 }
@@ -128,7 +128,8 @@ func (f Figures) Err() error {
 		return nil
 	}
 	need := f.MinFree + f.MinFree/4 + max(f.Wanted-f.Ballast, 0)
-	return fmt.Errorf("disk full: %s has %d bytes (%s) free; free space until it has %d (%s), by cluster.disk.minfree and cluster.disk.ballast: the node goes on by itself then",
+	return fmt.Errorf("disk full: %s has %d bytes (%s) free; free up space until it has %d (%s), as cluster.disk.minfree and cluster.disk.ballast "+
+		"require; the node then resumes automatically",
 		f.Path, f.Free, mebibytes(f.Free), need, mebibytes(need))
 }
 
@@ -141,7 +142,8 @@ func (s *Space) RoomFor(size int64) error {
 		return err
 	}
 	if f.MinFree > 0 && f.usable()-size < f.MinFree/4 {
-		return fmt.Errorf("disk full: %s has %d bytes (%s) free, and a state of %d bytes (%s) is to be stored beside the one in use: free space, the leader sends it again by itself",
+		return fmt.Errorf("disk full: %s has %d bytes (%s) free, but a snapshot of %d bytes (%s) must be stored next to the current state: free up space; "+
+			"the leader resends the snapshot automatically",
 			f.Path, f.Free, mebibytes(f.Free), size, mebibytes(size))
 	}
 	return nil
@@ -185,7 +187,7 @@ func (s *Space) Secure() error {
 		err = MakeBallast(path, f.Wanted)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("make ballast %s: %w", path, err), s.Release())
+		return errors.Join(fmt.Errorf("create ballast file %s: %w", path, err), s.Release())
 	}
 	_, err = s.Look()
 	return err

@@ -25,7 +25,7 @@ func TestTheLevelOfADiskFollowsItsFreeSpace(t *testing.T) {
 	}
 	// What the ballast lacks is not free.
 	s.ballast, free = 64*mib, 160
-	if f, _ := s.Look(); f.Level != Low || !strings.Contains(f.Err().Error(), s.dir+" has 167772160 bytes (160.0 MiB) free; free space until it has 198180864 (189.0 MiB)") {
+	if f, _ := s.Look(); f.Level != Low || !strings.Contains(f.Err().Error(), s.dir+" has 167772160 bytes (160.0 MiB) free; free up space until it has 198180864 (189.0 MiB)") {
 		t.Errorf("%+v: %v", f, f.Err())
 	}
 	if s.minFree = 0; s.Secure() != nil || s.Last().Level != Roomy {

@@ -18,7 +18,7 @@ import (
 )
 
 // ErrForbidden says that all addresses of a host are closed. It names none, since that would tell what a name resolves to.
-var ErrForbidden = errors.New("the address is loopback, link-local, the cluster's own or in egress.deny: an operator can open it with egress.allow")
+var ErrForbidden = errors.New("the address is blocked because it is loopback, link-local, the cluster's own or in egress.deny: an operator can allow it with egress.allow")
 
 const (
 	// Of a host's addresses so many are tried, each but the last for tryTime. That also bounds the lookup of all of Own.

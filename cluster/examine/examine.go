@@ -196,7 +196,7 @@ func (e *Examiner) record(ctx context.Context, i image, wanted bool) (until time
 			Kind:     &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: i.repository, Digest: i.digest.Bytes(), Verdict: verdict}},
 		})
 		if err != nil {
-			return until, fmt.Errorf("write the verdict: %w", err)
+			return until, fmt.Errorf("write the verification result: %w", err)
 		}
 	}
 	if signature.Partial(verdict) {

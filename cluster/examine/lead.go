@@ -72,7 +72,7 @@ func (t *term) awaitSigners(ctx context.Context) bool {
 // trouble tells of a ledger that fails, which others report louder. The next look tries again.
 func (t *term) trouble(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
-		t.cfg.Log.Debug("the examiner cannot use the ledger, and tries again", "error", err)
+		t.cfg.Log.Debug("signature verification cannot access the metadata store; retrying", "error", err)
 	}
 }
 
@@ -158,7 +158,7 @@ func (t *term) examine(ctx context.Context, i image, wanted bool) {
 	} else if ctx.Err() == nil {
 		t.failed.Add(1)
 		if t.todo.fail(i) {
-			t.cfg.Log.Warn("the signatures of an image cannot be examined; it is tried again, and moves of tags onto it may wait",
+			t.cfg.Log.Warn("failed to verify the signatures of an image; retrying. Tag updates to this image may be delayed",
 				"repository", i.repository, "digest", i.digest.String(), "error", err)
 		}
 	}

@@ -82,7 +82,7 @@ func (f *Follower) Run(ctx context.Context) error {
 	for pause := lookEvery; ; {
 		if err := f.CatchUp(ctx); err != nil && ctx.Err() == nil {
 			if pause == lookEvery {
-				f.cfg.Log.Warn("a follower of events fails, and tries again", "follower", f.cfg.Name, "error", err)
+				f.cfg.Log.Warn("an event consumer failed; retrying", "follower", f.cfg.Name, "error", err)
 			}
 			pause = min(2*pause, retryMost)
 		} else {
@@ -156,7 +156,7 @@ func (f *Follower) handle(ctx context.Context, b Batch) (err error) {
 		return err
 	}
 	if m := b.Missed; m != nil && m.After != (meta.EventCursor{}) {
-		f.cfg.Log.Warn("events were trimmed before a follower saw them", "follower", f.cfg.Name, "after", m.After.Index, "through", m.Through.Index, "until", m.Until)
+		f.cfg.Log.Warn("events were trimmed before an event consumer read them", "follower", f.cfg.Name, "after", m.After.Index, "through", m.Through.Index, "until", m.Until)
 	}
 	return nil
 }

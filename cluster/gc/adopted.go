@@ -101,7 +101,7 @@ func (s *sweeping) givenUpStores(ctx context.Context) error {
 	for _, row := range rows {
 		store, err := own.cfg.Adopted.Deletable(ctx, row.Name)
 		if err != nil {
-			s.fail("delete from an adopted store", err)
+			s.fail("delete from an imported store", err)
 			continue
 		}
 		s.Collector, s.halted, s.refused = own.in(row.Name, store), s.foreign, 0
@@ -122,7 +122,7 @@ func (p *planning) givenUpStores(ctx context.Context) error {
 	rows, err := p.givenUp(ctx)
 	for i := 0; i < len(rows) && err == nil; i++ {
 		there := &planning{Collector: p.in(rows[i].Name, nil), rhythm: p.rhythm, report: func(item Item) error {
-			item.Reason = "in store " + rows[i].Name + ", which was given up; " + item.Reason
+			item.Reason = "in store " + rows[i].Name + ", which was decommissioned; " + item.Reason
 			return p.report(item)
 		}}
 		err = there.keys(ctx)
@@ -177,7 +177,7 @@ func (w *verification) adoptedSums(v *meta.View) error {
 				err = cmp.Or(err, w.ctx.Err())
 			}
 			if err == nil && (n != sum.said.GetBlobs() || bytes != sum.said.GetBytes()) {
-				err = w.differ(Difference{Kind: Counter, Detail: fmt.Sprintf("store %s counts %d %s layers of %d bytes, there are %d of %d",
+				err = w.differ(Difference{Kind: Counter, Detail: fmt.Sprintf("the counters of store %s show %d %s layers of %d bytes, the actual values are %d and %d",
 					s.Name, sum.said.GetBlobs(), sum.what, sum.said.GetBytes(), n, bytes)})
 			}
 		}

@@ -79,11 +79,11 @@ func (c *Collector) Run(ctx context.Context) error {
 			return nil
 		case meta.KindOf(err) == metav1.Kind_KIND_CONFLICT:
 			// Another collector was first, such as that of a leader who does not know yet that it is none.
-			c.cfg.Log.Info("garbage collection: the cycle was moved on by another node; reading it again", "error", err)
+			c.cfg.Log.Info("garbage collection: another node advanced the cycle; reloading it", "error", err)
 			wait = c.cfg.Poll
 		case err != nil:
 			wait = min(2*wait, backoffMost)
-			c.cfg.Log.Warn("garbage collection stopped; it goes on where it was", "after", wait, "error", err)
+			c.cfg.Log.Warn("garbage collection was interrupted; it will resume where it stopped", "after", wait, "error", err)
 		default:
 			wait = c.cfg.Poll
 		}
@@ -199,10 +199,10 @@ func (c *Collector) asked(ctx context.Context, what string, call func(context.Co
 	defer cancel()
 	err := call(limited)
 	if err != nil && ctx.Err() == nil && limited.Err() != nil {
-		return fmt.Errorf("%s: no answer within %v: %w: %w", what, storeTime, errHangs, err)
+		return fmt.Errorf("%s: no response within %v: %w: %w", what, storeTime, errHangs, err)
 	}
 	return err
 }
 
 // errHangs is why a call of the store was given up.
-var errHangs = errors.New("the store hangs")
+var errHangs = errors.New("the store is not responding")

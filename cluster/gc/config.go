@@ -14,7 +14,7 @@ import (
 )
 
 // ErrNotOwner is what a Mark answers when the store is another cluster's, or can have no owner. Nothing is deleted from it (G9).
-var ErrNotOwner = errors.New("the store is not this cluster's")
+var ErrNotOwner = errors.New("the store does not belong to this cluster")
 
 // Mark is the owner mark of the store (G9).
 type Mark interface {

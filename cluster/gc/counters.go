@@ -17,7 +17,7 @@ func (w *verification) tags(v *meta.View) error {
 		w.scratch.set(addName(inRepository(scratchTagged, repository, d), tag), nil)
 		w.scratch.add(nameKey(scratchSum, repository), tally{tags: 1})
 		if _, there := w.scratch.get(linkKey(scratchNeed, meta.Link{Blob: d, Repository: repository, Manifest: d})); !there {
-			return w.differ(Difference{Kind: Dangling, Repository: repository, Manifest: d, Detail: "tag " + tag + " names a manifest that is not there"})
+			return w.differ(Difference{Kind: Dangling, Repository: repository, Manifest: d, Detail: "tag " + tag + " points to a manifest that does not exist"})
 		}
 		return nil
 	})
@@ -28,7 +28,7 @@ func (w *verification) tagged(v *meta.View) error {
 		d.Repository, rest = cutName(rest)
 		d.Manifest, rest = cutDigest(rest)
 		tag, _ := cutName(rest)
-		d.Detail = "tag " + tag + " names manifest " + d.Manifest.String()
+		d.Detail = "tag " + tag + " points to manifest " + d.Manifest.String()
 		return d
 	}
 	return w.mirror(scratchTagged, text, func(found func([]byte) error) error {
@@ -54,7 +54,7 @@ func (w *verification) graced(v *meta.View) error {
 	text := func(rest []byte) (d Difference) {
 		d.Repository, rest = cutName(rest)
 		d.Blob, _ = cutDigest(rest)
-		d.Detail = "the repository keeps blob " + d.Blob.String() + " for its grace"
+		d.Detail = "the repository keeps blob " + d.Blob.String() + " for its grace period"
 		return d
 	}
 	return w.mirror(scratchGraced, text, func(found func([]byte) error) error {
@@ -83,10 +83,10 @@ func (w *verification) links(v *meta.View) error {
 		needed := len(value) > 0 && value[0] == 1
 		switch {
 		case blob == nil:
-			return w.differ(Difference{Kind: Dangling, Repository: repository, Blob: d, Detail: "the repository needs the blob, and the ledger does not have it"})
+			return w.differ(Difference{Kind: Dangling, Repository: repository, Blob: d, Detail: "the repository needs the blob, but the blob is missing from the metadata"})
 		case blob.GetLost() && needed:
 			if err := w.differ(Difference{Kind: Lost, Repository: repository, Blob: d, Key: blob.GetKey(),
-				Detail: "manifests need the blob and its bytes are lost; pushing it again heals it"}); err != nil {
+				Detail: "manifests need the blob, but its content is lost; push it again to repair it"}); err != nil {
 				return err
 			}
 		}
@@ -99,7 +99,7 @@ func (w *verification) links(v *meta.View) error {
 func (w *verification) repositories(v *meta.View) error {
 	missing := func(rest []byte) error {
 		name, _ := cutName(rest)
-		return w.differ(Difference{Kind: Counter, Repository: name, Detail: "the repository has rows and does not exist"})
+		return w.differ(Difference{Kind: Counter, Repository: name, Detail: "the repository has metadata rows but does not exist"})
 	}
 	return w.scratch.compare(scratchSum, missing, func(found func([]byte) ([]byte, bool, error)) error {
 		return v.EachRepository(func(name string, row *metav1.Repository) error {
@@ -123,7 +123,7 @@ func (w *verification) counted(repository, what string, got, want tally) error {
 		return nil
 	}
 	return w.differ(Difference{Kind: Counter, Repository: repository, Detail: fmt.Sprintf(
-		"%s counts %d repositories, %d bytes, %d manifests and %d tags; it has %d, %d, %d and %d",
+		"the counters of %s show %d repositories, %d bytes, %d manifests and %d tags; the actual values are %d, %d, %d and %d",
 		what, got.repositories, got.bytes, got.manifests, got.tags, want.repositories, want.bytes, want.manifests, want.tags)})
 }
 
@@ -131,7 +131,7 @@ func (w *verification) counted(repository, what string, got, want tally) error {
 func (w *verification) projects(v *meta.View) error {
 	missing := func(rest []byte) error {
 		name, _ := cutName(rest)
-		return w.differ(Difference{Kind: Counter, Detail: "project " + name + " has repositories and does not exist"})
+		return w.differ(Difference{Kind: Counter, Detail: "project " + name + " has repositories but does not exist"})
 	}
 	return w.scratch.compare(scratchProject, missing, func(found func([]byte) ([]byte, bool, error)) error {
 		return v.EachUsage(func(project string, row *metav1.Usage) error {
@@ -158,7 +158,7 @@ func (w *verification) bodies(v *meta.View) error {
 				return err
 			}
 			if got, want := row.GetRepositories(), decodeTally(value).manifests; got != want {
-				return w.differ(Difference{Kind: Counter, Manifest: d, Detail: fmt.Sprintf("the body counts %d repositories, %d have it", got, want)})
+				return w.differ(Difference{Kind: Counter, Manifest: d, Detail: fmt.Sprintf("the reference count of the manifest body is %d, but %d repositories have it", got, want)})
 			}
 			return nil
 		})
@@ -173,14 +173,14 @@ func (w *verification) blobs(v *meta.View) error {
 		}
 		w.sum.Blobs++
 		if _, err := w.source(row.GetStore()); err != nil && !row.GetLost() {
-			return w.differ(Difference{Kind: Key, Blob: d, Key: row.GetKey(), Detail: "the blob is in store " + row.GetStore() + ", which this node does not have"})
+			return w.differ(Difference{Kind: Key, Blob: d, Key: row.GetKey(), Detail: "the blob is in store " + row.GetStore() + ", which is not configured on this node"})
 		}
 		object, err := v.Object(row.GetStore(), row.GetKey())
 		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 			return err
 		}
 		if meta.Digest(object.GetLive().GetDigest()) != d {
-			return w.differ(Difference{Kind: Key, Blob: d, Key: row.GetKey(), Detail: "the blob's key does not say that it is the blob's; garbage collection may take it"})
+			return w.differ(Difference{Kind: Key, Blob: d, Key: row.GetKey(), Detail: "the blob's key is not recorded as belonging to the blob; garbage collection may delete it"})
 		}
 		return nil
 	})
@@ -219,7 +219,7 @@ func (w *verification) uploads(v *meta.View) error {
 		return err
 	}
 	if system.GetUploads() != count {
-		return w.differ(Difference{Kind: Counter, Detail: fmt.Sprintf("the cluster counts %d uploads, there are %d", system.GetUploads(), count)})
+		return w.differ(Difference{Kind: Counter, Detail: fmt.Sprintf("the cluster's counter shows %d uploads, the actual number is %d", system.GetUploads(), count)})
 	}
 	return nil
 }
@@ -241,7 +241,7 @@ func (w *verification) owner(v *meta.View, row meta.ObjectItem) error {
 			return err
 		}
 		if blob.GetKey() != row.Key || blob.GetStore() != w.cfg.StoreName {
-			return w.differ(Difference{Kind: Key, Blob: d, Key: row.Key, Detail: "the key says that it is the blob's, the blob does not: it never goes"})
+			return w.differ(Difference{Kind: Key, Blob: d, Key: row.Key, Detail: "the key is recorded as belonging to the blob, but the blob does not use it: it will never be deleted"})
 		}
 	case row.GetUploading() != nil:
 		u, err := v.StoredUpload(row.GetUploading().GetUpload())
@@ -249,11 +249,11 @@ func (w *verification) owner(v *meta.View, row meta.ObjectItem) error {
 			return err
 		}
 		if u == nil || u.GetOutcome() != metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED {
-			return w.differ(Difference{Kind: Key, Key: row.Key, Detail: "the key is of an upload that is not open: it never goes"})
+			return w.differ(Difference{Kind: Key, Key: row.Key, Detail: "the key belongs to an upload that is not open: it will never be deleted"})
 		}
 	}
 	if _, _, err := blobs.ParseKey(row.Key); err != nil {
-		return w.differ(Difference{Kind: Key, Key: row.Key, Detail: "no store takes such a key: " + err.Error()})
+		return w.differ(Difference{Kind: Key, Key: row.Key, Detail: "invalid storage key: " + err.Error()})
 	}
 	return nil
 }

@@ -74,7 +74,7 @@ func (t *turn) phase(ctx context.Context) error {
 	case metav1.CyclePhase_CYCLE_PHASE_ORPHANS:
 		return t.orphans(ctx)
 	}
-	return errors.New("the phase is not known to this release of Pontoon: a newer one must go on")
+	return errors.New("this release of Pontoon does not support the phase: a newer release must continue the cycle")
 }
 
 // report tells of a cycle that ended, as the ledger has it.
@@ -87,7 +87,7 @@ func (t *turn) report(ctx context.Context, id uint64) error {
 		return nil // another one has ended since
 	}
 	n, kept := s.last.GetCount(), s.last.GetKept()
-	t.cfg.Log.Info("garbage collection: a cycle ended", "cycle", id, "outcome", s.last.GetOutcome().String(),
+	t.cfg.Log.Info("garbage collection: cycle finished", "cycle", id, "outcome", s.last.GetOutcome().String(),
 		"untagged", n.GetUntaggedManifests(), "condemned", n.GetCondemnedBlobs(), "deleted", n.GetDeletedKeys(),
 		"orphans", n.GetOrphanKeys(), "bytes", n.GetDeletedBytes()+n.GetOrphanBytes(), "failed", n.GetFailed(),
 		"kept", kept.GetKeys(), "kept_bytes", kept.GetBytes(), "trouble", s.last.GetTrouble(),
@@ -111,7 +111,7 @@ type place struct {
 func (t *turn) place() (p place) {
 	if raw := t.row.GetCursor(); len(raw) > 0 {
 		if err := json.Unmarshal(raw, &p); err != nil {
-			t.cfg.Log.Info("garbage collection: the cursor is another release's, the phase begins again", "error", err)
+			t.cfg.Log.Info("garbage collection: the cursor was written by another release; restarting the phase", "error", err)
 			return place{}
 		}
 	}
@@ -164,7 +164,7 @@ func (t *turn) advance(ctx context.Context, c *metav1.AdvanceCycle) error {
 	c.Count, c.Kept, c.Trouble = t.count, t.kept, t.trouble
 	result, err := t.propose(ctx, &metav1.Command{Kind: &metav1.Command_AdvanceCycle{AdvanceCycle: c}})
 	if err != nil {
-		return fmt.Errorf("record how far it is: %w", err)
+		return fmt.Errorf("record progress: %w", err)
 	}
 	t.row.Revision, t.row.Phase, t.row.Cursor, t.row.Outcome = result.GetIndex(), c.GetPhase(), c.GetCursor(), c.GetOutcome()
 	if c.GetKept() != nil {
@@ -183,7 +183,7 @@ func (t *turn) clear() {
 func (t *turn) fail(what string, err error) {
 	if t.warned != t.row.GetPhase() {
 		t.warned = t.row.GetPhase()
-		t.cfg.Log.Warn("garbage collection: something is left for the next cycle",
+		t.cfg.Log.Warn("garbage collection: some work is left for the next cycle",
 			"cycle", t.row.GetBegun().GetIndex(), "phase", t.row.GetPhase().String(), "what", what, "error", err)
 	}
 	t.troubled = true

@@ -12,7 +12,7 @@ import (
 
 // raise asks the mark; see Mark.
 func (c *Collector) raise(ctx context.Context, sweptThrough uint64) error {
-	return c.asked(ctx, "owner mark", func(ctx context.Context) error { return c.cfg.Mark.Raise(ctx, sweptThrough) })
+	return c.asked(ctx, "ownership marker", func(ctx context.Context) error { return c.cfg.Mark.Raise(ctx, sweptThrough) })
 }
 
 // erase deletes keys, at most as many as the budget has in a second, and answers those that are gone for certain. An
@@ -22,7 +22,7 @@ func (c *Collector) erase(ctx context.Context, keys []string) (gone []string, er
 		return nil, nil
 	}
 	if err := c.deletes.WaitN(ctx, len(keys)); err != nil {
-		return nil, fmt.Errorf("wait for the budget of deletes: %w", err)
+		return nil, fmt.Errorf("wait for the delete rate limit: %w", err)
 	}
 	err = c.asked(ctx, "delete", func(ctx context.Context) error { return c.cfg.Store.Delete(ctx, keys...) })
 	if err == nil {
@@ -50,7 +50,7 @@ func (c *Collector) erase(ctx context.Context, keys []string) (gone []string, er
 // abort ends one multipart upload.
 func (c *Collector) abort(ctx context.Context, key, id string) error {
 	if err := c.deletes.Wait(ctx); err != nil {
-		return fmt.Errorf("wait for the budget of deletes: %w", err)
+		return fmt.Errorf("wait for the delete rate limit: %w", err)
 	}
 	return c.asked(ctx, "abort", func(ctx context.Context) error { return c.cfg.Store.AbortMultipart(ctx, key, id) })
 }

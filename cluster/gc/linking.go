@@ -36,7 +36,7 @@ func (c *Collector) link(ctx context.Context) error {
 	w := &linking{Collector: c, at: meta.Digest(walk.GetAfter()), recorded: time.Now()}
 	for done, rhythm := false, newRhythm(); !done; {
 		if done, err = w.step(ctx); err != nil {
-			return fmt.Errorf("link manifests of before version 4, from %q on: %w", w.at, err)
+			return fmt.Errorf("link manifests stored before command version 4, starting at %q: %w", w.at, err)
 		}
 		if err := rhythm.Rest(ctx); err != nil {
 			return err
@@ -45,7 +45,7 @@ func (c *Collector) link(ctx context.Context) error {
 	if walk, _, err = c.walk(ctx); err != nil {
 		return err
 	}
-	c.cfg.Log.Info("garbage collection: all manifests have their links to non-distributable layers; unneeded layers may go from now on",
+	c.cfg.Log.Info("garbage collection: all manifests are linked to their non-distributable layers; unreferenced layers can now be deleted",
 		"manifests", walk.GetVisited(), "linked", walk.GetLinked())
 	return nil
 }
@@ -56,7 +56,7 @@ func (c *Collector) walk(ctx context.Context) (row *metav1.Linking, goes bool, e
 		return err
 	})
 	if err != nil {
-		return nil, false, fmt.Errorf("read how far the links of manifests are: %w", err)
+		return nil, false, fmt.Errorf("read the progress of linking manifests: %w", err)
 	}
 	return row, goes, nil
 }
@@ -127,7 +127,7 @@ func (w *linking) named(ctx context.Context, b meta.UnlinkedBody) (out []*metav1
 	}
 	facts, err := meta.ParseManifest(b.MediaType, b.Body)
 	if err != nil {
-		w.cfg.Log.Warn("garbage collection: a stored manifest cannot be read; non-distributable layers that only it names may go", "manifest", b.Digest.String(), "error", err)
+		w.cfg.Log.Warn("garbage collection: a stored manifest cannot be read; non-distributable layers that only it references may be deleted", "manifest", b.Digest.String(), "error", err)
 		return nil, nil
 	}
 	if len(facts.Optional) == 0 {
@@ -164,8 +164,8 @@ func (w *linking) large(ctx context.Context, d meta.Digest) (body []byte, err er
 		return nil, fmt.Errorf("read manifest %s: %w", d, err)
 	}
 	if unproved := w.raise(ctx, 0); unproved != nil {
-		return nil, fmt.Errorf("read manifest %s: push it again, or delete it, if it is lost: %w", d, errors.Join(err, unproved))
+		return nil, fmt.Errorf("read manifest %s (if it is lost, push it again or delete it): %w", d, errors.Join(err, unproved))
 	}
-	w.cfg.Log.Warn("garbage collection: the store lost a manifest; non-distributable layers that only it names may go", "manifest", d.String(), "error", err)
+	w.cfg.Log.Warn("garbage collection: a manifest is missing from the store; non-distributable layers that only it references may be deleted", "manifest", d.String(), "error", err)
 	return nil, nil
 }

@@ -145,7 +145,7 @@ func TestManifestsOfBeforeGetTheirLinksFirst(t *testing.T) {
 		if walk.GetEnded() == nil || walk.GetVisited() != 10 || walk.GetLinked() != 18 {
 			t.Errorf("the walk says %v, want 10 bodies and 18 manifests", walk)
 		}
-		if !strings.Contains(w.log.String(), "all manifests have their links") {
+		if !strings.Contains(w.log.String(), "all manifests are linked") {
 			t.Errorf("the log does not say so:\n%s", w.log)
 		}
 	})
@@ -232,7 +232,7 @@ func TestNothingIsCondemnedWhileALargeManifestCannotBeRead(t *testing.T) {
 				time.Sleep(10 * sceneDelay)
 				synctest.Wait()
 				row := w.collection()
-				if row.GetLinking().GetEnded() != nil || row.GetRunning() != nil || !strings.Contains(w.log.String(), "link manifests of before version 4") {
+				if row.GetLinking().GetEnded() != nil || row.GetRunning() != nil || !strings.Contains(w.log.String(), "link manifests stored before command version 4") {
 					t.Errorf("it did not wait: %v\n%s", row, w.log)
 				}
 				o.over.Store(true)
@@ -286,7 +286,7 @@ func TestAManifestThatTheStoreLostStopsNobody(t *testing.T) {
 				t.Errorf("%s lost %q", repository, layer)
 			}
 		}
-		if !strings.Contains(w.log.String(), "the store lost a manifest") {
+		if !strings.Contains(w.log.String(), "a manifest is missing from the store") {
 			t.Errorf("the log does not say so:\n%s", w.log)
 		}
 	})

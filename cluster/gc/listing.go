@@ -139,9 +139,9 @@ func (w *verification) confirm(s live) error {
 		return err
 	}
 	if !missing {
-		return w.differ(Difference{Kind: Size, Blob: s.digest, Key: s.key, Detail: fmt.Sprintf("the store has %d bytes, the ledger says %d", size, s.size)})
+		return w.differ(Difference{Kind: Size, Blob: s.digest, Key: s.key, Detail: fmt.Sprintf("the store has %d bytes, the metadata records %d", size, s.size)})
 	}
-	if err := w.differ(Difference{Kind: Missing, Blob: s.digest, Key: s.key, Detail: fmt.Sprintf("the store does not have its %d bytes", s.size)}); err != nil {
+	if err := w.differ(Difference{Kind: Missing, Blob: s.digest, Key: s.key, Detail: fmt.Sprintf("its content (%d bytes) is missing from the store", s.size)}); err != nil {
 		return err
 	}
 	return w.markLost(s)
@@ -207,7 +207,7 @@ func (w *verification) unknown(listed []blobs.Object, swept *metav1.Stamp) error
 		w.sum.OrphanBytes += o.Size
 	}
 	for _, o := range left {
-		if err := w.differ(Difference{Kind: Orphan, Key: o.Key, Detail: "the ledger does not know it, and the last cycle did not delete it"}); err != nil {
+		if err := w.differ(Difference{Kind: Orphan, Key: o.Key, Detail: "it is not in the metadata, and the last cycle did not delete it"}); err != nil {
 			return err
 		}
 	}

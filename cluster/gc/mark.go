@@ -96,12 +96,12 @@ func (t *turn) condemn(ctx context.Context, found []meta.UnneededBlob) error {
 		return nil
 	}
 	if err := t.deletes.WaitN(ctx, len(found)); err != nil {
-		return fmt.Errorf("wait for the budget of deletes: %w", err)
+		return fmt.Errorf("wait for the delete rate limit: %w", err)
 	}
 	c := &metav1.CondemnBlobs{Cycle: t.row.GetBegun().GetIndex()}
 	for _, b := range found {
 		c.Digests = append(c.Digests, b.Digest.Bytes())
 	}
-	_, err := t.decide(ctx, "condemn blobs from "+found[0].Digest.String(), &metav1.Command{Kind: &metav1.Command_CondemnBlobs{CondemnBlobs: c}})
+	_, err := t.decide(ctx, "mark blobs for deletion from "+found[0].Digest.String(), &metav1.Command{Kind: &metav1.Command_CondemnBlobs{CondemnBlobs: c}})
 	return err
 }

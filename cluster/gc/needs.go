@@ -155,7 +155,7 @@ func (w *verification) references(v *meta.View) error {
 			return err // a sparse manifest: it names what was not live
 		}
 		return w.differ(Difference{Kind: Unrecorded, Repository: l.Repository, Manifest: l.Manifest, Blob: l.Blob,
-			Detail: "the manifest needs the blob, and no row says so"})
+			Detail: "the manifest needs the blob, but no metadata row records the reference"})
 	}
 	return w.scratch.compare(scratchNeed, missing, func(found func([]byte) ([]byte, bool, error)) error {
 		return v.EachReference(func(l meta.Link) error {
@@ -181,7 +181,7 @@ func (w *verification) references(v *meta.View) error {
 
 func unfounded(l meta.Link) Difference {
 	return Difference{Kind: Unfounded, Repository: l.Repository, Manifest: l.Manifest, Blob: l.Blob,
-		Detail: "a row says that the manifest needs the blob; no such manifest does"}
+		Detail: "a metadata row records that the manifest needs the blob, but no such manifest does"}
 }
 
 // absents checks that what sparse manifests name without having it is named by them.
@@ -199,7 +199,7 @@ func (w *verification) absents(v *meta.View) error {
 			return w.differ(unfounded(l))
 		case both:
 			return w.differ(Difference{Kind: Key, Repository: l.Repository, Manifest: l.Manifest, Blob: l.Blob,
-				Detail: "the blob is both needed and absent"})
+				Detail: "the blob is recorded as both needed and absent"})
 		}
 		return nil
 	})
@@ -209,7 +209,7 @@ func (w *verification) absents(v *meta.View) error {
 func (w *verification) mirror(kind byte, text func(rest []byte) Difference, walk func(found func([]byte) error) error) error {
 	missing := func(rest []byte) error {
 		d := text(rest)
-		d.Kind, d.Detail = Unrecorded, "no row says that "+d.Detail
+		d.Kind, d.Detail = Unrecorded, "no metadata row records that "+d.Detail
 		return w.differ(d)
 	}
 	return w.scratch.compare(kind, missing, func(found func([]byte) ([]byte, bool, error)) error {
@@ -222,7 +222,7 @@ func (w *verification) mirror(kind byte, text func(rest []byte) Difference, walk
 				return err
 			}
 			d := text(key[1:])
-			d.Kind, d.Detail = Unfounded, "a row says that "+d.Detail+"; it is not so"
+			d.Kind, d.Detail = Unfounded, "a metadata row records that "+d.Detail+", which is not true"
 			return w.differ(d)
 		})
 	})
@@ -233,7 +233,7 @@ func (w *verification) children(v *meta.View) error {
 		d.Repository, rest = cutName(rest)
 		child, rest := cutDigest(rest)
 		d.Manifest, _ = cutDigest(rest)
-		d.Detail = "index " + d.Manifest.String() + " names manifest " + child.String()
+		d.Detail = "index " + d.Manifest.String() + " references manifest " + child.String()
 		return d
 	}
 	return w.mirror(scratchChild, text, func(found func([]byte) error) error {

@@ -60,10 +60,10 @@ func (w *verification) hold(v *meta.View, l meta.Life, manifest, d meta.Digest) 
 		return err
 	case blob == nil:
 		return w.differ(Difference{Kind: Dangling, Repository: l.Repository, Manifest: manifest, Blob: d,
-			Detail: "a manifest in the trash needs the blob, and the ledger does not have it"})
+			Detail: "a manifest in the trash needs the blob, but the blob is missing from the metadata"})
 	case blob.GetLost():
 		return w.differ(Difference{Kind: Lost, Repository: l.Repository, Manifest: manifest, Blob: d, Key: blob.GetKey(),
-			Detail: "a manifest in the trash needs the blob and its bytes are lost; pushing it again heals it, `pontoon trash empty` gives it up"})
+			Detail: "a manifest in the trash needs the blob, but its content is lost; push it again to repair it, or discard the manifest with `pontoon trash empty`"})
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (w *verification) claims(v *meta.View) error {
 	text := func(rest []byte) Difference {
 		life, rest := cutName(rest)
 		child, index := cutDigest(rest)
-		return Difference{Repository: repositoryOf(life), Manifest: meta.Digest(index), Detail: "an index in the trash names manifest " + child.String()}
+		return Difference{Repository: repositoryOf(life), Manifest: meta.Digest(index), Detail: "an index in the trash references manifest " + child.String()}
 	}
 	return w.mirror(scratchClaim, text, func(found func([]byte) error) error {
 		return v.History().EachHeldChild(func(l meta.Life, child, index meta.Digest) error {
@@ -110,7 +110,7 @@ func (w *verification) meters(v *meta.View) error {
 		}
 		project, _ := cutName(rest)
 		return w.differ(Difference{Kind: Counter, Detail: fmt.Sprintf(
-			"project %s counts %d bytes as used and %d as held; it has %d and %d", project, got.used, got.held, want.used, want.held)})
+			"the counters of project %s show %d bytes used and %d in the trash; the actual values are %d and %d", project, got.used, got.held, want.used, want.held)})
 	}
 	return w.tallies(scratchMeter, same, func(found func([]byte, tally) error) error {
 		return v.Quotas().EachMeter(func(project string, row *metav1.Meter) error {
@@ -133,7 +133,7 @@ func (w *verification) shares(v *meta.View) error {
 			return err
 		}
 		return w.differ(Difference{Kind: Counter, Blob: meta.Digest(d), Detail: fmt.Sprintf(
-			"project %s counts the blob with %d bytes, for %d live and %d held manifests; it has %d, %d and %d",
+			"the counters of project %s show the blob with %d bytes, %d live manifests and %d in the trash; the actual values are %d, %d and %d",
 			project, got.bytes, got.used, got.held, want.bytes, want.used, want.held)})
 	}
 	return w.tallies(scratchShare, same, func(found func([]byte, tally) error) error {

@@ -65,9 +65,9 @@ func (t *turn) prove(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case errors.Is(err, ErrNotOwner):
-		t.fail("delete no orphans: `pontoon gc adopt` takes the store over", err)
+		t.fail("skip deleting orphans (`pontoon gc take-ownership` takes ownership of the store)", err)
 	default:
-		t.fail("read the owner mark", err)
+		t.fail("read the ownership marker", err)
 	}
 	return errHalted
 }

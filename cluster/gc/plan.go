@@ -63,10 +63,10 @@ func (c *Collector) Plan(ctx context.Context, o PlanOptions, report func(Item) e
 		return fmt.Errorf("plan blobs: %w", err)
 	}
 	if err := p.keys(ctx); err != nil {
-		return fmt.Errorf("plan condemned keys: %w", err)
+		return fmt.Errorf("plan keys marked for deletion: %w", err)
 	}
 	if err := p.givenUpStores(ctx); err != nil {
-		return fmt.Errorf("plan adopted stores: %w", err)
+		return fmt.Errorf("plan imported stores: %w", err)
 	}
 	epochs, err := c.epochs(ctx, o.ForgetEpochs)
 	if err != nil {
@@ -98,7 +98,7 @@ func (p *planning) untagged(ctx context.Context) error {
 		for _, m := range found {
 			item := Item{What: DeleteManifest, Repository: m.Repository, Digest: m.Digest, Bytes: m.GetSize(), Reason: m.Why.String()}
 			if m.Held {
-				item.Reason += "; the trash keeps it and its layers until its window ends"
+				item.Reason += "; the manifest and its layers stay in the trash until they expire"
 			}
 			if err := p.report(item); err != nil {
 				return err
@@ -136,10 +136,10 @@ func (p *planning) keys(ctx context.Context) error {
 			item := Item{What: KeepKey, Key: row.Key, Bytes: row.GetSize(), Reason: whyKept(row.Stay, page.clock)}
 			switch {
 			case page.foreign.has(row.Key):
-				item.Reason = "it lies under another cluster's epoch, which nobody said to forget (`pontoon gc adopt --forget-epoch`)"
+				item.Reason = "it is under another cluster's epoch, which is kept unless you run `pontoon gc take-ownership --delete-epoch`"
 			case row.Stay.IsDue():
 				item.What = DeleteKey
-				item.Reason = fmt.Sprintf("condemned at index %d; its delay is over and no backup needs it", row.GetIndex())
+				item.Reason = fmt.Sprintf("marked for deletion at index %d; the deletion delay has passed and no backup needs it", row.GetIndex())
 			}
 			if err := p.report(item); err != nil {
 				return err
@@ -160,7 +160,7 @@ func whyKept(s meta.Stay, clock int64) string {
 		if why != "" {
 			why += ", and "
 		}
-		why += fmt.Sprintf("its delay is over in %v", time.Duration(s.Until-clock).Round(time.Second))
+		why += fmt.Sprintf("the deletion delay ends in %v", time.Duration(s.Until-clock).Round(time.Second))
 	}
 	return why
 }
@@ -198,5 +198,5 @@ func (p *planning) orphans(ctx context.Context, epoch string) error {
 }
 
 func (p *planning) whyOrphan(date time.Time) string {
-	return fmt.Sprintf("the ledger does not know it and no open upload can be writing it; %v old", p.cfg.Now().Sub(date).Round(time.Second))
+	return fmt.Sprintf("it is not in the metadata and belongs to no open upload; %v old", p.cfg.Now().Sub(date).Round(time.Second))
 }

@@ -71,7 +71,7 @@ func TestAPlanSaysWhatTheCycleThenDoes(t *testing.T) {
 			}
 		}
 		kept := s.plan(s.config(), PlanOptions{})
-		if len(kept) != 3 || kept[0].What != KeepKey || !strings.Contains(kept[0].Reason, "its delay is over in 2m") {
+		if len(kept) != 3 || kept[0].What != KeepKey || !strings.Contains(kept[0].Reason, "the deletion delay ends in 2m") {
 			t.Errorf("what is kept: %+v", kept)
 		}
 	})

@@ -52,7 +52,7 @@ const scratchBatch = 1 << 20
 func openScratch(parent string) (*scratch, error) {
 	dir, err := os.MkdirTemp(parent, "pontoon-verify-")
 	if err != nil {
-		return nil, fmt.Errorf("make a temporary folder: %w", err)
+		return nil, fmt.Errorf("create a temporary directory: %w", err)
 	}
 	store, err := kv.Open(dir, kv.Options{})
 	if err != nil {

@@ -169,7 +169,7 @@ func (s *sweeping) chunk(ctx context.Context, due []meta.CondemnedKey) error {
 		return context.Cause(ctx)
 	}
 	if err != nil {
-		s.fail("delete condemned keys", err)
+		s.fail("delete keys marked for deletion", err)
 	}
 	s.halted = s.refuses(len(ready), len(gone), err)
 	if err := s.forget(ctx, gone); err != nil {
@@ -194,10 +194,10 @@ func (s *sweeping) claim(ctx context.Context, due []meta.CondemnedKey) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case errors.Is(err, ErrNotOwner):
-		s.fail("delete nothing: `pontoon gc adopt` takes the store over", err)
+		s.fail("skip all deletions (`pontoon gc take-ownership` takes ownership of the store)", err)
 		s.halted, s.foreign = true, true
 	case err != nil:
-		s.fail("raise the owner mark", err)
+		s.fail("update the ownership marker", err)
 		s.halted = true
 	}
 	return nil
@@ -237,7 +237,7 @@ func (s *sweeping) abortUnder(ctx context.Context, row meta.CondemnedKey) error 
 // forget drops the rows of keys that are gone; Apply decides again whether they were due (G6), and counts them.
 func (s *sweeping) forget(ctx context.Context, gone []string) error {
 	for some := range slices.Chunk(gone, s.sizes.forget) {
-		_, err := s.decide(ctx, fmt.Sprintf("forget %d keys from %s", len(some), some[0]), &metav1.Command{
+		_, err := s.decide(ctx, fmt.Sprintf("remove the records of %d keys from %s", len(some), some[0]), &metav1.Command{
 			Kind: &metav1.Command_ForgetKeys{ForgetKeys: &metav1.ForgetKeys{
 				Store: s.cfg.StoreName, Keys: some, Cycle: s.row.GetBegun().GetIndex(),
 			}}})

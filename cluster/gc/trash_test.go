@@ -52,7 +52,7 @@ func TestStatusPlanAndCycleAgreeOnWhatTheTrashKeeps(t *testing.T) {
 			t.Error("deleting the untagged image is said to free its bytes")
 		}
 		plan := slices.DeleteFunc(w.plan(w.config(), PlanOptions{Untagged: true}), func(i Item) bool { return i.Digest == "" })
-		if len(plan) != 1 || plan[0].What != DeleteManifest || !strings.Contains(plan[0].Reason, "the trash keeps it") {
+		if len(plan) != 1 || plan[0].What != DeleteManifest || !strings.Contains(plan[0].Reason, "stay in the trash") {
 			t.Errorf("the plan is %+v", plan)
 		}
 		if n := w.cycle(w.config()).GetCount().GetCondemnedBlobs(); n != 0 {

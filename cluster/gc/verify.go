@@ -88,13 +88,13 @@ func (c *Collector) Verify(ctx context.Context, o VerifyOptions, report func(Dif
 		return w.ledger(v)
 	})
 	if err != nil {
-		return sum, fmt.Errorf("verify the ledger: %w", err)
+		return sum, fmt.Errorf("verify the metadata: %w", err)
 	}
 	if err := w.stored(""); err != nil {
 		return sum, fmt.Errorf("verify the store: %w", err)
 	}
 	if err := w.adoptedLayers(); err != nil {
-		return sum, fmt.Errorf("verify adopted layers: %w", err)
+		return sum, fmt.Errorf("verify layers imported in place: %w", err)
 	}
 	return sum, nil
 }
@@ -139,5 +139,5 @@ func (w *verification) ledger(v *meta.View) error {
 }
 
 func errStale() error {
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "garbage collection: no quorum proves the state fresh")
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "garbage collection: no quorum: cannot confirm that the state is current")
 }

@@ -10,7 +10,7 @@ import (
 // or two that run on copies of one data directory.
 func (d delegate) NotifyConflict(known, other *memberlist.Node) {
 	if d.g.tellOnce(other.Name + " " + other.Address()) {
-		d.g.cfg.Log.Warn("one node id at two addresses: it has just moved, or a data directory was copied",
+		d.g.cfg.Log.Warn("the same node id was seen at two addresses: the node has just moved, or its data directory was copied",
 			"id", other.Name, "known", known.Address(), "other", other.Address())
 	}
 	p, err := d.g.readPeer(other)

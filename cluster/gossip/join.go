@@ -129,10 +129,10 @@ func absence(p place, err error) Absence {
 		part, why string
 		refused   bool
 	}{
-		{"no installed keys", "has another cluster secret", true},
-		{"EOF", "has another cluster.name, or is no gossip address", true},
-		{"connection refused", "refuses connections: no node runs there yet, or a firewall is before it", false},
-		{"timeout", "does not answer: it is down, or a firewall is before it", false},
+		{"no installed keys", "has a different cluster secret", true},
+		{"EOF", "has a different cluster.name, or is not a gossip address", true},
+		{"connection refused", "refuses connections: no node runs there yet, or a firewall blocks it", false},
+		{"timeout", "does not respond: the node is down, or a firewall blocks it", false},
 		{"unreachable", "cannot be reached from here", false},
 		{"no route", "cannot be reached from here", false},
 	} {
@@ -170,12 +170,12 @@ func (g *Gossip) lookup(ctx context.Context, entries []string) (places []place, 
 		ips, err := LookupHost(ctx, host)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("join %s: %w", e, err))
-			absent = append(absent, Absence{entry: e, place: e, why: "is a name without an address"})
+			absent = append(absent, Absence{entry: e, place: e, why: "does not resolve to an address"})
 		}
 		for _, ip := range ips {
 			if err := OneLink(ip); err != nil {
 				errs = append(errs, fmt.Errorf("join %s: %w", e, err))
-				absent = append(absent, Absence{entry: e, place: e, why: "is an address on one link only: name another"})
+				absent = append(absent, Absence{entry: e, place: e, why: "is a link-local address: use another address"})
 				continue
 			}
 			places = append(places, place{netip.AddrPortFrom(ip, port), e})

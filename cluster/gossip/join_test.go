@@ -28,8 +28,8 @@ func TestWhoIsMissingIsSaidWithTheReason(t *testing.T) {
 		t.Error("strangers were met")
 	}
 	said := strings.Join(a.Absent(), "\n")
-	for _, want := range []string{secret + " has another cluster secret", name + " has another cluster.name", "127.0.0.1:1 refuses connections", "localhost:2 (127.0.0.1:2) refuses connections",
-		"no such host is a name", "fe80::7%lo is an address on one link only"} {
+	for _, want := range []string{secret + " has a different cluster secret", name + " has a different cluster.name", "127.0.0.1:1 refuses connections", "localhost:2 (127.0.0.1:2) refuses connections",
+		"no such host does not resolve", "fe80::7%lo is a link-local address"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("%q is not in\n%s", want, said)
 		}

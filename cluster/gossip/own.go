@@ -21,7 +21,7 @@ type Found struct {
 }
 
 // ErrNowhere is wrapped while no address of this host fits: one may come.
-var ErrNowhere = errors.New("other nodes would not find this one")
+var ErrNowhere = errors.New("other nodes would be unable to reach this node")
 
 // hint is a join entry as this host sees it.
 type hint struct {
@@ -53,21 +53,21 @@ func FindOwn(ctx context.Context, join []string, listen string, last ...string) 
 	// A restart while DNS is away: it is where it was, if that is an address of this host still.
 	for _, place := range last { // the first may have a name, which says nothing now
 		if a, err := netip.ParseAddrPort(place); err == nil && !a.Addr().IsLoopback() && IsOwn(a.Addr(), own) {
-			return Found{At: a.Addr().String(), How: "it was there before, and cluster.join tells nothing now"}, nil
+			return Found{At: a.Addr().String(), How: "it is the previous address, and none can be derived from cluster.join now"}, nil
 		}
 	}
-	return Found{}, fmt.Errorf("%w: nothing in cluster.join is an address of this host or leads to one (%s): "+
-		"say in cluster.advertise where they reach it", ErrNowhere, whyNot(hints))
+	return Found{}, fmt.Errorf("%w: no entry of cluster.join is an address of this host or has a route from one (%s): set cluster.advertise to the "+
+		"address where other nodes reach it", ErrNowhere, whyNot(hints))
 }
 
 // findOnly is for a node that others will join: nothing tells how they see it, unless there is one way only.
 func findOnly(own []netip.Addr) (Found, error) {
 	own = slices.DeleteFunc(slices.Clone(own), func(a netip.Addr) bool { return !a.IsGlobalUnicast() })
 	if len(own) == 1 {
-		return Found{At: own[0].String(), How: "this host has no other"}, nil
+		return Found{At: own[0].String(), How: "it is the only address of this host"}, nil
 	}
-	return Found{}, fmt.Errorf("cluster.addr listens on every address, this host has %v, and cluster.join is empty: "+
-		"say in cluster.advertise where other nodes reach this one", own)
+	return Found{}, fmt.Errorf("cluster.addr listens on all addresses, this host has %v, and cluster.join is empty: set cluster.advertise to the address "+
+		"where other nodes reach this node", own)
 }
 
 // look resolves an entry, and asks the system for the way to it: a datagram socket that is connected sends nothing.
@@ -103,7 +103,7 @@ func look(ctx context.Context, entry string) hint {
 // OneLink refuses an IPv6 address that means something on one link only: whom gossip tells it does not learn on which.
 func OneLink(a netip.Addr) error {
 	if a.Is6() && a.IsLinkLocalUnicast() {
-		return fmt.Errorf("%s is a link-local address, at which nodes do not find each other: name another", a.WithZone(""))
+		return fmt.Errorf("%s is a link-local address, which other nodes cannot use: choose another address", a.WithZone(""))
 	}
 	return nil
 }
@@ -144,16 +144,16 @@ func choose(join []hint, own []netip.Addr, gossipPort string) (Found, bool) {
 		named = listening
 	}
 	if len(named) > 0 {
-		f := Found{At: named[0].String(), How: "cluster.join names it"}
+		f := Found{At: named[0].String(), How: "it is listed in cluster.join"}
 		if other := slices.IndexFunc(named, func(a netip.Addr) bool { return a != named[0] }); other > 0 {
-			f.Warning = fmt.Sprintf("cluster.join names this host by %v and by %v: other nodes are told the first, unless cluster.advertise says otherwise",
+			f.Warning = fmt.Sprintf("cluster.join lists this host as both %v and %v: the first is advertised unless cluster.advertise is set",
 				named[0], named[other])
 		}
 		return f, true
 	}
 	for _, h := range join {
 		if i := slices.IndexFunc(h.from, serves); i >= 0 {
-			return Found{At: h.from[i].String(), How: "the way to " + h.entry + " begins there"}, true
+			return Found{At: h.from[i].String(), How: "the route to " + h.entry + " uses it"}, true
 		}
 	}
 	return Found{}, false

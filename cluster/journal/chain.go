@@ -37,7 +37,7 @@ func (c *Chain) Verify(s Segment, lines []byte) (found []Finding) {
 		found = append(found, Finding{kind, fmt.Sprintf(format, args...)})
 	}
 	if s.First <= c.end {
-		say(Order, "it begins with record %d, and the file before ends with %d: the trail was set back", s.First, c.end)
+		say(Order, "it begins with record %d, but the previous file ends with %d: the audit log was rolled back", s.First, c.end)
 	}
 	var intact []placed
 	row, damaged := 0, 0
@@ -47,12 +47,12 @@ func (c *Chain) Verify(s Segment, lines []byte) (found []Finding) {
 		switch {
 		case !ok:
 			damaged++
-			say(Edit, "line %d is not what its hash says", row)
+			say(Edit, "line %d does not match its hash", row)
 		case l.seq < s.First || l.seq > s.Last && !s.Open:
 			say(Order, "line %d is record %d, which belongs in another file", row, l.seq)
 		default:
 			if n := len(intact); n > 0 && l.seq <= intact[n-1].seq {
-				say(Order, "line %d is record %d, and stands after record %d", row, l.seq, intact[n-1].seq)
+				say(Order, "line %d is record %d, but comes after record %d", row, l.seq, intact[n-1].seq)
 			}
 			intact = append(intact, placed{l, row, damaged})
 		}
@@ -65,7 +65,7 @@ func (c *Chain) Verify(s Segment, lines []byte) (found []Finding) {
 			say(Gap, "%s missing before line %d", Span(before.seq+1, l.seq-1), l.row)
 		}
 		if c.last.seq != 0 && l.seq == c.last.seq+1 && l.prev != c.last.hash {
-			say(Edit, "line %d does not follow on record %d: one of the two was written anew", l.row, c.last.seq)
+			say(Edit, "line %d does not continue the hash chain of record %d: one of the two was rewritten", l.row, c.last.seq)
 		}
 		before, c.last = l, l.link
 	}

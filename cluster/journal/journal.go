@@ -178,7 +178,7 @@ func (j *Journal) write(lines []byte) (size int64, err error) {
 	}
 	if size = info.Size(); j.torn && size > j.open.Size {
 		if size = j.open.Size; f.Truncate(size) != nil {
-			return 0, fmt.Errorf("%s ends with half a line, and cannot be cut", f.Name())
+			return 0, fmt.Errorf("%s ends with a partial line and cannot be truncated", f.Name())
 		}
 	}
 	_, err = f.Write(lines)

@@ -75,7 +75,7 @@ func TestEachChangeIsNamedAsWhatItIs(t *testing.T) {
 			expect(fmt.Sprintf("order: line %d ", i+1), func(l [][]byte) [][]byte { l[i-1], l[i] = l[i], l[i-1]; return l })
 		}
 	}
-	expect("edit: line 3 does not follow", func(l [][]byte) [][]byte {
+	expect("edit: line 3 does not continue", func(l [][]byte) [][]byte {
 		first, _ := linkOf(l[0])
 		l[1], _ = first.extend(nil, []byte(`{"text":"forged"}`))
 		return l

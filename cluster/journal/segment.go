@@ -140,7 +140,7 @@ func pack(lines []byte) ([]byte, error) {
 	return packed.Bytes(), err
 }
 
-var errTooLong = fmt.Errorf("it is longer than any segment, %d bytes: move it away", readBytes)
+var errTooLong = fmt.Errorf("it is larger than the maximum segment size of %d bytes: move it out of the directory", readBytes)
 
 func readBounded(r io.Reader, expected int) ([]byte, error) {
 	all := bytes.NewBuffer(make([]byte, 0, expected+bytes.MinRead))

@@ -97,10 +97,10 @@ func (c *committer) answer(g group) {
 func classify(err error) error {
 	for _, never := range []error{raft.ErrNotLeader, raft.ErrLeadershipTransferInProgress, raft.ErrEnqueueTimeout, raft.ErrAbortedByRestore} {
 		if errors.Is(err, never) {
-			return refusal.Unavailable("the command was not taken: %v", err)
+			return refusal.Unavailable("the command was not accepted: %v", err)
 		}
 	}
-	return refusal.UnknownOutcome("the leader lost its place while the command was under way: %v", err)
+	return refusal.UnknownOutcome("the leader lost leadership while the command was in progress: %v", err)
 }
 
 // EncodeEntry is the log entry of some commands, for who gives it to Raft or to the state himself.
@@ -132,7 +132,7 @@ func encodeGroup(clusterTime, wallTime int64, calls []*call) []byte {
 // a command that it cannot read (M2), an older one at a kind that it does not know (M7).
 func checkCommand(encoded []byte, permit func(*metav1.Command) error) error {
 	if len(encoded) > meta.MaxCommand {
-		return meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_SIZE, "the command has %d bytes, the bound is %d", len(encoded), meta.MaxCommand)
+		return meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_SIZE, "the command has %d bytes, the limit is %d", len(encoded), meta.MaxCommand)
 	}
 	var c metav1.Command
 	if err := proto.Unmarshal(encoded, &c); err != nil {
@@ -140,7 +140,7 @@ func checkCommand(encoded []byte, permit func(*metav1.Command) error) error {
 	}
 	if c.GetKind() == nil || c.GetEnvelope() == nil {
 		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER,
-			"the command is of a kind that this leader (command version %d) does not know, or has no envelope", meta.NewestVersion)
+			"the command has a type that this leader (command version %d) does not support, or has no envelope", meta.NewestVersion)
 	}
 	return permit(&c)
 }

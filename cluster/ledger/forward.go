@@ -59,7 +59,7 @@ func (f *forwarder) send(ctx context.Context, calls []*call) {
 	var reached peer.Peer // gRPC fills it in once the call has a connection
 	response, err := service.Propose(ctx, request, grpc.Peer(&reached))
 	if err == nil && len(response.GetOutcomes()) != len(calls) {
-		err = refusal.UnknownOutcome("the leader answered %d of %d commands", len(response.GetOutcomes()), len(calls))
+		err = refusal.UnknownOutcome("the leader returned results for %d of %d commands", len(response.GetOutcomes()), len(calls))
 	}
 	if err != nil {
 		answerAll(calls, outcome{err: refusal.LostCall(id, err, reached.Addr != nil)})

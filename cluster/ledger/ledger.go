@@ -112,7 +112,7 @@ func (l *Ledger) Waiting() int64 { return l.commit.queue.size() + l.forward.queu
 // each command, and the last index among them. After an error the outcome of every one is unknown.
 func (l *Ledger) Take(ctx context.Context, commands [][]byte) (outcomes []*clusterv1.Outcome, last uint64, err error) {
 	if len(commands) > batchCommands {
-		return nil, 0, meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_CLUSTER, "%d commands in one call, the bound is %d", len(commands), batchCommands)
+		return nil, 0, meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_CLUSTER, "%d commands in one call, the limit is %d", len(commands), batchCommands)
 	}
 	calls := make([]*call, len(commands))
 	for i, command := range commands {

@@ -47,9 +47,9 @@ func (o *origin) begin(ctx context.Context) (*metav1.Origin, error) {
 	case o.slots <- struct{}{}:
 	case <-ctx.Done():
 		if len(o.slots) < maxOutstanding {
-			return nil, refusal.Unavailable("number the command: %v", context.Cause(ctx))
+			return nil, refusal.Unavailable("assign a sequence number to the command: %v", context.Cause(ctx))
 		}
-		return nil, refusal.Unavailable("%d commands of this node are under way already", maxOutstanding)
+		return nil, refusal.Unavailable("this node already has %d commands in progress", maxOutstanding)
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

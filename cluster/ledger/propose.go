@@ -60,7 +60,7 @@ func (p *proposer) withOrigin(ctx context.Context, c *metav1.Command) (*metav1.R
 		}
 		if doubtful {
 			// An earlier copy may have taken effect under the origin that is now forgotten.
-			return nil, refusal.UnknownOutcome("the cluster has forgotten this node's earlier commands")
+			return nil, refusal.UnknownOutcome("the cluster no longer has a record of this node's earlier commands")
 		}
 		if attempt == registerAttempts {
 			return result, nil
@@ -90,7 +90,7 @@ func (p *proposer) numbered(ctx context.Context, c *metav1.Command) (result *met
 func (p *proposer) encoded(ctx context.Context, c *metav1.Command) (*metav1.Result, bool, error) {
 	command, err := proto.Marshal(c)
 	if err == nil && c.GetKind() == nil {
-		err = errors.New("it has no kind") // every node would stop at it (M2)
+		err = errors.New("the command has no type") // every node would stop at it (M2)
 	}
 	if err != nil {
 		return nil, false, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_CLUSTER, "the command cannot be encoded: %v", err)
@@ -157,7 +157,7 @@ func (p *proposer) send(ctx context.Context, command []byte) outcome {
 	to := p.forward
 	switch leader {
 	case "":
-		return outcome{err: refusal.Unavailable("no leader: a majority of the voters cannot be reached, or an election is under way")}
+		return outcome{err: refusal.Unavailable("no leader: a majority of the voters cannot be reached, or an election is in progress")}
 	case p.NodeID:
 		to = p.local
 	}
@@ -169,7 +169,7 @@ func (p *proposer) send(ctx context.Context, command []byte) outcome {
 	case o := <-c.done:
 		return o
 	case <-ctx.Done():
-		return outcome{err: refusal.UnknownOutcome("no answer in time: %v", context.Cause(ctx))}
+		return outcome{err: refusal.UnknownOutcome("timed out waiting for a response: %v", context.Cause(ctx))}
 	}
 }
 
@@ -185,7 +185,7 @@ func (p *proposer) register(ctx context.Context) error {
 	case p.registering <- struct{}{}:
 		defer func() { <-p.registering }()
 	case <-ctx.Done():
-		return refusal.Unavailable("register this node's origin: another command tries to: %v", context.Cause(ctx))
+		return refusal.Unavailable("register this node's origin: waiting for another command that is registering it: %v", context.Cause(ctx))
 	}
 	for attempt := 1; !p.origin.known(); attempt++ {
 		// The command is its own retry: registering twice is registering once.

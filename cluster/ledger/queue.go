@@ -71,7 +71,7 @@ func (q *queue) put(c *call) error {
 		return fmt.Errorf("%w (%w)", refusal.Unavailable("this node is shutting down"), errStopped)
 	}
 	if q.bytes+len(c.command) > queueBytes {
-		return refusal.Unavailable("%d commands of %d bytes wait already, the bound is %d bytes: try again", len(q.calls), q.bytes, queueBytes)
+		return refusal.Unavailable("%d commands of %d bytes are already queued, the limit is %d bytes: try again", len(q.calls), q.bytes, queueBytes)
 	}
 	if len(q.calls) > 0 && c.queued.Sub(q.calls[0].queued) > queueAge {
 		return refusal.Unavailable("commands have waited for more than %v: try again", queueAge)
@@ -159,7 +159,7 @@ func outcomeOf(o *clusterv1.Outcome) outcome {
 		return outcome{err: meta.FromRefusal(r)}
 	}
 	if o.GetResult() == nil {
-		return outcome{err: refusal.UnknownOutcome("the leader answered nothing about the command")}
+		return outcome{err: refusal.UnknownOutcome("the leader returned no result for the command")}
 	}
 	return outcome{result: o.GetResult()}
 }

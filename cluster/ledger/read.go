@@ -155,7 +155,7 @@ func (r *reader) index(ctx context.Context, until time.Time) (uint64, time.Time,
 			if last == nil {
 				last = context.Cause(ctx)
 			}
-			return 0, time.Time{}, refusal.Unavailable("no read index in time: %v", last)
+			return 0, time.Time{}, refusal.Unavailable("timed out waiting for a read index: %v", last)
 		}
 		if b.err == nil {
 			return b.index, b.closed, nil
@@ -168,7 +168,7 @@ func (r *reader) index(ctx context.Context, until time.Time) (uint64, time.Time,
 func (r *reader) round(ctx context.Context) (uint64, error) {
 	leader, tenure := r.Leaders.Now()
 	if leader == "" {
-		return 0, refusal.Unavailable("no leader: a majority of the voters cannot be reached, or an election is under way")
+		return 0, refusal.Unavailable("no leader: a majority of the voters cannot be reached, or an election is in progress")
 	}
 	ctx, cancel := within(ctx, tenure, roundTimeout)
 	defer cancel()
@@ -226,7 +226,7 @@ func (r *reader) sample(ctx context.Context, voters []string, missing int, term 
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	defer cancel()
-	answers, asked, failed := make(chan error, len(voters)), 0, error(refusal.Unavailable("%d more voters are needed, %d are there", missing, len(voters)))
+	answers, asked, failed := make(chan error, len(voters)), 0, error(refusal.Unavailable("%d more voters are needed, %d are available", missing, len(voters)))
 	ask := func() {
 		if asked < len(voters) {
 			id := voters[asked]
@@ -283,5 +283,5 @@ func (r *reader) termAtMost(ctx context.Context, id string, term uint64) error {
 }
 
 func laterTerm(id string, has, leads uint64) error {
-	return refusal.Unavailable("node %s is in term %d, the leader that was asked in %d: it may have been deposed", id, has, leads)
+	return refusal.Unavailable("node %s is in term %d, but the queried leader is in term %d: it may have lost leadership", id, has, leads)
 }

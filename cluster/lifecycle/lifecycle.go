@@ -59,7 +59,7 @@ func (k Keeper) tidy(ctx context.Context) error {
 		for _, c := range chores {
 			_, err := k.propose(ctx, "trash", &metav1.Command{Kind: &metav1.Command_Tidy{Tidy: c}})
 			if err := cmp.Or(err, rest()); err != nil {
-				return fmt.Errorf("tidy the trash: %w", err)
+				return fmt.Errorf("clean up the trash: %w", err)
 			}
 		}
 	}

@@ -18,7 +18,7 @@ const measureEvery = time.Minute
 func (k Keeper) Measure(ctx context.Context) error {
 	for pace.Wait(ctx, measureEvery) {
 		if err := k.measure(ctx, meta.DayOf(k.Now().UnixNano())-1); err != nil && ctx.Err() == nil {
-			return fmt.Errorf("note what projects store: %w", err)
+			return fmt.Errorf("record the storage usage of projects: %w", err)
 		}
 	}
 	return nil

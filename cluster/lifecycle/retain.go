@@ -80,7 +80,7 @@ func (k Keeper) due(v *meta.View) (*run, error) {
 	}
 	times, err := schedule.Parse(now.State.GetSchedule())
 	if err != nil {
-		return nil, fmt.Errorf("read the schedule of retention: %w", err)
+		return nil, fmt.Errorf("read the retention schedule: %w", err)
 	}
 	last := time.Unix(0, now.State.GetScheduled().GetWallTime())
 	if last.After(k.Now().Add(time.Hour)) { // by a clock that has been set back since
@@ -153,9 +153,9 @@ func (r *run) apply(ctx context.Context, rest func() error) error {
 		}
 	}
 	if len(end.Waiting) > 0 {
-		r.Log.Warn("retention would remove too much of these projects, and waits there for pontoon retention apply", "projects", end.Waiting, "percent", r.most)
+		r.Log.Warn("retention skipped these projects because it would delete too much; to confirm, use pontoon retention run", "projects", end.Waiting, "percent", r.most)
 	}
-	r.Log.Info("retention has run", "run", r.id, "removed", removed)
+	r.Log.Info("retention run finished", "run", r.id, "removed", removed)
 	_, err := r.propose(ctx, "retention", &metav1.Command{Kind: &metav1.Command_EndRun{EndRun: end}})
 	return err
 }

@@ -52,7 +52,7 @@ func (h here) state(ctx context.Context, fn func(*meta.View) error) error {
 
 func (h here) read(ctx context.Context, repository string, fn func(*meta.View) error) error {
 	if !covers(h.row, repository) {
-		return refuse(metav1.Kind_KIND_DENIED, "mirror %s: is not for %s", h.row.GetName(), repository)
+		return refuse(metav1.Kind_KIND_DENIED, "mirror %s: does not apply to %s", h.row.GetName(), repository)
 	}
 	return h.state(ctx, func(v *meta.View) error {
 		if v.Restoring(repository) { // it is hidden, and its tags would count as gone

@@ -98,7 +98,7 @@ func (l landing) Resolve(ctx context.Context, repository, tag string) (meta.Dige
 	if adds && !lacks || adds == lacks && l.p.replaces(r, from, to) {
 		return to.digest, nil
 	}
-	return "", fmt.Errorf("%w, and the rule leaves it", transfer.ErrDiffers)
+	return "", fmt.Errorf("%w, and the rule does not overwrite it", transfer.ErrDiffers)
 }
 
 // PutManifest implements transfer.Target.

@@ -30,7 +30,7 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 	for warned := false; ; {
 		active, all, err := m.active(ctx)
 		if err != nil && !warned && ctx.Err() == nil {
-			m.cfg.Log.Warn("mirrors cannot read the cluster's state, and try again", "error", err)
+			m.cfg.Log.Warn("replication cannot read the cluster's state; retrying", "error", err)
 		}
 		warned = err != nil
 		for name, s := range shifts {

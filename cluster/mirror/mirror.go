@@ -87,7 +87,7 @@ func (m *Mirrors) halted(v *meta.View, row *metav1.Mirror) error {
 		return err
 	}
 	if user, ok := strings.CutPrefix(row.GetMaker().GetSubject(), policy.KindUser); ok && row.GetMaker().GetSource() == "" && !m.cfg.HasUser(user) {
-		return refuse(metav1.Kind_KIND_DENIED, "its maker's rights have ended: the htpasswd file lacks %s", user)
+		return refuse(metav1.Kind_KIND_DENIED, "its creator no longer has the required permissions: the htpasswd file lacks %s", user)
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (m *Mirrors) view(ctx context.Context, read meta.Read, fn func(*meta.View) 
 	})
 }
 
-var errNoQuorum = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: mirrors need the latest state")
+var errNoQuorum = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: replication needs the latest state")
 
 func (m *Mirrors) advance(ctx context.Context, c *metav1.AdvanceMirror) error {
 	ctx, cancel := context.WithTimeout(ctx, ledgerTime)

@@ -100,7 +100,7 @@ func (p *pair) repositories(ctx context.Context) (names []string, err error) {
 		ok := true
 		switch {
 		case err != nil && p.rule.GetPull() && !transfer.Passing(err):
-			return nil, fmt.Errorf("a pattern needs the catalog of the source, which many registries keep to themselves; name one repository instead: %w", err)
+			return nil, fmt.Errorf("a pattern needs the catalog of the source, which many registries do not expose; specify one repository instead: %w", err)
 		case err != nil:
 			return nil, err
 		case p.rule.GetPull():
@@ -207,7 +207,7 @@ func (p *pair) transfer(ctx context.Context, r route, d meta.Digest) (transfer.R
 func (p *pair) copy(ctx context.Context, r route, d meta.Digest, count *metav1.MirrorCount) (changed bool, err error) {
 	result, err := p.transfer(ctx, r, d)
 	if count.Bytes += result.Bytes; result.Changed() && len(result.Notes) > 0 {
-		p.here.m.cfg.Log.Warn("a mirror has copied an image without some of its parts",
+		p.here.m.cfg.Log.Warn("a mirror copied an image without some of its parts",
 			"mirror", p.here.row.GetName(), "repository", r.here, "digest", d.String(), "why", strings.Join(result.Notes, "; "))
 	}
 	return result.Changed(), err

@@ -109,7 +109,7 @@ func (w *worker) begin(ctx context.Context, r *round) error {
 	c := &metav1.AdvanceMirror{Name: r.row.GetName(), Revision: r.row.GetRevision(), Progress: r.progress}
 	if r.feed.trimmed {
 		c.Cursor = cursorOf(r.feed.gone)
-		w.m.cfg.Log.Warn("events were trimmed before a mirror saw them: it compares all tags, and deletes none", "mirror", c.GetName())
+		w.m.cfg.Log.Warn("events were trimmed before a mirror read them: it compares all tags and deletes none", "mirror", c.GetName())
 	}
 	w.rest = time.Time{}
 	clear(w.held)
@@ -196,7 +196,7 @@ func (w *worker) hold(r *round) {
 func (w *worker) fail(r *round, why error) {
 	if r.progress.Failure = words(why); r.progress.GetFailing() == 0 {
 		r.progress.Failing = time.Now().UnixNano()
-		w.m.cfg.Log.Warn("a mirror fails, and tries again", "mirror", r.row.GetName(), "error", why)
+		w.m.cfg.Log.Warn("a mirror failed; retrying", "mirror", r.row.GetName(), "error", why)
 	}
 }
 
@@ -251,13 +251,13 @@ func (w *worker) setback(j *job, was *metav1.Setback, now time.Time) *metav1.Set
 		Task: j.task, Reason: words(j.err), Since: cmp.Or(was.GetSince(), now.UnixNano()), Tries: was.GetTries(), Tried: now.UnixNano(), Next: now.UnixNano(),
 	}
 	if j.skipped { // so it comes before the one that had no room
-		s.Reason = "not tried, since the target had no room for another"
+		s.Reason = "not attempted, because the target had no space for another tag"
 		return s
 	}
 	s.Next, s.Tries = now.Add(waitFor(j.err).after(int(s.GetTries()))).UnixNano(), s.GetTries()+1
 	w.m.failures.Add(1)
 	if was.GetTries() == 0 {
-		w.m.cfg.Log.Warn("a mirror goes on without a tag, and tries it again later",
+		w.m.cfg.Log.Warn("a mirror skipped a tag and will retry it later",
 			"mirror", w.row.GetName(), "repository", j.task.GetRepository(), "reference", j.task.GetReference(), "error", j.err)
 	}
 	return s

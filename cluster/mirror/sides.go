@@ -90,7 +90,7 @@ func (t there) remove(ctx context.Context, repository, tag string, was value, wr
 	case errors.Is(err, remote.ErrChanged):
 		return errMoved
 	case errors.Is(err, remote.ErrUnsupported):
-		return fmt.Errorf("the target does not delete a tag by its name, and its digest is not deleted instead: %w", err)
+		return fmt.Errorf("the target does not support deleting a tag by name, and Pontoon does not delete by digest instead: %w", err)
 	default:
 		return unlessAbsent(err)
 	}

@@ -108,10 +108,10 @@ func (m *Mirrors) Advice(v *meta.View) (out []string, err error) {
 			parts = append(parts, fmt.Sprintf("is %v behind", lag.Round(time.Second)))
 		}
 		if d.GetRunning().GetReason() == "trimmed" {
-			parts = append(parts, "compares all tags, since events were trimmed before it saw them")
+			parts = append(parts, "is comparing all tags, because events were trimmed before it read them")
 		}
 		if d.GetFailed() > 0 {
-			parts = append(parts, fmt.Sprintf("has tags that fail (%d): see `pontoon mirror status %s`", d.GetFailed(), d.GetName()))
+			parts = append(parts, fmt.Sprintf("has failed tags (%d): see `pontoon mirror show %s`", d.GetFailed(), d.GetName()))
 		}
 		if d.GetState() != stateActive {
 			parts = append(parts, "is "+d.GetState()+": "+d.GetReason())
@@ -121,7 +121,7 @@ func (m *Mirrors) Advice(v *meta.View) (out []string, err error) {
 		}
 	}
 	if more := len(out) - adviceMost; more > 0 {
-		out = append(out[:adviceMost], fmt.Sprintf("more mirrors need a look (%d): see `pontoon mirror status`", more))
+		out = append(out[:adviceMost], fmt.Sprintf("more mirrors need attention (%d): see `pontoon mirror list`", more))
 	}
 	return out, err
 }

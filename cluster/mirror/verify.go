@@ -45,7 +45,7 @@ type survey struct {
 // Calls of send do not overlap. The error says that the comparison is not whole.
 func (m *Mirrors) Verify(ctx context.Context, v *meta.View, row *metav1.Mirror, tagsOnly bool, send func(*adminv1.VerifyMirrorResponse) error) error {
 	if _, busy := m.verifying.LoadOrStore(row.GetName(), true); busy {
-		return refuse(metav1.Kind_KIND_CONFLICT, "mirror %s: is being verified by this node: wait for the end of that", row.GetName())
+		return refuse(metav1.Kind_KIND_CONFLICT, "mirror %s: this node is already verifying it: wait until that finishes", row.GetName())
 	}
 	defer m.verifying.Delete(row.GetName())
 	status, err := m.Describe(v, row)
@@ -263,7 +263,7 @@ func (m *Mirrors) Newer(ctx context.Context) ([]string, error) {
 			b := balance{pull: row.GetRule().GetPull()}
 			err := m.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error { return m.Verify(ctx, v, row, true, b.add) })
 			if err != nil && ctx.Err() != nil {
-				err = errors.New("that takes longer")
+				err = errors.New("timed out")
 			}
 			lines[i] = b.sentence(row, err)
 			return nil
@@ -298,9 +298,9 @@ func (b *balance) add(r *adminv1.VerifyMirrorResponse) error {
 func (b *balance) sentence(row *metav1.Mirror, err error) string {
 	var s strings.Builder
 	fmt.Fprintf(&s, "mirror %s (%s): ", row.GetName(), meta.MirrorRoute(row.GetRule()))
-	fmt.Fprintf(&s, "tags that are newer there: %d, newer here: %d, the same: %d, not known: %d", b.there, b.here, b.same, b.unknown)
+	fmt.Fprintf(&s, "tags that are newer at the target: %d, newer here: %d, identical: %d, unknown: %d", b.there, b.here, b.same, b.unknown)
 	if b.there > 0 && !b.pull {
-		fmt.Fprintf(&s, ". THE TARGET IS AHEAD, as in %s; `pontoon mirror pause %s` keeps old tags from going there", b.example, row.GetName())
+		fmt.Fprintf(&s, ". THE TARGET IS AHEAD, for example %s; run `pontoon mirror pause %s` to avoid overwriting newer tags", b.example, row.GetName())
 	}
 	if err != nil {
 		fmt.Fprintf(&s, ". Not all were compared (%v): see `pontoon mirror verify %s`", err, row.GetName())

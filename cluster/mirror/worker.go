@@ -53,7 +53,7 @@ func (w *worker) run(ctx context.Context) {
 			err = w.play(ctx, r)
 		}
 		if err != nil && ctx.Err() == nil && meta.NounOf(err) != metav1.Noun_NOUN_MIRROR {
-			w.m.cfg.Log.Warn("a mirror cannot use the cluster's state, and tries again", "mirror", w.row.GetName(), "error", err)
+			w.m.cfg.Log.Warn("a mirror cannot access the cluster's state; retrying", "mirror", w.row.GetName(), "error", err)
 			w.strike(outageWait)
 		}
 		if r == nil || err != nil {

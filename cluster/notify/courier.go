@@ -122,7 +122,7 @@ func (c *courier) pass(f find, accepted *metav1.Notice) {
 	p := c.progress
 	c.at, p.CatchUp, c.passed = f.at, f.walk, c.passed+f.read
 	if f.trimmed {
-		c.n.cfg.Log.Warn("events were trimmed before a webhook had delivered them: it tells what their tags name now, and no deletion", "webhook", c.name)
+		c.n.cfg.Log.Warn("events were trimmed before a webhook delivered them: it sends the current digests of their tags, and no deletions", "webhook", c.name)
 	}
 	if accepted != nil {
 		noteAccepted(p, accepted)
@@ -156,7 +156,7 @@ func (c *courier) deliver(ctx context.Context, e errand) bool {
 	case o.accepted:
 		c.pass(e.find, e.notice)
 	case poisoned && c.shelve(ctx, e, o) == nil: // else it stays the next to be sent
-		c.n.cfg.Log.Warn("a webhook has set an event aside", "webhook", c.name, "event", e.notice.GetId(), "why", o.words)
+		c.n.cfg.Log.Warn("a webhook dead-lettered an event", "webhook", c.name, "event", e.notice.GetId(), "why", o.words)
 		c.pass(e.find, nil)
 	case !configured(e.row):
 		return pace.Sleep(ctx, min(retryLeast<<min(c.failures, 10), retryMost))
@@ -176,7 +176,7 @@ func (c *courier) fail(e errand, o outcome) {
 		c.progress.Failing = c.doubted.UnixNano()
 	}
 	if c.failures++; c.failures == trials { // a single one is not worth a line
-		c.n.cfg.Log.Warn("a webhook fails, and tries again", "webhook", c.name, "event", e.notice.GetId(), "why", o.words)
+		c.n.cfg.Log.Warn("a webhook delivery failed; retrying", "webhook", c.name, "event", e.notice.GetId(), "why", o.words)
 	}
 }
 

@@ -23,8 +23,8 @@ import (
 const requestTime = 10 * time.Second
 
 var (
-	errPaused  = errors.New("the cluster was restored: unless this is a drill, run `pontoon cluster resume`")
-	errUnnamed = errors.New("the configuration lacks this endpoint or disables it: its events wait until it is back, or until `pontoon webhook remove`")
+	errPaused  = errors.New("the cluster was restored: unless this is a recovery test, run `pontoon cluster resume`")
+	errUnnamed = errors.New("this endpoint is missing or disabled in the configuration: its events are kept until it is enabled again, or until `pontoon webhook delete`")
 )
 
 // hook is a webhook as this node can use it at one index.
@@ -68,7 +68,7 @@ func (n *Notifier) locate(row *metav1.Webhook) (*hook, error) {
 	var t target
 	plain, _, err := n.cfg.Keys.Unseal(purpose(row), row.GetSealed())
 	if err := cmp.Or(err, json.Unmarshal(plain, &t)); err != nil {
-		return nil, fmt.Errorf("%w: add that secret again as a further line, or make the webhook anew", err)
+		return nil, fmt.Errorf("%w: add that secret back as an additional line, or create the webhook again", err)
 	}
 	return &hook{Endpoint: Endpoint{URL: t.URL, Headers: t.Headers, Timeout: requestTime}, row: row, secret: t.Secret}, nil
 }
@@ -81,9 +81,9 @@ func (n *Notifier) rights(v *meta.View, row *metav1.Webhook) (policy.Rights, err
 	case v.Webhooks().Paused(row):
 		err = errPaused
 	case err != nil:
-		err = errors.New("its maker's rights have ended: " + strings.TrimPrefix(err.Error(), "authentication required: "))
+		err = errors.New("its creator no longer has the required permissions: " + strings.TrimPrefix(err.Error(), "authentication required: "))
 	case isUser && row.GetMaker().GetSource() == "" && !n.cfg.HasUser(user):
-		err = fmt.Errorf("its maker's rights have ended: the htpasswd file lacks %s", user)
+		err = fmt.Errorf("its creator no longer has the required permissions: the htpasswd file lacks %s", user)
 	}
 	return rights, err
 }

@@ -69,7 +69,7 @@ func (n *Notifier) Lead(ctx context.Context) error {
 	for warned := false; ; {
 		err := errors.Join(n.view(ctx, meta.Read{Local: true}, func(v *meta.View) error { return t.look(ctx, v) }), t.report(ctx))
 		if err != nil && !warned && ctx.Err() == nil {
-			n.cfg.Log.Warn("webhooks cannot use the cluster's state, and try again", "error", err)
+			n.cfg.Log.Warn("webhooks cannot access the cluster's state; retrying", "error", err)
 		}
 		warned = err != nil
 		pause := lookEvery

@@ -122,7 +122,7 @@ func TestAPoisonedEventIsSetAsideAndSentAgain(t *testing.T) {
 			w.gets("r", "v3")
 			w.answers(nil)
 			w.gets("r", "")
-			w.advises("set aside (1)")
+			w.advises("dead-lettered events (1)")
 			w.do(`resend_notices {name: "a/r"}`)
 			w.gets("r", "bad(again)")
 			w.advises("")
@@ -137,10 +137,10 @@ func TestAWebhookWaitsWhenNoMoreCanBeSetAside(t *testing.T) {
 		w.push("a/x", "v1 "+numbered("bad", meta.MaxSetAside+1)+" v2")
 		time.Sleep(3 * time.Hour)
 		w.gets("r", "v1")
-		w.advises("no more can be set aside")
+		w.advises("no more events can be dead-lettered")
 		w.do(`resend_notices {name: "a/r" drop: true}`)
 		w.gets("r", "v1 v2")
-		w.advises("set aside (1)")
+		w.advises("dead-lettered events (1)")
 	})
 }
 
@@ -256,7 +256,7 @@ func TestAWebhookEndsWithItsMakersRights(t *testing.T) {
 			w.answers(nil)
 			w.n.Pulled("manifest.pull", &metav1.Event{Repository: "a/x"})
 			w.gets("r", "")
-			w.advises("is stopped: its maker's rights have ended")
+			w.advises("is stopped: its creator no longer has the required permissions")
 			w.advises(words)
 		})
 	}
@@ -447,13 +447,13 @@ func TestWhatCannotBeSentIsRefusedWithoutItsSecrets(t *testing.T) {
 	inWorld(t, func(w *world) {
 		for request, words := range map[string]string{
 			`format: "slack"`:                                    "expected cloudevents",
-			`format: "harbor" actions: "blob"`:                   "for the format harbor",
+			`format: "harbor" actions: "blob"`:                   "the format harbor supports only",
 			`target {url: "r/CANARY"}`:                           "begins with https",
 			`target {url: "http://r/%zCANARY"}`:                  "begins with https",
 			`target {url: "http://r" headers: "CANARY"}`:         "Name: value",
 			`target {url: "http://r" headers: "a b:CANARY"}`:     "Name: value",
-			`target {url: "http://r" headers: "host:CANARY"}`:    "sets itself",
-			`target {url: "http://r" headers: "Trailer:CANARY"}`: "sets itself",
+			`target {url: "http://r" headers: "host:CANARY"}`:    "set automatically",
+			`target {url: "http://r" headers: "Trailer:CANARY"}`: "set automatically",
 			`target {url: "http://[::1]/CANARY"}`:                "egress.allow",
 		} {
 			req := &adminv1.CreateWebhookRequest{}

@@ -58,7 +58,7 @@ func (n *Notifier) targetOf(ctx context.Context, given *adminv1.WebhookTarget) (
 		}
 		// net/http would drop these. Host is not honoured, since it would open other sites behind an address that egress allows.
 		if own := http.CanonicalHeaderKey(name); slices.Contains([]string{"Host", "Content-Length", "Transfer-Encoding", "Trailer"}, own) {
-			return t, fmt.Errorf("%s is a header that the request sets itself: leave it out", own)
+			return t, fmt.Errorf("the header %s is set automatically: remove it", own)
 		}
 		t.Headers.Add(name, value)
 	}
@@ -91,7 +91,7 @@ func actionsOf(format string, words []string) (actions []string, err error) {
 			}
 		}
 		if len(actions) == before {
-			return nil, refuse(metav1.Kind_KIND_INVALID, "action: got %.80q, expected for the format %s one of %s", word, format, strings.Join(known, ", "))
+			return nil, refuse(metav1.Kind_KIND_INVALID, "action: got %.80q, but the format %s supports only %s", word, format, strings.Join(known, ", "))
 		}
 	}
 	slices.Sort(actions)
@@ -101,7 +101,7 @@ func actionsOf(format string, words []string) (actions []string, err error) {
 // Test sends a request that names no image. It refuses for a webhook that may not send, or whose last test has not ended.
 func (n *Notifier) Test(ctx context.Context, row *metav1.Webhook) (*adminv1.TestWebhookResponse, error) {
 	if _, busy := n.testing.LoadOrStore(row.GetName(), true); busy {
-		return nil, refuse(metav1.Kind_KIND_CONFLICT, "webhook %s: another test is under way: wait for its end", row.GetName())
+		return nil, refuse(metav1.Kind_KIND_CONFLICT, "webhook %s: another test is in progress: wait until it finishes", row.GetName())
 	}
 	defer n.testing.Delete(row.GetName())
 	var h *hook
@@ -142,7 +142,7 @@ func (n *Notifier) Describe(v *meta.View, row *metav1.Webhook) *adminv1.Webhook 
 		w.State, w.Reason = "failing", "on the leader: "+p.GetHindrance()
 	case p.GetFailure() != "":
 		if w.State, w.Reason = "failing", p.GetFailure(); row.GetSetAside() >= meta.MaxSetAside {
-			w.Reason += ", and no more can be set aside"
+			w.Reason += ", and no more events can be dead-lettered"
 		}
 	}
 	if halt == nil && p.GetWaiting() != 0 {
@@ -167,7 +167,7 @@ func (n *Notifier) Advice(v *meta.View) (out []string, err error) {
 			parts = append(parts, fmt.Sprintf("is %v behind", lag.Round(time.Second)))
 		}
 		if w.GetSetAside() > 0 {
-			parts = append(parts, fmt.Sprintf("has events set aside (%d): see `pontoon webhook list %s`", w.GetSetAside(), w.GetName()))
+			parts = append(parts, fmt.Sprintf("has dead-lettered events (%d): see `pontoon webhook show %s`", w.GetSetAside(), w.GetName()))
 		}
 		if w.GetState() != stateActive {
 			parts = append(parts, "is "+w.GetState()+": "+w.GetReason())
@@ -177,7 +177,7 @@ func (n *Notifier) Advice(v *meta.View) (out []string, err error) {
 		}
 	}
 	if more := len(out) - adviceMost; more > 0 {
-		out = append(out[:adviceMost], fmt.Sprintf("more webhooks need a look (%d): see `pontoon webhook list`", more))
+		out = append(out[:adviceMost], fmt.Sprintf("more webhooks need attention (%d): see `pontoon webhook list`", more))
 	}
 	return out, err
 }

@@ -68,7 +68,7 @@ var errRedirect = errors.New("redirected too often, or from https to http")
 
 func (n *Notifier) send(ctx context.Context, h *hook, m payload.Message) outcome {
 	status, err := n.post(ctx, h, m)
-	o := outcome{status: status, words: strings.TrimSpace(fmt.Sprintf("answered %d %s", status, http.StatusText(status)))}
+	o := outcome{status: status, words: strings.TrimSpace(fmt.Sprintf("responded with %d %s", status, http.StatusText(status)))}
 	if err != nil {
 		o.words = explain(err, h.Timeout)
 	}
@@ -124,15 +124,15 @@ func explain(err error, timeout time.Duration) string {
 	case errors.As(err, new(*net.DNSError)):
 		return "the name of the receiver does not resolve"
 	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, new(tls.RecordHeaderError)):
-		return "the receiver does not speak TLS on that port: check the port, or use http://"
+		return "the receiver does not use TLS on that port: check the port, or use http://"
 	case errors.As(err, new(*tls.CertificateVerificationError)):
-		return "the receiver's certificate has expired, is for another name, or is by an authority that the node does not trust"
+		return "the receiver's certificate has expired, is for another name, or is signed by a CA that the node does not trust"
 	case errors.Is(err, context.DeadlineExceeded), os.IsTimeout(err):
-		return fmt.Sprintf("no answer within %v", timeout)
+		return fmt.Sprintf("no response within %v", timeout)
 	case errors.As(err, &errno):
 		return errno.Error()
 	}
-	return "the connection ended without an answer in HTTP"
+	return "the connection closed without an HTTP response"
 }
 
 // CheckTarget refuses a URL or headers with which no request can be made. It repeats neither.

@@ -35,7 +35,7 @@ func (m *HeldMark) JudgeAdoption(ctx context.Context, from string, restored *met
 	}
 	s, err := m.Look(ctx)
 	if err != nil {
-		return Adoption{}, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "adopt: %s", err)
+		return Adoption{}, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "take ownership: %s", err)
 	}
 	a := Adoption{Seen: s, From: s.Ownership.Cluster}
 	switch {
@@ -46,13 +46,13 @@ func (m *HeldMark) JudgeAdoption(ctx context.Context, from string, restored *met
 		return a, nil
 	case s.Missing && from != "":
 		return a, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
-			"adopt: got from %s, but the store has no owner mark: leave --from away to make a new one", from)
+			"take ownership: got --from %s, but the store has no ownership marker: omit --from to create a new marker", from)
 	case !s.Missing && from == "":
 		return a, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
-			"adopt: the store belongs to cluster %s: if that cluster is gone, or must never delete again, say --from %s", a.From, a.From)
+			"take ownership: the store belongs to cluster %s: if that cluster is gone, or must never delete again, use --from %s", a.From, a.From)
 	case from != a.From:
 		return a, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
-			"adopt: got from %s, but the store belongs to cluster %s", from, a.From)
+			"take ownership: got --from %s, but the store belongs to cluster %s", from, a.From)
 	}
 	a.Search = mayBeSwept(s, restored)
 	return a, nil
@@ -60,9 +60,9 @@ func (m *HeldMark) JudgeAdoption(ctx context.Context, from string, restored *met
 
 func unadoptable(err error) error {
 	if errors.Is(err, blobs.ErrUnavailable) {
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "adopt: %s", err)
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "take ownership: %s", err)
 	}
-	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE, "adopt: %s", err)
+	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE, "take ownership: %s", err)
 }
 
 // mayBeSwept says whether layers that this cluster knows may have been deleted by who has the mark, or had it. Only one
@@ -81,14 +81,14 @@ func (m *HeldMark) Adopt(ctx context.Context, a Adoption, floor uint64) (MarkSee
 	s, err := m.take(ctx, a.Seen, floor)
 	switch {
 	case err == nil:
-		m.log.Warn("the owner mark was adopted: this cluster deletes from the store now", "from", a.From, "swept_through", s.Ownership.SweptThrough)
+		m.log.Warn("took ownership of the store: this cluster now deletes from it", "from", a.From, "swept_through", s.Ownership.SweptThrough)
 		return s, nil
 	case errors.Is(err, ErrNotOwner):
 		return s, unadoptable(err)
 	case undecided(err) && !errors.Is(err, blobs.ErrUnavailable):
 		return s, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
-			"adopt: the owner mark was changed meanwhile, so cluster %s still sweeps: stop it, then adopt again", cmp.Or(a.From, "(unknown)"))
+			"take ownership: the ownership marker changed in the meantime, so cluster %s is still collecting garbage: stop it, then try again", cmp.Or(a.From, "(unknown)"))
 	}
 	return s, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
-		"adopt: %s: whether it was written is not known; adopting again is harmless", err)
+		"take ownership: %s: the marker may or may not have been written; it is safe to try again", err)
 }

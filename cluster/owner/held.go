@@ -38,7 +38,7 @@ type MarkSeen struct {
 }
 
 // ErrNotOwner says that the store is not this cluster's, or cannot say whose it is, so nothing may be deleted from it.
-var ErrNotOwner = errors.New("the store's owner mark is not this cluster's: nothing is deleted")
+var ErrNotOwner = errors.New("the store's ownership marker does not belong to this cluster: nothing is deleted")
 
 // markRounds bounds the rounds of a change of the mark that somebody else's keeps undoing.
 const markRounds = 8
@@ -60,7 +60,7 @@ func (m *HeldMark) Raise(ctx context.Context, sweptThrough uint64) error {
 		s, err := m.Look(ctx)
 		switch {
 		case err != nil:
-			return fmt.Errorf("look at the owner mark: %w", err)
+			return fmt.Errorf("check the ownership marker: %w", err)
 		case s.Held != nil:
 			return s.Held
 		case s.standing == ours && s.Ownership.SweptThrough >= sweptThrough:
@@ -78,7 +78,7 @@ func (m *HeldMark) Raise(ctx context.Context, sweptThrough uint64) error {
 		}
 		// The next round reads whether it had its effect.
 	}
-	return fmt.Errorf("raise the owner mark to %d: %w", sweptThrough, last)
+	return fmt.Errorf("advance the ownership marker to %d: %w", sweptThrough, last)
 }
 
 // tellTakenUp says what it may mean that the mark was of an earlier life. The log was cut then: what was condemned by
@@ -86,12 +86,12 @@ func (m *HeldMark) Raise(ctx context.Context, sweptThrough uint64) error {
 func (m *HeldMark) tellTakenUp(was, is Ownership) {
 	switch {
 	case was.Incarnation == 0:
-		m.log.Info("the owner mark of an earlier release was taken up", "incarnation", is.Incarnation)
+		m.log.Info("took over the ownership marker of an earlier release", "incarnation", is.Incarnation)
 	case was.SweptThrough == 0:
-		m.log.Info("the owner mark was taken up after a recovery", "incarnation", is.Incarnation)
+		m.log.Info("took over the ownership marker after a recovery", "incarnation", is.Incarnation)
 	default:
-		m.log.Warn("the owner mark was taken up after a recovery: layers may be gone that entries of the log condemned which are lost now; "+
-			"look for them with pontoon gc verify --mark-lost", "incarnation", is.Incarnation, "swept_through", was.SweptThrough)
+		m.log.Warn("took over the ownership marker after a recovery: log entries that are now lost may have caused layers to be deleted; find them with "+
+			"pontoon gc verify --mark-lost", "incarnation", is.Incarnation, "swept_through", was.SweptThrough)
 	}
 }
 
@@ -103,7 +103,7 @@ func undecided(err error) bool {
 // Look reads the mark and says how it stands to this cluster now. Its error says that nobody knows.
 func (m *HeldMark) Look(ctx context.Context) (MarkSeen, error) {
 	if m.objects == nil {
-		return m.note(MarkSeen{At: time.Now(), Missing: true, Held: fmt.Errorf("%w: the store can hold no mark %s", ErrNotOwner, MarkName)}), nil
+		return m.note(MarkSeen{At: time.Now(), Missing: true, Held: fmt.Errorf("%w: the store does not support the ownership marker %s", ErrNotOwner, MarkName)}), nil
 	}
 	we, err := m.we(ctx)
 	if err != nil {
@@ -138,9 +138,9 @@ func (m *HeldMark) Look(ctx context.Context) (MarkSeen, error) {
 func (m *HeldMark) note(s MarkSeen) MarkSeen {
 	switch before := m.seen.Swap(&s); {
 	case s.Held != nil && (before == nil || before.Problem() != s.Problem()):
-		m.log.Error("NOTHING IS DELETED from the store of layers: " + s.Problem())
+		m.log.Error("NOTHING IS DELETED from the layer store: " + s.Problem())
 	case s.Held == nil && before != nil && before.Held != nil:
-		m.log.Info("the store's owner mark is this cluster's: what nothing needs is deleted", "swept_through", s.Ownership.SweptThrough)
+		m.log.Info("this cluster owns the store: garbage collection deletes unreferenced data", "swept_through", s.Ownership.SweptThrough)
 	}
 	return s
 }
@@ -154,12 +154,12 @@ func (s MarkSeen) Problem() string {
 	case s.Held == nil:
 		return ""
 	case errors.Is(s.Held, errNoMark):
-		return fmt.Sprintf("%v: somebody removed it. If no other cluster uses this store: pontoon gc adopt", s.Held) // look has tried whether it can hold one
+		return fmt.Sprintf("%v: it was removed. If no other cluster uses this store, run: pontoon gc take-ownership", s.Held) // look has tried whether it can hold one
 	case s.standing == stranger && s.Ownership.Cluster != "":
-		return fmt.Sprintf("%v. If this cluster is a copy beside that one, all is well; if that one is gone for good: pontoon gc adopt --from %s",
+		return fmt.Sprintf("%v. This is expected if this cluster is a copy of that cluster; if that cluster is permanently gone, run: pontoon gc take-ownership --from %s",
 			s.Held, s.Ownership.Cluster)
 	case errors.Is(s.Held, blobs.ErrCorrupt):
-		return fmt.Sprintf("%v: look at it, and remove it if no other cluster uses this store; then: pontoon gc adopt", s.Held)
+		return fmt.Sprintf("%v: inspect the marker, and remove it if no other cluster uses this store; then run: pontoon gc take-ownership", s.Held)
 	}
 	return s.Held.Error()
 }
@@ -178,10 +178,10 @@ func (m *HeldMark) take(ctx context.Context, s MarkSeen, sweptThrough uint64) (M
 		version, err = m.replace(ctx, we, s.version)
 	}
 	if errors.Is(err, blobs.ErrUnsupported) {
-		return s, fmt.Errorf("%w: the store has no conditional writes: %w", ErrNotOwner, err)
+		return s, fmt.Errorf("%w: the store does not support conditional writes: %w", ErrNotOwner, err)
 	}
 	if err != nil {
-		return s, fmt.Errorf("write the owner mark: %w", err)
+		return s, fmt.Errorf("write the ownership marker: %w", err)
 	}
 	return m.note(MarkSeen{At: time.Now(), Ownership: we, version: version, standing: ours}), nil
 }

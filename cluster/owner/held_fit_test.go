@@ -20,7 +20,7 @@ func TestAStoreThatRefusesItsOwnVersionsCanHoldNoMark(t *testing.T) {
 	if _, err := store.PutIfAbsent(t.Context(), probeName, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := held(s, life(1, "")).Raise(t.Context(), 1); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "although it does") {
+	if err := held(s, life(1, "")).Raise(t.Context(), 1); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "although the version matches") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -31,7 +31,7 @@ func TestWhoNeverHadAMarkIsNotToldThatItWasRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, err := m.Look(t.Context())
-	if err != nil || !strings.Contains(s.Problem(), "has no conditional writes") || strings.Contains(s.Problem(), "removed") {
+	if err != nil || !strings.Contains(s.Problem(), "does not support conditional writes") || strings.Contains(s.Problem(), "removed") {
 		t.Errorf("%v: %s", err, s.Problem())
 	}
 }

@@ -82,7 +82,7 @@ func TestTheOwnerRaisesItsMarkAndNeverLowersIt(t *testing.T) {
 
 func TestOnlyTheOwnerMayDelete(t *testing.T) {
 	everyObjects(t, func(t *testing.T, objects blobs.Objects) {
-		if err := held(objects, life(1, "")).Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "no owner mark") {
+		if err := held(objects, life(1, "")).Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "no ownership marker") {
 			t.Errorf("without a mark: %v", err)
 		}
 		claim(t, objects)
@@ -116,7 +116,7 @@ func TestOfTwoDirectoriesThatWereRecoveredApartOneOwnsTheStore(t *testing.T) {
 		says(t, objects, "one", 2, 5)
 		again := held(objects, life(3, "b.c")) // recovered once more: still not what the mark is of
 		for name, m := range map[string]*HeldMark{"left behind": before, "the other": b, "the other, recovered again": again} {
-			if err := m.Raise(t.Context(), 9); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "another life") {
+			if err := m.Raise(t.Context(), 9); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "recovered in two places") {
 				t.Errorf("%s: got %v", name, err)
 			}
 		}
@@ -152,7 +152,7 @@ func TestTakingUpAMarkSaysWhatItMayMean(t *testing.T) {
 		if err := m.Raise(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}
-		if !strings.Contains(text.String(), test.says) || test.says != "after a recovery" && strings.Contains(text.String(), "taken up after a recovery\"") {
+		if !strings.Contains(text.String(), test.says) || test.says != "after a recovery" && strings.Contains(text.String(), "took over the ownership marker after a recovery\"") {
 			t.Errorf("%s: %s", name, text)
 		}
 	}
@@ -277,7 +277,7 @@ func TestAStoreThatIgnoresConditionsIsNeverDeletedFrom(t *testing.T) {
 	lacks := func(context.Context, string, []byte) (string, error) { return "", blobs.ErrUnsupported }
 	for name, s := range map[string]trick{
 		"if absent": {Objects: store, absent: accept}, "if it matches": {Objects: store, absent: exists, match: take},
-		"no conditional writes": {Objects: store, absent: lacks},
+		"does not support conditional writes": {Objects: store, absent: lacks},
 	} {
 		if err := held(s, life(1, "")).Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: got %v", name, err)
@@ -373,7 +373,7 @@ func TestAnAdoptionIsRefusedWhenTheOwnerSweepsMeanwhile(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = newer.Adopt(t.Context(), a, 0)
-	matches(t, "adopt", err, metav1.Kind_KIND_CONFLICT, "was changed meanwhile")
+	matches(t, "adopt", err, metav1.Kind_KIND_CONFLICT, "changed in the meantime")
 	says(t, store, "one", 1, 11)
 	if a, err := newer.JudgeAdoption(t.Context(), "one", restored); err != nil || !a.Search {
 		t.Errorf("swept above the point of the restore: got %+v, %v", a, err)
@@ -384,7 +384,7 @@ func TestALostMarkIsMadeAnewAtWhatMayBeSwept(t *testing.T) {
 	store := mem.New(0)
 	m := held(store, life(2, "a"))
 	_, err := m.JudgeAdoption(t.Context(), "one", nil)
-	matches(t, "from", err, metav1.Kind_KIND_CONFLICT, "has no owner mark: leave --from away")
+	matches(t, "from", err, metav1.Kind_KIND_CONFLICT, "has no ownership marker: omit --from")
 	a, err := m.JudgeAdoption(t.Context(), "", nil)
 	if err != nil || !a.Search {
 		t.Fatalf("got %+v, %v", a, err)
@@ -415,7 +415,7 @@ func TestAnAdoptionWhoseAnswerWasLostMayBeRepeated(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = m.Adopt(t.Context(), a, 0)
-	matches(t, "adopt", err, metav1.Kind_KIND_UNAVAILABLE, "adopting again is harmless")
+	matches(t, "adopt", err, metav1.Kind_KIND_UNAVAILABLE, "safe to try again")
 	if a, err := m.JudgeAdoption(t.Context(), "one", restored); err != nil || !a.Needless {
 		t.Errorf("again: got %+v, %v", a, err)
 	}
@@ -485,7 +485,7 @@ func TestNobodyIsToldToAdoptAStoreThatCanHoldNoMark(t *testing.T) {
 	accept := func(context.Context, string, []byte) (string, error) { return "1", nil }
 	for name, objects := range map[string]blobs.Objects{"refuses conditions": plain{}, "ignores conditions": trick{Objects: mem.New(0), absent: accept}} {
 		s, err := held(objects, life(1, "")).Look(t.Context())
-		if err != nil || s.Held == nil || strings.Contains(s.Problem(), "gc adopt") {
+		if err != nil || s.Held == nil || strings.Contains(s.Problem(), "gc take-ownership") {
 			t.Errorf("%s: %v, %q", name, err, s.Problem())
 		}
 	}

@@ -46,8 +46,8 @@ func judgeStore(ours []string, own Sight, others []Sight, layers []Layer) judgem
 	for _, o := range others {
 		silent = silent || o.Silent
 		if !marked && slices.Contains(ours, o.owner) {
-			return judgement{wrong: fmt.Sprintf("this is not the store that the cluster's layers are in: node %s sees the owner mark %s in %s, "+
-				"and this node does not in %s", o.Node, MarkName, o.store, own.store)}
+			return judgement{wrong: fmt.Sprintf("this store does not hold the cluster's layers: node %s sees the ownership marker %s in %s, but this node does "+
+				"not see it in %s", o.Node, MarkName, o.store, own.store)}
 		}
 	}
 	missing := 0
@@ -57,7 +57,7 @@ func judgeStore(ours []string, own Sight, others []Sight, layers []Layer) judgem
 		}
 		missing++
 		if who := havers(i, l.size, own, others); who != nil {
-			return judgement{wrong: fmt.Sprintf("this is not the store that the cluster's layers are in: node %s has layers in %s that this node lacks in %s",
+			return judgement{wrong: fmt.Sprintf("this store does not hold the cluster's layers: node %s has layers in %s that this node does not find in %s",
 				who.Node, who.store, own.store)}
 		}
 	}
@@ -67,7 +67,7 @@ func judgeStore(ours []string, own Sight, others []Sight, layers []Layer) judgem
 	case len(layers) == 0:
 		return judgement{silent: silent}
 	}
-	wrong := fmt.Sprintf("neither the owner mark %s nor any of the cluster's layers is in %s", MarkName, own.store)
+	wrong := fmt.Sprintf("neither the ownership marker %s nor any of the cluster's layers is in %s", MarkName, own.store)
 	if own.owner != "" { // as after a boot that gave two disks each other's names
 		wrong = fmt.Sprintf("none of the cluster's layers is in %s, which belongs to cluster %s", own.store, own.owner)
 	}

@@ -32,14 +32,14 @@ func (m Mark) Unproven(ctx context.Context, s *metav1.System, index uint64) (str
 func lineageOf(o Ownership, marked bool, s *metav1.System, index uint64) lineage {
 	switch r := s.GetRestored(); {
 	case !marked:
-		return lineage{fmt.Sprintf("it has no owner mark %s: it may be another store than the one that the layers are in", MarkName)}
+		return lineage{fmt.Sprintf("it has no ownership marker %s: it may not be the store that holds the layers", MarkName)}
 	case o.Cluster == s.GetClusterId() && o.Epoch == s.GetEpoch():
 		return below(o, s.GetIncarnation(), index)
 	case o.Cluster == r.GetClusterId() && o.Epoch == r.GetEpoch():
 		// A restored cluster that never took the mark: the old one went on sweeping, by the log that both have up to there.
 		return below(o, r.GetIncarnation(), r.GetIndex())
 	}
-	return lineage{fmt.Sprintf("it belongs to cluster %s, of which the snapshot knows nothing", o.Cluster)}
+	return lineage{fmt.Sprintf("it belongs to cluster %s, which the snapshot has no record of", o.Cluster)}
 }
 
 // below compares the mark with a state of its cluster. A recovery cuts the log: an index names other entries in the life
@@ -49,10 +49,10 @@ func below(o Ownership, incarnation, index uint64) lineage {
 	case o.SweptThrough == 0:
 		return lineage{}
 	case o.Incarnation != incarnation:
-		return lineage{fmt.Sprintf("cluster %s was recovered: its incarnation %d has swept it through index %d of its own log, and this state is of incarnation %d",
+		return lineage{fmt.Sprintf("cluster %s was recovered: its incarnation %d has collected garbage in it up to index %d of its own log, and this state is from incarnation %d",
 			o.Cluster, o.Incarnation, o.SweptThrough, incarnation)}
 	case o.SweptThrough > index:
-		return lineage{fmt.Sprintf("cluster %s has swept it through index %d, above index %d", o.Cluster, o.SweptThrough, index)}
+		return lineage{fmt.Sprintf("cluster %s has collected garbage in it up to index %d, which is after index %d", o.Cluster, o.SweptThrough, index)}
 	}
 	return lineage{}
 }

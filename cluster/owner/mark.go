@@ -25,7 +25,7 @@ type Mark struct {
 func MarkIn(objects blobs.Objects, log *slog.Logger) Mark { return Mark{objects, log} }
 
 // errNoMark says that the store has no owner mark. Whoever had it cannot tell why it is gone, so nobody takes it by itself.
-var errNoMark = fmt.Errorf("there is no owner mark %s in it", MarkName)
+var errNoMark = fmt.Errorf("it has no ownership marker %s", MarkName)
 
 // Claim creates the mark; one that says the same already is as good.
 func (m Mark) Claim(ctx context.Context, clusterID, epoch string) error {
@@ -34,7 +34,7 @@ func (m Mark) Claim(ctx context.Context, clusterID, epoch string) error {
 		return nil
 	}
 	if errors.Is(err, blobs.ErrUnsupported) {
-		m.log.Warn("the store has no conditional writes: no owner mark guards it against a second cluster, so nothing will ever be deleted from it")
+		m.log.Warn("the store does not support conditional writes: no ownership marker can protect it from a second cluster, so nothing will ever be deleted from it")
 		return nil
 	}
 	if !errors.Is(err, blobs.ErrExists) {
@@ -45,8 +45,7 @@ func (m Mark) Claim(ctx context.Context, clusterID, epoch string) error {
 		return err
 	}
 	if owner != clusterID || ownerEpoch != epoch {
-		return fmt.Errorf("claim the store: it belongs to cluster %s (%s says so): "+
-			"join that cluster, or use another bucket or directory", owner, MarkName)
+		return fmt.Errorf("claim the store: it belongs to cluster %s (according to %s): join that cluster, or use another bucket or directory", owner, MarkName)
 	}
 	return nil
 }
@@ -54,7 +53,7 @@ func (m Mark) Claim(ctx context.Context, clusterID, epoch string) error {
 // Holds answers nil when the store has the mark of one of the clusters. One that cannot have a mark is never sure.
 func (m Mark) Holds(ctx context.Context, clusters ...string) error {
 	if m.objects == nil {
-		return fmt.Errorf("it can hold no owner mark %s", MarkName)
+		return fmt.Errorf("it does not support the ownership marker %s", MarkName)
 	}
 	o, _, err := m.read(ctx)
 	if err != nil {
@@ -65,7 +64,7 @@ func (m Mark) Holds(ctx context.Context, clusters ...string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("it belongs to cluster %s (%s says so)", o.Cluster, MarkName)
+	return fmt.Errorf("it belongs to cluster %s (according to %s)", o.Cluster, MarkName)
 }
 
 // Owner answers who has the mark, empty when nobody has.
@@ -84,11 +83,11 @@ func (m Mark) read(ctx context.Context) (Ownership, string, error) {
 		return Ownership{}, "", errNoMark
 	}
 	if err != nil {
-		return Ownership{}, "", fmt.Errorf("read the owner mark %s: %w", MarkName, err)
+		return Ownership{}, "", fmt.Errorf("read the ownership marker %s: %w", MarkName, err)
 	}
 	o, err := parseOwnership(body)
 	if err != nil {
-		return Ownership{}, "", fmt.Errorf("read the owner mark %s: %w", MarkName, err)
+		return Ownership{}, "", fmt.Errorf("read the ownership marker %s: %w", MarkName, err)
 	}
 	return o, version, nil
 }

@@ -49,7 +49,7 @@ func (o Ownership) encode(turn string) ([]byte, error) {
 	o.Turn = turn
 	body, err := json.Marshal(o)
 	if err != nil {
-		return nil, fmt.Errorf("encode the owner mark: %w", err)
+		return nil, fmt.Errorf("encode the ownership marker: %w", err)
 	}
 	return body, nil
 }
@@ -107,5 +107,5 @@ func (o Ownership) whose(we Ownership) string {
 	if o.Cluster != we.Cluster || o.Epoch != we.Epoch {
 		return fmt.Sprintf("it belongs to cluster %s, epoch %s", o.Cluster, o.Epoch)
 	}
-	return fmt.Sprintf("it belongs to another life of this cluster, incarnation %d: the cluster was recovered in two places", o.Incarnation)
+	return fmt.Sprintf("it belongs to incarnation %d of this cluster: the cluster was recovered in two places", o.Incarnation)
 }

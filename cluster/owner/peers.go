@@ -115,7 +115,7 @@ func (s *storeService) Look(ctx context.Context, req *clusterv1.LookRequest) (*c
 	}
 	sight, err := s.same.see(ctx, req.GetKeys())
 	if err != nil {
-		return nil, status.Errorf(codes.FailedPrecondition, "the store of this node does not answer: %v", err)
+		return nil, status.Errorf(codes.FailedPrecondition, "the store of this node is not responding: %v", err)
 	}
 	return &clusterv1.LookResponse{Owner: sight.owner, Store: sight.store, Sizes: sight.sizes}, nil
 }

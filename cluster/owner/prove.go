@@ -55,7 +55,7 @@ func (m *HeldMark) try(ctx context.Context) error {
 		}
 	}
 	if errors.Is(err, blobs.ErrChanged) {
-		return fmt.Errorf("%w: the store refuses a write if it matches, although it does, so the mark could never be changed", ErrNotOwner)
+		return fmt.Errorf("%w: the store rejects a conditional write although the version matches, so the ownership marker could never be updated", ErrNotOwner)
 	}
 	return err
 }
@@ -65,7 +65,7 @@ func (m *HeldMark) try(ctx context.Context) error {
 func (m *HeldMark) race(ctx context.Context) error {
 	_, version, err := m.objects.Get(ctx, probeName)
 	if err != nil {
-		return fmt.Errorf("try a conditional write: %w", err)
+		return fmt.Errorf("test a conditional write: %w", err)
 	}
 	var racing sync.WaitGroup
 	results := make([]error, racers)
@@ -80,11 +80,11 @@ func (m *HeldMark) race(ctx context.Context) error {
 		if result == nil {
 			won++
 		} else if !errors.Is(result, blobs.ErrChanged) {
-			err = fmt.Errorf("try a conditional write: %w", result) // it may have won too
+			err = fmt.Errorf("test a conditional write: %w", result) // it may have won too
 		}
 	}
 	if won > 1 {
-		return fmt.Errorf("%w: the store takes %d writes at once if the same version matches, so two clusters could own it", ErrNotOwner, won)
+		return fmt.Errorf("%w: the store accepted %d concurrent conditional writes for the same version, so two clusters could own it", ErrNotOwner, won)
 	}
 	if won == 0 && err == nil {
 		return blobs.ErrChanged
@@ -98,11 +98,11 @@ func refusal(condition string, err, want error) error {
 	case errors.Is(err, want):
 		return nil
 	case err == nil:
-		return fmt.Errorf("%w: the store takes a write %s and ignores the condition, so two clusters could own it", ErrNotOwner, condition)
+		return fmt.Errorf("%w: the store ignores the write condition \"%s\", so two clusters could own it", ErrNotOwner, condition)
 	case errors.Is(err, blobs.ErrUnsupported):
-		return fmt.Errorf("%w: the store has no conditional writes: %w", ErrNotOwner, err)
+		return fmt.Errorf("%w: the store does not support conditional writes: %w", ErrNotOwner, err)
 	}
-	return fmt.Errorf("try a conditional write: %w", err)
+	return fmt.Errorf("test a conditional write: %w", err)
 }
 
 // TryToWrite asks for a write that a bucket lets pass if the keys may write, and that its condition keeps from being done:

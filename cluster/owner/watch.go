@@ -93,7 +93,7 @@ const (
 
 // errStoreUnseen says that nobody knows yet whose store this is.
 var errStoreUnseen = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
-	"the store of layers has not answered since this node was started")
+	"the layer store has not responded since this node started")
 
 // NewWatch answers a watch. It looks once Run does.
 func NewWatch(store Store, cluster Cluster, log *slog.Logger) *Watch {
@@ -112,7 +112,7 @@ func (s *Watch) Run(ctx context.Context) error {
 			err := s.Look(looking)
 			cancel()
 			if err != nil && ctx.Err() == nil {
-				s.log.Debug("whose store this is was not found out now", "error", err)
+				s.log.Debug("failed to determine which cluster owns the store", "error", err)
 			}
 			if first {
 				first = false
@@ -174,7 +174,7 @@ func (s *Watch) Ready(context.Context) error {
 	if ours, err := s.cluster.Ours(); err == nil && len(ours) == 0 {
 		return nil
 	}
-	return errors.New("looking whether the store is the one that the cluster's layers are in")
+	return errors.New("checking that the store holds the cluster's layers")
 }
 
 // Admit answers nil when layers may be written to the store and read from it. Clients hear what is wrong, not where.
@@ -197,7 +197,7 @@ func (s *Watch) Admit(ctx context.Context) error {
 		return nil
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
-		"this node has another store than the one that the layers are in: %s Try another node; `pontoon status` on this one says more", s.store.Hint)
+		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details", s.store.Hint)
 }
 
 // Look finds out whose store this is. Its error says that nobody knows now; what was known stays.
@@ -221,7 +221,7 @@ func (s *Watch) Look(ctx context.Context) error {
 	}
 	layers, err := s.cluster.Layers(ctx)
 	if err != nil {
-		return fmt.Errorf("read which layers must be there: %w", err)
+		return fmt.Errorf("read the list of expected layers: %w", err)
 	}
 	marked := slices.Contains(ours, own.owner)
 	if marked && (len(layers) == 0 || layers[0].key == s.checked) {
@@ -257,7 +257,7 @@ func (s *Watch) compare(ctx context.Context, ours []string, own Sight, layers []
 	j := judgeStore(ours, own, others, layers)
 	switch {
 	case j.silent && time.Since(s.began) < companyPatience:
-		return errors.New("not every other member has said yet whether it sees the owner mark")
+		return errors.New("waiting for the other members to report whether they see the ownership marker")
 	case j.alone:
 		if err := s.cluster.Markable(ctx); errors.Is(err, ErrNotOwner) {
 			j = judgement{} // there never was a mark to miss
@@ -272,10 +272,10 @@ func (s *Watch) compare(ctx context.Context, ours []string, own Sight, layers []
 		j.wrong += ": " + s.store.Ask
 	}
 	if j.alone && own.owner == "" { // that of another cluster is never taken
-		j.wrong += " If what was there is gone for good, and this store takes its place: pontoon gc adopt --new-store"
+		j.wrong += " If the old store is permanently lost and this store replaces it, run: pontoon gc take-ownership --new-store"
 	}
 	if j.wrong == "" && own.missing {
-		s.log.Warn("the directory of layers was not there, and none were in it: it is made anew", "store", s.store.Place)
+		s.log.Warn("the layer directory was missing and had held no layers: creating it again", "store", s.store.Place)
 		if err := s.store.Make(); err != nil {
 			return err
 		}
@@ -288,9 +288,9 @@ func (s *Watch) compare(ctx context.Context, ours []string, own Sight, layers []
 func (s *Watch) settle(j judgement) {
 	switch before := s.known.Swap(&j); {
 	case j.wrong != "" && (before == nil || before.wrong != j.wrong):
-		s.log.Error("this node takes and serves no layers, and is not ready: " + j.wrong)
+		s.log.Error("this node is not ready, and does not accept or serve layers: " + j.wrong)
 	case j.wrong == "" && before != nil && before.wrong != "":
-		s.log.Info("the store is the one that the cluster's layers are in: this node serves them again")
+		s.log.Info("the store holds the cluster's layers: this node serves layers again")
 	}
 }
 
@@ -307,7 +307,7 @@ func (s *Watch) see(ctx context.Context, keys []string) (Sight, error) {
 			s.store.Heard(err)
 			return sight, err
 		case changed:
-			s.log.Warn("another directory is at the store's path by now", "store", s.store.Place)
+			s.log.Warn("the store's path now refers to a different directory", "store", s.store.Place)
 		}
 	}
 	owner, _, err := s.mark.Owner(ctx)
@@ -355,7 +355,7 @@ func (s *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
 	}
 	for _, o := range s.cluster.Others(ctx, []string{key}) {
 		if len(o.sizes) == 1 && o.sizes[0] == size {
-			return fmt.Errorf("node %s has it in %s, this one has %s: %s", o.Node, o.store, s.store.Place, s.store.Ask)
+			return fmt.Errorf("node %s finds it in %s, but this node uses %s: %s", o.Node, o.store, s.store.Place, s.store.Ask)
 		}
 	}
 	return nil

@@ -68,7 +68,7 @@ func (t *Transport) follows(r *raft.AppendEntriesRequest) bool {
 
 // errDeposed: Raft sends heartbeats until its last append to the peer has ended, seconds after it has stepped down, and so keeps the
 // others from electing anybody.
-var errDeposed = errors.New("this node leads no longer")
+var errDeposed = errors.New("this node is no longer the leader")
 
 // AppendEntries implements raft.Transport.
 func (t *Transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {

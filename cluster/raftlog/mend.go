@@ -36,16 +36,16 @@ func Mend(logs *Store, w *metav1.Witness, applied uint64) error {
 		return fmt.Errorf("read last index of the log: %w", err)
 	}
 	if first > w.GetIndex()+1 {
-		return fmt.Errorf("the log begins at entry %d but the state was witnessed at %d only: the state was lost or rolled back; "+
-			"do not copy files back, replace this node: empty its data directory and let it join as a new one", first, w.GetIndex())
+		return fmt.Errorf("the log begins at entry %d but the state only reaches entry %d: the state was lost or rolled back; do not copy files back, "+
+			"replace this node: empty its data directory and let it join as a new node", first, w.GetIndex())
 	}
 	term, err := logs.GetUint64([]byte(TermKey))
 	if err != nil && err.Error() != "not found" { // the library's own contract is this text
 		return fmt.Errorf("read current term: %w", err)
 	}
 	if applied > 0 && term < w.GetTerm() || applied > 0 && last == 0 && term == 0 {
-		return fmt.Errorf("the state has applied entry %d but the log and its votes are lost (term %d, the state's is %d): a node without "+
-			"its votes may vote twice; replace it: empty its data directory and let it join as a new one", applied, term, w.GetTerm())
+		return fmt.Errorf("the state has applied entry %d but the log and its votes are lost (term %d, the state's is %d): the node could vote twice; "+
+			"replace it: empty its data directory and let it join as a new node", applied, term, w.GetTerm())
 	}
 	if w.GetIndex() > 0 {
 		if last, err = mendLog(logs, w, first, last); err != nil {
@@ -53,8 +53,8 @@ func Mend(logs *Store, w *metav1.Witness, applied uint64) error {
 		}
 	}
 	if applied > last {
-		return fmt.Errorf("the state has applied entry %d but the log ends at %d: acknowledged entries were lost from the log; "+
-			"replace this node: empty its data directory and let it join as a new one", applied, last)
+		return fmt.Errorf("the state has applied entry %d but the log ends at %d: acknowledged entries were lost from the log; replace this node: empty its "+
+			"data directory and let it join as a new node", applied, last)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func mendLog(logs *Store, w *metav1.Witness, first, last uint64) (uint64, error)
 	if last >= w.GetIndex() && first <= w.GetIndex() {
 		var at raft.Log
 		if err := logs.GetLog(w.GetIndex(), &at); err != nil {
-			return 0, fmt.Errorf("read witnessed entry %d: %w", w.GetIndex(), err)
+			return 0, fmt.Errorf("read entry %d, which the state records: %w", w.GetIndex(), err)
 		}
 		if at.Term == w.GetTerm() {
 			return last, nil

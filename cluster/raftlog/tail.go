@@ -44,7 +44,7 @@ type tailed struct {
 func openTail(db Disk, path string, allowed func() bool) (t *tailed, left []*raft.Log, err error) {
 	lap, err := db.GetUint64([]byte(lapKey))
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return nil, nil, fmt.Errorf("read the lap of %s: %w", path, err)
+		return nil, nil, fmt.Errorf("read the generation of %s: %w", path, err)
 	}
 	if lap != 0 {
 		if left, err = readTail(path, lap); err != nil {
@@ -126,7 +126,7 @@ func (t *tailed) record(logs []*raft.Log) error {
 		return err
 	}
 	if err := t.SetUint64([]byte(lapKey), lap); err != nil {
-		return fmt.Errorf("begin a lap of the tail: %w", err)
+		return fmt.Errorf("begin a new generation of the log tail: %w", err)
 	}
 	t.lap = lap
 	return nil
@@ -138,10 +138,10 @@ func (t *tailed) settle() error {
 		return nil
 	}
 	if err := t.Disk.StoreLogs(t.entries); err != nil {
-		return fmt.Errorf("settle the tail: %w", err)
+		return fmt.Errorf("flush the log tail: %w", err)
 	}
 	if err := t.SetUint64([]byte(lapKey), 0); err != nil {
-		return fmt.Errorf("settle the tail: %w", err)
+		return fmt.Errorf("flush the log tail: %w", err)
 	}
 	t.lap = 0
 	t.file.rewind()

@@ -122,7 +122,7 @@ func readTail(path string, lap uint64) (logs []*raft.Log, err error) {
 		return nil, err
 	}
 	if len(file) < tailBytes {
-		return nil, damaged(path, fmt.Errorf("it has %d bytes and should have %d, with the newest entries", len(file), tailBytes))
+		return nil, damaged(path, fmt.Errorf("it holds the newest entries and has %d bytes, but should have %d", len(file), tailBytes))
 	}
 	for at, end := 0, 0; at < tailBytes; at = max(end, at+blockBytes) {
 		body, ok := cutRecord(file[at:], lap)
@@ -138,7 +138,7 @@ func readTail(path string, lap uint64) (logs []*raft.Log, err error) {
 		end += wholeBlocks(recordHead + len(body))
 	}
 	if len(logs) == 0 {
-		return nil, damaged(path, errors.New("it has nothing of the lap that log.db names, so acknowledged entries were lost from the log"))
+		return nil, damaged(path, errors.New("it has no records of the generation that log.db refers to, so acknowledged entries were lost from the log"))
 	}
 	return logs, nil
 }

@@ -46,14 +46,14 @@ func (r *Remotes) Prepare(ctx context.Context, was *metav1.Remote, s *adminv1.Re
 	switch {
 	case err != nil:
 	case s.Password == nil && len(was.GetSealed()) > 0 && purpose(row) != purpose(was):
-		err = errors.New("its password does not go along to another URL or user: give one with --password-file, or say --anonymous")
+		err = errors.New("the stored password is not reused for a different URL or user: give one with --password-file, or use --anonymous")
 	case s.GetPassword() != "":
 		row.Sealed, err = r.cfg.Keys.Seal(purpose(row), []byte(s.GetPassword()))
 	case s.Password != nil:
 		row.Sealed = nil
 	}
 	if err == nil && (row.GetUser() == "") != (len(row.GetSealed()) == 0) {
-		err = errors.New("a login takes both --user and --password-file")
+		err = errors.New("credentials require both --user and --password-file")
 	}
 	if err != nil {
 		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_REMOTE, "remote %s: %v", was.GetName(), err)
@@ -75,10 +75,10 @@ func (r *Remotes) tidy(ctx context.Context, row *metav1.Remote) error {
 	}
 	row.Url = u.String()
 	if strings.HasPrefix(row.GetUser(), "robot:") || strings.HasPrefix(row.GetUser(), "user:") {
-		return errors.New("user: at a Pontoon, robots and users log in by their name alone, without what stands before the colon")
+		return errors.New("user: robots and users log in to Pontoon by name alone: remove the prefix and the colon")
 	}
 	if len(row.GetUser()) > maxUser || strings.ContainsFunc(row.GetUser(), func(c rune) bool { return c == ':' || !unicode.IsPrint(c) }) {
-		return fmt.Errorf("user: expected up to %d bytes without a colon or a control character; the password goes into --password-file", maxUser)
+		return fmt.Errorf("user: expected up to %d bytes without a colon or a control character; give the password with --password-file", maxUser)
 	}
 	if row.Ca, err = certificates(row.GetCa()); err != nil {
 		return err
@@ -90,14 +90,14 @@ func (r *Remotes) tidy(ctx context.Context, row *metav1.Remote) error {
 func certificates(text string) (string, error) {
 	all, damaged := pemfile.Certificates([]byte(text))
 	if damaged > 0 {
-		return "", fmt.Errorf("the authority's file: %d of %d certificates are truncated or damaged: copy the file again", damaged, damaged+len(all))
+		return "", fmt.Errorf("CA file: %d of %d certificates are truncated or damaged: copy the file again", damaged, damaged+len(all))
 	}
 	var kept []byte
 	for _, c := range all {
 		kept = append(kept, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
 	}
 	if text != "" && kept == nil {
-		return "", errors.New("the authority's file has no -----BEGIN CERTIFICATE-----: expected certificates as PEM")
+		return "", errors.New("the CA file has no -----BEGIN CERTIFICATE-----: expected PEM certificates")
 	}
 	return string(kept), nil
 }
@@ -147,16 +147,16 @@ func explain(row *metav1.Remote, err error) string {
 	record, unframed := errors.AsType[tls.RecordHeaderError](err)
 	switch {
 	case unframed && string(record.RecordHeader[:]) == "HTTP/":
-		return fmt.Sprintf("it speaks plain HTTP: if that is meant, say so with `pontoon remote set %s --url http://%s`",
+		return fmt.Sprintf("the registry uses plain HTTP: if that is intended, run `pontoon remote update %s --url http://%s`",
 			row.GetName(), strings.TrimPrefix(row.GetUrl(), "https://"))
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Sprintf("no answer within %v", checkTime)
+		return fmt.Sprintf("no response within %v", checkTime)
 	case unknown:
-		return fmt.Sprintf("%v; name its authority with `pontoon remote set %s --ca-file FILE`", err, row.GetName())
+		return fmt.Sprintf("%v; set its CA with `pontoon remote update %s --ca-file FILE`", err, row.GetName())
 	case errors.Is(err, remote.ErrDenied) && row.GetUser() != "":
-		return fmt.Sprintf("%v; the login of %s is wrong or may not do this: `pontoon remote set %s --password-file FILE` gives another password", err, row.GetUser(), row.GetName())
+		return fmt.Sprintf("%v; the credentials of %s are wrong or lack permission: change the password with `pontoon remote update %s --password-file FILE`", err, row.GetUser(), row.GetName())
 	case errors.Is(err, remote.ErrDenied):
-		return fmt.Sprintf("%v; a login is given with `pontoon remote set %s --user USER --password-file FILE`", err, row.GetName())
+		return fmt.Sprintf("%v; set credentials with `pontoon remote update %s --user USER --password-file FILE`", err, row.GetName())
 	}
 	return err.Error()
 }

@@ -24,8 +24,8 @@ func (r *Remotes) password(row *metav1.Remote) (string, error) {
 	}
 	plain, _, err := r.cfg.Keys.Unseal(purpose(row), row.GetSealed())
 	if err != nil {
-		return "", fmt.Errorf("the password of remote %s is sealed with another cluster secret: give it again with "+
-			"`pontoon remote set %[1]s --password-file FILE`, or add that secret as a line of cluster.secretfile", row.GetName())
+		return "", fmt.Errorf("the password of remote %s is encrypted with another cluster secret: set it again with `pontoon remote update %[1]s "+
+			"--password-file FILE`, or add that secret as a line of cluster.secretfile", row.GetName())
 	}
 	return string(plain), nil
 }
@@ -35,7 +35,7 @@ func (r *Remotes) Lead(ctx context.Context) error {
 	for warned := false; pace.Wait(ctx, resealEvery); {
 		err := r.reseal(ctx)
 		if err != nil && !warned && ctx.Err() == nil {
-			r.cfg.Log.Warn("the passwords of remotes cannot be sealed anew; trying again", "error", err)
+			r.cfg.Log.Warn("failed to re-encrypt the passwords of remotes; retrying", "error", err)
 		}
 		warned = err != nil
 	}

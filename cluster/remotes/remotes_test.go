@@ -135,11 +135,11 @@ func TestAPasswordStaysWithItsURLAndUser(t *testing.T) {
 	inWorld(t, remotetest.Options{}, func(w *world) {
 		w.must(w.set("hub", hub))
 		for settings, want := range map[string]string{
-			`url: "http://other.test"`: "does not go along", `url: "http://up.test/v2/x"`: "does not go along", `user: "bob"`: "does not go along",
-			`password: ""`: "takes both", `user: "" password: "x"`: "takes both", `user: "a:b" password: "x"`: "colon",
+			`url: "http://other.test"`: "is not reused", `url: "http://up.test/v2/x"`: "is not reused", `user: "bob"`: "is not reused",
+			`password: ""`: "require both", `user: "" password: "x"`: "require both", `user: "a:b" password: "x"`: "colon",
 			`user: "robot:edge" password: "x"`:                                   "name alone",
-			`ca: "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----"`: "expected certificates", `requests_per_second: nan`: "0.1 or more",
-			`url: "http://ada:` + password + `@up.test"`: "apart from it",
+			`ca: "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----"`: "expected PEM certificates", `requests_per_second: nan`: "0.1 or more",
+			`url: "http://ada:` + password + `@up.test"`: "give them separately",
 		} {
 			if err := w.set("hub", settings); meta.KindOf(err) != metav1.Kind_KIND_INVALID || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), password) {
 				t.Errorf("%s: got %v, want %s", settings, err, want)
@@ -174,7 +174,7 @@ func TestAPasswordOutlastsARotationAndIsAskedForAfterASkippedOne(t *testing.T) {
 		w.must(w.look(1, "hub"))
 
 		w.keys.Reload([]string{trust.GenerateSecret()})
-		const command = "pontoon remote set hub --password-file FILE"
+		const command = "pontoon remote update hub --password-file FILE"
 		asked, v := len(w.up.Requests()), w.State().View()
 		defer v.Close()
 		err, advice := w.look(2, "hub"), w.nodes[2].Advice(v)

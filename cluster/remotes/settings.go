@@ -92,7 +92,7 @@ func (h *helper) run(ctx context.Context) (remote.Login, error) {
 	cmd.Stdin, cmd.Stdout, cmd.WaitDelay = strings.NewReader(h.host), &out, time.Second
 	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		if ctx.Err() != nil {
-			err = fmt.Errorf("no answer within %v", commandTime)
+			err = fmt.Errorf("no response within %v", commandTime)
 		}
 		return remote.Login{}, fmt.Errorf("echo %s | %s get: %w", h.host, h.Command, err)
 	}

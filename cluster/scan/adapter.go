@@ -86,7 +86,7 @@ func (a *adapter) about(ctx context.Context) (about, error) {
 		err = r.into(&metadata, http.StatusOK)
 	}
 	if err != nil {
-		return about{}, fmt.Errorf("ask for its metadata: %w", err)
+		return about{}, fmt.Errorf("get scanner metadata: %w", err)
 	}
 	// As in Harbor, an adapter that does not say what it wants gets a password.
 	out := about{product: metadata.Scanner.String(), bearer: a.bearer || strings.EqualFold(metadata.Properties[propertyAuthorization], "Bearer")}
@@ -107,7 +107,7 @@ func (a *adapter) about(ctx context.Context) (about, error) {
 			return out, nil
 		}
 	}
-	return about{}, fmt.Errorf("its metadata offers no report of vulnerabilities: expected a capability that produces %q or %q", typeReport, typeOldReport)
+	return about{}, fmt.Errorf("the scanner offers no vulnerability report: expected a capability that produces %q or %q", typeReport, typeOldReport)
 }
 
 func sameType(a, b string) bool {
@@ -133,17 +133,17 @@ func (a *adapter) scan(ctx context.Context, is about, t target) (result, error) 
 		err = r.into(&accepted, http.StatusAccepted)
 	}
 	if err == nil && (strings.Trim(accepted.ID, ".") == "" || len(accepted.ID) > 4096) {
-		err = errors.New("expected the id of the scan in its answer")
+		err = errors.New("the response has no scan id")
 	}
 	if err != nil {
-		return result{}, fmt.Errorf("ask for a scan: %w", err)
+		return result{}, fmt.Errorf("request a scan: %w", err)
 	}
 	var report harborReport
 	if r, err = a.await(ctx, "/scan/"+url.PathEscape(accepted.ID)+"/report", is.produces); err == nil {
 		err = r.into(&report, http.StatusOK)
 	}
 	if err != nil {
-		return result{}, fmt.Errorf("ask for the report: %w", err)
+		return result{}, fmt.Errorf("get the report: %w", err)
 	}
 	return report.result(t)
 }
@@ -221,7 +221,7 @@ func (r reply) into(value any, status int) error {
 		Message string // Anchore's
 	}
 	if json.Unmarshal(r.body, &refusal) == nil && refusal.Error.Message+refusal.Message != "" {
-		return fmt.Errorf("it answers %d %s: %s", r.status, http.StatusText(r.status), cmp.Or(refusal.Error.Message, refusal.Message))
+		return fmt.Errorf("the scanner responded with %d %s: %s", r.status, http.StatusText(r.status), cmp.Or(refusal.Error.Message, refusal.Message))
 	}
-	return fmt.Errorf("it answers %d %s, expected %d", r.status, http.StatusText(r.status), status)
+	return fmt.Errorf("the scanner responded with %d %s, expected %d", r.status, http.StatusText(r.status), status)
 }

@@ -64,7 +64,7 @@ func (l *lane) attachEverywhere(ctx context.Context, j job, repositories []strin
 func (l *lane) attach(ctx context.Context, j job, findings []*metav1.Finding) error {
 	if l.Cache != nil && policy.Covers(l.HonourCopiedVEX, j.repository) {
 		if err := l.Cache.FetchAttestations(ctx, j.repository, j.digest); err != nil && ctx.Err() == nil {
-			l.Log.Warn("the attachments of a cached image cannot be fetched", "repository", j.repository, "digest", j.digest.String(), "error", err)
+			l.Log.Warn("failed to fetch the attachments of a cached image", "repository", j.repository, "digest", j.digest.String(), "error", err)
 			l.queue.postpone(j, time.Now().Add(firstRetry))
 		}
 	}

@@ -16,7 +16,7 @@ import (
 const (
 	oneVEX, twoVEX = " vex/openvex/referrer", " vex/openvex/referrer vex/openvex/referrer"
 	trusted        = "not_affected honoured"
-	promoted       = "not_affected (not trusted: it was promoted from a repository outside scan.honourvex)"
+	promoted       = "not_affected (not trusted: it was promoted from a repository outside scan.trustvex)"
 	copied         = "not_affected (not trusted: a mirror, an import or a proxy copied it)"
 )
 

@@ -67,7 +67,7 @@ func (c *Config) trust(d *document, copied *metav1.ManifestCopy) {
 	case copied.GetExternal() && !policy.Covers(c.HonourCopiedVEX, path[0]):
 		d.distrust("a mirror, an import or a proxy copied it")
 	case copied.GetIncomplete() || slices.ContainsFunc(path, func(repository string) bool { return !trusted(repository) }):
-		d.distrust("it was promoted from a repository outside scan.honourvex")
+		d.distrust("it was promoted from a repository outside scan.trustvex")
 	default:
 		d.honoured = true
 	}
@@ -212,7 +212,9 @@ func (s *search) in(d meta.Digest, place string) error {
 		}
 		one.Place, one.Manifest, one.pushed, one.position = place, d.Bytes(), row.GetPushed().GetIndex(), len(s.found)
 		s.trust(&one, meta.CopyOf(row))
-		if !slices.ContainsFunc(s.found, func(other document) bool { return other.layer.Digest == layer.Digest && meta.Digest(other.GetManifest()) == d }) {
+		if !slices.ContainsFunc(s.found, func(other document) bool {
+			return other.layer.Digest == layer.Digest && meta.Digest(other.GetManifest()) == d
+		}) {
 			s.found = append(s.found, one)
 		}
 	}

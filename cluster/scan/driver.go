@@ -129,7 +129,7 @@ func (r harborReport) result(t target) (result, error) {
 	case r.Artifact.Digest != "" && r.Artifact.Digest != t.digest.String():
 		return result{}, fmt.Errorf("got a report about %q, expected %s", r.Artifact.Digest, t.digest)
 	case r.Artifact.Digest == "" && r.Scanner.Name == "" && r.Vulnerabilities == nil:
-		return result{}, errors.New("got JSON that is no report: expected artifact, scanner or vulnerabilities")
+		return result{}, errors.New("got JSON that is not a report: expected artifact, scanner or vulnerabilities")
 	case worst >= metav1.Severity_SEVERITY_LOW && len(r.Vulnerabilities) == 0:
 		return result{}, fmt.Errorf("got a report of severity %s that lists no vulnerability", meta.SeverityName(worst))
 	}
@@ -174,7 +174,7 @@ func decode(body []byte, value any) error {
 	case len(body) == 0:
 		return errors.New("got nothing, expected JSON")
 	case body[0] == '<':
-		return errors.New("got HTML or XML, expected JSON: is that a proxy's page, or a login?")
+		return errors.New("got HTML or XML, expected JSON: this may be a proxy error page or a login page")
 	case bytes.IndexByte(body[:min(len(body), 4)], 0) >= 0:
 		return errors.New("got UTF-16, expected JSON in UTF-8")
 	}
@@ -196,7 +196,7 @@ func (c *capped) Write(p []byte) (int, error) {
 		c.bytes = append(c.bytes, p...)
 		return len(p), nil
 	}
-	err := fmt.Errorf("got more than %d KiB, which is the most that is read", c.limit>>10)
+	err := fmt.Errorf("the output exceeds the limit of %d KiB", c.limit>>10)
 	if c.full != nil {
 		c.full(err)
 	}

@@ -105,7 +105,7 @@ func TestWhatIsNoReportAboutTheImageIsNotTakenForACleanOne(t *testing.T) {
 	for body, want := range map[string]string{
 		someReport: someResult, byteOrderMark + someReport + "\r\n": someResult,
 		`{"vulnerabilities": []}`: "(end)", `{"scanner": {"name": "s"}, "severity": "Unknown", "vulnerabilities": null}`: "(end)",
-		"": "got nothing", "{}": "no report", "null": "no report", "<html>": "got HTML", "\xff\xfe{\x00}\x00": "UTF-16", someReport[:40]: "unexpected end",
+		"": "got nothing", "{}": "not a report", "null": "not a report", "<html>": "got HTML", "\xff\xfe{\x00}\x00": "UTF-16", someReport[:40]: "unexpected end",
 		`{"vulnerabilities": [{"package": "a", "severity": "Important"}]}`: "SEVERITY_HIGH",
 		`{"artifact": {"digest": "sha256:0"}}`:                             `about "sha256:0"`,
 		`{"severity": "Critical", "vulnerabilities": []}`:                  "lists no vulnerability",
@@ -138,7 +138,7 @@ func TestAnAdapterIsWaitedForWithinBounds(t *testing.T) {
 		"Error: no database": func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, `{"message": "no database"}`, http.StatusInternalServerError)
 		},
-		"more than 65536 KiB": func(w http.ResponseWriter, _ *http.Request) {
+		"limit of 65536 KiB": func(w http.ResponseWriter, _ *http.Request) {
 			for chunk, err := make([]byte, 1<<20), error(nil); err == nil; {
 				_, err = w.Write(chunk)
 			}
@@ -151,7 +151,7 @@ func TestAnAdapterIsWaitedForWithinBounds(t *testing.T) {
 }
 
 func TestAServerThatIsNoAdapterIsDown(t *testing.T) {
-	for body, want := range map[string]string{"<html>": "got HTML", "{}": "offers no report", strings.Repeat(" ", maxMetadata+1): "more than 256 KiB"} {
+	for body, want := range map[string]string{"<html>": "got HTML", "{}": "offers no vulnerability report", strings.Repeat(" ", maxMetadata+1): "limit of 256 KiB"} {
 		synctest.Test(t, func(t *testing.T) {
 			_, err := adapterAt(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) }).about(t.Context())
 			if !strings.Contains(fmt.Sprint(err), want) {
@@ -190,7 +190,7 @@ func TestAProgramThatFailsSaysWhy(t *testing.T) {
 	for lines, want := range map[string]string{
 		`echo '` + someReport + `'; printf 'noise\nfatal:\n\tno disk\n' >&2; exit 3`: "run sh: exit status 3: fatal: no disk",
 		`echo "$PONTOON_SCAN_AUTHORIZATION" >&2; exit 1`:                             "exit status 1: Bearer (hidden)",
-		"cat /dev/zero": "more than 65536 KiB",
+		"cat /dev/zero": "limit of 65536 KiB",
 	} {
 		if _, err := script(t, lines).scan(t.Context(), about{}, someTarget()); err == nil || !strings.Contains(hide(err, []string{"CANARY"}), want) {
 			t.Errorf("%s: got %v, want %s", lines, err, want)

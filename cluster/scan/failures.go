@@ -85,10 +85,10 @@ func (f *failures) last() (scans, vex tally) {
 func (f *failures) messages() (out []string) {
 	scans, vex := f.last()
 	if scans.count > 0 {
-		out = append(out, fmt.Sprintf("images whose last scan failed: %d. `pontoon verdict explain %s` shows why", scans.count, scans.example))
+		out = append(out, fmt.Sprintf("images whose last scan failed: %d. `pontoon policy explain %s` shows why", scans.count, scans.example))
 	}
 	if vex.count > 0 {
-		out = append(out, fmt.Sprintf("images with a VEX document that cannot be read: %d. `pontoon verdict explain %s` shows why", vex.count, vex.example))
+		out = append(out, fmt.Sprintf("images with a VEX document that cannot be read: %d. `pontoon policy explain %s` shows why", vex.count, vex.example))
 	}
 	return out
 }

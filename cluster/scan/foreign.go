@@ -45,7 +45,7 @@ func (l *lane) keepsInside(ctx context.Context, m image) error {
 					continue
 				}
 			}
-			return fmt.Errorf("layer %.80s lies at an address outside the registry, to which no scanner is sent: push the layer too", part.Digest)
+			return fmt.Errorf("layer %.80s is stored outside the registry, and scanners are not sent to external URLs: push the layer too", part.Digest)
 		}
 		return nil
 	})

@@ -148,7 +148,7 @@ func (l *lane) examine(ctx context.Context, m image, h *health) (*metav1.Report,
 	case h.trouble != "":
 		r.Trouble = h.trouble
 	case h.consumes != nil && !slices.Contains(h.consumes, m.row.GetMediaType()):
-		r.Outcome, r.Trouble = unscannable, "the scanner takes no "+m.row.GetMediaType()
+		r.Outcome, r.Trouble = unscannable, "the scanner does not support "+m.row.GetMediaType()
 	case m.cached:
 		r.Trouble = l.fetchLayers(ctx, m)
 	case m.absent != "":
@@ -206,7 +206,7 @@ func (l *lane) scan(ctx context.Context, is about, t *target) (found result, err
 	ctx, cancel := context.WithTimeoutCause(ctx, l.Timeout, fmt.Errorf("no report within %v, which is the scanner's timeout", l.Timeout))
 	defer cancel()
 	if t.registry, err = url.Parse(l.Registry()); err != nil {
-		return found, errors.New("scan.registry is no URL")
+		return found, errors.New("scan.registry is not a URL")
 	}
 	if t.token, err = l.Token(l.Name, t.repository, t.digest, l.Timeout); err != nil {
 		return found, err

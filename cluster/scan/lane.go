@@ -104,7 +104,7 @@ func (l *lane) ask(ctx context.Context) (up bool) {
 	var patience sync.WaitGroup
 	patience.Go(func() {
 		if pace.Sleep(asking, askPatience) {
-			l.hear(about{}, fmt.Errorf("it has not said how it is for %v: does it wait for its database?", askPatience))
+			l.hear(about{}, fmt.Errorf("it has not reported its status for %v: it may be waiting for its database", askPatience))
 		}
 	})
 	is, err := l.driver.about(asking)
@@ -128,7 +128,7 @@ func (l *lane) hear(is about, err error) {
 	}
 	if err != nil {
 		if now.trouble == "" {
-			l.Log.Warn("a scanner is down: tags move without its reports", "scanner", l.Name, "error", hide(err, l.secrets()))
+			l.Log.Warn("a scanner is down: tags are updated without its reports", "scanner", l.Name, "error", hide(err, l.secrets()))
 			now.trouble = hide(err, l.secrets()) // later ones may differ by a port or a time, and each would be a write
 		}
 	} else {
@@ -172,7 +172,7 @@ func (l *lane) work(ctx context.Context, reserved bool) {
 			continue
 		}
 		if err := l.do(ctx, j, u); err != nil && ctx.Err() == nil {
-			l.Log.Warn("a report cannot be written, and is tried again", "scanner", l.Name, "repository", j.repository, "digest", j.digest.String(), "error", err)
+			l.Log.Warn("failed to write a scan report; retrying", "scanner", l.Name, "repository", j.repository, "digest", j.digest.String(), "error", err)
 			l.queue.postpone(j, time.Now().Add(firstRetry))
 		}
 		l.queue.done(j)

@@ -111,7 +111,7 @@ func Open(c Config) (*Scans, error) {
 		default:
 			a := &adapter{one, c.Transport(), c.Bearer}
 			if err := a.trust(); err != nil {
-				return nil, fmt.Errorf("read the authority of scanner %s: %w", one.Name, err)
+				return nil, fmt.Errorf("read the CA file of scanner %s: %w", one.Name, err)
 			}
 			s.drivers = append(s.drivers, a)
 		}
@@ -150,7 +150,7 @@ func (s *Scans) Lead(ctx context.Context) error {
 		}
 	}
 	if err := os.RemoveAll(s.scratch()); err != nil { // of a node that was killed
-		t.Log.Warn("what scanners have left cannot be removed", "error", err)
+		t.Log.Warn("failed to remove temporary scanner files", "error", err)
 	}
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -164,7 +164,7 @@ func (s *Scans) Lead(ctx context.Context) error {
 	for failing := false; ; {
 		err := t.look(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
-			t.Log.Warn("scans cannot follow the ledger, and try again", "error", err)
+			t.Log.Warn("scanning cannot read changes from the metadata store; retrying", "error", err)
 		}
 		if failing = err != nil; !failing && len(t.lanes) == 0 {
 			<-ctx.Done()

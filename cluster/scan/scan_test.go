@@ -258,7 +258,7 @@ func TestNoScannerIsSentToAnAddressInAManifest(t *testing.T) {
 		w.named("here", w.put("a/x", "", object{"layers": away(w.layer("a/x", foreign, "here")), "annotations": padding}))
 		w.scans(soon, "here")
 		for _, d := range refused {
-			w.reports(d, "FAILED layer "+digestOf("absent").String()+" lies at an address outside the registry, to which no scanner is sent: push the layer too")
+			w.reports(d, "FAILED layer "+digestOf("absent").String()+" is stored outside the registry, and scanners are not sent to external URLs: push the layer too")
 		}
 	})
 }

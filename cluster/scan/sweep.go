@@ -29,7 +29,7 @@ func (l *lane) sweeps(ctx context.Context) {
 		}
 		next = sweepEvery
 		if err := l.sweep(ctx); err != nil && ctx.Err() == nil {
-			l.Log.Warn("the images in use cannot be listed, which is tried again", "scanner", l.Name, "error", err)
+			l.Log.Warn("failed to list the images in use; retrying", "scanner", l.Name, "error", err)
 			next = firstRetry
 		}
 	}

@@ -86,7 +86,7 @@ func (l *lane) body(ctx context.Context, j job, d *document) ([]byte, error) {
 	}
 	switch {
 	case err != nil: // it may name the store, which is not for all who read reports
-		l.Log.Warn("the layer of a VEX document cannot be read, and is retried", "repository", d.repository, "digest", digest.String(), "error", err)
+		l.Log.Warn("failed to read the layer of a VEX document; retrying", "repository", d.repository, "digest", digest.String(), "error", err)
 		l.queue.postpone(j, time.Now().Add(firstRetry))
 		return nil, errors.New("the registry could not read its layer")
 	case body == nil:
@@ -116,7 +116,7 @@ func (l *lane) blob(ctx context.Context, repository string, digest meta.Digest, 
 		return nil, err
 	}
 	if strings.HasPrefix(digest.String(), "sha256:") && fmt.Sprintf("sha256:%x", sha256.Sum256(body)) != digest.String() {
-		return nil, fmt.Errorf("the store has other bytes for %s", digest)
+		return nil, fmt.Errorf("the content in the store does not match %s", digest)
 	}
 	return body, nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrNoInterval is wrapped for @every with a time that is not above zero. Releases before this one took it for a second.
-var ErrNoInterval = errors.New("expected a time above zero, such as @every 6h")
+var ErrNoInterval = errors.New("expected a duration above zero, such as @every 6h")
 
 // named are the texts that have a name.
 var named = map[string]string{
@@ -46,7 +46,7 @@ func Parse(text string) (*Schedule, error) {
 		return nil, err
 	}
 	if s.Next(time.Now()).IsZero() { // by its zero time it would be due always
-		return nil, errors.New("no such day ever comes")
+		return nil, errors.New("the schedule matches no date")
 	}
 	return s, nil
 }
@@ -123,7 +123,7 @@ func (f field) read(text string) (numbers set, all bool, err error) {
 		numbers, all = numbers|some, all || star
 	}
 	if numbers == 0 {
-		return 0, false, errors.New("names nothing")
+		return 0, false, errors.New("is empty")
 	}
 	return numbers, all, nil
 }

@@ -33,7 +33,7 @@ func TestATextThatIsWrongIsRefusedWithItsReason(t *testing.T) {
 		"": "got 0 fields", "* * * *": "got 4 fields", "0 0 0 * * *": "got 6 fields", "now and then": "got 3 fields",
 		"60 * * * *": "expected 0 to 59", "* 24 * * *": `hour "24"`, "* * 0 * *": "expected 1 to 31", "* * * 13 *": "month", "* * * * 8": "expected 0 to 7",
 		"-1 * * * *": "minute", "9-5 * * * *": "begins after its end", "*/0 * * * *": "a step must be 1 or more", "*/-1 * * * *": "step", "1/2/3 * * * *": "2/3",
-		"1-2-3 * * * *": "2-3", ", * * * *": "names nothing", "x * * * *": "got x", "0 3 31 2 *": "no such day", "0 3 31 4,6,9,11 *": "no such day",
+		"1-2-3 * * * *": "2-3", ", * * * *": "is empty", "x * * * *": "got x", "0 3 31 2 *": "matches no date", "0 3 31 4,6,9,11 *": "matches no date",
 		"@reboot": "is not known", "@every": "is not known", "@every soon": "invalid duration", "@every -6h": "above zero", "@every 0s": "above zero",
 		"TZ=UTC": "needs a schedule after it", "CRON_TZ=": "needs a schedule", "TZ=UTC ": "needs a schedule", "TZ=UTC\t@daily": "needs a schedule",
 		"TZ=Nowhere/Else @daily": "Nowhere/Else", "CRON_TZ=UTC @every -1h": "above zero",

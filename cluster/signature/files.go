@@ -25,7 +25,7 @@ const (
 )
 
 // errPrivate repeats nothing of what was given.
-var errPrivate = errors.New("has a private key, which is not stored: give only the public one, such as cosign.pub")
+var errPrivate = errors.New("contains a private key: give only the public key, such as cosign.pub")
 
 // pemBlock is more lenient than package pem: YAML indents, forms join lines, and variables have "\n" for their ends.
 var pemBlock = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]{1,40})-----(.*?)-----END ([A-Z0-9 ]{1,40})-----`)
@@ -34,7 +34,7 @@ var pemBlock = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]{1,40})-----(.*?)---
 // private key, so that a client does not even send one.
 func Text(file []byte) (string, error) {
 	if len(file) > maxFile {
-		return "", fmt.Errorf("has more than the %d bytes that are accepted", maxFile)
+		return "", fmt.Errorf("exceeds the limit of %d bytes", maxFile)
 	}
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), file) // PowerShell's > writes UTF-16
 	if err != nil {
@@ -86,7 +86,7 @@ func readPEM(text, kind string) (all [][]byte, err error) {
 		der, err := decode(block[2])
 		switch got := block[1]; {
 		case err != nil || got != block[3]:
-			return nil, fmt.Errorf("block %d is damaged between its BEGIN and END: copy the file anew", i+1)
+			return nil, fmt.Errorf("block %d is damaged between its BEGIN and END: copy the file again", i+1)
 		case got == "RSA PUBLIC KEY" && kind == pemKey:
 			key, err := x509.ParsePKCS1PublicKey(der)
 			if err == nil {
@@ -104,7 +104,7 @@ func readPEM(text, kind string) (all [][]byte, err error) {
 	}
 	switch {
 	case strings.Count(text, "-----BEGIN") != len(blocks) || strings.Count(text, "-----END") != len(blocks):
-		return nil, errors.New("has a block without its BEGIN or END line: copy the file anew")
+		return nil, errors.New("has a block without its BEGIN or END line: copy the file again")
 	case strings.TrimSpace(text) == "":
 		return nil, fmt.Errorf("is empty, expected -----BEGIN %s-----", kind)
 	case len(all) == 0:
@@ -141,7 +141,7 @@ func readJSON(file []byte) (string, error) {
 	err = json.Unmarshal([]byte(text), &json.RawMessage{})
 	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) {
 		line := 1 + strings.Count(text[:max(syntax.Offset-1, 0)], "\n")
-		return "", fmt.Errorf("line %d is not JSON, which has plain quotes, no comments and no comma before a closing bracket: %w", line, err)
+		return "", fmt.Errorf("line %d is not valid JSON (use plain quotes, no comments and no trailing commas): %w", line, err)
 	}
 	return text, err
 }

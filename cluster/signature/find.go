@@ -160,7 +160,7 @@ func (r Reader) read(ctx context.Context, repository, name string, limit int64) 
 		return nil, fmt.Errorf("read signature %s: %w", d, err)
 	}
 	if digest.Digest(name).Algorithm().FromBytes(body).String() != name {
-		return nil, fmt.Errorf("read signature %s: the store has other bytes", d)
+		return nil, fmt.Errorf("read signature %s: the content in the store does not match the digest", d)
 	}
 	return body, nil
 }

@@ -54,7 +54,7 @@ func readTrustedRoot(text string) (*root.TrustedRoot, error) {
 	trusted, err := root.NewTrustedRootFromJSON([]byte(text))
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("is no trusted_root.json, such as `cosign trusted-root create` writes: %w", err)
+		return nil, fmt.Errorf("is not a trusted_root.json as written by `cosign trusted-root create`: %w", err)
 	case len(trusted.FulcioCertificateAuthorities()) == 0:
 		return nil, errors.New("has no certificateAuthorities")
 	case len(trusted.RekorLogs())+len(trusted.TimestampingAuthorities()) == 0:

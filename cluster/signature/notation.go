@@ -68,7 +68,7 @@ func readNotary(s *metav1.NotationSigner) (*notary, error) {
 func checkAuthentic(s trustpolicy.TrustPolicy) error {
 	level, err := s.SignatureVerification.GetVerificationLevel()
 	if err == nil && level.Enforcement[trustpolicy.TypeAuthenticity] != trustpolicy.ActionEnforce {
-		return fmt.Errorf("statement %q does not enforce authenticity (level %s), so it is no signer: leave its repositories out of the requirement",
+		return fmt.Errorf("statement %q does not enforce authenticity (level %s), so it cannot be used as a signer: exclude its repositories from the signature policy",
 			s.Name, s.SignatureVerification.VerificationLevel)
 	}
 	return err

@@ -115,11 +115,11 @@ func TestEachStatementHoldsWhereNotationWouldUseIt(t *testing.T) {
 	}
 
 	for want, policy := range map[string][]byte{
-		"hosts are not compared":        trustPolicy(own, statement("hub", `"docker.io/team/app"`, "strict", "*")),
+		"host names are ignored":        trustPolicy(own, statement("hub", `"docker.io/team/app"`, "strict", "*")),
 		"does not enforce authenticity": trustPolicy(skip),
 		"x509/ca/other":                 trustPolicy(strings.Replace(own, "ca:acme", "ca:other", 1)),
 		`level "Strict"`:                trustPolicy(statement("a", `"*"`, "Strict", "*")),
-		"line 2 is not JSON":            []byte("{\"version\": \"1.0\",\n}"),
+		"line 2 is not valid JSON":      []byte("{\"version\": \"1.0\",\n}"),
 		"is empty":                      nil,
 	} {
 		if _, _, err := ReadNotation(policy, store); !strings.Contains(fmt.Sprint(err), want) {

@@ -97,7 +97,7 @@ func read(s *metav1.Signer) (_ kind, err error) {
 	case *metav1.Signer_Notation:
 		return readNotary(s.Notation)
 	}
-	return nil, errors.New("has no kind, expected a key, a certificate, keyless or notation")
+	return nil, errors.New("has no type, expected a key, a certificate, keyless or notation")
 }
 
 // survive turns the panic of a library into an error (S5). It must be deferred itself.
@@ -117,12 +117,12 @@ func readSubject(exact, pattern string) (subject, error) {
 	exact, pattern = strings.TrimSpace(exact), strings.TrimSpace(pattern)
 	switch {
 	case (exact == "") == (pattern == ""):
-		return subject{}, errors.New("subject: give either a subject or a pattern, since an authority certifies many")
+		return subject{}, errors.New("subject: give either a subject or a pattern, because a CA issues certificates to many subjects")
 	case exact != "":
 		return subject{exact: exact}, nil
 	}
 	if _, err := regexp.Compile(pattern); err != nil { // alone, or "a)|(b" would leave the group below
-		return subject{}, fmt.Errorf("subject pattern: is no regular expression, in which .* stands for anything: %w", err)
+		return subject{}, fmt.Errorf("subject pattern: is not a valid regular expression (use .* to match any text): %w", err)
 	}
 	whole, err := regexp.Compile(`^(?:` + pattern + `)$`)
 	if err != nil {

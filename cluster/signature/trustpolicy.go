@@ -25,7 +25,7 @@ func ReadNotation(trustPolicy []byte, store fs.FS) (signers []*metav1.Signer, no
 	}
 	var policy trustpolicy.Document
 	if err := json.Unmarshal([]byte(text), &policy); err != nil {
-		return nil, nil, fmt.Errorf("is no trustpolicy.json: %w", err)
+		return nil, nil, fmt.Errorf("is not a valid trustpolicy.json: %w", err)
 	}
 	if err := policy.Validate(); err != nil {
 		return nil, nil, err
@@ -34,8 +34,7 @@ func ReadNotation(trustPolicy []byte, store fs.FS) (signers []*metav1.Signer, no
 	for _, statement := range policy.TrustPolicies {
 		for _, repository := range repositoriesOf(statement) {
 			if slices.Contains(named, repository) {
-				return nil, nil, fmt.Errorf("statement %q has %s as another does, and hosts are not compared: leave out the scope "+
-					"that is another registry's", statement.Name, repository)
+				return nil, nil, fmt.Errorf("statement %q has %s, as does another statement, and host names are ignored: remove the scope that belongs to another registry", statement.Name, repository)
 			}
 			named = append(named, repository)
 		}

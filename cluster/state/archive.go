@@ -183,7 +183,7 @@ func Unpack(r io.Reader, dir string) error {
 		}
 		// Other formats know links, devices, sparse files and names of any length.
 		if h.Typeflag != tar.TypeReg || h.Format != tar.FormatUSTAR || n >= maxArchived {
-			return fmt.Errorf("read archive: entry %d %.120q is no plain file", n, h.Name)
+			return fmt.Errorf("read archive: entry %d %.120q is not a regular file", n, h.Name)
 		}
 		if err := checkFileName(h.Name); err != nil {
 			return fmt.Errorf("read archive: %w", err)

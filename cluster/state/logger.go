@@ -42,7 +42,7 @@ func (l *storeLog) Errorf(format string, args ...any) {
 	untold := l.untold
 	l.next, l.untold = now.Add(complainEvery), 0
 	l.mu.Unlock()
-	l.log.Warn("the state's store complains", "error", fmt.Sprintf(format, args...), "untold", untold)
+	l.log.Warn("the metadata store reported an error", "error", fmt.Sprintf(format, args...), "untold", untold)
 }
 
 // Fatalf is called when the store cannot go on, and must not return (M2). A node has ended by then, in kv.Options.Fatal.

@@ -73,13 +73,12 @@ func Path(dataDir string) (string, error) {
 	}
 	at := strings.TrimSpace(string(name))
 	if at != FirstStore && (!strings.HasPrefix(at, storePrefix) || at != filepath.Base(at)) {
-		return "", fmt.Errorf("find the state: %s in %s names %q, which is no store; replace this node: "+
-			"empty its data directory and let it join as a new one", PointerFile, dataDir, at)
+		return "", fmt.Errorf("find the state: %s in %s names %q, which is not a metadata store; replace this node: empty its data directory and let it join "+
+			"as a new node", PointerFile, dataDir, at)
 	}
 	path := filepath.Join(dataDir, at)
 	if _, err := os.Stat(path); err != nil {
-		return "", fmt.Errorf("find the state: %s names a store that is gone: %w; replace this node: "+
-			"empty its data directory and let it join as a new one", PointerFile, err)
+		return "", fmt.Errorf("find the state: %s names a metadata store that is missing: %w; replace this node: empty its data directory and let it join as a new node", PointerFile, err)
 	}
 	return path, nil
 }
@@ -219,7 +218,7 @@ func (s *Stores) Run(ctx context.Context, log *slog.Logger) error {
 			return nil
 		case <-s.left:
 			if err := s.clear(); err != nil {
-				log.Warn("a state that was replaced could not be removed; the next start tries again", "error", err)
+				log.Warn("failed to remove a replaced state; retrying at the next start", "error", err)
 			}
 		}
 	}

@@ -168,7 +168,7 @@ func (j *job) pump(ctx context.Context, in io.ReadCloser, out *checked) error {
 }
 
 // errBroke ends a step that has brought bytes: the next begins at once, with all its patience.
-var errBroke = errors.New("broke off")
+var errBroke = errors.New("interrupted")
 
 // checked passes a blob on, and its last bytes only if the digest is right.
 type checked struct {
@@ -188,11 +188,11 @@ func (c *checked) take(in io.Reader, buffer []byte) error {
 		c.offset += int64(n)
 		switch {
 		case c.offset > c.size:
-			return fmt.Errorf("%w: got more than the %d bytes that the manifest says", remote.ErrCorrupt, c.size)
+			return fmt.Errorf("%w: got more than the %d bytes that the manifest declares", remote.ErrCorrupt, c.size)
 		case c.offset == c.size && c.sum.Digest().String() != c.digest.String():
-			return fmt.Errorf("%w: the digest of what came is %s", remote.ErrCorrupt, c.sum.Digest())
+			return fmt.Errorf("%w: the received content has digest %s", remote.ErrCorrupt, c.sum.Digest())
 		case c.offset < c.size && err == io.EOF:
-			return fmt.Errorf("%w: got %d bytes, the manifest says %d", remote.ErrCorrupt, c.offset, c.size)
+			return fmt.Errorf("%w: got %d bytes, the manifest declares %d", remote.ErrCorrupt, c.offset, c.size)
 		}
 		if n > 0 {
 			if _, err := c.to.Write(piece); err != nil {

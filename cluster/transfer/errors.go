@@ -15,13 +15,13 @@ import (
 // Errors of Copy. Trying again does not help until somebody has changed a side.
 var (
 	// ErrDiffers: the tag points elsewhere at the Target, or was moved there during the copy.
-	ErrDiffers = errors.New("the tag names another image at the target")
+	ErrDiffers = errors.New("the tag points to a different image at the target")
 	// ErrGone: the Source does not have the tag, or the manifest that was asked for.
-	ErrGone = errors.New("not at the source")
+	ErrGone = errors.New("not found at the source")
 	// ErrIncomplete: the Source lacks a layer, or a child of an index that the Target does not take without.
 	ErrIncomplete = errors.New("the image is incomplete at the source")
 	// ErrBounds: the image is nested too deeply, or has too many manifests.
-	ErrBounds = errors.New("the image is beyond what is copied")
+	ErrBounds = errors.New("the image exceeds the limits for copying")
 )
 
 // Absent says whether an error of a side means that it does not have what was asked for.

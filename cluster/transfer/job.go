@@ -74,7 +74,7 @@ func (j *job) claim(ctx context.Context, name string, d meta.Digest) (Tag, error
 	case err != nil, was == d:
 		return Tag{Was: was}, err
 	case was != "" && !j.Overwrite:
-		return Tag{Was: was}, fmt.Errorf("%w: %s is %s there, and %s at the source", ErrDiffers, name, was, d)
+		return Tag{Was: was}, fmt.Errorf("%w: %s is %s at the target, and %s at the source", ErrDiffers, name, was, d)
 	}
 	return Tag{Name: name, Was: was}, nil
 }
@@ -134,7 +134,7 @@ func (j *job) attach(ctx context.Context, a attachment, depth int) error {
 	name := cmp.Or(a.tag, a.digest.String())
 	switch {
 	case errors.Is(err, ErrDiffers), errors.Is(err, ErrGone), errors.Is(err, ErrIncomplete):
-		j.note("attachment %s was left out: %v", name, err)
+		j.note("attachment %s was skipped: %v", name, err)
 	case err != nil:
 		return fmt.Errorf("attachment %s: %w", name, err)
 	}

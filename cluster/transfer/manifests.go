@@ -130,7 +130,7 @@ func parse(got Manifest) (*manifest, error) {
 	_ = json.Unmarshal(got.Body, &o) // as in field
 	// The digest of a signed schema 1 is not that of its bytes: it is refused below, by its name.
 	if is := algorithm(got.Digest).FromBytes(got.Body); field[int](o, "schemaVersion") != 1 && is.String() != got.Digest.String() {
-		return nil, fmt.Errorf("%w: the digest of what came is %s", remote.ErrCorrupt, is)
+		return nil, fmt.Errorf("%w: the received content has digest %s", remote.ErrCorrupt, is)
 	}
 	got.MediaType = o.mediaType(got.MediaType)
 	facts, err := meta.ParseManifest(got.MediaType, got.Body)
@@ -194,11 +194,11 @@ func (j *job) explain(ctx context.Context, m *manifest, tag Tag, refusal error) 
 		case now == m.Digest:
 			return nil
 		case now != tag.Was:
-			return fmt.Errorf("%w: %s was changed there during the copy", ErrDiffers, tag.Name)
+			return fmt.Errorf("%w: %s was changed at the target during the copy", ErrDiffers, tag.Name)
 		}
 	}
 	if len(m.gone) > 0 && !m.there {
-		return fmt.Errorf("%w: %s, and the target refuses it: %w", ErrIncomplete, m.lack(), refusal)
+		return fmt.Errorf("%w: %s, and the target rejects it: %w", ErrIncomplete, m.lack(), refusal)
 	}
 	return refusal
 }

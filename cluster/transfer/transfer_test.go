@@ -289,9 +289,9 @@ func (f forger) Manifest(ctx context.Context, repo string, d meta.Digest) (trans
 
 func TestALieNeverArrivesWhole(t *testing.T) {
 	for words, change := range map[string]func([]byte) []byte{
-		"the digest of what came": bytes.ToUpper,
-		"more than the 100000":    func(b []byte) []byte { return append(b, ' ') },
-		"got 50000 bytes":         func(b []byte) []byte { return b[:len(b)/2] },
+		"the received content has digest": bytes.ToUpper,
+		"more than the 100000":            func(b []byte) []byte { return append(b, ' ') },
+		"got 50000 bytes":                 func(b []byte) []byte { return b[:len(b)/2] },
 	} {
 		plainly(t, func(p *pair) {
 			im, source, whole := p.from.AddImage("app", "v1", layer("a")), p.config.Source, new(sync.Map)
@@ -481,7 +481,7 @@ func TestFieldsInAnotherCaseMisleadNoCopy(t *testing.T) {
 	plainly(t, func(p *pair) {
 		p.from.AddImage("app", "v1", layer("a"))
 		p.config.Source = swapped{p.config.Source, `{"schemaVersion":2,"SchemaVersion":1,"manifests":[]}`}
-		p.refuses(remote.ErrCorrupt, "the digest of what came")
+		p.refuses(remote.ErrCorrupt, "the received content has digest")
 	})
 }
 

@@ -92,7 +92,7 @@ func (n *nodeCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.A
 	}
 	// A load balancer's probe connects and leaves: not worth a line.
 	if err != nil && !errors.Is(err, io.EOF) {
-		n.host.cfg.Log.Warn("refused a node's connection", "remote", raw.RemoteAddr().String(), "error", err)
+		n.host.cfg.Log.Warn("rejected a node's connection", "remote", raw.RemoteAddr().String(), "error", err)
 	}
 	return conn, info, err
 }
@@ -136,15 +136,15 @@ func exchangeIDs(conn net.Conn, own string, until time.Time) (string, error) {
 		defer func() { _ = conn.SetDeadline(time.Time{}) }() // a connection that fails here fails at its next use
 	}
 	if _, err := conn.Write(append([]byte{byte(len(own))}, own...)); err != nil {
-		return "", fmt.Errorf("say node id: %w", err)
+		return "", fmt.Errorf("send node id: %w", err)
 	}
 	var size [1]byte
 	if _, err := io.ReadFull(conn, size[:]); err != nil {
-		return "", fmt.Errorf("hear node id: %w", err)
+		return "", fmt.Errorf("receive node id: %w", err)
 	}
 	id := make([]byte, size[0])
 	if _, err := io.ReadFull(conn, id); err != nil {
-		return "", fmt.Errorf("hear node id: %w", err)
+		return "", fmt.Errorf("receive node id: %w", err)
 	}
 	return string(id), nil
 }

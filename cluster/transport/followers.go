@@ -116,7 +116,7 @@ func (i *Instance) beat(ctx context.Context, c raftv1.RaftServiceClient, id raft
 func (r *Raft) Tell(id string, c Commit) error {
 	i := r.current.Load()
 	if i == nil {
-		return fmt.Errorf("tell node %s of a commit: raft does not run here", id)
+		return fmt.Errorf("notify node %s of a commit: Raft is not running on this node", id)
 	}
 	self, resp := []byte(c.Leader), raft.AppendEntriesResponse{}
 	args := &raft.AppendEntriesRequest{
@@ -128,7 +128,7 @@ func (r *Raft) Tell(id string, c Commit) error {
 		return appendUnary(ctx, cc, args, &resp)
 	})
 	if err != nil {
-		return fmt.Errorf("tell node %s of a commit: %w", id, err)
+		return fmt.Errorf("notify node %s of a commit: %w", id, err)
 	}
 	if resp.Success {
 		r.followers.note(raft.ServerID(id), args)

@@ -163,7 +163,7 @@ func (a *assembly) add(f *raftv1.AppendEntriesStreamRequest) error {
 	}
 	a.got += uint64(len(f.GetData()) + len(f.GetExtensions()))
 	if uint32(len(a.req.Entries)) > a.count || a.got > a.size {
-		return fmt.Errorf("frame: %d entries and %d bytes have come, %d and %d were announced", len(a.req.Entries), a.got, a.count, a.size)
+		return fmt.Errorf("frame: received %d entries and %d bytes, %d and %d were announced", len(a.req.Entries), a.got, a.count, a.size)
 	}
 	if len(f.GetData())+len(f.GetExtensions()) == 0 {
 		return nil

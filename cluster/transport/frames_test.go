@@ -111,9 +111,9 @@ func TestFramesThatMakeNoSenseAreRefused(t *testing.T) {
 		{"count is 4294967295 entries, must be at most 16384", []*frame{head(1<<32-1, 1)}},
 		{"a second request", []*frame{head(1, 1), head(1, 1)}},
 		{"a piece before the first entry", []*frame{head(1, 1), {Data: []byte("x")}}},
-		{"1 entries and 2 bytes have come, 1 and 1 were announced", []*frame{head(1, 1), entries(1, 2)}},
-		{"2 entries and 2 bytes have come, 1 and 2 were announced", []*frame{head(1, 2), entries(2, 1)}},
-		{"1 entries and 2 bytes have come", []*frame{head(1, 1), entries(1, 1), {Extensions: []byte("x")}}},
+		{"received 1 entries and 2 bytes, 1 and 1 were announced", []*frame{head(1, 1), entries(1, 2)}},
+		{"received 2 entries and 2 bytes, 1 and 2 were announced", []*frame{head(1, 2), entries(2, 1)}},
+		{"received 1 entries and 2 bytes", []*frame{head(1, 1), entries(1, 1), {Extensions: []byte("x")}}},
 		{"stream ended after 1 entries and 1 bytes, 2 and 1", []*frame{head(2, 1), entries(1, 1)}},
 		{"type is 999", []*frame{head(1, 1), {Entries: []*raftv1.Entry{{Type: 999}}}}},
 	} {

@@ -91,7 +91,7 @@ func TestAnotherSecretIsRefused(t *testing.T) {
 	refused(t, a.ask(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
 	// A connection that is refused is not hammered, but tried again.
 	refused(t, a.ask(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
-	for !strings.Contains(log.String(), "refused a node's connection") {
+	for !strings.Contains(log.String(), "rejected a node's connection") {
 		runtime.Gosched()
 		if soonOver(t) {
 			t.Fatalf("the server's log says only %q", log.String())

@@ -335,7 +335,7 @@ func TestErrorsOfRaftArriveWithTheirText(t *testing.T) {
 	refused(t, err, codes.Unknown, "unexpected command")
 	wrong, _, _ := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.TimeoutNowResponse{}, nil) })
 	err = wrong.Raft().Instance().RequestVote("node-b", "node-b", &raft.RequestVoteRequest{RPCHeader: header("node-a")}, new(raft.RequestVoteResponse))
-	refused(t, err, codes.Internal, "raft answered with *raft.TimeoutNowResponse")
+	refused(t, err, codes.Internal, "raft returned *raft.TimeoutNowResponse")
 }
 
 // TestABlackHoleHoldsNoGoroutineBeyondTheDeadlines calls a peer that swallows

@@ -185,7 +185,7 @@ func answer[T any](resp raft.RPCResponse, err error) (T, error) {
 	}
 	t, ok := resp.Response.(T)
 	if !ok {
-		return none, status.Error(codes.Internal, fmt.Sprintf("raft answered with %T, not %T", resp.Response, none))
+		return none, status.Error(codes.Internal, fmt.Sprintf("raft returned %T, not %T", resp.Response, none))
 	}
 	return t, nil
 }

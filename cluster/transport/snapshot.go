@@ -72,7 +72,7 @@ func (s *raftService) InstallSnapshot(stream raftv1.RaftService_InstallSnapshotS
 	}
 	cfg := &s.raft.host.cfg
 	if cfg.Install == nil {
-		return status.Errorf(codes.Unimplemented, "node %s takes no snapshots", cfg.NodeID)
+		return status.Errorf(codes.Unimplemented, "node %s does not accept snapshots", cfg.NodeID)
 	}
 	ctx := stream.Context()
 	recv := s.raft.timely(ctx, func() (*raftv1.SnapshotFrame, error) {
@@ -98,7 +98,7 @@ func (s *raftService) InstallSnapshot(stream raftv1.RaftService_InstallSnapshotS
 func (s *raftService) PullSnapshot(_ *raftv1.PullSnapshotRequest, stream raftv1.RaftService_PullSnapshotServer) error {
 	cfg := &s.raft.host.cfg
 	if cfg.Snapshot == nil {
-		return status.Errorf(codes.Unimplemented, "node %s gives no snapshots", cfg.NodeID)
+		return status.Errorf(codes.Unimplemented, "node %s does not serve snapshots", cfg.NodeID)
 	}
 	req, data, err := cfg.Snapshot()
 	if err != nil {
@@ -221,15 +221,15 @@ func (r *snapshotReader) next() error {
 	case f.GetHead() != nil || (len(f.GetData()) > 0) == (len(f.GetSha256()) > 0):
 		return errors.New("snapshot: a frame must hold either data or the checksum")
 	case int64(len(f.GetData())) > r.left:
-		return fmt.Errorf("snapshot: a frame of %d bytes, %d were still to come", len(f.GetData()), r.left)
+		return fmt.Errorf("snapshot: a frame of %d bytes, but only %d remain", len(f.GetData()), r.left)
 	case len(f.GetData()) > 0:
 		r.sum.Write(f.GetData())
 		r.rest, r.left = f.GetData(), r.left-int64(len(f.GetData()))
 		return nil
 	case r.left > 0:
-		return fmt.Errorf("snapshot: the checksum came, but %d bytes are missing", r.left)
+		return fmt.Errorf("snapshot: received the checksum, but %d bytes are missing", r.left)
 	case !bytes.Equal(f.GetSha256(), r.sum.Sum(nil)):
-		return errors.New("snapshot: the checksum differs: it was damaged on its way")
+		return errors.New("snapshot: checksum mismatch: the data was damaged in transit")
 	}
 	return io.EOF
 }
@@ -264,7 +264,7 @@ func (r *Raft) timely(ctx context.Context, recv func() (*raftv1.SnapshotFrame, e
 		case <-ctx.Done():
 			return nil, status.FromContextError(ctx.Err()).Err()
 		case <-t.C:
-			return nil, status.Errorf(codes.DeadlineExceeded, "nothing came for %v", r.host.cfg.SnapshotTimeout)
+			return nil, status.Errorf(codes.DeadlineExceeded, "no data received for %v", r.host.cfg.SnapshotTimeout)
 		}
 	}
 }

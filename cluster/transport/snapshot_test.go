@@ -88,7 +88,7 @@ func TestASnapshotThatIsNotAsAnnouncedFails(t *testing.T) {
 	c := startNode(t, b, "node-c") // takes none
 	_ = c
 	err := a.Raft().Instance().InstallSnapshot("node-c", "node-c", snapshotRequest(0), new(raft.InstallSnapshotResponse), bytes.NewReader(nil))
-	refused(t, err, codes.Unimplemented, "takes no snapshots")
+	refused(t, err, codes.Unimplemented, "does not accept snapshots")
 }
 
 type failing struct{}
@@ -229,7 +229,7 @@ func TestAStateCanBePulled(t *testing.T) {
 	})
 	startNode(t, b, "node-c")
 	err = a.Raft().Pull(t.Context(), "node-c", func(context.Context, *raft.InstallSnapshotRequest, io.Reader) error { return nil })
-	if err == nil || !strings.Contains(err.Error(), "gives no snapshots") {
+	if err == nil || !strings.Contains(err.Error(), "does not serve snapshots") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -164,7 +164,7 @@ func (h *Host) recheckAll(ctx context.Context, drains *sync.WaitGroup) {
 		current := s.line != nil && s.line.lane.current(s.line)
 		switch {
 		case err != nil:
-			h.cfg.Log.Warn("a connection that stands is no longer trusted", "peer", s.end.describe(), "remote", s.RemoteAddr().String(), "error", err)
+			h.cfg.Log.Warn("an open connection is no longer trusted", "peer", s.end.describe(), "remote", s.RemoteAddr().String(), "error", err)
 			if !current {
 				_ = s.Close() // whoever uses it hears of it
 				continue
@@ -182,7 +182,7 @@ func (h *Host) renew(ctx context.Context, s *standing, refused bool, drains *syn
 	old, ln := s.line, s.line.lane
 	next, err := ln.newLine()
 	if err != nil { // gRPC does not know the target: it did before
-		h.cfg.Log.Warn("a connection could not be made again", "error", err)
+		h.cfg.Log.Warn("failed to reconnect", "error", err)
 		_ = s.Close()
 		return
 	}

@@ -64,14 +64,14 @@ func (c OperatorCA) Expiring(now time.Time) error {
 // authority above it.
 func expiryWarning(o *operated, now time.Time) (slog.Level, string) {
 	leaf, left := o.leaf.Leaf, o.ends.Sub(now)
-	what, advice := "cluster.tls.certificate for "+o.name, "replace the file, it is read again at once"
+	what, advice := "cluster.tls.certificate for "+o.name, "replace the file; it is reloaded automatically"
 	if o.ends.Before(leaf.NotAfter) {
-		what, advice = "an authority above cluster.tls.certificate for "+o.name,
-			"replace that file, and cluster.tls.ca on every node where it is a root; they are read again at once"
+		what, advice = "a CA in the chain of cluster.tls.certificate for "+o.name,
+			"replace that file and, for a root CA, cluster.tls.ca on every node; both are reloaded automatically"
 	}
 	switch {
 	case left <= 0:
-		return slog.LevelError, fmt.Sprintf("%s expired at %s: the other nodes refuse this one; %s", what, o.ends.Format(time.RFC3339), advice)
+		return slog.LevelError, fmt.Sprintf("%s expired at %s: the other nodes reject this node; %s", what, o.ends.Format(time.RFC3339), advice)
 	case left < min(expiryWarn, leaf.NotAfter.Sub(leaf.NotBefore)/3):
 		return slog.LevelWarn, fmt.Sprintf("%s expires in %s: %s", what, left.Round(time.Hour), advice)
 	}

@@ -65,7 +65,7 @@ func (c *OperatorCA) Validate() error {
 	}
 	for _, n := range c.Names {
 		if n == "" || len(n) > maxNameLength || strings.Trim(n, nameAlphabet+"*") != "" || strings.Trim(n, "*.") == "" {
-			return fmt.Errorf("cluster: OperatorCA: name %q: must be a DNS name in lower case, * standing for any text within a label", n)
+			return fmt.Errorf("cluster: OperatorCA: name %q: must be a DNS name in lower case, where * matches any text within a label", n)
 		}
 	}
 	return nil
@@ -118,8 +118,8 @@ func readOperatorCA(c OperatorCA, now time.Time) (*operated, error) {
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		j, ends, err := o.verify(chain, usage, now)
 		if err != nil {
-			return nil, fmt.Errorf("cluster.tls.certificate %s would be refused by the other nodes: %w "+
-				"(it must be signed by cluster.tls.ca, for both serverAuth and clientAuth, for a name of cluster.tls.names)", c.Certificate, err)
+			return nil, fmt.Errorf("cluster.tls.certificate %s would be rejected by the other nodes: %w (it must be signed by cluster.tls.ca, for both "+
+				"serverAuth and clientAuth, for a name in cluster.tls.names)", c.Certificate, err)
 		}
 		o.name, o.by, o.ends = j.Name, j.By, ends
 	}
@@ -129,7 +129,7 @@ func readOperatorCA(c OperatorCA, now time.Time) (*operated, error) {
 func (o *operated) readRoots(file string) error {
 	info, err := os.Stat(file)
 	if err == nil && info.Size() > maxCertFile {
-		return fmt.Errorf("%s has %d bytes, at most %d are read", file, info.Size(), maxCertFile)
+		return fmt.Errorf("%s has %d bytes, the limit is %d", file, info.Size(), maxCertFile)
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {

@@ -76,12 +76,12 @@ func TestAnEndOfAConnectionMustBeWhoItJoinedAs(t *testing.T) {
 		{"as recorded", recorded, "node-b", "node-b", nil},
 		{"dialled by address", recorded, "", "node-b", nil},
 		{"a new node", recorded, "", "node-c", nil},
-		{"another node answers", recorded, "node-a", "node-b", []string{"node node-a was dialled, node node-b answers"}},
+		{"another node answers", recorded, "node-a", "node-b", []string{"dialled node node-a, but node node-b responded"}},
 		{"swapped", recorded, "node-a", "node-a",
 			[]string{"node node-a", `"pontoon-a.example.com"`, `"pontoon-b.example.com"`, "recorded for node node-b", "swapped"}},
 		{"the derived CA's node", recorded, "", "node-d", []string{`node node-d joined with the certificate name "node-d"`}},
-		{"says no id", recorded, "", "", []string{`node "", which is no node id`}},
-		{"says rubbish", recorded, "", "A\x00b", []string{"no node id"}},
+		{"says no id", recorded, "", "", []string{`node "", which is not a valid node id`}},
+		{"says rubbish", recorded, "", "A\x00b", []string{"not a valid node id"}},
 	} {
 		a.SetBook(Book{Node: testBook(c.book).node, Nodes: testBook(c.book).nodes})
 		j, err := a.Judge(cs, transport.End{Dialled: c.dialled, Claimed: c.says})
@@ -226,7 +226,7 @@ func TestAnOperatorIsWarnedBeforeHisCertificateExpires(t *testing.T) {
 		t.Errorf("accepted until %v, %v; its root ends at %v", at, err, short.NotAfter)
 	}
 	o = tr.operator.Load()
-	for left, want := range map[time.Duration]string{31 * day: "", 29 * day: "an authority above", -time.Hour: "replace that file"} {
+	for left, want := range map[time.Duration]string{31 * day: "", 29 * day: "a CA in the chain of", -time.Hour: "replace that file"} {
 		if _, text := expiryWarning(o, short.NotAfter.Add(-left)); (want == "") != (text == "") || !strings.Contains(text, want) {
 			t.Errorf("%v before the root's end: %q", left, text)
 		}

@@ -11,7 +11,7 @@ import (
 // A sealed value is the id of its key, a random nonce, and the text under AES-256-GCM with its purpose as additional data.
 
 // ErrSealed says that none of the node's secrets opens a value.
-var ErrSealed = errors.New("sealed with a cluster secret that this node does not have")
+var ErrSealed = errors.New("encrypted with a cluster secret that this node does not have")
 
 // Seal encrypts what the state must keep and a node must read back. purpose names the row, so that the value opens in no other.
 // meta.View.Sealed must list it: a rotation of the secret waits for those.
@@ -37,7 +37,7 @@ func (t *Trust) Unseal(purpose string, sealed []byte) (plain []byte, stale bool,
 			plain, err = gcm.Open(nil, nil, rest, []byte(purpose))
 		}
 		if err != nil {
-			return nil, false, fmt.Errorf("unseal %s: %w", purpose, err)
+			return nil, false, fmt.Errorf("decrypt %s: %w", purpose, err)
 		}
 		return plain, i > 0, nil
 	}
@@ -58,7 +58,7 @@ func (t *Trust) SealedBy(sealed []byte) string {
 func (k SealingKey) cipher() (cipher.AEAD, error) {
 	block, err := aes.NewCipher(k.Key)
 	if err != nil {
-		return nil, fmt.Errorf("sealing key: %w", err)
+		return nil, fmt.Errorf("encryption key: %w", err)
 	}
 	return cipher.NewGCMWithRandomNonce(block)
 }

@@ -60,12 +60,12 @@ func ReadSecretFile(path string) (secrets []string, warning string, err error) {
 	case info.Mode().Perm()&0o007 != 0:
 		warning = fmt.Sprintf("cluster secret %s can be read by every user (mode %04o): chmod 600 it", path, info.Mode().Perm())
 	case len(secrets[0]) < 32:
-		warning = fmt.Sprintf("cluster secret %s has only %d characters: make one with 'pontoon cluster secret'", path, len(secrets[0]))
+		warning = fmt.Sprintf("cluster secret %s has only %d characters: generate one with `pontoon cluster secret`", path, len(secrets[0]))
 	}
 	if marked {
-		warning = strings.TrimSuffix(fmt.Sprintf("cluster secret %s has a byte order mark (BOM), as editors on Windows write. It counts as a part of "+
-			"the secret, so nodes whose file lacks it do not trust this one. If the others lack it, save the file as UTF-8 without BOM; "+
-			"if the cluster runs on it, keep it until you rotate the secret; %s", path, warning), "; ")
+		warning = strings.TrimSuffix(fmt.Sprintf("cluster secret %s has a byte order mark (BOM), which some Windows editors add. The BOM is part of the "+
+			"secret, so nodes whose file lacks it do not trust this node. If the other nodes lack it, save the file as UTF-8 without BOM; if the "+
+			"cluster already uses it, keep it until you rotate the secret; %s", path, warning), "; ")
 	}
 	return secrets, warning, nil
 }

@@ -54,7 +54,7 @@ func (t *Trust) ClientTLS(nodeID string) *tls.Config {
 
 func dialled(want, got string) error {
 	if want != "" && got != want {
-		return fmt.Errorf("node %s was dialled, node %s answers at its address", want, got)
+		return fmt.Errorf("dialled node %s, but node %s responded at its address", want, got)
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (t *Trust) Judge(cs tls.ConnectionState, end transport.End) (transport.Judg
 	}
 	if t.Claims() {
 		if !IsNodeID(end.Claimed) {
-			return j, fmt.Errorf("the peer says that it is node %q, which is no node id", end.Claimed)
+			return j, fmt.Errorf("the peer claims to be node %q, which is not a valid node id", end.Claimed)
 		}
 		j.NodeID = end.Claimed
 	}
@@ -160,7 +160,7 @@ func (t *Trust) CheckDerived() error {
 // verify checks the peer's certificate and says what it stands for.
 func (t *Trust) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (transport.Judgement, error) {
 	if len(cs.PeerCertificates) == 0 {
-		return transport.Judgement{}, errors.New("the peer showed no certificate")
+		return transport.Judgement{}, errors.New("the peer presented no certificate")
 	}
 	if o := t.operator.Load(); o != nil {
 		j, _, err := o.verify(cs.PeerCertificates, usage, t.now())
@@ -179,7 +179,7 @@ func (t *Trust) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (transpor
 		id, err := certifiedNode(leaf)
 		return transport.Judgement{NodeID: id, Name: id, By: ca.id, Outgoing: i > 0 || ending(leaf, t.now())}, err
 	}
-	return transport.Judgement{}, errors.New("the peer does not hold this cluster's secret: its certificate is signed by another one")
+	return transport.Judgement{}, errors.New("the peer does not have this cluster's secret: its certificate is signed with a different secret")
 }
 
 // certifiedNode reads the node id out of a certificate.

@@ -93,7 +93,7 @@ func TestNodesOfOneSecretTrustAndKnowEachOther(t *testing.T) {
 func TestAnotherNodeBehindTheAddressIsRefusedByName(t *testing.T) {
 	a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", firstSecret)
 	_, _, cerr, _ := shake(t, a.ClientTLS("node-c"), b.ServerTLS())
-	if cerr == nil || !strings.Contains(cerr.Error(), "node node-c was dialled, node node-b answers") {
+	if cerr == nil || !strings.Contains(cerr.Error(), "dialled node node-c, but node node-b responded") {
 		t.Fatalf("got %v", cerr)
 	}
 }
@@ -101,7 +101,7 @@ func TestAnotherNodeBehindTheAddressIsRefusedByName(t *testing.T) {
 func TestAnotherSecretIsRefusedWithAClearMessage(t *testing.T) {
 	a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", secondSecret)
 	_, _, cerr, serr := shake(t, a.ClientTLS("node-b"), b.ServerTLS())
-	if cerr == nil || !strings.Contains(cerr.Error(), "does not hold this cluster's secret") {
+	if cerr == nil || !strings.Contains(cerr.Error(), "does not have this cluster's secret") {
 		t.Errorf("client: %v", cerr)
 	}
 	if serr == nil {
@@ -111,7 +111,7 @@ func TestAnotherSecretIsRefusedWithAClearMessage(t *testing.T) {
 	careless := a.ClientTLS("node-b")
 	careless.VerifyConnection = nil
 	_, _, cerr, serr = shake(t, careless, b.ServerTLS())
-	if cerr == nil || serr == nil || !strings.Contains(serr.Error(), "does not hold this cluster's secret") {
+	if cerr == nil || serr == nil || !strings.Contains(serr.Error(), "does not have this cluster's secret") {
 		t.Errorf("client %v, server %v", cerr, serr)
 	}
 	careless.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &tls.Certificate{}, nil }

@@ -326,7 +326,7 @@ func TestWrongUseIsRefusedBeforeAnybodyIsAsked(t *testing.T) {
 		"registry OLD a*@sha256:0": "after one repository", "registry OLD app@sha256:0": "digest", "registry OLD --exclude=": "--exclude",
 		"registry OLD --prefix=": "is empty", "registry OLD --prefix=A": "--prefix", "registry OLD --rename=a": "OLD=NEW",
 		"registry OLD --rename=a=b --rename=a/=c": "twice", "registry OLD --parallel=0": "1 to 64", "registry OLD --patience=-1s": "0 or more",
-		"registry OLD/team/app": "name images after it", "registry http://ann:hidden@OLD": "apart from it", "layout . --as=app:": "--as",
+		"registry OLD/team/app": "name images after it", "registry http://ann:hidden@OLD": "give them separately", "layout . --as=app:": "--as",
 	} {
 		got := r.run(false, strings.Fields(strings.Replace(args, "OLD", r.address, 1))...)
 		if !errors.Is(got.err, errUsage) || !strings.Contains(got.err.Error(), words) || strings.Contains(got.err.Error(), "hidden") || len(r.old.Requests()) > 0 {

@@ -71,7 +71,7 @@ func TestAPullSaysWhenTheSourceHasNoCatalogOrNoSuchRepository(t *testing.T) {
 	inWorld(t, plain, func(w *world) {
 		w.far.Fail("GET", "_catalog", 0, remotetest.Status(403))
 		w.says("create team/all far: team/**")
-		w.fails("run team/all", "name one repository instead")
+		w.fails("run team/all", "specify one repository instead")
 		w.says("create team/one far:alpine team/alpine")
 		w.fails("run team/one", "1 tag failed")
 		w.says("status team/one", "its list of tags", "not found")

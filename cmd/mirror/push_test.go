@@ -88,7 +88,7 @@ func TestABadTagHoldsUpNoOtherAndIsNotForgotten(t *testing.T) {
 			w.push("team/app:good", "4")
 			w.arrive("team/app", "before good")
 			w.says("status dr", "active 0 0s 2", "team/app bad ", fmt.Sprint(status))
-			w.has(w.advice(), "has tags that fail (2)")
+			w.has(w.advice(), "has failed tags (2)")
 			w.fails("run dr", "2 tags failed")
 			w.lead()
 			time.Sleep(20 * time.Minute)
@@ -132,7 +132,7 @@ func TestAFullTargetIsNotHammered(t *testing.T) {
 			w.push(fmt.Sprint("team/app:v", i), fmt.Sprint(i))
 		}
 		time.Sleep(time.Hour)
-		w.says("status", "failing", "no room")
+		w.says("status", "failing", "no space")
 		if n := w.far.Count("PUT", "/uploads/"); n > 8*8 { // rounds, and what is under way in each
 			t.Errorf("%d uploads in an hour", n)
 		}
@@ -331,7 +331,7 @@ func TestATargetThatDeletesOnlyByDigestKeepsTheImage(t *testing.T) {
 		w.remove("team/app", "v0")
 		w.arrive("team/app", "v0 v1")
 		w.equal(w.far.Count(http.MethodDelete, "sha256:"), 0)
-		w.says("status dr", "v0 (deletion)", "does not delete a tag by its name")
+		w.says("status dr", "v0 (deletion)", "does not support deleting a tag by name")
 		w.says("forget dr --yes", "forgot 1 failure")
 		w.equal(w.advice(), "")
 	})
@@ -417,7 +417,7 @@ func TestARestoredClusterPushesNothingUntilItIsResumedAndTellsWhichSideIsNewer(t
 		w.equal(w.m.Figures().Halted, 1)
 		newer, err := w.m.Newer(w.t.Context())
 		w.must(err)
-		w.has(fmt.Sprint(newer), "newer there: 2, newer here: 1, the same: 1", "THE TARGET IS AHEAD, as in team/app:")
+		w.has(fmt.Sprint(newer), "newer there: 2, newer here: 1, the same: 1", "THE TARGET IS AHEAD, for example team/app:")
 		w.equal(w.far.Tag("team/app", "latest"), living.Digest)
 		w.do(`resume_webhooks {}`)
 		w.arrive("team/app", "latest unsent v1 v2")
@@ -442,7 +442,7 @@ func TestWhatCannotWorkIsRefusedWithItsCause(t *testing.T) {
 			"team/x team/** far: --schedule soon":            "schedule: ",
 			"team/x team/** far: --overwrite yes":            "older, always or never",
 			"team/x team/** far: --bandwidth fast":           "with their unit",
-			"team/x team/** far: --requests NaN":             "requests a second",
+			"team/x team/** far: --requests NaN":             "requests per second",
 			"team/x far: team/** --delete":                   "replicated only from events",
 			"team/x team/** far: --delete --no-events":       "replicated only from events",
 			"hr/x hr/** team/far:":                           "serves only team/**",

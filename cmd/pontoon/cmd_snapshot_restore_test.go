@@ -168,7 +168,7 @@ func TestARestoredRegistryServesEverything(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, text := range []string{"Restored cluster " + old.GetClusterId(), "pontoon serve", "join", "pontoon gc adopt --from " + old.GetClusterId()} {
+	for _, text := range []string{"Restored cluster " + old.GetClusterId(), "pontoon serve", "join", "pontoon gc take-ownership --from " + old.GetClusterId()} {
 		if !strings.Contains(out, text) {
 			t.Errorf("%q is not in\n%s", text, out)
 		}
@@ -218,8 +218,8 @@ func TestARestoreIsRefused(t *testing.T) {
 	restore(exitNotFound, []string{"no such file"}, s.path("nothing.tar"))
 	restore(exitNotFound, []string{"there is no complete snapshot"}, "latest")
 	restore(exitUsage, []string{"--to", "10m"}, file, "--to", "yesterday")
-	restore(exitNotFound, []string{"is not reached", "index"}, file, "--to", "999999")
-	restore(exitNotFound, []string{"is not reached", "index"}, file, "--to", "1h")
+	restore(exitNotFound, []string{"cannot be reached", "index"}, file, "--to", "999999")
+	restore(exitNotFound, []string{"cannot be reached", "index"}, file, "--to", "1h")
 	damaged := func(name string, change func([]byte) []byte) string {
 		t.Helper()
 		if err := os.WriteFile(s.path(name), change(bytes.Clone(whole)), 0o600); err != nil {
@@ -227,16 +227,16 @@ func TestARestoreIsRefused(t *testing.T) {
 		}
 		return s.path(name)
 	}
-	restore(exitFailure, []string{"cut short", "short.tar"}, damaged("short.tar", func(b []byte) []byte { return b[:len(b)/2] }))
-	restore(exitFailure, []string{"was altered", "bit.tar: rows-00000.zst"}, damaged("bit.tar", func(b []byte) []byte { b[600] ^= 1; return b }))
-	restore(exitFailure, []string{"does not read", "newer.tar: manifest.json"}, damaged("newer.tar", func(b []byte) []byte {
+	restore(exitFailure, []string{"is truncated", "short.tar"}, damaged("short.tar", func(b []byte) []byte { return b[:len(b)/2] }))
+	restore(exitFailure, []string{"was modified or corrupted", "bit.tar: rows-00000.zst"}, damaged("bit.tar", func(b []byte) []byte { b[600] ^= 1; return b }))
+	restore(exitFailure, []string{"cannot read", "newer.tar: manifest.json"}, damaged("newer.tar", func(b []byte) []byte {
 		return bytes.Replace(b, []byte(`"format": 1`), []byte(`"format": 9`), 1)
 	}))
 	// A node that was started and found no cluster: with --if-empty, the start that follows would found an empty one.
 	if err := os.MkdirAll(s.path("started/state"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s.refused(exitConflict, []string{"there is state in", "no cluster"}, "started", "snapshot", "restore", file, "--if-empty")
+	s.refused(exitConflict, []string{"found state in", "no cluster"}, "started", "snapshot", "restore", file, "--if-empty")
 	// Each of these ended before anything was believed: the directory is free for the right one.
 	if _, _, err := s.verb("two", "snapshot", "restore", file); err != nil {
 		t.Fatal(err)
@@ -280,7 +280,7 @@ func (s *site) rewriteMark(change func(*owner.Ownership)) {
 func TestARestoreBelowWhatWasSweptNamesWhatIsGone(t *testing.T) {
 	s, _ := aSite(t)
 	s.rewriteMark(func(o *owner.Ownership) { o.SweptThrough = 1 << 20 })
-	s.refused(exitConflict, []string{"swept", "--accept-missing"}, "two", "snapshot", "restore", s.path("file.tar"))
+	s.refused(exitConflict, []string{"has collected garbage", "--accept-missing"}, "two", "snapshot", "restore", s.path("file.tar"))
 	gone := s.pushed["team/tool:latest"]
 	layer := gone.Layer
 	s.removeLayer(layer)
@@ -379,7 +379,7 @@ func TestSnapshotsAreInspectedAndVerifiedWithoutANode(t *testing.T) {
 	s.removeLayer(layer)
 	for _, how := range []string{"--blobs", "--deep"} {
 		out, _, err := s.verb("two", "snapshot", "verify", file, how)
-		if exitCode(err) != exitFailure || !strings.Contains(out, "the store does not have it") || !strings.Contains(out, "team/tool") {
+		if exitCode(err) != exitFailure || !strings.Contains(out, "it is missing from the store") || !strings.Contains(out, "team/tool") {
 			t.Errorf("verify %s: %v\n%s", how, err, out)
 		}
 	}

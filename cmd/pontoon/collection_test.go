@@ -108,8 +108,8 @@ func TestALostMarkIsSaidOnceLoudlyAndEverywhere(t *testing.T) {
 		loud    int
 		held    bool
 		problem string
-	}{{"", 1, false, "no owner mark"}, {"", 1, false, "pontoon gc adopt"}, {"other", 2, false, "belongs to cluster other"},
-		{"other", 2, false, "pontoon gc adopt --from other"}, {"solo", 2, true, ""}, {"other", 3, false, "belongs to cluster other"}} {
+	}{{"", 1, false, "no ownership marker"}, {"", 1, false, "pontoon gc take-ownership"}, {"other", 2, false, "belongs to cluster other"},
+		{"other", 2, false, "pontoon gc take-ownership --from other"}, {"solo", 2, true, ""}, {"other", 3, false, "belongs to cluster other"}} {
 		if want.cluster != "" {
 			f.whose(t, want.cluster, want.cluster)
 		}
@@ -139,7 +139,7 @@ func TestALostMarkIsSaidOnceLoudlyAndEverywhere(t *testing.T) {
 
 func TestFindingsAreSaidOnceAndGraveOnesLoudly(t *testing.T) {
 	f := newCollecting(t)
-	f.found = []s3.Finding{{Name: "versioning", Text: "keeps versions"}, {Name: "expiration", Grave: true, Text: "eats layers"}}
+	f.found = []s3.Finding{{Name: "versioning", Text: "has versioning enabled"}, {Name: "expiration", Grave: true, Text: "eats layers"}}
 	seen := storeSeen{}
 	for range 2 {
 		if !f.lookAtBucket(t.Context(), &seen) {
@@ -147,7 +147,7 @@ func TestFindingsAreSaidOnceAndGraveOnesLoudly(t *testing.T) {
 		}
 	}
 	f.seen.Store(&seen)
-	if log := f.log.String(); strings.Count(log, "keeps versions") != 1 || strings.Count(log, "level=ERROR msg=\"the bucket is DANGEROUS for a registry: eats layers") != 1 {
+	if log := f.log.String(); strings.Count(log, "has versioning enabled") != 1 || strings.Count(log, "level=ERROR msg=\"the bucket is DANGEROUS for a registry: eats layers") != 1 {
 		t.Errorf("said\n%s", log)
 	}
 	if fig := f.figures(); fig.Findings != 2 || fig.Grave != 1 || f.status().GetFindings() != 2 {

@@ -57,7 +57,7 @@ func TestAKeyThatTheStoreNoLongerKnowsIsSaid(t *testing.T) {
 	}
 	eventuallyTrue(t, "status says that the access key is unknown", func() bool {
 		out, err := s.verb(t.Context(), "status")
-		return err == nil && strings.Contains(out, "problem   store: it refuses writes: it does not know the access key: was it rotated?")
+		return err == nil && strings.Contains(out, "problem   store: it refuses writes: the access key is unknown: if it was rotated")
 	})
 }
 
@@ -84,7 +84,7 @@ func TestAMemberStartsWithoutItsBucket(t *testing.T) {
 	s = serveRereading(t, writeBucketConfig(t, dir, bucket, "layers"))
 	eventuallyTrue(t, "status says that the secret is wrong", func() bool {
 		out, _ := s.verb(t.Context(), "status")
-		return strings.Contains(out, "the secret key is not that of the access key")
+		return strings.Contains(out, "the secret key does not match the access key")
 	})
 	if body := refusedPush(t, s.url(t)); !strings.Contains(body, "the store of layers refuses") {
 		t.Errorf("a push is refused with %s", body)
@@ -108,7 +108,7 @@ func TestAStoreThatTakesNoClusterIsSaidLoudly(t *testing.T) {
 	s := startRereading(t, writeBucketConfig(t, dir, &bucketServer{addr: front.Listener.Addr().String()}, "layers"))
 	eventuallyTrue(t, "the log names the setting", func() bool {
 		for line := range strings.Lines(s.err.String()) {
-			if strings.Contains(line, "level=WARN") && strings.Contains(line, "not in a cluster yet") && strings.Contains(line, "see storageclass") {
+			if strings.Contains(line, "level=WARN") && strings.Contains(line, "not in a cluster yet") && strings.Contains(line, "check storageclass") {
 				return true
 			}
 		}

@@ -174,7 +174,7 @@ cluster: {datadir: %s/data}
 		return out
 	}
 	eventuallyTrue(t, "status says that the secret key is wrong", func() bool {
-		return strings.Contains(status(), "problem   store: it refuses writes: the secret key is not that of the access key")
+		return strings.Contains(status(), "problem   store: it refuses writes: the secret key does not match the access key")
 	})
 
 	write("wrong-secret", "layers")

@@ -104,7 +104,7 @@ func TestANodeThatCannotReadTheStoreSaysSoAndLosesNothing(t *testing.T) {
 		w.adopt("one", "two")
 		another := t.TempDir()
 		w.write(another, keyOf("else"), "else")
-		for says, stores := range map[string]string{"is not among the `stores`": "[]", "is not there": at(t.TempDir()), "none of the layers": at(another)} {
+		for says, stores := range map[string]string{"not in the `stores` setting": "[]", "is not there": at(t.TempDir()), "none of the layers": at(another)} {
 			w.nodes = w.nodes[:1]
 			b := w.node("b", stores, true)
 			if err := a.Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "node b") {
@@ -134,7 +134,7 @@ func TestALayerIsLostOnlyIfNoNodeHasIt(t *testing.T) {
 		w.answers(b, "GET", 503, "two")
 		w.run(b.Lead, time.Minute)
 		w.counts("served 3 unverified 2 lost 0 settled 0 unused 0")
-		if err := a.Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "sees other layers") {
+		if err := a.Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "sees different layers") {
 			t.Errorf("an adoption got %v", err)
 		}
 
@@ -272,7 +272,7 @@ func TestAFullDiskStopsSettlingWithoutLossAndIsTold(t *testing.T) {
 		defer w.start(a.Lead)()
 		time.Sleep(10 * time.Minute)
 		problems := strings.Join(a.Problems(t.Context(), "old"), "; ")
-		if tries := w.faulty.Calls("writer"); !strings.Contains(problems, "no room") || a.Figures().Stuck != 1 || tries > 16 || w.ownObjects() > 0 {
+		if tries := w.faulty.Calls("writer"); !strings.Contains(problems, "no space left") || a.Figures().Stuck != 1 || tries > 16 || w.ownObjects() > 0 {
 			t.Errorf("after %d tries it has left %d objects, and says %q", tries, w.ownObjects(), problems)
 		}
 		w.answers(a, "GET", 200, "one", "two")
@@ -376,7 +376,7 @@ func TestTheNameOfASettledStoreIsNotTakenForAnother(t *testing.T) {
 		w.counts("served 0 unverified 0 lost 0 settled 1 unused 1")
 		another := t.TempDir()
 		w.write(another, keyOf("else"), "else")
-		if err := w.alone(at(another), true).Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "another name") {
+		if err := w.alone(at(another), true).Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "a different name") {
 			t.Errorf("got %v", err)
 		}
 		w.write(another, keyOf("one"), "one") // the same one, mounted elsewhere
