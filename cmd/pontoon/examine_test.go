@@ -150,7 +150,7 @@ func TestWhatAStartRefusesIsRefusedBefore(t *testing.T) {
 		"data is a file":       {"cluster: {datadir: D/text}", "cluster.datadir: D/text is a file, expected a directory"},
 		"data below a file":    {"cluster: {datadir: D/text/x}", "cluster.datadir: "},
 		"node that left":       {"cluster: {datadir: D/departed}", "left the cluster at 2026-01-02"},
-		"half a directory":     {"cluster: {datadir: D/half}", "holds a log but no node.json"},
+		"half a directory":     {"cluster: {datadir: D/half}", "has a Raft log, but node.json is missing"},
 		"half a restore":       {"cluster: {datadir: D/restoring}", "a restore began in D/restoring and did not end"},
 		"long socket":          {"cluster: {datadir: D/" + strings.Repeat("x", 100) + "}", "choose a shorter cluster.datadir"},
 		"file for the socket":  {"cluster: {datadir: D/taken}", "a file exists at that path: remove it"},
@@ -359,7 +359,7 @@ func TestWhereOtherNodesReachThisOneIsToldWhenAsked(t *testing.T) {
 	}
 	l = g.loaded("storage: {filesystem: {rootdirectory: D/layers, shared: true}}\ncluster: {join: [127.0.0.1, 127.0.0.1, ':7946'], secretfile: D/secret, advertise: '0.0.0.0:7947'}")
 	got := verdictOf(t.Context(), l, config.Asked)
-	if !strings.Contains(got, "cluster.advertise: is 0.0.0.0:7947, at which other nodes find nobody") {
+	if !strings.Contains(got, "cluster.advertise: is 0.0.0.0:7947, which other nodes cannot connect to") {
 		t.Errorf("got\n%s", got)
 	}
 	for _, want := range []string{"cluster.join: lists 127.0.0.1:7946 twice", `cluster.join: ":7946" is not a valid node address`} {
@@ -466,7 +466,7 @@ func TestAnIntervalThatIsNoneIsRefusedToANewNode(t *testing.T) {
 	g := newGround(t)
 	const body = "gc: {schedule: '@every 0s'}\nbackup: {enabled: true, schedule: 'CRON_TZ=UTC @every -1h'}"
 	got := verdictOf(t.Context(), g.loaded(body), config.Asked)
-	if !strings.Contains(got, "p.yml:2: gc.schedule: @every 0s: expected a time above zero") || !strings.Contains(got, "p.yml:3: backup.schedule: @every -1h: expected") {
+	if !strings.Contains(got, "p.yml:2: gc.schedule: @every 0s: expected a duration above zero") || !strings.Contains(got, "p.yml:3: backup.schedule: @every -1h: expected") {
 		t.Errorf("a new node: got\n%s", got)
 	}
 	for name, text := range map[string]string{"data/node.json": `{"format": 1, "node_id": "n", "cluster_id": "c"}`, "data/raft/log.db": "entries"} {
@@ -476,7 +476,7 @@ func TestAnIntervalThatIsNoneIsRefusedToANewNode(t *testing.T) {
 	}
 	l := g.loaded(body)
 	got = told(t, l, desk().Host, config.Starting)
-	if !strings.Contains(got, "gc.schedule: @every 0s: expected a time above zero, such as @every 6h; until then, @every 6h is used") || !strings.Contains(got, "until then, @daily is used") {
+	if !strings.Contains(got, "gc.schedule: @every 0s: expected a duration above zero, such as @every 6h; until then, @every 6h is used") || !strings.Contains(got, "until then, @daily is used") {
 		t.Errorf("a member: got\n%s", got)
 	}
 	if l.GC.Schedule != "@every 6h" || l.Backup.Schedule != "@daily" {
