@@ -60,7 +60,7 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 		})
 	}
 
-	shows("pontoon doctor -o json", "each server takes the bind")
+	shows("pontoon doctor -o json", "every server accepts the bind")
 	page.must(page.block("auth login"))
 	groups.explains(push(), "403 Forbidden") // the rule initial is not for her
 	must(t, at(first.url()).as(person("olga").basic()).pushBlob(t.Context(), "payments/api", []byte("it is for olga")))
@@ -69,7 +69,7 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 	must(t, push())
 	must(t, login(first, account{name: "guest", password: "guest-password"}, http.StatusUnauthorized))
 	must(t, login(first, account{name: "ann", password: "ben-password"}, http.StatusUnauthorized))
-	groups.must(groups.block("access check"), "in group payments by ldap", "in group release by the rules' own section groups")
+	groups.must(groups.block("access check"), "in group payments through ldap", "in group release through the groups section")
 	groups.must(groups.block("access subjects"), "user:ann", "ldap")
 	token := account{name: "ann", password: page.must(page.block("token create"))}
 	page.export("PASSWORD=" + token.password)
@@ -89,7 +89,7 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 		rechecks(1)
 		page.explains(login(first, ben, http.StatusOK), "the directory cannot be asked now")
 		shows(page.block("pontoon status"), outage.cause)
-		shows("pontoon doctor", "nobody logs in with the directory's password")
+		shows("pontoon doctor", "users cannot log in with their LDAP password")
 		if failing, err := first.metric("pontoon_ldap_servers_failing"); failing != 2 {
 			t.Errorf("%s: %v servers fail (%v)", outage.cause, failing, err)
 		}
@@ -112,5 +112,5 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 		page.explains(login(n, token, http.StatusOK), "is no longer in the directory")
 		eventually(t, time.Minute, "ben's login", func() error { return login(n, ben, http.StatusOK) })
 	}
-	groups.must(groups.block("user delete"), "user:ann is forgotten")
+	groups.must(groups.block("user delete"), "deleted user:ann")
 }

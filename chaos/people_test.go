@@ -50,7 +50,7 @@ func TestThePageAboutPeopleIsExecuted(t *testing.T) {
 	must(t, as(command+"\n"+push, "1", true, "staff", "shop"))
 	must(t, as("cp -r .docker first\n"+command, "1", true, "staff", "shop"))
 	refused("DOCKER_CONFIG=first "+push, "revoked")
-	m.must("cp -r .docker copy\n"+m.block("logout"), "revoked and erased")
+	m.must("cp -r .docker copy\n"+m.block("logout"), "The secret was revoked")
 	refused("DOCKER_CONFIG=copy "+push, "revoked")
 	addr := freeAddr(t)
 	_, port, _ := strings.Cut(addr, ":")
@@ -63,7 +63,7 @@ func TestThePageAboutPeopleIsExecuted(t *testing.T) {
 	m.must(m.quoted("pontoon user delete"))
 	must(t, as(m.block("--print"), "2", true, "staff"))
 	_, err = m.try(command + " --device")
-	m.explains(err, "offers no device flow")
+	m.explains(err, "does not support the device flow")
 	_, err = m.try(command + " --provider other")
 	m.explains(err, "expected --provider")
 

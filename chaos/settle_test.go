@@ -126,7 +126,7 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 	must(t, pulls(drill.nodes[0], 1))
 	drill.nodes[0].proc.kill()
 	says("would copy 155 layers", "import", "settle", "old", "--dry-run")
-	says("settling", "import", "settle", "old", "--yes")
+	says("migrating", "import", "settle", "old", "--yes")
 
 	for kills, left := 0, layers; kills < 2; kills++ {
 		eventually(t, 2*time.Minute, "a batch to be settled", func() error {
@@ -146,7 +146,7 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 	status, err := d.leader(time.Minute).adopted()
 	must(t, err)
 	says("", "snapshot", "retire", status.NeededByBackup)
-	says("not needed any more", "import", "status")
+	says("no longer needed", "import", "status")
 	time.Sleep(2 * time.Second) // gc.delay, after which a collector that may would delete
 	says("", "gc", "run", "--wait")
 	if !maps.Equal(before, oldFiles(t, opt.root)) {
@@ -154,7 +154,7 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 	}
 
 	says("deletes 155 unused objects", "import", "give-up", "old", "--dry-run")
-	says("given up", "import", "give-up", "old", "--yes")
+	says("decommissioned", "import", "give-up", "old", "--yes")
 	eventually(t, time.Minute, "the adopted objects to be deleted", func() error {
 		_, err := d.leader(time.Minute).cli("gc", "run", "--wait")
 		if left := len(oldFiles(t, opt.root)); left != len(before)-layers {

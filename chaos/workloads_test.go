@@ -81,7 +81,7 @@ func (p pipeline) recipes(t *testing.T) {
 		p.block("curl"),
 	} {
 		p.export("ID_TOKEN=" + s.token("gitlab"))
-		p.must(lines+"\n"+push+"\n"+p.block("logout"), "revoked and erased")
+		p.must(lines+"\n"+push+"\n"+p.block("logout"), "The secret was revoked")
 	}
 	if _, err := p.try(push); err == nil {
 		t.Error("a push needs no login")

@@ -31,14 +31,14 @@ type Program struct {
 // Verbs builds the verbs.
 func Verbs(p Program) []*cobra.Command {
 	return []*cobra.Command{
-		p.Group("access", "Apply, show and check the rules of who may do what", p.apply(), p.show(), p.history(), p.check(), p.verbs(), p.who()),
-		p.Group("robot", "Give machines their logins", p.robotCreate(), p.robotRotate(), p.robotList(), p.robotRevoke(), p.robotRemove(),
-			p.toggle(policy.KindRobot, "disable", "Keep a robot from logging in; it keeps its secrets"),
-			p.toggle(policy.KindRobot, "enable", "Let a disabled robot log in again")),
-		p.Group("token", "Make, list and revoke personal tokens", p.tokenCreate(), p.tokenList(), p.tokenRevoke()),
-		p.Group("user", "List and disable users (`pontoon help password` says how to add one)", p.userList(), p.userForget(),
-			p.toggle(policy.KindUser, "disable", "Keep a user from logging in, and end their tokens"),
-			p.toggle(policy.KindUser, "enable", "Let a disabled user log in again; their tokens stay revoked")),
+		p.Group("access", "Manage access rules, roles and tag protection (RBAC)", p.apply(), p.show(), p.history(), p.check(), p.verbs(), p.who()),
+		p.Group("robot", "Manage robot accounts for CI and other automation", p.robotCreate(), p.robotRotate(), p.robotList(), p.robotRevoke(), p.robotRemove(),
+			p.toggle(policy.KindRobot, "disable", "Disable a robot account without revoking its secrets"),
+			p.toggle(policy.KindRobot, "enable", "Enable a disabled robot account")),
+		p.Group("token", "Manage personal access tokens", p.tokenCreate(), p.tokenList(), p.tokenRevoke()),
+		p.Group("user", "List and disable users (to add a user, see `pontoon help password`)", p.userList(), p.userForget(),
+			p.toggle(policy.KindUser, "disable", "Disable a user and revoke the user's personal access tokens"),
+			p.toggle(policy.KindUser, "enable", "Enable a disabled user (revoked tokens stay revoked)")),
 	}
 }
 
@@ -67,7 +67,7 @@ type span struct {
 func (s span) Set(text string) error {
 	d, err := config.ParseDuration(text)
 	if text != s.zero && (err != nil || d < 0 || d == 0 && s.zero == never) {
-		return fmt.Errorf("expected a time such as 90d, 12h or 30m, or %s", s.zero)
+		return fmt.Errorf("expected a duration such as 90d, 12h or 30m, or %s", s.zero)
 	}
 	*s.into = durationpb.New(d)
 	return nil

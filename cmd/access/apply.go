@@ -29,17 +29,17 @@ func (p Program) apply() *cobra.Command {
 	var c verb.Consent
 	var end string
 	cmd := &cobra.Command{
-		Use: "apply FILE", Short: "Make the rules what a file says, after showing the difference",
-		Long: "Make the rules what a file says, on all nodes at once. FILE may be - for standard input.\n\n" +
-			"Each of the sections groups, rules, protect and robots that the file has is replaced, as far as you administer it. Secrets\n" +
-			"stay as they are. A robot that is no longer named is disabled. `pontoon help permission` has an example.\n\n" +
-			"Exit code 4: the rules have changed since the preview, or since --revision.",
+		Use: "apply FILE", Short: "Preview and apply access rules from a file",
+		Long: "Apply access rules from a file to all nodes at once. Use - as FILE to read standard input.\n\n" +
+			"Each section in the file (groups, rules, protect, robots) replaces the part of that section that you administer. Secrets\n" +
+			"do not change. A robot account that is no longer listed is disabled. For an example, see `pontoon help permission`.\n\n" +
+			"Exit code 4 means that the rules changed after the preview, or after --revision.",
 		Example: "  pontoon access apply access.yml --dry-run\n  pontoon access apply access.yml --remove-rule initial\n" +
-			"  pontoon access show --revision 7 | pontoon access apply - --yes     # go back",
+			"  pontoon access show --revision 7 | pontoon access apply - --yes     # roll back",
 		Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if end != "" && end != policy.InitialName {
-				return p.Usage(cmd, "--end: got %q, expected %s: any other rule ends when the file no longer has it", end, policy.InitialName)
+				return p.Usage(cmd, "--remove-rule: got %q, expected %s: to remove any other rule, delete it from the file", end, policy.InitialName)
 			}
 			file, err := read(args[0], cmd.InOrStdin())
 			if err != nil {
@@ -51,15 +51,15 @@ func (p Program) apply() *cobra.Command {
 				})
 				if file.Ragged > 0 && slices.ContainsFunc(res.GetChange().GetChanges(), takesAway) {
 					err = &config.Error{Problems: []config.Problem{config.ProblemAt(args[0], file.Ragged, "",
-						"ends in the middle of a line, and lacks something that the rules have now: is it cut? If it is whole, end the line")}}
+						"may be truncated: it has no final newline, and it omits part of the current rules. If the file is complete, add a final newline")}}
 				}
 				return res.GetChange(), err
 			})
 		},
 	}
 	c.Flags(cmd)
-	cmd.Flags().Uint64("revision", 0, "only if the rules are still at this revision, which a dry run names")
-	cmd.Flags().StringVar(&end, "remove-rule", "", "`initial`: end the rule by which every user of the htpasswd file may do everything")
+	cmd.Flags().Uint64("revision", 0, "apply only if the rules are still at this revision, which --dry-run prints")
+	cmd.Flags().StringVar(&end, "remove-rule", "", "remove the rule `initial`, which gives every user in the htpasswd file full access")
 	verb.FlagAlias(cmd, "end", "remove-rule")
 	return cmd
 }
@@ -125,7 +125,7 @@ func difference(change *adminv1.PolicyChange) string {
 	for _, c := range change.GetChanges() {
 		verb.Say(w, "%s", headline(c))
 		if c.GetKind() == "changed" && len(c.GetFields()) == 0 {
-			verb.Say(w, "    the same in another order")
+			verb.Say(w, "    same entries in a different order")
 		}
 		for _, f := range c.GetFields() {
 			if len(f.GetRemoved()) > 0 {

@@ -75,7 +75,7 @@ type reader struct {
 	lines map[string][]map[string]int
 }
 
-const anySection = "one of the sections groups, rules, protect and robots"
+const anySection = "at least one of the sections groups, rules, protect and robots"
 
 func (r *reader) section(key, value *yaml.Node) {
 	switch name := key.Value; {
@@ -84,7 +84,7 @@ func (r *reader) section(key, value *yaml.Node) {
 	case !slices.Contains([]string{policy.SectionGroups, policy.SectionRules, policy.SectionProtect, policy.SectionRobots}, name):
 		r.Unexpected(key, "unknown key", anySection)
 	case yamlfile.Null(value):
-		r.Fail(key.Line, name, "is empty: is the file cut? Leave the section out to keep what the cluster has, or write `%s: []` to remove it all", name)
+		r.Fail(key.Line, name, "is empty, so the file may be truncated. Omit the section to keep its current entries, or write `%s: []` to remove them all", name)
 	case value.Kind != yaml.ScalarNode && len(value.Content) == 0:
 	case name == policy.SectionGroups:
 		r.Pairs(name, value, r.group)
@@ -101,7 +101,7 @@ func (r *reader) section(key, value *yaml.Node) {
 func (r *reader) group(key, value *yaml.Node) {
 	where := fmt.Sprintf("%s: %.80q", policy.SectionGroups, key.Value)
 	if yamlfile.Null(value) {
-		r.Fail(key.Line, where, "is empty: is the file cut? Write [] for a group without members")
+		r.Fail(key.Line, where, "is empty, so the file may be truncated. Write [] for a group without members")
 		return
 	}
 	r.Policy.Groups = append(r.Policy.Groups, &metav1.Group{Name: key.Value, Members: r.List(where, value)})
@@ -152,9 +152,9 @@ func (r *reader) filled(where string, key, value *yaml.Node) []string {
 	case !yamlfile.Null(value) && (value.Value != "" || len(value.Content) > 0):
 		return r.List(where, value)
 	case key.Value == "move" || key.Value == "delete":
-		r.Fail(key.Line, where, "is empty, which could mean anybody or nobody: write nobody, name who may, or leave the key out")
+		r.Fail(key.Line, where, "is empty, which is ambiguous: write nobody, list the allowed subjects, or omit the key")
 	default:
-		r.Fail(key.Line, where, "is empty, which could mean all or none: name at least one")
+		r.Fail(key.Line, where, "is empty, which is ambiguous: list at least one value")
 	}
 	return nil
 }
@@ -165,14 +165,14 @@ func (r *reader) check() {
 		r.Fail(0, "", "is empty, expected %s", anySection)
 	}
 	if n := proto.Size(r.Policy); n > policy.MaxPolicy {
-		r.Fail(0, "", "its rules take %d bytes, and a cluster keeps %d: join rules with groups and patterns", n, policy.MaxPolicy)
+		r.Fail(0, "", "the rules take %d bytes, but the limit is %d: combine rules by using groups and patterns", n, policy.MaxPolicy)
 		return
 	}
 	for _, fault := range policy.Check(r.Policy) {
 		key, _, _ := strings.Cut(fault.Err.Error(), ":")
 		lines, text := r.lines[fault.Section][fault.Index], fault.Error()
 		if strings.Contains(text, `\u00a0`) {
-			text += ` (\u00a0 is a no-break space, as text from web pages has)`
+			text += ` (\u00a0 is a no-break space, which is common in text copied from web pages)`
 		}
 		r.Fail(cmp.Or(lines[key], lines[""]), "", "%s", text)
 	}

@@ -15,7 +15,7 @@ import (
 
 func (p Program) show() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show", Short: "Print the rules as a file that apply takes",
+		Use: "show", Short: "Print the access rules in the format that `pontoon access apply` reads",
 		Example: "  pontoon access show > access.yml\n  pontoon access show --revision 7",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -32,7 +32,7 @@ func (p Program) show() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Uint64("revision", 0, "an earlier revision, as history lists them (default: the newest)")
+	cmd.Flags().Uint64("revision", 0, "the revision to print, from pontoon access history (default: the latest)")
 	return cmd
 }
 
@@ -41,8 +41,8 @@ const namedChanges = 4
 
 func (p Program) history() *cobra.Command {
 	return &cobra.Command{
-		Use: "history", Short: "List who changed the rules and when, the last first",
-		Example: "  pontoon access history\n  pontoon access history -o json     # with each difference",
+		Use: "history", Short: "List changes to the access rules, newest first",
+		Example: "  pontoon access history\n  pontoon access history -o json     # includes the diff of each change",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			all := &adminv1.ListRevisionsResponse{}
@@ -87,10 +87,10 @@ func (p Program) target(cmd *cobra.Command, s string) (repository, tag string, e
 func (p Program) check() *cobra.Command {
 	req := &adminv1.CheckAccessRequest{}
 	cmd := &cobra.Command{
-		Use: "check VERB REPOSITORY[:TAG]", Short: "Say whether somebody may do something, and by which rule",
-		Long: "Say whether somebody may do something, and by which rule. Exit code 0: yes. 1: no.\n\n" +
-			"VERB is list, pull, push, move, delete, pin, review or administer. push means new content now, so it is a move where the tag\n" +
-			"is there; move asks as if it were.",
+		Use: "check VERB REPOSITORY[:TAG]", Short: "Check whether a subject has a permission, and show the deciding rule",
+		Long: "Check whether a subject has a permission, and show the deciding rule. Exit codes: 0 allowed, 1 denied.\n\n" +
+			"VERB is list, pull, push, move, delete, pin, review or administer. push checks a push of new content, which is a move if\n" +
+			"the tag already exists. move always checks as if the tag existed.",
 		Example: "  pontoon access check --as robot:payments-ci push payments/api:v2\n  pontoon access check --as anonymous pull base/debian",
 		Args:    p.Exactly(2), PreRunE: p.Filled("as", "from"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -115,15 +115,15 @@ func (p Program) check() *cobra.Command {
 			}), exit)
 		},
 	}
-	cmd.Flags().StringVar(&req.Subject, "as", "", "user:NAME, robot:NAME, group:NAME, everybody or anonymous (default: you, with --registry)")
-	cmd.Flags().StringVar(&req.From, "from", "", "the address that a robot comes from (default: one of its list)")
+	cmd.Flags().StringVar(&req.Subject, "as", "", "the subject: user:NAME, robot:NAME, group:NAME, everybody or anonymous (default with --registry: you)")
+	cmd.Flags().StringVar(&req.From, "from", "", "the client IP address of the robot account (default: one of its allowed addresses)")
 	return cmd
 }
 
 func (p Program) verbs() *cobra.Command {
 	return &cobra.Command{
-		Use: "permissions PATTERN", Aliases: []string{"verbs"}, Short: "List what you may do with a repository, or with all that a pattern matches",
-		Example: "  pontoon --registry registry.example.com access verbs 'payments/**'",
+		Use: "permissions PATTERN", Aliases: []string{"verbs"}, Short: "List your permissions on a repository or a repository pattern",
+		Example: "  pontoon --registry registry.example.com access permissions 'payments/**'",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			res, err := call(cmd.Context(), p, service.ListVerbs, &adminv1.ListVerbsRequest{Repositories: args[0]})
@@ -136,9 +136,9 @@ func (p Program) verbs() *cobra.Command {
 }
 
 func (p Program) origin(g *adminv1.GroupOrigin, rule string) string {
-	words := "in group " + g.GetGroup() + " by the rules' own section groups"
+	words := "in group " + g.GetGroup() + " through the groups section of the access rules"
 	if g.GetSource() != "" {
-		words = fmt.Sprintf("in group %s by %s (last change: %s)", g.GetGroup(), g.GetSource(), p.When(g.GetChanged()))
+		words = fmt.Sprintf("in group %s through %s (last change: %s)", g.GetGroup(), g.GetSource(), p.When(g.GetChanged()))
 	}
 	if g.GetDecides() {
 		words += ", which rule " + rule + " names"
@@ -148,7 +148,7 @@ func (p Program) origin(g *adminv1.GroupOrigin, rule string) string {
 
 func (p Program) who() *cobra.Command {
 	return &cobra.Command{
-		Use: "subjects REPOSITORY[:TAG]", Aliases: []string{"who"}, Short: "List everybody who may do something with a repository or tag",
+		Use: "subjects REPOSITORY[:TAG]", Aliases: []string{"who"}, Short: "List the users, groups and robot accounts with access to a repository or tag",
 		Example: "  pontoon access subjects payments/api:v2",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -166,7 +166,7 @@ func (p Program) who() *cobra.Command {
 					rows = append(rows, []string{g.GetSubject(), verb.Cell(g.GetVerbs()...), verb.Cell(g.GetRules()...), verb.Cell(g.GetGroups()...), verb.Cell(g.GetNotes()...)})
 				}
 				p.Columns(w, "WHO\tMAY\tRULES\tGROUPS\tNOTES", rows)
-				may := func(who []string) string { return cmp.Or(strings.Join(who, ", "), "whoever the rules allow") }
+				may := func(who []string) string { return cmp.Or(strings.Join(who, ", "), "anyone that the rules allow") }
 				for _, one := range res.GetProtections() {
 					tags := verb.Cell(one.GetTags()...)
 					if except := one.GetExceptTags(); len(except) > 0 {

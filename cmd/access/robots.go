@@ -19,12 +19,12 @@ func robotName(s string) string { return strings.TrimPrefix(s, policy.KindRobot)
 func (p Program) robotCreate() *cobra.Command {
 	req := &adminv1.CreateRobotRequest{}
 	cmd := &cobra.Command{
-		Use: "create NAME", Short: "Make a robot, and print its secret",
+		Use: "create NAME", Short: "Create a robot account and print its secret",
 		Example: "  pontoon robot create ci --role developer --repositories 'team/**' --tags 'dev-*' > secret",
 		Args:    p.Exactly(1), PreRunE: p.Filled("role", "repositories", "tags", "from"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (req.GetRole() == "") != (len(req.GetRepositories()) == 0) || req.GetRole() == "" && len(req.GetTags()) > 0 {
-				return p.Usage(cmd, "--role and --repositories go together, and --tags needs both")
+				return p.Usage(cmd, "--role and --repositories must be used together, and --tags requires both")
 			}
 			req.Name = robotName(args[0])
 			res, err := call(cmd.Context(), p, service.CreateRobot, req)
@@ -36,11 +36,11 @@ func (p Program) robotCreate() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&req.Role, "role", "", "its role: "+roleNames())
-	f.StringSliceVar(&req.Repositories, "repositories", nil, "the patterns on which it has that role")
-	f.StringSliceVar(&req.Tags, "tags", nil, "the only tags that it pushes and deletes (default: all)")
-	f.StringSliceVar(&req.From, "from", nil, "the addresses and CIDR ranges that it may come from (default: all)")
-	f.StringVar(&req.Description, "description", "", "what it is for")
-	f.Var(span{&req.Lifetime, never}, "expires", "how long its secret works, such as 90d (default: it never expires)")
+	f.StringSliceVar(&req.Repositories, "repositories", nil, "the repository patterns that the role applies to")
+	f.StringSliceVar(&req.Tags, "tags", nil, "the tag patterns that the robot account may push and delete (default: all)")
+	f.StringSliceVar(&req.From, "from", nil, "the IP addresses and CIDR ranges that the robot account may connect from (default: all)")
+	f.StringVar(&req.Description, "description", "", "a description of the robot account")
+	f.Var(span{&req.Lifetime, never}, "expires", "the lifetime of the secret, such as 90d (default: never expires)")
 	return cmd
 }
 
@@ -55,7 +55,7 @@ func roleNames() string {
 func (p Program) robotRotate() *cobra.Command {
 	req := &adminv1.RotateRobotRequest{}
 	cmd := &cobra.Command{
-		Use: "rotate NAME", Short: "Give a robot a new secret, or its first, and print it",
+		Use: "rotate NAME", Short: "Create a new secret for a robot account and print it",
 		Example: "  pontoon robot rotate payments-ci --overlap 7d > secret",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -67,15 +67,15 @@ func (p Program) robotRotate() *cobra.Command {
 			return p.handOver(cmd, res.GetIssued())
 		},
 	}
-	cmd.Flags().Var(span{&req.Overlap, "0"}, "overlap", "how long its former secrets go on working, such as 7d (default: they end now)")
-	cmd.Flags().Var(span{&req.Lifetime, never}, "expires", "how long the new one works, such as 90d, or never (default: as long as the last one did)")
+	cmd.Flags().Var(span{&req.Overlap, "0"}, "overlap", "how long the previous secrets stay valid, such as 7d (default: they expire immediately)")
+	cmd.Flags().Var(span{&req.Lifetime, never}, "expires", "the lifetime of the new secret, such as 90d or never (default: same as the previous secret)")
 	return cmd
 }
 
 func (p Program) robotList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List robots with their secrets' last use and expiry",
-		Example: "  pontoon robot list\n  pontoon robot list -o json     # also with all secrets that have ended",
+		Use: "list", Short: "List robot accounts with the last use and expiry of their secrets",
+		Example: "  pontoon robot list\n  pontoon robot list -o json     # includes expired and revoked secrets",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			all := &adminv1.ListRobotsResponse{}
@@ -120,8 +120,8 @@ func (p Program) robotRows(r *adminv1.Robot) (rows [][]string) {
 
 func (p Program) robotRevoke() *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke NAME [ID]", Short: "End one secret of a robot, or all, on all nodes at once",
-		Long:    "End one secret of a robot, or all, on all nodes at once. " + byText,
+		Use: "revoke NAME [ID]", Short: "Revoke one or all secrets of a robot account",
+		Long:    "Revoke one or all secrets of a robot account on all nodes at once.\n\n" + byText,
 		Example: "  pontoon robot revoke ci\n  pontoon robot revoke ci 3f9c2a7be01d4c55\n  pontoon robot revoke - < leaked",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -141,7 +141,7 @@ func (p Program) robotRevoke() *cobra.Command {
 func (p Program) robotRemove() *cobra.Command {
 	var c verb.Consent
 	cmd := &cobra.Command{
-		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Take a robot out of all rules, and forget its secrets for good",
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Permanently delete a robot account and its secrets, and remove it from all rules",
 		Example: "  pontoon robot delete ci --dry-run\n  pontoon robot delete ci --yes",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -20,7 +20,7 @@ import (
 func (p Program) handOver(cmd *cobra.Command, s *adminv1.IssuedSecret) error {
 	return p.Show(s, func(w io.Writer) {
 		_, name, _ := strings.Cut(s.GetSubject(), ":")
-		verb.Say(cmd.ErrOrStderr(), "secret %s of %s, expires %s. It is shown only now; log in with it as %s", s.GetId(), s.GetSubject(), p.whenEver(s.GetExpires()), name)
+		verb.Say(cmd.ErrOrStderr(), "secret %s of %s, expires %s. It will not be shown again. Log in with the user name %s", s.GetId(), s.GetSubject(), p.whenEver(s.GetExpires()), name)
 		verb.Warn(cmd.ErrOrStderr(), s.GetWarnings())
 		verb.Say(w, "%s", s.GetSecret())
 	})
@@ -46,7 +46,7 @@ func (p Program) secretCells(s *adminv1.Secret) []string {
 	return []string{s.GetId(), s.GetState(), p.whenEver(s.GetLastUsed()), expires}
 }
 
-const byText = "With - the secret itself is read from standard input,\nfor one that has leaked: only its id is sent."
+const byText = "To revoke a leaked secret, use - and pass the secret on standard input. Only its ID is sent to the registry."
 
 // secretBound is how much of standard input is read for a secret, in bytes.
 const secretBound = 4096
@@ -67,7 +67,7 @@ func (p Program) revoke(cmd *cobra.Command, subject, id string) error {
 			return fmt.Errorf("read standard input: %w", err)
 		}
 		if id = idOf(string(text)); id == "" {
-			return p.Usage(cmd, "standard input is not one whole secret, which begins with pontoonrobot or pontoontoken")
+			return p.Usage(cmd, "standard input must contain exactly one complete secret, starting with pontoonrobot or pontoontoken")
 		}
 	}
 	res, err := call(cmd.Context(), p, service.RevokeSecret, &adminv1.RevokeSecretRequest{Subject: subject, Id: cmp.Or(idOf(id), id)})
@@ -99,7 +99,7 @@ func (p Program) toggle(kind, name, short string) *cobra.Command {
 				verb.Warn(cmd.ErrOrStderr(), res.GetWarnings())
 				verb.Say(w, "%s is %s", subject, loginOf(name != "enable"))
 				if kind == policy.KindUser && name == "disable" {
-					verb.Say(w, "personal tokens that ended: %d", res.GetEndedTokens())
+					verb.Say(w, "personal access tokens revoked: %d", res.GetEndedTokens())
 				}
 			})
 		},

@@ -17,7 +17,7 @@ import (
 func (p Program) tokenCreate() *cobra.Command {
 	req := &adminv1.CreateTokenRequest{}
 	cmd := &cobra.Command{
-		Use: "create", Short: "Make a personal token, which stands for a user's password, and print it",
+		Use: "create", Short: "Create a personal access token to use instead of a password, and print it",
 		Example: "  pontoon token create --user ann --description laptop\n" +
 			"  pontoon --registry registry.example.com token create --role viewer --repositories 'team/**' --expires 30d",
 		Args: p.Exactly(0), PreRunE: p.Filled("user", "role", "repositories"),
@@ -31,18 +31,18 @@ func (p Program) tokenCreate() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&req.User, "user", "", "whose it is, on the socket (default: yours, with --registry)")
-	f.StringVar(&req.Role, "role", "", "the most that it may do: "+roleNames()+" (default: all that its user may)")
-	f.StringSliceVar(&req.Repositories, "repositories", nil, "the only patterns that it opens (default: all that its user has)")
-	f.StringVar(&req.Description, "description", "", "what it is for")
-	f.Var(span{&req.Lifetime, never}, "expires", "how long it works, or never (default 90d)")
+	f.StringVar(&req.User, "user", "", "the owner of the token, when you run this on a node (default with --registry: you)")
+	f.StringVar(&req.Role, "role", "", "limit the token to this role: "+roleNames()+" (default: all of the user's permissions)")
+	f.StringSliceVar(&req.Repositories, "repositories", nil, "limit the token to these repository patterns (default: all of the user's repositories)")
+	f.StringVar(&req.Description, "description", "", "a description of the token")
+	f.Var(span{&req.Lifetime, never}, "expires", "the lifetime of the token, or never (default 90d)")
 	return cmd
 }
 
 func (p Program) tokenList() *cobra.Command {
 	var user string
 	cmd := &cobra.Command{
-		Use: "list", Short: "List personal tokens with their last use and expiry",
+		Use: "list", Short: "List personal access tokens with their last use and expiry",
 		Example: "  pontoon token list --user ann",
 		Args:    p.Exactly(0), PreRunE: p.Filled("user"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -69,14 +69,14 @@ func (p Program) tokenList() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&user, "user", "", "only this user's (default: all that you may see)")
+	cmd.Flags().StringVar(&user, "user", "", "list only this user's tokens (default: all tokens that you may see)")
 	return cmd
 }
 
 func (p Program) tokenRevoke() *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke ID", Short: "End a personal token on all nodes at once",
-		Long:    "End a personal token on all nodes at once. " + byText,
+		Use: "revoke ID", Short: "Revoke a personal access token",
+		Long:    "Revoke a personal access token on all nodes at once.\n\n" + byText,
 		Example: "  pontoon token revoke 3f9c2a7be01d4c55\n  pontoon token revoke - < leaked",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -90,7 +90,7 @@ func (p Program) tokenRevoke() *cobra.Command {
 
 func (p Program) userList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the users of the htpasswd file and of the rules, and those who have logged in elsewhere",
+		Use: "list", Short: "List users from the htpasswd file, the access rules and external identity providers",
 		Example: "  pontoon user list",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -126,9 +126,9 @@ func (p Program) userList() *cobra.Command {
 
 func (p Program) userForget() *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME", Aliases: []string{"forget"}, Short: "Free the name of a user from LDAP or OIDC, and remove their tokens",
-		Long: "Free the name of a user from LDAP or OIDC, and remove their tokens. Whoever logs in under it next has what the rules give\n" +
-			"that name. To keep somebody out, use `pontoon user disable`.",
+		Use: "delete NAME", Aliases: []string{"forget"}, Short: "Delete an LDAP or OIDC user and the user's personal access tokens",
+		Long: "Delete an LDAP or OIDC user and the user's personal access tokens. The next person who logs in with this name gets the\n" +
+			"permissions that the access rules give to the name. To block a user, run `pontoon user disable` instead.",
 		Example: "  pontoon user delete ann@example.com",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -137,7 +137,7 @@ func (p Program) userForget() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.Show(res, func(w io.Writer) { verb.Say(w, "%s is forgotten", subject) })
+			return p.Show(res, func(w io.Writer) { verb.Say(w, "deleted %s", subject) })
 		},
 	}
 }

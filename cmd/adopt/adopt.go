@@ -30,10 +30,10 @@ const tellEvery = 5 * time.Second
 func Verb(p Program) *cobra.Command {
 	req := &adminv1.AdoptRequest{}
 	cmd := &cobra.Command{
-		Use: "in-place STORE", Aliases: []string{"adopt"}, Short: "Take over the images in distribution's bucket or directory, without copying layers",
-		Long: "Take over the images in distribution's own bucket or directory, which is named under the setting stores. No layer is\n" +
-			"copied, and nothing is written there. Run it while the old registry serves, and once more while that is read-only: a\n" +
-			"further pass writes only what has changed, and undoes no push to this registry. Repeat a pass that was cut.",
+		Use: "in-place STORE", Aliases: []string{"adopt"}, Short: "Import images from distribution's bucket or directory without copying layers",
+		Long: "Import images from a distribution bucket or directory that is configured in the stores setting. No layers are copied,\n" +
+			"and nothing is written to that store. Run the import while the old registry is in use, and again after you make it read-only.\n\n" +
+			"A later run imports only the changes, and never undoes a push to this registry. If a run is interrupted, run it again.",
 		Example: "  pontoon import in-place old --dry-run\n  pontoon import in-place old\n  pontoon import in-place old --harbor harbor",
 		Args:    p.Exactly(1), PreRunE: p.Filled("repositories", "harbor"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -41,11 +41,11 @@ func Verb(p Program) *cobra.Command {
 			return p.adopt(cmd, req)
 		},
 	}
-	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show what would change, and change nothing")
-	cmd.Flags().StringVar(&req.Repositories, "repositories", "", "only those of this `pattern`, such as 'team/**'")
-	cmd.Flags().StringVar(&req.Harbor, "harbor", "", "the store is Harbor's: take artifacts and tags from the API of this `remote`")
-	cmd.Flags().BoolVar(&req.WithoutTags, "without-tags", false, "go on although the store has no tag at all")
-	cmd.Flags().BoolVar(&req.Again, "reimport-deleted", false, "bring back what was adopted before and has been deleted here")
+	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show what would change without changing anything")
+	cmd.Flags().StringVar(&req.Repositories, "repositories", "", "import only repositories that match this `pattern`, such as 'team/**'")
+	cmd.Flags().StringVar(&req.Harbor, "harbor", "", "for a Harbor store: read artifacts and tags from the Harbor API of this `remote`")
+	cmd.Flags().BoolVar(&req.WithoutTags, "without-tags", false, "continue even if the store contains no tags")
+	cmd.Flags().BoolVar(&req.Again, "reimport-deleted", false, "also import content that was imported earlier and then deleted from this registry")
 	verb.FlagAlias(cmd, "again", "reimport-deleted")
 	return cmd
 }
@@ -69,7 +69,7 @@ func (p Program) adopt(cmd *cobra.Command, req *adminv1.AdoptRequest) error {
 	n := all.GetCounts()
 	switch {
 	case err != nil && n.GetKeys() > 0 && !req.GetDryRun():
-		return fmt.Errorf("%w; what was adopted stays, and the same command goes on, on any node", err)
+		return fmt.Errorf("%w; the content imported so far is kept. To continue, run the same command again on any node", err)
 	case err != nil:
 		return err
 	}
@@ -77,7 +77,7 @@ func (p Program) adopt(cmd *cobra.Command, req *adminv1.AdoptRequest) error {
 		return err
 	}
 	if n.GetFailedTags()+n.GetFailedRepositories() > 0 {
-		return fmt.Errorf("%s and %s cannot be adopted; the notes say why", verb.Count(n.GetFailedTags(), "tag"), repositories(n.GetFailedRepositories()))
+		return fmt.Errorf("%s and %s cannot be imported; see the notes for the reasons", verb.Count(n.GetFailedTags(), "tag"), repositories(n.GetFailedRepositories()))
 	}
 	return nil
 }
@@ -92,9 +92,9 @@ func describe(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.AdoptResponse
 		}
 		verb.Say(w, "%-8s %s: %s", note.GetKind(), name, note.GetReason())
 	}
-	n, did := res.GetCounts(), "adopted"
+	n, did := res.GetCounts(), "imported"
 	if req.GetDryRun() {
-		did = "would adopt"
+		did = "would import"
 	}
 	verb.Say(w, "listed %s of %s in %v", verb.Count(n.GetKeys(), "key"), repositories(n.GetRepositories()), took.Round(100*time.Millisecond))
 	verb.Say(w, "%s %s, %s of %s, and %s of tags", did, verb.Count(n.GetManifests(), "manifest"), verb.Count(n.GetBlobs(), "blob"),
@@ -102,10 +102,10 @@ func describe(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.AdoptResponse
 	verb.Say(w, "tags: %d new, %d moved, %d deleted, %d unchanged, %d kept as they were written here",
 		n.GetNewTags(), n.GetMovedTags(), n.GetDeletedTags(), n.GetUnchangedTags(), n.GetKeptTags())
 	if n.GetRegainedBlobs() > 0 {
-		verb.Say(w, "back in the store: %s", verb.Count(n.GetRegainedBlobs(), "lost blob"))
+		verb.Say(w, "found in the store again: %s", verb.Count(n.GetRegainedBlobs(), "lost blob"))
 	}
 	if n.GetFailedTags()+n.GetFailedManifests()+n.GetFailedRepositories() > 0 {
-		verb.Say(w, "passed over: %s, %s, %s", verb.Count(n.GetFailedTags(), "tag"), verb.Count(n.GetFailedManifests(), "manifest"),
+		verb.Say(w, "skipped: %s, %s, %s", verb.Count(n.GetFailedTags(), "tag"), verb.Count(n.GetFailedManifests(), "manifest"),
 			repositories(n.GetFailedRepositories()))
 	}
 	verb.Warn(w, res.GetWarnings())

@@ -49,7 +49,7 @@ type reader interface {
 	Verify(context.Context, func(*adminv1.VerifyAuditResponse) error) error
 }
 
-const fromUsage = "read the files in `FOLDER` and ask no node: an audit.directory, or a cluster's folder of pontoon-audit in the backups"
+const fromUsage = "read audit files from `FOLDER` instead of a node: an audit.directory, or a cluster's folder under pontoon-audit in the backups"
 
 func (p Program) open(cmd *cobra.Command) (reader, error) {
 	if from := cmd.Flag("from"); from.Changed {
@@ -78,7 +78,7 @@ func incomplete(missing []string) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return connect.NewError(connect.CodeUnavailable, fmt.Errorf("this answer may be incomplete. Missing:%s", listed(missing)))
+	return connect.NewError(connect.CodeUnavailable, fmt.Errorf("the results may be incomplete. Missing:%s", listed(missing)))
 }
 
 // listed puts the first of some texts on a line each.
@@ -95,11 +95,11 @@ func listed(texts []string) (out string) {
 
 func (p Program) verify() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "verify", Short: "Look for records that are missing, edited or out of order",
-		Long: "Checks the hashes of each node's trail, compares its files with their copies in the backups, and compares\n" +
-			"the changes of the nodes with each other.\n\n" +
-			"Exit codes: 0 in order, also with a loss that a node recorded itself; 1 a gap, an edit or a changed order;\n" +
-			"5 none of these, but a node or a file could not be read.",
+		Use: "verify", Short: "Check the audit log for missing, modified or reordered records",
+		Long: "Verify the hashes in each node's audit log, compare its files with their copies in the backups, and compare\n" +
+			"the changes that the nodes recorded with each other.\n\n" +
+			"Exit codes: 0 the log is intact, apart from losses that a node recorded itself; 1 records are missing, modified or reordered;\n" +
+			"5 no fault was found, but a node or a file could not be read.",
 		Args: p.atMost(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			from, err := p.open(cmd)
@@ -133,7 +133,7 @@ func (p Program) verify() *cobra.Command {
 			case err != nil:
 				return err
 			case faults > 0:
-				return errors.New("the audit trail is not as it was written")
+				return errors.New("the audit log has missing, modified or reordered records")
 			}
 			return incomplete(all.GetMissing())
 		},
@@ -146,8 +146,9 @@ const day = 24 * time.Hour
 
 func (p Program) keep() *cobra.Command {
 	return &cobra.Command{
-		Use: "retention [DAYS]", Aliases: []string{"keep"}, Short: "Show or set for how long all nodes keep their audit trail",
-		Long:    "A change is recorded in the trail. A longer time counts at once, a shorter one after a week.",
+		Use: "retention [DAYS]", Aliases: []string{"keep"}, Short: "Show or set the retention period of the audit log",
+		Long: "Show or set how long all nodes keep the audit log. The change is recorded in the log.\n" +
+			"A longer period takes effect immediately, a shorter one after a week.",
 		Example: "  pontoon audit retention\n  pontoon audit retention 400d",
 		Args:    p.atMost(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -185,9 +186,9 @@ func describe(w io.Writer, r *adminv1.GetAuditRetentionResponse) {
 	if r.GetSet() != nil {
 		by = fmt.Sprintf("set by %s on %s", word(r.GetSetBy()), r.GetSet().AsTime().Format(time.RFC3339))
 	}
-	fmt.Fprintf(w, "the audit trail is kept for %d days (%s)\n", keep, by)
+	fmt.Fprintf(w, "the audit log is kept for %d days (%s)\n", keep, by)
 	if inForce != keep {
-		fmt.Fprintf(w, "until a week after that, it is still kept for %d days\n", inForce)
+		fmt.Fprintf(w, "for one week after that change, it is still kept for %d days\n", inForce)
 	}
 }
 

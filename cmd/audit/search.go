@@ -21,9 +21,9 @@ import (
 func (p Program) search() *cobra.Command {
 	q := &adminv1.SearchAuditRequest{}
 	cmd := &cobra.Command{
-		Use: "audit", Short: "Show who did what, from the trails of all nodes",
-		Long: "Shows the records that match all filters, oldest first, with times in UTC. With -o json each is one line.\n" +
-			"If a node or a file could not be read, it is named at the end, and the exit code is 5.",
+		Use: "audit", Short: "Search the audit log",
+		Long: "Show the audit records of all nodes that match all filters, oldest first. Times are in UTC. -o json prints one record per line.\n" +
+			"Nodes and files that could not be read are listed at the end, and the exit code is then 5.",
 		Example: "  pontoon audit --repository payments/api --tag v1.4 --action delete\n" +
 			"  pontoon audit --actor robot:payments-ci --since 30d\n" +
 			"  pontoon audit --action login --outcome refused --since 1h",
@@ -54,23 +54,23 @@ func (p Program) search() *cobra.Command {
 				fmt.Fprintln(cmd.ErrOrStderr(), "no record matches")
 			}
 			if len(losses) > 0 {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the trail has losses:%s\n", listed(losses))
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the audit log has lost records:%s\n", listed(losses))
 			}
 			return cmp.Or(err, incomplete(missing))
 		},
 	}
 	f := cmd.Flags()
-	f.Var(once{&q.User}, "actor", "a `NAME`, with or without its kind: ann, robot:ci, anonymous")
+	f.Var(once{&q.User}, "actor", "filter by the actor's `NAME`, with or without its type: ann, robot:ci, anonymous")
 	verb.FlagAlias(cmd, "who", "actor")
-	f.Var(once{&q.Repository}, "repository", "a `NAME`, or a pattern such as payments/**")
-	f.Var(once{&q.Tag}, "tag", "a `TAG`, or a pattern such as v*")
-	f.Var(once{&q.Action}, "action", "an `ACTION` such as tag.delete, or a half of one: delete, push, pull, tag, secret, login")
-	f.Var(once{&q.Outcome}, "outcome", "accepted, refused or failed")
-	f.Var(once{&q.Ip}, "ip", "an `ADDRESS`, or a range such as 10.1.0.0/16")
-	f.Var(once{&q.Digest}, "digest", "a `DIGEST` before or after the act, or its beginning")
-	f.Var(once{&q.Subject}, "subject", "the `NAME` of the robot, user, secret or lock that was acted on")
-	f.Var(moment{&q.Since}, "since", "from then on: 30d, 12h, 2026-11-01 (UTC) or 2026-11-01T09:00:00+01:00")
-	f.Var(moment{&q.Until}, "until", "before then")
+	f.Var(once{&q.Repository}, "repository", "filter by repository `NAME`, or by a pattern such as payments/**")
+	f.Var(once{&q.Tag}, "tag", "filter by `TAG`, or by a pattern such as v*")
+	f.Var(once{&q.Action}, "action", "filter by `ACTION`, such as tag.delete, or by one part of it: delete, push, pull, tag, secret, login")
+	f.Var(once{&q.Outcome}, "outcome", "filter by outcome: accepted, refused or failed")
+	f.Var(once{&q.Ip}, "ip", "filter by client `ADDRESS`, or by a range such as 10.1.0.0/16")
+	f.Var(once{&q.Digest}, "digest", "filter by the `DIGEST` before or after the action, or by a prefix of it")
+	f.Var(once{&q.Subject}, "subject", "filter by the `NAME` of the affected robot account, user, secret or lock")
+	f.Var(moment{&q.Since}, "since", "show records since this time: 30d, 12h, 2026-11-01 (UTC) or 2026-11-01T09:00:00+01:00")
+	f.Var(moment{&q.Until}, "until", "show records before this time, in the same formats as --since")
 	f.String("from", "", fromUsage)
 	return cmd
 }
@@ -120,7 +120,7 @@ type once struct{ into *string }
 
 func (o once) Set(text string) error {
 	if text = strings.TrimSpace(text); text == "" || *o.into != "" {
-		return errors.New("expected one value that is not empty")
+		return errors.New("expected a single non-empty value")
 	}
 	*o.into = text
 	return nil
@@ -135,7 +135,7 @@ type moment struct{ into **timestamppb.Timestamp }
 func (m moment) Set(text string) error {
 	t, ok := verb.ParseTimeOrAge(text, time.Now(), time.UTC)
 	if !ok {
-		return errors.New("expected so long ago (30d, 12h), a day (2026-11-01) or a time (2026-11-01T09:00:00+01:00)")
+		return errors.New("expected a duration (30d, 12h), a date (2026-11-01) or a time (2026-11-01T09:00:00+01:00)")
 	}
 	*m.into = timestamppb.New(t)
 	return nil

@@ -41,9 +41,9 @@ type listing struct {
 }
 
 func (l *listing) flags(cmd *cobra.Command, orders string) {
-	cmd.Flags().StringVar(&l.search, "search", "", "only names that have this in them, in either case")
+	cmd.Flags().StringVar(&l.search, "search", "", "list only names that contain this text (case-insensitive)")
 	cmd.Flags().StringVar(&l.sort, "sort", "name", "the order: "+orders)
-	cmd.Flags().IntVar(&l.limit, "limit", 0, "only the first so many; 0 is all")
+	cmd.Flags().IntVar(&l.limit, "limit", 0, "the maximum number of results; 0 means no limit")
 }
 
 // pageOf reads one page of a list.
@@ -60,7 +60,7 @@ func gather[T any](cmd *cobra.Command, p Program, l listing, narrowed bool, page
 		return nil, p.Usage(cmd, "--sort: got %.40q, expected %s", l.sort, strings.TrimPrefix(cmd.Flag("sort").Usage, "the order: "))
 	}
 	if l.limit < 0 {
-		return nil, p.Usage(cmd, "--limit: got %d, expected 0 for all, or more", l.limit)
+		return nil, p.Usage(cmd, "--limit: got %d, expected a positive number, or 0 for no limit", l.limit)
 	}
 	c, err := p.Dial(cmd.Context())
 	if err == nil && (narrowed || l.search != "" || l.sort != "name") {
@@ -89,7 +89,7 @@ func (p Program) understood(ctx context.Context, c Client) error {
 	defer cancel()
 	_, err := c.Browse.ListProjects(ctx, &adminv1.ListProjectsRequest{Name: "any"})
 	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return connect.NewError(connect.CodeUnimplemented, errors.New("the node's release lists only everything, by name: leave the flags out, or upgrade it"))
+		return connect.NewError(connect.CodeUnimplemented, errors.New("the node's release cannot filter, sort or limit this list: omit these flags, or upgrade the node"))
 	}
 	return err
 }

@@ -95,7 +95,7 @@ func TestTextOfImagesReachesTheTerminalAsPlainText(t *testing.T) {
 }
 
 func TestASearchGoesOnAndSaysWhatMayBeMissing(t *testing.T) {
-	if out, err := run(node{}, Program.TagList, "a", "--search", "f", "--limit", "1"); err != nil || !strings.Contains(out, "found") || !strings.Contains(out, "being filled") {
+	if out, err := run(node{}, Program.TagList, "a", "--search", "f", "--limit", "1"); err != nil || !strings.Contains(out, "found") || !strings.Contains(out, "being built") {
 		t.Errorf("got %q, %v", out, err)
 	}
 }

@@ -19,9 +19,9 @@ const allOrders = "name, name-descending, newest, oldest or largest"
 func (p Program) Project() *cobra.Command {
 	var l listing
 	cmd := &cobra.Command{
-		Use: "list", Short: "List projects with what they hold",
-		Long: "List the projects in which you may list a repository, with the sums of those. A project is the first component of\n" +
-			"names; names that have only one are in the project library.",
+		Use: "list", Short: "List projects and their sizes",
+		Long: "List projects, with totals for the repositories that you may list. The project is the first component of a repository\n" +
+			"name. Repositories whose name has only one component belong to the project library.",
 		Example: "  pontoon project list\n  pontoon project list --sort largest --limit 10",
 		Args:    p.Exactly(0), PreRunE: p.Filled("search"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -50,7 +50,7 @@ func (p Program) RepoList() *cobra.Command {
 	var l listing
 	var project string
 	cmd := &cobra.Command{
-		Use: "list", Short: "List repositories with what they hold",
+		Use: "list", Short: "List repositories and their sizes",
 		Example: "  pontoon repo list\n  pontoon repo list --project team --sort largest --limit 10\n  pontoon repo list -o json | jq -r '.repositories[].name'",
 		Args:    p.Exactly(0), PreRunE: p.Filled("search", "project"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -73,7 +73,7 @@ func (p Program) RepoList() *cobra.Command {
 		},
 	}
 	l.flags(cmd, allOrders)
-	cmd.Flags().StringVar(&project, "project", "", "only those of this project")
+	cmd.Flags().StringVar(&project, "project", "", "list only the repositories of this project")
 	return cmd
 }
 
@@ -101,13 +101,13 @@ func (p Program) TagList() *cobra.Command {
 				return err
 			}
 			if out.GetFilling() {
-				verb.Warn(cmd.ErrOrStderr(), []string{"the order by time is still being filled after the upgrade, so older tags may be missing: --sort name has all"})
+				verb.Warn(cmd.ErrOrStderr(), []string{"the time index is still being built after the upgrade, so older tags may be missing: use --sort name to list all tags"})
 			}
 			return p.Show(out, func(w io.Writer) { p.tags(w, out.GetTags(), wide) })
 		},
 	}
 	l.flags(cmd, "name, name-descending, version, version-descending, newest or oldest")
-	cmd.Flags().BoolVar(&wide, "wide", false, "also kind, size, platforms, last pull, signatures and findings, if you may pull")
+	cmd.Flags().BoolVar(&wide, "wide", false, "also show kind, size, platforms, last pull, signatures and vulnerabilities (requires pull permission)")
 	return cmd
 }
 

@@ -20,9 +20,9 @@ import (
 // ManifestShow builds `manifest show`.
 func (p Program) ManifestShow() *cobra.Command {
 	return &cobra.Command{
-		Use: "show REPOSITORY:TAG|REPOSITORY@DIGEST", Short: "Show what an image is made of, and what is attached to it",
-		Long: "Show an image's platforms or layers, what shares those, its configuration, and its signatures, SBOMs and other referrers.\n" +
-			"For the layers of one platform of an index, give that platform's digest. It needs the right to pull, and counts as no pull.",
+		Use: "show REPOSITORY:TAG|REPOSITORY@DIGEST", Short: "Show the layers, configuration and referrers of an image",
+		Long: "Show an image's platforms or layers, the images that share them, its configuration, and its signatures, SBOMs and other referrers.\n" +
+			"For the layers of one platform, use that platform's digest. This command requires pull permission, but is not counted as a pull.",
 		Example: "  pontoon manifest show team/app:v1\n  pontoon manifest show team/app@sha256:... -o json | jq '.configuration.labels'",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -134,7 +134,7 @@ func (p Program) parts(w io.Writer, res *adminv1.DescribeImageResponse) {
 	}
 	table("ATTACHED\tDIGEST\tTYPE\tSIZE\tPUSHED\tTO", p.referrers(res.GetReferrers(), ""))
 	if res.GetMoreReferrers() {
-		verb.Say(w, "and more: pontoon manifest list has all")
+		verb.Say(w, "and more: run `pontoon manifest list` to see all")
 	}
 }
 

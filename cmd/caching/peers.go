@@ -51,7 +51,7 @@ func serve(on grpc.ServiceRegistrar, c *cache.Cache) {
 	answer := func(ctx context.Context, request any) (any, error) {
 		var q cache.Question
 		if err := json.Unmarshal(request.(*wrapperspb.BytesValue).GetValue(), &q); err != nil {
-			return nil, status.Errorf(codes.InvalidArgument, "read the question: %v", err)
+			return nil, status.Errorf(codes.InvalidArgument, "read the request: %v", err)
 		}
 		piece, err := c.Answer(ctx, q)
 		if errors.Is(err, cache.ErrNotHere) {

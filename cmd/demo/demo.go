@@ -60,7 +60,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", d.addr)
 	if err != nil {
-		return fmt.Errorf("balancer: %w: choose another address with --addr", err)
+		return fmt.Errorf("load balancer: %w: choose another address with --addr", err)
 	}
 	d.addr = l.Addr().String()
 	if d.dir, err = os.MkdirTemp("", "pontoon-demo-"); err != nil {
@@ -70,7 +70,7 @@ func Run(ctx context.Context, c Config) (err error) {
 		return errors.Join(err, l.Close(), os.RemoveAll(d.dir))
 	}
 	d.begun = time.Now()
-	d.say("three nodes behind a TCP balancer on %s, all in %s", d.addr, d.dir)
+	d.say("three nodes behind a TCP load balancer on %s, with their data in %s", d.addr, d.dir)
 
 	group, groupCtx := errgroup.WithContext(ctx)
 	balanceCtx, stopBalancing := context.WithCancel(groupCtx)
@@ -86,7 +86,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	})
 	err = group.Wait()
 	if err != nil && ctx.Err() != nil {
-		err = errors.New("demo: interrupted before the story ended")
+		err = errors.New("demo: interrupted before it finished")
 	}
 	d.stop()
 	if !c.Keep {
@@ -103,7 +103,7 @@ func (d *demo) watch(ctx context.Context) {
 		group.Go(func() error {
 			select {
 			case <-n.done:
-				d.say("%s has ended; its log is %s", n.name, n.logFile())
+				d.say("%s has exited; see its log in %s", n.name, n.logFile())
 			case <-ctx.Done():
 			}
 			return nil
@@ -170,7 +170,7 @@ func (d *demo) say(format string, args ...any) {
 // when it was only built.
 func (d *demo) advise() {
 	d.say(`
-The cluster runs on until you press Ctrl-C. Its console is at http://%[1]s/ui/
+The cluster keeps running until you press Ctrl-C. Its console is at http://%[1]s/ui/
 Try in another terminal:
 
   curl -s http://%[1]s/v2/_catalog

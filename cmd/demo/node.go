@@ -79,7 +79,7 @@ func (n *node) writeConfig(store, secret string, join []string) error {
 func (n *node) start() error {
 	self, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find own program: %w", err)
+		return fmt.Errorf("find the pontoon executable: %w", err)
 	}
 	log, err := os.OpenFile(n.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -161,9 +161,9 @@ func (n *node) until(ctx context.Context, what string, come func(context.Context
 		select {
 		case <-tick.C:
 		case <-n.done:
-			return fmt.Errorf("%s ended before it was %s: %w; its last lines:\n%s", n.name, what, n.err, n.lastLines())
+			return fmt.Errorf("%s exited before it was %s: %w; end of its log:\n%s", n.name, what, n.err, n.lastLines())
 		case <-ctx.Done():
-			return fmt.Errorf("%s is not %s in time: %w; its last lines:\n%s", n.name, what, context.Cause(ctx), n.lastLines())
+			return fmt.Errorf("%s was not %s before the timeout: %w; end of its log:\n%s", n.name, what, context.Cause(ctx), n.lastLines())
 		}
 	}
 	return nil

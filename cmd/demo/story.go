@@ -14,7 +14,7 @@ const repository = "demo/hello"
 
 // story is what the demo shows. Every step is checked, timed and told.
 func (d *demo) story(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, storyTime, fmt.Errorf("the story took longer than %s", storyTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, storyTime, fmt.Errorf("the demo took longer than %s", storyTime))
 	defer cancel()
 	before, err := NewImage("hello from a cluster of three")
 	if err != nil {
@@ -31,7 +31,7 @@ func (d *demo) story(ctx context.Context) error {
 		tell func() string
 		do   func(context.Context) error
 	}{
-		{func() string { return fmt.Sprintf("three nodes are one registry; %s leads", leader.name) },
+		{func() string { return fmt.Sprintf("three nodes formed one registry; the leader is %s", leader.name) },
 			func(ctx context.Context) error { leader, err = d.form(ctx); return err }},
 		{func() string {
 			return fmt.Sprintf("pushed an image of %.1f MiB through %s", float64(before.size())/(1<<20), first.name)
@@ -39,19 +39,21 @@ func (d *demo) story(ctx context.Context) error {
 			func(ctx context.Context) error {
 				return d.http.Push(ctx, []string{first.url()}, repository, "before", before)
 			}},
-		{func() string { return "pulled it byte for byte through the other two" },
+		{func() string { return "pulled and verified it through the other two nodes" },
 			func(ctx context.Context) error { return d.pullFrom(ctx, d.nodes[1:], "before", before) }},
 		{func() string { return fmt.Sprintf("killed the leader, %s, with SIGKILL", leader.name) },
 			func(context.Context) error { leader.kill(); return nil }},
-		{func() string { return "pushed another image through the balancer, each request to the next node" },
+		{func() string {
+			return "pushed another image through the load balancer, which sends each request to the next node"
+		},
 			func(ctx context.Context) error { return d.insist(ctx, "after", after) }},
-		{func() string { return "pulled both images byte for byte through the two that are left" },
+		{func() string { return "pulled and verified both images through the two remaining nodes" },
 			func(ctx context.Context) error {
 				return errors.Join(d.pullFrom(ctx, d.others(leader), "before", before), d.pullFrom(ctx, d.others(leader), "after", after))
 			}},
-		{func() string { return fmt.Sprintf("brought %s back; it has caught up to index %d", leader.name, index) },
+		{func() string { return fmt.Sprintf("restarted %s; it has caught up to index %d", leader.name, index) },
 			func(ctx context.Context) error { index, err = d.revive(ctx, leader); return err }},
-		{func() string { return fmt.Sprintf("pulled what it had missed through %s", leader.name) },
+		{func() string { return fmt.Sprintf("pulled the image that it had missed through %s", leader.name) },
 			func(ctx context.Context) error { return d.pullFrom(ctx, []*node{leader}, "after", after) }},
 	} {
 		begun := time.Now()
@@ -65,7 +67,7 @@ func (d *demo) story(ctx context.Context) error {
 			return err
 		}
 	}
-	d.say("all of it took %s", time.Since(d.begun).Round(10*time.Millisecond))
+	d.say("the demo took %s", time.Since(d.begun).Round(10*time.Millisecond))
 	return nil
 }
 
@@ -115,7 +117,7 @@ func (d *demo) leader(ctx context.Context) (*node, error) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("no node leads all %d: %w", size, context.Cause(ctx))
+			return nil, fmt.Errorf("the %d nodes do not agree on a leader: %w", size, context.Cause(ctx))
 		}
 	}
 }

@@ -44,7 +44,7 @@ func (c *checker) run(ctx context.Context, checks []check) findings {
 		if out, ended := await(ctx, c, one.name, one.look); ended {
 			return out
 		}
-		return problem(one.name, "%s did not answer within %v: look for a disk or mount that hangs (dmesg)", one.waitsFor, checkTime)
+		return problem(one.name, "%s did not respond within %v: check for a hung disk or mount (dmesg)", one.waitsFor, checkTime)
 	})...)
 }
 

@@ -46,7 +46,7 @@ func judgeSkew(ahead, doubt time.Duration, of string) findings {
 	if ahead < 0 {
 		way = "behind"
 	}
-	return found(level, "clock", "is %v %s that of %s: keep both by NTP (timedatectl set-ntp true)", ahead.Abs().Round(time.Second), way, of)
+	return found(level, "clock", "is %v %s the clock of %s: synchronize both with NTP (timedatectl set-ntp true)", ahead.Abs().Round(time.Second), way, of)
 }
 
 // judgeClocks holds each clock against the one in the middle, so the odd one is named, whichever node has asked.
@@ -56,7 +56,7 @@ func judgeClocks(all []reading) findings {
 	}
 	slices.SortFunc(all, func(a, b reading) int { return cmp.Compare(a.ahead, b.ahead) })
 	middle := all[len(all)/2]
-	out := ok("clock", "those of %d nodes are %v apart", len(all), (all[len(all)-1].ahead - all[0].ahead).Round(time.Millisecond))
+	out := ok("clock", "the clocks of %d nodes differ by %v", len(all), (all[len(all)-1].ahead - all[0].ahead).Round(time.Millisecond))
 	for _, r := range all {
 		out = append(out, judgeSkew(r.ahead-middle.ahead, r.doubt+middle.doubt, middle.node).of(r.node)...)
 	}
@@ -71,7 +71,7 @@ func (p patient) storeClock(ctx context.Context) findings {
 	}
 	r, err := readClock(ctx, p.now, s.Clock)
 	if err != nil {
-		return note("clock", "not compared with the store's, which did not tell its time")
+		return note("clock", "not compared: the object store did not report its time")
 	}
-	return append(ok("clock", "agrees with the store's"), judgeSkew(-r.ahead-time.Second, r.doubt+time.Second, "the store")...)
+	return append(ok("clock", "matches the object store's clock"), judgeSkew(-r.ahead-time.Second, r.doubt+time.Second, "the store")...)
 }

@@ -64,7 +64,7 @@ type colleague struct{ checkupv1.CheckupServiceClient }
 func (n *Node) dial(id string) (colleague, error) {
 	host := n.Cluster.Transport()
 	if host == nil {
-		return colleague{}, status.Error(codes.Unavailable, "this node has no listener, so no peers")
+		return colleague{}, status.Error(codes.Unavailable, "this node has no cluster listener, so it has no peers")
 	}
 	conn, err := host.Conn(id, transport.Control)
 	return colleague{checkupv1.NewCheckupServiceClient(conn)}, err
@@ -90,7 +90,7 @@ func judgeMembers(all []examined, c *adminv1.ClusterStatus) (out findings) {
 		case earlier(e.err):
 			out = append(out, tooOld(e.member.GetRelease()).of(name)...)
 		case e.member.GetReachable() || answersAny(all, e.member.GetId()):
-			out = append(out, problem("node", "runs, but could not be examined from here (%s): run `pontoon doctor` on its host",
+			out = append(out, problem("node", "is running, but could not be checked from here (%s): run `pontoon doctor` on its host",
 				status.Convert(e.err).Message()).of(name)...)
 		default:
 			out = append(out, down(e.member, c)...)

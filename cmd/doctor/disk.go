@@ -35,11 +35,11 @@ func nearest(dir string) string {
 func judgeSpace(f disk.Figures, err error) findings {
 	switch {
 	case err != nil:
-		return warning("disk", "%v: look with df", err)
+		return warning("disk", "%v: check the disk with df", err)
 	case f.Err() != nil:
 		return problem("disk", "%v", f.Err())
 	case f.Free/spaceAhead < f.MinFree:
-		return warning("disk", "%s has only %s free, and below %s (cluster.disk.minfree) the node is not ready: free or add space",
+		return warning("disk", "%s has only %s free, and the node is not ready below %s (cluster.disk.minfree): free or add space",
 			f.Path, mebibytes(f.Free), mebibytes(f.MinFree))
 	}
 	return ok("disk", "%s has %s free", f.Path, mebibytes(f.Free))
@@ -54,10 +54,10 @@ func (p patient) fsync(context.Context) findings {
 func trySyncs(dir string) findings {
 	took, err := timeSyncs(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return note("fsync", "not measured, since %s is not there", dir)
+		return note("fsync", "not measured, because %s does not exist", dir)
 	}
 	if err != nil {
-		return problem("fsync", "%v: see that the disk has free blocks and inodes, and is writable for the node's user", err)
+		return problem("fsync", "%v: check that the disk has free blocks and inodes, and that the node's user can write to it", err)
 	}
 	return judgeSyncs(took)
 }
@@ -73,7 +73,7 @@ func judgeSyncs(took []time.Duration) findings {
 	if median >= syncTooSlow {
 		level = levelProblem
 	}
-	return found(level, "fsync", "%s, and every write waits for that: move cluster.datadir to a local SSD that nothing else keeps busy", text)
+	return found(level, "fsync", "%s, which delays every write: move cluster.datadir to a dedicated local SSD", text)
 }
 
 // timeSyncs appends and syncs as the log does. The file keeps its name meanwhile: some file systems sync none without one.

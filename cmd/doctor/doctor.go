@@ -45,12 +45,12 @@ type Program struct {
 // Verb is `pontoon doctor`.
 func Verb(p Program) *cobra.Command {
 	return &cobra.Command{
-		Use: "doctor", Short: "Look for what is wrong with the cluster, and say what to do",
-		Long: "Examine every node: its clock, disk, fsync time, rights at the store, the bucket's rules, certificates, limits and\n" +
-			"configuration, the ports between all nodes, and how many may fail. It needs no quorum. If the node here is down, this\n" +
-			"host is examined without it. A few bytes are written to each disk and to the store, and removed. It ends within 30s.\n\n" +
-			"Exit code 0: healthy. 1: there is a problem. 6: there are warnings only. 5: the node cannot be asked by this\n" +
-			"user, or does not answer at --registry.",
+		Use: "doctor", Short: "Diagnose problems in the cluster and suggest fixes",
+		Long: "Check each node's clock, disk, fsync latency, storage permissions, bucket rules, certificates, limits and configuration,\n" +
+			"the ports between nodes, and how many nodes can fail. No quorum is required. If the local node is down, its host is still\n" +
+			"checked. The checks write a few bytes to each disk and to the storage, then delete them. They finish within 30s.\n\n" +
+			"Exit codes: 0 healthy; 1 problems found; 6 warnings only; 5 this user cannot access the node, or the node does not\n" +
+			"respond at --registry.",
 		Example: "  pontoon doctor\n  pontoon doctor -o json | jq '.findings[] | select(.level != \"ok\")'",
 		Args:    p.Args,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -82,7 +82,7 @@ func (p Program) examine(ctx context.Context) (*adminv1.ExamineResponse, error) 
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case err != nil:
-		v.err = fmt.Errorf("no answer within %v: %w", askTime, err)
+		v.err = fmt.Errorf("no response within %v: %w", askTime, err)
 	case v.err == nil:
 		return v.answer, nil
 	}
@@ -110,16 +110,16 @@ func (v visit) findings() findings {
 	var unread *config.Error
 	switch {
 	case errors.As(v.err, &unread):
-		return warning("node", "was not asked, since the configuration says where it is: name its socket with --socket")
+		return warning("node", "was not contacted, because its socket path comes from the configuration: specify the path with --socket")
 	case v.absent:
-		return problem("node", "%v. If it is a service, `journalctl -u pontoon` says why it ended, and `systemctl start pontoon` starts it. "+
-			"For the other nodes, ask on their hosts or with --registry", v.err)
+		return problem("node", "%v. If it is a service, see why it stopped with `journalctl -u pontoon`, and start it with `systemctl start pontoon`. "+
+			"To check the other nodes, run this command on their hosts or with --registry", v.err)
 	case v.status == nil:
-		return problem("node", "does not answer at its socket (%v): its process is frozen or its disk hangs; read its log, and restart it", v.err)
+		return problem("node", "does not respond on its admin socket (%v): the process is frozen or its disk is hung. Check its log, and restart it", v.err)
 	case connect.CodeOf(v.err) == connect.CodeUnimplemented:
 		return append(judgeStatus(v.status), tooOld(v.status.GetNode().GetRelease())...)
 	}
-	return append(judgeStatus(v.status), warning("node", "examines nothing now, so ask on another host for the other nodes: %v", v.err)...)
+	return append(judgeStatus(v.status), warning("node", "cannot run checks now; to check the other nodes, run this command on another host: %v", v.err)...)
 }
 
 func (p Program) write(w io.Writer, res *adminv1.ExamineResponse) {

@@ -33,13 +33,13 @@ func (p Program) examineHost(ctx context.Context, v visit) findings {
 	here, name, alone := v.findings(), p.Host.Name, false
 	switch {
 	case err != nil:
-		here = append(here, problem("config", "could not be read within %v: look for a disk or mount that hangs (dmesg)", loadTime)...)
+		here = append(here, problem("config", "could not be read within %v: check for a hung disk or mount (dmesg)", loadTime)...)
 	case l.err != nil:
 		here = append(here, refused(l.err)...)
 	default:
 		name, alone = l.Cluster.NodeName, l.Cluster.Alone()
 		here = slices.Concat(here, new(checker).run(ctx, p.hostChecks(ctx, l.Loaded, v)),
-			note("node", "this host was examined with your variables and limits; the node's may be others"))
+			note("node", "this host was checked with your environment variables and limits, which may differ from the node's"))
 	}
 	out := append(here.of(name), judgeQuorum(v.status, alone)...)
 	for _, m := range v.status.GetMembers() {
@@ -96,7 +96,7 @@ func ownPorts(ctx context.Context, c *config.Config) findings {
 		if p.addr == "" || knock(ctx, p.addr) != "" {
 			return nil
 		}
-		return problem("network", "%s (%s) is taken: unless that is this node, stop what listens there (ss -ltnp), or name another port", p.addr, p.key)
+		return problem("network", "%s (%s) is in use: unless this node is using it, stop the process that listens there (ss -ltnp), or configure another port", p.addr, p.key)
 	})...)
 }
 

@@ -18,10 +18,10 @@ func (p patient) ldap(ctx context.Context) findings {
 	defer d.Close()
 	switch err := d.Try(ctx); {
 	case err == nil:
-		return ok("ldap", "each server takes the bind, and its searches find entries")
+		return ok("ldap", "every server accepts the bind, and searches return entries")
 	case d.Failing() < len(c.URLs):
 		return warning("ldap", "%v", err)
 	default:
-		return problem("ldap", "nobody logs in with the directory's password: %v", err)
+		return problem("ldap", "users cannot log in with their LDAP password: %v", err)
 	}
 }

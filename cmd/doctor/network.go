@@ -32,7 +32,7 @@ func knock(ctx context.Context, addr string) string {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "TCP " + addr + " refuses connections"
 	case errors.As(err, &late) && late.Timeout():
-		return "TCP " + addr + " does not answer"
+		return "TCP " + addr + " does not respond"
 	}
 	return oneLine(fmt.Sprintf("TCP %s cannot be reached (%v)", addr, err))
 }
@@ -86,7 +86,7 @@ func (n *Node) link(ctx context.Context, p peer) *checkupv1.Link {
 			if l.Gossips, replaced = itself, anybody && !itself; itself || anybody {
 				return ""
 			}
-			return "UDP " + p.gossip.String() + " does not answer, or its answers are not let in here"
+			return "UDP " + p.gossip.String() + " does not respond, or its responses are blocked"
 		})
 	}
 	l.Closed = slices.DeleteFunc(each(ports, func(try func() string) string { return try() }), func(s string) bool { return s == "" })
@@ -129,17 +129,17 @@ func judgeLinks(all []examined) (out findings) {
 			}
 			links++
 			for _, closed := range l.GetClosed() {
-				out = append(out, problem("network", "to %s: %s: open the port between these hosts, or correct what that node advertises",
+				out = append(out, problem("network", "to %s: %s: open the port between these hosts, or correct that node's advertised address",
 					l.GetName(), closed).of(nameOf(e.member))...)
 			}
 			if len(l.GetClosed()) == 0 && !l.GetAnswers() {
-				out = append(out, problem("network", "to %s: its ports are open, but calls get no answer: see `pontoon status` here, and `pontoon cluster trust`",
+				out = append(out, problem("network", "to %s: its ports are open, but requests get no response: run `pontoon status` and `pontoon cluster trust` on this node",
 					l.GetName()).of(nameOf(e.member))...)
 			}
 		}
 	}
 	if links > 0 {
-		out = append(out, ok("network", "all ports are open on the %d ways from one running node to another", links)...)
+		out = append(out, ok("network", "all ports are open on the %d connections between running nodes", links)...)
 	}
 	return out
 }

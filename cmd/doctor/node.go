@@ -98,18 +98,18 @@ func (n *Node) checkup(ctx context.Context) *checkupv1.CheckupResponse {
 func (n *Node) health(ctx context.Context) findings {
 	s, err := n.Status(ctx)
 	if err != nil {
-		return problem("node", "has no status (%v): read its log", err)
+		return problem("node", "cannot report its status (%v): check its log", err)
 	}
 	return append(judgeStatus(s), ok("limits", "%v", n.InUse.Limits.Given)...)
 }
 
-const configFiles = "the configuration, or what it names,"
+const configFiles = "the configuration, or a file that it refers to,"
 
 // settings looks at what the next start would read.
 func (n *Node) settings(ctx context.Context) findings {
 	s := n.Settings
 	if s.Read == nil || s.Once() != "" {
-		return note("config", "not examined, since it came from a pipe")
+		return note("config", "not checked, because it was read from a pipe")
 	}
 	now, err := s.Read()
 	if err != nil {
@@ -117,7 +117,7 @@ func (n *Node) settings(ctx context.Context) findings {
 	}
 	var out findings
 	if waits := s.NeedRestart(now); len(waits) > 0 {
-		out = warning("config", "changed since the node started, and not in use: %s: restart the node, or undo the change", strings.Join(waits, ", "))
+		out = warning("config", "changed since the node started, and not applied yet: %s: restart the node, or undo the change", strings.Join(waits, ", "))
 	}
 	return slices.Concat(out, judgeConfig(ctx, now, s.Host))
 }

@@ -41,7 +41,7 @@ func (p patient) checks() []check {
 		{"disk", data, func(context.Context) findings { return judgeSpace(p.space()) }},
 		{"fsync", data, p.fsync},
 		{"store", "the store", p.store},
-		{"backup", "the place of backups", p.backup},
+		{"backup", "the backup storage", p.backup},
 	}
 	if p.config.Storage.Driver == "s3" {
 		all = append(all, check{"bucket", "the bucket", p.bucket}, check{"clock", "the bucket", p.storeClock})
@@ -65,17 +65,17 @@ func (p patient) data(ctx context.Context) findings {
 	if err := cluster.HasState(c.DataDir); errors.Is(err, cluster.ErrHasState) && !errors.Is(err, cluster.ErrUnclaimed) {
 		return ok("data", "the data directory has the node's identity and log")
 	}
-	way := "the node joins as a new one while a majority of the others runs; without one see `pontoon cluster recover --help`, " +
-		"and if all disks are lost `pontoon snapshot restore --help`"
+	way := "the node joins as a new member if a majority of the other nodes is running. Without a majority, see `pontoon cluster recover --help`. " +
+		"If all disks are lost, see `pontoon snapshot restore --help`"
 	if c.Alone() {
 		way = "see `pontoon snapshot restore --help`"
 	}
 	if id := p.owner(ctx); id != "" {
-		return problem("data", "%s holds no member's data, but cluster %s has used the store: unless this host is new, the directory was lost. "+
-			"Mount it or bring it back; else %s", c.DataDir, id, way)
+		return problem("data", "%s has no node data, but cluster %s has used the storage: unless this host is new, the data directory was lost. "+
+			"Mount or restore it. Otherwise, %s", c.DataDir, id, way)
 	}
-	return warning("data", "%s has no data yet, as expected until a new node has formed or joined its cluster. "+
-		"If this node has served before, see that its disk is mounted", c.DataDir)
+	return warning("data", "%s has no data yet, which is normal until a new node has formed or joined its cluster. "+
+		"If this node has run before, check that its disk is mounted", c.DataDir)
 }
 
 // owner is the cluster that the store belongs to. It is empty also where the store does not tell, which its own check reports.
@@ -101,7 +101,7 @@ func (p patient) owner(ctx context.Context) string {
 
 // judgeConfig tells what `config check` would.
 func judgeConfig(ctx context.Context, l *config.Loaded, h config.Host) findings {
-	out := ok("config", "a node would start with it")
+	out := ok("config", "valid: a node can start with it")
 	if err := l.Examine(ctx, h, config.Asked); err != nil {
 		out = refused(err)
 	}
@@ -121,7 +121,7 @@ func refused(err error) (out findings) {
 		return problem("config", "%v", err)
 	}
 	for _, p := range wrong.Problems {
-		out = append(out, problem("config", "a start would fail: %s", p)...)
+		out = append(out, problem("config", "the node would fail to start: %s", p)...)
 	}
 	return out
 }

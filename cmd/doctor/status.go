@@ -39,9 +39,9 @@ func judgeStatus(s *adminv1.GetStatusResponse) (out findings) {
 			level, check := classify(name)
 			out = append(out, found(level, check, "%s", c.GetDetail())...)
 		case name == "certificate" && n.GetCertificateExpires() != nil:
-			out = append(out, ok(name, "none ends soon; that for clients lasts until %s", n.GetCertificateExpires().AsTime().Format(time.DateOnly))...)
+			out = append(out, ok(name, "no certificate expires soon; the certificate served to clients is valid until %s", n.GetCertificateExpires().AsTime().Format(time.DateOnly))...)
 		case name == "certificate":
-			out = append(out, ok(name, "none ends soon")...)
+			out = append(out, ok(name, "no certificate expires soon")...)
 		}
 	}
 	if store := s.GetStore(); store.GetKnown() && !store.GetOwned() {
@@ -51,7 +51,7 @@ func judgeStatus(s *adminv1.GetStatusResponse) (out findings) {
 		out = append(out, warning("scan", "%s", text)...)
 	}
 	for _, who := range s.GetCluster().GetMissing() {
-		out = append(out, note("network", "%s; if that node is gone for good, drop it from cluster.join", who)...)
+		out = append(out, note("network", "%s; if that node is permanently gone, remove it from cluster.join", who)...)
 	}
 	return out
 }
@@ -82,16 +82,16 @@ func judgeQuorum(s *adminv1.GetStatusResponse, alone bool) findings {
 	case voters == 0:
 		return nil // in no cluster: the node says what it waits for
 	case tolerance < 0:
-		return problem("quorum", "%s reaches no majority of the %d voters, so it takes no writes: bring the others back, and empty no data directory; "+
-			"only if their disks are lost, see `pontoon cluster recover --help`", s.GetNode().GetName(), voters)
+		return problem("quorum", "%s cannot reach a majority of the %d voters, so it rejects writes: restart the other nodes, and do not empty any data directory. "+
+			"Only if their disks are lost, see `pontoon cluster recover --help`", s.GetNode().GetName(), voters)
 	case c.GetLeader() == "":
-		return problem("quorum", "no node leads, so writes wait: ask again, an election takes seconds; if it lasts, mend what the other lines name")
+		return problem("quorum", "there is no leader, so writes are waiting: try again, because an election takes seconds. If this persists, fix the other reported problems")
 	case voters == 1 && alone:
-		return note("quorum", "one node alone, which must not fail; of three nodes one may")
+		return note("quorum", "a single node tolerates no failure; three nodes tolerate one")
 	case voters < 3:
-		return warning("quorum", "no node may fail, since that takes 3 voters and there are %d: add nodes, and see that cluster.voters allows them", voters)
+		return warning("quorum", "no node may fail: fault tolerance requires 3 voters, and the cluster has %d. Add nodes, and check that cluster.voters allows them", voters)
 	case tolerance < (voters-1)/2:
-		return warning("quorum", "%d voters, only %d more may fail: bring the missing ones back before you stop another", voters, tolerance)
+		return warning("quorum", "%d voters, only %d more may fail: restart the missing nodes before you stop another", voters, tolerance)
 	default:
 		return ok("quorum", "%d voters, %d more may fail", voters, tolerance)
 	}
@@ -103,12 +103,12 @@ func nameOf(m *adminv1.Member) string { return cmp.Or(m.GetName(), m.GetId()) }
 func down(m *adminv1.Member, c *adminv1.ClusterStatus) findings {
 	remove := ""
 	if c.GetFailureTolerance() >= 0 && c.GetLeader() != "" {
-		remove = "; if it is gone for good, `pontoon cluster remove " + m.GetId() + "`"
+		remove = ". If it is permanently gone, run `pontoon cluster remove " + m.GetId() + "`"
 	}
-	return problem("node", "does not answer (%s): start it or open its ports. If it runs, it may have lost its data, so that another, empty node "+
-		"answers at that address. `pontoon doctor` on its host says more%s", cmp.Or(m.GetProblem(), m.GetAddress()), remove).of(nameOf(m))
+	return problem("node", "does not respond (%s): start it or open its ports. If it is running, it may have lost its data and started as a new, empty node "+
+		"at that address. For details, run `pontoon doctor` on its host%s", cmp.Or(m.GetProblem(), m.GetAddress()), remove).of(nameOf(m))
 }
 
 func tooOld(release string) findings {
-	return warning("node", "release %s cannot examine itself: upgrade and restart it; until then, this release of `pontoon doctor` examines its host if you run it there", release)
+	return warning("node", "release %s cannot run these checks: upgrade and restart the node, or run this release's `pontoon doctor` on its host", release)
 }

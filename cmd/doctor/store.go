@@ -32,7 +32,7 @@ func (p patient) store(ctx context.Context) findings {
 func (p patient) backup(ctx context.Context) findings {
 	switch b := p.config.Backup; {
 	case !b.Enabled:
-		return note("backup", "none are made, so tags and manifests are in the data directories only: set backup.enabled")
+		return note("backup", "backups are disabled, so tags and manifests exist only in the data directories: set backup.enabled")
 	case b.Directory != "":
 		return p.writing(func() findings { return tryDirectory("backup", b.Directory) })
 	case b.OwnBucket():
@@ -44,7 +44,7 @@ func (p patient) backup(ctx context.Context) findings {
 func tryDirectory(check, dir string) findings {
 	err := fs.Try(dir)
 	if errors.Is(err, iofs.ErrNotExist) {
-		return problem(check, "%s is not there: mount it, or correct the configuration; the first start of a cluster makes it", dir)
+		return problem(check, "%s does not exist: mount it, or correct the configuration. A new cluster creates it on its first start", dir)
 	}
 	if err != nil {
 		return problem(check, "%s (%v)", cmp.Or(fs.Refusal(err), "use a file system with hard links and locks"), err)
@@ -64,7 +64,7 @@ func tryBucket(ctx context.Context, check string, open opener) findings {
 		return problem(check, "%s", mend(err))
 	}
 	t := s.Try(ctx)
-	out, denied := ok(check, "the bucket takes each call that was tried"), map[string][]string{}
+	out, denied := ok(check, "the bucket accepted every test request"), map[string][]string{}
 	if err != nil && len(t.Failed) == 0 {
 		out = problem(check, "%s", mend(err))
 	}
@@ -79,15 +79,15 @@ func tryBucket(ctx context.Context, check string, open opener) findings {
 		out = append(out, problem(check, "the bucket denies %s: allow %s in the policy of the node's keys or role", strings.Join(denied[right], " and "), right)...)
 	}
 	for _, what := range t.Untried {
-		out = append(out, note(check, "not tried: %s", what)...)
+		out = append(out, note(check, "not tested: %s", what)...)
 	}
 	if t.Left != "" {
-		out = append(out, warning(check, "a few bytes may have stayed under %s: delete objects and uploads there", t.Left)...)
+		out = append(out, warning(check, "test data may remain under %s: delete the objects and uploads there", t.Left)...)
 	}
 	return out
 }
 
-const lookAtStore = "look at the store, and at the network between this host and it"
+const lookAtStore = "check the storage, and the network between this host and the storage"
 
 // mend is an error of a bucket with what to do about it.
 func mend(err error) string {
@@ -102,9 +102,9 @@ func mend(err error) string {
 func (p patient) bucket(ctx context.Context) findings {
 	settings, err := p.inspect(ctx, p.layers)
 	if err != nil {
-		return warning("bucket", "its settings could not be read: ask again when the store answers")
+		return warning("bucket", "the bucket settings could not be read: try again when the object store responds")
 	}
-	out := ok("bucket", "no versioning, object lock or lifecycle rule is in the way")
+	out := ok("bucket", "no conflicting versioning, object lock or lifecycle rule")
 	for _, f := range settings {
 		level := levelWarning
 		if f.Grave {
@@ -120,7 +120,7 @@ func (p patient) backupRules(ctx context.Context) (out findings) {
 	settings, _ := p.inspect(ctx, p.backups) // the trial says that it does not answer
 	for _, f := range settings {
 		if f.Grave && f.Name != "uploads" {
-			out = append(out, problem("backup", "the bucket of backups has a rule that takes them as it would layers: %s", f.Text)...)
+			out = append(out, problem("backup", "the backup bucket has a rule that affects backups as it would affect layers: %s", f.Text)...)
 		}
 	}
 	return out

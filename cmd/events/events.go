@@ -37,9 +37,9 @@ type Program struct {
 func Verb(p Program) *cobra.Command {
 	req := &adminv1.WatchEventsRequest{}
 	cmd := &cobra.Command{
-		Use: "events [REPOSITORY|PATTERN]...", Short: "List or follow the changes of repositories that you may pull from",
-		Long: "List or follow the changes of repositories that you may pull from, the oldest first. With -o json each is a line of JSON.\n" +
-			"--follow begins now unless --after is given, and goes on where it was when a node ends.",
+		Use: "events [REPOSITORY|PATTERN]...", Short: "List or follow repository events, such as pushes and deletions",
+		Long: "List or follow the events of repositories that you may pull from, oldest first. -o json prints one event per line.\n" +
+			"--follow starts with new events unless you set --after. If a node stops, it continues from the last event.",
 		Example: "  pontoon events --follow --action tag.push 'team/**'\n  pontoon events --after 4711.2 -o json",
 		Args:    cobra.ArbitraryArgs, PreRunE: p.Filled("after", "action"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -53,9 +53,9 @@ func Verb(p Program) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.BoolVarP(&req.Follow, "follow", "f", false, "go on with what happens later")
-	f.StringVar(&req.After, "after", "", "begin after the event with this `ID`, or after this log index")
-	f.StringSliceVar(&req.Actions, "action", nil, "only these, such as tag.push, or tag for all of tags")
+	f.BoolVarP(&req.Follow, "follow", "f", false, "keep running and print new events")
+	f.StringVar(&req.After, "after", "", "start after the event with this `ID`, or after this log index")
+	f.StringSliceVar(&req.Actions, "action", nil, "show only these actions, such as tag.push, or tag for all tag actions")
 	return cmd
 }
 
@@ -82,7 +82,7 @@ func (p Program) watch(cmd *cobra.Command, req *adminv1.WatchEventsRequest) erro
 			return err
 		case warned != heard:
 			warned = heard
-			verb.Say(cmd.ErrOrStderr(), "warning: %v; trying again after %s", err, req.GetAfter())
+			verb.Say(cmd.ErrOrStderr(), "warning: %v; retrying after %s", err, req.GetAfter())
 		}
 		select {
 		case <-ctx.Done():
@@ -100,7 +100,7 @@ func (p Program) write(w io.Writer, res *adminv1.WatchEventsResponse) (err error
 		}
 	}
 	if gap := res.GetGap(); gap != nil {
-		line(&adminv1.WatchEventsResponse{Gap: gap}, "gap", gap.GetTime().AsTime().Format(time.RFC3339), gap.GetCause()+": list the tags anew")
+		line(&adminv1.WatchEventsResponse{Gap: gap}, "gap", gap.GetTime().AsTime().Format(time.RFC3339), gap.GetCause()+": list the tags again to get the current state")
 	}
 	for _, e := range res.GetEvents() {
 		line(e, e.GetId(), e.GetTime().AsTime().Format(time.RFC3339), e.GetAction(), strings.TrimSuffix(e.GetRepository()+":"+e.GetTag(), ":"),
@@ -116,5 +116,5 @@ func found(e *adminv1.Change) string {
 		return ""
 	}
 	worst := f.GetWorst()[0]
-	return fmt.Sprintf("  %d new by %s, the worst %q (%s) in %q", f.GetCount(), f.GetScanner(), worst.GetId(), worst.GetSeverity(), worst.GetPackage())
+	return fmt.Sprintf("  %d new from %s, most severe %q (%s) in %q", f.GetCount(), f.GetScanner(), worst.GetId(), worst.GetSeverity(), worst.GetPackage())
 }

@@ -55,12 +55,12 @@ type options struct {
 }
 
 const aboutBoth = `
-IMAGES are NAME, NAME:TAG or NAME@DIGEST as the source has them. NAME and TAG may be patterns, as in 'team/**:v*'. Without any,
-all is imported. Digests stay, and signatures and other referrers come along. What is here already is not sent, so after any
-failure run the same command again. A tag that names another image here stays, unless you say --overwrite.
+IMAGES are NAME, NAME:TAG or NAME@DIGEST at the source. NAME and TAG can be patterns, such as 'team/**:v*'. By default, all
+images are imported. Digests are preserved, and signatures and other referrers are included. Existing content is not sent again,
+so after a failure, run the same command again. A tag that points to a different image here is kept unless you use --overwrite.
 
-At the end both sides are compared. Exit codes: 0 all that was selected is here; 1 something failed; 3 something that was named
-is not there; 4 tags differ, and nothing else is wrong; 5 a side was unavailable.`
+Finally, the source and target are compared. Exit codes: 0 all selected images are here; 1 something failed; 3 a requested image
+was not found; 4 tags differ, but nothing else failed; 5 the source or target was unavailable.`
 
 func (p Program) command(cmd *cobra.Command, o *options) *cobra.Command {
 	cmd.Long += "\n" + aboutBoth
@@ -71,13 +71,13 @@ func (p Program) command(cmd *cobra.Command, o *options) *cobra.Command {
 		return nil
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVar(&o.exclude, "exclude", nil, "leave out `NAME[:TAG]`, which may be patterns; may be repeated")
-	flags.StringArrayVar(&o.rename, "rename", nil, "`OLD=NEW` renames the repository OLD and those below it; may be repeated")
-	flags.StringVar(&o.prefix, "prefix", "", "put all repositories below `NAME`, after --rename")
-	flags.BoolVar(&o.overwrite, "overwrite", false, "move tags that name another image here")
-	flags.BoolVar(&o.dry, "dry-run", false, "show what would be copied, and change nothing")
-	flags.IntVar(&o.parallel, "parallel", 8, "how many images, and how many layers, are copied at once")
-	flags.Var(verb.Duration(&o.patience, time.Minute), "retry-timeout", "how long to wait for a side that is down or limits its callers")
+	flags.StringArrayVar(&o.exclude, "exclude", nil, "skip images that match `NAME[:TAG]`; patterns are allowed (repeatable)")
+	flags.StringArrayVar(&o.rename, "rename", nil, "`OLD=NEW` renames the repository OLD and the repositories under it (repeatable)")
+	flags.StringVar(&o.prefix, "prefix", "", "prefix all repository names with `NAME`, after applying --rename")
+	flags.BoolVar(&o.overwrite, "overwrite", false, "overwrite existing tags that point to a different image")
+	flags.BoolVar(&o.dry, "dry-run", false, "show what would be copied without changing anything")
+	flags.IntVar(&o.parallel, "parallel", 8, "the number of images, and of layers, to copy in parallel")
+	flags.Var(verb.Duration(&o.patience, time.Minute), "retry-timeout", "how long to retry when the source or target is unavailable or rate-limited")
 	verb.FlagAlias(cmd, "patience", "retry-timeout")
 	return cmd
 }
@@ -88,7 +88,7 @@ func (p Program) plan(cmd *cobra.Command, o options, images []string) (*run, err
 	case o.parallel < 1 || o.parallel > maxParallel:
 		return nil, p.Usage(cmd, "--parallel: got %d, expected 1 to %d", o.parallel, maxParallel)
 	case o.patience < 0:
-		return nil, p.Usage(cmd, "--patience: got %v, expected 0 or more", o.patience)
+		return nil, p.Usage(cmd, "--retry-timeout: got %v, expected 0 or more", o.patience)
 	}
 	r := &run{options: o}
 	var errs [3]error
@@ -106,8 +106,8 @@ func (p Program) fromRegistry() *cobra.Command {
 	var authority string
 	cmd := p.command(&cobra.Command{
 		Use: "registry SOURCE [IMAGES...]", Short: "Copy images from a running registry",
-		Long: "Copies images from any registry. SOURCE is HOST[:PORT], with http:// before it for one without TLS. The login is that\n" +
-			"of `docker login` or `podman login`. A registry without a catalog, such as Docker Hub, needs the names of its repositories.",
+		Long: "Copy images from any registry. SOURCE is HOST[:PORT], or http://HOST[:PORT] for a registry without TLS. Credentials come\n" +
+			"from `docker login` or `podman login`. If the registry has no catalog, as with Docker Hub, list the repositories by name.",
 		Example: "  pontoon import registry old.example.com --dry-run\n" +
 			"  pontoon import registry old.example.com 'team/**' --exclude '**:dev-*' --rename team=platform\n" +
 			"  pontoon import registry docker.io alpine:3 'nginx:1.2*' --prefix hub --registry registry.example.com",
@@ -130,7 +130,7 @@ func (p Program) fromRegistry() *cobra.Command {
 			return p.finish(cmd, r, source, here)
 		},
 	}, &o)
-	cmd.Flags().StringVar(&authority, "source-ca", "", "`FILE` with the authority of the source's certificate (default: the system's, and docker's certs.d)")
+	cmd.Flags().StringVar(&authority, "source-ca", "", "`FILE` with the CA certificate of the source (default: the system CAs and docker's certs.d)")
 	return cmd
 }
 
@@ -139,8 +139,8 @@ func (p Program) fromLayout() *cobra.Command {
 	var as string
 	cmd := p.command(&cobra.Command{
 		Use: "layout PATH [IMAGES...]", Short: "Copy images from an OCI layout or archive, or from zot's directory",
-		Long: "Copies images from an OCI layout: a folder, a folder of layouts as zot has it, or a tar of either, plain or compressed by\n" +
-			"gzip or zstd. PATH - is standard input. Images keep the names that the layout gives them, without their registry.",
+		Long: "Copy images from an OCI layout: a directory, a directory of layouts as zot stores them, or a tar archive of either (plain, gzip\n" +
+			"or zstd). Use - as PATH to read standard input. Images keep their names from the layout, without the registry host.",
 		Example: "  docker save team/app:v1 | pontoon import layout -\n" +
 			"  pontoon import layout app.tar.zst --as team/app:v1\n" +
 			"  pontoon import layout /var/lib/zot",
@@ -167,7 +167,7 @@ func (p Program) fromLayout() *cobra.Command {
 			return p.finish(cmd, r, source, here)
 		},
 	}, &o)
-	cmd.Flags().StringVar(&as, "as", "", "put all images into the repository `NAME`; NAME:TAG names the only one")
+	cmd.Flags().StringVar(&as, "as", "", "import all images into the repository `NAME`; use NAME:TAG if the layout has only one image")
 	return cmd
 }
 
@@ -180,7 +180,7 @@ func (p Program) open(cmd *cobra.Command, c layout.Config) (*layout.Layout, erro
 	case err == nil:
 		return l, nil
 	case errors.Is(err, layout.ErrNameless):
-		return nil, p.Usage(cmd, "%v: name one with --as NAME", err)
+		return nil, p.Usage(cmd, "%v: specify a repository with --as NAME", err)
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, connect.NewError(connect.CodeNotFound, errors.New(plain(err.Error())))
 	}

@@ -71,12 +71,12 @@ type outcome struct {
 func outcomes() []outcome {
 	return []outcome{
 		{kindFailed, connect.CodeUnknown, "failed"},
-		{kindIncomplete, connect.CodeUnknown, "incomplete at the source (an index that lacks platforms is taken with validation.manifests.sparse.indexes; " +
-			"`docker save --platform` writes an image that lacks none)"},
+		{kindIncomplete, connect.CodeUnknown, "incomplete at the source (to accept an index with missing platforms, set validation.manifests.sparse.indexes; " +
+			"or export a complete image with `docker save --platform`)"},
 		{kindUnavailable, connect.CodeUnavailable, "unavailable (run this again)"},
-		{kindMissing, connect.CodeNotFound, "not at the source"},
-		{kindChanged, connect.CodeAborted, "changed meanwhile (run this again, with --overwrite for tags that were moved at the source)"},
-		{kindDiffers, connect.CodeAborted, "left as they are here (--overwrite moves them)"},
+		{kindMissing, connect.CodeNotFound, "not found at the source"},
+		{kindChanged, connect.CodeAborted, "changed during the import (run this again, with --overwrite for tags that were moved at the source)"},
+		{kindDiffers, connect.CodeAborted, "left unchanged in this registry (use --overwrite to replace them)"},
 	}
 }
 
@@ -180,7 +180,7 @@ func (r *report) copied(im transfer.Image, result transfer.Result, err error) {
 		im.From = im.To
 		line := fmt.Sprintf("%s %s  %.19s  %s", r.verb(), nameOf(im), result.Digest, units.Bytes(result.Bytes))
 		if result.Was != "" && result.Was != result.Digest {
-			line += fmt.Sprintf(", in place of %.19s", result.Was)
+			line += fmt.Sprintf(", replacing %.19s", result.Was)
 		}
 		r.say(r.out, "%s", line)
 	})
@@ -247,9 +247,9 @@ func (r *report) end(cause error) error {
 func (r *report) verdict(cause error) error {
 	switch {
 	case errors.Is(cause, context.Canceled):
-		return errors.New("the import was interrupted: run it again to go on")
+		return errors.New("the import was interrupted: run it again to continue")
 	case transfer.Passing(cause):
-		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("%s. Run the import again to go on; --patience says how long it waits", plain(cause.Error())))
+		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("%s. Run the import again to continue; --retry-timeout sets how long it retries", plain(cause.Error())))
 	case cause != nil:
 		return errors.New(plain(cause.Error()))
 	}
@@ -267,7 +267,7 @@ func (r *report) verdict(cause error) error {
 	if said == nil {
 		return nil
 	}
-	return connect.NewError(code, errors.New("not all was imported: "+strings.Join(said, "; ")))
+	return connect.NewError(code, errors.New("the import is incomplete: "+strings.Join(said, "; ")))
 }
 
 // plain makes text that others have chosen, such as the names in an archive, fit for a line of a terminal.

@@ -38,7 +38,7 @@ func (r *run) all(ctx context.Context) error {
 	err := r.walk(ctx, func(ctx context.Context, im transfer.Image) error {
 		result, err := copier.Copy(ctx, im)
 		if errors.Is(err, transfer.ErrGone) && result.Digest == "" && !r.named(im) {
-			r.report.passOver(im, "the source lists this tag, and does not have it")
+			r.report.passOver(im, "the source lists this tag, but cannot return it")
 			return nil
 		}
 		r.report.copied(im, result, err)
@@ -72,7 +72,7 @@ func (r *run) compare(ctx context.Context, im transfer.Image) error {
 	if im.Tag == "" {
 		_, err := r.here.Manifest(ctx, im.To, im.Digest)
 		if transfer.Absent(err) {
-			return fmt.Errorf("%w: it is not here", errChanged)
+			return fmt.Errorf("%w: it is missing from this registry", errChanged)
 		}
 		return err
 	}
@@ -85,7 +85,7 @@ func (r *run) compare(ctx context.Context, im transfer.Image) error {
 	}
 	switch here, err := r.here.Resolve(ctx, im.To, im.Tag); {
 	case transfer.Absent(err):
-		return fmt.Errorf("%w: it is not here", errChanged)
+		return fmt.Errorf("%w: it is missing from this registry", errChanged)
 	case err == nil && here != there:
 		return fmt.Errorf("%w: it is %s here, and %s at the source", errChanged, here, there)
 	default:
@@ -126,7 +126,7 @@ func (r *run) walk(ctx context.Context, visit func(context.Context, transfer.Ima
 	return g.Wait()
 }
 
-var errUnmatched = fmt.Errorf("%w: no image has such a name", transfer.ErrGone)
+var errUnmatched = fmt.Errorf("%w: no image matches this name", transfer.ErrGone)
 
 // judge reports the error of one image or repository. It answers it if all others would fail alike, each after its patience.
 func (r *run) judge(ctx context.Context, name string, err error) error {
@@ -139,7 +139,7 @@ func (r *run) judge(ctx context.Context, name string, err error) error {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	if r.report.problem(name, err) > maxUnavailable {
-		return fmt.Errorf("%d images in a row have failed like %s: %w", maxUnavailable, name, err)
+		return fmt.Errorf("%d consecutive images failed, such as %s: %w", maxUnavailable, name, err)
 	}
 	return nil
 }

@@ -54,8 +54,8 @@ func parseSelector(text string) (s selector, err error) {
 	// A pattern of rights names its project. Here it may be any: what stands before it changes no rule of its grammar.
 	switch {
 	case policy.CheckPattern("x/"+s.name) != nil:
-		return s, fmt.Errorf("got %q, expected the name of a repository in lower case, in which * stands for any characters but a slash, "+
-			"and a last ** for all that is below", text)
+		return s, fmt.Errorf("got %q, expected a lowercase repository name, where * matches any characters except a slash, "+
+			"and a final ** matches all nested repositories", text)
 	case pinned && (tagged || s.pattern()):
 		return s, fmt.Errorf("got %q, expected a digest after one repository, without a tag", text)
 	case pinned:
@@ -98,7 +98,7 @@ func parseNames(prefix string, renames []string) (n names, err error) {
 		old, next, ok := strings.Cut(text, "=")
 		old, next = bare(old), bare(next)
 		if !ok || old == "" || strings.Contains(old, "*") || next != "" && meta.ParseRepository(next) != nil {
-			return n, fmt.Errorf("--rename: got %q, expected OLD=NEW, both the beginning of a repository's name; an empty NEW drops OLD", text)
+			return n, fmt.Errorf("--rename: got %q, expected OLD=NEW, where both are repository name prefixes; an empty NEW removes the prefix OLD", text)
 		}
 		if slices.ContainsFunc(n.renames, func(r [2]string) bool { return r[0] == old }) {
 			return n, fmt.Errorf("--rename: got %q twice", old)
@@ -118,7 +118,7 @@ func (n names) of(repository string) (string, error) {
 	}
 	// Before the prefix is joined, so that no name of an archive climbs out of it.
 	if err := meta.ParseRepository(repository); err != nil {
-		return "", fmt.Errorf("%w; --rename can give it another", err)
+		return "", fmt.Errorf("%w; use --rename to choose another name", err)
 	}
 	repository = path.Join(n.prefix, repository)
 	return repository, meta.ParseRepository(repository)

@@ -55,7 +55,7 @@ func (r *registry) Ping(ctx context.Context) error { return r.client.Ping(ctx) }
 func (r *registry) Repositories(ctx context.Context) ([]string, error) {
 	all, err := sorted(r.client.Catalog(ctx))
 	if err != nil && !transfer.Passing(err) {
-		err = fmt.Errorf("%w. Many registries have no catalog, or show it to admins only: name the repositories, without patterns", err)
+		err = fmt.Errorf("%w. Many registries have no catalog, or restrict it to admins: list the repositories by name, without patterns", err)
 	}
 	return all, err
 }
@@ -94,7 +94,7 @@ func (p Program) source(cmd *cobra.Command, address, authority string, parallel 
 	}
 	written := strings.Contains(address, "://")
 	if !written && u.Path != "" && !strings.HasPrefix(u.Path, "/v2/") {
-		return nil, p.Usage(cmd, "SOURCE has a path: name images after it, as in `%s %s`, or write https:// before a registry that lies below a path",
+		return nil, p.Usage(cmd, "SOURCE contains a path: pass images as separate arguments, as in `%s %s`, or add https:// if the registry is served under a path",
 			u.Host, u.Path[1:])
 	}
 	c := reach.Config{Registry: u.Host, CA: authority, CertDirs: p.Registry().CertDirs}
@@ -116,7 +116,7 @@ func (p Program) source(cmd *cobra.Command, address, authority string, parallel 
 	if err != nil {
 		return nil, err
 	}
-	return r, r.greet(cmd.Context(), "--source-ca", "write http:// before its name")
+	return r, r.greet(cmd.Context(), "--source-ca", "add http:// before the host name")
 }
 
 // connections is what images and layers may need at once.
@@ -148,7 +148,7 @@ func (p Program) target(cmd *cobra.Command, parallel int) (r *registry, err erro
 	if err := r.Ping(ctx); err != nil {
 		r.close()
 		return nil, connect.NewError(connect.CodeUnavailable,
-			fmt.Errorf("the node takes no images on its socket: it starts or ends, or is of an earlier release, which needs --registry (%w)", err))
+			fmt.Errorf("the node does not accept images on its admin socket: it is starting or stopping, or runs an earlier release that requires --registry (%w)", err))
 	}
 	return r, nil
 }
@@ -161,11 +161,11 @@ func (r *registry) greet(ctx context.Context, flag, withoutTLS string) error {
 	}
 	switch {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("%w: name the authority with %s", err, flag)
+		return fmt.Errorf("%w: specify the CA certificate with %s", err, flag)
 	case errors.As(err, new(tls.RecordHeaderError)):
-		return fmt.Errorf("%s speaks no TLS: %s", r.client.Host(), withoutTLS)
+		return fmt.Errorf("%s does not use TLS: %s", r.client.Host(), withoutTLS)
 	case errors.Is(err, remote.ErrDenied):
-		return fmt.Errorf("%w: the login is missing or wrong; run `docker login %s`, as the user who runs this", err, r.client.Host())
+		return fmt.Errorf("%w: the credentials are missing or wrong; run `docker login %s` as the user who runs this command", err, r.client.Host())
 	case transfer.Passing(err):
 		return connect.NewError(connect.CodeUnavailable, err)
 	}

@@ -93,7 +93,7 @@ func spool(ctx context.Context, in io.Reader) (_ files, err error) {
 	a, room, used := &archive{File: f}, int64(disk.Bavail)*int64(disk.Bsize)/10*9, int64(0)
 	err = a.scan(ctx, tar.NewReader(plain), func(h *tar.Header, body io.Reader) (int64, error) {
 		if h.Size > room-used {
-			return 0, fmt.Errorf("it needs more than the %s that %s can spare: set TMPDIR to a larger disk, or give the archive as a plain tar",
+			return 0, fmt.Errorf("the archive needs more than the %s available in %s: set TMPDIR to a larger disk, or use an uncompressed tar",
 				units.Bytes(room), os.TempDir())
 		}
 		used += h.Size
@@ -122,7 +122,7 @@ func copyUntil(ctx context.Context, w io.Writer, r io.Reader) error {
 func decompress(in *bufio.Reader) (io.ReadCloser, error) {
 	head, err := in.Peek(headSize)
 	begins := func(magic string) bool { return bytes.HasPrefix(head, []byte(magic)) }
-	const convert = "expected a tar, plain or compressed by gzip or zstd, got %s: `%s FILE | pontoon import layout -` reads it"
+	const convert = "expected a tar, plain or compressed by gzip or zstd, got %s: import it with `%s FILE | pontoon import layout -`"
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
 		return nil, err
@@ -142,11 +142,11 @@ func decompress(in *bufio.Reader) (io.ReadCloser, error) {
 	case begins("BZh"):
 		return nil, fmt.Errorf(convert, "bzip2", "bzcat")
 	case begins("PK\x03\x04"):
-		return nil, errors.New("expected a tar, got a zip file: unpack it, and import the folder or the tar that it holds")
+		return nil, errors.New("expected a tar, got a zip file: unpack it, and import the directory or tar inside")
 	case begins("\xff\xfe"):
-		return nil, errors.New("expected a tar, got UTF-16: PowerShell's > has ruined it. Write it anew with `docker save -o FILE`")
+		return nil, errors.New("expected a tar, got UTF-16: PowerShell's > operator corrupted the file. Create it again with `docker save -o FILE`")
 	case begins("{"):
-		return nil, errors.New("expected a tar, got JSON: name the folder of a layout, not its index.json")
+		return nil, errors.New("expected a tar, got JSON: specify the layout's directory, not its index.json")
 	}
 	return io.NopCloser(in), nil
 }
@@ -154,12 +154,12 @@ func decompress(in *bufio.Reader) (io.ReadCloser, error) {
 func broken(err error) error {
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return errors.New("the archive is cut short, or is no tar")
+		return errors.New("the archive is truncated, or is not a tar")
 	case errors.Is(err, zstd.ErrWindowSizeExceeded), errors.Is(err, zstd.ErrDecoderSizeExceeded):
 		return fmt.Errorf("the archive was compressed with a zstd window above the limit of %s: "+
 			"import it with `zstd -dc --long=31 FILE | pontoon import layout -`", units.Bytes(maxWindow))
 	case errors.Is(err, tar.ErrHeader):
-		return errors.New("the archive is damaged, or is no tar")
+		return errors.New("the archive is damaged, or is not a tar")
 	}
 	return fmt.Errorf("read the archive: %w", err)
 }
@@ -222,7 +222,7 @@ func (a *archive) open(name string) (*content, error) {
 		case m.kind != tar.TypeLink && m.kind != tar.TypeSymlink:
 			return nil, fmt.Errorf("%q: expected a regular file", name)
 		case m.link == "":
-			return nil, fmt.Errorf("%q is a link that leaves the archive, and is not followed", name)
+			return nil, fmt.Errorf("%q is a link that points outside the archive, and is not followed", name)
 		}
 		at = m.link
 	}

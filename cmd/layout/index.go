@@ -45,7 +45,7 @@ func (l *Layout) load(ctx context.Context, c Config) (err error) {
 			return fmt.Errorf("%q: %w", path.Join(folder, ocispec.ImageIndexFile), err)
 		}
 		if c.Tag != "" && (len(entries) != 1 || len(l.folders) > 1) {
-			return fmt.Errorf("a tag can be given to a layout of one image, and %q lists %d: name only the repository", folder, len(entries))
+			return fmt.Errorf("a tag can be specified only for a layout with one image, but %q lists %d: specify only the repository", folder, len(entries))
 		}
 		if err := l.enter(c, folder, entries); err != nil {
 			return err
@@ -58,7 +58,7 @@ func (l *Layout) load(ctx context.Context, c Config) (err error) {
 		return err
 	}
 	if len(l.repositories) == 0 {
-		return errors.New("the layout lists no image. docker save lists only those that it was given by name, not by ID")
+		return errors.New("the layout lists no image. Pass images to docker save by name, not by ID")
 	}
 	return nil
 }
@@ -76,16 +76,16 @@ func (l *Layout) foreignOrLayouts(ctx context.Context) ([]string, error) {
 	const noDigest = ", which has no OCI layout. Convert it: `skopeo copy %s oci-archive:new.tar:NAME:TAG`"
 	switch {
 	case l.has("manifest.json") && l.has("version"):
-		return nil, fmt.Errorf("this is skopeo's format dir"+noDigest, "--all dir:FOLDER")
+		return nil, fmt.Errorf("this is skopeo's dir format"+noDigest, "--all dir:FOLDER")
 	case l.has("manifest.json"), l.has("repositories") && !l.isFolder("repositories"):
-		return nil, fmt.Errorf("this is the archive of docker save before Docker 25, and of podman save and crane pull by default"+noDigest+
-			", or write it anew with `podman save --format oci-archive` or `crane pull --format oci --annotate-ref`", "docker-archive:FILE")
+		return nil, fmt.Errorf("this is the archive format of docker save before Docker 25, and the default of podman save and crane pull"+noDigest+
+			", or create it again with `podman save --format oci-archive` or `crane pull --format oci --annotate-ref`", "docker-archive:FILE")
 	case l.isFolder("docker/registry/v2"):
-		return nil, errors.New("this is the storage of distribution, and no OCI layout: `pontoon import adopt` reads it")
+		return nil, errors.New("this is a distribution storage directory, not an OCI layout: use `pontoon import in-place`")
 	}
 	folders, err := l.files.layouts(ctx)
 	if err == nil && len(folders) == 0 {
-		err = errors.New("expected an OCI layout, with index.json and oci-layout at its top or in folders below; found none")
+		err = errors.New("no OCI layout found: expected index.json and oci-layout at the top level or in subdirectories")
 	}
 	return folders, err
 }

@@ -36,7 +36,7 @@ type Config struct {
 }
 
 // ErrNameless is the error of Open for a layout that needs Config.Repository.
-var ErrNameless = errors.New("the layout does not say which repository its images belong to")
+var ErrNameless = errors.New("the layout does not specify a repository for its images")
 
 // Layout is one or many layouts, by the repositories that they name. Safe for concurrent use.
 type Layout struct {
@@ -135,7 +135,7 @@ func (l *Layout) Resolve(_ context.Context, repository, tag string) (meta.Digest
 		return "", remote.ErrNotFound
 	}
 	if all := r.tags[tag]; len(all) > 1 {
-		return "", fmt.Errorf("the layout gives this name to %d images, such as %s and %s: import each by its digest", len(all), all[0], all[1])
+		return "", fmt.Errorf("the layout uses this name for %d images, such as %s and %s: import each by its digest", len(all), all[0], all[1])
 	}
 	return r.tags[tag][0], nil
 }

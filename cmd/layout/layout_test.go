@@ -205,7 +205,7 @@ func TestEachFormOfALayoutGivesTheSameImages(t *testing.T) {
 		},
 		"one name twice": {
 			listing([]string{"A", refName, "a.example/app:v1"}, []string{"B", refName, "b.example/app:v1"}),
-			fmt.Sprintf("app:v1=the layout gives this name to 2 images, such as %s and %s: import each by its digest", sum("A"), sum("B")),
+			fmt.Sprintf("app:v1=the layout uses this name for 2 images, such as %s and %s: import each by its digest", sum("A"), sum("B")),
 		},
 		"a link inside": {oneImage().with(tree{blobName("A"): "->../../kept/a", "kept/a": "A"}), "app:v1=A"},
 		"a BOM":         {oneImage().with(tree{"index.json": "\ufeff" + index}), "app:v1=A"},
@@ -243,8 +243,8 @@ func TestWhatIsNoLayoutIsRefusedByName(t *testing.T) {
 	for words, c := range map[string]Config{
 		"docker-archive:FILE":   file(t, tree{"manifest.json": "[]", "abc/layer.tar": ""}.tar(t)),
 		"dir:FOLDER":            tree{"manifest.json": "{}", "version": "1.1"}.folder(t),
-		"storage of distributi": tree{"docker/registry/v2/blobs/x": ""}.folder(t),
-		"found none":            tree{"readme": ""}.folder(t),
+		"distribution storage":  tree{"docker/registry/v2/blobs/x": ""}.folder(t),
+		"no OCI layout found":   tree{"readme": ""}.folder(t),
 		"lists no image":        tree{"index.json": `{"manifests":null}`}.folder(t),
 		"expected an OCI index": tree{"index.json": ``}.folder(t),
 		"manifests[0]: digest":  tree{"index.json": `{"manifests":[{"digest":"sha256:../../../secret"}]}`}.folder(t),
@@ -255,8 +255,8 @@ func TestWhatIsNoLayoutIsRefusedByName(t *testing.T) {
 		"PowerShell":            file(t, []byte("\xff\xfeb\x00")),
 		"not its index.json":    file(t, []byte(oneImage()["index.json"])),
 		"is damaged":            file(t, bytes.Repeat([]byte("text"), 1000)),
-		"cut short":             file(t, whole[:len(whole)-3000]),
-		"is cut short":          piped(whole[:len(whole)-3000]),
+		"truncated":             file(t, whole[:len(whole)-3000]),
+		"is truncated":          piped(whole[:len(whole)-3000]),
 		"invalid checksum":      file(t, spoiled),
 		"set TMPDIR":            piped(gzipped(tree{}.tar(t, &tar.Header{Name: "vast", Size: 1 << 62}))),
 	} {
@@ -284,7 +284,7 @@ func TestNothingOutsideIsReadOrWritten(t *testing.T) {
 		}
 	}
 	for words, h := range map[string]*tar.Header{
-		"leaves the archive": {Typeflag: tar.TypeLink, Linkname: climb}, "regular file": {Typeflag: tar.TypeFifo}, "got a folder": {Typeflag: tar.TypeDir},
+		"outside the archive": {Typeflag: tar.TypeLink, Linkname: climb}, "regular file": {Typeflag: tar.TypeFifo}, "got a folder": {Typeflag: tar.TypeDir},
 	} {
 		h.Name = blobName("A")
 		if got := shown(t, file(t, oneImage().tar(t, h))); !strings.Contains(got, words) {

@@ -28,31 +28,31 @@ func (p Program) freezeCreate() *cobra.Command {
 	var span, until string
 	req := &adminv1.SetFreezeRequest{}
 	cmd := &cobra.Command{
-		Use: "create PATTERN", Short: "Make repositories read-only on all nodes, for a time",
-		Long: "Make repositories read-only on all nodes and for everybody, for 400 days at most. '**' is all of them. Writers are told\n" +
-			"the reason and the end. Pulls, logins and backups go on. Freezing the same pattern again replaces your own freeze.",
-		Example: "  pontoon freeze create '**' --for 2h --reason 'the bucket moves'\n  pontoon freeze create 'prod/**' --until 2027-01-04 --reason holidays",
+		Use: "create PATTERN", Short: "Freeze repositories: make them read-only for a limited time",
+		Long: "Make repositories read-only on all nodes and for all users, for up to 400 days. '**' matches all repositories. Rejected writes show\n" +
+			"the reason and the end time. Pulls, logins and backups continue. Freezing the same pattern again replaces your own freeze.",
+		Example: "  pontoon freeze create '**' --for 2h --reason 'bucket migration'\n  pontoon freeze create 'prod/**' --until 2027-01-04 --reason holidays",
 		Args:    p.between(1, 1), PreRunE: p.Filled("for", "until"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.Ttl, err = p.lifetime(cmd, "freeze", span, until); err != nil {
 				return err
 			}
 			if req.Repositories = args[0]; req.GetReason() == "" {
-				return p.Usage(cmd, "expected --reason, which writers are told")
+				return p.Usage(cmd, "--reason is required: it is shown to clients whose writes are rejected")
 			}
 			return p.setFreeze(cmd, req, "froze")
 		},
 	}
-	cmd.Flags().StringVar(&span, "for", "", "how long, such as 2h or 7d")
-	cmd.Flags().StringVar(&until, "until", "", "a day or a time, local unless it has a zone")
-	cmd.Flags().StringVar(&req.Reason, "reason", "", "one line that writers are told")
+	cmd.Flags().StringVar(&span, "for", "", "the duration of the freeze, such as 2h or 7d")
+	cmd.Flags().StringVar(&until, "until", "", "the end date or time, in local time unless it includes a time zone")
+	cmd.Flags().StringVar(&req.Reason, "reason", "", "a one-line reason, shown to clients whose writes are rejected")
 	return cmd
 }
 
 // freezeDelete builds the delete command. Given the flags of old and no argument, it freezes the repository "delete".
 func (p Program) freezeDelete(old oldForm) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "delete PATTERN", Aliases: []string{"end"}, Short: "End the freeze of exactly this pattern", Example: "  pontoon freeze delete 'prod/**'",
+		Use: "delete PATTERN", Aliases: []string{"end"}, Short: "Delete the freeze that has exactly this pattern", Example: "  pontoon freeze delete 'prod/**'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if old.hasFlags(cmd) && len(args) == 0 && cmd.CalledAs() == cmd.Name() {
 				return old.run(cmd, []string{cmd.Name()})
@@ -87,7 +87,7 @@ func (p Program) setFreeze(cmd *cobra.Command, req *adminv1.SetFreezeRequest, di
 
 func (p Program) freezeList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the freezes that have not ended", Example: "  pontoon freeze list", Args: p.Exactly(0),
+		Use: "list", Short: "List active freezes", Example: "  pontoon freeze list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := call(cmd.Context(), p, (*Client).ListFreezes, &adminv1.ListFreezesRequest{})
 			if err != nil {

@@ -16,8 +16,8 @@ import (
 // TagHistory builds `tag history`.
 func (p Program) TagHistory() *cobra.Command {
 	return &cobra.Command{
-		Use: "history " + byTag, Short: "List every value that a tag has had, the last first",
-		Long:    "List every value that a tag has had, the last first. `pontoon tag restore --to` takes the INDEX of a line.",
+		Use: "history " + byTag, Short: "List the images that a tag has pointed to, newest first",
+		Long:    "List the images that a tag has pointed to, newest first. To restore one, pass its INDEX to `pontoon tag restore --to`.",
 		Example: "  pontoon tag history team/app:latest",
 		Args:    p.between(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -69,14 +69,14 @@ func (p Program) ending(v *adminv1.Value) string {
 }
 
 func (p Program) restorable(v *adminv1.Value) string {
-	why := map[string]string{"window": "its window ended", "quota": "released for the quota", "emptied": "emptied from the trash"}
+	why := map[string]string{"window": "trash retention expired", "quota": "purged by the trash quota", "emptied": "emptied from the trash"}
 	switch released := cmp.Or(why[v.GetReleased()], v.GetReleased()); {
 	case v.GetEnded() == nil:
 		return "-"
 	case v.GetHeldUntil() != nil:
 		return "until " + p.When(v.GetHeldUntil())
 	case v.GetRestorable():
-		return "while its image is there: " + released
+		return "while its image exists: " + released
 	default:
 		return "no: " + released
 	}

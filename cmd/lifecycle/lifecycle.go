@@ -57,9 +57,9 @@ func NewClient(hc connect.HTTPClient, base string) *Client {
 // Verbs builds those at the top of the program.
 func (p Program) Verbs() []*cobra.Command {
 	return []*cobra.Command{
-		p.Group("trash", "List and empty what was deleted or replaced, and can be restored", p.trashList(), p.trashEmpty()),
-		p.Group("retention", "Remove tags by rules, and undo that", p.set(), p.show(), p.plan(), p.apply(), p.runs(), p.undo()),
-		p.Group("quota", "Limit the bytes and tags of projects", p.quotaSet(), p.quotaList(), p.quotaRemove()),
+		p.Group("trash", "List or empty the trash of deleted and overwritten images", p.trashList(), p.trashEmpty()),
+		p.Group("retention", "Manage tag retention rules and runs", p.set(), p.show(), p.plan(), p.apply(), p.runs(), p.undo()),
+		p.Group("quota", "Manage storage and tag quotas of projects", p.quotaSet(), p.quotaList(), p.quotaRemove()),
 		p.pin(), p.freeze(), p.du(), p.usage(), p.promote(),
 	}
 }

@@ -22,7 +22,7 @@ const (
 // answers that verb's flags.
 func (p Program) ManyTags(cmd *cobra.Command, consent func() verb.Consent) {
 	one := cmd.RunE
-	age := cmd.Flags().String(olderThan, "", "only tags that were pushed at least so long ago, such as 30d")
+	age := cmd.Flags().String(olderThan, "", "delete only tags that were pushed at least this long ago, such as 30d")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !strings.Contains(args[0], "*") && !cmd.Flags().Changed(olderThan) {
 			return one(cmd, args)
@@ -36,7 +36,7 @@ func (p Program) ManyTags(cmd *cobra.Command, consent func() verb.Consent) {
 		case err != nil:
 			return err
 		case res.GetSummary().GetOnce() == nil: // it has judged by the rules that are set
-			return p.Usage(cmd, "the node is of a release that removes no tags by a pattern: upgrade it")
+			return p.Usage(cmd, "the node's release cannot delete tags by pattern: upgrade the node")
 		case res.GetSummary().GetRemoved() == 0:
 			return p.Show(res, p.planText(res))
 		}
@@ -50,7 +50,7 @@ func (p Program) onceRule(cmd *cobra.Command, pattern, age string) (_ *metav1.Re
 		return nil, p.Usage(cmd, "got %q, expected REPOSITORIES:TAGS, as in 'team/**:dev-*' or 'team/app:*'", pattern)
 	}
 	if cmd.Flags().Changed("permanent") || cmd.Flags().Changed("if-digest") {
-		return nil, p.Usage(cmd, "--for-ever and --if-digest are for one tag, without a pattern or an age")
+		return nil, p.Usage(cmd, "--permanent and --if-digest apply to a single tag, and cannot be used with a pattern or an age")
 	}
 	var after time.Duration
 	if cmd.Flags().Changed(olderThan) {

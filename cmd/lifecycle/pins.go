@@ -13,7 +13,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-const nameUsage = "tells your pins of one image apart, such as a cluster or a ticket"
+const nameUsage = "a name that distinguishes your pins of the same image, such as a cluster or a ticket"
 
 func (p Program) pin() *cobra.Command {
 	return oldForm{p.pinCreate()}.attach(p.Group("pin", "Protect images from deletion for a limited time",
@@ -24,9 +24,9 @@ func (p Program) pinCreate() *cobra.Command {
 	var span, until string
 	req := &adminv1.SetPinRequest{}
 	cmd := &cobra.Command{
-		Use: "create " + byTag + "|" + byDigest, Short: "Keep an image from being deleted, for a time",
-		Long: "Keep an image from being deleted by anybody, for 400 days at most. A tag stands for the image that it names now, and\n" +
-			"may still move. Pinning again under the same name sets a new end.",
+		Use: "create " + byTag + "|" + byDigest, Short: "Pin an image to protect it from deletion for a limited time",
+		Long: "Protect an image from deletion by any user, for up to 400 days. If you specify a tag, its current image is pinned, and\n" +
+			"the tag can still move. Pinning again with the same name sets a new expiry time.",
 		Example: "  pontoon pin create team/app:v1 --for 30d\n  pontoon pin create team/app@sha256:... --until 2027-03-01 --name audit",
 		Args:    p.between(1, 1), PreRunE: p.Filled("for", "until", "name"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -36,15 +36,15 @@ func (p Program) pinCreate() *cobra.Command {
 			return p.setPin(cmd, args[0], req)
 		},
 	}
-	cmd.Flags().StringVar(&span, "for", "", "how long, such as 30d or 12h")
-	cmd.Flags().StringVar(&until, "until", "", "a day or a time, local unless it has a zone")
+	cmd.Flags().StringVar(&span, "for", "", "the duration of the pin, such as 30d or 12h")
+	cmd.Flags().StringVar(&until, "until", "", "the expiry date or time, in local time unless it includes a time zone")
 	cmd.Flags().StringVar(&req.Name, "name", "manual", nameUsage)
 	return cmd
 }
 
 func (p Program) lifetime(cmd *cobra.Command, noun, span, until string) (*durationpb.Duration, error) {
 	if (span == "") == (until == "") {
-		return nil, p.Usage(cmd, "a %s has an end: expected either --for or --until", noun)
+		return nil, p.Usage(cmd, "a %s needs an end time: use either --for or --until", noun)
 	}
 	if ttl, err := config.ParseDuration(span); err == nil && ttl > 0 {
 		verb.WarnOfMinutes(cmd.ErrOrStderr(), "for", span)
@@ -81,24 +81,24 @@ func (p Program) setPin(cmd *cobra.Command, image string, req *adminv1.SetPinReq
 func (p Program) pinRemove() *cobra.Command {
 	req := &adminv1.SetPinRequest{}
 	cmd := &cobra.Command{
-		Use: "delete " + byTag + "|" + byDigest, Aliases: []string{"remove"}, Short: "End your pin of an image, or everybody's",
+		Use: "delete " + byTag + "|" + byDigest, Aliases: []string{"remove"}, Short: "Delete your pin of an image, or all its pins",
 		Example: "  pontoon pin delete team/app:v1\n  pontoon pin delete team/app@sha256:... --all",
 		Args:    p.between(1, 1), PreRunE: p.Filled("name"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if req.GetEndAll() && cmd.Flags().Changed("name") {
-				return p.Usage(cmd, "--all ends the pins of every name: expected it or --name")
+				return p.Usage(cmd, "--all and --name cannot be used together: --all deletes the pins of every name")
 			}
 			return p.setPin(cmd, args[0], req)
 		},
 	}
 	cmd.Flags().StringVar(&req.Name, "name", "manual", nameUsage)
-	cmd.Flags().BoolVar(&req.EndAll, "all", false, "end all pins of the image, whoever set them; for admins")
+	cmd.Flags().BoolVar(&req.EndAll, "all", false, "delete all users' pins of the image (admins only)")
 	return cmd
 }
 
 func (p Program) pinList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list [PATTERN]", Short: "List the pins that have not ended",
+		Use: "list [PATTERN]", Short: "List active pins",
 		Example: "  pontoon pin list 'team/**'",
 		Args:    p.between(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -33,11 +33,11 @@ type pinning struct {
 func (p Program) pinKubernetes() *cobra.Command {
 	k := &pinning{Program: p}
 	cmd := &cobra.Command{
-		Use: "kubernetes [-]", Short: "Pin what the pods of a Kubernetes cluster run from this registry",
-		Long: "Pin what the pods of a Kubernetes cluster run from this registry, or wait for. With - they are read from standard input.\n" +
-			"Without, this runs in a pod whose service account may list the pods of all namespaces.\n\n" +
-			"Run it far more often than --for: the pins of what no longer runs end by themselves. An image that the registry lacks\n" +
-			"is a warning. Exit code 1: some pins were refused; the others are set. 3: no pod names one of the hosts.",
+		Use: "kubernetes [-]", Short: "Pin the images that the pods of a Kubernetes cluster use",
+		Long: "Pin the images from this registry that Kubernetes pods are running or waiting for. With -, the pod list is read from standard input.\n" +
+			"Otherwise, run the command in a pod whose service account can list pods in all namespaces.\n\n" +
+			"Run it at a much shorter interval than --for. Pins of images that are no longer used expire automatically. A missing image\n" +
+			"causes a warning. Exit codes: 1 some pins were rejected, and the others were created; 3 no pod uses any of the hosts.",
 		Example: "  kubectl get pods -A -o json | pontoon pin kubernetes - --host registry.example.com\n" +
 			"  pontoon --registry registry.example.com pin kubernetes --name production",
 		Args: p.between(0, 1), PreRunE: p.Filled("host", "name", "for"),
@@ -52,10 +52,10 @@ func (p Program) pinKubernetes() *cobra.Command {
 			return k.pinAll(cmd, ttl)
 		},
 	}
-	cmd.Flags().StringSliceVar(&k.census.Hosts, "host", nil, "each `HOST[:PORT]` by which pods name this registry, besides that of --registry")
-	cmd.Flags().StringVar(&k.span, "for", "7d", "how long the pins last")
+	cmd.Flags().StringSliceVar(&k.census.Hosts, "host", nil, "a `HOST[:PORT]` that pods use for this registry, in addition to --registry (repeatable)")
+	cmd.Flags().StringVar(&k.span, "for", "7d", "the duration of the pins")
 	cmd.Flags().StringVar(&k.name, "name", "kubernetes", nameUsage)
-	cmd.Flags().BoolVar(&k.dry, "dry-run", false, "list the images, and ask no registry")
+	cmd.Flags().BoolVar(&k.dry, "dry-run", false, "list the images without contacting the registry")
 	return cmd
 }
 
@@ -64,7 +64,7 @@ func (k *pinning) hosts(cmd *cobra.Command) error {
 		k.census.Hosts = append(k.census.Hosts, path.Base(registry)) // without its scheme
 	}
 	if len(k.census.Hosts) == 0 || slices.ContainsFunc(k.census.Hosts, func(h string) bool { return h == "" || strings.ContainsAny(h, "/ ") }) {
-		return k.Usage(cmd, "expected --host or --registry with a HOST[:PORT] that pods have in the names of their images")
+		return k.Usage(cmd, "--host or --registry is required, with the HOST[:PORT] that pods use in their image names")
 	}
 	return nil
 }
@@ -73,11 +73,11 @@ func (k *pinning) find(cmd *cobra.Command, source string) error {
 	switch {
 	case source == "-":
 		if err := k.census.Read(yamlfile.UTF8(cmd.InOrStdin())); err != nil {
-			return k.Usage(cmd, "standard input is not what `kubectl get pods -A -o json` prints: %v", err)
+			return k.Usage(cmd, "standard input is not the output of `kubectl get pods -A -o json`: %v", err)
 		}
 		return nil
 	case source != "" || k.Getenv("KUBERNETES_SERVICE_HOST") == "":
-		return k.Usage(cmd, "expected to run in a pod, or - with `kubectl get pods -A -o json` on standard input")
+		return k.Usage(cmd, "not running in a pod: use -, and pass the output of `kubectl get pods -A -o json` on standard input")
 	}
 	return k.census.Ask(cmd.Context(), k.Getenv)
 }
@@ -86,7 +86,7 @@ func (k *pinning) find(cmd *cobra.Command, source string) error {
 func (k *pinning) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failure error) {
 	images, all, refused := k.census.Images(), &adminv1.ListPinsResponse{}, 0
 	if len(images) == 0 {
-		return connect.NewError(connect.CodeNotFound, fmt.Errorf("no image of %s is from %s: --host adds other names of this registry",
+		return connect.NewError(connect.CodeNotFound, fmt.Errorf("no image of %s is from %s: use --host to add other names of this registry",
 			verb.Count(k.census.Pods, "pod"), verb.Cell(k.census.Hosts...)))
 	}
 	pinned := map[string]bool{}

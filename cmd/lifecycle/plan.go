@@ -32,14 +32,14 @@ type plan = adminv1.PlanRetentionResponse
 func (p Program) plan() *cobra.Command {
 	var rules, project, out string
 	cmd := &cobra.Command{
-		Use: "plan [PATTERN]", Short: "List each tag with the rule that keeps or removes it, and change nothing",
+		Use: "plan [PATTERN]", Short: "Preview which tags the retention rules keep or delete (dry run)",
 		Example: "  pontoon retention plan 'team/**' --out plan.json\n  pontoon retention plan --rules harbor.json --project team",
 		Args:    p.between(0, 1), PreRunE: p.Filled("rules", "project", "out"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &adminv1.PlanRetentionRequest{Repositories: optional(args)}
 			if project != "" {
 				if rules == "" {
-					return p.Usage(cmd, "--project needs --rules; the plan of a project is that of '%s/**'", project)
+					return p.Usage(cmd, "--project requires --rules; to plan for a project, use the pattern '%s/**'", project)
 				}
 				req.Repositories = cmp.Or(req.GetRepositories(), project+"/**")
 			}
@@ -63,9 +63,9 @@ func (p Program) plan() *cobra.Command {
 			return p.Show(res, p.planText(res))
 		},
 	}
-	cmd.Flags().StringVar(&rules, "rules", "", "judge as if this `FILE` had been set")
+	cmd.Flags().StringVar(&rules, "rules", "", "evaluate the rules as if this `FILE` had been applied")
 	cmd.Flags().StringVar(&project, "project", "", projectUsage)
-	cmd.Flags().StringVar(&out, "out", "", "write what would be removed to this `FILE`, for apply --plan")
+	cmd.Flags().StringVar(&out, "out", "", "write the plan to this `FILE`, for pontoon retention run --plan")
 	return cmd
 }
 
@@ -78,7 +78,7 @@ func (p Program) judge(ctx context.Context, req *adminv1.PlanRetentionRequest) (
 		res.Verdicts, res.Summary = append(res.Verdicts, part.GetVerdicts()...), part.GetSummary()
 	})
 	if err == nil && res.GetSummary() == nil {
-		err = connect.NewError(connect.CodeUnavailable, errors.New("the plan has ended before its summary"))
+		err = connect.NewError(connect.CodeUnavailable, errors.New("the plan is incomplete: its summary is missing"))
 	}
 	return res, err
 }
@@ -90,7 +90,7 @@ func (p Program) planText(res *plan) func(io.Writer) {
 		}
 		s := res.GetSummary()
 		verb.Warn(w, s.GetWarnings())
-		verb.Say(w, "would remove %d of %s judged%s, in %s", s.GetRemoved()-s.GetReplacedImages(), verb.Count(s.GetTags(), "tag"),
+		verb.Say(w, "would remove %d of %s evaluated%s, in %s", s.GetRemoved()-s.GetReplacedImages(), verb.Count(s.GetTags(), "tag"),
 			andReplaced(s.GetReplacedImages()), s.GetRepositories())
 	}
 }
@@ -152,15 +152,15 @@ func readPlan(path string, in io.Reader, pattern string) (*plan, error) {
 	res := &plan{}
 	body, err = io.ReadAll(yamlfile.UTF8(bytes.NewReader(body)))
 	if err := cmp.Or(err, protojson.Unmarshal(body, res)); err != nil {
-		return refuse("is cut, or no plan that `pontoon retention plan --out` wrote: %v", err)
+		return refuse("is truncated, or was not written by `pontoon retention plan --out`: %v", err)
 	}
 	res = removals(res)
 	switch s := res.GetSummary(); {
 	case s.GetClusterId() == "" || s.GetRemoved() != int64(len(res.GetVerdicts())):
-		return refuse("is cut or edited: no summary counts the %s that it removes", verb.Count(len(res.GetVerdicts()), "tag"))
+		return refuse("is truncated or was edited: no summary matches the %s that it removes", verb.Count(len(res.GetVerdicts()), "tag"))
 	case pattern == "":
 	case !policy.Covers([]string{s.GetRepositories()}, pattern):
-		return refuse("is about %s, and %s is no part of that", s.GetRepositories(), pattern)
+		return refuse("is a plan for %s, which does not include %s", s.GetRepositories(), pattern)
 	default:
 		res.Verdicts = slices.DeleteFunc(res.Verdicts, func(v *adminv1.Verdict) bool { return !policy.Covers([]string{pattern}, v.GetRepository()) })
 		s.Repositories, s.Removed, s.ReplacedImages = pattern, int64(len(res.GetVerdicts())), countReplaced(res.GetVerdicts())

@@ -13,9 +13,9 @@ import (
 func (p Program) promote() *cobra.Command {
 	req := &adminv1.PromoteRequest{}
 	cmd := &cobra.Command{
-		Use: "promote " + byTag + "|" + byDigest + " " + byTag, Short: "Give an image a tag in another repository, without moving bytes",
-		Long: "Give an image a tag in another repository, with its platforms, signatures and SBOMs. No bytes are moved, and the source\n" +
-			"stays. As with a push, a tag that is there moves unless it is protected. The tag comes last: repeat a promotion that was cut.",
+		Use: "promote " + byTag + "|" + byDigest + " " + byTag, Short: "Promote an image to another repository without copying layers",
+		Long: "Tag an image in another repository, together with its platforms, signatures and SBOMs. No layers are copied, and the source is kept.\n" +
+			"As with a push, an existing tag is overwritten unless it is protected. The tag is set last: if a promotion is interrupted, run it again.",
 		Example: "  pontoon promote staging/app:rc7 prod/app:v7 --dry-run\n  pontoon promote staging/app@sha256:... prod/app:v7",
 		Args:    p.between(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -33,15 +33,15 @@ func (p Program) promote() *cobra.Command {
 			return p.Show(res, func(w io.Writer) { describePromotion(w, req, res) })
 		},
 	}
-	cmd.Flags().BoolVar(&req.Preview, "dry-run", false, "show what would change, and change nothing")
-	cmd.Flags().BoolVar(&req.ReplaceAttached, "replace-attached", false, "replace cosign's tags of the image in the target, also if they lose signatures by that")
+	cmd.Flags().BoolVar(&req.Preview, "dry-run", false, "show what would change without changing anything")
+	cmd.Flags().BoolVar(&req.ReplaceAttached, "replace-attached", false, "replace the image's cosign tags in the target, even if this removes signatures")
 	return cmd
 }
 
 func describePromotion(w io.Writer, req *adminv1.PromoteRequest, res *adminv1.PromoteResponse) {
 	did, target, same := "promoted", req.GetRepository()+":"+req.GetTag(), res.GetBefore() == res.GetDigest()
 	if same && res.GetManifests()+res.GetAttachedTags() == 0 {
-		verb.Say(w, "%s is %s already, with all that is attached", target, res.GetDigest())
+		verb.Say(w, "%s already points to %s, with all its referrers", target, res.GetDigest())
 		return
 	}
 	if req.GetPreview() {
@@ -50,6 +50,6 @@ func describePromotion(w io.Writer, req *adminv1.PromoteRequest, res *adminv1.Pr
 	verb.Say(w, "%s %s@%s to %s: %s and %s", did, req.GetFrom(), res.GetDigest(), target,
 		verb.Count(res.GetManifests(), "new manifest"), verb.Count(res.GetAttachedTags(), "attached tag"))
 	if !same && res.GetBefore() != "" {
-		verb.Say(w, "that replaces %s", res.GetBefore())
+		verb.Say(w, "this replaces %s", res.GetBefore())
 	}
 }

@@ -16,9 +16,9 @@ import (
 func (p Program) ManifestPrune() *cobra.Command {
 	var c verb.Consent
 	cmd := &cobra.Command{
-		Use: "prune NAME|PATTERN", Short: "Remove images that have lost all their tags, and free their quota",
-		Long: "Remove images whose tags were all moved or deleted, with their platforms and signatures. Images that never had a tag,\n" +
-			"are pinned or were pulled within gc.grace are kept. `pontoon retention undo` restores what the trash still holds.\n\n" +
+		Use: "prune NAME|PATTERN", Short: "Delete images that have lost all their tags, and free their quota",
+		Long: "Delete images whose tags were all moved or deleted, with their platforms and signatures. Images that never had a tag,\n" +
+			"are pinned or were pulled within gc.grace are kept. `pontoon retention undo` restores the images that are still in the trash.\n\n" +
 			"To do this on a schedule, add delete_replaced to a retention rule.",
 		Example: "  pontoon manifest prune 'team/**' --dry-run",
 		Args:    p.between(1, 1),

@@ -19,14 +19,14 @@ import (
 func (p Program) quotaSet() *cobra.Command {
 	size, tags, held, unnamed := limit{bytes: true}, limit{}, limit{bytes: true}, limit{bytes: true}
 	cmd := &cobra.Command{
-		Use: "update PROJECT", Aliases: []string{"set"}, Short: "Set limits of a project, or with '*' of each that has none of its own",
-		Long: "Set limits of a project, or with '*' of each that has none of its own. Limits that are not given stay as they are,\n" +
-			"also those that the project had from '*'. 0 or none lifts one.",
+		Use: "update PROJECT", Aliases: []string{"set"}, Short: "Create or update the quota of a project, or the default quota",
+		Long: "Create or update the quota of a project. '*' is the default quota for projects without their own. Limits that you omit do not\n" +
+			"change, including limits inherited from '*'. To remove a limit, set it to 0 or none.",
 		Example: "  pontoon quota update team --bytes 500GiB --trash 100GiB\n  pontoon quota update '*' --tags 10000",
 		Args:    p.between(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !size.given && !tags.given && !held.given && !unnamed.given {
-				return p.Usage(cmd, "expected at least one of --bytes, --tags, --held and --unnamed")
+				return p.Usage(cmd, "expected at least one of --bytes, --tags, --trash and --unreferenced")
 			}
 			now, err := call(cmd.Context(), p, (*Client).ListQuotas, &adminv1.ListQuotasRequest{Project: args[0]})
 			if err != nil {
@@ -38,18 +38,18 @@ func (p Program) quotaSet() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Var(&size, "bytes", "the `SIZE` of what its manifests need, such as 500GiB or 1.5TB")
-	cmd.Flags().Var(&tags, "tags", "the `NUMBER` of its tags")
-	cmd.Flags().Var(&held, "trash", "the `SIZE` of its trash; beyond it the oldest values of moved tags are released")
+	cmd.Flags().Var(&size, "bytes", "maximum `SIZE` of the content that the project's manifests reference, such as 500GiB or 1.5TB")
+	cmd.Flags().Var(&tags, "tags", "maximum `NUMBER` of tags")
+	cmd.Flags().Var(&held, "trash", "maximum `SIZE` of the trash; above it, the oldest overwritten images are purged")
 	verb.FlagAlias(cmd, "held", "trash")
-	cmd.Flags().Var(&unnamed, "unreferenced", "the `SIZE` of uploads that no manifest names yet; without it, twice --bytes")
+	cmd.Flags().Var(&unnamed, "unreferenced", "maximum `SIZE` of uploads that no manifest references yet (default: twice --bytes)")
 	verb.FlagAlias(cmd, "unnamed", "unreferenced")
 	return cmd
 }
 
 func (p Program) quotaRemove() *cobra.Command {
 	return &cobra.Command{
-		Use: "delete PROJECT", Aliases: []string{"remove"}, Short: "Remove a project's own quota; that of '*' counts then",
+		Use: "delete PROJECT", Aliases: []string{"remove"}, Short: "Delete a project's quota, so that the default quota '*' applies",
 		Example: "  pontoon quota delete team",
 		Args:    p.between(1, 1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return p.setQuota(cmd, args[0], false, nil) },
@@ -66,7 +66,7 @@ func (p Program) setQuota(cmd *cobra.Command, project string, counting bool, q *
 
 func (p Program) quotaList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list [PROJECT]", Short: "List what projects use, and their limits",
+		Use: "list [PROJECT]", Short: "List the usage and quotas of projects",
 		Example: "  pontoon quota list",
 		Args:    p.between(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -110,7 +110,7 @@ func (p Program) quotaTable(w io.Writer, counting bool, projects ...*adminv1.Pro
 		}
 	}
 	if counting {
-		warnings = append(warnings, "what was there before the upgrade is not all counted yet: the bytes are too low, and quotas only warn")
+		warnings = append(warnings, "content from before the upgrade is still being counted: the sizes are too low, and quotas only warn")
 	}
 	p.Columns(w, "PROJECT\tUSED\tTAGS\tHELD\tUNNAMED\tQUOTA", rows)
 	verb.Warn(w, warnings)

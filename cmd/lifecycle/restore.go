@@ -26,30 +26,30 @@ type restoring struct {
 	req     adminv1.RestoreRequest
 }
 
-const restoreHelp = "\n\nSignatures and SBOMs come back with their image. A tag that names something else now is left alone, unless --move is\n" +
-	"given; one that is pushed after the preview is left alone in any case.\n\n" +
-	"Exit code 3: what is named is not known. 4: something was refused; the rest is back."
+const restoreHelp = "\n\nSignatures and SBOMs are restored with their image. A tag that now points to a different image is skipped unless you use\n" +
+	"--overwrite. A tag that is pushed after the preview is always skipped.\n\n" +
+	"Exit codes: 3 not found; 4 some items were rejected, and the rest were restored."
 
 // TagRestore builds `tag restore`.
 func (p Program) TagRestore() *cobra.Command {
 	r := &restoring{Program: p}
-	cmd := r.ofReference(byTag, "Give a tag its last value again, or an earlier one",
+	cmd := r.ofReference(byTag, "Restore a tag to its previous image or an earlier one",
 		"  pontoon tag restore team/app:v1\n  pontoon tag restore team/app:latest --to 2h --overwrite")
 	cmd.Flags().Var(moment{&r.req}, "to", toUsage)
-	cmd.Flags().StringVar(&r.req.Digest, "digest", "", "the value with this digest")
+	cmd.Flags().StringVar(&r.req.Digest, "digest", "", "restore the tag to the image with this digest")
 	cmd.PreRunE = p.Filled("digest")
 	return cmd
 }
 
 // ManifestRestore builds `manifest restore`.
 func (p Program) ManifestRestore() *cobra.Command {
-	return (&restoring{Program: p}).ofReference(byDigest, "Bring a manifest back, with the tags that named it", "  pontoon manifest restore team/app@sha256:...")
+	return (&restoring{Program: p}).ofReference(byDigest, "Restore a deleted manifest and its tags", "  pontoon manifest restore team/app@sha256:...")
 }
 
 // RepoRestore builds `repo restore`.
 func (p Program) RepoRestore() *cobra.Command {
 	r := &restoring{Program: p}
-	cmd := r.ofReference(byName, "Bring deleted repositories back, or with --to the tags that repositories had then",
+	cmd := r.ofReference(byName, "Restore deleted repositories, or restore their tags to an earlier time with --to",
 		"  pontoon repo restore team/app\n  pontoon repo restore 'team/**' --to '2026-11-20 09:00' --dry-run     # a project")
 	cmd.Use = "restore NAME|PATTERN"
 	cmd.Flags().Var(moment{&r.req}, "to", toUsage)
@@ -59,12 +59,12 @@ func (p Program) RepoRestore() *cobra.Command {
 func (p Program) undo() *cobra.Command {
 	r := &restoring{Program: p}
 	return r.complete(&cobra.Command{
-		Use: "undo RUN [PATTERN]", Short: "Stop a run, and bring back what it removed",
+		Use: "undo RUN [PATTERN]", Short: "Stop a retention run and restore what it deleted",
 		Example: "  pontoon retention undo 48213\n  pontoon retention undo 48213 'team/**'",
 		Args:    p.between(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if r.req.Run, err = strconv.ParseUint(args[0], 10, 64); err != nil || r.req.GetRun() == 0 {
-				return p.Usage(cmd, "got %q, expected the number of a run, as `pontoon retention runs` lists them", args[0])
+				return p.Usage(cmd, "got %q, expected a run number from `pontoon retention history`", args[0])
 			}
 			r.req.Repositories = optional(args[1:])
 			return r.run(cmd)
@@ -90,7 +90,7 @@ func (r *restoring) ofReference(form, short, example string) *cobra.Command {
 func (r *restoring) complete(cmd *cobra.Command) *cobra.Command {
 	cmd.Long = cmd.Short + "." + restoreHelp
 	r.consent.Flags(cmd)
-	cmd.Flags().BoolVar(&r.req.Move, "overwrite", false, "also move tags back that name something else now")
+	cmd.Flags().BoolVar(&r.req.Move, "overwrite", false, "also restore tags that now point to a different image")
 	verb.FlagAlias(cmd, "move", "overwrite")
 	return cmd
 }
@@ -107,7 +107,7 @@ func (r *restoring) run(cmd *cobra.Command) error {
 		if len(res.GetRestored()) == 0 {
 			return err
 		}
-		verb.Say(cmd.ErrOrStderr(), "the restore was cut: the same command goes on with it")
+		verb.Say(cmd.ErrOrStderr(), "the restore was interrupted: run the same command again to continue")
 	}
 	return cmp.Or(err, r.Show(res, restoredText("restored", res)), r.refusal(res))
 }
@@ -171,7 +171,7 @@ func restoredText(done string, res *adminv1.RestoreResponse) func(io.Writer) {
 
 func particulars(one *adminv1.Restored) (text string) {
 	if one.GetReplaces() != "" {
-		text += ", in place of " + one.GetReplaces()
+		text += ", replacing " + one.GetReplaces()
 	}
 	if one.GetManifests() > 1 || one.GetAttachedTags() > 0 {
 		text += fmt.Sprintf(" (%s, %s)", verb.Count(one.GetManifests(), "manifest"), verb.Count(one.GetAttachedTags(), "attached tag"))
@@ -199,15 +199,15 @@ func (r *restoring) refusal(res *adminv1.RestoreResponse) error {
 	}
 	text := fmt.Sprintf("%d of %d refused", refused, len(res.GetRestored()))
 	if taken && !r.req.GetMove() {
-		text += "\n--move also moves tags back that name something else now"
+		text += "\nuse --overwrite to also restore tags that now point to a different image"
 	}
 	for _, name := range slices.Sorted(maps.Keys(before)) {
-		text += fmt.Sprintf("\n`pontoon repo restore %s --to %d` tries the rest again", name, before[name])
+		text += fmt.Sprintf("\nto retry the rest, run `pontoon repo restore %s --to %d`", name, before[name])
 	}
 	return connect.NewError(connect.CodeFailedPrecondition, errors.New(text))
 }
 
-const toUsage = "go back to an index (48213), a time ('2026-11-20 09:00', local unless it has a zone) or so long ago (2h, 3d)"
+const toUsage = "restore to a log index (48213), a time ('2026-11-20 09:00', local unless it has a time zone) or a duration ago (2h, 3d)"
 
 // moment is the flag --to.
 type moment struct{ into *adminv1.RestoreRequest }
@@ -220,7 +220,7 @@ func (m moment) Set(text string) error {
 	} else if t, ok := verb.ParseTimeOrAge(text, now, time.Local); ok && !t.Equal(now) {
 		m.into.ToTime = timestamppb.New(t)
 	} else {
-		return errors.New("expected an index (48213), a time (2026-11-20T09:00:00+01:00) or so long ago (2h, 3d)")
+		return errors.New("expected an index (48213), a time (2026-11-20T09:00:00+01:00) or a duration (2h, 3d)")
 	}
 	return nil
 }

@@ -21,14 +21,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-const projectUsage = "the file is Harbor's policy (JSON) for this project, and replaces only the rules imported for it"
+const projectUsage = "read the file as this project's Harbor retention policy (JSON), replacing only the rules imported for the project"
 
 // namedTags is how many of the tags that new rules would remove are listed.
 const namedTags = 20
 
 func (p Program) show() *cobra.Command {
 	return &cobra.Command{
-		Use: "show", Short: "Print the rules as a file that set takes",
+		Use: "show", Short: "Print the retention rules in the format that `pontoon retention update` reads",
 		Example: "  pontoon retention show > retention.yml",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -78,12 +78,12 @@ func (p Program) set() *cobra.Command {
 	var c verb.Consent
 	var project string
 	cmd := &cobra.Command{
-		Use: "update FILE", Aliases: []string{"set"}, Short: "Make the rules what a file says, after showing the difference and what they would remove",
-		Long: "Make the rules what a file says, as far as you administer their repositories. FILE may be - for standard input.\n" +
-			"This removes no tag: the schedule does, or `pontoon retention apply`. A tag goes if a rule deletes it and none keeps it.\n\n" +
+		Use: "update FILE", Aliases: []string{"set"}, Short: "Preview and update the retention rules from a file",
+		Long: "Replace the retention rules of the repositories that you administer. Use - as FILE to read standard input. This deletes no tags:\n" +
+			"the schedule or `pontoon retention run` does. Keep rules override delete rules. Tags that match no rule are kept.\n\n" +
 			"  schedule: \"0 3 * * *\"\n  rules:\n    - name: dev\n      repositories: team/**\n      tags: dev-*\n" +
 			"      keep: {newest: 5, pulled: 3d}     # or always; also last_pulled, pushed, count: images\n" +
-			"      delete: {after: 7d}               # or now\n\nExit code 4: the rules have changed since the preview.",
+			"      delete: {after: 7d}               # or now\n\nExit code 4 means that the rules changed after the preview.",
 		Example: "  pontoon retention update retention.yml --dry-run\n  pontoon retention update harbor.json --project team",
 		Args:    p.between(1, 1), PreRunE: p.Filled("project"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -176,14 +176,14 @@ func (d draft) preview(ctx context.Context, next *metav1.RetentionPolicy, path s
 	difference, lacks := retentionfile.Difference(d.now.GetPolicy(), outcome)
 	if lacks && d.file.Ragged > 0 {
 		return "", &config.Error{Problems: []config.Problem{config.ProblemAt(path, d.file.Ragged, "",
-			"ends in the middle of a line, and lacks something that the rules have now: is it cut? If it is whole, end the line")}}
+			"may be truncated: it has no final newline, and it omits part of the current rules. If the file is complete, add a final newline")}}
 	}
 	w := bytes.NewBufferString(difference)
 	if err = d.effect(ctx, w, next, policy.Everything); denied(err) { // who reviews less sees what their rules name
 		err = d.effect(ctx, w, next, widest(slices.Concat(d.now.GetPolicy().GetRules(), next.GetRules()))...)
 	}
 	if outcome.GetSchedule() == "" {
-		verb.Say(w, "there is no schedule: only `pontoon retention apply` removes tags")
+		verb.Say(w, "there is no schedule: tags are deleted only when you run `pontoon retention run`")
 	}
 	return w.String(), err
 }

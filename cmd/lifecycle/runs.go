@@ -22,9 +22,10 @@ func (p Program) apply() *cobra.Command {
 	var c verb.Consent
 	var path string
 	cmd := &cobra.Command{
-		Use: "run [PATTERN]", Aliases: []string{"apply"}, Short: "Show a plan, ask, and remove its tags",
-		Long: "Show a plan, ask, and remove those of its tags that the present rules remove too and that nobody has written since.\n\n" +
-			"This is also the approval that a schedule may wait for, even if the plan removes nothing.",
+		Use: "run [PATTERN]", Aliases: []string{"apply"}, Short: "Run the retention rules now: preview, confirm and delete tags",
+		Long: "Show a plan, ask for confirmation, and delete its tags. A tag is skipped if the current rules no longer delete it, or if it\n" +
+			"was written after the plan was made.\n\n" +
+			"If the schedule is waiting for approval, this command approves it, even if the plan deletes nothing.",
 		Example: "  pontoon retention run 'team/**'\n  pontoon retention run --plan plan.json --yes",
 		Args:    p.between(0, 1), PreRunE: p.Filled("plan"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -34,7 +35,7 @@ func (p Program) apply() *cobra.Command {
 			} else {
 				res, err = p.judge(cmd.Context(), &adminv1.PlanRetentionRequest{Repositories: optional(args), OnlyRemoved: true})
 				if code := connect.CodeOf(err); (code == connect.CodeNotFound || code == connect.CodeInvalidArgument) && isFile(optional(args)) {
-					return p.Usage(cmd, "%s is a file and no repository: write --plan %[1]s", args[0])
+					return p.Usage(cmd, "%s is a file, not a repository: use --plan %[1]s", args[0])
 				}
 			}
 			if err != nil {
@@ -44,7 +45,7 @@ func (p Program) apply() *cobra.Command {
 		},
 	}
 	c.Flags(cmd)
-	cmd.Flags().StringVar(&path, "plan", "", "the `FILE` that plan --out wrote (default: make a plan now)")
+	cmd.Flags().StringVar(&path, "plan", "", "the `FILE` written by pontoon retention plan --out (default: create a new plan)")
 	return cmd
 }
 
@@ -62,7 +63,7 @@ func (p Program) run(cmd *cobra.Command, c verb.Consent, res *plan) error {
 		verb.Warn(cmd.ErrOrStderr(), res.GetSummary().GetWarnings())
 		if kept := int64(len(res.GetVerdicts())) - res.GetSummary().GetRemoved(); kept > 0 {
 			images := countReplaced(res.GetVerdicts()) - res.GetSummary().GetReplacedImages()
-			verb.Say(cmd.ErrOrStderr(), "the plan keeps %s%s: --dry-run says why", verb.Count(kept-images, "matching tag"), andReplaced(images))
+			verb.Say(cmd.ErrOrStderr(), "the plan keeps %s%s: use --dry-run to see why", verb.Count(kept-images, "matching tag"), andReplaced(images))
 		}
 	}
 	return p.carryOut(cmd, removals(res))
@@ -80,12 +81,12 @@ func (p Program) carryOut(cmd *cobra.Command, res *plan) error {
 	if p.JSON() {
 		progress = cmd.ErrOrStderr()
 	}
-	verb.Say(progress, "run %d has begun: `pontoon retention undo %[1]d` stops and undoes it", all.GetRun())
+	verb.Say(progress, "run %d has started; to stop and undo it, run `pontoon retention undo %[1]d`", all.GetRun())
 	for _, req := range parts(res.GetVerdicts()) {
 		req.Plan, req.Run = summary, all.GetRun()
 		part, err := call(cmd.Context(), p.patient(), (*Client).ApplyRetention, req)
 		if err != nil {
-			verb.Say(cmd.ErrOrStderr(), "run %d was cut: `pontoon retention runs` says how much it removed, and the same command removes the rest in a new run", all.GetRun())
+			verb.Say(cmd.ErrOrStderr(), "run %d was interrupted: `pontoon retention history` shows how much it deleted. Run the same command again to delete the rest in a new run", all.GetRun())
 			return err
 		}
 		all.Removed, all.Spared = all.GetRemoved()+part.GetRemoved(), append(all.Spared, part.GetSpared()...)
@@ -117,7 +118,7 @@ func parts(verdicts []*adminv1.Verdict) (out []*adminv1.ApplyRetentionRequest) {
 
 func (p Program) runs() *cobra.Command {
 	return &cobra.Command{
-		Use: "history", Aliases: []string{"runs"}, Short: "List the runs, the last first",
+		Use: "history", Aliases: []string{"runs"}, Short: "List retention runs, newest first",
 		Example: "  pontoon retention history",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -128,7 +129,7 @@ func (p Program) runs() *cobra.Command {
 			return p.Show(now, func(w io.Writer) {
 				var rows [][]string
 				for _, r := range now.GetRuns() {
-					begun, state := r.GetBegun(), "running, or cut"
+					begun, state := r.GetBegun(), "running or interrupted"
 					if r.GetUndone() != nil {
 						state = p.act(r.GetUndone(), "undone")
 					} else if r.GetEnded() != nil {

@@ -15,15 +15,15 @@ import (
 func (p Program) du() *cobra.Command {
 	req := &adminv1.MeasureSpaceRequest{}
 	cmd := &cobra.Command{
-		Use: "du [PATTERN | REPOSITORY@DIGEST]", Short: "Show the bytes of projects, repositories or tags, and what deleting each would free",
-		Long: "Show the bytes of projects, repositories or tags, the largest first. A tag counts with its platforms and signatures.\n" +
-			"A digest measures one image with its platforms, whatever tags it has.\n\n" +
-			"  SIZE    the layers that it needs, each once: SHARED + HELD + FREES\n" +
-			"  SHARED  something else needs them too\n" +
-			"  HELD    only images in the trash need them too\n" +
-			"  FREES   deleting it with its images frees them\n" +
-			"  TRASH   beside SIZE: what only deleted images need\n\n" +
-			"For what else takes space in the store, see pontoon help space.",
+		Use: "du [PATTERN | REPOSITORY@DIGEST]", Short: "Show the storage used by projects, repositories or tags",
+		Long: "Show the storage used by projects, repositories or tags, largest first. A tag's size includes its platforms and signatures.\n" +
+			"With a digest, the command measures one image and its platforms, regardless of its tags.\n\n" +
+			"  SIZE    all referenced layers, each counted once: SHARED + HELD + FREES\n" +
+			"  SHARED  layers that other images also use\n" +
+			"  HELD    layers that are shared only with images in the trash\n" +
+			"  FREES   layers that are freed if you delete this entry and its images\n" +
+			"  TRASH   layers that only deleted images use (not part of SIZE)\n\n" +
+			"For other uses of storage space, see `pontoon help space`.",
 		Example: "  pontoon du\n  pontoon du 'team/**'\n  pontoon du team/app\n  pontoon du 'team/**' --by tag -o json",
 		Args:    p.between(0, 1), PreRunE: p.Filled("by"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -38,7 +38,7 @@ func (p Program) du() *cobra.Command {
 			return p.Show(res, func(w io.Writer) { p.spaceTable(w, res) })
 		},
 	}
-	cmd.Flags().StringVar(&req.By, "by", "", "project, repository or tag (default: one step finer than the pattern)")
+	cmd.Flags().StringVar(&req.By, "by", "", "group by project, repository or tag (default: one level below the pattern)")
 	return cmd
 }
 
@@ -56,6 +56,6 @@ func (p Program) spaceTable(w io.Writer, res *adminv1.MeasureSpaceResponse) {
 		verb.Say(w, "%s", note)
 	}
 	if res.GetPartial() {
-		verb.Say(w, "only repositories that you may pull from are counted: if others have the same layers, a deletion frees less")
+		verb.Say(w, "only repositories that you may pull from are counted: if other repositories share these layers, a deletion frees less space")
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 func (p Program) trashList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list [PATTERN]", Short: "List what can be restored, and until when",
+		Use: "list [PATTERN]", Short: "List restorable items and when they expire",
 		Example: "  pontoon trash list 'team/**'",
 		Args:    p.between(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -36,12 +36,12 @@ func (p Program) trashEmpty() *cobra.Command {
 	var c verb.Consent
 	req := &adminv1.EmptyTrashRequest{}
 	cmd := &cobra.Command{
-		Use: "empty PATTERN|" + byTag + "|" + byDigest, Short: "Give up what the trash holds; this cannot be undone",
+		Use: "empty PATTERN|" + byTag + "|" + byDigest, Short: "Permanently delete items from the trash",
 		Example: "  pontoon trash empty team/app:latest --dry-run\n  pontoon trash empty --project team",
 		Args:    p.between(0, 1), PreRunE: p.Filled("project"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (len(args) == 0) == (req.GetProject() == "") {
-				return p.Usage(cmd, "expected either an argument or --project; '**' is all repositories")
+				return p.Usage(cmd, "expected either an argument or --project; '**' matches all repositories")
 			}
 			if len(args) > 0 {
 				r, err := p.reference(cmd, args[0], byName, byTag, byDigest)
@@ -54,7 +54,7 @@ func (p Program) trashEmpty() *cobra.Command {
 		},
 	}
 	c.Flags(cmd)
-	cmd.Flags().StringVar(&req.Project, "project", "", "in place of the argument: all that counts for this project's quota")
+	cmd.Flags().StringVar(&req.Project, "project", "", "empty all trash that counts toward this project's quota (instead of the argument)")
 	return cmd
 }
 
@@ -65,7 +65,7 @@ func (p Program) empty(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyTra
 		return err
 	}
 	if res.GetValues() == 0 {
-		return p.Show(res, func(w io.Writer) { verb.Say(w, "the trash holds nothing of %s", what) })
+		return p.Show(res, func(w io.Writer) { verb.Say(w, "the trash has no items for %s", what) })
 	}
 	text := func(done string) func(io.Writer) {
 		return func(w io.Writer) {
@@ -86,18 +86,18 @@ func (p Program) empty(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyTra
 }
 
 func (p Program) erasure(w io.Writer, e *adminv1.Erasure) {
-	verb.Say(w, "this is for ever: layers that nothing else needs can be read by digest until %s, and leave the store after %s",
+	verb.Say(w, "this is permanent: layers that nothing else uses stay readable by digest until %s, and are deleted from storage after %s",
 		p.When(e.GetReadableUntil()), p.When(e.GetNotBefore()))
 	switch snapshots := verb.Count(e.GetSnapshots(), "snapshot"); {
 	case e.GetSnapshots() == 0:
-		verb.Say(w, "no backup keeps them")
+		verb.Say(w, "no backup references these layers")
 	case e.GetSnapshotsUntil() == nil:
-		verb.Say(w, "backups (%s) release them when they are retired", snapshots)
+		verb.Say(w, "backups (%s) keep these layers until the backups expire", snapshots)
 	default:
-		verb.Say(w, "backups (%s) release them by about %s", snapshots, p.When(e.GetSnapshotsUntil()))
+		verb.Say(w, "backups (%s) keep these layers until about %s", snapshots, p.When(e.GetSnapshotsUntil()))
 	}
 	if held := e.GetHeldSnapshots(); len(held) > 0 {
-		verb.Say(w, "these snapshots are held, and keep them until somebody releases them: %s", verb.Cell(held...))
+		verb.Say(w, "these snapshots are on hold, and keep the layers until you delete the snapshots: %s", verb.Cell(held...))
 	}
 }
 
@@ -119,7 +119,7 @@ func (p Program) Fate() *Fate { return &Fate{p: p} }
 
 // Flag gives --for-ever to the verb.
 func (f *Fate) Flag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.ForEver, "permanent", false, "past the trash, so that it cannot be restored; for admins")
+	cmd.Flags().BoolVar(&f.ForEver, "permanent", false, "bypass the trash, so that the deletion cannot be undone (admins only)")
 	verb.FlagAlias(cmd, "for-ever", "permanent")
 }
 
@@ -131,10 +131,10 @@ func (f *Fate) Describe(w io.Writer, r Removal, undo string) {
 	case r.GetErasure() != nil:
 		f.p.erasure(w, r.GetErasure())
 	case f.ForEver:
-		verb.Say(w, "warning: the node's release does not know --for-ever, and takes this for a plain removal")
+		verb.Say(w, "warning: the node's release does not support --permanent, and treats this as a normal deletion")
 	case r.GetHeldUntil() != nil:
-		verb.Say(w, "until %s, `pontoon %s` undoes this", f.p.When(r.GetHeldUntil()), undo)
+		verb.Say(w, "until %s, you can undo this with `pontoon %s`", f.p.When(r.GetHeldUntil()), undo)
 	default:
-		verb.Say(w, "the trash does not hold it: see trash.keep")
+		verb.Say(w, "it is not kept in the trash: see the trash.keep setting")
 	}
 }

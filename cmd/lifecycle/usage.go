@@ -16,10 +16,10 @@ import (
 func (p Program) usage() *cobra.Command {
 	var days int32
 	cmd := &cobra.Command{
-		Use: "usage [PROJECT]", Short: "Show the bytes and pulls of each day, of a project or of all",
-		Long: "Show the bytes and pulls of each day, of a project or of all. Days and hours are those of UTC.\n\n" +
-			"USED is what manifests need at the end of a day, HELD what only the trash holds; a layer counts once in each project.\n" +
-			"Each manifest that a client asks for is a pull, so an index and its platform are two. With -o json each hour has its count.",
+		Use: "usage [PROJECT]", Short: "Show daily storage usage and pull counts",
+		Long: "Show daily storage usage and pull counts for one project or all projects. Days and hours are in UTC.\n\n" +
+			"USED is the content that manifests reference at the end of the day. HELD is only in the trash. A layer counts once per project.\n" +
+			"Each manifest request is one pull, so an index and its platform count as two. -o json includes hourly counts.",
 		Example: "  pontoon usage\n  pontoon usage team --days 180\n  pontoon usage team --days 1 -o json | jq .days[0].pulls",
 		Args:    p.between(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -33,7 +33,7 @@ func (p Program) usage() *cobra.Command {
 			return p.Show(res, func(w io.Writer) { p.usageTables(w, res) })
 		},
 	}
-	cmd.Flags().Int32Var(&days, "days", 30, "how many days up to today, 180 at most")
+	cmd.Flags().Int32Var(&days, "days", 30, "the number of days to show, ending today (at most 180)")
 	return cmd
 }
 

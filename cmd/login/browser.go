@@ -49,7 +49,7 @@ func visit(ctx context.Context, address string, say io.Writer) {
 	verb.Say(say, "Log in with a browser at\n  %s", printable(address))
 	if command := browser(); command != nil {
 		if err := exec.CommandContext(context.WithoutCancel(ctx), command[0], append(command[1:], address)...).Start(); err != nil {
-			verb.Say(say, "Open it yourself: %v", err)
+			verb.Say(say, "Open the URL manually: %v", err)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func visit(ctx context.Context, address string, say io.Writer) {
 func byBrowser(ctx context.Context, c *oauth2.Config, port uint16, say io.Writer) (string, error) {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
-		return "", fmt.Errorf("%w: name another --port, or use --device", err)
+		return "", fmt.Errorf("%w: choose another --port, or use --device", err)
 	}
 	c.RedirectURL = "http://" + l.Addr().String() + callbackPath
 	state, nonce, verifier := rand.Text(), rand.Text(), oauth2.GenerateVerifier()
@@ -68,7 +68,7 @@ func byBrowser(ctx context.Context, c *oauth2.Config, port uint16, say io.Writer
 		return "", err
 	}
 	if answer.Get("code") == "" {
-		return "", fmt.Errorf("it refused: %s %s", answer.Get("error"), answer.Get("error_description"))
+		return "", fmt.Errorf("the identity provider denied the login: %s %s", answer.Get("error"), answer.Get("error_description"))
 	}
 	granted, err := c.Exchange(ctx, answer.Get("code"), oauth2.VerifierOption(verifier))
 	if err != nil {
@@ -76,18 +76,18 @@ func byBrowser(ctx context.Context, c *oauth2.Config, port uint16, say io.Writer
 	}
 	token, err := idTokenOf(granted)
 	if err == nil && nonceOf(token) != nonce {
-		return "", errors.New("its ID token is that of another login: the nonce differs")
+		return "", errors.New("the ID token belongs to another login: the nonce differs")
 	}
 	return token, err
 }
 
 // awaitBrowser answers the query of the first request with this state, and closes the listener. Others do not end the wait.
 func awaitBrowser(ctx context.Context, l net.Listener, state string) (url.Values, error) {
-	const page = "You can close this page. The terminal says whether you are logged in.\n"
+	const page = "You can close this page. The result of the login is shown in the terminal.\n"
 	answers := make(chan url.Values, 1)
 	server := &http.Server{ReadTimeout: callTime, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != callbackPath || subtle.ConstantTimeCompare([]byte(r.URL.Query().Get("state")), []byte(state)) != 1 {
-			http.Error(w, "This is not the login that pontoon waits for.", http.StatusBadRequest)
+			http.Error(w, "This request does not belong to the current pontoon login.", http.StatusBadRequest)
 			return
 		}
 		w.Header().Set("Content-Length", strconv.Itoa(len(page)))

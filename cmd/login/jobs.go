@@ -18,7 +18,7 @@ var compactJWT = regexp.MustCompile(`^e[wy][\w=-]{10,}\.[\w=-]{10,}\.[\w=-]*$`)
 // readToken lets nothing but a JWT through: the wrong file may hold another secret.
 func readToken(in io.Reader, file string) (string, error) {
 	if compactJWT.MatchString(file) {
-		return "", errors.New("--id-token: got a token, which other users can read in the list of processes; expected a file, or - for standard input")
+		return "", errors.New("--id-token: expected a file, or - for standard input. Do not pass the token itself: other users can read it in the process list")
 	}
 	if file != "-" {
 		f, err := os.Open(file)
@@ -35,7 +35,7 @@ func readToken(in io.Reader, file string) (string, error) {
 	case token == "":
 		return "", fmt.Errorf("--id-token %s is empty: the job was given no ID token", file)
 	case !compactJWT.MatchString(token):
-		return "", fmt.Errorf("--id-token %s: expected an ID token alone, three parts with dots between them", file)
+		return "", fmt.Errorf("--id-token %s: expected only an ID token (three parts separated by dots)", file)
 	default:
 		return token, nil
 	}
@@ -46,7 +46,7 @@ func readToken(in io.Reader, file string) (string, error) {
 func fromGitHub(ctx context.Context, audience string) (string, error) {
 	address, bearer := os.Getenv("ACTIONS_ID_TOKEN_REQUEST_URL"), os.Getenv("ACTIONS_ID_TOKEN_REQUEST_TOKEN")
 	if address == "" || bearer == "" {
-		return "", errors.New("--audience needs a job of GitHub Actions with the permission id-token: write; elsewhere use --id-token")
+		return "", errors.New("--audience requires a GitHub Actions job with the permission id-token: write; on other systems, use --id-token")
 	}
 	u, err := secureURL(address, true)
 	if err != nil {
@@ -57,10 +57,10 @@ func fromGitHub(ctx context.Context, audience string) (string, error) {
 	u.RawQuery = query.Encode()
 	var answer struct{ Value string }
 	if err := fetch(ctx, u.String(), http.Header{"Authorization": {"Bearer " + bearer}}, &answer); err != nil {
-		return "", fmt.Errorf("ask GitHub for an ID token: %w", err)
+		return "", fmt.Errorf("request an ID token from GitHub: %w", err)
 	}
 	if !compactJWT.MatchString(answer.Value) {
-		return "", errors.New("the answer of GitHub has no ID token")
+		return "", errors.New("GitHub's response contains no ID token")
 	}
 	return answer.Value, nil
 }

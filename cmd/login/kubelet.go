@@ -34,14 +34,14 @@ type kubeletResponse struct {
 
 func (p Program) credentialProvider() *cobra.Command {
 	return &cobra.Command{
-		Use: "credential-provider HOST[:PORT]", Short: "Let a kubelet pull as the pod's service account, without a pull secret",
-		Long: "The kubelet runs this, with a CredentialProviderRequest on standard input. The answer has the token of the pod's\n" +
-			"service account as the password, for images of this registry alone. It reads no file and makes no connection.",
+		Use: "credential-provider HOST[:PORT]", Short: "Run as a kubelet credential provider, so that pods need no pull secret",
+		Long: "The kubelet runs this command with a CredentialProviderRequest on standard input. The response uses the pod's service\n" +
+			"account token as the password, only for images from this registry. The command reads no files and opens no connections.",
 		Example: "  pontoon credential-provider registry.example.com < request.json",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "" || strings.ContainsAny(args[0], "/*?@ ") {
-				return p.Usage(cmd, "expected HOST or HOST:PORT as the names of images have it, without a scheme, path or wildcard")
+				return p.Usage(cmd, "expected HOST or HOST:PORT as used in image names, without a scheme, path or wildcard")
 			}
 			var r kubeletRequest
 			if err := decode(cmd.InOrStdin(), "the kubelet's request", &r); err != nil {

@@ -45,10 +45,10 @@ type options struct {
 func (p Program) login() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
-		Use: "login HOST[:PORT]", Short: "Log in by single sign-on, or with the ID token of a CI job",
-		Long: "Trade an ID token of an issuer in auth.oidc for a secret, and store that where docker and podman find it.\n" +
-			"A person gets the token in a browser; a job brings its own.\n\n" +
-			"Users of auth.htpasswd or of a directory run docker login instead: see `pontoon help password`.",
+		Use: "login HOST[:PORT]", Short: "Log in with single sign-on (SSO) or with the ID token of a CI job",
+		Long: "Exchange an ID token from an issuer in auth.oidc for a registry secret, and store the secret for docker and podman.\n" +
+			"Users get the ID token by logging in with a browser. CI jobs provide their own ID token.\n\n" +
+			"htpasswd and LDAP users run `docker login` instead: see `pontoon help password`.",
 		Example: "  pontoon login registry.example.com\n" +
 			"  pontoon login registry.example.com --audience registry.example.com    # on GitHub Actions\n" +
 			"  printenv ID_TOKEN | pontoon login registry.example.com --id-token -",
@@ -56,14 +56,14 @@ func (p Program) login() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error { return p.logIn(cmd, args[0], o) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.provider, "provider", "", "`NAME` of the issuer, where the registry has several for people")
-	flags.BoolVar(&o.device, "device", false, "show a code to enter on another device (default where there is no browser)")
-	flags.Uint16Var(&o.port, "port", 0, "the browser returns to http://127.0.0.1:`PORT`"+callbackPath+" (default: any that is free)")
+	flags.StringVar(&o.provider, "provider", "", "`NAME` of the issuer, if the registry has several for interactive login")
+	flags.BoolVar(&o.device, "device", false, "show a code to enter on another device (default if no browser is available)")
+	flags.Uint16Var(&o.port, "port", 0, "redirect the browser to http://127.0.0.1:`PORT`"+callbackPath+" (default: any free port)")
 	flags.StringVar(&o.file, "id-token", "", "`FILE` with the ID token of a job, or - for standard input")
 	flags.StringVar(&o.audience, "audience", "", "on GitHub Actions: fetch the job's ID token for this `AUDIENCE`")
-	flags.StringVar(&o.robot, "robot", "", "`NAME` of the robot, where several trust the job")
-	flags.StringVar(&o.expires, "expires", "", "`TIME` such as 30m or 2d after which the secret ends (default and at most: the issuer's lifetime)")
-	flags.BoolVar(&o.print, "print", false, "print the secret, and store nothing")
+	flags.StringVar(&o.robot, "robot", "", "`NAME` of the robot account, if several accounts trust the job")
+	flags.StringVar(&o.expires, "expires", "", "the secret expires after this `TIME`, such as 30m or 2d (default and maximum: the issuer's lifetime)")
+	flags.BoolVar(&o.print, "print", false, "print the secret instead of storing it")
 	return cmd
 }
 
@@ -73,13 +73,13 @@ func (p Program) form(cmd *cobra.Command, o options) (url.Values, error) {
 	lifetime, err := config.ParseDuration(cmp.Or(o.expires, "0s"))
 	switch {
 	case err != nil || o.expires != "" && lifetime < time.Second:
-		return nil, p.Usage(cmd, "--expires: got %q, expected a time such as 30m, 12h or 2d", o.expires)
+		return nil, p.Usage(cmd, "--expires: got %q, expected a duration such as 30m, 12h or 2d", o.expires)
 	case o.file != "" && o.audience != "":
-		return nil, p.Usage(cmd, "got --id-token and --audience, expected one of them")
+		return nil, p.Usage(cmd, "--id-token and --audience cannot be used together")
 	case o.device && o.port != 0:
-		return nil, p.Usage(cmd, "got --device and --port, expected one of them")
+		return nil, p.Usage(cmd, "--device and --port cannot be used together")
 	case job && (o.device || o.port != 0 || o.provider != ""):
-		return nil, p.Usage(cmd, "--provider, --device and --port are for people, and do not go with --id-token or --audience")
+		return nil, p.Usage(cmd, "--provider, --device and --port are for interactive login, and cannot be used with --id-token or --audience")
 	case !job && o.robot != "":
 		return nil, p.Usage(cmd, "--robot needs --id-token or --audience")
 	}
@@ -134,9 +134,9 @@ func (o options) idToken(cmd *cobra.Command, r registry) (string, error) {
 func (o options) keep(ctx context.Context, r registry, files loginFiles, s auth.Session) error {
 	switch {
 	case s.Username == "" || s.Password == "":
-		return fmt.Errorf("%s answered %s without a name and a secret", r.Host(), auth.LoginPath)
+		return fmt.Errorf("%s responded to %s without a name and a secret", r.Host(), auth.LoginPath)
 	case o.robot != "" && s.Username != o.robot:
-		return fmt.Errorf("--robot: %s does not trust this ID token, which is that of %s", o.robot, printable(s.Subject))
+		return fmt.Errorf("--robot: %s does not trust this ID token, which belongs to %s", o.robot, printable(s.Subject))
 	}
 	var former []credential
 	if !strings.HasPrefix(s.Subject, "robot:") { // jobs may share a file, and the other may be pushing
@@ -169,9 +169,9 @@ func (p Program) report(cmd *cobra.Command, o options, files loginFiles, s auth.
 
 func (p Program) logout() *cobra.Command {
 	return &cobra.Command{
-		Use: "logout HOST[:PORT]", Short: "Revoke the secret that login stored, and erase it",
-		Long: "Erase the stored login, also if the registry cannot be reached. A secret that an ID token was traded for is revoked.\n" +
-			"Any other stays valid, since others may share it.",
+		Use: "logout HOST[:PORT]", Short: "Log out: revoke and remove the stored credentials",
+		Long: "Remove the stored credentials, even if the registry is unreachable. A secret that was issued for an ID token is also revoked.\n" +
+			"Other secrets stay valid, because they may be shared.",
 		Example: "  pontoon logout registry.example.com",
 		Args:    p.Exactly(1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return p.logOut(cmd, args[0]) },
@@ -192,7 +192,7 @@ func (p Program) logOut(cmd *cobra.Command, host string) error {
 	for _, c := range erased {
 		ended, err := r.revoke(cmd.Context(), c)
 		if revoked = revoked || ended; err != nil && failure == nil {
-			failure = fmt.Errorf("the login is erased, but its secret is valid until it expires: %s", err.Error())
+			failure = fmt.Errorf("the stored credentials were removed, but the secret stays valid until it expires: %s", err.Error())
 		}
 	}
 	switch {
@@ -201,9 +201,9 @@ func (p Program) logOut(cmd *cobra.Command, host string) error {
 	case p.JSON():
 		return p.ShowJSON(map[string]bool{"erased": len(erased) > 0, "revoked": revoked})
 	case revoked:
-		verb.Say(cmd.OutOrStdout(), "The login for %s is revoked and erased.", r.Host())
+		verb.Say(cmd.OutOrStdout(), "Logged out of %s. The secret was revoked.", r.Host())
 	case len(erased) > 0:
-		verb.Say(cmd.OutOrStdout(), "The login for %s is erased. Nothing was revoked: it had ended, or did not come from an ID token.", r.Host())
+		verb.Say(cmd.OutOrStdout(), "Logged out of %s. Nothing was revoked: the secret was no longer valid, or was not issued for an ID token.", r.Host())
 	default:
 		verb.Say(cmd.OutOrStdout(), "No login is stored for %s.", r.Host())
 	}

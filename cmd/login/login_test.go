@@ -128,7 +128,7 @@ func TestALoginIsStoredWhereClientsLookAndHidesNoOther(t *testing.T) {
 			if out := d.says("login HOST --id-token -", tokenWith(""), "as robot:ci"); strings.Contains(out, d.secret) || !slices.Equal(d.holding(), c.want) {
 				t.Errorf("the secret is in %v, want %v: %s", d.holding(), c.want, out)
 			}
-			if d.says("logout HOST", "", "revoked and erased"); d.holding() != nil || d.revoked.Load() != 1 {
+			if d.says("logout HOST", "", "The secret was revoked"); d.holding() != nil || d.revoked.Load() != 1 {
 				t.Errorf("the secret is in %v, and was revoked %d times", d.holding(), d.revoked.Load())
 			}
 			for file, was := range c.files {
@@ -152,10 +152,10 @@ func TestATokenIsReadAsPeopleSaveIt(t *testing.T) {
 func TestAMistakeCostsNoToken(t *testing.T) {
 	d := newDesk(t, map[string]string{"empty": "\n", "key": "a password", dockerFile: "{"})
 	for flags, want := range map[string]string{
-		"--id-token -": "read the logins in", "--id-token=": "--id-token is empty", "--id-token - --audience a": "one of them",
-		"--id-token - --device": "for people", "--robot ci": "--robot needs", "--expires 0s": "--expires: got", "--expires soon": "--expires: got",
-		"--print": "no issuer for people", "--print --audience a": "id-token: write", "--print --id-token empty": "given no ID token",
-		"--print --id-token key": "three parts", "--print --id-token " + tokenWith(""): "list of processes",
+		"--id-token -": "read the logins in", "--id-token=": "--id-token is empty", "--id-token - --audience a": "cannot be used together",
+		"--id-token - --device": "for interactive login", "--robot ci": "--robot needs", "--expires 0s": "--expires: got", "--expires soon": "--expires: got",
+		"--print": "no issuer for interactive login", "--print --audience a": "id-token: write", "--print --id-token empty": "given no ID token",
+		"--print --id-token key": "three parts", "--print --id-token " + tokenWith(""): "process list",
 	} {
 		if d.says("login HOST "+flags, tokenWith(""), want); d.traded.Load() > 0 {
 			t.Fatalf("%s: something was sent", flags)
@@ -190,7 +190,7 @@ func TestAnIssuerIsHeldToItsNameAndToHTTPS(t *testing.T) {
 	}{
 		{`"issuer": "SELF", "authorization_endpoint": "SELF"`, "<nil>", true},
 		{`"issuer": "SELF", "authorization_endpoint": "SELF"`, "expected an https URL", false},
-		{`"issuer": "SELF/other", "authorization_endpoint": "SELF"`, "calls itself", true},
+		{`"issuer": "SELF/other", "authorization_endpoint": "SELF"`, "reports the issuer", true},
 		{`"issuer": "SELF", "authorization_endpoint": "file:///page"`, "expected an https URL", true},
 	} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -58,7 +58,7 @@ func choose(providers []auth.Provider, name string) (auth.Provider, error) {
 		names = append(names, p.Name)
 	}
 	if names == nil {
-		return auth.Provider{}, errors.New("the registry has no issuer for people: run docker login, or in a job give --id-token")
+		return auth.Provider{}, errors.New("the registry has no issuer for interactive login: run `docker login`, or use --id-token in a CI job")
 	}
 	return auth.Provider{}, fmt.Errorf("expected --provider with one of %.500s", printable(strings.Join(names, ", ")))
 }
@@ -79,11 +79,11 @@ func discover(ctx context.Context, p auth.Provider, local bool) (*oauth2.Config,
 		return nil, err
 	}
 	if d.Issuer != p.Issuer {
-		return nil, fmt.Errorf("it calls itself %.200q, expected exactly the issuer of auth.oidc", d.Issuer)
+		return nil, fmt.Errorf("the provider reports the issuer %.200q, which must exactly match the issuer in auth.oidc", d.Issuer)
 	}
 	for _, endpoint := range []string{d.Authorize, d.Token, cmp.Or(d.Device, d.Token)} {
 		if _, err := secureURL(endpoint, local); err != nil {
-			return nil, fmt.Errorf("its endpoints: %w", err)
+			return nil, fmt.Errorf("the provider's endpoints: %w", err)
 		}
 	}
 	style := oauth2.AuthStyleInParams // left to guess, the library would poll twice each time
@@ -117,15 +117,15 @@ func fetch(ctx context.Context, address string, header http.Header, answer any) 
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s%s answered %d, expected 200", req.URL.Host, req.URL.Path, res.StatusCode)
+		return fmt.Errorf("%s%s responded with %d, expected 200", req.URL.Host, req.URL.Path, res.StatusCode)
 	}
-	return decode(res.Body, "its answer", answer)
+	return decode(res.Body, "the provider's response", answer)
 }
 
 // byDevice is the flow of RFC 8628.
 func byDevice(ctx context.Context, c *oauth2.Config, say io.Writer) (string, error) {
 	if c.Endpoint.DeviceAuthURL == "" {
-		return "", errors.New("it offers no device flow: leave --device out; over ssh, forward a port and name it with --port")
+		return "", errors.New("the provider does not support the device flow: omit --device. Over SSH, forward a port and specify it with --port")
 	}
 	verifier := oauth2.GenerateVerifier() // RFC 8628 has no PKCE, but Keycloak can demand it, and others ignore it
 	asked := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(verifier)}
@@ -148,5 +148,5 @@ func idTokenOf(t *oauth2.Token) (string, error) {
 	if token, _ := t.Extra("id_token").(string); compactJWT.MatchString(token) {
 		return token, nil
 	}
-	return "", errors.New("it gave no signed ID token: allow the client the scope openid")
+	return "", errors.New("the provider returned no signed ID token: allow the openid scope for the client")
 }

@@ -53,7 +53,7 @@ type refusedError struct {
 }
 
 func (e *refusedError) Error() string {
-	return fmt.Sprintf("the registry answered %d: %.500s", e.status, printable(cmp.Or(e.reason, http.StatusText(e.status))))
+	return fmt.Sprintf("the registry responded with %d: %.500s", e.status, printable(cmp.Or(e.reason, http.StatusText(e.status))))
 }
 
 func (r registry) call(ctx context.Context, method string, form url.Values, as *credential, answer any) error {
@@ -73,13 +73,13 @@ func (r registry) call(ctx context.Context, method string, form url.Values, as *
 	}
 	defer res.Body.Close()
 	if res.StatusCode == http.StatusOK {
-		return decode(res.Body, "the answer of "+r.Host(), answer)
+		return decode(res.Body, "the response from "+r.Host(), answer)
 	}
 	var said struct{ Details string }
 	_ = decode(res.Body, "", &said) // a proxy's refusal has none
 	switch {
 	case res.StatusCode == http.StatusNotFound:
-		said.Details = "it has no auth.oidc, or a proxy does not pass " + auth.LoginPath
+		said.Details = "auth.oidc is not configured, or a proxy does not forward " + auth.LoginPath
 	case res.StatusCode > http.StatusInternalServerError:
 		return connect.NewError(connect.CodeUnavailable, &refusedError{res.StatusCode, said.Details})
 	}

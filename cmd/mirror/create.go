@@ -26,12 +26,12 @@ type wish struct {
 func (p Program) create() *cobra.Command {
 	req, w := &adminv1.CreateMirrorRequest{Rule: &metav1.MirrorRule{}}, wish{}
 	cmd := &cobra.Command{
-		Use: "create [PROJECT/]NAME SOURCE TARGET", Short: "Make a rule that copies images to a remote, or from one",
-		Long: "Make a rule that copies images to a remote, or from one, with their signatures and referrers.\n" +
-			"One of SOURCE and TARGET is a repository or a pattern of this cluster. The other is REMOTE:PATTERN, or REMOTE: for the same names.\n" +
-			"A mirror that pushes follows each push. One that pulls runs by its --schedule, or by `pontoon mirror run`.\n" +
-			"NAME begins with the project of its repositories here; only a mirror of ** has none.\n" +
-			"It stops when you are no longer an admin of its repositories.",
+		Use: "create [PROJECT/]NAME SOURCE TARGET", Short: "Create a mirror (replication rule) that copies images to or from a remote registry",
+		Long: "Create a mirror (replication rule) that copies images, signatures and referrers to or from a remote registry.\n\n" +
+			"Either SOURCE or TARGET is a local repository or pattern. The other is REMOTE:PATTERN, or REMOTE: to keep the same names.\n" +
+			"A push mirror replicates after every push. A pull mirror runs on its --schedule, or when you run `pontoon mirror run`.\n" +
+			"NAME starts with the project of the local repositories. Only a mirror of ** has no project.\n" +
+			"The mirror stops if you are no longer an admin of its repositories.",
 		Example: "  pontoon mirror create team/dr 'team/**' team/standby:\n" +
 			"  pontoon mirror create team/releases 'team/**' 'team/quay:acme/**' --tag 'v*' --overwrite never\n" +
 			"  pontoon mirror create team/alpine hub:library/alpine team/alpine --tag '3.*' --schedule @daily",
@@ -46,35 +46,35 @@ func (p Program) create() *cobra.Command {
 				return err
 			}
 			verb.WarnOfProject(cmd.ErrOrStderr(), req.GetRule().GetRepositories())
-			next := "it begins with all tags that are there: see `pontoon mirror status %[1]s`"
+			next := "it starts by copying all existing tags: see `pontoon mirror show %[1]s`"
 			switch {
 			case req.GetPaused():
-				next = "`pontoon mirror verify %[1]s` shows what differs, and `pontoon mirror resume %[1]s` begins"
+				next = "see the differences with `pontoon mirror verify %[1]s`, and start it with `pontoon mirror resume %[1]s`"
 			case !req.GetRule().GetEvents() && req.GetRule().GetSchedule() == "":
-				next = "it has no schedule, and waits for `pontoon mirror run %[1]s`"
+				next = "it has no schedule: start it with `pontoon mirror run %[1]s`"
 			}
-			return p.say(res, "made mirror %s, from %s; "+next, res.GetName(), res.GetRoute())
+			return p.say(res, "created mirror %s, from %s; "+next, res.GetName(), res.GetRoute())
 		},
 	}
 	f, rule := cmd.Flags(), req.GetRule()
-	f.StringSliceVar(&rule.Tags, "tag", nil, "only tags that match this `PATTERN`")
-	f.StringSliceVar(&rule.ExceptTags, "except-tag", nil, "no tags that match this `PATTERN`")
-	f.StringVar(&rule.Schedule, "schedule", "", "compare all tags then: as in cron, in UTC, or '@every 1h'")
-	f.BoolVar(&w.noEvents, "no-events", false, "do not follow each push")
-	f.StringVar(&w.overwrite, "overwrite", overwrites[0], "move a tag that differs at the target: always, never, or older, which leaves one that a Pontoon got later")
-	f.BoolVar(&rule.Deletes, "delete", false, "delete at the target the tags that somebody deletes here")
-	f.StringVar(&w.bandwidth, "bandwidth", "", "at most this `RATE`, such as 20MiB/s or 100Mbit/s")
-	f.Float64Var(&rule.RequestsPerSecond, "requests", 0, "at most so many requests a second")
-	f.BoolVar(&req.Paused, "paused", false, "copy nothing until pontoon mirror resume")
+	f.StringSliceVar(&rule.Tags, "tag", nil, "replicate only tags that match this `PATTERN`")
+	f.StringSliceVar(&rule.ExceptTags, "except-tag", nil, "skip tags that match this `PATTERN`")
+	f.StringVar(&rule.Schedule, "schedule", "", "when to compare all tags: a cron expression in UTC, or '@every 1h'")
+	f.BoolVar(&w.noEvents, "no-events", false, "do not replicate after every push")
+	f.StringVar(&w.overwrite, "overwrite", overwrites[0], "when to overwrite a different tag at the target: always, never, or older (keep the tag if a Pontoon target received it later)")
+	f.BoolVar(&rule.Deletes, "delete", false, "when a user deletes a tag here, also delete it at the target")
+	f.StringVar(&w.bandwidth, "bandwidth", "", "maximum transfer `RATE`, such as 20MiB/s or 100Mbit/s")
+	f.Float64Var(&rule.RequestsPerSecond, "requests", 0, "maximum number of requests per second")
+	f.BoolVar(&req.Paused, "paused", false, "create the mirror paused; start it with pontoon mirror resume")
 	return cmd
 }
 
 func (w wish) fill(warnings io.Writer, rule *metav1.MirrorRule, source, target string) error {
 	if strings.Contains(source+" "+target, "://") {
-		return errors.New("got a URL, expected the name of a remote before the colon: `pontoon remote add` makes one")
+		return errors.New("got a URL, expected the name of a remote before the colon: create one with `pontoon remote create`")
 	}
 	if rule.Pull = strings.Contains(source, ":"); rule.GetPull() == strings.Contains(target, ":") {
-		return errors.New("expected REMOTE: before exactly one of SOURCE and TARGET, and tags by --tag")
+		return errors.New("exactly one of SOURCE and TARGET must start with REMOTE:; to select tags, use --tag")
 	}
 	if rule.GetPull() {
 		source, target = target, source
@@ -82,7 +82,7 @@ func (w wish) fill(warnings io.Writer, rule *metav1.MirrorRule, source, target s
 	rule.Repositories, rule.Events = source, !rule.GetPull() && !w.noEvents
 	rule.Remote, rule.RemoteRepositories, _ = strings.Cut(target, ":")
 	if rule.GetRepositories() == "" || rule.GetRemote() == "" {
-		return errors.New("the repositories of this cluster or the name of the remote are empty")
+		return errors.New("the local repository pattern or the remote name is empty")
 	}
 	if rule.Overwrite = metav1.Overwrite(slices.Index(overwrites, w.overwrite)); rule.GetOverwrite() < 0 {
 		return fmt.Errorf("--overwrite: got %q, expected older, always or never", w.overwrite)

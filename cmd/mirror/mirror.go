@@ -27,8 +27,8 @@ type Program struct {
 // Verb builds the group.
 func Verb(p Program) *cobra.Command {
 	return p.Group("mirror", "Replicate images to and from other registries", p.create(), p.status(), p.show(), p.run(), p.verify(),
-		p.switcher("pause", "Let a mirror copy nothing; its events wait", metav1.Steering_STEERING_PAUSE),
-		p.switcher("resume", "Let a paused mirror go on where it was", metav1.Steering_STEERING_RESUME),
+		p.switcher("pause", "Pause a mirror; its events are queued", metav1.Steering_STEERING_PAUSE),
+		p.switcher("resume", "Resume a paused mirror from where it stopped", metav1.Steering_STEERING_RESUME),
 		p.forget(), p.remove())
 }
 
@@ -81,7 +81,7 @@ func (p Program) copies(cmd *cobra.Command, name string) error {
 	res, err := call(cmd, p, client.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
 	for _, m := range res.GetMirrors() {
 		if state := m.GetState(); state == "paused" || state == "stopped" {
-			return fmt.Errorf("mirror %s has no pause of its own now, but is still %s: %s", name, state, m.GetReason())
+			return fmt.Errorf("mirror %s itself is no longer paused, but it is still %s: %s", name, state, m.GetReason())
 		}
 	}
 	return err
@@ -104,18 +104,18 @@ func (p Program) agreed(cmd *cobra.Command, consent verb.Consent, name, what str
 func (p Program) forget() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "clear-failures NAME", Aliases: []string{"forget"}, Short: "Stop trying the tags and deletions that a mirror fails on",
-		Long:    "Stop trying the tags and deletions that a mirror fails on. The next run meets the tags again, unless they are gone.",
+		Use: "clear-failures NAME", Aliases: []string{"forget"}, Short: "Stop retrying the failed tags and deletions of a mirror",
+		Long:    "Stop retrying the failed tags and deletions of a mirror. The next run tries the tags again if they still exist.",
 		Example: "  pontoon mirror clear-failures team/dr", Args: p.named,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if yes, err := p.agreed(cmd, consent, args[0], "forget what this mirror fails on"); !yes {
+			if yes, err := p.agreed(cmd, consent, args[0], "clear the failures of this mirror"); !yes {
 				return err
 			}
 			res, err := p.steer(cmd, args[0], metav1.Steering_STEERING_FORGET)
 			if err != nil {
 				return err
 			}
-			return p.say(res, "forgot %s", verb.Count(res.GetForgotten(), "failure"))
+			return p.say(res, "cleared %s", verb.Count(res.GetForgotten(), "failure"))
 		},
 	}
 	consent.Flags(cmd)
@@ -125,10 +125,10 @@ func (p Program) forget() *cobra.Command {
 func (p Program) remove() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Remove a mirror; the images stay on both sides",
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a mirror, keeping the images in both registries",
 		Example: "  pontoon mirror delete team/dr", Args: p.named,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if yes, err := p.agreed(cmd, consent, args[0], "remove this mirror; the images stay on both sides"); !yes {
+			if yes, err := p.agreed(cmd, consent, args[0], "remove this mirror; the images are kept in both registries"); !yes {
 				return err
 			}
 			res, err := call(cmd, p, client.RemoveMirror, &adminv1.RemoveMirrorRequest{Name: args[0]})

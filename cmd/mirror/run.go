@@ -26,9 +26,9 @@ const (
 func (p Program) run() *cobra.Command {
 	var detach bool
 	cmd := &cobra.Command{
-		Use: "run NAME", Short: "Compare all tags now, copy what differs, and try again what has failed",
-		Long: "Compare all tags now, copy what differs, and try again what has failed. If a run is under way, this one follows it.\n" +
-			"The leader does the work, so it goes on if this command ends. The exit code is 1 if tags have failed, or the remote has for a minute.",
+		Use: "run NAME", Short: "Run a mirror now: compare all tags, copy differences and retry failures",
+		Long: "Compare all tags now, copy the differences and retry failures. If a run is in progress, the new run starts after it.\n" +
+			"The run continues on the leader if this command exits. The exit code is 1 if tags failed, or if the remote failed for a minute.",
 		Example: "  pontoon mirror run team/alpine", Args: p.named,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			asked, err := p.steer(cmd, args[0], metav1.Steering_STEERING_RUN)
@@ -36,7 +36,7 @@ func (p Program) run() *cobra.Command {
 			case err != nil:
 				return err
 			case detach:
-				return p.say(asked, "asked for a run: see `pontoon mirror status %s`", args[0])
+				return p.say(asked, "requested a run: see `pontoon mirror show %s`", args[0])
 			}
 			m, err := p.await(cmd, args[0], asked.GetIndex())
 			if err != nil {
@@ -45,10 +45,10 @@ func (p Program) run() *cobra.Command {
 			if err := p.say(m, "%s: %s", args[0], counted(m.GetLastRun().GetCount())); err != nil || m.GetFailed() == 0 {
 				return err
 			}
-			return fmt.Errorf("%s failed, and will be tried again: see `pontoon mirror status %s`", verb.Count(m.GetFailed(), "tag"), args[0])
+			return fmt.Errorf("%s failed and will be retried: see `pontoon mirror show %s`", verb.Count(m.GetFailed(), "tag"), args[0])
 		},
 	}
-	cmd.Flags().BoolVar(&detach, "detach", false, "do not wait for its end")
+	cmd.Flags().BoolVar(&detach, "detach", false, "do not wait for the run to finish")
 	return cmd
 }
 
@@ -71,7 +71,7 @@ func (p Program) await(cmd *cobra.Command, name string, request uint64) (*adminv
 		case state == "active":
 			well = time.Now()
 		case state != "failing" || time.Since(well) >= patience:
-			return nil, fmt.Errorf("mirror %s is %s, and its run goes on when that ends: %s", name, state, m.GetReason())
+			return nil, fmt.Errorf("mirror %s is %s, and its run will continue when the mirror is active again: %s", name, state, m.GetReason())
 		}
 		if m.GetRunning() != nil && time.Since(told) >= tellEvery {
 			told = time.Now()
@@ -91,10 +91,10 @@ const shownMost = 100_000
 func (p Program) verify() *cobra.Command {
 	req := &adminv1.VerifyMirrorRequest{}
 	cmd := &cobra.Command{
-		Use: "verify NAME", Short: "Compare both sides of a mirror; the exit code is 1 if the target lacks something",
-		Long: "Compare this cluster at one index with the remote: each tag of the source, with its platforms, layers and signatures.\n" +
-			"It changes nothing. The exit code is 1 if a tag is missing, differs or is incomplete, and 5 if the remote does not answer.\n" +
-			"Tags that only the target has are listed, and are no failure.",
+		Use: "verify NAME", Short: "Check that the target of a mirror has all images of the source",
+		Long: "Compare this cluster, at a single log index, with the remote: every source tag with its platforms, layers and signatures.\n" +
+			"Nothing is changed. The exit code is 1 if a tag is missing, different or incomplete, and 5 if the remote does not respond.\n" +
+			"Tags that exist only at the target are listed, but are not failures.",
 		Example: "  pontoon mirror verify team/dr", Args: p.named,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := p.Dial(cmd.Context())
@@ -118,15 +118,15 @@ func (p Program) verify() *cobra.Command {
 			if err := p.Show(all, func(w io.Writer) { p.differences(w, all) }); err != nil || all.GetDifferent() == 0 {
 				return err
 			}
-			return fmt.Errorf("the target is not as the source in %s", verb.Count(all.GetDifferent(), "tag"))
+			return fmt.Errorf("the target differs from the source in %s", verb.Count(all.GetDifferent(), "tag"))
 		},
 	}
-	cmd.Flags().BoolVar(&req.TagsOnly, "tags-only", false, "compare only the digests of tags: one request for each")
+	cmd.Flags().BoolVar(&req.TagsOnly, "tags-only", false, "compare only tag digests (one request per tag)")
 	return cmd
 }
 
 func sums(r *adminv1.VerifyMirrorResponse) string {
-	return fmt.Sprintf("%d the same, %d not, %d only at the target", r.GetSame(), r.GetDifferent(), r.GetExtra())
+	return fmt.Sprintf("%d the same, %d different, %d only at the target", r.GetSame(), r.GetDifferent(), r.GetExtra())
 }
 
 func (p Program) differences(w io.Writer, r *adminv1.VerifyMirrorResponse) {
@@ -141,6 +141,6 @@ func (p Program) differences(w io.Writer, r *adminv1.VerifyMirrorResponse) {
 		p.Columns(w, "REPOSITORY\tTAG\tIS\tHERE\tTHERE\tNEWER\tWHY", rows)
 	}
 	if verb.Say(w, "tags at index %d: %s", r.GetIndex(), sums(r)); r.GetEventsBehind() > 0 {
-		verb.Say(w, "%s had not travelled yet", verb.Count(r.GetEventsBehind(), "event"))
+		verb.Say(w, "%s had not been replicated yet", verb.Count(r.GetEventsBehind(), "event"))
 	}
 }

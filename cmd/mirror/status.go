@@ -71,11 +71,11 @@ func (p Program) table(w io.Writer, list *adminv1.ListMirrorsResponse) {
 			warnings = append(warnings, m.GetName()+": "+m.GetReason())
 		}
 		if last := cmp.Or(m.GetRunning(), m.GetLastRun()); last.GetReason() == "trimmed" {
-			warnings = append(warnings, m.GetName()+": events were trimmed before it saw them, so its run of "+p.When(last.GetBegun())+
-				" compares all tags. Deletions among them do not travel")
+			warnings = append(warnings, m.GetName()+": events were trimmed before the mirror processed them, so its run of "+p.When(last.GetBegun())+
+				" compares all tags. Deletions among those events are not replicated")
 		}
 		for _, f := range m.GetFailures() {
-			what := cmp.Or(f.GetReference(), "(its list of tags)")
+			what := cmp.Or(f.GetReference(), "(tag list)")
 			if f.GetDeletion() {
 				what += " (deletion)"
 			}
@@ -111,12 +111,12 @@ func (p Program) details(w io.Writer, m *adminv1.Mirror) {
 		line(true, "overwrite", "%s", overwrites[i])
 	}
 	line(r.GetSchedule() != "", "schedule", "%s, next at %s", r.GetSchedule(), p.When(m.GetNextRun()))
-	line(r.GetBytesPerSecond() > 0, "bandwidth", "%s a second", units.Bytes(r.GetBytesPerSecond()))
-	line(r.GetRequestsPerSecond() > 0, "requests", "%v a second", r.GetRequestsPerSecond())
+	line(r.GetBytesPerSecond() > 0, "bandwidth", "%s per second", units.Bytes(r.GetBytesPerSecond()))
+	line(r.GetRequestsPerSecond() > 0, "requests", "%v per second", r.GetRequestsPerSecond())
 	line(m.GetChanged() != nil, "changed", "%s", p.When(m.GetChanged()))
 	line(true, "in all", "%s", counted(m.GetCount()))
 	run := func(name string, r *adminv1.MirrorRun) {
-		line(r != nil, name, "begun %s (%s): %s", p.When(r.GetBegun()), r.GetReason(), counted(r.GetCount()))
+		line(r != nil, name, "started %s (%s): %s", p.When(r.GetBegun()), r.GetReason(), counted(r.GetCount()))
 	}
 	run("running", m.GetRunning())
 	run("last run", m.GetLastRun())

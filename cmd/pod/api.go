@@ -31,7 +31,7 @@ type apiServer struct {
 func openAPI(account string, getenv func(string) string) (*apiServer, error) {
 	host, port := getenv("KUBERNETES_SERVICE_HOST"), getenv("KUBERNETES_SERVICE_PORT")
 	if host == "" || port == "" {
-		return nil, errors.New("KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set: this is no pod")
+		return nil, errors.New("not running in a pod: KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set")
 	}
 	files := map[string]string{}
 	for _, name := range []string{"ca.crt", "namespace", "token"} {

@@ -67,7 +67,7 @@ func (c *Census) ask(ctx context.Context, api *apiServer) error {
 			return err
 		}
 	}
-	return fmt.Errorf("list pods: no end after %d pages", pageBound)
+	return fmt.Errorf("list pods: still incomplete after %d pages", pageBound)
 }
 
 // Read counts the pods of a whole list in JSON.
@@ -99,7 +99,7 @@ func (c *Census) page(in io.Reader) (next string, err error) {
 	})
 	switch {
 	case err != nil:
-		return "", fmt.Errorf("expected a whole list of pods in JSON: %w", err)
+		return "", fmt.Errorf("expected a complete list of pods in JSON: %w", err)
 	case kind != "List" && kind != "PodList":
 		return "", fmt.Errorf("got the kind %.40q, expected a list of pods", kind)
 	case dec.More():

@@ -72,24 +72,24 @@ func decide(s scale, status *adminv1.GetStatusResponse) step {
 	}
 	switch tolerance := status.GetCluster().GetFailureTolerance(); {
 	case s.replicas == 0:
-		return step{action: stop, why: "all pods stop, and all nodes stay members"}
+		return step{action: stop, why: "all pods are stopping, and all nodes stay members"}
 	case me == nil:
-		return step{action: stop, why: "the node does not answer, or is in no cluster", doubtful: true}
+		return step{action: stop, why: "the node does not respond, or is not in a cluster", doubtful: true}
 	case tolerance < 0 || me.GetLastContact() == nil || me.GetLastContact().AsDuration() > leaderSilent:
 		if own > 0 {
-			return step{why: "the node is scaled away, and cannot leave without a leader"}
+			return step{why: "the node is being scaled down, but cannot leave without a leader"}
 		}
-		return step{action: stop, why: "the node is of no majority", doubtful: true}
+		return step{action: stop, why: "the node is not part of a quorum", doubtful: true}
 	case silent != nil:
-		return step{action: remove, member: silent.GetId(), why: silent.GetName() + " is scaled away and does not answer", doubtful: true}
+		return step{action: remove, member: silent.GetId(), why: silent.GetName() + " is being scaled down and does not respond", doubtful: true}
 	case before != nil:
-		return step{why: before.GetName() + " is scaled away and leaves first"}
+		return step{why: before.GetName() + " is being scaled down and must leave first"}
 	case own > 0:
 		return step{action: leave, why: fmt.Sprintf("the node leaves: %s has %d replicas", s.set, s.replicas)}
 	case me.GetVoter() && tolerance == 0:
-		return step{why: "the others have no majority without this node"}
+		return step{why: "the other nodes have no quorum without this node"}
 	}
 	// Whether a pod beyond the founders must leave is worth some more questions to the API server.
 	unsure := s.replicas == unknown && scale{s.set, founders}.surplus(status.GetNode().GetName()) > 0
-	return step{action: stop, why: "the others have a majority without this node", doubtful: unsure}
+	return step{action: stop, why: "the other nodes have a quorum without this node", doubtful: unsure}
 }

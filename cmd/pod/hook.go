@@ -38,7 +38,7 @@ func (h hook) run(ctx context.Context, wait time.Duration) error {
 		if replicas, err := h.replicas(ctx); err == nil {
 			s.replicas = replicas
 		} else if s.replicas == unknown { // else the last answer stands
-			unread = fmt.Errorf("the node stays a member, since the replicas of %s are not known: %w", h.set, err)
+			unread = fmt.Errorf("the node stays a member, because the replica count of %s is unknown: %w", h.set, err)
 		}
 		node, status := h.look(ctx)
 		next := decide(s, status)
@@ -65,7 +65,7 @@ func (h hook) run(ctx context.Context, wait time.Duration) error {
 			if refused != nil {
 				next.why += ": " + refused.Error()
 			}
-			return errors.Join(fmt.Errorf("waited for %v, and still %s", wait, next.why), unread)
+			return errors.Join(fmt.Errorf("timed out after %v: %s", wait, next.why), unread)
 		}
 		select {
 		case <-time.After(lookEvery):

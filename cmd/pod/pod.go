@@ -40,12 +40,12 @@ type Program struct {
 func Verb(p Program) *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use: "prestop STATEFULSET", Short: "The preStop hook of a pod: wait until the node can be spared, or leave",
-		Long: "The preStop hook of a pod in Kubernetes. It waits until the other nodes have a majority without this one.\n\n" +
-			"If the StatefulSet was scaled down below this pod, the node leaves the cluster, the highest pod first. Members beyond\n" +
-			"the replicas that do not answer are removed. The first three pods never leave, and none does at 0 replicas.\n" +
-			"The pod's service account must be allowed to get statefulsets/scale, and nodes must be named as their pods.\n\n" +
-			"Exit code 1: the time ran out, or the replicas could not be read. Kubernetes stops the pod all the same.",
+		Use: "prestop STATEFULSET", Short: "Kubernetes preStop hook: wait until the node can stop safely, or leave the cluster",
+		Long: "Run as the preStop hook of a Kubernetes pod. The command waits until the other nodes have a quorum without this node.\n\n" +
+			"If a scale-down removes this pod, the node leaves the cluster, highest ordinal first. Unresponsive members beyond the\n" +
+			"replica count are removed. The first three pods never leave, and no pod leaves when you scale to 0 replicas.\n" +
+			"The pod's service account needs permission to get statefulsets/scale, and each node must have the name of its pod.\n\n" +
+			"Exit code 1 means that the wait timed out, or the replica count could not be read. Kubernetes still stops the pod.",
 		Example: "  pontoon cluster prestop pontoon --wait 10m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 || args[0] == "" {
@@ -59,6 +59,6 @@ func Verb(p Program) *cobra.Command {
 			return h.run(cmd.Context(), wait)
 		},
 	}
-	cmd.Flags().Var(verb.Duration(&wait, 10*time.Minute), "wait", "how long to wait; the pod's grace period must hold this and the node's drain")
+	cmd.Flags().Var(verb.Duration(&wait, 10*time.Minute), "wait", "how long to wait; the pod's grace period must cover this time plus the node's drain time")
 	return cmd
 }

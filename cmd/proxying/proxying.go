@@ -29,7 +29,7 @@ type Program struct {
 
 // Verb builds the group.
 func Verb(p Program) *cobra.Command {
-	return p.Group("proxy", "Let repositories fetch what they lack from another registry", p.add(), p.set(), p.list(), p.remove())
+	return p.Group("proxy", "Manage pull-through caches (proxy caches) of other registries", p.add(), p.set(), p.list(), p.remove())
 }
 
 func call[Req, Res any](cmd *cobra.Command, p Program, method func(client, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
@@ -58,14 +58,14 @@ func (p Program) find(cmd *cobra.Command, prefix string) (*adminv1.Proxy, error)
 	}
 	i := slices.IndexFunc(res.GetProxies(), func(one *adminv1.Proxy) bool { return one.GetRepositories() == patternOf(prefix) })
 	if i < 0 {
-		return nil, fmt.Errorf("no proxy of yours has the pattern %q: `pontoon proxy list` shows them", patternOf(prefix))
+		return nil, fmt.Errorf("you have no proxy with the pattern %q: see `pontoon proxy list`", patternOf(prefix))
 	}
 	return res.GetProxies()[i], nil
 }
 
 func (p Program) list() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the proxies, what they hold, and why an upstream fails", Example: "  pontoon proxy list", Args: p.Exactly(0),
+		Use: "list", Short: "List pull-through caches with their usage and upstream errors", Example: "  pontoon proxy list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := call(cmd, p, client.ListProxies, &adminv1.ListProxiesRequest{})
 			if err != nil {
@@ -95,7 +95,7 @@ func (p Program) table(w io.Writer, all ...*adminv1.Proxy) {
 		}
 		rows = append(rows, []string{
 			one.GetRepositories(), from, verb.Cell(one.GetAllow()...), verb.Cell(one.GetNamespaces()...),
-			span(one.GetFresh(), "0s"), span(one.GetStale(), "no limit"), span(one.GetKeep(), "for ever"), size,
+			span(one.GetFresh(), "0s"), span(one.GetStale(), "no limit"), span(one.GetKeep(), "no limit"), size,
 			fmt.Sprint(one.GetFetchedRepositories()), fmt.Sprint(one.GetFetchedTags()),
 		})
 		if one.GetTrouble() != "" {
@@ -109,14 +109,14 @@ func (p Program) table(w io.Writer, all ...*adminv1.Proxy) {
 func (p Program) remove() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "delete PREFIX", Aliases: []string{"remove"}, Short: "Remove a proxy; what it has fetched stays until you remove those repositories",
+		Use: "delete PREFIX", Aliases: []string{"remove"}, Short: "Delete a pull-through cache; cached images are kept until you delete their repositories",
 		Example: "  pontoon proxy delete hub", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			one, err := p.find(cmd, args[0])
 			if err != nil {
 				return err
 			}
-			const rest = "what it has fetched is served as it is, and is no longer checked or evicted"
+			const rest = "its cached images are still served, but are no longer refreshed or evicted"
 			var preview strings.Builder
 			p.table(&preview, one)
 			verb.Say(&preview, "would remove this proxy; %s", rest)

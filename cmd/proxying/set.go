@@ -24,16 +24,16 @@ type wishes struct {
 // flags begins with the values that w has, which are then the defaults.
 func (w *wishes) flags(p Program, cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&w.remote, "remote", "", "the `NAME` of the upstream, as in pontoon remote list")
-	f.StringVar(&w.upstream, "upstream", "", "what stands there in the place of the prefix: a `PATH` such as library")
-	f.StringSliceVar(&w.allow, "allow", nil, "a `PATTERN` of the upstream's repositories that may be fetched; '**' is all that the remote may read")
-	f.StringSliceVar(&w.namespaces, "ns", nil, "stand in for this `REGISTRY` when containerd names it, such as docker.io")
-	f.StringVar(&w.fresh, "tag-ttl", w.fresh, "for this `DURATION` a confirmed tag is served without asking; 0 asks at every pull")
+	f.StringVar(&w.remote, "remote", "", "the `NAME` of the upstream remote, from pontoon remote list")
+	f.StringVar(&w.upstream, "upstream", "", "the upstream `PATH` that replaces the local prefix, such as library")
+	f.StringSliceVar(&w.allow, "allow", nil, "allow upstream repositories that match this `PATTERN`; '**' allows all that the remote can read")
+	f.StringSliceVar(&w.namespaces, "ns", nil, "serve containerd's mirror requests for this `REGISTRY`, such as docker.io")
+	f.StringVar(&w.fresh, "tag-ttl", w.fresh, "serve a cached tag for this `DURATION` before checking the upstream again; 0 checks on every pull")
 	verb.FlagAlias(cmd, "fresh", "tag-ttl")
-	f.StringVar(&w.stale, "max-stale", w.stale, "for this `DURATION` after its confirmation a tag is served while the upstream fails; 0 is no limit")
+	f.StringVar(&w.stale, "max-stale", w.stale, "if the upstream fails, serve a tag for up to this `DURATION` after its last successful check; 0 means no limit")
 	verb.FlagAlias(cmd, "stale", "max-stale")
-	f.StringVar(&w.keep, "keep", w.keep, "for this `DURATION` after its last pull an image stays; 0 is for ever")
-	f.StringVar(&w.size, "size", w.size, "above this `SIZE` the images go that were pulled longest ago; 0 is no limit")
+	f.StringVar(&w.keep, "keep", w.keep, "keep an image for this `DURATION` after its last pull; 0 keeps it indefinitely")
+	f.StringVar(&w.size, "size", w.size, "above this `SIZE`, evict the least recently pulled images; 0 means no limit")
 	cmd.PreRunE = p.Filled("remote", "allow", "tag-ttl", "max-stale", "keep", "size")
 }
 
@@ -50,7 +50,7 @@ func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
 		p.Allow = words(w.allow, strings.TrimSpace)
 	}
 	if under := p.GetUpstream() + "/"; under != "/" && !slices.ContainsFunc(p.GetAllow(), func(pattern string) bool { return mayBegin(pattern, under) }) {
-		return fmt.Errorf("--allow: nothing could be fetched: expected patterns of the upstream's names, which all begin with %s, such as '%[1]s**'", under)
+		return fmt.Errorf("--allow matches no repository: use patterns of upstream names, which all start with %s, such as '%[1]s**'", under)
 	}
 	if f.Changed("ns") {
 		p.Namespaces = words(w.namespaces, func(s string) string { return strings.ToLower(strings.TrimSpace(s)) })
@@ -73,7 +73,7 @@ func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
 	if w.size != "" {
 		var ok bool
 		if p.Size, ok = units.ParseBytes(w.size); !ok || p.GetSize() != 0 && p.GetSize() < 1<<20 {
-			return fmt.Errorf("--size: got %q, expected a size from 1MiB, such as 500GiB, or 0", w.size)
+			return fmt.Errorf("--size: got %q, expected a size of at least 1MiB, such as 500GiB, or 0", w.size)
 		}
 	}
 	return nil
@@ -97,15 +97,15 @@ func words(given []string, clean func(string) string) (out []string) {
 func (p Program) add() *cobra.Command {
 	w := &wishes{fresh: "30s", keep: "7d"}
 	cmd := &cobra.Command{
-		Use: "create PREFIX --remote NAME --allow PATTERN", Aliases: []string{"add"}, Short: "Let the repositories below a prefix fetch what they lack from a remote",
-		Long: "Let the repositories below a prefix fetch what they lack from a remote; '**' is all repositories. They take no pushes.\n" +
-			"Whoever may pull there reads what --allow matches, with the login of the remote.",
+		Use: "create PREFIX --remote NAME --allow PATTERN", Aliases: []string{"add"}, Short: "Create a pull-through cache of a remote registry",
+		Long: "Create a pull-through cache for the repositories under PREFIX ('**' means all repositories). These repositories reject pushes.\n" +
+			"Anyone who may pull from them can read every upstream repository that --allow matches, using the remote's credentials.",
 		Example: "  pontoon proxy create hub --remote hub --allow 'library/*' --ns docker.io\n" +
 			"  pontoon proxy create team/vendor --remote team/vendor --upstream releases --allow 'releases/**' --size 200GiB",
 		Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if w.remote == "" || len(w.allow) == 0 {
-				return p.Usage(cmd, "expected --remote, and --allow with the upstream's repositories that may be fetched; '**' is all that the remote may read")
+				return p.Usage(cmd, "--remote and --allow are required; --allow lists the upstream repositories to cache, or '**' for all that the remote can read")
 			}
 			return p.send(cmd, w, &adminv1.Proxy{Repositories: patternOf(args[0])})
 		},
@@ -117,8 +117,8 @@ func (p Program) add() *cobra.Command {
 func (p Program) set() *cobra.Command {
 	w := &wishes{}
 	cmd := &cobra.Command{
-		Use: "update PREFIX", Aliases: []string{"set"}, Short: "Change a proxy; what is not given stays as it is",
-		Long:    "Change a proxy; what is not given stays as it is. --allow and --ns replace their lists. A change counts for what was fetched before it too.",
+		Use: "update PREFIX", Aliases: []string{"set"}, Short: "Update a pull-through cache",
+		Long:    "Update a pull-through cache. Settings that you omit do not change. --allow and --ns replace their lists.\nChanges also apply to cached images.",
 		Example: "  pontoon proxy update hub --keep 30d --size 500GiB\n  pontoon proxy update hub --allow 'library/*,grafana/*'",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

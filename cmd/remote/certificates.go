@@ -38,10 +38,10 @@ func (c Config) tls(host string) (_ *tls.Config, own bool, err error) {
 	for _, file := range authorities {
 		text, err := os.ReadFile(file)
 		if err != nil {
-			return nil, false, fmt.Errorf("read the certificate authority: %w", err)
+			return nil, false, fmt.Errorf("read the CA certificate: %w", err)
 		}
 		if err := pemfile.AddTo(out.RootCAs, text); err != nil {
-			return nil, false, fmt.Errorf("%s %w; `pontoon cluster ca` prints a cluster's own authority", file, err)
+			return nil, false, fmt.Errorf("%s %w; to print a cluster's own CA certificate, run `pontoon cluster ca`", file, err)
 		}
 	}
 	for _, file := range c.files(host, ".cert") {

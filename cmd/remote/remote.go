@@ -98,7 +98,7 @@ func parse(registry string) (*url.URL, error) {
 	return u, nil
 }
 
-var errPlain = errors.New("no password is sent over plain HTTP beyond loopback: name the registry's https address, or use the socket of a node")
+var errPlain = errors.New("passwords are sent over plain HTTP only to loopback addresses: use the registry's https address, or a node's admin socket")
 
 // Loopback says whether a URL names this machine.
 func Loopback(u *url.URL) bool {
@@ -130,7 +130,7 @@ func credentials(ctx context.Context, host string) (*authn.AuthConfig, error) {
 	case err != nil:
 		return nil, err
 	case login.Username == "" || login.Password == "":
-		return nil, fmt.Errorf("no name and password are stored for %s: run `docker login %[1]s`", host)
+		return nil, fmt.Errorf("no credentials are stored for %s: run `docker login %[1]s`", host)
 	}
 	return login, nil
 }
@@ -165,8 +165,8 @@ func (c *Client) Do(r *http.Request) (*http.Response, error) {
 	r.SetBasicAuth(c.user, c.password)
 	res, err := c.Send(r)
 	if err == nil && res.StatusCode == http.StatusNotFound && !strings.HasPrefix(res.Header.Get("Content-Type"), "application/json") {
-		return nil, errors.Join(fmt.Errorf("%s has no operators' API for you: admin.allow of its nodes must hold your address, "+
-			"which a balancer must tell them by the PROXY protocol", c.base.Host), res.Body.Close())
+		return nil, errors.Join(fmt.Errorf("%s does not offer the admin API to you: admin.allow on its nodes must include your address, "+
+			"and a load balancer must forward that address with the PROXY protocol", c.base.Host), res.Body.Close())
 	}
 	return res, err
 }
@@ -176,14 +176,14 @@ func (c *Client) Send(r *http.Request) (*http.Response, error) {
 	res, err := c.http.Do(r)
 	switch {
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return nil, fmt.Errorf("%s speaks no TLS, and %w", c.base.Host, errPlain)
+		return nil, fmt.Errorf("%s does not use TLS, and %w", c.base.Host, errPlain)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return nil, fmt.Errorf("%w: name the authority with --registry-ca, or put it in /etc/docker/certs.d/%s/ca.crt; "+
-			"`pontoon cluster ca` on a node prints the cluster's own", errors.Unwrap(err), c.base.Host)
+		return nil, fmt.Errorf("%w: specify the CA certificate with --registry-ca, or put it in /etc/docker/certs.d/%s/ca.crt; "+
+			"to print the cluster's own CA certificate, run `pontoon cluster ca` on a node", errors.Unwrap(err), c.base.Host)
 	case err != nil:
 		return nil, err
 	case res.StatusCode/100 == 3:
-		err = fmt.Errorf("%s redirects to %.200q, where its credentials are not sent: name that host", c.base.Host, res.Header.Get("Location"))
+		err = fmt.Errorf("%s redirects to %.200q, but credentials are not sent to another host: specify that host directly", c.base.Host, res.Header.Get("Location"))
 	default:
 		return res, nil
 	}

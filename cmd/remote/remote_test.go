@@ -99,7 +99,7 @@ func TestAnAuthorityIsNeededAndRulesPlainHTTPOut(t *testing.T) {
 	defer secure.Close()
 	defer plain.Close()
 	ca := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}))
-	for s, want := range map[*httptest.Server][2]string{secure: {"--registry-ca", "ann with"}, plain: {"ann with", "speaks no TLS"}} {
+	for s, want := range map[*httptest.Server][2]string{secure: {"--registry-ca", "ann with"}, plain: {"ann with", "does not use TLS"}} {
 		host := s.Listener.Addr().String()
 		dir := home(t, map[string]string{".docker/config.json": stored(host), host + "/ca.crt": ca})
 		for i, c := range []Config{{Registry: host}, {Registry: host, CertDirs: []string{dir}}, {Registry: host, CA: filepath.Join(dir, host, "ca.crt")}} {

@@ -38,7 +38,7 @@ type Program struct {
 
 // Verb builds the group.
 func (p Program) Verb() *cobra.Command {
-	return p.Group("remote", "Name other registries, for proxies and mirrors", p.add(), p.set(), p.list(), p.check(), p.remove())
+	return p.Group("remote", "Manage remote registries for replication and pull-through caches", p.add(), p.set(), p.list(), p.check(), p.remove())
 }
 
 func call[Req, Res any](cmd *cobra.Command, p Program, method func(*Client, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
@@ -67,7 +67,7 @@ func (p Program) named(least, most int) cobra.PositionalArgs {
 
 func (p Program) list() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List your remotes, and those that the cluster shares", Example: "  pontoon remote list", Args: p.Exactly(0),
+		Use: "list", Short: "List your remote registries and the shared ones", Example: "  pontoon remote list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := call(cmd, p, (*Client).ListRemotes, &adminv1.ListRemotesRequest{})
 			if err != nil {
@@ -104,8 +104,9 @@ func (p Program) table(w io.Writer, all []*adminv1.Remote) {
 
 func (p Program) check() *cobra.Command {
 	return &cobra.Command{
-		Use: "check NAME [REPOSITORY[:TAG]]", Short: "Log in to a remote, or look up an image there; the exit code is 1 if that fails",
-		Long:    "Log in to a remote, or look up an image there; the exit code is 1 if that fails.\nDocker Hub tells how many pulls are left, and does not count this as one.",
+		Use: "check NAME [REPOSITORY[:TAG]]", Short: "Test the connection to a remote registry, or look up an image there",
+		Long: "Log in to a remote registry, or look up an image there. The exit code is 1 on failure.\n" +
+			"Docker Hub reports the remaining pulls, and does not count this check.",
 		Example: "  pontoon remote check hub\n  pontoon remote check hub alpine:3", Args: p.named(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &adminv1.CheckRemoteRequest{Name: args[0], Image: strings.Join(args[1:], "")}
@@ -126,7 +127,7 @@ func tellCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res *adminv1.CheckR
 	case res.GetDigest() != "":
 		verb.Say(w, "%s has %s as %s", req.GetName(), req.GetImage(), res.GetDigest())
 	case res.GetProblem() == "":
-		verb.Say(w, "%s answers, and lets this cluster in", req.GetName())
+		verb.Say(w, "%s is reachable and accepts this cluster's requests", req.GetName())
 	}
 	if res.GetPullLimit() > 0 {
 		verb.Say(w, "%d of %d pulls in %s are left", res.GetPullsRemaining(), res.GetPullLimit(), units.Duration(int64(res.GetPullWindow().AsDuration())))
@@ -136,7 +137,7 @@ func tellCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res *adminv1.CheckR
 func (p Program) remove() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Remove a remote that no proxy and no mirror uses, with its password",
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a remote registry that no proxy or mirror uses, with its password",
 		Example: "  pontoon remote delete team/ghcr", Args: p.named(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			all, err := call(cmd, p, (*Client).ListRemotes, &adminv1.ListRemotesRequest{})
@@ -151,7 +152,7 @@ func (p Program) remove() *cobra.Command {
 			case consent.Dry && removable:
 				return p.say(all, "%swould remove this remote", &preview)
 			case consent.Dry:
-				return p.say(all, "%swould remove nothing: %s is in use, or not there", &preview, args[0])
+				return p.say(all, "%swould remove nothing: %s is in use, or does not exist", &preview, args[0])
 			case !consent.Yes && len(all.GetRemotes()) == 1:
 				if err := p.Confirm(cmd, preview.String()+"would remove this remote\n"); err != nil {
 					return err

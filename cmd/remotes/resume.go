@@ -16,10 +16,10 @@ const notPaused = "the cluster is not paused"
 func (p Program) Resume() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "resume", Short: "Let a restored cluster mirror, notify, retain and evict; never in a drill",
-		Long: "A restored cluster serves pulls and pushes. Its mirrors, webhooks, scans, retention and eviction are paused, since its state is of\n" +
-			"the past, and the cluster that it came from may still run. This shows what waits, and for each mirror which side is\n" +
-			"newer. Then it asks, and ends the pause.",
+		Use: "resume", Short: "Resume the background jobs of a restored cluster (never in a restore drill)",
+		Long: "A restored cluster serves pulls and pushes, but its mirrors, webhooks, scans, retention and cache eviction are paused: its data is\n" +
+			"out of date, and the original cluster may still be running. This command shows the paused jobs and which side of each mirror is\n" +
+			"newer, asks for confirmation, and resumes the jobs. Do not run it in a restore drill.",
 		Example: "  pontoon cluster resume --dry-run\n  pontoon cluster resume", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if yes, err := p.agreed(cmd, consent); !yes {
@@ -32,7 +32,7 @@ func (p Program) Resume() *cobra.Command {
 			case !res.GetResumed():
 				return p.say(res, notPaused)
 			}
-			return p.say(res, "resumed: mirrors, webhooks, scans, retention and eviction go on")
+			return p.say(res, "resumed mirrors, webhooks, scans, retention and eviction")
 		},
 	}
 	consent.Flags(cmd)
@@ -51,7 +51,7 @@ func (p Program) agreed(cmd *cobra.Command, consent verb.Consent) (bool, error) 
 	if !res.GetPaused() {
 		return false, p.say(res, notPaused)
 	}
-	preview := fmt.Sprintf("restored from cluster %s as it was at %s; paused:\n  %s\nwould resume all of it: not in a drill, nor while that cluster runs",
+	preview := fmt.Sprintf("restored from cluster %s as of %s; paused:\n  %s\nwould resume all of these; do not resume in a restore drill, or while that cluster is running",
 		res.GetRestoredFrom(), p.When(res.GetMoment()), strings.Join(res.GetWaiting(), "\n  "))
 	if consent.Dry {
 		return false, p.say(res, "%s", verb.Lines(preview))

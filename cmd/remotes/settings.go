@@ -31,11 +31,11 @@ type flags struct {
 func (f *flags) give(cmd *cobra.Command) {
 	set := cmd.Flags()
 	set.StringVar(&f.user, "user", "", "log in as this `USER`")
-	set.StringVar(&f.passwordFile, "password-file", "", "with the password or token in this `FILE`; - is the standard input")
-	set.StringVar(&f.caFile, "ca-file", "", "also trust the authorities in this `FILE`, as PEM")
-	set.Float64Var(&f.requests, "requests", 0, "requests a second, of all nodes together; 0 is no limit")
-	set.StringVar(&f.bandwidth, "bandwidth", "", "`RATE` such as 50MiB/s or 100Mbit/s, of all nodes together; 0 is no limit")
-	set.BoolVar(&f.shared, "shared", false, "let the admins of all projects pull with this remote's login")
+	set.StringVar(&f.passwordFile, "password-file", "", "read the password or token from this `FILE`, or - for standard input")
+	set.StringVar(&f.caFile, "ca-file", "", "also trust the CA certificates in this PEM `FILE`")
+	set.Float64Var(&f.requests, "requests", 0, "maximum requests per second for the whole cluster; 0 means no limit")
+	set.StringVar(&f.bandwidth, "bandwidth", "", "maximum transfer `RATE` for the whole cluster, such as 50MiB/s or 100Mbit/s; 0 means no limit")
+	set.BoolVar(&f.shared, "shared", false, "let the admins of all projects pull with this remote's credentials")
 }
 
 // settings has what was given, and nothing else.
@@ -89,7 +89,7 @@ func textOf(in io.Reader, flag, path string) (*string, error) {
 	case text == "":
 		return nil, fmt.Errorf("%s: the file is empty", flag)
 	case flag == "--ca-file" && bytes.HasPrefix(body, []byte{0x30, 0x82}):
-		return nil, errors.New("--ca-file: got DER, expected PEM: `openssl x509 -inform der -in FILE` prints that")
+		return nil, errors.New("--ca-file: got DER, expected PEM: convert it with `openssl x509 -inform der -in FILE`")
 	case len(body) > maxFile, !utf8.Valid(body), strings.ContainsAny(text, "\x00\ufffd"):
 		return nil, fmt.Errorf("%s: expected a file of at most %d bytes of text: save it as UTF-8", flag, maxFile)
 	}
@@ -99,9 +99,9 @@ func textOf(in io.Reader, flag, path string) (*string, error) {
 func (p Program) add() *cobra.Command {
 	var f flags
 	cmd := &cobra.Command{
-		Use: "create [PROJECT/]NAME URL", Aliases: []string{"add"}, Short: "Name another registry, and the login there",
-		Long: "Name another registry, and the login there. Without PROJECT/ it is the cluster's.\n" +
-			"The password is kept sealed, and never shown again.",
+		Use: "create [PROJECT/]NAME URL", Aliases: []string{"add"}, Short: "Register a remote registry and its credentials",
+		Long: "Register a remote registry and its credentials. Without PROJECT/, the remote belongs to the whole cluster.\n" +
+			"The password is stored encrypted and is never shown again.",
 		Example: "  pontoon remote create hub docker.io --user ada --password-file token.txt\n  pontoon remote create team/ghcr https://ghcr.io --bandwidth 50MiB",
 		Args:    p.named(2, 2), PreRunE: p.Filled("user", "password-file", "ca-file", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -124,8 +124,8 @@ func (p Program) add() *cobra.Command {
 func (p Program) set() *cobra.Command {
 	var f flags
 	cmd := &cobra.Command{
-		Use: "update NAME", Aliases: []string{"set"}, Short: "Change what is given of a remote, such as its password",
-		Long:    "Change what is given of a remote, such as its password. The password does not go along to another URL or user.",
+		Use: "update NAME", Aliases: []string{"set"}, Short: "Update a remote registry, for example its password",
+		Long:    "Update a remote registry. Settings that you omit do not change, but the stored password is not reused for a new URL or user.",
 		Example: "  pontoon remote update hub --password-file token.txt\n  pontoon remote update hub --requests 10",
 		Args:    p.named(1, 1), PreRunE: p.Filled("url", "user", "password-file", "ca-file", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -134,9 +134,9 @@ func (p Program) set() *cobra.Command {
 			case err != nil:
 				return p.Usage(cmd, "%v", err)
 			case f.anonymous && f.user+f.passwordFile != "", f.noCA && f.caFile != "":
-				return p.Usage(cmd, "got a flag and its opposite, expected one of them")
+				return p.Usage(cmd, "a flag and its opposite cannot be used together")
 			case proto.Size(s) == 0:
-				return p.Usage(cmd, "expected a flag that says what to change")
+				return p.Usage(cmd, "nothing to update: specify at least one flag")
 			}
 			res, err := call(cmd, p, (*Client).ChangeRemote, &adminv1.ChangeRemoteRequest{Name: args[0], Settings: s})
 			if err != nil {
@@ -146,15 +146,15 @@ func (p Program) set() *cobra.Command {
 		},
 	}
 	f.give(cmd)
-	cmd.Flags().StringVar(&f.url, "url", "", "another `URL`")
-	cmd.Flags().BoolVar(&f.anonymous, "anonymous", false, "forget user and password")
-	cmd.Flags().BoolVar(&f.noCA, "no-ca", false, "trust only the system's authorities")
+	cmd.Flags().StringVar(&f.url, "url", "", "the new `URL` of the remote")
+	cmd.Flags().BoolVar(&f.anonymous, "anonymous", false, "remove the stored user name and password")
+	cmd.Flags().BoolVar(&f.noCA, "no-ca", false, "trust only the system CA certificates")
 	return cmd
 }
 
 func (p Program) done(cmd *cobra.Command, res proto.Message, did string, r *adminv1.Remote) error {
 	if strings.HasPrefix(r.GetUrl(), "http://") && r.GetUser() != "" {
-		verb.Warn(cmd.ErrOrStderr(), []string{"over http:// the password travels in the clear"})
+		verb.Warn(cmd.ErrOrStderr(), []string{"with http://, the password is sent unencrypted"})
 	}
 	if r.GetProblem() != "" {
 		verb.Warn(cmd.ErrOrStderr(), []string{r.GetProblem()})

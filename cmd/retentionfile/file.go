@@ -44,11 +44,11 @@ func Parse(path string, body []byte, project string) (*File, error) {
 	switch {
 	case r.Root == nil:
 	case isHarbor(r.Root) && project == "":
-		r.Fail(0, "", "is a policy of Harbor, which does not name its project: add --project NAME")
+		r.Fail(0, "", "is a Harbor policy, which does not include its project name: add --project NAME")
 	case isHarbor(r.Root):
 		r.harbor()
 	case project != "":
-		r.Fail(0, "", "is no policy of Harbor, which has the key algorithm, and --project is only for those")
+		r.Fail(0, "", "is not a Harbor policy (it has no algorithm key), so --project does not apply")
 	default:
 		r.policy()
 	}
@@ -66,7 +66,7 @@ func (r *reader) warn(format string, args ...any) {
 func (r *reader) policy() {
 	top := r.Section("", r.Root, "schedule", "approve_above", "rules")
 	if top["rules"] == nil && r.Err() == nil {
-		r.Fail(0, "", "has no key rules: is it cut? Write `rules: []` to remove them all")
+		r.Fail(0, "", "has no rules key, so it may be truncated. Write `rules: []` to remove all rules")
 	}
 	if n := top["schedule"]; n != nil {
 		r.schedule(n, r.Text("schedule", n))
@@ -82,7 +82,7 @@ func (r *reader) policy() {
 	for _, n := range r.Items(top, "rules") {
 		rule := r.rule(n)
 		if line := first[rule.GetName()]; line > 0 && rule.GetName() != "" {
-			r.Fail(n.Line, "name", "%.80q is there twice, first in line %d", rule.GetName(), line)
+			r.Fail(n.Line, "name", "%.80q is a duplicate, first used in line %d", rule.GetName(), line)
 		}
 		first[rule.GetName()] = n.Line
 		r.add(n, rule)
@@ -144,7 +144,7 @@ func (r *reader) keep(n *yaml.Node, rule *metav1.RetentionRule) {
 	switch count := s["count"]; {
 	case count == nil:
 	case count.Value != "tags" && count.Value != "images":
-		r.Unexpected(count, "count", "tags or images; how many is said by newest or last_pulled")
+		r.Unexpected(count, "count", "tags or images; set the number with newest or last_pulled")
 	case s["newest"] == nil && s["last_pulled"] == nil:
 		r.Fail(count.Line, "count", "needs newest or last_pulled")
 	default:
@@ -158,7 +158,7 @@ func (r *reader) number(s yamlfile.Section, key string, least int64) int32 {
 	}
 	n, err := strconv.ParseInt(s[key].Value, 10, 32)
 	if err != nil || n < least {
-		r.Unexpected(s[key], key, fmt.Sprintf("a whole number from %d on", least))
+		r.Unexpected(s[key], key, fmt.Sprintf("a whole number of at least %d", least))
 	}
 	return int32(n)
 }

@@ -85,10 +85,10 @@ func TestWhatIsEmptyOrUnclearIsRefusedWithItsLine(t *testing.T) {
 		refused(t, "rules: []\n"+line+"\n", "", "f:2")
 	}
 	refused(t, "rules:\n", "", "f:1")
-	refused(t, "approve_above: 5%\n", "", "no key rules")
+	refused(t, "approve_above: 5%\n", "", "no rules key")
 	refused(t, begun, "", "neither a keep nor a delete action")
 	refused(t, strings.Replace(everyKey, "name: c", "name: b", 1), "", "twice")
-	refused(t, everyKey, "team", "no policy of Harbor")
+	refused(t, everyKey, "team", "not a Harbor policy")
 }
 
 func TestMinutesAreNotTakenForMonthsInSilence(t *testing.T) {

@@ -51,12 +51,12 @@ func (f *File) Onto(now *metav1.RetentionPolicy, maySchedule bool) (*metav1.Rete
 	}
 	warnings := slices.Clone(f.Warnings)
 	if next.GetSchedule() != f.Policy.GetSchedule() {
-		warnings = append(warnings, fmt.Sprintf("all projects share one schedule, which stays (%s); Harbor's is not taken (%s)",
+		warnings = append(warnings, fmt.Sprintf("all projects share one schedule, which is unchanged (%s); Harbor's schedule is ignored (%s)",
 			cmp.Or(next.GetSchedule(), "none"), cmp.Or(f.Policy.GetSchedule(), "none")))
 	}
 	for _, r := range others {
 		if r.DeleteAfter != nil && slices.ContainsFunc(r.GetRepositories(), func(p string) bool { return p == policy.Everything || strings.HasPrefix(p, f.Project+"/") }) {
-			warnings = append(warnings, fmt.Sprintf("rule %s stays, and may delete in %s what Harbor does not", r.GetName(), f.Project))
+			warnings = append(warnings, fmt.Sprintf("rule %s is kept, and may delete tags in %s that Harbor keeps", r.GetName(), f.Project))
 		}
 	}
 	return next, warnings
@@ -83,7 +83,7 @@ func (r *reader) oneOf(n *yaml.Node, s yamlfile.Section, key string, words ...st
 
 func (r *reader) harbor() {
 	if strings.Contains(r.Project, "/") || policy.CheckPattern(r.Project+"/**") != nil {
-		r.Fail(0, "--project", "got %.80q, expected what stands before the first slash of a repository", r.Project)
+		r.Fail(0, "--project", "got %.80q, expected a project name (the part of a repository name before the first slash)", r.Project)
 		return
 	}
 	top := r.object("", r.Root, "id", "algorithm", "rules", "trigger", "scope")
@@ -99,13 +99,13 @@ func (r *reader) harbor() {
 func (r *reader) harborRule(number int, n *yaml.Node, system bool) {
 	s := r.object("rules", n, "id", "priority", "disabled", "action", "template", "params", "tag_selectors", "scope_selectors")
 	if s["disabled"] != nil && r.oneOf(n, s, "disabled", "true", "false") == "true" {
-		r.warn("Harbor's rule %d is disabled, and is left out: it keeps nothing", number)
+		r.warn("Harbor's rule %d is disabled and was skipped: it keeps no tags", number)
 		return
 	}
 	r.oneOf(n, s, "action", "retain")
 	scope := r.object("scope_selectors", s["scope_selectors"], "repository", "project")
 	if system && !r.namesProject(scope) {
-		r.warn("Harbor's rule %d is about other projects, and is left out", number)
+		r.warn("Harbor's rule %d applies to other projects and was skipped", number)
 		return
 	}
 	rest := &metav1.RetentionRule{Name: fmt.Sprintf("harbor.%s.rest-%d", r.Project, number), Tags: []string{"*"}, DeleteAfter: new(int64(0))}
@@ -116,7 +116,7 @@ func (r *reader) harborRule(number int, n *yaml.Node, system bool) {
 	if keep.Tags, keep.ExceptTags = r.tags(n, s); r.template(n, s, keep) {
 		r.add(n, keep)
 	} else {
-		r.warn("Harbor's rule %d retains nothing: in its repositories all tags go that no other rule keeps", number)
+		r.warn("Harbor's rule %d retains nothing: all tags in its repositories are deleted unless another rule keeps them", number)
 	}
 	if !slices.ContainsFunc(r.Policy.GetRules(), func(o *metav1.RetentionRule) bool {
 		return o.DeleteAfter != nil && slices.Equal(o.GetRepositories(), rest.GetRepositories()) && slices.Equal(o.GetExceptRepositories(), rest.GetExceptRepositories())
@@ -162,7 +162,7 @@ func (r *reader) trigger(n *yaml.Node) {
 	}
 	r.oneOf(n, trigger, "kind", "Schedule")
 	if second, err := strconv.ParseUint(cron[0], 10, 8); len(cron) != 6 || err != nil || second > 59 {
-		r.Unexpected(settings["cron"], "cron", "six fields, the first of them one second")
+		r.Unexpected(settings["cron"], "cron", "six fields, the first of which is a single second")
 		return
 	}
 	r.schedule(settings["cron"], "CRON_TZ=UTC "+strings.Join(cron[1:], " "))
@@ -178,10 +178,10 @@ func (r *reader) differences() {
 	deletes := func(k *metav1.RetentionRule) bool { return k.DeleteAfter != nil }
 	tell(func(k *metav1.RetentionRule) bool {
 		return !slices.Contains(k.GetTags(), "*") || len(k.GetExceptTags()) > 0 || k.GetKeepPushed() > 0 || k.GetKeepPulled() > 0
-	}, "may delete more than Harbor: there one retained tag saves all tags of its image; here the image stays, and its tags that no rule keeps go")
+	}, "may delete more than Harbor: in Harbor, one retained tag keeps all tags of its image; Pontoon keeps the image, but deletes tags that no rule keeps")
 	tell((*metav1.RetentionRule).GetCountImages,
-		"may delete other images than Harbor: an image is as new as its newest tag here, and copied ones are in the order of copying")
-	tell(retention.AsksPulls, "may delete other images than Harbor: only pulls from here count, and a push counts as a pull")
-	tell(deletes, "Harbor's immutable tags are not in this file, and go like others unless a protection has `delete: nobody`")
-	tell(deletes, "untagged images are not judged by these rules, whatever Harbor's say: gc.untagged decides")
+		"may delete different images than Harbor: Pontoon dates an image by its newest tag, and orders copied images by the time of copying")
+	tell(retention.AsksPulls, "may delete different images than Harbor: only pulls from Pontoon are counted, and a push counts as a pull")
+	tell(deletes, "Harbor's immutable tags are not in this file, and are deleted like other tags unless a tag protection has `delete: nobody`")
+	tell(deletes, "these rules do not apply to untagged images, regardless of Harbor's policy: use the gc.untagged setting")
 }

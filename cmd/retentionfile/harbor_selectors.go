@@ -70,7 +70,7 @@ func (r *reader) selector(n *yaml.Node, matches, excludes string, convert func(s
 		list[i], err = convert(list[i])
 	}
 	if err != nil {
-		r.Fail(cmp.Or(s["pattern"], n).Line, "pattern", "%.80q cannot be said here: %v", pattern, err)
+		r.Fail(cmp.Or(s["pattern"], n).Line, "pattern", "%.80q cannot be converted: %v", pattern, err)
 	}
 	return list, r.oneOf(n, s, "decoration", matches, excludes) == excludes
 }
@@ -96,7 +96,7 @@ func (r *reader) repositoryPattern(pattern string) (string, error) {
 func (r *reader) tags(n *yaml.Node, rule yamlfile.Section) (tags, except []string) {
 	all := r.Items(rule, "tag_selectors")
 	if len(all) != 1 {
-		r.Fail(n.Line, "tag_selectors", "got %d, and only exactly one can be said here", len(all))
+		r.Fail(n.Line, "tag_selectors", "got %d, but only exactly one can be converted", len(all))
 		return nil, nil
 	}
 	list, excludes := r.selector(all[0], "matches", "excludes", tagPattern)
@@ -117,7 +117,7 @@ func (r *reader) repositories(scope yamlfile.Section) (names, except []string) {
 		case slices.Contains(names, all):
 			names = list
 		case !slices.Contains(list, all):
-			r.Fail(n.Line, "repoMatches", "two patterns that must both match cannot be said here")
+			r.Fail(n.Line, "repoMatches", "two patterns that must both match cannot be converted")
 		}
 	}
 	return names, except

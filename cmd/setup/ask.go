@@ -52,28 +52,28 @@ func (d *dialogue) complete(p *plan, kindSaid bool) error {
 		d.text(&p.kind, "Balancer: "+kinds, haproxy, checkKind)
 	}
 	if p.kind != none {
-		d.list(&p.From, "Addresses from which it connects", p.namedAddress(), checkRange)
+		d.list(&p.From, "Addresses that the load balancer connects from", p.namedAddress(), checkRange)
 	}
 	d.store(p)
 	if p.EndsTLS() || p.key != "" {
-		d.text(&p.certificate, "File of your certificate", "", exists)
+		d.text(&p.certificate, "Certificate file", "", exists)
 	} else {
-		d.text(&p.certificate, "File of your certificate (empty: the cluster issues one)", "", optional(exists))
+		d.text(&p.certificate, "Certificate file (empty: the cluster issues one)", "", optional(exists))
 	}
 	if p.certificate != "" {
-		d.text(&p.key, "File of its key", "", exists)
+		d.text(&p.key, "Private key file", "", exists)
 	}
 	d.text(&p.user, "First user", "", checkUser)
 	for p.passwordFile == "" && d.err == nil {
 		if p.password = d.hidden("Password (empty: one is generated)"); p.password == "" || p.password == d.hidden("Again") {
 			break
 		}
-		d.refuse(errors.New("the two differ"))
+		d.refuse(errors.New("the passwords do not match"))
 	}
 	if errors.Is(d.err, io.EOF) {
 		d.terminal.SetPrompt("")
 		_, _ = fmt.Fprintln(d.terminal) // clears the open question
-		return errors.New("setup was ended, and wrote nothing")
+		return errors.New("setup was canceled; no files were written")
 	}
 	return d.err
 }
@@ -86,7 +86,7 @@ func (d *dialogue) store(p *plan) {
 		d.text(&p.Mount, "Directory that every host mounts", "", checkPath)
 		return
 	}
-	d.text(&p.Endpoint, "URL of the store (empty: Amazon S3)", "", anything)
+	d.text(&p.Endpoint, "URL of the object store (empty: Amazon S3)", "", anything)
 	d.text(&p.Region, "Region", "us-east-1", anything)
 	d.text(&p.AccessKey, "Access key (empty: an instance role)", "", anything)
 	for p.AccessKey != "" && p.secretKeyFile == "" && p.SecretKey == "" && d.err == nil {

@@ -76,10 +76,10 @@ func (p *plan) settle() (err error) {
 		return fmt.Errorf("missing: %s", strings.Join(flags, ", "))
 	}
 	if len(p.Hosts) == 1 {
-		return errors.New("--hosts: got one, expected those of a cluster; one node alone needs only `pontoon serve`")
+		return errors.New("--hosts: got one host, expected all hosts of a cluster; for a single node, just run `pontoon serve`")
 	}
 	if p.dir == "" {
-		return errors.New("--dir is empty: give it a value, or leave it out")
+		return errors.New("--dir is empty: give it a value, or omit it")
 	}
 	if p.dir, err = filepath.Abs(p.dir); err != nil {
 		return about("--dir", err)
@@ -102,9 +102,9 @@ func (p *plan) checkStore() error {
 	case p.Mount == "":
 		return about("--bucket", checkBucket(p.Bucket))
 	case p.Bucket+p.Region+p.Endpoint+p.EndpointCA+p.AccessKey != "":
-		return errors.New("got --mount and flags of a bucket, expected one place for the layers")
+		return errors.New("--mount cannot be used with the bucket flags: choose one location for the layers")
 	case strings.HasPrefix(filepath.Clean(p.Mount)+"/", "/var/lib/pontoon/"):
-		return errors.New("--mount: it is inside the data directory, which is emptied to replace a node: choose another place, such as /srv/pontoon")
+		return errors.New("--mount is inside the data directory, which is emptied when a node is replaced: choose another location, such as /srv/pontoon")
 	}
 	return about("--mount", checkPath(p.Mount))
 }
@@ -123,7 +123,7 @@ func (p *plan) settlePort() error {
 	case p.Port == 0:
 		p.Port = httpsPort
 	case p.Port == nodePort && p.kind != none && slices.ContainsFunc(p.From, func(a string) bool { return slices.Contains(p.Hosts, a) }):
-		return fmt.Errorf("the balancer shares its host with a node, which has port %d: give it another", nodePort)
+		return fmt.Errorf("the load balancer shares its host with a node that uses port %d: choose another port", nodePort)
 	}
 	return nil
 }
@@ -187,7 +187,7 @@ func checkName(name string) error {
 
 func checkRange(text string) error {
 	if prefix, err := netip.ParsePrefix(text); (err != nil || prefix.Bits() == 0) && !isAddress(text) {
-		return fmt.Errorf("got %q, expected an address, or a range of balancers alone such as 192.0.2.8/30", text)
+		return fmt.Errorf("got %q, expected an address, or a range that contains only load balancers, such as 192.0.2.8/30", text)
 	}
 	return nil
 }
@@ -201,7 +201,7 @@ func checkBucket(name string) error {
 
 func checkUser(name string) error {
 	if strings.Contains(name, ":") || strings.HasPrefix(name, "#") || strings.TrimSpace(name) != name || !utf8.ValidString(name) {
-		return fmt.Errorf("got %q, expected a name without a colon, a # before it or spaces around it", name)
+		return fmt.Errorf("got %q, expected a name without a colon, a leading # or surrounding spaces", name)
 	}
 	return policy.CheckSubject(policy.KindUser + name)
 }

@@ -41,9 +41,9 @@ func (p *plan) report(files []file, shared bool) report {
 	}
 	names := strings.Join(forNodes, " ")
 	r.Steps = []step{
-		{"Install Pontoon on " + strings.Join(p.Hosts, ", ") + ". Copy the nodes' files to each HOST but this one", []string{p.copyCommand(names)}},
+		{"Install Pontoon on " + strings.Join(p.Hosts, ", ") + ". Copy the node files to every other HOST", []string{p.copyCommand(names)}},
 		p.startStep(names, shared),
-		{"On one of them, wait for the cluster", []string{p.waitCommand()}},
+		{"On one of the hosts, wait until the cluster is ready", []string{p.waitCommand()}},
 	}
 	if b, ok := balancers()[p.kind]; ok {
 		r.Steps = append(r.Steps, p.balancerSteps(b)...)
@@ -80,8 +80,8 @@ func (p *plan) startStep(names string, shared bool) step {
 	}
 	if !p.forUnit() {
 		if p.Mount != "" {
-			s.Text = "The node's user needs the same uid on all hosts, and must own " + p.Mount + ". If systemd is to run the node, copy " +
-				p.Path(mountFile) + " into /etc/systemd/system/UNIT.service.d; else it is not needed. " + s.Text
+			s.Text = "The node's user needs the same uid on all hosts, and must own " + p.Mount + ". If you run the node with systemd, copy " +
+				p.Path(mountFile) + " into /etc/systemd/system/UNIT.service.d. " + s.Text
 		}
 		s.Commands = []string{"pontoon serve " + word(p.Path(configFile))}
 		return s
@@ -109,12 +109,12 @@ func (p *plan) consoleSteps() []step {
 	rules := fmt.Sprintf(`rules: [{name: admins, who: %q, role: admin, repositories: "**"}]`, "user:"+p.user)
 	visit := "In a browser, log in at https://" + p.registry() + "/ui/"
 	if p.certificate == "" {
-		visit = "Import " + authorityFile + " into a browser as an authority, and log in at https://" + p.registry() + "/ui/"
+		visit = "Import " + authorityFile + " into your browser as a certificate authority, and log in at https://" + p.registry() + "/ui/"
 	}
 	return []step{
 		{
-			"On a node, make " + p.user + " the first admin, for the console's robots and its page of the cluster. Further users then need a rule",
-			[]string{"echo " + word(rules) + " | pontoon access apply - --yes --end initial" + p.configFlag()},
+			"On a node, make " + p.user + " the first admin, which the console's robot account and cluster pages require. Other users then need an access rule",
+			[]string{"echo " + word(rules) + " | pontoon access apply - --yes --remove-rule initial" + p.configFlag()},
 		},
 		{visit, []string{}},
 	}
@@ -123,7 +123,7 @@ func (p *plan) consoleSteps() []step {
 func (p *plan) waitCommand() string {
 	wait := "pontoon status --wait 5m" + p.configFlag()
 	if len(p.Hosts) < 3 {
-		return wait + "    # with fewer than three hosts, none may fail"
+		return wait + "    # fewer than three hosts cannot tolerate a failure"
 	}
 	return wait + " --tolerance 1"
 }
@@ -134,8 +134,8 @@ func (p *plan) balancerSteps(b balancer) []step {
 		names = strings.Join([]string{b.file, certificateFile, keyFile, authorityFile}, " ")
 	}
 	return []step{
-		{"Install " + b.unit + " on " + strings.Join(p.From, ", ") + ". Copy its files to each such HOST but this one", []string{p.copyCommand(names)}},
-		{"There, replace its configuration", []string{fmt.Sprintf("cp -b %s %s && systemctl restart %s", word(p.Path(b.file)), b.place, b.unit)}},
+		{"Install " + b.unit + " on " + strings.Join(p.From, ", ") + ". Copy its files to every other load balancer HOST", []string{p.copyCommand(names)}},
+		{"On each load balancer host, replace the configuration", []string{fmt.Sprintf("cp -b %s %s && systemctl restart %s", word(p.Path(b.file)), b.place, b.unit)}},
 	}
 }
 
@@ -145,7 +145,7 @@ func (p *plan) clientStep() step {
 		return step{"On a client, log in", []string{login}}
 	}
 	return step{
-		"Copy " + p.Path(authorityFile) + " to each client. Let docker, podman and skopeo trust it, and log in",
+		"Copy " + p.Path(authorityFile) + " to each client. Make docker, podman and skopeo trust it, and log in",
 		[]string{"install -D -m 0644 " + authorityFile + " " + word("/etc/docker/certs.d/"+p.registry()+"/ca.crt"), login},
 	}
 }
@@ -154,7 +154,7 @@ func (r report) print(w io.Writer) error {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Wrote into %s: %s\n\nuser: %s\n", r.Dir, strings.Join(r.Files, ", "), r.User)
 	if r.Password != "" {
-		fmt.Fprintf(&text, "password: %s\nKeep it: no file has it.\n", r.Password)
+		fmt.Fprintf(&text, "password: %s\nSave this password now: it is not stored in any file.\n", r.Password)
 	}
 	for i, s := range r.Steps {
 		if len(s.Commands) == 0 {

@@ -17,7 +17,7 @@ import (
 )
 
 // ErrExists says that a file which setup would write is there.
-var ErrExists = errors.New("setup overwrites nothing, and wrote nothing")
+var ErrExists = errors.New("no files were written, because setup never overwrites files")
 
 // Program is what the verb shares with all others of the program. All fields are required.
 type Program struct {
@@ -32,42 +32,42 @@ type Program struct {
 func Verb(program Program) *cobra.Command {
 	p := &plan{}
 	cmd := &cobra.Command{
-		Use: "setup", Short: "Write the files for the hosts of a new cluster, and for their balancer",
-		Long: "Write configuration, cluster secret, certificates, the first login and the balancer's file, and say what to copy\n" +
-			"where. Run it once, on one of the hosts. At a terminal it asks for what is missing.\n\n" +
-			"It starts nothing and contacts nobody. If one of its files is there, it writes none and ends with 4.",
+		Use: "setup", Short: "Generate the configuration files for a new cluster and its load balancer",
+		Long: "Generate the configuration, cluster secret, certificates, first user and load balancer configuration, and print the installation\n" +
+			"steps. Run it once, on one of the hosts. In a terminal, it prompts for missing values.\n\n" +
+			"It starts no services and makes no network connections. If any of its files exists, it writes nothing and exits with code 4.",
 		Example: "  pontoon setup\n" +
 			"  pontoon setup --hosts 192.0.2.11,192.0.2.12,192.0.2.13 --name registry.example.com \\\n" +
 			"    --balancer-from 192.0.2.10 --bucket my-layers --region us-east-1 --user ann",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return program.Usage(cmd, "got the argument %q, expected none: lists have commas and no spaces", args[0])
+				return program.Usage(cmd, "unexpected argument %q: separate list items with commas, without spaces", args[0])
 			}
 			if cmd.Flags().Changed("config") {
-				return program.Usage(cmd, "--config names a file to read; --dir says where setup writes")
+				return program.Usage(cmd, "setup does not read --config; use --dir to choose the output directory")
 			}
 			return program.run(cmd, p)
 		},
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringSliceVar(&p.Hosts, "hosts", nil, "`ADDRESSES` or names by which the hosts reach each other, with commas")
-	f.StringSliceVar(&p.names, "name", nil, "`HOST[:PORT]` that clients use, or several; the balancer listens on PORT, or on 443")
-	f.StringVar(&p.kind, "balancer", haproxy, "`KIND` of balancer: "+kinds)
-	f.StringSliceVar(&p.From, "balancer-from", nil, "`ADDRESSES` or ranges from which balancers connect (default: --name, if that is an address)")
+	f.StringSliceVar(&p.Hosts, "hosts", nil, "comma-separated `ADDRESSES` or names that the hosts use to reach each other")
+	f.StringSliceVar(&p.names, "name", nil, "one or more `HOST[:PORT]` names that clients use; the load balancer listens on PORT (default 443)")
+	f.StringVar(&p.kind, "balancer", haproxy, "`KIND` of load balancer: "+kinds)
+	f.StringSliceVar(&p.From, "balancer-from", nil, "`ADDRESSES` or ranges that load balancers connect from (default: --name, if it is an IP address)")
 	f.StringVar(&p.Bucket, "bucket", "", "`NAME` of the S3 bucket for the layers")
 	f.StringVar(&p.Region, "region", "", "`REGION` of the bucket")
-	f.StringVar(&p.Endpoint, "endpoint", "", "`URL` of a store other than Amazon's")
-	f.StringVar(&p.EndpointCA, "endpoint-ca", "", "`FILE` with the private authority of that store")
-	f.StringVar(&p.AccessKey, "access-key", "", "`ID` of the bucket's key (default: the nodes find one, as by an instance role)")
-	f.StringVar(&p.secretKeyFile, "secret-key-file", "", "`FILE` with the secret of that key")
-	f.StringVar(&p.Mount, "mount", "", "`DIR` for the layers that every host mounts, in place of a bucket")
+	f.StringVar(&p.Endpoint, "endpoint", "", "`URL` of an S3-compatible object store (default: Amazon S3)")
+	f.StringVar(&p.EndpointCA, "endpoint-ca", "", "`FILE` with the private CA certificate of the object store")
+	f.StringVar(&p.AccessKey, "access-key", "", "access key `ID` for the bucket (default: the nodes find credentials, such as an instance role)")
+	f.StringVar(&p.secretKeyFile, "secret-key-file", "", "`FILE` with the secret access key")
+	f.StringVar(&p.Mount, "mount", "", "store layers in this shared `DIR`, which every host mounts, instead of a bucket")
 	f.StringVar(&p.certificate, "certificate", "", "`FILE` with your certificate for --name (default: the cluster issues one)")
-	f.StringVar(&p.key, "key", "", "`FILE` with the key of that certificate")
+	f.StringVar(&p.key, "key", "", "`FILE` with the private key of the certificate")
 	f.StringVar(&p.user, "user", "", "`NAME` of the first user")
-	f.StringVar(&p.passwordFile, "password-file", "", "`FILE` with that user's password (default: one is generated and printed)")
+	f.StringVar(&p.passwordFile, "password-file", "", "`FILE` with the first user's password (default: generate and print a password)")
 	f.BoolVar(&p.Console, "console", false, "serve the web console at /ui/")
-	f.StringVar(&p.dir, "dir", filepath.Dir(config.SystemConfig), "`DIR` that has the files, here and on the other hosts")
+	f.StringVar(&p.dir, "dir", filepath.Dir(config.SystemConfig), "`DIR` for the generated files, on this host and the other hosts")
 	return cmd
 }
 

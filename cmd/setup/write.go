@@ -34,7 +34,7 @@ func absent(dir string, names ...string) error {
 		}
 	}
 	if len(taken) > 0 {
-		return fmt.Errorf("%s has %s already: %w. Move away what no cluster uses, or name another --dir", dir, strings.Join(taken, ", "), ErrExists)
+		return fmt.Errorf("%s already contains %s: %w. Move away the files that no cluster uses, or choose another --dir", dir, strings.Join(taken, ", "), ErrExists)
 	}
 	return nil
 }
@@ -44,7 +44,7 @@ func write(dir string, files []file, group int) (err error) {
 	var made []string
 	defer func() {
 		if errors.Is(err, fs.ErrPermission) {
-			err = fmt.Errorf("%w: run it as root, or name another --dir", err)
+			err = fmt.Errorf("%w: run setup as root, or choose another --dir", err)
 		}
 		if err != nil {
 			for _, path := range made {

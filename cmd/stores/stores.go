@@ -118,12 +118,12 @@ func (o *Opened) Each(ctx context.Context, v *meta.View, fn func(name string, st
 			continue
 		}
 		i := slices.IndexFunc(o.Stores, func(s adopted.Store) bool { return s.Name == row.Name })
-		why := fmt.Errorf("name it in the setting stores: it is %s", strings.Join(row.GetPlaces(), ", "))
+		why := fmt.Errorf("add it to the stores setting: it is %s", strings.Join(row.GetPlaces(), ", "))
 		if i >= 0 {
 			why = o.Stores[i].Right(ctx, v)
 		}
 		if why != nil {
-			err = away(fmt.Errorf("%d layers of this state are in the adopted store %s, and were not looked for: %w", row.GetServed().GetBlobs(), row.Name, why))
+			err = away(fmt.Errorf("%d layers of this state are in the imported store %s, and were not checked: %w", row.GetServed().GetBlobs(), row.Name, why))
 		} else {
 			err = fn(row.Name, blobs.ReadOnly(o.Stores[i].Blobs))
 		}

@@ -49,7 +49,7 @@ func (p Program) one(cmd *cobra.Command, name string, brief bool) (*adminv1.OldS
 		return nil, err
 	}
 	if len(res.GetStores()) != 1 {
-		return nil, fmt.Errorf("the node answered with %d stores, expected %s", len(res.GetStores()), name)
+		return nil, fmt.Errorf("the node returned %d stores, expected %s", len(res.GetStores()), name)
 	}
 	return res.GetStores()[0], nil
 }
@@ -75,7 +75,7 @@ func (p Program) show(cmd *cobra.Command, name string) error {
 
 func (p Program) status() *cobra.Command {
 	return &cobra.Command{
-		Use: "status [STORE]", Short: "Show how many adopted layers are verified, lost, and copied to the cluster's own store",
+		Use: "status [STORE]", Short: "Show how many layers of an in-place import are verified, lost or migrated",
 		Example: "  pontoon import status\n  pontoon import status old -o json",
 		Args:    func(cmd *cobra.Command, args []string) error { return p.Exactly(min(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -85,7 +85,7 @@ func (p Program) status() *cobra.Command {
 			}
 			return p.Show(res, func(w io.Writer) {
 				if len(res.GetStores()) == 0 {
-					verb.Say(w, "no store is adopted")
+					verb.Say(w, "no store has been imported in place")
 				}
 				for i, s := range res.GetStores() {
 					if i > 0 {
@@ -103,10 +103,10 @@ func amount(c *adminv1.LayerCount, noun string) string {
 }
 
 func (p Program) describe(w io.Writer, s *adminv1.OldStore) {
-	verb.Say(w, "store       %s (%s), adopted %s", s.GetName(), verb.Cell(s.GetPlaces()...), p.When(s.GetAdopted()))
+	verb.Say(w, "store       %s (%s), imported %s", s.GetName(), verb.Cell(s.GetPlaces()...), p.When(s.GetAdopted()))
 	verb.Say(w, "served      %s", amount(s.GetServed(), "layer"))
 	verb.Say(w, "unverified  %s", amount(s.GetUnverified(), "layer"))
-	verb.Say(w, "settled     %s", amount(s.GetSettled(), "layer"))
+	verb.Say(w, "migrated    %s", amount(s.GetSettled(), "layer"))
 	verb.Say(w, "lost        %s", amount(s.GetLost(), "layer"))
 	verb.Say(w, "unused      %s", amount(s.GetUnused(), "object"))
 	verb.Say(w, "state       %s", stateOf(s))
@@ -121,9 +121,9 @@ func (p Program) describe(w io.Writer, s *adminv1.OldStore) {
 	verb.Say(w, "")
 	p.Columns(w, "LOST\tSIZE\tFAULT\tREPOSITORIES", rows)
 	if int64(len(rows)) < s.GetLost().GetLayers() {
-		verb.Say(w, "`pontoon gc verify` names all that images need.")
+		verb.Say(w, "`pontoon gc verify` lists all missing layers that images need.")
 	}
-	verb.Say(w, "These are answered as absent. A push of each, to any repository, heals it for all.")
+	verb.Say(w, "These layers are reported as missing. Pushing a layer to any repository repairs it for all repositories.")
 }
 
 // stateOf says how a store is, and what to do next.
@@ -131,43 +131,44 @@ func stateOf(s *adminv1.OldStore) string {
 	served, unused := s.GetServed().GetLayers() > 0, s.GetUnused().GetLayers() > 0
 	switch {
 	case s.GetGone() && served:
-		return "gone; its layers are being marked lost"
+		return "lost: its layers are being marked as lost"
 	case s.GetGone():
 		return "gone"
 	case served && s.GetSettling():
-		return "settling: its layers are being copied to the cluster's own store"
+		return "migrating: its layers are being copied to the cluster's own store"
 	case served && s.GetGivenUp():
-		return "given up: layers are served from it, and garbage collection deletes those that nothing needs"
+		return "decommissioned: layers are served from it, and garbage collection deletes the unused ones"
 	case served:
-		return fmt.Sprintf("in use: the old registry's garbage-collect could delete layers, until `pontoon import settle %s` has copied them", s.GetName())
+		return fmt.Sprintf("in use: the old registry's garbage-collect could delete layers until `pontoon import migrate %s` has copied them", s.GetName())
 	case unused && s.GetNeededByBackup() != "":
 		return fmt.Sprintf("no layer is served from it, but backup %s still needs it", s.GetNeededByBackup())
 	case unused && s.GetGivenUp():
-		return "given up: no layer is served from it, and garbage collection deletes the unused objects"
+		return "decommissioned: no layer is served from it, and garbage collection deletes the unused objects"
 	}
-	return "not needed any more: the folder docker/ in it may be deleted, and its entry in the setting stores" // the rest may be the cluster's own
+	return "no longer needed: you can delete its docker/ folder and its entry in the stores setting" // the rest may be the cluster's own
 }
 
 func (p Program) settle() *cobra.Command {
 	var consent verb.Consent
 	var wait, stop bool
 	cmd := &cobra.Command{
-		Use: "migrate STORE", Aliases: []string{"settle"}, Short: "Copy adopted layers to the cluster's own store, so that the old one is no longer needed",
-		Long: "Copy adopted layers to the cluster's own store, so that the old one is no longer needed. The leader does it in the background,\n" +
-			"beside pulls and pushes, and a new leader goes on. Buckets at one endpoint copy by themselves, and on one file system each layer\n" +
-			"gets a hard link. Otherwise the bytes pass the leader, at the store's bandwidth. The old store is left as it is.",
+		Use: "migrate STORE", Aliases: []string{"settle"}, Short: "Copy the layers of an in-place import to the cluster's own store",
+		Long: "Copy the layers of an in-place import to the cluster's own store, so that the old store is no longer needed. The leader copies\n" +
+			"in the background while pulls and pushes continue, and a new leader resumes the work. The old store is not modified.\n\n" +
+			"Buckets on the same endpoint use server-side copies, and directories on the same file system use hard links.\n" +
+			"Otherwise the data passes through the leader, within the store's bandwidth limit.",
 		Example: "  pontoon import migrate old --wait\n  pontoon import migrate old --stop", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if stop && wait {
-				return p.Usage(cmd, "got --stop and --wait, expected one of them")
+				return p.Usage(cmd, "--stop and --wait cannot be used together")
 			}
 			s, err := p.one(cmd, args[0], true)
 			if err != nil {
 				return err
 			}
-			decision, preview := "settle", fmt.Sprintf("would copy %s to the cluster's own store, which needs that much room unless they are hard links\n", amount(s.GetServed(), "layer"))
+			decision, preview := "settle", fmt.Sprintf("would copy %s to the cluster's own store, which needs that much free space unless hard links are used\n", amount(s.GetServed(), "layer"))
 			if stop {
-				decision, preview, consent.Yes = "stop", "would stop copying; what is copied stays\n", true
+				decision, preview, consent.Yes = "stop", "would stop copying; layers already copied are kept\n", true
 			}
 			if yes, err := p.agreed(cmd, consent, s, preview); !yes {
 				return err
@@ -183,8 +184,8 @@ func (p Program) settle() *cobra.Command {
 			return p.show(cmd, args[0])
 		},
 	}
-	cmd.Flags().BoolVar(&wait, "wait", false, "end when no layer is served from the old store; the copying goes on if this command is interrupted")
-	cmd.Flags().BoolVar(&stop, "stop", false, "stop copying, after the batch that is under way")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until no layer is served from the old store; copying continues if this command is interrupted")
+	cmd.Flags().BoolVar(&stop, "stop", false, "stop copying after the current batch")
 	consent.Flags(cmd)
 	return cmd
 }
@@ -203,13 +204,13 @@ func (p Program) await(cmd *cobra.Command, name string) error {
 		s, err := p.one(cmd, name, !tell)
 		switch {
 		case err != nil && (connect.CodeOf(err) != connect.CodeUnavailable || silent == silentLooks):
-			return fmt.Errorf("the copying goes on, see `pontoon import status`: %w", err)
+			return fmt.Errorf("copying continues, see `pontoon import status`: %w", err)
 		case err != nil:
 			silent++
 		case s.GetServed().GetLayers() == 0:
 			return nil
 		case !s.GetSettling():
-			return fmt.Errorf("somebody has stopped the copying, with %s left", amount(s.GetServed(), "layer"))
+			return fmt.Errorf("the migration was stopped with %s left", amount(s.GetServed(), "layer"))
 		case tell:
 			verb.Say(cmd.ErrOrStderr(), "still to copy: %s", amount(s.GetServed(), "layer"))
 			verb.Warn(cmd.ErrOrStderr(), s.GetProblems())
@@ -239,10 +240,10 @@ func (p Program) giveUp() *cobra.Command {
 	var consent verb.Consent
 	var gone bool
 	cmd := &cobra.Command{
-		Use: "decommission STORE", Aliases: []string{"give-up"}, Short: "Say that the old registry never runs again: garbage collection may then delete adopted objects",
-		Long: "Say that the old registry never runs again. From then on garbage collection treats adopted objects as the cluster's own: it deletes\n" +
-			"those that no layer uses, once their delay is over and no backup needs them. It deletes nothing that was not adopted.\n" +
-			"This cannot be taken back, and nothing more can be adopted there. To delete the old files by hand, settle is enough.",
+		Use: "decommission STORE", Aliases: []string{"give-up"}, Short: "Decommission the old registry, so that garbage collection can delete imported objects",
+		Long: "Declare that the old registry will never run again. Garbage collection then treats imported objects as the cluster's own, and deletes\n" +
+			"unused ones after their deletion delay, once no backup needs them. It never deletes objects that were not imported.\n\n" +
+			"This cannot be undone, and prevents further imports from the store. To delete the old files manually, you only need\n`pontoon import migrate`.",
 		Example: "  pontoon import decommission old --dry-run\n  pontoon import decommission old --store-lost   # the bucket was deleted too early", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := p.one(cmd, args[0], true)
@@ -251,8 +252,8 @@ func (p Program) giveUp() *cobra.Command {
 			}
 			decision, preview := "give-up", givingUp(s)
 			if gone {
-				decision, preview = "gone", fmt.Sprintf("would mark %s lost: images that need them cannot be pulled until they are pushed again, "+
-					"or adopted again\n", amount(s.GetServed(), "layer"))
+				decision, preview = "gone", fmt.Sprintf("would mark %s as lost: images that need them cannot be pulled until they are pushed again, "+
+					"or imported again\n", amount(s.GetServed(), "layer"))
 			}
 			if yes, err := p.agreed(cmd, consent, s, preview); !yes {
 				return err
@@ -263,7 +264,7 @@ func (p Program) giveUp() *cobra.Command {
 			return p.show(cmd, args[0])
 		},
 	}
-	cmd.Flags().BoolVar(&gone, "store-lost", false, "the store does not exist any more: mark its layers lost, so that pushes heal them; nothing is deleted")
+	cmd.Flags().BoolVar(&gone, "store-lost", false, "the store no longer exists: mark its layers as lost, so that pushes can repair them; nothing is deleted")
 	verb.FlagAlias(cmd, "gone", "store-lost")
 	consent.Flags(cmd)
 	return cmd
@@ -271,11 +272,11 @@ func (p Program) giveUp() *cobra.Command {
 
 func givingUp(s *adminv1.OldStore) string {
 	var b strings.Builder
-	verb.Say(&b, "would give up the registry in %s, for good:", verb.Cell(s.GetPlaces()...))
-	verb.Say(&b, "  - garbage collection deletes %s there, once their delay is over and no backup needs them", amount(s.GetUnused(), "unused object"))
-	verb.Say(&b, "  - %s are still served from there; each is deleted when no image needs it, or it is settled", amount(s.GetServed(), "layer"))
-	verb.Say(&b, "  - the old registry, and any other cluster that has adopted this store, then lack these layers")
-	verb.Say(&b, "  - what was not adopted stays: links, uploads, and layers that no adopted image names")
-	verb.Say(&b, "  - nothing more can be adopted there")
+	verb.Say(&b, "would permanently decommission the registry in %s:", verb.Cell(s.GetPlaces()...))
+	verb.Say(&b, "  - garbage collection deletes %s there after their deletion delay, once no backup needs them", amount(s.GetUnused(), "unused object"))
+	verb.Say(&b, "  - %s are still served from there; each is deleted when no image needs it, or after it is migrated", amount(s.GetServed(), "layer"))
+	verb.Say(&b, "  - the old registry, and any other cluster that imported this store in place, then lose these layers")
+	verb.Say(&b, "  - objects that were not imported are kept: links, uploads, and layers that no imported image references")
+	verb.Say(&b, "  - nothing more can be imported from this store")
 	return b.String()
 }

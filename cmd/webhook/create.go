@@ -21,10 +21,10 @@ const maxFile = 16 << 10
 func (p Program) create() *cobra.Command {
 	req, secretFile := &adminv1.CreateWebhookRequest{Target: &adminv1.WebhookTarget{}}, ""
 	cmd := &cobra.Command{
-		Use: "create [PROJECT/]NAME URL", Short: "Send the events of a project to a URL, from now on",
-		Long: "Send the events of a project to a URL, from now on. Without PROJECT/ it is for all repositories.\n" +
-			"The webhook has your rights, and stops when you are no longer an admin of its repositories.\n" +
-			"A URL or a whole header that holds a secret can be given as @FILE, or as @- for the standard input.",
+		Use: "create [PROJECT/]NAME URL", Short: "Create a webhook that sends a project's events to a URL",
+		Long: "Create a webhook that sends a project's future events to a URL. Without PROJECT/, it applies to all repositories.\n" +
+			"The webhook has your permissions, and stops if you are no longer an admin of its repositories.\n" +
+			"If the URL or a header contains a secret, pass the whole value as @FILE, or as @- to read standard input.",
 		Example: "  pontoon webhook create team/flux https://flux.example.com/hook/bed6d00b --secret-file token\n" +
 			"  pontoon webhook create team/chat @url.txt --repositories team/app --action tag --header @headers.txt",
 		Args: p.Exactly(2), PreRunE: p.Filled("repositories", "action", "format", "secret-file", "header"),
@@ -42,17 +42,17 @@ func (p Program) create() *cobra.Command {
 				return err
 			}
 			if !strings.ContainsAny(req.GetRepositories(), "/*") {
-				verb.Say(cmd.ErrOrStderr(), "warning: %s is only the repository of that very name: for the project, remove the webhook and make it for '%[1]s/**'", req.GetRepositories())
+				verb.Say(cmd.ErrOrStderr(), "warning: %s matches only the repository with exactly that name. For the whole project, delete the webhook and create it for '%[1]s/**'", req.GetRepositories())
 			}
-			return p.say(res, "made webhook %s for %s; try it with `pontoon webhook test %[1]s`", req.GetName(), req.GetRepositories())
+			return p.say(res, "created webhook %s for %s; try it with `pontoon webhook test %[1]s`", req.GetName(), req.GetRepositories())
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&req.Repositories, "repositories", "", "only this repository or `PATTERN` of the project")
-	f.StringSliceVar(&req.Actions, "action", nil, "as in pontoon events, or manifest.pull or blob.pull (default tag.push)")
-	f.StringVar(&req.Format, "format", "cloudevents", "cloudevents, distribution or harbor")
-	f.StringVar(&secretFile, "secret-file", "", "sign each request with the key in this `FILE`; - is the standard input")
-	f.StringArrayVar(&req.Target.Headers, "header", nil, "'Name: value', or @FILE with one a line")
+	f.StringVar(&req.Repositories, "repositories", "", "send events only for this repository or `PATTERN` in the project")
+	f.StringSliceVar(&req.Actions, "action", nil, "the actions to send: those of pontoon events, manifest.pull or blob.pull (default tag.push)")
+	f.StringVar(&req.Format, "format", "cloudevents", "the payload format: cloudevents, distribution or harbor")
+	f.StringVar(&secretFile, "secret-file", "", "sign each request with the key in this `FILE`, or - for standard input")
+	f.StringArrayVar(&req.Target.Headers, "header", nil, "add a request header: 'Name: value', or @FILE with one header per line")
 	return cmd
 }
 
@@ -64,7 +64,7 @@ func readTarget(in io.Reader, t *adminv1.WebhookTarget, secretFile string) (err 
 	var headers []string
 	for i := 0; err == nil && i < len(t.GetHeaders()); i++ {
 		if _, value, _ := strings.Cut(t.GetHeaders()[i], ":"); strings.HasPrefix(strings.TrimSpace(value), "@") {
-			return errors.New("--header: a value is not read from a file: put the whole line `Name: value` into it, and give --header @FILE")
+			return errors.New("--header: only a whole header can be read from a file: put the line `Name: value` in the file, and use --header @FILE")
 		}
 		var text string
 		text, err = textOf(in, "--header", t.GetHeaders()[i])

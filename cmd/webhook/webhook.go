@@ -29,7 +29,7 @@ type Program struct {
 
 // Verb builds the group.
 func Verb(p Program) *cobra.Command {
-	return p.Group("webhook", "Tell other programs of pushes, pulls and deletions", p.create(), p.list(), p.show(), p.remove(), p.test(), p.resend())
+	return p.Group("webhook", "Manage webhooks for push, pull and delete events", p.create(), p.list(), p.show(), p.remove(), p.test(), p.resend())
 }
 
 func call[Req, Res any](cmd *cobra.Command, p Program, method func(client, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
@@ -89,15 +89,15 @@ func (p Program) table(w io.Writer, list *adminv1.ListWebhooksResponse) {
 		for _, e := range h.GetEvents() {
 			why := e.GetReason()
 			if e.GetAgain() {
-				why += "; waits to be sent again"
+				why += "; waiting to be resent"
 			}
 			events = append(events, []string{e.GetId(), p.When(e.GetTime()), e.GetAction(), e.GetRepository(), verb.Cell(e.GetTag()), why})
 		}
 	}
-	p.Columns(w, "NAME\tREPOSITORIES\tACTIONS\tFORMAT\tRECEIVER\tMAKER\tSTATE\tLAG\tSET ASIDE\tDELIVERED", rows)
+	p.Columns(w, "NAME\tREPOSITORIES\tACTIONS\tFORMAT\tRECEIVER\tCREATOR\tSTATE\tLAG\tDEAD-LETTERED\tDELIVERED", rows)
 	if verb.Warn(w, warnings); len(events) > 0 {
 		verb.Say(w, "")
-		p.Columns(w, "SET ASIDE\tTIME\tACTION\tREPOSITORY\tTAG\tWHY", events)
+		p.Columns(w, "DEAD-LETTERED\tTIME\tACTION\tREPOSITORY\tTAG\tWHY", events)
 	}
 }
 
@@ -124,10 +124,10 @@ func (p Program) agreed(cmd *cobra.Command, consent verb.Consent, name string, i
 func (p Program) remove() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Remove a webhook, with the events that it has not delivered",
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a webhook and its undelivered events",
 		Example: "  pontoon webhook delete team/flux", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if yes, err := p.agreed(cmd, consent, args[0], nil, "remove this webhook, with the events that it has not delivered"); !yes {
+			if yes, err := p.agreed(cmd, consent, args[0], nil, "remove this webhook and its undelivered events"); !yes {
 				return err
 			}
 			res, err := call(cmd, p, client.RemoveWebhook, &adminv1.RemoveWebhookRequest{Name: args[0]})
@@ -135,7 +135,7 @@ func (p Program) remove() *cobra.Command {
 				return err
 			}
 			if strings.HasPrefix(args[0], "config:") {
-				return p.say(res, "removed webhook %s; it begins anew if the configuration of a node still names it", args[0])
+				return p.say(res, "removed webhook %s; it is created again if a node's configuration still contains it", args[0])
 			}
 			return p.say(res, "removed webhook %s", args[0])
 		},
@@ -146,7 +146,7 @@ func (p Program) remove() *cobra.Command {
 
 func (p Program) test() *cobra.Command {
 	return &cobra.Command{
-		Use: "test NAME", Short: "Send a request that names no image; the exit code is 1 if the receiver does not take it",
+		Use: "test NAME", Short: "Send a test request, which refers to no image; the exit code is 1 if it fails",
 		Example: "  pontoon webhook test team/flux", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			res, err := call(cmd, p, client.TestWebhook, &adminv1.TestWebhookRequest{Name: args[0]})
@@ -156,7 +156,7 @@ func (p Program) test() *cobra.Command {
 			if err := p.say(res, "%s: %s", args[0], res.GetOutcome()); err != nil || res.GetAccepted() {
 				return err
 			}
-			return errors.New("the receiver did not take the test")
+			return errors.New("the receiver did not accept the test request")
 		},
 	}
 }
@@ -165,15 +165,15 @@ func (p Program) resend() *cobra.Command {
 	var consent verb.Consent
 	req := &adminv1.ResendEventsRequest{}
 	cmd := &cobra.Command{
-		Use: "resend NAME [ID]...", Short: "Send again the events that a webhook has set aside, or forget them",
-		Long:    "Send again the events that a webhook has set aside, or forget them. Each stays set aside until the receiver takes it.",
+		Use: "resend NAME [ID]...", Short: "Resend or drop the dead-lettered events of a webhook",
+		Long:    "Resend or drop the dead-lettered events of a webhook. A resent event stays dead-lettered until the receiver accepts it.",
 		Example: "  pontoon webhook resend team/flux\n  pontoon webhook resend team/flux 4711.2 --drop",
 		Args:    func(cmd *cobra.Command, args []string) error { return p.Exactly(max(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name, req.Ids, consent.Yes = args[0], args[1:], consent.Yes || !req.GetDrop()
 			what, done := "send these events again", "events to be sent again"
 			if req.GetDrop() {
-				what, done = "forget these events", "events forgotten"
+				what, done = "drop these events", "events dropped"
 			}
 			if yes, err := p.agreed(cmd, consent, args[0], args[1:], what); !yes {
 				return err
@@ -183,12 +183,12 @@ func (p Program) resend() *cobra.Command {
 				return err
 			}
 			if !req.GetDrop() && res.GetEvents() > 0 {
-				return p.say(res, "%s: %d; those that arrive leave `pontoon webhook list %s` within a minute", done, res.GetEvents(), args[0])
+				return p.say(res, "%s: %d; delivered events disappear from `pontoon webhook show %s` within a minute", done, res.GetEvents(), args[0])
 			}
 			return p.say(res, "%s: %d", done, res.GetEvents())
 		},
 	}
-	cmd.Flags().BoolVar(&req.Drop, "drop", false, "forget them instead")
+	cmd.Flags().BoolVar(&req.Drop, "drop", false, "drop the events instead of resending them")
 	consent.Flags(cmd)
 	return cmd
 }

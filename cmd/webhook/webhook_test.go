@@ -37,7 +37,7 @@ func TestTheVerbsSayWhatToDoNext(t *testing.T) {
 		{"create team/w URL --repositories team/app", "warning", false},
 		{"create w URL", "warning", false},
 		{"resend team/w", "pontoon webhook list team/w", true},
-		{"resend team/w --drop --yes", "pontoon webhook list", false},
+		{"resend team/w --drop --yes", "pontoon webhook show", false},
 	} {
 		var out strings.Builder
 		p := Program{Dial: func(context.Context) (client, error) { return willing{}, nil }, Frame: verb.Frame{

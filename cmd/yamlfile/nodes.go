@@ -22,7 +22,7 @@ func (r *Reader) Pairs(where string, n *yaml.Node, each func(key, value *yaml.No
 // mapping says whether a node is one with each name once, and so is all that it merges: what a merge passes over may be a limit.
 func (r *Reader) mapping(where string, n *yaml.Node) bool {
 	if n.Kind != yaml.MappingNode {
-		r.Unexpected(n, where, "keys with their values")
+		r.Unexpected(n, where, "a mapping of keys to values")
 		return false
 	}
 	first := map[string]int{}
@@ -35,7 +35,7 @@ func (r *Reader) mapping(where string, n *yaml.Node) bool {
 		case key.Kind != yaml.ScalarNode:
 			r.Unexpected(key, where, "a name")
 		case first[key.Value] != 0:
-			r.Fail(key.Line, where, "%.80q is there twice, first in line %d", key.Value, first[key.Value])
+			r.Fail(key.Line, where, "%.80q is a duplicate, first used in line %d", key.Value, first[key.Value])
 		case key.ShortTag() != "!!merge", !slices.ContainsFunc(from, func(m *yaml.Node) bool { return !r.mapping("<<", config.Resolve(m)) }):
 			first[key.Value] = key.Line
 			continue
@@ -50,7 +50,7 @@ func (r *Reader) Unexpected(n *yaml.Node, where, want string) {
 	got := fmt.Sprintf("%.80q", n.Value)
 	switch {
 	case strings.ContainsRune(n.Value, '\u00a0'):
-		got += " with a no-break space, as text from web pages has"
+		got += " with a no-break space, which is common in text copied from web pages"
 	case n.Kind == yaml.MappingNode:
 		got = "a key with a value"
 	case n.Kind == yaml.SequenceNode:
@@ -64,7 +64,7 @@ func (r *Reader) Unexpected(n *yaml.Node, where, want string) {
 // Null says whether nothing was written as a value.
 func Null(n *yaml.Node) bool { return n.ShortTag() == "!!null" }
 
-const tagged = "got %.80q: YAML keeps ! for itself, and no pattern excludes"
+const tagged = "got %.80q: ! is reserved in YAML, and patterns cannot be negated"
 
 // Text is a value as it was written: 1.10 is not the number 1.1.
 func (r *Reader) Text(where string, n *yaml.Node) string {

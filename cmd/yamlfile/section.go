@@ -31,7 +31,7 @@ func (r *Reader) Items(s Section, key string) (out []*yaml.Node) {
 		return nil
 	}
 	if s[key].Kind != yaml.SequenceNode {
-		r.Unexpected(s[key], key, "a list, which is [] if it has nothing")
+		r.Unexpected(s[key], key, "a list (write [] for an empty list)")
 		return nil
 	}
 	for _, item := range s[key].Content {
@@ -55,7 +55,7 @@ func (r *Reader) Patterns(s Section, key string, check func(string) error) []str
 		return nil
 	}
 	if Null(n) || n.Value == "" && len(n.Content) == 0 {
-		r.Fail(n.Line, key, "is empty, which could mean all or none: name at least one")
+		r.Fail(n.Line, key, "is empty, which is ambiguous: list at least one value")
 		return nil
 	}
 	list := r.List(key, n)

@@ -107,9 +107,9 @@ func (r *Reader) document(k Kind, body []byte, want string) *yaml.Node {
 	case problem != nil:
 		r.problems = append(r.problems, *problem)
 	case bytes.HasPrefix(body, []byte(k.begin())) && !bytes.Contains(body, []byte(k.end())):
-		r.Fail(last, "", "is cut: it begins with %q, and %q is missing", k.begin(), k.end())
+		r.Fail(last, "", "is truncated: it begins with %q, but %q is missing", k.begin(), k.end())
 	case weigh(root, map[*yaml.Node]int{}) > valueBound:
-		r.Fail(0, "", "has an alias of itself, or is far more than a cluster keeps once its aliases are followed")
+		r.Fail(0, "", "has a recursive alias, or exceeds the size limit when its aliases are expanded")
 	default:
 		tail := body[bytes.LastIndexAny(body, "\r\n")+1:]
 		if len(tail) > 0 && string(tail) != k.end() && root.Style != yaml.FlowStyle {

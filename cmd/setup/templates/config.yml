@@ -1,4 +1,4 @@
-# This same file is on every host. `pontoon config keys` lists all settings.
+# Use this same file on every host. `pontoon config keys` lists all settings.
 version: 0.1
 cluster:
   join: {{list .Hosts}}

@@ -1,4 +1,4 @@
-# Envoy before Pontoon nodes: plain TCP, round robin, no stickiness. TLS ends on the nodes.
+# Envoy in front of Pontoon nodes: plain TCP, round robin, no stickiness. TLS terminates on the nodes.
 #
 # `pontoon setup --balancer envoy` writes this file with your addresses. This host must be in http.proxyprotocol.trusted
 # on every node. Check with `envoy --mode validate -c envoy.yaml`.
@@ -14,7 +14,7 @@ static_resources:
                 "@type": type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy
                 stat_prefix: registry
                 cluster: pontoon
-                # Silence on a connection, not its length. http.idlebody of the nodes is as long.
+                # An idle timeout, not a limit on connection time. It matches http.idlebody on the nodes.
                 idle_timeout: 900s
                 max_connect_attempts: 3
   clusters:
@@ -22,17 +22,17 @@ static_resources:
       type: {{if .Resolves}}STRICT_DNS{{else}}STATIC{{end}}
       lb_policy: ROUND_ROBIN
       connect_timeout: 2s
-      # By default Envoy ignores its checks once half of the nodes fail them.
+      # By default Envoy ignores health checks once half of the nodes fail them.
       common_lb_config:
         healthy_panic_threshold: {value: 0}
-      # By default it allows 1024 connections to all nodes together.
+      # By default Envoy allows only 1024 connections to all nodes in total.
       circuit_breakers:
         thresholds:
           - {max_connections: 16384, max_pending_requests: 16384}
-      # A node that lost power sends no reset.
+      # Keepalives detect a node that lost power and sent no TCP reset.
       upstream_connection_options:
         tcp_keepalive: {keepalive_time: 10, keepalive_interval: 5, keepalive_probes: 3}
-      # PROXY v2 tells the node who the client is.
+      # PROXY v2 forwards the client's address to the node.
       transport_socket:
         name: envoy.transport_sockets.upstream_proxy_protocol
         typed_config:
@@ -42,7 +42,7 @@ static_resources:
             name: envoy.transport_sockets.raw_buffer
             typed_config:
               "@type": type.googleapis.com/envoy.extensions.transport_sockets.raw_buffer.v3.RawBuffer
-      # Clients bring their own TLS; the check needs Envoy's.
+      # Client TLS is passed through, but the health check needs its own TLS connection.
       transport_socket_matches:
         - name: check
           match: {check: true}
