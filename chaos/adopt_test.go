@@ -153,8 +153,8 @@ func moveIn(t *testing.T, kind outsiderKind, place formerPlace) {
 	}
 	short := garbage{grace: 2 * time.Second, delay: time.Second, backup: []string{"  enabled: false"}}
 	d := newDeployment(t, own, options{bare: true, drain: "0s", extra: extra + short.yaml()})
-	d.nodes[0].adopts("--dry-run", "would adopt 11 manifests, 11 blobs", "8 new")
-	d.nodes[0].adopts("", "adopted 11 manifests, 11 blobs", "1 former value", "8 new", "unfinished uploads are not imported: 1")
+	d.nodes[0].adopts("--dry-run", "would import 11 manifests, 11 blobs", "8 new")
+	d.nodes[0].adopts("", "imported 11 manifests, 11 blobs", "1 former value", "8 new", "unfinished uploads are not imported: 1")
 	images.pull(t, "the first pass", at(d.nodes[1].url()))
 
 	image("team/app:latest", "third")
@@ -174,7 +174,7 @@ func moveIn(t *testing.T, kind outsiderKind, place formerPlace) {
 		t.Error("the old registry is not read-only")
 	}
 	before := place.fingerprint(t)
-	d.nodes[1].adopts("", "adopted 2 manifests", "of 5 repositories", "1 new, 1 moved, 1 deleted, 5 unchanged, 1 kept")
+	d.nodes[1].adopts("", "imported 2 manifests", "of 5 repositories", "1 new, 1 moved, 1 deleted, 5 unchanged, 1 kept")
 	for _, n := range d.nodes {
 		here.pull(t, n.name, at(n.url()))
 		n.replies(http.StatusNotFound, "/v2/team/app/manifests/doomed")
@@ -316,7 +316,7 @@ func TestAnAdoptionGoesOnAfterKills(t *testing.T) {
 		t.Error("a pass whose node was killed has ended well")
 	}
 	must(t, cut(func(_, leader *node) *node { return leader }))
-	d.nodes[0].adopts("", "adopted 0 manifests", "120 unchanged")
+	d.nodes[0].adopts("", "imported 0 manifests", "120 unchanged")
 	images.pull(t, "the cluster", at(d.nodes[0].url()))
 	d.nodes[0].operate("gc", "verify")
 	d.agree()

@@ -33,9 +33,9 @@ func (w *ward) skew() {
 		eventually(w.t, time.Minute, "the clock to be set", func() error { return w.nodes[1].points.clock(w.t.Context(), offset) })
 	}
 	set(-20 * time.Second)
-	w.nodes[0].diagnosed("warning clock node2 is 20s behind that of node", "warning clock node2 is .* behind that of the store")
+	w.nodes[0].diagnosed("warning clock node2 is 20s behind the clock of node", "warning clock node2 is .* behind the clock of the store")
 	set(5 * time.Minute) // asked itself, it is still the one that is named
-	w.nodes[1].diagnosed("problem clock node2 is 5m0s ahead of that of node", "problem clock node2 is .* ahead of that of the store")
+	w.nodes[1].diagnosed("problem clock node2 is 5m0s ahead of the clock of node", "problem clock node2 is .* ahead of the clock of the store")
 	set(0)
 }
 
@@ -60,7 +60,7 @@ func (w *ward) expiringCertificate() {
 func (w *ward) changedConfiguration() {
 	n := w.nodes[2]
 	n.reconfigure("cluster:\n", "gc: {untaged: true}\ncluster:\n")
-	w.nodes[0].diagnosed("problem config node3 a start would fail: .*gc.untaged")
+	w.nodes[0].diagnosed("problem config node3 the node would fail to start: .*gc.untaged")
 	n.reconfigure("untaged", "untagged")
 	w.nodes[0].diagnosed("warning config node3 changed since the node started.*gc.untagged")
 	n.proc.kill()
@@ -83,7 +83,7 @@ func (w *ward) fullDisk() {
 	mustFill(w.t, w.dataOf(n), 1<<20)
 	n.start()
 	n.says(time.Minute, "disk full")
-	n.diagnosed("problem disk node3 disk full", "warning node node3 examines nothing now")
+	n.diagnosed("problem disk node3 disk full", "warning node node3 cannot run checks now")
 	n.proc.kill()
 	empty(w.t, w.dataOf(n))
 }
@@ -92,7 +92,7 @@ func (w *ward) stoppedNodes() {
 	const stopped = "problem node node3 .*no node runs here"
 	n := w.nodes[2]
 	n.proc.kill()
-	w.nodes[0].diagnosed("problem node node3 does not answer.*cluster remove", "warning quorum  3 voters, only 0 more may fail")
+	w.nodes[0].diagnosed("problem node node3 does not respond.*cluster remove", "warning quorum  3 voters, only 0 more may fail")
 	n.diagnosed(stopped)
 
 	squatter, err := net.Listen("tcp", n.peer)
@@ -100,7 +100,7 @@ func (w *ward) stoppedNodes() {
 		w.t.Fatal(err)
 	}
 	w.certify(n, 48*time.Hour)
-	n.diagnosed(stopped, `problem network node3 .*\(cluster.addr\) is taken`, "problem certificate node3 .*expires in 48h")
+	n.diagnosed(stopped, `problem network node3 .*\(cluster.addr\) is in use`, "problem certificate node3 .*expires in 48h")
 	w.certify(n, 80*24*time.Hour)
 	squatter.Close()
 
@@ -112,7 +112,7 @@ func (w *ward) stoppedNodes() {
 	}
 
 	w.nodes[1].proc.kill()
-	w.nodes[0].diagnosed("problem node node2 does not answer", "problem node node3 does not answer", "problem quorum  node1 reaches no majority",
+	w.nodes[0].diagnosed("problem node node2 does not respond", "problem node node3 does not respond", "problem quorum  node1 cannot reach a majority",
 		"?problem node node1 not ready")
 
 	if err := run("find", w.dataOf(n), "-mindepth", "1", "-delete"); err != nil {
@@ -147,7 +147,7 @@ func TestDoctorBlamesNoPortForEmptiedNodes(t *testing.T) {
 			t.Fatalf("no port is closed, but doctor says:\n%s", said)
 		}
 	}
-	const silent = " does not answer.*another, empty node.*says more$"
+	const silent = " does not respond.*new, empty node.*on its host$"
 	left.diagnosed("problem node node2"+silent, "problem node node3"+silent, "problem quorum", "?problem node node1 not ready")
 	out, _ := exec.CommandContext(t.Context(), pontoon(t), "cluster", "recover", "--config", left.config).CombinedOutput()
 	if !strings.Contains(string(out), "stop the node first") {
@@ -190,9 +190,9 @@ func TestDoctorCopesWithTheReleaseBefore(t *testing.T) {
 	d.nodes[2].binary = ""
 	d.nodes[2].start()
 	d.nodes[2].waitReady()
-	d.nodes[2].diagnosed("warning node node1,node2 release .* cannot examine itself")
+	d.nodes[2].diagnosed("warning node node1,node2 release .* cannot run these checks")
 	d.nodes[1].proc.kill()
-	d.nodes[0].diagnosed("warning node node1 release .* cannot examine itself", "problem node node2 does not answer", "warning quorum",
+	d.nodes[0].diagnosed("warning node node1 release .* cannot run these checks", "problem node node2 does not respond", "warning quorum",
 		"problem network node1 TCP ("+d.nodes[1].peer+"|"+d.nodes[1].gossip+") refuses")
 	if left, _ := filepath.Glob(filepath.Join(layers.root, ".probe*")); len(left) > 0 {
 		t.Errorf("doctor has left %q", left)
@@ -212,7 +212,7 @@ func TestDoctorEndsInTimeWhateverHangs(t *testing.T) {
 		took := time.Since(began)
 		t.Logf("on %s, after %v:\n%s", n.name, took, said)
 		if took > 30*time.Second || strings.Contains(said, "to node2") ||
-			!regexp.MustCompile("(?s)problem node node2 does not answer.*problem store "+n.name).MatchString(said) {
+			!regexp.MustCompile("(?s)problem node node2 does not respond.*problem store "+n.name).MatchString(said) {
 			t.Error("expected the node and the store within 30s, and no port blamed for a frozen process")
 		}
 	}

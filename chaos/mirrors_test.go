@@ -325,7 +325,7 @@ func TestTwoWayMirrorsComeToRest(t *testing.T) {
 		pause(t.Context(), 700*time.Millisecond)
 	}
 	for _, d := range both {
-		d.nodes[0].prints("4 the same, 0 not", "mirror", "verify", "both")
+		d.nodes[0].prints("4 the same, 0 different", "mirror", "verify", "both")
 	}
 	writes := func() (n int) {
 		for _, d := range both {
@@ -382,5 +382,5 @@ func mendAMirror(s *site, p *taskPage) {
 	h.says(p.command(1, name...), "405")
 	h.says(p.quoted("pontoon mirror clear-failures", name...)+" --dry-run", "would forget")
 	serve(false)
-	h.says(p.command(2, name...), "the same, 0 not")
+	h.says(p.command(2, name...), "the same, 0 different")
 }

@@ -163,7 +163,7 @@ func moveFromDistribution(s *site, p *taskPage) {
 	newer := s.push("app", "moved") // by a client that uses Pontoon already
 
 	node, values := s.hosts[0], []string{"OLD", "http://" + h.addr + ":5002", "NAME", "app", "DIGEST", untagged}
-	node.says(p.command(1, values...)+" 2>&1; test $? = 4", p.quoted("left as they are"))
+	node.says(p.command(1, values...)+" 2>&1; test $? = 4", p.quoted("left unchanged"))
 	node.must(p.quoted("pontoon import registry OLD NAME", values...))
 	for _, image := range append(images, [2]string{"app", "all"}, [2]string{"app", untagged}) {
 		digest, err := from.image(s.t.Context(), image[0], image[1])

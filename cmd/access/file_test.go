@@ -109,17 +109,17 @@ func faults() map[string]string {
 		rule + "  tags: [*]\n":                  "a.yml:6: has a value that begins with",
 		rule + "  tags: **\n":                   "put quotes around it",
 		rule + "  tags: [*-dev]\n":              "a.yml:6: refers to an undefined YAML anchor: put quotes",
-		rule + "  tags: [!latest v1]\n":         "no pattern excludes",
+		rule + "  tags: [!latest v1]\n":         "patterns cannot be negated",
 		rule + "  tags: [a/b]\n":                `a.yml:6: rules: "r": tags: pattern "a/b" matches nothing`,
 		rule + "  tags: [~]\n":                  "a.yml:6: rules: tags: got nothing",
 		protection + "  owner: ['**']\n":        `a.yml:5: protect: unknown key: got "owner"`,
-		rule + "  tags: !not [v*]\n":            "no pattern excludes",
+		rule + "  tags: !not [v*]\n":            "patterns cannot be negated",
 		rule + "  <<: [limits]\n":               `a.yml:6: <<: got "limits"`,
 		rule + "  <<: {<<: [[v1]]}\n":           "a.yml:6: <<: got a list",
 		rule + "  <<: {tags: a*, tags: ab}\n":   `"tags" is there twice`,
 		rule + "  <<: {}\n  <<: {tags: a}\n":    `a.yml:7: rules: "<<" is there twice`,
-		"rules: &a [*a]\n":                      "an alias of itself",
-		laughs + rule:                           "once its aliases are followed",
+		"rules: &a [*a]\n":                      "a recursive alias",
+		laughs + rule:                           "when its aliases are expanded",
 	}
 }
 

@@ -179,7 +179,7 @@ func TestARegistryWithoutACatalogNeedsNames(t *testing.T) {
 	r.fill("app:v1", "app:v2")
 	untagged := r.old.AddImage("app", "", []byte("untagged"))
 	r.old.Fail("", "_catalog", 0, remotetest.Status(http.StatusUnauthorized))
-	if got := r.imports(); got.err == nil || got.Complete || !strings.Contains(got.Error, "name the repositories") {
+	if got := r.imports(); got.err == nil || got.Complete || !strings.Contains(got.Error, "list the repositories by name") {
 		t.Errorf("got %v, %s", got.err, got.text)
 	}
 	r.old.Fail("", "/tags/list", 0, remotetest.Status(http.StatusForbidden))
@@ -277,7 +277,7 @@ func TestACertificateIsAlwaysChecked(t *testing.T) {
 	if got := r.run(true, "registry", secure.Listener.Addr().String()); got.err == nil || !strings.Contains(got.err.Error(), "--source-ca") {
 		t.Errorf("an unknown authority: %v", got.err)
 	}
-	if got := r.run(true, "registry", "https://"+r.address); got.err == nil || !strings.Contains(got.err.Error(), "write http://") {
+	if got := r.run(true, "registry", "https://"+r.address); got.err == nil || !strings.Contains(got.err.Error(), "add http://") {
 		t.Errorf("no TLS: %v", got.err)
 	}
 	ca := filepath.Join(t.TempDir(), "ca.crt")
@@ -322,11 +322,11 @@ func TestTheNamesOfAnArchiveStayText(t *testing.T) {
 func TestWrongUseIsRefusedBeforeAnybodyIsAsked(t *testing.T) {
 	r := newRig(t, remotetest.Options{})
 	for args, words := range map[string]string{
-		"registry": "SOURCE is missing", "layout": "PATH is missing", "registry OLD Team/App": "lower case", "registry OLD app:": "matches nothing",
+		"registry": "SOURCE is missing", "layout": "PATH is missing", "registry OLD Team/App": "lowercase", "registry OLD app:": "matches nothing",
 		"registry OLD a*@sha256:0": "after one repository", "registry OLD app@sha256:0": "digest", "registry OLD --exclude=": "--exclude",
 		"registry OLD --prefix=": "is empty", "registry OLD --prefix=A": "--prefix", "registry OLD --rename=a": "OLD=NEW",
 		"registry OLD --rename=a=b --rename=a/=c": "twice", "registry OLD --parallel=0": "1 to 64", "registry OLD --patience=-1s": "0 or more",
-		"registry OLD/team/app": "name images after it", "registry http://ann:hidden@OLD": "give them separately", "layout . --as=app:": "--as",
+		"registry OLD/team/app": "pass images as separate arguments", "registry http://ann:hidden@OLD": "give them separately", "layout . --as=app:": "--as",
 	} {
 		got := r.run(false, strings.Fields(strings.Replace(args, "OLD", r.address, 1))...)
 		if !errors.Is(got.err, errUsage) || !strings.Contains(got.err.Error(), words) || strings.Contains(got.err.Error(), "hidden") || len(r.old.Requests()) > 0 {

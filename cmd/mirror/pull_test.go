@@ -74,7 +74,7 @@ func TestAPullSaysWhenTheSourceHasNoCatalogOrNoSuchRepository(t *testing.T) {
 		w.fails("run team/all", "specify one repository instead")
 		w.says("create team/one far:alpine team/alpine")
 		w.fails("run team/one", "1 tag failed")
-		w.says("status team/one", "its list of tags", "not found")
+		w.says("status team/one", "(tag list)", "not found")
 		im := w.far.AddImage("alpine", "3", []byte("3"))
 		time.Sleep(5 * time.Minute)
 		w.equal(w.tag("team/alpine", "3"), im.Digest)

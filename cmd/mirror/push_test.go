@@ -281,7 +281,7 @@ func TestTheRuleChoosesWhetherToOverwrite(t *testing.T) {
 		inWorld(t, plain, func(w *world) {
 			w.far.AddImage("team/app", "v1", []byte("theirs"))
 			ours := w.push("team/app:v1", "ours")
-			w.says("create dr ** far: --no-events --overwrite "+choice, "waits for")
+			w.says("create dr ** far: --no-events --overwrite "+choice, "has no schedule")
 			w.arrive("team/app", "v1")
 			w.equal(w.far.Count("", ""), 0)
 			w.says("run dr", map[bool]string{true: "1 copied", false: "1 kept"}[moves])
@@ -332,7 +332,7 @@ func TestATargetThatDeletesOnlyByDigestKeepsTheImage(t *testing.T) {
 		w.arrive("team/app", "v0 v1")
 		w.equal(w.far.Count(http.MethodDelete, "sha256:"), 0)
 		w.says("status dr", "v0 (deletion)", "does not support deleting a tag by name")
-		w.says("forget dr --yes", "forgot 1 failure")
+		w.says("forget dr --yes", "cleared 1 failure")
 		w.equal(w.advice(), "")
 	})
 }
@@ -432,7 +432,7 @@ func TestWhatCannotWorkIsRefusedWithItsCause(t *testing.T) {
 			"x team/** far:":                                 "expected team/NAME",
 			"team/x team/** nowhere:":                        "nowhere",
 			"team/x team/** team/**":                         "exactly one",
-			"team/x team/app:v1 far:":                        "tags by --tag",
+			"team/x team/app:v1 far:":                        "use --tag",
 			"team/x team/** https://far.test":                "got a URL",
 			"team/x team/** far:one":                         "two patterns that are equal",
 			"team/x team/app-* far:b/web-*":                  "two patterns that are equal",
