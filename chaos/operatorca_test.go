@@ -98,7 +98,7 @@ func TestNodesTrustEachOtherByAnOperatorsOwnAuthority(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	for _, want := range []string{"node1.pontoon.test", "node2.pontoon.test", "node3.pontoon.test", "next for cluster.tls: nothing is under way"} {
+	for _, want := range []string{"node1.pontoon.test", "node2.pontoon.test", "node3.pontoon.test", "next for cluster.tls: no rotation is in progress"} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("trust lacks %q:\n%s", want, out)
 		}

@@ -17,6 +17,7 @@ var (
 	pageHeading = regexp.MustCompile(`(?m)^#+ (.+)$`)
 	pageCode    = regexp.MustCompile("`([^`\n]+)`")
 	pageCommand = regexp.MustCompile(`(?:^|[^/\w]|bin/)pontoon ([a-z][a-z-]*)(?: ([a-z][a-z-]*)\b)?(.*)`)
+	pageWord    = regexp.MustCompile(`^[a-z][a-z-]*$`)
 	pageFlag    = regexp.MustCompile(`--[a-z][a-z-]+`)
 	pageSetting = regexp.MustCompile(`^([a-z][a-z0-9]*)(?:\.[a-z0-9]+)+`)
 	pagePath    = regexp.MustCompile(`^(?:api|blobs|chaos|cluster|cmd|deploy|meta|proto)/[\w./-]*$`)
@@ -151,6 +152,9 @@ func wrongCommand(t *testing.T, helps map[string]string, command []string) strin
 	path, text := command[1], help(command[1])
 	if strings.Contains(text, "Available Commands:") && command[2] != "" && !strings.HasPrefix(command[3], "/") { // else it is a repository
 		path, text = path+" "+command[2], help(command[1], command[2])
+		if rest := strings.Fields(command[3]); strings.Contains(text, "Available Commands:") && len(rest) > 0 && pageWord.MatchString(rest[0]) {
+			path, text = path+" "+rest[0], help(command[1], command[2], rest[0])
+		}
 	}
 	if !strings.Contains(text, "\n  pontoon "+path+" ") {
 		return "there is no such command"

@@ -89,7 +89,7 @@ func (d *deployment) rotation(fresh string) []turn {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	old, calm := strings.TrimSpace(string(text)), fmt.Sprintf("nothing is under way: all %d nodes trust", len(d.nodes))
+	old, calm := strings.TrimSpace(string(text)), fmt.Sprintf("no rotation is in progress: all %d nodes trust", len(d.nodes))
 	return []turn{
 		{old, calm},
 		{old + "\n" + fresh, "it is safe to make it sign on every node"},

@@ -232,8 +232,8 @@ func TestAttestationsAreListedAndHonouredVEXCounts(t *testing.T) {
 		repo, says string
 		cosign     []string
 	}{
-		{"team/app", "counts, though VEX says", []string{"cosign2"}},
-		{"released/app", "does not count, by VEX", []string{"cosign", "--use-signing-config=false"}},
+		{"team/app", "not suppressed, despite VEX", []string{"cosign2"}},
+		{"released/app", "suppressed by VEX", []string{"cosign", "--use-signing-config=false"}},
 	} {
 		image, err := pushLayers(ctx, at(n.url()), c.repo, "v1", c.repo, layer)
 		must(t, err)

@@ -51,7 +51,7 @@ func TestSecretsAreFollowedWhereTheyLive(t *testing.T) {
 			h.must(`sed -i s/^bob/eve/ htpasswd`)
 			fill(other)
 			s.serves(1, h)
-			h.says("journalctl -u pontoon -n 1000", `msg=reloaded why="a file of the cluster's trust changed"`)
+			h.says("journalctl -u pontoon -n 1000", `msg=reloaded why="a cluster secret or CA file changed"`)
 			h.says("pontoon user list", "eve")
 			h.says("journalctl -u receiver -n 1000", "{Bearer "+other+"}")
 

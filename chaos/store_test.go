@@ -387,7 +387,7 @@ func TestAStoreThatCannotTellLosesNothing(t *testing.T) {
 		name, says string
 		args       []string
 	}{
-		{"other credentials", "the store of layers refuses", replaced(right, secretKey, "rotated-away")},
+		{"other credentials", "object store rejected the request", replaced(right, secretKey, "rotated-away")},
 		{"an empty bucket", "", replaced(right, right[len(right)-1], empty)},
 	} {
 		o.b.server.kill()

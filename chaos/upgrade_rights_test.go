@@ -93,7 +93,7 @@ func (g *gated) leavesTheWayBack(n *node) {
 	ann := r.as(r.bearer(g.t, person("ann"), repo)) // with rules, a token leaves a row
 	ann.stock(g.t, repo, "v1")
 	image := repo + "@" + digestOf(ann.stock(g.t, repo, "v2").manifest)
-	if out := n.operate("manifest", "remove", image, "--whole", "--yes"); !strings.Contains(out, "signatures stay") {
+	if out := n.operate("manifest", "remove", image, "--whole", "--yes"); !strings.Contains(out, "signatures are kept") {
 		g.t.Errorf("--whole on %s does not say that it does not count yet: %s", n.name, out)
 	}
 	n.operate("repo", "remove", repo, "--yes") // and each tag of this an event

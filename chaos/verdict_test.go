@@ -97,7 +97,7 @@ func (r *chaos) ends() (found []check.Violation) {
 		if err != nil {
 			r.t.Error(err)
 		}
-		if n := bytes.Count(log, []byte("the node does not come to its end and is cut off")); n > 0 { // cmd/pontoon/lastresort.go
+		if n := bytes.Count(log, []byte("the node did not shut down in time and is forced to exit")); n > 0 { // cmd/pontoon/lastresort.go
 			found = append(found, check.Violation{Rule: "end", Where: filepath.Base(name), Text: fmt.Sprintf("cut itself off %d times", n)})
 		}
 	}

@@ -30,8 +30,8 @@ type guardedPlace struct {
 }
 
 // errUnguarded: the place of backups has no conditional writes.
-var errUnguarded = errors.New("the place of backups takes none, since it would not keep one from being written over (no conditional writes): " +
-	"name another bucket in backup.s3, or a directory in backup.directory")
+var errUnguarded = errors.New("the backup location does not support conditional writes, so a backup could be overwritten: " +
+	"set backup.s3 to another bucket, or backup.directory to a directory")
 
 func guarded(archive blobs.Archive, log *slog.Logger) blobs.Archive {
 	return &guardedPlace{Archive: archive, log: log}
@@ -64,8 +64,8 @@ func (p *guardedPlace) prove(ctx context.Context, name string) error {
 		if !earlier {
 			return errUnguarded
 		}
-		p.log.Warn("the place of backups ignores conditions: backups go on as before, but nothing keeps another cluster from writing over one, " +
-			"and old ones are never removed; name another place in backup.s3 or backup.directory")
+		p.log.Warn("the backup location ignores conditional writes: backups continue, but another cluster could overwrite them, " +
+			"and old backups are never deleted; set another location in backup.s3 or backup.directory")
 	}
 	p.shown = true
 	return nil
@@ -89,7 +89,7 @@ func (p *guardedPlace) guards(ctx context.Context) (bool, error) {
 		case errors.Is(err, blobs.ErrUnsupported):
 			return false, fmt.Errorf("%w: %w", errUnguarded, err)
 		case !errors.Is(err, blobs.ErrExists):
-			return false, fmt.Errorf("try whether the place of backups keeps one from being written over: %w", err)
+			return false, fmt.Errorf("check whether the backup location supports conditional writes: %w", err)
 		}
 	}
 	return won == 1, nil
@@ -129,7 +129,7 @@ func openBucketArchive(ctx context.Context, c config.S3Config) (blobs.Archive, f
 func openDirectoryArchive(ctx context.Context, dir string) (blobs.Archive, func() error, error) {
 	s, err := fs.Open(ctx, fs.Config{Root: dir})
 	if err != nil {
-		return nil, nil, fmt.Errorf("open directory of backups: %w", err)
+		return nil, nil, fmt.Errorf("open the backup directory: %w", err)
 	}
 	return s.Archive(), s.Close, nil
 }
@@ -153,7 +153,7 @@ func guardedAll(archive blobs.Archive, looks ...func() error) blobs.Archive {
 	return &guardedArchive{archive, func() error {
 		for _, look := range looks {
 			if err := look(); err != nil {
-				return fmt.Errorf("%w: %w: the place of backups: %w", blobs.ErrRefused, blobs.ErrUnavailable, err)
+				return fmt.Errorf("%w: %w: backup location: %w", blobs.ErrRefused, blobs.ErrUnavailable, err)
 			}
 		}
 		return nil

@@ -57,7 +57,7 @@ func newBackups(ctx context.Context, c *config.Config, n *cluster.Node, ledger m
 	}
 	if r.archive != nil {
 		cfg.Archive, cfg.Owns = f.Archive(guarded(r.archive, log)), owns
-		log.Info("backups go to "+r.where, "schedule", c.Backup.Schedule, "log", c.Backup.Log)
+		log.Info("backups are written to "+r.where, "schedule", c.Backup.Schedule, "log", c.Backup.Log)
 	}
 	if r.archive != nil && c.Backup.Log {
 		cfg.Log = n
@@ -101,13 +101,13 @@ func openBackupPlace(ctx context.Context, c *config.Config, w blobs.Watcher, sam
 func openBackupBucket(ctx context.Context, c config.S3Config, w blobs.Watcher) (backupPlace, error) {
 	credentials, err := newRenewal(ctx, c)
 	if err != nil {
-		return backupPlace{}, fmt.Errorf("open the place of backups: %w", err)
+		return backupPlace{}, fmt.Errorf("open the backup location: %w", err)
 	}
 	config := c.ForDriver()
 	config.Keys = credentials.keys
 	s, err := s3.Open(ctx, config)
 	if err != nil {
-		return backupPlace{}, fmt.Errorf("open the place of backups: %w", err)
+		return backupPlace{}, fmt.Errorf("open the backup location: %w", err)
 	}
 	return backupPlace{archive: blobs.RetryArchive(s.Archive(), w), where: "s3 " + c.RegionEndpoint + "/" + c.Bucket, close: s.Close,
 		renew: credentials.renew, bucket: s}, nil

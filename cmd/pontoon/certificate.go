@@ -27,10 +27,12 @@ func (r *registry) openACME(ctx context.Context, ledger meta.Ledger) error {
 
 func newCertificate(a *app) *cobra.Command {
 	f := a.frame()
-	return f.Group("certificate", "Renew the certificate of http.tls.letsencrypt; for others see `pontoon help tls`", &cobra.Command{
+	return f.Group("certificate", "Renew the ACME (Let's Encrypt) certificate", &cobra.Command{
 		Use: "renew", Short: "Order a certificate with a new key now",
-		Long: "Have the leader order a certificate with a new key now, also while it waits after a failure or a restore. Each order\n" +
-			"counts against the authority's rate limits. Ordinary renewals need no command.",
+		Long: "Make the leader order the certificate of http.tls.letsencrypt with a new key now, even if it is waiting to retry\n" +
+			"after a failure or a restore. Each order counts against the rate limits of the certificate authority. Regular\n" +
+			"renewals are automatic.\n\n" +
+			"For other certificates, see `pontoon help tls`.",
 		Example: "  pontoon certificate renew", Args: exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), callTime)
@@ -44,7 +46,7 @@ func newCertificate(a *app) *cobra.Command {
 				return err
 			}
 			return f.Show(res, func(w io.Writer) {
-				verb.Say(w, "The leader orders within seconds. `pontoon status` says how that went.")
+				verb.Say(w, "The leader will order the certificate within seconds. Run `pontoon status` to see the result.")
 			})
 		},
 	})

@@ -158,12 +158,12 @@ func unreachable(path string, err error) error {
 	advice := err.Error()
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && inUse(filepath.Dir(path)):
-		advice = "a node runs here, but its socket is not there: it starts or ends, or somebody deleted the socket, and the node makes it anew " +
-			"within seconds: call again (a node of an earlier release must be restarted)"
+		advice = "a node is running here, but its admin socket is missing: the node is starting or stopping, or the socket was deleted. " +
+			"Try again in a few seconds, when the node has recreated it (a node of an earlier release must be restarted)"
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
-		advice = "no node runs here: start one with `pontoon serve`, or name its socket with --socket or its configuration with --config"
+		advice = "no node runs here: start one with `pontoon serve`, or select one with --registry, --socket or --config"
 	case errors.Is(err, fs.ErrPermission):
-		return &codedError{exitUnavailable, fmt.Errorf("%s: it belongs to another user: call as root or as the user that runs the node (you are %d): %w",
+		return &codedError{exitUnavailable, fmt.Errorf("%s: the admin socket belongs to another user: run this command as root or as the user of the node (your user ID is %d): %w",
 			path, os.Geteuid(), fs.ErrPermission)}
 	}
 	return &codedError{exitUnavailable, fmt.Errorf("%s: %s", path, advice)}
@@ -180,8 +180,8 @@ func (a *app) traces(err error) error {
 	if _, serr := os.Stat(filepath.Join(dir, "node.json")); !errors.Is(serr, fs.ErrNotExist) {
 		return err
 	}
-	return fmt.Errorf("%w. Nor is there a node's data in %s: if one ran here, its directory was emptied, moved or unmounted, and the node "+
-		"has ended or is about to, as its log says; the next start makes a new one", err, dir)
+	return fmt.Errorf("%w. %s contains no node data either. If a node ran here, its data directory was emptied, moved or unmounted, "+
+		"and the node has stopped or is about to stop (see its log). The next start creates a new node", err, dir)
 }
 
 // inUse says whether a process holds the lock of a data directory: a node runs there, whether its socket is to be found or not.

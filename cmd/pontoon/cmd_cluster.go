@@ -15,7 +15,7 @@ import (
 )
 
 func newCluster(a *app) *cobra.Command {
-	return group("cluster", "Secret and authority of the cluster, and who belongs to it",
+	return group("cluster", "Manage cluster members, the cluster secret and upgrades",
 		newClusterSecret(a), newClusterCA(a), newClusterTrust(a),
 		newClusterMembers(a), newClusterLeave(a), newClusterRemove(a), newClusterTransfer(a), newClusterFinalize(a), newClusterRecover(a),
 		a.remotes().Resume(),
@@ -37,10 +37,13 @@ func (a *app) dialMembers(ctx context.Context) (pod.Node, error) {
 func newClusterSecret(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "secret [FILE]", Short: "Generate a cluster secret",
-		Long: "Generate a cluster secret, into a new file (mode 0600) or to standard output. It is all that nodes share:\n" +
-			"make it once, copy it to every node, and name it as cluster.secretfile.\n\n" +
-			"To change it, go in three steps, each on all nodes before the next, while they run: add a new secret as second\n" +
-			"line; make it the first; remove the old one. `pontoon cluster trust` says when the next step is safe.",
+		Long: "Generate a cluster secret and write it to a new file (mode 0600) or to standard output. Nodes use the secret to\n" +
+			"authenticate each other. Generate it once, copy it to every node, and set cluster.secretfile.\n\n" +
+			"To rotate the secret while the nodes run, complete each step on all nodes before you start the next:\n" +
+			"  1. Add the new secret as the second line of the file.\n" +
+			"  2. Move it to the first line.\n" +
+			"  3. Remove the old secret.\n" +
+			"`pontoon cluster trust` shows when the next step is safe.",
 		Example: "  pontoon cluster secret /etc/pontoon/secret",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -49,8 +52,7 @@ func newClusterSecret(a *app) *cobra.Command {
 			}
 			err := config.WriteSecret(args[0])
 			if errors.Is(err, fs.ErrExist) {
-				return &codedError{exitConflict, fmt.Errorf("%s is there already and was left as it is: "+
-					"remove it first if no node uses it", args[0])}
+				return &codedError{exitConflict, fmt.Errorf("%s already exists and was not changed: delete it first if no node uses it", args[0])}
 			}
 			if err != nil {
 				return err
@@ -74,9 +76,9 @@ func (o *printer) tellSecret(secret string) error {
 
 func newClusterCA(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "ca", Short: "Print the certificate authority that clients of the registry should trust",
-		Long: "Print the public certificate authority, as PEM, of the certificates that the cluster issues for its\n" +
-			"registry listeners. It follows from the secret and is the same on every node; no node has to run.",
+		Use: "ca", Short: "Print the CA certificate that registry clients must trust",
+		Long: "Print the certificate authority (CA), in PEM format, that signs the cluster's own registry certificates. The CA is\n" +
+			"derived from the cluster secret and is the same on every node. No node needs to be running.",
 		Example: "  pontoon cluster ca > /etc/docker/certs.d/registry.example.com:5000/ca.crt",
 		Args:    exactly(0),
 		RunE: func(*cobra.Command, []string) error {
@@ -86,8 +88,8 @@ func newClusterCA(a *app) *cobra.Command {
 			}
 			secrets, _, err := cluster.ReadSecretFile(c.SecretPath())
 			if errors.Is(err, fs.ErrNotExist) {
-				return &codedError{exitNotFound, fmt.Errorf("%s is not there: the node has no secret yet; "+
-					"start it once, or name another configuration with --config", c.SecretPath())}
+				return &codedError{exitNotFound, fmt.Errorf("%s does not exist, so the node has no secret yet: "+
+					"start the node once, or select another configuration with --config", c.SecretPath())}
 			}
 			if err != nil {
 				return err

@@ -16,8 +16,8 @@ import (
 func newClusterMembers(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "members", Short: "List the members of the cluster",
-		Long: "List the members of the cluster: their role, whether they answer, when they last heard the leader, how far they\n" +
-			"are behind, which release and command versions they run, and how full their disks are. It answers without a quorum too.",
+		Long: "List the members of the cluster with their role, reachability, last contact with the leader, replication lag,\n" +
+			"release, supported command versions and disk usage. This command also works without a quorum.",
 		Example: "  pontoon cluster members\n  pontoon cluster members -o json | jq .cluster.failureTolerance",
 		Args:    exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -46,13 +46,12 @@ func newClusterLeave(a *app) *cobra.Command {
 	var d destructive
 	var force bool
 	cmd := &cobra.Command{
-		Use: "leave", Short: "Let the node here leave the cluster for good, and stop",
-		Long: "Let the node here leave the cluster for good: it turns unready, lets running requests end (http.draintimeout), hands\n" +
-			"leadership over, is removed, and its process ends with 0. Its data directory is then of no use: empty it\n" +
-			"to join as a new node. To stop a node and start it again, send SIGTERM instead.\n\n" +
-			"It is refused when fewer than a majority would be left, or when the last failure that the cluster tolerates\n" +
-			"would be lost: let another node join first (`pontoon status --wait 10m --tolerance 1`), or say --force. The last\n" +
-			"voter cannot leave.",
+		Use: "leave", Short: "Remove the local node from the cluster permanently and stop it",
+		Long: "Remove the local node from the cluster permanently. The node reports that it is not ready, waits for running\n" +
+			"requests (http.draintimeout), transfers leadership, leaves, and exits with code 0. Empty its data directory before\n" +
+			"you join it as a new node. To stop a node temporarily, send SIGTERM instead.\n\n" +
+			"The command fails if the cluster would lose its quorum, or would no longer tolerate a node failure. Add another\n" +
+			"node first (`pontoon status --wait 10m --tolerance 1`), or use --force. The last voter cannot leave.",
 		Example: "  pontoon cluster leave --dry-run\n  pontoon cluster leave --yes",
 		Args:    exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -69,7 +68,7 @@ func newClusterLeave(a *app) *cobra.Command {
 			if d.dry {
 				return a.show(judged, func(w io.Writer) { _, _ = fmt.Fprintf(w, "node %s may leave\n", judged.GetId()) })
 			}
-			if err := a.confirm(cmd, d, fmt.Sprintf("Node %s leaves the cluster for good and stops.\n", judged.GetId())); err != nil {
+			if err := a.confirm(cmd, d, fmt.Sprintf("Node %s will leave the cluster permanently and stop.\n", judged.GetId())); err != nil {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), leaveTime)
@@ -84,7 +83,7 @@ func newClusterLeave(a *app) *cobra.Command {
 		},
 	}
 	d.flags(cmd)
-	cmd.Flags().BoolVar(&force, "force", false, "although it costs the quorum or the last tolerated failure")
+	cmd.Flags().BoolVar(&force, "force", false, "leave even if the cluster loses its quorum or no longer tolerates a node failure")
 	return cmd
 }
 
@@ -92,13 +91,14 @@ func newClusterRemove(a *app) *cobra.Command {
 	var d destructive
 	var force bool
 	cmd := &cobra.Command{
-		Use: "remove NODE", Short: "Remove another node, such as one that died for good",
-		Long: "Remove a node for good, by its id or by its name, from any node. If it still runs it notices, stops and says so.\n" +
-			"A dead node need not be removed by hand: one that stands by takes its vote (cluster.dead.replace), and it is\n" +
-			"forgotten in time (cluster.dead.forget). One that comes back with an empty disk takes its own place. Before the next\n" +
-			"node is replaced, wait: `pontoon status --wait 10m --tolerance 1`.\n\n" +
-			"It is refused when fewer than a majority would be left, or when the last failure that the cluster tolerates\n" +
-			"would be lost, unless --force says so.",
+		Use: "remove NODE", Short: "Remove another node from the cluster permanently",
+		Long: "Remove a node permanently, by ID or name. You can run this command on any node. If the removed node is still\n" +
+			"running, it logs the removal and stops.\n\n" +
+			"You do not have to remove a failed node: a standby node takes over its vote (cluster.dead.replace), and the cluster\n" +
+			"removes it later (cluster.dead.remove). A node that returns with an empty disk replaces its old membership. Before\n" +
+			"you replace the next node, run `pontoon status --wait 10m --tolerance 1`.\n\n" +
+			"Without --force, the command fails if the cluster would lose its quorum, or would no longer tolerate a node\n" +
+			"failure.",
 		Example: "  pontoon cluster remove node-3 --dry-run\n  pontoon cluster remove node-3 --yes",
 		Args:    exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -118,7 +118,7 @@ func newClusterRemove(a *app) *cobra.Command {
 			if d.dry {
 				return a.show(judged, func(w io.Writer) { _, _ = fmt.Fprintf(w, "node %s would be removed\n", judged.GetId()) })
 			}
-			if err := a.confirm(cmd, d, fmt.Sprintf("Node %s is removed for good.\n", judged.GetId())); err != nil {
+			if err := a.confirm(cmd, d, fmt.Sprintf("Node %s will be removed permanently.\n", judged.GetId())); err != nil {
 				return err
 			}
 			res, err := remove(false)
@@ -129,18 +129,19 @@ func newClusterRemove(a *app) *cobra.Command {
 		},
 	}
 	d.flags(cmd)
-	cmd.Flags().BoolVar(&force, "force", false, "although it costs the quorum or the last tolerated failure")
+	cmd.Flags().BoolVar(&force, "force", false, "remove the node even if the cluster loses its quorum or no longer tolerates a node failure")
 	return cmd
 }
 
 func newClusterTransfer(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "transfer [NODE]", Short: "Hand leadership to another node",
-		Long:    "Hand leadership to a voter, by its id or name; without one the leader chooses. Writes pause for milliseconds.",
+		Use: "transfer [NODE]", Short: "Transfer leadership to another node",
+		Long: "Transfer leadership to a voter, selected by ID or name. Without NODE, the leader chooses. Writes pause for a few\n" +
+			"milliseconds.",
 		Example: "  pontoon cluster transfer\n  pontoon cluster transfer node-2",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return usage(cmd, "got %d arguments, expected one node at most", len(args))
+				return usage(cmd, "got %d arguments, expected at most one node", len(args))
 			}
 			return nil
 		},
@@ -159,17 +160,19 @@ func newClusterTransfer(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.show(res, func(w io.Writer) { _, _ = fmt.Fprintf(w, "node %s leads\n", cmp.Or(res.GetLeader(), "unknown")) })
+			return a.show(res, func(w io.Writer) {
+				_, _ = fmt.Fprintf(w, "node %s is the leader\n", cmp.Or(res.GetLeader(), "unknown"))
+			})
 		},
 	}
 }
 
 func newClusterFinalize(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "finalize", Short: "End an upgrade: raise the cluster's command version",
-		Long: "Raise the cluster's command version to the newest that all members understand. Afterwards the release before can\n" +
-			"neither be installed again nor join. With cluster.upgrade: auto the leader does it by itself, a minute after the\n" +
-			"last node was upgraded.",
+		Use: "finalize", Short: "Finish an upgrade by raising the cluster's command version",
+		Long: "Raise the cluster's command version to the newest one that all members support. This enables the features of the\n" +
+			"new release. Afterwards, you cannot downgrade, and nodes of the previous release cannot join. With cluster.upgrade:\n" +
+			"auto, the leader does this one minute after the last node is upgraded.",
 		Example: "  pontoon cluster finalize",
 		Args:    exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -188,7 +191,7 @@ func newClusterFinalize(a *app) *cobra.Command {
 					_, _ = fmt.Fprintf(w, "nothing to do: the command version is %d\n", res.GetVersion())
 					return
 				}
-				_, _ = fmt.Fprintf(w, "the command version rose from %d to %d\n", res.GetBefore(), res.GetVersion())
+				_, _ = fmt.Fprintf(w, "raised the command version from %d to %d\n", res.GetBefore(), res.GetVersion())
 			})
 		},
 	}

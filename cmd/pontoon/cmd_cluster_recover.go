@@ -17,18 +17,18 @@ import (
 func newClusterRecover(a *app) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "recover", Short: "After the loss of a majority: let the node here go on alone",
-		Long: "For when a majority of the voters is lost for good, disks included. If enough of them can be started again, do\n" +
-			"that instead: nothing is lost then.\n\n" +
-			"1. Stop all nodes that are left, and make sure that the others never start again on their old data.\n" +
-			"2. Call this verb without --yes on each: it changes nothing and prints how far that node's log has come.\n" +
-			"3. Choose the node with the highest last term; among equals, the one with the highest last index.\n" +
-			"4. There, and only there, call it with --yes, and start the node: it is the only voter of the cluster.\n" +
-			"   All that its log holds becomes true, also what was never acknowledged. What only lost nodes had is gone,\n" +
-			"   revocations and changes of the rules too: repeat the last ones.\n" +
-			"5. Empty the data directories of all other nodes and start them: they join as new ones.\n\n" +
-			"The cluster begins another incarnation with it: an old member that comes back all the same is refused.",
-		Example: "  pontoon cluster recover            # look\n  pontoon cluster recover --yes      # on the chosen node",
+		Use: "recover", Short: "Recover from a permanent loss of quorum, using the local node",
+		Long: "Use this command only if a majority of the voters and their disks are permanently lost. If you can restart enough\n" +
+			"voters, do that instead: it loses no data.\n\n" +
+			"1. Stop all remaining nodes. Make sure that the lost nodes never start again with their old data.\n" +
+			"2. Run this command without --yes on each remaining node. It prints the node's log position and changes nothing.\n" +
+			"3. Choose the node with the highest last term. If terms are equal, choose the highest last index.\n" +
+			"4. On that node only, run this command with --yes, and start the node. It is now the only voter.\n" +
+			"   Its whole log is committed, including unacknowledged writes. Changes that only the lost nodes had are lost,\n" +
+			"   including revocations and changes to access rules: repeat the most recent ones.\n" +
+			"5. Empty the data directories of all other nodes and start them. They join as new nodes.\n\n" +
+			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.",
+		Example: "  pontoon cluster recover            # show the log position\n  pontoon cluster recover --yes      # on the chosen node",
 		Args:    exactly(0),
 		RunE: func(*cobra.Command, []string) error {
 			c, err := config.Load(a.config, a.process.Host)
@@ -38,7 +38,7 @@ func newClusterRecover(a *app) *cobra.Command {
 			return a.recover(c.Cluster.DataDir, yes)
 		},
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do it; without it the verb only looks")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "recover the cluster; without this flag, only show the log position")
 	return cmd
 }
 
@@ -71,12 +71,12 @@ func (a *app) recover(dataDir string, yes bool) (err error) {
 	}
 	writeStanding(a.out, before)
 	if !yes {
-		_, err = fmt.Fprint(a.out, "\nNothing was changed. Of all nodes that are left choose the one with the highest last term, among equals the one\n"+
-			"with the highest last index, and call `pontoon cluster recover --yes` there and nowhere else: see --help.\n")
+		_, err = fmt.Fprint(a.out, "\nNothing was changed. Choose the remaining node with the highest last term, or if terms are equal, with the highest\n"+
+			"last index. Run `pontoon cluster recover --yes` on that node only. See --help for details.\n")
 		return err
 	}
-	_, err = fmt.Fprintf(a.out, "\nRecovered: this node is the only voter, incarnation %d. Its whole log up to entry %d becomes true, acknowledged or not.\n"+
-		"Start it. Then empty the data directories of all other nodes and start them: they join as new ones.\n", r.Incarnation, before.LastIndex)
+	_, err = fmt.Fprintf(a.out, "\nRecovered: this node is the only voter, incarnation %d. Its log is committed up to entry %d, including unacknowledged writes.\n"+
+		"Start it. Then empty the data directories of all other nodes and start them: they join as new nodes.\n", r.Incarnation, before.LastIndex)
 	return err
 }
 

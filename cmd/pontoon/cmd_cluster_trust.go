@@ -19,9 +19,10 @@ import (
 func newClusterTrust(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "trust", Short: "Show which secrets every node trusts, and the next safe step of a rotation",
-		Long: "Show for every node which secrets (or, with cluster.tls, which authorities) it trusts, by ids that tell nothing of\n" +
-			"them; which one signs for it (*); how many of its connections stand by each; when its certificate ends; and\n" +
-			"what may be done next on the way from one secret to another, or until when registry tokens need the old one.",
+		Long: "Show the cluster secrets (or, with cluster.tls, the certificate authorities) that each node trusts. Secrets are\n" +
+			"shown as IDs that do not reveal them, and * marks the one that the node signs with. The output also shows how many\n" +
+			"connections use each secret, when the node's certificate expires, and the next safe step of a rotation, including\n" +
+			"how long registry tokens still need the old secret.",
 		Example: "  pontoon cluster trust\n  pontoon cluster trust -o json | jq '.nodes[].secrets'",
 		Args:    exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -46,7 +47,7 @@ func writeTrust(w io.Writer, t *adminv1.GetTrustResponse) {
 	for _, n := range t.GetNodes() {
 		row := []string{n.GetId(), dash(n.GetName()), keysText(n.GetSecrets()), dash(n.GetCertificateName()), when(n.GetCertificateExpires())}
 		if n.GetError() != "" {
-			row[2] = "DOES NOT ANSWER"
+			row[2] = "UNREACHABLE"
 		}
 		operated = operated || len(n.GetAuthorities()) > 0
 		rows = append(rows, row)
@@ -154,25 +155,25 @@ func nextStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTr
 	r := rotationOf(what, nodes, keys)
 	for _, id := range r.order { // what is broken comes first
 		if len(r.signs[id]) > 0 && len(r.lacks[id]) > 0 {
-			return fmt.Sprintf("%s signs on %s, but %s do not trust it and refuse those nodes: add it there at once",
+			return fmt.Sprintf("%s signs on %s, but %s do not trust it and reject those nodes: add it there immediately",
 				id, sentenceList(r.signs[id]), sentenceList(r.lacks[id]))
 		}
 	}
 	if len(r.silent) > 0 {
-		return fmt.Sprintf("nothing yet: %s did not answer, so what they trust is unknown; whoever lacks the %s that signs is cut off",
+		return fmt.Sprintf("nothing yet: %s did not respond, so what they trust is unknown; a node without the signing %s is disconnected",
 			sentenceList(r.silent), what)
 	}
 	for _, id := range r.order {
 		if len(r.lacks[id]) > 0 {
-			return fmt.Sprintf("%s is trusted by %s but not by %s, and signs nowhere: to bring it in, add it there too, second; "+
-				"to be rid of it, remove it from the others", id, sentenceList(r.trusted[id]), sentenceList(r.lacks[id]))
+			return fmt.Sprintf("%s is trusted by %s but not by %s, and no node signs with it: to introduce it, add it there in second place; "+
+				"to retire it, remove it from the other nodes", id, sentenceList(r.trusted[id]), sentenceList(r.lacks[id]))
 		}
 	}
 	switch {
 	case len(r.order) == 0:
-		return "no node says what it trusts"
+		return "no node reports what it trusts"
 	case len(r.order) == 1:
-		return fmt.Sprintf("nothing is under way: all %d nodes trust %s alone. To rotate, add a new %s on every node, after the one that signs",
+		return fmt.Sprintf("no rotation is in progress: all %d nodes trust only %s. To rotate, add a new %s on every node, after the one that signs",
 			r.nodes, r.order[0], what)
 	case len(r.signs) > 1:
 		var parts []string
@@ -181,11 +182,11 @@ func nextStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTr
 				parts = append(parts, id+" signs on "+sentenceList(r.signs[id]))
 			}
 		}
-		return strings.Join(parts, ", ") + ": all trust both; make the new one sign on the rest too"
+		return strings.Join(parts, ", ") + ": all nodes trust both; make the new one sign on the remaining nodes"
 	}
 	if r.sealed > 0 {
-		return fmt.Sprintf("wait: values in the state (%d), such as the URLs of webhooks, are sealed with a secret that signs nowhere. "+
-			"The leader seals them anew: ask again in a minute", r.sealed)
+		return fmt.Sprintf("wait: stored values (%d), such as webhook URLs, are encrypted with a secret that no node signs with. "+
+			"The leader is encrypting them again: check again in a minute", r.sealed)
 	}
 	if len(r.tokens) > 0 {
 		return r.tokensLast()
@@ -200,7 +201,7 @@ func (r rotation) tokensLast() string {
 	for _, id := range r.order {
 		need := r.tokens[id]
 		until := need.GetUntil().AsTime().Format(time.RFC3339)
-		wait := fmt.Sprintf("wait until %s, when the last registry token signed with %s ends, and ask again", until, id)
+		wait := fmt.Sprintf("wait until %s, when the last registry token signed with %s expires, and check again", until, id)
 		if need.GetUploads() > 0 {
 			wait = fmt.Sprintf("wait for the open uploads (%d) that a registry token signed with %s may finish, until %s at the latest",
 				need.GetUploads(), id, until)
@@ -216,7 +217,7 @@ func (r rotation) tokensLast() string {
 				"If it is the old one, a node may have signed with it before its last start: %s", id, wait))
 		}
 	}
-	return strings.Join(parts, "; ") + ". If the old secret was stolen, do not wait: it forges tokens for anybody until it is removed from every node"
+	return strings.Join(parts, "; ") + ". If the old secret was stolen, do not wait: it can be used to forge any user's token until it is removed from every node"
 }
 
 // oneSigns is nextStep where all nodes trust the same and one of it signs everywhere.
@@ -234,9 +235,9 @@ func (r rotation) oneSigns() string {
 		}
 	}
 	if len(busy) > 0 {
-		return fmt.Sprintf("wait: some connections still stand by %s, which signs nowhere any more. They are made anew within a minute, "+
-			"in ten where a transfer is under way. What stands then is of somebody who makes none anew, such as a node that is no member, "+
-			"or a thief: remove the old one from every node, which cuts it", sentenceList(busy))
+		return fmt.Sprintf("wait: some connections still use %s, which no node signs with any more. Nodes reconnect within a minute, "+
+			"or within ten minutes during a transfer. A connection that remains after that belongs to a non-member "+
+			"or an attacker: remove the old one from every node to close it", sentenceList(busy))
 	}
 	return fmt.Sprintf("all %d nodes trust %s, %s signs. If %s is the new one: it is safe to make it sign on every node. "+
 		"If it is the old one: it is safe to remove it from every node", r.nodes, sentenceList(append([]string{signs}, idle...)), signs, sentenceList(idle))

@@ -14,17 +14,18 @@ import (
 )
 
 func newConfig(a *app) *cobra.Command {
-	return group("config", "Check and print the configuration, list its keys", newConfigCheck(a), newConfigPrint(a), newConfigKeys(a))
+	return group("config", "Validate and print the configuration, and list all settings", newConfigCheck(a), newConfigPrint(a), newConfigKeys(a))
 }
 
 func newConfigCheck(a *app) *cobra.Command {
 	syntax := false
 	cmd := &cobra.Command{
-		Use: "check [FILE]", Short: "Check the configuration without starting anything",
-		Long: "Check the configuration (file and environment), the files and directories that it names, and the bucket, if that\n" +
-			"answers within 2s. Nothing is started or changed. Ask as the user that runs the node.\n\n" +
-			"Exit code 0: a node would start with it here. 2: it would not; every problem is named with its place.\n" +
-			"Notices tell what works and may not be meant. `pontoon serve` says the same at its start.",
+		Use: "check [FILE]", Short: "Validate the configuration without starting a node",
+		Long: "Validate the configuration (file and environment variables), the files and directories that it refers to, and the\n" +
+			"bucket if it responds within 2s. Nothing is started or changed. Run this command as the user that runs the node.\n\n" +
+			"Exit code 0 means that a node would start on this machine. Exit code 2 means that it would not; each problem is\n" +
+			"listed with its location. Notices point out valid settings that may be unintended. `pontoon serve` runs the same\n" +
+			"checks when it starts.",
 		Example: "  pontoon config check /etc/pontoon/config.yml",
 		Args:    a.fileArgument,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -53,13 +54,13 @@ func newConfigCheck(a *app) *cobra.Command {
 			}
 			text := cmp.Or(c.File, "no file, defaults and environment") + ": fine\n"
 			if r := c.Reach; r.Node != "" {
-				text += fmt.Sprintf("other nodes are told that this one is at %s: %s\n", r.Node, r.How)
+				text += fmt.Sprintf("this node advertises the address %s to other nodes: %s\n", r.Node, r.How)
 			}
 			_, err = io.WriteString(a.out, text)
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&syntax, "syntax-only", false, "look at no file, directory, address or bucket that the configuration names: for a check on another machine")
+	cmd.Flags().BoolVar(&syntax, "syntax-only", false, "do not check files, directories, addresses or buckets; use this to validate on another machine")
 	return cmd
 }
 
@@ -82,9 +83,9 @@ func (o *printer) checkJSON(c *config.Loaded, bad *config.Error) error {
 
 func newConfigPrint(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "print [FILE]", Short: "Print the configuration in effect, and where each value comes from",
-		Long: "Print the configuration in effect as a file that means the same, with where each value comes from.\n" +
-			"Secrets are redacted.",
+		Use: "print [FILE]", Short: "Print the effective configuration and the source of each value",
+		Long: "Print the effective configuration as an equivalent configuration file, with the source of each value. Secrets are\n" +
+			"redacted.",
 		Example: "  pontoon config print\n  REGISTRY_HTTP_ADDR=:5000 pontoon config print -o json",
 		Args:    a.fileArgument,
 		RunE: func(*cobra.Command, []string) error {
@@ -107,9 +108,10 @@ func newConfigPrint(a *app) *cobra.Command {
 
 func newConfigKeys(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "keys", Short: "List every key with its default and what it does",
-		Long: "List every key with its default and what it does, and distribution's keys that have no effect here: they\n" +
-			"are needless, or refused if they ask for anything. The variable of http.addr is REGISTRY_HTTP_ADDR, and so on.",
+		Use: "keys", Short: "List all settings with their defaults and descriptions",
+		Long: "List all settings with their defaults and descriptions. The list includes settings of CNCF distribution that have\n" +
+			"no effect in Pontoon: they are either unnecessary, or rejected if they enable a feature. Each setting has an\n" +
+			"environment variable, such as REGISTRY_HTTP_ADDR for http.addr.",
 		Example: "  pontoon config keys | grep cluster",
 		Args:    exactly(0),
 		RunE: func(*cobra.Command, []string) error {
@@ -121,7 +123,7 @@ func newConfigKeys(a *app) *cobra.Command {
 			for i, d := range all {
 				rows[i] = []string{d.Key, dash(d.Default), strings.TrimPrefix(d.Class+": "+d.Doc, "honoured: ")}
 			}
-			_, err := io.WriteString(a.out, textOf(func(w io.Writer) { columns(w, "KEY\tDEFAULT\tWHAT IT DOES", rows) }))
+			_, err := io.WriteString(a.out, textOf(func(w io.Writer) { columns(w, "KEY\tDEFAULT\tDESCRIPTION", rows) }))
 			return err
 		},
 	}

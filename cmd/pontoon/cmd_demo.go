@@ -17,11 +17,13 @@ import (
 func newDemo(a *app) *cobra.Command {
 	var c demo.Config
 	cmd := &cobra.Command{
-		Use: "demo", Short: "Run three nodes on this machine, and kill one of them",
-		Long: "Run three nodes on this machine behind a TCP balancer, push an image through one and pull it through the\n" +
-			"others, kill the leader, push again, bring it back. Then the cluster runs on until it is interrupted.\n\n" +
-			"Everything is on loopback and in a temporary directory. The nodes are processes of this same program.",
-		Example: "  pontoon demo\n  pontoon demo --once --addr 127.0.0.1:0     # only the story, with an exit code",
+		Use: "demo", Short: "Run a local three-node cluster and demonstrate failover",
+		Long: "Run three nodes on this machine behind a TCP load balancer. The demo pushes an image through one node and pulls it\n" +
+			"through the others. It then kills the leader, pushes again, and restarts the killed node. The cluster keeps running\n" +
+			"until you press Ctrl-C.\n\n" +
+			"The nodes are processes of this program. They listen on loopback addresses and store their data in a temporary\n" +
+			"directory.",
+		Example: "  pontoon demo\n  pontoon demo --once --addr 127.0.0.1:0     # exit after the demonstration",
 		Args:    exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.serving(func() error {
@@ -30,9 +32,9 @@ func newDemo(a *app) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&c.Once, "once", false, "end after the story")
+	cmd.Flags().BoolVar(&c.Once, "once", false, "exit after the demonstration")
 	cmd.Flags().BoolVar(&c.Keep, "keep", false, "keep the temporary directory with data and logs")
-	cmd.Flags().StringVar(&c.Addr, "addr", "127.0.0.1:5000", "where the balancer listens")
+	cmd.Flags().StringVar(&c.Addr, "addr", "127.0.0.1:5000", "listen address of the load balancer")
 	return cmd
 }
 

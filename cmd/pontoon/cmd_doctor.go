@@ -40,7 +40,7 @@ func newDoctor(a *app) *cobra.Command {
 func (a *app) configOfSocket() (*config.Loaded, error) {
 	c, err := config.Load(a.config, a.process.Host)
 	if err == nil && a.socket != "" && a.config == "" && filepath.Dir(a.socket) != filepath.Clean(c.Cluster.DataDir) {
-		return nil, fmt.Errorf("this host was not examined, since the configuration of the node at %s is not known: name it with --config", a.socket)
+		return nil, fmt.Errorf("this host was not checked, because the configuration of the node at %s is unknown: select it with --config", a.socket)
 	}
 	return c, err
 }

@@ -15,19 +15,20 @@ func newGCAdopt(a *app) *cobra.Command {
 	var d destructive
 	req := &adminv1.AdoptStoreRequest{}
 	cmd := &cobra.Command{
-		Use: "take-ownership", Aliases: []string{"adopt"}, Short: "Take the owner mark of the store, so that this cluster deletes from it",
-		Long: "Only the cluster that has the store's owner mark deletes from it. A restored cluster serves and pushes without the mark\n" +
-			"and deletes nothing, so a restore beside a running cluster costs that one nothing. When the old cluster is gone for\n" +
-			"good, take the mark from it here, naming it; it deletes nothing from then on, even if it comes back.\n\n" +
-			"If layers may have been deleted that this cluster needs, they are looked for first. Some that are gone are listed, and\n" +
-			"nothing is taken; --accept-missing marks them lost and goes on. Without --from a mark is made where there is none.\n\n" +
-			"A node that has another store than the others adopts none. Where no node has the store any more that the layers were in,\n" +
-			"and they are gone for good, --new-store goes on with the one that is there.\n\n" +
-			"What the old cluster wrote stays even then, also what is deleted here: it may live, and need it. --forget-epoch E is for\n" +
-			"one that is gone. It lets go what lies under the epoch E and is deleted here, and deletes what this cluster never knew:\n" +
-			"what the old one was sent after the point of the restore. There is no way back from that.",
+		Use: "take-ownership", Aliases: []string{"adopt"}, Short: "Take ownership of the object store, so that this cluster can delete from it",
+		Long: "Only the cluster named in the store's ownership marker deletes from the store. A restored cluster serves pulls and\n" +
+			"pushes without the marker but deletes nothing, so a restore cannot harm a running cluster. When the old cluster is\n" +
+			"permanently gone, take ownership with --from. The old cluster then deletes nothing, even if it returns. Without\n" +
+			"--from, a marker is created if the store has none.\n\n" +
+			"If layers that this cluster needs may have been deleted, the command checks them first. If some are missing, it\n" +
+			"lists them and changes nothing. Use --accept-missing to mark them as lost and continue.\n\n" +
+			"A node that uses a different store than the other nodes cannot take ownership. If no node has the original store\n" +
+			"and its layers are permanently lost, use --new-store to continue with the current store.\n\n" +
+			"Objects that the old cluster wrote are kept even after you delete their images here, because that cluster may still\n" +
+			"need them. Once it is gone, use --delete-epoch with its epoch. This deletes the objects of that epoch that were\n" +
+			"deleted here, and those that the old cluster received after the restore point. You cannot undo this.",
 		Example: "  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --dry-run\n  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --yes\n" +
-			"  pontoon gc take-ownership --delete-epoch 6f1c2b3a --yes       # later, when nothing of the old cluster is missed",
+			"  pontoon gc take-ownership --delete-epoch 6f1c2b3a --yes       # later, when you need nothing from the old cluster",
 		Args: exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := a.dial(cmd.Context())
@@ -37,12 +38,12 @@ func newGCAdopt(a *app) *cobra.Command {
 			return a.adopt(cmd, c, d, req)
 		},
 	}
-	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do it without asking")
-	cmd.Flags().BoolVar(&d.dry, "dry-run", false, "show what would be done, and do nothing")
-	cmd.Flags().StringVar(&req.From, "from", "", "id of the cluster that has the mark")
-	cmd.Flags().BoolVar(&req.AcceptMissing, "accept-missing", false, "although layers are gone that this cluster needs: mark them lost")
-	cmd.Flags().BoolVar(&req.NewStore, "new-store", false, "the store that had the layers is gone for good, and this one takes its place: mark all of them lost")
-	cmd.Flags().StringArrayVar(&req.ForgetEpochs, "delete-epoch", nil, "delete what is stored under this epoch and unknown here; may be repeated")
+	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&d.dry, "dry-run", false, "show what would change, without changing anything")
+	cmd.Flags().StringVar(&req.From, "from", "", "`ID` of the cluster that currently owns the store")
+	cmd.Flags().BoolVar(&req.AcceptMissing, "accept-missing", false, "continue even if required layers are missing, and mark them as lost")
+	cmd.Flags().BoolVar(&req.NewStore, "new-store", false, "replace a permanently lost store with the current one, and mark all layers as lost")
+	cmd.Flags().StringArrayVar(&req.ForgetEpochs, "delete-epoch", nil, "delete the objects of this `EPOCH` that this cluster does not use; can be repeated")
 	verb.FlagAlias(cmd, "forget-epoch", "delete-epoch")
 	return cmd
 }
@@ -95,32 +96,32 @@ func adoptionPreview(j *adminv1.Adoption, forget []string) string {
 		say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
 		switch b := j.GetBefore(); {
 		case j.GetNeedless():
-			say("The owner mark is this cluster's already.")
+			say("This cluster already owns the store.")
 		case b == nil:
-			say("The store has no owner mark: one is made for this cluster, which deletes from the store then.")
+			say("The store has no ownership marker. A marker will be created, and this cluster will then delete from the store.")
 		default:
-			say("The owner mark of cluster %s, epoch %s, swept through index %d, becomes this cluster's: this one deletes from the store then, that one never again.",
+			say("Ownership will move from cluster %s (epoch %s, swept through index %d) to this cluster. From then on, only this cluster deletes from the store.",
 				b.GetCluster(), b.GetEpoch(), b.GetSweptThrough())
 		}
 		if j.GetSearch() {
-			say("Layers may have been deleted that this cluster needs: they are looked for first.")
+			say("Layers that this cluster needs may have been deleted, so they will be checked first.")
 		}
 		for _, e := range forget {
-			say("ALL that is stored under epoch %s and is not known here is DELETED for good by the next cycle.", e)
+			say("The next cycle will PERMANENTLY DELETE all objects of epoch %s that this cluster does not use.", e)
 		}
 	})
 }
 
 func writeAdoption(w io.Writer, done *adminv1.Adoption) {
 	if done.GetNeedless() {
-		_, _ = fmt.Fprintln(w, "the owner mark is this cluster's already")
+		_, _ = fmt.Fprintln(w, "this cluster already owns the store")
 	} else {
-		_, _ = fmt.Fprintf(w, "adopted: this cluster deletes from the store from now on; swept through index %d\n", done.GetAfter().GetSweptThrough())
+		_, _ = fmt.Fprintf(w, "took ownership: this cluster now deletes from the store; swept through index %d\n", done.GetAfter().GetSweptThrough())
 	}
 	if done.GetLost() > 0 {
-		_, _ = fmt.Fprintf(w, "%d layers are gone and were marked lost: push them again\n", done.GetLost())
+		_, _ = fmt.Fprintf(w, "%d layers are missing and were marked lost: push them again\n", done.GetLost())
 	}
 	if done.GetRequest() > 0 {
-		_, _ = fmt.Fprintln(w, "a cycle is asked for that forgets the epochs: see `pontoon gc status`")
+		_, _ = fmt.Fprintln(w, "requested a cycle that deletes the objects of these epochs: see `pontoon gc status`")
 	}
 }

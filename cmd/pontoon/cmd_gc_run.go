@@ -21,7 +21,7 @@ import (
 )
 
 func newGC(a *app) *cobra.Command {
-	return group("gc", "Garbage collection: run it, look at it, check it, and whose the store is",
+	return group("gc", "Run and inspect garbage collection",
 		newGCRun(a), newGCStatus(a), newGCHistory(a), newGCVerify(a), newGCAdopt(a))
 }
 
@@ -35,35 +35,35 @@ type gcRun struct {
 func newGCRun(a *app) *cobra.Command {
 	var r gcRun
 	cmd := &cobra.Command{
-		Use: "run", Short: "Ask for a cycle of garbage collection now",
-		Long: "Ask the leader for a cycle now; pushes and pulls go on meanwhile. It condemns layers that no manifest needs, and\n" +
-			"deletes from the store what is condemned, once gc.delay is over and no backup needs it any more.\n\n" +
-			"--dry-run lists what a cycle would take now, with the reason for each, and changes nothing.\n\n" +
-			"--give-up-restore-before T frees space sooner: backups of states before T are given up, so that what only they\n" +
-			"protect may go. What can then no longer be restored is named and asked for first. Backups on hold stay.\n" +
-			"gc.delay still counts: a key is deleted no sooner than that after it was condemned.",
+		Use: "run", Short: "Start a garbage collection cycle now",
+		Long: "Start a garbage collection cycle on the leader. Pushes and pulls continue while it runs. A cycle marks unreferenced\n" +
+			"layers for deletion. It deletes marked layers from the store after gc.delay, if no backup needs them.\n\n" +
+			"--dry-run lists what a cycle would collect now, with the reason for each object.\n\n" +
+			"--expire-backups-before frees space sooner. It expires older backups, so that layers that only those backups need\n" +
+			"can be deleted. The command lists the affected backups and asks for confirmation. Backups on hold are kept, and\n" +
+			"gc.delay still applies.",
 		Example: "  pontoon gc run --dry-run\n  pontoon gc run --wait\n" +
 			"  pontoon gc run --expire-backups-before 72h --wait           # 72 hours ago; also now, 2026-11-20, RFC 3339",
 		Args: exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.gcRun(cmd, r) },
 	}
-	cmd.Flags().BoolVar(&r.wait, "wait", false, "wait until the cycle has ended; 1 if it left something undone")
-	cmd.Flags().StringVar(&r.giveUp, "expire-backups-before", "", "give up backups of states before this time (local unless it has a zone) or age")
+	cmd.Flags().BoolVar(&r.wait, "wait", false, "wait for the cycle to finish; exit with code 1 if it was incomplete")
+	cmd.Flags().StringVar(&r.giveUp, "expire-backups-before", "", "expire backups older than this `TIME` (local unless it has a time zone) or age")
 	verb.FlagAlias(cmd, "give-up-restore-before", "expire-backups-before")
-	cmd.Flags().BoolVarP(&r.yes, "yes", "y", false, "give backups up without asking")
-	cmd.Flags().BoolVar(&r.dry, "dry-run", false, "list what would go, and change nothing")
+	cmd.Flags().BoolVarP(&r.yes, "yes", "y", false, "expire backups without asking for confirmation")
+	cmd.Flags().BoolVar(&r.dry, "dry-run", false, "list what would be collected, without changing anything")
 	return cmd
 }
 
 func (a *app) gcRun(cmd *cobra.Command, r gcRun) error {
 	if r.wait && r.dry {
-		return usage(cmd, "--wait and --dry-run: a dry run has nothing to wait for")
+		return usage(cmd, "--wait cannot be combined with --dry-run")
 	}
 	var before time.Time
 	if cmd.Flags().Changed("expire-backups-before") {
 		var err error
 		if before, err = parseMoment(r.giveUp, time.Now()); err != nil {
-			return usage(cmd, "--give-up-restore-before: %s", err)
+			return usage(cmd, "--expire-backups-before: %s", err)
 		}
 		verb.WarnOfMinutes(a.err, "expire-backups-before", r.giveUp)
 	}
@@ -89,7 +89,7 @@ func parseMoment(s string, now time.Time) (time.Time, error) {
 		return time.Time{}, fmt.Errorf("got %q, expected now, a duration ago such as 72h, a day such as 2026-11-20, or a time such as 2026-11-20T15:04:05Z", s)
 	}
 	if at.After(now) {
-		return time.Time{}, fmt.Errorf("got %s, which is to come: backups are of times before now", s)
+		return time.Time{}, fmt.Errorf("got %s, expected a time in the past", s)
 	}
 	return at, nil
 }
@@ -104,7 +104,7 @@ func (a *app) giveUp(cmd *cobra.Command, c *client, r gcRun, before time.Time) e
 	if err != nil {
 		return err
 	}
-	preview := textOf(func(w io.Writer) { writeGivenUp(w, res, "would be given up") })
+	preview := textOf(func(w io.Writer) { writeGivenUp(w, res, "would expire") })
 	if !r.dry && len(res.GetGivenUp()) > 0 {
 		if err := a.confirm(cmd, r.destructive, preview); err != nil {
 			return err
@@ -113,7 +113,7 @@ func (a *app) giveUp(cmd *cobra.Command, c *client, r gcRun, before time.Time) e
 		if res, err = call(cmd.Context(), ask); err != nil {
 			return err
 		}
-		preview = textOf(func(w io.Writer) { writeGivenUp(w, res, "given up") })
+		preview = textOf(func(w io.Writer) { writeGivenUp(w, res, "expired") })
 	}
 	if a.json() {
 		return a.showLine(res)
@@ -128,20 +128,20 @@ func writeGivenUp(w io.Writer, res *adminv1.GiveUpRestoreResponse, verb string) 
 		say("%s: %s", verb, words.Restorable(b, when))
 	}
 	for _, b := range res.GetHeld() {
-		say("on hold, stays with all that it protects: %s (pontoon snapshot release)", words.Restorable(b, when))
+		say("on hold, so it is kept with its layers: %s (to delete it, use pontoon snapshot delete)", words.Restorable(b, when))
 	}
 	switch o := res.GetOldest(); {
 	case len(res.GetGivenUp()) == 0:
-		say("no backup is given up")
+		say("no backup expires")
 		return
 	case o == nil:
-		say("NO BACKUP IS LEFT then: no earlier state can be restored, and what is deleted is gone for good")
+		say("NO BACKUP WILL REMAIN: no earlier state can be restored, and deleted data is lost permanently")
 	case !o.GetComplete():
-		say("NO COMPLETE BACKUP IS LEFT then: only one that was begun at %s and may never be", when(o.GetTime()))
+		say("NO COMPLETE BACKUP WILL REMAIN: the only other backup was started at %s and may never complete", when(o.GetTime()))
 	default:
-		say("states before %s (index %d) can no longer be restored then", when(o.GetTime()), o.GetIndex())
+		say("states before %s (index %d) can no longer be restored afterwards", when(o.GetTime()), o.GetIndex())
 	}
-	say("gc.delay still counts: a key is deleted no sooner than that after it was condemned")
+	say("gc.delay still applies: an object is deleted only when that time has passed since it was marked for deletion")
 }
 
 // gcPlan lists what a cycle would take.
@@ -189,7 +189,7 @@ func writePlan(w io.Writer, m *adminv1.PlanCycleResponse) error {
 		return err
 	}
 	if p := m.GetSum().GetProblem(); p != "" {
-		_, err := fmt.Fprintf(w, "NOTHING IS DELETED from the store all the same: %s\n", p)
+		_, err := fmt.Fprintf(w, "NOTHING WILL BE DELETED from the store: %s\n", p)
 		return err
 	}
 	return nil
@@ -213,7 +213,7 @@ func (a *app) gcCycle(ctx context.Context, c *client, wait bool) error {
 		return err
 	}
 	if !s.GetEnabled() {
-		_, _ = fmt.Fprintln(a.err, "gc.enabled is false on this node: if it is on the leader too, no cycle begins") // only a hint
+		_, _ = fmt.Fprintln(a.err, "gc.enabled is false on this node: if it is also false on the leader, no cycle will start") // only a hint
 	}
 	stream, err := c.collection.RunCycle(ctx, &adminv1.RunCycleRequest{Wait: wait})
 	if err != nil {
@@ -237,7 +237,7 @@ func (a *app) gcCycle(ctx context.Context, c *client, wait bool) error {
 		a.showHolds(ctx, c)
 	}
 	if wait && last.GetCycle().GetOutcome() != metav1.CycleOutcome_CYCLE_OUTCOME_DONE {
-		return &codedError{exitFailure, fmt.Errorf("cycle %d left something undone: %s", last.GetCycle().GetId(), cmp.Or(last.GetCycle().GetTrouble(), words.Outcome(last.GetCycle().GetOutcome())))}
+		return &codedError{exitFailure, fmt.Errorf("cycle %d is incomplete: %s", last.GetCycle().GetId(), cmp.Or(last.GetCycle().GetTrouble(), words.Outcome(last.GetCycle().GetOutcome())))}
 	}
 	return nil
 }
@@ -248,20 +248,20 @@ func cycleProgress(m *adminv1.RunCycleResponse) string {
 	case c == nil && m.GetLinking() != nil:
 		return words.Linking(m.GetLinking())
 	case c == nil:
-		return "waiting for the leader to begin"
+		return "waiting for the leader to start the cycle"
 	}
 	return fmt.Sprintf("cycle %d: %s, %s", c.GetId(), words.Phase(c.GetPhase()), words.Count(c.GetCount()))
 }
 
 func writeCycleEnd(w io.Writer, m *adminv1.RunCycleResponse, wait bool) {
 	if !wait {
-		_, _ = fmt.Fprintln(w, "a cycle is asked for: see `pontoon gc status`")
+		_, _ = fmt.Fprintln(w, "requested a cycle: see `pontoon gc status`")
 		return
 	}
 	c := m.GetCycle()
 	_, _ = fmt.Fprintf(w, "cycle %d %s: %s\n", c.GetId(), words.Outcome(c.GetOutcome()), words.Count(c.GetCount()))
 	if c.GetTrouble() != "" {
-		_, _ = fmt.Fprintf(w, "trouble: %s\n", c.GetTrouble())
+		_, _ = fmt.Fprintf(w, "problem: %s\n", c.GetTrouble())
 	}
 	if slices.Max([]int64{c.GetKept().GetKeys(), c.GetKept().GetBytes()}) > 0 {
 		_, _ = fmt.Fprintf(w, "waiting: %s\n", words.Kept(c.GetKept()))

@@ -16,10 +16,14 @@ import (
 
 func newGCStatus(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show how garbage collection stands, and whose the store is",
-		Long: "Show the cycle that runs and the last one, what is condemned and why it waits, what keeps the space that no tag needs\n" +
-			"and what frees it, whether this cluster owns the store (it deletes nothing otherwise), how far back a restore may go,\n" +
-			"and settings of the bucket that stand against it.",
+		Use: "status", Short: "Show the status of garbage collection and the owner of the store",
+		Long: "Show the status of garbage collection:\n" +
+			"  - the current and the last cycle\n" +
+			"  - objects that are marked for deletion, and why they are not deleted yet\n" +
+			"  - space that no tag needs, and how to free it\n" +
+			"  - whether this cluster owns the store (otherwise it deletes nothing)\n" +
+			"  - the earliest state that can be restored\n" +
+			"  - bucket settings that conflict with garbage collection or restores",
 		Example: "  pontoon gc status\n  pontoon gc status -o json | jq .mark.held",
 		Args:    exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -46,7 +50,7 @@ func (c *client) standing(ctx context.Context, holds bool) (*adminv1.GetCollecti
 func newGCHistory(a *app) *cobra.Command {
 	var count int32
 	cmd := &cobra.Command{
-		Use: "history", Short: "List the cycles that ended, the last first",
+		Use: "history", Short: "List finished cycles, newest first",
 		Example: "  pontoon gc history\n  pontoon gc history --count 100 -o json | jq '.cycles[].count.deletedBytes'",
 		Args:    exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -66,7 +70,7 @@ func newGCHistory(a *app) *cobra.Command {
 			return a.show(res, func(w io.Writer) { writeHistory(w, res.GetCycles()) })
 		},
 	}
-	cmd.Flags().Int32Var(&count, "count", 20, "how many, at most 100")
+	cmd.Flags().Int32Var(&count, "count", 20, "number of cycles to list, at most 100")
 	return cmd
 }
 

@@ -16,11 +16,11 @@ import (
 func newGCVerify(a *app) *cobra.Command {
 	var mark bool
 	cmd := &cobra.Command{
-		Use: "verify", Short: "Check the registry against itself and its store",
-		Long: "Compute anew who needs what, from the bodies of the manifests alone, and compare it with the reference rows, the\n" +
-			"counters and the store's own list. It changes nothing. Exit code 1: something differs, and it is listed.\n\n" +
-			"--mark-lost marks layers that the store lacks as lost: they are answered as absent then, and the next push of one\n" +
-			"heals it everywhere.",
+		Use: "verify", Short: "Check that the metadata and the object store are consistent",
+		Long: "Recompute all references from the manifests, and compare them with the stored references, the counters and the\n" +
+			"contents of the object store. Differences are listed, and the exit code is then 1.\n\n" +
+			"The command changes nothing unless you use --mark-lost. That flag marks layers that are missing from the store as\n" +
+			"lost. The registry then reports them as absent, and the next push of such a layer repairs every image that uses it.",
 		Example: "  pontoon gc verify\n  pontoon gc verify --mark-lost\n  pontoon gc verify -o json | jq .difference",
 		Args:    exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -52,7 +52,7 @@ func newGCVerify(a *app) *cobra.Command {
 			}
 		},
 	}
-	cmd.Flags().BoolVar(&mark, "mark-lost", false, "mark layers lost that the store lacks")
+	cmd.Flags().BoolVar(&mark, "mark-lost", false, "mark layers that are missing from the store as lost")
 	return cmd
 }
 
@@ -85,7 +85,7 @@ func writeVerifySum(w io.Writer, s *adminv1.VerifySum) {
 	if s.GetMarkedLost() > 0 {
 		say("%d layers were marked lost: push them again", s.GetMarkedLost())
 	}
-	say("looked at %d manifests, %d references, %d blobs, %d keys, at index %d", s.GetManifests(), s.GetReferences(), s.GetBlobs(), s.GetKeys(), s.GetIndex())
+	say("checked %d manifests, %d references, %d blobs, %d keys, at index %d", s.GetManifests(), s.GetReferences(), s.GetBlobs(), s.GetKeys(), s.GetIndex())
 	say("waiting to be deleted: %d keys (%s), and %d orphans (%s)", s.GetUnneededKeys(), units.Bytes(s.GetUnneededBytes()), s.GetOrphanKeys(), units.Bytes(s.GetOrphanBytes()))
 	if s.GetDifferences() == 0 {
 		say("clean: no differences")

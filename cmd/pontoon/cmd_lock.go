@@ -16,7 +16,7 @@ import (
 )
 
 func newLock(a *app) *cobra.Command {
-	return group("lock", "Hold named locks of the cluster", newLockAcquire(a), newLockRenew(a), newLockRelease(a), newLockList(a))
+	return group("lock", "Acquire and release cluster-wide locks", newLockAcquire(a), newLockRenew(a), newLockRelease(a), newLockList(a))
 }
 
 // wanted is what `lock acquire` was asked for.
@@ -30,11 +30,13 @@ func newLockAcquire(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "acquire NAME [-- COMMAND ARGS...]",
 		Short: "Acquire a lock, and hold it while a command runs",
-		Long: "Acquire a lock. Without a command it is held for --ttl and the token is printed; renew or release it with that.\n\n" +
-			"With a command the lock is renewed while the command runs and released at its end, whose exit code is\n" +
-			"passed on. The command finds the token in $PONTOON_LOCK_TOKEN. When the lock is lost the command\n" +
-			"gets SIGTERM, 5 s later SIGKILL, and the exit code is 4.\n\n" +
-			"A lock alone stops nobody who was paused: give the token to what the lock guards, and refuse a lower one there.",
+		Long: "Acquire a lock. Without COMMAND, the lock is held for --ttl and its token is printed. Use the token to renew or\n" +
+			"release the lock.\n\n" +
+			"With COMMAND, the lock is renewed while the command runs and released when it exits. The command receives the token\n" +
+			"in $PONTOON_LOCK_TOKEN, and its exit code is passed on. If the lock is lost, the command receives SIGTERM, then\n" +
+			"SIGKILL after 5s, and the exit code is 4.\n\n" +
+			"A paused process can continue after its lock has expired. To guard against this, use the token as a fencing token: send\n" +
+			"it to the protected resource, which must reject tokens lower than the highest one it has seen.",
 		Example: "  pontoon lock acquire promote --ttl 30s -- ./promote.sh\n  token=$(pontoon lock acquire promote --ttl 10m)",
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch dash := cmd.ArgsLenAtDash(); {
@@ -49,8 +51,8 @@ func newLockAcquire(a *app) *cobra.Command {
 		},
 	}
 	cmd.Flags().Var(verb.Duration(&w.ttl, 30*time.Second), "ttl", "how long the lock is held unless it is renewed, 1s to 24h")
-	cmd.Flags().Var(verb.Duration(&w.wait, 0), "wait", "how long to wait while somebody else holds it")
-	cmd.Flags().StringVar(&w.holder, "holder", "", "who says it holds the lock (default: the user)")
+	cmd.Flags().Var(verb.Duration(&w.wait, 0), "wait", "how long to wait if the lock is already held")
+	cmd.Flags().StringVar(&w.holder, "holder", "", "name to record as the holder of the lock (default: the user)")
 	return cmd
 }
 
@@ -114,8 +116,8 @@ func call[T any](ctx context.Context, do func(context.Context) (T, error)) (T, e
 func newLockRenew(a *app) *cobra.Command {
 	var ttl time.Duration
 	cmd := &cobra.Command{
-		Use: "renew NAME TOKEN", Short: "Hold a lock for longer",
-		Long:    "Hold a lock for longer. Exit code 4: the token is not the lock's any more.",
+		Use: "renew NAME TOKEN", Short: "Extend a lock",
+		Long:    "Extend a lock. The exit code is 4 if the token no longer holds the lock.",
 		Example: "  pontoon lock renew promote 4711 --ttl 10m",
 		Args:    exactly(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -140,7 +142,7 @@ func newLockRenew(a *app) *cobra.Command {
 			return a.show(res, func(w io.Writer) { _, _ = fmt.Fprintf(w, "renewed for %s\n", res.GetTtl().AsDuration()) })
 		},
 	}
-	cmd.Flags().Var(verb.Duration(&ttl, 0), "ttl", "for how long (default: as it was acquired)")
+	cmd.Flags().Var(verb.Duration(&ttl, 0), "ttl", "new lifetime of the lock (default: the value that it was acquired with)")
 	return cmd
 }
 
@@ -148,7 +150,7 @@ func newLockRelease(a *app) *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use: "release NAME [TOKEN]", Short: "Release a lock",
-		Example: "  pontoon lock release promote 4711\n  pontoon lock release promote --force     # whoever holds it",
+		Example: "  pontoon lock release promote 4711\n  pontoon lock release promote --force     # without the token",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if (len(args) == 2) == (force && len(args) == 1) {
 				return usage(cmd, "expected a name and a token, or a name and --force")
@@ -177,7 +179,7 @@ func newLockRelease(a *app) *cobra.Command {
 			return a.show(res, func(w io.Writer) { _, _ = fmt.Fprintf(w, "released %s\n", args[0]) })
 		},
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "whoever holds it")
+	cmd.Flags().BoolVar(&force, "force", false, "release the lock without its token")
 	return cmd
 }
 

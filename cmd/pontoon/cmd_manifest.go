@@ -14,7 +14,7 @@ import (
 )
 
 func newManifest(a *app) *cobra.Command {
-	return group("manifest", "List, show, remove, prune and restore manifests",
+	return group("manifest", "List, show, delete, prune and restore manifests",
 		newManifestList(a), a.browse().ManifestShow(), newManifestRemove(a), a.lifecycle().ManifestPrune(), a.lifecycle().ManifestRestore())
 }
 
@@ -54,9 +54,9 @@ func newManifestRemove(a *app) *cobra.Command {
 	fate := a.lifecycle().Fate()
 	var whole bool
 	cmd := &cobra.Command{
-		Use: "delete REPOSITORY@DIGEST", Aliases: []string{"remove"}, Short: "Remove a manifest and its tags",
-		Long: "Remove a manifest and its tags. Refused (exit code 4) while an index in the repository names it.\n" +
-			"What refers to it (signatures, SBOMs) stays.",
+		Use: "delete REPOSITORY@DIGEST", Aliases: []string{"remove"}, Short: "Delete a manifest and its tags",
+		Long: "Delete a manifest and its tags. The command fails with exit code 4 if an image index in the repository references\n" +
+			"the manifest. Its referrers, such as signatures and SBOMs, are kept.",
 		Example: "  pontoon manifest delete team/app@sha256:... --dry-run\n  pontoon manifest delete team/app@sha256:... --yes",
 		Args:    exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -75,7 +75,7 @@ func newManifestRemove(a *app) *cobra.Command {
 			}, func(w io.Writer, verb string, res *adminv1.RemoveManifestResponse) {
 				describeManifest(w, verb, repository, res)
 				if whole && !res.GetWhole() {
-					_, _ = fmt.Fprintln(w, "its platforms and signatures stay: --whole counts once the upgrade is finalized")
+					_, _ = fmt.Fprintln(w, "its platforms and signatures are kept: --recursive takes effect only after the upgrade is finalized")
 				}
 				fate.Describe(w, res, "manifest restore "+args[0])
 			})
@@ -83,7 +83,7 @@ func newManifestRemove(a *app) *cobra.Command {
 	}
 	d.flags(cmd)
 	fate.Flag(cmd)
-	cmd.Flags().BoolVar(&whole, "recursive", false, "also remove its platforms and signatures, unless something else keeps them")
+	cmd.Flags().BoolVar(&whole, "recursive", false, "also delete its platform manifests and signatures, unless they are still in use")
 	verb.FlagAlias(cmd, "whole", "recursive")
 	return cmd
 }
@@ -94,11 +94,11 @@ func describeManifest(w io.Writer, verb, repository string, res *adminv1.RemoveM
 		_, _ = fmt.Fprintf(w, "with the tags %s\n", strings.Join(tags, ", "))
 	}
 	if users := res.GetUsers(); len(users) > 0 {
-		_, _ = fmt.Fprintf(w, "it is named by %s, so it stays until those are removed\n", strings.Join(users, ", "))
+		_, _ = fmt.Fprintf(w, "it is referenced by %s, and cannot be deleted until those indexes are deleted\n", strings.Join(users, ", "))
 	}
 	if res.GetWhole() {
-		_, _ = fmt.Fprintln(w, "with its platforms and signatures, unless something else keeps them")
+		_, _ = fmt.Fprintln(w, "with its platforms and signatures, unless they are still in use")
 	} else if referrers := res.GetReferrers(); len(referrers) > 0 {
-		_, _ = fmt.Fprintf(w, "%d manifests refer to it and stay: %s\n", len(referrers), strings.Join(referrers, ", "))
+		_, _ = fmt.Fprintf(w, "%d manifests refer to it and are kept: %s\n", len(referrers), strings.Join(referrers, ", "))
 	}
 }

@@ -13,16 +13,16 @@ import (
 )
 
 func newRepo(a *app) *cobra.Command {
-	return group("repo", "List, remove and restore repositories", a.browse().RepoList(), newRepoRemove(a), a.lifecycle().RepoRestore())
+	return group("repo", "List, delete and restore repositories", a.browse().RepoList(), newRepoRemove(a), a.lifecycle().RepoRestore())
 }
 
 func newRepoRemove(a *app) *cobra.Command {
 	var d destructive
 	fate := a.lifecycle().Fate()
 	cmd := &cobra.Command{
-		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Remove a repository with all its tags and manifests",
-		Long: "Remove a repository with all its tags and manifests. Storage is freed later, by garbage collection.\n\n" +
-			"A removal that was cut may be repeated.",
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a repository with all its tags and manifests",
+		Long: "Delete a repository with all its tags and manifests. Garbage collection frees the storage later.\n\n" +
+			"If the command is interrupted, you can run it again.",
 		Example: "  pontoon repo delete team/app --dry-run\n  pontoon repo delete team/app --yes",
 		Args:    exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

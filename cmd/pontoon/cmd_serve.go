@@ -18,11 +18,12 @@ import (
 func newServe(a *app) *cobra.Command {
 	rejoin := false
 	cmd := &cobra.Command{
-		Use: "serve [FILE]", Short: "Run a node",
-		Long: "Run a node until SIGTERM or SIGINT: it turns unready, lets running requests end (http.draintimeout), hands\n" +
-			"leadership over and stops. A second signal ends it at once. SIGHUP reads certificates and secrets again.\n\n" +
-			"Without any configuration it is a registry on 127.0.0.1:5000 with its data in /var/lib/pontoon (root) or\n" +
-			"below $XDG_DATA_HOME.",
+		Use: "serve [FILE]", Short: "Run a registry node",
+		Long: "Run a registry node. On SIGTERM or SIGINT, the node reports that it is not ready, waits for running requests\n" +
+			"(http.draintimeout), transfers leadership and stops. A second signal stops it immediately. SIGHUP reloads\n" +
+			"certificates and secrets.\n\n" +
+			"Without a configuration, the node listens on 127.0.0.1:5000. It stores its data in /var/lib/pontoon when run as\n" +
+			"root, and otherwise under $XDG_DATA_HOME.",
 		Example: "  pontoon serve\n  pontoon serve --config /etc/pontoon/config.yml\n" +
 			"  REGISTRY_HTTP_ADDR=127.0.0.1:5050 pontoon serve",
 		Args: a.fileArgument,
@@ -30,7 +31,7 @@ func newServe(a *app) *cobra.Command {
 			return a.serving(func() error { return a.serve(cmd.Context(), rejoin) })
 		},
 	}
-	cmd.Flags().BoolVar(&rejoin, "rejoin", false, "if the node in the data directory left its cluster or was removed, discard it and join as a new one")
+	cmd.Flags().BoolVar(&rejoin, "rejoin", false, "if this node has left the cluster or was removed, discard its data and join as a new node")
 	return cmd
 }
 
@@ -63,7 +64,7 @@ func (a *app) serve(ctx context.Context, rejoin bool) (err error) {
 	defer takeLibraries(log)()
 	log.Info("starting", "release", releaseName(), "config", cmp.Or(c.File, "defaults"), "data", c.Cluster.DataDir)
 	if discarded != "" {
-		log.Info("the node in the data directory was no member any more and is discarded; joining as a new one", "was", discarded)
+		log.Info("discarded the data directory, because its node is no longer a member; joining as a new node", "was", discarded)
 	}
 	for _, n := range c.Notices {
 		log.Warn("configuration: " + n)
@@ -97,13 +98,13 @@ func (a *app) announce(c *config.Loaded, url string) {
 	host := url[len(c.HTTP.TLS.Scheme())+len("://"):]
 	text := fmt.Sprintf("registry ready at %s\n", url)
 	if c.Log.Formatter == "text" && c.Console.Enabled {
-		text += fmt.Sprintf("its console: %s/ui/\n", url)
+		text += fmt.Sprintf("web console: %s/ui/\n", url)
 	}
 	if c.Log.Formatter == "text" && c.HTTP.TLS.Mode == "none" && !c.Auth.Login() {
 		text += fmt.Sprintf("try: docker tag alpine %s/hello && docker push %s/hello\n", host, host)
 	}
 	if c.Log.Formatter == "text" && c.HTTP.TLS.Mode == "issued" {
-		text += fmt.Sprintf("clients must trust its authority: pontoon cluster ca > /etc/docker/certs.d/%s/ca.crt\n", host)
+		text += fmt.Sprintf("clients must trust the cluster's CA: pontoon cluster ca > /etc/docker/certs.d/%s/ca.crt\n", host)
 	}
 	_, _ = fmt.Fprint(a.out, text) // nobody to tell when it fails
 }

@@ -18,7 +18,7 @@ import (
 )
 
 func newSnapshot(a *app) *cobra.Command {
-	return group("snapshot", "Save, check and restore the state of the cluster",
+	return group("snapshot", "Back up and restore the cluster's metadata",
 		newSnapshotSave(a), newSnapshotList(a), newSnapshotInspect(a), newSnapshotVerify(a), newSnapshotRestore(a),
 		newSnapshotRelease(a), newSnapshotRetire(a))
 }
@@ -111,7 +111,7 @@ func (a *app) lookAt(ctx context.Context, from *chosen) (_ *looking, err error) 
 		}
 	}()
 	if l.dir, err = os.MkdirTemp("", "pontoon-snapshot-"); err != nil {
-		return nil, fmt.Errorf("make a folder for the state ($TMPDIR says where): %w", err)
+		return nil, fmt.Errorf("create a temporary directory for the metadata (set $TMPDIR to use another location): %w", err)
 	}
 	if l.store, err = kv.Open(l.dir, kv.Options{Room: cluster.Room(l.dir)}); err != nil {
 		return nil, err

@@ -21,9 +21,10 @@ func newSnapshotInspect(a *app) *cobra.Command {
 	what := choice{}
 	tags := false
 	cmd := &cobra.Command{
-		Use: "inspect SRC [SRC2]", Short: "Show what a snapshot holds, or what changed between two, without a cluster",
-		Long: "Show repositories, tags and sizes of a snapshot, or what changed from SRC to SRC2. No node is asked. " + sourceHelp + "\n" +
-			"The state is unpacked below $TMPDIR and removed again; it takes the disk there that it takes on a node.",
+		Use: "inspect SRC [SRC2]", Short: "Show the contents of a snapshot, or compare two snapshots",
+		Long: "Show the repositories, tags and sizes in a snapshot, or the changes from SRC to SRC2. No running node is needed.\n\n" +
+			sourceHelp + "\n" +
+			"The metadata is unpacked temporarily under $TMPDIR, where it needs as much disk space as on a node.",
 		Example: "  pontoon snapshot inspect latest --tags\n  pontoon snapshot inspect old.tar new.tar -o json",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
@@ -35,16 +36,16 @@ func newSnapshotInspect(a *app) *cobra.Command {
 			what.src = args[0]
 			if len(args) == 2 {
 				if what.to != "" {
-					return usage(cmd, "--to says nothing about two snapshots: name them")
+					return usage(cmd, "--to cannot be used with two snapshots: select each snapshot by name")
 				}
 				return a.compare(cmd.Context(), what, args[1])
 			}
 			return a.inspect(cmd.Context(), what, tags)
 		},
 	}
-	cmd.Flags().StringVar(&what.to, "to", "", "the moment, as in restore. Default: that of NAME, else latest")
-	cmd.Flags().StringVar(&what.cluster, "cluster", "", "whose snapshots, when there are those of several clusters")
-	cmd.Flags().BoolVar(&tags, "tags", false, "show every tag, too")
+	cmd.Flags().StringVar(&what.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
+	cmd.Flags().StringVar(&what.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
+	cmd.Flags().BoolVar(&tags, "tags", false, "also list every tag")
 	return cmd
 }
 
@@ -103,7 +104,7 @@ func (a *app) inspect(ctx context.Context, what choice, tags bool) (err error) {
 }
 
 func describeState(w io.Writer, l *backup.Loaded) {
-	_, _ = fmt.Fprintf(w, "cluster %s, incarnation %d, at index %d, %s\nsnapshot of index %d by release %s, %d log entries behind it\n\n",
+	_, _ = fmt.Fprintf(w, "cluster %s, incarnation %d, at index %d, %s\nsnapshot of index %d by release %s, followed by %d log entries\n\n",
 		l.System.GetClusterId(), l.System.GetIncarnation(), l.Index, stamp(l.WallTime), l.Snapshot.Index, cmp.Or(l.Snapshot.Release, "(unknown)"), l.Replayed)
 }
 

@@ -18,11 +18,11 @@ import (
 
 func newSnapshotList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list [SRC]", Short: "List the snapshots that the cluster knows, or those that lie in a place",
-		Long: "List the snapshots that the cluster knows, the oldest first. While one is listed as open or complete, the store keeps\n" +
-			"what it needs.\n\n" +
-			"With SRC no node is asked: those are listed that lie there. SRC is `latest` for the configured place of backups,\n" +
-			"s3://BUCKET[/PREFIX] or a directory.",
+		Use: "list [SRC]", Short: "List the cluster's snapshots, or the snapshots in a backup location",
+		Long: "List the cluster's snapshots, oldest first. While a snapshot is listed as open or complete, the store keeps the\n" +
+			"layers that it needs.\n\n" +
+			"With SRC, list the snapshots in that location. No running node is needed. SRC is `latest` for the configured backup\n" +
+			"location, s3://BUCKET[/PREFIX], or a directory.",
 		Example: "  pontoon snapshot list -o json\n  pontoon snapshot list latest           # after a disaster\n  pontoon snapshot list s3://other-bucket",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -31,7 +31,7 @@ func newSnapshotList(a *app) *cobra.Command {
 			}
 			c, err := a.dial(cmd.Context())
 			if err != nil {
-				return fmt.Errorf("%w. `pontoon snapshot list latest` asks no node, but the place of backups", err)
+				return fmt.Errorf("%w. To read the backup location without a node, run `pontoon snapshot list latest`", err)
 			}
 			res, err := call(cmd.Context(), func(ctx context.Context) (*adminv1.ListSnapshotsResponse, error) {
 				return c.snapshots.ListSnapshots(ctx, &adminv1.ListSnapshotsRequest{})
@@ -59,23 +59,23 @@ func writeSnapshots(w io.Writer, res *adminv1.ListSnapshotsResponse) {
 	}
 	columns(w, "SNAPSHOT\tSTATE\tPLACE\tINDEX\tOF\tSIZE\tNAME", rows)
 	if res.GetOldestRestorable() > 0 {
-		_, _ = fmt.Fprintf(w, "the store keeps what was needed at index %d or later\n", res.GetOldestRestorable())
+		_, _ = fmt.Fprintf(w, "the store keeps the layers needed to restore index %d or later\n", res.GetOldestRestorable())
 	}
 }
 
 func newSnapshotRelease(a *app) *cobra.Command {
 	return newSnapshotGiveUp(a, true, &cobra.Command{
-		Use: "delete ID", Aliases: []string{"release"}, Short: "Give a snapshot up, also one on hold",
-		Long: "Give a snapshot up, also one on hold: what only it protects in the store may be deleted from now on, and its objects\n" +
-			"are, unless it is in a file.",
+		Use: "delete ID", Aliases: []string{"release"}, Short: "Delete a snapshot, even if it is on hold",
+		Long: "Delete a snapshot, even if it is on hold. Layers that only this snapshot needs can then be garbage collected. The\n" +
+			"snapshot is deleted from the backup location, but a snapshot that was saved to a file is left on disk.",
 		Example: "  pontoon snapshot delete 6f0e4c0d9a3b4f0f8c0a4f6d1e2b3c4d",
 	})
 }
 
 func newSnapshotRetire(a *app) *cobra.Command {
 	return newSnapshotGiveUp(a, false, &cobra.Command{
-		Use: "expire ID", Aliases: []string{"retire"}, Short: "Give a snapshot up, unless it is on hold",
-		Long:    "Give a snapshot up as retention would, unless it is on hold.",
+		Use: "expire ID", Aliases: []string{"retire"}, Short: "Expire a snapshot, unless it is on hold",
+		Long:    "Expire a snapshot now, as backup retention would do later. A snapshot on hold is not expired.",
 		Example: "  pontoon snapshot expire 6f0e4c0d9a3b4f0f8c0a4f6d1e2b3c4d",
 	})
 }
@@ -93,7 +93,7 @@ func newSnapshotGiveUp(a *app, release bool, cmd *cobra.Command) *cobra.Command 
 		if err != nil {
 			return err
 		}
-		return a.show(res, func(w io.Writer) { _, _ = fmt.Fprintf(w, "gave up %s\n", args[0]) })
+		return a.show(res, func(w io.Writer) { _, _ = fmt.Fprintf(w, "snapshot %s is no longer kept\n", args[0]) })
 	}
 	return cmd
 }
@@ -120,7 +120,7 @@ func (a *app) listPlace(ctx context.Context, src string) (err error) {
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
 	if s.archive == nil {
-		return &usageError{fmt.Sprintf("%s is a file and holds one snapshot: pontoon snapshot inspect shows it", src)}
+		return &usageError{fmt.Sprintf("%s is a file with a single snapshot: use pontoon snapshot inspect to show it", src)}
 	}
 	stored, err := backup.List(ctx, s.archive, s.sel.ClusterID)
 	if err != nil {

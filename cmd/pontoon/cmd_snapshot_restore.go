@@ -31,21 +31,24 @@ type restoring struct {
 func newSnapshotRestore(a *app) *cobra.Command {
 	r := restoring{}
 	cmd := &cobra.Command{
-		Use: "restore SRC", Short: "Build the first node of a new cluster from a snapshot, offline",
-		Long: "Build the first node of a new cluster from a snapshot, in the empty data directory of this node, which does not run.\n" +
-			"All other nodes join it with empty directories. " + sourceHelp + "\n" +
-			"The new cluster has an id and an epoch of its own. It reads the layers that the old one stored, writes under its own\n" +
-			"names, and deletes nothing from the store before `pontoon gc adopt`. The old cluster loses nothing by it, even if it runs.\n\n" +
-			"It is refused when layers that the snapshot needs may have been deleted since. With --accept-missing each is looked for;\n" +
-			"those that are gone are named, and marked lost: the next push of one brings it back.\n\n" +
-			"An earlier moment brings back images, not rights: rules, secrets and who is disabled come from the newest state that\n" +
-			"the place has of that cluster. What was revoked after its last entry is not known. Where that state is missing (a file,\n" +
-			"a gap, damage) and there are secrets, it asks whether to revoke them all; a script says --revoke-secrets or --keep-secrets.\n\n" +
-			"Killed at any moment it leaves a directory on which no node starts; call it again.",
+		Use: "restore SRC", Short: "Restore a snapshot as the first node of a new cluster",
+		Long: "Restore a snapshot as the first node of a new cluster. The node must be stopped, and its data directory must be\n" +
+			"empty. The other nodes then join with empty data directories.\n\n" +
+			sourceHelp + "\n" +
+			"The new cluster has its own ID and epoch. It reads the layers of the old cluster, writes new layers under its own\n" +
+			"keys, and deletes nothing from the store until you run `pontoon gc take-ownership`. A restore therefore cannot harm\n" +
+			"the old cluster, even if that cluster is still running.\n\n" +
+			"The command fails if layers that the snapshot needs may have been deleted. With --accept-missing, it checks every\n" +
+			"layer, lists the missing ones and marks them as lost. Pushing a lost layer again repairs it.\n\n" +
+			"A restore to an earlier time restores images, but not permissions. Access rules, secrets and disabled accounts come\n" +
+			"from the cluster's newest state in the backup location. Revocations after that state are lost. If the newest state\n" +
+			"is unavailable (SRC is a file, or the backup has a gap or is damaged) and secrets exist, the command asks whether\n" +
+			"to revoke all secrets. In scripts, use --revoke-secrets or --keep-secrets.\n\n" +
+			"If the command is interrupted, no node can start on the data directory. Run the command again.",
 		Example: "  pontoon snapshot restore latest\n" +
 			"  pontoon snapshot restore latest --to 10m              # as it was ten minutes ago\n" +
 			"  pontoon snapshot restore s3://other-bucket --to 2026-11-26T09:30:00Z\n" +
-			"  pontoon snapshot restore /mnt/pontoon.tar --if-empty   # in a start script: does nothing where a node lives",
+			"  pontoon snapshot restore /mnt/pontoon.tar --if-empty   # in a start script: does nothing if a node exists",
 		Args: exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if r.revokeSecrets && r.keepSecrets {
@@ -55,12 +58,12 @@ func newSnapshotRestore(a *app) *cobra.Command {
 			return a.restore(cmd.Context(), r)
 		},
 	}
-	cmd.Flags().StringVar(&r.to, "to", "", "the moment: a log index, a time (local unless it has a zone), how long ago (10m), or latest, with all of the log. Default: that of NAME, else latest")
-	cmd.Flags().StringVar(&r.cluster, "cluster", "", "whose snapshots, when there are those of several clusters")
-	cmd.Flags().BoolVar(&r.ifEmpty, "if-empty", false, "do nothing, with success, when the data directory holds a node already")
-	cmd.Flags().BoolVar(&r.acceptMissing, "accept-missing", false, "look for every layer, name those that are gone and mark them lost, and go on")
-	cmd.Flags().BoolVar(&r.revokeSecrets, "revoke-secrets", false, "revoke all robots' secrets and personal tokens, also when the newest rights are there")
-	cmd.Flags().BoolVar(&r.keepSecrets, "keep-secrets", false, "keep the secrets without being asked, when the newest rights are missing")
+	cmd.Flags().StringVar(&r.to, "to", "", "point in time: a log index, a time (local unless it has a time zone), an age (10m), or latest for the whole log (default: the time of NAME, otherwise latest)")
+	cmd.Flags().StringVar(&r.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
+	cmd.Flags().BoolVar(&r.ifEmpty, "if-empty", false, "do nothing and exit with code 0 if the data directory already contains a node")
+	cmd.Flags().BoolVar(&r.acceptMissing, "accept-missing", false, "check every layer, list the missing ones, mark them as lost, and continue")
+	cmd.Flags().BoolVar(&r.revokeSecrets, "revoke-secrets", false, "revoke all robot secrets and personal access tokens, even if the newest permissions are available")
+	cmd.Flags().BoolVar(&r.keepSecrets, "keep-secrets", false, "keep all secrets without asking if the newest permissions are unavailable")
 	return cmd
 }
 
@@ -75,7 +78,7 @@ func (a *app) restore(ctx context.Context, r restoring) (err error) {
 		return &codedError{exitConflict, err}
 	}
 	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil { // the layers may be in it
-		return fmt.Errorf("make cluster.datadir: %w", err)
+		return fmt.Errorf("create cluster.datadir: %w", err)
 	}
 	log := slog.New(slog.DiscardHandler)
 	store, err := openStore(ctx, c.Config, api.NewMetrics())
@@ -148,13 +151,13 @@ type restored struct {
 func (d *restored) judge(ctx context.Context, m owner.Mark, acceptMissing bool) error {
 	var err error
 	if d.unproven, err = m.Unproven(ctx, d.System, d.Index); err != nil {
-		return fmt.Errorf("ask the store what was swept from it: %w", err)
+		return fmt.Errorf("read the garbage collection record of the store: %w", err)
 	}
 	if d.unproven == "" || acceptMissing {
 		return nil
 	}
-	return &codedError{exitConflict, fmt.Errorf("layers that this state needs may be gone from the store: %s. Restore to a later moment, or say --accept-missing: "+
-		"every layer is looked for then, and those that are gone are named and marked lost", d.unproven)}
+	return &codedError{exitConflict, fmt.Errorf("layers that this snapshot needs may have been deleted from the store: %s. Restore to a later time, or use --accept-missing "+
+		"to check every layer and mark the missing ones as lost", d.unproven)}
 }
 
 // lostAtOnce bounds the commands of one entry.
@@ -176,7 +179,7 @@ func (a *app) markMissing(ctx context.Context, into *cluster.Restoration, s *sto
 	looked := int64(0)
 	each := func(l backup.Layer) error {
 		looked++
-		m.count("looking for layers", looked, 0, decimal)
+		m.count("checking layers", looked, 0, decimal)
 		if l.Wrong == nil {
 			return nil
 		}
@@ -245,7 +248,7 @@ func (a *app) showRestored(c *config.Config, d *restored) error {
 		return a.showJSON(out)
 	}
 	return a.write(func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "Restored cluster %s as it was at index %d, %s (snapshot of index %d, %d log entries behind it).\n"+
+		_, _ = fmt.Fprintf(w, "Restored cluster %s as it was at index %d, %s (snapshot of index %d, followed by %d log entries).\n"+
 			"It is cluster %s now, with this node as its only voter.\n", d.from.ClusterID, d.Index, stamp(d.WallTime), d.from.Index, d.Replayed, d.system.GetClusterId())
 		d.rights.describe(w)
 		describeMissing(w, d)
@@ -255,7 +258,7 @@ func (a *app) showRestored(c *config.Config, d *restored) error {
 
 func describeMissing(w io.Writer, d *restored) {
 	if d.unproven != "" {
-		_, _ = fmt.Fprintf(w, "\nThe store was searched for every layer (%s): %d are gone and marked lost.\n", d.unproven, len(d.missing))
+		_, _ = fmt.Fprintf(w, "\nEvery layer was checked in the store (%s): %d are missing and were marked lost.\n", d.unproven, len(d.missing))
 	}
 	for _, l := range d.missing {
 		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %v\n", l.Digest, units.Bytes(l.GetSize()), listed(l.Repositories), l.Wrong)
@@ -264,15 +267,15 @@ func describeMissing(w io.Writer, d *restored) {
 
 func nextSteps(w io.Writer, c *config.Config, d *restored) {
 	_, _ = fmt.Fprintf(w, "\nWhat to do next:\n"+
-		"  1. Start this node: pontoon serve. `pontoon status` says when it is ready; `pontoon repo list` shows what is there.\n"+
-		"  2. Empty the data directories of all other nodes and start them with cluster.join set to this one: they join as new nodes.\n"+
-		"  3. Nothing is deleted from the store yet. When the old cluster is gone for good, and this is the right moment:\n"+
+		"  1. Start this node: pontoon serve. `pontoon status` shows when it is ready, and `pontoon repo list` shows its contents.\n"+
+		"  2. Empty the data directories of all other nodes and start them with cluster.join set to this node. They join as new nodes.\n"+
+		"  3. Nothing is deleted from the store yet. If the old cluster is permanently gone and you restored the right point in time:\n"+
 		"     pontoon gc take-ownership --from %s\n"+
-		"     What the old one wrote and is deleted here goes with --forget-epoch %s, later: there is no way back from that.\n"+
-		"     Wrong moment? Stop, empty the data directories and restore to another: nothing is lost before step 3.\n"+
+		"     Later, add --delete-epoch %s to delete the old cluster's unused objects. You cannot undo that.\n"+
+		"     Wrong point in time? Stop the nodes, empty their data directories and restore again. Nothing is lost before step 3.\n"+
 		"  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n", d.from.ClusterID, d.from.Epoch)
 	if c.Cluster.ID != "" && c.Cluster.ID != d.system.GetClusterId() {
-		_, _ = fmt.Fprintf(w, "\nThe configuration says cluster.id: %s. Set it to %s, or take it out, on all nodes, or none starts.\n", c.Cluster.ID, d.system.GetClusterId())
+		_, _ = fmt.Fprintf(w, "\nThe configuration has cluster.id: %s. Change it to %s or remove it on all nodes. Otherwise, they will not start.\n", c.Cluster.ID, d.system.GetClusterId())
 	}
 }
 

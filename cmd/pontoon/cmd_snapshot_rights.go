@@ -27,7 +27,7 @@ type restoredRights struct {
 func (a *app) foundWithRights(ctx context.Context, into *cluster.Restoration, from *chosen, have *backup.Loaded) (*restoredRights, error) {
 	m := a.progress()
 	defer m.end()
-	newest, err := backup.LoadNewest(ctx, from.Snapshot, have, into.Scratch, loading(m, "for the newest rights: "))
+	newest, err := backup.LoadNewest(ctx, from.Snapshot, have, into.Scratch, loading(m, "newest permissions: "))
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (a *app) settleSecrets(into *cluster.Restoration, r restoring, rights *rest
 func (o *printer) askToRevoke(rights *restoredRights) (bool, error) {
 	_, _ = io.WriteString(o.err, rights.origin()) // the answer decides, not the question
 	if terminal(o.in) && terminal(o.raw.err) {
-		_, _ = fmt.Fprintf(o.err, "Revoke all robots' secrets and personal tokens (%d)? [y/n] ", rights.Secrets)
+		_, _ = fmt.Fprintf(o.err, "Revoke all robot secrets and personal access tokens (%d)? [y/n] ", rights.Secrets)
 		line, _ := bufio.NewReader(io.LimitReader(o.in, 1024)).ReadString('\n')
 		switch strings.ToLower(strings.TrimSpace(line)) {
 		case "y", "yes":
@@ -70,18 +70,18 @@ func (o *printer) askToRevoke(rights *restoredRights) (bool, error) {
 			return false, nil
 		}
 	}
-	return false, &usageError{fmt.Sprintf("nothing was restored: secrets that were revoked since would work again. "+
-		"Say --revoke-secrets to end all robots' secrets and personal tokens (%d), or --keep-secrets", rights.Secrets)}
+	return false, &usageError{fmt.Sprintf("nothing was restored: secrets that were revoked after the snapshot would work again. "+
+		"Use --revoke-secrets to revoke all robot secrets and personal access tokens (%d), or --keep-secrets", rights.Secrets)}
 }
 
 // origin says as of when the rights are.
 func (r *restoredRights) origin() string {
-	text := "Rights come from the newest state in the backup."
+	text := "Permissions come from the newest state in the backup."
 	if r.Doubt != "" {
-		text = "The newest rights may be missing: " + r.Doubt + "."
+		text = "The newest permissions may be missing: " + r.Doubt + "."
 	}
-	return fmt.Sprintf("%s\nRules (revision %d), secrets and who is disabled are as of index %d, %s.\n"+
-		"What was revoked, disabled or taken out of the rules after that is not known, and has to be done again.\n",
+	return fmt.Sprintf("%s\nAccess rules (revision %d), secrets and disabled accounts are as of index %d, %s.\n"+
+		"If you revoked a secret, disabled an account or removed a permission after that, do it again.\n",
 		text, r.Revision, r.From.Index, r.From.Time.Format(time.RFC3339))
 }
 
@@ -90,8 +90,8 @@ func (r *restoredRights) describe(w io.Writer) {
 	switch {
 	case r.Secrets == 0:
 	case r.Revoked:
-		_, _ = fmt.Fprintf(w, "All secrets are revoked (%d). `pontoon robot rotate` and `pontoon token create` make new ones.\n", r.Secrets)
+		_, _ = fmt.Fprintf(w, "All secrets are revoked (%d). Create new ones with `pontoon robot rotate` and `pontoon token create`.\n", r.Secrets)
 	default:
-		_, _ = fmt.Fprintf(w, "Secrets that work: %d. `pontoon robot list` and `pontoon token list` show them.\n", r.Secrets)
+		_, _ = fmt.Fprintf(w, "Valid secrets: %d. `pontoon robot list` and `pontoon token list` show them.\n", r.Secrets)
 	}
 }

@@ -27,13 +27,14 @@ type snapshotSave struct {
 func newSnapshotSave(a *app) *cobra.Command {
 	var s snapshotSave
 	cmd := &cobra.Command{
-		Use: "save [FILE]", Short: "Save the state of now, in the place of backups or in a file",
-		Long: "Save the state of the cluster as it is now, with everything acknowledged before. It holds no layers: those are\n" +
-			"in the store, which keeps what a snapshot needs.\n\n" +
-			"Without FILE the leader writes it where backups go (section backup of the configuration), reads it back, and\n" +
-			"this waits until it has. With FILE it is written here, read back, and only then has its name.\n\n" +
-			"A snapshot protects what it needs in the store for as long as backup.keep and backup.keepfor say, one in a file\n" +
-			"for backup.keepfor alone. With --hold it does so until `pontoon snapshot release`.",
+		Use: "save [FILE]", Short: "Save a snapshot to the backup location or to a file",
+		Long: "Save a snapshot of the cluster's metadata, including every acknowledged write. A snapshot contains no layers. They\n" +
+			"remain in the object store, which keeps the layers that a snapshot needs.\n\n" +
+			"Without FILE, the leader writes the snapshot to the backup location (the backup section of the configuration) and\n" +
+			"verifies it, and the command waits for the result. With FILE, the snapshot is written to this machine. The file\n" +
+			"gets its final name only after it is verified.\n\n" +
+			"A snapshot protects its layers according to backup.keep and backup.keepfor. For a file, only backup.keepfor\n" +
+			"applies. With --hold, it protects them until you run `pontoon snapshot delete`.",
 		Example: "  pontoon snapshot save\n  pontoon snapshot save before-upgrade.tar --hold",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 || s.noWait && len(args) == 1 {
@@ -53,8 +54,8 @@ func newSnapshotSave(a *app) *cobra.Command {
 			return a.saveFile(cmd.Context(), c, s)
 		},
 	}
-	cmd.Flags().BoolVar(&s.hold, "hold", false, "keep it, and what it needs, until it is released")
-	cmd.Flags().BoolVar(&s.noWait, "no-wait", false, "only ask the leader for it")
+	cmd.Flags().BoolVar(&s.hold, "hold", false, "keep the snapshot and its layers until you delete the snapshot")
+	cmd.Flags().BoolVar(&s.noWait, "no-wait", false, "request the snapshot from the leader without waiting for it")
 	return cmd
 }
 
@@ -80,7 +81,7 @@ func (a *app) saveInPlace(ctx context.Context, c *client, s snapshotSave) error 
 	verb.Warn(a.err, warnings)
 	return a.show(last, func(w io.Writer) {
 		if last.GetState() != metav1.BackupState_BACKUP_STATE_COMPLETE {
-			_, _ = fmt.Fprintf(w, "asked for snapshot %s\n", last.GetId())
+			_, _ = fmt.Fprintf(w, "requested snapshot %s\n", last.GetId())
 			return
 		}
 		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", last.GetId(), units.Bytes(last.GetSize()), last.GetIndex(), last.GetName())
@@ -94,7 +95,7 @@ func (a *app) saveFile(ctx context.Context, c *client, s snapshotSave) (err erro
 		return err
 	}
 	if _, err := os.Lstat(path); err == nil {
-		return &codedError{exitConflict, fmt.Errorf("%s is there already: name another file", path)}
+		return &codedError{exitConflict, fmt.Errorf("%s already exists: choose another file name", path)}
 	}
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
@@ -163,7 +164,7 @@ func (a *app) receive(ctx context.Context, c *client, hold bool, f *os.File, id 
 		return nil, err
 	}
 	if written == nil {
-		return nil, errors.New("the node ended before the file was whole")
+		return nil, errors.New("the node ended the transfer before the snapshot was complete")
 	}
 	return written, f.Sync()
 }
@@ -176,7 +177,7 @@ func checkSaved(ctx context.Context, path string, w *adminv1.WrittenSnapshot) er
 	}
 	err = s.Verify(ctx, nil)
 	if err == nil && string(s.SHA256()) != string(w.GetSha256()) {
-		err = errors.New("it is not what the node wrote")
+		err = errors.New("the file differs from the snapshot that the node sent")
 	}
 	return errors.Join(err, s.Close())
 }
@@ -190,7 +191,7 @@ func giveUp(ctx context.Context, c *client, id string) error {
 		return c.snapshots.RetireSnapshot(ctx, &adminv1.RetireSnapshotRequest{Id: id, Release: true})
 	})
 	if err != nil && exitCode(err) != exitNotFound {
-		return fmt.Errorf("give snapshot %s up (pontoon snapshot release %s does): %w", id, id, err)
+		return fmt.Errorf("discard snapshot %s (to retry, run `pontoon snapshot delete %s`): %w", id, id, err)
 	}
 	return nil
 }

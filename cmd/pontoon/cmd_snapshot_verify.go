@@ -25,12 +25,13 @@ type verifying struct {
 func newSnapshotVerify(a *app) *cobra.Command {
 	v := verifying{}
 	cmd := &cobra.Command{
-		Use: "verify SRC", Short: "Read a snapshot whole and check all that can be checked, without a cluster",
-		Long: "Read every byte of a snapshot, and of the log behind it up to the moment, compare all sums, rebuild the state and compare its\n" +
-			"hash. --blobs compares each layer that the state needs with what the store lists; --deep reads them all, which takes as\n" +
-			"long as pulling everything once. It only reads. " + sourceHelp + "\n" +
-			"A restore to an earlier moment takes its rights from the newest state: verify latest, too.\n" +
-			"The state is unpacked below $TMPDIR and removed again. Exit code 1: something is wrong, and is named.",
+		Use: "verify SRC", Short: "Verify that a snapshot is complete and can be restored",
+		Long: "Read a snapshot and its log up to the selected time, verify all checksums, rebuild the metadata and verify its\n" +
+			"hash. --blobs also checks that each required layer is in the store. --deep reads every layer, which takes as long\n" +
+			"as pulling all images once. The command changes nothing and needs no running node.\n\n" +
+			sourceHelp + "\n" +
+			"A restore to an earlier time takes its permissions from the newest state, so also verify latest. The metadata is\n" +
+			"unpacked temporarily under $TMPDIR. Problems are listed, and the exit code is then 1.",
 		Example: "  pontoon snapshot verify latest\n  pontoon snapshot verify latest --blobs -o json",
 		Args:    exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -38,10 +39,10 @@ func newSnapshotVerify(a *app) *cobra.Command {
 			return a.verify(cmd.Context(), v)
 		},
 	}
-	cmd.Flags().StringVar(&v.to, "to", "", "the moment, as in restore. Default: that of NAME, else latest")
-	cmd.Flags().StringVar(&v.cluster, "cluster", "", "whose snapshots, when there are those of several clusters")
-	cmd.Flags().BoolVar(&v.blobs, "blobs", false, "look for each layer in the store, and compare its size")
-	cmd.Flags().BoolVar(&v.deep, "deep", false, "read each layer, and compare its digest")
+	cmd.Flags().StringVar(&v.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
+	cmd.Flags().StringVar(&v.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
+	cmd.Flags().BoolVar(&v.blobs, "blobs", false, "check that each layer is in the store and has the right size")
+	cmd.Flags().BoolVar(&v.deep, "deep", false, "read each layer and verify its digest")
 	return cmd
 }
 
@@ -79,7 +80,7 @@ func (a *app) verify(ctx context.Context, what verifying) (err error) {
 		err = a.write(func(w io.Writer) { found.describe(w, l.Loaded) })
 	}
 	if err == nil && len(found.Wrong) > 0 {
-		return &codedError{exitFailure, fmt.Errorf("%d layers are not as they should be", len(found.Wrong))}
+		return &codedError{exitFailure, fmt.Errorf("%d layers are missing or damaged", len(found.Wrong))}
 	}
 	return err
 }
@@ -100,7 +101,7 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *looking, de
 			found.Wrong = append(found.Wrong, missingOf(l))
 		}
 		if !deep {
-			m.count("looking for layers", found.Layers, 0, decimal)
+			m.count("checking layers", found.Layers, 0, decimal)
 		}
 		return nil
 	}
@@ -116,10 +117,10 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *looking, de
 }
 
 func (f *verification) describe(w io.Writer, l *backup.Loaded) {
-	_, _ = fmt.Fprintf(w, "whole: cluster %s at index %d, %s (snapshot of index %d, %d log entries behind it)\n",
+	_, _ = fmt.Fprintf(w, "valid: cluster %s at index %d, %s (snapshot of index %d, followed by %d log entries)\n",
 		f.State.Cluster, f.State.Index, stamp(l.WallTime), f.State.Snapshot, f.State.Replayed)
 	if f.Layers >= 0 {
-		_, _ = fmt.Fprintf(w, "layers: %d, %s, %d of them not as they should be\n", f.Layers, units.Bytes(f.Bytes), len(f.Wrong))
+		_, _ = fmt.Fprintf(w, "layers: %d, %s, %d of them missing or damaged\n", f.Layers, units.Bytes(f.Bytes), len(f.Wrong))
 	}
 	for _, x := range f.Wrong {
 		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %s\n", x.Digest, units.Bytes(x.Size), listed(x.Repositories), x.Wrong)

@@ -19,19 +19,19 @@ func newStatus(a *app) *cobra.Command {
 	var w goal
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show how the node here and its cluster are",
-		Long: "Show how the node here and its cluster are.\n\n" +
-			"--tolerance N asks besides whether N more nodes may fail. Before a script takes the next node down for good, replaces\n" +
-			"it or empties its disk, let it wait for --tolerance 1. That is nothing for a health check, nor for what starts a node:\n" +
-			"with one node lost the others must stay in service, and be able to restart.\n\n" +
-			"Exit code 0: the node is ready, and as many may fail as asked. 5: no node answers, it is not ready, or fewer may fail,\n" +
-			"with --wait at the end of that time; what is wrong is on standard output.",
+		Short: "Show the health of the node and its cluster",
+		Long: "Show the health of the node and its cluster.\n\n" +
+			"--tolerance N also checks that the cluster can tolerate N more node failures. A script should wait for --tolerance\n" +
+			"1 before it removes or replaces the next node, or empties its disk. Do not use it in health checks or start\n" +
+			"scripts: after one node fails, the others must keep serving and be able to restart.\n\n" +
+			"The exit code is 0 if the node is ready and the cluster tolerates the requested number of failures. Otherwise, or\n" +
+			"if no node responds, it is 5 (with --wait, after the timeout). Problems are written to standard output.",
 		Example: "  pontoon status\n  pontoon status -o json | jq .cluster.leader\n  pontoon status --wait 1m     # until it is ready\n" +
 			"  pontoon status --wait 10m --tolerance 1     # until the next node may be replaced",
 		Args: exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if w.tolerance < 0 {
-				return usage(cmd, "got --tolerance %d, expected how many more nodes may fail, 0 or more", w.tolerance)
+				return usage(cmd, "got --tolerance %d, expected a number of node failures, 0 or more", w.tolerance)
 			}
 			w.redundant = cmd.Flags().Changed("tolerance")
 			res, err := a.status(cmd.Context(), w)
@@ -51,8 +51,8 @@ func newStatus(a *app) *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().Var(verb.Duration(&w.wait, 0), "wait", "how long to wait until the node is ready, and as many may fail as --tolerance says")
-	cmd.Flags().IntVar(&w.tolerance, "tolerance", 0, "how many more nodes must be free to fail (default: it is not asked)")
+	cmd.Flags().Var(verb.Duration(&w.wait, 0), "wait", "how long to wait until the node is ready and --tolerance is met")
+	cmd.Flags().IntVar(&w.tolerance, "tolerance", 0, "number of further node failures that the cluster must tolerate (default: not checked)")
 	return cmd
 }
 
@@ -70,7 +70,7 @@ func (g goal) missing(s *adminv1.GetStatusResponse) *adminv1.Check {
 	if !g.redundant || c.GetVoters() > 0 && int(c.GetFailureTolerance()) >= g.tolerance {
 		return nil
 	}
-	detail := fmt.Sprintf("%s; --tolerance asks for %d.", words.Tolerance(c), g.tolerance)
+	detail := fmt.Sprintf("%s; --tolerance requires %d.", words.Tolerance(c), g.tolerance)
 	var silent, standing []string
 	for _, m := range s.GetMembers() {
 		who := fmt.Sprintf("%s (%s)", dash(m.GetName()), m.GetId())
@@ -78,19 +78,19 @@ func (g goal) missing(s *adminv1.GetStatusResponse) *adminv1.Check {
 		case m.GetVoter() && !m.GetReachable():
 			silent = append(silent, who+": "+words.Silence(m))
 		case m.GetVoter() && m.GetLastContact() == nil || m.GetLastContact().AsDuration() > leaderSilent:
-			silent = append(silent, who+" hears no leader")
+			silent = append(silent, who+" has no contact with the leader")
 		case !m.GetVoter():
 			standing = append(standing, who)
 		}
 	}
 	if len(silent) > 0 {
-		detail += " Of the voters " + strings.Join(silent, ", ") + "."
+		detail += " Voters with problems: " + strings.Join(silent, ", ") + "."
 	}
 	if len(standing) > 0 {
-		detail += " Without a vote, for now or for good: " + strings.Join(standing, ", ") + "."
+		detail += " Non-voting members: " + strings.Join(standing, ", ") + "."
 	}
 	if need := 2*g.tolerance + 1; int(c.GetVoters()) < need {
-		detail += fmt.Sprintf(" It takes %d voters, so as many nodes, and cluster.voters must allow them.", need)
+		detail += fmt.Sprintf(" This requires %d nodes as voters, and cluster.voters must allow that many.", need)
 	}
 	return &adminv1.Check{Name: "tolerance", Detail: detail}
 }
@@ -136,7 +136,7 @@ func writeStatus(w io.Writer, s *adminv1.GetStatusResponse) {
 }
 
 func writeMembers(w io.Writer, members []*adminv1.Member, disks bool) {
-	head := "MEMBER\tNAME\tADDRESS\tROLE\tANSWERS\tHEARD LEADER\tBEHIND\tRELEASE\tCOMMANDS"
+	head := "MEMBER\tNAME\tADDRESS\tROLE\tREACHABLE\tLEADER CONTACT\tBEHIND\tRELEASE\tCOMMANDS"
 	if disks {
 		head += "\tDISK"
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 func newTag(a *app) *cobra.Command {
-	return group("tag", "List, remove and restore tags", a.browse().TagList(), newTagRemove(a), a.lifecycle().TagHistory(), a.lifecycle().TagRestore())
+	return group("tag", "List, delete and restore tags", a.browse().TagList(), newTagRemove(a), a.lifecycle().TagHistory(), a.lifecycle().TagRestore())
 }
 
 func newTagRemove(a *app) *cobra.Command {
@@ -21,10 +21,11 @@ func newTagRemove(a *app) *cobra.Command {
 	fate := a.lifecycle().Fate()
 	var digest string
 	cmd := &cobra.Command{
-		Use: "delete REPOSITORY:TAG", Aliases: []string{"remove"}, Short: "Remove a tag, or many by pattern and age",
-		Long: "Remove a tag. Its manifest stays, except with --for-ever.\n\n" +
-			"With * on either side or --older-than it is a run of retention by this one rule, for an admin: images go with their last tag,\n" +
-			"what is pinned, protected or frozen stays, and `pontoon retention undo` brings the rest back. Rules that are set keep nothing.",
+		Use: "delete REPOSITORY:TAG", Aliases: []string{"remove"}, Short: "Delete a tag, or many tags by pattern and age",
+		Long: "Delete a tag. Its manifest is kept, unless you use --permanent.\n\n" +
+			"With * in the repository or tag, or with --older-than, the command starts a retention run with this single rule,\n" +
+			"which requires the admin role. An image is deleted with its last tag. Pinned, protected and frozen images are kept,\n" +
+			"but the configured retention rules are ignored. `pontoon retention undo` restores what the run deleted.",
 		Example: "  pontoon tag delete team/app:v1 --dry-run\n  pontoon tag delete team/app:v1 --if-digest sha256:... --yes\n" +
 			"  pontoon tag delete 'team/**:dev-*' --older-than 30d",
 		Args: exactly(1),
@@ -52,19 +53,19 @@ func newTagRemove(a *app) *cobra.Command {
 	d.flags(cmd)
 	fate.Flag(cmd)
 	a.lifecycle().ManyTags(cmd, func() verb.Consent { return verb.Consent{Yes: d.yes, Dry: d.dry} })
-	cmd.Flags().StringVar(&digest, "if-digest", "", "only if the tag names this digest")
+	cmd.Flags().StringVar(&digest, "if-digest", "", "delete the tag only if it points to this `DIGEST`")
 	return cmd
 }
 
 func describeTag(w io.Writer, verb, repository string, res *adminv1.RemoveTagResponse) {
-	_, _ = fmt.Fprintf(w, "%s %s:%s, which names %s\n", verb, repository, res.GetTag().GetName(), res.GetTag().GetDigest())
+	_, _ = fmt.Fprintf(w, "%s %s:%s, which points to %s\n", verb, repository, res.GetTag().GetName(), res.GetTag().GetDigest())
 	if others := res.GetRemainingTags(); len(others) > 0 {
 		_, _ = fmt.Fprintf(w, "the manifest keeps the tags %s\n", strings.Join(others, ", "))
 	} else if res.GetErasure() == nil {
-		_, _ = fmt.Fprintln(w, "the manifest has no other tag and is then reached by digest only")
+		_, _ = fmt.Fprintln(w, "the manifest has no other tag, so it can only be pulled by digest")
 	}
 	if by := res.GetPinnedBy(); len(by) > 0 {
-		_, _ = fmt.Fprintf(w, "the tag can only come back with the same content: any other is a move, protected by %s\n", strings.Join(by, ", "))
+		_, _ = fmt.Fprintf(w, "the tag can be recreated only with the same content, because it is protected by %s\n", strings.Join(by, ", "))
 	}
 }
 

@@ -26,7 +26,7 @@ func releaseName() string {
 
 func newVersion(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Show release, Go and command version",
+		Use: "version", Short: "Show the versions of Pontoon, Go and the cluster commands",
 		Example: "  pontoon version -o json",
 		Args:    exactly(0),
 		RunE:    func(*cobra.Command, []string) error { return a.showVersion() },

@@ -86,7 +86,7 @@ const scratchName = "scratch"
 // emptyFolder makes a folder that holds nothing: what a process left behind that was killed goes.
 func emptyFolder(path string) error {
 	if err := errors.Join(os.RemoveAll(path), os.MkdirAll(path, 0o700)); err != nil {
-		return fmt.Errorf("empty the folder %s: %w", path, err)
+		return fmt.Errorf("empty the directory %s: %w", path, err)
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func emptyFolder(path string) error {
 // duty is the collector as cluster leads it; none where gc.enabled is false.
 func (f *collection) duty(n *cluster.Node) {
 	if !f.cfg.Enabled {
-		f.log.Warn("gc.enabled is false: while this node leads, nothing is collected and no space is freed")
+		f.log.Warn("gc.enabled is false: while this node is the leader, garbage collection does not run and no space is freed")
 		return
 	}
 	n.Lead(cluster.Duty{Name: "gc", Run: func(ctx context.Context, _ cluster.Leadership) error { return f.collector.Run(ctx) }})
@@ -175,7 +175,7 @@ func (f *collection) status() *adminv1.StoreStatus {
 	s := f.seen.Load()
 	out := &adminv1.StoreStatus{Reclaimable: s.kept().GetBytes(), Findings: int32(len(s.findings))}
 	if other := f.other(); other != "" {
-		out.Known, out.Problem = true, "this node has another store than the cluster" // the check same-store says more
+		out.Known, out.Problem = true, "this node uses a different store than the cluster" // the check same-store says more
 	} else if mark := f.mark.Last(); mark != nil {
 		out.Known, out.Owned, out.Problem = true, mark.Held == nil, mark.Problem()
 	}
@@ -200,13 +200,13 @@ func (f *collection) Settings(ctx context.Context, into *adminv1.GetCollectionRe
 		into.Mark = markOf(mark)
 	case seen != nil:
 		into.Mark = markOf(*seen)
-		into.Mark.Problem = fmt.Sprintf("the store does not answer now (%v); this was seen before", err)
+		into.Mark.Problem = fmt.Sprintf("the store is not responding (%v); this is its last known state", err)
 	default:
-		into.Mark = &adminv1.OwnerMark{Problem: fmt.Sprintf("not known: %v", err)}
+		into.Mark = &adminv1.OwnerMark{Problem: fmt.Sprintf("unknown: %v", err)}
 	}
 	found, err := f.store.inspect(ctx, f.cfg.Uploads)
 	if err != nil {
-		found = append(f.seen.Load().findings, s3.Finding{Name: "unread", Text: fmt.Sprintf("the settings of the bucket could not be read now: %v", err)})
+		found = append(f.seen.Load().findings, s3.Finding{Name: "unread", Text: fmt.Sprintf("the bucket settings could not be read: %v", err)})
 	}
 	into.Findings = findingsOf(found)
 }

@@ -33,7 +33,7 @@ func (f *collection) Plan(ctx context.Context, forgetEpochs []string, yield func
 	if sum.Problem = f.other(); sum.Problem == "" {
 		mark, err := f.mark.Look(ctx)
 		if err != nil {
-			return fmt.Errorf("look at the owner mark: %w", err)
+			return fmt.Errorf("read the ownership marker: %w", err)
 		}
 		sum.Problem = mark.Problem()
 	}
@@ -47,9 +47,9 @@ func (f *collection) Verify(ctx context.Context, markLost bool, by *metav1.Envel
 	}
 	if markLost {
 		if err := f.owned(ctx); err != nil { // a wrong bucket lacks every layer, and none of them is lost (B7)
-			return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE, "mark lost: no layer of this store counts as lost: %s", err)
+			return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE, "cannot mark layers of this store as lost: %s", err)
 		}
-		f.log.Warn("an operator has layers marked lost that the store lacks", "by", by.GetActor().GetName())
+		f.log.Warn("an operator is marking layers that are missing from the store as lost", "by", by.GetActor().GetName())
 	}
 	sum, err := f.verify(ctx, markLost, yield)
 	if err != nil {
@@ -75,7 +75,7 @@ func (f *collection) inRightStore(ctx context.Context, verb string) error {
 	ctx, cancel := context.WithTimeout(ctx, lookTime)
 	defer cancel()
 	if err := f.same.Look(ctx); err != nil {
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "%s: whether this is the cluster's store is not known now: %s", verb, err)
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "%s: cannot check that this node uses the cluster's store: %s", verb, err)
 	}
 	if other := f.other(); other != "" {
 		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "%s: %s", verb, other)
@@ -91,7 +91,7 @@ type verified struct {
 
 func (f *collection) verify(ctx context.Context, markLost bool, yield func(*adminv1.VerifyStoreResponse) error) (out verified, err error) {
 	err = yield(&adminv1.VerifyStoreResponse{Kind: &adminv1.VerifyStoreResponse_Progress{Progress: &adminv1.VerifyProgress{
-		Step: "computing anew who needs what, and listing the store"}}})
+		Step: "recomputing references and listing the store"}}})
 	if err != nil {
 		return out, err
 	}
@@ -127,15 +127,15 @@ func (f *collection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRequest, 
 	if a.Needless || req.GetDryRun() {
 		return out, nil
 	}
-	f.log.Warn("an operator adopts the store", "by", by.GetActor().GetName(), "from", a.From, "search", a.Search)
+	f.log.Warn("an operator is taking ownership of the store", "by", by.GetActor().GetName(), "from", a.From, "search", a.Search)
 	if a.Search {
 		sum, err := f.verify(ctx, req.GetAcceptMissing(), yield)
 		if err != nil {
 			return nil, err
 		}
 		if sum.missing > 0 && !req.GetAcceptMissing() {
-			return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_BLOB, "adopt: %d layers that this cluster needs are not in the store; "+
-				"if it is the right one and they are gone, say --accept-missing to mark them lost", sum.missing)
+			return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_BLOB, "take ownership: %d layers that this cluster needs are not in the store; "+
+				"if this is the right store, use --accept-missing to mark them as lost", sum.missing)
 		}
 		out.Lost = sum.MarkedLost
 	}
@@ -150,7 +150,7 @@ func (f *collection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRequest, 
 	out.After = markOf(taken)
 	if f.same != nil {
 		if err := f.same.Look(ctx); err != nil {
-			f.log.Info("the store was adopted; it does not answer now", "error", err)
+			f.log.Info("took ownership of the store, but it is not responding now", "error", err)
 		}
 	}
 	return out, nil
@@ -159,7 +159,7 @@ func (f *collection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRequest, 
 // mayAdopt refuses to adopt a store that is not the one that the layers are in. Only where no node has that one any more may
 // an operator say that this one takes its place. unmade: its directory is to be made for that, and a preview makes none.
 func (f *collection) mayAdopt(ctx context.Context, req *adminv1.AdoptStoreRequest) (unmade bool, err error) {
-	err = f.inRightStore(ctx, "adopt")
+	err = f.inRightStore(ctx, "take ownership")
 	if !req.GetNewStore() || meta.KindOf(err) != metav1.Kind_KIND_PRECONDITION || !f.same.Alone() {
 		return false, err
 	}
@@ -171,7 +171,7 @@ func (f *collection) mayAdopt(ctx context.Context, req *adminv1.AdoptStoreReques
 		return err != nil, nil
 	}
 	if err := f.store.make(); err != nil {
-		return false, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "adopt: %s", err)
+		return false, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "take ownership: %s", err)
 	}
 	return false, nil
 }
@@ -193,13 +193,13 @@ func (f *collection) sweptFloor(ctx context.Context) (floor uint64, err error) {
 func (f *collection) holds(ctx context.Context, into *adminv1.GetCollectionResponse) error {
 	all, partial, err := f.collector.Holds(ctx)
 	if err != nil {
-		return fmt.Errorf("count what keeps bytes: %w", err)
+		return fmt.Errorf("measure retained storage: %w", err)
 	}
 	into.HoldsPartial = partial
 	for _, h := range all {
 		one := &adminv1.Hold{By: string(h.By), Count: h.Count, Bytes: h.Bytes, Way: f.wayOf(h.By)}
 		if h.ToTrash {
-			one.Way += "; what can be restored then stays in the trash (trash.keep)"
+			one.Way += "; restorable images then remain in the trash (trash.keep)"
 		}
 		if !h.Until.IsZero() {
 			one.Until = timestamppb.New(h.Until)
@@ -214,23 +214,23 @@ func (f *collection) wayOf(by gc.Holder) string {
 	switch by {
 	case gc.HeldUntagged:
 		if f.cfg.Untagged {
-			return "cycles delete them once gc.grace is over (gc.untagged)"
+			return "deleted by garbage collection after gc.grace (gc.untagged)"
 		}
-		return "delete them with `pontoon manifest remove`, or all of them with gc.untagged: true"
+		return "delete them with `pontoon manifest delete`, or set gc.untagged: true to delete all of them"
 	case gc.HeldTrash:
-		return "cycles take them once their window is over (trash.keep), or after `pontoon trash empty`"
+		return "collected after trash.keep, or after `pontoon trash empty`"
 	case gc.HeldGrace:
-		return "the next cycle after gc.grace takes them"
+		return "collected by the next cycle after gc.grace"
 	case gc.HeldUpload:
-		return "they end when their clients do, or gc.uploads after the last step"
+		return "freed when the clients finish, or after gc.uploads without activity"
 	case gc.HeldDelay:
-		return "the next cycle after gc.delay deletes them"
+		return "deleted by the next cycle after gc.delay"
 	case gc.HeldBackup:
-		return "they go with the backups (backup.keep, backup.keepfor), or sooner with `pontoon gc run --give-up-restore-before TIME`"
+		return "freed when the backups expire (backup.keep, backup.keepfor), or sooner with `pontoon gc run --expire-backups-before TIME`"
 	case gc.HeldEpoch:
-		return "`pontoon gc adopt --forget-epoch`, if that cluster is gone for good"
+		return "run `pontoon gc take-ownership --delete-epoch EPOCH` if that cluster is permanently gone"
 	case gc.HeldSnapshot:
-		return "backup.keep and backup.keepfor say how many stay"
+		return "backup.keep and backup.keepfor set how many are kept"
 	}
 	return ""
 }

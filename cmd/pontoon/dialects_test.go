@@ -303,7 +303,7 @@ func TestAPlaceThatIgnoresConditionsIsRefusedToNewClustersOnly(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := p.Put(t.Context(), name, []byte("x"))
-		if ours := strings.Contains(earlier, "one"); ours != (err == nil) || ours != strings.Contains(log.String(), "ignores conditions") {
+		if ours := strings.Contains(earlier, "one"); ours != (err == nil) || ours != strings.Contains(log.String(), "ignores conditional writes") {
 			t.Errorf("with %s there: %v\n%s", earlier, err, log)
 		}
 	}

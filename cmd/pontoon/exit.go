@@ -16,7 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/setup"
 )
 
-// Exit codes, as the package documentation and the help of pontoon state them.
+// Exit codes. exitCodes describes them.
 const (
 	exitOK = iota
 	exitFailure
@@ -30,13 +30,44 @@ const (
 // exitTaken ends a node whose data directory was taken away, and whose place a start takes.
 const exitTaken = 71
 
+// exitCodes describes every exit code, for `pontoon help exit-codes` and the reference page. Package cluster ends the
+// process with 70 and 72.
+var exitCodes = []struct {
+	code    int
+	meaning string
+}{
+	{exitOK, "Success."},
+	{exitFailure, "The command failed, or a check found a problem."},
+	{exitUsage, "Invalid arguments, flags or configuration."},
+	{exitNotFound, "The object was not found."},
+	{exitConflict, "Conflict: the object already exists, has changed or is in use, a lock is held, or a policy denies the image. " +
+		"For `pontoon serve`: the node is no longer a cluster member, or the data directory of a single node was removed."},
+	{exitUnavailable, "Unavailable: no node responds, the node is not ready, the cluster has no quorum, or a timeout or limit was reached."},
+	{exitWarnings, "`pontoon doctor` found only warnings."},
+	{70, "The node stopped because its disk is not responding."},
+	{exitTaken, "The node stopped because its data directory was removed. It is a cluster member and can be started again."},
+	{72, "The node stopped because it ran out of file descriptors."},
+}
+
+// exitCodeNote is the exception to exitCodes.
+const exitCodeNote = "`pontoon lock acquire NAME -- COMMAND` exits with the code of COMMAND."
+
+// exitCodeHelp returns the text of `pontoon help exit-codes`.
+func exitCodeHelp() string {
+	var text strings.Builder
+	for _, e := range exitCodes {
+		fmt.Fprintf(&text, "  %2d  %s\n", e.code, strings.ReplaceAll(e.meaning, ". ", ".\n      "))
+	}
+	return text.String() + "\n" + exitCodeNote
+}
+
 // usageError is a verb used wrongly.
 type usageError struct{ text string }
 
 func (e *usageError) Error() string { return e.text }
 
 func usage(cmd *cobra.Command, format string, args ...any) error {
-	return &usageError{fmt.Sprintf("%s: %s\nUsage: %s (more with --help)", cmd.CommandPath(), fmt.Sprintf(format, args...), cmd.UseLine())}
+	return &usageError{fmt.Sprintf("%s: %s\nUsage: %s (see --help)", cmd.CommandPath(), fmt.Sprintf(format, args...), cmd.UseLine())}
 }
 
 // codedError is an error with an exit code of its own; without text nothing more is to be said.

@@ -41,18 +41,18 @@ const spacePoll = time.Second
 // awaitSpace returns when the node may be opened: at once, unless the disk is full.
 func (a *app) awaitSpace(ctx context.Context, c *config.Config, log *slog.Logger) error {
 	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil {
-		return fmt.Errorf("make cluster.datadir: %w", err)
+		return fmt.Errorf("create cluster.datadir: %w", err)
 	}
 	space := cluster.NewSpace(c.Cluster.DataDir, c.Cluster.MinFree, c.Cluster.Ballast)
 	figures, err := space.Look()
 	if err == nil && figures.Level == cluster.Full { // no node runs that would have its cache give way
 		if err := cache.GiveWay(ctx, c.ForCache(log)); err != nil {
-			log.Warn("the cache has not given way", "error", err)
+			log.Warn("could not free disk space from the layer cache", "error", err)
 		}
 		figures, err = space.Look()
 	}
 	if err != nil {
-		log.Warn("the free space is not known", "error", err) // the node will say the same, or fail at its first write
+		log.Warn("could not determine the free disk space", "error", err) // the node will say the same, or fail at its first write
 		return nil
 	}
 	if figures.Level != cluster.Full {
@@ -61,13 +61,13 @@ func (a *app) awaitSpace(ctx context.Context, c *config.Config, log *slog.Logger
 	if err := space.Release(); err != nil {
 		return err
 	}
-	log.Error("the node waits, without Raft, until there is space", "error", figures.Err())
+	log.Error("the disk is full; the node will start when space is available", "error", figures.Err())
 	w := &waiting{cfg: c, log: log, space: space, started: time.Now()}
 	if err := w.run(ctx, a.process); err != nil {
 		return err
 	}
 	if ctx.Err() == nil {
-		log.Info("there is space again: the node starts")
+		log.Info("disk space is available again: starting the node")
 	}
 	return context.Cause(ctx)
 }
@@ -102,7 +102,7 @@ func (w *waiting) run(ctx context.Context, p process) error {
 	g.Go(func() error { return server.Run(ctx) })
 	g.Go(func() error {
 		if err := operators.Serve(api.Bound(operators, door, doorConnections, nil)); !errors.Is(err, http.ErrServerClosed) {
-			return fmt.Errorf("operators' socket: %w", err)
+			return fmt.Errorf("admin socket: %w", err)
 		}
 		return nil
 	})
@@ -162,7 +162,7 @@ func (w *waiting) server(h config.Host) (*api.Server, error) {
 
 // refuse answers a client as the registry does while it cannot serve; what is wrong is for operators only.
 func (w *waiting) refuse(rw http.ResponseWriter, _ *http.Request) {
-	const body = `{"errors":[{"code":"UNAVAILABLE","message":"this node does not serve now: its disk is full; another one does"}]}` + "\n"
+	const body = `{"errors":[{"code":"UNAVAILABLE","message":"the disk of this node is full: try again to reach another node"}]}` + "\n"
 	rw.Header().Set("Content-Type", "application/json; charset=utf-8")
 	rw.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	rw.Header().Set("Retry-After", "5")
@@ -213,5 +213,5 @@ func (w *waiting) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 
 // refusal is what every other call of an operator is answered.
 func (w *waiting) refusal() error {
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node has not been opened: %v", w.err())
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node has not started yet: %v", w.err())
 }

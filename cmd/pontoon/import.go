@@ -16,7 +16,7 @@ import (
 
 // newImport holds the verbs that bring images here from elsewhere.
 func newImport(a *app) *cobra.Command {
-	return group("import", "Bring images here from another registry, its storage, or a file", slices.Concat(
+	return group("import", "Import images from another registry, its storage, or a file", slices.Concat(
 		importer.Verbs(a.importer()),
 		[]*cobra.Command{newAdopt(a)},
 		storeVerbs(a),

@@ -41,7 +41,7 @@ func (l *lastResort) watch(serving context.Context, drained, over <-chan struct{
 		defer close(told)
 		stacks := make([]byte, 1<<20)
 		stacks = stacks[:runtime.Stack(stacks, true)]
-		l.log.Error("the node does not come to its end and is cut off", "stacks", string(stacks))
+		l.log.Error("the node did not shut down in time and is forced to exit", "stacks", string(stacks))
 	}()
 	select {
 	case <-told:

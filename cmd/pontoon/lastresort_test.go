@@ -16,7 +16,7 @@ import (
 )
 
 // lastWords are what the chaos suite looks for in the logs of its nodes: change them there as well.
-const lastWords = "the node does not come to its end and is cut off"
+const lastWords = "the node did not shut down in time and is forced to exit"
 
 // stuck is a log that nobody reads, from the first line on that has a text.
 type stuck struct {

@@ -12,7 +12,7 @@ import (
 )
 
 // errLeaving ends the serving of a node that leaves.
-var errLeaving = errors.New("this node leaves the cluster")
+var errLeaving = errors.New("this node is leaving the cluster")
 
 // departTime bounds the removal of a node that has drained; without a leader it stays a member.
 const departTime = 30 * time.Second
@@ -49,7 +49,7 @@ func (d departure) ask(ctx context.Context, w wish) error {
 	case <-d.ended:
 		return *d.outcome
 	case <-ctx.Done():
-		return fmt.Errorf("the node still drains, and will leave: %w", context.Cause(ctx))
+		return fmt.Errorf("the node is still draining requests, and will leave afterwards: %w", context.Cause(ctx))
 	}
 }
 
@@ -73,7 +73,7 @@ func (r *registry) Leave(ctx context.Context, force, dryRun bool, by *metav1.Env
 	if err := r.node.MayLeave(ctx, force, by); err != nil || dryRun {
 		return r.node.ID(), err
 	}
-	r.log.Info("an operator lets this node leave the cluster", "by", by.GetActor().GetName(), "forced", force)
+	r.log.Info("an operator is removing this node from the cluster", "by", by.GetActor().GetName(), "forced", force)
 	return r.node.ID(), r.departure.ask(ctx, wish{force, by})
 }
 
@@ -92,7 +92,7 @@ func (r *registry) Finalize(ctx context.Context, by *metav1.Envelope) (before, v
 func (r *registry) depart(ctx context.Context) error {
 	d := r.departure
 	d.once.Do(func() { // nobody asked in time
-		*d.outcome = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is being stopped and stays a member: start it, then let it leave")
+		*d.outcome = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is shutting down and remains a member: start it again, then run `pontoon cluster leave`")
 		close(d.ended)
 	})
 	select {
@@ -104,7 +104,7 @@ func (r *registry) depart(ctx context.Context) error {
 	defer cancel()
 	err := r.node.Leave(ctx, d.wish.force, d.wish.by)
 	if err == nil {
-		r.log.Info("this node left the cluster; its data directory is of no use to another start: empty it to join as a new node")
+		r.log.Info("this node left the cluster; empty its data directory to join as a new node")
 	}
 	*d.outcome = err
 	close(d.ended)

@@ -14,7 +14,7 @@ import (
 type libraryLog struct{ log *slog.Logger }
 
 func (l libraryLog) Write(line []byte) (int, error) {
-	l.log.Warn("a library says", "text", strings.TrimSpace(string(line)))
+	l.log.Warn("message from a library", "text", strings.TrimSpace(string(line)))
 	return len(line), nil
 }
 

@@ -10,10 +10,7 @@
 // It does not promise a stable text output: scripts use -o json and the exit code. `serve` and `demo` go on when nobody reads
 // their output; the other verbs end with their reader.
 //
-// Exit codes: 0 done; 1 failed; 2 wrong use or configuration; 3 not found; 4 in conflict (a lock is held, a
-// digest differs, something is in use, the node is no member of its cluster any more, or was alone and its data
-// directory was taken away); 5 unavailable (no node answers, no quorum); 6 doctor has warnings only; 70 the disk under a node hangs; 71 the data
-// directory of a member was taken away; 72 a node has no file descriptors left; that of the command for `lock acquire NAME -- COMMAND`.
+// The table exitCodes describes the exit codes.
 package main
 
 import (

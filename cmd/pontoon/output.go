@@ -38,12 +38,12 @@ func (o *printer) show(m proto.Message, text func(io.Writer)) error {
 	}
 	body, err := protojson.MarshalOptions{EmitUnpopulated: true}.Marshal(m)
 	if err != nil {
-		return fmt.Errorf("encode answer: %w", err)
+		return fmt.Errorf("encode response: %w", err)
 	}
 	// protojson varies its spaces on purpose; scripts and diffs want them still.
 	var buf bytes.Buffer
 	if err := json.Indent(&buf, body, "", "  "); err != nil {
-		return fmt.Errorf("encode answer: %w", err)
+		return fmt.Errorf("encode response: %w", err)
 	}
 	_, err = fmt.Fprintln(o.out, buf.String())
 	return err
@@ -93,8 +93,8 @@ func dash(s string) string { return cmp.Or(s, "-") }
 type destructive struct{ yes, dry bool }
 
 func (d *destructive) flags(cmd *cobra.Command) {
-	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do it without asking")
-	cmd.Flags().BoolVar(&d.dry, "dry-run", false, "show what would be removed, and remove nothing")
+	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&d.dry, "dry-run", false, "show what would be removed, without removing anything")
 }
 
 // confirm asks for a yes unless --yes said it. Without somebody to ask it refuses.
@@ -107,11 +107,11 @@ func (o *printer) confirm(cmd *cobra.Command, d destructive, preview string) err
 
 // ask answers nil for a yes, and for a no an error that says otherwise.
 func (o *printer) ask(cmd *cobra.Command, preview, otherwise string) error {
-	_, _ = fmt.Fprintf(o.err, "%sGo on? [y/N] ", preview) // the answer decides, not the question
+	_, _ = fmt.Fprintf(o.err, "%sContinue? [y/N] ", preview) // the answer decides, not the question
 	line, err := bufio.NewReader(io.LimitReader(o.in, 1024)).ReadString('\n')
 	if err != nil && line == "" {
 		_, _ = fmt.Fprintln(o.err)
-		return usage(cmd, "nobody answered: say --yes to go on without being asked")
+		return usage(cmd, "confirmation required: use --yes to continue without a prompt")
 	}
 	switch strings.ToLower(strings.TrimSpace(line)) {
 	case "y", "yes":
@@ -148,11 +148,11 @@ func remove[T proto.Message](a *app, cmd *cobra.Command, d destructive, call fun
 func (o *printer) showLine(m proto.Message) error {
 	body, err := protojson.MarshalOptions{EmitUnpopulated: true}.Marshal(m)
 	if err != nil {
-		return fmt.Errorf("encode answer: %w", err)
+		return fmt.Errorf("encode response: %w", err)
 	}
 	var buf bytes.Buffer
 	if err := json.Compact(&buf, body); err != nil { // protojson varies its spaces on purpose
-		return fmt.Errorf("encode answer: %w", err)
+		return fmt.Errorf("encode response: %w", err)
 	}
 	_, err = fmt.Fprintln(o.out, buf.String())
 	return err

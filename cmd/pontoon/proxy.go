@@ -66,7 +66,7 @@ func (r *registry) upstreams() (_ func(context.Context, string) (*remote.Client,
 		case name != "":
 			return r.remotes.Client(ctx, name)
 		case configured == nil:
-			return nil, errors.New("the leader's settings have proxy.remoteurl, and this node's have not")
+			return nil, errors.New("proxy.remoteurl is set on the leader, but not on this node")
 		}
 		return configured, nil
 	}, nil

@@ -27,9 +27,9 @@ func (r *registry) reloadOn(ctx context.Context) error {
 	defer signal.Stop(hup)
 	tick := time.NewTicker(trustPoll)
 	defer tick.Stop()
-	trust := &reloading{why: "a file of the cluster's trust changed", files: r.trustFiles, seen: r.trustSeen,
+	trust := &reloading{why: "a cluster secret or CA file changed", files: r.trustFiles, seen: r.trustSeen,
 		steps: []func() error{r.reloadSecrets, r.node.ReloadOperatorCA}}
-	store := &reloading{why: "a file that may name the store's credentials changed", files: r.settings.Files, seen: r.settings.Seen,
+	store := &reloading{why: "a file with storage credentials may have changed", files: r.settings.Files, seen: r.settings.Seen,
 		steps: []func() error{func() error { return r.reloadStore(ctx) }}}
 	poll := func() {
 		for _, l := range []*reloading{trust, store} {
@@ -80,7 +80,7 @@ func (r *registry) files(context.Context) error {
 		errs = append(errs, d.Unread())
 	}
 	if err := errors.Join(errs...); err != nil {
-		return errors.New("the values from before stay in use, and a restart may fail: " + redact.Text(strings.ReplaceAll(err.Error(), "\n", "; ")))
+		return errors.New("the previous values remain in use, and a restart may fail: " + redact.Text(strings.ReplaceAll(err.Error(), "\n", "; ")))
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func (r *registry) reload(why string, steps ...func() error) error {
 		errs = append(errs, step())
 	}
 	if err := errors.Join(errs...); err != nil {
-		r.log.Error("reload: what could not be read stays as it was", "why", why, "error", err)
+		r.log.Error("reload failed; the previous values remain in use", "why", why, "error", err)
 		return err
 	}
 	r.log.Info("reloaded", "why", why, "secrets", r.trust.SecretIDs())
@@ -124,7 +124,7 @@ func (r *registry) reloadStore(ctx context.Context) error {
 		return nil
 	}
 	if path := s.Once(); path != "" {
-		r.log.Warn("the credentials of the store stay as they are: restart the node to use others, since the configuration cannot be read again", "from", path)
+		r.log.Warn("the storage credentials cannot be reloaded, because the configuration cannot be read again: restart the node to change them", "from", path)
 		return nil
 	}
 	c, err := s.Read()
@@ -135,10 +135,10 @@ func (r *registry) reloadStore(ctx context.Context) error {
 		return err
 	}
 	if waits := s.News(c); len(waits) > 0 {
-		r.log.Warn("the configuration has changed where a running node cannot follow: restart it to use "+strings.Join(waits, ", "), "config", c.File)
+		r.log.Warn("the configuration has changes that require a restart: "+strings.Join(waits, ", "), "config", c.File)
 	}
 	if why := c.HiddenKeys(); why != "" {
-		r.log.Warn("the file names other credentials than are in use: "+why, "config", c.File)
+		r.log.Warn("the credentials in the configuration file are not in use: "+why, "config", c.File)
 	}
 	r.notifier.Renew(c.Notifications.Endpoints)
 	return errors.Join(

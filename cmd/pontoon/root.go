@@ -37,16 +37,12 @@ func newRoot(a *app) *cobra.Command {
 	version := false
 	root := &cobra.Command{
 		Use:   "pontoon",
-		Short: "A container registry of one or many equal nodes",
-		Long: "Pontoon is an OCI registry. One node is `pontoon serve`; three nodes that share\n" +
-			"a secret and an S3 bucket are one registry, and any of them takes any request.\n\n" +
-			"Exit codes: 0 done; 1 failed; 2 wrong use or configuration; 3 not found; 4 in conflict (held, changed, in\n" +
-			"use, no member any more, the data of a node alone taken away); 5 unavailable (no node answers, not ready, no\n" +
-			"quorum); 6 doctor has warnings only; 70 the disk under a node hangs; 71 the data of a member was taken away;\n" +
-			"72 it has no file descriptors left.",
+		Short: "A highly available container registry",
+		Long: "Pontoon is a highly available OCI container registry. Run a single node with `pontoon serve`. For high\n" +
+			"availability, run three nodes that share a cluster secret and an S3 bucket. Every node serves every request.",
 		Example: "  pontoon serve                     # a registry on 127.0.0.1:5000\n" +
-			"  pontoon demo                      # three nodes on this machine, one of them killed\n" +
-			"  pontoon status                    # how the node here and its cluster are\n" +
+			"  pontoon demo                      # a local three-node cluster with a failover\n" +
+			"  pontoon status                    # health of the node and its cluster\n" +
 			"  pontoon config check --config pontoon.yml",
 		SilenceUsage:               true,
 		SilenceErrors:              true,
@@ -69,12 +65,12 @@ func newRoot(a *app) *cobra.Command {
 	root.SetErr(a.err)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(cmd, "%s", err) })
 	flags := root.PersistentFlags()
-	flags.StringVarP(&a.config, "config", "c", "", "configuration file (default $"+config.PathVariable+", else "+config.SystemConfig+" if it is there)")
-	flags.StringVar(&a.socket, "socket", "", "operators' socket of the node (default: pontoon.sock in cluster.datadir of the configuration)")
-	flags.StringVar(&a.registry.Registry, "registry", "", "ask `HOST[:PORT]` instead of the node here, as who docker login logged in there; needs admin.allow")
-	flags.StringVar(&a.registry.CA, "registry-ca", "", "`FILE` with the authority of that registry's certificate (default: the system's, and docker's certs.d)")
-	flags.StringVarP(&a.output, "output", "o", "text", "text or json")
-	root.Flags().BoolVarP(&version, "version", "v", false, "show the release")
+	flags.StringVarP(&a.config, "config", "c", "", "configuration file (default $"+config.PathVariable+", otherwise "+config.SystemConfig+" if it exists)")
+	flags.StringVar(&a.socket, "socket", "", "admin socket of the node (default: pontoon.sock in cluster.datadir)")
+	flags.StringVar(&a.registry.Registry, "registry", "", "use the admin API at `HOST[:PORT]` with the credentials of docker login, instead of the local node; requires admin.allow")
+	flags.StringVar(&a.registry.CA, "registry-ca", "", "`FILE` with the CA certificate of --registry (default: the system's CAs and Docker's certs.d)")
+	flags.StringVarP(&a.output, "output", "o", "text", "output format: text or json")
+	root.Flags().BoolVarP(&version, "version", "v", false, "show the version")
 	root.AddCommand(
 		newServe(a), newDemo(a), newConfig(a), newStatus(a), newCluster(a),
 		newRepo(a), newTag(a), newManifest(a), newLock(a), newGC(a), newSnapshot(a), newVersion(a), newGarbageCollect(),
@@ -91,7 +87,7 @@ func newRoot(a *app) *cobra.Command {
 	root.AddCommand(newImport(a))
 	root.AddCommand(newPolicyCommands(a)...)
 	addTopics(root)
-	refuseUnknownHelp(root)
+	searchHelp(root)
 	groupCommands(root)
 	verb.HideAliases(root)
 	root.CompletionOptions.HiddenDefaultCmd = false
@@ -169,8 +165,8 @@ func newGarbageCollect() *cobra.Command {
 		Use: "garbage-collect", Hidden: true,
 		DisableFlagParsing: true, // they are distribution's too
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return &usageError{cmd.CommandPath() + ": here this is `pontoon gc run`, which asks the running node, and gc.schedule does it " +
-				"without being asked. --dry-run is the same; --delete-untagged is gc.untagged in the configuration"}
+			return &usageError{cmd.CommandPath() + ": use `pontoon gc run`, which runs on a live cluster, or set gc.schedule. " +
+				"--dry-run works the same way. Instead of --delete-untagged, set gc.untagged in the configuration"}
 		},
 	}
 }
@@ -187,19 +183,6 @@ func unknownVerb(cmd *cobra.Command, args []string) error {
 		return usage(cmd, "unknown command %q, expected one of%s", args[0], verbs(cmd))
 	}
 	return usage(cmd, "unknown command %q: `pontoon help` lists all commands and topics", args[0])
-}
-
-// refuseUnknownHelp lets help name a word that it does not know. By itself it shows the help of the verb above, since that takes
-// any argument.
-func refuseUnknownHelp(root *cobra.Command) {
-	root.InitDefaultHelpCmd()
-	help, _, _ := root.Find([]string{"help"})
-	help.Args = func(_ *cobra.Command, args []string) error {
-		if above, rest, err := root.Find(args); err == nil && len(rest) > 0 && above.HasSubCommands() {
-			return unknownVerb(above, rest)
-		}
-		return nil
-	}
 }
 
 // verbs lists what a verb that only holds others has.

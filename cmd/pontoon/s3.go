@@ -74,7 +74,7 @@ func (r *renewal) renew(ctx context.Context, c config.S3Config) (changed bool, e
 	}
 	defer func() { _ = trial.Close() }() // it was only to ask
 	if err := trial.Check(ctx); err != nil {
-		return false, fmt.Errorf("the old credentials stay in use, since the new ones were not let in: %w", err)
+		return false, fmt.Errorf("the old credentials remain in use, because the store rejected the new ones: %w", err)
 	}
 	if err := r.keys.Renew(ctx, next.ForDriver()); err != nil {
 		return false, err

@@ -45,7 +45,7 @@ func (r *registry) serveSocket(fail context.CancelCauseFunc) error {
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
-	err = fmt.Errorf("operators' socket: %w", err)
+	err = fmt.Errorf("admin socket: %w", err)
 	fail(err)
 	return err
 }

@@ -26,13 +26,13 @@ import (
 const latestSource = "latest"
 
 // sourceHelp says in every verb what SRC may be.
-const sourceHelp = "SRC is one of\n" +
-	"  latest                    the newest snapshot in the configured place of backups, and the log behind it\n" +
-	"  NAME                      one that `pontoon snapshot list` names, there\n" +
-	"  s3://BUCKET[/PREFIX]      the newest in another bucket (prefix: its rootdirectory); all else as the configured one\n" +
-	"  DIRECTORY                 the newest in a directory of backups\n" +
+const sourceHelp = "SRC is one of:\n" +
+	"  latest                    the newest snapshot in the configured backup location, and the log that follows it\n" +
+	"  NAME                      a snapshot in that location, as shown by `pontoon snapshot list`\n" +
+	"  s3://BUCKET[/PREFIX]      the newest snapshot in another bucket; PREFIX is its rootdirectory, other settings are unchanged\n" +
+	"  DIRECTORY                 the newest snapshot in a backup directory\n" +
 	"  FILE.tar                  a snapshot that was saved to a file\n" +
-	"A bucket or directory may be followed by /pontoon-backup/CLUSTER[/INCARNATION[/full/SNAPSHOT]].\n"
+	"A bucket or directory can be followed by /pontoon-backup/CLUSTER[/INCARNATION[/full/SNAPSHOT]].\n"
 
 // snapshotSource is a place of snapshots as an operator names it.
 type snapshotSource struct {
@@ -170,5 +170,5 @@ func parseTarget(s string, now time.Time) (backup.Target, error) {
 	if at, ok := verb.ParseTimeOrAge(s, now, now.Location()); ok && !at.Equal(now) && at.Unix() > 0 && at.Before(time.Unix(0, math.MaxInt64)) {
 		return backup.Target{WallTime: at.UnixNano()}, nil
 	}
-	return backup.Target{}, &usageError{fmt.Sprintf("--to: got %q, expected an index such as 48213, a time such as 2026-11-26T09:30:00Z, how long ago, such as 10m, or latest", s)}
+	return backup.Target{}, &usageError{fmt.Sprintf("--to: got %q, expected an index such as 48213, a time such as 2026-11-26T09:30:00Z, an age such as 10m, or latest", s)}
 }

@@ -98,7 +98,7 @@ func (r *registry) certificates(ctx context.Context) error {
 func (r *registry) tokens(ctx context.Context) (problem error) {
 	_ = r.node.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // other checks tell of a state that cannot be read
 		if !v.Access().Rules().OnlyInitial() {
-			problem = fmt.Errorf("%w. Until then it falls back to Basic: rules hold, but most clients cannot pull anonymously", r.cfg.NoTokens())
+			problem = fmt.Errorf("%w. Until then, the node uses Basic authentication: access rules apply, but most clients cannot pull anonymously", r.cfg.NoTokens())
 		}
 		return nil
 	})

@@ -107,7 +107,7 @@ func (s *store) ready(ctx context.Context) error {
 	problem := s.health.problem()
 	if err := s.alive(ctx); err != nil {
 		if problem != "" {
-			return fmt.Errorf("%w; before, %s", err, problem)
+			return fmt.Errorf("%w; earlier problem: %s", err, problem)
 		}
 		return err
 	}

@@ -38,7 +38,7 @@ func (s *storeFront) tell(err error) error {
 
 // errStoreRefuses is what clients hear of a refusal that everybody meets.
 var errStoreRefuses = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
-	"the store of layers refuses what this registry asks of it: its operator finds the reason in `pontoon status`")
+	"the registry's object store rejected the request: an administrator can see the reason with `pontoon status`")
 
 // Open implements blobs.Store.
 func (s *storeFront) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {

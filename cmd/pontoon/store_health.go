@@ -103,7 +103,7 @@ func (h *storeHealth) hear(p *passage, err error) {
 // served notes that a way is open; mu is held.
 func (h *storeHealth) served(p *passage) {
 	if p.refusal != "" {
-		h.log.Info("the store serves again", "way", p.name)
+		h.log.Info("the store accepts requests again", "way", p.name)
 	}
 	*p = passage{name: p.name, served: time.Now()}
 }
@@ -111,7 +111,7 @@ func (h *storeHealth) served(p *passage) {
 // refused notes that a way is closed; mu is held.
 func (h *storeHealth) refused(p *passage, why string, err error) {
 	if p.refusal == "" {
-		h.log.Warn("the store refuses "+p.name+": "+why, "error", err)
+		h.log.Warn("the store rejects "+p.name+": "+why, "error", err)
 	}
 	p.refusal = why
 }
@@ -122,7 +122,7 @@ func (h *storeHealth) problem() string {
 	defer h.mu.Unlock()
 	for _, p := range []passage{h.writing, h.reading} {
 		if p.refusal != "" {
-			text := fmt.Sprintf("it refuses %s: %s", p.name, p.refusal)
+			text := fmt.Sprintf("it rejects %s: %s", p.name, p.refusal)
 			if h.keys != "" && strings.Contains(text, "SIGHUP") {
 				text += ". But " + h.keys
 			}

@@ -53,7 +53,7 @@ func TestARefusalIsNoticedWithoutAPush(t *testing.T) {
 		p.says(t, "all is well", "")
 		p.answer = errForbidden
 		time.Sleep(probeAfter + probeAgain)
-		p.says(t, "keys were rotated", "it refuses writes: mend it")
+		p.says(t, "keys were rotated", "it rejects writes: mend it")
 		p.answer = nil
 		time.Sleep(2 * probeAgain)
 		p.says(t, "they are right again", "")
@@ -81,20 +81,20 @@ func TestRealRequestsAreBelievedAndOddOnesNot(t *testing.T) {
 		call("close", errForbidden)
 		p.says(t, "a push succeeded in between", "")
 		call("write", errForbidden)
-		p.says(t, "three in a row", "it refuses writes")
+		p.says(t, "three in a row", "it rejects writes")
 		time.Sleep(2 * probeAgain)
-		p.says(t, "the probe is allowed, but pushes were not", "it refuses writes")
+		p.says(t, "the probe is allowed, but pushes were not", "it rejects writes")
 		call("finish", nil)
 		p.says(t, "a push succeeds", "")
 		p.answer = errForbidden
 		call("save", errForbidden)
-		p.says(t, "one refusal, and the probe is refused", "it refuses writes")
+		p.says(t, "one refusal, and the probe is refused", "it rejects writes")
 		p.answer = nil
 		for range refusalsBelieved {
 			call("open", errForbidden)
 		}
 		call("close", nil)
-		p.says(t, "reads alone", "it refuses reads")
+		p.says(t, "reads alone", "it rejects reads")
 	})
 }
 

@@ -216,7 +216,7 @@ func TestLibrariesWriteToOurLog(t *testing.T) {
 		}
 	}
 	log.Print("Unsolicited response")
-	if !strings.Contains(got.String(), `level=WARN msg="a library says" text="Unsolicited response"`) {
+	if !strings.Contains(got.String(), `level=WARN msg="message from a library" text="Unsolicited response"`) {
 		t.Errorf("the log says %s", got.String())
 	}
 }

@@ -39,31 +39,35 @@ func TestWhatPeopleTypeLeadsToTheVerb(t *testing.T) {
 // TestTopicsNameVerbsThatAreThere, and no word is a verb too.
 func TestTopicsNameVerbsThatAreThere(t *testing.T) {
 	root := newRoot(&app{printer: printer{stdio: stdio{out: &bytes.Buffer{}, err: &bytes.Buffer{}}}, process: desk()})
-	named := regexp.MustCompile(`pontoon ([a-z]+)(?: ([a-z]+))?`)
+	named := regexp.MustCompile(`pontoon ([a-z]+)(?: ([a-z][a-z-]*))?`)
 	seen := map[string]bool{}
 	for _, topic := range topics {
-		for _, word := range topic.words {
+		words := strings.Fields(topic.words)
+		for _, word := range words {
 			if seen[word] {
 				t.Errorf("%s is there twice", word)
 			}
 			seen[word] = true
-			if c, _, err := root.Find([]string{word}); err != nil || c.Name() != topic.words[0] {
+			if c, _, err := root.Find([]string{word}); err != nil || c.Name() != words[0] {
 				t.Errorf("%s: got %v, %v", word, c.Name(), err)
 			}
 		}
 		for _, m := range named.FindAllStringSubmatch(topic.text, -1) {
 			c, _, err := root.Find([]string{m[1]})
 			if m[1] == "help" {
+				if _, err := findHelp(root, []string{m[2]}); err != nil {
+					t.Errorf("%s names %q", words[0], m[0])
+				}
 				continue
 			}
 			if err != nil || c == root {
-				t.Errorf("%s names %q", topic.words[0], m[0])
+				t.Errorf("%s names %q", words[0], m[0])
 			}
 			if m[2] == "" || !c.HasSubCommands() {
 				continue
 			}
-			if sub, _, err := c.Find([]string{m[2]}); err != nil || sub == c {
-				t.Errorf("%s names %q", topic.words[0], m[0])
+			if sub, _, err := c.Find([]string{m[2]}); err != nil || sub.Name() != m[2] {
+				t.Errorf("%s names %q", words[0], m[0])
 			}
 		}
 	}
@@ -73,6 +77,25 @@ func TestTopicsNameVerbsThatAreThere(t *testing.T) {
 		}
 		if seen[c.Name()] {
 			t.Errorf("%s is a verb", c.Name())
+		}
+	}
+}
+
+func TestHelpFindsSearchTerms(t *testing.T) {
+	for term, want := range map[string]string{
+		"replication": "pontoon mirror create", "proxy cache": "pontoon proxy create", "pull-through cache": "pontoon proxy create",
+		"robot account": "pontoon robot create", "robot accounts": "pontoon robot create", "vulnerability": "pontoon vulnerability [command]",
+		"vulnerability scanning": "pontoon vulnerability list", "immutable": "pontoon access apply", "immutable tags": "pontoon access apply",
+		"garbage collection": "pontoon gc run", "rate limit": "access.requests.perminute", "RBAC": "pontoon access apply", "SSO": "pontoon login",
+		"high availability": "pontoon setup", "troubleshooting": "pontoon doctor", "disaster recovery": "pontoon snapshot restore",
+		"tutorial": "pontoon demo", "CVE": "pontoon vulnerability list", "scan": "pontoon vulnerability list", "sign": "pontoon signature list",
+		"signature": "pontoon signature [command]", "signatures": "pontoon signature [command]", "OIDC": "pontoon login", "LDAP": "pontoon user list",
+		"configure ldap": "pontoon user list", "exit codes": "  72  ",
+	} {
+		for _, words := range [][]string{{term}, strings.Fields(strings.ToLower(term)), strings.Fields(strings.ToUpper(term))} {
+			if out, err := typed(t, append([]string{"help"}, words...)...); err != nil || !strings.Contains(out, want) || !strings.Contains(out, "Manual: "+manual) {
+				t.Errorf("help %q: got %v, want %q and a page in\n%s", words, err, want, out)
+			}
 		}
 	}
 }

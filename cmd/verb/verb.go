@@ -43,8 +43,8 @@ type Consent struct{ Yes, Dry bool }
 
 // Flags gives them to a verb.
 func (c *Consent) Flags(cmd *cobra.Command) {
-	cmd.Flags().BoolVarP(&c.Yes, "yes", "y", false, "do it without asking")
-	cmd.Flags().BoolVar(&c.Dry, "dry-run", false, "show what would change, and change nothing")
+	cmd.Flags().BoolVarP(&c.Yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&c.Dry, "dry-run", false, "show what would change, without changing anything")
 }
 
 // Lines is an argument of Say that the program has composed of several lines.
@@ -90,7 +90,7 @@ func Warn(w io.Writer, warnings []string) {
 // WarnOfProject tells who may have meant a project that a bare name is not one.
 func WarnOfProject(w io.Writer, name string) {
 	if name != "" && !strings.ContainsAny(name, "/*") {
-		Say(w, "warning: %s is one repository. The project is '%[1]s/**', and all are '**'", name)
+		Say(w, "warning: %s matches only one repository. Use '%[1]s/**' for the project, or '**' for all repositories", name)
 	}
 }
 

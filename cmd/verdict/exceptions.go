@@ -26,10 +26,10 @@ func (p Program) exempt() *cobra.Command {
 	var span, until string
 	e := &adminv1.Exemption{}
 	cmd := &cobra.Command{
-		Use: "create ID... REPOSITORY|PATTERN|IMAGE", Short: "Keep vulnerabilities from counting at gates, for a time",
-		Long: "Keep a vulnerability from counting at the gates of repositories that you administer, or only for one image there. For a\n" +
-			"promotion, name its target. Exempting the same again, or more, under the same name replaces the exemption.\n" +
-			"Each ID gets its own exemption.",
+		Use: "create ID... REPOSITORY|PATTERN|IMAGE", Short: "Exempt vulnerabilities from policies for a limited time",
+		Long: "Exempt vulnerabilities from the vulnerability policies of repositories that you administer, or of one image in such\n" +
+			"a repository. For a promotion, specify the target repository.\n\n" +
+			"Each ID gets its own exemption. An existing exemption with the same name is replaced.",
 		Example: "  pontoon vulnerability exemption create CVE-2024-3094 'team/**' --for 30d --reason 'xz is not run, ticket 4711'\n" +
 			"  pontoon vulnerability exemption create CVE-2024-3094 team/app@sha256:... --until 2027-03-01 --reason 'hotfix'",
 		Args: p.between(2, math.MaxInt), PreRunE: p.Filled("for", "until", "name", "package"),
@@ -45,17 +45,17 @@ func (p Program) exempt() *cobra.Command {
 				return err
 			}
 			if e.GetReason() == "" {
-				return p.Usage(cmd, "--reason is missing: say why it need not count")
+				return p.Usage(cmd, "--reason is missing: explain why the vulnerability is acceptable")
 			}
 			return p.exemptAll(cmd.Context(), e, ids)
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&span, "for", "", "how long, such as 30d or 12h")
-	f.StringVar(&until, "until", "", "a day or a time, local unless it has a zone")
+	f.StringVar(&span, "for", "", "`DURATION` of the exemption, such as 30d or 12h")
+	f.StringVar(&until, "until", "", "date or `TIME` at which the exemption expires (local unless it has a time zone)")
 	f.StringVar(&e.Reason, "reason", "", reasonUsage)
-	f.StringVar(&e.Name, "name", "", "tells several exemptions of one place apart (default: the ID and the package, in lower case)")
-	f.StringVar(&e.Package, "package", "", "only in the package of this name")
+	f.StringVar(&e.Name, "name", "", "`NAME` of the exemption, unique for its repositories (default: the ID and the package, in lower case)")
+	f.StringVar(&e.Package, "package", "", "exempt the vulnerability only in the package with this `NAME`")
 	return cmd
 }
 
@@ -92,7 +92,7 @@ func scope(e *adminv1.Exemption) string {
 
 func (p Program) end(cmd *cobra.Command, span, until string) (*timestamppb.Timestamp, error) {
 	if (span == "") == (until == "") {
-		return nil, p.Usage(cmd, "an exemption has an end: expected either --for or --until")
+		return nil, p.Usage(cmd, "an exemption must expire: expected either --for or --until")
 	}
 	if ttl, err := config.ParseDuration(span); err == nil && ttl > 0 {
 		return timestamppb.New(time.Now().Add(ttl)), nil
@@ -100,12 +100,12 @@ func (p Program) end(cmd *cobra.Command, span, until string) (*timestamppb.Times
 	if end, ok := verb.ParseTime(until, time.Local); ok && time.Until(end) > 0 {
 		return timestamppb.New(end), nil
 	}
-	return nil, p.Usage(cmd, "got %q, expected an end in the future, as in --for 30d or --until 2027-03-01", span+until)
+	return nil, p.Usage(cmd, "got %q, expected a time in the future, as in --for 30d or --until 2027-03-01", span+until)
 }
 
 func (p Program) unexempt() *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME REPOSITORY|PATTERN", Short: "End an exemption before its time",
+		Use: "delete NAME REPOSITORY|PATTERN", Short: "Delete an exemption before it expires",
 		Example: "  pontoon vulnerability exemption delete cve-2024-3094 'team/**'",
 		Args:    p.between(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -117,14 +117,14 @@ func (p Program) unexempt() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.Show(res, func(w io.Writer) { verb.Say(w, "ended exemption %s of %s", e.GetName(), e.GetRepositories()) })
+			return p.Show(res, func(w io.Writer) { verb.Say(w, "deleted exemption %s of %s", e.GetName(), e.GetRepositories()) })
 		},
 	}
 }
 
 func (p Program) exemptions() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the exemptions that have not ended", Example: "  pontoon vulnerability exemption list", Args: p.Exactly(0),
+		Use: "list", Short: "List active exemptions", Example: "  pontoon vulnerability exemption list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := call(cmd.Context(), p, client.ListExceptions, &adminv1.ListExceptionsRequest{})
 			if err != nil {
@@ -138,7 +138,7 @@ func (p Program) exemptions() *cobra.Command {
 						plain(e.GetName()), scope(e), plain(e.GetId()), plain(e.GetPackage()), p.When(e.GetUntil()), plain(e.GetSet().GetBy()), plain(e.GetReason()),
 					})
 				}
-				p.Columns(w, "NAME\tIN\tFINDING\tPACKAGE\tUNTIL\tBY\tREASON", rows)
+				p.Columns(w, "NAME\tIN\tVULNERABILITY\tPACKAGE\tUNTIL\tBY\tREASON", rows)
 			})
 		},
 	}
@@ -179,9 +179,9 @@ func (p Program) setRevocation(req *adminv1.SetRevocationRequest, cmd *cobra.Com
 	var key, signature string
 	cmd.Args, cmd.PreRunE = p.between(1, 1), p.Filled("image", "key", "signature")
 	r, f := req.GetRevocation(), cmd.Flags()
-	f.StringVar(&r.Id, "image", "", "the `DIGEST` of an image, in all repositories of a pattern")
-	f.StringVar(&key, "key", "", "a `FILE` with a public key or a certificate, or the key as explain shows it")
-	f.StringVar(&signature, "signature", "", "the `ID` of one signature, as explain shows it")
+	f.StringVar(&r.Id, "image", "", "`DIGEST` of an image, in all repositories that match the pattern")
+	f.StringVar(&key, "key", "", "`FILE` with a public key or certificate, or a key ID as shown by policy explain")
+	f.StringVar(&signature, "signature", "", "`ID` of one signature, as shown by policy explain")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		var image string
 		if r.Repositories, image, err = p.place(cmd, args[0], false); err != nil {
@@ -191,7 +191,7 @@ func (p Program) setRevocation(req *adminv1.SetRevocationRequest, cmd *cobra.Com
 			return err
 		}
 		if r.GetReason() == "" && !req.GetLift() {
-			return p.Usage(cmd, "--reason is missing: those who are refused will read it")
+			return p.Usage(cmd, "--reason is missing: it is shown to users whose requests are denied")
 		}
 		res, err := call(cmd.Context(), p, client.SetRevocation, req)
 		if err != nil {
@@ -200,12 +200,12 @@ func (p Program) setRevocation(req *adminv1.SetRevocationRequest, cmd *cobra.Com
 		return p.Show(res, func(w io.Writer) {
 			what := r.GetWhat() + " " + res.GetRevocation().GetId() + " in " + r.GetRepositories()
 			if req.GetLift() {
-				verb.Say(w, "lifted the revocation of %s", what)
+				verb.Say(w, "deleted the revocation of %s", what)
 				return
 			}
-			verb.Say(w, "revoked %s; `pontoon verdict list --failing` shows the tags that needed it", what)
+			verb.Say(w, "revoked %s; `pontoon policy status --failing` lists the affected tags", what)
 			if r.GetRepositories() != "**" {
-				verb.Say(w, "a copy that is elsewhere, or is pushed there, still passes. For all repositories: `pontoon verdict revoke '**' --%s %s --reason TEXT`",
+				verb.Say(w, "copies in other repositories still pass, including future ones. To revoke it everywhere, run `pontoon signature revocation create '**' --%s %s --reason TEXT`",
 					r.GetWhat(), res.GetRevocation().GetId())
 			}
 		})
@@ -232,7 +232,7 @@ func (p Program) revoked(cmd *cobra.Command, r *adminv1.Revocation, kinds [][2]s
 
 func (p Program) revocations() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List what is revoked", Example: "  pontoon signature revocation list", Args: p.Exactly(0),
+		Use: "list", Short: "List revocations", Example: "  pontoon signature revocation list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := call(cmd.Context(), p, client.ListExceptions, &adminv1.ListExceptionsRequest{})
 			if err != nil {
@@ -244,7 +244,7 @@ func (p Program) revocations() *cobra.Command {
 				for _, r := range res.GetRevocations() {
 					rows = append(rows, []string{r.GetWhat(), r.GetId(), r.GetRepositories(), p.When(r.GetSet().GetTime()), plain(r.GetSet().GetBy()), plain(r.GetReason())})
 				}
-				p.Columns(w, "WHAT\tID\tIN\tSINCE\tBY\tREASON", rows)
+				p.Columns(w, "KIND\tID\tIN\tSINCE\tBY\tREASON", rows)
 			})
 		},
 	}

@@ -22,10 +22,12 @@ func (p Program) explain() *cobra.Command {
 	var wait time.Duration
 	req := &adminv1.ExplainVerdictRequest{}
 	cmd := &cobra.Command{
-		Use: "explain REPOSITORY:TAG|REPOSITORY@DIGEST", Short: "Show an image's signatures and findings, and what each rule says",
-		Long: "Show an image's signatures, findings, SBOMs and VEX, what each rule says, and what to do. The rules are those of its tag,\n" +
-			"or for a digest all of its repository. With --tag they are asked whether that tag may move onto the image.\n\n" +
-			"Exit code 0: it passes. 4: a rule refuses it. 5: it is not examined yet, or no node answers. 3: there is no such image.",
+		Use: "explain REPOSITORY:TAG|REPOSITORY@DIGEST", Short: "Show an image's signatures and vulnerabilities, and why it passes or fails",
+		Long: "Show an image's signatures, vulnerabilities, SBOMs and VEX statements, the result of each policy rule, and how to\n" +
+			"fix violations. For a tag, the rules that match the tag are evaluated. For a digest, all rules of the repository\n" +
+			"are evaluated. With --tag, the command checks whether that tag can be set to the image.\n\n" +
+			"Exit codes: 0 the image passes; 3 the image does not exist; 4 a rule denies it; 5 it is not verified or scanned\n" +
+			"yet, or no node responds.",
 		Example: "  pontoon policy explain team/app:v1\n  pontoon policy explain team/app@sha256:... --tag prod-1 --wait 5m     # in a pipeline",
 		Args:    p.between(1, 1), PreRunE: p.Filled("tag", "severity"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -51,9 +53,9 @@ func (p Program) explain() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&req.Tag, "tag", "", "ask whether this tag of the repository may move onto the image")
-	f.StringVar(&req.Severity, "severity", "", "list only findings of at least this: "+severityUsage)
-	f.Var(verb.Duration(&wait, 0), "wait", "how long to wait until it is examined")
+	f.StringVar(&req.Tag, "tag", "", "check whether this `TAG` of the repository can be set to the image")
+	f.StringVar(&req.Severity, "severity", "", "list only vulnerabilities of this `SEVERITY` or higher: "+severityUsage)
+	f.Var(verb.Duration(&wait, 0), "wait", "how long to wait until the image is verified and scanned")
 	return cmd
 }
 
@@ -76,11 +78,11 @@ func (p Program) signatures(w io.Writer, res *adminv1.ExplainVerdictResponse) {
 	image := res.GetImage()
 	verb.Say(w, "image       %s@%s\nsignatures  %s", image.GetRepository(), image.GetDigest(), signed(image))
 	if at := res.GetExamined(); at != nil {
-		verb.Say(w, "            examined %s by revision %d of the policy", p.When(at.GetTime()), res.GetPolicy())
+		verb.Say(w, "            verified %s with revision %d of the policy", p.When(at.GetTime()), res.GetPolicy())
 	}
 	for _, s := range res.GetSignatures() {
 		text := plain(s.GetFormat()) + " signature " + s.GetId()
-		for _, line := range [][2]string{{"signer", s.GetSigner()}, {"subject", s.GetIdentity()}, {"key", cmp.Or(s.GetKeys()...)}, {"why", s.GetReason()}} {
+		for _, line := range [][2]string{{"signer", s.GetSigner()}, {"subject", s.GetIdentity()}, {"key", cmp.Or(s.GetKeys()...)}, {"reason", s.GetReason()}} {
 			if line[1] != "" {
 				text += "\n            " + line[0] + ": " + plain(line[1])
 			}
@@ -96,15 +98,15 @@ func (p Program) signatures(w io.Writer, res *adminv1.ExplainVerdictResponse) {
 }
 
 func (p Program) reports(w io.Writer, res *adminv1.ExplainVerdictResponse) {
-	verb.Say(w, "findings    %s", findings(res.GetImage()))
+	verb.Say(w, "vulnerabilities: %s", findings(res.GetImage()))
 	for _, r := range res.GetReports() {
 		verb.Say(w, "\nscan of %s by %s: %s", short(r.GetPlatform()), r.GetScanner(), strings.TrimSuffix(r.GetOutcome()+": "+plain(r.GetTrouble()), ": -"))
 		if r.GetScanned() != nil {
-			verb.Say(w, "last done %s in %v by %s, with a database of %s", p.When(r.GetScanned()), r.GetDuration().AsDuration().Round(time.Millisecond),
+			verb.Say(w, "last scanned %s in %v by %s, with a database from %s", p.When(r.GetScanned()), r.GetDuration().AsDuration().Round(time.Millisecond),
 				plain(r.GetProgram()), p.When(r.GetDatabaseTime()))
 		}
 		if len(r.GetCovered()) > 0 {
-			verb.Say(w, "it read %s", plain(strings.Join(r.GetCovered(), ", ")))
+			verb.Say(w, "scanned: %s", plain(strings.Join(r.GetCovered(), ", ")))
 		}
 		var rows [][]string
 		for _, f := range r.GetFindings() {
@@ -113,7 +115,7 @@ func (p Program) reports(w io.Writer, res *adminv1.ExplainVerdictResponse) {
 			})
 		}
 		if len(rows) > 0 {
-			p.Columns(w, "FINDING\tSEVERITY\tPACKAGE\tVERSION\tFIXED IN\tFIRST SEEN\tNOTE", rows)
+			p.Columns(w, "VULNERABILITY\tSEVERITY\tPACKAGE\tVERSION\tFIXED IN\tFIRST SEEN\tNOTE", rows)
 		}
 		if r.GetUnlisted() > 0 {
 			verb.Say(w, "%d more are not listed", r.GetUnlisted())
@@ -121,14 +123,19 @@ func (p Program) reports(w io.Writer, res *adminv1.ExplainVerdictResponse) {
 	}
 }
 
+// policyKind returns the name that the manual uses for a kind of rule.
+func policyKind(kind string) string {
+	return cmp.Or(map[string]string{"require": "signature policy", "gate": "vulnerability policy"}[kind], kind)
+}
+
 func note(f *adminv1.Vulnerability) string {
 	switch {
 	case f.GetExemption() != "":
 		return "exempt: " + plain(f.GetExemption())
 	case f.GetVexHonoured():
-		return "does not count, by VEX: " + plain(f.GetVex())
+		return "suppressed by VEX: " + plain(f.GetVex())
 	case f.GetVex() != "":
-		return "counts, though VEX says: " + plain(f.GetVex())
+		return "not suppressed, despite VEX: " + plain(f.GetVex())
 	}
 	return plain(meta.Line(f.GetTitle(), 80))
 }
@@ -136,17 +143,17 @@ func note(f *adminv1.Vulnerability) string {
 func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag string) {
 	image, all := res.GetImage(), true
 	if verb.Say(w, ""); len(image.GetRulings()) == 0 {
-		verb.Say(w, "no rule is about it")
+		verb.Say(w, "no policy rule applies to this image")
 	}
 	for _, r := range image.GetRulings() {
-		verb.Say(w, "%s %s: %s", strings.Replace(r.GetKind(), "require", "requirement", 1), r.GetRule(), strings.TrimSuffix(r.GetStanding()+": "+plain(r.GetWhy()), ": -"))
+		verb.Say(w, "%s %s: %s", policyKind(r.GetKind()), r.GetRule(), strings.TrimSuffix(r.GetStanding()+": "+plain(r.GetWhy()), ": -"))
 		if r.GetDeniesUnscanned() {
 			verb.Say(w, "  fails closed: an image without a completed scan is denied")
 		} else if r.GetKind() == "gate" {
 			verb.Say(w, "  fails open: an image without a completed scan passes")
 		}
 		if r.GetExempt()+r.GetInGrace() > 0 {
-			verb.Say(w, "  not counted: %d exempt, %d in their days of grace", r.GetExempt(), r.GetInGrace())
+			verb.Say(w, "  ignored: %d exempt, %d in their grace period", r.GetExempt(), r.GetInGrace())
 		}
 		if all = all && r.GetStanding() == met; r.GetStanding() != met && res.GetStanding() != met {
 			verb.Say(w, "  %s", remedy(res, r))
@@ -155,11 +162,11 @@ func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag s
 	switch {
 	case tag == "":
 	case res.GetStanding() != met:
-		verb.Say(w, "tag %s may not move onto it now", tag)
+		verb.Say(w, "tag %s cannot be set to this image now", tag)
 	case all:
-		verb.Say(w, "tag %s may move onto it", tag)
+		verb.Say(w, "tag %s can be set to this image", tag)
 	default:
-		verb.Say(w, "tag %s may move onto it all the same, since it names it now or did lately", tag)
+		verb.Say(w, "tag %s can still be set to this image, because it points to it now or did recently", tag)
 	}
 }
 
@@ -168,16 +175,16 @@ func remedy(res *adminv1.ExplainVerdictResponse, r *adminv1.Ruling) string {
 	image, gate := res.GetImage(), r.GetKind() == "gate"
 	switch {
 	case r.GetStanding() == pending:
-		return "ask again, or with --wait"
+		return "try again later, or use --wait"
 	case len(r.GetFindings()) > 0 && len(res.GetBlocking()) > 0:
-		return fmt.Sprintf("rebuild it with the fixed packages, or have an admin run `pontoon verdict exempt %s %s --for 30d --reason TEXT`",
+		return fmt.Sprintf("rebuild it with the fixed packages, or have an admin run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`",
 			plain(strings.Join(res.GetBlocking(), " ")), image.GetRepository())
 	case len(r.GetFindings()) > 0:
 		return "rebuild it with the fixed packages"
 	case r.GetDeniesUnscanned() && r.GetUnscanned():
-		return "get each of its platforms scanned, which may need an admin to repair or add a scanner"
+		return "scan each of its platforms; an admin may need to repair or add a scanner"
 	case !gate && (image.GetSigned() == "revoked" || strings.Contains(r.GetWhy(), "was revoked")):
-		return "sign it with another key, or use another image. `pontoon verdict revocations` lists the revocations"
+		return "sign it with another key, or use another image. `pontoon signature revocation list` lists the revocations"
 	case len(r.GetSigners()) == 0:
 		return "push an image that the rule can check"
 	}

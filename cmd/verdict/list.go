@@ -83,7 +83,7 @@ func (p Program) listTags(req *adminv1.ListVerdictsRequest, name, summary, examp
 				for _, t := range all.GetTags() {
 					rows = append(rows, []string{t.GetRepository() + ":" + t.GetTag(), short(t.GetDigest()), signed(t), findings(t), standing(t)})
 				}
-				p.Columns(w, "IMAGE\tDIGEST\tSIGNED\tFINDINGS\tPOLICY", rows)
+				p.Columns(w, "IMAGE\tDIGEST\tSIGNED\tVULNERABILITIES\tPOLICY", rows)
 			})
 		},
 	}

@@ -21,8 +21,9 @@ const previewTime = 10 * time.Minute
 
 func (p Program) show() *cobra.Command {
 	return &cobra.Command{
-		Use: "show", Short: "Print the policy as it was given",
-		Long:    "Print the policy as it was given. With -o json the answer has the content of the files that it names too.",
+		Use: "show", Short: "Print the policy file",
+		Long: "Print the policy file as it was applied. With -o json, the output also includes the files that the policy refers\n" +
+			"to.",
 		Example: "  pontoon policy show > policy.yml",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -54,13 +55,15 @@ func printable(r rune) rune {
 func (p Program) apply() *cobra.Command {
 	var c verb.Consent
 	cmd := &cobra.Command{
-		Use: "apply FILE", Short: "Make the policy what a file says, after showing the difference and which tags would not pass",
-		Long: "Make the policy what a file says. FILE may be - for standard input; the files that it names are looked for beside it.\n" +
-			"No tag moves or goes by this. A rule is asked when a tag is to move.\n\n" +
+		Use: "apply FILE", Short: "Replace the policy with a file, after a preview of the changes and violations",
+		Long: "Replace the signature and vulnerability policy with the contents of FILE, or of standard input if FILE is -.\n" +
+			"Paths in the file are relative to its directory. Applying a policy does not change or delete any tag.\n" +
+			"The rules are evaluated when a tag is created or moved.\n\n" +
 			"  signers:\n    - {name: release, key: cosign.pub}\n" +
-			"  require:\n    - {name: signed, repositories: team/**, tags: prod-*, signed_by: release}\n" +
-			"  gates:\n    - {name: sound, repositories: team/**, tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d, unscanned: deny}\n\n" +
-			"Exit code 4: the policy has changed since the preview.",
+			"  require:    # signature policies\n    - {name: signed, repositories: team/**, tags: prod-*, signed_by: release}\n" +
+			"  gates:      # vulnerability policies\n" +
+			"    - {name: no-high, repositories: team/**, tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d, unscanned: deny}\n\n" +
+			"The exit code is 4 if the policy was changed after the preview.",
 		Example: "  pontoon policy apply policy.yml --dry-run",
 		Args:    p.between(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -89,7 +92,7 @@ func (p Program) save(cmd *cobra.Command, c verb.Consent, path string, file *ver
 	difference, lacks := verdictfile.Difference(now.GetPolicy(), file.Policy)
 	if lacks && file.Ragged > 0 {
 		return &config.Error{Problems: []config.Problem{config.ProblemAt(path, file.Ragged, "",
-			"ends in the middle of a line, and lacks something that the policy has now: is it cut? If it is whole, end the line")}}
+			"may be truncated: it does not end with a newline, and it removes part of the current policy. If the file is complete, add a newline")}}
 	}
 	req := &adminv1.SetVerdictPolicyRequest{Policy: file.Policy, Revision: now.GetPolicy().GetRevision(), Preview: true}
 	p.CallTime = previewTime
@@ -136,19 +139,19 @@ func (p Program) effect(preview *adminv1.SetVerdictPolicyResponse) string {
 		}
 	}
 	if len(rows) > 0 {
-		p.Columns(w, "TAG\tRULE\tWHY", rows)
+		p.Columns(w, "TAG\tRULE\tREASON", rows)
 	}
-	fmt.Fprintf(w, "the rules are about %s, of which %d would not pass", verb.Count(preview.GetTags(), "present tag"), preview.GetUnmet())
+	fmt.Fprintf(w, "the policy applies to %s, of which %d would not pass", verb.Count(preview.GetTags(), "existing tag"), preview.GetUnmet())
 	if n := len(preview.GetExamples()); int64(n) < preview.GetUnmet() {
 		fmt.Fprintf(w, " (the first %d are shown)", n)
 	}
 	if preview.GetPending() > 0 {
-		fmt.Fprintf(w, "; %d must be examined first", preview.GetPending())
+		fmt.Fprintf(w, "; %d must be verified or scanned first", preview.GetPending())
 	}
 	if verb.Say(w, ""); preview.GetPullsRefused() > 0 {
-		verb.Say(w, "PULLS OF %d OF THEM WOULD BE REFUSED, also to what runs now", preview.GetPullsRefused())
+		verb.Say(w, "PULLS OF %d OF THEM WOULD BE DENIED, including pulls for running workloads", preview.GetPullsRefused())
 	} else if preview.GetUnmet() > 0 {
-		verb.Say(w, "those stay where they are, and can be pulled with a warning")
+		verb.Say(w, "those tags are kept, and can be pulled with a warning")
 	}
 	return w.String()
 }

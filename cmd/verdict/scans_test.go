@@ -27,7 +27,7 @@ func TestExplainShowsOnlyTheAttachmentsOfItsRepository(t *testing.T) {
 				Statements: []*metav1.Finding{{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH, Vex: "fixed", VexHonoured: true}},
 			},
 		}}})
-		w.says("explain team/app:v1", "does not count, by VEX: fixed", "the VEX document in "+vex.String()+" was not read: it is broken", "!1 high")
+		w.says("explain team/app:v1", "suppressed by VEX: fixed", "the VEX document in "+vex.String()+" was not read: it is broken", "!1 high")
 		w.says("explain other/app:v1", "1 high", "!VEX", "!openvex")
 
 		config := digest.FromString("app")

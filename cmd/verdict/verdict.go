@@ -30,7 +30,7 @@ type Program struct {
 
 // Commands builds the commands policy, signature and vulnerability.
 func Commands(p Program) []*cobra.Command {
-	return []*cobra.Command{
+	commands := []*cobra.Command{
 		p.Group("policy", "Manage signature and vulnerability policies",
 			verb.Replaces("verdict policy apply", p.apply()), verb.Replaces("verdict policy show", p.show()),
 			verb.Replaces("verdict explain", p.explain()), verb.Replaces("verdict list", p.status())),
@@ -41,6 +41,10 @@ func Commands(p Program) []*cobra.Command {
 			p.Group("exemption", "Exempt vulnerabilities from policies for a limited time", verb.Replaces("verdict exempt", p.exempt()),
 				verb.Replaces("verdict exemptions", p.exemptions()), verb.Replaces("verdict unexempt", p.unexempt()))),
 	}
+	for i, page := range []string{"policies", "image-signing", "vulnerability-scanning"} {
+		commands[i].Long = commands[i].Short + ".\n\nManual: deploy/docs/admin/" + page + ".md"
+	}
+	return commands
 }
 
 // Verb builds the hidden command `verdict`, which has the commands of Commands under their old names.

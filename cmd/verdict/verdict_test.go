@@ -46,10 +46,10 @@ func TestAPreviewExaminesThePresentTagsAndChangesNothing(t *testing.T) {
 		w.push("team/app:dev", "dev")
 		w.write("policy.yml", requiring)
 		w.says("policy apply $policy.yml --dry-run", "+ requirement signed\n    + repositories: team/**", "team/app:prod-bare|signed|", "team/app:prod-wrong|signed|",
-			"!prod-good", "about 3 present tags, of which 2 would not pass\n", "with a warning", "would change revision 0")
+			"!prod-good", "applies to 3 existing tags, of which 2 would not pass\n", "with a warning", "would change revision 0")
 		w.says("policy apply $policy.yml", "error: asked about + requirement")
 		w.says("policy show", "require: []")
-		w.apply(strings.Replace(requiring, "release}", "release, pulls: refuse}", 1), "PULLS OF 2 OF THEM WOULD BE REFUSED", "set as revision 1")
+		w.apply(strings.Replace(requiring, "release}", "release, pulls: refuse}", 1), "PULLS OF 2 OF THEM WOULD BE DENIED", "set as revision 1")
 		w.says("list team/app", "team/app:prod-good|", "|pending|not scanned|signed pending")
 	})
 }
@@ -65,7 +65,7 @@ func TestThePolicyIsShownAsItWasGiven(t *testing.T) {
 		w.apply(shown+"# a remark\n", "only the text", "revision 2")
 		w.write("release.pub", publicKey("other"))
 		w.apply(requiring, "~ signer release\n    - key: content", "revision 3")
-		w.apply(strings.TrimSuffix(gating, "\n"), "error: ", "policy.yml:2", "is it cut?")
+		w.apply(strings.TrimSuffix(gating, "\n"), "error: ", "policy.yml:2", "may be truncated")
 	})
 }
 
@@ -106,7 +106,7 @@ func (w *world) shelf() map[string]meta.Digest {
 		w.examined("team/app", all[name])
 	}
 	w.examined("team/app", all["expired"], func(j *metav1.Judgement) { j.Result = metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED })
-	w.says("revoke team/app:prod-revoked --reason bad~commit", "revoked image "+all["revoked"].String(), "revoke '**' --image sha256:")
+	w.says("revoke team/app:prod-revoked --reason bad~commit", "revoked image "+all["revoked"].String(), "revocation create '**' --image sha256:")
 	w.scanned("team/app", all["good"], mild())
 	w.scanned("team/app", all["bare"])
 	w.scanned("team/app", all["holed"], critical(), mild())
@@ -131,15 +131,15 @@ func TestTheListSaysHowEachTagStands(t *testing.T) {
 func TestExplainEndsAsThePolicyWouldAndSaysWhatHelps(t *testing.T) {
 	inWorld(t, func(w *world) {
 		all := w.shelf()
-		w.says("explain team/app:prod-good", "signatures  by release", "valid     cosign signature", "subject: CN= [2Jmallory met\n", "requirement signed: met", "it read debian 12")
+		w.says("explain team/app:prod-good", "signatures  by release", "valid     cosign signature", "subject: CN= [2Jmallory met\n", "signature policy signed: met", "scanned: debian 12")
 		w.says("explain team/app:prod-holed", "error: exit 4", "CVE-2024-3094|critical|xz|5.6.0|5.6.2|2000-01-01|back [31mdoor", "!\x1b",
-			"pontoon verdict exempt CVE-2024-3094 team/app --for")
+			"pontoon vulnerability exemption create CVE-2024-3094 team/app --for")
 		w.says("explain team/app:prod-holed --severity high", "error: exit 4", "!CVE-2020-1", "1 more are not listed")
 		w.says("explain team/app@"+all["bare"].String(), "error: exit 4", "have it signed by release")
 		w.says("explain team/app:prod-revoked", "error: exit 4", "was revoked (bad commit)")
-		w.says("explain team/app:prod-bare --tag dev-1", "no rule is about it", "tag dev-1 may move onto it\n")
+		w.says("explain team/app:prod-bare --tag dev-1", "no policy rule applies", "tag dev-1 can be set to this image\n")
 		w.says("explain team/app:prod-bare --tag prod-2 json", "error: exit 4", "maynotmoveonto")
-		w.says("explain team/app:prod-bare --tag prod-bare", "all the same")
+		w.says("explain team/app:prod-bare --tag prod-bare", "can still be set")
 		w.says("explain team/app:prod-new --tag prod-2 --wait 10s", "error: exit 5", "by trivy: pending")
 		w.says("explain registry.test:5000/team/app:v1", "error: ", "without a host")
 
@@ -150,7 +150,7 @@ func TestExplainEndsAsThePolicyWouldAndSaysWhatHelps(t *testing.T) {
 			w.examined("team/app", all["new"])
 			w.scanned("team/app", all["new"])
 		})
-		w.says("explain team/app:prod-new --tag prod-2 --wait 5m", "tag prod-2 may move onto it\n")
+		w.says("explain team/app:prod-new --tag prod-2 --wait 5m", "tag prod-2 can be set to this image\n")
 	})
 }
 
@@ -158,11 +158,11 @@ func TestAnExemptionHasItsPlaceAndItsEnd(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.shelf()
 		w.as = "ann"
-		w.says("exempt CVE-2024-3094 team/app --reason r", "error: an exemption has an end")
+		w.says("exempt CVE-2024-3094 team/app --reason r", "error: an exemption must expire")
 		w.says("exempt CVE-2024-3094 team/app --for 1d", "error: --reason")
 		w.says("exempt CVE-2024-3094 team/app --until 9999-01-01 --reason r", "error: ", "near future")
 		w.says("exempt CVE-2024-3094 team/app:prod-good --for 9d --reason r --name Elsewhere", "in team/app@sha256:")
-		w.says("unexempt Elsewhere team/app", "ended")
+		w.says("unexempt Elsewhere team/app", "deleted exemption")
 		w.says("exempt CVE-2024-3094 team/app --for 1d --reason r --package libssl", "as cve-2024-3094-libssl")
 		w.says("exempt CVE-2024-3094 team/** --for 9d --reason r --name tar --package tar")
 		w.says("explain team/app:prod-holed", "error: exit 4")
@@ -173,7 +173,7 @@ func TestAnExemptionHasItsPlaceAndItsEnd(t *testing.T) {
 		w.says("explain team/app:prod-holed", "error: exit 4")
 		w.says("exempt CVE-2024-3094 team/app:prod-holed --for 1d --reason r")
 		w.says("explain team/app:prod-holed", "sound: met")
-		w.says("unexempt CVE-2024-3094 team/app", "ended")
+		w.says("unexempt CVE-2024-3094 team/app", "deleted exemption")
 		w.says("explain team/app:prod-holed", "error: exit 4")
 		w.as = "root"
 		w.says("exempt CVE-2024-3094 team --for 1d --reason r", "error: ", "'team/**'")
@@ -189,7 +189,7 @@ func TestAKeyOrASignatureIsRevokedAsExplainShowsIt(t *testing.T) {
 			w.says("revoke team/** --reason leaked " + what)
 			w.says("explain team/app:prod-good", "error: exit 4", "signatures  revoked")
 			w.says("revocations", "|team/**|2000-01-01|root|leaked")
-			w.says("revoke team/** --lift "+what, "lifted")
+			w.says("revoke team/** --lift "+what, "deleted the revocation")
 			w.says("explain team/app:prod-good", "signed: met")
 		}
 		w.says("revoke team/app --reason r", "error: expected an image")

@@ -53,7 +53,7 @@ func Parse(path string, body []byte) (*File, error) {
 	}
 	p, top := &metav1.VerdictPolicy{Source: string(r.Body)}, r.Section("", r.Root, "signers", "require", "gates")
 	if top["require"] == nil && top["gates"] == nil && r.Err() == nil {
-		r.Fail(0, "", "has neither require nor gates: is it cut? Write `require: []` for a policy that asks for nothing")
+		r.Fail(0, "", "has neither require nor gates and may be truncated. For a policy without rules, write `require: []`")
 	}
 	for _, n := range r.Items(top, "signers") {
 		p.Signers = append(p.Signers, r.signer(n)...)
@@ -88,7 +88,7 @@ func (r *reader) entry(section string, n *yaml.Node, known ...string) (yamlfile.
 	r.needs(n, s, "name")
 	name := r.Word(s, "name")
 	if first := r.lines[[2]string{section, name}]; first > 0 && name != "" {
-		r.Fail(n.Line, "name", "%.80q is there twice, first in line %d", name, first)
+		r.Fail(n.Line, "name", "%.80q is already used in line %d", name, first)
 	}
 	r.lines[[2]string{section, name}] = n.Line
 	return s, name
@@ -118,7 +118,7 @@ func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
 		case !known:
 			r.Fail(s[key].Line, key, "got %.80q, expected the name of one of the signers", signer)
 		case q.GetAll() && len(names) > 1:
-			r.Fail(s[key].Line, key, "%s has several statements, and each would have to pass: give that signer the key statement", signer)
+			r.Fail(s[key].Line, key, "%s has several trust policy statements, which would all have to pass: select one with the signer's statement key", signer)
 		}
 	}
 	return q
@@ -133,7 +133,7 @@ func (r *reader) gate(n *yaml.Node) *metav1.Gate {
 		DenyUnscanned: r.choice(s, "unscanned", "allow", "deny"),
 	}
 	if g.Severity, _ = meta.ParseSeverity(r.Word(s, "severity")); g.GetSeverity() == 0 && s["severity"] != nil {
-		r.Unexpected(s["severity"], "severity", "the lowest that counts: critical, high, medium, low or negligible")
+		r.Unexpected(s["severity"], "severity", "the lowest severity to deny: critical, high, medium, low or negligible")
 	}
 	if n := s["grace"]; n != nil {
 		grace, err := config.ParseDuration(n.Value)

@@ -44,7 +44,7 @@ func (r *reader) signer(n *yaml.Node) []*metav1.Signer {
 		}}
 	case "notation":
 		if s["repositories"] != nil {
-			r.Fail(s["repositories"].Line, "repositories", "those of a signer with notation are its registryScopes: leave this out")
+			r.Fail(s["repositories"].Line, "repositories", "a notation signer takes its repositories from registryScopes: remove this key")
 		}
 		all = r.notation(name, s[kind])
 	}
@@ -117,7 +117,7 @@ func (r *reader) notation(name string, n *yaml.Node) []*metav1.Signer {
 	if s["statement"] == nil {
 		r.warnings = append(r.warnings, notes...)
 	} else if all = slices.DeleteFunc(all, func(one *metav1.Signer) bool { return one.GetName() != r.Word(s, "statement") }); len(all) == 0 {
-		r.Unexpected(s["statement"], "statement", "the name of one in the trust policy that verifies signatures")
+		r.Unexpected(s["statement"], "statement", "the name of a trust policy statement that verifies signatures")
 	}
 	for _, one := range all {
 		statement := strings.Trim(noName.ReplaceAllString(strings.ToLower(one.GetName()), "-"), "-")
@@ -131,7 +131,7 @@ func (r *reader) notation(name string, n *yaml.Node) []*metav1.Signer {
 // refusesPrivateKeys looks at comments and anchors too: the cluster keeps the text, and shows it to reviewers.
 func (r *reader) refusesPrivateKeys() {
 	if before, _, found := bytes.Cut(r.Body, []byte("PRIVATE KEY-----")); found {
-		r.Fail(1+bytes.Count(before, []byte("\n")), "", "has a private key, which must not leave this machine: name the public one")
+		r.Fail(1+bytes.Count(before, []byte("\n")), "", "contains a private key, which must not leave this machine: use the public key")
 	}
 }
 
