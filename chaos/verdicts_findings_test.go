@@ -59,7 +59,7 @@ func TestAPlantedDefectGoesFromPushToExemption(t *testing.T) {
 	holed, err := pushLayers(ctx, door, teamRepo, "dev-7", "holed", leakyLayer(t, "v1.0.0"))
 	must(t, err)
 	q.sign(t, door, teamRepo, holed)
-	n.ends(5, strings.Fields("verdict explain team/app:dev-7 --tag prod-7"), "gate sound: pending")
+	n.ends(5, strings.Fields("verdict explain team/app:dev-7 --tag prod-7"), "vulnerability policy sound: pending")
 	_, err = door.image(ctx, teamRepo, "dev-7") // a pull waits for no scan
 	must(t, err)
 	waited := make(chan error)
@@ -76,7 +76,7 @@ func TestAPlantedDefectGoesFromPushToExemption(t *testing.T) {
 		t.Fatalf("the promotion that waited while the leader died: %v", err)
 	}
 
-	n.ends(4, typed("policy explain"), "by release", "GO-2026-0001  critical  example.com/leaky  v1.0.0   v1.0.1", "pontoon verdict exempt GO-2026-0001 team/app")
+	n.ends(4, typed("policy explain"), "by release", "GO-2026-0001  critical  example.com/leaky  v1.0.0   v1.0.1", "pontoon vulnerability exemption create GO-2026-0001 team/app")
 	n.ends(1, typed("promote"), "GO-2026-0001 (critical) in example.com/leaky v1.0.0, fixed in v1.0.1")
 	n.ends(0, strings.Fields("verdict list --id GO-2026-0001"), "team/app:dev-7", "1 critical")
 	n.ends(0, strings.Fields("events --action finding"), `1 new by govulncheck, the worst "GO-2026-0001"`)
@@ -101,7 +101,7 @@ func TestAPlantedDefectGoesFromPushToExemption(t *testing.T) {
 	mended, err := pushLayers(ctx, at(n.url()), teamRepo, "dev-8", "mended", leakyLayer(t, "v1.0.1"))
 	must(t, err)
 	q.sign(t, door, teamRepo, mended)
-	n.ends(0, strings.Fields("verdict explain team/app:dev-8 --tag prod-8 --wait 2m"), "findings    none")
+	n.ends(0, strings.Fields("verdict explain team/app:dev-8 --tag prod-8 --wait 2m"), "vulnerabilities: none")
 	n.ends(0, strings.Fields("promote team/app:dev-8 team/app:prod-8"))
 	for _, action := range []string{"verdict.apply", "exemption.set", "finding.new"} {
 		n.prints(action, "audit", "--action", action)

@@ -371,7 +371,7 @@ func TestSnapshotsAreInspectedAndVerifiedWithoutANode(t *testing.T) {
 		if how != "" {
 			args = append(args, how)
 		}
-		if out, _, err := s.verb("two", args...); err != nil || !strings.Contains(out, "whole: cluster "+system.GetClusterId()) {
+		if out, _, err := s.verb("two", args...); err != nil || !strings.Contains(out, "valid: cluster "+system.GetClusterId()) {
 			t.Errorf("verify %s: %v\n%s", how, err, out)
 		}
 	}

@@ -132,7 +132,7 @@ func TestALostMarkIsSaidOnceLoudlyAndEverywhere(t *testing.T) {
 	if f.lookAtMark(t.Context()) {
 		t.Error("a store that is down was looked at")
 	}
-	if m := f.settings(t).GetMark(); m.GetCluster() != "other" || !strings.Contains(m.GetProblem(), "does not answer now") {
+	if m := f.settings(t).GetMark(); m.GetCluster() != "other" || !strings.Contains(m.GetProblem(), "is not responding") {
 		t.Errorf("down: settings say %v", m)
 	}
 }
@@ -211,7 +211,7 @@ func TestLayersCountAsLostOnlyInAStoreThatIsOursOrWasOurParents(t *testing.T) {
 	refused := func(when string) {
 		t.Helper()
 		err := f.Verify(t.Context(), true, nil, func(*adminv1.VerifyStoreResponse) error { return nil })
-		if meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED || !strings.Contains(err.Error(), "no layer of this store counts as lost") {
+		if meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED || !strings.Contains(err.Error(), "cannot mark layers of this store as lost") {
 			t.Errorf("%s: got %v", when, err)
 		}
 	}

@@ -49,7 +49,7 @@ func TestAKeyThatTheStoreNoLongerKnowsIsSaid(t *testing.T) {
 	upload := beginUpload(t, s.url(t))
 	bucket.access = "another"
 	bucket.rotate("secret")
-	if body := refusedPush(t, s.url(t)); !strings.Contains(body, "the store of layers refuses") {
+	if body := refusedPush(t, s.url(t)); !strings.Contains(body, "object store rejected the request") {
 		t.Errorf("a push is refused with %s", body)
 	}
 	if res, body := request(t, http.MethodPut, upload+"?digest="+digest.FromString("other").String(), "er"); res.StatusCode != http.StatusServiceUnavailable {
@@ -57,7 +57,7 @@ func TestAKeyThatTheStoreNoLongerKnowsIsSaid(t *testing.T) {
 	}
 	eventuallyTrue(t, "status says that the access key is unknown", func() bool {
 		out, err := s.verb(t.Context(), "status")
-		return err == nil && strings.Contains(out, "problem   store: it refuses writes: the access key is unknown: if it was rotated")
+		return err == nil && strings.Contains(out, "problem   store: it rejects writes: the access key is unknown: if it was rotated")
 	})
 }
 
@@ -86,7 +86,7 @@ func TestAMemberStartsWithoutItsBucket(t *testing.T) {
 		out, _ := s.verb(t.Context(), "status")
 		return strings.Contains(out, "the secret key does not match the access key")
 	})
-	if body := refusedPush(t, s.url(t)); !strings.Contains(body, "the store of layers refuses") {
+	if body := refusedPush(t, s.url(t)); !strings.Contains(body, "object store rejected the request") {
 		t.Errorf("a push is refused with %s", body)
 	}
 }

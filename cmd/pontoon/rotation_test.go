@@ -163,7 +163,7 @@ cluster: {datadir: %s/data}
 
 	bucket.rotate("new-secret")
 	res, body := request(t, http.MethodPost, url+"/v2/team/app/blobs/uploads/?digest="+digest.FromString("other").String(), "other")
-	if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Retry-After") == "" || !strings.Contains(body, "the store of layers refuses") {
+	if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Retry-After") == "" || !strings.Contains(body, "object store rejected the request") {
 		t.Errorf("a push while the keys are wrong: %s, %v, %s", res.Status, res.Header, body)
 	}
 	status := func() string {
@@ -174,18 +174,18 @@ cluster: {datadir: %s/data}
 		return out
 	}
 	eventuallyTrue(t, "status says that the secret key is wrong", func() bool {
-		return strings.Contains(status(), "problem   store: it refuses writes: the secret key does not match the access key")
+		return strings.Contains(status(), "problem   store: it rejects writes: the secret key does not match the access key")
 	})
 
 	write("wrong-secret", "layers")
 	hangup()
 	eventuallyTrue(t, "new keys are refused that the store refuses", func() bool {
-		return strings.Contains(s.err.String(), "the old credentials stay in use")
+		return strings.Contains(s.err.String(), "the old credentials remain in use")
 	})
 	write("new-secret", "others")
 	hangup()
 	eventuallyTrue(t, "the store serves again", func() bool { return !strings.Contains(status(), "problem   store") })
-	if log := s.err.String(); !strings.Contains(log, "restart it to use storage.s3.bucket") || strings.Contains(log, "new-secret") {
+	if log := s.err.String(); !strings.Contains(log, "require a restart: storage.s3.bucket") || strings.Contains(log, "new-secret") {
 		t.Errorf("the log does not say that the bucket needs a restart, or has a secret:\n%s", log)
 	}
 	if err := errors.Join(push("v2"), pull("v2")); err != nil {

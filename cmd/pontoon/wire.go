@@ -113,7 +113,7 @@ func open(ctx context.Context, c *config.Config, p process, f *faults.Faults, lo
 		}
 	}()
 	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil {
-		return nil, fmt.Errorf("make cluster.datadir: %w", err)
+		return nil, fmt.Errorf("create cluster.datadir: %w", err)
 	}
 	secrets, err := c.Secrets(log)
 	if err != nil {
@@ -218,11 +218,11 @@ func (r *registry) checkStore(ctx context.Context) error {
 		return err
 	}
 	if why != "" {
-		r.log.Warn("the store refuses this node; starting all the same: manifests and tags are served, layers once that is mended",
+		r.log.Warn("the store rejects this node's requests; starting anyway: manifests and tags are served, and layers once the problem is fixed",
 			"store", r.store.place, "why", why)
 		return nil
 	}
-	r.log.Warn("the store does not answer; starting all the same: manifests and tags are served, layers once it is back", "error", err)
+	r.log.Warn("the store is not responding; starting anyway: manifests and tags are served, and layers once it responds", "error", err)
 	return nil
 }
 
@@ -454,7 +454,7 @@ func (r *registry) stepDown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, stepDownTime)
 	defer cancel()
 	if err := r.node.StepDown(ctx); err != nil {
-		r.log.Warn("leadership was not handed over; the others will elect", "error", err)
+		r.log.Warn("leadership transfer failed; the other nodes will elect a leader", "error", err)
 	}
 }
 
@@ -463,7 +463,7 @@ func (r *registry) close() error {
 	var errs []error
 	if r.door != nil {
 		if err := r.door.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
-			errs = append(errs, fmt.Errorf("close the operators' socket: %w", err))
+			errs = append(errs, fmt.Errorf("close the admin socket: %w", err))
 		}
 	}
 	if r.scans != nil {
