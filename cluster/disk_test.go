@@ -471,7 +471,7 @@ func TestWhatHangsIsNamed(t *testing.T) {
 		trouble error
 		want    string
 	}{
-		{nil, "the disk under /data is not responding: the attempt to commit has taken 3s"},
+		{nil, "the disk of /data is not responding: the attempt to commit has taken 3s"},
 		{fmt.Errorf("open 000123.sst: %w", syscall.EMFILE), "too few file descriptors for the metadata in /data: the attempt to commit has taken 3s: open 000123.sst: too many open files; raise"},
 		{syscall.EROFS, "cannot write the metadata in /data: the attempt to commit has taken 3s: read-only file system"},
 	} {

@@ -124,7 +124,7 @@ func TestRemovalsAreJudged(t *testing.T) {
 		{1, 2, 2, true, ""},
 		{0, 1, 1, false, ""}, // of two
 		{0, 2, 2, false, ""}, // the dead one of three
-		{0, 2, 1, false, "only 1 of 2 voters answer"},
+		{0, 2, 1, false, "only 1 of 2 voters are reachable"},
 		{0, 2, 1, true, ""},
 		{2, 4, 4, false, ""},
 		{1, 3, 3, false, ""}, // somebody stood by

@@ -83,7 +83,7 @@ func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 		cfg := nodes[0].cfg
 		cfg.oldest, cfg.newest = 1, 1
 		nodes[0].halt(t)
-		if _, err := tryStart(t, cfg); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("the cluster has command version %d, this release knows 1 to 1: install", CommandVersion)) {
+		if _, err := tryStart(t, cfg); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("the cluster has command version %d, this release supports 1 to 1: install", CommandVersion)) {
 			t.Errorf("an old release on an upgraded directory: %v", err)
 		}
 		late := newcomer(t, nodes[1], func(c *Config) { older(0, c) })

@@ -489,7 +489,7 @@ func TestWhatMustNotJoinIsRefusedWithAReason(t *testing.T) {
 			want   string
 		}{
 			{"another cluster", func(c *Config) { c.ClusterID = "0123" }, func(*Node) {}, "ClusterID is 0123, but only"},
-			{"another secret", func(c *Config) { c.Secrets = []string{"another-" + testSecret} }, func(*Node) {}, "waiting for 3 nodes to form a cluster, 1 in sight"},
+			{"another secret", func(c *Config) { c.Secrets = []string{"another-" + testSecret} }, func(*Node) {}, "waiting for 3 nodes to form a cluster, 1 discovered"},
 		} {
 			cfg := testConfig(t, nil)
 			cfg.Join, cfg.Expect = []string{gossip}, 3

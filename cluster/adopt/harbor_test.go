@@ -128,7 +128,7 @@ func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
 	}
 	s.remote(h.handler())
 	const harbor = `harbor: "harbor"`
-	left := []string{"deleted team/app|left out: 1", "deleted team/dropped|left out: 1"}
+	left := []string{"deleted team/app|deleted in Harbor: 1", "deleted team/dropped|deleted in Harbor: 1"}
 	if got := s.pass(harbor, "manifests: 104 blobs: 3 new_tags: 104", left...).GetWarnings(); !strings.Contains(fmt.Sprint(got), "no longer in Harbor: 2") {
 		t.Errorf("got %q", got)
 	}

@@ -133,7 +133,7 @@ func TestAProjectThatWouldLoseMoreThanATenthWaits(t *testing.T) {
 		w.night()
 		for range 2 {
 			w.must(k.retain(w.t.Context()))
-			w.want("[6]", "more than 10 % of the tags of b, and waits there for pontoon retention apply 'b/**'")
+			w.want("[6]", "more than 10 % of the tags of b, and is paused there until you run `pontoon retention run 'b/**'`")
 		}
 		w.do(`begin_run {repositories: "b/**"}`)
 		w.want("[0 6]", "")

@@ -20,7 +20,7 @@ func TestAScheduleCleansUpASmallProjectButDoesNotEmptyIt(t *testing.T) {
 				w.night()
 				w.must(k.retain(w.t.Context()))
 				if c.waits {
-					w.want("[0]", "pontoon retention apply 'a/**'")
+					w.want("[0]", "pontoon retention run 'a/**'")
 				} else {
 					w.want(fmt.Sprintf("[%d]", c.old), "")
 				}

@@ -296,7 +296,7 @@ func TestAnEndpointBeginsWhenItIsFirstSeenAndOutlastsALeaderThatLacksIt(t *testi
 		w.start()
 		w.push("a/x", "v2")
 		w.gets("e", "")
-		w.advises("behind; it is failing: on the leader: the configuration lacks")
+		w.advises("behind; it is failing: on the leader: this endpoint is missing or disabled")
 		w.start(endpoint("e"))
 		w.gets("e", "v2")
 		w.advises("")

@@ -300,7 +300,7 @@ func TestAMarkIsAdoptedOnlyByNamingItsOwner(t *testing.T) {
 		if err := old.Raise(t.Context(), 8); err != nil {
 			t.Fatal(err)
 		}
-		for from, want := range map[string]string{"": "belongs to cluster one: .* --from one", "three": "got from three, but the store belongs to cluster one"} {
+		for from, want := range map[string]string{"": "belongs to cluster one: .* --from one", "three": "got --from three, but the store belongs to cluster one"} {
 			_, err := newer.JudgeAdoption(t.Context(), from, restored)
 			matches(t, from, err, metav1.Kind_KIND_CONFLICT, want)
 		}

@@ -69,7 +69,7 @@ func (plain) Get(context.Context, string) ([]byte, string, error) { return nil, 
 func TestAStoreWithoutConditionalWritesIsNamedAndTaken(t *testing.T) {
 	var log strings.Builder
 	m := Mark{plain{}, slog.New(slog.NewTextHandler(&log, nil))}
-	if err := m.Claim(t.Context(), "one", "e1"); err != nil || !strings.Contains(log.String(), "no conditional writes") {
+	if err := m.Claim(t.Context(), "one", "e1"); err != nil || !strings.Contains(log.String(), "does not support conditional writes") {
 		t.Errorf("got %v, log %s", err, log.String())
 	}
 }

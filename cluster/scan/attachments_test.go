@@ -326,7 +326,7 @@ func TestAVEXDocumentThatCannotBeReadIsReportedAndEndsEarlierStatements(t *testi
 			broken := w.attach("a/x", d, typeVEX, document)
 			w.passes("a/x", d, false, "not_affected (not trusted: a later VEX document cannot be read)"+oneVEX+" "+why+oneVEX)
 			w.start()
-			w.hasFailures(0, 1, fmt.Sprintf("images with a VEX document that cannot be read: 1. `pontoon verdict explain a/x@%s` shows why", d))
+			w.hasFailures(0, 1, fmt.Sprintf("images with a VEX document that cannot be read: 1. `pontoon policy explain a/x@%s` shows why", d))
 			w.attach("a/x", d, typeVEX, vexOf("not_affected", "2021"))
 			w.passes("a/x", d, true, trusted+twoVEX+" "+why+oneVEX)
 			w.do(`delete_manifest {repository: "a/x" digest: %s}`, text(broken))
@@ -355,7 +355,7 @@ func TestFailedScansAreCountedUntilTheySucceedOrTheirImagesAreDeleted(t *testing
 	inWorld(t, func(w *world) {
 		w.set(func() { w.fails = errors.New("no") })
 		first, second := w.image("a/x", "1"), w.image("a/y", "2")
-		const message = "images whose last scan failed: %d. `pontoon verdict explain %s@%s` shows why"
+		const message = "images whose last scan failed: %d. `pontoon policy explain %s@%s` shows why"
 		w.wait(soon)
 		w.hasFailures(2, 0, fmt.Sprintf(message, 2, "a/x", first))
 		w.do(`delete_manifest {repository: "a/x" digest: %s}`, text(first))

@@ -417,7 +417,7 @@ func TestARestoredClusterPushesNothingUntilItIsResumedAndTellsWhichSideIsNewer(t
 		w.equal(w.m.Figures().Halted, 1)
 		newer, err := w.m.Newer(w.t.Context())
 		w.must(err)
-		w.has(fmt.Sprint(newer), "newer there: 2, newer here: 1, the same: 1", "THE TARGET IS AHEAD, for example team/app:")
+		w.has(fmt.Sprint(newer), "newer at the target: 2, newer here: 1, identical: 1", "THE TARGET IS AHEAD, for example team/app:")
 		w.equal(w.far.Tag("team/app", "latest"), living.Digest)
 		w.do(`resume_webhooks {}`)
 		w.arrive("team/app", "latest unsent v1 v2")
