@@ -151,7 +151,7 @@ func TestWhatAStartRefusesIsRefusedBefore(t *testing.T) {
 		"data below a file":    {"cluster: {datadir: D/text/x}", "cluster.datadir: "},
 		"node that left":       {"cluster: {datadir: D/departed}", "left the cluster at 2026-01-02"},
 		"half a directory":     {"cluster: {datadir: D/half}", "has a Raft log, but node.json is missing"},
-		"half a restore":       {"cluster: {datadir: D/restoring}", "a restore began in D/restoring and did not end"},
+		"half a restore":       {"cluster: {datadir: D/restoring}", "a restore in D/restoring did not finish"},
 		"long socket":          {"cluster: {datadir: D/" + strings.Repeat("x", 100) + "}", "choose a shorter cluster.datadir"},
 		"file for the socket":  {"cluster: {datadir: D/taken}", "a file exists at that path: remove it"},
 		"store not mounted":    {"storage: {filesystem: {rootdirectory: D/mount/registry}}", "storage.filesystem.rootdirectory: D/mount/registry cannot be created because D/mount does not exist"},

@@ -126,7 +126,7 @@ func TestEachFaultHasItsLine(t *testing.T) {
 	dir := folder(t, asIs)
 	for _, c := range [][3]string{
 		{"keys/release.pub", "absent.pub", "p.yml:2: key: open "},
-		{"keys/release.pub", "cosign.key", "cosign.key has a private key"},
+		{"keys/release.pub", "cosign.key", "cosign.key contains a private key"},
 		{"keys/release.pub", "empty.pub", "p.yml:2: signer release: key"},
 		{"keys/release.pub", `"-"`, "p.yml:2: key: open "},
 		{"keys/release.pub", `""`, "p.yml:2: key: is empty"},
