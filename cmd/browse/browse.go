@@ -89,7 +89,8 @@ func (p Program) understood(ctx context.Context, c Client) error {
 	defer cancel()
 	_, err := c.Browse.ListProjects(ctx, &adminv1.ListProjectsRequest{Name: "any"})
 	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return connect.NewError(connect.CodeUnimplemented, errors.New("the node's release cannot filter, sort or limit this list: omit these flags, or upgrade the node"))
+		return connect.NewError(connect.CodeUnimplemented, errors.New("the node's release cannot filter, sort or limit this list: "+
+			"omit these flags, or upgrade the node"))
 	}
 	return err
 }

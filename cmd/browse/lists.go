@@ -101,7 +101,8 @@ func (p Program) TagList() *cobra.Command {
 				return err
 			}
 			if out.GetFilling() {
-				verb.Warn(cmd.ErrOrStderr(), []string{"the time index is still being built after the upgrade, so older tags may be missing: use --sort name to list all tags"})
+				verb.Warn(cmd.ErrOrStderr(), []string{"the time index is still being built after the upgrade, so older tags may be missing: " +
+					"use --sort name to list all tags"})
 			}
 			return p.Show(out, func(w io.Writer) { p.tags(w, out.GetTags(), wide) })
 		},

@@ -96,7 +96,8 @@ func ownPorts(ctx context.Context, c *config.Config) findings {
 		if p.addr == "" || knock(ctx, p.addr) != "" {
 			return nil
 		}
-		return problem("network", "%s (%s) is in use: unless this node is using it, stop the process that listens there (ss -ltnp), or configure another port", p.addr, p.key)
+		return problem("network", "%s (%s) is in use: unless this node is using it, stop the process that listens there (ss -ltnp), "+
+			"or configure another port", p.addr, p.key)
 	})...)
 }
 

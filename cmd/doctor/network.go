@@ -133,7 +133,8 @@ func judgeLinks(all []examined) (out findings) {
 					l.GetName(), closed).of(nameOf(e.member))...)
 			}
 			if len(l.GetClosed()) == 0 && !l.GetAnswers() {
-				out = append(out, problem("network", "to %s: its ports are open, but requests get no response: run `pontoon status` and `pontoon cluster trust` on this node",
+				out = append(out, problem("network", "to %s: its ports are open, but requests get no response: "+
+					"run `pontoon status` and `pontoon cluster trust` on this node",
 					l.GetName()).of(nameOf(e.member))...)
 			}
 		}

@@ -85,11 +85,13 @@ func judgeQuorum(s *adminv1.GetStatusResponse, alone bool) findings {
 		return problem("quorum", "%s cannot reach a majority of the %d voters, so it rejects writes: restart the other nodes, and do not empty any data directory. "+
 			"Only if their disks are lost, see `pontoon cluster recover --help`", s.GetNode().GetName(), voters)
 	case c.GetLeader() == "":
-		return problem("quorum", "there is no leader, so writes are waiting: try again, because an election takes seconds. If this persists, fix the other reported problems")
+		return problem("quorum", "there is no leader, so writes are waiting: try again, because an election takes seconds. If this persists, "+
+			"fix the other reported problems")
 	case voters == 1 && alone:
 		return note("quorum", "a single node tolerates no failure; three nodes tolerate one")
 	case voters < 3:
-		return warning("quorum", "no node may fail: fault tolerance requires 3 voters, and the cluster has %d. Add nodes, and check that cluster.voters allows them", voters)
+		return warning("quorum", "no node may fail: fault tolerance requires 3 voters, and the cluster has %d. Add nodes, "+
+			"and check that cluster.voters allows them", voters)
 	case tolerance < (voters-1)/2:
 		return warning("quorum", "%d voters, only %d more may fail: restart the missing nodes before you stop another", voters, tolerance)
 	default:

@@ -86,7 +86,8 @@ func (p Program) carryOut(cmd *cobra.Command, res *plan) error {
 		req.Plan, req.Run = summary, all.GetRun()
 		part, err := call(cmd.Context(), p.patient(), (*Client).ApplyRetention, req)
 		if err != nil {
-			verb.Say(cmd.ErrOrStderr(), "run %d was interrupted: `pontoon retention history` shows how much it deleted. Run the same command again to delete the rest in a new run", all.GetRun())
+			verb.Say(cmd.ErrOrStderr(), "run %d was interrupted: `pontoon retention history` shows how much it deleted. "+
+				"Run the same command again to delete the rest in a new run", all.GetRun())
 			return err
 		}
 		all.Removed, all.Spared = all.GetRemoved()+part.GetRemoved(), append(all.Spared, part.GetSpared()...)

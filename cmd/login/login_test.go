@@ -225,7 +225,7 @@ func TestTheBrowserFlowTakesOnlyItsOwnAnswer(t *testing.T) {
 		}
 	}))
 	defer s.Close()
-	for answer, want := range map[string]string{"code=CODE": "<nil>", "code=CODEx": "nonce differs", "error=access_denied": "refused: access_denied"} {
+	for answer, want := range map[string]string{"code=CODE": "<nil>", "code=CODEx": "nonce differs", "error=access_denied": "denied the login: access_denied"} {
 		shown, done := make(screen), make(chan error)
 		go func() {
 			_, err := byBrowser(t.Context(), &oauth2.Config{Endpoint: oauth2.Endpoint{AuthURL: s.URL, TokenURL: s.URL}}, 0, shown)

@@ -61,7 +61,8 @@ func (p Program) create() *cobra.Command {
 	f.StringSliceVar(&rule.ExceptTags, "except-tag", nil, "skip tags that match this `PATTERN`")
 	f.StringVar(&rule.Schedule, "schedule", "", "when to compare all tags: a cron expression in UTC, or '@every 1h'")
 	f.BoolVar(&w.noEvents, "no-events", false, "do not replicate after every push")
-	f.StringVar(&w.overwrite, "overwrite", overwrites[0], "when to overwrite a different tag at the target: always, never, or older (keep the tag if a Pontoon target received it later)")
+	f.StringVar(&w.overwrite, "overwrite", overwrites[0], "when to overwrite a different tag at the target: always, never, "+
+		"or older (keep the tag if a Pontoon target received it later)")
 	f.BoolVar(&rule.Deletes, "delete", false, "when a user deletes a tag here, also delete it at the target")
 	f.StringVar(&w.bandwidth, "bandwidth", "", "maximum transfer `RATE`, such as 20MiB/s or 100Mbit/s")
 	f.Float64Var(&rule.RequestsPerSecond, "requests", 0, "maximum number of requests per second")

@@ -51,7 +51,8 @@ func (p Program) agreed(cmd *cobra.Command, consent verb.Consent) (bool, error) 
 	if !res.GetPaused() {
 		return false, p.say(res, notPaused)
 	}
-	preview := fmt.Sprintf("restored from cluster %s as of %s; paused:\n  %s\nwould resume all of these; do not resume in a restore drill, or while that cluster is running",
+	preview := fmt.Sprintf("restored from cluster %s as of %s; paused:\n  %s\nwould resume all of these; do not resume in a restore drill, "+
+		"or while that cluster is running",
 		res.GetRestoredFrom(), p.When(res.GetMoment()), strings.Join(res.GetWaiting(), "\n  "))
 	if consent.Dry {
 		return false, p.say(res, "%s", verb.Lines(preview))

@@ -87,7 +87,7 @@ func TestWhatIsEmptyOrUnclearIsRefusedWithItsLine(t *testing.T) {
 	refused(t, "rules:\n", "", "f:1")
 	refused(t, "approve_above: 5%\n", "", "no rules key")
 	refused(t, begun, "", "neither a keep nor a delete action")
-	refused(t, strings.Replace(everyKey, "name: c", "name: b", 1), "", "twice")
+	refused(t, strings.Replace(everyKey, "name: c", "name: b", 1), "", "is a duplicate")
 	refused(t, everyKey, "team", "not a Harbor policy")
 }
 

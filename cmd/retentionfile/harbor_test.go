@@ -110,7 +110,7 @@ func TestAnImportReplacesOnlyItsOwnRulesAndSaysWhatDiffers(t *testing.T) {
 	if got != "CRON_TZ=UTC 30 2 * * 1 harbor.team.1.1 harbor.team.1.rest-1 a harbor.team.1 harbor.team.rest-1" {
 		t.Errorf("got %s", got)
 	}
-	for _, want := range []string{"more than Harbor", "untagged", "immutable", "one schedule", "rule a stays"} {
+	for _, want := range []string{"more than Harbor", "untagged", "immutable", "one schedule", "rule a is kept"} {
 		if !strings.Contains(fmt.Sprint(warnings), want) {
 			t.Errorf("no %q in %q", want, warnings)
 		}

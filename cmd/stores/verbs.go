@@ -166,7 +166,8 @@ func (p Program) settle() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			decision, preview := "settle", fmt.Sprintf("would copy %s to the cluster's own store, which needs that much free space unless hard links are used\n", amount(s.GetServed(), "layer"))
+			decision, preview := "settle", fmt.Sprintf("would copy %s to the cluster's own store, "+
+				"which needs that much free space unless hard links are used\n", amount(s.GetServed(), "layer"))
 			if stop {
 				decision, preview, consent.Yes = "stop", "would stop copying; layers already copied are kept\n", true
 			}

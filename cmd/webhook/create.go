@@ -42,7 +42,8 @@ func (p Program) create() *cobra.Command {
 				return err
 			}
 			if !strings.ContainsAny(req.GetRepositories(), "/*") {
-				verb.Say(cmd.ErrOrStderr(), "warning: %s matches only the repository with exactly that name. For the whole project, delete the webhook and create it for '%[1]s/**'", req.GetRepositories())
+				verb.Say(cmd.ErrOrStderr(), "warning: %s matches only the repository with exactly that name. For the whole project, "+
+					"delete the webhook and create it for '%[1]s/**'", req.GetRepositories())
 			}
 			return p.say(res, "created webhook %s for %s; try it with `pontoon webhook test %[1]s`", req.GetName(), req.GetRepositories())
 		},

@@ -36,7 +36,7 @@ func TestTheVerbsSayWhatToDoNext(t *testing.T) {
 		{"create team/w URL --repositories team", "team/**", true},
 		{"create team/w URL --repositories team/app", "warning", false},
 		{"create w URL", "warning", false},
-		{"resend team/w", "pontoon webhook list team/w", true},
+		{"resend team/w", "pontoon webhook show team/w", true},
 		{"resend team/w --drop --yes", "pontoon webhook show", false},
 	} {
 		var out strings.Builder
