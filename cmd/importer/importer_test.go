@@ -234,7 +234,7 @@ func TestATagThatDiffersHereStaysUnlessAsked(t *testing.T) {
 	r.old.AddImage("app", "v1", []byte("moved"))
 	r.ends(r.imports(), connect.CodeAborted, "app:v1 differs")
 	dry := r.run(false, "registry", r.address, "--overwrite", "--dry-run")
-	if dry.err != nil || !strings.HasPrefix(dry.text, "would copy app:v1") || !strings.Contains(dry.text, "in place of sha256:") || strings.Contains(dry.text, "compared") {
+	if dry.err != nil || !strings.HasPrefix(dry.text, "would copy app:v1") || !strings.Contains(dry.text, "replacing sha256:") || strings.Contains(dry.text, "compared") {
 		t.Errorf("got %v, %s", dry.err, dry.text)
 	}
 	r.ends(r.imports(), connect.CodeAborted, "app:v1 differs")

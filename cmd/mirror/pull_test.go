@@ -37,7 +37,7 @@ func TestAPullRunsOnItsScheduleComparesByHEADAndDeletesNothing(t *testing.T) {
 			w.far.Remove("library/b", "1")
 			time.Sleep(time.Hour)
 			w.equal(w.tag("team/up/a", signatureTag(first)), signature.Digest)
-			w.says("verify team/in", "team/up/b 1 extra", "1 the same, 0 not")
+			w.says("verify team/in", "team/up/b 1 extra", "1 the same, 0 different")
 		})
 	}
 }
@@ -110,7 +110,7 @@ func TestProtectionsFreezesAndQuotasHoldForWhatIsPulled(t *testing.T) {
 func TestNoMirrorWritesIntoAProxyOrSendsWhatItHasFetched(t *testing.T) {
 	inWorld(t, plain, func(w *world) {
 		w.do(`set_proxy {proxy {repositories: "team/hub/**" remote: "far" allow: "**"}}`)
-		w.fails("create team/in far:app team/hub/app", "proxy")
+		w.fails("create team/in far:app team/hub/app", "pull-through cache")
 		w.far.AddImage("team/hub/app", "v1", []byte("1"))
 		w.far.AddImage("team/app", "v1", []byte("2"))
 		w.says("create team/in far: team/**")

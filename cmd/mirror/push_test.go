@@ -32,7 +32,7 @@ func TestARuleSendsWhatItsPatternsMatchUnderTheirNewNamesAndThenRests(t *testing
 		w.equal(w.far.Tags("copy/of/deep/er"), "[v1]")
 		w.equal(w.far.Count("", "/v2/copy/of/"), w.far.Count("", "")-1)
 		w.equal(w.far.Count("GET", "/manifests/"), 0)
-		w.says("verify team/dr", "3 the same, 0 not")
+		w.says("verify team/dr", "3 the same, 0 different")
 		w.says("status team/dr", "active 0 0s 0", "3 copied")
 
 		writes, requests := w.writes.Load(), w.far.Count("", "")
@@ -222,7 +222,7 @@ func TestForTrimmedEventsAllTagsAreComparedAndNoneIsDeleted(t *testing.T) {
 		w.arrive("team/app", "gone moved new")
 		w.equal(w.far.Tag("team/app", "moved"), moved.Digest)
 		w.says("status", "active 0 0s", "events were trimmed")
-		w.says("verify dr", "team/app gone extra", "2 the same, 0 not, 1 only at the target")
+		w.says("verify dr", "team/app gone extra", "2 the same, 0 different, 1 only at the target")
 	})
 }
 
@@ -388,11 +388,11 @@ func TestVerifyFindsWhatIsMissingOtherwiseOrInPart(t *testing.T) {
 		w.push("team/app:behind", "newer")
 		w.far.Fail("GET", "/tags/list", 1, remotetest.Before(func() { w.push("team/app:same", "after the index") }))
 		writes := w.far.Count("PUT", "") + w.far.Count("POST", "")
-		w.fails("verify dr", "missing missing", "moved differs", " there -", " here -", "hollow incomplete", "lacks layers (1)", "signatures (1)", "1 the same, 5 not")
-		w.fails("verify dr --tags-only", "2 the same, 4 not")
+		w.fails("verify dr", "missing missing", "moved differs", " there -", " here -", "hollow incomplete", "lacks layers (1)", "signatures (1)", "1 the same, 5 different")
+		w.fails("verify dr --tags-only", "2 the same, 4 different")
 		w.equal(w.far.Count("PUT", "")+w.far.Count("POST", ""), writes)
 		w.says("run dr")
-		w.says("verify dr", "6 the same, 0 not")
+		w.says("verify dr", "6 the same, 0 different")
 	})
 }
 
@@ -442,10 +442,10 @@ func TestWhatCannotWorkIsRefusedWithItsCause(t *testing.T) {
 			"team/x team/** far: --schedule soon":            "schedule: ",
 			"team/x team/** far: --overwrite yes":            "older, always or never",
 			"team/x team/** far: --bandwidth fast":           "with their unit",
-			"team/x team/** far: --requests NaN":             "requests per second",
+			"team/x team/** far: --requests NaN":             "requests a second",
 			"team/x far: team/** --delete":                   "replicated only from events",
 			"team/x team/** far: --delete --no-events":       "replicated only from events",
-			"hr/x hr/** team/far:":                           "serves only team/**",
+			"hr/x hr/** team/far:":                           "can be used only for team/**",
 			"team/x team/** far: --bandwidth 1B --no-events": "at least 1 KiB",
 		} {
 			w.fails("create "+line, words)

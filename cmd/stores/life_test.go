@@ -104,7 +104,7 @@ func TestANodeThatCannotReadTheStoreSaysSoAndLosesNothing(t *testing.T) {
 		w.adopt("one", "two")
 		another := t.TempDir()
 		w.write(another, keyOf("else"), "else")
-		for says, stores := range map[string]string{"not in the `stores` setting": "[]", "is not there": at(t.TempDir()), "none of the layers": at(another)} {
+		for says, stores := range map[string]string{"not in the `stores` setting": "[]", "does not exist": at(t.TempDir()), "none of the layers": at(another)} {
 			w.nodes = w.nodes[:1]
 			b := w.node("b", stores, true)
 			if err := a.Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "node b") {
