@@ -297,12 +297,12 @@ func TestAnIssuersAnswerCountsOnlyInTheBrowserThatAsked(t *testing.T) {
 		d.expect(gil.comeBack(d, back), "started in another browser")
 
 		for want, spoil := range map[string]func(*IDToken){
-			"nonce differs":   func(t *IDToken) { t.Claims["nonce"] = []string{"another"} },
-			"another login":   func(t *IDToken) { t.Claims = nil },
-			"its issuer":      func(t *IDToken) { t.Issuer = "other" },
-			"audience":        func(t *IDToken) { t.Person = nil },
-			"expired":         func(t *IDToken) { t.Expires = time.Time{} },
-			"htpasswd file":   func(t *IDToken) { t.Person.Name = "ann" },
+			"nonce differs":  func(t *IDToken) { t.Claims["nonce"] = []string{"another"} },
+			"another login":  func(t *IDToken) { t.Claims = nil },
+			"its issuer":     func(t *IDToken) { t.Issuer = "other" },
+			"audience":       func(t *IDToken) { t.Person = nil },
+			"expired":        func(t *IDToken) { t.Expires = time.Time{} },
+			"htpasswd file":  func(t *IDToken) { t.Person.Name = "ann" },
 			"another user, ": func(t *IDToken) { t.Person.ID = "2" },
 		} {
 			d.expect(stranger.comeBack(d, stranger.depart(d, spoil)), want)
