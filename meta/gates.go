@@ -323,7 +323,7 @@ func (j *judging) refusal(tag string, d Digest, clock int64) *Error {
 	e := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_VERDICT}
 	switch {
 	case unmet:
-		e.Message = fmt.Sprintf("policy denies tag %s:%s: %s. %s", j.repository, tag, reasons(against), j.advice(tag, d, against))
+		e.Message = fmt.Sprintf("policy violation: %s:%s may not move onto this image: %s. %s", j.repository, tag, reasons(against), j.advice(tag, d, against))
 	case unseen:
 		e.Message = fmt.Sprintf("%s %s:%s (%s). %s", newAtGate, j.repository, tag, reasons(against), j.advice(tag, d, against))
 	default:

@@ -120,7 +120,7 @@ func (p *Pull) report(image string, failed []Ruling) {
 		}
 		p.Refusal = e
 	default:
-		p.Refusal = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "policy denies the pull: %s. %s", reasons(refused), explain)
+		p.Refusal = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "policy violation: this image may not be pulled: %s. %s", reasons(refused), explain)
 	}
 }
 

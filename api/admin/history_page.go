@@ -38,7 +38,7 @@ func (h history) trashPage(ctx context.Context, req *adminv1.ListTrashRequest) (
 		var ok bool
 		p.last, err = base64.RawURLEncoding.DecodeString(req.GetPageToken())
 		if begun, ok = meta.LifeOf(p.last); err != nil || !ok || !in.has(begun.Repository) {
-			return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: expected one that a page answered")
+			return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: expected a token from a previous page")
 		}
 		err = p.life(ctx, begun, p.last)
 	}

@@ -115,7 +115,7 @@ func Open(c Config) (_ *Trail, err error) {
 		t.senders = append(t.senders, newSender(name, sink, dir, t.folder))
 	}
 	if last := decode(t.folder[requests].Last()); last != nil && last.GetAction() != actionStop {
-		t.Record(t.note(actionGap, "the node did not stop in order: its last pulls and refusals may be missing"))
+		t.Record(t.note(actionGap, "the node did not shut down cleanly: its last pulls and denials may be missing"))
 	} else {
 		t.folder[pulls].Reached(floorOf(last), last.GetTimestamp().AsTime())
 	}
