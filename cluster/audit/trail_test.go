@@ -24,8 +24,8 @@ func TestEachChangeIsWrittenOnceAcrossCrashesAndFormats(t *testing.T) {
 		s.run(s.open("solo", func(c *Config) { c.Format = ECS }))
 		s.change("d")
 		trail := s.open("solo")
-		s.finds(trail, "lock", "a b c d node solo .* did not stop in order.*")
-		s.verifies(trail, "loss .* did not stop in order.*")
+		s.finds(trail, "lock", "a b c d node solo .* did not shut down cleanly.*")
+		s.verifies(trail, "loss .* did not shut down cleanly.*")
 		if all := trail.folder[changes].Segments(); all[len(all)-1].Last != 6 { // with the cluster and the node
 			t.Errorf("expected 6 changes: %v", all)
 		}
