@@ -271,6 +271,10 @@ generate: proto-tools ## regenerate the code under proto/, then ask what make ch
 	buf generate --template proto/buf.gen.yaml
 	@$(MAKE) proto-check
 
+.PHONY: reference
+reference: ## regenerate the pages in deploy/docs/reference after a change of a setting, command, metric, alert or action
+	go test -count=1 ./cmd/pontoon -run '^TestTheReferenceIsCurrent$$' -update
+
 .PHONY: proto-check
 proto-check: # the .proto files are well formed, generated code is current; no change that breaks the wire or the JSON
 	@.ci/protos $(BIN) $(PROTO_TOOLS)

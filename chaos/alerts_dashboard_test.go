@@ -20,7 +20,7 @@ func (w *monitored) dashboardShowsIt() {
 	want := map[string][]string{
 		"Alerts firing":                 {`^0$`},
 		"Nodes up":                      {`^3$`},
-		"Nodes that may fail":           {`^1$`},
+		"Failure tolerance":             {`^1$`},
 		"In the trash":                  {`^3 MiB$`},
 		"Next certificate expires in":   {`^90 days$`},
 		"Storage by project":            {`^models 24 MiB team \d MiB web 51\d KiB$`},
@@ -30,8 +30,8 @@ func (w *monitored) dashboardShowsIt() {
 		"Server errors":                 {`5xx \d\d[.\d]* % 0 %`},
 		"Pull latency, 95th percentile": {`blobs ([7-9]\d\d ms|[1-9][.\d]* s)`},
 		"Layer traffic":                 {`sent [.\d]+ MiB/s`},
-		"Logins that did not succeed":   {`failed [.0]*[1-9]`, `braked [.0]*[1-9]`},
-		"Lag":                           {`backups [.\d]+ min [.\d]+ m?s`, `webhooks [.\d]+ min 0 ms`, `audit trail [.\d]+ min [.\d]+ m?s`},
+		"Unsuccessful logins":           {`failed [.0]*[1-9]`, `braked [.0]*[1-9]`},
+		"Lag":                           {`backups [.\d]+ min [.\d]+ m?s`, `webhooks [.\d]+ min 0 ms`, `audit log [.\d]+ min [.\d]+ m?s`},
 	}
 	for _, r := range shippedAlerts(w.t) {
 		if !ofVerdicts(r) && !uncaused[r.Alert] {

@@ -54,22 +54,6 @@ func TestTheAlertsPassTheirUnitTests(t *testing.T) {
 	}
 }
 
-// TestThePageListsTheAlertsAsTheyAre. TestThePagesLinkToWhatIsThere then follows their links.
-func TestThePageListsTheAlertsAsTheyAre(t *testing.T) {
-	t.Parallel()
-	var listed, shipped []string
-	for _, row := range regexp.MustCompile(`\| \[(Pontoon\w+)\]\((.+?)\) \|.+\| (\w*) \| (\w+) \|`).FindAllStringSubmatch(readPage(t, monitoringPage).text, -1) {
-		listed = append(listed, fmt.Sprintln(row[1], row[2], row[3], row[4]))
-	}
-	for _, r := range shippedAlerts(t) {
-		_, link, _ := strings.Cut(r.Annotations["runbook_url"], "/blob/main/deploy/")
-		shipped = append(shipped, fmt.Sprintln(r.Alert, strings.TrimPrefix(link, filepath.Base(monitoringPage)), r.For, r.Labels["severity"]))
-	}
-	if len(shipped) == 0 || !slices.Equal(listed, shipped) {
-		t.Errorf("the page has\n%s\nthe rules are\n%s", listed, shipped)
-	}
-}
-
 // shortened changes only the windows and the waits of rules.
 func shortened(t *testing.T, rules string) string {
 	times := regexp.MustCompile(`(\[|for: )(\d+[smh])`)

@@ -30,14 +30,11 @@ func TestEachFieldAndEventHasItsNameAndThePageHasIt(t *testing.T) {
 	if got, want := len(changeActions)+len(meta.ContentActions())+1, len(metav1.Action_name); got != want {
 		t.Errorf("%d of %d events have names", got, want)
 	}
-	page, names := string(must(os.ReadFile("../../deploy/AUDIT.md"))), Actions()
+	// The page's list of actions is generated, but its table of fields is written by hand in the page's template.
+	page := string(must(os.ReadFile("../../deploy/docs/reference/audit-actions.md")))
 	for _, field := range fields {
-		names = append(names, field.names[:]...)
-	}
-	has := func(word string) bool { return strings.Contains(page, "`"+word+"`") }
-	for _, name := range names {
-		if noun, verb, _ := strings.Cut(name, "."); !has(name) && (!has(noun) || !has(verb)) {
-			t.Errorf("the page lacks %s", name)
+		if row := fmt.Sprintf("\n| `%s` | `%s`", field.names[JSON], field.names[ECS]); !strings.Contains(page, row) {
+			t.Errorf("the page has no row for %s", field.names)
 		}
 	}
 }

@@ -47,14 +47,16 @@ func (c *OldStoreConfig) keys(section string) []key {
 		{path: "bandwidth", into: rate{amount{&c.Bandwidth, 1 << 10, 1 << 40}}, def: "32MiB",
 			doc: "Maximum rate at which layers are read from this store to verify or migrate them."},
 		{path: "redirect.disable", into: flag{&c.Storage.RedirectDisable},
-			doc: "If false, layer downloads are redirected to this store instead of passing through the node."},
+			doc: "Never redirects layer downloads to this store, even if storage.redirect.disable is false."},
 	}
 	for _, path := range []string{"delete", "maintenance", "cache", "tag"} {
 		keys = append(keys, key{path: path, class: needless, doc: "this store is read-only"})
 	}
 	for _, k := range append(storageKeys(&c.Storage), otherKeys()...) {
 		driver, _, _ := strings.Cut(strings.TrimPrefix(k.path, "storage."), ".")
-		if k.class == honoured {
+		if k.path == "storage.filesystem.rootdirectory" {
+			k.doc = "Directory that contains the previous registry's docker/registry directory. Required for a filesystem store."
+		} else if k.class == honoured {
 			k.doc = "The same as " + k.path + ", for this store."
 		}
 		if k.path, _ = strings.CutPrefix(k.path, "storage."); k.path == "s3.objectacl" {

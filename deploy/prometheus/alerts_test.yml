@@ -432,5 +432,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: No node answers Prometheus, or it has no job for them.
+              summary: Prometheus cannot scrape any Pontoon node.
+              description: Prometheus cannot scrape any node, or has no job whose name starts with pontoon.
               runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/monitoring.md#scrape-the-nodes
