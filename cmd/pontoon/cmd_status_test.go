@@ -25,7 +25,7 @@ func TestStatusSaysWhoIsMissingAndWhy(t *testing.T) {
 	for _, want := range []string{
 		"missing   b (n2): 10.0.0.2:7946 has another cluster secret\n", "missing   c (n3): no response from 10.0.0.3:7947\n",
 		"missing   10.0.0.4:7946 has another cluster.name\n", "problem   certificate: it expires\n",
-		"tls       the certificate for clients ends at 2026-01-02 12:00:00\n",
+		"tls       the certificate for clients ends at 2026-01-02 12:00:00Z\n",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, out.String())

@@ -72,7 +72,7 @@ func TestThePolicyIsShownAsItWasGiven(t *testing.T) {
 func TestAPolicyThatGuardsNothingIsWarnedOf(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.push("team/app:v1", "a")
-		w.apply(strings.Replace(gating, "team/**", "team", 1), "warning: gate sound names repositories that no scanner is for", "all below it is 'team/**'")
+		w.apply(strings.Replace(gating, "team/**", "team", 1), "warning: gate sound applies to repositories that have no scanner", "all repositories below it is 'team/**'")
 		w.apply(strings.NewReplacer("team/**", "taem/**", "prod-*", "prod-.*").Replace(gating), "no repository matches taem/**", "prod-.* is not a regular expression")
 		status := func() string {
 			res, err := adminv1connect.NewStatusServiceClient(w.client(), remotetest.URL).GetStatus(w.t.Context(), &adminv1.GetStatusRequest{})
@@ -80,7 +80,7 @@ func TestAPolicyThatGuardsNothingIsWarnedOf(t *testing.T) {
 			return strings.Join(res.GetAdvice(), "\n")
 		}
 		for scanner, want := range map[string]string{
-			`repositories: "web/**"`: "gate sound names", `trouble: "refused"`: "trivy does not answer", `database_time: 1 database_age: 1`: "is of 1970-01-01", ``: "",
+			`repositories: "web/**"`: "gate sound applies to", `trouble: "refused"`: "trivy is unavailable", `database_time: 1 database_age: 1`: "last updated on 1970-01-01", ``: "",
 		} {
 			w.do(`set_scanners {scanners {name: "trivy" %s}}`, scanner)
 			if got := status(); !strings.Contains(got, want) || want == "" && got != "" {
@@ -138,7 +138,7 @@ func TestExplainEndsAsThePolicyWouldAndSaysWhatHelps(t *testing.T) {
 		w.says("explain team/app@"+all["bare"].String(), "error: exit 4", "have it signed by release")
 		w.says("explain team/app:prod-revoked", "error: exit 4", "was revoked (bad commit)")
 		w.says("explain team/app:prod-bare --tag dev-1", "no policy rule applies", "tag dev-1 can be set to this image\n")
-		w.says("explain team/app:prod-bare --tag prod-2 json", "error: exit 4", "maynotmoveonto")
+		w.says("explain team/app:prod-bare --tag prod-2 json", "error: exit 4", "policydeniestag")
 		w.says("explain team/app:prod-bare --tag prod-bare", "can still be set")
 		w.says("explain team/app:prod-new --tag prod-2 --wait 10s", "error: exit 5", "by trivy: pending")
 		w.says("explain registry.test:5000/team/app:v1", "error: ", "without a host")
