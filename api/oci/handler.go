@@ -67,6 +67,8 @@ type call struct {
 	sent, stale bool
 	// urgentPull is true if the pull must be recorded before the response is sent.
 	urgentPull bool
+	// cachedDigest is set if a pull-through cache already had the manifest that was requested by digest.
+	cachedDigest bool
 	// from is what fills the repository, once a View has shown that; nil for all but reads through a proxy.
 	from *meta.Proxied
 	// arriving reads the blob while it is fetched; nil for one that is stored.

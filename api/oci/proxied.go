@@ -88,6 +88,7 @@ func (c *call) throughManifest(tag string, f *found, missing error) (*found, err
 		c.mark(doubt)
 	}
 	hit := missing == nil && d == f.digest
+	c.cachedDigest = hit && tag == ""
 	if d != f.digest {
 		f, missing = c.lookManifest("", d, head)
 	}

@@ -69,6 +69,9 @@ func (p *pulls) take() (taken tally) {
 func (c *call) notePull(d meta.Digest) {
 	if !c.scanning() && !c.isJob() && !c.ignored.has(c.who.Subject, c.r.UserAgent()) {
 		c.recordPull(d)
+		if c.cachedDigest {
+			c.Proxy.ReportPull(c.from, d)
+		}
 	}
 }
 

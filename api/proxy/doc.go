@@ -14,6 +14,7 @@
 //	P6  A fresh tag costs no call and no write. A known digest never comes here, unless it lacks a required signature.
 //	P7  Signatures, platforms and layers that verification and scans need are fetched without a client's request. These fetches use the
 //	    same jobs as pulls, so the same rate limit, egress rules, allow list and quota apply.
+//	P8  As an exception to P6, a pull of a cached manifest by digest is reported in the background to an upstream that is a Pontoon.
 //
 // A layer on its way, on the node that holds the lock and on another:
 //

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -44,6 +45,8 @@ type share struct {
 	running int
 	// lists has a value for each that reads one.
 	lists chan struct{}
+	// reporting has a value while a job reports a pull to the upstream.
+	reporting chan struct{}
 }
 
 type jobKey struct {
@@ -56,6 +59,8 @@ type jobKey struct {
 type jobs[T any] struct {
 	// weigh counts the entries of a result. Nil: results are not remembered, since the ledger has them.
 	weigh func(T) int
+	// keep is how long a result is remembered. Default: listFresh.
+	keep time.Duration
 
 	mu  sync.Mutex // guards what follows
 	all map[jobKey]*job[T]
@@ -77,7 +82,7 @@ func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, what string, work func(con
 	}
 	own := js.shares[proxy]
 	if own == nil {
-		own = &share{lists: make(chan struct{}, maxLists)}
+		own = &share{lists: make(chan struct{}, maxLists), reporting: make(chan struct{}, 1)}
 	}
 	if js.total >= maxJobs || own.running >= maxProxyJobs {
 		return nil, unavailable(from, "has too many pending requests from this node")
@@ -118,7 +123,7 @@ func (js *jobs[T]) end(j *job[T], from *meta.Proxied) {
 	case j.err != nil:
 		j.until = now.Add(rememberFailure)
 	case js.weigh != nil:
-		j.until, j.weight = now.Add(listFresh(from)), j.weight+js.weigh(j.result)
+		j.until, j.weight = now.Add(cmp.Or(js.keep, listFresh(from))), j.weight+js.weigh(j.result)
 	default:
 		delete(js.all, j.key)
 		return

@@ -60,6 +60,8 @@ type Proxy struct {
 	referrers jobs[[]ocispec.Descriptor]
 	// These fetch content for signature verification and scans.
 	signatures, platforms jobs[struct{}]
+	// reports send pulls of cached manifests to the upstream.
+	reports jobs[struct{}]
 
 	manifestCount, blobCount           counts
 	stale, failures, unkept, evictions atomic.Uint64
@@ -81,11 +83,12 @@ func New(c Config) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	const kindsOfJobs = 8
+	const kindsOfJobs = 9
 	p := &Proxy{cfg: c, pusher: pusher, admitted: make(chan func(context.Context), kindsOfJobs*maxJobs), troubles: map[string]trouble{}}
 	p.tagLists.weigh = func(tags []string) int { return len(tags) }
 	p.referrers.weigh = weighReferrers
 	p.signatures.weigh = func(struct{}) int { return 0 } // remembered, so that pulls of an unsigned image share one lookup
+	p.reports.weigh, p.reports.keep = func(struct{}) int { return 0 }, reportInterval
 	return p, nil
 }
 
