@@ -23,7 +23,7 @@ func TestEveryDurationSettingAcceptsDaysAndWeeks(t *testing.T) {
 }
 
 func TestMinutesWhereDataIsKeptCauseAWarning(t *testing.T) {
-	settings := []string{"REGISTRY_TRASH_PATTERNS=a/**=1d,team/**=6m", "REGISTRY_TRASH_PATTERNS_0=team/**=6m"}
+	settings := []string{"REGISTRY_TRASH_PATTERNS=a/**=1d,team/**=6m", "REGISTRY_TRASH_PATTERNS_0=team/**=6m", "REGISTRY_TRASH_KEEP=6M"}
 	for _, path := range retentionKeys {
 		settings = append(settings, envName(path)[1:]+"=1440m")
 	}
