@@ -145,6 +145,7 @@ func TestWhatIsWrongIsNamedWithPlaceKeyAndRemedy(t *testing.T) {
 		"two documents":       {"version: 0.1\n---\nversion: 0.1\n", nil, "more than one YAML document"},
 		"no YAML":             {"version: [\n", nil, "p.yml: yaml: line"},
 		"a code page":         {"version: 0.1\nlog: {fields: {ort: K\xf6ln}}\n", nil, "p.yml:2: is not UTF-8: save the file as UTF-8"},
+		"a first line's NBSP": {"version:\u00a0 0.1\n# comment\nlog:\n  level: info\n", nil, "p.yml:1: contains a no-break space"},
 		"a web page's space":  {"version: 0.1\nlog:\n  level:\u00a0info\n  formatter: text\n", nil, "p.yml:3: contains a no-break space"},
 		"a fence":             {"```yaml\nversion: 0.1\n", nil, "p.yml:1: is a Markdown code fence, not YAML: remove this line"},
 		"a tab":               {"version: 0.1\nhttp:\n\taddr: a:1\n", nil, "p.yml:3: is indented with a tab, expected spaces"},

@@ -20,7 +20,8 @@ func (key *key) unitWarnings() (warnings []string) {
 		warnings = append(warnings, warning)
 	}
 	if slices.Contains(retentionKeys, key.path) {
-		warnings = append(warnings, units.MinutesWarning(key.written))
+		// trash.keep is case-insensitive, so it reads 6M as six minutes too.
+		warnings = append(warnings, units.MinutesWarning(strings.ToLower(key.written)))
 	}
 	if patterns, ok := key.into.(list); ok && key.path == "trash.patterns" {
 		for _, pattern := range *patterns.at {

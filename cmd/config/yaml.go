@@ -51,6 +51,10 @@ func Document(path string, body []byte, want string) (*yaml.Node, *Problem) {
 		}
 		return nil, new(ProblemAt(path, line, "", cmp.Or(why, err.Error())))
 	case !errors.Is(dec.Decode(&second), io.EOF):
+		// A no-break space after the first key turns that line into a document of its own.
+		if line, why := foreign(body); why != "" && second.Line == 0 {
+			return nil, new(ProblemAt(path, line, "", why))
+		}
 		return nil, new(ProblemAt(path, second.Line, "", "contains more than one YAML document, expected one"))
 	case doc.Content[0].Kind == yaml.ScalarNode && len(doc.Content[0].Value) > wordBound: // such as a file of secrets
 		return nil, new(ProblemAt(path, doc.Content[0].Line, "", "got "+notASection(doc.Content[0])+", expected "+want))
