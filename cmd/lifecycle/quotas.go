@@ -112,7 +112,7 @@ func (p Program) quotaTable(w io.Writer, counting bool, projects ...*adminv1.Pro
 	if counting {
 		warnings = append(warnings, "content from before the upgrade is still being counted: the sizes are too low, and quotas only warn")
 	}
-	p.Columns(w, "PROJECT\tUSED\tTAGS\tHELD\tUNNAMED\tQUOTA", rows)
+	p.Columns(w, "PROJECT\tUSED\tTAGS\tTRASH\tUNREFERENCED\tQUOTA", rows)
 	verb.Warn(w, warnings)
 }
 

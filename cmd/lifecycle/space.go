@@ -18,9 +18,9 @@ func (p Program) du() *cobra.Command {
 		Use: "du [PATTERN | REPOSITORY@DIGEST]", Short: "Show the storage used by projects, repositories or tags",
 		Long: "Show the storage used by projects, repositories or tags, largest first. A tag's size includes its platforms and signatures.\n" +
 			"With a digest, the command measures one image and its platforms, regardless of its tags.\n\n" +
-			"  SIZE    all referenced layers, each counted once: SHARED + HELD + FREES\n" +
+			"  SIZE    all referenced layers, each counted once: SHARED + KEPT + FREES\n" +
 			"  SHARED  layers that other images also use\n" +
-			"  HELD    layers that are shared only with images in the trash\n" +
+			"  KEPT    layers that are shared only with images in the trash\n" +
 			"  FREES   layers that are freed if you delete this entry and its images\n" +
 			"  TRASH   layers that only deleted images use (not part of SIZE)\n\n" +
 			"For other uses of storage space, see `pontoon help space`.",
@@ -51,7 +51,7 @@ func (p Program) spaceTable(w io.Writer, res *adminv1.MeasureSpaceResponse) {
 		}
 		rows = append(rows, row)
 	}
-	p.Columns(w, strings.ToUpper(res.GetBy())+"\tSIZE\tSHARED\tHELD\tFREES\tTRASH", rows)
+	p.Columns(w, strings.ToUpper(res.GetBy())+"\tSIZE\tSHARED\tKEPT\tFREES\tTRASH", rows)
 	for _, note := range res.GetNotes() {
 		verb.Say(w, "%s", note)
 	}

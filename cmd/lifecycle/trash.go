@@ -26,7 +26,7 @@ func (p Program) trashList() *cobra.Command {
 				for _, v := range all.GetValues() {
 					rows = append(rows, []string{v.GetRepository(), verb.Cell(v.GetTag()), v.GetDigest(), p.ending(v), p.When(v.GetHeldUntil())})
 				}
-				p.Columns(w, "REPOSITORY\tTAG\tDIGEST\tENDED\tHELD UNTIL", rows)
+				p.Columns(w, "REPOSITORY\tTAG\tDIGEST\tENDED\tKEPT UNTIL", rows)
 			})
 		},
 	}

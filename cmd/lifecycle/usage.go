@@ -18,7 +18,7 @@ func (p Program) usage() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "usage [PROJECT]", Short: "Show daily storage usage and pull counts",
 		Long: "Show daily storage usage and pull counts for one project or all projects. Days and hours are in UTC.\n\n" +
-			"USED is the content that manifests reference at the end of the day. HELD is only in the trash. A layer counts once per project.\n" +
+			"USED is the content that manifests reference at the end of the day. TRASH is content that is only in the trash. A layer counts once per project.\n" +
 			"Each manifest request is one pull, so an index and its platform count as two. -o json includes hourly counts.",
 		Example: "  pontoon usage\n  pontoon usage team --days 180\n  pontoon usage team --days 1 -o json | jq .days[0].pulls",
 		Args:    p.between(0, 1),
@@ -44,7 +44,7 @@ func (p Program) usageTables(w io.Writer, res *adminv1.GetUsageResponse) {
 			rows = append(rows, []string{d.GetDate(), measured(d, d.GetUsed()), measured(d, d.GetHeld()), strconv.FormatInt(pulls(d), 10), busiest(d)})
 		}
 	}
-	p.Columns(w, "DAY\tUSED\tHELD\tPULLS\tBUSIEST HOUR", rows)
+	p.Columns(w, "DAY\tUSED\tTRASH\tPULLS\tBUSIEST HOUR", rows)
 	rows = nil
 	for _, one := range res.GetLargest() {
 		now := one.GetDays()[len(one.GetDays())-1]
@@ -52,7 +52,7 @@ func (p Program) usageTables(w io.Writer, res *adminv1.GetUsageResponse) {
 	}
 	if len(rows) > 0 {
 		verb.Say(w, "")
-		p.Columns(w, "LARGEST PROJECT\tUSED\tHELD\tPULLS", rows)
+		p.Columns(w, "LARGEST PROJECT\tUSED\tTRASH\tPULLS", rows)
 	}
 	if res.GetGap() != "" {
 		verb.Warn(w, []string{res.GetGap()})
