@@ -46,7 +46,7 @@ func (d *desk) opens(user, secret string, verb policy.Verb, want bool) {
 
 func (d *desk) newRobot(typed ...string) form {
 	d.t.Helper()
-	return d.click(d.get("/ui/robots?repositories=shop/**"), "New robot").form("create-robot", typed...)
+	return d.click(d.get("/ui/robots?repositories=shop/**"), "New robot account").form("create-robot", typed...)
 }
 
 func TestARobotPushesAtOnceAndItsSecretIsShownOnce(t *testing.T) {
@@ -98,7 +98,7 @@ func TestARotationThatIsSentAgainLeavesItsSecretAlone(t *testing.T) {
 	d.opens("ci", first, policy.Push, true)
 	f := d.get("/ui/robots/secrets?name=ci").form("rotate", "overlap", "now")
 	third := d.submit(f).secret()
-	d.submit(f).has("so no other was made")
+	d.submit(f).has("so it was not rotated again")
 	d.opens("ci", second, policy.Push, false)
 	d.opens("ci", third, policy.Push, true)
 }
@@ -112,7 +112,7 @@ func TestAFormThatOvertakesItselfMakesOneSecret(t *testing.T) {
 	} {
 		var first shown
 		d.between(func() { first = d.submit(f) })
-		d.submit(f).has("so no other was made")
+		d.submit(f).has("after this form was loaded, so")
 		d.opens(user, first.secret(), policy.Pull, true)
 	}
 }
@@ -120,14 +120,14 @@ func TestAFormThatOvertakesItselfMakesOneSecret(t *testing.T) {
 func TestRemovingARobotSparesTheNextOfItsName(t *testing.T) {
 	d := newDesk(t)
 	first := d.submit(d.newRobot("name", "ci")).secret()
-	preview := d.click(d.get("/ui/robots/secrets?name=ci"), "Remove robot")
+	preview := d.click(d.get("/ui/robots/secrets?name=ci"), "Delete robot account")
 	preview.has("rules: robot-ci removed")
 	d.grant("user:ben", "viewer", "bank/**") // is none of its business
-	d.submit(preview.form("remove")).has("Removed the robot ci")
+	d.submit(preview.form("remove")).has("Deleted the robot account ci")
 	d.opens("ci", first, policy.Push, false)
-	d.submit(preview.form("remove")).has("may have been removed already")
+	d.submit(preview.form("remove")).has("may already have been deleted")
 	second := d.submit(d.newRobot("name", "ci")).secret()
-	d.submit(preview.form("remove")).has("so nothing was done")
+	d.submit(preview.form("remove")).has("your change was not applied")
 	d.opens("ci", second, policy.Push, true)
 }
 
@@ -138,7 +138,7 @@ func TestAPersonalTokenIsMadeOnceAndRevoked(t *testing.T) {
 	d.opens("ann", secret, policy.Pull, true)
 	d.opens("ann", secret, policy.Push, false)
 	list := d.submit(f)
-	list.has("so no other was made", "viewer shop/**", "in 90 days")
+	list.has("so no new token was created", "viewer shop/**", "in 90 days")
 	list.lists("laptop")
 
 	_, sum, _ := policy.ParseSecret(secret)
@@ -148,12 +148,12 @@ func TestAPersonalTokenIsMadeOnceAndRevoked(t *testing.T) {
 	d.logInWith("ann", secret)
 	d.get("/ui/tokens").offersNo("create-token")
 	d.logIn("ann")
-	d.lose(revoke).has("revoked already")
+	d.lose(revoke).has("already revoked")
 	d.opens("ann", secret, policy.Pull, false)
 }
 
 func TestWhoHasNoLoginHasNoTokens(t *testing.T) {
-	newRig(t).get("/ui/tokens").has("this registry has no login")
+	newRig(t).get("/ui/tokens").has("this registry has no authentication")
 	if p := newLoginRig(t).get("/ui/tokens"); !strings.HasPrefix(p.url, loginPath) {
 		t.Errorf("got to %s", p.url)
 	}
@@ -184,25 +184,25 @@ func TestAProtectionHoldsAndLosesNobodysChange(t *testing.T) {
 	f := d.get("/ui/protect?repository=shop/app&tag=v1").form("protect")
 	d.between(func() { d.protectAs("between", "shop/**", "rc*") })
 	p := d.submit(f)
-	p.has("shop/app:v1 holds from now on")
+	p.has("shop/app:v1 is now in effect")
 	p.lists("between", "shop/app:v1")
 	if n := len(d.rules().GetProtections()); n != 3 {
 		t.Errorf("%d protections stand, expected 3", n)
 	}
-	d.submit(f).has("stands already")
+	d.submit(f).has("already exists")
 	d.get(deleteApp + "&tag=v1").has("protected by rule shop/app:v1")
-	d.submit(p.form("protect", "tags", "x", "name", "between")).has("Another protection has this name")
+	d.submit(p.form("protect", "tags", "x", "name", "between")).has("A protection rule with this name already exists")
 	d.submit(p.form("protect", "tags", "x", "move", "", "delete", "")).has("it protects nothing")
 
-	preview := d.click(p, "Lift shop/app:v1")
+	preview := d.click(p, "Remove shop/app:v1")
 	preview.has("lose protection")
 	preview.lacks("bank/**") // which matches nothing, as before
 	d.get(deleteApp + "&tag=v1").offersNo("delete")
-	d.submit(preview.form("lift")).has("Lifted the protection")
-	d.submit(preview.form("lift")).has("may have been lifted already")
-	d.get(deleteApp + "&tag=v1").has("What goes")
+	d.submit(preview.form("lift")).has("Removed the protection rule")
+	d.submit(preview.form("lift")).has("may already have been removed")
+	d.get(deleteApp + "&tag=v1").has("What will be deleted")
 	d.protectAs("shop/app:v1", "shop/app", "v*")
-	d.submit(preview.form("lift")).has("so nothing was done")
+	d.submit(preview.form("lift")).has("your change was not applied")
 	d.get(p.url).lists("between", "shop/app:v1")
 }
 
@@ -210,10 +210,10 @@ func TestAProtectionFromAboveIsNotSaidToBeLifted(t *testing.T) {
 	d := newDesk(t)
 	d.protectAs("releases", "shop/**", "v*")
 	preview := d.get("/ui/protect/lift?name=releases")
-	preview.has("only such an admin can lift it")
+	preview.has("Only such an admin can remove it")
 	preview.offersNo("lift")
 	seen := (&liftingPage{Protection: d.rules().GetProtections()[0]}).Seen()
-	d.post(preview.url, url.Values{"seen": {seen}}).has("only such an admin can lift it")
+	d.post(preview.url, url.Values{"seen": {seen}}).has("Only such an admin can remove it")
 	d.submit(d.get("/ui/protect?repository=shop/**").form("protect", "tags", "prod")).lists("releases", "shop/**:prod")
 }
 
@@ -223,19 +223,19 @@ func TestAThawEndsOnlyTheFreezeThatWasShown(t *testing.T) {
 	page := d.get("/ui/freeze?repositories=shop/**")
 	d.submit(page.form("freeze", "repositories", "shop/typo", "reason", "x")).has("matches no repository")
 	frozen := d.lose(page.form("freeze", "reason", "incident 7"))
-	frozen.has("shop/** is frozen already", "incident 7")
+	frozen.has("shop/** is already frozen", "incident 7")
 	d.get(deleteApp + "&tag=v1").has("incident 7")
-	d.submit(page.form("freeze", "reason", "x", "for", "")).has("Choose one of the times")
+	d.submit(page.form("freeze", "reason", "x", "for", "")).has("Choose a duration")
 
-	d.submit(d.get("/ui/freeze?repositories=shop/typo").form("/ui/freeze/thaw", "repositories", "shop/typo", "seen", "1")).has("so nothing was done")
+	d.submit(d.get("/ui/freeze?repositories=shop/typo").form("/ui/freeze/thaw", "repositories", "shop/typo", "seen", "1")).has("so nothing was changed")
 	stale := d.get("/ui/freeze?repositories=shop/app").form("/ui/freeze/thaw")
 	d.submit(page.form("freeze", "reason", "unaware")).lacks("unaware")
 	d.submit(frozen.form("freeze", "reason", "incident 8"))
 	p := d.submit(stale)
-	p.has("so nothing was done", "incident 8")
-	d.submit(p.form("/ui/freeze/thaw")).has("or a part of it still stand")
-	d.submit(p.form("/ui/freeze/thaw")).has("has ended or was replaced")
-	d.get(deleteApp + "&tag=v1").has("What goes")
+	p.has("so nothing was changed", "incident 8")
+	d.submit(p.form("/ui/freeze/thaw")).has("other freezes still apply")
+	d.submit(p.form("/ui/freeze/thaw")).has("has already ended or was replaced")
+	d.get(deleteApp + "&tag=v1").has("What will be deleted")
 	d.logIn("ben")
 	d.get(page.url).offersNo("freeze")
 }
@@ -264,8 +264,8 @@ func TestAProtectionOfAnyNameIsMadeAndLifted(t *testing.T) {
 	d.logIn("root")
 	d.protectAs("pasted\u200b\u3000", "shop/**", "v*")
 	list := d.get("/ui/protect")
-	d.submit(d.click(list, "Lift pasted‹U+200B›").form("lift")).has("Lifted the protection")
-	d.submit(list.form("protect", "repositories", "shop/**", "tags", strings.Repeat("a", 127)+" "+strings.Repeat("b", 127))).has("holds from now on")
+	d.submit(d.click(list, "Remove pasted‹U+200B›").form("lift")).has("Removed the protection rule")
+	d.submit(list.form("protect", "repositories", "shop/**", "tags", strings.Repeat("a", 127)+" "+strings.Repeat("b", 127))).has("is now in effect")
 }
 
 func TestAProjectsNameIsNotTakenForARepository(t *testing.T) {
@@ -284,7 +284,7 @@ func TestAProjectsNameIsNotTakenForARepository(t *testing.T) {
 				t.Errorf("%s, %s: got %v", user, button, p.form(button).values)
 			}
 		}
-		d.get("/ui/trash?repositories=shop").has("Nothing is in the trash")
+		d.get("/ui/trash?repositories=shop").has("The trash is empty")
 	}
 	d.plain("shop", "a", "v1")
 	d.submit(d.get("/ui/freeze").form("freeze", "repositories", "shop", "reason", "x")).has("shop is frozen")

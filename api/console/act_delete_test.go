@@ -21,19 +21,19 @@ func TestATagIsDeletedAndComesBackHoweverOftenTheFormsAreSent(t *testing.T) {
 	d := newDesk(t)
 	image := d.plain("shop/app", "a", "v1", "latest").Digest.String()
 	preview := d.get(deleteApp + "&tag=v1")
-	preview.has("stays, with these tags: latest", "Nothing: the image keeps other tags", "You can undo this until")
+	preview.has("is kept, with these tags: latest", "None: the image has other tags", "You can undo this until")
 	d.names("v1", image)
 
 	d.submit(preview.form("delete")).has("Deleted shop/app:v1.", "shop/app:v1 can still be restored")
 	deleted := d.submit(preview.form("delete"))
-	deleted.has("was deleted already")
+	deleted.has("was already deleted")
 	d.names("v1", "")
 	d.names("latest", image)
-	d.get(deleteApp + "&tag=v1").has("shop/app:v1 is not there")
+	d.get(deleteApp + "&tag=v1").has("shop/app:v1 was not found")
 
-	d.lose(deleted.form("undo")).has("shop/app:v1 is in place already")
+	d.lose(deleted.form("undo")).has("shop/app:v1 is already restored")
 	d.names("v1", image)
-	d.submit(preview.form("delete")).has("has changed since the preview")
+	d.submit(preview.form("delete")).has("changed after the preview")
 	d.names("v1", image)
 	d.submit(d.lose(d.get(deleteApp + "&tag=v1").form("delete")).form("undo")).has("Restored shop/app:v1.")
 }
@@ -47,7 +47,7 @@ func TestADeletionTakesOnlyWhatWasPreviewed(t *testing.T) {
 	second := d.plain("shop/app", "b", "v1").Digest.String()
 	for _, f := range []form{tag, image, whole} {
 		p := d.submit(f)
-		if p.has("has changed since the preview"); p.status != http.StatusConflict {
+		if p.has("changed after the preview"); p.status != http.StatusConflict {
 			t.Errorf("got %d", p.status)
 		}
 	}
@@ -58,7 +58,7 @@ func TestADeletionTakesOnlyWhatWasPreviewed(t *testing.T) {
 		f := d.get(deleteApp + what).form("delete")
 		f.values.Set("name", "shop/app")
 		d.between(func() { d.plain("shop/app", "b", "v1", fmt.Sprint("late", i)) })
-		d.submit(f).has("has changed since the preview", "What goes")
+		d.submit(f).has("changed after the preview", "What will be deleted")
 		d.names("v1", second)
 	}
 }
@@ -80,12 +80,12 @@ func TestAChangeThatNoPreviewCouldShowStopsADeletionToo(t *testing.T) {
 	image := d.tagged(listedTags)
 	f := d.get(deleteApp + "&digest=" + image).form("delete")
 	d.plain("shop/app", "a", "z-release") // after those that are listed
-	d.submit(f).has("has changed since the preview")
+	d.submit(f).has("changed after the preview")
 
 	other := d.plain("shop/app", "b").Digest.String()
 	f = d.get(deleteApp).form("delete", "name", "shop/app")
 	d.plain("shop/app", "b", "t0") // the counts stay
-	d.submit(f).has("has changed since the preview")
+	d.submit(f).has("changed after the preview")
 	d.names("t0", other)
 }
 
@@ -96,7 +96,7 @@ func TestADeletionThatComesAgainAfterItsUndoDeletesNothing(t *testing.T) {
 		f := d.get(deleteApp + what).form("delete")
 		f.values.Set("name", "shop/app")
 		d.submit(d.submit(f).form("undo")).has("Restored")
-		d.submit(f).has("has changed since the preview")
+		d.submit(f).has("changed after the preview")
 	}
 }
 
@@ -106,7 +106,7 @@ func TestAPreviewStandsWithoutFiguresThatTakeTooLong(t *testing.T) {
 	d.plain("shop/app", "a", "v1")
 	d.heavy.Store(true)
 	p := d.get(deleteApp)
-	p.has("pontoon du shop/app takes the time")
+	p.has("pontoon du shop/app, which has no time limit")
 	p.lacks("Can be freed")
 	d.heavy.Store(false)
 	d.get(deleteApp).has("Can be freed") // one who is being measured for would be refused
@@ -127,7 +127,7 @@ func TestTheLeaderEndsADeletionThatWasCut(t *testing.T) {
 	d.get("/ui/restore?repository=shop/app").has("is being deleted")
 	tidy(time.Minute)
 	d.submit(d.click(d.get("/ui/trash"), "Restore shop/app").form("undo")).has("Restored shop/app.")
-	d.get(deleteApp + "&digest=" + image).has("What goes")
+	d.get(deleteApp + "&digest=" + image).has("What will be deleted")
 	d.get(deleteApp).has("Tags 1,300")
 }
 
@@ -146,7 +146,7 @@ func TestARestoreThatWasCutAtItsEndIsFoundAndFinished(t *testing.T) {
 	d.submit(undo).has("has not confirmed")
 	d.submit(deletion).lacks("Deleted")
 	p := d.click(d.get("/ui/trash"), "Restore shop/app")
-	p.has("hidden until you finish it")
+	p.has("hidden until you finish the restore")
 	d.submit(p.form("undo")).has("Restored shop/app.")
 	d.names("v1", image)
 }
@@ -163,10 +163,10 @@ func TestTheTrashOfWhatWasFrozenInThePreviewStays(t *testing.T) {
 	freeze(1e12)
 	f := d.get("/ui/trash/empty?repositories=shop/**").form("empty", "name", "shop/**")
 	freeze(0)
-	d.submit(f).has("has changed since the preview", "2 former values")
+	d.submit(f).has("changed after the preview", "2 deleted images and earlier tag versions")
 	freeze(1e12)
 	p := d.submit(f)
-	p.has("emptied in part", "left out: shop/held")
+	p.has("only partly emptied", "left out: shop/held")
 	p.lists("shop/held:v1")
 }
 
@@ -176,7 +176,7 @@ func TestAnImageSaysWhatItFreesAndComesBackWithTheTagsThatItHad(t *testing.T) {
 	d.plain("shop/other", "b", "v1")
 	d.submit(d.get(deleteApp + "&tag=old").form("delete"))
 	preview := d.get(deleteApp + "&digest=" + image)
-	preview.has("Tags v1 v1.0", "Shared, and stays "+size(2048), "Only repositories that you may pull from")
+	preview.has("Tags v1 v1.0", "Shared (kept) "+size(2048), "Only repositories that you can pull from")
 
 	deleted := d.submit(preview.form("delete"))
 	d.names("v1", "")
@@ -195,9 +195,9 @@ func TestAPlatformIsNotOfferedForDeletionAndAnImageWithoutATagComesBack(t *testi
 	p.lacks("Can be freed")
 	p.has("a platform of other images", shortDigest(index.Digest.String()))
 	p = d.get(deleteApp + "&digest=" + index.Digest.String())
-	p.has("Platforms They go too")
+	p.has("Platforms Also deleted")
 	d.submit(d.submit(p.form("delete")).form("undo")).has("Restored")
-	d.get(deleteApp + "&digest=" + index.Digest.String()).has("What goes")
+	d.get(deleteApp + "&digest=" + index.Digest.String()).has("What will be deleted")
 }
 
 func TestARepositoryGoesByItsNameAndComesBackFromTheTrash(t *testing.T) {
@@ -205,10 +205,10 @@ func TestARepositoryGoesByItsNameAndComesBackFromTheTrash(t *testing.T) {
 	image := d.tagged(1010) // more than one command removes
 	preview := d.get(deleteApp)
 	preview.has("Tags 1,010", "Can be freed 2.")
-	d.submit(preview.form("delete", "name", "shop/ap")).has("is not the name")
+	d.submit(preview.form("delete", "name", "shop/ap")).has("does not match")
 	d.names("t0", image)
 
-	d.lose(preview.form("delete", "name", "shop/app")).has("Deleted shop/app.", "There are more than are listed")
+	d.lose(preview.form("delete", "name", "shop/app")).has("Deleted shop/app.", "The list is truncated")
 	trash := d.get("/ui/trash?repositories=shop/**")
 	trash.lists("shop/app")
 	d.submit(d.click(trash, "Restore shop/app").form("undo")).has("Restored shop/app.")
@@ -220,15 +220,15 @@ func TestOnlyWhatTheTrashTakesIsPromisedBack(t *testing.T) {
 	d := newDesk(t)
 	d.plain("shop/app", "a", "v1")
 	image := d.plain("shop/app", "b", "v2").Digest.String()
-	forEver := d.click(d.get(deleteApp+"&tag=v1"), "Delete for ever, skipping the trash…")
-	forEver.has("This cannot be undone", "Layers leave the store")
-	d.submit(forEver.form("delete")).has("is not the name")
+	forEver := d.click(d.get(deleteApp+"&tag=v1"), "Delete permanently, skipping the trash…")
+	forEver.has("This cannot be undone", "Layers are deleted from storage")
+	d.submit(forEver.form("delete")).has("does not match")
 	d.submit(forEver.form("delete", "name", "shop/app")).has("Deleted shop/app:v1.")
-	d.get("/ui/trash").has("Nothing is in the trash")
+	d.get("/ui/trash").has("The trash is empty")
 
 	d.holdFor(0)
 	preview := d.get(deleteApp + "&digest=" + image)
-	preview.has("Do not count on undoing it")
+	preview.has("may not be able to undo")
 	deleted := d.submit(preview.form("delete"))
 	deleted.has("Deleted")
 	deleted.offersNo("undo")
@@ -238,9 +238,9 @@ func TestADeletionForEverThatWasCutIsNotTakenForDone(t *testing.T) {
 	d := newDesk(t)
 	d.plain("shop/app", "a", "v1")
 	p := d.lose(d.get(deleteApp+"&forever=1").form("delete", "name", "shop/app"))
-	p.has("the trash still holds it")
+	p.has("it is still in the trash")
 	p.lists("shop/app")
-	d.submit(d.click(p, "Empty the trash").form("empty", "name", "shop/app")).has("The trash is emptied")
+	d.submit(d.click(p, "Empty the trash").form("empty", "name", "shop/app")).has("The trash was emptied")
 	d.get("/ui/trash").lists()
 }
 
@@ -253,11 +253,11 @@ func TestDeletionsAreByRightAndSayWhatStandsAgainstThem(t *testing.T) {
 		t.Errorf("a developer: got %d and %d", got.status, sent.status)
 	}
 	d.grant("user:ben", "maintainer", "shop/app")
-	d.get(deleteApp + "&tag=v1").lacks("for ever")
+	d.get(deleteApp + "&tag=v1").lacks("permanently")
 	d.command(&metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: &metav1.SetFreeze{Repositories: "shop/**", Reason: "audit", Ttl: 1e12}}})
 	d.get(deleteApp + "&tag=v1").offersNo("delete")
 	p := d.submit(f)
-	p.has("audit", "must be lifted or ended first")
+	p.has("audit", "First remove the restrictions")
 	d.click(p, "Freezes").has("audit")
 	p.offersNo("delete")
 	d.names("v1", image)
@@ -269,9 +269,9 @@ func TestATagGoesBackUnlessItWasPushedAfterThePreview(t *testing.T) {
 	second := d.plain("shop/app", "b", "v1").Digest.String()
 	d.logIn("ben")
 	preview := d.click(d.get("/ui/trash"), "Restore shop/app:v1")
-	preview.has("The tag names " + shortDigest(second) + " now. This moves it to " + shortDigest(first))
+	preview.has("The tag currently points to " + shortDigest(second) + ". After the restore it points to " + shortDigest(first))
 	third := d.plain("shop/app", "c", "v1").Digest.String()
-	d.submit(preview.form("undo")).has("Restored: 0. Refused: 1", "was pushed again")
+	d.submit(preview.form("undo")).has("Restored: 0. Rejected: 1", "was pushed again")
 	d.names("v1", third)
 	d.submit(d.get(preview.url).form("undo")).has("Restored shop/app:v1.")
 	d.names("v1", first)
@@ -287,13 +287,13 @@ func TestTheTrashIsPagedAndEmptiedAsFarAsItWasPreviewed(t *testing.T) {
 	d.get("/ui/trash?repositories=bank").form("/ui/trash") // a refusal leaves the search standing
 
 	preview := d.click(trash, "Empty the trash")
-	preview.has("51 former values")
+	preview.has("51 deleted images and earlier tag versions")
 	d.plain("shop/app", "x", "late")
 	d.plain("shop/app", "y", "late")
-	d.submit(preview.form("empty")).has("is not the name")
-	d.submit(preview.form("empty", "name", "shop/app")).has("Entries given up: 51")
+	d.submit(preview.form("empty")).has("does not match")
+	d.submit(preview.form("empty", "name", "shop/app")).has("Entries removed: 51")
 	again := d.submit(preview.form("empty", "name", "shop/app"))
-	again.has("has left the trash already")
+	again.has("is no longer in the trash")
 	again.lists("shop/app:late")
 	d.logIn("ben")
 	d.get(trash.url).lacks("Empty the trash")
@@ -311,7 +311,7 @@ func TestAnImageGoesAndComesBackWithItsPlatformsAndSignatures(t *testing.T) {
 	d.get(deleteApp + "&tag=arm").has("Deleting the image instead can free " + size(0)) // the index needs it
 
 	preview := d.get(deleteApp + "&digest=" + index.Digest.String())
-	preview.has("Platforms They go too", "Signatures and SBOMs They go too")
+	preview.has("Platforms Also deleted", "Signatures and SBOMs Also deleted")
 	deleted := d.submit(preview.form("delete"))
 	d.get(deleteApp).has("Tags 1 Manifests 1")
 	d.names("arm", arm.Digest.String())

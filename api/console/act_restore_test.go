@@ -10,12 +10,12 @@ func TestTheTrashRestoresADeletedRepositoryIntoItsSuccessor(t *testing.T) {
 	next := d.plain("shop/app", "b", "v3").Digest.String()
 
 	trash := d.get("/ui/trash")
-	trash.has("Name reused since")
+	trash.has("Name reused")
 	preview := d.click(trash, "Restore shop/app")
 	preview.has("from an earlier repository with the same name")
-	preview.lacks("has begun and not ended")
+	preview.lacks("was started but did not finish")
 	d.submit(preview.form("undo")).has("Restored shop/app.")
 	d.names("v1", old)
 	d.names("v3", next)
-	d.get("/ui/trash").has("Nothing is in the trash")
+	d.get("/ui/trash").has("The trash is empty")
 }

@@ -107,7 +107,7 @@ func TestAStrangersFormIsSmall(t *testing.T) {
 	g.post("/ui/logout", nil)
 	g.header.Set("Cookie", copied[0].String())
 	p := g.post("/ui/delete", form)
-	p.has("Your session has ended", "The form that you sent was not carried out")
+	p.has("Your session has ended", "Your form was not processed")
 	p.lacks("the session has ended")
 }
 
@@ -147,7 +147,7 @@ func TestAPageThatNobodyWaitsForIsNoErrorOfTheNode(t *testing.T) {
 func TestTheErrorOfAFormHasTheVisitorsNavigation(t *testing.T) {
 	g := newLoginRig(t).logIn("ben")
 	g.console.post("/ui/test", repeatable(func(*visit) error { return badRequest("frame.form.broken") }))
-	g.post("/ui/test", nil).has("Pontoon Projects Tokens ben")
+	g.post("/ui/test", nil).has("Pontoon Projects Tokens Help ben")
 }
 
 func TestAPanicFailsItsPageAndIsReported(t *testing.T) {
@@ -182,7 +182,7 @@ func TestAPanicFailsItsPageAndIsReported(t *testing.T) {
 		},
 	} {
 		g.console.get("/ui/"+name, h)
-		g.get("/ui/"+name).is(http.StatusInternalServerError).has("its log has the cause", "This is a defect")
+		g.get("/ui/"+name).is(http.StatusInternalServerError).has("see the node's log for the cause", "This is a bug")
 		if len(causes) != 1 || <-causes != "a defect" || len(g.console.turns) != 0 {
 			t.Errorf("%s: was not reported, or keeps its turn", name)
 		}
@@ -196,5 +196,5 @@ func (brokenTitle) Title() string { panic("a defect") }
 func TestATemplateThatPanicsSendsNoHalfOfAPage(t *testing.T) {
 	g := newRig(t)
 	g.console.get("/ui/test", func(v *visit) error { return v.render("error", brokenTitle{}) })
-	g.get("/ui/test").is(http.StatusInternalServerError).has("Pontoon failed", "a defect")
+	g.get("/ui/test").is(http.StatusInternalServerError).has("Internal error", "a defect")
 }

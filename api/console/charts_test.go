@@ -35,7 +35,7 @@ func (g *rig) weigh(repository string, size, pulls int) {
 
 func TestChartsHaveTheirFiguresInTables(t *testing.T) {
 	g := newRig(t)
-	g.get(clusterPath).has("Nothing was stored", "Nothing was pulled")
+	g.get(clusterPath).has("No storage used", "No pulls in this period")
 	then := time.Now().UTC().Truncate(24 * time.Hour).Add(-3*24*time.Hour + 5*time.Hour)
 	g.clock.Store(then.UnixNano())
 	for i := 1; i <= 8; i++ {
@@ -47,11 +47,11 @@ func TestChartsHaveTheirFiguresInTables(t *testing.T) {
 	date := then.Format(time.DateOnly)
 
 	p := g.get(clusterPath)
-	p.has("Day Sum p1 p8 p7 p6 p5 p4 Other projects", date+" 36.0 KiB 1.0 KiB 8.0 KiB 7.0 KiB 6.0 KiB 5.0 KiB 4.0 KiB 5.0 KiB", "Stored in all projects 1.0 MiB",
-		"3,601 pulls", "Most: 3,600 in the hour from "+date+" 05:00 UTC", "06:00 UTC 1 "+date+" 05:00 UTC 3,600")
+	p.has("Day Total p1 p8 p7 p6 p5 p4 Other projects", date+" 36.0 KiB 1.0 KiB 8.0 KiB 7.0 KiB 6.0 KiB 5.0 KiB 4.0 KiB 5.0 KiB", "Storage used by all projects 1.0 MiB",
+		"3,601 pulls", "Peak: 3,600 in the hour starting "+date+" 05:00 UTC", "06:00 UTC 1 "+date+" 05:00 UTC 3,600")
 	p.lacks(then.AddDate(0, 0, 1).Format(time.DateOnly) + " 0 B") // it was not measured
 	p = g.get("/ui/projects/p2?days=180")
-	p.has("Day Sum In use In the trash", date+" 2.0 KiB 2.0 KiB 0 B", "200 pulls")
+	p.has("Day Total In use In the trash", date+" 2.0 KiB 2.0 KiB 0 B", "200 pulls")
 	p.lacks("p8")
 	g.get("/ui/projects/p2?days=many").has("200 pulls")
 }

@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -29,13 +28,15 @@ func (c *Console) routeCluster() { c.get(clusterPath, c.cluster) }
 
 type clusterPage struct {
 	*adminv1.GetStatusResponse
-	// Troubles and Facts are the lines of `pontoon status`: those that ask for somebody, and the others.
-	Troubles, Facts []sentence
+	// Troubles are the messages of `pontoon status` that need attention.
+	Troubles []sentence
 	// Tone and Verdict, the key of a text, sum them up.
 	Tone    tone
 	Verdict string
 
-	Collection []sentence
+	Elections words.ElectionSummary
+	// Collection is nil if the state of garbage collection could not be read.
+	Collection *collectionState
 	// Backups has the newest first.
 	Backups  []*adminv1.Snapshot
 	Mirrors  []*adminv1.Mirror
@@ -52,7 +53,7 @@ func (c *Console) cluster(v *visit) error {
 	if err != nil {
 		return err
 	}
-	page := &clusterPage{GetStatusResponse: status}
+	page := &clusterPage{GetStatusResponse: status, Elections: words.SummarizeElections(status.GetCluster().GetElections(), time.Now())}
 	if !page.Lost() { // else the other calls would wait, and be refused
 		c.clusterParts(v, page)
 	}
@@ -74,7 +75,7 @@ func (c *Console) clusterParts(v *visit, page *clusterPage) {
 	v.aside(&parts, func() {
 		res, err := ask(v, c.calls.Collection.GetCollection, &adminv1.GetCollectionRequest{})
 		if page.CollectionProblem = v.problem(err); err == nil {
-			page.Collection = sentencesOf(words.Collection(res, markTime))
+			page.Collection = &collectionState{res}
 		}
 	})
 	v.aside(&parts, func() {
@@ -107,8 +108,6 @@ func (p *clusterPage) judge(lines words.Lines) {
 		case "expires", "advice":
 			s.Tone = info
 			advice = append(advice, s)
-		default:
-			p.Facts = append(p.Facts, s)
 		}
 	}
 	p.Troubles = append(p.Troubles, advice...)
@@ -134,7 +133,7 @@ func (p *clusterPage) judge(lines words.Lines) {
 func (p *clusterPage) partAils() bool {
 	return cmp.Or(p.CollectionProblem, p.BackupProblem, p.MirrorProblem, p.WebhookProblem) != nil ||
 		slices.ContainsFunc(p.GetMembers(), func(m *adminv1.Member) bool { return m.GetDisk().GetLow() }) ||
-		slices.ContainsFunc(p.Collection, func(s sentence) bool { return s.Name == "trouble" }) ||
+		p.Collection != nil && p.Collection.GetLast().GetTrouble() != "" ||
 		slices.ContainsFunc(p.Mirrors, func(m *adminv1.Mirror) bool { return p.FeedTone(m.GetState()) == bad }) ||
 		slices.ContainsFunc(p.Webhooks, func(w *adminv1.Webhook) bool { return p.FeedTone(w.GetState()) == bad })
 }
@@ -188,7 +187,7 @@ func (p *clusterPage) NewestBackups() []*adminv1.Snapshot {
 	return p.Backups[:min(len(p.Backups), backupRows)]
 }
 
-// BackupState is the command line's word for it.
+// BackupState returns the state of a backup, as the end of a text key.
 func (*clusterPage) BackupState(s *adminv1.Snapshot) string { return words.BackupState(s.GetState()) }
 
 // FeedTone is for the state of a mirror or a webhook.
@@ -201,6 +200,18 @@ func (*clusterPage) FeedTone(state string) tone {
 	}
 	return warn
 }
+
+// collectionState is the state of garbage collection.
+type collectionState struct{ *adminv1.GetCollectionResponse }
+
+// Phase returns the phase of the running cycle, as the end of a text key.
+func (s *collectionState) Phase() string { return words.Phase(s.GetRunning().GetPhase()) }
+
+// Outcome returns the outcome of the last cycle, as the end of a text key.
+func (s *collectionState) Outcome() string { return words.Outcome(s.GetLast().GetOutcome()) }
+
+// Took returns the duration of the last cycle.
+func (s *collectionState) Took() string { return words.Took(s.GetLast()) }
 
 // nodeRow is a member. Its labels are translated, so only its role is a word of `pontoon status`.
 type nodeRow struct {
@@ -223,8 +234,7 @@ func (p *clusterPage) Nodes() (rows []nodeRow) {
 // sentence is a line of the command line, cut so that its times can be shown in the reader's zone and its commands as code.
 type sentence struct {
 	// Name is the end of the key of the word before it.
-	Name string
-	// Tone is empty for a mere fact.
+	Name  string
 	Tone  tone
 	Parts []sentencePart
 }
@@ -247,7 +257,7 @@ func markTime(t *timestamppb.Timestamp) string {
 
 func sentencesOf(lines words.Lines) (out []sentence) {
 	for _, line := range lines {
-		s, marks := sentence{Name: strings.ReplaceAll(line.Name, " ", "_")}, sentenceMark.FindAllStringSubmatch(line.Text, -1)
+		s, marks := sentence{Name: line.Name}, sentenceMark.FindAllStringSubmatch(line.Text, -1)
 		for i, text := range sentenceMark.Split(line.Text, -1) {
 			part := sentencePart{Text: text}
 			if i < len(marks) {

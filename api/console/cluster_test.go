@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/api/admin"
-	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -51,17 +50,78 @@ func threeNodes() toldStatus {
 	return toldStatus{s}
 }
 
-func TestTheClustersPageSaysEachLineOfStatus(t *testing.T) {
+func TestClusterPageLabelsTheStatus(t *testing.T) {
 	s := threeNodes()
 	s.Members[2].Reachable, s.Cluster.FailureTolerance, s.Store.Findings = false, 0, 2
-	s.Node.CertificateExpires = s.Store.Collected
-	p := newRig(t, s.serve).get(clusterPath)
-	for _, line := range words.Status(s.GetStatusResponse, time.Now(), func(*timestamppb.Timestamp) string { return "2026-01-02 03:04 UTC" }) {
-		p.has(strings.ReplaceAll(line.Text, "`", ""))
+	s.Cluster.Term, s.Node.AppliedIndex, s.Node.CertificateExpires = 7, 1495, s.Store.Collected
+	for range 3 {
+		s.Cluster.Elections = append(s.Cluster.Elections, &adminv1.Election{At: timestamppb.New(time.Now().Add(-5 * time.Minute)), Cause: "silence"})
 	}
-	p.has("Nodes that answer 2 of 3", "Leader b Nodes that may still fail 0", "voter This node 1ms ago", "voter No answer", "40.0 GiB of 100.0 GiB free", "on, @daily", "There is no backup")
-	if !strings.Contains(p.body, `done at <time datetime="2026-01-02T03:04:00Z">`) {
-		t.Errorf("the time of a sentence cannot be put into the reader's zone:\n%s", p.body)
+	s.Node.Checks = []*adminv1.Check{{Name: "store", Detail: "failed at " + markTime(s.Store.Collected)}}
+	g := newRig(t, s.serve)
+	p := g.get(clusterPath)
+	p.has("Reachable nodes 2 of 3", "Leader b Failure tolerance 0", "voter This node 1ms ago", "voter Unreachable", "40.0 GiB of 100.0 GiB free",
+		"Cluster name main Cluster ID c Leader b Raft term 7 Voters 3 Failure tolerance 0 more nodes can fail",
+		"Leader elections in the last 24 hours 3 Leader stopped responding: 3 The leader changes often", "Last election 5 minutes ago",
+		"This node a Ready n1 Version v1 Applied index on this node 1,495 TLS certificate expires 2026-01-02 03:04 UTC Storage s3 layers",
+		"Schedule @daily Last cycle None Storage ownership Owned by this cluster Oldest restorable backup None.", "There are no backups",
+		"Missing c (n3): no response from 10.0.0.3:7947", "Problem 2 bucket settings conflict")
+	p.lacks("incarnation", "swept through")
+	if !strings.Contains(p.body, `failed at <time datetime="2026-01-02T03:04:00Z">`) {
+		t.Errorf("times cannot be converted to the reader's time zone:\n%s", p.body)
+	}
+	g.header.Set("Accept-Language", "zh-CN")
+	g.get(clusterPath).has("集群 ID c 主节点 b Raft 任期 7 投票节点数 3", "存储所有权 属于本集群")
+}
+
+// fixedCollector reports a fixed state of garbage collection.
+type fixedCollector struct {
+	admin.Collector
+	state *adminv1.GetCollectionResponse
+}
+
+func (c fixedCollector) Settings(_ context.Context, into *adminv1.GetCollectionResponse) {
+	proto.Merge(into, c.state)
+}
+
+func TestClusterPageLabelsGarbageCollection(t *testing.T) {
+	at := func(second int) *timestamppb.Timestamp {
+		return timestamppb.New(time.Date(2026, 1, 2, 3, 4, second, 0, time.UTC))
+	}
+	state := &adminv1.GetCollectionResponse{
+		Enabled: true, Schedule: "@hourly", UnsafeShort: true, Requested: at(0), Linking: &adminv1.LinkWalk{Visited: 12, Percent: 40},
+		Running: &adminv1.Cycle{Begun: at(0), Phase: metav1.CyclePhase_CYCLE_PHASE_SWEEP},
+		Last: &adminv1.Cycle{
+			Begun: at(0), Ended: at(2), Outcome: metav1.CycleOutcome_CYCLE_OUTCOME_TROUBLED, Trouble: "access denied",
+			Count: &metav1.CycleCount{
+				Marked: 1200, UntaggedManifests: 1, CondemnedBlobs: 2, CondemnedBytes: 2 << 10, DeletedKeys: 3, DeletedBytes: 3 << 10,
+				OrphanKeys: 4, OrphanBytes: 4 << 10, AbortedMultiparts: 5, Failed: 6,
+			},
+			Kept: &metav1.CycleKept{Keys: 10, Bytes: 10 << 10, ForDelay: 1, ForBackup: 2, ForMark: 3, ForEpoch: 4},
+		},
+		Mark:     &adminv1.OwnerMark{Problem: "the marker names another cluster"},
+		Oldest:   &adminv1.Restorable{Backup: "b1", Time: at(0)},
+		Findings: []*adminv1.Finding{{Grave: true, Text: "a lifecycle rule expires objects"}},
+	}
+	g := newRig(t, threeNodes().serve, func(c *admin.Config) { c.Collector = fixedCollector{state: state} })
+	g.get(clusterPath).has("something needs attention", "Schedule @hourly Unsafe", "40% (12 read)", "Cycle requested 2026-01-02 03:04 UTC",
+		"Current cycle Deleting marked blobs Started 2026-01-02 03:04 UTC",
+		"Last cycle 2026-01-02 03:04 UTC Completed with errors Duration: 2s Blobs checked: 1,200 Untagged manifests deleted: 1",
+		"Blobs marked for deletion: 2 (2.0 KiB) Objects deleted: 3 (3.0 KiB) Orphaned objects deleted: 4 (4.0 KiB)",
+		"Multipart uploads aborted: 5 Failed deletions: 6 Last error access denied",
+		"Pending deletions 10 objects (10.0 KiB) Waiting for gc.delay: 1 Kept for backups: 2", "does not own the storage: 3 Written by another cluster: 4",
+		"Storage ownership Not owned: nothing is deleted the marker names another cluster",
+		"Oldest restorable backup 2026-01-02 03:04 UTC Incomplete b1", "Bucket configuration Risk of data loss a lifecycle rule expires objects")
+	state.Enabled = false
+	g.get(clusterPath).has("Schedule Disabled on this node")
+}
+
+func TestEveryPageLinksToTheManual(t *testing.T) {
+	g := newLoginRig(t)
+	for _, p := range []shown{g.get(loginPath), g.get(home + "nothing"), g.logIn("root").get(home)} {
+		if !strings.Contains(p.body, `href="https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/README.md" rel="noreferrer">Help</a>`) {
+			t.Errorf("%s has no Help link", p.url)
+		}
 	}
 }
 
@@ -72,22 +132,22 @@ func TestTheClustersPageSaysTheWorstFirst(t *testing.T) {
 		worsen func()
 		want   string
 	}{
-		{func() {}, "knows of no problem"},
-		{func() { s.Node.Due["backup"] = true }, "There is advice below"},
-		{func() {}, "The schedule has asked for a backup"},
-		{func() { s.Node.Due = nil }, "Scheduled backups are off"},
+		{func() {}, "reports no problems"},
+		{func() { s.Node.Due["backup"] = true }, "See the recommendations below"},
+		{func() {}, "A scheduled backup is due"},
+		{func() { s.Node.Due = nil }, "Scheduled backups are disabled"},
 		{func() { s.Members[2].Disk.Low = true }, "something needs attention"},
 		{func() { s.Members[2].Disk.Low, s.Node.Checks = false, []*adminv1.Check{{Name: "store"}} }, "something needs attention"},
-		{func() { s.Cluster.FailureTolerance = 0 }, "no more nodes may fail"},
+		{func() { s.Cluster.FailureTolerance = 0 }, "cannot tolerate another node failure"},
 		{func() { s.Node.Ready = false }, "This node is not ready"},
-		{func() { s.Cluster.Leader = "" }, "No node leads now"},
-		{func() { s.Cluster.FailureTolerance = -1 }, "There is no quorum"},
+		{func() { s.Cluster.Leader = "" }, "The cluster has no leader"},
+		{func() { s.Cluster.FailureTolerance = -1 }, "cannot reach a quorum"},
 	} {
 		step.worsen()
 		g.get(clusterPath).has(step.want)
 	}
 	p := g.get(clusterPath)
-	p.has("LOST: fewer than a majority", "10.0.0.3:7947")
+	p.has("Voters 3 Failure tolerance No quorum", "10.0.0.3:7947")
 	p.lacks("Backups", "Storage by day")
 }
 
@@ -119,9 +179,9 @@ func TestEachPartOfTheClustersPageGoesByItsRightAndFailsAlone(t *testing.T) {
 		t.Errorf("the admin of a project got %d", p.status)
 	}
 	p := g.logIn("ann").get(clusterPath)
-	p.has("3 voters, 1 more may fail", "are listed for those who administer them")
-	p.lacks("not allowed")
-	g.logIn("root").get(clusterPath).has("something needs attention", "ListMirrors is not implemented", "on, @daily", "Storage by day") // this node has no mirrors
+	p.has("Voters 3 Failure tolerance 1 more node can fail", "are shown only to their admins")
+	p.lacks("Permission denied")
+	g.logIn("root").get(clusterPath).has("something needs attention", "ListMirrors is not implemented", "Schedule @daily", "Storage by day") // this node has no mirrors
 }
 
 func TestTheClustersPageHasBackupsAndTheLagOfFeeds(t *testing.T) {
@@ -135,9 +195,12 @@ func TestTheClustersPageHasBackupsAndTheLagOfFeeds(t *testing.T) {
 		g.command(`complete_backup {id: "%032x" index: %d term: 1 wall_time: %d name: "n" size: 2048 sha256: "%032d"}`, i, index, time.Now().Add(-3*time.Hour).UnixNano(), 0)
 	}
 	p := g.logIn("root").get(clusterPath)
-	p.has("ci failing it answers 500 7 minutes 3", "dr shop/** → far:copy/** active 3 hours 1,000+", "Last backup 3 hours ago", "The newest 5 of 6", "complete 2.0 KiB")
+	p.has("ci Failing it answers 500 7 minutes 3", "dr shop/** → far:copy/** Active 3 hours 1,000+", "Last backup 3 hours ago", "the newest 5 of 6", "Complete 2.0 KiB")
 	p.has("something needs attention") // the webhook does
-	if strings.Contains(p.body, fmt.Sprintf("<code>%032x", 0)) {
+	if strings.Contains(p.body, fmt.Sprintf(`<td class="wide"><code>%032x`, 0)) {
 		t.Error("the oldest backup is listed")
+	}
+	if !strings.Contains(p.body, fmt.Sprintf(`<td class="wide"><code>%032x`, 1)) {
+		t.Error("the second oldest backup is not listed")
 	}
 }

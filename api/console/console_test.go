@@ -26,7 +26,7 @@ func (p shown) is(status int) shown {
 }
 
 func TestAnUnknownAddressSaysWhereToGo(t *testing.T) {
-	newRig(t).get("/ui/nothing").is(http.StatusNotFound).has("Not found", "begin at the projects")
+	newRig(t).get("/ui/nothing").is(http.StatusNotFound).has("Not found", "go to the project list")
 }
 
 func TestEveryAnswerCarriesThePolicyAndIsClosedToOtherOrigins(t *testing.T) {
@@ -63,7 +63,7 @@ func TestEveryFormRefusesOtherOrigins(t *testing.T) {
 func TestAFormThatIsTooLargeOrBrokenDoesNothing(t *testing.T) {
 	g := newRig(t)
 	g.post("/ui/language", url.Values{"language": {"zh"}, "more": {strings.Repeat("x", formBound)}}).is(http.StatusRequestEntityTooLarge).has("1.0 MiB")
-	g.send(http.MethodPost, "/ui/language", "language=zh&next=%zz").is(http.StatusBadRequest).has("did not arrive whole")
+	g.send(http.MethodPost, "/ui/language", "language=zh&next=%zz").is(http.StatusBadRequest).has("form data was incomplete")
 	g.get("/ui/nothing").has("Not found")
 }
 
@@ -142,18 +142,18 @@ func TestAnErrorSaysWhatHappenedAndWhatToDo(t *testing.T) {
 		advice string
 	}{
 		{connect.NewWireError(connect.CodeNotFound, said), http.StatusNotFound, "trash"},
-		{connect.NewWireError(connect.CodeInvalidArgument, said), http.StatusBadRequest, "Correct it"},
-		{connect.NewWireError(connect.CodeFailedPrecondition, said), http.StatusConflict, "how things are now"},
-		{connect.NewWireError(connect.CodeUnavailable, said), http.StatusServiceUnavailable, "run pontoon status on a node. Try again"},
-		{meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, 0, "%s", said), http.StatusServiceUnavailable, "See how the cluster is"},
-		{fmt.Errorf("%w: %w", said, context.DeadlineExceeded), http.StatusGatewayTimeout, "took too long"},
-		{said, http.StatusInternalServerError, "This is a defect"},
+		{connect.NewWireError(connect.CodeInvalidArgument, said), http.StatusBadRequest, "Correct the input"},
+		{connect.NewWireError(connect.CodeFailedPrecondition, said), http.StatusConflict, "see the current state"},
+		{connect.NewWireError(connect.CodeUnavailable, said), http.StatusServiceUnavailable, "Run pontoon status on a node. Try again"},
+		{meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, 0, "%s", said), http.StatusServiceUnavailable, "View cluster status"},
+		{fmt.Errorf("%w: %w", said, context.DeadlineExceeded), http.StatusGatewayTimeout, "timed out"},
+		{said, http.StatusInternalServerError, "This is a bug"},
 	} {
 		failure = c.err
 		g.get("/ui/test").is(c.status).has(said.Error(), c.advice)
 	}
 	failure = connect.NewWireError(connect.CodeUnknown, said)
-	g.post("/ui/test", nil).has("not known whether that was done", "before you repeat it")
+	g.post("/ui/test", nil).has("The result is unknown", "before you retry")
 }
 
 func TestCommandsInTheServersSentencesAreSetAsCode(t *testing.T) {
@@ -175,11 +175,11 @@ func TestEveryPageParses(t *testing.T) {
 func TestTheNavigationOffersWhatTheVisitorMaySee(t *testing.T) {
 	g := newLoginRig(t)
 	g.grant("user:ann", "admin", "shop/**")
-	g.get("/ui/nothing").has("Pontoon Projects Log in")
-	g.logIn("ben").get("/ui/").has("Pontoon Projects Tokens ben Log out")
-	g.logIn("ann").get("/ui/").has("Pontoon Projects Robots Tokens ann Log out")
+	g.get("/ui/nothing").has("Pontoon Projects Help Log in")
+	g.logIn("ben").get("/ui/").has("Pontoon Projects Tokens Help ben Log out")
+	g.logIn("ann").get("/ui/").has("Pontoon Projects Robot accounts Tokens Help ann Log out")
 	p := g.logIn("root").get("/ui/robots/new")
-	p.has("Pontoon Projects Robots Tokens Cluster root Log out")
+	p.has("Pontoon Projects Robot accounts Tokens Cluster Help root Log out")
 	if !strings.Contains(p.body, `href="/ui/robots" aria-current`) || strings.Contains(p.body, `href="/ui/" aria-current`) {
 		t.Error("another entry than Robots is marked")
 	}

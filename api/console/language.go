@@ -71,7 +71,7 @@ func readTexts(code string) (map[string]string, error) {
 			key, text, _ := strings.Cut(line, "=")
 			key, text = strings.TrimSpace(key), strings.TrimSpace(text)
 			if text == "" || texts[key] != "" {
-				return nil, fmt.Errorf("%s:%d: expected a new key, = and a text", name, i+1)
+				return nil, fmt.Errorf("%s:%d: expected KEY = TEXT with a unique key", name, i+1)
 			}
 			texts[key] = text
 		}

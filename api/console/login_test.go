@@ -35,7 +35,7 @@ func TestALoginLeadsBackToThePageThatNeededIt(t *testing.T) {
 		t.Fatalf("a stranger is at %s: %s", p.url, p.body)
 	}
 	p = g.post(loginPath, url.Values{"user": {"root"}, "password": {"a wrong password"}, "next": {wanted}})
-	p.has("The login failed", "The user name or password is wrong")
+	p.has("Login failed", "The username or password is incorrect")
 	p.lacks("authentication required")
 	if p.status != http.StatusForbidden || strings.Contains(p.body, "a wrong password") || !strings.Contains(p.body, `value="root"`) {
 		t.Errorf("got %d: %s", p.status, p.body)
@@ -80,7 +80,7 @@ func TestPlainHTTPGetsNoFormForAPassword(t *testing.T) {
 		r, w := httptest.NewRequest(method, "http://registry.test"+loginPath, strings.NewReader("user=ann&password=ann")), httptest.NewRecorder()
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		g.console.ServeHTTP(w, r)
-		if body := w.Body.String(); strings.Contains(body, `type="password"`) || !strings.Contains(body, "came by plain HTTP") || w.Header()["Set-Cookie"] != nil {
+		if body := w.Body.String(); strings.Contains(body, `type="password"`) || !strings.Contains(body, "appears to use plain HTTP") || w.Header()["Set-Cookie"] != nil {
 			t.Errorf("%s: got %v: %s", method, w.Header(), body)
 		}
 	}
@@ -154,7 +154,7 @@ func TestAnIssuerThatHangsHoldsUpNoPageAndThenSaysSo(t *testing.T) {
 	issuer := slowIssuer{asked: make(chan struct{}), fail: make(chan struct{})}
 	g := newRigWith(t, auth.Config{Mode: auth.ModeElsewhere, Realm: "Pontoon", Elsewhere: auth.Elsewhere{Issuers: issuer, CodeFlow: issuer}})
 	p := g.get(loginPath)
-	p.has("Log in with corp", "Personal token")
+	p.has("Log in with corp", "Personal access token")
 	p.lacks("Password")
 	held := make(chan int, 1)
 	go func() {
@@ -162,7 +162,7 @@ func TestAnIssuerThatHangsHoldsUpNoPageAndThenSaysSo(t *testing.T) {
 		held <- len(g.console.turns)
 		close(issuer.fail)
 	}()
-	g.get("/ui/login/oidc?provider=corp").has("The login failed", "is unavailable", "Log in with corp")
+	g.get("/ui/login/oidc?provider=corp").has("Login failed", "is unavailable", "Log in with corp")
 	if n := <-held; n != 0 {
 		t.Errorf("%d turns were held", n)
 	}

@@ -79,7 +79,7 @@ func TestAnImageShowsItsLayersWhatSharesThemAndItsConfiguration(t *testing.T) {
 	s.command(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: &metav1.AddPulls{Pulls: []*metav1.PullCount{{Repository: "shop/app", Digest: packedDigest(image).Bytes(), Count: 1200}}}}})
 
 	p := s.get(shopApp.ImageURL("v1"))
-	p.has("1 ADD base-amd64 /", "长… RUN make "+long, size(2048)+" shared with other images", "No other", "1,200 pulls", `sh -c 'echo it'\''s up'`, "PORT=80", "javascript:alert(1)")
+	p.has("1 ADD base-amd64 /", "长… RUN make "+long, size(2048)+" shared with other images", "Not shared", "1,200 pulls", `sh -c 'echo it'\''s up'`, "PORT=80", "javascript:alert(1)")
 	p.lacks("buildkit", "None recorded")
 	s.click(p, "bank/core:v7").has("RUN make b")
 	for text, linked := range map[string]bool{"https://git.example/app": true, "javascript:alert(1)": false, "http://git.example": false, "https://bank.example@git.example": false} {
@@ -131,29 +131,29 @@ func TestHistoryOffersToRestoreOnlyWhatTheTagDoesNotName(t *testing.T) {
 	p := s.click(s.get(shopApp.URL()), "History of prod")
 	p.lists(shortA, shortB, shortA)
 	p.has("Current", "moved to another image · ci")
-	p.lacks("names nothing", "Restore "+shortA)
+	p.lacks("no longer exists", "Restore "+shortA)
 	if got, want := p.linkOf("Restore "+shortB), link("/ui/restore", "repository", "shop/app", "tag", "prod", "digest", b.String()); got != want {
 		t.Errorf("got %q, expected %q", got, want)
 	}
 
 	s.command(&metav1.Command{Kind: &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{Repository: "shop/app", Tag: "prod"}}})
 	p = s.click(s.get(shopApp.ImageURL("prod")), "History")
-	p.has("names nothing", "deleted", "Restore "+shortA)
+	p.has("no longer exists", "deleted", "Restore "+shortA)
 	p.lacks("Current", "Overview")
 }
 
 func TestNoFindingsIsSaidOnlyOfWhatWasScannedWhole(t *testing.T) {
 	s := newShelf(t)
 	_, amd, arm := s.index("shop/app", "a", "v1")
-	s.get(shopApp.VerdictURL("v1")).has("Not scanned", "No scanner has looked", "Nobody has signed")
+	s.get(shopApp.VerdictURL("v1")).has("Not scanned", "has not been scanned", "is not signed")
 	s.scanned("shop/app", amd)
 	for _, page := range []string{shopApp.URL(), shopApp.ImageURL("v1"), shopApp.VerdictURL("v1")} {
-		s.get(page).lacks("No findings")
+		s.get(page).lacks("No vulnerabilities")
 	}
 	s.get(shopApp.ImageURL("v1")).has("1 of 2 platforms scanned")
 	s.scanned("shop/app", arm)
 	for _, page := range []string{shopApp.URL(), shopApp.ImageURL("v1"), shopApp.VerdictURL("v1")} {
-		s.get(page).has("No findings")
+		s.get(page).has("No vulnerabilities")
 	}
 }
 
@@ -176,9 +176,9 @@ func TestFindingsAreMergedSearchedAndPaged(t *testing.T) {
 
 	s.get(shopApp.URL()).has("1 Critical +50 more")
 	p := s.get(shopApp.ImageURL("v1"))
-	p.has("that rule refuses pulls")
-	p = s.click(p, "Signatures and findings")
-	p.has("51 findings", `"><script>`, "No fix linux/amd64 linux/arm64", "3.1 linux/arm64", "Rule not met", "Build it anew")
+	p.has("the policy denies pulls")
+	p = s.click(p, "Signatures and vulnerabilities")
+	p.has("51 vulnerabilities", `"><script>`, "No fix linux/amd64 linux/arm64", "3.1 linux/arm64", "Not passed", "Rebuild the image")
 	if rows := p.rowNames(); len(rows) < 2 || rows[1] != "CVE-2" || p.linkOf("CVE-2") != "https://cve.example/2" {
 		t.Errorf("got %q, expected the rule and then the worst finding, with its link", rows)
 	}
@@ -186,9 +186,9 @@ func TestFindingsAreMergedSearchedAndPaged(t *testing.T) {
 	s.click(p, "Next").lists(last...)
 	s.get(p.url + "&page=9999").lists(last...)
 	worst := []string{"clean", "CVE-2", "linux/amd64", "linux/arm64"}
-	s.click(p, "High and up").lists(worst...)
+	s.click(p, "High or higher").lists(worst...)
 	s.get(p.url + "&q=openssl").lists(worst...)
-	s.get(p.url + "&q=curl").has("No finding matches")
+	s.get(p.url + "&q=curl").has("No matching vulnerabilities")
 }
 
 func TestASignatureCountsOnlyOnceItIsExamined(t *testing.T) {
@@ -196,11 +196,11 @@ func TestASignatureCountsOnlyOnceItIsExamined(t *testing.T) {
 	image := s.plain("shop/app", "a", "v1")
 	signature := packedDigest(s.artifact("shop/app", "application/vnd.cncf.notary.signature", &image)).Bytes()
 	p := s.get(shopApp.VerdictURL("v1"))
-	p.has("Signature not verified", "names no signer")
-	p.lacks("Signed", "Untrusted", "Nobody has signed")
+	p.has("Signature not verified", "has no signer")
+	p.lacks("Signed", "Untrusted", "is not signed")
 
 	signer := &metav1.Signer{Name: "release", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: "key"}}}
-	for revision, step := range [][2]string{{"bank/**", "Signature not verified"}, {"shop/**", "not examined yet"}} {
+	for revision, step := range [][2]string{{"bank/**", "Signature not verified"}, {"shop/**", "have not been verified yet"}} {
 		signer.Repositories = []string{step[0]}
 		s.command(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{
 			Revision: uint64(revision), Policy: &metav1.VerdictPolicy{Signers: []*metav1.Signer{signer}},
@@ -213,5 +213,5 @@ func TestASignatureCountsOnlyOnceItIsExamined(t *testing.T) {
 		Judgements: []*metav1.Judgement{{Manifest: signature, Signer: id, Format: "notation", Identity: "CN=ci", Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID}},
 	}}}})
 	s.get(shopApp.URL()).has("Signed")
-	s.get(shopApp.VerdictURL("v1")).has("Signed release", "release CN=ci Valid", "revision 2 of the policy")
+	s.get(shopApp.VerdictURL("v1")).has("Signed release", "release CN=ci Valid", "policy revision 2")
 }

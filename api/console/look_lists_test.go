@@ -26,10 +26,10 @@ func TestLinksLeadFromTheStartToAnImage(t *testing.T) {
 
 	p := s.get("/ui/")
 	p.lists("library", "shop")
-	s.click(p, "library").has("alpine", "do not cover them")
+	s.click(p, "library").has("alpine", "do not include them")
 	p = s.click(p, "shop")
 	p.lists("shop/history", "shop/web/front")
-	p.lacks("do not cover them")
+	p.lacks("do not include them")
 	if library := s.get("/ui/projects/library"); p.linkOf("Trash") == "" || library.linkOf("Trash") != "" {
 		t.Error("the trash of a project is to be offered only where its pattern matches something")
 	}
@@ -49,30 +49,30 @@ func TestASearchTakesAPartOfANameOrAPastedReference(t *testing.T) {
 	p.lists("apps/cron", "shop/app")
 	s.click(p, "apps").lists("apps/cron")
 	search("/ui/projects/shop", "app").lists("shop/app")
-	search("/ui/", "nothing").has("No repository matches")
-	search("/ui/repositories/shop/app", "v3").has("No tag matches")
+	search("/ui/", "nothing").has("No matching repositories")
+	search("/ui/repositories/shop/app", "v3").has("No matching tags")
 
 	host := s.server.Listener.Addr().String()
 	for _, pasted := range []string{"shop/app:v1", host + "/shop/app:v1", "oci://" + host + "/shop/app:v1", "other.example:5000/shop/app:v1", "https://other.example/shop/app:v1"} {
 		s.click(search("/ui/", pasted), "shop/app").lists("v1")
-		s.click(search("/ui/", pasted), "Open its image").has(d)
+		s.click(search("/ui/", pasted), "Open image").has(d)
 		search(shopApp.URL(), pasted).lists("v1")
 	}
 	for _, typed := range []string{"/shop/app/", "shop/app*", "shop app"} {
 		search("/ui/", typed).lists("shop/app")
 	}
-	search("/ui/", d).has("within a repository")
+	search("/ui/", d).has("choose a repository first")
 	for _, typed := range []string{d, d[:19], d[7:19], d[7:]} {
 		p := search(shopApp.URL(), typed)
-		p.lacks("No tag matches")
-		s.click(p, "Open its image").has(d)
+		p.lacks("No matching tags")
+		s.click(p, "Open image").has(d)
 	}
-	search(shopApp.URL(), "0000000").has("No tag matches")
+	search(shopApp.URL(), "0000000").has("No matching tags")
 	s.chart("shop/app", "1.2.0_7")
 	search(shopApp.URL(), "1.2.0+*").lists("1.2.0_7")
 	s.get("/ui/repositories/shop").lists("shop/app", "shop/db")
 	s.get("/ui/repositories/shop/app:v1").has(d)
-	s.click(s.click(search("/ui/", host+"/shop/app:v2@"+d), "shop/app"), "Open its image").has(d)
+	s.click(s.click(search("/ui/", host+"/shop/app:v2@"+d), "shop/app"), "Open image").has(d)
 }
 
 func TestTagsAreNewestFirstAndSortedAndPagedByLinks(t *testing.T) {
@@ -89,8 +89,8 @@ func TestTagsAreNewestFirstAndSortedAndPagedByLinks(t *testing.T) {
 	first.lists(newest[:listRows]...)
 	second := s.click(first, "Next")
 	second.lists(newest[listRows:]...)
-	first.lacks("not shown")
-	second.lacks("not shown")
+	first.lacks("hidden.")
+	second.lacks("hidden.")
 	s.click(second, "Previous").lists(newest[:listRows]...)
 	s.click(second, "Pushed").lists(pushed[:listRows]...) // another order begins at its first page
 	byName := s.click(second, "Tag")
@@ -139,9 +139,9 @@ func TestTagsOfSignaturesAreShownOnlyOnRequest(t *testing.T) {
 
 	p := s.get("/ui/repositories/shop/app")
 	p.lists("v1")
-	p.has("1 tag of a signature")
+	p.has("1 signature or attachment tag is hidden.")
 	p = s.click(p, "Show signature tags")
-	p.lacks("not shown")
+	p.lacks("hidden.")
 	p.lists(signature, "v1")
 	s.click(p, "Attached to "+d.Encoded()[:12]).has(d.String())
 	s.get("/ui/repositories/shop/app?q=" + signature).lists(signature)
@@ -151,7 +151,7 @@ func TestAnImageWithoutATagIsFoundAmongTheManifests(t *testing.T) {
 	s := newShelf(t)
 	d := s.plain("shop/app", "a").Digest
 	p := s.get("/ui/repositories/shop/app")
-	p.has("reached by digest")
+	p.has("available only by digest")
 	p = s.click(p, "Manifests")
 	p.has("No tag Image")
 	p = s.click(p, d.Encoded()[:12])
@@ -176,7 +176,7 @@ func TestNumbersInTagsGoByTheirValueUnlessThereAreTooMany(t *testing.T) {
 	})
 	p := s.get(shopApp.URL() + "?order=name")
 	p.lists("v1.10", "v1.2", "v1.9")
-	p.has("go by their characters")
+	p.has("sorted alphabetically")
 }
 
 func TestAFreezeIsToldWhereItHolds(t *testing.T) {
@@ -210,12 +210,12 @@ func TestWhatIsMissingIsNamedWithAWayOn(t *testing.T) {
 	s := newShelf(t)
 	s.plain("shop/app", "a", "v1")
 	for page, says := range map[string]string{
-		"/ui/projects/Shop":                            "no project Shop",
-		"/ui/repositories/shop/ap":                     "no repository shop/ap",
-		"/ui/manifests?repository=shop/ap":             "no repository shop/ap",
-		"/ui/image?repository=shop/app&reference=v2":   "no image shop/app:v2",
-		"/ui/verdict?repository=shop/app&reference=v2": "no image shop/app:v2",
-		"/ui/history?repository=shop/app&tag=v2":       "no history of shop/app:v2",
+		"/ui/projects/Shop":                            "project Shop does not exist",
+		"/ui/repositories/shop/ap":                     "repository shop/ap was not found",
+		"/ui/manifests?repository=shop/ap":             "repository shop/ap was not found",
+		"/ui/image?repository=shop/app&reference=v2":   "image shop/app:v2 was not found",
+		"/ui/verdict?repository=shop/app&reference=v2": "image shop/app:v2 was not found",
+		"/ui/history?repository=shop/app&tag=v2":       "No history was found for shop/app:v2",
 	} {
 		p := s.get(page)
 		if p.has(says, "Trash"); p.status != http.StatusNotFound {
@@ -255,9 +255,9 @@ func TestAListThatIsNotWholeSaysSo(t *testing.T) {
 		return nil
 	})
 	p := s.get("/ui/repositories/shop/app?q=x")
-	p.has("not searched yet")
-	p.lacks("No tag matches")
-	if got := p.linkOf("Search on"); got != "/ui/repositories/shop/app?page=further&q=x" {
+	p.has("Only some of them have been searched")
+	p.lacks("No matching tags")
+	if got := p.linkOf("Continue search"); got != "/ui/repositories/shop/app?page=further&q=x" {
 		t.Errorf("the search goes on at %q", got)
 	}
 }

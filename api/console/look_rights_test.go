@@ -61,7 +61,7 @@ func TestNothingIsShownOfWhatTheVisitorMayNotSee(t *testing.T) {
 		p.has("shop/app")
 		p.lacks("bank")
 	}
-	s.get("/ui/projects/bank").has("no project bank", "Log in to see more")
+	s.get("/ui/projects/bank").has("project bank does not exist", "Log in to see more")
 	if p := s.get("/ui/repositories/bank/core"); !strings.HasPrefix(p.url, loginPath+"?next=") {
 		t.Errorf("a stranger ends at %s", p.url)
 	}

@@ -9,7 +9,7 @@ import (
 func TestARuleShowsWhetherItFailsClosed(t *testing.T) {
 	s := newShelf(t)
 	s.plain("shop/app", "a", "v1")
-	for revision, want := range [][]string{{"Fails open", "passes unscanned"}, {"Fails closed", "Get each of its platforms scanned"}} {
+	for revision, want := range [][]string{{"Fails open", "passes unscanned"}, {"Fails closed", "Every platform of the image must be scanned"}} {
 		s.command(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{
 			Revision: uint64(revision),
 			Policy: &metav1.VerdictPolicy{Gates: []*metav1.Gate{

@@ -32,7 +32,7 @@ func (l *language) readPages(files assets) error {
 		l.parts, err = unused.Clone()
 	}
 	if err != nil {
-		return fmt.Errorf("parse parts of pages: %w", err)
+		return fmt.Errorf("parse shared templates: %w", err)
 	}
 	names, err := fs.Glob(embedded, "pages/*.html")
 	if err != nil {
@@ -89,7 +89,7 @@ func (v *visit) renderAs(status int, name string, data any) error {
 	}
 	parsed, ok := v.language.pages[name]
 	if !ok {
-		return fmt.Errorf("render %s: there is no such page", name)
+		return fmt.Errorf("render %s: page not found", name)
 	}
 	page, err := parsed()
 	if err != nil {

@@ -18,7 +18,7 @@ type inProcess struct{ handler http.Handler }
 func (p inProcess) Do(r *http.Request) (*http.Response, error) {
 	v, ok := r.Context().Value(visitKey{}).(*visit)
 	if !ok {
-		return nil, errors.New("a call of the console was made without its visit")
+		return nil, errors.New("console API call has no browser request in its context")
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	r = r.Clone(ctx)

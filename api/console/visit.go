@@ -45,7 +45,7 @@ func (v *visit) guarded(fn func() error) (err error) {
 }
 
 func panicked() error {
-	return connect.NewError(connect.CodeInternal, errors.New("the registry failed on this request; its log has the cause"))
+	return connect.NewError(connect.CodeInternal, errors.New("internal error; see the node's log for the cause"))
 }
 
 // aside works on a part of a page in a goroutine of its own, where a panic would else end the node.
