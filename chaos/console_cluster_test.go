@@ -24,14 +24,14 @@ func TestTheConsoleFollowsAClusterDownAndUp(t *testing.T) {
 		}
 	}
 	ann.sees(seen.url()+"/ui/login", loginForm(person("ann")), "Log out")
-	sees("3 voters, 1 more may fail", " free</span>", "ours, swept through", "Storage as a table", "Hours with pulls", "There is no mirror", "There is no webhook")
+	sees("Voters</dt><dd>3<", "1 more node can fail", " free</span>", "Owned by this cluster", "Storage as a table", "Pulls as a table", "There are no mirrors", "There are no webhooks")
 
 	leader.proc.kill()
-	sees("no more nodes may fail", "3 voters, 0 more may fail", "Missing</span></dt>", "Hours with pulls")
+	sees("cannot tolerate another node failure", "Voters</dt><dd>3<", "0 more nodes can fail", "Missing</span></dt>", "Pulls as a table")
 	other.proc.kill()
-	sees("There is no quorum", "LOST: fewer than a majority of 3 voters answer")
+	sees("cannot reach a quorum", "Voters</dt><dd>3<", "No quorum")
 
 	leader.start()
 	other.start()
-	sees("3 voters, 1 more may fail", "Hours with pulls")
+	sees("Voters</dt><dd>3<", "1 more node can fail", "Pulls as a table")
 }

@@ -45,7 +45,7 @@ func (s *showroom) protectsAndFreezes(u *consoleUser) {
 	u.fill("[name=name]", "current")
 	u.follow("#protect")
 	s.answers(u, ann, http.StatusForbidden, http.MethodDelete, repo, "latest")
-	u.follow("Lift current")
+	u.follow("Remove current")
 	u.follow("#lift")
 
 	u.open("/ui/repositories/" + repo)
@@ -54,7 +54,7 @@ func (s *showroom) protectsAndFreezes(u *consoleUser) {
 	u.follow("#freeze")
 	u.judge("frozen")
 	s.answers(u, ann, http.StatusForbidden, http.MethodDelete, repo, "latest")
-	u.follow("Thaw")
+	u.follow("Unfreeze")
 	s.answers(u, ann, http.StatusAccepted, http.MethodDelete, repo, "latest")
 }
 

@@ -258,9 +258,9 @@ func (s *showroom) losesTheQuorum(u *consoleUser) {
 		n.proc.kill()
 	}
 	u.open("/ui/")
-	u.sees("The cluster cannot answer now")
+	u.sees("The cluster is unavailable")
 	u.judge("no-quorum")
-	u.follow("See how the cluster is")
+	u.follow("View cluster status")
 	u.sees(last.name, "quorum")
 	u.judge("cluster-no-quorum")
 	u.expects(http.StatusServiceUnavailable)

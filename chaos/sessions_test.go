@@ -88,7 +88,7 @@ auth:
 	page, tagged, ended := "/ui/repositories/"+teamRepo, "v1</", "Your session has ended"
 
 	ann, ben, gil := newCookieHolder(t), newCookieHolder(t), newCookieHolder(t)
-	must(t, ann.shows(first.url()+"/ui/login", url.Values{"user": {"ann"}, "password": {"a guess"}}, "The login failed"))
+	must(t, ann.shows(first.url()+"/ui/login", url.Values{"user": {"ann"}, "password": {"a guess"}}, "Login failed"))
 	ann.sees(first.url()+"/ui/login", loginForm(person("ann")), "Log out")
 	ben.sees(second.url()+"/ui/login", loginForm(person("ben")), "Log out")
 	for _, n := range g.nodes {

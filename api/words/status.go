@@ -83,38 +83,57 @@ var causes = []struct{ name, text string }{
 	{"start", "at a start"}, {"silence", "after the leader stopped responding"}, {"late", "after late responses to the leader"}, {"handover", "handed over"},
 }
 
-// Elections says how often the leader changed lately, and why.
-func Elections(all []*adminv1.Election, now time.Time) string {
-	count, recent, total := map[string]int{}, 0, 0
+// ElectionSummary counts the leader elections of the last day.
+type ElectionSummary struct {
+	Total int
+	// ByCause counts them by Election.cause.
+	ByCause map[string]int
+	// Truncated reports that there may have been more elections than the members remember.
+	Truncated bool
+	// Frequent reports that there were too many unplanned elections in the last hour.
+	Frequent bool
+}
+
+// SummarizeElections counts the elections of the day before now.
+func SummarizeElections(all []*adminv1.Election, now time.Time) ElectionSummary {
+	sum, unplanned := ElectionSummary{ByCause: map[string]int{}}, 0
 	for _, e := range all {
 		age, cause := now.Sub(e.GetAt().AsTime()), e.GetCause()
 		if age > electionsWithin {
 			continue
 		}
-		total++
-		count[cause]++
+		sum.Total++
+		sum.ByCause[cause]++
 		if age <= time.Hour && (cause == "silence" || cause == "late") {
-			recent++
+			unplanned++
 		}
 	}
-	if total == 0 {
+	sum.Truncated = sum.Total == len(all) && sum.Total >= 32
+	sum.Frequent = unplanned >= tooMany
+	return sum
+}
+
+// Elections says how often the leader changed lately, and why.
+func Elections(all []*adminv1.Election, now time.Time) string {
+	sum := SummarizeElections(all, now)
+	if sum.Total == 0 {
 		return "none known in the last day"
 	}
 	var why []string
 	for _, c := range causes {
-		if count[c.name] > 0 {
-			why = append(why, fmt.Sprintf("%d %s", count[c.name], c.text))
+		if sum.ByCause[c.name] > 0 {
+			why = append(why, fmt.Sprintf("%d %s", sum.ByCause[c.name], c.text))
 		}
 	}
 	more := ""
-	if total == len(all) && total >= 32 { // the members remember no more
+	if sum.Truncated {
 		more = " or more"
 	}
-	text := fmt.Sprintf("%d%s known in the last day: %s; the last %s ago", total, more, strings.Join(why, ", "), now.Sub(all[0].GetAt().AsTime()).Round(time.Second))
+	text := fmt.Sprintf("%d%s known in the last day: %s; the last %s ago", sum.Total, more, strings.Join(why, ", "), now.Sub(all[0].GetAt().AsTime()).Round(time.Second))
 	if s := all[0].GetSilence().AsDuration(); s > 0 {
 		text += fmt.Sprintf(", after a silence of %s", s.Round(10*time.Millisecond))
 	}
-	if recent >= tooMany {
+	if sum.Frequent {
 		text += ". THAT IS MANY: see \"The leader changes often\" in deploy/docs/admin/failures.md"
 	}
 	return text
