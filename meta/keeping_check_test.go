@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -42,6 +43,9 @@ func (w *depot) check() {
 				w.fail("%v has until %d; history says %v", p, p.until, row.FormerValue)
 			}
 			w.comesBack(v, p, row)
+			if s := w.shelves[p.Repository]; s.Created > 0 && s.Life != p.Life && !s.hidden {
+				w.comesBackIntoReused(v, p, row)
+			}
 		}
 	})
 }
@@ -96,14 +100,63 @@ func (w *depot) whole(v *View, m inLife, with map[string]bool) {
 	}
 }
 
-// comesBack restores a value in a buffer over the view, without quotas, pins and freezes. What has its repository's name goes first.
-func (w *depot) comesBack(v *View, p promised, row Value) {
+// trialTxn returns a transaction that writes to a buffer over the view, without quotas, pins and freezes.
+func trialTxn(v *View) *txn {
 	t := &txn{}
 	t.buf = overlay{base: v.snap, writes: map[string]write{}}
 	t.src, t.index, t.clock, t.system, t.rules = &t.buf, v.index, v.ClusterTime(), v.system, v.rules
 	for key := range rowsOf(v, rangeQuota, rangePin, rangeFreeze) {
 		t.buf.del([]byte(key))
 	}
+	return t
+}
+
+// comesBackIntoReused restores a value of a deleted repository, on trial, into the repository that has its name now.
+// Before version 10, every step must be rejected.
+func (w *depot) comesBackIntoReused(v *View, p promised, row Value) {
+	w.told = append(w.told, "on trial, into the reused name: "+p.String())
+	defer func() { w.told = w.told[:len(w.told)-1] }()
+	allowed, plan := w.version >= versionOfSafeguards, v.History().Restore
+	if allowed {
+		plan = v.History().RestoreInto
+	}
+	steps, err := plan(row, Point{Index: p.since}, v.Index())
+	if err != nil {
+		w.fail("%v", err)
+	}
+	t := trialTxn(v)
+	for _, step := range steps {
+		t.index++
+		if _, err := t.judge(restoreStep(step)); allowed && err != nil || !allowed && KindOf(err) != metav1.Kind_KIND_UNKNOWN {
+			w.fail("restore at version %d: %v", w.version, err)
+		}
+	}
+	if !allowed {
+		w.seen["reused name rejected before version 10"]++
+		return
+	}
+	after := &View{audit: audit{rows{src: &t.buf}}, moment: v.moment}
+	if tag, err := after.Tag(p.Repository, p.tag); p.tag != "" && Digest(tag.GetDigest()) != digestOfName(p.name) {
+		w.fail("its tag is %v, %v", tag, err)
+	}
+	if before, now := heldIn(v), heldIn(after); slices.ContainsFunc(before, func(m inLife) bool { return m.Life == p.Life && !slices.Contains(now, m) }) {
+		w.fail("the trash of %s has changed from %v to %v", p.Life, before, now)
+	}
+	// A manifest that the new repository already has keeps the optional blobs that it has there.
+	s, had := w.shelves[p.Repository], w.had
+	w.had = maps.Clone(had)
+	for name := range s.live {
+		w.had[inLife{p.Life, name}] = had[inLife{s.Life, name}]
+	}
+	w.whole(after, p.inLife, p.with)
+	if w.had = had; !s.live[p.name] {
+		w.seen["whole in a reused name"]++
+	}
+}
+
+// comesBack restores a value on trial. A new repository with the same name is deleted first.
+func (w *depot) comesBack(v *View, p promised, row Value) {
+	t := trialTxn(v)
 	w.told = append(w.told, "on trial: "+p.String())
 	try := func(c *metav1.Command) {
 		t.index++

@@ -16,6 +16,8 @@ type model struct {
 	// now does not count what a restore of the cluster skips.
 	now       int64
 	remembers bool
+	// version is the command version of the cluster.
+	version uint32
 	// tidied is when no chore was left last.
 	tidied int64
 	// shelves are the repositories as they are, doomed as they were when their deletion began.
@@ -188,6 +190,8 @@ func (w *depot) follow(v *View, c *metav1.Command) {
 		w.touched[inRepo{mount.GetRepository(), w.names[Digest(mount.GetDigest()).String()]}] = w.now
 	case pin != nil:
 		w.pins[inRepo{pin.GetRepository(), catalog[Digest(pin.GetDigest())].name}] = w.now + pin.GetTtl()
+	case c.GetRaiseVersion() != nil:
+		w.version = c.GetRaiseVersion().GetVersion()
 	case c.GetSetFreeze() != nil:
 		w.frozen[c.GetSetFreeze().GetRepositories()] = w.now + c.GetSetFreeze().GetTtl()
 	case c.GetSetQuota() != nil:
@@ -230,13 +234,41 @@ func (w *depot) lives(c *metav1.Command, was, is shelf) {
 		was.at, was.index, was.again = w.now, w.index, was.restoring
 		w.doomed[was.Life] = was
 	case c.GetRestoreContent().GetRepository() == is.Repository && c.GetRestoreContent().GetLife() != is.Created:
-		w.fail("content of a former life was restored into %s", is.Life)
+		w.checkRestoreIntoReused(c.GetRestoreContent(), was, is)
 	case is.Created == w.index && slices.ContainsFunc(w.values, func(p promised) bool { return p.Repository == is.Repository }):
 		w.seen["name taken anew"]++
 	}
 	if step, s := c.GetDeleteRepository(), w.doomed[was.Life]; step.GetRepository() == is.Repository && step.GetPatience() > 0 {
 		s.patience = w.now + step.GetPatience()
 		w.doomed[was.Life] = s
+	}
+}
+
+// checkRestoreIntoReused checks an accepted restore from a deleted repository into a new repository with the same name.
+func (w *depot) checkRestoreIntoReused(c *metav1.RestoreContent, was, is shelf) {
+	from := Life{c.GetRepository(), c.GetLife()}
+	if _, deleted := w.doomed[from]; w.version < versionOfSafeguards || !deleted || was.Created == 0 || was.hidden || was.Life != is.Life {
+		w.fail("content of %s was restored into %s at version %d; hidden: %t", from, is.Life, w.version, was.hidden)
+	}
+	want := maps.Clone(was.live)
+	for _, d := range c.GetManifests() {
+		name := catalog[Digest(d)].name
+		if want[name] = true; was.live[name] {
+			continue
+		}
+		had, existed := w.had[inLife{from, name}]
+		has := w.had[inLife{is.Life, name}]
+		if !existed || slices.ContainsFunc(had, func(blob string) bool { return !slices.Contains(has, blob) }) {
+			w.fail("%s has %v in %s; in %s it had %v, existed: %t", name, has, is.Life, from, had, existed)
+		}
+		w.seen["restored into a reused name"]++
+	}
+	tags := maps.Clone(was.tags)
+	for _, tag := range c.GetTags() {
+		tags[tag.GetTag()] = catalog[Digest(tag.GetDigest())].name
+	}
+	if !maps.Equal(is.live, want) || !maps.Equal(is.tags, tags) {
+		w.fail("%s has %v and %v after a restore from %s, want %v and %v", is.Life, is.live, is.tags, from, want, tags)
 	}
 }
 

@@ -25,6 +25,9 @@ func TestWhatIsInItsWindowComesBackAndTheRestGoes(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newDepot(t, seed, seen)
 			for n := range 500 {
+				if n >= 250 && w.version < NewestVersion { // again if a restore of the cluster has undone it
+					w.do("raise-version to=%d", NewestVersion)
+				}
 				if w.step(); n%4 == 0 {
 					w.check()
 				}
@@ -39,6 +42,7 @@ func TestWhatIsInItsWindowComesBackAndTheRestGoes(t *testing.T) {
 		"KIND_DENIED", "KIND_PRECONDITION", "evicted", "for ever", "name taken anew", "cluster restored", "pushed while counting",
 		"held image back", "signature back", "signature's tag back", "held layer hidden", "promote_content", "KIND_FROZEN",
 		"followed a whole image", "deletion ended by Tidy", "deleted as seen",
+		"restored into a reused name", "whole in a reused name", "reused name rejected before version 10",
 	} {
 		if ran == *depots && seen[what] == 0 {
 			t.Errorf("%s: never, so the depots are too tame", what)
@@ -77,12 +81,14 @@ var (
 )
 
 // newDepot begins at version 3 for odd seeds, with enough manifests elsewhere that the meters take several steps.
+// It then raises those to version 9, where they stay for the first half of the test.
 func newDepot(t *testing.T, seed uint64, seen map[string]int) *depot {
 	w := &depot{
 		teller: newTeller(t), model: newModel(), rng: rand.New(rand.NewPCG(seed, 19)), seen: seen, stored: map[string]bool{},
 		epoch: "e1", untagged: seed%4 != 2,
 	}
-	w.must(fmt.Sprintf("init version=%d\nterm n=1 grace=10m delay=15m keep=3h windows=**:dev-*:1h,**:tmp:0s,q/**::2h", []int{NewestVersion, 3}[seed%2]))
+	w.version = []uint32{NewestVersion, 3}[seed%2]
+	w.must(fmt.Sprintf("init version=%d\nterm n=1 grace=10m delay=15m keep=3h windows=**:dev-*:1h,**:tmp:0s,q/**::2h", w.version))
 	if w.remembers = seed%2 == 0; !w.remembers {
 		var ballast []*metav1.Command
 		for i := range 3 * choreStep {
@@ -94,7 +100,7 @@ func newDepot(t *testing.T, seed uint64, seen map[string]int) *depot {
 			w.push()
 			w.remove()
 		}
-		w.do("raise-version to=%d", NewestVersion)
+		w.do("raise-version to=%d", versionOfConsole)
 		w.remembers = true
 	}
 	w.link()
