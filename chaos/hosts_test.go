@@ -115,7 +115,7 @@ func install(t *testing.T, hosts []*computer, u unit, certificate map[string]str
 	}
 	for _, m := range hosts {
 		m.typed(addNodeUser) // after setup, which so has left the files to root
-		if out, err := m.shell(serviceOf(u, variables)); err == nil || !strings.Contains(out, "/etc/pontoon/secret") || !strings.Contains(out, "read by") {
+		if out, err := m.shell(serviceOf(u, variables)); err == nil || !strings.Contains(out, "/etc/pontoon/secret") || !strings.Contains(out, "is not readable by") {
 			t.Errorf("%s, with a secret that %s may not read, ended with %v and said %s", m.name, u.user, err, out)
 		}
 		m.typed(regexp.MustCompile(`chgrp .*`).FindString(string(config)))

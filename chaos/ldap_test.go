@@ -87,7 +87,7 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 	} {
 		outage.begin()
 		rechecks(1)
-		page.explains(login(first, ben, http.StatusOK), "the directory cannot be asked now")
+		page.explains(login(first, ben, http.StatusOK), "the directory is unavailable")
 		shows(page.block("pontoon status"), outage.cause)
 		shows("pontoon doctor", "users cannot log in with their LDAP password")
 		if failing, err := first.metric("pontoon_ldap_servers_failing"); failing != 2 {

@@ -31,7 +31,7 @@ func TestLeadersEndInTheMiddleOfRetention(t *testing.T) {
 		}
 	}
 
-	if err := b.cutAt("ExpireTags", 9, "retention", "apply", "--yes"); !strings.Contains(fmt.Sprint(err), "was cut") {
+	if err := b.cutAt("ExpireTags", 9, "retention", "apply", "--yes"); !strings.Contains(fmt.Sprint(err), "was interrupted") {
 		t.Fatalf("an apply whose node ended: %v", err)
 	}
 	left, run := len(b.n.wholeImages(teamRepo)), b.n.removingRuns()[0]

@@ -380,7 +380,7 @@ func mendAMirror(s *site, p *taskPage) {
 	h.says(p.quoted("pontoon mirror list"), "failing")
 	serve(true)
 	h.says(p.command(1, name...), "405")
-	h.says(p.quoted("pontoon mirror clear-failures", name...)+" --dry-run", "would forget")
+	h.says(p.quoted("pontoon mirror clear-failures", name...)+" --dry-run", "would clear the failures")
 	serve(false)
 	h.says(p.command(2, name...), "the same, 0 different")
 }

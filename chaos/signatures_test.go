@@ -90,7 +90,7 @@ func TestClientsSignaturesOfEachKindStayWithTheirImage(t *testing.T) {
 	m, door := newMirrored(t), at(n.url())
 	image := m.put(door, teamRepo, "dev-1", manifest{MediaType: mediaIndex, Manifests: []descriptor{m.image(door, teamRepo, "amd64", "amd64")}})
 	for i, tool := range tools { // at once after a signature, so the move must wait for its examination
-		lacking := "a signature of " + strings.Join(names[i:], " and ") + ","
+		lacking := "a signature by " + strings.Join(names[i:], " and ") + ","
 		if _, err := n.cli("promote", teamRepo+":dev-1", teamRepo+":prod-1"); !strings.Contains(fmt.Sprint(err), lacking) {
 			t.Fatalf("got %v, want a refusal with %q", err, lacking)
 		}

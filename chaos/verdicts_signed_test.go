@@ -184,7 +184,7 @@ func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 		_, err := importAs(repo)
 		must(t, err)
 	}
-	if out := n.setVerdicts(l.policy); !strings.Contains(out, "about 36 present tags, of which 16 would not pass\n") {
+	if out := n.setVerdicts(l.policy); !strings.Contains(out, "applies to 36 existing tags, of which 16 would not pass\n") {
 		t.Errorf("the preview: %s", out)
 	}
 	n.examinesAll()

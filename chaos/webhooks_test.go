@@ -224,7 +224,7 @@ func mendAWebhook(s *site, p *taskPage) {
 	s.push(teamRepo, "poison")
 	h.says(p.command(1, name...), "connection refused")
 	refuse("poison")
-	h.says("pontoon status", "set aside (1)")
+	h.says("pontoon status", "dead-lettered events (1)")
 	h.says(p.quoted("pontoon webhook list"), "active 0s 1")
 	h.says(p.command(1, name...), "poison")
 	refuse("nothing")

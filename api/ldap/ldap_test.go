@@ -74,7 +74,7 @@ func finds(t *testing.T, d *Directory, name string, want error) auth.Person {
 // fails demands no verdict, and a cause that only operators learn (L5).
 func fails(t *testing.T, d *Directory, name, cause string) {
 	t.Helper()
-	if _, err := d.Lookup(t.Context(), name); fmt.Sprint(err) != "the directory cannot be asked now" {
+	if _, err := d.Lookup(t.Context(), name); fmt.Sprint(err) != "the directory is unavailable" {
 		t.Fatalf("%s: got %v", cause, err)
 	}
 	finds(t, d, name, auth.ErrUnavailable)

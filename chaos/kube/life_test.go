@@ -119,7 +119,7 @@ func TestAReleaseWaitsForFailureToleranceButNotForEver(t *testing.T) {
 	held := k.pods[2]
 	k.upgrade("image.tag=next")
 	k.rolledOut()
-	must(t, unless(strings.Contains(held.hook.output(), "waited for 5s"), "the hook said %q", held.hook.output()))
+	must(t, unless(strings.Contains(held.hook.output(), "timed out after 5s"), "the hook said %q", held.hook.output()))
 
 	t.Log("all stop, and two start at once")
 	k.upgrade("replicaCount=0")
