@@ -42,7 +42,7 @@ func TestSecretsAreFollowedWhereTheyLive(t *testing.T) {
 			fill(secretKey)
 			s.each("systemctl start pontoon")
 			s.serves(1, h)
-			if out := h.must("pontoon config check"); strings.Contains(out, "be read by") {
+			if out := h.must("pontoon config check"); strings.Contains(out, "be read by") || strings.Contains(out, "not readable by") {
 				s.t.Errorf("the modes are misjudged: %s", out)
 			}
 
