@@ -107,9 +107,9 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 	case issuerMoved(was, row):
 		former, _, _ := strings.Cut(was.GetId(), "#")
 		return nil, loginEnded("the name %s came from the issuer %s: if that is the same provider, an admin can add it to people.formerissuers of %s; "+
-			"otherwise `pontoon user delete` frees the name", subject, former, was.GetSource())
+			"otherwise `pontoon user delete %[1]s` frees the name", subject, former, was.GetSource())
 	default:
-		return nil, loginEnded("the name %s belongs to another user, from %s: an admin can free it with `pontoon user delete`", subject, was.GetSource())
+		return nil, loginEnded("the name %s belongs to another user, from %s: an admin can free it with `pontoon user delete %[1]s`", subject, was.GetSource())
 	}
 	if err := t.rename(subject, row); err != nil {
 		return nil, err

@@ -54,9 +54,9 @@ type Ruling struct {
 
 func (r Ruling) String() string {
 	if r.Gate {
-		return "gate " + r.Rule + ": " + r.Why
+		return "vulnerability policy " + r.Rule + ": " + r.Why
 	}
-	return "requirement " + r.Rule + ": " + r.Why
+	return "signature policy " + r.Rule + ": " + r.Why
 }
 
 // judging is one judgement under way, of any images in one repository.

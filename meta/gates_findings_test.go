@@ -18,7 +18,7 @@ func cleanWith(more string) string { return strings.Replace(cleanProd, "}", " "+
 func TestARefusalListsWhatToFix(t *testing.T) {
 	c := newCustoms(t, cleanProd)
 	d := c.scan(c.image("one"), flaw("CVE-1", "high", ""), flaw("CVE-2", "critical", "5.6.2"), flaw("CVE-3", "medium", "1"))
-	c.expect(c.move(d), "denied", "gate g: it has CVE-2 (critical) in xz 5.6.0, fixed in 5.6.2; CVE-1 (high) in xz 5.6.0, no fix yet", "!CVE-3", "exemption create CVE-2 CVE-1 a/app")
+	c.expect(c.move(d), "denied", "vulnerability policy g: it has CVE-2 (critical) in xz 5.6.0, fixed in 5.6.2; CVE-1 (high) in xz 5.6.0, no fix yet", "!CVE-3", "exemption create CVE-2 CVE-1 a/app")
 	c.expect(c.promote(d, "a/other"), "denied", "CVE-2")
 	c.expect(c.move(c.scan(d, flaws(1000)...)), "denied", "CVE-00009", "!CVE-00010", "possibly more")
 	believed := flaw("CVE-2", "critical", "5.6.2")

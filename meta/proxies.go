@@ -171,7 +171,7 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	old := t.proxyAt(prefixOf(p.GetRepositories()))
 	switch now := old.GetSet().GetIndex(); {
 	case c.GetRevision() == 0 && old != nil:
-		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: already exists: change it with `pontoon proxy update`", p.GetRepositories())
+		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: already exists: change it with `pontoon proxy update '%[1]s'` and the flags to change", p.GetRepositories())
 	case c.GetRevision() != now:
 		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: was changed or deleted concurrently: try again", p.GetRepositories())
 	}

@@ -69,7 +69,7 @@ func (s Standing) admit(size, tags int64) error {
 		return s.refuse("%s used, %s requested, the limit is %s. %s", units.Bytes(s.Used), units.Bytes(size), units.Bytes(limit), s.spaceAdvice())
 	}
 	if limit := s.Quota.GetTags(); s.exceeds(s.Tags, tags, limit) {
-		return s.refuse("%d tags used, %d requested, the limit is %d. Delete tags with `pontoon tag delete` or `pontoon retention run`", s.Tags, tags, limit)
+		return s.refuse("%d tags used, %d requested, the limit is %d. Delete tags with `pontoon tag delete REPOSITORY:TAG` or `pontoon retention run`", s.Tags, tags, limit)
 	}
 	return nil
 }

@@ -114,7 +114,7 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	case row.GetShared() && owners != policy.Everything:
 		return nil, invalid(metav1.Noun_NOUN_REMOTE, "remote %s: belongs to a project, and only a remote of the cluster can be shared", name)
 	case was != nil && c.GetRevision() == 0:
-		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: already exists: change it with `pontoon remote update`, or choose another name", name)
+		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: already exists: change it with `pontoon remote update %[1]s` and the flags to change, or choose another name", name)
 	case was.GetChanged().GetIndex() != c.GetRevision(), was.GetChanged().GetIndex() == t.index:
 		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: was changed or deleted concurrently: try again", name)
 	case was != nil:

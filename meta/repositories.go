@@ -39,7 +39,7 @@ func (t *contents) pushable(repository string) error {
 	}
 	row := t.repository(repository)
 	if row.GetRestoring() {
-		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being restored; if the restore was interrupted, run `pontoon repo restore` again", repository)
+		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being restored; if the restore was interrupted, run `pontoon repo restore %[1]s` again", repository)
 	}
 	if row.GetDeleting() {
 		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted", repository)

@@ -40,7 +40,7 @@ func (t *txn) restoreRepository(c *metav1.RestoreRepository) (*metav1.Result, er
 	case row != nil && t.life(l.Repository) != l:
 		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: another repository now has this name", l.Repository)
 	case row != nil && !row.GetRestoring(), row == nil && c.GetDone():
-		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted; finish that with `pontoon repo delete`, then restore it", l.Repository)
+		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted; finish that with `pontoon repo delete %[1]s`, then restore it", l.Repository)
 	case row == nil:
 		t.ensureRepository(l.Repository)
 		row = t.repository(l.Repository)

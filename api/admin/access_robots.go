@@ -98,7 +98,7 @@ func (a *access) RotateRobot(ctx context.Context, req *adminv1.RotateRobotReques
 		warnings = append(warnings, "the former secret "+s.ID+" "+fate)
 	}
 	if people.off(subject) {
-		warnings = append(warnings, subject+" is disabled: use `pontoon robot enable` to let it log in")
+		warnings = append(warnings, subject+" is disabled: use `pontoon robot enable "+req.GetName()+"` to let it log in")
 	}
 	issued, err := a.issue(ctx, c, warnings...)
 	return &adminv1.RotateRobotResponse{Issued: issued}, err

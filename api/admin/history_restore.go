@@ -253,7 +253,7 @@ func (l *restoringLife) see(ctx context.Context, v sight, value meta.Value) {
 	c := &comeback{Restored: &adminv1.Restored{Value: valueOf(v.View, value), Unchanged: now == d}}
 	l.page = append(l.page, c)
 	if l.former != nil && (l.narrow() || l.GetRun() > 0) {
-		c.Refusal = "its repository is deleted: restore that first with `pontoon repo restore`"
+		c.Refusal = "its repository is deleted: restore that first with `pontoon repo restore REPOSITORY`"
 		return
 	}
 	if now != d {

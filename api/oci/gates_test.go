@@ -79,7 +79,7 @@ func TestAGateWarnsAPullAndRefusesOnlyWhomItMustWhenAsked(t *testing.T) {
 	r.scanned(image, &metav1.Finding{Id: "CVE-1", Package: "xz", Fixed: "2", Severity: metav1.Severity_SEVERITY_HIGH})
 	warned := func(method, reference string, want bool) {
 		t.Helper()
-		if got := r.want(r.do(method, "/v2/a/manifests/"+reference, nil), http.StatusOK).Header.Get("Warning"); strings.HasPrefix(got, `299 - "gate g: it has CVE-1`) != want {
+		if got := r.want(r.do(method, "/v2/a/manifests/"+reference, nil), http.StatusOK).Header.Get("Warning"); strings.HasPrefix(got, `299 - "vulnerability policy g: it has CVE-1`) != want {
 			t.Errorf("%s %s: Warning is %q", method, reference, got)
 		}
 	}

@@ -17,7 +17,7 @@ func TestResponsesWarnWhenAGateFailsOpen(t *testing.T) {
 	check := func(tag string, want bool) {
 		t.Helper()
 		for _, p := range []reply{r.want(r.offer("a", tag, image), http.StatusCreated), r.want(r.do("GET", "/v2/a/manifests/"+tag, nil), http.StatusOK)} {
-			if got := p.Header.Get("Warning"); strings.HasPrefix(got, `299 - "gate g: it passes unscanned`) != want {
+			if got := p.Header.Get("Warning"); strings.HasPrefix(got, `299 - "vulnerability policy g: it passes unscanned`) != want {
 				t.Errorf("%s: status %d has the warning %q", tag, p.StatusCode, got)
 			}
 		}

@@ -178,7 +178,7 @@ func TestTheLeadersSettingsDecideWhatTheirProxyIs(t *testing.T) {
 		image := w.up.AddImage("app", "v1", []byte("layer"))
 		w.nodes[0].pull("v1", image)
 		w.nodes[0].want(201, http.MethodPost, "team/app/blobs/uploads/?from=hub/app&mount="+image.Layers[0].Digest.String())
-		for _, step := range [][3]string{{"**", "hub/**", "covers team/app"}, {"a/**", "a/** hub/**"}, {"b/**", "b/** hub/**"}, {"", "hub/**"}} {
+		for _, step := range [][3]string{{"**", "hub/**", "includes team/app"}, {"a/**", "a/** hub/**"}, {"b/**", "b/** hub/**"}, {"", "hub/**"}} {
 			var configured *metav1.Proxy
 			if step[0] != "" {
 				configured = &metav1.Proxy{Repositories: step[0], Allow: []string{"**"}}

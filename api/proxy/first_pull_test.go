@@ -23,7 +23,11 @@ func TestTheFirstPullThroughACacheIsHeldUntilTheScanIsDone(t *testing.T) {
 					Name: "g", Repositories: []string{"hub/**"}, Tags: []string{"v*"}, Severity: metav1.Severity_SEVERITY_HIGH, RefusePulls: true, DenyUnscanned: true,
 				}},
 			}}}}))
-			n.get("hub/app/manifests/v1")
+			// The index itself is held too if its platform was prefetched first.
+			index := n.do(http.MethodGet, "hub/app/manifests/v1")
+			if index.StatusCode != http.StatusOK && index.StatusCode != http.StatusTooManyRequests {
+				w.Fatalf("the index: got status %d", index.StatusCode)
+			}
 			n.want(http.StatusTooManyRequests, http.MethodGet, manifestPath(image.Descriptor)) // no scan completes in time
 
 			var pull sync.WaitGroup

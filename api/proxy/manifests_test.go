@@ -391,7 +391,7 @@ func TestWhatIsFetchedAndWhatIsPushedStayApart(t *testing.T) {
 				}
 			}
 		}
-		refused("hub/app is filled by the proxy hub/**")
+		refused("hub/app is in the pull-through cache hub/**")
 		for _, c := range []*metav1.Command{
 			{Kind: &metav1.Command_PromoteContent{PromoteContent: &metav1.PromoteContent{Repository: "hub/new", From: "hub/app"}}},
 			{Kind: &metav1.Command_RestoreContent{RestoreContent: &metav1.RestoreContent{Repository: "hub/app"}}},
@@ -403,7 +403,7 @@ func TestWhatIsFetchedAndWhatIsPushedStayApart(t *testing.T) {
 		n.want(201, http.MethodPost, "team/app/blobs/uploads/?from=hub/app&mount="+image.Layers[0].Digest.String())
 		for _, pattern := range []string{"team/**", "**"} {
 			err := w.setProxy(func(p *metav1.Proxy) { p.Repositories = pattern })
-			w.equal(pattern, err, pattern+" covers team/app, which holds what was pushed: give the proxy a prefix of its own")
+			w.equal(pattern, err, pattern+" includes team/app, which has pushed images: give the proxy its own prefix")
 		}
 
 		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: &metav1.RemoveProxy{Repositories: "hub/**"}}}))

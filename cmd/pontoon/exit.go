@@ -40,7 +40,7 @@ var exitCodes = []struct {
 	{exitFailure, "The command failed, or a check found a problem."},
 	{exitUsage, "Invalid arguments, flags or configuration."},
 	{exitNotFound, "The object was not found."},
-	{exitConflict, "Conflict: the object already exists, has changed or is in use, a lock is held, or a policy denies the image. " +
+	{exitConflict, "Conflict: the object already exists, has changed or is in use, a lock is held, or `pontoon policy explain` finds a violation. " +
 		"For `pontoon serve`: the node is no longer a cluster member, or the data directory of a single node was removed."},
 	{exitUnavailable, "Unavailable: no node responds, the node is not ready, the cluster has no quorum, or a timeout or limit was reached."},
 	{exitWarnings, "`pontoon doctor` found only warnings."},
