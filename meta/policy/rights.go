@@ -156,6 +156,9 @@ func (r Rights) Judge(a Access, tag string) error {
 		what += ":" + tag
 	}
 	denied.Message = fmt.Sprintf("%s may not %s %s: %s", who, a.Verb, what, why)
+	if roles := map[Verb]string{Review: "auditor or admin", Administer: "admin"}[a.Verb]; roles != "" && what == Everything {
+		denied.Message += ". This needs the registry-wide " + roles + " role"
+	}
 	return denied
 }
 
