@@ -104,7 +104,7 @@ func orderByACME(plain *site, p *taskPage) {
 	s.open()
 	first.must(p.command(2))
 	leaf := s.shown(nil, s.hosts...)
-	first.says("pontoon status", "expires at "+leaf.NotAfter.UTC().Format(time.DateOnly))
+	first.says("pontoon status", "ends at "+leaf.NotAfter.UTC().Format(time.DateOnly))
 	first.says("pontoon doctor", "is valid until "+leaf.NotAfter.UTC().Format(time.DateOnly))
 	first.says("curl -s 127.0.0.1:5001/metrics", p.quoted("pontoon_public")+" 7.77")
 	s.serves(3, s.hosts...)

@@ -76,7 +76,7 @@ func freeSpace(s *site, p *taskPage) {
 	if s.front.must(storedLayers) == needed {
 		s.t.Fatal("the push took no space")
 	}
-	h.says(p.command(1), "store ours")
+	h.says(p.command(1), "store owned by this cluster")
 	h.must(p.command(2, "REPOSITORY", "team/old"))
 	h.says(p.command(1), "in the trash")
 	h.says(p.quoted("pontoon trash list"), "team/old")

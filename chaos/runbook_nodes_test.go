@@ -106,7 +106,7 @@ func restoreAfterADisaster(s *site, p *taskPage) {
 	s.rejoin(s.hosts[1:])
 	first.says("pontoon gc status", "NOTHING IS DELETED")
 	first.must(p.quoted("pontoon gc take-ownership", "OLD-ID", old.Cluster.ID) + " --yes")
-	first.says("pontoon gc status", "store ours")
+	first.says("pontoon gc status", "store owned by this cluster")
 }
 
 func upgradeAndGoBack(s *site, p *taskPage) {

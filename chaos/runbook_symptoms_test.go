@@ -51,7 +51,7 @@ func mishaps() map[string]mishap {
 			h.must("rm -r /var/lib/pontoon; pontoon cluster secret > /etc/pontoon/secret; systemctl start pontoon")
 		}},
 		"a node of a new cluster exits immediately": {before: running, cause: func(s *site, h *siteHost) {
-			h.says("pontoon gc status", "store ours")
+			h.says("pontoon gc status", "store owned by this cluster")
 			for _, h := range s.hosts {
 				h.crash()
 			}
@@ -117,6 +117,7 @@ func mishaps() map[string]mishap {
 		}},
 		"scheduled retention deletes nothing": {before: running, cause: func(s *site, h *siteHost) {
 			s.push(teamRepo, "dev-1")
+			s.push(teamRepo, "dev-2") // a run may delete half of the tags of a small project without approval
 			h.write("home/retention.yml", "schedule: '@every 1s'\n"+noBuilds, 0o644)
 			h.must("pontoon retention update retention.yml --yes")
 		}},
