@@ -122,7 +122,8 @@ func (w *monitored) spaceAndLoginsGoWrong() {
 	mustFill(w.t, disk, monitoredDisk*mebibyte*22/100)
 	first.operate("quota", "set", "team", "--bytes", "10MiB")
 	w.push("team/app", "v1", 6*mebibyte)
-	w.push("team/app", "dev-1", 2*mebibyte)
+	w.push("team/app", "dev-0", mebibyte) // a run may delete half of the tags of a small project without approval
+	w.push("team/app", "dev-1", mebibyte)
 	replaceFile(w.t, w.file("retention.yml"), "schedule: '@every 10s'\n"+noBuilds)
 	first.operate("retention", "set", w.file("retention.yml"), "--yes")
 
