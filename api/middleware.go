@@ -130,7 +130,7 @@ func (s *Server) recovered(res *response, r *http.Request, p any) {
 	h.Set("Docker-Distribution-Api-Version", "registry/2.0")
 	h.Set("X-Content-Type-Options", "nosniff")
 	res.WriteHeader(http.StatusInternalServerError)
-	_, _ = fmt.Fprintf(res, `{"errors":[{"code":"UNKNOWN","message":"the registry failed on this request; its log has the cause","detail":{"request":%q}}]}`+"\n", res.x.id)
+	_, _ = fmt.Fprintf(res, `{"errors":[{"code":"UNKNOWN","message":"internal error; the registry log has the cause","detail":{"request":%q}}]}`+"\n", res.x.id)
 }
 
 // Panicked logs and counts a panic that a mount has recovered itself, in a request of this server. Call it from the deferred function.

@@ -155,7 +155,7 @@ func (a *Authenticator) writeRefusal(w http.ResponseWriter, r *http.Request, err
 		w.Header().Set("Retry-After", "1")
 	default:
 		a.cfg.Log.ErrorContext(r.Context(), "no token could be issued", "error", err)
-		message = "the registry failed on this request; its log has the cause"
+		message = "internal error; the registry log has the cause"
 	}
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(map[string]any{ // the client may have gone
