@@ -131,7 +131,7 @@ func newLineup(t *testing.T, o *outsider) *lineup {
 	add("expired", "has expired", certified(-time.Second))
 	add("revoked", "was revoked (a bad commit)", signRelease)
 	add("leaked", "was revoked (it has leaked)", signLeaked)
-	add("borrowed", "not valid", func(image string) { // the signature of another image, under this one's tag
+	add("borrowed", "are invalid", func(image string) { // the signature of another image, under this one's tag
 		theirs, err := there.want(t.Context(), http.StatusOK, http.MethodGet, "/v2/"+repo+"/manifests/"+strings.Replace(l.suspects[1].digest, ":", "-", 1)+".sig",
 			http.Header{"Accept": {mediaManifest}}, nil)
 		must(t, cmp.Or(err, there.putManifest(t.Context(), repo, strings.Replace(image, ":", "-", 1)+".sig", mediaManifest, theirs.body)))
