@@ -152,7 +152,7 @@ func TestAForeignTokenServerDecidesAsThePageSays(t *testing.T) {
 	_, err = at(g.nodes[0].url()).as(account{name: "job", password: old.token()}.basic()).want(t.Context(), http.StatusServiceUnavailable, http.MethodGet, "/v2/", nil, nil)
 	must(t, err)
 	eventually(t, time.Minute, "the alarm", func() error {
-		_, err := page.try("pontoon status | grep 'keys of ci.*answers 401.*keys of token server.*no certificate'")
+		_, err := page.try("pontoon status | grep 'keys of ci.*responds with 401.*keys of token server.*no certificate'")
 		return err
 	})
 	if failing, err := g.nodes[0].metric("pontoon_issuer_keys_failing"); failing != 2 {

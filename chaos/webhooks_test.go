@@ -130,7 +130,7 @@ func TestWebhooksLoseNothingWhileLeadersDie(t *testing.T) {
 	m.save("config.json", fmt.Sprintf(`{"auths":{%q:{"auth":%q}}}`, g.balancer, strings.TrimPrefix(person("ann").basic(), "Basic ")))
 	m.save("token", "CANARY\r\n")
 	m.export("DOCKER_CONFIG=" + m.shell.home)
-	m.must(m.block("webhook create", "pontoon ", "pontoon --registry "+g.url()+" "), "answered 200 OK", "user:ann")
+	m.must(m.block("webhook create", "pontoon ", "pontoon --registry "+g.url()+" "), "responded with 200 OK", "user:ann")
 	g.nodes[1].operate("webhook", "create", "team/slow", in.URL+"/slow?CANARY", "--repositories", "team/a", "--format", "harbor")
 	follower := start(t, g.logs, "feed", m.shell.env, pontoon(t), "--registry", g.url(), "events", "--follow", "--after", "0", "-o", "json")
 
