@@ -122,6 +122,8 @@ type registry struct {
 	// hasReferrers says that the referrers API has answered, failsHeads that a GET has told of a blob what a HEAD did not.
 	hasReferrers, failsHeads atomic.Bool
 	recent                   recentTags
+	// isPontoon is set once a response has had a header that only Pontoon sends.
+	isPontoon atomic.Bool
 	// listing is held while a fallback tag is read, changed and written.
 	listing sync.Mutex
 }
@@ -203,6 +205,9 @@ func (c *Client) With(h http.Header) *Client {
 
 // Budget is what the registry last said of its limits, to this client or, as far as it has heard, to one that shares them.
 func (c *Client) Budget() Budget { return *c.budget.Load() }
+
+// IsPontoon reports whether an earlier response has shown that the registry is a Pontoon. It sends no request.
+func (c *Client) IsPontoon() bool { return c.isPontoon.Load() }
 
 // named answers what the registry calls a repository.
 func (c *Client) named(repository string) (string, error) {

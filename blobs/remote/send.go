@@ -128,6 +128,9 @@ func (c *Client) ask(ctx context.Context, r *request, authorization string) (*an
 	a, err := c.follow(ctx, r, c.root, authorization)
 	if err == nil && sameOrigin(a.from, c.root) {
 		c.hear(ctx, a.Response, r.pull)
+		if a.Header.Get("Pontoon-Revision") != "" || a.Header.Get("Pontoon-Features") != "" {
+			c.isPontoon.Store(true)
+		}
 	}
 	return a, err
 }
