@@ -118,7 +118,7 @@ func (w *ward) stoppedNodes() {
 	if err := run("find", w.dataOf(n), "-mindepth", "1", "-delete"); err != nil {
 		w.t.Fatal(err)
 	}
-	const lost = "problem data node3 .*the directory was lost"
+	const lost = "problem data node3 .*the data directory was lost"
 	n.diagnosed(stopped, lost, "problem network node3 TCP "+w.nodes[1].gossip+" refuses")
 	if made, err := os.ReadDir(w.dataOf(n)); err != nil || len(made) > 0 {
 		w.t.Errorf("doctor has made %v in the data directory: %v", made, err)

@@ -122,7 +122,7 @@ func (n *node) waitsForApproval(due, oldPlan string) {
 	if _, err := n.cli("retention", "apply", "--plan", oldPlan, "--yes"); !strings.Contains(fmt.Sprint(err), "create a new plan") {
 		t.Errorf("a plan from before the restore: %v, want a refusal", err)
 	}
-	n.prints("retention is paused until you run `pontoon cluster resume`", "status")
+	n.prints("retention is paused until you run `pontoon cluster resume", "status")
 	n.replies(http.StatusOK, due)
 	n.operate("retention", "apply", "--yes")
 	n.replies(http.StatusNotFound, due)

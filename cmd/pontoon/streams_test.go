@@ -83,7 +83,7 @@ func TestANodeServesAndEndsWhileNobodyReadsItsLog(t *testing.T) {
 	defer tick.Stop()
 	for end := time.Now().Add(scriptPatience); ; <-tick.C {
 		status, _ := (&serving{config: config}).verb(ctx, "status")
-		if strings.Contains(status, "log: nobody has taken a line of the log for") {
+		if strings.Contains(status, "log: the log has not been read for") {
 			break
 		}
 		if time.Now().After(end) {

@@ -180,8 +180,8 @@ func (r *reader) differences() {
 		return !slices.Contains(k.GetTags(), "*") || len(k.GetExceptTags()) > 0 || k.GetKeepPushed() > 0 || k.GetKeepPulled() > 0
 	}, "may delete more than Harbor: in Harbor, one retained tag keeps all tags of its image; Pontoon keeps the image, but deletes tags that no rule keeps")
 	tell((*metav1.RetentionRule).GetCountImages,
-		"may delete different images than Harbor: Pontoon dates an image by its newest tag, and orders copied images by the time of copying")
+		"may delete different images than Harbor: Pontoon dates an image by its newest tag, and orders images copied from other registries by their build date")
 	tell(retention.AsksPulls, "may delete different images than Harbor: only pulls from Pontoon are counted, and a push counts as a pull")
 	tell(deletes, "Harbor's immutable tags are not in this file, and are deleted like other tags unless a tag protection has `delete: nobody`")
-	tell(deletes, "these rules do not apply to untagged images, regardless of Harbor's policy: use the gc.untagged setting")
+	tell(deletes, "these rules do not apply to untagged images, regardless of Harbor's policy: use delete_replaced or the gc.untagged setting")
 }
