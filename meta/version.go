@@ -22,7 +22,8 @@ import (
 //	8  other registries: remotes, proxies, mirrors and adopted stores; verdicts, reports and gates (gates.go)
 //	9  what the console needs: sessions (access_sessions.go), tags in the order of time (tags_recent.go); commands
 //	   that say what was seen (seen.go), images that go whole, and deletions of repositories that Tidy ends
-//	10 safeguards against wrong deletions and policy bypasses
+//	10 push times of tags (tags_pushtime.go), replaced images (untagged_replaced.go), restores into a reused name
+//	   (undelete_reused.go), except_tags, fail-closed policies, attachments by repository, failed LDAP binds (access_binds.go)
 const (
 	versionOfRaises    = 2
 	versionOfGC        = 3
