@@ -120,23 +120,23 @@ help: ## list the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
-build: ## build bin/pontoon, static, with its version stamped
+build: ## build the static binary bin/pontoon with its version number
 	@mkdir -p $(BIN)
 	go build -ldflags '$(LDFLAGS)' -o $(BIN)/pontoon ./cmd/pontoon
 
 .PHONY: release
-release: ## archives, Debian packages, the image, SBOMs and checksums in dist/ (VERSION=v1.2.3, SYSTEMS=linux/amd64,...)
+release: ## build archives, Debian packages, the image, SBOMs and checksums in dist/ (VERSION=v1.2.3, SYSTEMS=linux/amd64,...)
 	rm -rf dist
 	go run ./deploy/release $(if $(filter-out file,$(origin VERSION)),-version="$$VERSION") $(if $(SYSTEMS),-systems="$$SYSTEMS")
 
 # It breaks on command, for the tests of chaos alone: see cmd/faults/doc.go.
 .PHONY: faults
-faults: ## build bin/pontoon-faults, which tests can break from within; never release it
+faults: ## build bin/pontoon-faults, which has fault injection for tests; never release it
 	@mkdir -p $(BIN)
 	go build -tags faults -ldflags '$(LDFLAGS)' -o $(BIN)/pontoon-faults ./cmd/pontoon
 
 .PHONY: demo
-demo: build ## three nodes and a balancer on 127.0.0.1:5000, from source (ONCE=1 ends by itself)
+demo: build ## build and run three nodes and a load balancer on 127.0.0.1:5000 (ONCE=1 exits automatically)
 	@$(BIN)/pontoon demo $(if $(ONCE),--once)
 
 # First what all others would compile as well, then the steps side by side: most tests wait, and two cores have other work
@@ -150,14 +150,14 @@ compile = $(foreach pattern,$(1),'-gcflags=$(pattern)=-dwarf=false -d=checkptr=0
 .PHONY: check
 check: export LEAN := $(call compile,all,-l) $(call compile,$(HOT)) $(call compile,$(LARGE),-N -l)
 check: export BRIEF := 1
-check: ## all that CI runs: format, lint, protos, compatibility, build, the tests, the heaviest in their short form
+check: ## run the same steps as CI: formatting, lint, protobuf and compatibility checks, build and tests (the slowest are shortened)
 	@$(MAKE) -j2 --output-sync=target SHELL=$(CURDIR)/.ci/timed format packages build
 	@$(MAKE) -j2 --output-sync=target SHELL=$(CURDIR)/.ci/timed servers faults previous
 	@$(MAKE) -j3 --output-sync=target SHELL=$(CURDIR)/.ci/timed $(addprefix -o ,packages build servers faults previous) \
 		rest end-to-end race-core kube lint compatibility proto-check mod-check
 
 .PHONY: tools
-tools: packages servers linter ## install what the checks need and the machine lacks
+tools: packages servers linter ## install the missing tools that the checks need
 
 .PHONY: packages
 packages:
@@ -204,12 +204,12 @@ lint: linter ## golangci-lint, with the tags of a release and with those of the 
 # All but the end-to-end tests, what only they use, and S3. What starts nodes or takes seconds leaves itself out by testing.Short:
 # a new test is in.
 .PHONY: quick
-quick: ## in under a minute what a change broke of rules, stores and API: all tests that start no node (after each edit)
+quick: ## run the tests that start no node (metadata rules, stores and API) in under a minute; use after each edit
 	@$(SCRATCH) go test -short -timeout 5m $$(go list ./... | grep -vE '/(chaos|chaos/(check|proxy)|blobs/s3)$$') | { grep -v 'no test files' || true; }
 
 # The timeouts end what hangs. They are several times what a busy machine of two cores takes.
 .PHONY: test
-test: build end-to-end kube ## the tests of make check in their full form, without the race detector; the end-to-end tests start real processes
+test: build end-to-end kube ## run the tests of make check at full length, without the race detector; the end-to-end tests start real processes
 	$(SCRATCH) go test -timeout 30m -parallel $(PARALLEL) $$(go list ./... | grep -v '/chaos$$')
 
 .PHONY: end-to-end
@@ -217,7 +217,7 @@ end-to-end: servers build faults previous
 	$(SCRATCH) go test -count=1 -vet=off -v -timeout 30m -parallel $(PARALLEL) ./chaos -skip '$(SOAK)|^TestInstalls' $(BINARIES) | .ci/terse
 
 .PHONY: soak
-soak: soak-tools browser-tools build faults previous ## the end-to-end tests that need minutes of real time, one after the other; then make test and make race, of which make check has short forms
+soak: soak-tools browser-tools build faults previous ## run the end-to-end tests that take minutes, one at a time; then make test and make race, which make check runs only in short form
 	go test -count=1 -v -timeout 2h -parallel 1 ./chaos -run '$(SOAK)' $(BINARIES) $(PEERS)
 	@$(MAKE) test
 	@$(MAKE) race
@@ -236,7 +236,7 @@ TestAJoinWaitsForTheQuorum|TestAMemberThatDoesNotAnswerKeepsNobodyFromJoining|Te
 TestEveryCommandIsJudgedByWhoCausesIt|TestWritesPauseShortlyWhenALeaderIsGone
 
 .PHONY: race
-race: servers ## the tests of all that runs concurrently, under the race detector
+race: servers ## test all concurrent code with the race detector
 	$(SCRATCH) CGO_ENABLED=1 go test -race -vet=off -timeout 45m -parallel $(PARALLEL) -skip '^($(UNRACED))$$' $(RACE)
 
 # The part of make race that is in make check. A package of RACE is in it whole, and is not run again without the detector, unless
@@ -267,12 +267,12 @@ proto-tools:
 	@.ci/tools $(BIN) "" $(PROTO_TOOLS)
 
 .PHONY: generate
-generate: proto-tools ## regenerate the code under proto/, then ask what make check asks of it
+generate: proto-tools ## regenerate the code in proto/ and run the protobuf checks of make check
 	buf generate --template proto/buf.gen.yaml
 	@$(MAKE) proto-check
 
 .PHONY: reference
-reference: ## regenerate the pages in deploy/docs/reference after a change of a setting, command, metric, alert or action
+reference: ## regenerate the pages in deploy/docs/reference after changing a setting, command, metric, alert or action
 	go test -count=1 ./cmd/pontoon -run '^TestTheReferenceIsCurrent$$' -update
 
 .PHONY: proto-check
@@ -286,7 +286,7 @@ mod-check: # go.mod and go.sum say exactly what is used
 	go mod verify
 
 .PHONY: fuzz
-fuzz: ## fuzz every target for FUZZTIME (30s) each
+fuzz: ## run each fuzz target for FUZZTIME (30s)
 	@for dir in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -r -n1 dirname | sort -u); do \
 		for target in $$(grep -ho '^func Fuzz[A-Za-z0-9_]*' $$dir/*_test.go | cut -c6-); do \
 			echo "$$dir $$target"; \
@@ -295,19 +295,19 @@ fuzz: ## fuzz every target for FUZZTIME (30s) each
 	done
 
 .PHONY: sim
-sim: ## DURATION (1h) of simulated cluster time on NODES (3) nodes with faults; SEED=n repeats the faults of a run
+sim: ## simulate NODES (3) nodes with faults for DURATION (1h) of simulated time (SEED=n reproduces the faults of a run)
 	go test -count=1 -v -timeout 1h ./cluster -run '^TestTheClusterKeepsItsPromisesUnderSimulatedFaults$$' \
 		-sim.duration=$(or $(DURATION),1h) -sim.nodes=$(or $(NODES),3) -sim.seed=$(or $(SEED),0)
 
 .PHONY: conformance
-conformance: servers build ## the official suite, TIMES (20) times on S3 and on a directory: CONFORMANCE=<path to the built suite> (RESTARTING=1 restarts nodes meanwhile; RULES=1 logs in as a robot under rules)
+conformance: servers build ## run the official OCI conformance suite TIMES (20) times on S3 and on a directory; needs CONFORMANCE=<path to the built suite> (RESTARTING=1 restarts nodes during the run; RULES=1 uses a robot account with access rules)
 	@[ -x "$(CONFORMANCE)" ] || { echo "CONFORMANCE=<path> names the built suite: go build in the folder conformance of"; \
 		echo "https://github.com/opencontainers/distribution-spec"; exit 2; }
 	go test -count=1 -v -timeout 3h ./chaos -run '^TestConformance$$' -binary=$(BIN)/pontoon \
 		-conformance=$(abspath $(CONFORMANCE)) -times=$(TIMES) $(if $(RESTARTING),-restarting) $(if $(RULES),-rules)
 
 .PHONY: e2e
-e2e: e2e-tools build ## the long end-to-end tests, as root: every client, 1 GiB layers, KILLS (20) killed leaders, CYCLES (25) of churn, GC under load
+e2e: e2e-tools build ## as root: run the long end-to-end tests with every client, 1 GiB layers, KILLS (20) killed leaders, CYCLES (25) of membership changes and GC under load
 	go test -count=1 -v -timeout 3h -parallel 1 ./chaos \
 		-run '^(TestClients|TestContainerd|TestImagesMeet|TestPush|TestPullCommands|TestDoctorEnds|TestLeader|TestRolling|TestWritesPause|TestClusterChurns|TestGarbage|TestALostCluster|TestADrill)' \
 		-binary=$(BIN)/pontoon -long -kills=$(KILLS) -cycles=$(CYCLES)
@@ -317,11 +317,11 @@ e2e: e2e-tools build ## the long end-to-end tests, as root: every client, 1 GiB 
 	@$(MAKE) installs
 
 .PHONY: installs
-installs: soak-tools build ## as root: make release in two clones, go install, and the package on three bare Debian hosts under systemd
+installs: soak-tools build ## as root: test make release in two clones, go install, and the Debian package on three minimal hosts with systemd
 	go test -count=1 -v -timeout 2h ./chaos -run '^TestInstalls' -binary=$(BIN)/pontoon
 
 .PHONY: runbook
-runbook: soak-tools build previous ## as root: type the commands of each runbook and each symptom of deploy/docs/admin/troubleshooting.md on a cluster
+runbook: soak-tools build previous ## as root: run the commands of each runbook and of each symptom in deploy/docs/admin/troubleshooting.md on a cluster
 	$(SCRATCH) go test -count=1 -v -timeout 1h -parallel $(PARALLEL) ./chaos -run Runbook $(BINARIES)
 
 .PHONY: browser-tools
@@ -330,7 +330,7 @@ browser-tools: servers
 	@.ci/axe $(BIN)
 
 .PHONY: browser
-browser: browser-tools build ## the console in Chromium, on three nodes; axe judges each page (SHOTS=folder keeps their pictures; STAY=10m first waits for your own browser)
+browser: browser-tools build ## test the web console on three nodes with Chromium and axe-core (SHOTS=folder saves screenshots; STAY=10m first keeps the cluster running for your own browser)
 	$(SCRATCH) cd chaos && go test -count=1 -v -timeout 2h -run '^TestTheConsoleInABrowser$$' -binary=$(BIN)/pontoon \
 		-browser.shots='$(abspath $(SHOTS))' -browser.stay=$(or $(STAY),0s)
 
@@ -342,19 +342,19 @@ helm: packages
 KUBE_LONG := ^TestARelease
 
 .PHONY: kube
-kube: helm servers build ## lint, render and decode the Helm chart; as root, run it and the Compose file as processes
+kube: helm servers build ## lint, render and decode the Helm chart; as root, also run the chart and the Compose file as local processes
 	$(SCRATCH) go -C chaos/kube test -count=1 -vet=off -v -timeout 30m -parallel $(PARALLEL) -skip '$(KUBE_LONG)' | .ci/terse
 
 .PHONY: kube-e2e
-kube-e2e: helm servers build ## as root: act the chart out through rollouts, scaling, lost disks and a new secret
+kube-e2e: helm servers build ## as root: test the Helm chart with simulated rollouts, scaling, lost disks and secret rotation
 	$(SCRATCH) go -C chaos/kube test -count=1 -vet=off -v -timeout 1h -parallel 2 -run '$(KUBE_LONG)'
 
 .PHONY: manifests
-manifests: helm ## write deploy/kubernetes.yaml anew, after a change of the chart
+manifests: helm ## regenerate deploy/kubernetes.yaml after changing the Helm chart
 	go -C chaos/kube test -count=1 -vet=off -run '^TestThePlainManifests' -update
 
 .PHONY: dialects
-dialects: servers ## every dialect of S3 that is documented of some service: the suite of all stores, collection, owner mark, backups, over HTTP and HTTPS
+dialects: servers ## simulate the documented behavior of each S3 service and test storage, GC, the ownership marker and backups over HTTP and HTTPS
 	go test -count=1 -timeout 2h ./blobs/s3 ./cmd/pontoon -dialects \
 		-run '^(TestTheSuiteOfAllStoresPassesInEachDialect|TestCollectionAndBackupsWorkOnEachService)$$'
 
@@ -366,7 +366,7 @@ BENCH_TESTS := $(addprefix TestFigures,BesideThePreviousRelease OfAHundredLargeP
 chosen = $$(printf '%s\n' $(1) | grep -E -- '$(value ONLY)' || true)
 
 .PHONY: bench
-bench: servers build faults previous ## the figures of this machine, and ratios to PEER_DISTRIBUTION, PEER_ZOT and PEER_NGINX (ONLY=regexp, ROUNDS=3, JSON=bin/bench.json; see CONTRIBUTING.md)
+bench: servers build faults previous ## run the benchmarks and compare with PEER_DISTRIBUTION, PEER_ZOT and PEER_NGINX (ONLY=regexp, ROUNDS=3, JSON=bin/bench.json; see CONTRIBUTING.md)
 	go test -c -o $(BIN)/chaos.test ./chaos
 	@for name in $(call chosen,$(BENCH_GO)); do \
 		go test ./$$(dirname $${name#go/}) -run '^$$' -bench "^Benchmark$${name##*/}" -benchtime 300ms -benchmem; \
@@ -377,16 +377,16 @@ bench: servers build faults previous ## the figures of this machine, and ratios 
 		-figures.json='$(abspath $(or $(JSON),$(BIN)/bench.json))' $(PEERS)
 
 .PHONY: bench-million
-bench-million: servers build ## deploy/docs/reference/benchmarks.md for each number of manifests in MILLION: reads, pushes, restart, a new node, GC, snapshot, restore (PREPARED=folder keeps the filled states)
+bench-million: servers build ## benchmark reads, pushes, restart, join, GC, snapshot and restore for each manifest count in MILLION, as in deploy/docs/reference/benchmarks.md (PREPARED=folder keeps the generated metadata)
 	for n in $(MILLION); do go test -count=1 -v -timeout 3h ./chaos -run '^TestFiguresOf(ManyManifests|ForgettingAndRemembering)$$' \
 		-binary=$(BIN)/pontoon -million=$$n -prepared=$(PREPARED) || exit; done
 
 .PHONY: bench-nodes
-bench-nodes: servers build ## deploy/docs/reference/benchmarks.md for 3 to 50 nodes: joins, idle cost, pushes
+bench-nodes: servers build ## benchmark joins, idle cost and pushes with 3 to 50 nodes, as in deploy/docs/reference/benchmarks.md
 	go test -count=1 -v -timeout 1h ./chaos -run '^TestFiguresOfManyNodes$$' -binary=$(BIN)/pontoon -figures
 
 .PHONY: drill
-drill: servers build ## lose all nodes under load and restore them; restore beside a cluster that runs; GC under load, 10 minutes each
+drill: servers build ## test restoring after all nodes are lost under load, restoring alongside a running cluster, and GC under load (10 minutes each)
 	go test -count=1 -v -timeout 2h ./chaos -run '^(TestGarbage|TestALostCluster|TestADrill)' -binary=$(BIN)/pontoon -long
 
 # .ci/releases lists the releases, and fails if the clone lacks one.
@@ -404,17 +404,17 @@ compatibility: build previous ## fail if a Go name, command, flag, setting, JSON
 	@.ci/releases | go run ./cmd/released $(BIN)
 
 .PHONY: chaos
-chaos: servers build faults previous ## DURATION (5m) of faults under load, then a verdict as the last line (SEED=n repeats the faults; FAULTS=kill-leader,... only these; BALANCED=1 measures availability: all through HAProxy, no two faults at once)
+chaos: servers build faults previous ## inject faults under load for DURATION (5m); the last line is the result (SEED=n reproduces the faults; FAULTS=kill-leader,... selects faults; BALANCED=1 measures availability through HAProxy, one fault at a time)
 	go test -c -o $(BIN)/chaos.test ./chaos
 	@cd chaos && exec $(BIN)/chaos.test -test.run '^(TestChaos|TestNodesAreUpgradedAndRollBack|TestHostsAreRebuiltWithThisRelease)$$' -test.v -test.parallel 1 -test.timeout 0 $(BINARIES) \
 		-chaos.duration=$(or $(DURATION),5m) -chaos.seed=$(or $(SEED),0) -chaos.faults=$(FAULTS) -chaos.dir=$(DIR) \
 		$(if $(BALANCED),-chaos.balanced)
 
 .PHONY: churn
-churn: servers build ## CYCLES (25) joins, leaves, kills, wiped disks, moves and transfers under load (SEED=n repeats a run)
+churn: servers build ## run CYCLES (25) of joins, leaves, kills, disk wipes, moves and leadership transfers under load (SEED=n reproduces a run)
 	go test -count=1 -v -timeout 2h ./chaos -run '^TestClusterChurns' -binary=$(BIN)/pontoon \
 		-cycles=$(CYCLES) $(if $(SEED),-seed=$(SEED))
 
 .PHONY: chaos-exhibits
-chaos-exhibits: servers ## put each defect of chaos/exhibits into a copy of the tree: the suite must see it (ONLY=regexp names some)
+chaos-exhibits: servers ## apply each defect in chaos/exhibits to a copy of the tree and check that the tests detect it (ONLY=regexp selects defects)
 	go run ./chaos/exhibits $(if $(ONLY),-only='$(ONLY)')
