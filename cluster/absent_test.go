@@ -17,7 +17,7 @@ func TestNodesOfOneAddressAreTold(t *testing.T) {
 		cfg.DataDir, cfg.Advertise, cfg.Join = t.TempDir(), address, []string{gossip}
 		start(t, cfg)
 		eventually(t, "the first node names cluster.advertise", func() error {
-			if what := first.phase.now(); !strings.Contains(what, "at "+address+", the same address as this node: set cluster.advertise") {
+			if what := first.phase.now(); !strings.Contains(what, "advertises "+address+", the same address as this node: set cluster.advertise") {
 				return errors.New(what)
 			}
 			return nil

@@ -59,7 +59,7 @@ func TestANodeEndsWhenItsDataDirectoryIsTakenAway(t *testing.T) {
 		"the log removed":         {func(dir string) error { return os.Remove(filepath.Join(dir, "raft", "log.db")) }, "raft/log.db", "log was lost"},
 		"the log's tail removed":  {func(dir string) error { return os.Remove(filepath.Join(dir, "raft", "log.tail")) }, "raft/log.tail", again},
 		"the state removed":       {func(dir string) error { return os.RemoveAll(filepath.Join(dir, "state")) }, "state", again},
-		"the identity removed":    {func(dir string) error { return os.Remove(filepath.Join(dir, "node.json")) }, "node.json", "no node.json"},
+		"the identity removed":    {func(dir string) error { return os.Remove(filepath.Join(dir, "node.json")) }, "node.json", "node.json is missing"},
 		"the lock's file removed": {func(dir string) error { return os.Remove(filepath.Join(dir, "LOCK")) }, "LOCK", again},
 	} {
 		t.Run(name, func(t *testing.T) {

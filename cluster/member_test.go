@@ -520,7 +520,7 @@ func TestARemovedNodeRegistersNoOrigin(t *testing.T) {
 				if err == nil {
 					t.Fatalf("%s: it was registered", name)
 				}
-				if !refusal.IsUnavailable(err) || !strings.Contains(err.Error(), "is no member") {
+				if !refusal.IsUnavailable(err) || !strings.Contains(err.Error(), "is not a member") {
 					return err
 				}
 				return nil

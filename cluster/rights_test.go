@@ -24,7 +24,7 @@ var whoMayCause = map[string]string{
 	"root": "remove_node raise_version request_cycle mark_lost acquire_lock renew_lock release_lock resume_webhooks put_remote remove_remote renew_certificate " +
 		"open_backup complete_backup retire_backup forget_backup keep_audit set_quota forget_account adopt_store decide_store adopt_content regain_blobs set_verdict_policy",
 	"": "init_cluster open_term register_origin put_node expire_uploads add_pulls expire_locks trim_events raise_incarnation advance_webhooks reseal_remote put_acme " +
-		"begin_cycle advance_cycle condemn_blobs delete_untagged forget_keys link_manifests advance_mirror note_password note_uses move_cursor tidy note_account trade_token " +
+		"begin_cycle advance_cycle condemn_blobs delete_untagged forget_keys link_manifests advance_mirror note_password swap_failed_binds note_uses move_cursor tidy note_account trade_token " +
 		"note_verified open_copies commit_copies follow_tag evict_image put_verdict want_examinations set_scanners put_report end_session measure_day",
 	// Every person who may log in, whatever their rights.
 	"viewer developer maintainer admin auditor pinner root stranger": "open_session",

@@ -38,7 +38,7 @@ func TestEachImageMeetsARequirementOnEachWayToMoveATag(t *testing.T) {
 	}{
 		"signed":     {examined("ci", nothing), []string{"ok"}},
 		"by its tag": {func(c *customs, d Digest) { c.cosign(d, "ci"); c.examine(app, d) }, []string{"ok"}},
-		"unsigned":   {func(*customs, Digest) {}, []string{"denied", "requirement r", "no signature", "cosign sign", "pontoon promote a/app@sha256:"}},
+		"unsigned":   {func(*customs, Digest) {}, []string{"denied", "signature policy r", "no signature", "cosign sign", "pontoon promote a/app@sha256:"}},
 		"by another": {examined("qa", nothing), []string{"denied", "other signers"}},
 		"unexamined": {func(c *customs, d Digest) { c.sign(d, "ci") }, []string{"pending", "still being verified or scanned, try again", "!no signature"}},
 		"expired": {examined("ci", func(_ *customs, _ Digest, j *metav1.Judgement) {

@@ -41,7 +41,7 @@ func TestGroupsFromEverywhereAreExplained(t *testing.T) {
 	o.want("lead", "ListGrants", "{'repository':'pay/api'}", "'subject':'user:eve','verbs':['list','pull','push'],'rules':['dev'],'groups':['pay']")
 	o.want("root", "ListUsers", "", "{'name':'eve','groups':['pay'],'source':'ldap'}")
 	o.want("root", "ApplyPolicy", with(dry, rulesOf(officeRules, "{'name':'x','who':['login:ldpa'],'role':'viewer','repositories':['**']}")),
-		"members elsewhere: group:pay", "does not have: login:ldpa")
+		"members from an identity provider: group:pay", "does not have: login:ldpa")
 	for user, source := range map[string]string{"eve": "ldap", "clerk": ""} {
 		if got := o.secret("socket", "CreateToken", "{'user':'"+user+"'}").GetSource(); got != source {
 			t.Errorf("the token of %s is of the source %q", user, got)
@@ -76,9 +76,9 @@ func TestWarningsAboutARobotsSecretsAreAlsoAboutItsMappings(t *testing.T) {
 	o.want("root", "ApplyPolicy", strings.Replace(more, "'sections':['rules'],'policy':{", "'sections':['rules','robots'],'policy':{'robots':[{'name':'ci'},{'name':'hidden'}],", 1),
 		"'removed':['ci owner_id", "!gain rights")
 	o.want("root", "DisableSubject", "{'subject':'user:dev'}", "!robots")
-	o.want("root", "DisableSubject", "{'subject':'user:lead'}", "ID tokens that user:lead chose", "has them): ci'")
+	o.want("root", "DisableSubject", "{'subject':'user:lead'}", "ID tokens that user:lead configured", "access show`): ci'")
 	o.want("socket", "ApplyPolicy", rulesOf())
-	o.want("socket", "ApplyPolicy", with(dry, rulesOf(officeRules)), "work again: ci'")
+	o.want("socket", "ApplyPolicy", with(dry, rulesOf(officeRules)), "become valid: ci'")
 }
 
 func TestANameInOtherCapitalsLeadsToTheAccount(t *testing.T) {
@@ -93,7 +93,7 @@ func TestANameInOtherCapitalsLeadsToTheAccount(t *testing.T) {
 	}
 	o.want("root", "DisableSubject", typed, "not_found", there)
 	o.want("root", "DisableSubject", "{'subject':'user:bsmith','enable':true}", "!not_found", there)
-	o.want("root", "ApplyPolicy", rules, "(capitals count): user:bsmith")
+	o.want("root", "ApplyPolicy", rules, "(names are case-sensitive): user:bsmith")
 	o.want("root", "CheckAccess", "{'verb':'pull','repository':'pay/api','subject':'user:bsmith'}", there)
 	o.want("root", "CheckAccess", "{'verb':'push','repository':'pay/api','subject':'user:bsmith'}", there)
 	o.want("lead", "CheckAccess", "{'verb':'pull','repository':'pay/api','subject':'user:bsmith'}", "!BSmith")

@@ -22,7 +22,7 @@ func TestAPreviewWarnsOfLimitsThatWouldFailLater(t *testing.T) {
 	request := func(rules ...string) string {
 		return "{'sections':['rules'],'policy':{'rules':[" + officeRules + "," + strings.Join(rules, ",") + "]}}"
 	}
-	const tooMany, widened = "is admin by more than 200 patterns in the project team", "original permissions have more than 10 patterns"
+	const tooMany, widened = "is an admin through more than 200 patterns in the project team", "original permissions have more than 10 patterns"
 	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:dev", "admin", 0, 200))), "!"+tooMany)
 	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:dev", "maintainer", 0, 201))), "!"+tooMany)
 	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:root", "admin", 0, 201))), "!"+tooMany)
@@ -44,13 +44,13 @@ func TestAPreviewWarnsOfExceptionsThatWeakenAProtection(t *testing.T) {
 		return strings.Replace(releases, "'move'", "'exceptTags':["+tags+"],'move'", 1)
 	}
 	o.want("root", "ApplyPolicy", releases)
-	o.want("root", "ApplyPolicy", with(dry, except("'v1'")), "weaker or end: releases'", "lose protection: pay/api:v1'")
-	o.want("root", "ApplyPolicy", with(dry, except("'*-rc'")), "weaker or end: releases'", "!lose protection")
-	o.want("root", "ApplyPolicy", with(dry, except("'latest'")), "!weaker", "!cover all")
+	o.want("root", "ApplyPolicy", with(dry, except("'v1'")), "weakened or removed: releases'", "lose protection: pay/api:v1'")
+	o.want("root", "ApplyPolicy", with(dry, except("'*-rc'")), "weakened or removed: releases'", "!lose protection")
+	o.want("root", "ApplyPolicy", with(dry, except("'latest'")), "!weakened", "!cover all")
 	o.want("root", "ApplyPolicy", with(dry, except("'*'")), "cover all of their tags: releases'")
 	o.want("root", "ApplyPolicy", except("'v1','v2'"))
-	o.want("root", "ApplyPolicy", with(dry, except("'v1'")), "!weaker")
-	o.want("root", "ApplyPolicy", noProtections, "weaker or end: releases'", "!lose protection")
+	o.want("root", "ApplyPolicy", with(dry, except("'v1'")), "!weakened")
+	o.want("root", "ApplyPolicy", noProtections, "weakened or removed: releases'", "!lose protection")
 }
 
 func TestGitHubMappingsWithoutAnEventAreRecognized(t *testing.T) {

@@ -62,7 +62,7 @@ func TestPatternsOverlapIfANameCanMatchBoth(t *testing.T) {
 func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
 	o := newOffice(t)
 	same := with(dry, rulesOf(officeRules))
-	o.want("root", "ApplyPolicy", same, "makes one): ci, hidden'", "!changes")
+	o.want("root", "ApplyPolicy", same, "creates one): ci, hidden'", "!changes")
 	o.secret("lead", "RotateRobot", "{'name':'ci'}")
 	o.secret("root", "RotateRobot", "{'name':'hidden'}")
 	o.want("root", "ApplyPolicy", same, "!warnings")
@@ -71,7 +71,7 @@ func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
 		"'who':['group:pya'],'repositories':['pay/*']":                 "match nobody: group:pya'",
 		"'who':['user:dev'],'repositories':['pay','pay/a*']":           "no repository now: pay'",
 		"'who':['anonymous'],'repositories':['pay/*']":                 "without any login: new'",
-		"'who':['robot:ci','robot:hidden'],'repositories':['**']":      "else made: ci (by user:lead)'",
+		"'who':['robot:ci','robot:hidden'],'repositories':['**']":      "user created: ci (by user:lead)'",
 		"'who':['robot:ci'],'repositories':['pay/*'],'tags':['dev-1']": "!warnings",
 	} {
 		o.want("root", "ApplyPolicy", with(dry, rulesOf(officeRules, "{'name':'new','role':'developer',"+rule+"}")), warning)
@@ -81,7 +81,7 @@ func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
 	o.want("root", "ApplyPolicy", strings.Replace(same, ",'tags':['dev-*']", "", 1), "'removed':['dev-*'],'added':['(all tags)']")
 	o.want("socket", "ApplyPolicy", strings.Replace(same, "user:root", "user:rot", 1), "no admin of ** remains", "!yourself")
 	o.want("root", "ApplyPolicy", rulesOf(), "get disabled: ci, hidden'", "no longer admin of: **", "no admin of ** remains")
-	o.want("socket", "ApplyPolicy", same, "old secrets or mappings work again: ci, hidden'")
+	o.want("socket", "ApplyPolicy", same, "old secrets or mappings become valid: ci, hidden'")
 	o.want("socket", "CreateRobot", "{'name':'ci'}", "aborted")
 	o.serve(func(c *Config) { c.Users = nil })
 	o.want("socket", "ApplyPolicy", same, "auth: none", "!htpasswd")
@@ -105,7 +105,7 @@ func TestAChangeThatComesBetweenIsNeverOverwritten(t *testing.T) {
 		o.serve(func(c *Config) { c.Ledger = meddler{Ledger: c.Ledger, propose: sync.OnceFunc(fn)} })
 	}
 	between(func() { otherNode.want("root", "ApplyPolicy", releases) })
-	o.want("root", "ApplyPolicy", with("'revision':1", rulesOf()), "aborted", "at revision 2 now")
+	o.want("root", "ApplyPolicy", with("'revision':1", rulesOf()), "aborted", "changed to revision 2")
 	between(func() { otherNode.want("root", "CreateRobot", "{'name':'first'}") })
 	o.want("root", "CreateRobot", "{'name':'second'}")
 	o.want("root", "GetPolicy", "", "first", "second")
@@ -150,8 +150,8 @@ func TestCheckAndWhoAnswerAsApplyWould(t *testing.T) {
 		{"robot:ci", "push"}:                       "may push only the tags dev-*",
 		{"anonymous", "push", "x"}:                 "{'reason':'anonymous may not push",
 		{"user:clerk", "list"}:                     "{'reason':'user:clerk is disabled",
-		{"robot:near", "pull"}:                     "may come only from 192.0.2.0/24",
-		{"robot:near", "pull", "", "198.51.100.1"}: "{'reason':'robot:near may not come from",
+		{"robot:near", "pull"}:                     "may connect only from 192.0.2.0/24",
+		{"robot:near", "pull", "", "198.51.100.1"}: "{'reason':'robot:near may not connect from",
 	} {
 		o.want("lead", "CheckAccess", fmt.Sprintf("{'repository':'pay/api','subject':'%s','verb':'%s','tag':'%s','from':'%s'}",
 			question[0], question[1], question[2], question[3]), answer)

@@ -10,8 +10,8 @@ const noProtections = "{'dryRun':true,'sections':['protect']}"
 
 func TestAPreviewNamesWhatLosesProtection(t *testing.T) {
 	o := newOffice(t)
-	o.want("root", "ApplyPolicy", releases, "!weaker")
-	const weaker, lost = "weaker or end: releases'", "lose protection: pay/api:v1'"
+	o.want("root", "ApplyPolicy", releases, "!weakened")
+	const weaker, lost = "weakened or removed: releases'", "lose protection: pay/api:v1'"
 	for edit, texts := range map[[2]string][]string{
 		{"v*", "v.*"}:              {weaker, lost, "any text): v.*'"},
 		{"v*", "V*"}:               {weaker, lost, "!regular"},
@@ -19,14 +19,14 @@ func TestAPreviewNamesWhatLosesProtection(t *testing.T) {
 		{"'move':['nobody'],", ""}: {weaker, lost},
 		{"user:root", "group:pay"}: {weaker, lost},
 		{"**", "hidden/**"}:        {weaker, lost},
-		{"v*", "*"}:                {"!weaker"},
-		{"user:root", "nobody"}:    {"!weaker"},
-		{"releases", "renamed"}:    {"!weaker", "!delegated"},
+		{"v*", "*"}:                {"!weakened"},
+		{"user:root", "nobody"}:    {"!weakened"},
+		{"releases", "renamed"}:    {"!weakened", "!delegated"},
 	} {
 		o.want("root", "ApplyPolicy", with(dry, strings.Replace(releases, edit[0], edit[1], 1)), texts...)
 	}
 	o.want("root", "ApplyPolicy", noProtections, weaker, lost)
-	o.want("lead", "ApplyPolicy", noProtections, "!weaker")
+	o.want("lead", "ApplyPolicy", noProtections, "!weakened")
 	for i := range 110 { // the releases are on the second page
 		o.put(t, "pay/api", "v", nil, "", fmt.Sprint("a", i), fmt.Sprint("v", 200+i))
 	}
@@ -53,7 +53,7 @@ func TestDisablingAUserSaysWhatEndsAndWhatStays(t *testing.T) {
 	o.want("lead", "CreateToken", "")
 	o.want("socket", "CreateToken", "{'user':'gone'}")
 	o.serve(func(c *Config) { c.Users = func() []string { return []string{"new", "root"} } })
-	o.want("root", "DisableSubject", "{'subject':'user:lead'}", "'endedTokens':1", "ends them): ci'")
+	o.want("root", "DisableSubject", "{'subject':'user:lead'}", "'endedTokens':1", "revokes them): ci'")
 	for _, user := range []string{"new", "dev", "gone"} { // known by the file, a group, a secret
 		o.want("root", "DisableSubject", "{'subject':'user:"+user+"'}", "!robots")
 	}

@@ -48,7 +48,7 @@ func TestNoLoginKeepsOthersFromMeasuring(t *testing.T) {
 			o.want("lead", "MeasureSpace", "", "total")
 		},
 		func() {
-			o.want("root", "MeasureSpace", "", "unavailable", "others")
+			o.want("root", "MeasureSpace", "", "unavailable", "other users")
 			o.want("socket", "MeasureSpace", "", "total")
 		},
 	}

@@ -45,7 +45,7 @@ func TestAnAdminRestoresADeletedRepositoryAfterAPushToItsName(t *testing.T) {
 func TestARestoreIntoAReusedNameMovesATagOnlyOnRequest(t *testing.T) {
 	a := newAttic(t)
 	a.reuseName()
-	a.want("lead", "Restore", wholeApp+"}", "tag latest: was pushed since")
+	a.want("lead", "Restore", wholeApp+"}", "tag latest: was pushed again")
 	a.want("lead", "Restore", wholeApp+",'move':true}", "!refusal")
 	a.is("a latest new sig sig 8")
 	a.want("lead", "ListTrash", "{'pageSize':10}", "!nameReused")

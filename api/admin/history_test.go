@@ -205,7 +205,7 @@ func TestEndingAPinByATagThatHasMovedNamesItsImage(t *testing.T) {
 	pinned := a.push("a").String()
 	a.want("lead", "SetPin", tagA+",'reference':'a','ttl':'60s'}")
 	a.put(t, app, "second", nil, "", "a")
-	a.want("lead", "SetPin", tagA+",'reference':'a'}", "not_found", "pontoon pin remove pay/app@"+pinned)
+	a.want("lead", "SetPin", tagA+",'reference':'a'}", "not_found", "pontoon pin delete pay/app@"+pinned)
 	a.want("lead", "SetPin", tagA+",'reference':'"+pinned+"'}")
 	a.want("lead", "SetPin", tagA+",'reference':'a'}", "not_found", "!"+pinned)
 }

@@ -221,14 +221,14 @@ func TestRetentionHasNoneOfTheKnownAccidents(t *testing.T) {
 			a.want("root", "PlanRetention", "", "'releases'", "protected from deletion")
 		}, "v1 1", ""},
 		{"rules that contradict", "a* " + now + "|a* 'keepAlways':true|b* 'deleteAfter':7d|b* " + now, func(a attic) { a.push("a", "b") },
-			"a b 2", "rule r0 removes nothing: rule r1 keeps"},
+			"a b 2", "rule r0 deletes nothing: rule r1 keeps"},
 		{"a rule that matches nothing", "typo-* " + now, func(a attic) { a.push("a") }, "a 1", "rule r0 matches no tag"},
 		{"an exception of tags that matches nothing", "* 'exceptTags':['a','relaese*']," + now, func(a attic) { a.push("a", "release") },
 			"a 1", "rule r0: its exception relaese* matches no tag"},
 		{"an exception of repositories that matches nothing", "b 'exceptRepositories':['pay/ap']," + now, func(a attic) { a.push("a", "b") },
 			"a 1", "rule r0: its exception pay/ap matches no repository"},
 		{"an exception that matches", "* 'exceptTags':['a']," + now, func(a attic) { a.push("a", "b") }, "a 1", ""},
-		{"a rule that matches everything", "* " + now, func(a attic) { a.signed("a", "amd64") }, "0", "no tag stays in pay/app"},
+		{"a rule that matches everything", "* " + now, func(a attic) { a.signed("a", "amd64") }, "0", "no tag remains in pay/app"},
 		{"keeping deletes nothing", "* 'keepNewest':1", func(a attic) { a.push("a", "b") }, "a b 2", "no rule deletes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -276,7 +276,7 @@ func TestApplyRemovesWhatPlanAndRulesBothName(t *testing.T) {
 	_, err := a.retention.ApplyRetention(t.Context(), plan)
 	codeIs(t, err, connect.CodeFailedPrecondition)
 	a.window(nil)
-	a.want("root", "PlanRetention", "", "3 of the removals cannot be undone")
+	a.want("root", "PlanRetention", "", "3 of the deletions cannot be undone")
 }
 
 // meddle has something happen before the nth command from now on.
@@ -385,14 +385,14 @@ func TestAnAdminOfAProjectSetsOnlyItsRules(t *testing.T) {
 	a.want("root", "GetRetention", "", "ours", "theirs", "@daily")
 	plan := a.plan()
 	plan.Plan.Repositories = "pay/**"
-	a.want("lead", "ApplyRetention", protojson.Format(plan), "invalid_argument", "names")
+	a.want("lead", "ApplyRetention", protojson.Format(plan), "invalid_argument", "but lists")
 }
 
 func TestAPlanFromBeforeARecoveryIsRefused(t *testing.T) {
 	a := newAttic(t)
 	saved := protojson.Format(a.plan())
 	a.do(&metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: &metav1.RaiseIncarnation{Incarnation: 2, NodeId: "n"}}})
-	a.want("root", "ApplyRetention", saved, "failed_precondition", "recovered: make another")
+	a.want("root", "ApplyRetention", saved, "failed_precondition", "recovered: create a new plan")
 	a.apply(a.plan())
 }
 

@@ -138,7 +138,7 @@ func TestExplainEndsAsThePolicyWouldAndSaysWhatHelps(t *testing.T) {
 		w.says("explain team/app@"+all["bare"].String(), "error: exit 4", "have it signed by release")
 		w.says("explain team/app:prod-revoked", "error: exit 4", "was revoked (bad commit)")
 		w.says("explain team/app:prod-bare --tag dev-1", "no policy rule applies", "tag dev-1 can be set to this image\n")
-		w.says("explain team/app:prod-bare --tag prod-2 json", "error: exit 4", "policydeniestag")
+		w.says("explain team/app:prod-bare --tag prod-2 json", "error: exit 4", "policyviolation")
 		w.says("explain team/app:prod-bare --tag prod-bare", "can still be set")
 		w.says("explain team/app:prod-new --tag prod-2 --wait 10s", "error: exit 5", "by trivy: pending")
 		w.says("explain registry.test:5000/team/app:v1", "error: ", "without a host")
