@@ -85,7 +85,7 @@ func TestNobodyWaitsForAReaderOfTheLog(t *testing.T) {
 			last = i
 		}
 	}
-	said := fmt.Sprintf(`level=WARN msg="lines were dropped: the log did not take them in time" site=lab lines=%d errors=0`, lost)
+	said := fmt.Sprintf(`level=WARN msg="log lines were dropped: the output was not read in time" site=lab lines=%d errors=0`, lost)
 	if strings.Count(out, said) != 1 {
 		t.Errorf("the log does not say once %q; its end: %s", said, out[max(0, len(out)-500):])
 	}
@@ -179,7 +179,7 @@ func TestTheEndWaitsForTheLogWithinBounds(t *testing.T) {
 	}{
 		"read":                      {most: 0},
 		"read slowly":               {w: broken{after: 100 * time.Millisecond}, least: closeTime, most: closeTime},
-		"stands still":              {w: broken{after: time.Hour}, at: time.Minute, least: stuckAfter, most: stuckAfter, complain: "nobody has taken a line of the log for 1m0s"},
+		"stands still":              {w: broken{after: time.Hour}, at: time.Minute, least: stuckAfter, most: stuckAfter, complain: "the log has not been read for 1m0s"},
 		"stands still from then on": {w: broken{after: time.Hour}, least: stuckAfter, most: 2 * stuckAfter},
 		"gone":                      {w: broken{err: syscall.EPIPE}, at: time.Minute, most: retryEvery, complain: "cannot be written"},
 	} {

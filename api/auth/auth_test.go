@@ -165,7 +165,7 @@ func TestFileThatCannotBeUsedIsNamedAtStart(t *testing.T) {
 		"cost":        {"bob:$2y$31$" + hash[7:] + "\n", "bcrypt cost 31 is not between 4 and 16"},
 		"no colon":    {"bob\n", "line 1: expected user:hash"},
 		"no name":     {":" + hash + "\n", "line 1: expected a user name"},
-		"no mark":     {"b\x00o\x00b\x00:\x00$\x00", "line 1: is UTF-16 without the mark"},
+		"no mark":     {"b\x00o\x00b\x00:\x00$\x00", "line 1: is UTF-16 without a byte order mark"},
 		"control":     {"b\x01b:" + hash + "\n", "without control characters"},
 		"last line":   {"bob:" + hash + "\nbob:hunter2\n", `line 2: user "bob"`},
 		"many":        {strings.Repeat("a:x\n", 12), "line 10: user \"a\": expected a bcrypt hash ($2y$…, made with `htpasswd -B`), got plain text or crypt; 2 more lines"},
@@ -246,8 +246,8 @@ func TestAUserThatWasRemovedIsOutWhateverElseIsInTheFile(t *testing.T) {
 func TestConfigNamesFieldAndBound(t *testing.T) {
 	good := Config{Mode: ModeHtpasswd, Realm: "r", Path: "p"}
 	for want, change := range map[string]func(*Config){
-		`"" is no mode`: func(c *Config) { c.Mode = "" },
-		`"silly" is no mode: expected htpasswd or none`: func(c *Config) { c.Mode = "silly" },
+		`"" is not a mode`: func(c *Config) { c.Mode = "" },
+		`"silly" is not a mode: expected htpasswd or none`: func(c *Config) { c.Mode = "silly" },
 		`auth.htpasswd.realm "": expected 1 to 255`:     func(c *Config) { c.Realm = "" },
 		`auth.htpasswd.realm "a\nb": expected 1 to 255`: func(c *Config) { c.Realm = "a\nb" },
 		"auth.htpasswd.path: required":                  func(c *Config) { c.Path = "" },

@@ -46,7 +46,7 @@ func TestTokensAreGivenOutAsClientsAskForThem(t *testing.T) {
 		at("GET", TokenPath, d.bearer(basic("ann", "ann"))): "401 scheme Basic",
 		at("PUT", TokenPath, ""):                            "405 GET or POST",
 		post("grant_type=password&username=ann"):            "401 password is wrong",
-		post("grant_type=refresh_token&refresh_token=x"):    "401 no refresh tokens",
+		post("grant_type=refresh_token&refresh_token=x"):    "401 does not issue refresh tokens",
 		post("username=ann&password=ann"):                   "400 grant_type",
 		post(ann + strings.Repeat("x", maxForm)):            "400 at most",
 		get(strings.Repeat("scope=a:b:c&", maxScopes+1)):    "400 at most",

@@ -79,7 +79,7 @@ func TestKnownKeysOutlastAnOutageForADay(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			judges(t, s, a.token(nil), "")
-			says(t, s.Problems()["ci"], "count until 2000-01-02T00:00:00Z")
+			says(t, s.Problems()["ci"], "stay valid until 2000-01-02T00:00:00Z")
 			time.Sleep(time.Hour)
 			judges(t, s, a.token(nil), unavailable)
 			issuer.answer.Store(a.jwks())

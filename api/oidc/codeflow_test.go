@@ -70,7 +70,7 @@ func TestABrowserGoesWithAChallengeAndItsCodeWithTheVerifier(t *testing.T) {
 	}
 	for code, words := range map[string]string{"spent": `"invalid_grant" "… was used"`, "bare": "no ID token", "moved": "is unavailable", "down": "is unavailable"} {
 		_, err := p.Redeem(t.Context(), someTrip(), code)
-		if says(t, err, words); errors.Is(err, auth.ErrUnavailable) != strings.HasPrefix(words, "cannot") {
+		if says(t, err, words); errors.Is(err, auth.ErrUnavailable) != (words == "is unavailable") {
 			t.Errorf("%s: got %v", code, err)
 		}
 	}

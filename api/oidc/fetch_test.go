@@ -55,7 +55,7 @@ func TestAnIssuerThatLiesGivesNoKeys(t *testing.T) {
 		"for signatures": answering(strings.Replace(a.jwks(), "[{", `[{"use":"enc",`, 1)),
 		"HS256":          answering(`{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}`),
 		"more than":      answering(a.jwks() + strings.Repeat(" ", keyset.MaxBytes)),
-		"answers 404":    http.NotFound,
+		"responds with 404":    http.NotFound,
 		"expected https": redirecting(plain.URL),
 		"10 redirects":   redirecting("/keys"),
 	} {
