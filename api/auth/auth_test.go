@@ -248,11 +248,11 @@ func TestConfigNamesFieldAndBound(t *testing.T) {
 	for want, change := range map[string]func(*Config){
 		`"" is not a mode`: func(c *Config) { c.Mode = "" },
 		`"silly" is not a mode: expected htpasswd or none`: func(c *Config) { c.Mode = "silly" },
-		`auth.htpasswd.realm "": expected 1 to 255`:     func(c *Config) { c.Realm = "" },
-		`auth.htpasswd.realm "a\nb": expected 1 to 255`: func(c *Config) { c.Realm = "a\nb" },
-		"auth.htpasswd.path: required":                  func(c *Config) { c.Path = "" },
-		"auth: Remember 2h0m0s is not between 0 and 1h": func(c *Config) { c.Remember = 2 * time.Hour },
-		"auth: Wait 1h0m0s is not between 0 and 1m":     func(c *Config) { c.Wait = time.Hour },
+		`auth.htpasswd.realm "": expected 1 to 255`:        func(c *Config) { c.Realm = "" },
+		`auth.htpasswd.realm "a\nb": expected 1 to 255`:    func(c *Config) { c.Realm = "a\nb" },
+		"auth.htpasswd.path: required":                     func(c *Config) { c.Path = "" },
+		"auth: Remember 2h0m0s is not between 0 and 1h":    func(c *Config) { c.Remember = 2 * time.Hour },
+		"auth: Wait 1h0m0s is not between 0 and 1m":        func(c *Config) { c.Wait = time.Hour },
 	} {
 		c := good
 		change(&c)

@@ -50,14 +50,14 @@ func TestAnIssuerThatLiesGivesNoKeys(t *testing.T) {
 	plain := httptest.NewServer(answering(a.jwks()))
 	defer plain.Close()
 	for words, keys := range map[string]http.HandlerFunc{
-		"":               answering(strings.Replace(a.jwks(), "[", `[{"kty":"AKP"},null,7,{"kty":"RSA"},`, 1)),
-		"is no key set":  answering("<html>"),
-		"for signatures": answering(strings.Replace(a.jwks(), "[{", `[{"use":"enc",`, 1)),
-		"HS256":          answering(`{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}`),
-		"more than":      answering(a.jwks() + strings.Repeat(" ", keyset.MaxBytes)),
-		"responds with 404":    http.NotFound,
-		"expected https": redirecting(plain.URL),
-		"10 redirects":   redirecting("/keys"),
+		"":                  answering(strings.Replace(a.jwks(), "[", `[{"kty":"AKP"},null,7,{"kty":"RSA"},`, 1)),
+		"is no key set":     answering("<html>"),
+		"for signatures":    answering(strings.Replace(a.jwks(), "[{", `[{"use":"enc",`, 1)),
+		"HS256":             answering(`{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}`),
+		"more than":         answering(a.jwks() + strings.Repeat(" ", keyset.MaxBytes)),
+		"responds with 404": http.NotFound,
+		"expected https":    redirecting(plain.URL),
+		"10 redirects":      redirecting("/keys"),
 	} {
 		_, s := serve(t, keys)
 		fetches(t, s, words)
