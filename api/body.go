@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// body is a request's body with a bound on silence (A2), or on the whole for small requests.
+// body is a request's body with a bound on silence (API-2), or on the whole for small requests.
 type body struct {
 	io.ReadCloser
 	ctl  *http.ResponseController

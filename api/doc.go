@@ -3,23 +3,23 @@
 //
 // # What it promises
 //
-//	A1  A slow push or pull that still moves is never cut: there is no timeout over a whole
+//	API-1  A slow push or pull that still moves is never cut: there is no timeout over a whole
 //	    request, only one over silence (Config.IdleBody; of an answer, 128 KiB must go in that time). A list of
 //	    tags is treated as a layer. Other requests have a deadline.
-//	A2  A client that hangs is cut: while it sends its header (HeaderTimeout), while it owes a
+//	API-2  A client that hangs is cut: while it sends its header (HeaderTimeout), while it owes a
 //	    body or does not take an answer (IdleBody), between requests (IdleTimeout). So many may hang for
 //	    more than a minute as silentPlaces says; for others the longest silent is cut sooner.
-//	A3  A panic in a handler becomes a 500 with an OCI error body, a log line with its stack and a
+//	API-3  A panic in a handler becomes a 500 with an OCI error body, a log line with its stack and a
 //	    metric; when the answer has begun, the connection is cut so that the client notices. The node lives on.
-//	A4  Draining loses no request that ends within the drain timeout: readiness fails first, then answers tell
+//	API-4  Draining loses no request that ends within the drain timeout: readiness fails first, then answers tell
 //	    clients to go elsewhere, then the listener closes, then requests in flight are awaited, then cut.
-//	A5  Secrets are not logged: no Authorization header, no login in a query or a panic, nothing that package redact finds.
-//	A6  A certificate that cannot be loaded never replaces one that works.
-//	A7  The client address is the connection's, or what a PROXY header from a trusted range says. If that is a
+//	API-5  Secrets are not logged: no Authorization header, no login in a query or a panic, nothing that package redact finds.
+//	API-6  A certificate that cannot be loaded never replaces one that works.
+//	API-7  The client address is the connection's, or what a PROXY header from a trusted range says. If that is a
 //	    trusted HTTP proxy, it is the rightmost address of X-Forwarded-For that is none. No other header is believed.
-//	A8  Labels of metrics are drawn from fixed lists; no repository name is a label.
-//	A9  Nobody waits for whoever reads the log: LogQueue drops lines rather than hold up who logs.
-//	A10 What was pushed or pulled through is no page and no script of this origin, which the console shares: browsers are told
+//	API-8  Labels of metrics are drawn from fixed lists; no repository name is a label.
+//	API-9  Nobody waits for whoever reads the log: LogQueue drops lines rather than hold up who logs.
+//	API-10 What was pushed or pulled through is no page and no script of this origin, which the console shares: browsers are told
 //	    not to guess its type, and to sandbox it.
 //
 // # What it does not

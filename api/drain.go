@@ -20,7 +20,7 @@ func (s *Server) DrainBound() time.Duration {
 	return s.cfg.DrainDelay + s.cfg.DrainTimeout + cutGrace + debugGrace
 }
 
-// drain ends the registry listener without losing what can still end by itself (A4).
+// drain ends the registry listener without losing what can still end by itself (API-4).
 //
 //	unready, answers say "go elsewhere" ── DrainDelay ── listener closed ── no request left, or DrainTimeout ── cut
 func (s *Server) drain(base context.Context, front *http.Server, door *arrivals, cut context.CancelCauseFunc) error {

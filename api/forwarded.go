@@ -11,7 +11,7 @@ import (
 // forwardedKey leads to the client's address as a proxy of Config.ForwardedTrusted told it; zero if it told none.
 type forwardedKey struct{}
 
-// fromClient answers a request of a trusted HTTP proxy as its client's (A7). Logs and events read RemoteAddr, which then has
+// fromClient answers a request of a trusted HTTP proxy as its client's (API-7). Logs and events read RemoteAddr, which then has
 // no port; where the client is not known, they keep the proxy's.
 func (s *Server) fromClient(r *http.Request) *http.Request {
 	if len(s.cfg.ForwardedTrusted) == 0 || !contains(s.cfg.ForwardedTrusted, peerAddress(r)) {

@@ -22,7 +22,7 @@ type LogConfig struct {
 }
 
 // NewLogger makes the node's logger. Values of attributes whose key is that of a secret, and secrets that have a shape,
-// are not written (A5), whoever logs them. It is safe for concurrent use if w takes whole lines (files do). A LogQueue
+// are not written (API-5), whoever logs them. It is safe for concurrent use if w takes whole lines (files do). A LogQueue
 // is told the level of each line.
 func NewLogger(w io.Writer, c LogConfig) (*slog.Logger, error) {
 	level, err := logLevel(c.Level)

@@ -10,7 +10,7 @@ import (
 )
 
 // Metrics counts, in a registry of its own. Its methods satisfy the small interfaces that other packages
-// declare; all are safe for concurrent use. Values outside a label's list are counted as "other" (A8).
+// declare; all are safe for concurrent use. Values outside a label's list are counted as "other" (API-8).
 type Metrics struct {
 	registry *prometheus.Registry
 
@@ -39,7 +39,7 @@ type Metrics struct {
 	storageTotal  *prometheus.CounterVec
 	storageErrors *prometheus.CounterVec
 	storageBytes  *prometheus.CounterVec
-	// storageRefused, storageRepeated and storageOpen are what shields the store (B5).
+	// storageRefused, storageRepeated and storageOpen are what shields the store (BLOB-5).
 	storageRefused  *prometheus.CounterVec
 	storageRepeated *prometheus.CounterVec
 	storageOpen     *prometheus.GaugeVec

@@ -13,7 +13,7 @@ import (
 )
 
 // WatchAccess makes every scrape ask for the longest run of failed logins, and this node's own state for the secrets that expire
-// soon. No series names anybody (A8). Call it once.
+// soon. No series names anybody (API-8). Call it once.
 func (m *Metrics) WatchAccess(ledger meta.Ledger, failedInARow func() int) error {
 	m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "pontoon_logins_failed_in_a_row",

@@ -73,7 +73,7 @@ func outcomeLabel(o metav1.CycleOutcome) string {
 
 // CollectionFigures is what a scrape shows of the store and its collection, equal on all nodes but for the time of the look.
 type CollectionFigures struct {
-	// Looked: this node has asked the store for its owner mark, and MarkHeld says whether this cluster may delete (G9).
+	// Looked: this node has asked the store for its owner mark, and MarkHeld says whether this cluster may delete (GC-9).
 	Looked, MarkHeld bool
 	SweptThrough     uint64
 	// Cycles: the state could be read. Kept is what is condemned and stays for now, by the last cycle.

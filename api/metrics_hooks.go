@@ -12,7 +12,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// other stands for every value that a label's list does not have (A8).
+// other stands for every value that a label's list does not have (API-8).
 const other = "other"
 
 func pullResults() []string {
@@ -88,7 +88,7 @@ func (m *Metrics) StorageOpened(driver string, open bool) {
 	m.storageOpen.WithLabelValues(oneOf(drivers(), driver)).Set(truth(open))
 }
 
-// Lost counts a blob that was marked lost (B7).
+// Lost counts a blob that was marked lost (BLOB-7).
 func (m *Metrics) Lost() { m.lostBlobs.Inc() }
 
 func things() []string { return []string{"manifests", "blobs"} }
@@ -205,7 +205,7 @@ func (m *Metrics) WatchElections(source func() iter.Seq2[string, uint64]) error 
 }
 
 // WatchProjects makes every scrape ask source for the stored bytes of each project. Beyond 500 projects the
-// rest is summed up under "_other" (A8). Call it once.
+// rest is summed up under "_other" (API-8). Call it once.
 func (m *Metrics) WatchProjects(source func() iter.Seq2[string, int64]) error {
 	return m.registry.Register(&projectCollector{source: source, desc: prometheus.NewDesc("registry_storage_size_bytes",
 		"Bytes of layers and manifests that the project's repositories reference.", []string{"project"}, nil)})

@@ -74,7 +74,7 @@ func (c *lifecycleCollector) Collect(ch chan<- prometheus.Metric) {
 	})
 }
 
-// fullest answers the maxProjects that are nearest to a limit (A8), and the bytes that all projects hold.
+// fullest answers the maxProjects that are nearest to a limit (API-8), and the bytes that all projects hold.
 func fullest(q meta.Quotas) (projects []meta.Standing, held int64, err error) {
 	for after, more := "", true; more; {
 		var page []meta.Standing

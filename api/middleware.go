@@ -111,7 +111,7 @@ func (s *Server) route(rt route, r *http.Request) http.Handler {
 	})
 }
 
-// recovered answers for a handler that panicked (A3).
+// recovered answers for a handler that panicked (API-3).
 func (s *Server) recovered(res *response, r *http.Request, p any) {
 	//nolint:errorlint // net/http compares the panic value itself
 	if p == http.ErrAbortHandler {

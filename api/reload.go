@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/reread"
 )
 
-// keyring holds the TLS configuration in use and replaces it when its files change (A6).
+// keyring holds the TLS configuration in use and replaces it when its files change (API-6).
 type keyring struct {
 	cfg     TLSConfig
 	log     *slog.Logger

@@ -10,7 +10,7 @@ import (
 )
 
 // response stands between a handler and the connection. It counts, adds Server-Timing, and cuts a client
-// that takes nothing (A2). It keeps what the connection can do: ReadFrom reaches sendfile, and
+// that takes nothing (API-2). It keeps what the connection can do: ReadFrom reaches sendfile, and
 // http.ResponseController finds the rest through Unwrap. Not safe for concurrent use, as any ResponseWriter.
 type response struct {
 	inner http.ResponseWriter
@@ -18,7 +18,7 @@ type response struct {
 	x     *exchange
 	// idle is how long one write may stand still.
 	idle time.Duration
-	// closing says whether clients are told to go elsewhere (A4).
+	// closing says whether clients are told to go elsewhere (API-4).
 	closing *atomic.Bool
 
 	// body is the request's, nil without one.

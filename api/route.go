@@ -14,7 +14,7 @@ type route struct {
 	name, reference string
 }
 
-// The handlers that metrics know; the list bounds the label (A8).
+// The handlers that metrics know; the list bounds the label (API-8).
 const (
 	handlerBase      = "base"
 	handlerCatalog   = "catalog"
@@ -97,7 +97,7 @@ func cutLast(path string) (head, last string) {
 }
 
 // mayLast says whether a request may move a layer's bytes, or wait for work on them, or take a list of all tags, which is as
-// long as it is, or follow an operator's long work: such requests have no deadline over the whole (A1).
+// long as it is, or follow an operator's long work: such requests have no deadline over the whole (API-1).
 func (r route) mayLast() bool {
 	switch r.handler {
 	case handlerBlob, handlerUpload, handlerChunk, handlerMount, handlerTags:

@@ -40,7 +40,7 @@ func New(cfg Config) (*Server, error) {
 		// Clipped, because a handler that adds to the header would write into an array that all requests share.
 		s.headers[http.CanonicalHeaderKey(name)] = slices.Clip(slices.Clone(values))
 	}
-	// A10. Policies add up, so a configured one cannot loosen this.
+	// API-10. Policies add up, so a configured one cannot loosen this.
 	s.headers["Content-Security-Policy"] = slices.Clip(append(s.headers["Content-Security-Policy"], inertPolicy))
 	s.headers["X-Content-Type-Options"] = []string{"nosniff"}
 	if cfg.TLS != nil {

@@ -52,7 +52,7 @@ func ValidateArchived(name string, body []byte) error {
 	return nil
 }
 
-// RetryArchive answers an Archive whose Get and Put survive a broken connection (B5).
+// RetryArchive answers an Archive whose Get and Put survive a broken connection (BLOB-5).
 //
 //	Get   read only                                          repeated here, whole: the driver does not see a body break
 //	Put   create-only, same bytes: what an earlier try       repeated here: on ErrExists the object is read, and

@@ -1,10 +1,10 @@
 // Package blobs is the second waist of Pontoon: all that is heavy goes through
 // Store. It promises that what a Save or Finish answered is complete and
-// durable in the store (B3), that memory does not grow with the size of a
-// layer (B1), and that a key once written never changes (B6, G5).
+// durable in the store (BLOB-3), that memory does not grow with the size of a
+// layer (BLOB-1), and that a key once written never changes (BLOB-6, GC-5).
 //
 // A Store does not know digests, repositories or who may do what; it does not hash
-// for identity (the caller does, B2), and it does not decide what is garbage.
+// for identity (the caller does, BLOB-2), and it does not decide what is garbage.
 //
 // # Keys
 //
@@ -32,7 +32,7 @@
 // answered: of that one it knows that the ledger accepted it, because otherwise the attempt
 // would have been abandoned. So no two attempts use one number.
 //
-// # How a Store is shielded (B5)
+// # How a Store is shielded (BLOB-5)
 //
 //	Retry ─► Breaker ─► Limit ─► Meter ─► driver
 //
@@ -101,7 +101,7 @@ type Store interface {
 	// Stat answers the length of key.
 	Stat(ctx context.Context, key string) (int64, error)
 
-	// Writer begins an attempt. It may read the tail of a.From and verify it (B6):
+	// Writer begins an attempt. It may read the tail of a.From and verify it (BLOB-6):
 	// ErrCorrupt or ErrNotFound then mean that the upload must start over. ctx bounds
 	// the beginning only: what is written flies on until Close or Abandon.
 	Writer(ctx context.Context, a Attempt) (Writer, error)

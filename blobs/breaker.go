@@ -29,7 +29,7 @@ const (
 )
 
 // Breaker is a Store that refuses at once while the one below does not answer
-// (B5): each call is answered ErrUnavailable and ErrRefused within
+// (BLOB-5): each call is answered ErrUnavailable and ErrRefused within
 // microseconds, and the store is left alone to get well.
 //
 //	closed ── 3 in a row unanswered ──► open ── after 3 s the next call asks the probe ── answered ──► closed

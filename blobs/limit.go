@@ -13,7 +13,7 @@ import (
 const queued = 16
 
 // Limit answers a Store that has at most calls calls to store in flight, and sixteen
-// times as many that wait for their turn (B5). A call beyond both is refused at once, one that waits longer than wait
+// times as many that wait for their turn (BLOB-5). A call beyond both is refused at once, one that waits longer than wait
 // then: ErrUnavailable and ErrRefused. So a slow store turns into refusals and not into a heap of waiting requests.
 //
 // A stream counts until Open answers, not until it is closed: slow clients must

@@ -3,7 +3,7 @@ package blobs
 import "fmt"
 
 // Numbers deals out the part numbers of one attempt within what the ledger
-// reserved for it (B6): no two attempts ever use the same number of one
+// reserved for it (BLOB-6): no two attempts ever use the same number of one
 // multipart upload, however late the calls of the earlier one land. Not safe for concurrent use.
 type Numbers struct {
 	next  int32

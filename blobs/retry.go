@@ -19,7 +19,7 @@ const (
 )
 
 // Retry answers a Store whose streams survive a broken connection: the rest is
-// opened again and read on (B5). Keys are written once (B6), so the rest is of the same bytes.
+// opened again and read on (BLOB-5). Keys are written once (BLOB-6), so the rest is of the same bytes.
 //
 // It repeats nothing else, because whoever repeats must know what is safe, and for the rest the driver does:
 //

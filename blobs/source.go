@@ -38,7 +38,7 @@ func ValidateOldKey(key string) error {
 	return nil
 }
 
-// ReadOnly makes a Store of an Old that refuses uploads, so that the decorators of a Store can stand before it (B5).
+// ReadOnly makes a Store of an Old that refuses uploads, so that the decorators of a Store can stand before it (BLOB-5).
 func ReadOnly(old Old) Store { return readOnly{old} }
 
 type readOnly struct{ Old }

@@ -96,7 +96,7 @@ func TestProcessesEndAtTheSeams(t *testing.T) {
 }
 
 // heldPush holds pushes at each place between the store's last word and the ledger's, for longer than all that garbage
-// collection waits for, while cycles run. Each ends in success, and the layer is there, or it fails and a push anew succeeds (M4, G8).
+// collection waits for, while cycles run. Each ends in success, and the layer is there, or it fails and a push anew succeeds (META-4, GC-8).
 func (b *brittle) heldPush(t *testing.T) {
 	_, others := b.roles()
 	b.at(others[0])

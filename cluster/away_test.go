@@ -11,7 +11,7 @@ import (
 // atOnce is how long a node that is back may take to be ready. Raft itself pauses for up to 10 s after failures that went on for minutes.
 const atOnce = 15 * time.Second
 
-// TestANodeThatWasAwayForMinutesIsFoundAtOnce: whoever tried in vain all the while tries again within a second (T4).
+// TestANodeThatWasAwayForMinutesIsFoundAtOnce: whoever tried in vain all the while tries again within a second (TRANSPORT-4).
 // gRPC's own default would wait for up to two minutes more; and where appends are pipelined, Raft may never send another
 // one after some were lost, unless the leader changes (hashicorp/raft #612).
 func TestANodeThatWasAwayForMinutesIsFoundAtOnce(t *testing.T) {

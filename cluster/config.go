@@ -20,7 +20,7 @@ import (
 )
 
 // CommandVersion is the newest version of commands and rows that this release
-// writes and understands, OldestVersion the oldest that a cluster may have which it joins (M7).
+// writes and understands, OldestVersion the oldest that a cluster may have which it joins (META-7).
 const (
 	CommandVersion = meta.NewestVersion
 	OldestVersion  = 1
@@ -35,7 +35,7 @@ const (
 	minLogBytes = 64 << 10
 )
 
-// Mark is the bucket's owner mark (G9), the tie-breaker of a first start. cmd makes it
+// Mark is the bucket's owner mark (GC-9), the tie-breaker of a first start. cmd makes it
 // from blobs.Objects; nil where the store knows no conditional writes: then the pledge alone guards.
 type Mark interface {
 	// Claim creates the mark unless there is one; claiming again what the same
@@ -48,7 +48,7 @@ type Mark interface {
 // Metrics is told what a node does. Every method is called on hot paths: it must not block.
 type Metrics interface {
 	ledger.Metrics
-	// Diverged: a comparison found voters whose states differ (M9); own: this node's is the odd one.
+	// Diverged: a comparison found voters whose states differ (META-9); own: this node's is the odd one.
 	Diverged(own bool)
 }
 
@@ -107,7 +107,7 @@ type Config struct {
 	// DeadForget is for how long a node without a vote must have been silent before it is removed,
 	// at least DeadReplace. Default 72 h. It must then join as a new one. The leader's counts.
 	DeadForget time.Duration
-	// ManualUpgrade leaves the cluster's command version where it is until Finalize (M7): as long as it is,
+	// ManualUpgrade leaves the cluster's command version where it is until Finalize (META-7): as long as it is,
 	// the release before can be installed again. The leader's counts.
 	ManualUpgrade bool
 

@@ -4,16 +4,16 @@
 //
 // # What is promised
 //
-//   - C1: an acknowledged write survives the loss of any minority of the voters,
+//   - CLUSTER-1: an acknowledged write survives the loss of any minority of the voters,
 //     kill -9 and power cuts included. Raft's log is synced before a node
 //     acknowledges; the state is a prefix of it.
-//   - C2: after Propose returns on a node, the next View there contains it; a
+//   - CLUSTER-2: after Propose returns on a node, the next View there contains it; a
 //     View on any node contains everything acknowledged anywhere before it
 //     began. Fallbacks of meta.Read.Content are excepted, and marked by View.Stale.
-//   - C3: two leaders never act. Every effect of a Duty is a proposal that Apply
+//   - CLUSTER-3: two leaders never act. Every effect of a Duty is a proposal that Apply
 //     decides again. Leadership is acted on only after the term-opening
 //     command is applied, and the duty's context ends with it.
-//   - C4: a lock grants a fencing token (the log index of the grant) and a context
+//   - CLUSTER-4: a lock grants a fencing token (the log index of the grant) and a context
 //     that dies with it: at the monotonic instant before the last successful
 //     renewal was sent, plus the ttl.
 //
@@ -29,7 +29,7 @@
 //   - That a node which missed more than half of Config.LogBytes catches up from the log:
 //     it is sent the whole state. The log itself is bounded by LogBytes, and overshoots
 //     it by what is written while it is compacted.
-//   - That a damaged row is found which no command reads: nodes compare what commands wrote (M9).
+//   - That a damaged row is found which no command reads: nodes compare what commands wrote (META-9).
 //   - Protection from a peer that holds the cluster secret and lies.
 //
 // DESIGN.md beside this file says how, and what each decision costs.

@@ -13,7 +13,7 @@ import (
 
 // Entries answers the entries above after that this node's state has applied, in order, from this node's log: what an
 // archive of the log keeps. Those of Raft that reach the state have no data. It stops after limit bytes of data, with one
-// entry at least. chain is the head of the hash chain (M9) after the last of them, nil when there are more.
+// entry at least. chain is the head of the hash chain (META-9) after the last of them, nil when there are more.
 //
 // A refusal KIND_UNKNOWN means that the log no longer goes back to after: it was compacted, or an installed state took its place.
 func (n *Node) Entries(after uint64, limit int64) (entries []meta.LogEntry, chain []byte, err error) {

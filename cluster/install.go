@@ -38,7 +38,7 @@ type incoming struct {
 	witness *metav1.Witness
 	// term is that of the leader it came from.
 	term uint64
-	// heals: this replaces a state that differs from the majority's; the log is right (M9).
+	// heals: this replaces a state that differs from the majority's; the log is right (META-9).
 	heals bool
 }
 

@@ -19,7 +19,7 @@ import (
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
-// Divergence (M9). Every node notes the hash of its state at every 1,000th index.
+// Divergence (META-9). Every node notes the hash of its state at every 1,000th index.
 // They are compared, and a node whose hash a majority of the voters contradicts
 // knows that its state is wrong: a damaged row that a command read, a defect of a machine. Its log is right,
 // every entry of it was agreed on; what it made of them is not. So it
@@ -46,7 +46,7 @@ type divergence struct {
 	healed bool
 }
 
-// integrity is whether this node's state is known to be wrong (M9). Safe for concurrent use.
+// integrity is whether this node's state is known to be wrong (META-9). Safe for concurrent use.
 type integrity struct {
 	id       string
 	diverged atomic.Pointer[divergence]

@@ -20,7 +20,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestOnlyAMajorityAgainstItStopsANode is the table of M9.
+// TestOnlyAMajorityAgainstItStopsANode is the table of META-9.
 func TestOnlyAMajorityAgainstItStopsANode(t *testing.T) {
 	abc := []string{"a", "b", "c"}
 	notes := func(pairs ...any) map[uint64]string {
@@ -131,7 +131,7 @@ func (m *oddMetrics) Diverged(own bool) {
 }
 
 // TestANodeWithADamagedStateHealsItself: it is noticed, stops serving, gets the leader's
-// state, keeps its log, and is equal again (M9). So is one that leads when it is noticed.
+// state, keeps its log, and is equal again (META-9). So is one that leads when it is noticed.
 func TestANodeWithADamagedStateHealsItself(t *testing.T) {
 	t.Parallel()
 	for _, leads := range []bool{false, true} {

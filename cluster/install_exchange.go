@@ -107,7 +107,7 @@ func (i *installer) swapState(in *incoming) error {
 }
 
 // wipeLog empties the log, unless it goes on where the state ends: a healed node's
-// does, and forgetting entries that it has acknowledged would lose them (C1).
+// does, and forgetting entries that it has acknowledged would lose them (CLUSTER-1).
 func (i *installer) wipeLog(in *incoming) error {
 	if i.logs.Continues(in.witness) {
 		return nil

@@ -42,7 +42,7 @@ func (h *healing) resume(d *divergence) error {
 }
 
 // heal replaces the state by the leader's, and keeps the log: entries above the
-// state that it gets were acknowledged by this node, and may count (C1).
+// state that it gets were acknowledged by this node, and may count (CLUSTER-1).
 func (h *healing) heal(ctx context.Context, d *divergence) error {
 	if !h.installer.installing.TryLock() {
 		return errors.New("a snapshot is being installed")
@@ -118,7 +118,7 @@ func (h *healing) unfit(in *incoming) (*raft.InstallSnapshotResponse, error) {
 	return nil, nil
 }
 
-// give answers the state of this node for one that heals itself (M9). Only the leader's is given.
+// give answers the state of this node for one that heals itself (META-9). Only the leader's is given.
 func (h *healing) give() (*raft.InstallSnapshotRequest, io.ReadCloser, error) {
 	term, leads := h.raft.leads()
 	if !leads || h.integrity.diverged.Load() != nil {

@@ -49,7 +49,7 @@ type Leadership struct {
 // Duty is leader-only work. Run is called after the term-opening command is
 // applied, and must return soon after ctx ends, which it does with the leadership.
 // It goes on from what the ledger says, and all its effects are proposals
-// (C3). An error or a panic is logged, and Run called again in a while; nil
+// (CLUSTER-3). An error or a panic is logged, and Run called again in a while; nil
 // ends the duty for this term.
 type Duty struct {
 	Name string

@@ -26,7 +26,7 @@ type clockDuty struct {
 }
 
 // run writes before the clock is too old: a view's clock is that of the
-// last entry, and what is judged by it (renewals within the grace, G8; what has
+// last entry, and what is judged by it (renewals within the grace, GC-8; what has
 // expired) must not be judged by one that stands still.
 func (c *clockDuty) run(ctx context.Context, _ Leadership) error {
 	longest := min(tickMost, max(tickLeast, time.Duration(c.cfg.Settings.GetGrace()/4)))

@@ -23,7 +23,7 @@ type leaderTerm struct {
 	state *meta.State
 	logs  *raftlog.Store
 	space *disk.Space
-	// trusted refuses while this node's state is known to be wrong (M9).
+	// trusted refuses while this node's state is known to be wrong (META-9).
 	trusted func() error
 	opened  atomic.Pointer[opened]
 }
@@ -33,7 +33,7 @@ type opened struct {
 	term uint64
 	// index is that of the opening command: what this node has above it while it leads is of this term.
 	index uint64
-	// base is the state's clock at since; from there the leader's monotonic time counts (M1).
+	// base is the state's clock at since; from there the leader's monotonic time counts (META-1).
 	base  int64
 	since time.Time
 }

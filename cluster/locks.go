@@ -20,7 +20,7 @@ var ErrLockLost = errors.New("the lock was lost")
 
 // Lock acquires a lock of the whole cluster. The context that it answers ends
 // with the lock: at the monotonic instant before the last successful renewal
-// was sent, plus ttl (C4), so always before the ledger lets anybody else in,
+// was sent, plus ttl (CLUSTER-4), so always before the ledger lets anybody else in,
 // clocks of equal speed given. The token must travel with whatever the lock
 // guards, since a paused holder does not know that it is late. ttl is 1 s to
 // 24 h; it is renewed every third of it. A lock that somebody holds is refused,

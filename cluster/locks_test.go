@@ -9,7 +9,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
 )
 
-// TestAGrantThatComesTooLateIsNoLock: by then the ledger may have let somebody else in (C4).
+// TestAGrantThatComesTooLateIsNoLock: by then the ledger may have let somebody else in (CLUSTER-4).
 func TestAGrantThatComesTooLateIsNoLock(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

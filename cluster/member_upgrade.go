@@ -12,7 +12,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// upgrade raises the cluster's command version (M7) once all members understand it, and keeps what is newer out of
+// upgrade raises the cluster's command version (META-7) once all members understand it, and keeps what is newer out of
 // the log.
 type upgrade struct {
 	id     string
@@ -31,9 +31,9 @@ const (
 	upgradeAfter = time.Minute
 )
 
-// permit is the leader's door: no kind of command that is newer than the cluster (M7), and no origin of a node
+// permit is the leader's door: no kind of command that is newer than the cluster (META-7), and no origin of a node
 // that was removed: forgotten with the node, it would stay for ever where the node came back from a partition
-// and sent what it had, before it heard that it is no member (M5). One that was let in before the removal was
+// and sent what it had, before it heard that it is no member (META-5). One that was let in before the removal was
 // committed, and comes after it in the log, stays: a row of some hundred bytes, which nothing uses.
 func (u *upgrade) permit(c *metav1.Command) error {
 	if o := c.GetRegisterOrigin(); o != nil && u.roster.expelled(o.GetNodeId()) {

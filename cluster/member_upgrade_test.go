@@ -60,7 +60,7 @@ func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 		versionIs(t, nodes, 1)
 		tooNew := &metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: &metav1.RaiseIncarnation{Incarnation: 2, NodeId: "x"}}}
 		for i := range nodes {
-			// The door of the leader, asked by each: the old ones would stop at it (M2).
+			// The door of the leader, asked by each: the old ones would stop at it (META-2).
 			if _, err := nodes[i].Propose(t.Context(), proto.CloneOf(tooNew)); meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED ||
 				!strings.Contains(err.Error(), "requires command version 2, the cluster has 1") {
 				t.Errorf("node %d: %v", i, err)

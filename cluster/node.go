@@ -245,7 +245,7 @@ func (n *Node) System() (*metav1.System, error) {
 	return systemOf(n.state)
 }
 
-// State answers the index that the state has reached and its hash there (M9).
+// State answers the index that the state has reached and its hash there (META-9).
 func (n *Node) State() (applied uint64, hash []byte) {
 	index, sum := n.state.Hash()
 	return index, sum

@@ -19,7 +19,7 @@ type reading struct {
 	// index proves a read fresh: it is Ledger.Index.
 	index func(ctx context.Context, until time.Time) (uint64, time.Time, error)
 	fresh *freshness
-	// trusted refuses while this node's state is known to be wrong (M9).
+	// trusted refuses while this node's state is known to be wrong (META-9).
 	trusted func() error
 	// alone says that a read has fallen back since the last proof.
 	alone atomic.Bool

@@ -196,7 +196,7 @@ func (r *Recovery) commands(system *metav1.System, config raft.Configuration, in
 const lifeElements = 7
 
 // nextLife names a life that begins: random, after the names of those that it comes from. Of two directories that were
-// recovered apart neither comes from the other, so that only one of the two takes up the store's owner mark (G9).
+// recovered apart neither comes from the other, so that only one of the two takes up the store's owner mark (GC-9).
 func nextLife(before string) string {
 	var elements []string
 	if before != "" {

@@ -34,7 +34,7 @@ var ErrUnclaimed = errors.New("the node belongs to no cluster")
 //
 // Until the last step nothing starts on the directory, and another OpenRestoration throws away what is there and begins
 // anew; the last one replaces one file. So a crash at any step is harmless, and doing it again is right. The
-// owner mark of a store is neither read nor written: a node that belongs to a cluster claims none (G9).
+// owner mark of a store is neither read nor written: a node that belongs to a cluster claims none (GC-9).
 type Restoration struct {
 	dir   *directory
 	path  string

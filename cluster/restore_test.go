@@ -387,7 +387,7 @@ func TestWhatIsRecordedAfterARestoreIsThere(t *testing.T) {
 	})
 }
 
-// TestTwoRestoresDifferInTheirIdentityOnly is M9 across clusters: all else hashes alike.
+// TestTwoRestoresDifferInTheirIdentityOnly is META-9 across clusters: all else hashes alike.
 func TestTwoRestoresDifferInTheirIdentityOnly(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))

@@ -30,7 +30,7 @@ var whoMayCause = map[string]string{
 	"viewer developer maintainer admin auditor pinner root stranger": "open_session",
 }
 
-// TestEveryCommandIsJudgedByWhoCausesIt, through the leader and through a follower (M8). The commands lack all else, so who
+// TestEveryCommandIsJudgedByWhoCausesIt, through the leader and through a follower (META-8). The commands lack all else, so who
 // may is mostly refused too, but not for their rights.
 func TestEveryCommandIsJudgedByWhoCausesIt(t *testing.T) {
 	t.Parallel()

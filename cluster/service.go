@@ -62,7 +62,7 @@ func (s *service) Term(context.Context, *clusterv1.TermRequest) (*clusterv1.Term
 	return &clusterv1.TermResponse{Term: r.CurrentTerm(), Applied: s.applied(), LastLog: r.LastIndex(), LowOnSpace: s.space.Low() != nil}, nil
 }
 
-// Hashes answers what this node has noted of its state (M9).
+// Hashes answers what this node has noted of its state (META-9).
 func (s *service) Hashes(_ context.Context, r *clusterv1.HashesRequest) (*clusterv1.HashesResponse, error) {
 	response := &clusterv1.HashesResponse{}
 	for _, index := range r.GetIndexes()[:min(len(r.GetIndexes()), notesAsked)] {

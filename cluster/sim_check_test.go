@@ -30,7 +30,7 @@ func newBystander() *bystander {
 }
 
 // look compares nodes with each other and with what they were: equal states at
-// equal indexes (M9), one opener of a term (C3), no state that goes back.
+// equal indexes (META-9), one opener of a term (CLUSTER-3), no state that goes back.
 func (s *simCluster) look(w *bystander) {
 	for _, sl := range s.slots {
 		p := sl.live()
@@ -40,19 +40,19 @@ func (s *simCluster) look(w *bystander) {
 		w.lookAtLog(sl, p)
 		index, hash := p.State()
 		if old := w.hashes[index]; old != nil && !bytes.Equal(old, hash) {
-			s.problem("M9: at index %d node %d has another hash than was seen before", index, sl.i)
+			s.problem("META-9: at index %d node %d has another hash than was seen before", index, sl.i)
 		}
 		w.hashes[index] = hash
 		if o := p.term.opened.Load(); o != nil {
 			if old := w.opener[o.term]; old != "" && old != p.id {
-				s.problem("C3: term %d was opened by %s and by %s", o.term, old, p.id)
+				s.problem("CLUSTER-3: term %d was opened by %s and by %s", o.term, old, p.id)
 			}
 			w.opener[o.term] = p.id
 		}
 		if !p.readied && p.Ready(context.Background()) == nil {
 			p.readied = true
 			if index < sl.highest {
-				s.problem("C1: node %d is ready at index %d, before it was stopped it had %d", sl.i, index, sl.highest)
+				s.problem("CLUSTER-1: node %d is ready at index %d, before it was stopped it had %d", sl.i, index, sl.highest)
 			}
 		}
 		if index < sl.highest && p.readied {
@@ -123,7 +123,7 @@ func (s *simCluster) checkConverged() {
 	s.problem("the states do not become one: %s", said)
 }
 
-// checkState: what was acknowledged is there (C1), once (M5), and nothing is that was refused.
+// checkState: what was acknowledged is there (CLUSTER-1), once (META-5), and nothing is that was refused.
 func (s *simCluster) checkState(p *process, h *history) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -135,19 +135,19 @@ func (s *simCluster) checkState(p *process, h *history) {
 		for d, n := range puts {
 			switch {
 			case n > 1:
-				s.problem("M5: the write of %s took effect %d times (node %d)", d, n, p.slot.i)
+				s.problem("META-5: the write of %s took effect %d times (node %d)", d, n, p.slot.i)
 			case h.refused[d]:
-				s.problem("M5: the write of %s was refused and took effect (node %d)", d, p.slot.i)
+				s.problem("META-5: the write of %s was refused and took effect (node %d)", d, p.slot.i)
 			}
 		}
 		for d := range h.acked {
 			if puts[d] == 0 {
-				s.problem("C1: the acknowledged write of %s is not in the state of node %d", d, p.slot.i)
+				s.problem("CLUSTER-1: the acknowledged write of %s is not in the state of node %d", d, p.slot.i)
 			}
 		}
 		for i, d := range duty {
 			if want := simDutyStep(i + 1); d != want {
-				s.problem("C3: step %d of the duty is %s, want %s (node %d)", i+1, d, want, p.slot.i)
+				s.problem("CLUSTER-3: step %d of the duty is %s, want %s (node %d)", i+1, d, want, p.slot.i)
 				break
 			}
 		}
@@ -200,7 +200,7 @@ func effects(v *meta.View) (puts map[string]int, duty []string, err error) {
 	}
 }
 
-// checkHistory: every tag was one register to all clients (C2).
+// checkHistory: every tag was one register to all clients (CLUSTER-2).
 func (s *simCluster) checkHistory(h *history) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -209,7 +209,7 @@ func (s *simCluster) checkHistory(h *history) {
 		switch porcupine.CheckOperationsTimeout(model, part, 0) {
 		case porcupine.Ok:
 		default:
-			s.problem("C2: the history of tag %s is not linearizable (%d operations):\n%s", part[0].Input.(tagOp).tag, len(part), tell(part))
+			s.problem("CLUSTER-2: the history of tag %s is not linearizable (%d operations):\n%s", part[0].Input.(tagOp).tag, len(part), tell(part))
 			return
 		}
 	}

@@ -37,7 +37,7 @@ type tagAnswer struct {
 	value   string // of get; of a refusal: what the tag is instead
 }
 
-// tagStep is a tag as M6 wants it. An operation of unknown outcome may take
+// tagStep is a tag as META-6 wants it. An operation of unknown outcome may take
 // effect at any later time, or at the end, which is never.
 func tagStep(state any, input, output any) (bool, any) {
 	now, op, got := state.(string), input.(tagOp), output.(tagAnswer)
@@ -189,7 +189,7 @@ func (c *simClient) write(ctx context.Context, p *process, op tagOp) {
 	command, call := c.command(&op), time.Now()
 	result, err := p.Propose(ctx, command)
 	if err == nil && p.live() && p.applied() < result.GetIndex() {
-		c.sim.problem("C2: node %d answered index %d but its state is at %d", p.slot.i, result.GetIndex(), p.applied())
+		c.sim.problem("CLUSTER-2: node %d answered index %d but its state is at %d", p.slot.i, result.GetIndex(), p.applied())
 	}
 	got := c.answerOf(err)
 	if p.down.Load() { // the client's connection died with the process

@@ -27,7 +27,7 @@ type driver struct {
 	// older are images of states, by slot, for power cuts; each is some seconds old.
 	older  map[*slot]olderImage
 	counts map[string]int
-	// lying disks lose with the power what they said was synced: a defect that C1 must show.
+	// lying disks lose with the power what they said was synced: a defect that CLUSTER-1 must show.
 	lying bool
 }
 

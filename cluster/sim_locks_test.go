@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// lockWatch is what C4 forbids: two holders whose contexts live at once, and tokens that do not rise.
+// lockWatch is what CLUSTER-4 forbids: two holders whose contexts live at once, and tokens that do not rise.
 type lockWatch struct {
 	mu      sync.Mutex // guards what follows
 	holders map[string][]*lockHolder
@@ -46,10 +46,10 @@ func (l *lockWatch) granted(s *simCluster, name string, h *lockHolder) {
 	}
 	if h.alive() {
 		for _, old := range alive {
-			s.problem("C4: lock %s is held with token %d on node %d and with token %d on node %d", name, old.token, old.p.slot.i, h.token, h.p.slot.i)
+			s.problem("CLUSTER-4: lock %s is held with token %d on node %d and with token %d on node %d", name, old.token, old.p.slot.i, h.token, h.p.slot.i)
 		}
 		if h.token <= l.token[name] {
-			s.problem("C4: lock %s was granted with token %d after token %d", name, h.token, l.token[name])
+			s.problem("CLUSTER-4: lock %s was granted with token %d after token %d", name, h.token, l.token[name])
 		}
 	}
 	l.token[name] = max(l.token[name], h.token)
@@ -117,6 +117,6 @@ func (s *simCluster) renewStale(ctx context.Context, p *process, name string, to
 	_, err := p.Propose(ctx, simCommand(&metav1.Command{Kind: &metav1.Command_RenewLock{
 		RenewLock: &metav1.RenewLock{Name: name, Token: token, Ttl: int64(time.Second)}}}))
 	if k := meta.KindOf(err); k != metav1.Kind_KIND_CONFLICT && k != metav1.Kind_KIND_UNAVAILABLE && k != metav1.Kind_KIND_OUTCOME_UNKNOWN {
-		s.problem("C4: lock %s was renewed with the stale token %d: %v", name, token, err)
+		s.problem("CLUSTER-4: lock %s was renewed with the stale token %d: %v", name, token, err)
 	}
 }

@@ -69,7 +69,7 @@ func readWithoutWaiting(n *Node) {
 	})
 }
 
-// retryAsAnother gives every copy of a command an id of its own, as a cluster without M5 would.
+// retryAsAnother gives every copy of a command an id of its own, as a cluster without META-5 would.
 func retryAsAnother(n *Node) {
 	next := new(atomic.Uint64)
 	n.ledger.Peer = bend(n.ledger.Peer, func(string) bentPeer {
@@ -113,19 +113,22 @@ func TestTheSimulationCatches(t *testing.T) {
 		breaks string
 		first  uint64 // a seed that tends to show it
 	}{
-		{"reads without a quorum of the voters", readWithoutVoters, false, "C2", 5},
-		{"reads that do not wait for the state", readWithoutWaiting, false, "C1 C2", 1},
-		{"retries under another id", retryAsAnother, false, "M5 C2", 1},
-		{"writes answered before the own state has them", answerWithoutWaiting, false, "C2", 1},
-		{"a clock that runs ahead", hurryTheClock, false, "C4", 2},
-		{"disks that lose what they said was synced", nil, true, "C1 C2 M9", 1},
+		{"reads without a quorum of the voters", readWithoutVoters, false, "CLUSTER-2", 5},
+		{"reads that do not wait for the state", readWithoutWaiting, false, "CLUSTER-1 CLUSTER-2", 1},
+		{"retries under another id", retryAsAnother, false, "META-5 CLUSTER-2", 1},
+		{"writes answered before the own state has them", answerWithoutWaiting, false, "CLUSTER-2", 1},
+		{"a clock that runs ahead", hurryTheClock, false, "CLUSTER-4", 2},
+		{"disks that lose what they said was synced", nil, true, "CLUSTER-1 CLUSTER-2 META-9", 1},
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			for i := range uint64(simMutantSeeds) {
 				seed := 1 + (m.first-1+i)%simMutantSeeds
 				began := time.Now()
 				report := simulation{seed: seed, nodes: 3, duration: 3 * time.Minute, change: m.change, lying: m.lying, patient: true}.run(t)
-				if slices.ContainsFunc(report.problems, func(p string) bool { return slices.Contains(strings.Fields(m.breaks), p[:2]) }) {
+				if slices.ContainsFunc(report.problems, func(p string) bool {
+					rule, _, _ := strings.Cut(p, ":")
+					return slices.Contains(strings.Fields(m.breaks), rule)
+				}) {
 					t.Logf("seed %d, %v: %.300s", seed, time.Since(began).Round(time.Millisecond), report.problems[0])
 					return
 				}

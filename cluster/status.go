@@ -21,7 +21,7 @@ type Status struct {
 	ClusterID   string
 	Epoch       string
 	Incarnation uint64
-	// Version is the cluster's command version (M7), 0 before it is known.
+	// Version is the cluster's command version (META-7), 0 before it is known.
 	Version uint32
 	// LeaderID is empty while no leader is known.
 	LeaderID string
@@ -30,7 +30,7 @@ type Status struct {
 	Applied, Committed, LastLog uint64
 	// QueueBytes are the commands that wait on this node for the log or for the leader.
 	QueueBytes int64
-	// Panics counts the commands that panicked in this node's state since it was opened: each is a defect (M2).
+	// Panics counts the commands that panicked in this node's state since it was opened: each is a defect (META-2).
 	Panics uint64
 	// Fresh is how long ago the state was last proven to be fresh; negative: never since the start.
 	Fresh time.Duration
@@ -136,7 +136,7 @@ func (n *Node) Ready(context.Context) error {
 // defectsEvery is how often a node looks whether a command has panicked in its state.
 const defectsEvery = 5 * time.Second
 
-// watchDefects says in the log which commands panicked (M2): whoever sent one was told the log index to look for.
+// watchDefects says in the log which commands panicked (META-2): whoever sent one was told the log index to look for.
 func watchDefects(ctx context.Context, cfg *Config, log *slog.Logger, state *meta.State) error {
 	told, begun := uint64(0), false
 	for ; ctx.Err() == nil; cfg.lookAgain(ctx, defectsEvery) {

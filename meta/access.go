@@ -21,7 +21,7 @@ const (
 	policyBytesKept = 64 << 20
 )
 
-// Access answers who may do what at one index, to a View and to Apply alike (M8). It is valid as long as its View.
+// Access answers who may do what at one index, to a View and to Apply alike (META-8). It is valid as long as its View.
 type Access struct {
 	r     *rows
 	rules *policy.Rules
@@ -185,7 +185,7 @@ func (t accounts) applyPolicy(c *metav1.ApplyPolicy) (*metav1.Result, error) {
 	return counted(1, false), nil
 }
 
-// knownRole refuses a role that is newer than the cluster's version, as a node does that does not know it (M7).
+// knownRole refuses a role that is newer than the cluster's version, as a node does that does not know it (META-7).
 func (t accounts) knownRole(noun metav1.Noun, role string) error {
 	if role != "pinner" || t.remembers() {
 		return nil

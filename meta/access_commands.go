@@ -33,7 +33,7 @@ func identityOf(a *metav1.Actor) policy.Identity {
 	return id
 }
 
-// permit judges the actor's right to a command, before any refusal that would tell what exists (M8).
+// permit judges the actor's right to a command, before any refusal that would tell what exists (META-8).
 func (t accounts) permit(c *metav1.Command) (err error) {
 	var id policy.Identity
 	if t.system.GetVersion() >= versionOfAccess { // below it, nodes that know no subjects apply the same log

@@ -169,7 +169,7 @@ keep-audit hours=720
 `)
 }
 
-// TestBelowVersion5NothingOfAccessIsWritten: a node of the release before knows no subjects, and must get the same rows (M7, M9).
+// TestBelowVersion5NothingOfAccessIsWritten: a node of the release before knows no subjects, and must get the same rows (META-7, META-9).
 func TestBelowVersion5NothingOfAccessIsWritten(t *testing.T) {
 	told := func(version, subject string) string {
 		log := toldLog(t, "init version="+version+"\nterm n=1\nput repo=r digest=@m tags=t\ndelete-repo repo=r limit=100")

@@ -26,7 +26,7 @@ func seenIn(store, repository string) []byte {
 	return addName(nameKey(nil, rangeSeen, store), repository)
 }
 
-// adoptContent is a push of what lies in an adopted store: the same rows, protections and quotas (M4, M10).
+// adoptContent is a push of what lies in an adopted store: the same rows, protections and quotas (META-4, META-10).
 func (t *txn) adoptContent(c *metav1.AdoptContent) (*metav1.Result, error) {
 	store, repository := c.GetStore(), c.GetRepository()
 	err := cmp.Or(bounded("manifests", len(c.GetManifests())+len(c.GetForget())), bounded("tags", len(c.GetTags())),

@@ -126,7 +126,7 @@ func (t *txn) followTag(repository string, c *metav1.AdoptTag) error {
 			row.PushTime.Basis = metav1.PushBasis_PUSH_BASIS_UNKNOWN
 		}
 	}
-	if before > 0 && ProvenanceOf(row).GetTime() <= before { // two writes there may share a date (M17)
+	if before > 0 && ProvenanceOf(row).GetTime() <= before { // two writes there may share a date (META-17)
 		row.Provenance = &metav1.Provenance{Time: before + 1}
 	}
 	t.replaceTag(repository, c.GetName(), written, row)

@@ -14,7 +14,7 @@ import (
 //	              └────────────── adopted again, if it was missing ──┘
 //
 // Its key is condemned like any other when the blob leaves it. But only once the store is given up are such keys deleted, and from
-// then on nothing is adopted there. So a condemned key can be adopted again: it is whole, and its name is that of its digest (G5).
+// then on nothing is adopted there. So a condemned key can be adopted again: it is whole, and its name is that of its digest (GC-5).
 //
 // A restore keeps these rows. What operators have decided names the old epoch, so a restored cluster neither copies nor deletes.
 
@@ -194,7 +194,7 @@ func (t *contents) unlist(r byte, store string, d Digest, size int64, sum **meta
 	}
 }
 
-// lose marks a blob lost (B7). Of an adopted one the fault is kept, for the operator.
+// lose marks a blob lost (BLOB-7). Of an adopted one the fault is kept, for the operator.
 func (t *contents) lose(d Digest, blob *metav1.Blob, fault metav1.BlobFault) {
 	blob.Lost = true
 	t.put(digestKey(nil, rangeBlob, d), blob)
@@ -264,7 +264,7 @@ func (t adoptions) openCopies(c *metav1.OpenCopies) (*metav1.Result, error) {
 	return uploads(t).begin(c.GetId(), &metav1.Upload{Store: c.GetStore()})
 }
 
-// commitCopies needs its upload open (G2): the keys of one that has ended are orphans, and may be gone.
+// commitCopies needs its upload open (GC-2): the keys of one that has ended are orphans, and may be gone.
 func (t adoptions) commitCopies(c *metav1.CommitCopies) (*metav1.Result, error) {
 	if err := bounded("blobs", len(c.GetBlobs())); err != nil {
 		return nil, err

@@ -12,13 +12,13 @@ import (
 )
 
 // ErrFormat stops a node whose release is too old for what it is asked to
-// apply: going on would be divergence (M2, M7).
+// apply: going on would be divergence (META-2, META-7).
 var ErrFormat = errors.New("not supported by this release of Pontoon: install a newer release")
 
 const (
 	// entryFormat is the newest encoding of Entry that this code knows.
 	entryFormat = 1
-	// NewestVersion is the newest cluster version (M7) that this code knows; version.go says what came with which.
+	// NewestVersion is the newest cluster version (META-7) that this code knows; version.go says what came with which.
 	NewestVersion = 10
 )
 
@@ -52,7 +52,7 @@ type group struct {
 // Apply applies log entries in order, in one batch with the applied index; those
 // at or below Applied are skipped and have nil results. Each of the others has one result per command.
 //
-// An error means that this node must stop (M2): the store failed (kv.IsError),
+// An error means that this node must stop (META-2): the store failed (kv.IsError),
 // or the log holds what this release does not know (ErrFormat). Nothing of the call is then visible;
 // it may be durable, and is not applied twice.
 func (s *State) Apply(entries []LogEntry) ([][]*metav1.Result, error) {
@@ -140,7 +140,7 @@ func (g *group) commands(e LogEntry) ([]*metav1.Result, error) {
 	return results, nil
 }
 
-// tick moves the cluster's clock, never back (M1).
+// tick moves the cluster's clock, never back (META-1).
 func (g *group) tick(e *metav1.Entry) error {
 	clock := &metav1.Clock{ClusterTime: max(g.clock.GetClusterTime(), e.GetClusterTime()), WallTime: e.GetWallTime()}
 	g.clock = clock

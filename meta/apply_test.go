@@ -75,7 +75,7 @@ func panicking(t *txn, c *metav1.Command) (*metav1.Result, error) {
 	return result, err
 }
 
-// TestAPanicRefusesOneCommandAndStopsNothing is M2 and M3 for a defect of ours.
+// TestAPanicRefusesOneCommandAndStopsNothing is META-2 and META-3 for a defect of ours.
 func TestAPanicRefusesOneCommandAndStopsNothing(t *testing.T) {
 	a, b := newState(t), newState(t)
 	a.decide, b.decide = panicking, panicking
@@ -155,7 +155,7 @@ func TestAPanicInTheStoreIsTheNodesOwn(t *testing.T) {
 	}
 }
 
-// TestWhatIsNotKnownStopsTheNode is M2 and M7: going on would be divergence.
+// TestWhatIsNotKnownStopsTheNode is META-2 and META-7: going on would be divergence.
 func TestWhatIsNotKnownStopsTheNode(t *testing.T) {
 	s := newState(t)
 	mustApply(t, s, entryOf(t, 1, begun()...))

@@ -8,7 +8,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The life of a backup, and what it protects (G6):
+// The life of a backup, and what it protects (GC-6):
 //
 //	(none) ── open ──► open ── complete ──► complete ── retire ──► retired ── forget ──► (none)
 //	                    └──────────────────── retire ─────────────────▲
@@ -60,7 +60,7 @@ func (r *rows) oldestRestorable() (oldest *BackupItem, index uint64) {
 	return oldest, index
 }
 
-// openBackup makes a backup known before its view is taken (G6).
+// openBackup makes a backup known before its view is taken (GC-6).
 func (t backups) openBackup(c *metav1.OpenBackup) (*metav1.Result, error) {
 	if !isUploadID(c.GetId()) {
 		return nil, invalid(metav1.Noun_NOUN_BACKUP, "backup id: got %q, expected %d lowercase hexadecimal digits", clip(c.GetId()), idLength)
@@ -107,7 +107,7 @@ func (t backups) completeBackup(c *metav1.CompleteBackup) (*metav1.Result, error
 	return nil, nil
 }
 
-// retireBackup gives up restoring it: from now on it protects nothing (G6).
+// retireBackup gives up restoring it: from now on it protects nothing (GC-6).
 func (t backups) retireBackup(c *metav1.RetireBackup) (*metav1.Result, error) {
 	row, err := t.backupOf(c.GetId())
 	if err != nil {
@@ -182,7 +182,7 @@ func (v *View) Backups() ([]BackupItem, error) {
 	return all, err
 }
 
-// OldestRestorable is the index up to which keys that were condemned before it may be deleted (G6); any is false when
+// OldestRestorable is the index up to which keys that were condemned before it may be deleted (GC-6); any is false when
 // no backup protects anything.
 func (v *View) OldestRestorable() (index uint64, any bool, err error) {
 	oldest, index := v.oldestRestorable()

@@ -32,7 +32,7 @@ func (t *txn) mountBlob(c *metav1.MountBlob) (*metav1.Result, error) {
 	return sized(blob.GetSize()), nil
 }
 
-// confirmContent renews the grace of what a pusher was told exists (G8). All or
+// confirmContent renews the grace of what a pusher was told exists (GC-8). All or
 // none: what is gone since is named, and the door answers 404.
 func (t *txn) confirmContent(c *metav1.ConfirmContent) (*metav1.Result, error) {
 	if err := bounded("blobs", len(c.GetBlobs())); err != nil {
@@ -107,7 +107,7 @@ func (t *txn) deleteBlob(c *metav1.DeleteBlob) (*metav1.Result, error) {
 	return sized(blob.GetSize()), nil
 }
 
-// markLost says that a reader found the bytes missing (B7): from now on the blob
+// markLost says that a reader found the bytes missing (BLOB-7): from now on the blob
 // is answered as absent, and the next push of it heals it.
 func (t *txn) markLost(c *metav1.MarkLost) (*metav1.Result, error) {
 	d, err := UnpackDigest(c.GetDigest())
@@ -197,7 +197,7 @@ func (v *View) MountSource(d Digest, may func(repository string) bool) (string, 
 }
 
 // NeedsConfirm says whether what a pusher was just told exists should be
-// renewed by ConfirmContent: nothing references it and a quarter of its grace has passed (G8).
+// renewed by ConfirmContent: nothing references it and a quarter of its grace has passed (GC-8).
 func (v *View) NeedsConfirm(repository string, d Digest) (bool, error) {
 	quarter := v.settings().GetGrace() / 4
 	if row := v.manifest(repository, d); row != nil && v.ClusterTime() >= row.GetConfirmed()+quarter &&

@@ -62,7 +62,7 @@ promote source=a/x digest=@m repo=b/x tag=v1
 `)
 }
 
-// TestEachCommandAboutARepositoryIsFrozenOrSaysWhyNot, so that a new one cannot forget it (M15).
+// TestEachCommandAboutARepositoryIsFrozenOrSaysWhyNot, so that a new one cannot forget it (META-15).
 func TestEachCommandAboutARepositoryIsFrozenOrSaysWhyNot(t *testing.T) {
 	goOn := strings.Fields("take_upload save_upload cancel_upload confirm_content set_pin put_verdict put_report " + // they change nothing that is served
 		"delete_untagged expire_tags") // they pass over what is frozen: testdata/freezes.txt

@@ -7,7 +7,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The hash chain (M9). The head after a command is
+// The hash chain (META-9). The head after a command is
 //
 //	SHA-256( head before | for each write in key order: op, u32 length, key, [u32 length, value] )
 //
@@ -80,7 +80,7 @@ func (s *State) Hash() (index uint64, sum []byte) {
 }
 
 // HashAt answers the head as it was noted after index, a multiple of 1,000
-// among the last million; unknown otherwise. Nodes compare these (M9).
+// among the last million; unknown otherwise. Nodes compare these (META-9).
 func (s *State) HashAt(index uint64) ([]byte, error) {
 	v := s.View()
 	defer v.Close()

@@ -5,8 +5,8 @@ import (
 )
 
 // commitUpload makes the bytes at a key the blob of a digest, and links it to
-// the upload's repository. The caller has hashed what the client sent (B2) and checked the length
-// of what the store holds (B6).
+// the upload's repository. The caller has hashed what the client sent (BLOB-2) and checked the length
+// of what the store holds (BLOB-6).
 func (t uploads) commitUpload(c *metav1.CommitUpload) (*metav1.Result, error) {
 	d, err := UnpackDigest(c.GetDigest())
 	if err != nil {
@@ -32,7 +32,7 @@ func (t uploads) commitUpload(c *metav1.CommitUpload) (*metav1.Result, error) {
 	case blob != nil && blob.GetSize() != c.GetSize() && !adopted: // the length of an adopted one did not come with its digest
 		return nil, invalid(metav1.Noun_NOUN_SIZE, "blob %s: got %d bytes, it has %d", d, c.GetSize(), blob.GetSize())
 	case blob == nil || blob.GetLost() || adopted:
-		// This push heals bytes that were found missing (B7), everywhere. It also replaces adopted ones, which may be wrong,
+		// This push heals bytes that were found missing (BLOB-7), everywhere. It also replaces adopted ones, which may be wrong,
 		// or be deleted by the registry that wrote them.
 		t.locate(d, blob, &metav1.Blob{Size: c.GetSize(), Store: u.GetStore(), Key: c.GetKey()})
 		how.kept = true
@@ -50,7 +50,7 @@ func (t uploads) commitUpload(c *metav1.CommitUpload) (*metav1.Result, error) {
 }
 
 // committedBefore answers a commit that is repeated after its success, as clients do that missed the answer. It tells a
-// pusher once more that the blob is there, so from version 3 on it must be, and for another grace (G8).
+// pusher once more that the blob is there, so from version 3 on it must be, and for another grace (GC-8).
 func (t uploads) committedBefore(c *metav1.CommitUpload, d Digest) (*metav1.Result, error) {
 	u, err := t.uploadOf(c.GetId(), c.GetRepository())
 	if err != nil {

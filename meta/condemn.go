@@ -9,7 +9,7 @@ import (
 
 // A blob is unneeded when no reference row and no hold has it in any repository, and every grace row of it is older than the
 // grace. The view that finds such blobs (unneeded.go) may be old by the time that its finds arrive here: they are
-// decided again (G3).
+// decided again (GC-3).
 
 // neededAnywhere says whether a live or held manifest needs the blob.
 func (r *rows) neededAnywhere(d Digest) bool {
@@ -63,7 +63,7 @@ func (w *WhyUnneeded) add(repository string, since int64) bool {
 	return true
 }
 
-// over says whether all links have run out (G8).
+// over says whether all links have run out (GC-8).
 func (w *WhyUnneeded) over(clock, grace int64) bool { return w.Links == 0 || clock-w.Since >= grace }
 
 // String says it to a person.

@@ -10,7 +10,7 @@ import (
 // condemnedVisit bounds the rows that one call of Condemned looks at: its caller rests between two.
 const condemnedVisit = 1000
 
-// Stay says why a condemned key must not be deleted yet (G6); zero: it is due.
+// Stay says why a condemned key must not be deleted yet (GC-6); zero: it is due.
 type Stay struct {
 	// Backup needs it: the one that reaches back furthest, to an index at or below that of the condemnation.
 	Backup string
@@ -21,7 +21,7 @@ type Stay struct {
 // IsDue says whether the key may be deleted.
 func (s Stay) IsDue() bool { return s == Stay{} }
 
-// stays judges a condemned key (G6).
+// stays judges a condemned key (GC-6).
 type stays struct {
 	oldest *BackupItem
 	index  uint64

@@ -95,7 +95,7 @@ func (r *rows) pack(repository string, d Digest, row *metav1.Manifest) *metav1.H
 	return held
 }
 
-// unpack links the blobs of a packed manifest, and writes it as a push does (M4). old is its row there, or nil.
+// unpack links the blobs of a packed manifest, and writes it as a push does (META-4). old is its row there, or nil.
 // copied says how it arrived.
 func (t *txn) unpack(repository string, d Digest, held *metav1.HeldManifest, old *metav1.Manifest, copied *metav1.ManifestCopy) error {
 	row := held.GetManifest()

@@ -7,7 +7,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// A cycle of garbage collection, in the one row that any leader goes on from (C3):
+// A cycle of garbage collection, in the one row that any leader goes on from (CLUSTER-3):
 //
 //	              request                     begin, by request
 //	(nothing) ────────────► requested ──────────────────────────► running ── advance, with an outcome ──► history

@@ -19,7 +19,7 @@ import (
 // ParseDigest or UnpackDigest is always well formed.
 type Digest string
 
-// Algorithm bytes. They are part of the key format: append only (M7).
+// Algorithm bytes. They are part of the key format: append only (META-7).
 const (
 	SHA256 byte = 1
 	SHA512 byte = 2

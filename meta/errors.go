@@ -7,7 +7,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Error is a refusal as a Go error: equal on every node (M2), and whole on both
+// Error is a refusal as a Go error: equal on every node (META-2), and whole on both
 // sides of a connection. Compare it with KindOf or errors.As, never by text.
 type Error struct {
 	Kind    metav1.Kind

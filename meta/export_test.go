@@ -33,7 +33,7 @@ func TestAnyNodeExportsTheSameBytes(t *testing.T) {
 	}
 }
 
-// TestAnExportWithDefectsIsStillRead: releases before this one wrote them (M7).
+// TestAnExportWithDefectsIsStillRead: releases before this one wrote them (META-7).
 func TestAnExportWithDefectsIsStillRead(t *testing.T) {
 	s := newState(t)
 	mustApply(t, s, entryOf(t, 1, begun()...))

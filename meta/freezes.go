@@ -12,7 +12,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// A freeze keeps what repositories serve as it is (M15). What people ask for is refused, by the table in Changes. Duties are not:
+// A freeze keeps what repositories serve as it is (META-15). What people ask for is refused, by the table in Changes. Duties are not:
 // retention, untagged collection and chores each pass over what is frozen, and go on elsewhere.
 
 const (

@@ -9,7 +9,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Gates judge the move of a tag by rows alone (M18). setTag notes the move, and it is judged when its command has done all else:
+// Gates judge the move of a tag by rows alone (META-18). setTag notes the move, and it is judged when its command has done all else:
 // a promotion or a restore brings signatures after their image.
 //
 //	no rule matches, or all are met ─────────────────────────────► the tag moves

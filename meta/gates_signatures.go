@@ -215,7 +215,7 @@ func (j *judging) word(s *metav1.Signer, on *dossier) word {
 	return w
 }
 
-// hear believes a judgement only while its signature is there, and says no only of signatures that were all examined (M19). So what
+// hear believes a judgement only while its signature is there, and says no only of signatures that were all examined (META-19). So what
 // had vouched for an image does again when both come out of the trash.
 func (j *judging) hear(s *metav1.Signer, on *dossier) word {
 	switch {

@@ -12,12 +12,12 @@ import (
 // worldSteps is how long a world lasts.
 const worldSteps = 2500
 
-// rules are what a world can leave out. G4 is M4; two names of one rule are two parts of it. By "never came" a referrer
+// rules are what a world can leave out. GC-4 is META-4; two names of one rule are two parts of it. By "never came" a referrer
 // stays whose subject never came.
 var rules = []string{
-	"G1", "G2", "G3 blobs", "G3 manifests", "G4", "G5", "G6 index", "G6 opened", "G6 delay", "G7 order", "G7 epoch",
-	"G8 commit", "G8 head", "G8 grace", "G8 manifests", "G8 left", "G9 owner", "G9 swept", "G9 point", "G9 halt", "B6", "never came",
-	"M4 needed", "M4 walk", "M4 first", "M4 subjects",
+	"GC-1", "GC-2", "GC-3 blobs", "GC-3 manifests", "GC-4", "GC-5", "GC-6 index", "GC-6 opened", "GC-6 delay", "GC-7 order", "GC-7 epoch",
+	"GC-8 commit", "GC-8 head", "GC-8 grace", "GC-8 manifests", "GC-8 left", "GC-9 owner", "GC-9 swept", "GC-9 point", "GC-9 halt", "BLOB-6", "never came",
+	"META-4 needed", "META-4 walk", "META-4 first", "META-4 subjects",
 }
 
 // TestNothingThatCountsIsLostWhateverTheInterleaving runs many small worlds.
@@ -64,8 +64,8 @@ func TestNothingThatCountsIsLostWhateverTheInterleaving(t *testing.T) {
 
 // seenAt is a seed that shows a rule which few seeds do. The search begins there, to be short; it may find another one.
 var seenAt = map[string]uint64{
-	"G1": 3, "G2": 4, "G5": 12, "G6 index": 1, "G6 opened": 10, "G6 delay": 4, "G7 order": 1, "G7 epoch": 4, "G8 manifests": 4, "G8 left": 2,
-	"G9 owner": 4, "G9 swept": 15, "G9 point": 24, "G9 halt": 52, "M4 walk": 2, "M4 first": 3, "M4 subjects": 1,
+	"GC-1": 3, "GC-2": 4, "GC-5": 12, "GC-6 index": 1, "GC-6 opened": 10, "GC-6 delay": 4, "GC-7 order": 1, "GC-7 epoch": 4, "GC-8 manifests": 4, "GC-8 left": 2,
+	"GC-9 owner": 4, "GC-9 swept": 15, "GC-9 point": 24, "GC-9 halt": 52, "META-4 walk": 2, "META-4 first": 3, "META-4 subjects": 1,
 }
 
 // TestEachRuleIsNeeded leaves out one rule at a time: then some world loses what counts.

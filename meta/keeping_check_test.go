@@ -230,7 +230,7 @@ func (w *depot) heldIsHidden(v *View) {
 	}
 }
 
-// meters counts the bytes of each project anew (M12).
+// meters counts the bytes of each project anew (META-12).
 func (w *depot) meters(v *View, c *metav1.Command) {
 	before, counted := w.used, map[inRepo]bool{}
 	w.used, w.held = map[string]int64{}, map[string]int64{}

@@ -15,7 +15,7 @@ import (
 
 var depots = flag.Uint64("depots", 4, "how many seeds the random test of the trash tries")
 
-// TestWhatIsInItsWindowComesBackAndTheRestGoes is M11 to M15, whatever the interleaving.
+// TestWhatIsInItsWindowComesBackAndTheRestGoes is META-11 to META-15, whatever the interleaving.
 func TestWhatIsInItsWindowComesBackAndTheRestGoes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
@@ -406,7 +406,7 @@ func (w *depot) backUp() {
 	}
 }
 
-// replays is M1 for the log of the first cluster.
+// replays is META-1 for the log of the first cluster.
 func (w *depot) replays() {
 	if w.epoch == "e1" && !bytes.Equal(exported(w.t, replay(w.t, w.log, func(n int) int { return min(n, 50) })), exported(w.t, w.state)) {
 		w.fail("the same log gives other rows")

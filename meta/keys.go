@@ -10,7 +10,7 @@ import (
 // Key grammar. A key is one range byte and its parts. A name is its bytes and
 // 0x00 (no name holds one); a digest is its algorithm byte and raw bytes, so its
 // length follows from its first byte; a number is 8 bytes (u64) or 4 (u32),
-// big-endian. The numbers below are the format: append only (M7). Each range has
+// big-endian. The numbers below are the format: append only (META-7). Each range has
 // a line in restore_ranges.go, which says what a restore does with it.
 //
 //	byte  range             key after the range byte          value
@@ -333,7 +333,7 @@ func cutPlace(k []byte) (index uint64, n uint32) {
 	return binary.BigEndian.Uint64(k), binary.BigEndian.Uint32(k[8:])
 }
 
-// outsideHash says whether a row is no part of what nodes must agree on (M9).
+// outsideHash says whether a row is no part of what nodes must agree on (META-9).
 func outsideHash(key string) bool { return key[0] >= rangeApplied && key[0] <= rangeDefect }
 
 // hasNUL is what makes a name unfit for a key.

@@ -10,14 +10,14 @@ import (
 // cluster.Node and Solo implement it. Safe for concurrent use.
 type Ledger interface {
 	// View calls fn with the state at one index, which contains everything
-	// acknowledged anywhere before View began (C2), except that a Content read
+	// acknowledged anywhere before View began (CLUSTER-2), except that a Content read
 	// may fall back (see Read). The View and what it returns are valid until fn
 	// returns; rows may be kept. View answers fn's error unchanged, or a refusal
 	// KIND_UNAVAILABLE when no such state can be had before ctx ends.
 	View(ctx context.Context, read Read, fn func(*View) error) error
 
 	// Propose commits a command and answers its result once this node's own
-	// state contains it (C2). The ledger fills the envelope's origin, and its
+	// state contains it (CLUSTER-2). The ledger fills the envelope's origin, and its
 	// node id when that is empty; the caller fills the rest. The error is the
 	// result's refusal as *Error; or KIND_UNAVAILABLE (nothing changed) or
 	// KIND_OUTCOME_UNKNOWN. The command must not be changed or reused.

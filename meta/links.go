@@ -8,7 +8,7 @@ import (
 
 // Who needs a blob, and where it may be read. A blob is linked to a repository by
 //
-//	reference   a manifest there names it, and it was live there at that index (M4)
+//	reference   a manifest there names it, and it was live there at that index (META-4)
 //	grace       it was pushed, mounted or confirmed there and no manifest there needs it now
 //	absent      a manifest there names it, may do without it, and it is not live there: grants nothing
 //

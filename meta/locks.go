@@ -7,7 +7,7 @@ import (
 )
 
 // A lock's row outlives its release until it expires: it remembers the token,
-// so that one log entry that grants, releases and grants again does not grant one token twice (C4).
+// so that one log entry that grants, releases and grants again does not grant one token twice (CLUSTER-4).
 //
 //	(none) ── acquire ──► held ── release ──► released ── expire ──► (none)
 //	                       ▲ │                    │

@@ -23,7 +23,7 @@ func (r *rows) parents(repository string, child Digest, n int) (out []Digest) {
 }
 
 // putManifest commits a manifest with its tags, references, counters, referrer
-// and events in one command (M4).
+// and events in one command (META-4).
 func (t *txn) putManifest(c *metav1.PutManifest) (*metav1.Result, error) {
 	m, err := checkManifest(c)
 	if err != nil {
@@ -66,7 +66,7 @@ func (t *txn) putManifest(c *metav1.PutManifest) (*metav1.Result, error) {
 	return &metav1.Result{Value: &metav1.Result_Manifest{Manifest: &metav1.ManifestResult{Created: old == nil}}}, nil
 }
 
-// commitBody makes a large body the blob of the manifest's digest (G2).
+// commitBody makes a large body the blob of the manifest's digest (GC-2).
 func (t *txn) commitBody(c *metav1.PutManifest, d Digest) error {
 	u := c.GetUpload()
 	if u == nil {
@@ -86,7 +86,7 @@ func (t *txn) commitBody(c *metav1.PutManifest, d Digest) error {
 	return nil
 }
 
-// present is M4: everything that the manifest names is live in the repository at
+// present is META-4: everything that the manifest names is live in the repository at
 // this index, or its kind lets it be absent. It answers the absent blobs.
 func (t *txn) present(repository string, m named) (absent map[Digest]bool, err error) {
 	var missing []Digest
@@ -201,7 +201,7 @@ func (t *txn) dropLinks(repository string, d Digest, row *metav1.Manifest, grace
 }
 
 // letGo starts the grace of a manifest that lost a tag or an index: while it had
-// one, telling a pusher that it exists renewed nothing (G8).
+// one, telling a pusher that it exists renewed nothing (GC-8).
 func (t *txn) letGo(repository string, d Digest) {
 	if row := t.manifest(repository, d); row != nil && row.GetConfirmed() < t.clock {
 		row.Confirmed = t.clock

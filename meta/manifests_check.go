@@ -15,7 +15,7 @@ type named struct {
 	optional []Digest
 }
 
-// checkManifest checks bounds and unpacks digests; what they mean was judged at the door (M1).
+// checkManifest checks bounds and unpacks digests; what they mean was judged at the door (META-1).
 func checkManifest(c *metav1.PutManifest) (m named, err error) {
 	if m.digest, err = UnpackDigest(c.GetDigest()); err != nil {
 		return m, err

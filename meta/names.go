@@ -95,7 +95,7 @@ func ProjectOf(repository string) string {
 const bareProject = "library"
 
 // checkName is what Apply asks of a name that becomes part of a key: the
-// grammar was judged at the door (M1), but a key must stay a key.
+// grammar was judged at the door (META-1), but a key must stay a key.
 func checkName(noun metav1.Noun, field, name string) error {
 	if len(name) == 0 || len(name) > maxName || hasNUL(name) {
 		return invalid(noun, "%s: got %q, expected 1 to %d bytes without NUL", field, clip(name), maxName)

@@ -7,7 +7,7 @@ import (
 )
 
 // The life of a storage key. A key in the range is never given to
-// another upload or digest (G5); what is not in the range, the ledger never knew.
+// another upload or digest (GC-5); what is not in the range, the ledger never knew.
 //
 //	(none) ── save ──► uploading ── commit ──► live ── unneeded, healed by another ──► condemned ── swept ──► (none)
 //	   └───── commit ────────┼──────────────────▲                                         ▲
@@ -27,7 +27,7 @@ func (r *rows) object(store, key string) *metav1.Object {
 }
 
 // claim refuses a key that is not the upload's own, that another attempt than
-// the one named may have written (B6), or that was used before (G5). A commit names no attempt.
+// the one named may have written (BLOB-6), or that was used before (GC-5). A commit names no attempt.
 func (t *contents) claim(store, id, attempt, key string) error {
 	prefix := t.system.GetEpoch() + "/" + id + "/"
 	if len(key) <= len(prefix) || len(key) > maxKey || !strings.HasPrefix(key, prefix) || hasNUL(key) ||
@@ -60,7 +60,7 @@ func (t *contents) putLive(store, key string, d Digest) {
 }
 
 // condemn hands a key to the sweep: deleted no sooner than the delay says, and
-// only when no backup can name it (G6). multipart is the upload to abort under it, if any.
+// only when no backup can name it (GC-6). multipart is the upload to abort under it, if any.
 func (t *contents) condemn(store, key string, size int64, multipart string) {
 	row := &metav1.Condemned{Index: t.index, NotBefore: t.clock + t.settings().GetDeleteDelay(), Size: size}
 	if old := t.object(store, key).GetCondemned(); old != nil {

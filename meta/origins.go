@@ -10,7 +10,7 @@ import (
 // late copy of a registration cannot bring one back.
 const closedKept = 16
 
-// origins are the rules by which a command takes effect once (M5).
+// origins are the rules by which a command takes effect once (META-5).
 type origins struct{ *change }
 
 func (r *rows) origin(node string) *metav1.OriginRow {
@@ -21,7 +21,7 @@ func (r *rows) origin(node string) *metav1.OriginRow {
 	return row
 }
 
-// registerOrigin makes a boot of a node known, and closes the one before it (M5): a command
+// registerOrigin makes a boot of a node known, and closes the one before it (META-5): a command
 // of that one which is still on its way has no effect any more.
 func (t origins) registerOrigin(c *metav1.RegisterOrigin) (*metav1.Result, error) {
 	if err := checkName(metav1.Noun_NOUN_ORIGIN, "origin: node id", c.GetNodeId()); err != nil {
@@ -51,7 +51,7 @@ func (t origins) registerOrigin(c *metav1.RegisterOrigin) (*metav1.Result, error
 	return nil, nil
 }
 
-// repeated judges a command's origin before the command itself (M5). It answers
+// repeated judges a command's origin before the command itself (META-5). It answers
 // a result when the command must have no effect: a refusal, or the result that it had the
 // first time; else nil.
 func (t origins) repeated(c *metav1.Command) *metav1.Result {
@@ -83,7 +83,7 @@ func (t origins) repeated(c *metav1.Command) *metav1.Result {
 	return nil
 }
 
-// remember notes that the origin's command was applied, and forgets results that it has heard of (M5).
+// remember notes that the origin's command was applied, and forgets results that it has heard of (META-5).
 func (t origins) remember(c *metav1.Command, result *metav1.Result) {
 	o := t.env.GetOrigin()
 	if o == nil || c.GetRegisterOrigin() != nil {
@@ -105,7 +105,7 @@ func (t origins) remember(c *metav1.Command, result *metav1.Result) {
 	}
 	kept := proto.CloneOf(result)
 	if r := kept.GetRefusal(); r != nil {
-		// Words may change from one release to the next; the state may not (M7).
+		// Words may change from one release to the next; the state may not (META-7).
 		r.Message = ""
 	}
 	t.put(resultKey(t.key[:0], o.GetNodeId(), o.GetBootId(), o.GetSequence()), kept)

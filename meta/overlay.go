@@ -7,7 +7,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// overlay is the write buffer of one command over what Apply has so far (M3):
+// overlay is the write buffer of one command over what Apply has so far (META-3):
 // it is dropped on refusal and on panic, and read through meanwhile.
 type overlay struct {
 	base   kv.Reader

@@ -9,7 +9,7 @@ import (
 // defectsKept bounds the defect rows.
 const defectsKept = 100
 
-// panicked is the deterministic result of a command that panicked (M2).
+// panicked is the deterministic result of a command that panicked (META-2).
 func (g *group) panicked(index uint64, n uint32, c *metav1.Command, message string) (*metav1.Result, error) {
 	g.panics++
 	refusal := Refuse(metav1.Kind_KIND_INTERNAL, metav1.Noun_NOUN_UNSPECIFIED,

@@ -36,7 +36,7 @@ const (
 	mediaTypeSchema1Signed  = "application/vnd.docker.distribution.manifest.v1+prettyjws"
 )
 
-// Facts are what a manifest says, read once at the door (M1).
+// Facts are what a manifest says, read once at the door (META-1).
 type Facts struct {
 	MediaType string
 	// Blobs are config and layers in order, each once, without those of Optional.

@@ -72,7 +72,7 @@ func (p pins) on(d Digest) error {
 		p.repository, pin.Digest, cmp.Or(pin.GetSet().GetActor(), policy.Anonymous), pin.Name, units.Duration(pin.GetUntil()-p.now))
 }
 
-// keep refuses if a manifest or one of its platforms is pinned (M13). With above, also if what it is part of or attached to is.
+// keep refuses if a manifest or one of its platforms is pinned (META-13). With above, also if what it is part of or attached to is.
 func (p pins) keep(above bool, near ...Digest) error {
 	if slices.Contains(near, "") || !p.any(nameKey(nil, rangePin, p.repository)) {
 		return nil

@@ -8,7 +8,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// promoteContent is a push of what another repository has: the same rows, rights, protections and quotas (M4, M10).
+// promoteContent is a push of what another repository has: the same rows, rights, protections and quotas (META-4, META-10).
 func (t *txn) promoteContent(c *metav1.PromoteContent) (*metav1.Result, error) {
 	to, from := c.GetRepository(), c.GetFrom()
 	if err := cmp.Or(bounded("manifests", len(c.GetManifests())), bounded("tags", len(c.GetTags())), t.pushable(to), t.pushable(from)); err != nil {

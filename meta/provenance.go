@@ -10,7 +10,7 @@ import (
 
 // The time of a tag's write travels with it from one Pontoon to the next. Mirrors that lead in a circle compare these times, and
 // so agree on the last write instead of passing two values round for ever. Each write of a tag is later than the one before,
-// whatever the clocks say (M17): who moves a tag that came from a cluster whose clock is ahead has still written last.
+// whatever the clocks say (META-17): who moves a tag that came from a cluster whose clock is ahead has still written last.
 
 // HeaderWritten carries that time, in Unix nanoseconds, with a PUT or DELETE of a tag. A HEAD of a tag that has it, with any
 // value, is answered with it.

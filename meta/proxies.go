@@ -15,7 +15,7 @@ import (
 )
 
 // A proxy fills the repositories below a prefix from another registry. Such a repository has a kind of its own from its first
-// content on, and only Fetcher adds to it; Fetcher adds to no other. So all that it holds was fetched, and can be fetched again (M16).
+// content on, and only Fetcher adds to it; Fetcher adds to no other. So all that it holds was fetched, and can be fetched again (META-16).
 
 const (
 	maxProxies, maxProjectProxies = 200, 20
@@ -75,7 +75,7 @@ func (r *rows) repositoriesUnder(prefix string, fn func(name string, row *metav1
 	})
 }
 
-// unmixed keeps what is fetched and what is pushed apart (M16). Whoever may delete does so in both.
+// unmixed keeps what is fetched and what is pushed apart (META-16). Whoever may delete does so in both.
 func (t *change) unmixed(c *metav1.Command) error {
 	repository := Changes(c)
 	switch c.GetKind().(type) {

@@ -16,7 +16,7 @@ const EachProject = "*"
 // maxLimit keeps sums of limits from overflowing.
 const maxLimit = 1 << 60
 
-// quotas keep the meters of projects, and judge by them (M12).
+// quotas keep the meters of projects, and judge by them (META-12).
 type quotas struct{ *contents }
 
 // quota answers what limits a project, nil if nothing does.

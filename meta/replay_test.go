@@ -18,7 +18,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-var writeLog = flag.Bool("write-log", false, "write testdata's old log if it is not there; it is never rewritten (M7)")
+var writeLog = flag.Bool("write-log", false, "write testdata's old log if it is not there; it is never rewritten (META-7)")
 
 // fullLog answers a log with every kind of command in it: a world's, then lines that no world says.
 func fullLog(t testing.TB, seed uint64, steps int) []LogEntry {
@@ -118,7 +118,7 @@ func hashOf(s *State) string {
 	return fmt.Sprintf("%d %s", index, hex.EncodeToString(sum))
 }
 
-// TestTheSameLogInAnyBatchesGivesTheSameRowsAndHash is M1 and M9.
+// TestTheSameLogInAnyBatchesGivesTheSameRowsAndHash is META-1 and META-9.
 func TestTheSameLogInAnyBatchesGivesTheSameRowsAndHash(t *testing.T) {
 	for seed := range uint64(5) {
 		log := fullLog(t, seed, 600)
@@ -185,7 +185,7 @@ func TestEntriesAreAppliedOnce(t *testing.T) {
 	}
 }
 
-// TestSnapshotThenRestoreIsIdentity is the other half of M7.
+// TestSnapshotThenRestoreIsIdentity is the other half of META-7.
 func TestSnapshotThenRestoreIsIdentity(t *testing.T) {
 	log := fullLog(t, 3, 600)
 	half := len(log) / 2
@@ -254,7 +254,7 @@ func TestADamagedExportIsRefused(t *testing.T) {
 }
 
 // oldLog is a log as a release wrote it. Neither it nor its hash ever changes: a
-// release that computes another one diverges from its neighbours (M7).
+// release that computes another one diverges from its neighbours (META-7).
 type oldLog struct {
 	file, hash string
 	make       func(t testing.TB) []LogEntry
@@ -406,7 +406,7 @@ delete-repo repo=s limit=100
 `)
 }
 
-// TestBelowVersion4NothingOfItIsWritten: a node of the release before, which does not know the field, must get the same rows (M7, M9).
+// TestBelowVersion4NothingOfItIsWritten: a node of the release before, which does not know the field, must get the same rows (META-7, META-9).
 func TestBelowVersion4NothingOfItIsWritten(t *testing.T) {
 	told := func(version, with string) string {
 		story := strings.NewReplacer("VERSION", version, "WITH", with).Replace(`
@@ -433,7 +433,7 @@ delete-repo repo=r limit=100
 	}
 }
 
-// TestAnOldLogStillReplaysToItsHash is M7.
+// TestAnOldLogStillReplaysToItsHash is META-7.
 func TestAnOldLogStillReplaysToItsHash(t *testing.T) {
 	kinds := map[string]bool{} // those of which one was accepted
 	for _, old := range oldLogs {

@@ -124,7 +124,7 @@ func (r *restorer) steps() []func() {
 
 // within says whether a grace from since on was running at the moment that is restored.
 //
-// G8 across the step of the clock: what was within its grace gets a fresh one. Somebody was told that it is there, and
+// GC-8 across the step of the clock: what was within its grace gets a fresh one. Somebody was told that it is there, and
 // repeats a push that the disaster cut; by its old time a day would have passed. What was over stays over.
 func (r *restorer) within(since int64) bool {
 	return r.old-since < r.system.GetSettings().GetGrace()
@@ -170,10 +170,10 @@ func (r *restorer) cursors() {
 }
 
 // objects condemns what uploads had stored, as their end would have. What is condemned already keeps its distance to
-// its not-before: that stands for links that clients hold, which no step of a clock makes invalid (G6).
+// its not-before: that stands for links that clients hold, which no step of a clock makes invalid (GC-6).
 //
 // A key that an upload had is condemned at the new index, not at the restored one: later states of the old cluster may
-// have it live, so whoever deletes it must raise the owner mark above all of those (G9).
+// have it live, so whoever deletes it must raise the owner mark above all of those (GC-9).
 func (r *restorer) objects() {
 	row := &metav1.Object{}
 	r.each(rangeObject, row, func(key []byte) {
@@ -237,7 +237,7 @@ func (r *restorer) rights() {
 	r.tombstones(newest, m.rules)
 }
 
-// tombstones keeps a restore from being a way round a protection (M10). Clients have seen the tags of the newest state, so one
+// tombstones keeps a restore from being a way round a protection (META-10). Clients have seen the tags of the newest state, so one
 // that the restored moment lacks counts as deleted: other content under its name is a move. A tag that is restored has no
 // tombstone, and names what it named then.
 func (r *restorer) tombstones(newest *rows, rules *policy.Rules) {

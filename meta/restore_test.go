@@ -124,7 +124,7 @@ func TestARestoredStateKeepsWhatWasPushedAndNothingOfTheOldClusters(t *testing.T
 	t.Log(seen)
 }
 
-// checkLiving: a blob is live in a repository exactly if it was (G8); what was within its grace has all of it again.
+// checkLiving: a blob is live in a repository exactly if it was (GC-8); what was within its grace has all of it again.
 func checkLiving(t *testing.T, seed uint64, old, v *View, seen map[string]int) {
 	t.Helper()
 	grace := worldSettings().GetGrace()
@@ -264,7 +264,7 @@ func checkMoment(t *testing.T, old, v *View, state *State) {
 	}
 }
 
-// TestOneStateIsAlwaysRestoredToTheSame, hash and rows (M9); another identity changes the rows that say it, and no other.
+// TestOneStateIsAlwaysRestoredToTheSame, hash and rows (META-9); another identity changes the rows that say it, and no other.
 func TestOneStateIsAlwaysRestoredToTheSame(t *testing.T) {
 	w := aWorld(t, 3)
 	a, b := restored(t, imported(t, w.state), aRestoration), restored(t, imported(t, w.state), aRestoration)

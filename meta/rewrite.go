@@ -10,7 +10,7 @@ import (
 
 // rewriter changes the rows of a store that nobody uses, reading them as they were when it began. Its writes go in
 // batches of a bounded size, in an order that depends on the rows alone, and are chained: so two
-// rewritings of one state end with one hash (M9). Its first failure sticks, as that of rows does.
+// rewritings of one state end with one hash (META-9). Its first failure sticks, as that of rows does.
 type rewriter struct {
 	rows
 	store *kv.Store

@@ -115,7 +115,7 @@ func (r *rows) any(prefix []byte) bool {
 }
 
 // decode reads a value. A row that is not what was written is a failure of this
-// node's store, not of the command (M2).
+// node's store, not of the command (META-2).
 func (r *rows) decode(key, value []byte, m proto.Message) bool {
 	if err := proto.Unmarshal(value, m); err != nil {
 		r.fail(&kv.Error{Op: "decode", Err: fmt.Errorf("row %x: %w", key, err)})

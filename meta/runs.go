@@ -24,7 +24,7 @@ const (
 )
 
 // runs are the rules of retention. What is to go is judged in a View (runs_view.go); a command only finds out that nothing
-// has changed since (M14).
+// has changed since (META-14).
 type runs struct{ *txn }
 
 func (r *rows) retentionState() *metav1.RetentionState {

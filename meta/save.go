@@ -4,8 +4,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// saveUpload records what is durable (B3, B4). It is accepted when the upload is
-// open at the revision that the attempt saw, and what it adds was written by that attempt alone (B6).
+// saveUpload records what is durable (BLOB-3, BLOB-4). It is accepted when the upload is
+// open at the revision that the attempt saw, and what it adds was written by that attempt alone (BLOB-6).
 func (t uploads) saveUpload(c *metav1.SaveUpload) (*metav1.Result, error) {
 	if err := checkSave(c); err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (t uploads) savePieces(u uploadStep, c *metav1.SaveUpload) error {
 }
 
 // grown refuses a piece that is not what was saved: only the attempt that
-// writes it may add to it, at its end (B6).
+// writes it may add to it, at its end (BLOB-6).
 func (t uploads) grown(u uploadStep, c *metav1.SaveUpload, old, p *metav1.Piece) error {
 	if old.GetSize() == p.GetSize() && old.GetCrc32C() == p.GetCrc32C() {
 		return nil

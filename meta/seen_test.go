@@ -7,7 +7,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Nodes of older releases pass over these fields, and all nodes must come to one state (M7).
+// Nodes of older releases pass over these fields, and all nodes must come to one state (META-7).
 func TestTheConsolesFieldsCountOnlyOnceEveryNodeKnowsThem(t *testing.T) {
 	for version, want := range map[int]metav1.Kind{versionOfConsole - 1: metav1.Kind_KIND_UNSPECIFIED, versionOfConsole: metav1.Kind_KIND_CONFLICT} {
 		s := newTeller(t)

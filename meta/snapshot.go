@@ -14,7 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// The format of an exported state (M7), numbers big-endian:
+// The format of an exported state (META-7), numbers big-endian:
 //
 //	"pontoon state\n"  u32 format (1)
 //	{ u32 key length (> 0)  key  u32 value length  value }   in key order

@@ -136,7 +136,7 @@ func (s *State) Applied() (index, term uint64) {
 	return m.index, m.term
 }
 
-// Panics counts the commands that panicked since Open: any rise is an alarm (M2).
+// Panics counts the commands that panicked since Open: any rise is an alarm (META-2).
 func (s *State) Panics() uint64 { return s.panics.Load() }
 
 // View answers the state as it is now. The caller closes it, soon.
@@ -245,7 +245,7 @@ func (s *State) forget(w *waiter) {
 	}
 }
 
-// Defects lists the last commands that panicked, at most 100, oldest first (M2).
+// Defects lists the last commands that panicked, at most 100, oldest first (META-2).
 func (s *State) Defects() ([]*metav1.Defect, error) {
 	v := s.View()
 	defer v.Close()

@@ -7,7 +7,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Durations, in nanoseconds: the package has no clock (M1).
+// Durations, in nanoseconds: the package has no clock (META-1).
 const (
 	second = units.Second
 	hour   = units.Hour
@@ -43,7 +43,7 @@ func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
 		return nil, invalid(metav1.Noun_NOUN_CLUSTER, "cluster version: got 0, expected at least 1")
 	}
 	if c.GetVersion() > NewestVersion {
-		// A refusal would depend on the binary (M7).
+		// A refusal would depend on the binary (META-7).
 		return nil, ErrFormat
 	}
 	row := proto.CloneOf(t.system)

@@ -24,7 +24,7 @@ func (r *rows) tagsOf(repository string, d Digest, n int) (out []string) {
 	return out
 }
 
-// holds judges the caller's precondition on a tag (M6).
+// holds judges the caller's precondition on a tag (META-6).
 func (t *txn) holds(repository, tag string, c *metav1.TagCondition) error {
 	if !c.GetAbsent() && len(c.GetDigest()) == 0 {
 		return nil
@@ -46,7 +46,7 @@ func orNothing(d Digest) string {
 	return d.String()
 }
 
-// setTag points a tag at a manifest of the repository, if the actor may and its gates let it. Nothing else does (M10, M18).
+// setTag points a tag at a manifest of the repository, if the actor may and its gates let it. Nothing else does (META-10, META-18).
 func (t *txn) setTag(repository, tag string, d Digest) error {
 	if err := t.guard(repository).SetTag(tag, d); err != nil {
 		return err
@@ -102,7 +102,7 @@ func (t *txn) deleteTag(c *metav1.DeleteTag) (*metav1.Result, error) {
 	return nil, nil
 }
 
-// dropTag removes a tag that is there, if the actor may. Nothing else does (M10).
+// dropTag removes a tag that is there, if the actor may. Nothing else does (META-10).
 func (t *txn) dropTag(repository, tag string, d Digest) error {
 	old := t.tag(repository, tag)
 	deletion := t.provenance(old)

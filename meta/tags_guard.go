@@ -9,7 +9,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Guard judges what a change in one repository would do to its tags (M10): rules must allow the caller each tag that is
+// Guard judges what a change in one repository would do to its tags (META-10): rules must allow the caller each tag that is
 // touched, and no protection or pin may be against it. Apply asks it, and so do previews. Each method answers nil, KIND_DENIED,
 // KIND_TOO_LARGE, or KIND_IMMUTABLE with the protection and the tag as Names. It is valid as long as its View.
 type Guard struct {

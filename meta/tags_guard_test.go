@@ -125,7 +125,7 @@ func (s *siege) changed(tag string, was, is serving) (moved, dropped bool) {
 	return moved, dropped
 }
 
-// TestNoInterleavingGetsRoundAProtectedTag is M10. The exhibits guard-* each take one guard away.
+// TestNoInterleavingGetsRoundAProtectedTag is META-10. The exhibits guard-* each take one guard away.
 func TestNoInterleavingGetsRoundAProtectedTag(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(6) {

@@ -26,7 +26,7 @@ func recentKey(repository, tag string, row *metav1.Tag) []byte {
 	return addName(binary.BigEndian.AppendUint64(k, ^row.GetRevision()), tag)
 }
 
-// replaceTag writes the rows of a tag that had old, and keeps both orders in step (M20). Either may be nil, for none.
+// replaceTag writes the rows of a tag that had old, and keeps both orders in step (META-20). Either may be nil, for none.
 func (t *change) replaceTag(repository, tag string, old, row *metav1.Tag) {
 	ordered := t.system.GetVersion() >= versionOfConsole
 	if ordered && old != nil {

@@ -10,7 +10,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// recentOff compares the order by time with the tags (M20).
+// recentOff compares the order by time with the tags (META-20).
 func recentOff(v *View) string {
 	has, at := rowsOf(v, rangeRecent), v.system.GetUnordered()
 	for key := range rowsOf(v, rangeTag) {

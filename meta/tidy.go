@@ -41,7 +41,7 @@ func (t *change) soon(key []byte) { t.chores = append(t.chores, chore{key, t.cau
 func (t *txn) doChores() {
 	for ; len(t.chores) > 0; t.chores = t.chores[1:] {
 		if c := t.chores[0]; t.work < choreStep {
-			work := t.do(c) // which adds to t.work too, and Go leaves the order within one statement open (M1)
+			work := t.do(c) // which adds to t.work too, and Go leaves the order within one statement open (META-1)
 			t.work += 1 + work
 		} else {
 			t.postpone(c, 0)
@@ -118,7 +118,7 @@ func (r *rows) keeper(repository string, d Digest, row *metav1.Manifest, now int
 	return ""
 }
 
-// discard removes a doomed manifest unless something keeps it. Where indexes may be sparse, it waits for its grace (G8) unless
+// discard removes a doomed manifest unless something keeps it. Where indexes may be sparse, it waits for its grace (GC-8) unless
 // it is to go for ever: a push that counts on it would be accepted without it.
 func (t *txn) discard(repository string, d Digest) (work int) {
 	row := t.manifest(repository, d)
@@ -148,7 +148,7 @@ func undoable(c *metav1.Cause) bool {
 // doomAround has platforms, referrers and fallback tags follow a manifest that has gone.
 func (t *txn) doomAround(repository string, d Digest, row *metav1.Manifest) {
 	if t.cause.GetForEver() && t.has(t.life(repository).key(rangeHeld, d)) {
-		t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED} // an index in the trash needs it, with its signatures (M11)
+		t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED} // an index in the trash needs it, with its signatures (META-11)
 	}
 	for _, tag := range tagsOfSubject(d) {
 		t.doomFormer(repository, tag)

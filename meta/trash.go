@@ -5,7 +5,7 @@ import (
 )
 
 // A manifest that leaves its repository is held for as long as something claims it: a former value within its window, or a
-// held index that names it. It has a row of its own then, with its body, and a hold on each blob (M11). Garbage collection
+// held index that names it. It has a row of its own then, with its body, and a hold on each blob (META-11). Garbage collection
 // counts a hold as need. Nothing that reads or mounts looks at one, so held content cannot be pulled.
 //
 //	live ── dropped, claimed ──► held ── last claim ends ──► (none)

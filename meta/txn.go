@@ -19,7 +19,7 @@ import (
 // cluster itself on change; uploads, trash, quotas and the cycles of garbage collection on contents; runs of retention on txn.
 
 // change is what one command reads and writes: it reads through its own writes, which are
-// kept or dropped as a whole (M3).
+// kept or dropped as a whole (META-3).
 type change struct {
 	rows
 	buf overlay

@@ -55,7 +55,7 @@ func (t *txn) restoreRepository(c *metav1.RestoreRepository) (*metav1.Result, er
 	return nil, nil
 }
 
-// restoreContent is a push of what is held: the same rows, rights, protections and quotas (M4, M10).
+// restoreContent is a push of what is held: the same rows, rights, protections and quotas (META-4, META-10).
 func (t *txn) restoreContent(c *metav1.RestoreContent) (*metav1.Result, error) {
 	if err := cmp.Or(bounded("manifests", len(c.GetManifests())), bounded("tags", len(c.GetTags()))); err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (t *txn) revive(l Life, d Digest) error {
 
 // Restore answers the commands that bring a value back, in order: its image with all platforms, and the signatures and
 // attachments of these that went after the moment. Without a moment that is just before the value ended. The tag comes last,
-// so it shows nothing that is not whole (M11). If it is there, it moves only unless it was written after the index seen.
+// so it shows nothing that is not whole (META-11). If it is there, it moves only unless it was written after the index seen.
 func (h History) Restore(v Value, at Point, seen uint64) ([]*metav1.RestoreContent, error) {
 	if !h.Restorable(v) {
 		return nil, cmp.Or(h.v.err, error(unknown(metav1.Noun_NOUN_MANIFEST, "its image is no longer in the trash: %s", whyReleased[v.GetRelease()])))

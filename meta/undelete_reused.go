@@ -22,7 +22,7 @@ func (t *txn) restoreDeleted(l Life, c *metav1.RestoreContent) error {
 	}
 	t.restoring, t.restoredFrom = true, l
 	return t.unload(l.Repository, c.GetManifests(), c.GetTags(), func(d Digest) error {
-		if t.held(l, d).GetFetched() { // M16
+		if t.held(l, d).GetFetched() { // META-16
 			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: the deleted repository was a pull-through cache, and its images cannot be restored into a repository that takes pushes", l.Repository)
 		}
 		return t.revive(l, d)

@@ -7,7 +7,7 @@ import (
 )
 
 // What keeps a manifest in a repository: a tag, a pin, a freeze, an index that names it, a subject that lives there, or a confirmation
-// (G8) or a pull within the grace. A referrer whose subject is not there is kept too, unless the subject was here once and left
+// (GC-8) or a pull within the grace. A referrer whose subject is not there is kept too, unless the subject was here once and left
 // longer ago than the grace: one that never came may still come. For that the departure of a subject that
 // leaves referrers behind is noted, from version 3 on, until it comes back or the last of them goes.
 //
@@ -82,7 +82,7 @@ func (r *rows) followed(repository string, subject Digest, far int) (kept bool) 
 	return kept
 }
 
-// untagged says whether a manifest may go at cluster time clock (G3, G8), and why.
+// untagged says whether a manifest may go at cluster time clock (GC-3, GC-8), and why.
 func (r *rows) untagged(repository string, d Digest, row *metav1.Manifest, clock int64, system *metav1.System) (why WhyUntagged, goes bool) {
 	grace := system.GetSettings().GetGrace()
 	why = WhyUntagged{Confirmed: row.GetConfirmed(), Subject: Digest(row.GetSubject())}
@@ -109,7 +109,7 @@ func (r *rows) untagged(repository string, d Digest, row *metav1.Manifest, clock
 }
 
 // deleteUntagged removes those of the named manifests that nothing keeps at this index. What they needed keeps a grace
-// from now: a HEAD of it renewed nothing while they were there (G8).
+// from now: a HEAD of it renewed nothing while they were there (GC-8).
 func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 	if err := bounded("manifests", len(c.GetDigests())); err != nil {
 		return nil, err

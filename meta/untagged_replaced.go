@@ -123,7 +123,7 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 	switch confirmed := image.row.GetConfirmed() > image.lost.GetClusterTime(); {
 	case image.row.GetPushed().GetIndex() > image.lost.GetIndex() && !r.once && age < units.Day:
 		return retention.Verdict{Reason: "restored or pushed again within a day"}
-	case age < grace && (confirmed || r.v.settings().GetSparseIndexes()): // G8
+	case age < grace && (confirmed || r.v.settings().GetSparseIndexes()): // GC-8
 		return retention.Verdict{Reason: "a push may still need it, for up to " + units.Duration(grace)}
 	}
 	return retention.Verdict{Remove: true, Unpulled: true, Rule: rules[slices.IndexFunc(rules, deletesReplaced)].GetName(), Reason: "replaced image without a tag"}

@@ -36,7 +36,7 @@ func (r *rows) upload(id string) *metav1.Upload {
 	return row
 }
 
-// openUpload makes an upload known before its bytes exist (G1).
+// openUpload makes an upload known before its bytes exist (GC-1).
 func (t uploads) openUpload(c *metav1.OpenUpload) (*metav1.Result, error) {
 	if err := checkUploadID(c.GetId()); err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func checkUploadID(id string) error {
 }
 
 // takeUpload ends every earlier attempt: their revision is stale from now on,
-// and the part numbers that they may have used lie below the new base (B6).
+// and the part numbers that they may have used lie below the new base (BLOB-6).
 func (t uploads) takeUpload(c *metav1.TakeUpload) (*metav1.Result, error) {
 	if err := checkName(metav1.Noun_NOUN_UPLOAD, "attempt", c.GetAttempt()); err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (t uploads) cancelUpload(c *metav1.CancelUpload) (*metav1.Result, error) {
 	return nil, noUpload(c.GetId())
 }
 
-// expireUploads ends uploads whose time is over by the cluster's clock (C3:
+// expireUploads ends uploads whose time is over by the cluster's clock (CLUSTER-3:
 // Apply decides again), and forgets the outcomes of those that ended before.
 func (t uploads) expireUploads(c *metav1.ExpireUploads) (*metav1.Result, error) {
 	if err := bounded("uploads", len(c.GetIds())); err != nil {
@@ -166,7 +166,7 @@ func (t uploads) uploadOf(id, repository string) (*metav1.Upload, error) {
 	return u, nil
 }
 
-// uploadAt looks up an upload that is open at the expected revision (G2).
+// uploadAt looks up an upload that is open at the expected revision (GC-2).
 func (t uploads) uploadAt(id, repository string, revision uint64) (uploadStep, error) {
 	u, err := t.uploadOf(id, repository)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // A verdict says what it saw: which manifests with signatures, held against which signers. Nothing keeps it up to date. Who
-// reads it compares that with what is there, so it can be missing for a signature or a signer, and never wrong (M19).
+// reads it compares that with what is there, so it can be missing for a signature or a signer, and never wrong (META-19).
 
 // Bounds of a verdict.
 const (

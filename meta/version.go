@@ -6,7 +6,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Versions of the cluster (M7). Apply depends on the state's, never on the
+// Versions of the cluster (META-7). Apply depends on the state's, never on the
 // binary's; a leader proposes no kind that is newer than it.
 //
 //	1  the first
@@ -107,7 +107,7 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "cluster version: got %d, it is %d already", next, now)
 	}
 	if next > NewestVersion {
-		// A refusal would depend on the binary (M7).
+		// A refusal would depend on the binary (META-7).
 		return nil, ErrFormat
 	}
 	nodes, err := t.nodes()

@@ -7,7 +7,7 @@ import (
 )
 
 // TestEveryKindHasTheVersionItCameWith: what the log of the first release holds is of version 1 for ever;
-// a new kind must say its own, or older nodes stop at it (M7).
+// a new kind must say its own, or older nodes stop at it (META-7).
 func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
 	first := map[string]bool{}
 	replayOld(t, oldLogs[0].file, first)

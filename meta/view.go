@@ -27,14 +27,14 @@ func (m *moment) Index() uint64 { return m.index }
 // Term is that of the last entry in the state.
 func (m *moment) Term() uint64 { return m.term }
 
-// Hash is the head of the chain (M9) at Index.
+// Hash is the head of the chain (META-9) at Index.
 func (m *moment) Hash() []byte { return append([]byte(nil), m.head[:]...) }
 
-// ClusterTime is the state's clock, in nanoseconds; for durations only (M1).
+// ClusterTime is the state's clock, in nanoseconds; for durations only (META-1).
 func (m *moment) ClusterTime() int64 { return m.clock.GetClusterTime() }
 
 // WallTime is the wall time that the last entry was stamped with, in Unix
-// nanoseconds; for showing only (M1).
+// nanoseconds; for showing only (META-1).
 func (m *moment) WallTime() int64 { return m.clock.GetWallTime() }
 
 // System is the row about the cluster, with its settings.
@@ -72,7 +72,7 @@ func (v *View) Stale() bool { return v.stale }
 // MarkStale makes Stale true: for a Ledger that falls back.
 func (v *View) MarkStale() { v.stale = true }
 
-// ClusterTime is the state's clock, in nanoseconds; for durations only (M1).
+// ClusterTime is the state's clock, in nanoseconds; for durations only (META-1).
 func (v *View) ClusterTime() int64 { return v.moment.ClusterTime() + v.ahead }
 
 // Foresee lets the view judge as if so many more nanoseconds of cluster time had passed: who asks then what is unneeded, or

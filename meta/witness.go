@@ -32,7 +32,7 @@ func (s *State) SetWitness(w *metav1.Witness) error {
 	return nil
 }
 
-// Sync makes what the View shows durable on this node (N1): for what a start needs before the log can bring it back.
+// Sync makes what the View shows durable on this node (NONGOAL-1): for what a start needs before the log can bring it back.
 func (v *View) Sync() error {
 	if v.err != nil {
 		return v.err

@@ -11,11 +11,11 @@ func (w *world) decide(t *txn, c *metav1.Command) (*metav1.Result, error) {
 	w.linkWithout(t, c)
 	switch k := c.GetKind().(type) {
 	case *metav1.Command_PutManifest:
-		if w.broken == "G4" {
+		if w.broken == "GC-4" {
 			return loosely(t, c, func(s *metav1.Settings) { s.SparseImages = true })
 		}
 	case *metav1.Command_OpenUpload:
-		if w.broken == "G5" {
+		if w.broken == "GC-5" {
 			// Forget all that would remember the id and its keys.
 			t.del(nameKey(nil, rangeUpload, k.OpenUpload.GetId()))
 			prefix := append(nameKey(nil, rangeObject, "main"), w.epoch+"/"+k.OpenUpload.GetId()...)
@@ -23,7 +23,7 @@ func (w *world) decide(t *txn, c *metav1.Command) (*metav1.Result, error) {
 		}
 	case *metav1.Command_CommitUpload:
 		result, err := t.judge(c)
-		if w.broken == "G2" && err != nil {
+		if w.broken == "GC-2" && err != nil {
 			t.buf.writes = map[string]write{}
 			d, m := Digest(k.CommitUpload.GetDigest()), k.CommitUpload
 			t.put(digestKey(nil, rangeBlob, d), &metav1.Blob{Size: m.GetSize(), Store: "main", Key: m.GetKey()})
@@ -33,10 +33,10 @@ func (w *world) decide(t *txn, c *metav1.Command) (*metav1.Result, error) {
 		}
 		return result, err
 	case *metav1.Command_CondemnBlobs:
-		if w.broken == "G3 blobs" {
+		if w.broken == "GC-3 blobs" {
 			return w.condemnBlindly(t, k.CondemnBlobs), nil
 		}
-		if w.broken == "G8 grace" {
+		if w.broken == "GC-8 grace" {
 			return loosely(t, c, func(s *metav1.Settings) { s.Grace = 0 })
 		}
 	case *metav1.Command_DeleteUntagged:
@@ -69,7 +69,7 @@ func (w *world) condemnBlindly(t *txn, c *metav1.CondemnBlobs) *metav1.Result {
 // untaggedWithout deletes untagged manifests without one of the rules about them.
 func (w *world) untaggedWithout(t *txn, c *metav1.Command, k *metav1.DeleteUntagged) (*metav1.Result, error) {
 	switch w.broken {
-	case "G3 manifests":
+	case "GC-3 manifests":
 		for _, b := range k.GetDigests() {
 			if row := t.manifest(k.GetRepository(), Digest(b)); row != nil {
 				t.dropManifest(k.GetRepository(), Digest(b), row, true)
@@ -82,16 +82,16 @@ func (w *world) untaggedWithout(t *txn, c *metav1.Command, k *metav1.DeleteUntag
 				t.put(inRepository(nil, rangeDeparted, k.GetRepository(), Digest(s)), &metav1.Departed{})
 			}
 		}
-	case "M4 subjects":
+	case "META-4 subjects":
 		whole := t.system
 		defer func() { t.system = whole }()
 		t.system = proto.CloneOf(whole)
 		t.system.Version = versionOfGC
-	case "G8 manifests":
+	case "GC-8 manifests":
 		return loosely(t, c, func(s *metav1.Settings) { s.Grace = 0 })
 	}
 	result, err := t.judge(c)
-	if w.broken == "G8 left" {
+	if w.broken == "GC-8 left" {
 		// What the manifests needed keeps no grace.
 		for key := range t.buf.writes {
 			if key[0] == rangeGrace && !t.buf.writes[key].del {

@@ -81,7 +81,7 @@ func (w *world) brokenImage(v *View, repository string) (bad string) {
 	return bad
 }
 
-// brokenPromise is G8.
+// brokenPromise is GC-8.
 func (w *world) brokenPromise(v *View) string {
 	for key, p := range w.told {
 		switch {

@@ -8,9 +8,9 @@ import (
 
 // clients is what clients were told, and may rely on.
 type clients struct {
-	// told are promises (G8), by repository and digest.
+	// told are promises (GC-8), by repository and digest.
 	told map[string]promise
-	// urls are presigned: the key must be readable until then, by the cluster's clock (G6).
+	// urls are presigned: the key must be readable until then, by the cluster's clock (GC-6).
 	urls map[string]int64
 	// here are manifests that were ever in a repository, gone when they were last seen to have left it.
 	here map[string]bool
@@ -82,7 +82,7 @@ func (w *world) broke(repository string, d Digest) {
 	w.forgetHeld(repository, d)
 }
 
-// head tells a client that may push that something exists, as the door does (G8).
+// head tells a client that may push that something exists, as the door does (GC-8).
 func (w *world) head() {
 	repository, d := w.repository(), digestOf(string(worldContents[w.rng.IntN(len(worldContents))]))
 	v := w.state.View()
@@ -98,7 +98,7 @@ func (w *world) head() {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	if renew && w.broken != "G8 head" {
+	if renew && w.broken != "GC-8 head" {
 		c := &metav1.ConfirmContent{Repository: repository, Blobs: [][]byte{d.Bytes()}}
 		if manifest {
 			c.Blobs, c.Manifests = nil, c.Blobs
@@ -127,14 +127,14 @@ func (w *world) presign() {
 func (w *world) push() {
 	p := &pushing{id: fmt.Sprintf("%032x", w.rng.Uint64()), repository: w.repository(), content: worldContents[w.rng.IntN(len(worldContents))]}
 	r, ok := w.one(w.opening(p))
-	if !ok || w.broken == "G1" {
+	if !ok || w.broken == "GC-1" {
 		return
 	}
 	key := w.epoch + "/" + p.id + "/" + w.name()
 	w.write(key, p.content)
 	w.commits = append(w.commits, &metav1.CommitUpload{Id: p.id, Repository: p.repository, Revision: r.GetUpload().GetRevision(),
 		Digest: digestOf(string(p.content)).Bytes(), Size: int64(len(p.content)), Key: key})
-	if w.broken == "G8 commit" {
+	if w.broken == "GC-8 commit" {
 		// The pusher is told at once, and the commit is decided with whatever comes next.
 		w.promise(p.repository, digestOf(string(p.content)), false, w.clock+worldSettings().GetGrace())
 	}

@@ -27,7 +27,7 @@ type bucket struct {
 	seen map[string]int
 }
 
-// ownerMark is G9: who may delete, and up to which index he may have.
+// ownerMark is GC-9: who may delete, and up to which index he may have.
 type ownerMark struct {
 	cluster string
 	swept   uint64
@@ -39,16 +39,16 @@ func (b *bucket) write(key string, data []byte) {
 
 // raise is a conditional write of the mark: nobody deletes without it.
 func (w *world) raise(swept uint64) bool {
-	if w.mark.cluster != w.cluster && w.broken != "G9 owner" {
+	if w.mark.cluster != w.cluster && w.broken != "GC-9 owner" {
 		return false
 	}
-	if w.broken != "G9 swept" {
+	if w.broken != "GC-9 swept" {
 		w.mark.swept = max(w.mark.swept, swept)
 	}
 	return true
 }
 
-// spared is how young an object is left alone by the sweep of orphans, by the store's clock (G7).
+// spared is how young an object is left alone by the sweep of orphans, by the store's clock (GC-7).
 const spared = 600 * second
 
 // collector is what garbage collection holds between its steps: views that grow old, deletes that are under way.
@@ -256,9 +256,9 @@ func (w *world) sweep() {
 
 func (w *world) without(s Stay) Stay {
 	switch w.broken {
-	case "G6 index":
+	case "GC-6 index":
 		s.Backup = ""
-	case "G6 delay":
+	case "GC-6 delay":
 		s.Until = 0
 	}
 	return s
@@ -313,7 +313,7 @@ func (w *world) forget() {
 	w.deleted = w.deleted[len(c.GetKeys()):]
 }
 
-// sweepOrphans lists the store, then reads the ledger, then deletes what that does not know (G7). Left out, it reads
+// sweepOrphans lists the store, then reads the ledger, then deletes what that does not know (GC-7). Left out, it reads
 // first, as one who trusts an old state, and spares nothing.
 func (w *world) sweepOrphans() {
 	list := func() {
@@ -323,7 +323,7 @@ func (w *world) sweepOrphans() {
 		}
 	}
 	first, second := list, func() { w.known = w.knows() }
-	if w.broken == "G7 order" {
+	if w.broken == "GC-7 order" {
 		first, second = second, first
 	}
 	if w.listed == nil && w.known == nil {
@@ -333,8 +333,8 @@ func (w *world) sweepOrphans() {
 	second()
 	keys := map[string]uint64{}
 	for key, date := range w.listed {
-		own := strings.HasPrefix(key, w.epoch+"/") || w.broken == "G7 epoch"
-		if own && (w.now-date >= spared || w.broken == "G7 order") && !w.known(key) {
+		own := strings.HasPrefix(key, w.epoch+"/") || w.broken == "GC-7 epoch"
+		if own && (w.now-date >= spared || w.broken == "GC-7 order") && !w.known(key) {
 			keys[key] = 0
 		}
 	}

@@ -12,7 +12,7 @@ type optionals map[Digest][][]byte
 
 // links says whether this world has blobs that may be absent. One that leaves out another rule has none, and stays at the
 // version before: what is kept for them hides what is lost otherwise.
-func (w *world) links() bool { return w.broken == "" || strings.HasPrefix(w.broken, "M4") }
+func (w *world) links() bool { return w.broken == "" || strings.HasPrefix(w.broken, "META-4") }
 
 // link raises the cluster to the version that links such blobs, or makes a step of the walk over older manifests.
 func (w *world) link() {
@@ -85,15 +85,15 @@ func (w *world) forgetHeld(repository string, d Digest) {
 func (w *world) linkWithout(t *txn, c *metav1.Command) {
 	switch k := c.GetKind().(type) {
 	case *metav1.Command_PutManifest:
-		if w.broken == "M4 needed" {
+		if w.broken == "META-4 needed" {
 			k.PutManifest.OptionalBlobs = nil
 		}
 	case *metav1.Command_LinkManifests:
-		if w.broken == "M4 walk" {
+		if w.broken == "META-4 walk" {
 			k.LinkManifests.Manifests = nil
 		}
 	case *metav1.Command_CondemnBlobs:
-		if all := t.collection(); w.broken == "M4 first" && t.linking(t.system, all) {
+		if all := t.collection(); w.broken == "META-4 first" && t.linking(t.system, all) {
 			all.Linking = &metav1.Linking{Ended: t.stamp()}
 			cycles{&t.contents}.putCollection(all)
 		}

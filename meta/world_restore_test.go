@@ -41,7 +41,7 @@ func (w *world) backUp() {
 	if len(w.backups) == 0 || w.rng.IntN(6) == 0 {
 		b := &copied{id: fmt.Sprintf("%032x", w.rng.Uint64())}
 		w.backups = append(w.backups, b)
-		if w.broken == "G6 opened" {
+		if w.broken == "GC-6 opened" {
 			w.take(b)
 		}
 		return
@@ -136,7 +136,7 @@ func (w *world) restore() {
 	if w.rng.IntN(3) > 0 {
 		return
 	}
-	if !b.taken || b.index < w.mark.swept && w.broken != "G9 point" {
+	if !b.taken || b.index < w.mark.swept && w.broken != "GC-9 point" {
 		return
 	}
 	n := &world{
@@ -168,7 +168,7 @@ func (w *world) restoredFrom(file []byte) *State {
 
 // halt stops the first cluster: what it had sent to the store lands now, or never.
 func (w *world) halt() {
-	if w.halted || w.mark.cluster != w.cluster || w.broken == "G9 halt" {
+	if w.halted || w.mark.cluster != w.cluster || w.broken == "GC-9 halt" {
 		return
 	}
 	w.halted = true
@@ -179,14 +179,14 @@ func (w *world) halt() {
 }
 
 // adopt gives the bucket to the restored cluster. Once the first one has swept beyond the point of the restore, that
-// takes more: nothing of the first may be under way any more, and what is gone is marked as lost (B7).
+// takes more: nothing of the first may be under way any more, and what is gone is marked as lost (BLOB-7).
 func (w *world) adopt() {
 	n := w.second
 	if w.mark.cluster != w.cluster {
 		return
 	}
-	if w.mark.swept > n.point && w.broken != "G9 point" {
-		if w.broken == "G9 halt" && !w.aimsAt(n) || w.broken != "G9 halt" && !w.halted {
+	if w.mark.swept > n.point && w.broken != "GC-9 point" {
+		if w.broken == "GC-9 halt" && !w.aimsAt(n) || w.broken != "GC-9 halt" && !w.halted {
 			return
 		}
 		n.markLost()

@@ -194,16 +194,16 @@ func (w *world) open() {
 		// A late copy of an old request, or a colliding id.
 		p.id = w.pushes[w.rng.IntN(len(w.pushes))].id
 	}
-	if w.broken == "B6" {
+	if w.broken == "BLOB-6" {
 		p.multipart = false
 	}
-	if w.broken != "G1" {
+	if w.broken != "GC-1" {
 		if _, ok := w.one(w.opening(p)); !ok {
 			return
 		}
 	}
 	w.pushes = append(w.pushes, p)
-	if w.broken == "G1" {
+	if w.broken == "GC-1" {
 		// Bytes first: the whole object is put before the ledger hears of it.
 		a := &writing{p: p, name: w.name()}
 		key := w.key(a)
@@ -219,8 +219,8 @@ func (w *world) opening(p *pushing) *metav1.Command {
 	}}}
 }
 
-// key names the next object of an attempt. Without B6 all attempts share one;
-// without G5 names are used again.
+// key names the next object of an attempt. Without BLOB-6 all attempts share one;
+// without GC-5 names are used again.
 func (w *world) key(a *writing) string {
 	name := a.name
 	if a.n > 0 {
@@ -231,7 +231,7 @@ func (w *world) key(a *writing) string {
 
 // begin starts an attempt: a request that writes an upload from where it is.
 func (w *world) begin() {
-	if len(w.pushes) == 0 || w.broken == "G1" {
+	if len(w.pushes) == 0 || w.broken == "GC-1" {
 		return
 	}
 	p := w.pushes[len(w.pushes)-1-w.rng.IntN(min(len(w.pushes), 4))]
@@ -241,12 +241,12 @@ func (w *world) begin() {
 	}
 	a := &writing{p: p, name: w.name(), row: row, rev: row.GetRevision(), base: 1}
 	switch w.broken {
-	case "B6":
+	case "BLOB-6":
 		a.name = "x"
-	case "G5":
+	case "GC-5":
 		a.name = "same"
 	}
-	if row.GetOffset() > 0 && w.broken != "B6" && a.name != row.GetAttempt() {
+	if row.GetOffset() > 0 && w.broken != "BLOB-6" && a.name != row.GetAttempt() {
 		r, ok := w.one(&metav1.Command{Kind: &metav1.Command_TakeUpload{TakeUpload: &metav1.TakeUpload{
 			Id: p.id, Repository: p.repository, Revision: row.GetRevision(), Attempt: a.name, Reserve: 4,
 		}}})
@@ -289,7 +289,7 @@ func (w *world) send(a *writing) {
 		return
 	}
 	key, data := w.key(a), a.chunk
-	if w.broken == "B6" {
+	if w.broken == "BLOB-6" {
 		data = a.p.content[:from+int64(len(a.chunk))]
 	}
 	w.writes = append(w.writes, func() {
@@ -329,7 +329,7 @@ func (w *world) save(a *writing) {
 	switch {
 	case a.p.multipart:
 		c.Parts = []*metav1.Part{{Number: w.partNumber(a), Size: int64(len(a.chunk)), Etag: string(a.chunk)}}
-	case w.broken == "B6":
+	case w.broken == "BLOB-6":
 		c.Pieces = []*metav1.Piece{{Key: w.key(a), Size: c.GetOffset()}}
 	default:
 		c.Pieces = append(c.Pieces[:len(c.Pieces):len(c.Pieces)], &metav1.Piece{Key: w.key(a), Size: int64(len(a.chunk))})
@@ -342,7 +342,7 @@ func (w *world) save(a *writing) {
 	a.n++
 	a.rev, a.base = r.GetUpload().GetRevision(), r.GetUpload().GetPartBase()
 	row.Offset, row.Pieces, row.Parts = c.GetOffset(), c.GetPieces(), append(row.Parts, c.GetParts()...)
-	if w.broken == "B6" {
+	if w.broken == "BLOB-6" {
 		a.n = 0
 	}
 }
@@ -363,7 +363,7 @@ func (w *world) land() {
 
 // finish makes one object of a whole upload, as the ledger has it now.
 func (w *world) finish() {
-	if len(w.pushes) == 0 || w.broken == "G1" {
+	if len(w.pushes) == 0 || w.broken == "GC-1" {
 		return
 	}
 	p := w.pushes[len(w.pushes)-1-w.rng.IntN(min(len(w.pushes), 4))]
@@ -422,7 +422,7 @@ func (w *world) commit() {
 	i := w.rng.IntN(len(w.commits))
 	c := w.commits[i]
 	w.commits = append(w.commits[:i], w.commits[i+1:]...)
-	if w.broken == "G1" {
+	if w.broken == "GC-1" {
 		r, ok := w.one(w.opening(&pushing{id: c.GetId(), repository: c.GetRepository()}))
 		if !ok {
 			return

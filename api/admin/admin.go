@@ -198,7 +198,7 @@ func identityOf(ctx context.Context) (policy.Identity, bool) {
 	return id, ok
 }
 
-// envelope is who asks, as commands carry it (M1).
+// envelope is who asks, as commands carry it (META-1).
 func envelope(ctx context.Context) *metav1.Envelope {
 	id, _ := identityOf(ctx)
 	from := originOf(ctx)

@@ -63,7 +63,7 @@ func restorableOf(b meta.BackupItem) *adminv1.Restorable {
 	return out
 }
 
-// oldestOf is the backup that reaches back furthest, but for those that are gone; nil without any (G6).
+// oldestOf is the backup that reaches back furthest, but for those that are gone; nil without any (GC-6).
 func oldestOf(v *meta.View, gone map[string]bool) (*adminv1.Restorable, error) {
 	all, err := v.Backups()
 	if err != nil {

@@ -155,7 +155,7 @@ func manifestOf(v *meta.View, repository string, d meta.Digest, row *metav1.Mani
 	}, nil
 }
 
-// wall is a stamp's time for people (M1).
+// wall is a stamp's time for people (META-1).
 func wall(s *metav1.Stamp) *timestamppb.Timestamp {
 	if s.GetWallTime() == 0 {
 		return nil

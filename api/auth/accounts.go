@@ -29,7 +29,7 @@ func (a *Authenticator) providers() []Provider {
 	return a.cfg.Elsewhere.Issuers.Providers()
 }
 
-// confirmSource refuses a user of a source that this node does not believe, and one whose name the file has (U10).
+// confirmSource refuses a user of a source that this node does not believe, and one whose name the file has (AUTH-10).
 func (a *Authenticator) confirmSource(name, source string) error {
 	if a.users.set().lines[name] != "" {
 		return unauthenticated("the name %s belongs to a user of the htpasswd file, so %s cannot use it", name, source)

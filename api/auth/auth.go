@@ -142,7 +142,7 @@ type Authenticator struct {
 	directory directory
 }
 
-// New checks the config and, with ModeHtpasswd, reads the file: it must be there and have a user (U5).
+// New checks the config and, with ModeHtpasswd, reads the file: it must be there and have a user (AUTH-5).
 func New(c Config) (*Authenticator, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err

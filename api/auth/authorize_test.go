@@ -41,7 +41,7 @@ func TestBasicIsOfferedUntilThereAreRulesAndBearerAloneAfterwards(t *testing.T) 
 	d.says(at("DELETE", "/v2/team/app/manifests/v1", ann), []policy.Access{{Repository: "team/app", Verb: policy.Delete}}, "KIND_DENIED", "rule team")
 }
 
-func TestNoRealmTakesPasswordsOverPlainHTTP(t *testing.T) { // U7
+func TestNoRealmTakesPasswordsOverPlainHTTP(t *testing.T) { // AUTH-7
 	d := newLedger(t, someRules).door(t, "n1")
 	for _, c := range []struct{ host, url, header, offer string }{
 		{"", "http://127.0.0.1:5000", "", `"http://127.0.0.1:5000/auth/token"`},
@@ -115,7 +115,7 @@ func TestARobotsSecretAndItsTokensEndTogether(t *testing.T) {
 		d.pulls(token, "was revoked", `error="invalid_token"`)
 		l.do("disable_subject {subject: 'robot:ci' disabled: true}")
 		guess, _ := policy.NewSecret("robot:ci", [32]byte{})
-		d.pulls(basic("ci", guess), "user or password is wrong") // U2
+		d.pulls(basic("ci", guess), "user or password is wrong") // AUTH-2
 	})
 }
 

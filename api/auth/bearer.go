@@ -42,7 +42,7 @@ type Key = struct {
 	Key []byte // 32 bytes
 }
 
-// claims are what a token says (U6).
+// claims are what a token says (AUTH-6).
 type claims struct {
 	jwt.Claims
 	Method string `json:"method"`

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// A password is compared, with a hash or with what is remembered, only if it has a turn (U8). Turns belong to a pair of name
-// and address, so a guesser uses up nobody's but those of who shares both (U9):
+// A password is compared, with a hash or with what is remembered, only if it has a turn (AUTH-8). Turns belong to a pair of name
+// and address, so a guesser uses up nobody's but those of who shares both (AUTH-9):
 //
 //	the pair has a turn ── name, address and node are calm ───▶ laneCalm
 //	   │ no             └─ one of them has failed often ──────▶ laneAddress or laneName, at three times the price
@@ -19,7 +19,7 @@ import (
 //	refused at once
 //
 // Who shares both with a guesser differs from them only by the password. Letting them in always would mean comparing every
-// guess, so the second and third way are wide but have their bounds. Nothing here knows which names exist (U2).
+// guess, so the second and third way are wide but have their bounds. Nothing here knows which names exist (AUTH-2).
 
 // lane is how suspect a login is. Each yields to those before it at the judge.
 type lane int

@@ -36,7 +36,7 @@ func unauthenticated(format string, args ...any) error {
 	return meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, required+format, args...)
 }
 
-// ErrWrongLogin is the refusal of a wrong password or secret, and of a name that does not exist (U2).
+// ErrWrongLogin is the refusal of a wrong password or secret, and of a name that does not exist (AUTH-2).
 var ErrWrongLogin = unauthenticated("user or password is wrong")
 
 // Challenge makes a *ChallengeError of a refusal of KIND_UNAUTHENTICATED, whoever found it, and answers any other error as
@@ -90,7 +90,7 @@ func (a *Authenticator) needed(r *http.Request, asked []policy.Access) (scopes [
 	return scopes
 }
 
-// realm is the absolute URL of the token endpoint; empty where none is known that keeps passwords off the network (U7).
+// realm is the absolute URL of the token endpoint; empty where none is known that keeps passwords off the network (AUTH-7).
 func (a *Authenticator) realm(r *http.Request) string {
 	u := &url.URL{Scheme: "https", Host: r.Host, Path: TokenPath}
 	if host, err := url.Parse(a.cfg.Host); err == nil && host.Host != "" {

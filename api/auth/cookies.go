@@ -13,7 +13,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// ConsolePath is where browsers are served. Nothing outside it reads a cookie (U14).
+// ConsolePath is where browsers are served. Nothing outside it reads a cookie (AUTH-14).
 const ConsolePath = "/ui/"
 
 // site is the registry as a browser sees it.
@@ -40,7 +40,7 @@ func (a *Authenticator) Site(r *http.Request) url.URL {
 // HasHost says that Site is configured, and not what a proxy may have changed.
 func (a *Authenticator) HasHost() bool { return a.cfg.Host != "" }
 
-// siteOf refuses where a password or a cookie would cross a network in the clear (U7).
+// siteOf refuses where a password or a cookie would cross a network in the clear (AUTH-7).
 func (a *Authenticator) siteOf(r *http.Request) (site, error) {
 	if a.users == nil || a.cfg.Ledger == nil {
 		return site{}, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "this registry has no authentication")

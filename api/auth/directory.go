@@ -22,7 +22,7 @@ import (
 const maxBinds = 8
 
 // likeToken is what a client may send that holds a token for the wrong registry, a part of one, or one with the quotes of jq.
-// Active Directory would count it as a wrong password, and lock the account (U12).
+// Active Directory would count it as a wrong password, and lock the account (AUTH-12).
 var likeToken = regexp.MustCompile(`\b(pontoon(robot|token)|eyJ[\w-]{16}|(gh[pousr]_|github_pat_|gl(pat|cbt|dt)-|dckr_[po]at_)[\w-]{16})`)
 
 // directory is what the door keeps of Elsewhere.Directory.

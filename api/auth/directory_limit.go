@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Directories lock an account after a few failed binds, so the nodes stop sending binds before that (U16). The count works like
+// Directories lock an account after a few failed binds, so the nodes stop sending binds before that (AUTH-16). The count works like
 // Active Directory's: it resets after a successful bind, or when no bind has failed for the window. It belongs to the entry, so all
 // names and spellings of a person share it. A bind is counted before it is sent, and an entry has one bind in progress at a time.
 
@@ -67,7 +67,7 @@ func (a *Authenticator) limitedLogin(ctx context.Context, req bindRequest) (Pers
 	return p, err
 }
 
-// countAbsent limits a name without an entry like any other, so that responses do not reveal which names exist (U2). The count
+// countAbsent limits a name without an entry like any other, so that responses do not reveal which names exist (AUTH-2). The count
 // stays on this node: arbitrary names must not cause writes.
 func (a *Authenticator) countAbsent(ctx context.Context, req bindRequest, lookupErr error) error {
 	if errors.Is(lookupErr, ErrUnavailable) {

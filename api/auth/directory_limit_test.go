@@ -94,7 +94,7 @@ func TestGuessesLeaveAnAttemptForTheAccountsOwner(t *testing.T) {
 		}
 		const wrong, limit = "is wrong", "could lock its directory account"
 		guess(1, "carla", wrong, wrong, wrong, limit)
-		guess(1, "nobody", wrong, wrong, wrong, limit) // U2
+		guess(1, "nobody", wrong, wrong, wrong, limit) // AUTH-2
 		nodes[1].logsInFrom(2, "carla", "c", "yes")
 
 		// That login has reset the count. Now only the node that knows the password tries it.

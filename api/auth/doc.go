@@ -9,33 +9,33 @@
 //
 // # What it promises
 //
-//	U1  Who is not known to be somebody is refused as KIND_UNAUTHENTICATED with a challenge, unless a rule names anonymous.
+//	AUTH-1  Who is not known to be somebody is refused as KIND_UNAUTHENTICATED with a challenge, unless a rule names anonymous.
 //	    No refusal depends on whether what is asked for exists.
-//	U2  A user that does not exist is refused and braked with the same words, after the same time, as one that does. Why a
+//	AUTH-2  A user that does not exist is refused and braked with the same words, after the same time, as one that does. Why a
 //	    login has ended is told only to who brings its secret.
-//	U3  Passwords are kept nowhere: what is remembered of a login is a keyed hash under a key of this process, and opens
+//	AUTH-3  Passwords are kept nowhere: what is remembered of a login is a keyed hash under a key of this process, and opens
 //	    nothing once the file changes. No refusal or hook repeats a password, a token, or a name that does not exist.
-//	U4  Logins cannot take the machine: bcrypt has half of the cores at most, and suspect logins yield to others. Those who
+//	AUTH-4  Logins cannot take the machine: bcrypt has half of the cores at most, and suspect logins yield to others. Those who
 //	    wait are bounded in number and time.
-//	U5  A line that cannot be used is named with its number and user, and keeps nobody else out. A file without any user
+//	AUTH-5  A line that cannot be used is named with its number and user, and keeps nobody else out. A file without any user
 //	    is refused at start, and never replaces a good one later.
-//	U6  Our token says who, never what. Its scopes only narrow what rules allow now, and it ends with the secret or the
+//	AUTH-6  Our token says who, never what. Its scopes only narrow what rules allow now, and it ends with the secret or the
 //	    htpasswd line that it was given for.
-//	U7  Clients are never sent to a realm of plain HTTP beyond loopback: they would take their password there.
-//	U8  Guesses are bounded. A password without a turn is refused as KIND_QUOTA, be it right or wrong. Random secrets and
+//	AUTH-7  Clients are never sent to a realm of plain HTTP beyond loopback: they would take their password there.
+//	AUTH-8  Guesses are bounded. A password without a turn is refused as KIND_QUOTA, be it right or wrong. Random secrets and
 //	    registry tokens cannot be guessed, and are never braked.
-//	U9  No name and no address is ever locked. Wrong passwords use up only the turns of their name at their address, and one
-//	    that is repeated counts once. U16 is the exception.
-//	U10 A name has one source. The htpasswd file comes first; else it is the one that the name's account has.
-//	U11 An ID token that no mapping names is a failed login. One is traded once.
-//	U12 The directory is asked last, and never with an empty password or what looks like a token. Logins that wait for it keep
+//	AUTH-9  No name and no address is ever locked. Wrong passwords use up only the turns of their name at their address, and one
+//	    that is repeated counts once. AUTH-16 is the exception.
+//	AUTH-10 A name has one source. The htpasswd file comes first; else it is the one that the name's account has.
+//	AUTH-11 An ID token that no mapping names is a failed login. One is traded once.
+//	AUTH-12 The directory is asked last, and never with an empty password or what looks like a token. Logins that wait for it keep
 //	    no others waiting, and nothing that it fails to say ends a token.
-//	U13 A scanner's token is known in every mode. It reads in one repository at /v2/, buys no other token, and ends only by its
+//	AUTH-13 A scanner's token is known in every mode. It reads in one repository at /v2/, buys no other token, and ends only by its
 //	    time. api/oci keeps it to its image.
-//	U14 A session says who, never what, and only to Visitor. It ends by its time, by a logout on every node, and with the line,
+//	AUTH-14 A session says who, never what, and only to Visitor. It ends by its time, by a logout on every node, and with the line,
 //	    personal token or account that it came from, whose limit it keeps. Its cookie never crosses plain HTTP beyond loopback.
-//	U15 An issuer's answer counts only in the browser that asked, for that issuer, and for a token with that browser's nonce.
-//	U16 The cluster limits the failed binds of each directory entry, so that guesses do not lock the account in the directory.
+//	AUTH-15 An issuer's answer counts only in the browser that asked, for that issuer, and for a token with that browser's nonce.
+//	AUTH-16 The cluster limits the failed binds of each directory entry, so that guesses do not lock the account in the directory.
 //	    At the limit, password logins of that entry are rejected as KIND_QUOTA (directory_limit.go). The ledger stores eight
 //	    bits of a keyed hash of each password that was counted.
 //

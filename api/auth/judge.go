@@ -10,7 +10,7 @@ import (
 // maxWaiting bounds the logins of one lane that wait, for each core of the machine.
 const maxWaiting = 128
 
-// judge gives slow hashes half of the cores at most (U4).
+// judge gives slow hashes half of the cores at most (AUTH-4).
 type judge struct {
 	// gates are passed from a login's own lane down to laneCalm, whose places are the cores. So however many wait in
 	// one lane, only a gate's worth of them stands in the line of a better one.

@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// A token that was given for a password ends when its line of the htpasswd file changes (U6). Each node has a file of its own,
+// A token that was given for a password ends when its line of the htpasswd file changes (AUTH-6). Each node has a file of its own,
 // and tools that write one on each host salt the same password differently, so comparing lines would not do. A line gets a row
 // in the ledger with its first token instead, and the first node that sees the line change revokes the row for all.
 

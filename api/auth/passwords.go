@@ -33,7 +33,7 @@ type passwords struct {
 	log    *slog.Logger
 	judge  *judge
 	brakes *brakes
-	key    [32]byte // for what is remembered of logins (U3)
+	key    [32]byte // for what is remembered of logins (AUTH-3)
 	ttl    time.Duration
 
 	current atomic.Pointer[userSet]

@@ -22,7 +22,7 @@ const (
 	scannerPrefix = "pontoon_scan_"
 )
 
-// ScannerToken makes the right to pull one image for so long (U13). It is a bearer token, and the password of ScannerUser.
+// ScannerToken makes the right to pull one image for so long (AUTH-13). It is a bearer token, and the password of ScannerUser.
 // It needs Config.Ledger.
 func (a *Authenticator) ScannerToken(scanner, repository string, image meta.Digest, lifetime time.Duration) (string, error) {
 	cluster, err := a.clusterID()

@@ -39,10 +39,10 @@ const (
 // userSet is one reading of the file with what is remembered of logins against it: a new reading starts with nothing.
 type userSet struct {
 	hashes map[string][]byte
-	// decoy is compared against for unknown users (U2): a hash of the highest cost in the file, whose outcome is ignored.
+	// decoy is compared against for unknown users (AUTH-2): a hash of the highest cost in the file, whose outcome is ignored.
 	decoy []byte
 	ok    *memory[struct{}]
-	// failed are true once a client was told so. The others are known only of names that exist, and must not show (U2).
+	// failed are true once a client was told so. The others are known only of names that exist, and must not show (AUTH-2).
 	failed *memory[bool]
 	flight singleflight.Group
 	// hints have one byte of the credential of each user who has logged in. That rules out 255 of 256 guesses, and opens nothing.
@@ -88,7 +88,7 @@ func newUserSet(hashes map[string][]byte, ttl time.Duration, before *userSet) *u
 	return u
 }
 
-// credential is what is remembered of a user and a password (U3).
+// credential is what is remembered of a user and a password (AUTH-3).
 type credential [sha256.Size]byte
 
 func (p *passwords) credential(user, password string) credential {
@@ -128,7 +128,7 @@ func (p *passwords) verify(r *http.Request, network string, set *userSet, user, 
 }
 
 // hold lets a suspect login in as soon as it is found right. Any other gets one answer after one time, be its password wrong,
-// its name unknown or the judge busy (U2). The computation ends by itself, within the judge's wait, one hash and its rest.
+// its name unknown or the judge busy (AUTH-2). The computation ends by itself, within the judge's wait, one hash and its rest.
 func hold(ctx context.Context, wait time.Duration, verdict <-chan singleflight.Result) error {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()

@@ -106,7 +106,7 @@ func (a *Authenticator) cookieOf(r *http.Request) (claim, bool) {
 	return claim{string(subject), sha256.Sum256([]byte(value))}, err == nil && policy.CheckSubject(string(subject)) == nil
 }
 
-// row answers the session of a cookie. Its refusal is the same for one that was made up (U2).
+// row answers the session of a cookie. Its refusal is the same for one that was made up (AUTH-2).
 func (c claim) row(v *meta.View) (*metav1.Session, error) {
 	row, err := v.Access().Session(c.subject, meta.SecretID(c.sum))
 	if err == nil && (subtle.ConstantTimeCompare(c.sum[:], row.GetSha256()) != 1 || time.Now().UnixNano() >= row.GetExpires()) {
@@ -115,7 +115,7 @@ func (c claim) row(v *meta.View) (*metav1.Session, error) {
 	return row, err
 }
 
-// resume judges the login that a session came from, as if it were made now (U14).
+// resume judges the login that a session came from, as if it were made now (AUTH-14).
 func (a *Authenticator) resume(v *meta.View, r *http.Request, c claim) (*login, error) {
 	row, err := c.row(v)
 	if err != nil {

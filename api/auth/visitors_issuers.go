@@ -17,7 +17,7 @@ import (
 )
 
 // No node remembers a browser that went to an issuer, so it may come back to any. Its cookie has the seed of state, nonce and
-// verifier, which ties the answer to the browser that asked (U15).
+// verifier, which ties the answer to the browser that asked (AUTH-15).
 
 const (
 	// CallbackPath is followed by the name of a Provider: that is where it sends browsers back to. With an address for each, no

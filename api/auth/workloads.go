@@ -38,7 +38,7 @@ func (a *Authenticator) byWorkload(r *http.Request, user, token string) (*login,
 	return l, err
 }
 
-// mapWorkload finds the robot of an ID token (U11).
+// mapWorkload finds the robot of an ID token (AUTH-11).
 func (a *Authenticator) mapWorkload(access meta.Access, l *login) error {
 	token := l.idToken
 	if token == nil {

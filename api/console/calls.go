@@ -9,7 +9,7 @@ import (
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
-// calls are the clients that the command line has too (U1).
+// calls are the clients that the command line has too (CONSOLE-1).
 type calls struct {
 	Access     adminv1connect.AccessServiceClient
 	Browse     adminv1connect.BrowseServiceClient

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// components are the functions of templates. Those that make markup do it by a template of pages/parts/frame.html (U3).
+// components are the functions of templates. Those that make markup do it by a template of pages/parts/frame.html (CONSOLE-3).
 func (l *language) components(files assets) template.FuncMap {
 	type list = []any
 	one := func(name string) any { return func(a any) (template.HTML, error) { return l.part(name, a) } }

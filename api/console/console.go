@@ -37,7 +37,7 @@ const (
 	strangerFormBound = 64 << 10
 )
 
-// contentPolicy lets a page load the console's own files and nothing else (U3).
+// contentPolicy lets a page load the console's own files and nothing else (CONSOLE-3).
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 

@@ -2,15 +2,15 @@
 //
 // It promises:
 //
-//   - U1. A page learns and changes things only by calls that the command line makes too, as the visitor. The console reads
+//   - CONSOLE-1. A page learns and changes things only by calls that the command line makes too, as the visitor. The console reads
 //     no ledger and no store, and judges no right.
-//   - U2. GET changes nothing, but that the return from an issuer opens a session. A form from another origin is refused.
-//   - U3. Foreign text stays text. Only html/template writes markup, the Content-Security-Policy allows no inline script or
+//   - CONSOLE-2. GET changes nothing, but that the return from an issuer opens a session. A form from another origin is refused.
+//   - CONSOLE-3. Foreign text stays text. Only html/template writes markup, the Content-Security-Policy allows no inline script or
 //     style, and characters that would reorder or hide text are shown by their number.
-//   - U4. Links and forms work without the script.
-//   - U5. A request has bounds: its time, its form, and how many are served at once. A page makes a bounded number of calls.
+//   - CONSOLE-4. Links and forms work without the script.
+//   - CONSOLE-5. A request has bounds: its time, its form, and how many are served at once. A page makes a bounded number of calls.
 //     Who has not logged in, or reads slowly, takes no turn from who has.
-//   - U6. Every sentence of its own is in texts/, in each language. Sentences of the server stay English.
+//   - CONSOLE-6. Every sentence of its own is in texts/, in each language. Sentences of the server stay English.
 //
 // It does not keep anything between requests, so any node may serve the next one. It is no API: markup may change with any
 // release.

@@ -120,7 +120,7 @@ func (v *visit) renderAs(status int, name string, data any) error {
 }
 
 // reveal writes characters that would reorder or hide text, or steer a terminal into which they are pasted, by their number
-// (U3). It works on the whole page, so that no template can forget it; none of ours has such a character.
+// (CONSOLE-3). It works on the whole page, so that no template can forget it; none of ours has such a character.
 func reveal(page []byte) []byte {
 	out := make([]byte, 0, len(page))
 	for len(page) > 0 {

@@ -30,7 +30,7 @@ type visit struct {
 
 type visitKey struct{}
 
-// ctx is the context for calls: they are made as the visitor (U1).
+// ctx is the context for calls: they are made as the visitor (CONSOLE-1).
 func (v *visit) ctx() context.Context { return context.WithValue(v.r.Context(), visitKey{}, v) }
 
 // guarded makes an error of a panic in fn.

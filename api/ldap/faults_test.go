@@ -151,7 +151,7 @@ func TestOneDeadlineCoversEachStep(t *testing.T) {
 	})
 }
 
-func TestOnlyAServersOwnFailuresLetItRest(t *testing.T) { // L2
+func TestOnlyAServersOwnFailuresLetItRest(t *testing.T) { // LDAP-2
 	t.Parallel()
 	s := slapd.Start(t, company())
 	p := newProxy(t, s.Addr, on("poison", die))
@@ -224,7 +224,7 @@ func TestCallsAreBounded(t *testing.T) {
 	finds(t, d, "ann", auth.ErrUnavailable)
 }
 
-func TestNoReferralIsFollowed(t *testing.T) { // L4
+func TestNoReferralIsFollowed(t *testing.T) { // LDAP-4
 	t.Parallel()
 	other := newProxy(t, slapd.Start(t, slapd.Person("far")).Addr, nil)
 	far := "ou=far," + slapd.People

@@ -124,7 +124,7 @@ func (c *conn) member(dn string) string {
 	return equal("member", dn) + equal("uniqueMember", dn)
 }
 
-// groupsWith finds all groups that meet one of some filters (L3). It reads no list of members, which servers cut short.
+// groupsWith finds all groups that meet one of some filters (LDAP-3). It reads no list of members, which servers cut short.
 func (c *conn) groupsWith(in Entries, filters ...string) (all []*goldap.Entry, err error) {
 	for some := range slices.Chunk(filters, perFilter) {
 		found, err := c.SearchWithPaging(in.request("(|"+strings.Join(some, "")+")", 0), pageSize)

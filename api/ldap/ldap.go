@@ -1,12 +1,12 @@
 // Package ldap is auth.Directory for OpenLDAP, Active Directory and their like: it searches for a person as a service
 // account, proves the password by a bind, and collects the groups.
 //
-//	L1  A server is believed only after it has shown, on the same connection, that it has people and groups.
-//	L2  Only that proof moves a server's breaker. Nothing typed is part of it, so strangers cannot open one.
-//	L3  An answer is whole or a failure: a server's size limit never gives fewer groups. Beyond our own bounds the
+//	LDAP-1  A server is believed only after it has shown, on the same connection, that it has people and groups.
+//	LDAP-2  Only that proof moves a server's breaker. Nothing typed is part of it, so strangers cannot open one.
+//	LDAP-3  An answer is whole or a failure: a server's size limit never gives fewer groups. Beyond our own bounds the
 //	    nearest count, or whoever may make groups could keep their account from being looked up.
-//	L4  Passwords go to the configured servers only: no referral is followed.
-//	L5  Errors of Login and Lookup name no cause. That is for the log, Check and Try; what was typed is in none of them.
+//	LDAP-4  Passwords go to the configured servers only: no referral is followed.
+//	LDAP-5  Errors of Login and Lookup name no cause. That is for the log, Check and Try; what was typed is in none of them.
 //
 // It remembers no answer and slows no guessing: package auth does both. It does not read primary groups.
 package ldap

@@ -71,7 +71,7 @@ func finds(t *testing.T, d *Directory, name string, want error) auth.Person {
 	return p
 }
 
-// fails demands no verdict, and a cause that only operators learn (L5).
+// fails demands no verdict, and a cause that only operators learn (LDAP-5).
 func fails(t *testing.T, d *Directory, name, cause string) {
 	t.Helper()
 	if _, err := d.Lookup(t.Context(), name); fmt.Sprint(err) != "the directory is unavailable" {
@@ -136,7 +136,7 @@ func TestGroupsAreAsConfigured(t *testing.T) {
 	finds(t, open(t, s, staff), "ann", auth.ErrAbsent)
 }
 
-func TestGroupsAreWholeOrAFailure(t *testing.T) { // L3
+func TestGroupsAreWholeOrAFailure(t *testing.T) { // LDAP-3
 	t.Parallel()
 	ldif := slapd.Person("ann") + slapd.Person("ben") + slapd.Person("carl") + slapd.Group("l0", "uid=ben") + slapd.Group("l1", "cn=l0", "uid=carl")
 	for i := range pageSize + 1 {
@@ -156,7 +156,7 @@ func TestGroupsAreWholeOrAFailure(t *testing.T) { // L3
 	fails(t, open(t, slapd.Start(t, company()+slapd.Person("zed", "uid: ann"), "limits users size=1")), "ann", "Size Limit Exceeded")
 }
 
-func TestNobodyIsAbsentFromADirectoryThatDoesNotWork(t *testing.T) { // L1
+func TestNobodyIsAbsentFromADirectoryThatDoesNotWork(t *testing.T) { // LDAP-1
 	t.Parallel()
 	s := slapd.Start(t, company())
 	for cause, change := range map[string]func(*Config){

@@ -55,11 +55,11 @@ func (s *server) warn(message string, args ...any) {
 	}
 }
 
-// use runs fn on a proven connection (L1), all within a time.
+// use runs fn on a proven connection (LDAP-1), all within a time.
 func (s *server) use(caller context.Context, within time.Duration, fn func(*conn) error) error {
 	ctx, cancel := context.WithTimeout(caller, within)
 	defer cancel()
-	c, err := s.breaker.Execute(func() (*conn, error) { // L2
+	c, err := s.breaker.Execute(func() (*conn, error) { // LDAP-2
 		c, err := s.proven(ctx, within/3)
 		if err != nil && caller.Err() != nil {
 			err = errGaveUp

@@ -61,7 +61,7 @@ func (c *conn) findsAny(key string, e Entries, filter string) error {
 	return err
 }
 
-// prove is L1. It is repeated after a search that found nothing, since the server may have been emptied in between.
+// prove is LDAP-1. It is repeated after a search that found nothing, since the server may have been emptied in between.
 func (c *conn) prove() error {
 	key, groups := "groups.base", c.cfg.Groups
 	if err := c.findsAny("users.base", c.cfg.Users, ""); err != nil || groups.Base == "" {

@@ -40,7 +40,7 @@ func (c *call) authorize(verb policy.Verb) (err error) {
 	return err
 }
 
-// judge asks the state that is read (M8), unless the door has asked this very one.
+// judge asks the state that is read (META-8), unless the door has asked this very one.
 func (c *call) judge(v *meta.View) error {
 	if c.scanning() {
 		return c.judgeScanner(v)
@@ -58,7 +58,7 @@ func (c *call) challenged(err error) error {
 	return err
 }
 
-// mayPush says whether the caller may push here, with this token or the next: clients look what is there with one for pulls (G8).
+// mayPush says whether the caller may push here, with this token or the next: clients look what is there with one for pulls (GC-8).
 func (c *call) mayPush() bool {
 	return c.Access.Allows(c.who, policy.Access{Repository: c.name, Verb: policy.Push})
 }

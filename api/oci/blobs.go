@@ -49,7 +49,7 @@ func (c *call) getBlob() error {
 	return c.refetchable(b.serve())
 }
 
-// lookBlob finds where a blob is, and whether a pusher's HEAD must renew its grace (G8).
+// lookBlob finds where a blob is, and whether a pusher's HEAD must renew its grace (GC-8).
 func (c *call) lookBlob(d meta.Digest, head bool) (b *metav1.Blob, renew bool, err error) {
 	err = c.view(true, func(v *meta.View) error {
 		if b, err = v.Layer(c.name, d); err != nil {
@@ -64,7 +64,7 @@ func (c *call) lookBlob(d meta.Digest, head bool) (b *metav1.Blob, renew bool, e
 }
 
 // confirm renews the grace of what a pusher is about to be told exists; without
-// it the answer would promise what garbage collection may break (G8).
+// it the answer would promise what garbage collection may break (GC-8).
 func (c *call) confirm(content *metav1.ConfirmContent) error {
 	_, err := c.propose(c.r.Context(), &metav1.Command{Kind: &metav1.Command_ConfirmContent{ConfirmContent: content}})
 	return err

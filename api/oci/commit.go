@@ -59,7 +59,7 @@ func (c uploader) putUpload() error {
 }
 
 // committed answers a PUT that is repeated after its success. It tells a pusher once more that the blob is there: so it
-// must be, and for another grace (G8).
+// must be, and for another grace (GC-8).
 func (c uploader) committed(u *push.Upload, d meta.Digest) error {
 	was, err := meta.UnpackDigest(u.GetDigest())
 	if err != nil {

@@ -31,7 +31,7 @@ func (c *call) notChanged() error {
 	return nil
 }
 
-// tagCondition reads the precondition of a tag write (M6): If-Match with the digest that the
+// tagCondition reads the precondition of a tag write (META-6): If-Match with the digest that the
 // tag must have, or If-None-Match: *. Nil is none. What cannot be promised is refused, never ignored.
 func tagCondition(header http.Header) (*metav1.TagCondition, error) {
 	match, none := header.Values("If-Match"), header.Values("If-None-Match")

@@ -33,7 +33,7 @@ type Metrics interface {
 	Pushed(what string)
 	// Received and Sent count bytes of blobs.
 	Received(bytes int64)
-	// Lost counts a blob that was marked lost (B7).
+	// Lost counts a blob that was marked lost (BLOB-7).
 	Lost()
 	Sent(bytes int64)
 }
@@ -65,7 +65,7 @@ type Config struct {
 	// Redirect answers GET of a blob with a presigned URL of the store, where it can make one.
 	Redirect bool
 	// RedirectLifetime is how long such a URL is valid. Default 20 min, at most 24 h
-	// (garbage collection waits for it, G6).
+	// (garbage collection waits for it, GC-6).
 	RedirectLifetime time.Duration
 	// CatalogMax and TagsMax bound one page of the lists; a larger n is lowered to it. Default 1,000 and 10,000. Who asks
 	// for tags without n gets all of them.

@@ -5,15 +5,15 @@
 // It promises:
 //
 //   - Bytes, then truth: a push is acknowledged after the store holds every byte
-//     and the ledger has the commit (B3, C1). A digest is claimed by nobody but
-//     the hash that ran over the received bytes (B2).
-//   - An upload goes on through any node, at the offset that the ledger names (B4);
-//     on one node it has one writer, and a later request ends the earlier (B6).
+//     and the ledger has the commit (BLOB-3, CLUSTER-1). A digest is claimed by nobody but
+//     the hash that ran over the received bytes (BLOB-2).
+//   - An upload goes on through any node, at the offset that the ledger names (BLOB-4);
+//     on one node it has one writer, and a later request ends the earlier (BLOB-6).
 //   - HEAD of a blob or manifest makes no storage call. Memory does not grow with
-//     the size of a layer (B1); a manifest is at most meta.MaxManifest bytes.
+//     the size of a layer (BLOB-1); a manifest is at most meta.MaxManifest bytes.
 //   - A slow push that lives is never cut: only a body that brings no byte for
 //     Config.IdleTimeout is, after what arrived was saved.
-//   - What was confirmed to a caller who may push stays for the grace (G8).
+//   - What was confirmed to a caller who may push stays for the grace (GC-8).
 //   - A pull reaches the ledger, or the ledger hears that pulls were lost (Run).
 //   - An upload that a quota refuses is cancelled, before its body is read if its length tells.
 //   - A gate never refuses a HEAD, a scanner, or a pull by a caller who may push there.

@@ -8,7 +8,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Apply enforces signature and vulnerability policies when a tag moves (M18). This file enforces them on pulls, and adds their
+// Apply enforces signature and vulnerability policies when a tag moves (META-18). This file enforces them on pulls, and adds their
 // warnings to responses.
 
 // judgePull evaluates the policy for the pull of a manifest. body is nil unless the caller has read it. Scanners are exempt, and so
@@ -71,7 +71,7 @@ func (c *call) pullRefusal(p meta.Pull) error {
 	return p.Refusal
 }
 
-// warnIfUnscanned tells a pusher that a vulnerability rule let the image pass without a scan. This node's state has the push (C2).
+// warnIfUnscanned tells a pusher that a vulnerability rule let the image pass without a scan. This node's state has the push (CLUSTER-2).
 func (m pushedManifest) warnIfUnscanned() {
 	if len(m.tagged) == 0 {
 		return

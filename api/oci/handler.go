@@ -216,7 +216,7 @@ func (c *call) allow(refused string) string {
 	return strings.Join(methods, ", ")
 }
 
-// ping is end-1. The feature header advertises M6 before anybody relies on it.
+// ping is end-1. The feature header advertises META-6 before anybody relies on it.
 func (c *call) ping() error {
 	c.w.Header().Set(headerFeatures, "conditional-tags")
 	return c.writeJSON(http.StatusOK, "application/json", []byte("{}"))
@@ -224,7 +224,7 @@ func (c *call) ping() error {
 
 // view reads the ledger, if the state that it reads lets the caller. content allows the fallback of meta.Read, and is only
 // for reads by digest. A HEAD never falls back for a caller who may push: it would
-// leave out what it says is there (G8).
+// leave out what it says is there (GC-8).
 func (c *call) view(content bool, fn func(*meta.View) error) error {
 	began := time.Now()
 	if c.r.Method != http.MethodGet && c.mayPush() {

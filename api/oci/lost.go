@@ -12,7 +12,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// What a reader finds wrong with the bytes of a live blob (B7). Keys are written
+// What a reader finds wrong with the bytes of a live blob (BLOB-7). Keys are written
 // once, so bytes that are missing, or too few, do not come back by waiting: the
 // blob is marked lost, HEAD says 404, and the next push of it, in any
 // repository, heals it for all. Nothing is marked by what may mend itself: a store

@@ -32,7 +32,7 @@ type found struct {
 	// body is there for a GET of a manifest that the ledger holds; blob says where a larger one is.
 	body []byte
 	blob *metav1.Blob
-	// renew: a pusher's HEAD must renew the grace (G8).
+	// renew: a pusher's HEAD must renew the grace (GC-8).
 	renew bool
 	// writable: the caller is a mirror that may correct the tag's push time.
 	writable bool
@@ -105,7 +105,7 @@ func (c *call) lookManifest(tag string, d meta.Digest, head bool) (*found, error
 			return err
 		}
 		if f.row.GetLarge() {
-			// Also for a HEAD: one that is lost must be pushed again (B7).
+			// Also for a HEAD: one that is lost must be pushed again (BLOB-7).
 			if f.blob, err = v.BlobLocation(f.digest); err != nil {
 				return lostManifest(f.digest, err)
 			}

@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// session is a request that writes an upload, as the only one on this node (B6).
+// session is a request that writes an upload, as the only one on this node (BLOB-6).
 type session struct {
 	uploader
 	// chunk is the Content-Range, if it is ranged.

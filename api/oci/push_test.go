@@ -173,7 +173,7 @@ func TestARepeatedPutAnswersTheSame(t *testing.T) {
 	r.wantError(r.do("DELETE", loc, nil), 404, "BLOB_UPLOAD_UNKNOWN")
 }
 
-// TestARepeatedPutPromisesTheBlobForAnotherGrace is G8 for those who are told a second time.
+// TestARepeatedPutPromisesTheBlobForAnotherGrace is GC-8 for those who are told a second time.
 func TestARepeatedPutPromisesTheBlobForAnotherGrace(t *testing.T) {
 	r := newRig(t, nil)
 	data := content("again", 100)

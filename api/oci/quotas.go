@@ -8,12 +8,12 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// Apply judges quotas (M12), and package push spares the bytes that it would refuse. This file has what clients hear of them.
+// Apply judges quotas (META-12), and package push spares the bytes that it would refuse. This file has what clients hear of them.
 
 // lingerTime bounds how long the body of a refused upload is read after the answer.
 const lingerTime = 30 * time.Second
 
-// warnOfQuota tells a pusher that the project is filling up. This node's state has the push (C2).
+// warnOfQuota tells a pusher that the project is filling up. This node's state has the push (CLUSTER-2).
 func (c *call) warnOfQuota() {
 	_ = c.Ledger.View(c.r.Context(), meta.Read{Local: true}, func(v *meta.View) error { // the push stands without a warning
 		s, err := v.Quotas().Of(meta.ProjectOf(c.name))

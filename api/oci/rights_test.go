@@ -44,7 +44,7 @@ func ruledRig(t *testing.T) *rig {
 	return r
 }
 
-// TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid (M8). An endpoint without a line fails it.
+// TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid (META-8). An endpoint without a line fails it.
 func TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid(t *testing.T) {
 	const deleters, pushers, pullers = "maintainer admin", "developer maintainer admin", "viewer developer maintainer admin"
 	table := []struct{ methods, path, may string }{

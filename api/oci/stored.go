@@ -103,7 +103,7 @@ func (b stored) requestedRanges() ([]span, verdict) {
 }
 
 // open opens a part of a blob. Bytes that the store does not have any more
-// are reported, so that HEAD says 404 and the next push heals the blob (B7).
+// are reported, so that HEAD says 404 and the next push heals the blob (BLOB-7).
 func (b stored) open(part span) (io.ReadCloser, error) {
 	if b.arriving != nil {
 		return b.arriving(b.r.Context(), part.offset, part.length)

@@ -12,7 +12,7 @@ import (
 // takeoverWait bounds how long a request waits for the earlier writer's end.
 const takeoverWait = 15 * time.Second
 
-// writers knows who writes which upload on this node: one request at a time (B6). A client that was
+// writers knows who writes which upload on this node: one request at a time (BLOB-6). A client that was
 // cut off may come back while its earlier request still writes.
 type writers struct {
 	// mu guards active.

@@ -15,11 +15,11 @@ import (
 const (
 	// fetchTime bounds discovery and keys together, and a token's wait for them.
 	fetchTime     = 5 * time.Second
-	pause         = 10 * time.Second // O2
-	freshFor      = 5 * time.Minute  // O3
-	stalePatience = time.Second      // O3
-	keptFor       = 24 * time.Hour   // O4
-	maxWaiting    = 64               // O5
+	pause         = 10 * time.Second // OIDC-2
+	freshFor      = 5 * time.Minute  // OIDC-3
+	stalePatience = time.Second      // OIDC-3
+	keptFor       = 24 * time.Hour   // OIDC-4
+	maxWaiting    = 64               // OIDC-5
 )
 
 // cache has the keys of one issuer.
@@ -69,7 +69,7 @@ func (c *cache) signed(ctx context.Context, token *jose.JSONWebSignature) (yes, 
 	return known, after.err == nil
 }
 
-// sitOut waits for the rest of the pause if there is room (O5). It is false if ctx ends first.
+// sitOut waits for the rest of the pause if there is room (OIDC-5). It is false if ctx ends first.
 func (c *cache) sitOut(ctx context.Context, rest time.Duration) bool {
 	select {
 	case c.waiting <- struct{}{}:

@@ -109,11 +109,11 @@ func TestKeysAreFetchedOnlyForTokens(t *testing.T) {
 		judges(t, s, b.token(nil), "") // a new key counts at once
 		idle(2)
 		issuer.answer.Store(a.jwks())
-		judges(t, s, b.token(nil), "no key") // O3
+		judges(t, s, b.token(nil), "no key") // OIDC-3
 	})
 }
 
-func TestSomeTokensWithANewKeyWaitForThePauseToEnd(t *testing.T) { // O5
+func TestSomeTokensWithANewKeyWaitForThePauseToEnd(t *testing.T) { // OIDC-5
 	synctest.Test(t, func(t *testing.T) {
 		s := running(t, Entry{})
 		issuer, began := standInFor(s.entries[0], a.jwks()), time.Now()

@@ -17,7 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
-// maxRedeeming is how many codes are at one issuer at once (O6).
+// maxRedeeming is how many codes are at one issuer at once (OIDC-6).
 const maxRedeeming = 16
 
 // codeFlow logs browsers in at the issuer of one entry, as the client that `pontoon login` is.

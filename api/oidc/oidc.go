@@ -1,12 +1,12 @@
 // Package oidc proves the ID tokens of the issuers in auth.oidc, and fetches them for browsers.
 //
-//	O1  A token counts for exactly one entry, by its iss and aud. Nothing in it says where keys come from.
-//	O2  An issuer is not asked for keys before a token needs them, and then by one fetch at a time, with 10 s between two.
-//	O3  Keys older than 5 minutes are fetched again. A token with such a key waits a second for that, unless the last try failed.
-//	O4  Keys count for 24 hours after they were fetched. An answer without a usable key does not replace them.
-//	O5  A token that names an unknown key waits for the next fetch, since the issuer may have just begun to use it. Strangers can
+//	OIDC-1  A token counts for exactly one entry, by its iss and aud. Nothing in it says where keys come from.
+//	OIDC-2  An issuer is not asked for keys before a token needs them, and then by one fetch at a time, with 10 s between two.
+//	OIDC-3  Keys older than 5 minutes are fetched again. A token with such a key waits a second for that, unless the last try failed.
+//	OIDC-4  Keys count for 24 hours after they were fetched. An answer without a usable key does not replace them.
+//	OIDC-5  A token that names an unknown key waits for the next fetch, since the issuer may have just begun to use it. Strangers can
 //	    send such tokens too, so only 64 wait out the 10 s, and the others are judged by the known keys.
-//	O6  Strangers can begin logins too, so an issuer's endpoints are kept as its keys are, and 16 codes are there at once at most.
+//	OIDC-6  Strangers can begin logins too, so an issuer's endpoints are kept as its keys are, and 16 codes are there at once at most.
 //	    A code goes to the token endpoint alone, never after a redirect.
 //
 // It logs nobody out at an issuer, and does not learn that a token was revoked there.
@@ -130,7 +130,7 @@ func (s *Issuers) verify(ctx context.Context, token string) (*auth.IDToken, erro
 	return proven, err
 }
 
-// entryOf keeps O1.
+// entryOf keeps OIDC-1.
 func (s *Issuers) entryOf(said jwt.Claims) (found *entry, _ error) {
 	var audiences []string
 	for _, e := range s.entries {
@@ -221,7 +221,7 @@ func (s *Issuers) Try(ctx context.Context) error {
 }
 
 // Problems has for each entry why its keys could not be fetched or read the last time, or nil. They are for operators.
-// It waits for no issuer, but has one that failed asked again (O2), so that an alarm ends without a login.
+// It waits for no issuer, but has one that failed asked again (OIDC-2), so that an alarm ends without a login.
 func (s *Issuers) Problems() map[string]error {
 	problems := map[string]error{}
 	for _, e := range s.entries {

@@ -16,7 +16,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// This file fetches the content that signature verification and scans need and that no client requested (P7).
+// This file fetches the content that signature verification and scans need and that no client requested (PROXY-7).
 
 const (
 	// maxPrefetched limits the platforms of an index, and the referrers of a manifest, that are fetched without a request.

@@ -50,7 +50,7 @@ func absent(err error) bool {
 	return errors.As(err, &m) && !m.denied
 }
 
-// asked makes of the upstream's answer about a noun what clients are told (P4).
+// asked makes of the upstream's answer about a noun what clients are told (PROXY-4).
 func (e *errand) asked(ctx context.Context, noun metav1.Noun, what string, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return err

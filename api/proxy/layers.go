@@ -46,7 +46,7 @@ type Layer struct {
 	Open func(ctx context.Context, offset, length int64) (io.ReadCloser, error)
 }
 
-// Layer has a layer fetched, and answers as soon as it can be read (P2).
+// Layer has a layer fetched, and answers as soon as it can be read (PROXY-2).
 func (p *Proxy) Layer(ctx context.Context, from *meta.Proxied, d meta.Digest) (Layer, error) {
 	j, err := p.joinDownload(from, d)
 	if err != nil {
@@ -92,7 +92,7 @@ func (dl *download) run(ctx context.Context, show func()) (err error) {
 		source, row, err = v.Proxies().Sibling(dl.from, dl.digest)
 		return there(err)
 	}
-	if dl.size, err = dl.stat(ctx, dl.digest); err != nil { // also where a sibling has it (P5)
+	if dl.size, err = dl.stat(ctx, dl.digest); err != nil { // also where a sibling has it (PROXY-5)
 		return err
 	}
 	t := turn{errand: dl.errand, lock: dl.lock, had: had, follow: func(node string) { dl.course.set(leg{node: node}) }}

@@ -145,7 +145,7 @@ func TestAnUpstreamThatStaysAwayCutsItsClientsAndLeavesNothingBehind(t *testing.
 	})
 }
 
-// TestWrongBytesNeverEndAsASuccess (P3): neither whole nor in part, on no node, however the download has gone.
+// TestWrongBytesNeverEndAsASuccess (PROXY-3): neither whole nor in part, on no node, however the download has gone.
 func TestWrongBytesNeverEndAsASuccess(t *testing.T) {
 	for _, transit := range []int64{1 << 30, 0} {
 		for _, resumed := range []bool{false, true} {
@@ -189,7 +189,7 @@ func TestRangesOfAColdLayerAreRight(t *testing.T) {
 	})
 }
 
-// TestADigestIsNotServedForBeingNamed (P5), also by an upstream that claims to have it.
+// TestADigestIsNotServedForBeingNamed (PROXY-5), also by an upstream that claims to have it.
 func TestADigestIsNotServedForBeingNamed(t *testing.T) {
 	run(t, func(w *world) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories = "team/**" }))

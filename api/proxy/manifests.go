@@ -39,7 +39,7 @@ func (p *Proxy) doubt(why error, age time.Duration) Doubt {
 
 func ageOf(tag *metav1.Tag) time.Duration { return time.Since(time.Unix(0, meta.Confirmed(tag))) }
 
-// Fresh says whether a tag, which may be nil, is served without asking the upstream (P6).
+// Fresh says whether a tag, which may be nil, is served without asking the upstream (PROXY-6).
 func Fresh(from *meta.Proxied, tag *metav1.Tag) bool {
 	age, fresh := ageOf(tag), time.Duration(from.Proxy.GetFresh())
 	return tag != nil && fresh > 0 && age < fresh && age > -skew
@@ -72,7 +72,7 @@ func (p *Proxy) Tag(ctx context.Context, from *meta.Proxied, tag string, here *m
 		"tag %s: was last confirmed %s ago, and is served for %s: %v", tag, age.Round(time.Second), limit, err)
 }
 
-// keptHere says whether a rule of this cluster keeps a tag as it is, whatever the upstream says (M10, M13, M15).
+// keptHere says whether a rule of this cluster keeps a tag as it is, whatever the upstream says (META-10, META-13, META-15).
 func keptHere(err error) bool {
 	noun := meta.NounOf(err)
 	return meta.KindOf(err) == metav1.Kind_KIND_IMMUTABLE || noun == metav1.Noun_NOUN_PIN || noun == metav1.Noun_NOUN_FREEZE
@@ -167,7 +167,7 @@ func (p *Proxy) manifest(ctx context.Context, from *meta.Proxied, d meta.Digest)
 		t := turn{errand: e, lock: lockName(from.Repository, d), had: func(v *meta.View) (bool, error) {
 			row, err := v.Manifest(from.Repository, d)
 			if row.GetLarge() {
-				_, err = v.BlobLocation(d) // one that is lost is fetched again (B7)
+				_, err = v.BlobLocation(d) // one that is lost is fetched again (BLOB-7)
 			}
 			return there(err)
 		}}

@@ -71,7 +71,7 @@ func TestAProxyThatAsksAtEveryPullSeldomWrites(t *testing.T) {
 	})
 }
 
-// TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404, but where it refuses the login for a name that is new (P4).
+// TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404, but where it refuses the login for a name that is new (PROXY-4).
 func TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault  remotetest.Fault

@@ -20,7 +20,7 @@ const (
 	firstLook, lastLook = 2 * time.Millisecond, 100 * time.Millisecond
 )
 
-// turn decides which node fetches one thing (P1).
+// turn decides which node fetches one thing (PROXY-1).
 type turn struct {
 	*errand
 	lock string

@@ -11,7 +11,7 @@ import (
 const reportInterval = 5 * time.Minute
 
 // ReportPull sends a HEAD for a cached manifest in the background, so that the upstream's garbage collection and retention count
-// the image as used (P8). It never blocks. A report that fails is repeated by the first pull after reportInterval.
+// the image as used (PROXY-8). It never blocks. A report that fails is repeated by the first pull after reportInterval.
 //
 // Only a Pontoon gets reports. A node recognizes one by its responses, so after a start it reports nothing until it has sent that
 // upstream another request.

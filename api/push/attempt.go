@@ -12,7 +12,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Attempt is one request that writes an upload (B6):
+// Attempt is one request that writes an upload (BLOB-6):
 //
 //	first byte ──► begin (take if offset > 0, Writer) ──► write … save … write ──► Keep, Commit or Abandon
 //

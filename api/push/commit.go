@@ -12,7 +12,7 @@ import (
 )
 
 // HashFor hashes by the algorithm that is claimed, where nothing was hashed yet.
-// With another one the state of an upload in progress is of no use (B4).
+// With another one the state of an upload in progress is of no use (BLOB-4).
 func (a *Attempt) HashFor(d meta.Digest) {
 	switch {
 	case a.offset == 0:
@@ -73,7 +73,7 @@ func (a *Attempt) finishBytes(ctx context.Context, d meta.Digest) (*metav1.Commi
 	}, nil
 }
 
-// verify compares the computed digest with the claimed one (B2).
+// verify compares the computed digest with the claimed one (BLOB-2).
 func (a *Attempt) verify(ctx context.Context, d meta.Digest) error {
 	computed, err := a.sum.Digest()
 	if err != nil {
@@ -87,7 +87,7 @@ func (a *Attempt) verify(ctx context.Context, d meta.Digest) error {
 }
 
 // rehash reads the finished object: for a hash state that could not travel, or
-// an algorithm that was not known while the bytes came (B4).
+// an algorithm that was not known while the bytes came (BLOB-4).
 func (a *Attempt) rehash(ctx context.Context, done blobs.Finished, algorithm byte) (*Sum, error) {
 	s := NewSum(algorithm)
 	in, err := a.cfg.Store.Open(ctx, done.Key, 0, done.Size)

@@ -24,7 +24,7 @@ func Mismatch(claimed, computed meta.Digest) error {
 }
 
 // lostUpload is an upload whose saved bytes the store no longer has, or cannot
-// continue: the client starts over (B6).
+// continue: the client starts over (BLOB-6).
 func lostUpload(id string, err error) error {
 	if errors.Is(err, blobs.ErrCorrupt) || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrTakeover) {
 		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_UPLOAD, "upload %s: it cannot be continued, start over", id)

@@ -58,7 +58,7 @@ func (r *Repository) Manifest(ctx context.Context, d meta.Digest, mediaType stri
 }
 
 // Put commits a manifest, and sets all its tags or none. condition holds for each of them, and may be nil. What the manifest names
-// must be there, or the refusal is of KIND_UNKNOWN (M4). A tag with a gate may wait for await.Longest.
+// must be there, or the refusal is of KIND_UNKNOWN (META-4). A tag with a gate may wait for await.Longest.
 func (r *Repository) Put(ctx context.Context, m *Manifest, tags []string, condition *metav1.TagCondition) (err error) {
 	put := putCommand(r.repository, m.Digest, m.Facts, int64(len(m.Body)))
 	put.Tags, put.Condition = tags, condition

@@ -3,14 +3,14 @@
 //
 // It promises:
 //
-//   - Bytes, then truth. An upload is in the ledger before its bytes exist (G1). It is committed once the store holds every
-//     byte (B3), under the digest that ran over those bytes (B2).
-//   - Memory does not grow with the size of a blob (B1). A blob of known length costs two proposals. A manifest costs one,
+//   - Bytes, then truth. An upload is in the ledger before its bytes exist (GC-1). It is committed once the store holds every
+//     byte (BLOB-3), under the digest that ran over those bytes (BLOB-2).
+//   - Memory does not grow with the size of a blob (BLOB-1). A blob of known length costs two proposals. A manifest costs one,
 //     or two if it is too large for the log.
 //   - A push that fails leaves nothing that can be pulled, and may be repeated from its start. The exception is
 //     KIND_OUTCOME_UNKNOWN, after which it may have succeeded as well.
 //   - An upload that a quota refuses is cancelled, before its bytes are read if their length tells.
-//   - What it says is there stays for the grace (G8).
+//   - What it says is there stays for the grace (GC-8).
 //
 // Errors are refusals (*meta.Error), or wrap those of package blobs, the context's, or a *ReadError.
 //
@@ -125,13 +125,13 @@ func (r *Repository) HasManifest(ctx context.Context, d meta.Digest) (bool, erro
 	return r.has(ctx, d, &metav1.ConfirmContent{Repository: r.repository, Manifests: [][]byte{d.Bytes()}}, func(v *meta.View) error {
 		row, err := v.Manifest(r.repository, d)
 		if err == nil && row.GetLarge() {
-			_, err = v.BlobLocation(d) // one that is lost must be pushed again (B7)
+			_, err = v.BlobLocation(d) // one that is lost must be pushed again (BLOB-7)
 		}
 		return err
 	})
 }
 
-// has looks for content in the latest state, and renews its grace where that is due (G8).
+// has looks for content in the latest state, and renews its grace where that is due (GC-8).
 func (t *target) has(ctx context.Context, d meta.Digest, content *metav1.ConfirmContent, look func(*meta.View) error) (bool, error) {
 	renew := false
 	looking, cancel := context.WithTimeout(ctx, t.cfg.ProposeTimeout)

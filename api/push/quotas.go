@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Apply judges quotas (M12). This file spares pushers and the store the bytes that it would refuse.
+// Apply judges quotas (META-12). This file spares pushers and the store the bytes that it would refuse.
 
 // OverQuota tells a project's quota from a brake, which is of the same kind.
 func OverQuota(err error) bool {
@@ -81,7 +81,7 @@ func (a *Attempt) discard(ctx context.Context, finished ...string) {
 	}
 }
 
-// unsaved says whether a key is this attempt's own and unknown to the ledger, so that nobody else can commit it (B6).
+// unsaved says whether a key is this attempt's own and unknown to the ledger, so that nobody else can commit it (BLOB-6).
 func (a *Attempt) unsaved(key string) bool {
 	return strings.HasPrefix(key, a.keys.Key(0)) && key != a.saved.MultipartKey &&
 		!slices.ContainsFunc(a.saved.Pieces, func(p blobs.Piece) bool { return p.Key == key })

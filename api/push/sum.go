@@ -10,7 +10,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Sum is a running hash (B2). That of an upload travels in the ledger (B4).
+// Sum is a running hash (BLOB-2). That of an upload travels in the ledger (BLOB-4).
 type Sum struct {
 	algorithm byte
 	hash.Hash

@@ -21,7 +21,7 @@ type Upload struct {
 	metered bool
 }
 
-// Open proposes an upload, whose bytes will be hashed by that algorithm: it is in the ledger before they exist (G1).
+// Open proposes an upload, whose bytes will be hashed by that algorithm: it is in the ledger before they exist (GC-1).
 func (r *Repository) Open(ctx context.Context, algorithm byte) (id string, revision uint64, err error) {
 	if err := r.cfg.Admit(ctx); err != nil {
 		return "", 0, err
@@ -40,7 +40,7 @@ func (r *Repository) own(ctx context.Context, d meta.Digest, length int64) (*Att
 		return nil, err
 	}
 	u := &Upload{ID: id, Upload: &metav1.Upload{Revision: revision, Algorithm: uint32(d.Algorithm())}}
-	// Apply has judged the caller, and this node's state has the opening (C2): no other node need be asked.
+	// Apply has judged the caller, and this node's state has the opening (CLUSTER-2): no other node need be asked.
 	if err := r.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return r.surroundings(v, u) }); err != nil {
 		return nil, err
 	}

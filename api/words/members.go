@@ -58,7 +58,7 @@ func LastHeard(m *adminv1.Member) string {
 	return m.GetLastContact().AsDuration().Round(time.Millisecond).String() + " ago"
 }
 
-// Commands are the command versions that the member's release understands (M7).
+// Commands are the command versions that the member's release understands (META-7).
 func Commands(m *adminv1.Member) string {
 	if m.GetMaxVersion() == 0 {
 		return "-"

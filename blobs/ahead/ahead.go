@@ -5,11 +5,11 @@
 //
 // What it promises:
 //
-//	R1  What the store would give is given. A range is handed out only whole, and in its order. After one that failed, however,
+//	AHEAD-1  What the store would give is given. A range is handed out only whole, and in its order. After one that failed, however,
 //	    the rest is one plain stream, whose errors are the reader's.
-//	R2  A read that is small, of a near store, or for a reader that one connection keeps up with, is one request.
-//	R3  All streams together hold no more than their bound, and only what Memory lends them. None waits for it.
-//	R4  Ranges end with the stream's context. Close ends them too, and waits for them.
+//	AHEAD-2  A read that is small, of a near store, or for a reader that one connection keeps up with, is one request.
+//	AHEAD-3  All streams together hold no more than their bound, and only what Memory lends them. None waits for it.
+//	AHEAD-4  Ranges end with the stream's context. Close ends them too, and waits for them.
 //
 // It does not promise that the store sends each byte once: what is on its way in a stream that is left is lost.
 package ahead

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// memory passes many bytes through a store and looks at the heap on the way (B1).
+// memory passes many bytes through a store and looks at the heap on the way (BLOB-1).
 func memory(t *testing.T, f Fixture) {
 	if f.Stream == 0 {
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Arrival is a fill from a source that is to be read once, such as another registry. It differs from other fills (K8):
+// Arrival is a fill from a source that is to be read once, such as another registry. It differs from other fills (CACHE-8):
 //
 //   - It needs room within Config.Transit, not within Config.Size, so a node without a cache has arrivals too.
 //   - Nobody finds it by its digest, and it finds no file by that: its source may claim any.

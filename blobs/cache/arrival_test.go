@@ -48,7 +48,7 @@ func TestAnArrivalNeedsItsOwnRoomAndStaysOnlyInACache(t *testing.T) {
 	})
 }
 
-// TestAnArrivalAndTheCacheDoNotMeetByDigest (K8).
+// TestAnArrivalAndTheCacheDoNotMeetByDigest (CACHE-8).
 func TestAnArrivalAndTheCacheDoNotMeetByDigest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, func(cfg *Config) { cfg.Transit = 8 << 20 })

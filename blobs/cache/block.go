@@ -23,8 +23,8 @@ import (
 //	bytes of the layer │ n │ state of the digest's hash after these bytes: n of 251 │ CRC-32C of all that
 //
 // The checksum begins with the file's name and the block's number, so a block counts only in its place. The state lets a reader
-// that leaves the file go on hashing (K3), though it has hashed nothing so far. A file is whole when it is as long as its name says
-// (K2). What a power cut has left of one is found by the checksums, so nothing needs a sync.
+// that leaves the file go on hashing (CACHE-3), though it has hashed nothing so far. A file is whole when it is as long as its name says
+// (CACHE-2). What a power cut has left of one is found by the checksums, so nothing needs a sync.
 const (
 	blockSize   = 128 << 10
 	trailerSize = 256

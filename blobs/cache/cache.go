@@ -130,7 +130,7 @@ func (c *Cache) Open(ctx context.Context, layer blobs.Layer, offset, length int6
 	}
 	if length > 0 {
 		e, confirm := c.enter(layer, offset, length)
-		if confirm && lost(ctx, layer) { // K6: its reader meets what the source has to say
+		if confirm && lost(ctx, layer) { // CACHE-6: its reader meets what the source has to say
 			c.locked(func() { e.readers--; c.drop(e, &c.figures.Purged) })
 		} else if e != nil {
 			r.file = &file{c: c, entry: e}

@@ -14,7 +14,7 @@ import (
 var errHangs = fmt.Errorf("the disk has not responded for %v", patience)
 
 // disk makes every system call on the cache's files, each on a goroutine of its own: a call that hangs cannot be interrupted, but its
-// caller can leave (K1). Safe for concurrent use.
+// caller can leave (CACHE-1). Safe for concurrent use.
 type disk struct {
 	before func(verb string) error
 	log    *slog.Logger

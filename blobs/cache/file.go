@@ -93,7 +93,7 @@ func (f *file) read(ctx context.Context, i int64) (bytes, state []byte, err erro
 	return nil, nil, err
 }
 
-// check reads block i into b, and checks it (K2).
+// check reads block i into b, and checks it (CACHE-2).
 func (f *file) check(i int64, b *block) (bytes, state []byte, err error) {
 	in, into := f.in, b[:f.bytesOf(i)+trailerSize]
 	if err := f.c.disk.do("read", func() error { _, err := in.ReadAt(into, i*stride); return err }); err != nil {

@@ -12,10 +12,10 @@ import (
 )
 
 // dirtyBytes is how much all fills together write before they have the kernel put it on the disk. They wait for the portion before, so about
-// twice as much is dirty: that is what an fsync of somebody else may have to wait for (K5).
+// twice as much is dirty: that is what an fsync of somebody else may have to wait for (CACHE-5).
 const dirtyBytes = 8 << 20
 
-// fill writes one layer to the disk. It belongs to Run and to no request: it goes on when its readers are gone (K4).
+// fill writes one layer to the disk. It belongs to Run and to no request: it goes on when its readers are gone (CACHE-4).
 type fill struct {
 	c *Cache
 	*entry
@@ -85,7 +85,7 @@ func (f *fill) write(ctx context.Context) error {
 		}
 		_, _ = sum.Write(bytes) // a hash takes all
 		last := i == f.blocks()-1
-		if last && !sum.right() { // K2
+		if last && !sum.right() { // CACHE-2
 			f.loan.blame(ctx)
 			return fmt.Errorf("fill %s: %w", f.digest, blobs.ErrCorrupt)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// reader is one stream: from a file for as long as that works, and from there on from the source (K1). Not safe for concurrent use.
+// reader is one stream: from a file for as long as that works, and from there on from the source (CACHE-1). Not safe for concurrent use.
 type reader struct {
 	c     *Cache
 	ctx   context.Context // of the stream, as that of blobs.Store.Open is
@@ -83,7 +83,7 @@ func (r *reader) fromFile() ([]byte, error) {
 	if r.ctx.Err() != nil {
 		return nil, context.Cause(r.ctx)
 	}
-	if err != nil && r.file.arrival && !r.whole && r.at > r.first { // K8: nothing can vouch for the bytes that it has given
+	if err != nil && r.file.arrival && !r.whole && r.at > r.first { // CACHE-8: nothing can vouch for the bytes that it has given
 		return nil, fmt.Errorf("read %s: %w: %w", r.layer.Digest, blobs.ErrUnavailable, err)
 	}
 	if err != nil {
@@ -103,7 +103,7 @@ func (r *reader) fromFile() ([]byte, error) {
 // nextBlock reads the block of the next byte.
 func (r *reader) nextBlock() (bytes, state []byte, err error) {
 	i, began := r.at/blockSize, time.Now()
-	if r.file.arrival && i == (r.end-1)/blockSize { // K8
+	if r.file.arrival && i == (r.end-1)/blockSize { // CACHE-8
 		if err := r.file.await(r.ctx, r.file.blocks()-1); err != nil {
 			return nil, nil, err
 		}
@@ -136,7 +136,7 @@ func (r *reader) fromSource() (_ []byte, err error) {
 	n, err := io.ReadAtLeast(r.in, p, least)
 	if r.whole {
 		_, _ = r.sum.Write(p[:n])               // a hash takes all
-		if int64(n) == left && !r.sum.right() { // K3
+		if int64(n) == left && !r.sum.right() { // CACHE-3
 			err = fmt.Errorf("read %s: the content does not match the digest: %w", r.layer.Digest, blobs.ErrCorrupt)
 		}
 	}

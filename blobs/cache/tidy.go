@@ -13,7 +13,7 @@ import (
 )
 
 // Tick tells the cache what is free on the disk that it must give way on, and a number that changes when a layer may have become
-// unneeded. Call it every second or so, where the node wakes anyway: the cache has no timer of its own (K7). It does not block.
+// unneeded. Call it every second or so, where the node wakes anyway: the cache has no timer of its own (CACHE-7). It does not block.
 func (c *Cache) Tick(free int64, revision uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,7 +135,7 @@ func (c *Cache) remove(e *entry) error {
 	})
 }
 
-// look asks the file system how much the cache may take, and drops what is beyond (K5).
+// look asks the file system how much the cache may take, and drops what is beyond (CACHE-5).
 func (c *Cache) look() error {
 	var written int64
 	var files int
@@ -229,7 +229,7 @@ func (c *Cache) purgeDue() bool {
 	return c.unsure && c.cfg.Unneeded != nil && len(c.entries) > 0 && time.Since(c.purged) >= purgeEvery
 }
 
-// purge drops the layers that are not needed any more, if that is due (K6).
+// purge drops the layers that are not needed any more, if that is due (CACHE-6).
 func (c *Cache) purge(ctx context.Context) {
 	var digests []string
 	c.locked(func() {

@@ -10,7 +10,7 @@ import (
 )
 
 // Finish implements blobs.Store. One sealed file of the right length is the
-// layer as it is (F2). Otherwise the pieces are joined once, verified while
+// layer as it is (FS-2). Otherwise the pieces are joined once, verified while
 // they are copied, into a fresh file of attempt.
 func (s *Store) Finish(ctx context.Context, attempt blobs.Name, p blobs.Progress) (blobs.Finished, error) {
 	f, err := s.finish(ctx, attempt, p)

@@ -14,14 +14,14 @@
 //	<root>/<name with a dash>                 Archive, plain bytes
 //	<root>/_archive/<random>                  of an Archive, until it has its name
 //
-// F1: a file is written by the one attempt that created it (O_EXCL), by
+// FS-1: a file is written by the one attempt that created it (O_EXCL), by
 // appending only, so the bytes below a length that the ledger accepted never
 // change, whoever still holds a descriptor.
-// F2: Close seals a file: the last thing done with the descriptor takes the
+// FS-2: Close seals a file: the last thing done with the descriptor takes the
 // write permission off. Only a sealed file of exactly the accepted length
 // becomes a layer as it is; otherwise (the writer was cut off, or is paused and
 // may still append) Finish copies the accepted bytes into a fresh file.
-// F3: a piece below a bound is not kept beside the next attempt's file but
+// FS-3: a piece below a bound is not kept beside the next attempt's file but
 // copied into its beginning, so that an upload of small chunks has few pieces.
 package fs
 

@@ -88,7 +88,7 @@ func TestLayerOfOneAttemptIsNotCopied(t *testing.T) {
 	}
 }
 
-// A file that its writer can still append to is never a layer, even when its length is right (F2).
+// A file that its writer can still append to is never a layer, even when its length is right (FS-2).
 func TestFileThatIsNotSealedIsCopied(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir)

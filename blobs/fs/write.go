@@ -23,7 +23,7 @@ const (
 	writeBuffer = 256 << 10
 	// maxPieces bounds the pieces of one upload: its row in the ledger must stay small.
 	maxPieces = 4096
-	// smallPiece and bigPiece bound the pieces that a resuming attempt copies (F3), in bytes; the bound
+	// smallPiece and bigPiece bound the pieces that a resuming attempt copies (FS-3), in bytes; the bound
 	// doubles from one to the other as pieces get more, so 4,096 of them hold at least 120 GiB however small the chunks.
 	smallPiece, bigPiece = 4 << 20, 32 << 20
 )
@@ -55,7 +55,7 @@ type mark struct {
 	sum  uint32
 }
 
-// Writer implements blobs.Store. A small last piece of a.From is verified and copied (F3).
+// Writer implements blobs.Store. A small last piece of a.From is verified and copied (FS-3).
 func (s *Store) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, error) {
 	if err := a.Validate(); err != nil {
 		return nil, err
@@ -103,7 +103,7 @@ func (s *Store) create(key string) (*os.File, error) {
 	return nil, fmt.Errorf("its directory was removed repeatedly: %w", blobs.ErrUnavailable)
 }
 
-// absorb copies a small last piece to the beginning of the file, verified (B6).
+// absorb copies a small last piece to the beginning of the file, verified (BLOB-6).
 func (w *writer) absorb(ctx context.Context) error {
 	n := len(w.base.Pieces)
 	if n == 0 {
@@ -139,7 +139,7 @@ func (s *Store) copyPiece(ctx context.Context, w io.Writer, p blobs.Piece) error
 	}
 	buf := make([]byte, min(1<<20, p.Size))
 	sum := uint32(0)
-	for rest := p.Size; rest > 0; { // never beyond p.Size: a paused writer may have appended more (F1)
+	for rest := p.Size; rest > 0; { // never beyond p.Size: a paused writer may have appended more (FS-1)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -250,7 +250,7 @@ func (w *writer) Close(context.Context) (blobs.Progress, error) {
 	}
 	err := w.buf.Flush()
 	if err == nil {
-		err = w.f.Chmod(w.s.perm & 0o444) // F2
+		err = w.f.Chmod(w.s.perm & 0o444) // FS-2
 	}
 	if err == nil {
 		err = w.sync(w.size + 1) // always: the seal, too, must be durable

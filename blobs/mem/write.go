@@ -44,7 +44,7 @@ func (s *Store) Writer(_ context.Context, a blobs.Attempt) (blobs.Writer, error)
 	return w, nil
 }
 
-// pieces answers the verified bytes of plain objects (B6).
+// pieces answers the verified bytes of plain objects (BLOB-6).
 func (s *Store) pieces(pieces []blobs.Piece) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

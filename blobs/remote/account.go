@@ -14,7 +14,7 @@ const (
 	loginTime = 10 * time.Second
 )
 
-// Shared is what the clients of one account at one registry have in common (R7). Account is that within a process.
+// Shared is what the clients of one account at one registry have in common (REMOTE-7). Account is that within a process.
 // Its methods are called concurrently, and bound their own waits.
 type Shared interface {
 	// Token answers the token for a scope, unless that is the refused one. One without Life tells the caller to log in and to

@@ -181,7 +181,7 @@ func (c *Client) prove(ctx context.Context, how *challenge, scope, refused strin
 	return proof{"Bearer " + t.Value, t.Value, []string{t.Value}}, nil
 }
 
-// failure is the error of a failed login, which is never ErrNotFound (R5).
+// failure is the error of a failed login, which is never ErrNotFound (REMOTE-5).
 func (t Token) failure() error {
 	e := &Error{Kind: ErrUnavailable, Status: t.Status, Message: "the token server returned: " + t.Problem}
 	switch t.Status {

@@ -20,7 +20,7 @@ import (
 const MaxManifest = 4 << 20
 
 const (
-	// accepted has every kind, since distribution converts what a client does not name (R4).
+	// accepted has every kind, since distribution converts what a client does not name (REMOTE-4).
 	accepted = v1.MediaTypeImageIndex + ", " + v1.MediaTypeImageManifest +
 		", application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json, */*"
 	schema1 = "application/vnd.docker.distribution.manifest.v1+"

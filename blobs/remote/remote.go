@@ -2,14 +2,14 @@
 //
 // # What it promises
 //
-//	R1  Every connection goes through Config.Transport, those to token servers and after redirects too.
-//	R2  Of a registry that was named with https://, nothing is asked over plain HTTP.
-//	R3  Passwords and tokens go to the registry and to the token server that it names, and follow no redirect to another
+//	REMOTE-1  Every connection goes through Config.Transport, those to token servers and after redirects too.
+//	REMOTE-2  Of a registry that was named with https://, nothing is asked over plain HTTP.
+//	REMOTE-3  Passwords and tokens go to the registry and to the token server that it names, and follow no redirect to another
 //	    scheme, host or port. No error holds one.
-//	R4  A manifest is never converted, and is checked against its digest. So is a blob that is read from its start.
-//	R5  ErrNotFound is the registry's own word. A failed login, a 429, a 5xx and the page of a proxy are other errors.
-//	R6  Every wait is bounded, and every body but a blob's. A stream that stalls or ends early is an error.
-//	R7  Clients with one Shared log in once, keep one pace, and all stop asking when one is told to.
+//	REMOTE-4  A manifest is never converted, and is checked against its digest. So is a blob that is read from its start.
+//	REMOTE-5  ErrNotFound is the registry's own word. A failed login, a 429, a 5xx and the page of a proxy are other errors.
+//	REMOTE-6  Every wait is bounded, and every body but a blob's. A stream that stalls or ends early is an error.
+//	REMOTE-7  Clients with one Shared log in once, keep one pace, and all stop asking when one is told to.
 //
 // # What it does not
 //

@@ -106,7 +106,7 @@ func (a *answer) isRegistrys(e *Error) bool {
 	return e.Code != "" || a.Header.Get("Docker-Distribution-Api-Version") != ""
 }
 
-// believe judges a 404, which a balancer without a route answers too (R5).
+// believe judges a 404, which a balancer without a route answers too (REMOTE-5).
 func (c *Client) believe(ctx context.Context, a *answer, e *Error) error {
 	switch {
 	case a.isRegistrys(e):
@@ -135,7 +135,7 @@ func (c *Client) ask(ctx context.Context, r *request, authorization string) (*an
 	return a, err
 }
 
-// follow sends a request and follows its redirects. Only trusted gets the authorization (R3). http.Client would give it to
+// follow sends a request and follows its redirects. Only trusted gets the authorization (REMOTE-3). http.Client would give it to
 // subdomains and other ports too, and would turn a POST into a GET.
 func (c *Client) follow(ctx context.Context, r *request, trusted *url.URL, authorization string) (*answer, error) {
 	to := r.url
@@ -178,7 +178,7 @@ func sameOrigin(a, b *url.URL) bool {
 	return a.Scheme == b.Scheme && strings.EqualFold(a.Hostname(), b.Hostname()) && cmp.Or(a.Port(), port) == cmp.Or(b.Port(), port)
 }
 
-// exchange is the one place that uses the transport (R1).
+// exchange is the one place that uses the transport (REMOTE-1).
 func (c *Client) exchange(ctx context.Context, r *request, to *url.URL, authorization string) (*answer, error) {
 	watched, w := newWatch(ctx, c.cfg.Patience)
 	req, err := http.NewRequestWithContext(watched, r.method, to.String(), bytes.NewReader(r.body))

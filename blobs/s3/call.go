@@ -93,7 +93,7 @@ func codeOf(err error) (code string, status int) {
 // ErrNoBucket says that the server has no bucket of that name.
 var ErrNoBucket = errors.New("no such bucket")
 
-// errForeign is a 404 without S3's words, such as a proxy's: no key may count as lost by it (B7).
+// errForeign is a 404 without S3's words, such as a proxy's: no key may count as lost by it (BLOB-7).
 var errForeign = fmt.Errorf("%w: a 404 response that did not come from S3", blobs.ErrUnavailable)
 
 // unexplained says that a HEAD was refused. Its answer has no body, so a key that is missing looks like a bucket, or an

@@ -90,7 +90,7 @@ func (s *Store) uneven(p blobs.Progress, err error) error {
 	return fmt.Errorf("complete %s: %w: %s (%v)", p.MultipartKey, blobs.ErrUnsupported, mend, err) //nolint:errorlint // see above
 }
 
-// tailPart uploads the tail, read from its object and verified on the way (B6), as the last part.
+// tailPart uploads the tail, read from its object and verified on the way (BLOB-6), as the last part.
 func (s *Store) tailPart(ctx context.Context, p blobs.Progress) (blobs.Part, error) {
 	last := p.Parts[len(p.Parts)-1].Number
 	switch {
@@ -105,7 +105,7 @@ func (s *Store) tailPart(ctx context.Context, p blobs.Progress) (blobs.Part, err
 	return s.uploadPart(ctx, p.MultipartKey, p.MultipartID, p.Next, content{spilled: p.Pieces, size: tail.Size, crc: tail.CRC32C})
 }
 
-// verifyLength asks the store for the length of what is to be committed (B6).
+// verifyLength asks the store for the length of what is to be committed (BLOB-6).
 func (s *Store) verifyLength(ctx context.Context, key string, want int64) error {
 	size, err := s.Stat(ctx, key)
 	if err != nil {

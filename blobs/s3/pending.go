@@ -107,7 +107,7 @@ func (p *pending) spill(put func(content) (blobs.Piece, error)) ([][]byte, error
 }
 
 // body reads a content as often as the SDK seeks back: it hashes, sends, repeats.
-// Spilled objects are read from the store again, and verified (B6).
+// Spilled objects are read from the store again, and verified (BLOB-6).
 type body struct {
 	ctx context.Context // of the one call that it is the body of
 	s   *Store

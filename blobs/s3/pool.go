@@ -25,7 +25,7 @@ const (
 	lookAgain = 50 * time.Millisecond
 )
 
-// pool is the bounded memory that all uploads of a store share (B1).
+// pool is the bounded memory that all uploads of a store share (BLOB-1).
 //
 //	free ──take──► filling (a part that is not complete) ──fly──► flying (being uploaded) ──► free
 //	                  └──────────── spill: to an object ─────────────────────────────────────► free

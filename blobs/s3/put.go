@@ -56,7 +56,7 @@ func (b *bucket) put(ctx context.Context, in *s3.PutObjectInput, body io.ReadSee
 }
 
 // putPiece stores a content under a key that nobody else uses, so it may be
-// repeated (B6), and answers its piece.
+// repeated (BLOB-6), and answers its piece.
 func (s *Store) putPiece(ctx context.Context, key string, c content) (blobs.Piece, error) {
 	full, err := s.key(key)
 	if err != nil {

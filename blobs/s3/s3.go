@@ -19,9 +19,9 @@
 //	Close ─► what is left: a part if it is long enough, else a plain object, the tail
 //	Finish ─► the tail as last part, Complete with the ledger's list, HEAD
 //
-// S1: a part's bytes are complete in memory or in objects of its attempt before
+// S3-1: a part's bytes are complete in memory or in objects of its attempt before
 // its upload begins, so a slow client never holds a call to the store open.
-// S2: slabs are held only by bytes that have come. When there is none for an upload, the
+// S3-2: slabs are held only by bytes that have come. When there is none for an upload, the
 // longest idle one is spilled, else the one farthest from a complete part (pool.go).
 // S3: keys are written once. What a call left behind that failed or was not
 // heard of is garbage under the key of its attempt, or a part that the ledger does not list.

@@ -283,7 +283,7 @@ func TestErrorsOfTheServerAreNamed(t *testing.T) {
 	}
 }
 
-// A blob counts as lost when its key is missing (B7): a proxy that knows nothing of the bucket must not lose them all.
+// A blob counts as lost when its key is missing (BLOB-7): a proxy that knows nothing of the bucket must not lose them all.
 func TestA404OfAProxyIsNoMissingKey(t *testing.T) {
 	s, b := openBetween(t, Config{MaxAttempts: 1})
 	for _, body := range []string{"", "404 page not found\n", "<html><body>nothing here</body></html>"} {
@@ -400,7 +400,7 @@ func TestBodiesThatAreCutAreNoticed(t *testing.T) {
 	_ = r.Close() // the connection is gone
 }
 
-// TestATailIsReadAgain: an upload goes on over a connection that does not hold (B5) or that damages what it brings, and is
+// TestATailIsReadAgain: an upload goes on over a connection that does not hold (BLOB-5) or that damages what it brings, and is
 // unavailable, no more, where none holds.
 func TestATailIsReadAgain(t *testing.T) {
 	s, b := openBetween(t, Config{})

@@ -59,7 +59,7 @@ const tailReads = 3
 // errEnded is the cause with which an attempt's flights end.
 var errEnded = errors.New("the attempt has ended")
 
-// Writer implements blobs.Store. The tail of a.From is read, verified and put in front (B6).
+// Writer implements blobs.Store. The tail of a.From is read, verified and put in front (BLOB-6).
 func (s *Store) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, error) {
 	if err := a.Validate(); err != nil {
 		return nil, err

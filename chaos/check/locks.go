@@ -9,7 +9,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// This file is the model of a lock with fencing tokens (C4), together with the register that it protects, which refuses
+// This file is the model of a lock with fencing tokens (CLUSTER-4), together with the register that it protects, which refuses
 // writes under a lower token than it has seen.
 //
 // A lock expires by the cluster's clock, which nobody outside sees. But it never runs faster than real time, so a lock

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// statesAgree is I5 (M9). Judged are the indexes that two nodes or more told of.
+// statesAgree is I5 (META-9). Judged are the indexes that two nodes or more told of.
 func statesAgree(states []State) Finding {
 	found := Finding{Rule: "I5", Text: "at equal indexes all states are equal"}
 	first, shared := map[uint64]State{}, map[uint64]bool{}

@@ -9,7 +9,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// This file is the model of tags (M6). Tags that one request wrote together are one partition, since the registry
+// This file is the model of tags (META-6). Tags that one request wrote together are one partition, since the registry
 // promises that all are written or none; any other tag is a partition of its own.
 
 // between keeps the digests of a state apart; no digest has it.

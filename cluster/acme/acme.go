@@ -1,11 +1,11 @@
 // Package acme gets the certificate that clients see from an authority (RFC 8555), by the challenge TLS-ALPN-01 (RFC 8737).
 // The leader orders, and every node serves. Keys, certificate and pending challenges are one sealed row of the ledger.
 //
-//	E1  A challenge is in the ledger before the authority is asked to try it, so any node answers it.
-//	E2  An attempt, and the wait after it, are in the ledger before it begins: no restart or election brings the next one forward.
-//	E3  An order and its key are in the ledger before it is finalized: the next leader finishes it and makes no second one.
-//	E4  A node serves what its own state has, without a quorum and without the authority. It syncs that first.
-//	E5  A restored cluster, which may be a drill, asks nothing for an hour unless its operator says so.
+//	ACME-1  A challenge is in the ledger before the authority is asked to try it, so any node answers it.
+//	ACME-2  An attempt, and the wait after it, are in the ledger before it begins: no restart or election brings the next one forward.
+//	ACME-3  An order and its key are in the ledger before it is finalized: the next leader finishes it and makes no second one.
+//	ACME-4  A node serves what its own state has, without a quorum and without the authority. It syncs that first.
+//	ACME-5  A restored cluster, which may be a drill, asks nothing for an hour unless its operator says so.
 //
 // It knows no other challenge, and so no wildcards. It revokes nothing, and does not notice a revocation.
 package acme
@@ -68,7 +68,7 @@ type Keeper struct {
 	last standing
 }
 
-// Open takes the certificate that this node's state has (E4). It asks nobody, and there is nothing to close.
+// Open takes the certificate that this node's state has (ACME-4). It asks nobody, and there is nothing to close.
 func Open(ctx context.Context, c Config) *Keeper {
 	k := &Keeper{cfg: c, now: time.Now}
 	_, _ = k.look(ctx, meta.Read{Local: true}) // a new node has no state yet
@@ -89,7 +89,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 // Certificate answers the one to serve, with its Leaf; nil before the first.
 func (k *Keeper) Certificate() *tls.Certificate { return k.served.Load() }
 
-// Challenge answers the certificate that proves control of a host, while an order waits for that (E1).
+// Challenge answers the certificate that proves control of a host, while an order waits for that (ACME-1).
 func (k *Keeper) Challenge(ctx context.Context, host string) (*tls.Certificate, error) {
 	host = strings.ToLower(host)
 	for _, read := range []meta.Read{{}, {Local: true}} { // without a leader, what this node has is better than nothing
@@ -127,7 +127,7 @@ func (k *Keeper) look(ctx context.Context, read meta.Read) (s standing, err erro
 		if s.system, err = v.System(); err == nil {
 			s.row, err = v.Acme()
 		}
-		// E4. A disk that fails is told of elsewhere, and is no reason not to serve.
+		// ACME-4. A disk that fails is told of elsewhere, and is no reason not to serve.
 		if revision := s.row.GetRevision(); revision > k.synced.Load() && v.Sync() == nil {
 			k.synced.Store(revision)
 		}

@@ -15,7 +15,7 @@ import (
 
 const day = 24 * time.Hour
 
-// TestLeadersFinishOneOrderAndRenewIt is E1 and E3.
+// TestLeadersFinishOneOrderAndRenewIt is ACME-1 and ACME-3.
 func TestLeadersFinishOneOrderAndRenewIt(t *testing.T) {
 	s := newSite(t)
 	s.pebble()
@@ -80,7 +80,7 @@ func TestTheCertificateOutlivesTheClusterSecret(t *testing.T) {
 	s.ordered(2)
 }
 
-// TestNoNewLeaderShortensTheWait is E2.
+// TestNoNewLeaderShortensTheWait is ACME-2.
 func TestNoNewLeaderShortensTheWait(t *testing.T) {
 	s := newSite(t)
 	var asked, retry atomic.Int64
@@ -108,7 +108,7 @@ func TestNoNewLeaderShortensTheWait(t *testing.T) {
 	after(day, 13)
 }
 
-// TestARestoredClusterWaits is E5: also with the order and the request of the cluster before.
+// TestARestoredClusterWaits is ACME-5: also with the order and the request of the cluster before.
 func TestARestoredClusterWaits(t *testing.T) {
 	now, c := time.Now(), Config{Directory: "https://ca.test"}
 	s := standing{

@@ -37,7 +37,7 @@ func (c Config) client(accountKey []byte) (*protocol.Client, error) {
 	}, nil
 }
 
-// again repeats only a request whose nonce was refused: all other waits are the ledger's (E2).
+// again repeats only a request whose nonce was refused: all other waits are the ledger's (ACME-2).
 func again(tried int, _ *http.Request, answer *http.Response) time.Duration {
 	if answer.StatusCode == http.StatusBadRequest && tried < 10 {
 		return 50 * time.Millisecond

@@ -80,7 +80,7 @@ func (a *attempt) run(ctx context.Context) error {
 	return a.finish(ctx, chain)
 }
 
-// begin counts the attempt (E2), unless it only goes on with an order before the next one is due.
+// begin counts the attempt (ACME-2), unless it only goes on with an order before the next one is due.
 func (a *attempt) begin(ctx context.Context) (counted bool, err error) {
 	if a.keys.GetAccountKey() == nil {
 		if a.keys.AccountKey, err = newKey(); err != nil {

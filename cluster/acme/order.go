@@ -46,7 +46,7 @@ func (a *attempt) obtain(ctx context.Context, mayOrder bool) ([][]byte, error) {
 	return chain, nil
 }
 
-// order answers the pending one while that may still succeed, or else a new one (E3).
+// order answers the pending one while that may still succeed, or else a new one (ACME-3).
 func (a *attempt) order(ctx context.Context, client *protocol.Client, mayOrder bool) (*protocol.Order, error) {
 	if pending := a.keys.GetPending(); pending != nil {
 		order, err := client.GetOrder(ctx, pending.GetUrl())
@@ -87,7 +87,7 @@ func (a *attempt) prove(ctx context.Context, client *protocol.Client, order *pro
 	return nil
 }
 
-// publish puts the challenges into the ledger (E1), and answers those that the authority has not been asked to try.
+// publish puts the challenges into the ledger (ACME-1), and answers those that the authority has not been asked to try.
 func (a *attempt) publish(ctx context.Context, client *protocol.Client, order *protocol.Order) (untried []*protocol.Challenge, _ error) {
 	tokens := map[string]string{}
 	for _, url := range order.AuthzURLs {

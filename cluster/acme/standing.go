@@ -15,7 +15,7 @@ const (
 	// The wait after an attempt doubles from firstWait to longestWait. That makes five in the first hour, which is how many
 	// failed validations Let's Encrypt allows.
 	firstWait, longestWait = 2 * time.Minute, 6 * time.Hour
-	// restoredWait is E5.
+	// restoredWait is ACME-5.
 	restoredWait = time.Hour
 )
 
@@ -51,10 +51,10 @@ func (s standing) resumable(c Config) bool {
 	return fits(s.keys.GetPending(), c) && s.keys.GetPending().GetClusterId() == s.system.GetClusterId()
 }
 
-// interrupted says that an attempt has ordered, and has not ended (E3).
+// interrupted says that an attempt has ordered, and has not ended (ACME-3).
 func (s standing) interrupted(c Config) bool { return s.resumable(c) && s.row.GetProblem() == "" }
 
-// heldUntil is E5; long ago for a cluster that was not restored.
+// heldUntil is ACME-5; long ago for a cluster that was not restored.
 func (s standing) heldUntil() time.Time {
 	if s.requested() || s.keys.GetServed().GetClusterId() == s.system.GetClusterId() {
 		return time.Time{}

@@ -6,15 +6,15 @@
 //
 // # What it promises
 //
-//	A1  It writes nothing to the old store, and a dry run nothing at all.
-//	A2  A repository gets only what the old registry let it read: a layer needs its link there.
-//	A3  A manifest is hashed before it is adopted. So is a layer whose length is not what its manifest says.
-//	A4  A tag comes after all that it needs, and goes only when the old registry, asked for that very tag, has none, and
+//	ADOPT-1  It writes nothing to the old store, and a dry run nothing at all.
+//	ADOPT-2  A repository gets only what the old registry let it read: a layer needs its link there.
+//	ADOPT-3  A manifest is hashed before it is adopted. So is a layer whose length is not what its manifest says.
+//	ADOPT-4  A tag comes after all that it needs, and goes only when the old registry, asked for that very tag, has none, and
 //	    still has the repository.
-//	A5  What was written here since stays (meta.TagCourse).
-//	A6  What is missing, damaged or refused is told and passed over. What does not answer ends the pass, and is never taken for absent.
-//	A7  A pass keeps no state but in the ledger. It may be cut anywhere, repeated on any node, and run beside another.
-//	A8  Memory grows with the largest repositories and with the names of all, not with the store. One small command is under way at
+//	ADOPT-5  What was written here since stays (meta.TagCourse).
+//	ADOPT-6  What is missing, damaged or refused is told and passed over. What does not answer ends the pass, and is never taken for absent.
+//	ADOPT-7  A pass keeps no state but in the ledger. It may be cut anywhere, repeated on any node, and run beside another.
+//	ADOPT-8  Memory grows with the largest repositories and with the names of all, not with the store. One small command is under way at
 //	    a time, and while others write, for half of the time at most.
 //
 // # What it does not promise

@@ -22,7 +22,7 @@ const (
 	uploads = "uploads"
 )
 
-// flaw is why one thing is passed over, while the pass goes on (A6).
+// flaw is why one thing is passed over, while the pass goes on (ADOPT-6).
 type flaw struct{ kind, reason string }
 
 func (f *flaw) Error() string { return f.reason }

@@ -106,7 +106,7 @@ func (r *repository) fetch(ctx context.Context, m *manifest) (err error) {
 	return r.findBlobs(ctx, m)
 }
 
-// parse is A3. The store has no media type: as in distribution, it is the manifest's own, or follows from its shape.
+// parse is ADOPT-3. The store has no media type: as in distribution, it is the manifest's own, or follows from its shape.
 func (m *manifest) parse() (err error) {
 	if d := digest.Digest(m.digest.String()); len(m.body) <= meta.MaxManifest && d.Algorithm().FromBytes(m.body) != d {
 		return flawed(damaged, "its object (%d bytes) does not match its digest", len(m.body))

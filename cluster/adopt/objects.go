@@ -75,7 +75,7 @@ func (r *repository) findBlob(ctx context.Context, d meta.Digest, size int64) (*
 }
 
 // examine finds the length of an object. Distribution does not compare it with what manifests say, so where the two differ
-// either may be wrong, and the digest decides (A3).
+// either may be wrong, and the digest decides (ADOPT-3).
 func (p *pass) examine(ctx context.Context, o *object, said int64) error {
 	d, key := meta.Digest(o.row.GetDigest()), o.row.GetKey()
 	var known *metav1.Blob

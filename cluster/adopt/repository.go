@@ -72,7 +72,7 @@ func (r *repository) recall(ctx context.Context) error {
 	return err
 }
 
-// follow writes the new manifests, and then the tags (A4).
+// follow writes the new manifests, and then the tags (ADOPT-4).
 func (r *repository) follow(ctx context.Context) error {
 	if r.harbor == nil && len(r.tags) == 0 && len(r.manifests) > 0 {
 		r.report.tagless.Add(1)
@@ -126,7 +126,7 @@ func (r *repository) tell(reference string, f *flaw, counts *adminv1.AdoptCounts
 	return r.report.note(r.name, reference, f)
 }
 
-// locate answers the key of a digest that the repository has a link to (A2). listed spares the look at the link.
+// locate answers the key of a digest that the repository has a link to (ADOPT-2). listed spares the look at the link.
 func (r *repository) locate(ctx context.Context, in string, d meta.Digest, listed bool) (key string, err error) {
 	if !listed {
 		err = r.read(ctx, func() error {

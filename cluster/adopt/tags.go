@@ -83,7 +83,7 @@ func sameTag(a, b *metav1.SeenTag) bool {
 	return bytes.Equal(a.GetDigest(), b.GetDigest()) && a.GetDate() == b.GetDate() && a.GetSettled() == b.GetSettled() && a.GetHarbor() == b.GetHarbor()
 }
 
-// readTag answers what a tag names there, nil if it is gone (A4). One that the listing missed is left to the next pass.
+// readTag answers what a tag names there, nil if it is gone (ADOPT-4). One that the listing missed is left to the next pass.
 func (r *repository) readTag(ctx context.Context, name string) (*metav1.SeenTag, error) {
 	if err := meta.ParseTag(name); err != nil {
 		return nil, flawed(badName, "%v", err)

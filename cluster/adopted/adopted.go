@@ -3,12 +3,12 @@
 //
 // It promises:
 //
-//	A1  Nothing is written to an old store. Garbage collection gets one to delete from only once it was given up in this
+//	ADOPTED-1  Nothing is written to an old store. Garbage collection gets one to delete from only once it was given up in this
 //	    cluster, and only at a place that the nodes had then.
-//	A2  A node that cannot read a store says so, and marks none of its layers lost. Nor is one lost that another node has.
-//	A3  Every digest is computed, at a bounded pace. A new leader goes on where the last one ended, but for one batch.
-//	A4  A copy is known to the ledger before its bytes exist (G1). It takes the place of a layer only once it is whole, and its
-//	    digest or that of its source was computed. The old key is condemned then, so pulls that are under way end well (G6).
+//	ADOPTED-2  A node that cannot read a store says so, and marks none of its layers lost. Nor is one lost that another node has.
+//	ADOPTED-3  Every digest is computed, at a bounded pace. A new leader goes on where the last one ended, but for one batch.
+//	ADOPTED-4  A copy is known to the ledger before its bytes exist (GC-1). It takes the place of a layer only once it is whole, and its
+//	    digest or that of its source was computed. The old key is condemned then, so pulls that are under way end well (GC-6).
 //
 // An old store has no owner mark. It counts as the right one if it has layers of a registry, and either its place is one that a
 // node had at the adoption, or it has some of the adopted layers.
@@ -179,7 +179,7 @@ func (s *Stores) Decide(ctx context.Context, by *metav1.Envelope, name string, v
 	return s.propose(ctx, by, &metav1.Command{Kind: &metav1.Command_DecideStore{DecideStore: c}})
 }
 
-// Deletable answers a store that was given up, to delete from, or why nothing may be deleted there now (A1).
+// Deletable answers a store that was given up, to delete from, or why nothing may be deleted there now (ADOPTED-1).
 func (s *Stores) Deletable(ctx context.Context, name string) (blobs.Old, error) {
 	store, err := s.named(name)
 	if err != nil {

@@ -114,7 +114,7 @@ func (j job) read(ctx context.Context, from blobs.Source, key string, blob meta.
 // errDiffers ends a copy whose bytes are not those of the digest.
 var errDiffers = errors.New("the copy has a different digest")
 
-// settle copies a blob under an upload (A4): inside the store where that can be done, else through this node.
+// settle copies a blob under an upload (ADOPTED-4): inside the store where that can be done, else through this node.
 func (j job) settle(ctx context.Context, blob meta.AdoptedBlob, upload string) error {
 	key, err := j.attempt(ctx, blob, upload, j.copyInside)
 	if err != nil && ctx.Err() == nil {
@@ -139,7 +139,7 @@ func (j job) settle(ctx context.Context, blob meta.AdoptedBlob, upload string) e
 	return err
 }
 
-// attempt tries one way to copy, under a name of its own (B6), and removes what that leaves if it fails.
+// attempt tries one way to copy, under a name of its own (BLOB-6), and removes what that leaves if it fails.
 func (j job) attempt(ctx context.Context, blob meta.AdoptedBlob, upload string, way func(context.Context, meta.AdoptedBlob, blobs.Name) (string, error)) (string, error) {
 	to := blobs.Name{Epoch: j.batch.epoch, Upload: upload, Attempt: randomName()}
 	key, err := way(ctx, blob, to)

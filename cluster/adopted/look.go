@@ -58,7 +58,7 @@ func (s *Stores) Check(context.Context) error {
 	return errors.Join(all...)
 }
 
-// look answers the store of that name if this node can read it now, and it is the right one (A2).
+// look answers the store of that name if this node can read it now, and it is the right one (ADOPTED-2).
 func (s *Stores) look(ctx context.Context, name string) (*Store, error) {
 	var known signs
 	err := s.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
@@ -267,7 +267,7 @@ func (s *Stores) agreed(ctx context.Context, name string) (places []string, err 
 	return places, nil
 }
 
-// MayBeLost answers why an object that is missing or wrong here, and should have size bytes, does not count as lost (A2).
+// MayBeLost answers why an object that is missing or wrong here, and should have size bytes, does not count as lost (ADOPTED-2).
 func (s *Stores) MayBeLost(ctx context.Context, name, key string, size int64) error {
 	all := s.ask(ctx, name, []string{key})
 	if problem := all[0].GetProblem(); problem != "" {

@@ -12,7 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// cursor is the place of the last change that was written (T1).
+// cursor is the place of the last change that was written (AUDIT-1).
 func (t *Trail) cursor() meta.EventCursor { return placeOf(decode(t.folder[changes].Last())) }
 
 // follow writes the changes of a batch.

@@ -8,13 +8,13 @@
 //
 // # What it promises
 //
-//	T1  Each change that the cluster accepted is in each node's trail once, in the order of the log. The journal's last line
+//	AUDIT-1  Each change that the cluster accepted is in each node's trail once, in the order of the log. The journal's last line
 //	    is the follower's cursor, so no crash comes between the two.
-//	T2  No request waits for the trail, or fails because of it.
-//	T3  What a node could not write, or removed before its time, it says in the trail.
-//	T4  A segment expires only by a fresh state, and when both the wall clock and the cluster's say so.
-//	T5  An answer that may be incomplete says why.
-//	T6  Verify finds what journal.Chain does, a missing beginning, a segment that differs from its copy, and a change in
+//	AUDIT-2  No request waits for the trail, or fails because of it.
+//	AUDIT-3  What a node could not write, or removed before its time, it says in the trail.
+//	AUDIT-4  A segment expires only by a fresh state, and when both the wall clock and the cluster's say so.
+//	AUDIT-5  An answer that may be incomplete says why.
+//	AUDIT-6  Verify finds what journal.Chain does, a missing beginning, a segment that differs from its copy, and a change in
 //	    which members differ.
 //
 // # What it does not

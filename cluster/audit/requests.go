@@ -33,7 +33,7 @@ type kind struct{ action, outcome, user, method, credential, ip string }
 
 type tally struct{ written, damped uint64 }
 
-// queue holds the records of requests until they are written (T2).
+// queue holds the records of requests until they are written (AUDIT-2).
 type queue struct {
 	wake chan struct{}
 	// writing is held by who takes records out, until they are written: that keeps their order.
@@ -163,7 +163,7 @@ func (t *Trail) drain(ctx context.Context) {
 	}
 }
 
-// flush writes what is queued. What cannot be written stays, and so fills the queue; what that turns away is told of (T3).
+// flush writes what is queued. What cannot be written stays, and so fills the queue; what that turns away is told of (AUDIT-3).
 func (t *Trail) flush() {
 	q := t.queue
 	q.writing.Lock()

@@ -107,7 +107,7 @@ type Reading struct {
 	sources []*source
 	// archive is nil where there is none, or it does not answer.
 	archive blobs.Archive
-	// missing is what has yet to be told of why the answer may be incomplete (T5).
+	// missing is what has yet to be told of why the answer may be incomplete (AUDIT-5).
 	missing []string
 	// partial says that the archive may have more than was listed.
 	partial bool

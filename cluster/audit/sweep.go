@@ -27,7 +27,7 @@ type retention struct {
 	index       uint64
 }
 
-// readRetention answers false without a quorum: the retention may have been lengthened meanwhile (T4).
+// readRetention answers false without a quorum: the retention may have been lengthened meanwhile (AUDIT-4).
 func readRetention(ctx context.Context, ledger meta.Ledger) (r retention, ok bool) {
 	err := ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		row, keep, err := v.Followers().AuditRetention()

@@ -27,7 +27,7 @@ func (t *Trail) Verify(ctx context.Context, send func(*adminv1.VerifyAuditRespon
 	return t.read(ctx, true, func(r *Reading) error { return r.Verify(ctx, send) })
 }
 
-// Verify sends what is wrong with the trails (T6). It ends with the first error of send.
+// Verify sends what is wrong with the trails (AUDIT-6). It ends with the first error of send.
 func (r *Reading) Verify(ctx context.Context, send func(*adminv1.VerifyAuditResponse) error) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)

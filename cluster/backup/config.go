@@ -51,13 +51,13 @@ type Config struct {
 	Archive blobs.Archive
 	// Log is shipped to Archive. Nil: it is not, and a restore goes back to full snapshots only.
 	Log Entries
-	// Owns answers nil when it is proven that no other living cluster can be this one (G9). Without that nothing is ever
+	// Owns answers nil when it is proven that no other living cluster can be this one (GC-9). Without that nothing is ever
 	// deleted. Required with Archive.
 	Owns func(context.Context) error
 	// Schedule is when full snapshots are taken: a text of package schedule, in the time zone of the node. Default @daily.
 	Schedule string
 	// Keep is how many complete snapshots are kept however old they are, 1 to 1,000. Default 7.
-	// Danger: what is deleted from the registry is kept in the store for as long as the oldest snapshot (G6).
+	// Danger: what is deleted from the registry is kept in the store for as long as the oldest snapshot (GC-6).
 	Keep int
 	// KeepFor is how long every complete snapshot is kept however many there are. Default 0.
 	KeepFor time.Duration

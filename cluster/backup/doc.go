@@ -3,23 +3,23 @@
 //
 // It promises:
 //
-//   - K1: what it calls complete was read back from where it lies, and every sum agreed.
+//   - BACKUP-1: what it calls complete was read back from where it lies, and every sum agreed.
 //
-//   - K2: a snapshot of one index has the same bytes from any node of one release, so two leaders that write
+//   - BACKUP-2: a snapshot of one index has the same bytes from any node of one release, so two leaders that write
 //     it do no harm. Objects are only created, never replaced.
 //
-//   - K3: whoever reads learns of every byte that is missing or changed, and in which file (FileError). What
+//   - BACKUP-3: whoever reads learns of every byte that is missing or changed, and in which file (FileError). What
 //     a reader hands out before that is no more than was verified.
 //
-//   - K4: memory is bounded by a few chunks, whatever the size of the state.
+//   - BACKUP-4: memory is bounded by a few chunks, whatever the size of the state.
 //
-//   - K5: between two steps of any run, what the ledger calls restorable is in the archive (G6), and whatever is in the archive
+//   - BACKUP-5: between two steps of any run, what the ledger calls restorable is in the archive (GC-6), and whatever is in the archive
 //     that no ledger row names is removed by a later run.
 //
-//   - K6: Load makes the state at an index or a time, or none: the snapshot below it and the log behind that, compared with the
-//     heads of the hash chain that were recorded (M9). A moment that is not archived is refused, never rounded.
+//   - BACKUP-6: Load makes the state at an index or a time, or none: the snapshot below it and the log behind that, compared with the
+//     heads of the hash chain that were recorded (META-9). A moment that is not archived is refused, never rounded.
 //
-//   - K7: LoadNewest makes the newest state of a cluster that can be read, and says so if the archive shows traces of a newer
+//   - BACKUP-7: LoadNewest makes the newest state of a cluster that can be read, and says so if the archive shows traces of a newer
 //     one. A log whose end is lost looks like one that ended there.
 //
 // It does not decide what a restore does with that state (cmd and cluster do), does not encrypt

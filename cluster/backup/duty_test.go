@@ -32,7 +32,7 @@ func TestTwoLeadersAtOnceDoNoHarm(t *testing.T) {
 	})
 }
 
-// TestWhatIsDamagedOnItsWayIsNoBackup is K1: an object that the store changed is found before the backup counts, and the next try is whole.
+// TestWhatIsDamagedOnItsWayIsNoBackup is BACKUP-1: an object that the store changed is found before the backup counts, and the next try is whole.
 func TestWhatIsDamagedOnItsWayIsNoBackup(t *testing.T) {
 	inWorld(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *world) {
 		damaged := ""
@@ -244,7 +244,7 @@ func TestACopyOfTheClusterIsNoticed(t *testing.T) {
 	}
 }
 
-// TestNothingIsDeletedFromAStoreThatIsNotOurs (G9); judged refuses every deletion then.
+// TestNothingIsDeletedFromAStoreThatIsNotOurs (GC-9); judged refuses every deletion then.
 func TestNothingIsDeletedFromAStoreThatIsNotOurs(t *testing.T) {
 	inWorld(t, Config{Schedule: "@every 10m", Keep: 1}, func(w *world) {
 		w.owns = errors.New("it belongs to cluster c9")
@@ -298,7 +298,7 @@ func TestAPlaceThatIsEmptyGetsABackupAtOnce(t *testing.T) {
 	})
 }
 
-// TestTheLogOfALifeBeforeARecoveryGoesWithItsLastSnapshot: nothing leads to it any more (K5).
+// TestTheLogOfALifeBeforeARecoveryGoesWithItsLastSnapshot: nothing leads to it any more (BACKUP-5).
 func TestTheLogOfALifeBeforeARecoveryGoesWithItsLastSnapshot(t *testing.T) {
 	inWorld(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *world) {
 		stop := w.lead()
@@ -474,7 +474,7 @@ func (f *fullDisk) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestAnOldClusterHasNoBackups: a command that its other nodes do not know must not be proposed (M7).
+// TestAnOldClusterHasNoBackups: a command that its other nodes do not know must not be proposed (META-7).
 func TestAnOldClusterHasNoBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, Config{}, neededVersion-1)
@@ -563,7 +563,7 @@ func TestConfigNamesFieldAndBound(t *testing.T) {
 	}
 }
 
-// TestWhatIsThereWithTheSameBytesIsWritten is K2: another leader's, or an earlier try's; never what differs.
+// TestWhatIsThereWithTheSameBytesIsWritten is BACKUP-2: another leader's, or an earlier try's; never what differs.
 func TestWhatIsThereWithTheSameBytesIsWritten(t *testing.T) {
 	r := newRecorder(t)
 	_, to, _ := folderOf(r)

@@ -135,7 +135,7 @@ func snapshotPlace(system *metav1.System, index uint64, id string) Place {
 		Folder: fmt.Sprintf("%s%020d-%s/", fullFolder(system.GetClusterId(), system.GetIncarnation()), index, id)}
 }
 
-// readBack is K1. What turns out to be damaged is removed, so that it is neither taken for a backup nor in the way of the next try.
+// readBack is BACKUP-1. What turns out to be damaged is removed, so that it is neither taken for a backup nor in the way of the next try.
 func (k *Keeper) readBack(ctx context.Context, place Place, w *Written) error {
 	s, err := OpenStored(ctx, k.cfg.Archive, place)
 	if err == nil {
@@ -154,7 +154,7 @@ func (k *Keeper) readBack(ctx context.Context, place Place, w *Written) error {
 	return nil
 }
 
-// idempotentSink takes what is there already with the same bytes for written: another leader's, or an earlier try's (K2).
+// idempotentSink takes what is there already with the same bytes for written: another leader's, or an earlier try's (BACKUP-2).
 type idempotentSink struct{ bucketSink }
 
 func (s *idempotentSink) put(ctx context.Context, file string, body []byte) error {

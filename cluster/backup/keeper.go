@@ -23,7 +23,7 @@ const (
 	retryFirst, retryMost = 5 * time.Second, 10 * time.Minute
 	// abandonAfter is how old an open backup becomes, in the cluster's time, before it is given up.
 	abandonAfter = 24 * time.Hour
-	// neededVersion is the command version that has backups (M7).
+	// neededVersion is the command version that has backups (META-7).
 	neededVersion = 3
 	// PlaceArchive is the place of a backup that is in the archive.
 	PlaceArchive = "backup"

@@ -65,7 +65,7 @@ type Loaded struct {
 }
 
 // Load fills an empty store with the state at the target: the snapshot, and the log behind it. Every byte is verified
-// before it counts, and the result by the hash chain (M9). ErrUnreached says that what is archived ends before the target. On an error
+// before it counts, and the result by the hash chain (META-9). ErrUnreached says that what is archived ends before the target. On an error
 // the store holds a part: throw it away. progress may be nil.
 func Load(ctx context.Context, s *Snapshot, store *kv.Store, to Target, progress func(Progress)) (_ *Loaded, err error) {
 	l := &loader{ctx: ctx, snapshot: s, to: to, progress: progress, told: Progress{Size: s.Manifest().Size}}

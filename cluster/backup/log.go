@@ -33,7 +33,7 @@ type Listed struct {
 // Entry is one entry of the archived log.
 type Entry struct {
 	meta.LogEntry
-	// Chain is the head of the hash chain after this entry (M9), nil where none was recorded.
+	// Chain is the head of the hash chain after this entry (META-9), nil where none was recorded.
 	Chain []byte
 }
 
@@ -54,7 +54,7 @@ func (l *Log) Segments(ctx context.Context) ([]Listed, error) {
 // Entries yields the entries above from, up to and with to, in order; to 0 is to the
 // end of the archive. It ends without an error where the archive ends. Whatever is wrong
 // before that ends it with a FileError: a segment that is damaged, or a range that is in none (ErrGap).
-// A few segments are read ahead, of a bounded size (K4): one after another, a day of them would take half an hour.
+// A few segments are read ahead, of a bounded size (BACKUP-4): one after another, a day of them would take half an hour.
 func (l *Log) Entries(ctx context.Context, from, to uint64) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		all, err := l.Segments(ctx)

@@ -125,7 +125,7 @@ func TestAGapInTheLogIsNamed(t *testing.T) {
 	}
 }
 
-// TestADamagedSegmentIsFoundAndNamed is K3 for a segment, at every byte of it.
+// TestADamagedSegmentIsFoundAndNamed is BACKUP-3 for a segment, at every byte of it.
 func TestADamagedSegmentIsFoundAndNamed(t *testing.T) {
 	archive := mem.New(0).Archive()
 	name := putSegment(t, archive, segmentOf(aLog(t), 0, 20))

@@ -20,7 +20,7 @@ const (
 	maxManifest = 16 << 20
 )
 
-// Manifest says what a snapshot holds. Nothing in it differs between nodes of one release at one index (K2).
+// Manifest says what a snapshot holds. Nothing in it differs between nodes of one release at one index (BACKUP-2).
 type Manifest struct {
 	Format      uint32 `json:"format"`
 	ClusterID   string `json:"cluster_id"`
@@ -28,7 +28,7 @@ type Manifest struct {
 	Epoch       string `json:"epoch"`
 	Incarnation uint64 `json:"incarnation"`
 	Life        string `json:"life"`
-	// CommandVersion is the cluster's (M7).
+	// CommandVersion is the cluster's (META-7).
 	CommandVersion uint32 `json:"command_version"`
 	// Index and Term are of the last entry in the state.
 	Index uint64 `json:"index"`
@@ -36,7 +36,7 @@ type Manifest struct {
 	// ClusterTime and WallTime are the state's clock, in nanoseconds.
 	ClusterTime int64 `json:"cluster_time"`
 	WallTime    int64 `json:"wall_time"`
-	// Chain is the head of the hash chain (M9), in hexadecimal digits.
+	// Chain is the head of the hash chain (META-9), in hexadecimal digits.
 	Chain string `json:"chain"`
 	// Rows counts the rows by range.
 	Rows map[string]int64 `json:"rows"`

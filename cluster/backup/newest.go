@@ -20,7 +20,7 @@ type Newest struct {
 	Doubt error
 }
 
-// LoadNewest loads the newest state of the cluster that s is of, from the archive that s is in (K7). have is what Load made of
+// LoadNewest loads the newest state of the cluster that s is of, from the archive that s is in (BACKUP-7). have is what Load made of
 // s. empty answers an empty store for each try, and may throw away the one before. What cannot be read is no error but a
 // Doubt; a full disk and the end of ctx are errors. progress may be nil.
 func LoadNewest(ctx context.Context, s *Snapshot, have *Loaded, empty func() (*kv.Store, error), progress func(Progress)) (*Newest, error) {

@@ -60,14 +60,14 @@ func (s *Snapshot) Close() error { return s.from.Close() }
 
 // Rows streams meta's Export of the state: what Import takes. Every chunk is
 // verified before a byte of it is handed out; the first thing wrong ends the
-// stream with a FileError (K3). It holds one chunk and one window in memory (K4). ctx bounds the stream; close it.
+// stream with a FileError (BACKUP-3). It holds one chunk and one window in memory (BACKUP-4). ctx bounds the stream; close it.
 func (s *Snapshot) Rows(ctx context.Context) io.ReadCloser {
 	chunks := &chunkReader{ctx: ctx, s: s}
 	plain, err := zstd.NewReader(chunks, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(2*window))
 	return &rowsReader{s: s, chunks: chunks, plain: plain, err: err}
 }
 
-// Verify reads everything back and compares all sums, the Export stream's own included (K1). progress, if not nil,
+// Verify reads everything back and compares all sums, the Export stream's own included (BACKUP-1). progress, if not nil,
 // hears of the bytes of the Export stream so far, of Manifest().Size.
 func (s *Snapshot) Verify(ctx context.Context, progress func(read int64)) error {
 	rows := s.Rows(ctx)

@@ -11,7 +11,7 @@ import (
 )
 
 // retainStep retires what is no longer to be kept, and removes what is retired. done says that it did anything.
-// The order is that of G6: the row is retired before an object goes, and forgotten after the last.
+// The order is that of GC-6: the row is retired before an object goes, and forgotten after the last.
 func (k *Keeper) retainStep(ctx context.Context, s *seen) (done bool, err error) {
 	for _, b := range k.superfluous(s) {
 		if err := k.propose(ctx, retireBackup(b.ID, false)); err != nil {

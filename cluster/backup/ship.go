@@ -173,7 +173,7 @@ func read(entries []meta.LogEntry) (wall int64, idle bool) {
 	return wall, idle
 }
 
-// put archives a segment and reads it back (K1). One that is there already with the same content will do (K2).
+// put archives a segment and reads it back (BACKUP-1). One that is there already with the same content will do (BACKUP-2).
 func (s *shipper) put(ctx context.Context, segment *Segment) error {
 	if s.packer == nil {
 		p, err := newPacker()

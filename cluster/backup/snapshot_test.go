@@ -67,7 +67,7 @@ func sizeIn(t *testing.T, archive *mem.Archive) (n int64) {
 	return n
 }
 
-// TestTheBytesAreTheSameFromAnyNode is K2: two states that came to one index in batches of their own, one of them with a
+// TestTheBytesAreTheSameFromAnyNode is BACKUP-2: two states that came to one index in batches of their own, one of them with a
 // witness, each written as folder and as file.
 func TestTheBytesAreTheSameFromAnyNode(t *testing.T) {
 	r := newRecorder(t)
@@ -145,7 +145,7 @@ func TestASnapshotInAFileGivesBackTheExport(t *testing.T) {
 	}
 }
 
-// TestWhateverIsWrongIsFoundAndNamed is K3, for every file of a snapshot: bits flipped, cut, gone, exchanged.
+// TestWhateverIsWrongIsFoundAndNamed is BACKUP-3, for every file of a snapshot: bits flipped, cut, gone, exchanged.
 func TestWhateverIsWrongIsFoundAndNamed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
@@ -232,7 +232,7 @@ func places(n int) []int {
 	return all
 }
 
-// TestADamagedFileIsFoundAndNamed is K3 for the tar: at every place of its first blocks and its end, and all over it.
+// TestADamagedFileIsFoundAndNamed is BACKUP-3 for the tar: at every place of its first blocks and its end, and all over it.
 func TestADamagedFileIsFoundAndNamed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")

@@ -15,8 +15,8 @@ import (
 // sweepEvery is how often the archive is searched for what no row needs.
 const sweepEvery = 6 * time.Hour
 
-// sweep removes what is in the archive for nobody (K5): folders of tries that another one overtook, snapshots without a
-// row, and log segments that no kept snapshot leads to. It lists first and looks at the ledger then (as G7): a
+// sweep removes what is in the archive for nobody (BACKUP-5): folders of tries that another one overtook, snapshots without a
+// row, and log segments that no kept snapshot leads to. It lists first and looks at the ledger then (as GC-7): a
 // snapshot that is being written has a row before it has an object.
 func (k *Keeper) sweep(ctx context.Context) error {
 	before, err := k.look(ctx, meta.Read{})

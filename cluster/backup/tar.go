@@ -44,7 +44,7 @@ func (t tarSink) put(_ context.Context, file string, body []byte) error {
 	return nil
 }
 
-// tarHeader has nothing of the node or the hour (K2).
+// tarHeader has nothing of the node or the hour (BACKUP-2).
 func tarHeader(file string, size int64) *tar.Header {
 	return &tar.Header{Typeflag: tar.TypeReg, Name: file, Size: size, Mode: 0o600, ModTime: time.Unix(0, 0), Format: tar.FormatUSTAR}
 }

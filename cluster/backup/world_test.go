@@ -259,7 +259,7 @@ func (w *world) rows() []meta.BackupItem {
 	return rows
 }
 
-// judge is G6 at each moment: what the ledger calls complete is whole in the archive.
+// judge is GC-6 at each moment: what the ledger calls complete is whole in the archive.
 func (w *world) judge() {
 	if w.emptied {
 		return

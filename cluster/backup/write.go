@@ -56,7 +56,7 @@ func write(ctx context.Context, v *meta.View, release string, to sink, progress 
 		Chain: hex.EncodeToString(v.Hash()), Release: release,
 	}
 	c := &cutter{ctx: ctx, to: to, buf: make([]byte, 0, chunkSize), progress: progress}
-	// One goroutine, so that the same input gives the same bytes (K2), and none is left behind.
+	// One goroutine, so that the same input gives the same bytes (BACKUP-2), and none is left behind.
 	packed, err := zstd.NewWriter(c, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(window))
 	if err != nil {
 		return nil, fmt.Errorf("begin snapshot: %w", err)

@@ -1,12 +1,12 @@
 // Package examine keeps the verdicts on signatures up to date. Gates read only those rows, so no request waits for a store or a
 // verification. It promises:
 //
-//	E1  What a move of a tag waits for is examined within a second, beside all other work and all that has failed before.
-//	E2  An image is examined anew when a signature comes, goes or ends, and when the policy has another signer. A new leader, and
+//	EXAMINE-1  What a move of a tag waits for is examined within a second, beside all other work and all that has failed before.
+//	EXAMINE-2  An image is examined anew when a signature comes, goes or ends, and when the policy has another signer. A new leader, and
 //	    one who has missed events, looks at every manifest, so nothing is lost with a leader or by a restore.
-//	E3  Where the store fails, nothing is written that calls a signature absent or bad, and the image is tried again.
-//	E4  Without signers it follows nothing and writes nothing. An image without signatures gets no row unless a move asks.
-//	E5  All else is done one at a time, and takes a tenth of the time.
+//	EXAMINE-3  Where the store fails, nothing is written that calls a signature absent or bad, and the image is tried again.
+//	EXAMINE-4  Without signers it follows nothing and writes nothing. An image without signatures gets no row unless a move asks.
+//	EXAMINE-5  All else is done one at a time, and takes a tenth of the time.
 //
 // It does not promise when that is done, and it does not decide what a verdict allows: meta does, with the revocations.
 package examine

@@ -39,7 +39,7 @@ func (e *Examiner) Lead(ctx context.Context) error {
 	}
 }
 
-// term is a time in which this node leads and the policy has signers. What it has still to do dies with it (E2).
+// term is a time in which this node leads and the policy has signers. What it has still to do dies with it (EXAMINE-2).
 type term struct {
 	*Examiner
 	todo *agenda
@@ -88,7 +88,7 @@ func (t *term) run(ctx context.Context) error {
 	return errors.Join(err, g.Wait())
 }
 
-// serve examines what moves wait for (E1), and watches the policy. It returns when that has no signer.
+// serve examines what moves wait for (EXAMINE-1), and watches the policy. It returns when that has no signer.
 func (t *term) serve(ctx context.Context) error {
 	var serving, retrying errgroup.Group
 	var underWay sync.Map // by image
@@ -132,7 +132,7 @@ func (t *term) serve(ctx context.Context) error {
 	return errors.Join(serving.Wait(), retrying.Wait())
 }
 
-// work does all that nobody waits for (E5): images first, and between them a step of a sweep.
+// work does all that nobody waits for (EXAMINE-5): images first, and between them a step of a sweep.
 func (t *term) work(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()

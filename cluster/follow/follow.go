@@ -3,13 +3,13 @@
 // A follower is a duty, whose cursor is a row of the ledger, or a loop on every node, which keeps its cursor in what it
 // writes. It promises:
 //
-//	F1  Each event is handed over at least once and in order, or the batch says that it was missed. After an error, a crash
+//	FOLLOW-1  Each event is handed over at least once and in order, or the batch says that it was missed. After an error, a crash
 //	    or a change of leader, a duty gets again what it had not finished.
-//	F2  The ledger knows each cursor, and trimming waits for it: until events are twice too many, or a week too old.
-//	F3  It proposes nothing while nothing happens.
+//	FOLLOW-2  The ledger knows each cursor, and trimming waits for it: until events are twice too many, or a week too old.
+//	FOLLOW-3  It proposes nothing while nothing happens.
 //
 // It does not keep a deposed leader from finishing a batch that the next one is given too. Before the cluster has command
-// version 5 a duty waits, and a node's loop runs without F2 and is not told what it missed.
+// version 5 a duty waits, and a node's loop runs without FOLLOW-2 and is not told what it missed.
 package follow
 
 import (

@@ -89,7 +89,7 @@ func (c *Collector) unshared(v *meta.View, rows []meta.CondemnedKey) ([]meta.Con
 	return rows, err
 }
 
-// givenUpStores sweeps the adopted stores that were given up, by the rules of the cluster's own (G6, G9). Its place is not recorded:
+// givenUpStores sweeps the adopted stores that were given up, by the rules of the cluster's own (GC-6, GC-9). Its place is not recorded:
 // what was deleted is not met again.
 func (s *sweeping) givenUpStores(ctx context.Context) error {
 	rows, err := s.givenUp(ctx)

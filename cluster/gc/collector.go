@@ -158,7 +158,7 @@ func (c *Collector) situationAs(ctx context.Context, read meta.Read) (s situatio
 	return s, nil
 }
 
-// view reads the ledger; the state contains all that was acknowledged before the call (C2, G7). A node that may answer
+// view reads the ledger; the state contains all that was acknowledged before the call (CLUSTER-2, GC-7). A node that may answer
 // reads from old state (cluster.reads.stale) must not do so here.
 func (c *Collector) view(ctx context.Context, fn func(*meta.View) error) error {
 	return c.viewAs(ctx, meta.Read{}, fn)

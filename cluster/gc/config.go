@@ -13,10 +13,10 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// ErrNotOwner is what a Mark answers when the store is another cluster's, or can have no owner. Nothing is deleted from it (G9).
+// ErrNotOwner is what a Mark answers when the store is another cluster's, or can have no owner. Nothing is deleted from it (GC-9).
 var ErrNotOwner = errors.New("the store does not belong to this cluster")
 
-// Mark is the owner mark of the store (G9).
+// Mark is the owner mark of the store (GC-9).
 type Mark interface {
 	// Raise says that keys which were condemned at or below the log index sweptThrough may be gone from now on. A nil
 	// error proves that the store is this cluster's, and that a restore of an earlier state will be refused. 0 proves only
@@ -37,7 +37,7 @@ const (
 	DefaultSchedule         = "@every 6h"
 	DefaultDeletesPerSecond = 500
 	mostDeletesPerSecond    = 100_000
-	// FloorOrphanAge is the least age of what the ledger never knew (G7), and its default.
+	// FloorOrphanAge is the least age of what the ledger never knew (GC-7), and its default.
 	FloorOrphanAge = 24 * time.Hour
 	defaultPoll    = time.Second
 	leastPoll      = 10 * time.Millisecond
@@ -64,7 +64,7 @@ type Config struct {
 	// aborted in a second, so that pushes hardly notice: 1 to 100,000. Default 500.
 	DeletesPerSecond int
 	// OrphanAge is how old, by the store's date, an object or multipart upload must be that the ledger never knew before it
-	// is deleted (G7). Default and floor 24 h. Danger below it: a clock that is wrong, or a node that was paused, makes
+	// is deleted (GC-7). Default and floor 24 h. Danger below it: a clock that is wrong, or a node that was paused, makes
 	// the age the only guard of what is being written.
 	OrphanAge time.Duration
 	// UnsafeShort lets OrphanAge be below its floor, for tests.

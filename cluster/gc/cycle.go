@@ -23,7 +23,7 @@ const troubleMost = 500
 //	UNTAGGED ──► MARK ──► SWEEP ──► ORPHANS ──► done | troubled
 //
 // Each phase is a loop of small steps: look, act, record. What acts is a command that Apply decides again, or a delete of
-// keys that nobody can use again (C3); so a step may be done twice, or by two. A record names the revision of the one
+// keys that nobody can use again (CLUSTER-3); so a step may be done twice, or by two. A record names the revision of the one
 // before it: of two collectors one is refused and reads the cycle again, and nothing is counted twice.
 type turn struct {
 	*Collector

@@ -60,7 +60,7 @@ func unavailable(err error) bool {
 	return errors.Is(err, blobs.ErrUnavailable) || errors.Is(err, errHangs)
 }
 
-// pages reads a listing and calls fn for each page of it, after all of the page was listed (G7). A page must come within
+// pages reads a listing and calls fn for each page of it, after all of the page was listed (GC-7). A page must come within
 // storeTime; what fn takes does not count. The page is valid until fn returns.
 func pages[T any](ctx context.Context, size int, list func(context.Context) iter.Seq2[T, error], fn func([]T) error) error {
 	listing, cancel := context.WithCancelCause(ctx)

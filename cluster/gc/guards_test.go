@@ -49,7 +49,7 @@ func TestWithoutTheMarkNothingIsDeleted(t *testing.T) {
 }
 
 // lawful is a store that fails the test when it is asked to delete what must stay: a key that is not condemned, not due
-// (G6), or above what the mark says (G9); or an orphan that may be written still.
+// (GC-6), or above what the mark says (GC-9); or an orphan that may be written still.
 type lawful struct {
 	blobs.Store
 	s *scene
@@ -187,7 +187,7 @@ func TestTwoCollectorsCountWhatWentOnce(t *testing.T) {
 	}
 }
 
-// TestWhatIsPushedAgainBeforeTheCommandStays pushes what was found unneeded between the view and the command (G3).
+// TestWhatIsPushedAgainBeforeTheCommandStays pushes what was found unneeded between the view and the command (GC-3).
 func TestWhatIsPushedAgainBeforeTheCommandStays(t *testing.T) {
 	calls, _ := sceneCalls(t)
 	for n := 1; n <= len(calls); n++ {
@@ -250,7 +250,7 @@ func undisturbedID(s *scene) uint64 {
 }
 
 // TestPushesAtEveryCallSurvive pushes, mounts and deletes around every call of a collector for which nothing is too
-// young: what was listed before the view began is all that it may judge (G7).
+// young: what was listed before the view began is all that it may judge (GC-7).
 func TestPushesAtEveryCallSurvive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)

@@ -147,7 +147,7 @@ func (w *verification) confirm(s live) error {
 	return w.markLost(s)
 }
 
-// markLost says that the bytes are missing, if asked to (B7). Apply refuses it if the blob has another key by then.
+// markLost says that the bytes are missing, if asked to (BLOB-7). Apply refuses it if the blob has another key by then.
 func (w *verification) markLost(s live) error {
 	if !w.options.MarkLost {
 		return nil

@@ -8,7 +8,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// untagged deletes manifests that nothing keeps, if the cycle was begun so. Their blobs keep a grace from then (G8).
+// untagged deletes manifests that nothing keeps, if the cycle was begun so. Their blobs keep a grace from then (GC-8).
 func (t *turn) untagged(ctx context.Context) error {
 	if !t.row.GetUntagged() {
 		return t.next(ctx, metav1.CyclePhase_CYCLE_PHASE_MARK)
@@ -90,7 +90,7 @@ func (c *Collector) findUnneeded(ctx context.Context, at meta.Digest) (found []m
 	return f.rows, f.next, f.done, f.visited, err
 }
 
-// condemn proposes to take the blobs away; Apply decides each again (G3) and counts those that go.
+// condemn proposes to take the blobs away; Apply decides each again (GC-3) and counts those that go.
 func (t *turn) condemn(ctx context.Context, found []meta.UnneededBlob) error {
 	if len(found) == 0 {
 		return nil

@@ -14,9 +14,9 @@ var errHalted = errors.New("the phase is over")
 // orphans deletes what is in the store and the ledger never knew: bytes of attempts whose saves were refused or never
 // made, writes that landed after their key was swept, multipart uploads whose id nobody saved.
 //
-//	list a page ─► view, which began after that (G7) ─► prove the store ours (G9) ─► delete
+//	list a page ─► view, which began after that (GC-7) ─► prove the store ours (GC-9) ─► delete
 //
-// An upload is in the ledger before its bytes (G1), so what was listed belongs to an upload that the view has, or to
+// An upload is in the ledger before its bytes (GC-1), so what was listed belongs to an upload that the view has, or to
 // none that can ever commit: it is garbage unless the upload is open or the key has a row. Besides, it must be old.
 func (t *turn) orphans(ctx context.Context) error {
 	err := t.allOrphans(ctx)

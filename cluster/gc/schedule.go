@@ -7,7 +7,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// neededVersion is the version of the cluster from which on it knows cycles (M7).
+// neededVersion is the version of the cluster from which on it knows cycles (META-7).
 const neededVersion = 3
 
 // situation is what the ledger says about garbage collection.

@@ -63,7 +63,7 @@ type stored struct {
 	multipart  bool
 }
 
-// stray says whether it is an orphan: of the epoch, a key (G7), not younger than old, of no upload that is open and of
+// stray says whether it is an orphan: of the epoch, a key (GC-7), not younger than old, of no upload that is open and of
 // no row; a multipart upload under a live key is one too, for the object does not need it. Without a date it is young.
 func (c *Collector) stray(v *meta.View, s stored, old time.Time) (bool, error) {
 	name, _, err := blobs.ParseKey(s.key)

@@ -13,9 +13,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// sweeping is the state of the phase that deletes condemned keys which are due (G6):
+// sweeping is the state of the phase that deletes condemned keys which are due (GC-6):
 //
-//	view ─► raise the mark above them (G9) ─► abort their multipart uploads ─► delete ─► forget
+//	view ─► raise the mark above them (GC-9) ─► abort their multipart uploads ─► delete ─► forget
 //
 // Whatever happens between two of these, the key is condemned still and comes again. A key that was due stays so: a
 // backup that is opened later cannot need it.
@@ -183,7 +183,7 @@ func (s *sweeping) chunk(ctx context.Context, due []meta.CondemnedKey) error {
 	return nil
 }
 
-// claim raises the mark above the keys that are about to go (G9).
+// claim raises the mark above the keys that are about to go (GC-9).
 func (s *sweeping) claim(ctx context.Context, due []meta.CondemnedKey) error {
 	var highest uint64
 	for _, row := range due {
@@ -234,7 +234,7 @@ func (s *sweeping) abortUnder(ctx context.Context, row meta.CondemnedKey) error 
 	return nil
 }
 
-// forget drops the rows of keys that are gone; Apply decides again whether they were due (G6), and counts them.
+// forget drops the rows of keys that are gone; Apply decides again whether they were due (GC-6), and counts them.
 func (s *sweeping) forget(ctx context.Context, gone []string) error {
 	for some := range slices.Chunk(gone, s.sizes.forget) {
 		_, err := s.decide(ctx, fmt.Sprintf("remove the records of %d keys from %s", len(some), some[0]), &metav1.Command{

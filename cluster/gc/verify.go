@@ -63,7 +63,7 @@ type Verified struct {
 type VerifyOptions struct {
 	// Folder is where a temporary store of the recomputed rows is made, about as large as the state; "" is the system's.
 	Folder string
-	// MarkLost proposes MarkLost for each blob whose bytes are missing (B7). Otherwise nothing is written.
+	// MarkLost proposes MarkLost for each blob whose bytes are missing (BLOB-7). Otherwise nothing is written.
 	MarkLost bool
 }
 

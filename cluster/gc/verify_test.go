@@ -337,7 +337,7 @@ func TestVerifyMarksLostOnRequestOnly(t *testing.T) {
 		if _, all := s.verify(s.config(), VerifyOptions{}); !slices.Equal(kinds(all), []Kind{Lost}) {
 			t.Fatalf("afterwards: %+v", all)
 		}
-		s.push("live/c", []byte("four")) // heals it (B7)
+		s.push("live/c", []byte("four")) // heals it (BLOB-7)
 		if _, all := s.verify(s.config(), VerifyOptions{}); len(all) > 0 {
 			t.Fatalf("healed: %+v", all)
 		}

@@ -7,9 +7,9 @@
 // The hash is the first half of the SHA-256 of all that stands before ,"hash". Lines are appended to <stream>.jsonl, which is
 // sealed now and then into a compressed segment that never changes; Segment has its name. It promises:
 //
-//	J1  After a crash or a failed write, the journal goes on behind the last whole line.
-//	J2  Chain names each line that was edited, is missing or stands out of order, and blames no other.
-//	J3  Memory is bounded by a segment, and the list of their names.
+//	JOURNAL-1  After a crash or a failed write, the journal goes on behind the last whole line.
+//	JOURNAL-2  Chain names each line that was edited, is missing or stands out of order, and blames no other.
+//	JOURNAL-3  Memory is bounded by a segment, and the list of their names.
 //
 // The hash has no key: whoever computes all later lines anew is found only by comparing with a copy. The package does not
 // know what lines mean, nor when they may go.

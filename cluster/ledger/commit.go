@@ -129,7 +129,7 @@ func encodeGroup(clusterTime, wallTime int64, calls []*call) []byte {
 }
 
 // checkCommand refuses what must never reach the log: every node would stop at
-// a command that it cannot read (M2), an older one at a kind that it does not know (M7).
+// a command that it cannot read (META-2), an older one at a kind that it does not know (META-7).
 func checkCommand(encoded []byte, permit func(*metav1.Command) error) error {
 	if len(encoded) > meta.MaxCommand {
 		return meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_SIZE, "the command has %d bytes, the limit is %d", len(encoded), meta.MaxCommand)

@@ -31,7 +31,7 @@ type Config struct {
 	Apply func(entry []byte, timeout time.Duration) raft.ApplyFuture
 	// Stamp answers cluster time and wall time, or a refusal while this node does not lead an opened term.
 	Stamp func() (clusterTime, wallTime int64, err error)
-	// Permit refuses what this node, as the leader, must not let into the log (M7).
+	// Permit refuses what this node, as the leader, must not let into the log (META-7).
 	Permit func(*metav1.Command) error
 	// Wait blocks until this node's state has reached an index.
 	Wait func(ctx context.Context, index uint64) error

@@ -14,7 +14,7 @@ import (
 const maxOutstanding = 8192
 
 // origin numbers this boot's commands, so that a retried one takes effect once
-// (M5). A sequence is outstanding from begin to end. end is right only when
+// (META-5). A sequence is outstanding from begin to end. end is right only when
 // nobody will send a copy again: the command is answered, certainly was
 // not taken, or was given up as "outcome unknown". In that last case a copy may
 // still lie in a queue or a log somewhere; once the lowest outstanding

@@ -90,7 +90,7 @@ func (p *proposer) numbered(ctx context.Context, c *metav1.Command) (result *met
 func (p *proposer) encoded(ctx context.Context, c *metav1.Command) (*metav1.Result, bool, error) {
 	command, err := proto.Marshal(c)
 	if err == nil && c.GetKind() == nil {
-		err = errors.New("the command has no type") // every node would stop at it (M2)
+		err = errors.New("the command has no type") // every node would stop at it (META-2)
 	}
 	if err != nil {
 		return nil, false, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_CLUSTER, "the command cannot be encoded: %v", err)

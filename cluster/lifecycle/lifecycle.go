@@ -2,7 +2,7 @@
 // retention on its schedule, Measure notes once a day what projects store.
 //
 // It promises that a new leader goes on from what the ledger says, and that two at once do no harm: each effect is a command
-// that Apply decides again (C3). It promises no instant: what is due is seen within a minute, and not at all without a leader.
+// that Apply decides again (CLUSTER-3). It promises no instant: what is due is seen within a minute, and not at all without a leader.
 package lifecycle
 
 import (

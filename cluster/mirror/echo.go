@@ -7,7 +7,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/transfer"
 )
 
-// echo says whether a value is one that the rule has copied before, and that another rule has brought back under a longer name (X6).
+// echo says whether a value is one that the rule has copied before, and that another rule has brought back under a longer name (MIRROR-6).
 // Two sides that each keep all of the other below a prefix would else make a/app, b/a/app, a/b/a/app, up to the longest name.
 // Such a circle has a rule that lengthens names, so only those ask.
 func (p *pair) echo(ctx context.Context, r route, tag string, from value) (bool, error) {

@@ -37,7 +37,7 @@ func waitFor(err error) backoff {
 	return lastingWait
 }
 
-// noRoom says whether the target is full. A 413 is about one layer, which must not hold up the others (X2).
+// noRoom says whether the target is full. A 413 is about one layer, which must not hold up the others (MIRROR-2).
 func noRoom(err error) bool {
 	if e, ok := errors.AsType[*remote.Error](err); ok && e.Status == http.StatusRequestEntityTooLarge {
 		return false

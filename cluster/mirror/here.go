@@ -18,7 +18,7 @@ import (
 // page is how many rows one view lists.
 const page = 1000
 
-// here is this cluster, as far as one mirror may see it (X7). Apply keeps its writes to the same bounds.
+// here is this cluster, as far as one mirror may see it (MIRROR-7). Apply keeps its writes to the same bounds.
 type here struct {
 	m   *Mirrors
 	row *metav1.Mirror

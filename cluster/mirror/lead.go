@@ -44,7 +44,7 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 			}
 		}
 		for name, row := range active {
-			if _, busy := shifts[name]; !busy { // X3
+			if _, busy := shifts[name]; !busy { // MIRROR-3
 				working, stop := context.WithCancel(ctx)
 				s := shift{row.GetCreated().GetIndex(), stop, make(chan struct{})}
 				shifts[name] = s

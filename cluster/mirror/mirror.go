@@ -8,15 +8,15 @@
 //
 // A task names a tag, not a digest: what the tag names when its turn comes is what travels. The package promises:
 //
-//	X1  Each event is dealt with, or its task is a setback, or a run is owed. While the remote is down the cursor stays.
-//	X2  A task that fails while the remote answers holds up no other. It is tried again, ever more seldom.
-//	X3  A rule has one run at a time, beside its events. A new leader repeats at most one round, and sends nothing that has arrived.
-//	X4  For events that were trimmed, a run compares all tags. No run deletes.
-//	X5  A deletion travels only for a tag that somebody deleted, and only by that name.
-//	X6  Pontoons that mirror each other agree on the last write of a tag, and then rest (see replaces and echo).
-//	X7  A rule reads and writes only its repositories, and only while its maker is their admin. No exception that a protection
+//	MIRROR-1  Each event is dealt with, or its task is a setback, or a run is owed. While the remote is down the cursor stays.
+//	MIRROR-2  A task that fails while the remote answers holds up no other. It is tried again, ever more seldom.
+//	MIRROR-3  A rule has one run at a time, beside its events. A new leader repeats at most one round, and sends nothing that has arrived.
+//	MIRROR-4  For events that were trimmed, a run compares all tags. No run deletes.
+//	MIRROR-5  A deletion travels only for a tag that somebody deleted, and only by that name.
+//	MIRROR-6  Pontoons that mirror each other agree on the last write of a tag, and then rest (see replaces and echo).
+//	MIRROR-7  A rule reads and writes only its repositories, and only while its maker is their admin. No exception that a protection
 //	    makes for the maker holds for it.
-//	X8  A tag has the same push time on both sides (see syncPushTime), and a mirror's requests do not count as pulls.
+//	MIRROR-8  A tag has the same push time on both sides (see syncPushTime), and a mirror's requests do not count as pulls.
 //
 // A manifest without a tag is copied only if it is pinned, or is a part or a referrer of an image.
 // Referrers and signatures are never deleted.
@@ -81,7 +81,7 @@ func refuse(kind metav1.Kind, format string, args ...any) error {
 	return meta.Refuse(kind, metav1.Noun_NOUN_MIRROR, format, args...)
 }
 
-// halted is meta.Mirrors.Halted with what only a node knows (X7).
+// halted is meta.Mirrors.Halted with what only a node knows (MIRROR-7).
 func (m *Mirrors) halted(v *meta.View, row *metav1.Mirror) error {
 	if err := v.Mirrors().Halted(row); err != nil {
 		return err

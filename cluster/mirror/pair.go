@@ -270,7 +270,7 @@ func (p *pair) judge(ctx context.Context, r route, tag string, from value) (to v
 	return to, false, p.here.admits(ctx, r.here, tag, to)
 }
 
-// replaces says whether one value of a tag goes over another at the target (X6).
+// replaces says whether one value of a tag goes over another at the target (MIRROR-6).
 //
 // Between Pontoons the later write wins, and its time travels with it. A rule that always overwrites makes an exception only for
 // what was written at its source, so a value that mirrors pass round can only ever be replaced by a later one. Other registries

@@ -104,7 +104,7 @@ func attaches(reference string) bool {
 
 func cursorOf(at meta.EventCursor) *metav1.Cursor { return &metav1.Cursor{Index: at.Index, N: at.N} }
 
-// begin records a new run, and moves the cursor past the trimmed events that it stands for (X4).
+// begin records a new run, and moves the cursor past the trimmed events that it stands for (MIRROR-4).
 func (w *worker) begin(ctx context.Context, r *round) error {
 	c := &metav1.AdvanceMirror{Name: r.row.GetName(), Revision: r.row.GetRevision(), Progress: r.progress}
 	if r.feed.trimmed {
@@ -176,7 +176,7 @@ func (w *worker) work(ctx context.Context, r *round, chosen func(reference strin
 	_ = g.Wait() // each job has its error
 }
 
-// hold ends a round that an outage has cut. Cursor and run stay (X1).
+// hold ends a round that an outage has cut. Cursor and run stay (MIRROR-1).
 func (w *worker) hold(r *round) {
 	for _, j := range r.jobs {
 		if j.ended {
@@ -200,7 +200,7 @@ func (w *worker) fail(r *round, why error) {
 	}
 }
 
-// settle ends a round in which each job was done or has become a setback (X2).
+// settle ends a round in which each job was done or has become a setback (MIRROR-2).
 func (w *worker) settle(r *round, c *metav1.AdvanceMirror) {
 	now, p, failed, copied := time.Now(), r.progress, 0, false
 	for _, j := range r.jobs {

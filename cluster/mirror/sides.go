@@ -84,7 +84,7 @@ func (t there) set(ctx context.Context, repository, tag string, m transfer.Manif
 	return err
 }
 
-// remove never falls back to the digest, which would take all other tags of the image along (X5).
+// remove never falls back to the digest, which would take all other tags of the image along (MIRROR-5).
 func (t there) remove(ctx context.Context, repository, tag string, was value, written *metav1.Provenance) error {
 	switch err := t.conditional(was, written).DeleteManifest(ctx, repository, tag); {
 	case errors.Is(err, remote.ErrChanged):

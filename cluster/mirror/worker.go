@@ -117,7 +117,7 @@ func (w *worker) planEvents(v *meta.View, r *round) (err error) {
 	})
 }
 
-// runDue says why a run begins now. Only trimmed events end one that is under way, which may have passed their tags (X4).
+// runDue says why a run begins now. Only trimmed events end one that is under way, which may have passed their tags (MIRROR-4).
 func (w *worker) runDue(r *round, now time.Time) metav1.RunReason {
 	p, rule := r.progress, r.row.GetRule()
 	switch {

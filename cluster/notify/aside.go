@@ -13,7 +13,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// A witness is a repetition, and cannot prove that the receiver works. So a notice that is set aside is still tried (W2):
+// A witness is a repetition, and cannot prove that the receiver works. So a notice that is set aside is still tried (NOTIFY-2):
 //
 //	set aside ──► again ── the status blames it, or it fails just after a new one of its action was taken ──► at rest
 //	               │ ▲                                                                                           │

@@ -18,7 +18,7 @@ import (
 const (
 	// The pause after a failure doubles between these.
 	retryLeast, retryMost = 100 * time.Millisecond, 30 * time.Second
-	// trials is how often a receiver must take another event and then fail on the suspected one (W2).
+	// trials is how often a receiver must take another event and then fail on the suspected one (NOTIFY-2).
 	trials = 3
 	// The patience is divided by blamed for a status that blames the event, and multiplied by unsure where a witness says little.
 	blamed, unsure = 10, 24
@@ -197,7 +197,7 @@ func (c *courier) suspects(e errand, o outcome) bool {
 	return c.failures >= trials && time.Since(c.doubted) >= patience
 }
 
-// try sends the witness and the event in turns (W2). The witness is the last event that the receiver took, blobs aside, so it
+// try sends the witness and the event in turns (NOTIFY-2). The witness is the last event that the receiver took, blobs aside, so it
 // changes nothing there, and nothing overtakes the suspected one.
 func (c *courier) try(ctx context.Context, e errand, first outcome) (o outcome, poisoned bool) {
 	c.doubted = time.Now()

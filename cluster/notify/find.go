@@ -85,7 +85,7 @@ func (h *hook) beginning() string {
 	return prefix
 }
 
-// amongTags finds tags whose last write was trimmed unseen (W3). One that was written later has its event still to come.
+// amongTags finds tags whose last write was trimmed unseen (NOTIFY-3). One that was written later has its event still to come.
 func (f *find) amongTags(v *meta.View, h *hook) error {
 	w := f.walk
 	if w.GetRepository() == "" || !covers(h.row, w.GetRepository()) {

@@ -73,7 +73,7 @@ func (n *Notifier) locate(row *metav1.Webhook) (*hook, error) {
 	return &hook{Endpoint: Endpoint{URL: t.URL, Headers: t.Headers, Timeout: requestTime}, row: row, secret: t.Secret}, nil
 }
 
-// rights answers those of the maker, or why the webhook is paused or stopped (W4).
+// rights answers those of the maker, or why the webhook is paused or stopped (NOTIFY-4).
 func (n *Notifier) rights(v *meta.View, row *metav1.Webhook) (policy.Rights, error) {
 	rights, err := v.Webhooks().Rights(row)
 	user, isUser := strings.CutPrefix(row.GetMaker().GetSubject(), policy.KindUser)

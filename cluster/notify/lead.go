@@ -131,7 +131,7 @@ func (t *term) tail(v *meta.View) (tail, error) {
 	return news, nil
 }
 
-// report tells the ledger what the couriers have done (W5).
+// report tells the ledger what the couriers have done (NOTIFY-5).
 func (t *term) report(ctx context.Context) error {
 	var steps []*metav1.WebhookStep
 	for _, c := range t.couriers {

@@ -3,13 +3,13 @@
 // A webhook is a row of the ledger with a cursor over its events. An admin has made it, or a node for an endpoint of its
 // configuration. The leader delivers changes (Lead); each node tells of the pulls that it has answered (Run).
 //
-//	W1  Each change is delivered at least once, in the order of the log and with the same id, or it is set aside.
-//	W2  It is set aside only if the receiver fails on it again and again, and takes another each time in between. Even then it is
+//	NOTIFY-1  Each change is delivered at least once, in the order of the log and with the same id, or it is set aside.
+//	NOTIFY-2  It is set aside only if the receiver fails on it again and again, and takes another each time in between. Even then it is
 //	    tried until its status blames it, or the receiver takes a new one of its action: an outage costs no event.
-//	W3  For events that were trimmed, the receiver gets what the tags name that they changed.
-//	W4  The rights of the maker are judged at each event.
-//	W5  No receiver waits for another. All cursors move together once a second, and seldom where nothing was sent.
-//	W6  URLs, secrets, headers and the words of a receiver reach no log, error, unsealed row or other origin.
+//	NOTIFY-3  For events that were trimmed, the receiver gets what the tags name that they changed.
+//	NOTIFY-4  The rights of the maker are judged at each event.
+//	NOTIFY-5  No receiver waits for another. All cursors move together once a second, and seldom where nothing was sent.
+//	NOTIFY-6  URLs, secrets, headers and the words of a receiver reach no log, error, unsealed row or other origin.
 //
 // A new leader repeats what the last one had not reported. Pulls are tried once, and dropped when their queue is full.
 package notify

@@ -30,7 +30,7 @@ const (
 	maxAnswer = 4 << 10
 )
 
-// outcome is how a request ended. status is 0 without an answer; words are our own (W6).
+// outcome is how a request ended. status is 0 without an answer; words are our own (NOTIFY-6).
 type outcome struct {
 	accepted bool
 	status   int
@@ -55,7 +55,7 @@ func redirect(next *http.Request, via []*http.Request) error {
 	if len(via) > maxRedirects || via[len(via)-1].URL.Scheme == "https" && next.URL.Scheme != "https" {
 		return errRedirect
 	}
-	next.Header.Del("Referer") // W6
+	next.Header.Del("Referer") // NOTIFY-6
 	if slices.ContainsFunc(via, func(r *http.Request) bool { return !strings.EqualFold(r.URL.Host, next.URL.Host) }) {
 		maps.DeleteFunc(next.Header, func(name string, _ []string) bool {
 			return name != "Content-Type" && name != "User-Agent" && name != "Pontoon-Event"

@@ -15,9 +15,9 @@ import (
 //	judge ─► look for every layer, unless nothing can be gone ─► take, at the version that was judged
 //
 // Taking at that version means that the owner before has not raised the index since: what it deletes from then on, however
-// late, was condemned up to the index that was judged (G9). Where that is at or below the point of our restore, none of
+// late, was condemned up to the index that was judged (GC-9). Where that is at or below the point of our restore, none of
 // it is ours. Where it is not, a delete that was on its way during the search may still take a layer that was found: its
-// next pull finds it lost (B7), and so does `pontoon gc verify`.
+// next pull finds it lost (BLOB-7), and so does `pontoon gc verify`.
 type Adoption struct {
 	Seen MarkSeen
 	// From is who has the mark, empty when nobody has.
@@ -66,7 +66,7 @@ func unadoptable(err error) error {
 }
 
 // mayBeSwept says whether layers that this cluster knows may have been deleted by who has the mark, or had it. Only one
-// case is safe: restored from that very cluster, in that very life of it, to a point at or above all that it has swept (G9).
+// case is safe: restored from that very cluster, in that very life of it, to a point at or above all that it has swept (GC-9).
 func mayBeSwept(s MarkSeen, restored *metav1.Restored) bool {
 	o := s.Ownership
 	return s.Missing || o.Cluster != restored.GetClusterId() || o.Epoch != restored.GetEpoch() ||

@@ -9,7 +9,7 @@
 //
 // # What it promises
 //
-//	G9  Nothing is deleted from a store unless its mark said just before that it is this cluster's, and that keys
+//	GC-9  Nothing is deleted from a store unless its mark said just before that it is this cluster's, and that keys
 //	    condemned up to some index may be gone. Whoever takes the mark later was restored to a point at or above that
 //	    index, or has looked for each of its layers.
 //	    Nobody takes a mark that is another's but for an operator who names that owner.

@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// HeldMark is the owner mark in the hands of one cluster: what gives its collector leave to delete (G9).
+// HeldMark is the owner mark in the hands of one cluster: what gives its collector leave to delete (GC-9).
 type HeldMark struct {
 	Mark
 	// we answers what the mark must say to be ours, from a linearizable read of the state.
@@ -50,7 +50,7 @@ func NewHeldMark(objects blobs.Objects, we func(context.Context) (Ownership, err
 
 // Raise is gc.Mark's: nil says that the store was this cluster's just now, and that its mark says so of sweptThrough. Keys
 // condemned up to there may be deleted then, however late: whoever takes the mark afterwards was restored to a later
-// point, or has looked for each of its layers (G9). It reads the mark each time, and writes it if it says less.
+// point, or has looked for each of its layers (GC-9). It reads the mark each time, and writes it if it says less.
 func (m *HeldMark) Raise(ctx context.Context, sweptThrough uint64) error {
 	if err := m.Prove(ctx); err != nil {
 		return err
@@ -82,7 +82,7 @@ func (m *HeldMark) Raise(ctx context.Context, sweptThrough uint64) error {
 }
 
 // tellTakenUp says what it may mean that the mark was of an earlier life. The log was cut then: what was condemned by
-// entries that are lost may be swept, and needed once more; no row says which (B7).
+// entries that are lost may be swept, and needed once more; no row says which (BLOB-7).
 func (m *HeldMark) tellTakenUp(was, is Ownership) {
 	switch {
 	case was.Incarnation == 0:

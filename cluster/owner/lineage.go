@@ -8,7 +8,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// lineage is how far the layers of a restored state can be trusted to be in a store, by its owner mark alone (G9).
+// lineage is how far the layers of a restored state can be trusted to be in a store, by its owner mark alone (GC-9).
 //
 // Whoever has the mark deletes keys that were condemned up to swept_through, in its own log. A state of that log at or
 // above it has them condemned, too: nobody misses them. That is the only proof there is. What the mark cannot prove has

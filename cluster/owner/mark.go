@@ -13,7 +13,7 @@ import (
 // MarkName is where the owner mark is, outside every epoch's prefix. It never changes: two releases must find the same mark.
 const MarkName = "pontoon-owner.json"
 
-// Mark is cluster.Mark over blobs.Objects: whose bucket this is (G9). It is
+// Mark is cluster.Mark over blobs.Objects: whose bucket this is (GC-9). It is
 // changed by conditional writes only, so of two clusters one gets it. What it says
 // is read anew wherever something depends on it; nothing of it is kept.
 type Mark struct {

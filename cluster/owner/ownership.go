@@ -14,7 +14,7 @@ import (
 type Ownership struct {
 	Cluster string `json:"cluster"`
 	Epoch   string `json:"epoch"`
-	// SweptThrough is the highest log index whose condemned keys may already be gone (G9); the sweep raises it,
+	// SweptThrough is the highest log index whose condemned keys may already be gone (GC-9); the sweep raises it,
 	// and nothing lowers it.
 	SweptThrough uint64 `json:"swept_through"`
 	// Incarnation and Life are those of the owner's state: a recovery begins another one (see standing).

@@ -344,7 +344,7 @@ func (s *Watch) sizes(ctx context.Context, keys []string) ([]int64, error) {
 	return sizes, nil
 }
 
-// Elsewhere answers an error when another node has an object whole that this one lacks: then it is not lost (B7).
+// Elsewhere answers an error when another node has an object whole that this one lacks: then it is not lost (BLOB-7).
 func (s *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
 	own, err := s.sizes(ctx, []string{key})
 	if err != nil {

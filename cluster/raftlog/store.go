@@ -105,7 +105,7 @@ func Open(cfg Config) (*Store, error) {
 	for _, l := range settled {
 		sizes.add(l.Index, entryBytes(l))
 	}
-	// A synced file whose name is lost in a power cut is lost (C1).
+	// A synced file whose name is lost in a power cut is lost (CLUSTER-1).
 	if err := errors.Join(disk.SyncFolder(dir), disk.SyncFolder(filepath.Dir(dir))); err != nil {
 		return nil, errors.Join(fmt.Errorf("open log in %s: %w", dir, err), whole.Close())
 	}

@@ -13,7 +13,7 @@ import (
 // resealEvery is how often the leader looks at its own state for passwords under a secret that no longer signs.
 const resealEvery = 15 * time.Second
 
-// purpose binds a password to where it goes (E2).
+// purpose binds a password to where it goes (REMOTES-2).
 func purpose(row *metav1.Remote) string {
 	return fmt.Sprintf("remote %q %q %q", row.GetName(), row.GetUrl(), row.GetUser())
 }

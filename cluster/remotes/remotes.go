@@ -2,11 +2,11 @@
 //
 // A remote is a row of the ledger that an admin has made, or the operator's settings.
 //
-//	E1  The client of a row connects by the Dialer alone: to the registry, to its token server, and after redirects. Only a
+//	REMOTES-1  The client of a row connects by the Dialer alone: to the registry, to its token server, and after redirects. Only a
 //	    remote of the cluster goes through an HTTP proxy.
-//	E2  A password is in the ledger only sealed, and opens only with the name, URL and user that it was given with.
-//	E3  All nodes share one login and one budget for each remote. The leader has them in memory; the ledger never does.
-//	E4  A node that cannot ask the leader goes on by itself within a second.
+//	REMOTES-2  A password is in the ledger only sealed, and opens only with the name, URL and user that it was given with.
+//	REMOTES-3  All nodes share one login and one budget for each remote. The leader has them in memory; the ledger never does.
+//	REMOTES-4  A node that cannot ask the leader goes on by itself within a second.
 //
 // While nodes are by themselves, each logs in and each has the whole of the limits. A new leader knows the tokens and the
 // budget that it has used itself. The package judges no caller: meta says who may use which remote.
@@ -177,7 +177,7 @@ func limitsOf(row *metav1.Remote) remote.Limits {
 	return remote.Limits{RequestsPerSecond: row.GetRequestsPerSecond(), BytesPerSecond: row.GetBytesPerSecond()}
 }
 
-// guarded makes the transport of a row (E1).
+// guarded makes the transport of a row (REMOTES-1).
 func (r *Remotes) guarded(row *metav1.Remote) *http.Transport {
 	t := r.cfg.Dialer.Transport()
 	t.MaxIdleConnsPerHost = idlePerHost

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// askTime bounds a call to the leader. After one that failed, it is not asked for aloneTime (E4).
+	// askTime bounds a call to the leader. After one that failed, it is not asked for aloneTime (REMOTES-4).
 	askTime, aloneTime = time.Second, 2 * time.Second
 	// The leader lets a node wait so long for the login of another, and the node asks so many times.
 	pendingTime, pendingRounds = 400 * time.Millisecond, 30
@@ -74,7 +74,7 @@ func ask[Req, Res any](ctx context.Context, a *accounts, call func(clusterv1.Acc
 	return nil
 }
 
-// shared is one account of the cluster, as a remote.Shared (E3).
+// shared is one account of the cluster, as a remote.Shared (REMOTES-3).
 type shared struct {
 	*accounts
 	name string

@@ -14,7 +14,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// This file keeps each repository's SBOMs and VEX statements for a scan report up to date (S5).
+// This file keeps each repository's SBOMs and VEX statements for a scan report up to date (SCAN-5).
 
 // record stores the result of a completed scan. The attachments of trusted repositories are stored first, so that a policy never
 // sees the vulnerabilities without the statements about them.

@@ -51,7 +51,7 @@ func (d *document) distrust(why string) {
 	}
 }
 
-// trust decides whether the statements of a document count (S5). The repository that its author pushed it to must be trusted, and
+// trust decides whether the statements of a document count (SCAN-5). The repository that its author pushed it to must be trusted, and
 // so must every repository that it was promoted out of.
 func (c *Config) trust(d *document, copied *metav1.ManifestCopy) {
 	trusted := func(repository string) bool { return policy.Covers(c.HonourVEX, repository) }

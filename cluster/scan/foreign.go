@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// keepsInside refuses an image that would send a scanner to an address of its pusher's choice (S7): clients ask the urls of a
+// keepsInside refuses an image that would send a scanner to an address of its pusher's choice (SCAN-7): clients ask the urls of a
 // descriptor for what the registry does not give them. It reads as loosely as those written in Go, which take "Layers" for
 // "layers". The error is fit for a report.
 func (l *lane) keepsInside(ctx context.Context, m image) error {

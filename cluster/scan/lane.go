@@ -149,7 +149,7 @@ func (l *lane) hear(is about, err error) {
 	l.queue.wake()
 }
 
-// work does jobs until ctx ends. A reserved worker leaves old images to the others (S2).
+// work does jobs until ctx ends. A reserved worker leaves old images to the others (SCAN-2).
 func (l *lane) work(ctx context.Context, reserved bool) {
 	limit := func() urgency {
 		switch h := l.health.Load(); {

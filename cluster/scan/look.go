@@ -65,7 +65,7 @@ func (t *term) takeWanted(v *meta.View) error {
 	return err
 }
 
-// takeEvents needs no durable cursor: a term begins with a sweep (S1), and so does one that has missed events.
+// takeEvents needs no durable cursor: a term begins with a sweep (SCAN-1), and so does one that has missed events.
 func (t *term) takeEvents(v *meta.View) (more bool, err error) {
 	trimmed, _, err := v.Followers().Trimmed()
 	if err != nil {

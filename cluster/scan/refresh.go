@@ -6,7 +6,7 @@ import (
 )
 
 // Harbor's adapter for Trivy downloads a database only during a scan, and images are scanned again only after the database has
-// changed. While nothing is pushed, each would wait for the other. So one image is scanned again when the database is due (S9).
+// changed. While nothing is pushed, each would wait for the other. So one image is scanned again when the database is due (SCAN-9).
 
 const (
 	// The first such scan follows the last scan after refreshChecks times Scanner.Check. The pause doubles up to maxRefreshPause

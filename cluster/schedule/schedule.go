@@ -8,9 +8,9 @@
 //
 // It promises that
 //
-//	S1 each time of day comes once a day, whatever the clocks do. One that they skip comes by as much later as they were put
+//	SCHEDULE-1 each time of day comes once a day, whatever the clocks do. One that they skip comes by as much later as they were put
 //	   forward, and one that they show twice comes the first time;
-//	S2 what is due in every hour keeps its rhythm then: it comes in both of two equal hours, and in none that is skipped;
+//	SCHEDULE-2 what is due in every hour keeps its rhythm then: it comes in both of two equal hours, and in none that is skipped;
 //	S3 every text that Parse takes is due again within eight years.
 //
 // It runs nothing and waits for nobody. It does not know the other forms of some crons: seconds, years, @reboot, L, W and #.
@@ -61,7 +61,7 @@ func (s *Schedule) Next(t time.Time) time.Time {
 }
 
 // stretch answers until when the same clocks count as at t, and which: their seconds ahead of UTC. After a change that skips
-// hours those of before count too, for as long as was skipped; after one that repeats hours none does, until they are over (S1).
+// hours those of before count too, for as long as was skipped; after one that repeats hours none does, until they are over (SCHEDULE-1).
 //
 //	clocks forward   …01:59│03:00 … 03:59│04:00…     clocks back   …02:59│02:00 … 02:59│03:00…
 //	that count        old  │ old and new │ new                       old  │    none     │ new

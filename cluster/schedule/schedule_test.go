@@ -158,7 +158,7 @@ func TestClocksThatChangeNeitherSkipNorDoubleATime(t *testing.T) {
 	}
 }
 
-// TestEachTimeOfDayComesOnceADay asks for a night's backup in every hour (S1), over years and in zones whose clocks change at odd times.
+// TestEachTimeOfDayComesOnceADay asks for a night's backup in every hour (SCHEDULE-1), over years and in zones whose clocks change at odd times.
 func TestEachTimeOfDayComesOnceADay(t *testing.T) {
 	for _, name := range []string{"Europe/Berlin", "America/New_York", "America/Sao_Paulo", "Africa/Cairo", "Africa/Casablanca", "Australia/Lord_Howe", "Pacific/Chatham", "Atlantic/Azores"} {
 		at := zone(t, name)

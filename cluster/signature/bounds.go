@@ -11,7 +11,7 @@ import (
 )
 
 // The libraries compute with keys that a signature brings before they know whose they are, and one RSA key of some ten kilobytes
-// takes seconds that no context ends. So all that may hold a key is bounded first (S4).
+// takes seconds that no context ends. So all that may hold a key is bounded first (SIGNATURE-4).
 const (
 	// maxChain bounds the certificates that come with a signature, maxBits their keys.
 	maxChain, maxBits = 10, 8192

@@ -24,7 +24,7 @@ const (
 	inTotoType       = "application/vnd.in-toto+json"
 )
 
-// claim is a signature of cosign in either format, whose payload names the image (S1). Who made it is not known yet.
+// claim is a signature of cosign in either format, whose payload names the image (SIGNATURE-1). Who made it is not known yet.
 type claim struct {
 	message, signature []byte
 	// bundle has what came with it: certificates, the log's entry, timestamps.

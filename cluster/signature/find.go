@@ -100,7 +100,7 @@ func Find(v *meta.View, repository string, d meta.Digest) (*Found, error) {
 	return f, nil
 }
 
-// layers lists the signatures in a manifest. Of too many it keeps the first and the last (S4): cosign appends.
+// layers lists the signatures in a manifest. Of too many it keeps the first and the last (SIGNATURE-4): cosign appends.
 func (r Reader) layers(ctx context.Context, repository string, h holder) (kept []ocispec.Descriptor, leftOut int, err error) {
 	most, size := maxInReferrer, int64(maxSize)
 	if h.tagged {

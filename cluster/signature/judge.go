@@ -26,7 +26,7 @@ const (
 	atOnce = 1
 )
 
-// signed is a signature that names the image (S1). Who made it is not known yet.
+// signed is a signature that names the image (SIGNATURE-1). Who made it is not known yet.
 type signed struct {
 	format    format
 	mediaType string
@@ -56,7 +56,7 @@ func (s *Signer) try(ctx context.Context, one *signed) (_ proof, err error) {
 }
 
 // Judge holds each signature that was found against each signer. If some cannot be read it answers that error, unless another is
-// valid: then the verdict has a judgement whose time is over (S3).
+// valid: then the verdict has a judgement whose time is over (SIGNATURE-3).
 func (r Reader) Judge(ctx context.Context, f *Found, signers []*Signer) (*metav1.Verdict, error) {
 	b := &bench{Reader: r, Found: f, signers: signers}
 	verdict := &metav1.Verdict{}

@@ -22,7 +22,7 @@ import (
 )
 
 // notary is a signer whom a statement of notation's trust policy describes. It answers as `notation verify` does, but for
-// revocation and plugins (S2).
+// revocation and plugins (SIGNATURE-2).
 type notary struct {
 	statement trustpolicy.TrustPolicy
 	verifier  notation.Verifier
@@ -75,7 +75,7 @@ func checkAuthentic(s trustpolicy.TrustPolicy) error {
 }
 
 // checkEnvelope finds what is wrong with a signature of notation whoever made it. The library would compare the digest last, and the
-// expired signature of another image is not this one's (S1).
+// expired signature of another image is not this one's (SIGNATURE-1).
 func checkEnvelope(mediaType string, body []byte, image ocispec.Descriptor) error {
 	chain, err := chainOfEnvelope(mediaType, body)
 	if err != nil {
@@ -158,7 +158,7 @@ func (s trustStores) GetCertificates(_ context.Context, kind truststore.Type, na
 	return s[string(kind)+":"+name], nil
 }
 
-// offline stands where the library would ask the addresses that a certificate names (S2).
+// offline stands where the library would ask the addresses that a certificate names (SIGNATURE-2).
 type offline struct{}
 
 func (offline) ValidateContext(_ context.Context, o revocation.ValidateContextOptions) ([]*result.CertRevocationResult, error) {

@@ -100,7 +100,7 @@ func read(s *metav1.Signer) (_ kind, err error) {
 	return nil, errors.New("has no type, expected a key, a certificate, keyless or notation")
 }
 
-// survive turns the panic of a library into an error (S5). It must be deferred itself.
+// survive turns the panic of a library into an error (SIGNATURE-5). It must be deferred itself.
 func survive(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("made a library panic: %v", p)

@@ -23,7 +23,7 @@ const (
 	// checkpointsKept bounds those on disk: the latest, and one that is still being sent.
 	checkpointsKept = 2
 	// checkpointFresh is for how long one serves whoever comes: a node that heals itself
-	// needs one of after it was found odd, and asks until it gets it (M9).
+	// needs one of after it was found odd, and asks until it gets it (META-9).
 	checkpointFresh = 30 * time.Second
 )
 

@@ -18,7 +18,7 @@ const (
 )
 
 // FSM feeds Raft's committed entries to the state. A storage error is no result:
-// the first one ends the node (M2), and nothing is applied after it.
+// the first one ends the node (META-2), and nothing is applied after it.
 type FSM struct {
 	state  Applier
 	fail   func(error)

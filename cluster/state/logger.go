@@ -45,5 +45,5 @@ func (l *storeLog) Errorf(format string, args ...any) {
 	l.log.Warn("the metadata store reported an error", "error", fmt.Sprintf(format, args...), "untold", untold)
 }
 
-// Fatalf is called when the store cannot go on, and must not return (M2). A node has ended by then, in kv.Options.Fatal.
+// Fatalf is called when the store cannot go on, and must not return (META-2). A node has ended by then, in kv.Options.Fatal.
 func (l *storeLog) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }

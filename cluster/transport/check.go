@@ -23,7 +23,7 @@ func (h *Host) signed(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, keyCluster, id, keyIncarnation, strconv.FormatUint(inc, 10))
 }
 
-// check refuses calls from another cluster or another life of this one (T2):
+// check refuses calls from another cluster or another life of this one (TRANSPORT-2):
 // addresses are reused, and old members come back after a restore.
 func (h *Host) check(ctx context.Context, method string) error {
 	if h.open[method] {
@@ -78,7 +78,7 @@ func (h *Host) recoverStream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 	return next(srv, ss)
 }
 
-// caught turns a panic into Internal (T7). What was thrown stays in our log.
+// caught turns a panic into Internal (TRANSPORT-7). What was thrown stays in our log.
 func (h *Host) caught(method string, err *error) {
 	if v := recover(); v != nil {
 		h.cfg.Log.Error("panic in a handler", "method", method, "panic", v, "stack", string(debug.Stack()))

@@ -284,7 +284,7 @@ func TestAFollowerThatWasDownForSecondsCatchesUpAtOnce(t *testing.T) {
 	}
 }
 
-// TestALeaderWhoseGateIsClosedIsReplaced: T6, the reason for the gate.
+// TestALeaderWhoseGateIsClosedIsReplaced: TRANSPORT-6, the reason for the gate.
 func TestALeaderWhoseGateIsClosedIsReplaced(t *testing.T) {
 	voters := startVoters(t, 3)
 	leader := leaderOf(t, voters...)

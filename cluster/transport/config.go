@@ -76,7 +76,7 @@ type Config struct {
 	// they must hold all the same.
 	Open []string
 	// Gate reports an error while this node must not take part in elections,
-	// such as when its disk is stuck (T6). It is called for each Raft call,
+	// such as when its disk is stuck (TRANSPORT-6). It is called for each Raft call,
 	// in both directions, and must return at once. Nil: always open.
 	Gate func() error
 	// Dial opens connections. Nil: net.Dialer. Chaos tests put faults here.
@@ -84,7 +84,7 @@ type Config struct {
 	// Install is given every snapshot that a leader sends to this node. It must
 	// read data to io.EOF before it believes it, and answers for Raft. Nil: refused.
 	Install func(ctx context.Context, req *raft.InstallSnapshotRequest, data io.Reader) (*raft.InstallSnapshotResponse, error)
-	// Snapshot opens this node's state for one that pulls it (M9). Nil: refused.
+	// Snapshot opens this node's state for one that pulls it (META-9). Nil: refused.
 	Snapshot func() (req *raft.InstallSnapshotRequest, data io.ReadCloser, err error)
 	// Log takes what operators should see: refused handshakes, panics. Nil: none.
 	Log *slog.Logger

@@ -19,7 +19,7 @@ type nodeInfo struct {
 	id, name string
 }
 
-// PeerID is the node id of the caller, as its certificate says (T1). It is
+// PeerID is the node id of the caller, as its certificate says (TRANSPORT-1). It is
 // false only outside of a handler of this package's Host.
 func PeerID(ctx context.Context) (string, bool) {
 	p, ok := peer.FromContext(ctx)
@@ -97,7 +97,7 @@ func (n *nodeCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.A
 	return conn, info, err
 }
 
-// identify finds out who is at the other end, and from then on keeps the connection in sight (T8).
+// identify finds out who is at the other end, and from then on keeps the connection in sight (TRANSPORT-8).
 func (n *nodeCredentials) identify(conn net.Conn, info credentials.AuthInfo, shown string, until time.Time) (net.Conn, credentials.AuthInfo, error) {
 	t, ok := info.(credentials.TLSInfo)
 	if !ok {

@@ -17,30 +17,30 @@
 //	(*Raft).Detach()                      no Raft here for now: callers get Unavailable
 //	(*Raft).Tell(id, Commit)              tell a follower of a commit; Learn takes what a leader has told
 //	(*Raft).Heard(term, id)               when a peer was last heard; Uninformed: who knows of no commit yet
-//	(*Host).Recheck()                     trust has changed: judge the connections that stand (T8)
+//	(*Host).Recheck()                     trust has changed: judge the connections that stand (TRANSPORT-8)
 //	(*Host).Standing()                    those that stand, and who signed for their other end
 //	PeerID(ctx), PeerName(ctx)            who calls, and what its certificate is for, in any handler
 //	IDOf(*peer.Peer)                      who answered (with the call option grpc.Peer)
 //
 // What it promises:
 //
-//	T1  Both ends of a connection hold a certificate that Credentials accepts,
+//	TRANSPORT-1  Both ends of a connection hold a certificate that Credentials accepts,
 //	    and the end that was dialled by node id is that node.
-//	T2  Every call names the caller's cluster id and incarnation; another's is
+//	TRANSPORT-2  Every call names the caller's cluster id and incarnation; another's is
 //	    refused with FailedPrecondition before the handler runs, except on the
 //	    methods of Config.Open, which are for nodes that do not belong yet.
-//	T3  Every call that Raft makes has a deadline (snapshots: one of progress,
+//	TRANSPORT-3  Every call that Raft makes has a deadline (snapshots: one of progress,
 //	    SnapshotTimeout), and nothing is left behind
 //	    when it is reached: no goroutine, no queued request that runs later.
-//	T4  A peer's address is looked up anew on every dial; a lost connection is
+//	TRANSPORT-4  A peer's address is looked up anew on every dial; a lost connection is
 //	    redialled within a second; one that has gone silent is cut.
-//	T5  Heartbeats never wait behind log entries, log entries never behind
+//	TRANSPORT-5  Heartbeats never wait behind log entries, log entries never behind
 //	    bulk data, on the wire and (heartbeats) in Raft's main loop.
-//	T6  While Config.Gate reports an error, this node makes no Raft call, and
+//	TRANSPORT-6  While Config.Gate reports an error, this node makes no Raft call, and
 //	    answers no heartbeat, vote, pre-vote or TimeoutNow, so that others elect
 //	    a leader whose disk works.
-//	T7  A panic in a handler ends that call with Internal, not the process.
-//	T8  A connection that would be refused now, were it new, is cut within
+//	TRANSPORT-7  A panic in a handler ends that call with Internal, not the process.
+//	TRANSPORT-8  A connection that would be refused now, were it new, is cut within
 //	    RecheckEvery + 8 s, whoever opened it; one whose certificates have been
 //	    superseded is made anew first, and no call on it fails.
 //

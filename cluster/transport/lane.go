@@ -199,7 +199,7 @@ func (n *line) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.Clien
 	return open(n.lane.host.signed(ctx), desc, cc, method, opts...)
 }
 
-// dial looks the address up anew each time (T4).
+// dial looks the address up anew each time (TRANSPORT-4).
 func (n *line) dial(ctx context.Context) (net.Conn, error) {
 	addr, err := n.lane.resolve()
 	if err != nil {

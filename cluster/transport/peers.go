@@ -13,7 +13,7 @@ import (
 )
 
 // Lane is one of the three connections to each peer. They are apart because
-// all calls on one connection share TCP's order and HTTP/2's windows (T5).
+// all calls on one connection share TCP's order and HTTP/2's windows (TRANSPORT-5).
 type Lane int
 
 const (
@@ -58,7 +58,7 @@ func (h *Host) Ended(ctx context.Context, nodeID string) bool {
 }
 
 // Conn is the shared connection to a peer on one lane; it connects when first
-// used, reconnects by itself, and is replaced by a new one when trust changes (T8). A call on it fails at once with Unavailable,
+// used, reconnects by itself, and is replaced by a new one when trust changes (TRANSPORT-8). A call on it fails at once with Unavailable,
 // and the reason, while the peer cannot be reached. The error is for a closed
 // host.
 func (h *Host) Conn(nodeID string, l Lane) (grpc.ClientConnInterface, error) {

@@ -65,7 +65,7 @@ func (r *Raft) replace(i *Instance) {
 
 // Quiesce waits, after Detach, until no heartbeat is in Raft's handler any more, and lets none
 // in again. Raft's shutdown does not wait for them, and one that was overtaken by
-// it writes the term that it carries, over a later one that the next Raft has voted in (C1).
+// it writes the term that it carries, over a later one that the next Raft has voted in (CLUSTER-1).
 func (r *Raft) Quiesce() {
 	r.mu.Lock()
 	old := r.last
@@ -82,7 +82,7 @@ func (r *Raft) Quiesce() {
 type Instance struct {
 	raft *Raft
 	// calls is unbuffered: a caller that gives up leaves nothing behind that
-	// Raft could execute later (T3).
+	// Raft could execute later (TRANSPORT-3).
 	calls chan raft.RPC
 	// ctx ends when the instance is replaced. It is a field since the methods
 	// of raft.Transport take none.
@@ -258,7 +258,7 @@ func (i *Instance) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raft
 // call makes one call to a peer, with a deadline, if the gate is open. All calls
 // go through the gate: a leader whose main loop hangs goes on sending appends
 // without entries, which keep its followers from
-// electing another one as well as heartbeats do (T6).
+// electing another one as well as heartbeats do (TRANSPORT-6).
 func (i *Instance) call(id raft.ServerID, l Lane, timeout time.Duration, do func(context.Context, raftv1.RaftServiceClient) error) error {
 	if err := i.raft.host.cfg.Gate(); err != nil {
 		return fmt.Errorf("call node %s: %w", id, err)

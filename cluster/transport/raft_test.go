@@ -146,7 +146,7 @@ func TestHeartbeatsPassAMainLoopThatIsStuck(t *testing.T) {
 	})
 	refused(t, err, codes.Unavailable, "raft has shut down")
 	to.stop() // waits for all handlers
-	// Nothing that was given up is left for Raft to execute later (T3).
+	// Nothing that was given up is left for Raft to execute later (TRANSPORT-3).
 	select {
 	case rpc := <-i.Consumer():
 		t.Errorf("a request was left behind: %+v", rpc.Command)

@@ -117,7 +117,7 @@ func (s *raftService) admit(ctx context.Context, req raft.WithRPCHeader) (*Insta
 }
 
 // beat gives a heartbeat to Raft's handler, past the main loop, which may be
-// waiting for its disk (T5).
+// waiting for its disk (TRANSPORT-5).
 func (s *raftService) beat(ctx context.Context, req raft.WithRPCHeader) (raft.RPCResponse, error) {
 	i, err := s.admit(ctx, req)
 	if err != nil {
@@ -153,7 +153,7 @@ func (s *raftService) deliver(ctx context.Context, req raft.WithRPCHeader) (raft
 }
 
 // deliver waits for Raft to take the request and to answer it, no longer than
-// the caller does (T3).
+// the caller does (TRANSPORT-3).
 func (i *Instance) deliver(ctx context.Context, req raft.WithRPCHeader) (raft.RPCResponse, error) {
 	answers := make(chan raft.RPCResponse, 1) // so that Raft never waits for us
 	select {

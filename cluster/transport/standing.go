@@ -14,7 +14,7 @@ import (
 
 // Trust changes while connections stand: a secret or an authority is removed, a
 // certificate runs out, the name that a node joined with becomes known. So every
-// connection is judged again as a new one would be (T8), both those that peers
+// connection is judged again as a new one would be (TRANSPORT-8), both those that peers
 // opened and those that this node opened:
 //
 //	accepted by us   refused ─► cut at once

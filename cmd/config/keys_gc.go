@@ -3,7 +3,7 @@ package config
 import "time"
 
 // The floors that only gc.unsafeshort lowers. graceFloor leaves a pusher the time between two of its requests; delayFloor
-// is the lifetime of a presigned URL (api/oci) and an hour (G6); orphanFloor outlives clocks that are wrong (G7).
+// is the lifetime of a presigned URL (api/oci) and an hour (GC-6); orphanFloor outlives clocks that are wrong (GC-7).
 const (
 	graceFloor   = time.Minute
 	delayFloor   = 80 * time.Minute

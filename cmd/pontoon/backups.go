@@ -41,7 +41,7 @@ type backupPlace struct {
 	renew func(context.Context, config.S3Config) (changed bool, err error)
 }
 
-// newBackups opens the place of backups. owns proves that the layers are this cluster's (G9): a copy of it that was
+// newBackups opens the place of backups. owns proves that the layers are this cluster's (GC-9): a copy of it that was
 // recovered or restored elsewhere is another life, and must not remove what this one needs. A copy of all disks that goes
 // on as it was has the same life, and is not told apart.
 func newBackups(ctx context.Context, c *config.Config, n *cluster.Node, ledger meta.Ledger, owns func(context.Context) error,

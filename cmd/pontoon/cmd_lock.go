@@ -73,7 +73,7 @@ func (a *app) acquire(ctx context.Context, w wanted, command []string) error {
 	})
 }
 
-// grant is a lock that is ours until an instant of our own clock: the one before the request was sent plus the ttl (C4).
+// grant is a lock that is ours until an instant of our own clock: the one before the request was sent plus the ttl (CLUSTER-4).
 type grant struct {
 	token uint64
 	until time.Time

@@ -23,7 +23,7 @@ const killDelay = 5 * time.Second
 // errLockLost is the cause with which the context of a lock's holder ends.
 var errLockLost = errors.New("the lock was lost")
 
-// holding runs the command under a context that dies with the lock (C4).
+// holding runs the command under a context that dies with the lock (CLUSTER-4).
 func (a *app) holding(ctx context.Context, c *client, w wanted, g grant, command []string) error {
 	ctx, lose := context.WithCancelCause(ctx)
 	defer lose(nil)

@@ -276,7 +276,7 @@ func (s *site) rewriteMark(change func(*owner.Ownership)) {
 	rewriteMark(s.t, store.objects, change)
 }
 
-// TestARestoreBelowWhatWasSweptNamesWhatIsGone is G9: refused, unless every layer is looked for; what is gone is named, marked lost and healed by a push.
+// TestARestoreBelowWhatWasSweptNamesWhatIsGone is GC-9: refused, unless every layer is looked for; what is gone is named, marked lost and healed by a push.
 func TestARestoreBelowWhatWasSweptNamesWhatIsGone(t *testing.T) {
 	s, _ := aSite(t)
 	s.rewriteMark(func(o *owner.Ownership) { o.SweptThrough = 1 << 20 })
@@ -299,7 +299,7 @@ func TestARestoreBelowWhatWasSweptNamesWhatIsGone(t *testing.T) {
 		t.Fatalf("it says %s", out)
 	}
 	at := s.serve("two")
-	// Before anybody pulls: a client that asks whether the layer is there must send it (B7).
+	// Before anybody pulls: a client that asks whether the layer is there must send it (BLOB-7).
 	head := at.url(t) + "/v2/team/tool/blobs/" + told.Missing[0].Digest
 	if res, _ := request(t, http.MethodHead, head, ""); res.StatusCode != http.StatusNotFound {
 		t.Errorf("HEAD of the lost layer: %s", res.Status)

@@ -120,7 +120,7 @@ func (f *collection) other() string {
 	return f.same.Problem()
 }
 
-// we is what the mark must say to be ours (G9).
+// we is what the mark must say to be ours (GC-9).
 func (f *collection) we(ctx context.Context) (owner.Ownership, error) {
 	system, err := f.system(ctx)
 	return owner.OwnershipOf(system), err
@@ -134,7 +134,7 @@ func (f *collection) system(ctx context.Context) (system *metav1.System, err err
 	return system, err
 }
 
-// owned answers nil where a layer that is missing is really lost (B7): the store is this cluster's, or that of the cluster
+// owned answers nil where a layer that is missing is really lost (BLOB-7): the store is this cluster's, or that of the cluster
 // which it was restored from. A restored one that has not adopted the store still reads its layers there.
 func (f *collection) owned(ctx context.Context) error {
 	system, err := f.system(ctx)

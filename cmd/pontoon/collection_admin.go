@@ -46,7 +46,7 @@ func (f *collection) Verify(ctx context.Context, markLost bool, by *metav1.Envel
 		return err
 	}
 	if markLost {
-		if err := f.owned(ctx); err != nil { // a wrong bucket lacks every layer, and none of them is lost (B7)
+		if err := f.owned(ctx); err != nil { // a wrong bucket lacks every layer, and none of them is lost (BLOB-7)
 			return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE, "cannot mark layers of this store as lost: %s", err)
 		}
 		f.log.Warn("an operator is marking layers that are missing from the store as lost", "by", by.GetActor().GetName())
@@ -177,7 +177,7 @@ func (f *collection) mayAdopt(ctx context.Context, req *adminv1.AdoptStoreReques
 }
 
 // sweptFloor is the highest index whose condemned keys this cluster may have deleted itself: with a backup those below
-// what it protects (G6), else any.
+// what it protects (GC-6), else any.
 func (f *collection) sweptFloor(ctx context.Context) (floor uint64, err error) {
 	err = f.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		oldest, kept, err := v.OldestRestorable()

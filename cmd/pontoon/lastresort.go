@@ -14,7 +14,7 @@ const (
 	cutTime = 3 * time.Second
 )
 
-// lastResort ends a process that does not come to its end, as a kill would, which loses nothing (C1): on a disk that answers
+// lastResort ends a process that does not come to its end, as a kill would, which loses nothing (CLUSTER-1): on a disk that answers
 // no more even closing may wait for ever, and so may each line of a log that nobody takes. A node that hangs is not started
 // again by anybody.
 type lastResort struct {

@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// openS3 puts the decorators around the bucket in the order that blobs argues for (B5).
+// openS3 puts the decorators around the bucket in the order that blobs argues for (BLOB-5).
 func openS3(ctx context.Context, c config.S3Config, watch storageMetrics, log *slog.Logger) (*store, error) {
 	config := c.ForDriver()
 	config.Repeated = func() { watch.Repeated("call") }

@@ -124,7 +124,7 @@ func (h healthOf) Ready(ctx context.Context) error {
 // orchestrator waits for a start.
 func (h healthOf) Started() bool { return h.once.Load() || h.node.Started() }
 
-// DebugState shows the index of the state and its hash: equal indexes have equal hashes on every node (M9).
+// DebugState shows the index of the state and its hash: equal indexes have equal hashes on every node (META-9).
 func (h healthOf) DebugState() any {
 	applied, hash := h.node.State()
 	return struct {

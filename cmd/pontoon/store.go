@@ -55,7 +55,7 @@ type store struct {
 
 const (
 	storeName = config.OwnStore
-	// storeCalls is how many calls to a directory may be in flight, storeWait how long one more waits for its turn (B5).
+	// storeCalls is how many calls to a directory may be in flight, storeWait how long one more waits for its turn (BLOB-5).
 	storeCalls = 512
 	storeWait  = 10 * time.Second
 )

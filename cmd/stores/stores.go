@@ -25,7 +25,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// calls is how many calls to a directory may be in flight, wait how long one more waits for its turn (B5).
+// calls is how many calls to a directory may be in flight, wait how long one more waits for its turn (BLOB-5).
 const (
 	calls = 512
 	wait  = 10 * time.Second
@@ -49,7 +49,7 @@ type Opened struct {
 	buckets []*s3.Store
 }
 
-// Open opens each store, shielded as the cluster's own is (B5). watch is asked once for each name.
+// Open opens each store, shielded as the cluster's own is (BLOB-5). watch is asked once for each name.
 func Open(ctx context.Context, all []config.OldStoreConfig, own Own, watch func(name string) Watcher) (*Opened, error) {
 	o := &Opened{}
 	for _, c := range all {

@@ -44,7 +44,7 @@ type Logger interface {
 }
 
 // silent is the default Logger. A fatal message becomes a panic: in a caller's
-// goroutine that is an *Error, in Pebble's own it ends the process, as it must (M2).
+// goroutine that is an *Error, in Pebble's own it ends the process, as it must (META-2).
 type silent struct{}
 
 func (silent) Infof(string, ...any)              {}
@@ -59,7 +59,7 @@ const (
 )
 
 // pebble answers Pebble's options. The format version is named, not "newest":
-// it is part of what a rollback must read (M7). What goes wrong in the background is noted in t.
+// it is part of what a rollback must read (META-7). What goes wrong in the background is noted in t.
 func (o Options) pebble(t *trouble) *pebble.Options {
 	p := &pebble.Options{
 		FormatMajorVersion: pebble.FormatTableFormatV6,

@@ -160,7 +160,7 @@ func (x *Cycle) GetTrouble() string {
 	return ""
 }
 
-// OwnerMark is whose the store is (G9). Nothing is deleted from one that is not ours.
+// OwnerMark is whose the store is (GC-9). Nothing is deleted from one that is not ours.
 type OwnerMark struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether this cluster may delete.

@@ -166,7 +166,7 @@ func (x *GetStatusResponse) GetScanAdvice() []string {
 // StoreStatus is the store of layers, as the asked node saw it last: within a minute.
 type StoreStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether this cluster may delete from it (G9), and why not.
+	// Whether this cluster may delete from it (GC-9), and why not.
 	Owned   bool   `protobuf:"varint,1,opt,name=owned,proto3" json:"owned,omitempty"`
 	Problem string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Whether the asked node has looked yet.
@@ -487,7 +487,7 @@ type ClusterStatus struct {
 	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Epoch       string                 `protobuf:"bytes,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Incarnation uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// The version of commands (M7).
+	// The version of commands (META-7).
 	Version uint32 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	Term    uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
 	// The leader's id as this node knows it; empty while there is none.
@@ -707,7 +707,7 @@ type Member struct {
 	// The last log index in its own state, 0 if it did not answer, and how many the asked node has beyond it.
 	AppliedIndex uint64 `protobuf:"varint,9,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	Lag          uint64 `protobuf:"varint,10,opt,name=lag,proto3" json:"lag,omitempty"`
-	// The command versions that its release understands (M7); 0 while the address book does not have it.
+	// The command versions that its release understands (META-7); 0 while the address book does not have it.
 	MinVersion uint32 `protobuf:"varint,11,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	MaxVersion uint32 `protobuf:"varint,12,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
 	// How long ago it last heard from a leader; absent if it did not answer, or never did.

@@ -54,7 +54,7 @@ type NodeServiceClient interface {
 	Pledge(ctx context.Context, in *PledgeRequest, opts ...grpc.CallOption) (*PledgeResponse, error)
 	// Join asks the leader to admit the calling node; another node answers who leads.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
-	// Hashes answers the node's hash of its state at those of the given indexes that it has noted (M9).
+	// Hashes answers the node's hash of its state at those of the given indexes that it has noted (META-9).
 	Hashes(ctx context.Context, in *HashesRequest, opts ...grpc.CallOption) (*HashesResponse, error)
 	// Trust answers what the node shows to others and trusts; never a secret.
 	Trust(ctx context.Context, in *TrustRequest, opts ...grpc.CallOption) (*TrustResponse, error)
@@ -66,7 +66,7 @@ type NodeServiceClient interface {
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error)
 	// Transfer asks the leader to hand leadership over. One hop.
 	Transfer(ctx context.Context, in *TransferRequest, opts ...grpc.CallOption) (*TransferResponse, error)
-	// Finalize asks the leader to raise the cluster's command version (M7). One hop.
+	// Finalize asks the leader to raise the cluster's command version (META-7). One hop.
 	Finalize(ctx context.Context, in *FinalizeRequest, opts ...grpc.CallOption) (*FinalizeResponse, error)
 }
 
@@ -228,7 +228,7 @@ type NodeServiceServer interface {
 	Pledge(context.Context, *PledgeRequest) (*PledgeResponse, error)
 	// Join asks the leader to admit the calling node; another node answers who leads.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
-	// Hashes answers the node's hash of its state at those of the given indexes that it has noted (M9).
+	// Hashes answers the node's hash of its state at those of the given indexes that it has noted (META-9).
 	Hashes(context.Context, *HashesRequest) (*HashesResponse, error)
 	// Trust answers what the node shows to others and trusts; never a secret.
 	Trust(context.Context, *TrustRequest) (*TrustResponse, error)
@@ -240,7 +240,7 @@ type NodeServiceServer interface {
 	Remove(context.Context, *RemoveRequest) (*RemoveResponse, error)
 	// Transfer asks the leader to hand leadership over. One hop.
 	Transfer(context.Context, *TransferRequest) (*TransferResponse, error)
-	// Finalize asks the leader to raise the cluster's command version (M7). One hop.
+	// Finalize asks the leader to raise the cluster's command version (META-7). One hop.
 	Finalize(context.Context, *FinalizeRequest) (*FinalizeResponse, error)
 	mustEmbedUnimplementedNodeServiceServer()
 }

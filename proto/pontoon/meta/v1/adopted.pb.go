@@ -641,7 +641,7 @@ func (x *DecideStore) GetPlaces() []string {
 	return nil
 }
 
-// OpenCopies opens an upload of no repository, under whose keys adopted blobs are copied (G1).
+// OpenCopies opens an upload of no repository, under whose keys adopted blobs are copied (GC-1).
 type OpenCopies struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`

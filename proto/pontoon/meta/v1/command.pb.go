@@ -25,11 +25,11 @@ const (
 // leader stamps it; a command has no time of its own.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The encoding of this message and of all within it (M7). 1 now.
+	// The encoding of this message and of all within it (META-7). 1 now.
 	Format uint32 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
-	// Cluster time: serves durations only. Apply takes the larger of the state's and this (M1).
+	// Cluster time: serves durations only. Apply takes the larger of the state's and this (META-1).
 	ClusterTime int64 `protobuf:"varint,2,opt,name=cluster_time,json=clusterTime,proto3" json:"cluster_time,omitempty"`
-	// Wall time in Unix nanoseconds: for showing only (M1).
+	// Wall time in Unix nanoseconds: for showing only (META-1).
 	WallTime      int64      `protobuf:"varint,3,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
 	Commands      []*Command `protobuf:"bytes,4,rep,name=commands,proto3" json:"commands,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -94,7 +94,7 @@ func (x *Entry) GetCommands() []*Command {
 	return nil
 }
 
-// Command is one change of the state, all or nothing (M3).
+// Command is one change of the state, all or nothing (META-3).
 type Command struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Envelope *Envelope              `protobuf:"bytes,1,opt,name=envelope,proto3" json:"envelope,omitempty"`
@@ -1721,7 +1721,7 @@ type Envelope struct {
 	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// The id of the node whose door took the request.
 	NodeId string `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Absent for commands that need no deduplication (M5).
+	// Absent for commands that need no deduplication (META-5).
 	Origin *Origin `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`
 	// As the client sent them, for events from version 7 on.
 	Host      string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
@@ -2028,7 +2028,7 @@ func (x *Grant) GetVerb() string {
 	return ""
 }
 
-// Origin makes a retried command take effect once (M5).
+// Origin makes a retried command take effect once (META-5).
 type Origin struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -2394,7 +2394,7 @@ type LockResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fencing token: the log index of the grant.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
-	// Cluster time of expiry; holders must count from their own instant before sending (C4).
+	// Cluster time of expiry; holders must count from their own instant before sending (CLUSTER-4).
 	Expires       int64 `protobuf:"varint,2,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2522,7 +2522,7 @@ type InitCluster struct {
 	// The key prefix in the bucket: lowercase letters and digits.
 	Epoch       string `protobuf:"bytes,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// The cluster's command version (M7): the founder's newest.
+	// The cluster's command version (META-7): the founder's newest.
 	Version       uint32 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2655,7 +2655,7 @@ func (x *OpenTerm) GetSettings() *Settings {
 	return nil
 }
 
-// RegisterOrigin makes an origin known and closes the older ones of the node (M5).
+// RegisterOrigin makes an origin known and closes the older ones of the node (META-5).
 type RegisterOrigin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -2708,7 +2708,7 @@ func (x *RegisterOrigin) GetBootId() string {
 	return ""
 }
 
-// RaiseVersion raises the cluster's command version (M7). Refused while a node in
+// RaiseVersion raises the cluster's command version (META-7). Refused while a node in
 // the address book does not understand it. A node of version 1 stops at this command.
 type RaiseVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2761,7 +2761,7 @@ type RaiseIncarnation struct {
 	// The node that went on alone.
 	NodeId string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Random, from version 3 on: two directories that were recovered apart have the same incarnation but
-	// never the same life, and only one of the two can own the store (G9).
+	// never the same life, and only one of the two can own the store (GC-9).
 	Life          string `protobuf:"bytes,3,opt,name=life,proto3" json:"life,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2906,7 +2906,7 @@ func (x *RemoveNode) GetId() string {
 	return ""
 }
 
-// OpenUpload makes an upload known before its bytes exist (G1).
+// OpenUpload makes an upload known before its bytes exist (GC-1).
 type OpenUpload struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -2978,7 +2978,7 @@ func (x *OpenUpload) GetStore() string {
 	return ""
 }
 
-// TakeUpload lets a new attempt write at an offset above 0: it ends every earlier attempt (B6).
+// TakeUpload lets a new attempt write at an offset above 0: it ends every earlier attempt (BLOB-6).
 type TakeUpload struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3056,7 +3056,7 @@ func (x *TakeUpload) GetReserve() int32 {
 	return 0
 }
 
-// SaveUpload records what is durable (B3, B4). Refused unless the revision is the upload's.
+// SaveUpload records what is durable (BLOB-3, BLOB-4). Refused unless the revision is the upload's.
 type SaveUpload struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3193,7 +3193,7 @@ type CommitUpload struct {
 	Revision   uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	Digest     []byte                 `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	Size       int64                  `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
-	// The storage key that now holds all the bytes; its length was checked against the store (B6).
+	// The storage key that now holds all the bytes; its length was checked against the store (BLOB-6).
 	Key string `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`
 	// The multipart upload under key was completed (its id need not be aborted).
 	Completed     bool `protobuf:"varint,7,opt,name=completed,proto3" json:"completed,omitempty"`
@@ -3438,7 +3438,7 @@ func (x *MountBlob) GetDigest() []byte {
 	return nil
 }
 
-// ConfirmContent renews the grace of what a pusher was told exists (G8).
+// ConfirmContent renews the grace of what a pusher was told exists (GC-8).
 type ConfirmContent struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -3561,7 +3561,7 @@ func (x *DeleteBlob) GetDigest() []byte {
 	return nil
 }
 
-// MarkLost says that the store no longer has the bytes (B7). Refused unless key is still the blob's.
+// MarkLost says that the store no longer has the bytes (BLOB-7). Refused unless key is still the blob's.
 type MarkLost struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Digest        []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
@@ -3622,7 +3622,7 @@ func (x *MarkLost) GetKey() string {
 	return ""
 }
 
-// PutManifest commits a manifest with its tags, references and referrer (M4).
+// PutManifest commits a manifest with its tags, references and referrer (META-4).
 type PutManifest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -3788,7 +3788,7 @@ func (x *PutManifest) GetNature() ManifestNature {
 	return ManifestNature_MANIFEST_NATURE_UNSPECIFIED
 }
 
-// TagCondition is M6; at most one field is set.
+// TagCondition is META-6; at most one field is set.
 type TagCondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If-None-Match: *
@@ -4197,7 +4197,7 @@ func (x *PullCount) GetCount() int64 {
 	return 0
 }
 
-// AcquireLock grants a lock that is free or expired; the answer carries the fencing token (C4).
+// AcquireLock grants a lock that is free or expired; the answer carries the fencing token (CLUSTER-4).
 type AcquireLock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -4689,7 +4689,7 @@ func (x *AdvanceCycle) GetRevision() uint64 {
 }
 
 // CondemnBlobs takes away those of the named blobs that nothing needs and whose graces are over, each decided here
-// (G3, G8), and condemns their keys. The result counts the blobs that went. At most 1,000.
+// (GC-3, GC-8), and condemns their keys. The result counts the blobs that went. At most 1,000.
 type CondemnBlobs struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cycle         uint64                 `protobuf:"varint,1,opt,name=cycle,proto3" json:"cycle,omitempty"`
@@ -4743,7 +4743,7 @@ func (x *CondemnBlobs) GetDigests() [][]byte {
 }
 
 // DeleteUntagged removes those of the named manifests that no tag, index or living subject keeps and that were
-// confirmed longer ago than the grace, each decided here (G3). What they needed keeps a grace from now. At most 1,000.
+// confirmed longer ago than the grace, each decided here (GC-3). What they needed keeps a grace from now. At most 1,000.
 // One that names much ends the step early: the result then says that there is more, and the same list is to be sent again.
 type DeleteUntagged struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4805,7 +4805,7 @@ func (x *DeleteUntagged) GetDigests() [][]byte {
 	return nil
 }
 
-// ForgetKeys drops the rows of condemned keys whose bytes are gone. Each must be due (G6): if one is not, the command
+// ForgetKeys drops the rows of condemned keys whose bytes are gone. Each must be due (GC-6): if one is not, the command
 // is refused and names it; one that the ledger does not know is passed over. At most 1,000.
 type ForgetKeys struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4869,7 +4869,7 @@ func (x *ForgetKeys) GetCycle() uint64 {
 }
 
 // OpenBackup makes a backup known before its view is taken: from now on no key that was condemned after this index
-// is deleted (G6). An id that was used before is refused.
+// is deleted (GC-6). An id that was used before is refused.
 type OpenBackup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Random: 32 lowercase hexadecimal digits.
@@ -5038,7 +5038,7 @@ func (x *CompleteBackup) GetSha256() []byte {
 	return nil
 }
 
-// RetireBackup gives up restoring it: what it alone protected may be deleted, and its objects may be (G6).
+// RetireBackup gives up restoring it: what it alone protected may be deleted, and its objects may be (GC-6).
 // Refused for one on hold, unless release is set.
 type RetireBackup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`

@@ -37,7 +37,7 @@ const (
 	Kind_KIND_UNSUPPORTED Kind = 4
 	// A policy says that this must not change.
 	Kind_KIND_IMMUTABLE Kind = 5
-	// The caller's own precondition does not hold (M6).
+	// The caller's own precondition does not hold (META-6).
 	Kind_KIND_PRECONDITION Kind = 6
 	// A quota would be exceeded.
 	Kind_KIND_QUOTA Kind = 7
@@ -257,7 +257,7 @@ func (Noun) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_refusal_proto_rawDescGZIP(), []int{1}
 }
 
-// Refusal is an answer, equal on every node (M2).
+// Refusal is an answer, equal on every node (META-2).
 type Refusal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=pontoon.meta.v1.Kind" json:"kind,omitempty"`

@@ -801,7 +801,7 @@ type System struct {
 	Settings    *Settings              `protobuf:"bytes,8,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Rows that the state holds, for the operator and for sanity checks.
 	Uploads int64 `protobuf:"varint,9,opt,name=uploads,proto3" json:"uploads,omitempty"`
-	// Random, set by a recovery (RaiseIncarnation): with the cluster id and the epoch, what the owner mark is compared with (G9).
+	// Random, set by a recovery (RaiseIncarnation): with the cluster id and the epoch, what the owner mark is compared with (GC-9).
 	Life string `protobuf:"bytes,10,opt,name=life,proto3" json:"life,omitempty"`
 	// Set when this cluster was restored from a snapshot of another one.
 	Restored *Restored `protobuf:"bytes,11,opt,name=restored,proto3" json:"restored,omitempty"`
@@ -1642,7 +1642,7 @@ func (x *ManifestBody) GetRepositories() int64 {
 type Manifest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Pushed *Stamp                 `protobuf:"bytes,1,opt,name=pushed,proto3" json:"pushed,omitempty"`
-	// Cluster time of the last confirmation to somebody who may push (G8).
+	// Cluster time of the last confirmation to somebody who may push (GC-8).
 	Confirmed    int64         `protobuf:"varint,2,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	MediaType    string        `protobuf:"bytes,3,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size         int64         `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
@@ -2104,7 +2104,7 @@ type Blob struct {
 	Size  int64                  `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
 	Store string                 `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`
 	Key   string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// A reader found the key missing (B7): answered as absent, healed by the next commit.
+	// A reader found the key missing (BLOB-7): answered as absent, healed by the next commit.
 	Lost          bool `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2411,9 +2411,9 @@ func (x *Live) GetDigest() []byte {
 
 type Condemned struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Log index of the condemnation (G6).
+	// Log index of the condemnation (GC-6).
 	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// Cluster time before which the key must not be deleted (G6).
+	// Cluster time before which the key must not be deleted (GC-6).
 	NotBefore int64 `protobuf:"varint,2,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	Size      int64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
 	// Multipart uploads open under the key, to be aborted.
@@ -2619,7 +2619,7 @@ func (x *Part) GetChecksum() string {
 	return ""
 }
 
-// Piece is a plain object, written by one attempt and never overwritten (B6).
+// Piece is a plain object, written by one attempt and never overwritten (BLOB-6).
 type Piece struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -3434,7 +3434,7 @@ type Node struct {
 	// host:port of the node-to-node listener and of gossip.
 	Address       string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
 	GossipAddress string `protobuf:"bytes,4,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"`
-	// The release that runs, and the command versions that it understands (M7).
+	// The release that runs, and the command versions that it understands (META-7).
 	Release    string `protobuf:"bytes,5,opt,name=release,proto3" json:"release,omitempty"`
 	MinVersion uint32 `protobuf:"varint,6,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	MaxVersion uint32 `protobuf:"varint,7,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
@@ -3676,7 +3676,7 @@ func (x *Pulls) GetLastIndex() uint64 {
 	return 0
 }
 
-// Applied is the last index delivered to the state; outside the hash (M9).
+// Applied is the last index delivered to the state; outside the hash (META-9).
 type Applied struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -3799,7 +3799,7 @@ func (x *Witness) GetConfigurationIndex() uint64 {
 	return 0
 }
 
-// Chain is the hash chain's head, or its value at a noted index (M9).
+// Chain is the hash chain's head, or its value at a noted index (META-9).
 type Chain struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -3852,7 +3852,7 @@ func (x *Chain) GetSha256() []byte {
 	return nil
 }
 
-// Defect notes a command that panicked in Apply (M2), for the operator.
+// Defect notes a command that panicked in Apply (META-2), for the operator.
 type Defect struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -3931,7 +3931,7 @@ type Collection struct {
 	// The number of cycles in the history.
 	Kept int64 `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`
 	// The epochs of other clusters that somebody said to forget, sorted. What lies under any other foreign epoch is
-	// never deleted, condemned here or not: the cluster that wrote it may live (G9).
+	// never deleted, condemned here or not: the cluster that wrote it may live (GC-9).
 	Forgotten []string `protobuf:"bytes,4,rep,name=forgotten,proto3" json:"forgotten,omitempty"`
 	// From version 4 on; absent until the walk has begun.
 	Linking       *Linking `protobuf:"bytes,5,opt,name=linking,proto3" json:"linking,omitempty"`
@@ -4405,7 +4405,7 @@ type CycleKept struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Keys  int64                  `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
 	Bytes int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Of these: kept because a backup may need them, because the delay is not over, because the store is not ours (G9).
+	// Of these: kept because a backup may need them, because the delay is not over, because the store is not ours (GC-9).
 	ForBackup int64 `protobuf:"varint,3,opt,name=for_backup,json=forBackup,proto3" json:"for_backup,omitempty"`
 	ForDelay  int64 `protobuf:"varint,4,opt,name=for_delay,json=forDelay,proto3" json:"for_delay,omitempty"`
 	ForMark   int64 `protobuf:"varint,5,opt,name=for_mark,json=forMark,proto3" json:"for_mark,omitempty"`
@@ -4487,7 +4487,7 @@ func (x *CycleKept) GetForEpoch() int64 {
 	return 0
 }
 
-// Backup is what protects keys from deletion (G6) and where a snapshot is.
+// Backup is what protects keys from deletion (GC-6) and where a snapshot is.
 type Backup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	State BackupState            `protobuf:"varint,1,opt,name=state,proto3,enum=pontoon.meta.v1.BackupState" json:"state,omitempty"`

@@ -58,7 +58,7 @@ type RaftServiceClient interface {
 	// when its state or its log has reached the end of it already.
 	InstallSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[InstallSnapshotRequest, InstallSnapshotResponse], error)
 	// PullSnapshot answers the state of the leader, to a node that finds its own
-	// state to differ from the majority's (M9).
+	// state to differ from the majority's (META-9).
 	PullSnapshot(ctx context.Context, in *PullSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PullSnapshotResponse], error)
 }
 
@@ -179,7 +179,7 @@ type RaftServiceServer interface {
 	// when its state or its log has reached the end of it already.
 	InstallSnapshot(grpc.ClientStreamingServer[InstallSnapshotRequest, InstallSnapshotResponse]) error
 	// PullSnapshot answers the state of the leader, to a node that finds its own
-	// state to differ from the majority's (M9).
+	// state to differ from the majority's (META-9).
 	PullSnapshot(*PullSnapshotRequest, grpc.ServerStreamingServer[PullSnapshotResponse]) error
 	mustEmbedUnimplementedRaftServiceServer()
 }
