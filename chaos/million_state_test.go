@@ -15,7 +15,7 @@ import (
 )
 
 // filled starts one node whose state has so many manifests as -million says, each with a tag and a blob of its own, and a hundredth
-// as many blobs that nothing needs. The state is filled without requests, by a test of cmd/pontoon, and no file of those layers exists.
+// as many blobs that nothing needs. The state is filled without requests, by a test of cmd/internal/cli, and no file of those layers exists.
 func filled(t *testing.T, o options) *deployment {
 	t.Helper()
 	over := newDirectory(t)
@@ -41,7 +41,7 @@ func filled(t *testing.T, o options) *deployment {
 // filledPath is that of a manifest of the filled state, by its tag.
 func filledPath(i int) string { return fmt.Sprintf("/v2/bench/app-%03d/manifests/n%09d", i%1000, i) }
 
-// prefilled gives the first node the data directory that the test of cmd/pontoon fills, or a copy of the one that an earlier
+// prefilled gives the first node the data directory that the test of cmd/internal/cli fills, or a copy of the one that an earlier
 // run left in -prepared, and the store its owner mark.
 func prefilled(d *deployment, over *directory) {
 	d.t.Helper()
@@ -54,7 +54,7 @@ func prefilled(d *deployment, over *directory) {
 		return
 	}
 	filler := filepath.Join(d.t.TempDir(), "filler")
-	build := exec.Command("go", "test", "-c", "-o", filler, "./cmd/pontoon")
+	build := exec.Command("go", "test", "-c", "-o", filler, "./cmd/internal/cli")
 	build.Dir, build.Env = "..", append(os.Environ(), "CGO_ENABLED=0")
 	fill := exec.Command(filler, "-test.run", "^TestADataDirectoryIsFilledWithoutRequests$", "-test.timeout", "2h",
 		"-fill.config", n.config, "-fill.count", fmt.Sprint(*million))

@@ -16,7 +16,7 @@ func TestInputAndTablesHaveOneImplementation(t *testing.T) {
 		{`\.Duration(Slice)?(VarP?|P)\(|\.Duration\("`, `^cmd/`, `^$`, "verb.Duration"},
 		{`time\.Parse(InLocation)?\(`, `^cmd/`, `^cmd/verb/time\.go$`, "verb.ParseTime"},
 		{`Format\(time\.DateTime\)`, `^(api|cluster|cmd)/`, `^$`, "a layout with a zone"},
-		{`"text/tabwriter"`, `^(api|cluster|cmd)/`, `^cmd/pontoon/output\.go$`, "verb.Frame.Columns"},
+		{`"text/tabwriter"`, `^(api|cluster|cmd)/`, `^cmd/internal/cli/output\.go$`, "verb.Frame.Columns"},
 	}
 	tree := os.DirFS("..")
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {

@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+)
+
+// Released names and their replacements.
+var (
+	renamedCommands = map[string]string{
+		"repo remove": "delete", "tag remove": "delete", "manifest remove": "delete", "robot remove": "delete", "mirror remove": "delete",
+		"proxy remove": "delete", "quota remove": "delete", "remote remove": "delete", "webhook remove": "delete", "pin remove": "delete",
+		"remote add": "create", "proxy add": "create", "remote set": "update", "proxy set": "update", "quota set": "update",
+		"retention set": "update", "retention apply": "run", "retention runs": "history", "freeze end": "delete",
+		"mirror status": "list", "mirror forget": "clear-failures", "user forget": "delete", "access verbs": "permissions",
+		"access who": "subjects", "audit keep": "retention", "snapshot release": "delete", "snapshot retire": "expire",
+		"gc adopt": "take-ownership", "import adopt": "in-place", "import settle": "migrate", "import give-up": "decommission",
+	}
+	renamedFlags = map[string]string{
+		"tag delete --for-ever": "permanent", "manifest delete --for-ever": "permanent", "repo delete --for-ever": "permanent",
+		"import registry --patience": "retry-timeout", "import layout --patience": "retry-timeout",
+		"quota update --held": "trash", "quota update --unnamed": "unreferenced", "manifest delete --whole": "recursive",
+		"tag restore --move": "overwrite", "repo restore --move": "overwrite", "retention undo --move": "overwrite",
+		"access apply --end": "remove-rule", "audit --who": "actor", "gc run --give-up-restore-before": "expire-backups-before",
+		"gc take-ownership --forget-epoch": "delete-epoch", "import in-place --again": "reimport-deleted",
+		"import decommission --gone": "store-lost", "proxy create --fresh": "tag-ttl", "proxy create --stale": "max-stale",
+		"proxy update --fresh": "tag-ttl", "proxy update --stale": "max-stale",
+	}
+	movedCommands = map[string]string{
+		"verdict policy apply": "policy apply", "verdict policy show": "policy show", "verdict explain": "policy explain",
+		"verdict list": "policy status", "verdict revoke": "signature revocation create", "verdict revoke --lift": "signature revocation delete",
+		"verdict revocations": "signature revocation list", "verdict exempt": "vulnerability exemption create",
+		"verdict unexempt": "vulnerability exemption delete", "verdict exemptions": "vulnerability exemption list",
+		"pin IMAGE": "pin create", "freeze PATTERN": "freeze create", "mirror status NAME": "mirror show", "webhook list NAME": "webhook show",
+	}
+)
+
+// findCommand returns the command with a path, which must exist.
+func findCommand(t *testing.T, root *cobra.Command, path string) *cobra.Command {
+	t.Helper()
+	cmd, rest, err := root.Find(strings.Fields(path))
+	if err != nil || len(rest) > 0 {
+		t.Fatalf("%s is not a command: %v", path, err)
+	}
+	return cmd
+}
+
+// wantHidden fails if the help or the completion of a command offers a name.
+func wantHidden(t *testing.T, path, name string) {
+	t.Helper()
+	offered := regexp.MustCompile(`(?m)^(  +)?` + name + `( |\t|$)|^Aliases:|pontoon ` + strings.TrimSpace(path+" "+name) + `( |$)`)
+	for _, line := range []string{path + " --help", "__complete " + path + " " + name[:len(name)-1]} {
+		if out, err := typed(t, strings.Fields(line)...); err != nil || offered.MatchString(out[max(strings.Index(out, "Usage:"), 0):]) {
+			t.Errorf("pontoon %s offers %s: %v\n%s", line, name, err, out)
+		}
+	}
+}
+
+func TestOldNamesAreHiddenAliases(t *testing.T) {
+	root := newRoot(&app{})
+	listed := verb.OldNames(root)
+	wantListed := func(old, now string) {
+		if !slices.Contains(listed, verb.OldName{Old: old, New: now}) {
+			t.Errorf("OldNames does not map %q to %q", old, now)
+		}
+	}
+	for old, name := range renamedCommands {
+		parent, oldName, _ := strings.Cut(old, " ")
+		if cmd := findCommand(t, root, old); cmd != findCommand(t, root, parent+" "+name) || cmd.Name() != name {
+			t.Errorf("%s runs %s, want %s", old, cmd.CommandPath(), name)
+		}
+		wantHidden(t, parent, oldName)
+		wantListed(old, parent+" "+name)
+	}
+	for old, name := range renamedFlags {
+		path, oldName, _ := strings.Cut(old, " --")
+		if f := findCommand(t, root, path).Flags().Lookup(oldName); f == nil || f.Name != name {
+			t.Errorf("%s is the flag %v, want %s", old, f, name)
+		}
+		wantHidden(t, path, "--"+oldName)
+		wantListed(old, path+" --"+name)
+	}
+	for old, path := range movedCommands {
+		wantListed(old, commandPath(findCommand(t, root, path)))
+	}
+	wantHidden(t, "", "verdict")
+	wantHidden(t, "pin", "--for")
+	wantHidden(t, "freeze", "--for")
+	wantHidden(t, "freeze delete", "--for")
+}
+
+func TestEveryCommandHasAHeading(t *testing.T) {
+	if help, err := typed(t, "--help"); err != nil || strings.Contains(help, "Additional Commands") || !strings.Contains(help, "Access control:\n  access ") {
+		t.Errorf("got %v:\n%s", err, help)
+	}
+}
+
+func TestUnknownCommandsGetASuggestion(t *testing.T) {
+	for line, want := range map[string]string{
+		"polcy": "did you mean policy?", "tag rm": "did you mean delete?", "robot add": "did you mean create?", "cluster delete": "did you mean remove?",
+		"signature revocation lsit": "did you mean list?", "pin lsit": "did you mean list?", "freeze craete": "did you mean create?",
+		"audit verfy": "did you mean verify?", "quota nonsense": "\n  update ", "help tag delte": "did you mean delete?",
+	} {
+		if _, err := typed(t, strings.Fields(line)...); exitCode(err) != exitUsage || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", line, err, want)
+		}
+	}
+}

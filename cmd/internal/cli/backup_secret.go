@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// Backups contain values that are encrypted with the cluster secret, but never the secret itself.
+
+// warnOfMissingSecret reports on standard error what a node with this configuration would lose if it ran with a snapshot's state.
+// It closes the view.
+func (a *app) warnOfMissingSecret(c *config.Config, v *meta.View) error {
+	defer v.Close()
+	encrypted, err := v.Sealed()
+	if err != nil {
+		return fmt.Errorf("read the encrypted values: %w", err)
+	}
+	const remedy = "add the cluster secret of the backed-up cluster as a line of cluster.secretfile"
+	var warnings []string
+	secrets, _, err := cluster.ReadSecretFile(c.SecretPath())
+	switch {
+	case err == nil:
+		trust, err := cluster.NewTrust(secrets, "restore", nil)
+		if err != nil {
+			return err
+		}
+		encrypted = slices.DeleteFunc(encrypted, func(value []byte) bool { return trust.SealedBy(value) != "" })
+	case !errors.Is(err, fs.ErrNotExist):
+		warnings = append(warnings, err.Error())
+	case c.HTTP.TLS.Mode == "issued":
+		warnings = append(warnings, "this node has no cluster secret, and a new one changes the authority that clients trust (`pontoon cluster ca`): "+remedy)
+	}
+	if len(encrypted) > 0 {
+		warnings = append(warnings, fmt.Sprintf("this node lacks the cluster secret that decrypts %d of the snapshot's webhooks, passwords of remotes and ACME keys: "+
+			"%s, or create the webhooks and set the passwords again after the restore", len(encrypted), remedy))
+	} else if warning := c.SecretAtRisk(); warning != "" && len(secrets) > 0 {
+		warnings = append(warnings, warning)
+	}
+	verb.Warn(a.err, warnings)
+	return nil
+}

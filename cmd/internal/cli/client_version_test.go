@@ -1,0 +1,78 @@
+package cli
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+)
+
+// serveAsOldNode forwards calls from one socket to another. Like release 18b9dbf, the result accepts requests with new fields and
+// does not send the version header.
+func serveAsOldNode(t *testing.T, socket, node string) {
+	t.Helper()
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: &httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", "socket" },
+		Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", node)
+		}},
+		ModifyResponse: func(res *http.Response) error {
+			res.Header.Del(admin.VersionHeader)
+			return nil
+		},
+	}}}
+	server.Start()
+	t.Cleanup(server.Close)
+}
+
+func TestNewOptionsAreNotWrittenThroughAnOldNode(t *testing.T) {
+	s := newSite(t)
+	s.serve("data")
+	node, old := filepath.Join(s.path("data"), config.SocketName), s.path("old.sock")
+	serveAsOldNode(t, old, node)
+	pontoon := func(socket, command string) (string, error) {
+		var out, errs output
+		err := run(t.Context(), append(strings.Fields(command), "--socket", socket), stdio{strings.NewReader(""), &out, &errs})
+		return out.String(), err
+	}
+	for _, c := range []struct{ apply, show, before, option string }{
+		{"access apply", "access show", `protect: [{name: p, repositories: "a/**", tags: "*", move: nobody`, "except_tags: [latest]"},
+		{"verdict policy apply", "verdict policy show", `gates: [{name: g, repositories: "a/**", severity: high`, "unscanned: deny"},
+		{"retention set", "retention show", `rules: [{name: r, repositories: "a/**", tags: "*", keep: always`, "delete_replaced: now"},
+	} {
+		t.Run(c.apply, func(t *testing.T) {
+			apply := func(socket, text string) error {
+				if err := os.WriteFile(s.path("rules.yml"), []byte(text+"}]\n"), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				_, err := pontoon(socket, c.apply+" --yes "+s.path("rules.yml"))
+				return err
+			}
+			key, _, _ := strings.Cut(c.option, ":")
+			if err := apply(old, c.before); err != nil {
+				t.Fatalf("without the option: %v", err)
+			}
+			if err := apply(old, c.before+", "+c.option); err == nil || !strings.Contains(err.Error(), `does not support "`+key) {
+				t.Errorf("old node: got %v, expected an error that names %s", err, key)
+			}
+			if shown, err := pontoon(node, c.show); err != nil || strings.Contains(shown, key) {
+				t.Errorf("the option was stored: %v\n%s", err, shown)
+			}
+			if err := apply(node, c.before+", "+c.option); err != nil {
+				t.Errorf("new node: %v", err)
+			}
+		})
+	}
+}

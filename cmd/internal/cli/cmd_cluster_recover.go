@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+)
+
+func newClusterRecover(a *app) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use: "recover", Short: "Recover from a permanent loss of quorum, using the local node",
+		Long: "Use this command only if a majority of the voters and their disks are permanently lost. If you can restart enough\n" +
+			"voters, do that instead: it loses no data.\n\n" +
+			"1. Stop all remaining nodes. Make sure that the lost nodes never start again with their old data.\n" +
+			"2. Run this command without --yes on each remaining node. It prints the node's log position and changes nothing.\n" +
+			"3. Choose the node with the highest last term. If terms are equal, choose the highest last index.\n" +
+			"4. On that node only, run this command with --yes, and start the node. It is now the only voter.\n" +
+			"   Its whole log is committed, including unacknowledged writes. Changes that only the lost nodes had are lost,\n" +
+			"   including revocations and changes to access rules: repeat the most recent ones.\n" +
+			"5. Empty the data directories of all other nodes and start them. They join as new nodes.\n\n" +
+			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.",
+		Example: "  pontoon cluster recover            # show the log position\n  pontoon cluster recover --yes      # on the chosen node",
+		Args:    exactly(0),
+		RunE: func(*cobra.Command, []string) error {
+			c, err := config.Load(a.config, a.process.Host)
+			if err != nil {
+				return err
+			}
+			return a.recover(c.Cluster.DataDir, yes)
+		},
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "recover the cluster; without this flag, only show the log position")
+	return cmd
+}
+
+func (a *app) recover(dataDir string, yes bool) (err error) {
+	r, err := cluster.OpenRecovery(dataDir)
+	if errors.Is(err, syscall.EWOULDBLOCK) { // the directory's lock
+		err = fmt.Errorf("stop the node first: %w", err)
+	}
+	if err != nil {
+		return &codedError{exitConflict, err}
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	before := r.Standing
+	if yes {
+		if err := r.Recover(time.Now()); err != nil {
+			return err
+		}
+	}
+	if a.json() {
+		return a.showJSON(struct {
+			Node        string   `json:"node"`
+			Cluster     string   `json:"cluster"`
+			Incarnation uint64   `json:"incarnation"`
+			LastTerm    uint64   `json:"lastTerm"`
+			LastIndex   uint64   `json:"lastIndex"`
+			Applied     uint64   `json:"applied"`
+			Voters      []string `json:"voters"`
+			Recovered   bool     `json:"recovered"`
+		}{r.NodeID, r.ClusterID, r.Incarnation, r.LastTerm, r.LastIndex, r.Applied, r.Voters, yes})
+	}
+	writeStanding(a.out, before)
+	if !yes {
+		_, err = fmt.Fprint(a.out, "\nNothing was changed. Choose the remaining node with the highest last term, or if terms are equal, with the highest\n"+
+			"last index. Run `pontoon cluster recover --yes` on that node only. See --help for details.\n")
+		return err
+	}
+	_, err = fmt.Fprintf(a.out, "\nRecovered: this node is the only voter, incarnation %d. Its log is committed up to entry %d, including unacknowledged writes.\n"+
+		"Start it. Then empty the data directories of all other nodes and start them: they join as new nodes.\n", r.Incarnation, before.LastIndex)
+	return err
+}
+
+func writeStanding(w io.Writer, s cluster.Standing) {
+	for _, l := range [][2]string{
+		{"node", s.NodeID}, {"cluster", fmt.Sprintf("%s, incarnation %d", s.ClusterID, s.Incarnation)},
+		{"last term", fmt.Sprint(s.LastTerm)}, {"last index", fmt.Sprint(s.LastIndex)}, {"applied", fmt.Sprint(s.Applied)},
+		{"voters", strings.Join(s.Voters, ", ")},
+	} {
+		_, _ = fmt.Fprintf(w, "%-10s %s\n", l[0], l[1])
+	}
+}

@@ -1,0 +1,128 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/meta/units"
+)
+
+// verifying is one `pontoon snapshot verify`.
+type verifying struct {
+	choice
+	blobs, deep bool
+}
+
+func newSnapshotVerify(a *app) *cobra.Command {
+	v := verifying{}
+	cmd := &cobra.Command{
+		Use: "verify SRC", Short: "Verify that a snapshot is complete and can be restored",
+		Long: "Read a snapshot and its log up to the selected time, verify all checksums, rebuild the metadata and verify its\n" +
+			"hash. --blobs also checks that each required layer is in the store. --deep reads every layer, which takes as long\n" +
+			"as pulling all images once. The command changes nothing and needs no running node.\n\n" +
+			sourceHelp + "\n" +
+			"A restore to an earlier time takes its permissions from the newest state, so also verify latest. The metadata is\n" +
+			"unpacked temporarily under $TMPDIR. Problems are listed, and the exit code is then 1.",
+		Example: "  pontoon snapshot verify latest\n  pontoon snapshot verify latest --blobs -o json",
+		Args:    exactly(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			v.src = args[0]
+			return a.verify(cmd.Context(), v)
+		},
+	}
+	cmd.Flags().StringVar(&v.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
+	cmd.Flags().StringVar(&v.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
+	cmd.Flags().BoolVar(&v.blobs, "blobs", false, "check that each layer is in the store and has the right size")
+	cmd.Flags().BoolVar(&v.deep, "deep", false, "read each layer and verify its digest")
+	return cmd
+}
+
+// verification is what was found.
+type verification struct {
+	State stateOf `json:"state"`
+	// Layers and Bytes are those that were compared; -1 when none were asked for.
+	Layers int64          `json:"layers"`
+	Bytes  int64          `json:"bytes"`
+	Wrong  []missingLayer `json:"wrong"`
+}
+
+func (a *app) verify(ctx context.Context, what verifying) (err error) {
+	c, err := config.Load(a.config, a.process.Host)
+	if err != nil {
+		return err
+	}
+	l, err := a.look(ctx, c.Config, what.choice)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, l.Close()) }()
+	if err := a.warnOfMissingSecret(c.Config, l.View()); err != nil {
+		return err
+	}
+	found := &verification{State: stateFrom(l.Loaded), Layers: -1, Bytes: -1, Wrong: []missingLayer{}}
+	if what.blobs || what.deep {
+		if err := a.verifyLayers(ctx, c.Config, l, what.deep, found); err != nil {
+			return err
+		}
+	}
+	if a.json() {
+		err = a.showJSON(found)
+	} else {
+		err = a.write(func(w io.Writer) { found.describe(w, l.Loaded) })
+	}
+	if err == nil && len(found.Wrong) > 0 {
+		return &codedError{exitFailure, fmt.Errorf("%d layers are missing or damaged", len(found.Wrong))}
+	}
+	return err
+}
+
+func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *looking, deep bool, found *verification) (err error) {
+	s, err := server.OpenOfflineStore(ctx, c)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	m := a.progress()
+	defer m.end()
+	found.Layers, found.Bytes = 0, 0
+	each := func(l backup.Layer) error {
+		found.Layers++
+		found.Bytes += l.GetSize()
+		if l.Wrong != nil {
+			found.Wrong = append(found.Wrong, missingOf(l))
+		}
+		if !deep {
+			m.count("checking layers", found.Layers, 0, decimal)
+		}
+		return nil
+	}
+	v := l.View()
+	defer v.Close()
+	var read atomic.Int64
+	return s.Each(ctx, v, func(name string, store blobs.Store) error {
+		if !deep {
+			return backup.Layers(ctx, v, store, name, each)
+		}
+		return backup.DeepLayers(ctx, l.State, store, name, each, func(n int64) { m.count("reading layers", read.Add(n), 0, units.Bytes) })
+	}, func(why error) error { return why })
+}
+
+func (f *verification) describe(w io.Writer, l *backup.Loaded) {
+	_, _ = fmt.Fprintf(w, "valid: cluster %s at index %d, %s (snapshot of index %d, followed by %d log entries)\n",
+		f.State.Cluster, f.State.Index, stamp(l.WallTime), f.State.Snapshot, f.State.Replayed)
+	if f.Layers >= 0 {
+		_, _ = fmt.Fprintf(w, "layers: %d, %s, %d of them missing or damaged\n", f.Layers, units.Bytes(f.Bytes), len(f.Wrong))
+	}
+	for _, x := range f.Wrong {
+		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %s\n", x.Digest, units.Bytes(x.Size), listed(x.Repositories), x.Wrong)
+	}
+}

@@ -1,0 +1,153 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func newStatus(a *app) *cobra.Command {
+	var w goal
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the health of the node and its cluster",
+		Long: "Show the health of the node and its cluster.\n\n" +
+			"--tolerance N also checks that the cluster can tolerate N more node failures. A script should wait for --tolerance\n" +
+			"1 before it removes or replaces the next node, or empties its disk. Do not use it in health checks or start\n" +
+			"scripts: after one node fails, the others must keep serving and be able to restart.\n\n" +
+			"The exit code is 0 if the node is ready and the cluster tolerates the requested number of failures. Otherwise, or\n" +
+			"if no node responds, it is 5 (with --wait, after the timeout). Problems are written to standard output.",
+		Example: "  pontoon status\n  pontoon status -o json | jq .cluster.leader\n  pontoon status --wait 1m     # until it is ready\n" +
+			"  pontoon status --wait 10m --tolerance 1     # until the next node may be replaced",
+		Args: exactly(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if w.tolerance < 0 {
+				return usage(cmd, "got --tolerance %d, expected a number of node failures, 0 or more", w.tolerance)
+			}
+			w.redundant = cmd.Flags().Changed("tolerance")
+			res, err := a.status(cmd.Context(), w)
+			if err != nil {
+				return err
+			}
+			missing := w.missing(res)
+			if missing != nil {
+				res.Node.Checks = append(res.Node.Checks, missing)
+			}
+			if err := a.show(res, func(w io.Writer) { writeStatus(w, res) }); err != nil {
+				return err
+			}
+			if !res.GetNode().GetReady() || missing != nil {
+				return &codedError{code: exitUnavailable}
+			}
+			return nil
+		},
+	}
+	cmd.Flags().Var(verb.Duration(&w.wait, 0), "wait", "how long to wait until the node is ready and --tolerance is met")
+	cmd.Flags().IntVar(&w.tolerance, "tolerance", 0, "number of further node failures that the cluster must tolerate (default: not checked)")
+	return cmd
+}
+
+// goal is what status waits for.
+type goal struct {
+	wait time.Duration
+	// redundant: besides, as many more nodes may fail as tolerance says.
+	redundant bool
+	tolerance int
+}
+
+// missing is the check that fails while fewer nodes may fail than asked.
+func (g goal) missing(s *adminv1.GetStatusResponse) *adminv1.Check {
+	c := s.GetCluster()
+	if !g.redundant || c.GetVoters() > 0 && int(c.GetFailureTolerance()) >= g.tolerance {
+		return nil
+	}
+	detail := fmt.Sprintf("%s; --tolerance requires %d.", words.Tolerance(c), g.tolerance)
+	var silent, standing []string
+	for _, m := range s.GetMembers() {
+		who := fmt.Sprintf("%s (%s)", dash(m.GetName()), m.GetId())
+		switch {
+		case m.GetVoter() && !m.GetReachable():
+			silent = append(silent, who+": "+words.Silence(m))
+		case m.GetVoter() && m.GetLastContact() == nil || m.GetLastContact().AsDuration() > leaderSilent:
+			silent = append(silent, who+" has no contact with the leader")
+		case !m.GetVoter():
+			standing = append(standing, who)
+		}
+	}
+	if len(silent) > 0 {
+		detail += " Voters with problems: " + strings.Join(silent, ", ") + "."
+	}
+	if len(standing) > 0 {
+		detail += " Non-voting members: " + strings.Join(standing, ", ") + "."
+	}
+	if need := 2*g.tolerance + 1; int(c.GetVoters()) < need {
+		detail += fmt.Sprintf(" This requires %d nodes as voters, and cluster.voters must allow that many.", need)
+	}
+	return &adminv1.Check{Name: "tolerance", Detail: detail}
+}
+
+// leaderSilent is for how long a voter may have heard no leader and still be well.
+const leaderSilent = 5 * time.Second
+
+// statusPoll is how often --wait asks.
+const statusPoll = 200 * time.Millisecond
+
+// status asks the node once, or until the goal is reached or its time is over.
+func (a *app) status(ctx context.Context, g goal) (*adminv1.GetStatusResponse, error) {
+	end := time.Now().Add(g.wait)
+	tick := time.NewTicker(statusPoll)
+	defer tick.Stop()
+	for {
+		res, err := a.statusOnce(ctx)
+		if (err == nil && res.GetNode().GetReady() && g.missing(res) == nil) || !time.Now().Before(end) {
+			return res, err
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return res, context.Cause(ctx)
+		}
+	}
+}
+
+func (a *app) statusOnce(ctx context.Context) (*adminv1.GetStatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTime)
+	defer cancel()
+	c, err := a.dial(ctx)
+	if err != nil {
+		return nil, a.traces(err)
+	}
+	return c.status.GetStatus(ctx, &adminv1.GetStatusRequest{})
+}
+
+func writeStatus(w io.Writer, s *adminv1.GetStatusResponse) {
+	words.Status(s, time.Now(), when).Write(w, 9)
+	_, _ = fmt.Fprintln(w)
+	writeMembers(w, s.GetMembers(), false)
+}
+
+func writeMembers(w io.Writer, members []*adminv1.Member, disks bool) {
+	head := "MEMBER\tNAME\tADDRESS\tROLE\tREACHABLE\tLEADER CONTACT\tBEHIND\tRELEASE\tCOMMANDS"
+	if disks {
+		head += "\tDISK"
+	}
+	rows := make([][]string, 0, len(members))
+	for _, m := range members {
+		row := []string{m.GetId(), dash(m.GetName()), dash(m.GetAddress()), words.Role(m), words.Reach(m), words.LastHeard(m),
+			strconv.FormatUint(m.GetLag(), 10), dash(m.GetRelease()), words.Commands(m)}
+		if disks {
+			row = append(row, words.Disk(m))
+		}
+		rows = append(rows, row)
+	}
+	columns(w, head, rows)
+}

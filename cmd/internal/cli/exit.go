@@ -1,0 +1,163 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/api/redact"
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/setup"
+)
+
+// Exit codes. exitCodes describes them.
+const (
+	exitOK = iota
+	exitFailure
+	exitUsage
+	exitNotFound
+	exitConflict
+	exitUnavailable
+	exitWarnings
+)
+
+// exitTaken ends a node whose data directory was taken away, and whose place a start takes.
+const exitTaken = 71
+
+// exitCodes describes every exit code, for `pontoon help exit-codes` and the reference page. Package cluster ends the
+// process with 70 and 72.
+var exitCodes = []struct {
+	code    int
+	meaning string
+}{
+	{exitOK, "Success."},
+	{exitFailure, "The command failed, or a check found a problem."},
+	{exitUsage, "Invalid arguments, flags or configuration."},
+	{exitNotFound, "The object was not found."},
+	{exitConflict, "Conflict: the object already exists, has changed or is in use, a lock is held, or `pontoon policy explain` finds a violation. " +
+		"For `pontoon serve`: the node is no longer a cluster member, or the data directory of a single node was removed."},
+	{exitUnavailable, "Unavailable: no node responds, the node is not ready, the cluster has no quorum, or a timeout or limit was reached."},
+	{exitWarnings, "`pontoon doctor` found only warnings."},
+	{70, "The node stopped because its disk is not responding."},
+	{exitTaken, "The node stopped because its data directory was removed. It is a cluster member and can be started again."},
+	{72, "The node stopped because it ran out of file descriptors."},
+}
+
+// exitCodeNote is the exception to exitCodes.
+const exitCodeNote = "`pontoon lock acquire NAME -- COMMAND` exits with the code of COMMAND."
+
+// exitCodeHelp returns the text of `pontoon help exit-codes`.
+func exitCodeHelp() string {
+	var text strings.Builder
+	for _, e := range exitCodes {
+		fmt.Fprintf(&text, "  %2d  %s\n", e.code, strings.ReplaceAll(e.meaning, ". ", ".\n      "))
+	}
+	return text.String() + "\n" + exitCodeNote
+}
+
+// usageError is a verb used wrongly.
+type usageError struct{ text string }
+
+func (e *usageError) Error() string { return e.text }
+
+func usage(cmd *cobra.Command, format string, args ...any) error {
+	return &usageError{fmt.Sprintf("%s: %s\nUsage: %s (see --help)", cmd.CommandPath(), fmt.Sprintf(format, args...), cmd.UseLine())}
+}
+
+// codedError is an error with an exit code of its own; without text nothing more is to be said.
+type codedError struct {
+	code int
+	err  error
+}
+
+func (e *codedError) Error() string {
+	if e.err == nil {
+		return ""
+	}
+	return e.err.Error()
+}
+
+func (e *codedError) Unwrap() error { return e.err }
+
+// saidError is an error that whoever reads the output knows already.
+type saidError struct{ error }
+
+func (e *saidError) Unwrap() error { return e.error }
+
+// silent says whether there is nothing to say of an error, or nothing more.
+func silent(err error) bool {
+	var said *saidError
+	return err.Error() == "" || errors.As(err, &said)
+}
+
+// exitCode is the one place where errors become exit codes.
+func exitCode(err error) int {
+	var coded *codedError
+	var used *usageError
+	var config *config.Error
+	var call *connect.Error
+	switch {
+	case err == nil:
+		return exitOK
+	case errors.As(err, &coded):
+		return coded.code
+	case errors.Is(err, cluster.ErrDeparted), errors.Is(err, cluster.ErrOnly): // starting it again helps nobody: see deploy/pontoon.service
+		return exitConflict
+	case errors.Is(err, setup.ErrExists):
+		return exitConflict
+	case errors.Is(err, cluster.ErrTaken):
+		return exitTaken
+	case errors.As(err, &used), errors.As(err, &config):
+		return exitUsage
+	case errors.As(err, &call):
+		return exitOfCode(call.Code())
+	case errors.Is(err, context.DeadlineExceeded):
+		return exitUnavailable
+	}
+	return exitFailure
+}
+
+func exitOfCode(code connect.Code) int {
+	switch code {
+	case connect.CodeInvalidArgument, connect.CodeOutOfRange:
+		return exitUsage
+	case connect.CodeNotFound:
+		return exitNotFound
+	case connect.CodeAborted, connect.CodeFailedPrecondition, connect.CodeAlreadyExists:
+		return exitConflict
+	case connect.CodeUnavailable, connect.CodeDeadlineExceeded, connect.CodeResourceExhausted:
+		return exitUnavailable
+	}
+	return exitFailure
+}
+
+// say writes the last sentence of a process that failed.
+func say(w io.Writer, err error) {
+	text := sentence(err)
+	if connect.IsWireError(err) { // a newline may come from a name that another user chose
+		text = strings.ReplaceAll(text, "\n", "\n  ")
+	}
+	first, _, _ := strings.Cut(text, " ")
+	if wrong := (*usageError)(nil); !errors.As(err, &wrong) || strings.TrimSuffix(first, ":") != "pontoon" { // usage names the program
+		text = "pontoon: " + text
+	}
+	_, _ = fmt.Fprintln(w, escapeLines(redact.Text(text)))
+}
+
+// sentence is an error for people: a call's error without its code in front.
+func sentence(err error) string {
+	if completed, ok := errors.AsType[*completedError](err); ok {
+		return completed.text
+	}
+	var call *connect.Error
+	if errors.As(err, &call) {
+		return call.Message()
+	}
+	return err.Error()
+}

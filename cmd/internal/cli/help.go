@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// topic leads from a search term, or from a command of another registry, to the commands of Pontoon.
+type topic struct {
+	// words are the search terms, separated by spaces. A term of several words is written with hyphens.
+	words string
+	// short is shown next to the first term in the help of the root command.
+	short string
+	// pages are paths in the manual, separated by spaces.
+	pages string
+	text  string
+}
+
+// manual is the directory of the manual in the source tree.
+const manual = "deploy/docs/"
+
+// addTopics adds the topics as hidden commands, and lists them in the help of root.
+func addTopics(root *cobra.Command) {
+	var table strings.Builder
+	for _, t := range topics {
+		cmd := t.command()
+		fmt.Fprintf(&table, "\n  %-19s %s", cmd.Name(), t.short)
+		root.AddCommand(cmd)
+	}
+	root.Long += "\n\nHelp topics (`pontoon help TOPIC`) and their commands:" + table.String()
+}
+
+// command prints the topic as its help. Running it fails, so that a script cannot mistake it for a command that worked.
+func (t topic) command() *cobra.Command {
+	words, text := strings.Fields(t.words), t.text
+	if t.pages != "" {
+		text += "\n\nManual: " + manual + strings.ReplaceAll(t.pages, " ", ", "+manual)
+	}
+	cmd := &cobra.Command{
+		Use: words[0], Aliases: words[1:], Short: t.short, Hidden: true, DisableFlagParsing: true,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if slices.Contains(args, "--help") || slices.Contains(args, "-h") {
+				return cmd.Help()
+			}
+			return &usageError{fmt.Sprintf("%s %s: this is a help topic, not a command.\n%s", cmd.Root().Name(), cmd.CalledAs(), text)}
+		},
+	}
+	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) { _, _ = fmt.Fprintln(cmd.OutOrStdout(), text) })
+	return cmd
+}
+
+// searchHelp makes the help command accept search terms, and fail on an unknown one.
+func searchHelp(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	help, _, _ := root.Find([]string{"help"})
+	help.Use, help.Short = "help [COMMAND|TOPIC]", "Show help for a command or a topic"
+	help.Long = "Show help for a command, or for a topic such as replication or garbage collection."
+	show := help.Run
+	help.RunE = func(cmd *cobra.Command, args []string) error {
+		path, err := findHelp(root, strings.Fields(strings.ToLower(strings.Join(args, " "))))
+		if err == nil {
+			show(cmd, path)
+		}
+		return err
+	}
+}
+
+// findHelp returns the path of the command or topic that words mean.
+func findHelp(root *cobra.Command, words []string) ([]string, error) {
+	cmd, rest, err := root.Find(words)
+	if err != nil || len(rest) == 0 {
+		return words, err
+	}
+	terms := []string{strings.Join(words, "-")}
+	if cmd == root {
+		terms = append(terms, words...)
+	}
+	for _, term := range terms {
+		for _, name := range []string{term, strings.TrimSuffix(term, "s")} {
+			if found, _, err := root.Find([]string{name}); err == nil && found != root {
+				return []string{name}, nil
+			}
+		}
+	}
+	if cmd.HasSubCommands() {
+		return nil, unknownVerb(cmd, rest)
+	}
+	return words, nil
+}

@@ -1,0 +1,89 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
+)
+
+// progress is one line that is written over, for somebody who watches a terminal; for all others it does nothing. Safe for
+// concurrent use.
+type progress struct {
+	out io.Writer // nil: nobody watches
+
+	mu    sync.Mutex // guards what follows
+	drawn time.Time
+	shown bool
+}
+
+const (
+	// progressEvery is how often a count is drawn anew.
+	progressEvery = 200 * time.Millisecond
+	// lineBound keeps the line within a terminal's, in bytes.
+	lineBound = 100
+)
+
+func (o *printer) progress() *progress {
+	p := &progress{}
+	if terminal(o.raw.err) && !o.json() {
+		p.out = o.raw.err
+	}
+	return p
+}
+
+// terminal says whether somebody may sit at the other end of a stream.
+func terminal(stream any) bool {
+	f, ok := stream.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
+}
+
+// show writes over the line.
+func (p *progress) show(text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.write(text)
+}
+
+// count shows what has been done of all, now and then; all 0 is not known.
+func (p *progress) count(what string, done, all int64, unit func(int64) string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.out == nil || time.Since(p.drawn) < progressEvery {
+		return
+	}
+	text := fmt.Sprintf("%s: %s", what, unit(done))
+	if all > 0 {
+		text += fmt.Sprintf(" of %s (%d %%)", unit(all), done*100/all)
+	}
+	p.write(text)
+}
+
+// write is for whoever holds mu.
+func (p *progress) write(text string) {
+	if p.out != nil {
+		text = units.Escape(text)
+		_, _ = fmt.Fprintf(p.out, "\r\x1b[K%s", text[:min(len(text), lineBound)]) // a terminal that is gone misses nothing
+		p.drawn, p.shown = time.Now(), true
+	}
+}
+
+// end clears the line.
+func (p *progress) end() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.shown {
+		_, _ = io.WriteString(p.out, "\r\x1b[K")
+		p.shown = false
+	}
+}
+
+// decimal writes a count for people.
+func decimal(n int64) string { return fmt.Sprint(n) }

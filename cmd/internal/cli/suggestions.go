@@ -1,0 +1,64 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/api/suggest"
+)
+
+// documentCommands print a file that can be applied again, so their standard output is never completed.
+var documentCommands = []string{"access show", "retention show", "policy show", "verdict policy show"}
+
+// completeSuggestions adds the connection flags of this invocation to the commands that its output suggests.
+func (a *app) completeSuggestions(cmd *cobra.Command) {
+	flags := a.connectionFlags()
+	if flags == "" || !callsNode(cmd) {
+		return
+	}
+	a.complete = func(text string) string {
+		return suggest.AddFlags(text, flags, func(words []string) bool {
+			suggested, _, err := cmd.Root().Find(words)
+			return err == nil && callsNode(suggested)
+		})
+	}
+	if w, ok := a.err.(*escapingWriter); ok {
+		w.edit = a.complete
+	}
+	if w, ok := a.out.(*escapingWriter); ok && !a.json() && !slices.Contains(documentCommands, commandPath(cmd)) {
+		w.edit = a.complete
+	}
+}
+
+// connectionFlags returns the flags that selected the node or registry, quoted for a shell.
+func (a *app) connectionFlags() string {
+	var words []string
+	for _, flag := range [][2]string{{"--registry", a.registry.Registry}, {"--registry-ca", a.registry.CA}, {"--socket", a.socket}, {"--config", a.config}} {
+		if flag[1] != "" && (flag[0] != "--registry" || !strings.Contains(flag[1], "@")) { // an address with "@" may hold a password
+			words = append(words, flag[0], suggest.ShellWord(flag[1]))
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// callsNode reports whether a command sends its requests to the node or registry that the connection flags select.
+func callsNode(cmd *cobra.Command) bool {
+	path := commandPath(cmd)
+	return cmd.HasParent() && !slices.Contains(machineVerbs, path) &&
+		!slices.Contains([]string{"login", "logout", "credential-provider", "setup", "help", "version", "config keys"}, path)
+}
+
+// commandPath returns the words of a command without the name of the program.
+func commandPath(cmd *cobra.Command) string {
+	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
+}
+
+// completedError is an error whose message has the connection flags in its suggested commands.
+type completedError struct {
+	error
+	text string
+}
+
+func (e *completedError) Unwrap() error { return e.error }

@@ -1,0 +1,33 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api"
+)
+
+type readyNode struct{}
+
+func (readyNode) Ready(context.Context) error { return nil }
+func (readyNode) Started() bool               { return true }
+func (readyNode) DebugState() any             { return nil }
+
+// The only voter may lead before its listener is open.
+func TestANodeIsAnnouncedOnlyOnceItListens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		health, err := api.NewHealth(api.HealthConfig{Node: readyNode{}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		said, url := "", "http://localhost:5000"
+		r := &registry{health: health, log: slog.New(slog.DiscardHandler), announce: func(url string) { said = url }}
+		time.AfterFunc(time.Second, func() { r.url.Store(&url) })
+		if err := r.announceReady(t.Context()); err != nil || said != url {
+			t.Errorf("announced %q, %v", said, err)
+		}
+	})
+}

@@ -1,0 +1,28 @@
+package server
+
+import (
+	"net/http"
+
+	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/console"
+)
+
+// openConsole adds the web console to the mounts of the registry's listener, if console.enabled says so.
+func (r *registry) openConsole(operators http.Handler, mounts map[string]http.Handler) error {
+	if !r.cfg.Console.Enabled {
+		return nil
+	}
+	pages, err := console.New(console.Config{
+		Operators: operators, Logins: r.auth, Log: r.log,
+		OnPanic: func(req *http.Request, cause any) { r.server.Panicked(req, cause) }, // the server is made after its mounts
+	})
+	if err != nil {
+		return err
+	}
+	mounts[console.Path] = pages
+	allowed, err := r.cfg.Console.Ranges()
+	if len(allowed) > 0 {
+		mounts[console.Path] = api.AllowFrom(allowed, pages)
+	}
+	return err
+}

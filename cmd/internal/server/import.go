@@ -1,0 +1,24 @@
+package server
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/cmd/importer"
+)
+
+// openRegistries makes the handler of /v2/ for clients, and the one on the operators' socket, through which imports come.
+func (r *registry) openRegistries(c oci.Config) (err error) {
+	if r.oci, err = oci.New(c); err != nil {
+		return err
+	}
+	c.Access, c.Limit = admin.Operator{Draining: r.draining}, nil
+	c.PullsIgnore = append(slices.Clone(c.PullsIgnore), "agent:"+importer.Agent) // whatever the operator lists for clients
+	c.LocationBase, c.Redirect, c.PullsMarker = "", false, ""
+	c.RequestID = func(context.Context) string { return rand.Text() }
+	r.ownOCI, err = oci.New(c)
+	return err
+}

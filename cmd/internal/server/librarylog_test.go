@@ -1,0 +1,29 @@
+package server
+
+import (
+	"log"
+	"log/slog"
+	"strings"
+	"testing"
+)
+
+// Libraries have the same log as we, so none of them waits for its reader either.
+func TestLibrariesWriteToOurLog(t *testing.T) {
+	var got output
+	release := takeLibraries(slog.New(slog.NewTextHandler(&got, nil)))
+	defer release()
+	for name, c := range map[string]struct{ severity, want string }{
+		"errors alone": {"", "failed"}, "all": {"info", "starts"}, "none": {"off", ""},
+	} {
+		l := GRPCLogger(func(string) string { return c.severity })
+		l.Info("gRPC of " + name + " starts")
+		l.Error("gRPC of " + name + " failed")
+		if has := strings.Contains(got.String(), "gRPC of "+name+" "+c.want); has != (c.want != "") {
+			t.Errorf("%s: the log says %s", name, got.String())
+		}
+	}
+	log.Print("Unsolicited response")
+	if !strings.Contains(got.String(), `level=WARN msg="message from a library" text="Unsolicited response"`) {
+		t.Errorf("the log says %s", got.String())
+	}
+}

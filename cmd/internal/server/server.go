@@ -1,0 +1,99 @@
+// Package server builds a registry node from its configuration, runs it, and shuts it down.
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/faults"
+)
+
+// Process describes the process that runs a node.
+type Process struct {
+	config.Host
+	// Release is the version of the program.
+	Release string
+	// Exit ends the process immediately. The node calls it if it cannot shut down in order.
+	Exit func(code int)
+	// Stdout is the queue in front of standard output, which receives audit records if audit.stdout is set.
+	Stdout *api.LogQueue
+}
+
+// Options configures Serve.
+type Options struct {
+	// Config is the validated configuration.
+	Config *config.Loaded
+	// ConfigPath is the path that was passed to config.Load. The node reads it again on reload.
+	ConfigPath string
+	// Process is the process that runs the node.
+	Process Process
+	// Log receives the node's log.
+	Log io.Writer
+	// DiscardedNode is the ID of the node whose data directory --rejoin has discarded, or empty. It is only logged.
+	DiscardedNode string
+	// OnReady is called once with the registry's URL, when the node first becomes ready. It must not be nil.
+	OnReady func(url string)
+}
+
+// Serve builds a node and runs it until ctx is canceled or the node fails. If the disk is full, it first waits for free space.
+func Serve(ctx context.Context, o Options) error {
+	c, p := o.Config, o.Process
+	settings := config.NewReread(c, o.ConfigPath, p.Host)
+	log, err := api.NewLogger(o.Log, api.LogConfig{Level: c.Log.Level, Formatter: c.Log.Formatter, Fields: c.Log.Attributes()})
+	if err != nil {
+		return err
+	}
+	defer takeLibraries(log)()
+	log.Info("starting", "release", p.Release, "config", cmp.Or(c.File, "defaults"), "data", c.Cluster.DataDir)
+	if o.DiscardedNode != "" {
+		log.Info("discarded the data directory, because its node is no longer a member; joining as a new node", "was", o.DiscardedNode)
+	}
+	for _, n := range c.Notices {
+		log.Warn("configuration: " + n)
+	}
+	fitted, release, err := c.Fit(config.ReadGiven(log), p.Getenv, log)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := awaitSpace(ctx, fitted, p, log); err != nil {
+		if ctx.Err() != nil {
+			return nil // asked to stop while it waited
+		}
+		return err
+	}
+	f, err := faults.Open(ctx, p.Getenv, log)
+	if err != nil {
+		return err
+	}
+	r, err := open(ctx, fitted, p, f, log)
+	if err != nil {
+		return errors.Join(err, f.Close())
+	}
+	r.announce = o.OnReady
+	r.settings = settings
+	return errors.Join(r.run(ctx), f.Close())
+}
+
+// announceReady waits until the node listens and is ready for the first time, and says so.
+func (r *registry) announceReady(ctx context.Context) error {
+	const poll = 50 * time.Millisecond
+	begun := time.Now()
+	tick := time.NewTicker(poll)
+	defer tick.Stop()
+	for r.registryURL() == "" || !r.health.Report(ctx).Ready {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	r.log.Info("ready", "after", time.Since(begun).Round(time.Millisecond).String())
+	r.announce(r.registryURL())
+	return nil
+}
