@@ -5,23 +5,23 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/admin"
-	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/lifecycle"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/meta"
 )
 
 // leadLifecycle gives the node the duties of trash, retention and usage. now may be nil.
-func (r *registry) leadLifecycle(ledger meta.Ledger, now func() time.Time) {
+func (r *registry) openLifecycle(context.Context) error {
+	now := r.faults.Now()
 	if now == nil {
 		now = time.Now
 	}
-	k := lifecycle.Keeper{Ledger: ledger, Log: r.log, Now: now}
-	r.node.Lead(cluster.Duty{Name: "trash", Run: func(ctx context.Context, _ cluster.Leadership) error { return k.Tidy(ctx) }})
-	r.node.Lead(cluster.Duty{Name: "retention", Run: func(ctx context.Context, _ cluster.Leadership) error { return k.Retain(ctx) }})
-	r.node.Lead(cluster.Duty{Name: "usage", Run: func(ctx context.Context, _ cluster.Leadership) error { return k.Measure(ctx) }})
+	k := lifecycle.Keeper{Ledger: r.ledger, Log: r.log, Now: now}
+	addLeaderJob(r.node, "trash", k.Tidy)
+	addLeaderJob(r.node, "retention", k.Retain)
+	addLeaderJob(r.node, "usage", k.Measure)
+	return nil
 }
 
 // lifecycleOf is what the operators' API needs for them.

@@ -10,12 +10,11 @@ import (
 	"github.com/pontoon-registry/pontoon/api/proxy"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
-	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/remotes"
 )
 
 // openProxy lets the registry pull through. It needs r.cache and r.remotes.
-func (r *registry) openProxy(registry *oci.Config, metrics *api.Metrics) (err error) {
+func (r *registry) openProxy(registry *oci.Config) (err error) {
 	c := proxy.Config{
 		Ledger: registry.Ledger, Locks: r.node, Push: registry.ForPush(), Cache: r.cache,
 		Configured: r.cfg.ForProxy(), ReadOnly: registry.ReadOnly, Log: r.log,
@@ -34,8 +33,8 @@ func (r *registry) openProxy(registry *oci.Config, metrics *api.Metrics) (err er
 		return err
 	}
 	registry.Proxy, registry.OnRename = r.proxy, api.NoteRepository
-	r.node.Lead(cluster.Duty{Name: "proxies", Run: func(ctx context.Context, _ cluster.Leadership) error { return r.proxy.Lead(ctx) }})
-	return metrics.WatchProxy(r.proxy.Figures)
+	addLeaderJob(r.node, "proxies", r.proxy.Lead)
+	return r.metrics.WatchProxy(r.proxy.Figures)
 }
 
 // upstreams answers the clients of remotes by name, and that of the settings for none.

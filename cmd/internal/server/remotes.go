@@ -2,12 +2,13 @@ package server
 
 import (
 	"context"
+	"net"
 	"net/http"
+	"net/url"
+	"slices"
 
 	"google.golang.org/grpc"
 
-	"github.com/pontoon-registry/pontoon/api"
-	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/cluster/remotes"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
@@ -15,7 +16,7 @@ import (
 )
 
 // openRemotes also makes the one dialer for all addresses that admins name.
-func (r *registry) openRemotes(ledger meta.Ledger, metrics *api.Metrics) error {
+func (r *registry) openRemotes(context.Context) error {
 	guard, err := r.cfg.ForEgress()
 	if err != nil {
 		return err
@@ -23,14 +24,14 @@ func (r *registry) openRemotes(ledger meta.Ledger, metrics *api.Metrics) error {
 	guard.Own = r.ownHosts
 	r.egress = egress.New(guard)
 	r.remotes = remotes.New(remotes.Config{
-		Ledger: ledger, Keys: r.trust, Log: r.log, Dialer: r.egress, Proxy: http.ProxyFromEnvironment, Leader: r.otherLeader,
-		UserAgent: "pontoon/" + r.release,
+		Ledger: r.ledger, Keys: r.trust, Log: r.log, Dialer: r.egress, Proxy: http.ProxyFromEnvironment, Leader: r.otherLeader,
+		UserAgent: "pontoon/" + r.process.Release,
 	})
 	if host := r.node.Transport(); host != nil {
 		r.remotes.Serve(host.Registrar())
 	}
-	r.node.Lead(cluster.Duty{Name: "remotes", Run: func(ctx context.Context, _ cluster.Leadership) error { return r.remotes.Lead(ctx) }})
-	return metrics.WatchRemotes(ledger, r.remotes.Figures)
+	addLeaderJob(r.node, "remotes", r.remotes.Lead)
+	return r.metrics.WatchRemotes(r.ledger, r.remotes.Figures)
 }
 
 // otherLeader is the connection to the node that has opened the last term, unless that is this one.
@@ -42,4 +43,23 @@ func (r *registry) otherLeader() grpc.ClientConnInterface {
 		}
 	}
 	return nil
+}
+
+// ownHosts are those of the members, and the one that clients use.
+func (r *registry) ownHosts(ctx context.Context) (hosts []string, err error) {
+	if u, err := url.Parse(r.cfg.HTTP.Host); err == nil && u.Hostname() != "" {
+		hosts = append(hosts, u.Hostname())
+	}
+	err = r.node.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		nodes, err := v.Nodes()
+		for _, n := range nodes {
+			for _, address := range []string{n.GetAddress(), n.GetGossipAddress()} {
+				if host, _, _ := net.SplitHostPort(address); host != "" && !slices.Contains(hosts, host) {
+					hosts = append(hosts, host)
+				}
+			}
+		}
+		return err
+	})
+	return hosts, err
 }

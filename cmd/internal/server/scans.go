@@ -6,21 +6,17 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/auth"
-	"github.com/pontoon-registry/pontoon/blobs"
-	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/scan"
-	"github.com/pontoon-registry/pontoon/meta"
 )
 
 // openScans needs r.auth and r.proxy.
-func (r *registry) openScans(ledger meta.Ledger, own blobs.Source, metrics *api.Metrics) error {
+func (r *registry) openScans(context.Context) error {
 	c, err := r.cfg.ForScan()
 	if err != nil {
 		return err
 	}
-	c.Ledger, c.Log, c.Transport, c.Open, c.Scanned = ledger, r.log, r.egress.Transport, r.blobReader(own), metrics.ScanCounter()
+	c.Ledger, c.Log, c.Transport, c.Open, c.Scanned = r.ledger, r.log, r.egress.Transport, r.blobReader(r.clientStore), r.metrics.ScanCounter()
 	c.Token, c.User, c.Authority = r.auth.ScannerToken, auth.ScannerUser, r.trust.PublicCA
 	c.Cache = r.proxy
 	c.Registry = func() string {
@@ -32,6 +28,6 @@ func (r *registry) openScans(ledger meta.Ledger, own blobs.Source, metrics *api.
 	if r.scans, err = scan.Open(c); err != nil {
 		return err
 	}
-	r.node.Lead(cluster.Duty{Name: "scans", Run: func(ctx context.Context, _ cluster.Leadership) error { return r.scans.Lead(ctx) }})
-	return errors.Join(metrics.WatchScanners(r.scans.Figures), metrics.WatchScanFailures(r.scans.Failures))
+	addLeaderJob(r.node, "scans", r.scans.Lead)
+	return errors.Join(r.metrics.WatchScanners(r.scans.Figures), r.metrics.WatchScanFailures(r.scans.Failures))
 }

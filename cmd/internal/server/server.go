@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"time"
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/cmd/config"
@@ -78,22 +77,4 @@ func Serve(ctx context.Context, o Options) error {
 	r.announce = o.OnReady
 	r.settings = settings
 	return errors.Join(r.run(ctx), f.Close())
-}
-
-// announceReady waits until the node listens and is ready for the first time, and says so.
-func (r *registry) announceReady(ctx context.Context) error {
-	const poll = 50 * time.Millisecond
-	begun := time.Now()
-	tick := time.NewTicker(poll)
-	defer tick.Stop()
-	for r.registryURL() == "" || !r.health.Report(ctx).Ready {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
-		}
-	}
-	r.log.Info("ready", "after", time.Since(begun).Round(time.Millisecond).String())
-	r.announce(r.registryURL())
-	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/gc"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/stores"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // store is where the bytes are, as configured.
@@ -25,7 +26,7 @@ type store struct {
 	// bucket is the driver below blobs; nil for a directory.
 	bucket *s3.Store
 	// old are the stores of registries that were there before.
-	old *stores.Opened
+	old *LegacyStores
 	// adopted looks after their layers, on a node.
 	adopted gc.Adopted
 	// name is how the ledger knows the store: rows hold it, so it never changes.
@@ -60,6 +61,15 @@ const (
 	storeWait  = 10 * time.Second
 )
 
+// openStore opens.
+func (r *registry) openStore(ctx context.Context) (err error) {
+	if r.store, err = openStoreOf(ctx, r.cfg, r.metrics, true, r.log); err != nil {
+		return err
+	}
+	r.store.objects = r.faults.Objects(r.store.objects)
+	return nil
+}
+
 // openStoreOf opens the store for a node. existing: a directory must be there already; see fs.Config.
 func openStoreOf(ctx context.Context, c *config.Config, m *api.Metrics, existing bool, log *slog.Logger) (s *store, err error) {
 	if c.Storage.Driver == "s3" {
@@ -78,24 +88,6 @@ func openStoreOf(ctx context.Context, c *config.Config, m *api.Metrics, existing
 
 // mark is the owner mark in the store, which has objects.
 func (s *store) mark(log *slog.Logger) owner.Mark { return owner.MarkIn(s.objects, log) }
-
-// founder is the owner mark as who founds a cluster takes it: each refusal says what to mend.
-type founder struct {
-	owner.Mark
-	store *store
-}
-
-// Claim implements cluster.Mark.
-func (f founder) Claim(ctx context.Context, clusterID, epoch string) error {
-	if f.store.unfit != "" {
-		return errors.New(f.store.unfit)
-	}
-	err := f.Mark.Claim(ctx, clusterID, epoch)
-	if why := f.store.explain(err); why != "" {
-		return fmt.Errorf("%s: %w", why, err)
-	}
-	return err
-}
 
 // ready answers nil while the store answers and serves, for people: readiness does not depend on it (see openDoors).
 func (s *store) ready(ctx context.Context) error {
@@ -132,22 +124,49 @@ func openMount(ctx context.Context, c config.FilesystemConfig, watch storageMetr
 	}, nil
 }
 
-// storageMetrics is blobs.Observer and blobs.Watcher over the server's metrics.
-type storageMetrics struct {
-	m      *api.Metrics
-	driver string
+// checkStore refuses to start with a store that cannot be right. A member of a
+// cluster starts all the same while its store does not answer, or refuses it: manifests, tags and HEADs need none, and Watch
+// keeps a node unready whose bucket is not there.
+func (r *registry) checkStore(ctx context.Context) error {
+	err := r.store.check(ctx)
+	if err == nil {
+		return nil
+	}
+	err = fmt.Errorf("open storage.%s: %w", r.cfg.Storage.Driver, err)
+	why := r.store.explain(err)
+	if r.node.ClusterID() == "" || why == "" && !errors.Is(err, blobs.ErrUnavailable) {
+		return err
+	}
+	if why != "" {
+		r.log.Warn("the store rejects this node's requests; starting anyway: manifests and tags are served, and layers once the problem is fixed",
+			"store", r.store.place, "why", why)
+		return nil
+	}
+	r.log.Warn("the store is not responding; starting anyway: manifests and tags are served, and layers once it responds", "error", err)
+	return nil
 }
 
-// Observe counts a call to the store.
-func (s storageMetrics) Observe(c blobs.Call) {
-	s.m.ObserveStorage(s.driver, c.Action, c.Took, c.Bytes, c.Err)
+// tryStore goes the way of a push, where a push may go that way.
+func (r *registry) tryStore(ctx context.Context) error {
+	if err := r.same.Admit(ctx); err != nil {
+		return err
+	}
+	system, err := r.node.System()
+	if err != nil {
+		return err
+	}
+	return r.store.serves(ctx, system.GetEpoch())
 }
 
-// Refused counts a call that the store was not asked.
-func (s storageMetrics) Refused(why string) { s.m.StorageRefused(s.driver, why) }
-
-// Repeated counts what was done again.
-func (s storageMetrics) Repeated(action string) { s.m.StorageRepeated(s.driver, action) }
-
-// Opened shows the breaker.
-func (s storageMetrics) Opened(open bool) { s.m.StorageOpened(s.driver, open) }
+// blobReader opens blobs from an offset, in whichever store they are.
+func (r *registry) blobReader(own blobs.Source) func(context.Context, *metav1.Blob, int64) (io.ReadCloser, error) {
+	return func(ctx context.Context, blob *metav1.Blob, offset int64) (_ io.ReadCloser, err error) {
+		store := own
+		if blob.GetStore() != r.store.name {
+			if store, err = r.stores.Source(blob.GetStore()); err != nil {
+				return nil, err
+			}
+		}
+		return store.Open(ctx, blob.GetKey(), offset, blob.GetSize()-offset)
+	}
+}

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -12,9 +11,6 @@ import (
 	"sync"
 
 	"github.com/pontoon-registry/pontoon/blobs"
-	"github.com/pontoon-registry/pontoon/blobs/fs"
-	"github.com/pontoon-registry/pontoon/blobs/s3"
-	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
 // guardedPlace is a place of backups that has shown that it refuses to write over an object: some take the condition and
@@ -105,42 +101,6 @@ func (p *guardedPlace) hasOthers(ctx context.Context, name string) (bool, error)
 	}
 	return false, nil
 }
-
-// OpenBackups opens the configured place of backups, also one to which nothing is written now.
-func OpenBackups(ctx context.Context, c *config.Config) (blobs.Archive, func() error, error) {
-	if c.Backup.Directory == "" && c.Backup.S3.Bucket != "" {
-		return OpenBucketArchive(ctx, c.Backup.S3)
-	}
-	return OpenDirectoryArchive(ctx, cmp.Or(c.Backup.Directory, c.Storage.Filesystem.RootDirectory))
-}
-
-// OpenBucketArchive opens a bucket, which must be there.
-func OpenBucketArchive(ctx context.Context, c config.S3Config) (blobs.Archive, func() error, error) {
-	s, err := s3.Open(ctx, c.ForDriver())
-	if err != nil {
-		return nil, nil, err
-	}
-	if err := s.Check(ctx); err != nil {
-		return nil, nil, errors.Join(err, s.Close())
-	}
-	return blobs.RetryArchive(s.Archive(), unwatched{}), s.Close, nil
-}
-
-// OpenDirectoryArchive opens a backup directory.
-func OpenDirectoryArchive(ctx context.Context, dir string) (blobs.Archive, func() error, error) {
-	s, err := fs.Open(ctx, fs.Config{Root: dir})
-	if err != nil {
-		return nil, nil, fmt.Errorf("open the backup directory: %w", err)
-	}
-	return s.Archive(), s.Close, nil
-}
-
-// unwatched is blobs.Watcher for verbs that count nothing.
-type unwatched struct{}
-
-func (unwatched) Refused(string)  {}
-func (unwatched) Repeated(string) {}
-func (unwatched) Opened(bool)     {}
 
 // guardedArchive is a place of backups that is looked at before each call: a backup in a directory that is not mounted, or
 // beside the layers in a store that is not the cluster's, is none.

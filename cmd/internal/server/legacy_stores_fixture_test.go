@@ -1,4 +1,4 @@
-package stores
+package server
 
 import (
 	"context"
@@ -97,12 +97,9 @@ func (w *world) do(c *metav1.Command) {
 	must(w.t, err)
 }
 
-type unwatched struct{}
+type nopStoreWatcher struct{ unwatched }
 
-func (unwatched) Observe(blobs.Call) {}
-func (unwatched) Refused(string)     {}
-func (unwatched) Repeated(string)    {}
-func (unwatched) Opened(bool)        {}
+func (nopStoreWatcher) Observe(blobs.Call) {}
 
 type anybody struct{}
 
@@ -116,11 +113,11 @@ func (w *world) node(name, stores string, links bool) *node {
 	w.t.Helper()
 	c, err := config.Parse("config.yml", fmt.Appendf(nil, "version: 0.1\nstorage: {filesystem: {rootdirectory: %q}}\nstores: %s\n", w.root, stores), config.Host{Name: name})
 	must(w.t, err)
-	own := Own{}
+	own := OwnDriver{}
 	if links {
 		own.Directory = w.own
 	}
-	opened, err := Open(w.t.Context(), c.Stores, own, func(string) Watcher { return unwatched{} })
+	opened, err := OpenLegacyStores(w.t.Context(), c.Stores, own, func(string) StoreWatcher { return nopStoreWatcher{} })
 	must(w.t, err)
 	n := &node{name: name}
 	n.Stores = adopted.New(adopted.Config{

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strconv"
 	"time"
@@ -40,8 +39,8 @@ const spacePoll = time.Second
 
 // awaitSpace returns when the node may be opened: at once, unless the disk is full.
 func awaitSpace(ctx context.Context, c *config.Config, p Process, log *slog.Logger) error {
-	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil {
-		return fmt.Errorf("create cluster.datadir: %w", err)
+	if err := createDataDir(c); err != nil {
+		return err
 	}
 	space := cluster.NewSpace(c.Cluster.DataDir, c.Cluster.MinFree, c.Cluster.Ballast)
 	figures, err := space.Look()
@@ -172,12 +171,6 @@ func (w *waiting) refuse(rw http.ResponseWriter, _ *http.Request) {
 }
 
 func (w *waiting) figures() api.NodeFigures { return diskFigures(api.NodeFigures{}, w.space.Last()) }
-
-// diskFigures adds where the disk stands.
-func diskFigures(f api.NodeFigures, s cluster.SpaceFigures) api.NodeFigures {
-	f.DiskSize, f.DiskFree, f.DiskWanted, f.Ballast, f.DiskLevel = s.Size, s.Free, s.MinFree, s.Ballast, int(s.Level)
-	return f
-}
 
 // Ready is api.Node's.
 func (w *waiting) Ready(context.Context) error { return fmt.Errorf("not ready: %w", w.err()) }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -82,4 +83,22 @@ func askOthers(ctx context.Context, n *cluster.Node, keys []string) []owner.Sigh
 	}
 	asking.Wait()
 	return out
+}
+
+// founder is the owner mark as who founds a cluster takes it: each refusal says what to mend.
+type founder struct {
+	owner.Mark
+	store *store
+}
+
+// Claim implements cluster.Mark.
+func (f founder) Claim(ctx context.Context, clusterID, epoch string) error {
+	if f.store.unfit != "" {
+		return errors.New(f.store.unfit)
+	}
+	err := f.Mark.Claim(ctx, clusterID, epoch)
+	if why := f.store.explain(err); why != "" {
+		return fmt.Errorf("%s: %w", why, err)
+	}
+	return err
 }

@@ -61,6 +61,18 @@ func (w collectionMetrics) Running(phase metav1.CyclePhase) { w.m.Collecting(pha
 // Ended counts the cycle.
 func (w collectionMetrics) Ended(cycle *metav1.Cycle) { w.m.Collected(cycle) }
 
+// openGC opens.
+func (r *registry) openGC(context.Context) (err error) {
+	if r.gc, err = newCollection(r.cfg, r.ledger, r.store, r.faults, r.metrics, r.log); err != nil {
+		return err
+	}
+	r.same = watchStore(r.store, r.node, r.ledger, r.gc.mark.Prove, r.log)
+	r.gc.same = r.same
+	r.store.health.probe = r.tryStore
+	r.gc.duty(r.node)
+	return nil
+}
+
 // newCollection wires collector, mark and metrics.
 func newCollection(c *config.Config, ledger meta.Ledger, s *store, between *faults.Faults, m *api.Metrics, log *slog.Logger) (*collection, error) {
 	f := &collection{cfg: c.GC, ledger: ledger, store: s, scratch: filepath.Join(c.Cluster.DataDir, scratchName), log: log}
@@ -97,7 +109,7 @@ func (f *collection) duty(n *cluster.Node) {
 		f.log.Warn("gc.enabled is false: while this node is the leader, garbage collection does not run and no space is freed")
 		return
 	}
-	n.Lead(cluster.Duty{Name: "gc", Run: func(ctx context.Context, _ cluster.Leadership) error { return f.collector.Run(ctx) }})
+	addLeaderJob(n, "gc", f.collector.Run)
 }
 
 // Raise is gc.Mark's.
@@ -111,6 +123,9 @@ func (f *collection) Raise(ctx context.Context, sweptThrough uint64) error {
 	}
 	return err
 }
+
+// checkOwner checks.
+func (f *collection) checkOwner(ctx context.Context) error { return f.Raise(ctx, 0) }
 
 // other says why the store of this node is not the one that the cluster's layers are in; empty while it is.
 func (f *collection) other() string {

@@ -1,4 +1,4 @@
-package caching
+package server
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/cache"
 )
 
-// ask asks a server for a layer that it has not.
-func ask(t *testing.T, server *grpc.Server) error {
+// readFromPeer asks a server for a layer that it has not.
+func readFromPeer(t *testing.T, server *grpc.Server) error {
 	t.Helper()
 	l := bufconn.Listen(1 << 16)
 	var serving sync.WaitGroup
@@ -30,7 +30,7 @@ func ask(t *testing.T, server *grpc.Server) error {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	p := peers{conn: func(string) (grpc.ClientConnInterface, error) { return conn, nil }}
+	p := cachePeers{conn: func(string) (grpc.ClientConnInterface, error) { return conn, nil }}
 	_, err = p.Ask(t.Context(), "peer", cache.Question{Digest: "sha256:0", Fill: true})
 	return err
 }
@@ -42,13 +42,13 @@ func withCache(t *testing.T, options ...grpc.ServerOption) *grpc.Server {
 		t.Fatal(err)
 	}
 	server := grpc.NewServer(options...)
-	serve(server, c)
+	serveCache(server, c)
 	return server
 }
 
 func TestANodeWithoutTheLayerOrTheServiceHasNotFailed(t *testing.T) {
 	for name, server := range map[string]*grpc.Server{"no layer": withCache(t), "an older release": grpc.NewServer()} {
-		if err := ask(t, server); !errors.Is(err, cache.ErrNotHere) {
+		if err := readFromPeer(t, server); !errors.Is(err, cache.ErrNotHere) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -58,7 +58,7 @@ func TestTheTransportJudgesWhoAsksForALayer(t *testing.T) {
 	refuse := func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
 		return nil, status.Error(codes.FailedPrecondition, "of another cluster")
 	}
-	if err := ask(t, withCache(t, grpc.UnaryInterceptor(refuse))); status.Code(err) != codes.FailedPrecondition {
+	if err := readFromPeer(t, withCache(t, grpc.UnaryInterceptor(refuse))); status.Code(err) != codes.FailedPrecondition {
 		t.Errorf("got %v", err)
 	}
 }

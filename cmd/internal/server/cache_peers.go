@@ -1,4 +1,4 @@
-package caching
+package server
 
 import (
 	"context"
@@ -13,23 +13,23 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/cache"
 )
 
-// The service between caches has one method, and google.protobuf.BytesValue both ways: a cache.Question as JSON, and the bytes.
+// The cacheService between caches has one cacheMethod, and google.protobuf.BytesValue both ways: a cache.Question as JSON, and the bytes.
 // NotFound is cache.ErrNotHere. Nodes of different releases call it, so its names stay, and a question may only gain fields.
 const (
-	service = "pontoon.cache.v1.CacheService"
-	method  = "Read"
-	path    = "/" + service + "/" + method
+	cacheService    = "pontoon.cache.v1.CacheService"
+	cacheMethod     = "Read"
+	cacheMethodPath = "/" + cacheService + "/" + cacheMethod
 )
 
-// peers implements cache.Peers.
-type peers struct {
+// cachePeers implements cache.Peers.
+type cachePeers struct {
 	nodes func() (self string, others []string)
 	conn  func(node string) (grpc.ClientConnInterface, error)
 }
 
-func (p peers) Nodes() (string, []string) { return p.nodes() }
+func (p cachePeers) Nodes() (string, []string) { return p.nodes() }
 
-func (p peers) Ask(ctx context.Context, node string, q cache.Question) ([]byte, error) {
+func (p cachePeers) Ask(ctx context.Context, node string, q cache.Question) ([]byte, error) {
 	conn, err := p.conn(node)
 	if err != nil {
 		return nil, err
@@ -39,15 +39,15 @@ func (p peers) Ask(ctx context.Context, node string, q cache.Question) ([]byte, 
 		return nil, err
 	}
 	var piece wrapperspb.BytesValue
-	err = conn.Invoke(ctx, path, wrapperspb.Bytes(question), &piece)
+	err = conn.Invoke(ctx, cacheMethodPath, wrapperspb.Bytes(question), &piece)
 	if code := status.Code(err); code == codes.NotFound || code == codes.Unimplemented { // it has no cache, or an older release
 		return nil, cache.ErrNotHere
 	}
 	return piece.GetValue(), err
 }
 
-// serve lets other nodes ask c.
-func serve(on grpc.ServiceRegistrar, c *cache.Cache) {
+// serveCache lets other nodes ask c.
+func serveCache(on grpc.ServiceRegistrar, c *cache.Cache) {
 	answer := func(ctx context.Context, request any) (any, error) {
 		var q cache.Question
 		if err := json.Unmarshal(request.(*wrapperspb.BytesValue).GetValue(), &q); err != nil {
@@ -67,7 +67,7 @@ func serve(on grpc.ServiceRegistrar, c *cache.Cache) {
 		if check == nil {
 			return answer(ctx, request)
 		}
-		return check(ctx, request, &grpc.UnaryServerInfo{FullMethod: path}, answer) // the transport refuses strangers there
+		return check(ctx, request, &grpc.UnaryServerInfo{FullMethod: cacheMethodPath}, answer) // the transport refuses strangers there
 	}
-	on.RegisterService(&grpc.ServiceDesc{ServiceName: service, Methods: []grpc.MethodDesc{{MethodName: method, Handler: handler}}}, nil)
+	on.RegisterService(&grpc.ServiceDesc{ServiceName: cacheService, Methods: []grpc.MethodDesc{{MethodName: cacheMethod, Handler: handler}}}, nil)
 }

@@ -1,6 +1,4 @@
-// Package due says which scheduled tasks should have run, so that one alert fits every schedule. It reads the node's own state,
-// and so answers on each node and without a quorum. It starts nothing: the leader's duties decide that by themselves.
-package due
+package server
 
 import (
 	"context"
@@ -13,9 +11,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Tasks answers for backup, gc and retention whether the schedule has asked for a run since the last one ended. A task that
+// DueTasks answers for backup, gc and retention whether the schedule has asked for a run since the last one ended. A task that
 // never ran is due. One that is off, has no schedule or cannot be read is left out. Safe for concurrent use.
-func Tasks(c *config.Config, ledger meta.Ledger, now time.Time) map[string]bool {
+func DueTasks(c *config.Config, ledger meta.Ledger, now time.Time) map[string]bool {
 	due := map[string]bool{}
 	judge := func(task, when string, ended *metav1.Stamp) {
 		if times, err := schedule.Parse(when); err == nil { // else it is empty, or never

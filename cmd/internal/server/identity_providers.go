@@ -59,7 +59,7 @@ func (e *elsewhere) watchLDAP(node *cluster.Node, a *auth.Authenticator, metrics
 	if e.ldap == nil {
 		return nil
 	}
-	node.Lead(cluster.Duty{Name: "ldap-recheck", Run: func(ctx context.Context, _ cluster.Leadership) error { return a.Recheck(ctx) }})
+	addLeaderJob(node, "ldap-recheck", a.Recheck)
 	e.checks = append(e.checks,
 		api.Check{Name: "ldap", Advisory: true, Run: e.ldap.Check}, api.Check{Name: "ldap-recheck", Advisory: true, Run: a.Rechecked})
 	return metrics.WatchLDAP(e.ldap.Failing, a.Rechecked)

@@ -1,9 +1,4 @@
-// Package stores opens the buckets and directories of registries that were there before, as the setting `stores` names them, and has
-// the verbs `pontoon import status`, `settle` and `give-up`.
-//
-// It promises that opening asks nobody and makes nothing, so that a node starts while such a store is away. What becomes of their
-// layers is the matter of cluster/adopted; the verbs judge nothing.
-package stores
+package server
 
 import (
 	"cmp"
@@ -12,50 +7,42 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/ahead"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
-	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/adopted"
-	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// calls is how many calls to a directory may be in flight, wait how long one more waits for its turn (BLOB-5).
-const (
-	calls = 512
-	wait  = 10 * time.Second
-)
-
-// Own is the driver of the cluster's own store: one of the two.
-type Own struct {
+// OwnDriver is the driver of the cluster's own store: one of the two.
+type OwnDriver struct {
 	Bucket    *s3.Store
 	Directory *fs.Store
 }
 
-// Watcher hears of the calls to one store.
-type Watcher interface {
+// StoreWatcher hears of the storeCalls to one store.
+type StoreWatcher interface {
 	blobs.Observer
 	blobs.Watcher
 }
 
-// Opened are the stores of the settings.
-type Opened struct {
+// LegacyStores are the stores of the settings.
+type LegacyStores struct {
 	Stores  []adopted.Store
 	buckets []*s3.Store
 }
 
-// Open opens each store, shielded as the cluster's own is (BLOB-5). watch is asked once for each name.
-func Open(ctx context.Context, all []config.OldStoreConfig, own Own, watch func(name string) Watcher) (*Opened, error) {
-	o := &Opened{}
+// OpenLegacyStores opens each store, shielded as the cluster's own is (BLOB-5). watch is asked once for each name.
+func OpenLegacyStores(ctx context.Context, all []config.OldStoreConfig, own OwnDriver, watch func(name string) StoreWatcher) (*LegacyStores, error) {
+	o := &LegacyStores{}
 	for _, c := range all {
 		s := adopted.Store{Name: c.Name, Place: c.Place(), Redirect: !c.Storage.RedirectDisable, BytesPerSecond: c.Bandwidth}
 		if c.Storage.Driver != "s3" {
-			directory(&s, c, own, watch(c.Name))
+			openLegacyDirectory(&s, c, own, watch(c.Name))
 		} else if err := o.bucket(ctx, &s, c, own, watch(c.Name)); err != nil {
 			return nil, errors.Join(fmt.Errorf("open store %s: %w", c.Name, err), o.Close())
 		}
@@ -64,10 +51,10 @@ func Open(ctx context.Context, all []config.OldStoreConfig, own Own, watch func(
 	return o, nil
 }
 
-func directory(s *adopted.Store, c config.OldStoreConfig, own Own, w Watcher) {
+func openLegacyDirectory(s *adopted.Store, c config.OldStoreConfig, own OwnDriver, w StoreWatcher) {
 	old := fs.OpenOld(c.Storage.Filesystem.RootDirectory)
 	s.Glance = old.Glance
-	s.Blobs = blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), calls, wait, w) // no Retry: a directory that is not mounted stays so
+	s.Blobs = blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), storeCalls, storeWait, w) // no Retry: a directory that is not mounted stays so
 	if own.Directory != nil {
 		s.Copy = func(ctx context.Context, key string, size int64, to blobs.Name) (string, error) {
 			return own.Directory.Link(ctx, old, key, size, to)
@@ -75,7 +62,7 @@ func directory(s *adopted.Store, c config.OldStoreConfig, own Own, w Watcher) {
 	}
 }
 
-func (o *Opened) bucket(ctx context.Context, s *adopted.Store, c config.OldStoreConfig, own Own, w Watcher) (err error) {
+func (o *LegacyStores) bucket(ctx context.Context, s *adopted.Store, c config.OldStoreConfig, own OwnDriver, w StoreWatcher) (err error) {
 	driver, bucket := c.Storage.S3.ForDriver(), own.Bucket // whose credentials are renewed
 	if !c.Own {
 		driver.Repeated = func() { w.Repeated("call") }
@@ -87,7 +74,7 @@ func (o *Opened) bucket(ctx context.Context, s *adopted.Store, c config.OldStore
 	old := bucket.Old()
 	s.Glance = old.Glance
 	w.Opened(false)
-	limited := blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), driver.MaxCalls, wait, w)
+	limited := blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), driver.MaxCalls, storeWait, w)
 	// Ranges that are read ahead count against the memory of the cluster's own bucket, where there is one: the node's limits allow for that.
 	s.Blobs = ahead.New(blobs.Retry(blobs.NewBreaker(limited, bucket.Probe, w), w), cmp.Or(own.Bucket, bucket), driver.Memory/8)
 	if own.Bucket != nil {
@@ -99,16 +86,16 @@ func (o *Opened) bucket(ctx context.Context, s *adopted.Store, c config.OldStore
 }
 
 // Close lets go of idle connections.
-func (o *Opened) Close() (err error) {
+func (o *LegacyStores) Close() (err error) {
 	for _, bucket := range o.buckets {
 		err = errors.Join(err, bucket.Close())
 	}
 	return err
 }
 
-// Each calls fn for each adopted store that the state of v serves layers from; it is for tools that work without a cluster. Of a store
+// Each storeCalls fn for each adopted store that the state of v serves layers from; it is for tools that work without a cluster. Of a store
 // that the settings lack, or that is not the right one, every layer would seem to be missing: away hears why in its place.
-func (o *Opened) Each(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, away func(error) error) error {
+func (o *LegacyStores) Each(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, away func(error) error) error {
 	rows, err := v.AdoptedStores()
 	if err != nil {
 		return err
@@ -134,28 +121,15 @@ func (o *Opened) Each(ctx context.Context, v *meta.View, fn func(name string, st
 	return nil
 }
 
-// Join introduces a node's stores to those of the other nodes, and gives it their duty. Call it before the node runs.
-func Join(c adopted.Config, node *cluster.Node) *adopted.Stores {
-	host := node.Transport()
-	if host != nil {
-		c.Peers = func(ctx context.Context) (peers []adopted.Peer) {
-			for _, m := range node.Status(ctx).Members {
-				if m.GetId() == node.ID() {
-					continue
-				}
-				p := adopted.Peer{Name: cmp.Or(m.GetName(), m.GetId())}
-				if conn, err := host.Conn(m.GetId(), transport.Control); err == nil && m.Reachable {
-					p.Conn = conn
-				}
-				peers = append(peers, p)
-			}
-			return peers
-		}
+// openOld opens the stores of registries that were there before. They are closed with s.
+func (s *store) openOld(ctx context.Context, c *config.Config, m *api.Metrics) (err error) {
+	directory, _ := s.objects.(*fs.Store)
+	s.old, err = OpenLegacyStores(ctx, c.Stores, OwnDriver{Bucket: s.bucket, Directory: directory},
+		func(name string) StoreWatcher { return storageMetrics{m, "adopted-" + name} })
+	if err != nil {
+		return errors.Join(err, s.close())
 	}
-	s := adopted.New(c)
-	if host != nil {
-		s.Serve(host.Registrar())
-	}
-	node.Lead(cluster.Duty{Name: "adopted", Run: func(ctx context.Context, _ cluster.Leadership) error { return s.Lead(ctx) }})
-	return s
+	own := s.close
+	s.close = func() error { return errors.Join(s.old.Close(), own()) }
+	return nil
 }

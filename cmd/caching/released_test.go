@@ -1,0 +1,20 @@
+package caching
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/blobs/cache"
+	"github.com/pontoon-registry/pontoon/cluster"
+)
+
+func TestNewReturnsACache(t *testing.T) {
+	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Name: "a", Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = node.Close() }()
+	if c, err := New(cache.Config{Dir: t.TempDir()}, node, Layers{Ledger: node}); c == nil || err != nil {
+		t.Errorf("got %v, %v", c, err)
+	}
+}

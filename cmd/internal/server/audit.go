@@ -1,0 +1,32 @@
+package server
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc"
+
+	"github.com/pontoon-registry/pontoon/cluster/audit"
+	"github.com/pontoon-registry/pontoon/cluster/transport"
+)
+
+// openAudit opens the audit trail, and offers it to the other nodes.
+func (r *registry) openAudit(context.Context) error {
+	c, err := r.cfg.ForAudit(r.process.Stdout, r.log)
+	if err != nil {
+		return err
+	}
+	c.NodeID, c.Ledger, c.Ending = r.node.ID(), r.ledger, r.node.Ending()
+	c.Archive, c.Owns = r.backup.archive, r.gc.checkOwner // no two nodes write one name, so the place needs no probe
+	host := r.node.Transport()
+	if host != nil {
+		c.Dial = func(node string) (grpc.ClientConnInterface, error) { return host.Conn(node, transport.Bulk) }
+	}
+	if r.audit, err = audit.Open(c); err != nil {
+		return fmt.Errorf("open audit.directory: %w", err)
+	}
+	if host != nil {
+		r.audit.Serve(host.Registrar())
+	}
+	return r.metrics.WatchAudit(r.audit.Figures, r.audit.Lag)
+}

@@ -1,0 +1,16 @@
+package server
+
+import (
+	"context"
+
+	"github.com/pontoon-registry/pontoon/cmd/doctor"
+)
+
+// openDoctor opens.
+func (r *registry) openDoctor(context.Context) error {
+	r.doctor = doctor.NewNode(doctor.Config{
+		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status, Users: r.auth.Users,
+		Layers: r.store.bucket, Backups: r.backup.bucket, Now: r.faults.Now(),
+	})
+	return nil
+}

@@ -1,0 +1,83 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+)
+
+// openListeners opens.
+func (r *registry) openListeners(ctx context.Context) error {
+	c, err := r.cfg.ForAPI(r.process.Host, r.trust, r.metrics, r.log)
+	if err != nil {
+		return err
+	}
+	c.Handler, c.Health, c.OnListen = r.oci, r.health, r.listening
+	c.Audit, c.Pulls = r.audit.Record, r.notifier
+	if r.acme.On() {
+		c.TLS.Ordered = r.acme
+	}
+	c.Mounts = map[string]http.Handler{auth.TokenPath: r.auth, auth.LoginPath: r.auth}
+	adminAPI, err := r.operators(c.Mounts)
+	if err != nil {
+		return err
+	}
+	if err := r.openConsole(adminAPI, c.Mounts); err != nil {
+		return err
+	}
+	if r.server, err = api.New(c); err != nil {
+		return err
+	}
+	r.last = lastResort{log: r.log, exit: r.process.Exit, drain: r.server.DrainBound(), end: endTime}
+	r.admin = operatorsServer(admin.WithRegistry(adminAPI, r.ownOCI), r.log)
+	r.door, err = admin.Listen(ctx, filepath.Join(r.cfg.Cluster.DataDir, config.SocketName), r.log)
+	return err
+}
+
+// listening notes where clients reach the registry.
+func (r *registry) listening(addr, debug net.Addr) {
+	shown := addr.String()
+	if host, port, err := net.SplitHostPort(shown); err == nil && net.ParseIP(host).IsUnspecified() {
+		shown = net.JoinHostPort("localhost", port)
+	}
+	u := r.cfg.HTTP.TLS.Scheme() + "://" + shown
+	r.url.Store(&u)
+	args := []any{"registry", addr.String(), "tls", r.cfg.HTTP.TLS.Mode, "auth", cmp.Or(r.cfg.Auth.Kind, "none"), "store", r.store.where}
+	if debug != nil {
+		args = append(args, "debug", debug.String())
+	}
+	r.log.Info("listening", args...)
+}
+
+func (r *registry) registryURL() string {
+	if u := r.url.Load(); u != nil {
+		return *u
+	}
+	return ""
+}
+
+// announceReady waits until the node listens and is ready for the first time, and says so.
+func (r *registry) announceReady(ctx context.Context) error {
+	const poll = 50 * time.Millisecond
+	begun := time.Now()
+	tick := time.NewTicker(poll)
+	defer tick.Stop()
+	for r.registryURL() == "" || !r.health.Report(ctx).Ready {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	r.log.Info("ready", "after", time.Since(begun).Round(time.Millisecond).String())
+	r.announce(r.registryURL())
+	return nil
+}

@@ -1,0 +1,66 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/faults"
+)
+
+// open builds a node.
+func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, log *slog.Logger) (*registry, error) {
+	if err := createDataDir(c); err != nil {
+		return nil, err
+	}
+	r := &registry{
+		cfg: c, process: p, faults: f, log: log, metrics: api.NewMetrics(), started: time.Now(),
+		announce: func(string) {}, departure: newDeparture(), draining: make(chan struct{}),
+	}
+	for _, step := range []func(context.Context) error{
+		// Storage and Raft.
+		r.openTrust,
+		r.openStore,
+		r.openNode,
+		r.checkStore,
+		r.openStores,
+		// Jobs that need only storage and Raft.
+		r.openGC,
+		r.openLifecycle,
+		r.openACME,
+		r.openBackups,
+		r.openAudit,
+		r.openRemotes,
+		// The registry API, and the features that use its authentication, proxy or write path.
+		r.openAuth,
+		r.openWebhooks,
+		r.openOCI,
+		r.openExaminer,
+		r.openScans,
+		r.openMirrors,
+		r.openCensus,
+		// Monitoring and listeners.
+		r.openHealth,
+		r.registerMetrics,
+		r.openDoctor,
+		r.openListeners,
+	} {
+		if err := step(ctx); err != nil {
+			return nil, errors.Join(err, r.close())
+		}
+	}
+	return r, nil
+}
+
+// createDataDir creates the data directory if it is missing.
+func createDataDir(c *config.Config) error {
+	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil {
+		return fmt.Errorf("create cluster.datadir: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,43 @@
+// Package stores opens the buckets and directories of earlier registries that the stores setting lists, and provides the
+// commands that manage them.
+//
+// Deprecated: The code is now internal to the pontoon program. This package remains for compatibility.
+package stores
+
+import (
+	"context"
+
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/adopted"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+)
+
+// Own holds the driver of the cluster's own store.
+//
+// Deprecated: Build adopted.Store values directly.
+type Own = server.OwnDriver
+
+// Watcher observes the calls to one store.
+//
+// Deprecated: Use blobs.Observer and blobs.Watcher.
+type Watcher = server.StoreWatcher
+
+// Opened is a set of open stores.
+//
+// Deprecated: Build adopted.Store values directly.
+type Opened = server.LegacyStores
+
+// Open opens the stores in all. It calls watch once for each store.
+//
+// Deprecated: Build adopted.Store values directly.
+func Open(ctx context.Context, all []config.OldStoreConfig, own Own, watch func(name string) Watcher) (*Opened, error) {
+	return server.OpenLegacyStores(ctx, all, own, watch)
+}
+
+// Join connects a node's stores to the other nodes and registers their leader job. Call it before the node runs.
+//
+// Deprecated: Use adopted.New.
+func Join(c adopted.Config, node *cluster.Node) *adopted.Stores {
+	return server.JoinLegacyStores(c, node)
+}
