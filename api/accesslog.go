@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
@@ -17,7 +18,7 @@ const maxLogged = 1024
 func (s *Server) logRequest(r *http.Request, res *response, total time.Duration) {
 	x, ctx := res.x, r.Context()
 	level := slog.LevelInfo
-	if x.route.handler == handlerHealth {
+	if x.route.handler == metrics.HandlerHealth {
 		level = slog.LevelDebug
 	}
 	if !s.cfg.AccessLogOff && s.cfg.Log.Enabled(ctx, level) {
@@ -30,7 +31,7 @@ func (s *Server) logRequest(r *http.Request, res *response, total time.Duration)
 	}
 	own := x.own(total)
 	if s.cfg.SlowRequest > 0 && own >= s.cfg.SlowRequest {
-		s.cfg.Metrics.slow.WithLabelValues(x.route.handler).Inc()
+		s.cfg.Metrics.HTTP.SlowRequest(x.route.handler)
 		attrs := append(requestAttrs(nil, r, x),
 			slog.Int("http.response.status", res.code()), slog.String("duration", total.String()), slog.String("own", own.String()))
 		for _, p := range x.timing.snapshot() {

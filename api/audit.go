@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
@@ -72,7 +73,7 @@ func (s *Server) audit(r *http.Request, res *response) {
 	}
 	// A password can be tried at any route. Tokens and sessions were recorded when they were given out.
 	if scheme, _, _ := strings.Cut(r.Header.Get("Authorization"), " "); who.name != "" && !who.failed && !who.inSession &&
-		(x.route.handler == handlerToken || x.route.handler == handlerConsole || strings.EqualFold(scheme, "Basic")) {
+		(x.route.handler == metrics.HandlerToken || x.route.handler == metrics.HandlerConsole || strings.EqualFold(scheme, "Basic")) {
 		s.cfg.Audit(about("login", "accepted"))
 	}
 	action, outcome := x.route.action(r.Method), "refused"
@@ -107,22 +108,22 @@ func (s *Server) audit(r *http.Request, res *response) {
 // action is the audit trail's name for a request; empty for one that it does not know, or that api/admin records.
 func (rt route) action(method string) string {
 	switch rt.handler {
-	case handlerBase, handlerToken:
+	case metrics.HandlerBase, metrics.HandlerToken:
 		return "login"
-	case handlerCatalog:
+	case metrics.HandlerCatalog:
 		return "repository.list"
-	case handlerTags, handlerHistory:
+	case metrics.HandlerTags, metrics.HandlerHistory:
 		return "tag.list"
-	case handlerReferrers:
+	case metrics.HandlerReferrers:
 		return "referrer.list"
-	case handlerUpload, handlerChunk:
+	case metrics.HandlerUpload, metrics.HandlerChunk:
 		return "blob.push"
-	case handlerManifest:
+	case metrics.HandlerManifest:
 		if rt.byTag() {
 			return byMethod(method, "manifest.pull", "manifest.head", "tag.push", "tag.delete")
 		}
 		return byMethod(method, "manifest.pull", "manifest.head", "manifest.push", "manifest.delete")
-	case handlerBlob:
+	case metrics.HandlerBlob:
 		return byMethod(method, "blob.pull", "blob.head", "blob.push", "blob.delete")
 	}
 	return ""
@@ -143,7 +144,7 @@ func byMethod(method, get, head, put, del string) string {
 }
 
 func (rt route) byTag() bool {
-	return rt.handler == handlerHistory || rt.handler == handlerManifest && !strings.Contains(rt.reference, ":")
+	return rt.handler == metrics.HandlerHistory || rt.handler == metrics.HandlerManifest && !strings.Contains(rt.reference, ":")
 }
 
 // describe fills in what a request was about.
@@ -157,10 +158,10 @@ func (rt route) describe(record *auditv1.Record, r *http.Request, answer http.He
 		if record.Tags = []string{rt.reference}; record.GetOutcome() == "accepted" {
 			record.Digest = answer.Get("Docker-Content-Digest")
 		}
-	case rt.handler != handlerChunk:
+	case rt.handler != metrics.HandlerChunk:
 		record.Digest = rt.reference
 	}
-	if rt.handler == handlerManifest && r.Method == http.MethodPut {
+	if rt.handler == metrics.HandlerManifest && r.Method == http.MethodPut {
 		record.Tags = slices.Concat(record.GetTags(), r.URL.Query()["tag"])
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/oci"
 
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
@@ -47,8 +48,8 @@ type Config struct {
 
 	// Health answers the health endpoints. Required; NewHealth makes it.
 	Health *Health
-	// Metrics counts. Required; NewMetrics makes it.
-	Metrics *Metrics
+	// Metrics counts. Required; metrics.New makes it.
+	Metrics *metrics.Registry
 	// Log takes access lines, slow requests, panics and reloads. Default: discarded.
 	Log *slog.Logger
 	// AccessLogOff silences the line for each request (log.accesslog.disabled).

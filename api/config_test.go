@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
 func valid(t *testing.T) Config {
@@ -13,7 +15,7 @@ func valid(t *testing.T) Config {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Config{Handler: http.HandlerFunc(ok), Health: health, Metrics: NewMetrics()}
+	return Config{Handler: http.HandlerFunc(ok), Health: health, Metrics: metrics.New()}
 }
 
 func TestConfigNamesFieldAndBound(t *testing.T) {

@@ -17,8 +17,6 @@
 //	API-6  A certificate that cannot be loaded never replaces one that works.
 //	API-7  The client address is the connection's, or what a PROXY header from a trusted range says. If that is a
 //	    trusted HTTP proxy, it is the rightmost address of X-Forwarded-For that is none. No other header is believed.
-//	API-8  Labels of metrics are drawn from fixed lists; no repository name is a label.
-//	API-9  Nobody waits for whoever reads the log: LogQueue drops lines rather than hold up who logs.
 //	API-10 What was pushed or pulled through is no page and no script of this origin, which the console shares: browsers are told
 //	    not to guess its type, and to sandbox it.
 //

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
 // ask sends one GET on c and answers the response, its body read.
@@ -212,7 +214,7 @@ func TestAddressInUseIsNamed(t *testing.T) {
 		"http.addr":       {Addr: r.registry.String(), DebugAddr: "none"},
 		"http.debug.addr": {Addr: "127.0.0.1:0", DebugAddr: r.debug.String()},
 	} {
-		cfg.Handler, cfg.Health, cfg.Metrics = http.HandlerFunc(ok), health, NewMetrics()
+		cfg.Handler, cfg.Health, cfg.Metrics = http.HandlerFunc(ok), health, metrics.New()
 		s, err := New(cfg)
 		if err != nil {
 			t.Fatal(err)

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/api/logging"
 )
 
 // Node is what health and debug endpoints ask of the node behind the server.
@@ -274,4 +277,15 @@ func (h *Health) wait(ctx context.Context) (stuck []string) {
 		}
 	}
 	return stuck
+}
+
+// LogCheck returns an advisory check that fails while the log is not being read or cannot be written. The node keeps serving
+// requests in that case.
+func LogCheck(log *slog.Logger) Check {
+	return Check{Name: "log", Advisory: true, Run: func(context.Context) error {
+		if queue := logging.QueueOf(log); queue != nil {
+			return queue.Check()
+		}
+		return nil
+	}}
 }

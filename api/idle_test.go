@@ -58,7 +58,7 @@ func TestIdleClientsMakeRoom(t *testing.T) {
 					t.Fatalf("client %d: got %q", i, body)
 				}
 				var open dto.Metric
-				if err := r.cfg.Metrics.conns.Write(&open); err != nil || open.GetGauge().GetValue() > places {
+				if err := r.cfg.Metrics.HTTP.Connections.Write(&open); err != nil || open.GetGauge().GetValue() > places {
 					t.Fatalf("%v connections are open, the bound is %d; %v", open.GetGauge().GetValue(), places, err)
 				}
 			}

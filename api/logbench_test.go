@@ -2,6 +2,7 @@ package api
 
 import (
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/api/logging"
 )
 
 // BenchmarkRequestLine is what a request pays for its line in the log, which goes to a pipe that is read: written by itself, or
@@ -16,7 +19,7 @@ import (
 func BenchmarkRequestLine(b *testing.B) {
 	for name, over := range map[string]func(w io.Writer) (io.Writer, func()){
 		"direct": func(w io.Writer) (io.Writer, func()) { return w, func() {} },
-		"queued": func(w io.Writer) (io.Writer, func()) { q := OpenLog(w); return q, q.Close },
+		"queued": func(w io.Writer) (io.Writer, func()) { q := logging.OpenQueue(w); return q, q.Close },
 	} {
 		b.Run(name, func(b *testing.B) {
 			r, w, err := os.Pipe()
@@ -31,7 +34,7 @@ func BenchmarkRequestLine(b *testing.B) {
 			r.Close()
 			w.Fd() // blocking, as standard error is
 			to, end := over(w)
-			log, err := NewLogger(to, LogConfig{})
+			log, err := logging.New(to, logging.Config{})
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -51,8 +54,8 @@ func BenchmarkRequestLine(b *testing.B) {
 			b.ReportMetric(float64(processorTime()-began)/float64(b.N), "cpu-ns/op")
 			w.Close()
 			_ = reader.Wait()
-			if q, ok := to.(*LogQueue); ok {
-				b.ReportMetric(float64(q.droppedOf(rankInfo))/float64(b.N), "dropped/op")
+			if q, ok := to.(*logging.Queue); ok {
+				b.ReportMetric(float64(q.Dropped()[slog.LevelInfo])/float64(b.N), "dropped/op")
 			}
 		})
 	}

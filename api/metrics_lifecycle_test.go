@@ -95,6 +95,7 @@ func (m *metered) shows(n int, texts ...string) {
 }
 
 func TestAScrapeShowsTheFullestProjectsAndAllThatIsHeld(t *testing.T) {
+	const maxProjects = 500
 	m := startMetered(t)
 	m.limit("team", 100)
 	m.send("DELETE", "team/a/manifests/"+m.push("team/a", "123"), "", 202)

@@ -2,7 +2,6 @@ package api
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"iter"
 	"net/http"
@@ -10,20 +9,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 func TestScrapeHasTheNamesThatDashboardsKnow(t *testing.T) {
-	m := NewMetrics()
+	m := metrics.New()
 	r := start(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.WriteHeader(http.StatusCreated)
 		_, _ = io.WriteString(w, "12345")
 	}, func(c *Config) { c.Metrics = m })
-	if err := m.WatchNode(func() NodeFigures {
-		return NodeFigures{Leader: true, LeaderKnown: true, Term: 7, Applied: 41, FailureTolerance: 1, QueueBytes: 99, Panics: 2, LeaderSilence: 90 * time.Millisecond, ClusterCertificate: time.Now().Add(time.Hour)}
+	if err := m.WatchNode(func() metrics.NodeStats {
+		return metrics.NodeStats{Leader: true, LeaderKnown: true, Term: 7, Applied: 41, FailureTolerance: 1, QueueBytes: 99, Panics: 2, LeaderSilence: 90 * time.Millisecond, ClusterCertificate: time.Now().Add(time.Hour)}
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -101,46 +102,9 @@ func TestScrapeHasTheNamesThatDashboardsKnow(t *testing.T) {
 	}
 }
 
-func TestLabelsAreBounded(t *testing.T) {
-	m := NewMetrics()
-	for i := range 1000 {
-		m.request(handlerBlob, fmt.Sprintf("METHOD%d", i)).done(i, 0, 0, 0)
-	}
-	if got := len(series(t, m, "registry_http_requests_total")); got > 600 {
-		t.Errorf("%d series", got)
-	}
-	if got := len(series(t, m, "registry_http_request_duration_seconds")); got != 1 {
-		t.Errorf("%d series of durations", got)
-	}
-}
-
-func TestProjectsBeyondTheBoundAreSummedUp(t *testing.T) {
-	m := NewMetrics()
-	if err := m.WatchProjects(func() iter.Seq2[string, int64] {
-		return func(yield func(string, int64) bool) {
-			for i := range 700 {
-				if !yield(fmt.Sprintf("p%03d", i), int64(i)) {
-					return
-				}
-			}
-		}
-	}); err != nil {
-		t.Fatal(err)
-	}
-	sizes := series(t, m, "registry_storage_size_bytes")
-	if len(sizes) != maxProjects+1 {
-		t.Errorf("%d series", len(sizes))
-	}
-	for _, one := range sizes {
-		if one.GetLabel()[0].GetValue() == "_other" && one.GetGauge().GetValue() != 199*200/2 {
-			t.Errorf("the rest is %v", one.GetGauge().GetValue())
-		}
-	}
-}
-
-func series(t *testing.T, m *Metrics, name string) []*dto.Metric {
+func series(t *testing.T, m *metrics.Registry, name string) []*dto.Metric {
 	t.Helper()
-	families, err := m.registry.Gather()
+	families, err := m.Registerer().(prometheus.Gatherer).Gather()
 	if err != nil {
 		t.Fatal(err)
 	}

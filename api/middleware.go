@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
@@ -33,7 +34,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	r = s.fromClient(r.WithContext(ctx))
 	s.boundBody(res, r)
-	counted := s.cfg.Metrics.request(x.route.handler, r.Method)
+	counted := s.cfg.Metrics.HTTP.Begin(x.route.handler, r.Method)
 	s.setHeaders(w.Header(), x)
 
 	defer func() {
@@ -42,9 +43,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		res.finish()
 		total := time.Since(x.begin)
-		counted.done(res.code(), total, res.read(), res.written)
-		s.cfg.Metrics.answered(x.route.handler, r.Method, res.code(), res.waited)
-		s.cfg.Metrics.refused(x.refusal.Load())
+		counted.End(metrics.Result{Status: res.code(), Latency: res.waited, Duration: total, Received: res.read(), Sent: res.written})
+		s.cfg.Metrics.CountQuotaDenial(x.refusal.Load())
 		s.logRequest(r, res, total)
 		s.audit(r, res)
 		s.tellPull(r, res)
@@ -89,7 +89,7 @@ func (s *Server) route(rt route, r *http.Request) http.Handler {
 	switch {
 	case path == "/" && s.cfg.Mounts[consoleMount] != nil && typedByPerson(r):
 		return http.RedirectHandler(consoleMount+"/", http.StatusFound)
-	case rt.handler == handlerHealth:
+	case rt.handler == metrics.HandlerHealth:
 		return s.health
 	case path == "/v2" || strings.HasPrefix(path, "/v2/"):
 		return s.cfg.Handler
@@ -103,7 +103,7 @@ func (s *Server) route(rt route, r *http.Request) http.Handler {
 	if best != "" {
 		return s.cfg.Mounts[best]
 	}
-	if rt.handler == handlerConsole {
+	if rt.handler == metrics.HandlerConsole {
 		return http.HandlerFunc(noConsole)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -137,7 +137,7 @@ func (s *Server) recovered(res *response, r *http.Request, p any) {
 func (s *Server) Panicked(r *http.Request, p any) { s.panicked(r, exchangeOf(r.Context()), p) }
 
 func (s *Server) panicked(r *http.Request, x *exchange, p any) {
-	s.cfg.Metrics.panics.Inc()
+	s.cfg.Metrics.HTTP.Panics.Inc()
 	s.cfg.Log.LogAttrs(r.Context(), slog.LevelError, "request panicked", append(requestAttrs(nil, r, x),
 		slog.String("panic", withoutLogin(fmt.Sprint(p), r)), slog.String("stack", string(debug.Stack())))...)
 }

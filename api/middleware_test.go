@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
@@ -197,28 +198,6 @@ func TestAccessLogCanBeOff(t *testing.T) {
 	}
 }
 
-func TestLoggerTakesFieldsLevelsAndFormats(t *testing.T) {
-	var out strings.Builder
-	log, err := NewLogger(&out, LogConfig{Level: "warn", Formatter: "logstash", Fields: map[string]string{"service": "registry"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	log.Info("no")
-	log.Warn("yes", "password", "s3cr3t", "Authorization", "Basic s3cr3t", "key", "e/u/a")
-	var line map[string]any
-	if err := json.Unmarshal([]byte(out.String()), &line); err != nil {
-		t.Fatal(err)
-	}
-	if line["service"] != "registry" || line["key"] != "e/u/a" || strings.Contains(out.String(), "s3cr3t") {
-		t.Error(out.String())
-	}
-	for _, c := range []LogConfig{{Level: "loud"}, {Formatter: "xml"}} {
-		if _, err := NewLogger(&out, c); err == nil || !strings.Contains(err.Error(), "expected") {
-			t.Errorf("%+v: %v", c, err)
-		}
-	}
-}
-
 func TestPathsAreNotRedirected(t *testing.T) {
 	r := start(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.URL.Path) }, nil)
 	for _, path := range []string{"/v2", "/v2/", "/v2//a/../blobs/uploads/"} {
@@ -303,7 +282,7 @@ func TestAccessorsOutsideARequestDoNothing(t *testing.T) {
 
 func TestRecorderWorksAsConnection(t *testing.T) {
 	health, _ := NewHealth(HealthConfig{Node: &node{}})
-	s, err := New(Config{Handler: http.HandlerFunc(ok), Health: health, Metrics: NewMetrics()})
+	s, err := New(Config{Handler: http.HandlerFunc(ok), Health: health, Metrics: metrics.New()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -344,11 +323,10 @@ func FuzzClassify(f *testing.F) {
 	for _, s := range []string{"/v2/", "/v2/a/blobs/uploads/", "/v2/a/b/manifests/c", "/v2/blobs/uploads/blobs/uploads/x"} {
 		f.Add(s)
 	}
+	m := metrics.New()
 	f.Fuzz(func(t *testing.T, path string) {
 		r := classify(path)
-		if oneOf(handlers(), r.handler) != r.handler {
-			t.Errorf("%q: handler %q is not in the list", path, r.handler)
-		}
+		m.HTTP.Begin(r.handler, http.MethodGet) // panics if the handler is not a known label value
 		if len(r.name)+len(r.reference) > len(path) {
 			t.Errorf("%q: %+v", path, r)
 		}

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
 // tlsPort is a server of TLS that the registry's listeners stand before, in the order of Server; it trusts loopback's PROXY headers.
@@ -37,7 +39,7 @@ func tlsPort(t *testing.T, ca *authority, issued bool) string {
 	}
 	done := make(chan error, 1)
 	trusted := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
-	below := limit(trustProxies(l, trusted, time.Second, slog.New(slog.DiscardHandler)), 16, NewMetrics().conns)
+	below := limit(trustProxies(l, trusted, time.Second, slog.New(slog.DiscardHandler)), 16, metrics.New().HTTP.Connections)
 	go func() { done <- server.ServeTLS(tellPlain(below, said), "", "") }()
 	t.Cleanup(func() {
 		_ = server.Close()

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/reread"
 )
 
@@ -15,7 +16,7 @@ import (
 type keyring struct {
 	cfg     TLSConfig
 	log     *slog.Logger
-	metrics *Metrics
+	metrics *metrics.Registry
 	current atomic.Pointer[tls.Config]
 
 	mu    sync.Mutex // guards the rest, and that one reload runs at a time
@@ -23,7 +24,7 @@ type keyring struct {
 	fault error
 }
 
-func newKeyring(cfg TLSConfig, log *slog.Logger, m *Metrics) *keyring {
+func newKeyring(cfg TLSConfig, log *slog.Logger, m *metrics.Registry) *keyring {
 	return &keyring{cfg: cfg, log: log, metrics: m}
 }
 
@@ -52,12 +53,11 @@ func (k *keyring) reload() error {
 // read is for whoever holds mu.
 func (k *keyring) read() error {
 	conf, err := k.cfg.load()
+	k.metrics.HTTP.TLSReloaded(err)
 	if k.fault = err; err != nil {
-		k.metrics.reloads.WithLabelValues("failed").Inc()
 		return err
 	}
 	k.current.Store(conf)
-	k.metrics.reloads.WithLabelValues("ok").Inc()
 	if at := expiry(conf); !at.IsZero() && time.Now().After(at) {
 		k.log.Warn("certificate has expired", "file", k.cfg.CertFile, "expired", at)
 	}

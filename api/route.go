@@ -5,6 +5,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
 // route is what metrics, logs and deadlines need to know of a path: nothing is
@@ -14,67 +15,44 @@ type route struct {
 	name, reference string
 }
 
-// The handlers that metrics know; the list bounds the label (API-8).
-const (
-	handlerBase      = "base"
-	handlerCatalog   = "catalog"
-	handlerTags      = "tags"
-	handlerHistory   = "tag_history"
-	handlerManifest  = "manifest"
-	handlerReferrers = "referrers"
-	handlerBlob      = "blob"
-	handlerUpload    = "blob_upload"
-	handlerChunk     = "blob_upload_chunk"
-	handlerHealth    = "health"
-	handlerMount     = "mount"
-	handlerToken     = "token"
-	handlerConsole   = "console"
-	handlerOther     = "other"
-)
-
-func handlers() []string {
-	return []string{handlerBase, handlerCatalog, handlerTags, handlerHistory, handlerManifest, handlerReferrers, handlerBlob,
-		handlerUpload, handlerChunk, handlerHealth, handlerMount, handlerToken, handlerConsole, handlerOther}
-}
-
 // classify reads a path from its end, since a repository may be called "blobs" or "manifests/tags".
 func classify(path string) route {
 	rest, ok := strings.CutPrefix(path, "/v2")
 	switch {
 	case path == "/" || path == "/livez" || path == "/readyz" || path == "/startupz":
-		return route{handler: handlerHealth}
+		return route{handler: metrics.HandlerHealth}
 	case path == auth.TokenPath || path == auth.LoginPath:
-		return route{handler: handlerToken}
+		return route{handler: metrics.HandlerToken}
 	case strings.HasPrefix(path, admin.PathPrefix):
-		return route{handler: handlerMount}
+		return route{handler: metrics.HandlerMount}
 	case path == consoleMount || strings.HasPrefix(path, consoleMount+"/"):
-		return route{handler: handlerConsole}
+		return route{handler: metrics.HandlerConsole}
 	case !ok || (rest != "" && rest[0] != '/'):
-		return route{handler: handlerOther}
+		return route{handler: metrics.HandlerOther}
 	}
 	rest = strings.TrimPrefix(rest, "/")
 	switch rest {
 	case "":
-		return route{handler: handlerBase}
+		return route{handler: metrics.HandlerBase}
 	case "_catalog":
-		return route{handler: handlerCatalog}
+		return route{handler: metrics.HandlerCatalog}
 	}
 	if name, ok := strings.CutSuffix(strings.TrimSuffix(rest, "/"), "/blobs/uploads"); ok {
-		return route{handler: handlerUpload, name: name}
+		return route{handler: metrics.HandlerUpload, name: name}
 	}
 	head, last := cutLast(rest)
 	name, kind := cutLast(head)
 	switch {
 	case kind == "tags" && last == "list":
-		return route{handler: handlerTags, name: name}
+		return route{handler: metrics.HandlerTags, name: name}
 	case kind == "tag-history" && strings.HasSuffix(name, "/_oci"):
-		return route{handler: handlerHistory, name: strings.TrimSuffix(name, "/_oci"), reference: last}
+		return route{handler: metrics.HandlerHistory, name: strings.TrimSuffix(name, "/_oci"), reference: last}
 	case kind == "manifests":
-		return route{handler: handlerManifest, name: name, reference: last}
+		return route{handler: metrics.HandlerManifest, name: name, reference: last}
 	case kind == "referrers":
-		return route{handler: handlerReferrers, name: name, reference: last}
+		return route{handler: metrics.HandlerReferrers, name: name, reference: last}
 	case kind == "blobs":
-		return route{handler: handlerBlob, name: name, reference: last}
+		return route{handler: metrics.HandlerBlob, name: name, reference: last}
 	}
 	return uploadRoute(rest)
 }
@@ -83,9 +61,9 @@ func classify(path string) route {
 func uploadRoute(rest string) route {
 	i := strings.LastIndex(rest, "/blobs/uploads/")
 	if i <= 0 {
-		return route{handler: handlerOther}
+		return route{handler: metrics.HandlerOther}
 	}
-	return route{handler: handlerChunk, name: rest[:i], reference: rest[i+len("/blobs/uploads/"):]}
+	return route{handler: metrics.HandlerChunk, name: rest[:i], reference: rest[i+len("/blobs/uploads/"):]}
 }
 
 func cutLast(path string) (head, last string) {
@@ -100,7 +78,7 @@ func cutLast(path string) (head, last string) {
 // long as it is, or follow an operator's long work: such requests have no deadline over the whole (API-1).
 func (r route) mayLast() bool {
 	switch r.handler {
-	case handlerBlob, handlerUpload, handlerChunk, handlerMount, handlerTags:
+	case metrics.HandlerBlob, metrics.HandlerUpload, metrics.HandlerChunk, metrics.HandlerMount, metrics.HandlerTags:
 		return true
 	}
 	return false

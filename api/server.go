@@ -35,7 +35,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	cfg = cfg.withDefaults()
 	s := &Server{cfg: cfg, headers: http.Header{}, health: publicHealth(cfg.Health)}
-	s.silent = &silences{most: silentPlaces(cfg.MaxConnections), cutOff: cfg.Metrics.silentCut}
+	s.silent = &silences{most: silentPlaces(cfg.MaxConnections), cutOff: cfg.Metrics.HTTP.StalledClosed}
 	for name, values := range cfg.Headers {
 		// Clipped, because a handler that adds to the header would write into an array that all requests share.
 		s.headers[http.CanonicalHeaderKey(name)] = slices.Clip(slices.Clone(values))
@@ -97,7 +97,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer cut(nil)
 	front, back := s.registryServer(base), s.debugServer(base)
 	registry = trustProxies(registry, s.cfg.ProxyTrusted, s.cfg.HeaderTimeout, s.cfg.Log)
-	door := watchArrivals(front, Bound(front, registry, s.cfg.MaxConnections, s.cfg.Metrics.conns))
+	door := watchArrivals(front, Bound(front, registry, s.cfg.MaxConnections, s.cfg.Metrics.HTTP.Connections))
 
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
@@ -109,7 +109,7 @@ func (s *Server) Run(ctx context.Context) error {
 	})
 	if debug != nil {
 		g.Go(func() error {
-			return served("debug listener", back.Serve(Bound(back, debug, debugPlaces(s.cfg.MaxConnections), s.cfg.Metrics.debugConns)))
+			return served("debug listener", back.Serve(Bound(back, debug, debugPlaces(s.cfg.MaxConnections), s.cfg.Metrics.HTTP.DebugConnections)))
 		})
 	}
 	if s.keys != nil {
@@ -189,7 +189,7 @@ func (s *Server) serveRegistry(front *http.Server, l net.Listener) error {
 	if s.keys == nil {
 		return served("registry listener", front.Serve(l))
 	}
-	places := &http2Places{most: s.cfg.HTTP2Memory / http2Window, open: s.cfg.Metrics.http2Conns}
+	places := &http2Places{most: s.cfg.HTTP2Memory / http2Window, open: s.cfg.Metrics.HTTP.HTTP2Connections}
 	front.TLSConfig = s.keys.config(places.offer)
 	return served("registry listener", front.ServeTLS(places.listen(tellPlain(l, s.keys.cfg)), "", ""))
 }

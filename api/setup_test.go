@@ -24,6 +24,9 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/pontoon-registry/pontoon/api/logging"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -62,7 +65,7 @@ type running struct {
 func start(t testing.TB, handler http.HandlerFunc, change func(*Config)) *running {
 	t.Helper()
 	r := &running{node: &node{}, log: &lines{}}
-	log, err := NewLogger(r.log, LogConfig{Formatter: "json", Level: "debug"})
+	log, err := logging.New(r.log, logging.Config{Formatter: "json", Level: "debug"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +75,7 @@ func start(t testing.TB, handler http.HandlerFunc, change func(*Config)) *runnin
 	}
 	listening := make(chan struct{})
 	cfg := Config{
-		Addr: "127.0.0.1:0", DebugAddr: "127.0.0.1:0", Handler: handler, Health: health, Metrics: NewMetrics(), Log: log,
+		Addr: "127.0.0.1:0", DebugAddr: "127.0.0.1:0", Handler: handler, Health: health, Metrics: metrics.New(), Log: log,
 		DrainDelay: -1,
 		OnListen:   func(a, b net.Addr) { r.registry, r.debug = a, b; close(listening) },
 	}

@@ -10,6 +10,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/api/logging"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
 func withTLS(t testing.TB, ca *authority, change func(*TLSConfig)) (certFiles, func(*Config)) {
@@ -223,8 +226,8 @@ func TestChangedFilesAreNoticedWithoutASignal(t *testing.T) {
 	f := writeCert(t, dir, certPEM, keyPEM)
 	synctest.Test(t, func(t *testing.T) {
 		log := &lines{}
-		logger, _ := NewLogger(log, LogConfig{})
-		k := newKeyring(TLSConfig{CertFile: f.cert, KeyFile: f.key}, logger, NewMetrics())
+		logger, _ := logging.New(log, logging.Config{})
+		k := newKeyring(TLSConfig{CertFile: f.cert, KeyFile: f.key}, logger, metrics.New())
 		if err := k.reload(); err != nil {
 			t.Fatal(err)
 		}
@@ -312,7 +315,7 @@ func TestTLSConfigNamesFieldAndBound(t *testing.T) {
 
 func TestMissingCertificateStopsTheStart(t *testing.T) {
 	health, _ := NewHealth(HealthConfig{Node: &node{}})
-	s, err := New(Config{Addr: "127.0.0.1:0", DebugAddr: "none", Handler: http.HandlerFunc(ok), Health: health, Metrics: NewMetrics(),
+	s, err := New(Config{Addr: "127.0.0.1:0", DebugAddr: "none", Handler: http.HandlerFunc(ok), Health: health, Metrics: metrics.New(),
 		TLS: &TLSConfig{CertFile: "/nonexistent/tls.crt", KeyFile: "/nonexistent/tls.key"}})
 	if err != nil {
 		t.Fatal(err)

@@ -7,8 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -27,7 +26,7 @@ func (s *Server) tellPull(r *http.Request, res *response) {
 	switch {
 	case s.cfg.Pulls == nil || !s.cfg.Pulls.WantsPulls(),
 		r.Method != http.MethodGet && r.Method != http.MethodHead,
-		x.route.handler != handlerManifest && x.route.handler != handlerBlob,
+		x.route.handler != metrics.HandlerManifest && x.route.handler != metrics.HandlerBlob,
 		status != http.StatusOK && status != http.StatusPartialContent && status != http.StatusTemporaryRedirect:
 		return
 	}
@@ -45,35 +44,9 @@ func (s *Server) tellPull(r *http.Request, res *response) {
 	if x.route.byTag() {
 		e.Tag = strings.Clone(x.route.reference)
 	}
-	if x.route.handler == handlerManifest {
+	if x.route.handler == metrics.HandlerManifest {
 		e.MediaType = res.Header().Get("Content-Type")
 		e.Size, _ = strconv.ParseInt(res.Header().Get("Content-Length"), 10, 64)
 	}
 	s.cfg.Pulls.Pulled(x.route.action(r.Method), e)
-}
-
-// WebhookFigures are those of cluster/notify.
-type WebhookFigures = struct {
-	Lag                        time.Duration
-	SetAside, Halted           int
-	Delivered, Failed, Dropped uint64
-}
-
-// WatchWebhooks makes every scrape ask source. Call it once.
-func (m *Metrics) WatchWebhooks(source func() WebhookFigures) error {
-	figures := func(f WebhookFigures) []figure {
-		return []figure{
-			{"pontoon_webhook_lag_seconds", "On the leader: age of the oldest event that a webhook has yet to deliver.", f.Lag.Seconds(), prometheus.GaugeValue},
-			{"pontoon_webhook_set_aside", "On the leader: dead-lettered webhook events.", float64(f.SetAside), prometheus.GaugeValue},
-			{"pontoon_webhook_halted", "On the leader: webhooks that are stopped or paused.", float64(f.Halted), prometheus.GaugeValue},
-			{"pontoon_webhook_delivered_total", "Webhook requests of this node that a receiver accepted.", float64(f.Delivered), prometheus.CounterValue},
-			{"pontoon_webhook_failures_total", "Webhook requests of this node that failed.", float64(f.Failed), prometheus.CounterValue},
-			{"pontoon_webhook_pulls_dropped_total", "Pull events of this node that a webhook subscribes to and that were not delivered.", float64(f.Dropped), prometheus.CounterValue},
-		}
-	}
-	return m.registry.Register(&figureCollector{
-		figures: func(time.Time) []figure { return figures(source()) },
-		all:     figures(WebhookFigures{}),
-		descs:   map[string]*prometheus.Desc{},
-	})
 }

@@ -1,0 +1,216 @@
+package logging
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// reader is whoever takes a log: it stands still until it is told to read.
+type reader struct {
+	lines
+	read chan struct{}
+}
+
+func (r *reader) Write(p []byte) (int, error) {
+	<-r.read
+	return r.lines.Write(p)
+}
+
+func queued(t *testing.T, w io.Writer, c Config) (*Queue, *slog.Logger) {
+	t.Helper()
+	q := OpenQueue(w)
+	log, err := New(q, c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return q, log
+}
+
+// A log that nobody reads costs lines and nothing else: those of low level first. When it is read again it says what it lacks.
+func TestNobodyWaitsForAReaderOfTheLog(t *testing.T) {
+	r := &reader{read: make(chan struct{})}
+	q, log := queued(t, r, Config{Level: "debug", Fields: map[string]string{"site": "lab"}})
+	const each = 3000 // of every level: together several times what fits, each alone not
+	fill := strings.Repeat("x", 1000)
+	for i := range each {
+		log.Debug("d", "i", i, "fill", fill)
+		log.Info("i", "i", i, "fill", fill)
+		log.Warn("w", "i", i, "fill", fill)
+		if i%10 == 0 {
+			log.Error("e", "i", i, "fill", fill)
+		}
+	}
+	if q.held > queueBytes {
+		t.Errorf("%d bytes are held, at most %d may be", q.held, queueBytes)
+	}
+	dropped := q.Dropped()
+	if got := [3]uint64{dropped[slog.LevelDebug], dropped[slog.LevelInfo], dropped[slog.LevelError]}; got[0] < each-500 || got[1] < each-500 || got[2] != 0 {
+		t.Errorf("dropped of debug, info and error: %v, want nearly all, nearly all, none", got)
+	}
+	lost := dropped[slog.LevelDebug] + dropped[slog.LevelInfo] + dropped[slog.LevelWarn]
+
+	close(r.read)
+	q.Close()
+	out := r.String()
+	if n := strings.Count(out, "level=ERROR msg=e site=lab"); n != each/10 {
+		t.Errorf("%d errors are in the log, want %d", n, each/10)
+	}
+	last := -1
+	for line := range strings.Lines(out) {
+		var i int
+		if _, after, ok := strings.Cut(line, "level=WARN msg=w site=lab i="); ok {
+			if _, err := fmt.Sscan(after, &i); err != nil || i <= last || !strings.HasSuffix(line, fill+"\n") {
+				t.Fatalf("after warning %d came %q", last, line)
+			}
+			last = i
+		}
+	}
+	said := fmt.Sprintf(`level=WARN msg="log lines were dropped: the output was not read in time" site=lab lines=%d errors=0`, lost)
+	if strings.Count(out, said) != 1 {
+		t.Errorf("the log does not say once %q; its end: %s", said, out[max(0, len(out)-500):])
+	}
+}
+
+// Whatever came is written once, whole and in order, by whatever way a reader takes it.
+func TestAHealthyLogLosesNothing(t *testing.T) {
+	const workers, each = 8, 2000
+	w := &moody{}
+	q, log := queued(t, w, Config{Formatter: "json"})
+	var all sync.WaitGroup
+	for id := range workers {
+		all.Go(func() {
+			for i := range each {
+				log.Log(context.Background(), []slog.Level{slog.LevelInfo, slog.LevelWarn, slog.LevelError}[i%3], "line", "id", id, "i", i)
+			}
+		})
+	}
+	all.Wait()
+	long := strings.Repeat("long", backlogBytes)
+	log.Info(long)
+	for waits := true; waits; time.Sleep(time.Millisecond) { // what cannot be written at the end is given up
+		q.mu.Lock()
+		waits = q.held > 0
+		q.mu.Unlock()
+	}
+	q.Close()
+	next := map[int]int{}
+	for line := range strings.Lines(w.String()) {
+		var id, i int
+		_, after, _ := strings.Cut(line, `"msg":"line","id":`)
+		if n, _ := fmt.Sscanf(after, `%d,"i":%d}`, &id, &i); n != 2 {
+			if !strings.Contains(line, long) {
+				t.Fatalf("a line is torn: %.200q", line)
+			}
+			continue
+		}
+		if i != next[id] {
+			t.Fatalf("of %d came %d, want %d", id, i, next[id])
+		}
+		next[id]++
+	}
+	for id := range workers {
+		if next[id] != each {
+			t.Errorf("of %d are %d lines in the log, want %d", id, next[id], each)
+		}
+	}
+	if !strings.Contains(w.String(), long) {
+		t.Error("a long line is missing")
+	}
+}
+
+// moody takes a part of what it is given now and then, and says why not the rest: the pipe is full, the disk is.
+type moody struct {
+	lines
+	calls int
+}
+
+func (m *moody) Write(p []byte) (int, error) {
+	m.calls++
+	why := map[int]error{20: syscall.EAGAIN, 40: syscall.ENOSPC, 60: syscall.EIO}[m.calls]
+	if why != nil {
+		p = p[:len(p)/3]
+	}
+	n, _ := m.lines.Write(p)
+	return n, why
+}
+
+// broken answers every write after a time with an error.
+type broken struct {
+	after time.Duration
+	err   error
+}
+
+func (b broken) Write(p []byte) (int, error) {
+	time.Sleep(b.after)
+	if b.err != nil {
+		return 0, b.err
+	}
+	return len(p), nil
+}
+
+// The end of a process waits for its log while somebody takes it, and not for long.
+func TestTheEndWaitsForTheLogWithinBounds(t *testing.T) {
+	for name, c := range map[string]struct {
+		w        broken
+		at       time.Duration // of Close, after the first line
+		least    time.Duration
+		most     time.Duration
+		complain string // of Check, at that time
+	}{
+		"read":                      {most: 0},
+		"read slowly":               {w: broken{after: 100 * time.Millisecond}, least: closeTime, most: closeTime},
+		"stands still":              {w: broken{after: time.Hour}, at: time.Minute, least: stuckAfter, most: stuckAfter, complain: "the log has not been read for 1m0s"},
+		"stands still from then on": {w: broken{after: time.Hour}, least: stuckAfter, most: 2 * stuckAfter},
+		"gone":                      {w: broken{err: syscall.EPIPE}, at: time.Minute, most: retryEvery, complain: "cannot be written"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				q, log := queued(t, c.w, Config{})
+				for range 1000 {
+					log.Info(strings.Repeat("x", writeBytes))
+				}
+				time.Sleep(c.at)
+				err := QueueOf(log).Check()
+				if (err == nil) != (c.complain == "") || err != nil && !strings.Contains(err.Error(), c.complain) {
+					t.Errorf("the check says %v, want %q", err, c.complain)
+				}
+				if c.w.err != nil && !errors.Is(err, c.w.err) {
+					t.Errorf("the check does not say why: %v", err)
+				}
+				begin := time.Now()
+				q.Close()
+				if took := time.Since(begin); took < c.least || took > c.most {
+					t.Errorf("it took %v, want %v to %v", took, c.least, c.most)
+				}
+				begin = time.Now()
+				log.Info("afterwards")
+				if took := time.Since(begin); took > 0 {
+					t.Errorf("a line after the end took %v", took)
+				}
+				<-q.ended // or the bubble would not end; a real process leaves it behind
+			})
+		})
+	}
+}
+
+func TestATextLongerThanTheQueueIsDroppedAlone(t *testing.T) {
+	var out lines
+	q, log := queued(t, &out, Config{})
+	log.Info("before")
+	_, _ = q.Write(bytes.Repeat([]byte("x"), queueBytes))
+	log.Info("after")
+	q.Close()
+	if got := out.String(); !strings.Contains(got, "before") || !strings.Contains(got, "after") || !strings.Contains(got, "lines=1 errors=1") {
+		t.Errorf("the log says %.300q", got)
+	}
+}
