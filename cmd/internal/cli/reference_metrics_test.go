@@ -97,10 +97,10 @@ func allCollectors(t *testing.T) prometheus.Collector {
 	return m.Registerer().(prometheus.Collector)
 }
 
-// apiSource returns the code of package api, which declares all metrics.
+// apiSource returns the code of package metrics, which declares all metrics.
 func apiSource(t *testing.T) string {
 	t.Helper()
-	files, _ := filepath.Glob("../../../api/*.go") // the pattern is valid
+	files, _ := filepath.Glob("../../../api/metrics/*.go") // the pattern is valid
 	var all strings.Builder
 	for _, file := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
 		text, err := os.ReadFile(file)
