@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/ledger"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/pulse"
@@ -178,7 +179,8 @@ func clusterClock(state *meta.State) (clock int64, fresh bool, err error) {
 
 // perform runs a duty until it is done or ctx ends.
 func (l *leading) perform(ctx context.Context, d Duty, in Leadership) {
-	for wait := l.cfg.brisk(dutyRetry); ; wait = min(2*wait, dutyRetryMax) {
+	backoff := job.Backoff{Initial: l.cfg.brisk(dutyRetry), Max: dutyRetryMax}
+	for wait := backoff.Initial; ; wait = backoff.Next(wait) {
 		err := guarded(ctx, d, in)
 		if err == nil || ctx.Err() != nil {
 			return

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	autopilot "github.com/hashicorp/raft-autopilot"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -272,7 +273,7 @@ func (p *pilot) RemoveFailedServer(s *autopilot.Server) {
 	if suffrage, member := memberIn(p.raft.configuration(), string(s.ID)); !member || suffrage == raft.Voter {
 		return // it was removed, or promoted, since autopilot looked
 	}
-	if err := p.removal.expel(ctx, string(s.ID), &metav1.Envelope{Actor: &metav1.Actor{Name: "system:voters", Method: "system"}}); err != nil {
+	if err := p.removal.expel(ctx, string(s.ID), job.Envelope("system:voters", "")); err != nil {
 		p.log.Warn("failed to remove a dead member; retrying", "member", s.ID, "name", s.Name, "error", err)
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -66,7 +67,7 @@ func (c *Config) lookAgain(ctx context.Context, every time.Duration) bool {
 
 // systemCommand is a command of a node itself.
 func systemCommand(node string, c *metav1.Command) *metav1.Command {
-	c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:node", Method: "system"}, NodeId: node}
+	c.Envelope = job.Envelope("system:node", node)
 	return c
 }
 
@@ -108,7 +109,7 @@ func (b *bookkeeper) sweep(ctx context.Context) error {
 			seen[id] = since
 			continue
 		}
-		if err := b.removal.strike(ctx, id, &metav1.Envelope{Actor: &metav1.Actor{Name: "system:book", Method: "system"}}); err != nil {
+		if err := b.removal.strike(ctx, id, job.Envelope("system:book", "")); err != nil {
 			return err
 		}
 		b.log.Info("removing a former member from the address book", "id", id, "name", m.GetName())

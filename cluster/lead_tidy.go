@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -71,7 +72,7 @@ func (t *tidier) step(ctx context.Context, next func(*meta.View) (*metav1.Comman
 	if err != nil || c == nil {
 		return 0, err
 	}
-	c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:tidy", Method: "system"}, NodeId: t.id}
+	c.Envelope = job.Envelope("system:tidy", t.id)
 	result, err := t.ledger.Propose(ctx, c)
 	rows := result.GetCount().GetRows()
 	if c.GetTrimEvents() != nil {
@@ -159,18 +160,9 @@ func (t *tidier) events(v *meta.View) (*metav1.Command, error) {
 
 // count goes on counting where the last step ended.
 func (t *tidier) count(v *meta.View) error {
-	for range tidyPages {
-		rows, more, err := v.Events(t.event, tidyStep)
-		if err != nil {
-			return err
-		}
-		t.counted += int64(len(rows))
-		if len(rows) > 0 {
-			t.event = rows[len(rows)-1].EventCursor
-		}
-		if !more {
-			break
-		}
-	}
-	return nil
+	_, err := job.ReadEvents(v, &t.event, tidyStep, tidyPages, func(meta.EventItem) bool {
+		t.counted++
+		return true
+	})
+	return err
 }

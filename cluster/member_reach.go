@@ -14,6 +14,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/cluster/gossip"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
 const (
@@ -75,9 +76,7 @@ func await(ctx context.Context, most, every time.Duration, look func() (Reach, e
 		if first {
 			tell(err)
 		}
-		select {
-		case <-time.After(every):
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, every) {
 			return Reach{}, fmt.Errorf("%w: %w", ctx.Err(), err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
 	"github.com/pontoon-registry/pontoon/meta"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
@@ -120,7 +121,7 @@ func (u *upgrade) run(ctx context.Context, _ Leadership) error {
 		if time.Since(since) < u.cfg.upgradeAfter {
 			return nil
 		}
-		return u.raise(ctx, now, all, &metav1.Envelope{Actor: &metav1.Actor{Name: "system:upgrade", Method: "system"}})
+		return u.raise(ctx, now, all, job.Envelope("system:upgrade", ""))
 	})
 }
 

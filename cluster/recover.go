@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/ledger"
 	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -187,7 +188,7 @@ func (r *Recovery) commands(system *metav1.System, config raft.Configuration, in
 		Incarnation: incarnation, NodeId: r.NodeID, Life: nextLife(system.GetLife()),
 	}}})
 	for _, c := range all {
-		c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:recover", Method: "system"}, NodeId: r.NodeID}
+		c.Envelope = job.Envelope("system:recover", r.NodeID)
 	}
 	return all
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/ledger"
 	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 	"github.com/pontoon-registry/pontoon/cluster/state"
@@ -169,7 +170,7 @@ func (r *Restoration) View() *meta.View { return r.state.View() }
 // Record applies commands as the new cluster's, in one entry, after Found. A command that is refused is an error.
 func (r *Restoration) Record(wall time.Time, commands ...*metav1.Command) error {
 	for _, c := range commands {
-		c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:restore", Method: "system"}, NodeId: r.NodeID()}
+		c.Envelope = job.Envelope("system:restore", r.NodeID())
 	}
 	w := r.state.Witness()
 	w.Index++

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -136,9 +137,8 @@ func (a *attempt) save(ctx context.Context, issued string) error {
 	if a.row.Sealed, err = a.cfg.Sealer.Seal(purpose, plain); err != nil {
 		return err
 	}
-	_, err = a.cfg.Ledger.Propose(ctx, &metav1.Command{
-		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:acme", Method: "system"}},
-		Kind:     &metav1.Command_PutAcme{PutAcme: &metav1.PutAcme{Acme: proto.CloneOf(a.row), Issued: issued}},
+	_, err = job.Propose(ctx, a.cfg.Ledger, "system:acme", &metav1.Command{
+		Kind: &metav1.Command_PutAcme{PutAcme: &metav1.PutAcme{Acme: proto.CloneOf(a.row), Issued: issued}},
 	})
 	a.row.Revision++
 	return err

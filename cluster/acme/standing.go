@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -71,7 +72,7 @@ func (s standing) due(c Config, now time.Time) bool {
 
 // wait is the time from the attempt that begins now to the next. A short-lived certificate gets ten before its end.
 func (s standing) wait(c Config) time.Duration {
-	wait := min(firstWait<<min(s.row.GetAttempts(), 10), longestWait)
+	wait := job.Backoff{Initial: firstWait, Max: longestWait}.Delay(int(s.row.GetAttempts()))
 	if s.keys.GetServed().GetDirectory() == c.Directory {
 		wait = min(wait, lifetime(s.certificate.Leaf)/30)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -185,7 +186,8 @@ func (p *pass) read(ctx context.Context, request func() error) error {
 // patiently repeats a step while its error may pass.
 func (p *pass) patiently(ctx context.Context, step func() error) error {
 	end := time.Now().Add(p.Patience)
-	for wait := 50 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
+	backoff := job.Backoff{Initial: 50 * time.Millisecond, Max: 2 * time.Second}
+	for wait := backoff.Initial; ; wait = backoff.Next(wait) {
 		if err := step(); !passing(err) || !time.Now().Before(end) || !pace.Sleep(ctx, wait) {
 			return err
 		}

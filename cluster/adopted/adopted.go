@@ -32,6 +32,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -229,7 +230,7 @@ func (s *Stores) rows(ctx context.Context) (rows []meta.Adopted, err error) {
 func (s *Stores) propose(ctx context.Context, by *metav1.Envelope, c *metav1.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
 	defer cancel()
-	c.Envelope = cmp.Or(proto.CloneOf(by), &metav1.Envelope{Actor: &metav1.Actor{Name: "system:import", Method: "system"}})
+	c.Envelope = cmp.Or(proto.CloneOf(by), job.Envelope("system:import", ""))
 	_, err := s.cfg.Ledger.Propose(ctx, c)
 	return err
 }

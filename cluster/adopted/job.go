@@ -20,15 +20,15 @@ const readSize = 256 << 10
 // sound is the fault of a blob that has none.
 const sound = metav1.BlobFault_BLOB_FAULT_UNSPECIFIED
 
-// job is the work on one batch.
-type job struct {
+// storeWorker is the work on one batch.
+type storeWorker struct {
 	pass  *pass
 	store *Store
 	batch *batch
 }
 
 // each calls fn for the blobs, a few at once. It ends early only with an error that the others would meet too.
-func (j job) each(ctx context.Context, fn func(context.Context, meta.AdoptedBlob) error) error {
+func (j storeWorker) each(ctx context.Context, fn func(context.Context, meta.AdoptedBlob) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(readers)
 	for _, blob := range j.batch.blobs {
@@ -54,7 +54,7 @@ func (j job) each(ctx context.Context, fn func(context.Context, meta.AdoptedBlob
 }
 
 // verify computes the digest of a blob in the old store, and notes what it finds.
-func (j job) verify(ctx context.Context, blob meta.AdoptedBlob) error {
+func (j storeWorker) verify(ctx context.Context, blob meta.AdoptedBlob) error {
 	fault, err := j.examine(ctx, blob)
 	if err == nil && fault != sound {
 		err = j.pass.MayBeLost(ctx, j.store.Name, blob.GetKey(), blob.GetSize())
@@ -66,7 +66,7 @@ func (j job) verify(ctx context.Context, blob meta.AdoptedBlob) error {
 }
 
 // examine calls bytes wrong only if they come the same twice: what spoils bytes on their way spoils others each time.
-func (j job) examine(ctx context.Context, blob meta.AdoptedBlob) (metav1.BlobFault, error) {
+func (j storeWorker) examine(ctx context.Context, blob meta.AdoptedBlob) (metav1.BlobFault, error) {
 	first, err := j.read(ctx, j.store.Blobs, blob.GetKey(), blob, io.Discard)
 	switch {
 	case errors.Is(err, blobs.ErrNotFound):
@@ -87,7 +87,7 @@ func (j job) examine(ctx context.Context, blob meta.AdoptedBlob) (metav1.BlobFau
 }
 
 // read passes as many bytes of an object as the blob has to w, at the pace, and answers their digest.
-func (j job) read(ctx context.Context, from blobs.Source, key string, blob meta.AdoptedBlob, w io.Writer) (string, error) {
+func (j storeWorker) read(ctx context.Context, from blobs.Source, key string, blob meta.AdoptedBlob, w io.Writer) (string, error) {
 	r, err := from.Open(ctx, key, 0, blob.GetSize())
 	if err != nil {
 		return "", err
@@ -115,7 +115,7 @@ func (j job) read(ctx context.Context, from blobs.Source, key string, blob meta.
 var errDiffers = errors.New("the copy has a different digest")
 
 // settle copies a blob under an upload (ADOPTED-4): inside the store where that can be done, else through this node.
-func (j job) settle(ctx context.Context, blob meta.AdoptedBlob, upload string) error {
+func (j storeWorker) settle(ctx context.Context, blob meta.AdoptedBlob, upload string) error {
 	key, err := j.attempt(ctx, blob, upload, j.copyInside)
 	if err != nil && ctx.Err() == nil {
 		if !errors.Is(err, blobs.ErrUnsupported) {
@@ -140,7 +140,7 @@ func (j job) settle(ctx context.Context, blob meta.AdoptedBlob, upload string) e
 }
 
 // attempt tries one way to copy, under a name of its own (BLOB-6), and removes what that leaves if it fails.
-func (j job) attempt(ctx context.Context, blob meta.AdoptedBlob, upload string, way func(context.Context, meta.AdoptedBlob, blobs.Name) (string, error)) (string, error) {
+func (j storeWorker) attempt(ctx context.Context, blob meta.AdoptedBlob, upload string, way func(context.Context, meta.AdoptedBlob, blobs.Name) (string, error)) (string, error) {
 	to := blobs.Name{Epoch: j.batch.epoch, Upload: upload, Attempt: randomName()}
 	key, err := way(ctx, blob, to)
 	if err != nil && !errors.Is(err, blobs.ErrUnsupported) {
@@ -149,7 +149,7 @@ func (j job) attempt(ctx context.Context, blob meta.AdoptedBlob, upload string, 
 	return key, err
 }
 
-func (j job) copyInside(ctx context.Context, blob meta.AdoptedBlob, to blobs.Name) (string, error) {
+func (j storeWorker) copyInside(ctx context.Context, blob meta.AdoptedBlob, to blobs.Name) (string, error) {
 	if j.store.Copy == nil {
 		return "", blobs.ErrUnsupported
 	}
@@ -164,7 +164,7 @@ func (j job) copyInside(ctx context.Context, blob meta.AdoptedBlob, to blobs.Nam
 	return key, err
 }
 
-func (j job) copyThrough(ctx context.Context, blob meta.AdoptedBlob, to blobs.Name) (string, error) {
+func (j storeWorker) copyThrough(ctx context.Context, blob meta.AdoptedBlob, to blobs.Name) (string, error) {
 	own := j.pass.cfg.Own
 	w, err := own.Writer(ctx, blobs.Attempt{Name: to, Length: blob.GetSize()})
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -93,7 +94,7 @@ func (p *pass) turn(ctx context.Context, row meta.Adopted) bool {
 	if p.note(p.trouble, p.name, p.failed); p.failed == nil {
 		p.rest = 0
 	} else {
-		p.rest = min(max(2*p.rest, restLeast), restMost)
+		p.rest = job.Backoff{Initial: restLeast, Max: restMost}.Next(p.rest)
 		p.until = time.Now().Add(p.rest)
 		p.cfg.Log.WarnContext(ctx, "failed to verify or copy layers that were imported in place; retrying", "store", p.name, "in", p.rest, "error", p.failed)
 	}
@@ -171,7 +172,7 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	if p.bytes == nil {
 		p.bytes = rate.NewLimiter(rate.Limit(store.BytesPerSecond), readSize)
 	}
-	j := job{p, store, b}
+	j := storeWorker{p, store, b}
 	if !b.row.IsSettling {
 		return j.each(ctx, j.verify)
 	}

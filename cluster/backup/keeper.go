@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -148,7 +149,7 @@ func (p *pause) tell(ctx context.Context, k *Keeper, step, meaning string, err e
 	if ctx.Err() != nil || quorumless(err) {
 		return // deposed, or no quorum: the next look tells
 	}
-	p.next = min(max(2*p.next, retryFirst), retryMost)
+	p.next = job.Backoff{Initial: retryFirst, Max: retryMost}.Next(p.next)
 	p.until = time.Now().Add(p.next)
 	k.cfg.Metrics.BackupFailed(step)
 	k.cfg.Logger.Error(meaning, "step", step, "again", p.next, "error", err)
@@ -231,7 +232,7 @@ func (s *seen) latestID() string {
 
 // propose commits a command of the duty.
 func (k *Keeper) propose(ctx context.Context, c *metav1.Command) error {
-	return k.proposeAs(ctx, &metav1.Envelope{Actor: &metav1.Actor{Name: "system:backup", Method: "system"}}, c)
+	return k.proposeAs(ctx, job.Envelope("system:backup", ""), c)
 }
 
 func (k *Keeper) proposeAs(ctx context.Context, env *metav1.Envelope, c *metav1.Command) error {

@@ -68,10 +68,8 @@ func (c *Census) Lead(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, max(leastPause, idleTimes*time.Since(began))) {
 			return context.Cause(ctx)
-		case <-time.After(max(leastPause, idleTimes*time.Since(began))):
 		}
 	}
 }

@@ -1,11 +1,11 @@
 package examine
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -22,18 +22,14 @@ const (
 
 // agenda is what a term has still to do. Safe for concurrent use.
 type agenda struct {
-	wake chan struct{}
+	queue *job.Queue[image]
 
 	// mu guards the rest.
 	mu sync.Mutex
-	// queue has the images that are due, each once: those of queued.
-	queue  []image
-	queued map[image]bool
-	// later has those that will be, none of them before soonest. Zero times are never.
-	later            map[image]time.Time
-	soonest, sweepAt time.Time
-	failing          map[image]failure
-	warned           time.Time
+	// sweepAt is zero unless the queue has overflowed.
+	sweepAt time.Time
+	failing map[image]failure
+	warned  time.Time
 	// current is under way, and repositories wait for theirs.
 	current      *sweep
 	repositories []string
@@ -45,53 +41,27 @@ type failure struct {
 }
 
 func newAgenda() *agenda {
-	return &agenda{wake: make(chan struct{}, 1), queued: map[image]bool{}, later: map[image]time.Time{}, failing: map[image]failure{}}
+	return &agenda{queue: job.NewQueue(job.QueueConfig[image]{Priorities: 1, Limit: maxNoted}), failing: map[image]failure{}}
 }
 
 func (a *agenda) count() (waiting, failing int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.queue), len(a.failing)
-}
-
-// wait returns when there may be work, or ctx ends.
-func (a *agenda) wait(ctx context.Context) {
-	select {
-	case <-a.wake:
-	case <-ctx.Done():
-	}
-}
-
-func (a *agenda) ring() {
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
+	return a.queue.Len(), len(a.failing)
 }
 
 func (a *agenda) add(i image) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.enqueue(i)
-}
-
-func (a *agenda) enqueue(i image) {
-	if len(a.queue) >= maxNoted {
+	if !a.queue.Add(i, 0) {
 		a.overflow(time.Now())
-	} else if !a.queued[i] {
-		a.queue, a.queued[i] = append(a.queue, i), true
-		a.ring()
 	}
 }
 
-func (a *agenda) next() (i image, ok bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if ok = len(a.queue) > 0; ok {
-		i, a.queue = a.queue[0], a.queue[1:]
-		delete(a.queued, i)
-	}
-	return i, ok
+// next returns the next image, or a channel that is closed when an image or a sweep may have been added.
+func (a *agenda) next() (i image, wait <-chan struct{}) {
+	i, _, wait = a.queue.Take(func() job.Priority { return 1 })
+	return i, wait
 }
 
 // done notes that the verdict on an image holds until then; zero: for ever.
@@ -99,7 +69,7 @@ func (a *agenda) done(i image, until time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.failing, i)
-	if delete(a.later, i); !until.IsZero() {
+	if a.queue.Unschedule(i); !until.IsZero() {
 		a.postpone(i, until)
 	}
 }
@@ -110,14 +80,11 @@ func (a *agenda) fail(i image) (warn bool) {
 	defer a.mu.Unlock()
 	now := time.Now()
 	before, again := a.failing[i]
-	f := failure{now, min(max(2*before.pause, time.Second), retryMost)}
+	f := failure{now, job.Backoff{Initial: time.Second, Max: retryMost}.Next(before.pause)}
 	if again || len(a.failing) < maxNoted {
 		a.failing[i] = f
 	}
-	if a.queued[i] { // by an event that came meanwhile: it would hold up the others again
-		a.queue = slices.DeleteFunc(a.queue, func(other image) bool { return other == i })
-		delete(a.queued, i)
-	}
+	a.queue.Remove(i) // an event may have queued it meanwhile, and it would delay the others again
 	a.postpone(i, now.Add(f.pause))
 	if warn = !again && now.Sub(a.warned) >= warnEvery; warn {
 		a.warned = now
@@ -147,26 +114,20 @@ func (a *agenda) order(wanted []*metav1.Wanted) (all []wish) {
 
 // postpone always finds room for an image that fails, which must leave that list some day.
 func (a *agenda) postpone(i image, until time.Time) {
-	if _, failing := a.failing[i]; !failing && len(a.later) >= maxNoted {
+	if _, failing := a.failing[i]; failing {
+		a.queue.ForceSchedule(i, until)
+	} else if !a.queue.Schedule(i, until) {
 		a.overflow(until)
-		return
 	}
-	a.later[i], a.soonest = until, earlier(a.soonest, until)
 }
 
 func (a *agenda) overflow(due time.Time) {
 	if least := time.Now().Add(overflowPause); due.Before(least) {
 		due = least
 	}
-	a.sweepAt = earlier(a.sweepAt, due)
-}
-
-// earlier takes a zero first time for never.
-func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || b.Before(a) {
-		return b
+	if a.sweepAt.IsZero() || due.Before(a.sweepAt) {
+		a.sweepAt = due
 	}
-	return a
 }
 
 // ripen queues what has become due.
@@ -176,18 +137,7 @@ func (a *agenda) ripen(now time.Time) {
 	if !a.sweepAt.IsZero() && !now.Before(a.sweepAt) && a.current == nil {
 		a.sweepAll()
 	}
-	if a.soonest.IsZero() || now.Before(a.soonest) {
-		return
-	}
-	a.soonest = time.Time{}
-	for i, at := range a.later {
-		if now.Before(at) || len(a.queue) >= maxNoted {
-			a.soonest = earlier(a.soonest, at)
-		} else {
-			delete(a.later, i)
-			a.enqueue(i)
-		}
-	}
+	a.queue.PromoteDue(now)
 }
 
 // sweep asks for a look at a repository, or at everything, which then begins anew.
@@ -201,13 +151,13 @@ func (a *agenda) sweep(repository string) {
 		a.overflow(time.Now())
 	case !slices.Contains(a.repositories, repository):
 		a.repositories = append(a.repositories, repository)
-		a.ring()
+		a.queue.Wake()
 	}
 }
 
 func (a *agenda) sweepAll() {
 	a.current, a.repositories, a.sweepAt = &sweep{all: true}, nil, time.Time{}
-	a.ring()
+	a.queue.Wake()
 }
 
 // sweeping answers the sweep to go on with, or nil.

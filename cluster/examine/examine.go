@@ -24,6 +24,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/signature"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -191,9 +192,8 @@ func (e *Examiner) record(ctx context.Context, i image, wanted bool) (until time
 	}
 	verdict.Policy, until = policy.GetRevision(), endOf(verdict)
 	if wanted || !same(verdict, old) {
-		_, err = e.cfg.Ledger.Propose(ctx, &metav1.Command{
-			Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:examine", Method: "system"}},
-			Kind:     &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: i.repository, Digest: i.digest.Bytes(), Verdict: verdict}},
+		_, err = job.Propose(ctx, e.cfg.Ledger, "system:examine", &metav1.Command{
+			Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: i.repository, Digest: i.digest.Bytes(), Verdict: verdict}},
 		})
 		if err != nil {
 			return until, fmt.Errorf("write the verification result: %w", err)

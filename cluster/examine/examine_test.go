@@ -361,7 +361,8 @@ func TestWhatTheAgendaHasNoRoomForIsFoundByASweep(t *testing.T) {
 		for n := range maxNoted + 1 {
 			note(a, image{app, meta.Digest(fmt.Sprint(n))})
 		}
-		if n := len(a.queue) + len(a.later); n != maxNoted || a.sweeping() != nil {
+		a.ripen(time.Now().Add(time.Minute))
+		if n := a.queue.Len(); n != maxNoted || a.sweeping() != nil {
 			t.Errorf("%s: %d images are noted, or a sweep began at once", name, n)
 		}
 		a.ripen(time.Now().Add(overflowPause))

@@ -136,11 +136,14 @@ func (t *term) serve(ctx context.Context) error {
 func (t *term) work(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
-		if i, ok := t.todo.next(); ok {
+		if i, wait := t.todo.next(); wait == nil {
 			t.examine(ctx, i, false)
 			pace.Sleep(ctx, min(rest*time.Since(began), lookEvery))
 		} else if s := t.todo.sweeping(); s == nil {
-			t.todo.wait(ctx)
+			select {
+			case <-wait:
+			case <-ctx.Done():
+			}
 		} else if err := t.look(ctx, func(v *meta.View) error { return t.step(v, s) }); err != nil {
 			t.trouble(ctx, err)
 			pace.Wait(ctx, lookEvery)

@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -84,7 +85,7 @@ func (f *Follower) Run(ctx context.Context) error {
 			if pause == lookEvery {
 				f.cfg.Log.Warn("an event consumer failed; retrying", "follower", f.cfg.Name, "error", err)
 			}
-			pause = min(2*pause, retryMost)
+			pause = job.Backoff{Initial: lookEvery, Max: retryMost}.Next(pause)
 		} else {
 			pause = lookEvery
 		}
@@ -131,16 +132,15 @@ func (f *Follower) next(ctx context.Context) (b Batch, end meta.EventCursor, err
 				return err
 			}
 		}
-		trimmed, until, err := v.Followers().Trimmed()
+		gap, err := job.SkipTrimmed(v, &end)
 		if err != nil {
 			return err
 		}
-		if trimmed.Compare(end) > 0 {
-			b.Missed, end = &Missed{After: end, Through: trimmed, Until: time.Unix(0, until)}, trimmed
-		}
-		if b.Events, _, err = v.Events(end, batchSize); len(b.Events) > 0 {
-			end = b.Events[len(b.Events)-1].EventCursor
-		}
+		b.Missed = (*Missed)(gap)
+		_, err = job.ReadEvents(v, &end, batchSize, 1, func(e meta.EventItem) bool {
+			b.Events = append(b.Events, e)
+			return true
+		})
 		return err
 	})
 	return b, end, err
@@ -194,9 +194,6 @@ func (f *Follower) propose(ctx context.Context, c *metav1.MoveCursor) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()
 	c.Name, c.NodeId = f.cfg.Name, f.cfg.Node
-	_, err := f.cfg.Ledger.Propose(ctx, &metav1.Command{
-		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:follow", Method: "system"}},
-		Kind:     &metav1.Command_MoveCursor{MoveCursor: c},
-	})
+	_, err := job.Propose(ctx, f.cfg.Ledger, "system:follow", &metav1.Command{Kind: &metav1.Command_MoveCursor{MoveCursor: c}})
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -82,7 +83,7 @@ func (c *Collector) Run(ctx context.Context) error {
 			c.cfg.Log.Info("garbage collection: another node advanced the cycle; reloading it", "error", err)
 			wait = c.cfg.Poll
 		case err != nil:
-			wait = min(2*wait, backoffMost)
+			wait = job.Backoff{Initial: c.cfg.Poll, Max: backoffMost}.Next(wait)
 			c.cfg.Log.Warn("garbage collection was interrupted; it will resume where it stopped", "after", wait, "error", err)
 		default:
 			wait = c.cfg.Poll
@@ -179,8 +180,7 @@ func (c *Collector) viewAs(ctx context.Context, read meta.Read, fn func(*meta.Vi
 func (c *Collector) propose(ctx context.Context, command *metav1.Command) (*metav1.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
 	defer cancel()
-	command.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:gc", Method: "system"}}
-	return c.cfg.Ledger.Propose(ctx, command)
+	return job.Propose(ctx, c.cfg.Ledger, "system:gc", command)
 }
 
 // passing says whether a proposal that failed says nothing about what was proposed: the ledger was not to be had, or

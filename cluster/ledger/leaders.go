@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 )
 
 // errLeaderChanged ends what was asked of a leader that is none any more.
@@ -67,7 +69,7 @@ func within(ctx, tenure context.Context, d time.Duration) (context.Context, cont
 // Pause waits before attempt n+1: 5 ms doubling to 50 ms, with jitter; less when
 // the leader changes, false when ctx ends.
 func Pause(ctx, tenure context.Context, n int) bool {
-	d := 5 * time.Millisecond << min(n, 4)
+	d := job.Backoff{Initial: 5 * time.Millisecond, Max: 80 * time.Millisecond}.Delay(n)
 	d = min(d, 50*time.Millisecond)/2 + rand.N(d/2+1)
 	t := time.NewTimer(d)
 	defer t.Stop()

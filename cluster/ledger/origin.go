@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"sync"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -100,7 +101,7 @@ func (o *origin) register() *metav1.Command {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return &metav1.Command{
-		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:node", Method: "system"}, NodeId: o.node},
+		Envelope: job.Envelope("system:node", o.node),
 		Kind:     &metav1.Command_RegisterOrigin{RegisterOrigin: &metav1.RegisterOrigin{NodeId: o.node, BootId: o.boot}},
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -77,6 +78,5 @@ func (k Keeper) thaw(v *meta.View) ([]*metav1.Tidy, error) {
 }
 
 func (k Keeper) propose(ctx context.Context, duty string, c *metav1.Command) (*metav1.Result, error) {
-	c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:" + duty, Method: "system"}}
-	return k.Ledger.Propose(ctx, c)
+	return job.Propose(ctx, k.Ledger, "system:"+duty, c)
 }

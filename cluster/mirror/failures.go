@@ -9,26 +9,22 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/transfer"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// backoff is a wait that doubles with each failure in a row.
-type backoff struct{ least, most time.Duration }
-
-func (b backoff) after(failures int) time.Duration { return min(b.least<<min(failures, 16), b.most) }
-
 var (
 	// The whole mirror waits for a remote that is down, and for a target that is full.
-	outageWait = backoff{time.Second, 30 * time.Second}
-	fullWait   = backoff{time.Minute, 15 * time.Minute}
+	outageWait = job.Backoff{Initial: time.Second, Max: 30 * time.Second}
+	fullWait   = job.Backoff{Initial: time.Minute, Max: 15 * time.Minute}
 	// One task waits after what may pass by itself, and after what somebody must mend.
-	passingWait = backoff{2 * time.Second, 5 * time.Minute}
-	lastingWait = backoff{time.Minute, time.Hour}
+	passingWait = job.Backoff{Initial: 2 * time.Second, Max: 5 * time.Minute}
+	lastingWait = job.Backoff{Initial: time.Minute, Max: time.Hour}
 )
 
-func waitFor(err error) backoff {
+func waitFor(err error) job.Backoff {
 	switch kind := meta.KindOf(err); {
 	case transfer.Passing(err), errors.Is(err, errMoved), errors.Is(err, transfer.ErrGone),
 		kind == metav1.Kind_KIND_OUTCOME_UNKNOWN, kind == metav1.Kind_KIND_FROZEN, kind == metav1.Kind_KIND_PENDING:

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -24,28 +25,21 @@ type feed struct {
 
 // each hands over the events that concern a mirror, with their tasks, until fn refuses one.
 func (f *feed) each(v *meta.View, row *metav1.Mirror, fn func(meta.EventItem, *metav1.MirrorTask) bool) error {
-	trimmed, _, err := v.Followers().Trimmed()
+	gap, err := job.SkipTrimmed(v, &f.at)
 	if err != nil {
 		return err
 	}
-	if f.trimmed = trimmed.Compare(f.at) > 0; f.trimmed {
-		f.at, f.gone = trimmed, trimmed
+	if f.trimmed = gap != nil; f.trimmed {
+		f.gone = gap.Through
 	}
-	f.more = true
-	for i := 0; f.more && i < feedPages; i++ {
-		var events []meta.EventItem
-		if events, f.more, err = v.Events(f.at, page); err != nil {
-			return err
+	f.more, err = job.ReadEvents(v, &f.at, page, feedPages, func(e meta.EventItem) bool {
+		if task := taskOf(v, row, e.Event); task != nil && !fn(e, task) {
+			return false
 		}
-		for _, e := range events {
-			if task := taskOf(v, row, e.Event); task != nil && !fn(e, task) {
-				f.more = true
-				return nil
-			}
-			f.at, f.read = e.EventCursor, f.read+1
-		}
-	}
-	return nil
+		f.read++
+		return true
+	})
+	return err
 }
 
 // taskOf is nil for an event that does not concern the mirror.

@@ -50,7 +50,7 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 				shifts[name] = s
 				workers.Go(func() {
 					defer close(s.ended)
-					(&worker{m: m, row: row, held: map[key]*job{}, told: time.Now()}).run(working)
+					(&worker{m: m, row: row, held: map[key]*attempt{}, told: time.Now()}).run(working)
 				})
 			}
 		}

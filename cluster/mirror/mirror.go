@@ -33,6 +33,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -131,5 +132,5 @@ func (m *Mirrors) advance(ctx context.Context, c *metav1.AdvanceMirror) error {
 
 // actorOf has no subject, so each protection binds it.
 func actorOf(name string) *metav1.Actor {
-	return &metav1.Actor{Name: "system:mirror:" + name, Method: "system"}
+	return job.Actor("system:mirror:" + name)
 }

@@ -23,8 +23,8 @@ type key struct{ repository, reference string }
 
 func keyOf(t *metav1.MirrorTask) key { return key{t.GetRepository(), t.GetReference()} }
 
-// job is a task in a round.
-type job struct {
+// attempt is a task in a round.
+type attempt struct {
 	task *metav1.MirrorTask
 	// event is the last that asks for it, if any does.
 	event meta.EventCursor
@@ -40,8 +40,8 @@ type round struct {
 	row      *metav1.Mirror
 	progress *metav1.MirrorProgress
 	feed     feed
-	jobs     []*job
-	byKey    map[key]*job
+	jobs     []*attempt
+	byKey    map[key]*attempt
 	setbacks map[key]*metav1.Setback
 	// begins says that the run is new, unfinished that it has further setbacks to try.
 	begins, unfinished bool
@@ -53,12 +53,12 @@ type round struct {
 }
 
 // add answers the job of a task. One that the round has already keeps its task.
-func (r *round) add(t *metav1.MirrorTask) *job {
+func (r *round) add(t *metav1.MirrorTask) *attempt {
 	if r.byKey[keyOf(t)] == nil {
 		if was := r.setbacks[keyOf(t)]; was != nil { // the list of a run may still have a tag whose deletion waits
 			t = was.GetTask()
 		}
-		r.jobs = append(r.jobs, &job{task: t})
+		r.jobs = append(r.jobs, &attempt{task: t})
 		r.byKey[keyOf(t)] = r.jobs[len(r.jobs)-1]
 	}
 	return r.byKey[keyOf(t)]
@@ -246,7 +246,7 @@ func (w *worker) settle(r *round, c *metav1.AdvanceMirror) {
 	}
 }
 
-func (w *worker) setback(j *job, was *metav1.Setback, now time.Time) *metav1.Setback {
+func (w *worker) setback(j *attempt, was *metav1.Setback, now time.Time) *metav1.Setback {
 	s := &metav1.Setback{
 		Task: j.task, Reason: words(j.err), Since: cmp.Or(was.GetSince(), now.UnixNano()), Tries: was.GetTries(), Tried: now.UnixNano(), Next: now.UnixNano(),
 	}
@@ -254,7 +254,7 @@ func (w *worker) setback(j *job, was *metav1.Setback, now time.Time) *metav1.Set
 		s.Reason = "not attempted, because the target had no space for another tag"
 		return s
 	}
-	s.Next, s.Tries = now.Add(waitFor(j.err).after(int(s.GetTries()))).UnixNano(), s.GetTries()+1
+	s.Next, s.Tries = now.Add(waitFor(j.err).Delay(int(s.GetTries()))).UnixNano(), s.GetTries()+1
 	w.m.failures.Add(1)
 	if was.GetTries() == 0 {
 		w.m.cfg.Log.Warn("a mirror skipped a tag and will retry it later",
@@ -263,7 +263,7 @@ func (w *worker) setback(j *job, was *metav1.Setback, now time.Time) *metav1.Set
 	return s
 }
 
-func (w *worker) count(r *round, j *job, n *metav1.MirrorCount) {
+func (w *worker) count(r *round, j *attempt, n *metav1.MirrorCount) {
 	p := r.progress
 	p.Count = sum(p.GetCount(), n)
 	if j.inRun {

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -28,7 +29,7 @@ type worker struct {
 	pair *pair
 	walk walk
 	// held are the jobs that had ended when an outage cut their round. Under a tight limit it would else never get past them.
-	held map[key]*job
+	held map[key]*attempt
 	// at may be ahead of the ledger's cursor, by events that concern others: so many, since told.
 	at     meta.EventCursor
 	passed int
@@ -62,8 +63,8 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-func (w *worker) strike(wait backoff) {
-	w.rest = time.Now().Add(wait.after(w.strikes))
+func (w *worker) strike(wait job.Backoff) {
+	w.rest = time.Now().Add(wait.Delay(w.strikes))
 	w.strikes++
 }
 
@@ -77,7 +78,7 @@ func (w *worker) plan(v *meta.View, now time.Time) (*round, error) {
 		return nil, err
 	}
 	w.asked, w.wake = row.GetAsked().GetIndex(), now.Add(tellEvery)
-	r := &round{row: row, progress: cmp.Or(proto.CloneOf(row.GetProgress()), &metav1.MirrorProgress{}), byKey: map[key]*job{}}
+	r := &round{row: row, progress: cmp.Or(proto.CloneOf(row.GetProgress()), &metav1.MirrorProgress{}), byKey: map[key]*attempt{}}
 	if err := w.planEvents(v, r); err != nil {
 		return nil, err
 	}

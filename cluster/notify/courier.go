@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -159,7 +160,7 @@ func (c *courier) deliver(ctx context.Context, e errand) bool {
 		c.n.cfg.Log.Warn("a webhook dead-lettered an event", "webhook", c.name, "event", e.notice.GetId(), "why", o.words)
 		c.pass(e.find, nil)
 	case !configured(e.row):
-		return pace.Sleep(ctx, min(retryLeast<<min(c.failures, 10), retryMost))
+		return pace.Sleep(ctx, job.Backoff{Initial: retryLeast, Max: retryMost}.Delay(int(c.failures)))
 	case c.failures < e.Threshold:
 		return pace.Sleep(ctx, retryLeast)
 	default:

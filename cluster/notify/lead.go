@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -112,23 +113,18 @@ func (t *term) look(ctx context.Context, v *meta.View) error {
 
 func (t *term) tail(v *meta.View) (tail, error) {
 	news := tail{from: meta.EndOf(t.seen), to: meta.EndOf(v.Index()), repositories: map[string]bool{}}
-	trimmed, _, err := v.Followers().Trimmed()
-	if err != nil || len(t.couriers) == 0 || trimmed.Compare(news.from) > 0 {
+	cursor := news.from
+	if gap, err := job.SkipTrimmed(v, &cursor); err != nil || len(t.couriers) == 0 || gap != nil {
 		return news, err
 	}
-	for at, i := news.from, 0; i < tailPages && !news.whole; i++ {
-		page, more, err := v.Events(at, tailPage)
-		if err != nil {
-			return news, err
+	more, err := job.ReadEvents(v, &cursor, tailPage, tailPages, func(e meta.EventItem) bool {
+		if news.events++; meta.ContentAction(e.GetAction()) != "" {
+			news.repositories[e.GetRepository()] = true
 		}
-		for _, e := range page {
-			if at = e.EventCursor; meta.ContentAction(e.GetAction()) != "" {
-				news.repositories[e.GetRepository()] = true
-			}
-		}
-		news.events, news.whole = news.events+len(page), !more
-	}
-	return news, nil
+		return true
+	})
+	news.whole = err == nil && !more
+	return news, err
 }
 
 // report tells the ledger what the couriers have done (NOTIFY-5).

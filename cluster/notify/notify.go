@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/egress"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -183,8 +184,7 @@ func (n *Notifier) view(ctx context.Context, read meta.Read, fn func(*meta.View)
 func (n *Notifier) propose(ctx context.Context, c *metav1.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
 	defer cancel()
-	c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:webhooks", Method: "system"}}
-	_, err := n.cfg.Ledger.Propose(ctx, c)
+	_, err := job.Propose(ctx, n.cfg.Ledger, "system:webhooks", c)
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -66,9 +67,6 @@ func (r *Remotes) reseal(ctx context.Context) error {
 func (r *Remotes) propose(ctx context.Context, c *metav1.ResealRemote) error {
 	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
 	defer cancel()
-	_, err := r.cfg.Ledger.Propose(ctx, &metav1.Command{
-		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:remotes", Method: "system"}},
-		Kind:     &metav1.Command_ResealRemote{ResealRemote: c},
-	})
+	_, err := job.Propose(ctx, r.cfg.Ledger, "system:remotes", &metav1.Command{Kind: &metav1.Command_ResealRemote{ResealRemote: c}})
 	return err
 }

@@ -18,7 +18,7 @@ import (
 
 // record stores the result of a completed scan. The attachments of trusted repositories are stored first, so that a policy never
 // sees the vulnerabilities without the statements about them.
-func (l *lane) record(ctx context.Context, j job, report *metav1.Report, findings []*metav1.Finding) error {
+func (l *lane) record(ctx context.Context, j workItem, report *metav1.Report, findings []*metav1.Finding) error {
 	isolated, repositories, err := l.holders(ctx, j)
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ func (l *lane) record(ctx context.Context, j job, report *metav1.Report, finding
 }
 
 // holders returns the repositories that have an image and that this scanner covers, the job's own first.
-func (l *lane) holders(ctx context.Context, j job) (isolated bool, repositories []string, err error) {
+func (l *lane) holders(ctx context.Context, j workItem) (isolated bool, repositories []string, err error) {
 	err = l.view(ctx, func(v *meta.View) (err error) {
 		isolated = v.IsolatesAttachments()
 		repositories, err = v.RepositoriesWith(j.digest, maxAround)
@@ -48,11 +48,11 @@ func (l *lane) holders(ctx context.Context, j job) (isolated bool, repositories 
 
 // attachEverywhere updates the job's repository and the trusted ones. It only queues the others, whose attachments must not delay
 // the report.
-func (l *lane) attachEverywhere(ctx context.Context, j job, repositories []string, findings []*metav1.Finding) error {
+func (l *lane) attachEverywhere(ctx context.Context, j workItem, repositories []string, findings []*metav1.Finding) error {
 	for _, repository := range repositories {
-		other := job{repository, j.digest}
+		other := workItem{repository, j.digest}
 		if other != j && !policy.Covers(l.HonourVEX, repository) {
-			l.queue.add(other, again) // without room, the next sweep adds it
+			l.queue.Add(other, again) // without room, the next sweep adds it
 		} else if err := l.attach(ctx, other, findings); err != nil {
 			return err
 		}
@@ -61,11 +61,11 @@ func (l *lane) attachEverywhere(ctx context.Context, j job, repositories []strin
 }
 
 // attach evaluates the documents in the job's repository against the vulnerabilities, and stores the result if it has changed.
-func (l *lane) attach(ctx context.Context, j job, findings []*metav1.Finding) error {
+func (l *lane) attach(ctx context.Context, j workItem, findings []*metav1.Finding) error {
 	if l.Cache != nil && policy.Covers(l.HonourCopiedVEX, j.repository) {
 		if err := l.Cache.FetchAttestations(ctx, j.repository, j.digest); err != nil && ctx.Err() == nil {
 			l.Log.Warn("failed to fetch the attachments of a cached image", "repository", j.repository, "digest", j.digest.String(), "error", err)
-			l.queue.postpone(j, time.Now().Add(firstRetry))
+			l.queue.Schedule(j, time.Now().Add(firstRetry))
 		}
 	}
 	own, err := l.evaluate(ctx, j, []string{j.repository}, findings)
@@ -86,7 +86,7 @@ func (l *lane) attach(ctx context.Context, j job, findings []*metav1.Finding) er
 
 // evaluate reads the documents that are attached to an image in some repositories, and returns the vulnerabilities that their
 // statements apply to. A trusted document that cannot be read may withdraw earlier statements, so those stop counting.
-func (l *lane) evaluate(ctx context.Context, j job, repositories []string, findings []*metav1.Finding) (*metav1.AttachmentReport, error) {
+func (l *lane) evaluate(ctx context.Context, j workItem, repositories []string, findings []*metav1.Finding) (*metav1.AttachmentReport, error) {
 	var found []document
 	err := l.view(ctx, func(v *meta.View) (err error) {
 		found, err = l.documents(v, repositories, j.digest)
@@ -131,7 +131,7 @@ func (l *lane) evaluate(ctx context.Context, j job, repositories []string, findi
 }
 
 // apply reads one VEX document and adds its statements to latest. The error says why some or all of them are ignored.
-func (l *lane) apply(ctx context.Context, j job, d *document, byID map[string][]*metav1.Finding, latest map[*metav1.Finding]statement) error {
+func (l *lane) apply(ctx context.Context, j workItem, d *document, byID map[string][]*metav1.Finding, latest map[*metav1.Finding]statement) error {
 	switch {
 	case d.unlisted != nil:
 		return d.unlisted
@@ -157,7 +157,7 @@ func (l *lane) apply(ctx context.Context, j job, d *document, byID map[string][]
 
 // revise evaluates the current documents against the vulnerabilities of the last scan.
 func (l *lane) revise(ctx context.Context, m image) error {
-	isolated, repositories, err := l.holders(ctx, m.job)
+	isolated, repositories, err := l.holders(ctx, m.workItem)
 	if err != nil {
 		return err
 	}
@@ -181,5 +181,5 @@ func (l *lane) revise(ctx context.Context, m image) error {
 	case shared:
 		return l.isolate(ctx, m, findings)
 	}
-	return l.attach(ctx, m.job, findings)
+	return l.attach(ctx, m.workItem, findings)
 }

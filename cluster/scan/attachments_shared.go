@@ -14,7 +14,7 @@ import (
 // trusted statements in effect during an upgrade, and moves them out of the shared report afterwards.
 
 // annotateShared writes the statements of the trusted repositories into findings, and returns their documents.
-func (l *lane) annotateShared(ctx context.Context, j job, repositories []string, findings []*metav1.Finding) ([]*metav1.Document, error) {
+func (l *lane) annotateShared(ctx context.Context, j workItem, repositories []string, findings []*metav1.Finding) ([]*metav1.Document, error) {
 	trusted := slices.DeleteFunc(slices.Clone(repositories), func(name string) bool { return !policy.Covers(l.HonourVEX, name) })
 	slices.Sort(trusted)
 	all, err := l.evaluate(ctx, j, trusted, findings)
@@ -42,13 +42,13 @@ func (l *lane) reviseShared(ctx context.Context, m image, repositories []string,
 		findings = append(findings, proto.CloneOf(f))
 	}
 	report := proto.CloneOf(m.report)
-	if report.Documents, err = l.annotateShared(ctx, m.job, repositories, findings); err != nil {
+	if report.Documents, err = l.annotateShared(ctx, m.workItem, repositories, findings); err != nil {
 		return err
 	}
 	if sameDocuments(report.GetDocuments(), m.report.GetDocuments()) && slices.EqualFunc(old, findings, func(a, b *metav1.Finding) bool { return proto.Equal(a, b) }) {
 		return nil
 	}
-	return l.write(ctx, m.job, report, findings)
+	return l.write(ctx, m.workItem, report, findings)
 }
 
 // isolate moves documents and statements from the shared report to the repositories that hold them. The time of the scan is kept.
@@ -56,14 +56,14 @@ func (l *lane) isolate(ctx context.Context, m image, findings []*metav1.Finding)
 	for _, f := range findings {
 		f.Vex, f.VexHonoured = "", false
 	}
-	_, repositories, err := l.holders(ctx, m.job)
+	_, repositories, err := l.holders(ctx, m.workItem)
 	if err == nil {
-		err = l.attachEverywhere(ctx, m.job, repositories, findings)
+		err = l.attachEverywhere(ctx, m.workItem, repositories, findings)
 	}
 	if err != nil {
 		return err
 	}
-	steps, err := l.plan(ctx, m.job, &metav1.Report{Scanner: l.Name, Outcome: done}, findings)
+	steps, err := l.plan(ctx, m.workItem, &metav1.Report{Scanner: l.Name, Outcome: done}, findings)
 	if err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ type tally struct {
 	example string
 }
 
-func (t *tally) add(j job) {
+func (t *tally) add(j workItem) {
 	if image := j.repository + "@" + j.digest.String(); t.count == 0 || image < t.example {
 		t.example = image
 	}
@@ -54,18 +54,18 @@ func (t *tally) add(j job) {
 type failures struct {
 	mu sync.Mutex // guards all below
 	// jobs has at most maxQueue entries.
-	jobs map[job]bool
+	jobs map[workItem]bool
 	// counted is zero if scans and vex are outdated.
 	counted    time.Time
 	scans, vex tally
 }
 
 // update is called after the rows of a job were read or written. failing is true if they have a failure.
-func (f *failures) update(j job, failing bool) {
+func (f *failures) update(j workItem, failing bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.jobs == nil {
-		f.jobs = map[job]bool{}
+		f.jobs = map[workItem]bool{}
 	}
 	if failing && len(f.jobs) < maxQueue {
 		f.jobs[j] = true

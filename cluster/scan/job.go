@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -35,7 +36,7 @@ func (l *lane) dueAt(r *metav1.Report, h *health) time.Time {
 	tried, never := time.Unix(0, r.GetTried().GetWallTime()), time.Now().Add(365*day)
 	switch outcome := r.GetOutcome(); {
 	case outcome == failed && tried.After(h.since):
-		return tried.Add(min(firstRetry<<(2*min(max(r.GetFailures()-1, 0), 6)), day))
+		return tried.Add(job.Backoff{Initial: firstRetry, Max: day}.Delay(2 * max(int(r.GetFailures())-1, 0)))
 	case outcome == done && h.database.IsZero():
 		return time.Unix(0, r.GetScanned().GetWallTime()).Add(day)
 	case outcome == done && h.database.UnixNano() <= r.GetDatabaseTime(), outcome == unscannable && r.GetProgram() == meta.Line(h.product, maxProduct):
@@ -46,7 +47,7 @@ func (l *lane) dueAt(r *metav1.Report, h *health) time.Time {
 
 // image is what one View says of a job.
 type image struct {
-	job
+	workItem
 	row    *metav1.Manifest
 	report *metav1.Report
 	// absent is a layer that is not here.
@@ -55,8 +56,8 @@ type image struct {
 	cached bool
 }
 
-func (l *lane) read(ctx context.Context, j job) (m image, err error) {
-	m.job = j
+func (l *lane) read(ctx context.Context, j workItem) (m image, err error) {
+	m.workItem = j
 	err = l.view(ctx, func(v *meta.View) (err error) {
 		if m.row, err = v.Manifest(j.repository, j.digest); err != nil {
 			return err
@@ -73,7 +74,7 @@ func (l *lane) read(ctx context.Context, j job) (m image, err error) {
 }
 
 // absentBlob goes by what the door has parsed: encoding/json would take "Layers" for "layers", and a scan that fails blocks nothing.
-func absentBlob(v *meta.View, j job, row *metav1.Manifest) (meta.Digest, error) {
+func absentBlob(v *meta.View, j workItem, row *metav1.Manifest) (meta.Digest, error) {
 	body, err := v.ManifestBody(j.digest)
 	if err != nil { // too large for the ledger: the scanner will say
 		return "", unlessGone(err)
@@ -91,7 +92,7 @@ func absentBlob(v *meta.View, j job, row *metav1.Manifest) (meta.Digest, error) 
 }
 
 // do brings the report of a job up to date. An error is the ledger's or the store's; the scanner's go into the report.
-func (l *lane) do(ctx context.Context, j job, u urgency) error {
+func (l *lane) do(ctx context.Context, j workItem, u job.Priority) error {
 	refresh := l.refresher.take(j)
 	m, err := l.read(ctx, j)
 	if err != nil {
@@ -107,12 +108,12 @@ func (l *lane) do(ctx context.Context, j job, u urgency) error {
 	switch {
 	case due.After(time.Now()):
 		if m.report.GetOutcome() == failed {
-			l.queue.postpone(j, due)
+			l.queue.Schedule(j, due)
 		}
 		return l.revise(ctx, m)
 	case m.absent != "" && !m.cached && u != wanted:
 		if time.Since(time.Unix(0, m.row.GetPushed().GetWallTime())) < arrival {
-			l.queue.postpone(j, time.Now().Add(firstRetry))
+			l.queue.Schedule(j, time.Now().Add(firstRetry))
 		}
 		return nil
 	}
@@ -131,7 +132,7 @@ func (l *lane) do(ctx context.Context, j job, u urgency) error {
 	}
 	l.Log.Warn("a scan has failed", "scanner", l.Name, "repository", j.repository, "digest", j.digest.String(), "error", report.GetTrouble())
 	signal(l.doubt)
-	l.queue.postpone(j, time.Now().Add(firstRetry))
+	l.queue.Schedule(j, time.Now().Add(firstRetry))
 	if err := l.write(ctx, j, report, nil); err != nil {
 		return err
 	}
@@ -182,7 +183,7 @@ func (l *lane) fetchLayers(ctx context.Context, m image) (trouble string) {
 	defer cancel()
 	err := l.Cache.FetchLayers(fetching, m.repository, m.digest)
 	if err == nil {
-		if m, err = l.read(ctx, m.job); err == nil && m.absent == "" {
+		if m, err = l.read(ctx, m.workItem); err == nil && m.absent == "" {
 			return ""
 		}
 	}
@@ -217,7 +218,7 @@ func (l *lane) scan(ctx context.Context, is about, t *target) (found result, err
 	return found, nil
 }
 
-func (l *lane) write(ctx context.Context, j job, report *metav1.Report, findings []*metav1.Finding) error {
+func (l *lane) write(ctx context.Context, j workItem, report *metav1.Report, findings []*metav1.Finding) error {
 	steps, err := l.plan(ctx, j, report, findings)
 	if err != nil {
 		return err
@@ -225,7 +226,7 @@ func (l *lane) write(ctx context.Context, j job, report *metav1.Report, findings
 	return l.proposeAll(ctx, steps)
 }
 
-func (l *lane) plan(ctx context.Context, j job, report *metav1.Report, findings []*metav1.Finding) (steps []*metav1.PutReport, err error) {
+func (l *lane) plan(ctx context.Context, j workItem, report *metav1.Report, findings []*metav1.Finding) (steps []*metav1.PutReport, err error) {
 	err = l.view(ctx, func(v *meta.View) (err error) {
 		steps, err = v.PlanReport(j.repository, j.digest, report, findings)
 		return err

@@ -7,7 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -23,12 +25,29 @@ const (
 	clockSlack = 24 * time.Hour
 )
 
+// maxQueue limits the queued items of each priority, and the scheduled retries. A sweep finds the items that did not fit.
+const maxQueue = 10_000
+
+// workItem identifies a single-platform manifest, and a repository that contains it.
+type workItem struct {
+	repository string
+	digest     meta.Digest
+}
+
+// The priorities of work items, most urgent first.
+const (
+	wanted job.Priority = iota // a tag update is waiting for the report
+	pushed                     // the image or one of its attachments has just changed
+	again                      // rescans and retries
+	urgencies
+)
+
 // lane is the work of one scanner in one term.
 type lane struct {
 	*Config
 	Scanner
 	driver driver
-	queue  *queue
+	queue  *job.Queue[workItem]
 	// health is nil until the scanner was asked. reported is the date of the database in its last report, in Unix nanoseconds.
 	health   atomic.Pointer[health]
 	reported atomic.Int64
@@ -49,7 +68,10 @@ type health struct {
 }
 
 func newLane(c *Config, s Scanner, d driver) *lane {
-	return &lane{Config: c, Scanner: s, driver: d, queue: newQueue(), doubt: make(chan struct{}, 1), unswept: make(chan struct{}, 1)}
+	queue := job.NewQueue(job.QueueConfig[workItem]{
+		Priorities: urgencies, Limit: maxQueue, Conflict: func(a, b workItem) bool { return a.digest == b.digest },
+	})
+	return &lane{Config: c, Scanner: s, driver: d, queue: queue, doubt: make(chan struct{}, 1), unswept: make(chan struct{}, 1)}
 }
 
 func signal(c chan<- struct{}) {
@@ -84,15 +106,16 @@ func (l *lane) run(ctx context.Context) {
 		all.Go(func() { l.work(ctx, i == 0 && l.Concurrency > 1) })
 	}
 	all.Go(func() { l.sweeps(ctx) })
-	for pause := askSoon; ctx.Err() == nil; {
-		next := min(pause, l.Check)
-		if pause = 2 * next; l.ask(ctx) {
-			pause, next = askSoon, l.Check
+	backoff := job.Backoff{Initial: askSoon, Max: l.Check}
+	for next := backoff.Next(0); ctx.Err() == nil; {
+		pause := next
+		if next = backoff.Next(next); l.ask(ctx) {
+			pause, next = l.Check, backoff.Next(0)
 			l.refreshDatabase()
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(next):
+		case <-time.After(pause):
 		case <-l.doubt:
 		}
 	}
@@ -146,12 +169,12 @@ func (l *lane) hear(is about, err error) {
 	if err == nil && (was == nil || was.trouble != "" || now.database.After(was.database)) {
 		signal(l.unswept)
 	}
-	l.queue.wake()
+	l.queue.Wake()
 }
 
 // work does jobs until ctx ends. A reserved worker leaves old images to the others (SCAN-2).
 func (l *lane) work(ctx context.Context, reserved bool) {
-	limit := func() urgency {
+	limit := func() job.Priority {
 		switch h := l.health.Load(); {
 		case h == nil:
 			return 0
@@ -163,7 +186,7 @@ func (l *lane) work(ctx context.Context, reserved bool) {
 		return urgencies
 	}
 	for ctx.Err() == nil {
-		j, u, wait := l.queue.take(limit)
+		j, u, wait := l.queue.Take(limit)
 		if wait != nil {
 			select {
 			case <-wait:
@@ -173,8 +196,8 @@ func (l *lane) work(ctx context.Context, reserved bool) {
 		}
 		if err := l.do(ctx, j, u); err != nil && ctx.Err() == nil {
 			l.Log.Warn("failed to write a scan report; retrying", "scanner", l.Name, "repository", j.repository, "digest", j.digest.String(), "error", err)
-			l.queue.postpone(j, time.Now().Add(firstRetry))
+			l.queue.Schedule(j, time.Now().Add(firstRetry))
 		}
-		l.queue.done(j)
+		l.queue.Done(j)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -43,7 +44,7 @@ func (t *term) look(ctx context.Context) error {
 		})
 	}
 	for _, l := range t.lanes {
-		l.queue.ripen(time.Now())
+		l.queue.PromoteDue(time.Now())
 	}
 	return err
 }
@@ -52,13 +53,13 @@ func (t *term) takeWanted(v *meta.View) error {
 	all, err := v.Wanted(metav1.Examination_EXAMINATION_SCAN, page)
 	for _, w := range all {
 		for _, l := range t.lanes {
-			j := job{w.GetRepository(), meta.Digest(w.GetDigest())}
+			j := workItem{w.GetRepository(), meta.Digest(w.GetDigest())}
 			report, err := v.Report(j.digest, l.Name)
 			if err != nil {
 				return err
 			}
 			if l.covers(j.repository) && report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSPECIFIED {
-				l.queue.add(j, wanted) // without room, the next look adds it
+				l.queue.Add(j, wanted) // without room, the next look adds it
 			}
 		}
 	}
@@ -67,24 +68,21 @@ func (t *term) takeWanted(v *meta.View) error {
 
 // takeEvents needs no durable cursor: a term begins with a sweep (SCAN-1), and so does one that has missed events.
 func (t *term) takeEvents(v *meta.View) (more bool, err error) {
-	trimmed, _, err := v.Followers().Trimmed()
+	gap, err := job.SkipTrimmed(v, &t.cursor)
 	if err != nil {
 		return false, err
 	}
-	if trimmed.Compare(t.cursor) > 0 {
-		t.cursor = trimmed
+	if gap != nil {
 		for _, l := range t.lanes {
 			signal(l.unswept)
 		}
 	}
-	events, more, err := v.Events(t.cursor, page)
-	for _, e := range events {
-		if err := t.takeEvent(v, e.Event); err != nil {
-			return false, err
-		}
-		t.cursor = e.EventCursor
-	}
-	return more, err
+	var eventErr error
+	more, err = job.ReadEvents(v, &t.cursor, page, 1, func(e meta.EventItem) bool {
+		eventErr = t.takeEvent(v, e.Event)
+		return eventErr == nil
+	})
+	return more, cmp.Or(err, eventErr)
 }
 
 func (t *term) takeEvent(v *meta.View, e *metav1.Event) error {
@@ -123,15 +121,15 @@ func (t *term) offer(v *meta.View, repository string, image meta.Digest) error {
 	platforms, err := v.Platforms(repository, image)
 	for _, l := range t.lanes {
 		for _, d := range platforms {
-			l.offer(job{repository, d})
+			l.offer(workItem{repository, d})
 		}
 	}
 	return unlessGone(err)
 }
 
-func (l *lane) offer(jobs ...job) {
+func (l *lane) offer(jobs ...workItem) {
 	for _, j := range jobs {
-		if l.covers(j.repository) && !l.queue.add(j, pushed) {
+		if l.covers(j.repository) && !l.queue.Add(j, pushed) {
 			signal(l.unswept)
 		}
 	}

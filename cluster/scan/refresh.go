@@ -3,6 +3,8 @@ package scan
 import (
 	"sync"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 )
 
 // Harbor's adapter for Trivy downloads a database only during a scan, and images are scanned again only after the database has
@@ -18,16 +20,16 @@ const (
 type refresher struct {
 	mu sync.Mutex // guards all below
 	// sample is an image in use that has a report. It is zero if none is known.
-	sample job
+	sample workItem
 	// forced is the job to scan although its report is current.
-	forced job
+	forced workItem
 	// last is the time of the last scan or request, and pause the time from then until the next request.
 	last  time.Time
 	pause time.Duration
 }
 
 // offer notes an image that can be scanned again. scanned is true if its scan has just completed.
-func (r *refresher) offer(j job, scanned bool) {
+func (r *refresher) offer(j workItem, scanned bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.sample = j; scanned {
@@ -36,13 +38,13 @@ func (r *refresher) offer(j job, scanned bool) {
 }
 
 // take reports, once, whether a job is to be scanned although its report is current.
-func (r *refresher) take(j job) bool {
+func (r *refresher) take(j workItem) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.forced != j {
 		return false
 	}
-	r.forced = job{}
+	r.forced = workItem{}
 	return true
 }
 
@@ -56,9 +58,9 @@ func (l *lane) refreshDatabase() {
 	case h.updateDue.IsZero() || time.Now().Before(h.updateDue):
 		r.pause = 0
 	case time.Since(r.last) < max(r.pause, first):
-	case r.sample != job{}:
-		r.forced, r.sample, r.last, r.pause = r.sample, job{}, time.Now(), min(max(2*r.pause, first), maxRefreshPause)
-		l.queue.add(r.forced, again) // without room, other scans update the database
+	case r.sample != workItem{}:
+		r.forced, r.sample, r.last, r.pause = r.sample, workItem{}, time.Now(), job.Backoff{Initial: first, Max: maxRefreshPause}.Next(r.pause)
+		l.queue.Add(r.forced, again) // without room, other scans update the database
 	case r.pause > 0: // the last sample was deleted or has failed, so a sweep looks for another
 		r.pause = 0
 		signal(l.unswept)

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -194,8 +195,7 @@ func (c *Config) view(ctx context.Context, fn func(*meta.View) error) error {
 func (c *Config) propose(ctx context.Context, command *metav1.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
 	defer cancel()
-	command.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:scan", Method: "system"}}
-	_, err := c.Ledger.Propose(ctx, command)
+	_, err := job.Propose(ctx, c.Ledger, "system:scan", command)
 	return err
 }
 
@@ -214,7 +214,7 @@ func (s *Scans) Figures() (out []Figure) {
 	if t := s.leading.Load(); t != nil {
 		for _, l := range t.lanes {
 			if h := l.health.Load(); h != nil {
-				out = append(out, Figure{l.Name, h.trouble == "", l.database(h), l.queue.waiting()})
+				out = append(out, Figure{l.Name, h.trouble == "", l.database(h), l.queue.Len()})
 			}
 		}
 	}

@@ -80,7 +80,7 @@ func (l *lane) sweepBy(ctx context.Context, repository string, next lister) erro
 		if err != nil {
 			return err
 		}
-		for rest := sweepRest * time.Since(began); pace.Sleep(ctx, rest) && l.queue.waiting() >= sweepAhead; {
+		for rest := sweepRest * time.Since(began); pace.Sleep(ctx, rest) && l.queue.Len() >= sweepAhead; {
 			rest = lookEvery
 		}
 		if ctx.Err() != nil {
@@ -94,7 +94,7 @@ func (l *lane) sweepBy(ctx context.Context, repository string, next lister) erro
 func (l *lane) consider(v *meta.View, repository string, image meta.Digest) error {
 	platforms, err := v.Platforms(repository, image)
 	for _, d := range platforms {
-		j := job{repository, d}
+		j := workItem{repository, d}
 		report, err := v.Report(d, l.Name)
 		if err != nil {
 			return err
@@ -112,7 +112,7 @@ func (l *lane) consider(v *meta.View, repository string, image meta.Digest) erro
 				continue
 			}
 		}
-		l.queue.add(j, again) // without room, the next sweep adds it
+		l.queue.Add(j, again) // without room, the next sweep adds it
 	}
 	return err
 }

@@ -68,7 +68,7 @@ func effortOf(all []component, subjects int) (effort int) {
 }
 
 // body reads a VEX document. The error is fit for a report. A failure that may pass has the job retried.
-func (l *lane) body(ctx context.Context, j job, d *document) ([]byte, error) {
+func (l *lane) body(ctx context.Context, j workItem, d *document) ([]byte, error) {
 	digest, err := meta.ParseDigest(d.layer.Digest.String())
 	switch {
 	case err != nil:
@@ -87,7 +87,7 @@ func (l *lane) body(ctx context.Context, j job, d *document) ([]byte, error) {
 	switch {
 	case err != nil: // it may name the store, which is not for all who read reports
 		l.Log.Warn("failed to read the layer of a VEX document; retrying", "repository", d.repository, "digest", digest.String(), "error", err)
-		l.queue.postpone(j, time.Now().Add(firstRetry))
+		l.queue.Schedule(j, time.Now().Add(firstRetry))
 		return nil, errors.New("the registry could not read its layer")
 	case body == nil:
 		return nil, fmt.Errorf("its layer is not in the repository, or is larger than %d MiB", maxVEX>>20)
@@ -242,21 +242,21 @@ func (c component) isPackage(f *metav1.Finding) bool {
 // concurrent use.
 type vouched struct {
 	mu   sync.Mutex // guards jobs
-	jobs map[meta.Digest][]job
+	jobs map[meta.Digest][]workItem
 }
 
-func (v *vouched) add(manifest meta.Digest, j job) {
+func (v *vouched) add(manifest meta.Digest, j workItem) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.jobs == nil {
-		v.jobs = map[meta.Digest][]job{}
+		v.jobs = map[meta.Digest][]workItem{}
 	}
 	if jobs := v.jobs[manifest]; len(v.jobs) < maxQueue && len(jobs) < maxAround && !slices.Contains(jobs, j) {
 		v.jobs[manifest] = append(jobs, j)
 	}
 }
 
-func (v *vouched) take(manifest meta.Digest) []job {
+func (v *vouched) take(manifest meta.Digest) []workItem {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	defer delete(v.jobs, manifest)

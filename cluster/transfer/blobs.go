@@ -23,7 +23,7 @@ const (
 
 // blobsOf makes the Target have the blobs of a manifest. It asks also for those of one that is there: layers get lost. After a
 // failure no further blob begins, but those under way arrive, or the next try would fetch them again.
-func (j *job) blobsOf(ctx context.Context, m *manifest) error {
+func (j *imageCopy) blobsOf(ctx context.Context, m *manifest) error {
 	g, failed := errgroup.WithContext(ctx)
 	g.SetLimit(j.config.Parallel)
 	for i, d := range slices.Concat(m.facts.Blobs, m.facts.Optional) {
@@ -44,7 +44,7 @@ func (j *job) blobsOf(ctx context.Context, m *manifest) error {
 }
 
 // blob takes the turn before the slot: a caller that waits must hold no slot.
-func (j *job) blob(ctx context.Context, d meta.Digest, size int64, optional bool) error {
+func (j *imageCopy) blob(ctx context.Context, d meta.Digest, size int64, optional bool) error {
 	leave, err := j.turns.take(ctx, d)
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func (j *job) blob(ctx context.Context, d meta.Digest, size int64, optional bool
 	return nil
 }
 
-func (j *job) provide(ctx context.Context, d meta.Digest, size int64, optional bool) error {
+func (j *imageCopy) provide(ctx context.Context, d meta.Digest, size int64, optional bool) error {
 	place := j.places.of(d)
 	if has, err := j.config.Target.HasBlob(ctx, j.To, d); has || err != nil || j.config.Dry && place == j.To {
 		return err
@@ -88,7 +88,7 @@ func (j *job) provide(ctx context.Context, d meta.Digest, size int64, optional b
 }
 
 // mount takes a refusal for a no: the blob can still be sent.
-func (j *job) mount(ctx context.Context, d meta.Digest, from string) (bool, error) {
+func (j *imageCopy) mount(ctx context.Context, d meta.Digest, from string) (bool, error) {
 	if j.config.Dry {
 		return from != "", nil
 	}
@@ -103,7 +103,7 @@ func (j *job) mount(ctx context.Context, d meta.Digest, from string) (bool, erro
 }
 
 // send opens the Source first, so that a layer which is gone leaves no upload at the Target.
-func (j *job) send(ctx context.Context, d meta.Digest, size int64) error {
+func (j *imageCopy) send(ctx context.Context, d meta.Digest, size int64) error {
 	select {
 	case j.slots <- struct{}{}:
 		defer func() { <-j.slots }()
@@ -135,7 +135,7 @@ func (j *job) send(ctx context.Context, d meta.Digest, size int64) error {
 	return err
 }
 
-func (j *job) open(ctx context.Context, d meta.Digest, offset int64) (io.ReadCloser, error) {
+func (j *imageCopy) open(ctx context.Context, d meta.Digest, offset int64) (io.ReadCloser, error) {
 	in, err := j.config.Source.OpenBlob(ctx, j.From, d, offset)
 	if Absent(err) {
 		return nil, ErrIncomplete
@@ -144,7 +144,7 @@ func (j *job) open(ctx context.Context, d meta.Digest, offset int64) (io.ReadClo
 }
 
 // pump writes a blob, from in and, where that breaks off, from further streams. It closes in.
-func (j *job) pump(ctx context.Context, in io.ReadCloser, out *checked) error {
+func (j *imageCopy) pump(ctx context.Context, in io.ReadCloser, out *checked) error {
 	buffer := make([]byte, min(out.size, pieceSize-1)+1)
 	for breaks := 0; ; breaks++ {
 		began := out.offset

@@ -8,6 +8,8 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -44,7 +46,8 @@ const (
 // Insist calls step until its error is not Passing, or the next try would be later than patience after the first failure.
 func Insist(ctx context.Context, patience time.Duration, step func() error) error {
 	var end time.Time
-	for wait := firstWait; ; wait = min(2*wait, longestWait) {
+	backoff := job.Backoff{Initial: firstWait, Max: longestWait}
+	for wait := backoff.Initial; ; wait = backoff.Next(wait) {
 		err := step()
 		if !Passing(err) {
 			return err
@@ -56,10 +59,8 @@ func Insist(ctx context.Context, patience time.Duration, step func() error) erro
 		if time.Until(end) < pause {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, pause) {
 			return context.Cause(ctx)
-		case <-time.After(pause):
 		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// job is one call of Copy. Its manifests are copied one after the other, the blobs of each at once.
-type job struct {
+// imageCopy is one call of Copy. Its manifests are copied one after the other, the blobs of each at once.
+type imageCopy struct {
 	*Copier
 	Image
 	seen map[meta.Digest]bool
@@ -31,7 +31,7 @@ type attachment struct {
 	tag    string
 }
 
-func (j *job) run(ctx context.Context) (err error) {
+func (j *imageCopy) run(ctx context.Context) (err error) {
 	d := j.Digest
 	if d == "" {
 		if d, err = j.resolve(ctx, j.config.Source, j.From, j.Tag); err != nil {
@@ -48,12 +48,12 @@ func (j *job) run(ctx context.Context) (err error) {
 	return j.whole(ctx, d, tag, 0)
 }
 
-func (j *job) insist(ctx context.Context, step func() error) error {
+func (j *imageCopy) insist(ctx context.Context, step func() error) error {
 	return Insist(ctx, j.config.Patience, step)
 }
 
 // resolve answers the empty digest for a tag that is not there.
-func (j *job) resolve(ctx context.Context, side Reader, repository, tag string) (d meta.Digest, err error) {
+func (j *imageCopy) resolve(ctx context.Context, side Reader, repository, tag string) (d meta.Digest, err error) {
 	err = j.insist(ctx, func() (err error) {
 		d, err = side.Resolve(ctx, repository, tag)
 		return err
@@ -65,7 +65,7 @@ func (j *job) resolve(ctx context.Context, side Reader, repository, tag string) 
 }
 
 // claim says how a tag must be written to name d. It has no name where nothing is to be done.
-func (j *job) claim(ctx context.Context, name string, d meta.Digest) (Tag, error) {
+func (j *imageCopy) claim(ctx context.Context, name string, d meta.Digest) (Tag, error) {
 	if name == "" {
 		return Tag{}, nil
 	}
@@ -80,7 +80,7 @@ func (j *job) claim(ctx context.Context, name string, d meta.Digest) (Tag, error
 }
 
 // whole copies a manifest with what it names and what is attached to any of that, and then sets the tag.
-func (j *job) whole(ctx context.Context, d meta.Digest, tag Tag, depth int) error {
+func (j *imageCopy) whole(ctx context.Context, d meta.Digest, tag Tag, depth int) error {
 	leave, err := j.turns.take(ctx, d)
 	if err != nil {
 		return err
@@ -126,7 +126,7 @@ func (j *job) whole(ctx context.Context, d meta.Digest, tag Tag, depth int) erro
 }
 
 // attach copies an attachment. One that is broken at the Source is of no use there either, and does not keep its image back.
-func (j *job) attach(ctx context.Context, a attachment, depth int) error {
+func (j *imageCopy) attach(ctx context.Context, a attachment, depth int) error {
 	tag, err := j.claim(ctx, a.tag, a.digest)
 	if err == nil && (tag.Name != "" || !j.seen[a.digest]) {
 		err = j.whole(ctx, a.digest, tag, depth)
@@ -142,7 +142,7 @@ func (j *job) attach(ctx context.Context, a attachment, depth int) error {
 }
 
 // attachments asks the Source for those of the fresh manifests.
-func (j *job) attachments(ctx context.Context) (all []attachment, err error) {
+func (j *imageCopy) attachments(ctx context.Context) (all []attachment, err error) {
 	subjects := j.fresh
 	j.fresh = nil
 	for _, subject := range subjects {
@@ -174,7 +174,7 @@ func (j *job) attachments(ctx context.Context) (all []attachment, err error) {
 	return all, nil
 }
 
-func (j *job) count(manifests int) error {
+func (j *imageCopy) count(manifests int) error {
 	if j.named += manifests; j.named > maxManifests {
 		return fmt.Errorf("%w: it has more than %d children and referrers", ErrBounds, maxManifests)
 	}
@@ -190,7 +190,7 @@ func cosignTags(subject meta.Digest) []string {
 	return []string{stem + ".sig", stem + ".att", stem + ".sbom"}
 }
 
-func (j *job) note(format string, args ...any) {
+func (j *imageCopy) note(format string, args ...any) {
 	if len(j.result.Notes) < maxNotes {
 		j.result.Notes = append(j.result.Notes, fmt.Sprintf(format, args...))
 	}

@@ -26,7 +26,7 @@ type manifest struct {
 }
 
 // prepare reads a manifest, and copies all that it names. The caller has its turn.
-func (j *job) prepare(ctx context.Context, d meta.Digest, depth int) (*manifest, error) {
+func (j *imageCopy) prepare(ctx context.Context, d meta.Digest, depth int) (*manifest, error) {
 	if depth > maxDepth {
 		return nil, fmt.Errorf("%w: indexes and referrers are nested more than %d deep", ErrBounds, maxDepth)
 	}
@@ -61,7 +61,7 @@ func (m *manifest) lack() string {
 	return fmt.Sprintf("the source lacks %d of the %d manifests of index %s, the first is %s", len(m.gone), len(m.facts.Children), m.Digest, m.gone[0])
 }
 
-func (j *job) child(ctx context.Context, d meta.Digest, depth int) error {
+func (j *imageCopy) child(ctx context.Context, d meta.Digest, depth int) error {
 	if j.seen[d] {
 		return nil
 	}
@@ -78,7 +78,7 @@ func (j *job) child(ctx context.Context, d meta.Digest, depth int) error {
 }
 
 // read asks the Target first: Docker Hub counts each manifest that it gives out.
-func (j *job) read(ctx context.Context, d meta.Digest) (*manifest, error) {
+func (j *imageCopy) read(ctx context.Context, d meta.Digest) (*manifest, error) {
 	m, err := j.readAt(ctx, j.config.Target, j.To, d)
 	if err == nil {
 		m.there = true
@@ -102,7 +102,7 @@ func (j *job) read(ctx context.Context, d meta.Digest) (*manifest, error) {
 	return m, err
 }
 
-func (j *job) readAt(ctx context.Context, side Reader, repository string, d meta.Digest) (*manifest, error) {
+func (j *imageCopy) readAt(ctx context.Context, side Reader, repository string, d meta.Digest) (*manifest, error) {
 	var got Manifest
 	err := j.insist(ctx, func() (err error) {
 		got, err = side.Manifest(ctx, repository, d)
@@ -162,7 +162,7 @@ func (o fields) mediaType(said string) string {
 func algorithm(d meta.Digest) godigest.Algorithm { return godigest.Digest(d.String()).Algorithm() }
 
 // put writes the manifest unless it is there, and the tag if that has a name.
-func (j *job) put(ctx context.Context, m *manifest, tag Tag) error {
+func (j *imageCopy) put(ctx context.Context, m *manifest, tag Tag) error {
 	if m.there && tag.Name == "" {
 		return nil
 	}
@@ -184,7 +184,7 @@ func (j *job) put(ctx context.Context, m *manifest, tag Tag) error {
 }
 
 // explain looks for the cause of a refusal. A condition fails too after a write whose answer was lost, which is no error.
-func (j *job) explain(ctx context.Context, m *manifest, tag Tag, refusal error) error {
+func (j *imageCopy) explain(ctx context.Context, m *manifest, tag Tag, refusal error) error {
 	if refusal == nil || Passing(refusal) || ctx.Err() != nil {
 		return refusal
 	}

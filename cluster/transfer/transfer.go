@@ -127,7 +127,7 @@ func New(c Config) *Copier {
 // Besides the errors of the two sides it answers those of this package, remote.ErrCorrupt for content that is not what its digest
 // says, and the refusals of meta.ParseManifest.
 func (c *Copier) Copy(ctx context.Context, im Image) (Result, error) {
-	j := &job{Copier: c, Image: im, seen: map[meta.Digest]bool{}}
+	j := &imageCopy{Copier: c, Image: im, seen: map[meta.Digest]bool{}}
 	err := j.run(ctx)
 	return j.result, err
 }

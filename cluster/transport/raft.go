@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
 )
 
@@ -176,14 +178,13 @@ func (i *Instance) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *r
 // after each append, to 10 s after a dozen, and nothing shortens the pause when
 // the peer is there. Appends may be repeated: they say where they belong.
 func (i *Instance) patiently(ctx context.Context, call func() error) error {
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+	backoff := job.Backoff{Initial: 10 * time.Millisecond, Max: 250 * time.Millisecond}
+	for pause := backoff.Initial; ; pause = backoff.Next(pause) {
 		err := call()
 		if c := status.Code(err); c != codes.Unavailable && c != codes.FailedPrecondition {
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, pause) {
 			return err
 		}
 		if closed := i.raft.host.cfg.Gate(); closed != nil {
