@@ -1,34 +1,20 @@
 package cluster
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
-
-// whoMayCause is every command, by who may cause it in the repository pay/api or for the robot ci, beside the nodes and their
-// operators. Each user has the role of their name on pay/**; root is admin of all, stranger admin of something else.
-var whoMayCause = map[string]string{
-	"developer maintainer admin root": "open_upload take_upload save_upload commit_upload cancel_upload mount_blob confirm_content put_manifest restore_content promote_content",
-	"maintainer admin root":           "delete_blob delete_manifest delete_tag",
-	"maintainer admin pinner root":    "set_pin",
-	"admin root": "delete_repository issue_secret revoke_secret disable_subject restore_repository empty_trash begin_run expire_tags set_freeze set_proxy remove_proxy create_mirror create_webhook " +
-		"set_revocation set_exemption",
-	"admin root stranger": "apply_policy set_retention end_run remove_mirror steer_mirror remove_webhook resend_notices",
-	"root": "remove_node raise_version request_cycle mark_lost acquire_lock renew_lock release_lock resume_webhooks put_remote remove_remote renew_certificate " +
-		"open_backup complete_backup retire_backup forget_backup keep_audit set_quota forget_account adopt_store decide_store adopt_content regain_blobs set_verdict_policy",
-	"": "init_cluster open_term register_origin put_node expire_uploads add_pulls expire_locks trim_events raise_incarnation advance_webhooks reseal_remote put_acme " +
-		"begin_cycle advance_cycle condemn_blobs delete_untagged forget_keys link_manifests advance_mirror note_password swap_failed_binds note_uses move_cursor tidy note_account trade_token " +
-		"note_verified open_copies commit_copies follow_tag evict_image put_verdict want_examinations set_scanners put_report end_session measure_day",
-	// Every person who may log in, whatever their rights.
-	"viewer developer maintainer admin auditor pinner root stranger": "open_session",
-}
 
 // TestEveryCommandIsJudgedByWhoCausesIt, through the leader and through a follower (META-8). The commands lack all else, so who
 // may is mostly refused too, but not for their rights.
@@ -55,15 +41,20 @@ func TestEveryCommandIsJudgedByWhoCausesIt(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		cases := readPermissionCases(t)
 		kinds := (&metav1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 		for i := range kinds.Len() {
 			kind := kinds.Get(i)
-			allowed := lineOf(t, string(kind.Name()))
+			want, ok := cases[kind.Name()]
+			if !ok {
+				t.Errorf("the command %s needs a line in a file in testdata/permissions", kind.Name())
+				continue
+			}
 			for _, subject := range subjects {
 				for _, n := range []*running{leader, followers[0]} {
-					_, err := n.Propose(t.Context(), bareCommand(kind, subject, n.ID()))
+					_, err := n.Propose(t.Context(), want.sentBy(kind, subject, n.ID()))
 					refused := meta.KindOf(err) == metav1.Kind_KIND_DENIED || meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED
-					if refused == slices.Contains(allowed, strings.TrimPrefix(subject, "user:")) || meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE {
+					if refused == slices.Contains(want.allowed, strings.TrimPrefix(subject, "user:")) || meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE {
 						t.Errorf("%s by %s, on the leader %t: %v", kind.Name(), subject, n == leader, err)
 					}
 				}
@@ -72,34 +63,48 @@ func TestEveryCommandIsJudgedByWhoCausesIt(t *testing.T) {
 	})
 }
 
-func lineOf(t testing.TB, command string) (allowed []string) {
-	for who, commands := range whoMayCause {
-		if slices.Contains(strings.Fields(commands), command) {
-			return strings.Fields(who)
-		}
-	}
-	t.Errorf("the command %s has no line", command)
-	return nil
+// permissionCase is a line of a file in testdata/permissions: a command and the users who may send it.
+type permissionCase struct {
+	command *metav1.Command
+	allowed []string
 }
 
-func bareCommand(kind protoreflect.FieldDescriptor, subject, node string) *metav1.Command {
-	c := &metav1.Command{Envelope: &metav1.Envelope{Actor: meta.ActorOf(policy.Identity{Name: subject, Subject: subject})}}
+// readPermissionCases returns the cases in testdata/permissions by the name of their command.
+func readPermissionCases(t testing.TB) map[protoreflect.Name]permissionCase {
+	files, err := filepath.Glob("testdata/permissions/*.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cases := map[protoreflect.Name]permissionCase{}
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for line := range strings.Lines(string(text)) {
+			if strings.TrimSpace(line) == "" || line[0] == '#' {
+				continue
+			}
+			command, users, _ := strings.Cut(line, "=>")
+			name, _, _ := strings.Cut(command, " ")
+			c := permissionCase{&metav1.Command{}, strings.Fields(users)}
+			if err := prototext.Unmarshal([]byte(command), c.command); err != nil {
+				t.Fatalf("%s: %s: %v", file, name, err)
+			}
+			if _, ok := cases[protoreflect.Name(name)]; ok {
+				t.Fatalf("%s: %s has a second line", file, name)
+			}
+			cases[protoreflect.Name(name)] = c
+		}
+	}
+	return cases
+}
+
+// sentBy returns the case's command as subject would send it, with the fields set that permissions depend on.
+func (p permissionCase) sentBy(kind protoreflect.FieldDescriptor, subject, node string) *metav1.Command {
+	c := proto.CloneOf(p.command)
+	c.Envelope = &metav1.Envelope{Actor: meta.ActorOf(policy.Identity{Name: subject, Subject: subject})}
 	body := c.ProtoReflect().Mutable(kind).Message()
-	if create := c.GetCreateWebhook(); create != nil {
-		body = create.ProtoReflect().Mutable(body.Descriptor().Fields().ByName("webhook")).Message()
-	}
-	if create := c.GetCreateMirror(); create != nil {
-		create.Rule = &metav1.MirrorRule{Repositories: "pay/**"}
-	}
-	if set := c.GetSetProxy(); set != nil {
-		set.Proxy = &metav1.Proxy{Repositories: "pay/**"}
-	}
-	if set := c.GetSetRevocation(); set != nil {
-		set.Revocation = &metav1.Revocation{Repositories: "pay/**"}
-	}
-	if set := c.GetSetExemption(); set != nil {
-		set.Exemption = &metav1.Exemption{Repositories: "pay/**"}
-	}
 	for name, value := range map[protoreflect.Name]string{"repository": "pay/api", "repositories": "pay/**", "from": "pay/base", "subject": "robot:ci", "node_id": node} {
 		if f := body.Descriptor().Fields().ByName(name); f != nil && f.Kind() == protoreflect.StringKind {
 			body.Set(f, protoreflect.ValueOfString(value))

@@ -15,6 +15,31 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangePolicyHistory byte = 0x30 // (single row) -> PolicyHistory
+	rangePolicy        byte = 0x31 // u64 revision -> Policy
+	rangeDisabled      byte = 0x32 // name subject -> Disabled
+	rangeSecret        byte = 0x33 // name subject, name id -> Secret
+)
+
+// accessFeature declares the commands and key ranges of access rules and secrets.
+var accessFeature = feature{
+	commands: []commandSpec{
+		command(versionOfAccess, adminOfAny, withChange(accounts.applyPolicy)),
+		command(versionOfAccess, accounts.mayIssue, withChange(accounts.issueSecret)),
+		command(versionOfAccess, accounts.mayRevoke, withChange(accounts.revokeSecret)),
+		command(versionOfAccess, accounts.mayDisable, withChange(accounts.disableSubject)),
+		command(versionOfAccess, nodesOnly, withChange(accounts.notePassword)),
+		command(versionOfAccess, nodesOnly, withChange(accounts.noteUses)),
+	},
+	ranges: []keyRange{
+		{rangePolicyHistory, "policy history", restoreNewest},
+		{rangePolicy, "policy", restoreNewest},
+		{rangeDisabled, "disabled", restoreNewest},
+		{rangeSecret, "secret", restoreNewest},
+	},
+}
+
 // The history of the policy keeps so many revisions, and so many bytes, at most.
 const (
 	policiesKept    = 1000

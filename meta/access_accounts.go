@@ -12,6 +12,31 @@ import (
 )
 
 const (
+	rangeAccount     byte = 0x38 // name subject -> Account
+	rangeJob         byte = 0x39 // name subject, name id -> Secret
+	rangeTrade       byte = 0x3a // u64 expiry, SHA-256 of ID token -> Trade
+	rangePerson      byte = 0x3b // name source, SHA-256 of id, name subject -> nothing: the name that an account has
+	rangeFailedBinds byte = 0x3c // SHA-256 of a directory entry's id -> FailedBinds
+)
+
+// accountFeature declares the commands and key ranges of accounts of external identity providers.
+var accountFeature = feature{
+	commands: []commandSpec{
+		command(versionOfElsewhere, nodesOnly, withChange(accounts.noteAccount)),
+		command(versionOfElsewhere, adminOfAll, withChange(accounts.forgetAccount)),
+		command(versionOfElsewhere, nodesOnly, withChange(accounts.tradeToken)),
+		command(versionOfSafeguards, nodesOnly, withChange(accounts.swapFailedBinds)),
+	},
+	ranges: []keyRange{
+		{rangeAccount, "range 0x38", restoreNewest},
+		{rangeJob, "range 0x39", restoreNewest},
+		{rangeTrade, "range 0x3a", restoreNewest},
+		{rangePerson, "range 0x3b", restoreNewest},
+		{rangeFailedBinds, "range 0x3c", restoreDrop}, // the counts are short-lived
+	},
+}
+
+const (
 	// maxGroups bounds the groups of an account, which each of its requests reads. Active Directory lets nobody log in with
 	// more than 1,015.
 	maxGroups = 2000

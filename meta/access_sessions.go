@@ -10,6 +10,25 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeSession       byte = 0x98 // name subject, name id -> Session
+	rangeSessionExpiry byte = 0x99 // u64 expiry, name subject, name id -> nothing: sessions in the order in which they end
+)
+
+// sessionFeature declares the commands and key ranges of console sessions.
+var sessionFeature = feature{
+	commands: []commandSpec{
+		command(versionOfConsole, mayOpenSession, withChange(sessions.open)),
+		command(versionOfConsole, nodesOnly, withChange(sessions.end)),
+	},
+	ranges: []keyRange{
+		{rangeSession, "range 0x98", restoreDrop}, // a session that has ended since must not come back
+		{rangeSessionExpiry, "range 0x99", restoreDrop},
+	},
+}
+
+func mayOpenSession(t accounts, _ *metav1.OpenSession) error { return sessions(t).mayOpen() }
+
 // A session is a row, and no signed cookie, so that a logout ends each copy of it on every node. Each login removes a few that
 // have expired, so they need no duty, and using one writes nothing.
 

@@ -6,6 +6,17 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const rangeAcme byte = 0x5c // (single row) -> Acme
+
+// acmeFeature declares the commands and key ranges of ACME certificates.
+var acmeFeature = feature{
+	commands: []commandSpec{
+		command(versionOfElsewhere, nodesOnly, (*txn).putAcme),
+		command(versionOfElsewhere, adminOfAll, (*txn).renewCertificate),
+	},
+	ranges: []keyRange{{rangeAcme, "range 0x5c", restoreNewest}},
+}
+
 // maxAcme bounds the row, in bytes: a chain, and a hundred long names three times.
 const maxAcme = 256 << 10
 
@@ -39,7 +50,7 @@ func (t *change) putAcme(c *metav1.PutAcme) (*metav1.Result, error) {
 	return nil, nil
 }
 
-func (t *change) renewCertificate() (*metav1.Result, error) {
+func (t *change) renewCertificate(*metav1.RenewCertificate) (*metav1.Result, error) {
 	row := t.acme()
 	row.Revision++
 	row.RequestedIn, row.NextAttempt, row.Problem = t.system.GetClusterId(), 0, ""

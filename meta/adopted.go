@@ -7,6 +7,36 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeAdoptedStore byte = 0x60 // name store -> AdoptedStore
+	rangeServed       byte = 0x61 // name store, digest blob -> nothing: its bytes are in that store, and not lost
+	rangeUnverified   byte = 0x62 // name store, digest blob -> nothing: served, and its digest was not computed yet
+	rangeFaulty       byte = 0x63 // name store, digest blob -> FaultyBlob
+	// name store, name repository, name tag, or 0x00 and digest -> SeenTag, or nothing for a manifest: as the last pass found
+	// it there
+	rangeSeen byte = 0x76
+)
+
+// adoptionFeature declares the commands and key ranges of stores that are imported in place.
+var adoptionFeature = feature{
+	commands: []commandSpec{
+		command(versionOfRemotes, adminOfAll, withContents(adoptions.adoptStore)),
+		command(versionOfRemotes, adminOfAll, withContents(adoptions.decideStore)),
+		command(versionOfRemotes, adminOfAll, (*txn).adoptContent, changesRepository, checksQuota, endsAsDeleted),
+		command(versionOfRemotes, adminOfAll, (*txn).regainBlobs),
+		command(versionOfRemotes, nodesOnly, withContents(adoptions.noteVerified)),
+		command(versionOfRemotes, nodesOnly, withContents(adoptions.openCopies)),
+		command(versionOfRemotes, nodesOnly, withContents(adoptions.commitCopies)),
+	},
+	ranges: []keyRange{
+		{rangeAdoptedStore, "adopted store", restoreKeep},
+		{rangeServed, "served", restoreKeep},
+		{rangeUnverified, "unverified", restoreKeep},
+		{rangeFaulty, "faulty", restoreKeep},
+		{rangeSeen, "seen", restoreKeep},
+	},
+}
+
 // The life of a blob that is adopted in the store of a registry that was there before:
 //
 //	(none) ── adopt ──► served, unverified ── verify ──► served ── copy, push ──► in the cluster's own store

@@ -15,12 +15,8 @@ import (
 // apply: going on would be divergence (META-2, META-7).
 var ErrFormat = errors.New("not supported by this release of Pontoon: install a newer release")
 
-const (
-	// entryFormat is the newest encoding of Entry that this code knows.
-	entryFormat = 1
-	// NewestVersion is the newest cluster version (META-7) that this code knows; version.go says what came with which.
-	NewestVersion = 10
-)
+// entryFormat is the newest encoding of Entry that this code knows.
+const entryFormat = 1
 
 // LogEntry is one entry of the log as it is delivered to the state.
 type LogEntry struct {

@@ -8,6 +8,19 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const rangeBackup byte = 0x25 // name id -> Backup
+
+// backupFeature declares the commands and key ranges of backups.
+var backupFeature = feature{
+	commands: []commandSpec{
+		command(versionOfGC, adminOfAll, withChange(backups.openBackup)),
+		command(versionOfGC, adminOfAll, withChange(backups.completeBackup)),
+		command(versionOfGC, adminOfAll, withChange(backups.retireBackup)),
+		command(versionOfGC, adminOfAll, withChange(backups.forgetBackup)),
+	},
+	ranges: []keyRange{{rangeBackup, "backup", restoreDrop}},
+}
+
 // The life of a backup, and what it protects (GC-6):
 //
 //	(none) ── open ──► open ── complete ──► complete ── retire ──► retired ── forget ──► (none)

@@ -6,6 +6,35 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeReference byte = 0x16 // digest blob, name repository, digest manifest -> nothing: who needs this blob
+	// as reference -> nothing: named by a sparse manifest, not live there; grants nothing, becomes a reference when the blob
+	// arrives there
+	rangeAbsent byte = 0x17
+	rangeGrace  byte = 0x18 // digest blob, name repository -> Grace
+	rangeGraced byte = 0x19 // name repository, digest blob -> nothing: the grace rows of a repository
+	rangeBlob   byte = 0x1a // digest -> Blob
+	rangeObject byte = 0x1b // name store, name key -> Object
+)
+
+// blobFeature declares the commands and key ranges of blobs.
+var blobFeature = feature{
+	commands: []commandSpec{
+		command(versionOfStart, mayCopy, (*txn).mountBlob, changesRepository, checksQuota), // a manifest may be waiting for it
+		command(versionOfStart, mayPush, (*txn).confirmContent, ignoresFreeze, idempotent),
+		command(versionOfStart, mayDelete, (*txn).deleteBlob, changesRepository, allowedInProxy),
+		command(versionOfStart, adminOfAll, (*txn).markLost, idempotent),
+	},
+	ranges: []keyRange{
+		{rangeReference, "reference", restoreKeep},
+		{rangeAbsent, "absent", restoreKeep},
+		{rangeGrace, "grace", restoreRewrite}, // a grace period that was running starts again
+		{rangeGraced, "graced", restoreKeep},
+		{rangeBlob, "blob", restoreKeep},
+		{rangeObject, "object", restoreRewrite}, // the keys of open uploads are marked for deletion
+	},
+}
+
 func (r *rows) blob(d Digest) *metav1.Blob {
 	return lookup[metav1.Blob](r, digestKey(r.key[:0], rangeBlob, d))
 }

@@ -64,11 +64,9 @@ promote source=a/x digest=@m repo=b/x tag=v1
 
 // TestEachCommandAboutARepositoryIsFrozenOrSaysWhyNot, so that a new one cannot forget it (META-15).
 func TestEachCommandAboutARepositoryIsFrozenOrSaysWhyNot(t *testing.T) {
-	goOn := strings.Fields("take_upload save_upload cancel_upload confirm_content set_pin put_verdict put_report " + // they change nothing that is served
-		"delete_untagged expire_tags") // they pass over what is frozen: testdata/freezes.txt
 	s := newTeller(t)
-	s.must("init version=8\nterm n=1\nput repo=a/x digest=@m\nfreeze repos=a/* ttl=1h why=audit")
-	kinds := (&metav1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
+	s.must(fmt.Sprintf("init version=%d\nterm n=1\nput repo=a/x digest=@m\nfreeze repos=a/* ttl=1h why=audit", NewestVersion))
+	kinds := commandKinds()
 	for i := range kinds.Len() {
 		kind, c := kinds.Get(i), &metav1.Command{}
 		field := kind.Message().Fields().ByName("repository")
@@ -77,8 +75,8 @@ func TestEachCommandAboutARepositoryIsFrozenOrSaysWhyNot(t *testing.T) {
 		}
 		c.ProtoReflect().Mutable(kind).Message().Set(field, protoreflect.ValueOfString("a/x"))
 		results, err := s.apply(c)
-		if err != nil || (results[0].GetRefusal().GetKind() == metav1.Kind_KIND_FROZEN) == slices.Contains(goOn, string(kind.Name())) {
-			t.Errorf("%s: %v, %v", kind.Name(), results, err)
+		if err != nil || (results[0].GetRefusal().GetKind() == metav1.Kind_KIND_FROZEN) == lookupCommand(c).has(ignoresFreeze) {
+			t.Errorf("%s needs either changesRepository or ignoresFreeze in its row: %v, %v", kind.Name(), results, err)
 		}
 	}
 }

@@ -7,6 +7,30 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeCollection byte = 0x23 // (single row) -> Collection
+	rangeCycle      byte = 0x24 // u64 index -> Cycle: the history
+	rangeDeparted   byte = 0x26 // name repository, digest subject -> Departed
+)
+
+// gcFeature declares the commands and key ranges of garbage collection.
+var gcFeature = feature{
+	commands: []commandSpec{
+		command(versionOfGC, adminOfAll, withContents(cycles.requestCycle)),
+		command(versionOfGC, nodesOnly, withContents(cycles.beginCycle)),
+		command(versionOfGC, nodesOnly, withContents(cycles.advanceCycle)),
+		command(versionOfGC, nodesOnly, withContents(cycles.condemnBlobs)),
+		command(versionOfGC, nodesOnly, withContents(cycles.forgetKeys)),
+		command(versionOfGC, nodesOnly, (*txn).deleteUntagged, ignoresFreeze, endsAsCollected),
+		command(versionOfLinks, nodesOnly, withContents(cycles.linkManifests), idempotent),
+	},
+	ranges: []keyRange{
+		{rangeCollection, "collection", restoreDrop},
+		{rangeCycle, "cycle", restoreDrop},
+		{rangeDeparted, "departed", restoreRewrite},
+	},
+}
+
 // A cycle of garbage collection, in the one row that any leader goes on from (CLUSTER-3):
 //
 //	              request                     begin, by request

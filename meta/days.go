@@ -7,6 +7,16 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const rangeDay byte = 0x94 // u64 day mod DaysKept, name project or ** -> Day
+
+// dayFeature declares the commands and key ranges of daily usage statistics.
+var dayFeature = feature{
+	commands: []commandSpec{command(versionOfConsole, nodesOnly, withChange(days.measure))},
+	ranges: []keyRange{
+		{rangeDay, "day", restoreKeep}, // the days between the snapshot and the restore have no statistics
+	},
+}
+
 // DaysKept is for how many days the figures of projects are kept. The rows are a ring with so many places, and a day takes the
 // place of the one that long before it. So a project never has more, and a leader whose wall clock is years off costs one day.
 // It is part of the format.

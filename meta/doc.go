@@ -2,7 +2,7 @@
 // rules by which a command changes it, and the views that read it. It is the
 // first waist of Pontoon: everything that is true goes through Ledger.
 //
-// DESIGN.md beside this file says why it is as it is; keys.go has the format.
+// DESIGN.md beside this file says why it is as it is; keys.go has the format, and features.go lists the features.
 //
 // # What it promises
 //

@@ -7,6 +7,28 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeEvent          byte = 0x21 // u64 index, u32 n -> Event
+	rangeCursor         byte = 0x35 // name node or none, name follower -> Cursor
+	rangeTrimmed        byte = 0x36 // (single row) -> Cursor
+	rangeAuditRetention byte = 0x37 // (single row) -> AuditRetention
+)
+
+// eventFeature declares the commands and key ranges of events and their consumers.
+var eventFeature = feature{
+	commands: []commandSpec{
+		command(versionOfStart, nodesOnly, (*txn).trimEvents, idempotent),
+		command(versionOfAccess, nodesOnly, (*txn).moveCursor),
+		command(versionOfAccess, adminOfAll, (*txn).keepAudit),
+	},
+	ranges: []keyRange{
+		{rangeEvent, "event", restoreRewrite},
+		{rangeCursor, "cursor", restoreRewrite}, // the cursors of the old nodes are dropped
+		{rangeTrimmed, "trimmed", restoreKeep},
+		{rangeAuditRetention, "audit retention", restoreNewest},
+	},
+}
+
 // maxStep bounds the rows that one command of a duty may change, so that others do not wait long behind it.
 const maxStep = 1000
 

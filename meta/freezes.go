@@ -12,6 +12,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const rangeFreeze byte = 0x50 // name first component, or ** -> Freezes
+
+// freezeFeature declares the commands and key ranges of freezes.
+var freezeFeature = feature{
+	commands: []commandSpec{command(versionOfElsewhere, adminOfRepositories, (*txn).setFreeze)},
+	ranges:   []keyRange{{rangeFreeze, "freeze", restoreKeep}},
+}
+
 // A freeze keeps what repositories serve as it is (META-15). What people ask for is refused, by the table in Changes. Duties are not:
 // retention, untagged collection and chores each pass over what is frozen, and go on elsewhere.
 
@@ -27,18 +35,10 @@ const (
 
 // Changes answers the repository whose content or trash somebody would change with a command; empty if there is none. The
 // steps between the opening and the commit of an upload change neither.
-func Changes(c *metav1.Command) string {
-	return cmp.Or(
-		c.GetOpenUpload().GetRepository(), c.GetCommitUpload().GetRepository(), c.GetMountBlob().GetRepository(),
-		c.GetPutManifest().GetRepository(), c.GetPromoteContent().GetRepository(), c.GetAdoptContent().GetRepository(),
-		c.GetFollowTag().GetRepository(), c.GetEvictImage().GetRepository(),
-		c.GetDeleteBlob().GetRepository(), c.GetDeleteManifest().GetRepository(), c.GetDeleteTag().GetRepository(), c.GetDeleteRepository().GetRepository(),
-		c.GetRestoreContent().GetRepository(), c.GetRestoreRepository().GetRepository(), c.GetEmptyTrash().GetRepository())
-}
+func Changes(c *metav1.Command) string { return lookupCommand(c).repositoryIf(changesRepository) }
 
 // thawed refuses a command that changes what is frozen. A deletion of a repository that has begun may end: it serves nothing.
-func (t *change) thawed(c *metav1.Command) error {
-	repository := Changes(c)
+func (t *change) thawed(c *metav1.Command, repository string) error {
 	if repository == "" {
 		return nil
 	}

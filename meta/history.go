@@ -13,6 +13,39 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeHistory  byte = 0x40 // name life, name tag, u64 ^index, u32 ^n -> FormerValue; a life is repository@ and 16 hex digits
+	rangeClaim    byte = 0x41 // name life, digest, key -> nothing: the row of history or held index that keeps it
+	rangeHeld     byte = 0x42 // name life, digest -> HeldManifest
+	rangeHold     byte = 0x43 // digest blob, name life, digest -> nothing: which held manifest needs this blob
+	rangeAttached byte = 0x44 // name life, digest subject, digest -> nothing: the held referrers of a subject
+	rangeLife     byte = 0x45 // name life -> FormerLife
+	rangeDue      byte = 0x46 // u64 deadline, key -> nothing: a chore
+	rangeMoved    byte = 0x47 // name project, u64 index, key -> nothing: values of moved tags to evict, oldest first
+	rangeDoomed   byte = 0x4f // name repository, digest -> Cause: a manifest that is still to follow a removal
+)
+
+// historyFeature declares the commands and key ranges of tag history and the trash.
+var historyFeature = feature{
+	commands: []commandSpec{
+		command(versionOfHistory, mayPush, (*txn).restoreContent, changesRepository, checksQuota),
+		command(versionOfHistory, adminOfRepository, (*txn).restoreRepository, changesRepository),
+		command(versionOfHistory, adminOfRepository, withContents(trash.emptyTrash), changesRepository, allowedInProxy),
+		command(versionOfHistory, nodesOnly, (*txn).tidy),
+	},
+	ranges: []keyRange{
+		{rangeHistory, "history", restoreKeep},
+		{rangeClaim, "claim", restoreKeep},
+		{rangeHeld, "held", restoreKeep},
+		{rangeHold, "hold", restoreKeep},
+		{rangeAttached, "attached", restoreKeep},
+		{rangeLife, "life", restoreKeep},
+		{rangeDue, "due", restoreKeep},
+		{rangeMoved, "moved", restoreKeep},
+		{rangeDoomed, "doomed", restoreKeep},
+	},
+}
+
 // History has a row for each value of a tag that has ended. Within its window the value claims its manifest, which is then
 // held if it leaves the repository (trash.go). After it the row stays, for as long as the repository does.
 //

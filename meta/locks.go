@@ -6,6 +6,19 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const rangeLock byte = 0x22 // name lock -> Lock
+
+// lockFeature declares the commands and key ranges of locks.
+var lockFeature = feature{
+	commands: []commandSpec{
+		command(versionOfStart, adminOfAll, withChange(locks.acquireLock)),
+		command(versionOfStart, adminOfAll, withChange(locks.renewLock)),
+		command(versionOfStart, adminOfAll, withChange(locks.releaseLock)),
+		command(versionOfStart, nodesOnly, withChange(locks.expireLocks), idempotent),
+	},
+	ranges: []keyRange{{rangeLock, "lock", restoreDrop}},
+}
+
 // A lock's row outlives its release until it expires: it remembers the token,
 // so that one log entry that grants, releases and grants again does not grant one token twice (CLUSTER-4).
 //

@@ -4,8 +4,41 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
+
+const (
+	rangeManifestBody byte = 0x12 // digest -> ManifestBody
+	rangeManifest     byte = 0x13 // name repository, digest -> Manifest
+	rangeChild        byte = 0x1c // name repository, digest child, digest index -> nothing: which indexes name it
+	rangeReferrer     byte = 0x1d // name repository, digest subject, name artifact type, digest -> Referrer
+	rangePulls        byte = 0x1e // name repository, digest -> Pulls
+)
+
+// manifestFeature declares the commands and key ranges of manifests.
+var manifestFeature = feature{
+	commands: []commandSpec{
+		command(versionOfStart, mayPutManifest, (*txn).putManifest, changesRepository, checksQuota),
+		command(versionOfStart, mayDeleteManifest, (*txn).deleteManifest, changesRepository, allowedInProxy, endsAsDeleted),
+		command(versionOfStart, nodesOnly, (*txn).addPulls),
+	},
+	ranges: []keyRange{
+		{rangeManifestBody, "manifest body", restoreKeep},
+		{rangeManifest, "manifest", restoreRewrite},
+		{rangeChild, "child", restoreKeep},
+		{rangeReferrer, "referrer", restoreKeep},
+		{rangePulls, "pulls", restoreKeep},
+	},
+}
+
+func mayPutManifest(t accounts, c *metav1.PutManifest) error {
+	return t.may(policy.Push, c.GetRepository(), c.GetTags()...)
+}
+
+func mayDeleteManifest(t accounts, c *metav1.DeleteManifest) error {
+	return t.may(t.deleteVerb(c.GetForEver()), c.GetRepository())
+}
 
 func (r *rows) manifest(repository string, d Digest) *metav1.Manifest {
 	return lookup[metav1.Manifest](r, inRepository(r.key[:0], rangeManifest, repository, d))

@@ -12,6 +12,29 @@ import (
 )
 
 const (
+	rangeMirror  byte = 0x6e // name mirror -> Mirror
+	rangeSetback byte = 0x6f // name mirror, name repository, name reference -> Setback
+)
+
+// mirrorFeature declares the commands and key ranges of mirrors.
+var mirrorFeature = feature{
+	commands: []commandSpec{
+		command(versionOfRemotes, mayCreateMirror, withChange(mirrors.create)),
+		command(versionOfRemotes, adminOfAny, withChange(mirrors.remove)),
+		command(versionOfRemotes, adminOfAny, withChange(mirrors.steer)),
+		command(versionOfRemotes, nodesOnly, withChange(mirrors.advance)),
+	},
+	ranges: []keyRange{
+		{rangeMirror, "mirror", restoreKeep}, // continues from the snapshot once the pause has ended
+		{rangeSetback, "setback", restoreKeep},
+	},
+}
+
+func mayCreateMirror(t accounts, c *metav1.CreateMirror) error {
+	return t.may(policy.Administer, c.GetRule().GetRepositories())
+}
+
+const (
 	// MaxSetbacks bounds the failed tasks that one mirror keeps by name.
 	MaxSetbacks = 1000
 	// Mirrors are bounded for the cluster and for each project, and so are the bytes of a rule.
@@ -219,8 +242,8 @@ func (t mirrors) advance(c *metav1.AdvanceMirror) (*metav1.Result, error) {
 }
 
 // fence refuses what a mirror would write beyond its repositories, or after it was removed, paused or stopped.
-func (t mirrors) fence(c *metav1.Command) error {
-	name, repository := t.env.GetMirror(), Changes(c)
+func (t mirrors) fence(c *metav1.Command, repository string) error {
+	name := t.env.GetMirror()
 	if name == "" || repository == "" {
 		return nil
 	}

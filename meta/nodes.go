@@ -6,6 +6,17 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const rangeNode byte = 0x08 // name id -> Node
+
+// nodeFeature declares the commands and key ranges of cluster membership.
+var nodeFeature = feature{
+	commands: []commandSpec{
+		command(versionOfStart, nodesOnly, withChange(cluster.putNode), beforeInit),
+		command(versionOfStart, adminOfAll, withChange(cluster.removeNode)),
+	},
+	ranges: []keyRange{{rangeNode, "node", restoreDrop}},
+}
+
 // maxText bounds free text in a row: an address, a release, a holder.
 const maxText = 1024
 

@@ -6,6 +6,20 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeOrigin       byte = 0x09 // name node -> OriginRow
+	rangeOriginResult byte = 0x0a // name node, name boot, u64 seq -> Result, without its message
+)
+
+// originFeature declares the commands and key ranges of the deduplication of retried commands.
+var originFeature = feature{
+	commands: []commandSpec{command(versionOfStart, nodesOnly, withChange(origins.registerOrigin), beforeInit)},
+	ranges: []keyRange{
+		{rangeOrigin, "origin", restoreDrop},
+		{rangeOriginResult, "origin result", restoreDrop},
+	},
+}
+
 // closedKept bounds how many closed boots of a node are remembered, so that a
 // late copy of a registration cannot bring one back.
 const closedKept = 16
@@ -100,7 +114,7 @@ func (t origins) remember(c *metav1.Command, result *metav1.Result) {
 		row.Lowest = low
 		t.put(nameKey(t.key[:0], rangeOrigin, o.GetNodeId()), row)
 	}
-	if repeatable(c) {
+	if lookupCommand(c).has(idempotent) {
 		return
 	}
 	kept := proto.CloneOf(result)
@@ -109,19 +123,6 @@ func (t origins) remember(c *metav1.Command, result *metav1.Result) {
 		r.Message = ""
 	}
 	t.put(resultKey(t.key[:0], o.GetNodeId(), o.GetBootId(), o.GetSequence()), kept)
-}
-
-// repeatable says that applying a command once more, later, does nothing that
-// its first time did not: only then no result is kept. Whatever sets or deletes would undo
-// what somebody else did in between; steps of an upload and locks would answer otherwise.
-func repeatable(c *metav1.Command) bool {
-	switch c.GetKind().(type) {
-	case *metav1.Command_InitCluster, *metav1.Command_OpenTerm,
-		*metav1.Command_ExpireUploads, *metav1.Command_ExpireLocks, *metav1.Command_TrimEvents,
-		*metav1.Command_ConfirmContent, *metav1.Command_MarkLost, *metav1.Command_LinkManifests:
-		return true
-	}
-	return false
 }
 
 // forgetResults removes the result rows in [low, high), or under low when high is nil.

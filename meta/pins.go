@@ -10,6 +10,21 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const rangePin byte = 0x4b // name repository, digest, name pin, name subject -> Pin
+
+// pinFeature declares the commands and key ranges of pins.
+var pinFeature = feature{
+	commands: []commandSpec{command(versionOfHistory, maySetPin, (*txn).setPin, ignoresFreeze)},
+	ranges:   []keyRange{{rangePin, "pin", restoreKeep}},
+}
+
+func maySetPin(t accounts, c *metav1.SetPin) error {
+	if c.GetEndAll() {
+		return t.may(policy.Administer, c.GetRepository())
+	}
+	return t.may(policy.Pin, c.GetRepository())
+}
+
 const (
 	// MaxPin is for how many nanoseconds a pin may be set: what somebody forgets must end by itself.
 	MaxPin = 400 * units.Day

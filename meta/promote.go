@@ -8,6 +8,11 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+// promotionFeature declares the commands of promotions.
+var promotionFeature = feature{
+	commands: []commandSpec{command(versionOfElsewhere, mayCopy, (*txn).promoteContent, changesRepository, checksQuota)},
+}
+
 // promoteContent is a push of what another repository has: the same rows, rights, protections and quotas (META-4, META-10).
 func (t *txn) promoteContent(c *metav1.PromoteContent) (*metav1.Result, error) {
 	to, from := c.GetRepository(), c.GetFrom()

@@ -14,6 +14,29 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeProxy     byte = 0x68 // name prefix, with its slash -> Proxy
+	rangeNamespace byte = 0x69 // name registry -> ProxyNamespace
+)
+
+// proxyFeature declares the commands and key ranges of pull-through caches.
+var proxyFeature = feature{
+	commands: []commandSpec{
+		command(versionOfRemotes, maySetProxy, withChange(proxies.set)),
+		command(versionOfRemotes, adminOfRepositories, withChange(proxies.remove)),
+		command(versionOfRemotes, nodesOnly, (*txn).followUpstream, changesRepository, checksQuota),
+		command(versionOfRemotes, nodesOnly, (*txn).evictImage, changesRepository),
+	},
+	ranges: []keyRange{
+		{rangeProxy, "proxy", restoreKeep},
+		{rangeNamespace, "namespace", restoreKeep},
+	},
+}
+
+func maySetProxy(t accounts, c *metav1.SetProxy) error {
+	return t.may(policy.Administer, c.GetProxy().GetRepositories())
+}
+
 // A proxy fills the repositories below a prefix from another registry. Such a repository has a kind of its own from its first
 // content on, and only Fetcher adds to it; Fetcher adds to no other. So all that it holds was fetched, and can be fetched again (META-16).
 
@@ -75,13 +98,9 @@ func (r *rows) repositoriesUnder(prefix string, fn func(name string, row *metav1
 	})
 }
 
-// unmixed keeps what is fetched and what is pushed apart (META-16). Whoever may delete does so in both.
-func (t *change) unmixed(c *metav1.Command) error {
-	repository := Changes(c)
-	switch c.GetKind().(type) {
-	case *metav1.Command_DeleteBlob, *metav1.Command_DeleteManifest, *metav1.Command_DeleteTag, *metav1.Command_EmptyTrash:
-		return nil
-	case *metav1.Command_DeleteRepository:
+// unmixed keeps what is fetched and what is pushed apart (META-16).
+func (t *change) unmixed(c *metav1.Command, repository string) error {
+	if _, ok := c.GetKind().(*metav1.Command_DeleteRepository); ok {
 		if t.fetching() && (!fetched(t.repository(repository)) || t.repository(repository).GetManifests() > 0) {
 			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: was not emptied by cache eviction", clip(repository))
 		}

@@ -10,6 +10,22 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeShare byte = 0x48 // name project, digest blob -> Share
+	rangeMeter byte = 0x49 // name project -> Meter
+	rangeQuota byte = 0x4a // name project or * -> Quota
+)
+
+// quotaFeature declares the commands and key ranges of quotas.
+var quotaFeature = feature{
+	commands: []commandSpec{command(versionOfHistory, adminOfAll, withContents(quotas.setQuota))},
+	ranges: []keyRange{
+		{rangeShare, "share", restoreKeep},
+		{rangeMeter, "meter", restoreKeep},
+		{rangeQuota, "quota", restoreKeep},
+	},
+}
+
 // EachProject stands for each project that has no quota of its own.
 const EachProject = "*"
 

@@ -10,6 +10,32 @@ import (
 )
 
 const (
+	rangeRemote     byte = 0x64 // name remote -> Remote
+	rangeRemoteUser byte = 0x65 // name remote, name user -> nothing: a proxy or a mirror that needs it
+)
+
+// remoteFeature declares the commands and key ranges of remote registries.
+var remoteFeature = feature{
+	commands: []commandSpec{
+		command(versionOfRemotes, mayPutRemote, withChange(remotes.put)),
+		command(versionOfRemotes, mayRemoveRemote, withChange(remotes.remove)),
+		command(versionOfRemotes, nodesOnly, withChange(remotes.reseal)),
+	},
+	ranges: []keyRange{
+		{rangeRemote, "remote", restoreKeep},
+		{rangeRemoteUser, "remote user", restoreKeep},
+	},
+}
+
+func mayPutRemote(t accounts, c *metav1.PutRemote) error {
+	return t.may(policy.Administer, RemoteOwners(c.GetRemote().GetName()))
+}
+
+func mayRemoveRemote(t accounts, c *metav1.RemoveRemote) error {
+	return t.may(policy.Administer, RemoteOwners(c.GetName()))
+}
+
+const (
 	// Remotes are bounded for the cluster and for each project, and so are the bytes of one.
 	maxRemotes, maxProjectRemotes, maxRemoteBytes = 1000, 20, 32 << 10
 	// usersNamed is how many users of a remote are told.

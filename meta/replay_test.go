@@ -2,23 +2,15 @@ package meta
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/hex"
 	"errors"
-	"flag"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"os"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/meta/kv"
-	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
-
-var writeLog = flag.Bool("write-log", false, "write testdata's old log if it is not there; it is never rewritten (META-7)")
 
 // fullLog answers a log with every kind of command in it: a world's, then lines that no world says.
 func fullLog(t testing.TB, seed uint64, steps int) []LogEntry {
@@ -260,6 +252,7 @@ type oldLog struct {
 	make       func(t testing.TB) []LogEntry
 }
 
+// oldLogs are the logs that were recorded by Go code. A new log needs no entry here: see recordedLogs.
 var oldLogs = []oldLog{
 	{"testdata/log-format1.bin", "1359 a4a170dcfe8566cb19cfde8fa1d25d2519e6e5f5eee9c4ea1cef6aa988e760f9",
 		func(t testing.TB) []LogEntry { return fullLog(t, 20261122, 700) }},
@@ -431,77 +424,4 @@ delete-repo repo=r limit=100
 	if told("4", many) == told("4", "") {
 		t.Error("version 4 writes nothing of it")
 	}
-}
-
-// TestAnOldLogStillReplaysToItsHash is META-7.
-func TestAnOldLogStillReplaysToItsHash(t *testing.T) {
-	kinds := map[string]bool{} // those of which one was accepted
-	for _, old := range oldLogs {
-		if _, err := os.Stat(old.file); errors.Is(err, os.ErrNotExist) && *writeLog {
-			var b []byte
-			for _, e := range old.make(t) {
-				b = binary.AppendUvarint(b, e.Index)
-				b = binary.AppendUvarint(b, e.Term)
-				b = binary.AppendUvarint(b, uint64(len(e.Data)))
-				b = append(b, e.Data...)
-			}
-			if err := os.WriteFile(old.file, b, 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if got := replayOld(t, old.file, kinds); got != old.hash {
-			t.Errorf("hash of %s is %q, expected %q", old.file, got, old.hash)
-		}
-	}
-	fields := (&metav1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
-	for i := range fields.Len() {
-		if name := string(fields.Get(i).Name()); !kinds[name] {
-			t.Errorf("no old log has an accepted command %s", name)
-		}
-	}
-}
-
-// replayOld answers the hash that a log gives, and notes the kinds of which a command was accepted.
-func replayOld(t testing.TB, file string, kinds map[string]bool) string {
-	t.Helper()
-	s := newState(t)
-	for part := range slices.Chunk(readLog(t, file), 17) {
-		results, err := s.Apply(part)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, e := range part {
-			var entry metav1.Entry
-			decodeEntry(t, e.Data, &entry)
-			for n, c := range entry.GetCommands() {
-				if results[i][n].GetRefusal() == nil {
-					kinds[kindName(c)] = true
-				}
-			}
-		}
-	}
-	return hashOf(s)
-}
-
-func readLog(t testing.TB, file string) (log []LogEntry) {
-	t.Helper()
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := bytes.NewReader(b)
-	for r.Len() > 0 {
-		index, _ := binary.ReadUvarint(r)
-		term, _ := binary.ReadUvarint(r)
-		n, err := binary.ReadUvarint(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		data := make([]byte, n)
-		if _, err := io.ReadFull(r, data); err != nil {
-			t.Fatal(err)
-		}
-		log = append(log, LogEntry{Index: index, Term: term, Data: data})
-	}
-	return log
 }

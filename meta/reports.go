@@ -11,6 +11,37 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeScanners byte = 0x84 // (single row) -> Scanners
+	rangeReport   byte = 0x85 // digest, name scanner -> Report
+	// digest, name scanner, byte ^severity, byte class, name id, name package, name version -> Finding
+	rangeFinding     byte = 0x86
+	rangeSighting    byte = 0x87 // name id -> Sighting
+	rangeExemption   byte = 0x88 // name first component, or ** -> Exemptions
+	rangeAttachments byte = 0x89 // name repository, digest, name scanner -> AttachmentReport
+)
+
+// reportFeature declares the commands and key ranges of vulnerability reports.
+var reportFeature = feature{
+	commands: []commandSpec{
+		command(versionOfRemotes, nodesOnly, withChange(reports.setScanners)),
+		command(versionOfRemotes, nodesOnly, withChange(reports.putReport), ignoresFreeze),
+		command(versionOfRemotes, maySetExemption, (*txn).setExemption),
+	},
+	ranges: []keyRange{
+		{rangeScanners, "scanners", restoreKeep},
+		{rangeReport, "report", restoreKeep},
+		{rangeFinding, "finding", restoreKeep},
+		{rangeSighting, "sighting", restoreKeep},
+		{rangeExemption, "exemption", restoreNewest},
+		{rangeAttachments, "attachments", restoreKeep},
+	},
+}
+
+func maySetExemption(t accounts, c *metav1.SetExemption) error {
+	return t.may(policy.Administer, c.GetExemption().GetRepositories())
+}
+
 // A report is about bytes, so it is kept once for all repositories, as a manifest's body is, and goes with that. Each finding is
 // a row. The report's counts are exact after each step, so that a gate knows which rows it need not read.
 

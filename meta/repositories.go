@@ -7,6 +7,22 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeUsage      byte = 0x10 // name project -> Usage
+	rangeRepository byte = 0x11 // name repository -> Repository
+)
+
+// repositoryFeature declares the commands and key ranges of repositories.
+var repositoryFeature = feature{
+	commands: []commandSpec{
+		command(versionOfStart, adminOfRepository, (*txn).deleteRepository, changesRepository, endsWithRepository),
+	},
+	ranges: []keyRange{
+		{rangeUsage, "usage", restoreKeep},
+		{rangeRepository, "repository", restoreKeep},
+	},
+}
+
 // A repository exists from the first blob, mount or manifest that is committed
 // to it until DeleteRepository has removed its last row:
 //

@@ -39,7 +39,7 @@ type Restoration struct {
 
 // Restore makes the state in store, as Import and Apply left it, that of a new cluster. What was pushed stays. What
 // belonged to the old cluster's nodes goes: nodes, origins, locks, uploads (their keys are condemned), cycles of
-// collection, backups (restore_ranges.go has the list). Index, term and clock move on; the state's own witness says where to. The
+// collection, backups (all ranges with restoreDrop). Index, term and clock move on; the state's own witness says where to. The
 // new cluster is paused (View.Paused). Memory does not grow with the state.
 //
 // It is not resumed: a store in which it was cut short opens nowhere (ErrUnrestored).
@@ -114,7 +114,7 @@ func (r *restorer) steps() []func() {
 		func() { r.set(oneRow(nil, rangeRestoring), nil) },
 		r.confirms, r.graces, r.objects,
 		func() { // after objects, which reads the uploads
-			for _, gone := range rangesThatAre(fateDropped) {
+			for _, gone := range prefixesRestoredBy(restoreDrop) {
 				r.drop(gone)
 			}
 		},
@@ -226,7 +226,7 @@ func (r *restorer) rights() {
 		r.fail(fmt.Errorf("the access rules belong to cluster %q, and the state to %s", id, r.system.GetClusterId()))
 		return
 	}
-	for _, taken := range rangesThatAre(fateNewest) {
+	for _, taken := range prefixesRestoredBy(restoreNewest) {
 		r.drop(taken)
 		newest.scan(oneRow(nil, taken), nil, func(k, value []byte) bool {
 			r.version = versionOfAccess // Apply judges from there on. Without rights the way back to a release before stays open.

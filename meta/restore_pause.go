@@ -16,7 +16,7 @@ func paused(system *metav1.System) bool {
 }
 
 // resume counts the pauses that it ended. It is also the approval that retention waits for, unless a recovery has come since.
-func (t *change) resume() (*metav1.Result, error) {
+func (t *change) resume(*metav1.ResumeWebhooks) (*metav1.Result, error) {
 	if !paused(t.system) {
 		return counted(0, false), nil
 	}

@@ -15,6 +15,27 @@ import (
 )
 
 const (
+	rangeRetention      byte = 0x4c // (single row) -> RetentionPolicy
+	rangeRetentionState byte = 0x4d // (single row) -> RetentionState
+	rangeRun            byte = 0x4e // u64 index -> Run
+)
+
+// retentionFeature declares the commands and key ranges of tag retention.
+var retentionFeature = feature{
+	commands: []commandSpec{
+		command(versionOfHistory, adminOfAny, withTxn(runs.setRetention)),
+		command(versionOfHistory, adminOfRepositories, withTxn(runs.beginRun)),
+		command(versionOfHistory, adminOfRepository, withTxn(runs.expireTags), ignoresFreeze),
+		command(versionOfHistory, adminOfAny, withTxn(runs.endRun)),
+	},
+	ranges: []keyRange{
+		{rangeRetention, "retention", restoreKeep},
+		{rangeRetentionState, "retention state", restoreRewrite}, // records that pull counts were lost
+		{rangeRun, "run", restoreKeep},
+	},
+}
+
+const (
 	// runsKept bounds the rows of runs. An older one can be undone all the same: history names it.
 	runsKept = 1000
 	// MaxWaiting bounds the projects that EndRun names.

@@ -41,7 +41,7 @@ func (v *audit) Export(w io.Writer) error {
 	return err
 }
 
-// ExportRows is Export, and answers how many rows of each range it wrote, by the range's name in keys.go.
+// ExportRows is Export, and answers how many rows of each range it wrote, by the range's name.
 func (v *audit) ExportRows(w io.Writer) (map[string]int64, error) {
 	var counts [256]int64
 	if err := v.export(w, &counts); err != nil {

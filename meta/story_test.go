@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta/kv"
@@ -34,6 +35,10 @@ var update = flag.Bool("update", false, "rewrite what the stories in testdata ex
 // key of upload u is written u/attempt. Durations are Go's. A step of an upload
 // or a lock names its revision or token as it is, unless the story gives another. "push" is
 // open and commit, two entries. What only looks, or moves the clock ("tick"), is no entry.
+//
+// Any command can also be written as its field of metav1.Command in the protobuf text format, so a new one needs no test code:
+//
+//	> set_freeze as=user:lead {repositories: "a/**"}
 
 // TestStories runs every story in testdata.
 func TestStories(t *testing.T) {
@@ -373,6 +378,10 @@ func showResult(r *metav1.Result) string {
 // command makes the command of one line. "from=node/boot/seq/lowest" gives it an origin.
 func (s *teller) command(line string) *metav1.Command {
 	name, a := s.words(line)
+	head, message, isProtoText := strings.Cut(line, " {")
+	if isProtoText {
+		_, a = s.words(head)
+	}
 	c := &metav1.Command{Envelope: &metav1.Envelope{
 		Actor: &metav1.Actor{Name: "alice", Method: "htpasswd"}, ClientAddress: "192.0.2.7:1234", RequestId: "r", NodeId: "n1",
 	}}
@@ -386,6 +395,14 @@ func (s *teller) command(line string) *metav1.Command {
 	}
 	if a.flag("fetched") {
 		c.Envelope.Actor = Fetcher()
+	}
+	if isProtoText {
+		parsed := &metav1.Command{}
+		if err := prototext.Unmarshal([]byte(name+" {"+message), parsed); err != nil {
+			s.t.Fatalf("%s: %v", line, err)
+		}
+		c.Kind = parsed.Kind
+		return c
 	}
 	make, ok := storyCommands[name]
 	if !ok {

@@ -7,6 +7,37 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeSystem    byte = 0x01 // (single row) -> System
+	rangeClock     byte = 0x02 // (single row) -> Clock
+	rangeApplied   byte = 0x03 // (single row) -> Applied, outside the hash
+	rangeWitness   byte = 0x04 // (single row) -> Witness, outside the hash
+	rangeChain     byte = 0x05 // (single row) -> Chain, outside the hash
+	rangeChainNote byte = 0x06 // u64 index -> Chain, outside the hash
+	rangeDefect    byte = 0x07 // u64 index, u32 n -> Defect, outside the hash
+	rangeRestoring byte = 0x27 // (single row) -> nothing: a Restore has begun and not ended; opens nowhere
+)
+
+// clusterFeature declares the commands and key ranges of the cluster as a whole.
+var clusterFeature = feature{
+	commands: []commandSpec{
+		command(versionOfStart, nodesOnly, withChange(cluster.initCluster), beforeInit, idempotent),
+		command(versionOfStart, nodesOnly, withChange(cluster.openTerm), beforeInit, idempotent),
+		command(versionOfStart, adminOfAll, withChange(cluster.raiseVersion)),
+		command(versionOfRaises, nodesOnly, withChange(cluster.raiseIncarnation)),
+	},
+	ranges: []keyRange{
+		{rangeSystem, "system", restoreRewrite},
+		{rangeClock, "clock", restoreRewrite},
+		{rangeApplied, "applied", restoreRewrite},
+		{rangeWitness, "witness", restoreRewrite},
+		{rangeChain, "chain", restoreRewrite},
+		{rangeChainNote, "chain note", restoreDrop},
+		{rangeDefect, "defect", restoreDrop},
+		{rangeRestoring, "range 0x27", restoreRewrite},
+	},
+}
+
 // Durations, in nanoseconds: the package has no clock (META-1).
 const (
 	second = units.Second

@@ -6,6 +6,31 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const (
+	rangeTag       byte = 0x14 // name repository, name tag -> Tag
+	rangeTagged    byte = 0x15 // name repository, digest, name tag -> nothing: the tags of a digest, without a scan
+	rangeTombstone byte = 0x34 // name repository, name tag -> Tombstone
+	// name repository, u64 ^wall time, u64 ^revision, name tag -> nothing: the tags of a repository, newest first
+	rangeRecent byte = 0x90
+)
+
+// tagFeature declares the commands and key ranges of tags.
+var tagFeature = feature{
+	commands: []commandSpec{
+		command(versionOfStart, mayDeleteTag, (*txn).deleteTag, changesRepository, allowedInProxy, endsAsDeleted),
+	},
+	ranges: []keyRange{
+		{rangeTag, "tag", restoreKeep},
+		{rangeTagged, "tagged", restoreKeep},
+		{rangeTombstone, "tombstone", restoreRewrite},
+		{rangeRecent, "recent", restoreKeep},
+	},
+}
+
+func mayDeleteTag(t accounts, c *metav1.DeleteTag) error {
+	return t.may(t.deleteVerb(c.GetForEver()), c.GetRepository(), c.GetTag())
+}
+
 func (r *rows) tag(repository, tag string) *metav1.Tag {
 	return lookup[metav1.Tag](r, tagKey(r.key[:0], repository, tag))
 }

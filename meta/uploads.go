@@ -6,6 +6,21 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+const rangeUpload byte = 0x20 // name id -> Upload
+
+// uploadFeature declares the commands and key ranges of uploads.
+var uploadFeature = feature{
+	commands: []commandSpec{
+		command(versionOfStart, mayPush, withContents(uploads.openUpload), changesRepository),
+		command(versionOfStart, mayPush, withContents(uploads.takeUpload), ignoresFreeze),
+		command(versionOfStart, mayPush, withContents(uploads.saveUpload), ignoresFreeze),
+		command(versionOfStart, mayPush, withContents(uploads.commitUpload), changesRepository),
+		command(versionOfStart, mayPush, withContents(uploads.cancelUpload), ignoresFreeze),
+		command(versionOfStart, nodesOnly, withContents(uploads.expireUploads), idempotent),
+	},
+	ranges: []keyRange{{rangeUpload, "upload", restoreDrop}},
+}
+
 // The life of an upload. A revision is the log index of the last step that was
 // accepted; each step names the one it saw, so that of two writers one is refused.
 //

@@ -8,8 +8,36 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
+
+const (
+	rangeVerdictPolicy byte = 0x80 // (single row) -> VerdictPolicy
+	rangeVerdict       byte = 0x81 // name repository, digest -> Verdict
+	rangeWanted        byte = 0x82 // byte examination, name repository, digest -> Wanted
+	rangeRevocation    byte = 0x83 // byte what, id -> Revocations
+)
+
+// verdictFeature declares the commands and key ranges of signature verification.
+var verdictFeature = feature{
+	commands: []commandSpec{
+		command(versionOfRemotes, adminOfAll, (*txn).setVerdictPolicy),
+		command(versionOfRemotes, nodesOnly, (*txn).putVerdict, ignoresFreeze),
+		command(versionOfRemotes, nodesOnly, (*txn).wantExaminations),
+		command(versionOfRemotes, maySetRevocation, (*txn).setRevocation),
+	},
+	ranges: []keyRange{
+		{rangeVerdictPolicy, "verdict policy", restoreNewest}, // like access rules, policies must not be rolled back
+		{rangeVerdict, "verdict", restoreKeep},                // identifies signers by their content, so it stays valid
+		{rangeWanted, "wanted", restoreDrop},
+		{rangeRevocation, "revocation", restoreNewest},
+	},
+}
+
+func maySetRevocation(t accounts, c *metav1.SetRevocation) error {
+	return t.may(policy.Administer, c.GetRevocation().GetRepositories())
+}
 
 // A verdict says what it saw: which manifests with signatures, held against which signers. Nothing keeps it up to date. Who
 // reads it compares that with what is there, so it can be missing for a signature or a signer, and never wrong (META-19).

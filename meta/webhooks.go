@@ -12,6 +12,30 @@ import (
 )
 
 const (
+	rangeWebhook  byte = 0x54 // name webhook -> Webhook
+	rangeSetAside byte = 0x55 // name webhook, name id -> SetAside
+)
+
+// webhookFeature declares the commands and key ranges of webhooks.
+var webhookFeature = feature{
+	commands: []commandSpec{
+		command(versionOfElsewhere, mayCreateWebhook, withChange(webhooks.create)),
+		command(versionOfElsewhere, adminOfAny, withChange(webhooks.remove)),
+		command(versionOfElsewhere, adminOfAny, withChange(webhooks.resend)),
+		command(versionOfElsewhere, nodesOnly, withChange(webhooks.advance)),
+		command(versionOfElsewhere, adminOfAll, (*txn).resume),
+	},
+	ranges: []keyRange{
+		{rangeWebhook, "webhook", restoreKeep},
+		{rangeSetAside, "set aside", restoreKeep},
+	},
+}
+
+func mayCreateWebhook(t accounts, c *metav1.CreateWebhook) error {
+	return t.may(policy.Administer, c.GetWebhook().GetRepositories())
+}
+
+const (
 	// ConfiguredWebhook begins the names of those that the configuration describes.
 	ConfiguredWebhook = "config:"
 	// MaxSetAside bounds the notices that one webhook has set aside.

@@ -12,7 +12,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+// TestEachRangeSaysWhatARestoreDoesWithIt checks that every prefix constant has exactly one complete row, and that no two collide.
 func TestEachRangeSaysWhatARestoreDoesWithIt(t *testing.T) {
+	rows, names := map[byte]string{}, map[string]bool{}
+	for _, r := range keyRanges() {
+		if other, ok := rows[r.prefix]; ok {
+			t.Errorf("%q and %q have the same prefix %#02x", other, r.name, r.prefix)
+		}
+		if r.name == "" || names[r.name] || r.onRestore == 0 {
+			t.Errorf("range %#02x needs a unique name and a restore action", r.prefix)
+		}
+		rows[r.prefix], names[r.name] = r.name, true
+	}
 	files, err := filepath.Glob("*.go")
 	closed(t, err)
 	declared := 0
@@ -21,13 +32,13 @@ func TestEachRangeSaysWhatARestoreDoesWithIt(t *testing.T) {
 		closed(t, err)
 		for _, m := range regexp.MustCompile(`\b(range[A-Z]\w*) +(?:byte +)?= (\w+)`).FindAllStringSubmatch(string(source), -1) {
 			r, err := strconv.ParseUint(m[2], 0, 8)
-			if declared++; err != nil || fates()[byte(r)] == 0 {
-				t.Errorf("%s of %s needs a line in restore_ranges.go", m[1], file)
+			if declared++; err != nil || rows[byte(r)] == "" {
+				t.Errorf("%s of %s needs a row in a feature that is listed in features.go", m[1], file)
 			}
 		}
 	}
-	if declared != len(fates()) {
-		t.Errorf("%d ranges are declared, and %d have a line", declared, len(fates()))
+	if declared != len(rows) {
+		t.Errorf("%d prefixes are declared, and %d have a row: each constant needs its own value", declared, len(rows))
 	}
 }
 
@@ -35,23 +46,23 @@ func TestARestoreDoesWhatTheRangesSay(t *testing.T) {
 	l := newTimeline(t)
 	moment, to := imported(t, l.State), aRestoration
 	to.Newest = imported(t, l.State)
-	for r, f := range fates() {
-		if f != fateRewritten {
-			closed(t, moment.Set(append([]byte{r}, "\xffthen"...), nil))
-			closed(t, to.Newest.Set(append([]byte{r}, "\xffnewest"...), nil))
+	for _, r := range keyRanges() {
+		if r.onRestore != restoreRewrite {
+			closed(t, moment.Set(append([]byte{r.prefix}, "\xffthen"...), nil))
+			closed(t, to.Newest.Set(append([]byte{r.prefix}, "\xffnewest"...), nil))
 		}
 	}
 	v := restored(t, moment, to).View()
 	defer v.Close()
-	for r, f := range fates() {
+	for _, r := range keyRanges() {
 		var got string
-		for key := range maps.Keys(rowsOf(v, r)) {
+		for key := range maps.Keys(rowsOf(v, r.prefix)) {
 			if _, mark, ok := strings.Cut(key, "\xff"); ok && (mark == "then" || mark == "newest") {
 				got += mark
 			}
 		}
-		if want := map[fate]string{fateKept: "then", fateNewest: "newest"}[f]; got != want {
-			t.Errorf("%s: has the row of %q, expected %q", rangeName(r), got, want)
+		if want := map[restoreAction]string{restoreKeep: "then", restoreNewest: "newest"}[r.onRestore]; got != want {
+			t.Errorf("%s: has the row of %q, expected %q", r.name, got, want)
 		}
 	}
 }
