@@ -22,7 +22,7 @@ const (
 	rangeSecret        byte = 0x33 // name subject, name id -> Secret
 )
 
-// accessFeature declares the commands and key ranges of access rules and secrets.
+// accessFeature declares the commands, key ranges and events of access rules and secrets.
 var accessFeature = feature{
 	commands: []commandSpec{
 		command(versionOfAccess, adminOfAny, withChange(accounts.applyPolicy)),
@@ -37,6 +37,15 @@ var accessFeature = feature{
 		{rangePolicy, "policy", restoreNewest},
 		{rangeDisabled, "disabled", restoreNewest},
 		{rangeSecret, "secret", restoreNewest},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_APPLY_POLICY:    "policy.apply",
+		metav1.Action_ACTION_ISSUE_SECRET:    "secret.issue",
+		metav1.Action_ACTION_REVOKE_SECRET:   "secret.revoke",
+		metav1.Action_ACTION_DISABLE_SUBJECT: "account.disable",
+		metav1.Action_ACTION_ENABLE_SUBJECT:  "account.enable",
+		metav1.Action_ACTION_CREATE_ROBOT:    "robot.create",
+		metav1.Action_ACTION_REMOVE_ROBOT:    "robot.remove",
 	},
 }
 

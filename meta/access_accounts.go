@@ -19,7 +19,7 @@ const (
 	rangeFailedBinds byte = 0x3c // SHA-256 of a directory entry's id -> FailedBinds
 )
 
-// accountFeature declares the commands and key ranges of accounts of external identity providers.
+// accountFeature declares the commands, key ranges and events of accounts of external identity providers.
 var accountFeature = feature{
 	commands: []commandSpec{
 		command(versionOfElsewhere, nodesOnly, withChange(accounts.noteAccount)),
@@ -33,6 +33,11 @@ var accountFeature = feature{
 		{rangeTrade, "range 0x3a", restoreNewest},
 		{rangePerson, "range 0x3b", restoreNewest},
 		{rangeFailedBinds, "range 0x3c", restoreDrop}, // the counts are short-lived
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_CHANGE_ACCOUNT:  "account.change",
+		metav1.Action_ACTION_SUSPEND_ACCOUNT: "account.suspend",
+		metav1.Action_ACTION_FORGET_ACCOUNT:  "account.forget",
 	},
 }
 

@@ -15,7 +15,7 @@ const (
 	rangeSessionExpiry byte = 0x99 // u64 expiry, name subject, name id -> nothing: sessions in the order in which they end
 )
 
-// sessionFeature declares the commands and key ranges of console sessions.
+// sessionFeature declares the commands, key ranges and events of console sessions.
 var sessionFeature = feature{
 	commands: []commandSpec{
 		command(versionOfConsole, mayOpenSession, withChange(sessions.open)),
@@ -24,6 +24,10 @@ var sessionFeature = feature{
 	ranges: []keyRange{
 		{rangeSession, "range 0x98", restoreDrop}, // a session that has ended since must not come back
 		{rangeSessionExpiry, "range 0x99", restoreDrop},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_OPEN_SESSION: "session.open",
+		metav1.Action_ACTION_END_SESSION:  "session.end",
 	},
 }
 

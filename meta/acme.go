@@ -8,13 +8,17 @@ import (
 
 const rangeAcme byte = 0x5c // (single row) -> Acme
 
-// acmeFeature declares the commands and key ranges of ACME certificates.
+// acmeFeature declares the commands, key ranges and events of ACME certificates.
 var acmeFeature = feature{
 	commands: []commandSpec{
 		command(versionOfElsewhere, nodesOnly, (*txn).putAcme),
 		command(versionOfElsewhere, adminOfAll, (*txn).renewCertificate),
 	},
 	ranges: []keyRange{{rangeAcme, "range 0x5c", restoreNewest}},
+	actions: actionNames{
+		metav1.Action_ACTION_ISSUE_CERTIFICATE: "certificate.issue",
+		metav1.Action_ACTION_RENEW_CERTIFICATE: "certificate.renew",
+	},
 }
 
 // maxAcme bounds the row, in bytes: a chain, and a hundred long names three times.

@@ -17,7 +17,7 @@ const (
 	rangeSeen byte = 0x76
 )
 
-// adoptionFeature declares the commands and key ranges of stores that are imported in place.
+// adoptionFeature declares the commands, key ranges and events of stores that are imported in place.
 var adoptionFeature = feature{
 	commands: []commandSpec{
 		command(versionOfRemotes, adminOfAll, withContents(adoptions.adoptStore)),
@@ -34,6 +34,13 @@ var adoptionFeature = feature{
 		{rangeUnverified, "unverified", restoreKeep},
 		{rangeFaulty, "faulty", restoreKeep},
 		{rangeSeen, "seen", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_ADOPT_STORE:   "store.adopt",
+		metav1.Action_ACTION_SETTLE_STORE:  "store.settle",
+		metav1.Action_ACTION_STOP_SETTLING: "store.stop",
+		metav1.Action_ACTION_GIVE_UP_STORE: "store.giveup",
+		metav1.Action_ACTION_LOSE_STORE:    "store.lose",
 	},
 }
 

@@ -10,7 +10,7 @@ import (
 
 const rangeBackup byte = 0x25 // name id -> Backup
 
-// backupFeature declares the commands and key ranges of backups.
+// backupFeature declares the commands, key ranges and events of backups.
 var backupFeature = feature{
 	commands: []commandSpec{
 		command(versionOfGC, adminOfAll, withChange(backups.openBackup)),
@@ -19,6 +19,11 @@ var backupFeature = feature{
 		command(versionOfGC, adminOfAll, withChange(backups.forgetBackup)),
 	},
 	ranges: []keyRange{{rangeBackup, "backup", restoreDrop}},
+	actions: actionNames{
+		metav1.Action_ACTION_OPEN_BACKUP:     "snapshot.begin",
+		metav1.Action_ACTION_COMPLETE_BACKUP: "snapshot.complete",
+		metav1.Action_ACTION_RETIRE_BACKUP:   "snapshot.retire",
+	},
 }
 
 // The life of a backup, and what it protects (GC-6):

@@ -17,7 +17,7 @@ const (
 	rangeObject byte = 0x1b // name store, name key -> Object
 )
 
-// blobFeature declares the commands and key ranges of blobs.
+// blobFeature declares the commands, key ranges and events of blobs.
 var blobFeature = feature{
 	commands: []commandSpec{
 		command(versionOfStart, mayCopy, (*txn).mountBlob, changesRepository, checksQuota), // a manifest may be waiting for it
@@ -33,6 +33,7 @@ var blobFeature = feature{
 		{rangeBlob, "blob", restoreKeep},
 		{rangeObject, "object", restoreRewrite}, // the keys of open uploads are marked for deletion
 	},
+	actions: actionNames{metav1.Action_ACTION_LOSE_BLOB: "blob.lose"},
 }
 
 func (r *rows) blob(d Digest) *metav1.Blob {

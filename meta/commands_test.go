@@ -3,6 +3,7 @@ package meta
 import (
 	"errors"
 	"reflect"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -49,6 +50,21 @@ func TestEveryCommandHasExactlyOneRow(t *testing.T) {
 	}
 	for message := range rows {
 		t.Errorf("the row of %v matches no command", message)
+	}
+}
+
+func TestEveryEventActionHasExactlyOneName(t *testing.T) {
+	rows := len(contentActions)
+	for _, f := range features {
+		rows += len(f.actions)
+	}
+	for number, constant := range metav1.Action_name {
+		if number != 0 && ActionName(metav1.Action(number)) == "" {
+			t.Errorf("%s needs a name in the actions of its feature", constant)
+		}
+	}
+	if distinct := len(slices.Compact(ActionNames())); distinct != rows {
+		t.Errorf("%d rows name %d distinct actions", rows, distinct)
 	}
 }
 

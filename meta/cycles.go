@@ -13,7 +13,7 @@ const (
 	rangeDeparted   byte = 0x26 // name repository, digest subject -> Departed
 )
 
-// gcFeature declares the commands and key ranges of garbage collection.
+// gcFeature declares the commands, key ranges and events of garbage collection.
 var gcFeature = feature{
 	commands: []commandSpec{
 		command(versionOfGC, adminOfAll, withContents(cycles.requestCycle)),
@@ -28,6 +28,10 @@ var gcFeature = feature{
 		{rangeCollection, "collection", restoreDrop},
 		{rangeCycle, "cycle", restoreDrop},
 		{rangeDeparted, "departed", restoreRewrite},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_REQUEST_CYCLE: "gc.request",
+		metav1.Action_ACTION_END_CYCLE:     "gc.end",
 	},
 }
 

@@ -14,7 +14,7 @@ const (
 	rangeAuditRetention byte = 0x37 // (single row) -> AuditRetention
 )
 
-// eventFeature declares the commands and key ranges of events and their consumers.
+// eventFeature declares the commands, key ranges and events of events and their consumers.
 var eventFeature = feature{
 	commands: []commandSpec{
 		command(versionOfStart, nodesOnly, (*txn).trimEvents, idempotent),
@@ -27,6 +27,7 @@ var eventFeature = feature{
 		{rangeTrimmed, "trimmed", restoreKeep},
 		{rangeAuditRetention, "audit retention", restoreNewest},
 	},
+	actions: actionNames{metav1.Action_ACTION_KEEP_AUDIT: "audit.keep"},
 }
 
 // maxStep bounds the rows that one command of a duty may change, so that others do not wait long behind it.

@@ -12,7 +12,7 @@ import (
 )
 
 // contentActions change what can be pulled, or what is known of it.
-var contentActions = map[metav1.Action]string{
+var contentActions = actionNames{
 	metav1.Action_ACTION_PUSH_MANIFEST:      "manifest.push",
 	metav1.Action_ACTION_DELETE_MANIFEST:    "manifest.delete",
 	metav1.Action_ACTION_PUT_TAG:            "tag.push",

@@ -1,10 +1,12 @@
 package meta
 
-// feature holds the rows that one feature adds to the table of Raft commands and to the table of key ranges. It is declared at the
+// feature holds the rows that one feature adds to the tables of Raft commands, key ranges and event actions. It is declared at the
 // top of the feature's main file.
 type feature struct {
 	commands []commandSpec
 	ranges   []keyRange
+	// actions names the feature's events for the audit log, except those in contentActions.
+	actions actionNames
 }
 
 // features lists every feature once. The order has no effect.

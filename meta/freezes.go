@@ -14,10 +14,14 @@ import (
 
 const rangeFreeze byte = 0x50 // name first component, or ** -> Freezes
 
-// freezeFeature declares the commands and key ranges of freezes.
+// freezeFeature declares the commands, key ranges and events of freezes.
 var freezeFeature = feature{
 	commands: []commandSpec{command(versionOfElsewhere, adminOfRepositories, (*txn).setFreeze)},
 	ranges:   []keyRange{{rangeFreeze, "freeze", restoreKeep}},
+	actions: actionNames{
+		metav1.Action_ACTION_FREEZE:     "freeze.set",
+		metav1.Action_ACTION_END_FREEZE: "freeze.end",
+	},
 }
 
 // A freeze keeps what repositories serve as it is (META-15). What people ask for is refused, by the table in Changes. Duties are not:

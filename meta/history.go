@@ -25,7 +25,7 @@ const (
 	rangeDoomed   byte = 0x4f // name repository, digest -> Cause: a manifest that is still to follow a removal
 )
 
-// historyFeature declares the commands and key ranges of tag history and the trash.
+// historyFeature declares the commands, key ranges and events of tag history and the trash.
 var historyFeature = feature{
 	commands: []commandSpec{
 		command(versionOfHistory, mayPush, (*txn).restoreContent, changesRepository, checksQuota),
@@ -44,6 +44,7 @@ var historyFeature = feature{
 		{rangeMoved, "moved", restoreKeep},
 		{rangeDoomed, "doomed", restoreKeep},
 	},
+	actions: actionNames{metav1.Action_ACTION_EMPTY_TRASH: "trash.empty"},
 }
 
 // History has a row for each value of a tag that has ended. Within its window the value claims its manifest, which is then

@@ -8,7 +8,7 @@ import (
 
 const rangeLock byte = 0x22 // name lock -> Lock
 
-// lockFeature declares the commands and key ranges of locks.
+// lockFeature declares the commands, key ranges and events of locks.
 var lockFeature = feature{
 	commands: []commandSpec{
 		command(versionOfStart, adminOfAll, withChange(locks.acquireLock)),
@@ -17,6 +17,10 @@ var lockFeature = feature{
 		command(versionOfStart, nodesOnly, withChange(locks.expireLocks), idempotent),
 	},
 	ranges: []keyRange{{rangeLock, "lock", restoreDrop}},
+	actions: actionNames{
+		metav1.Action_ACTION_ACQUIRE_LOCK: "lock.acquire",
+		metav1.Action_ACTION_RELEASE_LOCK: "lock.release",
+	},
 }
 
 // A lock's row outlives its release until it expires: it remembers the token,

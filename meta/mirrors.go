@@ -16,7 +16,7 @@ const (
 	rangeSetback byte = 0x6f // name mirror, name repository, name reference -> Setback
 )
 
-// mirrorFeature declares the commands and key ranges of mirrors.
+// mirrorFeature declares the commands, key ranges and events of mirrors.
 var mirrorFeature = feature{
 	commands: []commandSpec{
 		command(versionOfRemotes, mayCreateMirror, withChange(mirrors.create)),
@@ -27,6 +27,12 @@ var mirrorFeature = feature{
 	ranges: []keyRange{
 		{rangeMirror, "mirror", restoreKeep}, // continues from the snapshot once the pause has ended
 		{rangeSetback, "setback", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_CREATE_MIRROR: "mirror.create",
+		metav1.Action_ACTION_REMOVE_MIRROR: "mirror.remove",
+		metav1.Action_ACTION_RUN_MIRROR:    "mirror.run",
+		metav1.Action_ACTION_STEER_MIRROR:  "mirror.steer",
 	},
 }
 

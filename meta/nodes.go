@@ -8,13 +8,17 @@ import (
 
 const rangeNode byte = 0x08 // name id -> Node
 
-// nodeFeature declares the commands and key ranges of cluster membership.
+// nodeFeature declares the commands, key ranges and events of cluster membership.
 var nodeFeature = feature{
 	commands: []commandSpec{
 		command(versionOfStart, nodesOnly, withChange(cluster.putNode), beforeInit),
 		command(versionOfStart, adminOfAll, withChange(cluster.removeNode)),
 	},
 	ranges: []keyRange{{rangeNode, "node", restoreDrop}},
+	actions: actionNames{
+		metav1.Action_ACTION_PUT_NODE:    "node.register",
+		metav1.Action_ACTION_REMOVE_NODE: "node.remove",
+	},
 }
 
 // maxText bounds free text in a row: an address, a release, a holder.

@@ -12,10 +12,14 @@ import (
 
 const rangePin byte = 0x4b // name repository, digest, name pin, name subject -> Pin
 
-// pinFeature declares the commands and key ranges of pins.
+// pinFeature declares the commands, key ranges and events of pins.
 var pinFeature = feature{
 	commands: []commandSpec{command(versionOfHistory, maySetPin, (*txn).setPin, ignoresFreeze)},
 	ranges:   []keyRange{{rangePin, "pin", restoreKeep}},
+	actions: actionNames{
+		metav1.Action_ACTION_PIN:   "pin.set",
+		metav1.Action_ACTION_UNPIN: "pin.end",
+	},
 }
 
 func maySetPin(t accounts, c *metav1.SetPin) error {

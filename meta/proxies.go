@@ -19,7 +19,7 @@ const (
 	rangeNamespace byte = 0x69 // name registry -> ProxyNamespace
 )
 
-// proxyFeature declares the commands and key ranges of pull-through caches.
+// proxyFeature declares the commands, key ranges and events of pull-through caches.
 var proxyFeature = feature{
 	commands: []commandSpec{
 		command(versionOfRemotes, maySetProxy, withChange(proxies.set)),
@@ -30,6 +30,10 @@ var proxyFeature = feature{
 	ranges: []keyRange{
 		{rangeProxy, "proxy", restoreKeep},
 		{rangeNamespace, "namespace", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_SET_PROXY:    "proxy.set",
+		metav1.Action_ACTION_REMOVE_PROXY: "proxy.remove",
 	},
 }
 

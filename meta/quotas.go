@@ -16,7 +16,7 @@ const (
 	rangeQuota byte = 0x4a // name project or * -> Quota
 )
 
-// quotaFeature declares the commands and key ranges of quotas.
+// quotaFeature declares the commands, key ranges and events of quotas.
 var quotaFeature = feature{
 	commands: []commandSpec{command(versionOfHistory, adminOfAll, withContents(quotas.setQuota))},
 	ranges: []keyRange{
@@ -24,6 +24,7 @@ var quotaFeature = feature{
 		{rangeMeter, "meter", restoreKeep},
 		{rangeQuota, "quota", restoreKeep},
 	},
+	actions: actionNames{metav1.Action_ACTION_SET_QUOTA: "quota.set"},
 }
 
 // EachProject stands for each project that has no quota of its own.

@@ -14,7 +14,7 @@ const (
 	rangeRemoteUser byte = 0x65 // name remote, name user -> nothing: a proxy or a mirror that needs it
 )
 
-// remoteFeature declares the commands and key ranges of remote registries.
+// remoteFeature declares the commands, key ranges and events of remote registries.
 var remoteFeature = feature{
 	commands: []commandSpec{
 		command(versionOfRemotes, mayPutRemote, withChange(remotes.put)),
@@ -24,6 +24,11 @@ var remoteFeature = feature{
 	ranges: []keyRange{
 		{rangeRemote, "remote", restoreKeep},
 		{rangeRemoteUser, "remote user", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_ADD_REMOTE:    "remote.add",
+		metav1.Action_ACTION_CHANGE_REMOTE: "remote.change",
+		metav1.Action_ACTION_REMOVE_REMOTE: "remote.remove",
 	},
 }
 

@@ -21,7 +21,7 @@ const (
 	rangeAttachments byte = 0x89 // name repository, digest, name scanner -> AttachmentReport
 )
 
-// reportFeature declares the commands and key ranges of vulnerability reports.
+// reportFeature declares the commands, key ranges and events of vulnerability reports.
 var reportFeature = feature{
 	commands: []commandSpec{
 		command(versionOfRemotes, nodesOnly, withChange(reports.setScanners)),
@@ -35,6 +35,10 @@ var reportFeature = feature{
 		{rangeSighting, "sighting", restoreKeep},
 		{rangeExemption, "exemption", restoreNewest},
 		{rangeAttachments, "attachments", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_EXEMPT:        "exemption.set",
+		metav1.Action_ACTION_END_EXEMPTION: "exemption.end",
 	},
 }
 

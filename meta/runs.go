@@ -20,7 +20,7 @@ const (
 	rangeRun            byte = 0x4e // u64 index -> Run
 )
 
-// retentionFeature declares the commands and key ranges of tag retention.
+// retentionFeature declares the commands, key ranges and events of tag retention.
 var retentionFeature = feature{
 	commands: []commandSpec{
 		command(versionOfHistory, adminOfAny, withTxn(runs.setRetention)),
@@ -32,6 +32,11 @@ var retentionFeature = feature{
 		{rangeRetention, "retention", restoreKeep},
 		{rangeRetentionState, "retention state", restoreRewrite}, // records that pull counts were lost
 		{rangeRun, "run", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_SET_RETENTION:  "retention.set",
+		metav1.Action_ACTION_RUN_RETENTION:  "retention.run",
+		metav1.Action_ACTION_UNDO_RETENTION: "retention.undo",
 	},
 }
 

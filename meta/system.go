@@ -18,7 +18,7 @@ const (
 	rangeRestoring byte = 0x27 // (single row) -> nothing: a Restore has begun and not ended; opens nowhere
 )
 
-// clusterFeature declares the commands and key ranges of the cluster as a whole.
+// clusterFeature declares the commands, key ranges and events of the cluster as a whole.
 var clusterFeature = feature{
 	commands: []commandSpec{
 		command(versionOfStart, nodesOnly, withChange(cluster.initCluster), beforeInit, idempotent),
@@ -35,6 +35,12 @@ var clusterFeature = feature{
 		{rangeChainNote, "chain note", restoreDrop},
 		{rangeDefect, "defect", restoreDrop},
 		{rangeRestoring, "range 0x27", restoreRewrite},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_INIT_CLUSTER:    "cluster.create",
+		metav1.Action_ACTION_RAISE_VERSION:   "cluster.upgrade",
+		metav1.Action_ACTION_RECOVER_CLUSTER: "cluster.recover",
+		metav1.Action_ACTION_RESTORE_CLUSTER: "cluster.restore",
 	},
 }
 

@@ -19,7 +19,7 @@ const (
 	rangeRevocation    byte = 0x83 // byte what, id -> Revocations
 )
 
-// verdictFeature declares the commands and key ranges of signature verification.
+// verdictFeature declares the commands, key ranges and events of signature verification.
 var verdictFeature = feature{
 	commands: []commandSpec{
 		command(versionOfRemotes, adminOfAll, (*txn).setVerdictPolicy),
@@ -32,6 +32,11 @@ var verdictFeature = feature{
 		{rangeVerdict, "verdict", restoreKeep},                // identifies signers by their content, so it stays valid
 		{rangeWanted, "wanted", restoreDrop},
 		{rangeRevocation, "revocation", restoreNewest},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_SET_VERDICT_POLICY: "verdict.apply",
+		metav1.Action_ACTION_REVOKE_SIGNATURES:  "revocation.set",
+		metav1.Action_ACTION_LIFT_REVOCATION:    "revocation.end",
 	},
 }
 

@@ -16,7 +16,7 @@ const (
 	rangeSetAside byte = 0x55 // name webhook, name id -> SetAside
 )
 
-// webhookFeature declares the commands and key ranges of webhooks.
+// webhookFeature declares the commands, key ranges and events of webhooks.
 var webhookFeature = feature{
 	commands: []commandSpec{
 		command(versionOfElsewhere, mayCreateWebhook, withChange(webhooks.create)),
@@ -28,6 +28,14 @@ var webhookFeature = feature{
 	ranges: []keyRange{
 		{rangeWebhook, "webhook", restoreKeep},
 		{rangeSetAside, "set aside", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_CREATE_WEBHOOK:  "webhook.create",
+		metav1.Action_ACTION_REMOVE_WEBHOOK:  "webhook.remove",
+		metav1.Action_ACTION_SET_ASIDE:       "webhook.setaside",
+		metav1.Action_ACTION_RESEND_NOTICES:  "webhook.resend",
+		metav1.Action_ACTION_DROP_NOTICES:    "webhook.drop",
+		metav1.Action_ACTION_RESUME_WEBHOOKS: "cluster.resume",
 	},
 }
 

@@ -27,7 +27,7 @@ func TestEachFieldAndEventHasItsNameAndThePageHasIt(t *testing.T) {
 	if got, want := len(fields)+1, new(Record).ProtoReflect().Descriptor().Fields().Len(); got != want {
 		t.Errorf("%d of %d fields have names", got, want)
 	}
-	if got, want := len(changeActions)+len(meta.ContentActions())+1, len(metav1.Action_name); got != want {
+	if got, want := len(meta.ActionNames())+1, len(metav1.Action_name); got != want {
 		t.Errorf("%d of %d events have names", got, want)
 	}
 	// The page's list of actions is generated, but its table of fields is written by hand in the page's template.
