@@ -177,7 +177,9 @@ func (w *world) write(root, key, content string) {
 	must(w.t, os.WriteFile(path, []byte(content), 0o644))
 }
 
-func (w *world) remove(layer string) { must(w.t, os.Remove(filepath.Join(w.root, keyOf(layer)))) }
+func (w *world) remove(layer string) {
+	must(w.t, os.Remove(filepath.Join(w.root, keyOf(layer))))
+}
 
 func (w *world) oldHas(layer string) bool {
 	content, _ := os.ReadFile(filepath.Join(w.root, keyOf(layer)))

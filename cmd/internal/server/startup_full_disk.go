@@ -170,7 +170,9 @@ func (w *waiting) refuse(rw http.ResponseWriter, _ *http.Request) {
 	_, _ = rw.Write([]byte(body)) // the client may be gone
 }
 
-func (w *waiting) figures() api.NodeFigures { return diskFigures(api.NodeFigures{}, w.space.Last()) }
+func (w *waiting) figures() api.NodeFigures {
+	return diskFigures(api.NodeFigures{}, w.space.Last())
+}
 
 // Ready is api.Node's.
 func (w *waiting) Ready(context.Context) error { return fmt.Errorf("not ready: %w", w.err()) }

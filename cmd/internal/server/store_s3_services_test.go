@@ -251,7 +251,9 @@ func (w *served) backsUp(guardable bool) {
 	}
 	defer w.lead(k.Run)()
 	if !guardable {
-		w.until("the refusal", func(*meta.View) (bool, error) { return strings.Contains(w.log.String(), errUnguarded.Error()), nil })
+		w.until("the refusal", func(*meta.View) (bool, error) {
+			return strings.Contains(w.log.String(), errUnguarded.Error()), nil
+		})
 		for o, err := range archive.List(w.t.Context(), backup.Prefix, "") {
 			w.t.Errorf("left behind: %+v, %v", o, err)
 		}
