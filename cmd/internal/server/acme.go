@@ -6,7 +6,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/acme"
 )
 
-// openACME gives the node its part in http.tls.letsencrypt.
+// openACME sets up the certificate of http.tls.letsencrypt and registers the leader job that orders and renews it.
 func (r *registry) openACME(ctx context.Context) error {
 	c, err := r.cfg.ForACME(r.log)
 	if err != nil {

@@ -12,36 +12,36 @@ import (
 	"github.com/pontoon-registry/pontoon/api/admin"
 )
 
-// doorConnections bounds the connections to the operators' socket.
-const doorConnections = 16
+// adminSocketMaxConns limits the concurrent connections to the admin socket.
+const adminSocketMaxConns = 16
 
-// doorTime is how long calls of operators that are under way at the end may take.
-const doorTime = time.Second
+// adminSocketShutdownTimeout is how long running admin calls may take to finish at shutdown.
+const adminSocketShutdownTimeout = time.Second
 
-// operatorsServer serves the operators' socket.
-func operatorsServer(handler http.Handler, log *slog.Logger) *http.Server {
+// newAdminSocketServer returns the HTTP server for the admin socket.
+func newAdminSocketServer(handler http.Handler, log *slog.Logger) *http.Server {
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
-	protocols.SetUnencryptedHTTP2(true) // gRPC clients, over the socket only
+	protocols.SetUnencryptedHTTP2(true) // for gRPC clients; only the socket allows this
 	return &http.Server{
 		Handler: handler, ConnContext: admin.ConnContext, Protocols: &protocols,
 		ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 	}
 }
 
-// closeDoor closes the operators' door: a call that has its answer may take it home.
-func (r *registry) closeDoor(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, doorTime)
+// closeAdminSocket stops serving the admin socket. Running calls get a short time to send their responses.
+func (r *registry) closeAdminSocket(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, adminSocketShutdownTimeout)
 	defer cancel()
-	if r.admin.Shutdown(ctx) == nil {
+	if r.adminServer.Shutdown(ctx) == nil {
 		return nil
 	}
-	return r.admin.Close()
+	return r.adminServer.Close()
 }
 
-// serveSocket serves the operators' door until it is closed.
-func (r *registry) serveSocket(fail context.CancelCauseFunc) error {
-	err := r.admin.Serve(api.Bound(r.admin, r.door, doorConnections, nil))
+// serveAdminSocket serves the admin socket until it is closed. On any other error it calls fail to shut the node down.
+func (r *registry) serveAdminSocket(fail context.CancelCauseFunc) error {
+	err := r.adminServer.Serve(api.Bound(r.adminServer, r.adminListener, adminSocketMaxConns, nil))
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}

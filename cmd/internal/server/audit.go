@@ -10,14 +10,14 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 )
 
-// openAudit opens the audit trail, and offers it to the other nodes.
+// openAudit opens the audit log and serves it to the other nodes.
 func (r *registry) openAudit(context.Context) error {
 	c, err := r.cfg.ForAudit(r.process.Stdout, r.log)
 	if err != nil {
 		return err
 	}
 	c.NodeID, c.Ledger, c.Ending = r.node.ID(), r.ledger, r.node.Ending()
-	c.Archive, c.Owns = r.backup.archive, r.gc.checkOwner // no two nodes write one name, so the place needs no probe
+	c.Archive, c.Owns = r.backup.archive, r.gc.checkOwner // names are unique per node, so conditional writes are not needed
 	host := r.node.Transport()
 	if host != nil {
 		c.Dial = func(node string) (grpc.ClientConnInterface, error) { return host.Conn(node, transport.Bulk) }

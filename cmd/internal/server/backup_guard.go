@@ -13,86 +13,89 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// guardedPlace is a place of backups that has shown that it refuses to write over an object: some take the condition and
-// ignore it, or forget it where writes come at once, and there two clusters could write one backup. Such a place is refused
-// before anything is in it, unless this cluster has backups there already: then it goes on, and says so.
-type guardedPlace struct {
+// probedArchive is a blobs.Archive that checks, before its first write, that the backup location supports conditional
+// writes. Some services ignore the condition, always or for concurrent writes, so two clusters could write the same
+// backup. Such a location is rejected unless this cluster already has backups in it. In that case, backups continue with
+// a warning.
+type probedArchive struct {
 	blobs.Archive
 	log *slog.Logger
 
-	// mu guards shown, and lets nobody write meanwhile.
-	mu    sync.Mutex
-	shown bool
+	// mu guards accepted, and blocks writes while the probe runs.
+	mu       sync.Mutex
+	accepted bool
 }
 
-// errUnguarded: the place of backups has no conditional writes.
-var errUnguarded = errors.New("the backup location does not support conditional writes, so a backup could be overwritten: " +
+// errNoConditionalWrites reports that the backup location does not support conditional writes.
+var errNoConditionalWrites = errors.New("the backup location does not support conditional writes, so a backup could be overwritten: " +
 	"set backup.s3 to another bucket, or backup.directory to a directory")
 
-func guarded(archive blobs.Archive, log *slog.Logger) blobs.Archive {
-	return &guardedPlace{Archive: archive, log: log}
+func withWriteProbe(archive blobs.Archive, log *slog.Logger) blobs.Archive {
+	return &probedArchive{Archive: archive, log: log}
 }
 
 // Put implements blobs.Archive.
-func (p *guardedPlace) Put(ctx context.Context, name string, body []byte) error {
-	if err := p.prove(ctx, name); err != nil {
+func (p *probedArchive) Put(ctx context.Context, name string, body []byte) error {
+	if err := p.ensureAccepted(ctx, name); err != nil {
 		return err
 	}
 	return p.Archive.Put(ctx, name, body)
 }
 
-// prove answers nil where the object may be written, once and for all.
-func (p *guardedPlace) prove(ctx context.Context, name string) error {
+// ensureAccepted returns nil if the object name may be written. After its first success it does not probe again.
+func (p *probedArchive) ensureAccepted(ctx context.Context, name string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.shown {
+	if p.accepted {
 		return nil
 	}
-	guards, err := p.guards(ctx)
+	supported, err := p.supportsConditionalWrites(ctx)
 	if err != nil {
 		return err
 	}
-	if !guards {
-		earlier, err := p.hasOthers(ctx, name)
+	if !supported {
+		earlier, err := p.hasEarlierBackups(ctx, name)
 		if err != nil {
 			return fmt.Errorf("look for earlier backups: %w", err)
 		}
 		if !earlier {
-			return errUnguarded
+			return errNoConditionalWrites
 		}
 		p.log.Warn("the backup location ignores conditional writes: backups continue, but another cluster could overwrite them, " +
 			"and old backups are never deleted; set another location in backup.s3 or backup.directory")
 	}
-	p.shown = true
+	p.accepted = true
 	return nil
 }
 
-// guards has two writes at once, and a later one, compete for a name that nobody else has: one must win.
-func (p *guardedPlace) guards(ctx context.Context) (bool, error) {
+// supportsConditionalWrites writes a new object three times, twice concurrently and once afterwards, and reports whether
+// exactly one write succeeded.
+func (p *probedArchive) supportsConditionalWrites(ctx context.Context) (bool, error) {
 	name := "pontoon-probe/" + strings.ToLower(rand.Text())
-	defer func() { _ = p.Delete(context.WithoutCancel(ctx), name) }() // a few bytes that nobody reads
+	defer func() { _ = p.Delete(context.WithoutCancel(ctx), name) }() // a leftover probe object is harmless
 	put := func(body string) error { return p.Archive.Put(ctx, name, []byte(body)) }
 	var first, second error
-	var racing sync.WaitGroup
-	racing.Go(func() { first = put("one") })
-	racing.Go(func() { second = put("two") })
-	racing.Wait()
-	won := 0
+	var wg sync.WaitGroup
+	wg.Go(func() { first = put("one") })
+	wg.Go(func() { second = put("two") })
+	wg.Wait()
+	succeeded := 0
 	for _, err := range []error{first, second, put("three")} {
 		switch {
 		case err == nil:
-			won++
+			succeeded++
 		case errors.Is(err, blobs.ErrUnsupported):
-			return false, fmt.Errorf("%w: %w", errUnguarded, err)
+			return false, fmt.Errorf("%w: %w", errNoConditionalWrites, err)
 		case !errors.Is(err, blobs.ErrExists):
 			return false, fmt.Errorf("check whether the backup location supports conditional writes: %w", err)
 		}
 	}
-	return won == 1, nil
+	return succeeded == 1, nil
 }
 
-// hasOthers says whether the place has more of the cluster that an object is of: its id is the second element of each name.
-func (p *guardedPlace) hasOthers(ctx context.Context, name string) (bool, error) {
+// hasEarlierBackups reports whether the location has other objects of the cluster that the object name belongs to. The
+// cluster ID is the second element of each name.
+func (p *probedArchive) hasEarlierBackups(ctx context.Context, name string) (bool, error) {
 	elements := strings.SplitAfterN(name, "/", 3)
 	for o, err := range p.List(ctx, strings.Join(elements[:min(2, len(elements))], ""), "") {
 		if err != nil || o.Key != name {
@@ -102,18 +105,18 @@ func (p *guardedPlace) hasOthers(ctx context.Context, name string) (bool, error)
 	return false, nil
 }
 
-// guardedArchive is a place of backups that is looked at before each call: a backup in a directory that is not mounted, or
-// beside the layers in a store that is not the cluster's, is none.
-type guardedArchive struct {
+// checkedArchive is a blobs.Archive that runs a check before each call. It keeps backups out of a directory that is not
+// mounted, and out of a layer store that is not the cluster's.
+type checkedArchive struct {
 	blobs.Archive
-	look func() error
+	check func() error
 }
 
-// guardedAll joins looks; the first that finds something wrong counts.
-func guardedAll(archive blobs.Archive, looks ...func() error) blobs.Archive {
-	return &guardedArchive{archive, func() error {
-		for _, look := range looks {
-			if err := look(); err != nil {
+// withChecks returns an archive whose calls fail as unavailable, with the first error, if any of the checks fails.
+func withChecks(archive blobs.Archive, checks ...func() error) blobs.Archive {
+	return &checkedArchive{archive, func() error {
+		for _, check := range checks {
+			if err := check(); err != nil {
 				return fmt.Errorf("%w: %w: backup location: %w", blobs.ErrRefused, blobs.ErrUnavailable, err)
 			}
 		}
@@ -122,32 +125,32 @@ func guardedAll(archive blobs.Archive, looks ...func() error) blobs.Archive {
 }
 
 // Put implements blobs.Archive.
-func (g *guardedArchive) Put(ctx context.Context, name string, body []byte) error {
-	if err := g.look(); err != nil {
+func (g *checkedArchive) Put(ctx context.Context, name string, body []byte) error {
+	if err := g.check(); err != nil {
 		return err
 	}
 	return g.Archive.Put(ctx, name, body)
 }
 
 // Get implements blobs.Archive.
-func (g *guardedArchive) Get(ctx context.Context, name string) ([]byte, error) {
-	if err := g.look(); err != nil {
+func (g *checkedArchive) Get(ctx context.Context, name string) ([]byte, error) {
+	if err := g.check(); err != nil {
 		return nil, err
 	}
 	return g.Archive.Get(ctx, name)
 }
 
 // List implements blobs.Archive.
-func (g *guardedArchive) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
-	if err := g.look(); err != nil {
+func (g *checkedArchive) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
+	if err := g.check(); err != nil {
 		return func(yield func(blobs.Object, error) bool) { yield(blobs.Object{}, err) }
 	}
 	return g.Archive.List(ctx, prefix, after)
 }
 
 // Delete implements blobs.Archive.
-func (g *guardedArchive) Delete(ctx context.Context, names ...string) error {
-	if err := g.look(); err != nil {
+func (g *checkedArchive) Delete(ctx context.Context, names ...string) error {
+	if err := g.check(); err != nil {
 		return err
 	}
 	return g.Archive.Delete(ctx, names...)

@@ -13,63 +13,64 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// backupPlace is where backups go.
-type backupPlace struct {
-	// archive is nil when there are none.
-	archive blobs.Archive
-	where   string
-	close   func() error
-	// bucket is the driver below archive; nil for a directory.
+// backupLocation is the bucket or directory that backups are written to.
+type backupLocation struct {
+	// archive is nil if backups are disabled.
+	archive     blobs.Archive
+	description string
+	close       func() error
+	// bucket is the driver behind archive, or nil for a directory.
 	bucket *s3.Store
-	// renew takes new credentials, as that of the store does; nil for a directory.
-	renew func(context.Context, config.S3Config) (changed bool, err error)
+	// renewCredentials switches to new S3 credentials; see credentialRenewer.renew. It is nil for a directory.
+	renewCredentials func(context.Context, config.S3Config) (changed bool, err error)
 }
 
-// openBackupPlace opens where backups go, as configured. A place that does not answer is no reason not
-// to start: the duty says loudly that backups fail. member: the node is of a cluster, so the directory of layers is there or
-// not mounted.
-func openBackupPlace(ctx context.Context, c *config.Config, w blobs.Watcher, same *owner.Watch, member bool) (backupPlace, error) {
+// openBackupLocation opens the configured backup location. A location that does not respond does not prevent the start:
+// the backup job reports its failures. If member is true, the node already belongs to a cluster, so a missing layer
+// directory is assumed to be unmounted and is not created.
+func openBackupLocation(ctx context.Context, c *config.Config, w blobs.Watcher, identity *owner.Watch, member bool) (backupLocation, error) {
 	b := c.Backup
 	switch {
 	case !b.Enabled:
-		return backupPlace{close: func() error { return nil }}, nil
+		return backupLocation{close: func() error { return nil }}, nil
 	case b.Directory == "" && b.S3.Bucket != "":
-		place, err := openBackupBucket(ctx, b.S3, w)
+		location, err := openBackupBucket(ctx, b.S3, w)
 		if l := c.Storage.S3; err == nil && c.Storage.Driver == "s3" && b.S3.Bucket == l.Bucket && b.S3.RegionEndpoint == l.RegionEndpoint {
-			place.archive = guardedAll(place.archive, same.Right)
+			location.archive = withChecks(location.archive, identity.Right)
 		}
-		return place, err
+		return location, err
 	}
 	dir := cmp.Or(b.Directory, c.Storage.Filesystem.RootDirectory)
-	beside := c.Storage.Driver == "filesystem" && dir == c.Storage.Filesystem.RootDirectory
-	s, err := fs.Open(ctx, fs.Config{Root: dir, Existing: beside && member})
+	sharesLayerDir := c.Storage.Driver == "filesystem" && dir == c.Storage.Filesystem.RootDirectory
+	s, err := fs.Open(ctx, fs.Config{Root: dir, Existing: sharesLayerDir && member})
 	if err != nil {
-		return backupPlace{}, fmt.Errorf("open backup.directory: %w", err)
+		return backupLocation{}, fmt.Errorf("open backup.directory: %w", err)
 	}
-	follow := func() error { _, err := s.Follow(); return err }
-	archive := guardedAll(s.Archive(), follow)
-	if beside {
-		archive = guardedAll(s.Archive(), follow, same.Right)
+	reopen := func() error { _, err := s.Follow(); return err }
+	archive := withChecks(s.Archive(), reopen)
+	if sharesLayerDir {
+		archive = withChecks(s.Archive(), reopen, identity.Right)
 	}
-	return backupPlace{archive: blobs.RetryArchive(archive, w), where: "directory " + dir, close: s.Close}, nil
+	return backupLocation{archive: blobs.RetryArchive(archive, w), description: "directory " + dir, close: s.Close}, nil
 }
 
-func openBackupBucket(ctx context.Context, c config.S3Config, w blobs.Watcher) (backupPlace, error) {
-	credentials, err := newRenewal(ctx, c)
+func openBackupBucket(ctx context.Context, c config.S3Config, w blobs.Watcher) (backupLocation, error) {
+	credentials, err := newCredentialRenewer(ctx, c)
 	if err != nil {
-		return backupPlace{}, fmt.Errorf("open the backup location: %w", err)
+		return backupLocation{}, fmt.Errorf("open the backup location: %w", err)
 	}
 	config := c.ForDriver()
 	config.Keys = credentials.keys
 	s, err := s3.Open(ctx, config)
 	if err != nil {
-		return backupPlace{}, fmt.Errorf("open the backup location: %w", err)
+		return backupLocation{}, fmt.Errorf("open the backup location: %w", err)
 	}
-	return backupPlace{archive: blobs.RetryArchive(s.Archive(), w), where: "s3 " + c.RegionEndpoint + "/" + c.Bucket, close: s.Close,
-		renew: credentials.renew, bucket: s}, nil
+	return backupLocation{archive: blobs.RetryArchive(s.Archive(), w), description: "s3 " + c.RegionEndpoint + "/" + c.Bucket, close: s.Close,
+		renewCredentials: credentials.renew, bucket: s}, nil
 }
 
-// OpenBackups opens the configured place of backups, also one to which nothing is written now.
+// OpenBackups opens the configured backup location, even if backups are disabled. It also returns a function that closes
+// it.
 func OpenBackups(ctx context.Context, c *config.Config) (blobs.Archive, func() error, error) {
 	if c.Backup.Directory == "" && c.Backup.S3.Bucket != "" {
 		return OpenBucketArchive(ctx, c.Backup.S3)
@@ -77,7 +78,7 @@ func OpenBackups(ctx context.Context, c *config.Config) (blobs.Archive, func() e
 	return OpenDirectoryArchive(ctx, cmp.Or(c.Backup.Directory, c.Storage.Filesystem.RootDirectory))
 }
 
-// OpenBucketArchive opens a bucket, which must be there.
+// OpenBucketArchive opens the backups in a bucket, which must exist. It also returns a function that closes the bucket.
 func OpenBucketArchive(ctx context.Context, c config.S3Config) (blobs.Archive, func() error, error) {
 	s, err := s3.Open(ctx, c.ForDriver())
 	if err != nil {
@@ -86,10 +87,11 @@ func OpenBucketArchive(ctx context.Context, c config.S3Config) (blobs.Archive, f
 	if err := s.Check(ctx); err != nil {
 		return nil, nil, errors.Join(err, s.Close())
 	}
-	return blobs.RetryArchive(s.Archive(), unwatched{}), s.Close, nil
+	return blobs.RetryArchive(s.Archive(), nopWatcher{}), s.Close, nil
 }
 
-// OpenDirectoryArchive opens a backup directory.
+// OpenDirectoryArchive opens the backups in dir, which it creates if necessary. It also returns a function that closes
+// them.
 func OpenDirectoryArchive(ctx context.Context, dir string) (blobs.Archive, func() error, error) {
 	s, err := fs.Open(ctx, fs.Config{Root: dir})
 	if err != nil {
@@ -98,9 +100,9 @@ func OpenDirectoryArchive(ctx context.Context, dir string) (blobs.Archive, func(
 	return s.Archive(), s.Close, nil
 }
 
-// unwatched is blobs.Watcher for verbs that count nothing.
-type unwatched struct{}
+// nopWatcher is a blobs.Watcher for commands that record no metrics.
+type nopWatcher struct{}
 
-func (unwatched) Refused(string)  {}
-func (unwatched) Repeated(string) {}
-func (unwatched) Opened(bool)     {}
+func (nopWatcher) Refused(string)  {}
+func (nopWatcher) Repeated(string) {}
+func (nopWatcher) Opened(bool)     {}

@@ -16,8 +16,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// BenchmarkRead is a read through all that a node does for it but the connection: door, read index of one voter, View, log,
-// metrics and audit trail.
+// BenchmarkRead measures a read through the whole node except the network: HTTP middleware, the read index of a single
+// voter, the state view, logging, metrics and the audit log.
 func BenchmarkRead(b *testing.B) {
 	node := benchNode(b)
 	empty := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte("{}")))
@@ -40,7 +40,7 @@ func BenchmarkRead(b *testing.B) {
 			b.ReportAllocs()
 			b.SetParallelism(32)
 			b.RunParallel(func(pb *testing.PB) {
-				r, w := httptest.NewRequest(read[1], "/v2/bench/reads/"+read[2], nil), &forgotten{header: http.Header{}}
+				r, w := httptest.NewRequest(read[1], "/v2/bench/reads/"+read[2], nil), &discardResponse{header: http.Header{}}
 				r.Header.Set("User-Agent", "containerd/v2.1.4")
 				for pb.Next() {
 					clear(w.header)
@@ -53,16 +53,16 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// forgotten is an answer that nobody reads.
-type forgotten struct {
+// discardResponse is an http.ResponseWriter that discards the body.
+type discardResponse struct {
 	header http.Header
 	status int
 }
 
-func (f *forgotten) Header() http.Header              { return f.header }
-func (f *forgotten) WriteHeader(status int)           { f.status = status }
-func (f *forgotten) Write(p []byte) (int, error)      { return len(p), nil }
-func (f *forgotten) SetWriteDeadline(time.Time) error { return nil }
+func (f *discardResponse) Header() http.Header              { return f.header }
+func (f *discardResponse) WriteHeader(status int)           { f.status = status }
+func (f *discardResponse) Write(p []byte) (int, error)      { return len(p), nil }
+func (f *discardResponse) SetWriteDeadline(time.Time) error { return nil }
 
 // benchNode runs a node with the default settings until the benchmark ends.
 func benchNode(b *testing.B) http.Handler {
@@ -72,7 +72,7 @@ func benchNode(b *testing.B) http.Handler {
 http: {addr: "127.0.0.1:0", debug: {addr: none}}
 storage: {filesystem: {rootdirectory: %s}}
 cluster: {datadir: %s}
-`, filepath.Join(dir, "layers"), filepath.Join(dir, "data")), desk().Host)
+`, filepath.Join(dir, "layers"), filepath.Join(dir, "data")), testProcess().Host)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -80,19 +80,19 @@ cluster: {datadir: %s}
 	if err != nil {
 		b.Fatal(err)
 	}
-	fitted, release, err := c.Fit(config.Given{}, desk().Getenv, log)
+	fitted, release, err := c.Fit(config.Given{}, testProcess().Getenv, log)
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(release)
 	ctx, stop := context.WithCancel(context.Background())
 	b.Cleanup(stop)
-	r, err := open(ctx, fitted, desk(), nil, log)
+	r, err := open(ctx, fitted, testProcess(), nil, log)
 	if err != nil {
 		b.Fatal(err)
 	}
 	ready, ended := make(chan struct{}), make(chan error, 1)
-	r.announce = func(string) { close(ready) }
+	r.onReady = func(string) { close(ready) }
 	go func() { ended <- r.run(ctx) }()
 	select {
 	case <-ready:

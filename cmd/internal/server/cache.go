@@ -16,29 +16,34 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// openCache puts the cache before the store of the registry. One that is off runs too: it removes what it held when it was on.
-func (r *registry) openCache(registry *oci.Config) (err error) {
+// openCache creates the layer cache and adds it to ociConfig. A disabled cache is created and run too, so that it removes
+// the files from when it was enabled.
+func (r *registry) openCache(ociConfig *oci.Config) (err error) {
 	c := r.cfg.ForCache(r.log)
 	c.Disk = r.faults.CacheDisk()
-	r.cache, err = NewCache(c, r.node, CacheLayers{Ledger: registry.Ledger, Store: registry.Store, StoreName: registry.StoreName, Other: r.stores.Source})
+	r.cache, err = NewCache(c, r.node, CacheLayers{Ledger: ociConfig.Ledger, Store: ociConfig.Store, StoreName: ociConfig.StoreName, Other: r.legacyStores.Source})
 	if err != nil || c.Size == 0 {
 		return err
 	}
-	registry.Cache = r.cache
+	ociConfig.Cache = r.cache
 	return r.metrics.WatchCache(func() api.CacheFigures { return api.CacheFigures(r.cache.Figures()) })
 }
 
-// CacheLayers are the layers that a ledger knows in a store.
+// CacheLayers tells a cache where layers are stored and whether they are still needed.
 type CacheLayers struct {
 	Ledger meta.Ledger
 	Store  blobs.Store
-	// StoreName is the name by which the ledger knows Store.
+	// StoreName is the name of Store in the replicated state.
 	StoreName string
-	// Other answers a store of another name.
+	// Other returns the store with any other name.
 	Other func(name string) (blobs.Source, error)
 }
 
-// NewCache makes the cache of a node. Call it before the node runs.
+// NewCache returns the layer cache of node, connected to the caches of the other nodes. Call it before the node runs.
+//
+// The cache has no timer of its own: it is driven by the node's disk space checks. Requests between caches are not
+// authorized per repository, because the requesting node has already authorized its client and every node can read the
+// store.
 func NewCache(c cache.Config, node *cluster.Node, layers CacheLayers) (*cache.Cache, error) {
 	c.Find, c.Unneeded = layers.find, layers.unneeded
 	host := node.Transport()
@@ -49,21 +54,21 @@ func NewCache(c cache.Config, node *cluster.Node, layers CacheLayers) (*cache.Ca
 			conn:  func(id string) (grpc.ClientConnInterface, error) { return host.Conn(id, transport.Bulk) },
 		}
 	}
-	made, err := cache.New(c)
+	layerCache, err := cache.New(c)
 	if err != nil {
 		return nil, err
 	}
 	if shared {
-		serveCache(host.Registrar(), made)
+		serveCache(host.Registrar(), layerCache)
 	}
 	node.AfterLook(func(free int64) {
 		applied, _ := node.State()
-		made.Tick(free, applied)
+		layerCache.Tick(free, applied)
 	})
-	return made, nil
+	return layerCache, nil
 }
 
-// livePeers are the other nodes of the cluster that gossip hears of.
+// livePeers returns the IDs of the cluster's other nodes that gossip considers alive.
 func livePeers(node *cluster.Node) (ids []string) {
 	if g := node.Gossip(); g != nil {
 		for _, p := range g.Peers() {
@@ -75,7 +80,7 @@ func livePeers(node *cluster.Node) (ids []string) {
 	return ids
 }
 
-// find answers where a layer is. It may have been pushed a moment ago, so the look is a fresh one.
+// find returns the location of a layer. It uses an up-to-date read, because the layer may just have been pushed.
 func (l CacheLayers) find(ctx context.Context, digest string) (blobs.Layer, error) {
 	d, err := meta.ParseDigest(digest)
 	if err != nil {
@@ -98,8 +103,8 @@ func (l CacheLayers) find(ctx context.Context, digest string) (blobs.Layer, erro
 	return blobs.LayerIn(store, row.GetKey(), d.String(), row.GetSize()), nil
 }
 
-// unneeded answers the layers that were collected or are lost. The look is a fresh one: after a crash a node's own state lacks the
-// last pushes for a moment.
+// unneeded returns those of the digests whose layers were garbage collected or are lost. It uses a consistent read,
+// because after a crash the local state briefly lacks the latest pushes.
 func (l CacheLayers) unneeded(ctx context.Context, digests []string) (gone []string, err error) {
 	err = l.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		for _, digest := range digests {

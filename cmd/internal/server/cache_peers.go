@@ -13,8 +13,9 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/cache"
 )
 
-// The cacheService between caches has one cacheMethod, and google.protobuf.BytesValue both ways: a cache.Question as JSON, and the bytes.
-// NotFound is cache.ErrNotHere. Nodes of different releases call it, so its names stay, and a question may only gain fields.
+// The gRPC service between caches has one method. Its request and response are google.protobuf.BytesValue: a
+// cache.Question as JSON, and the requested bytes. The status NotFound means cache.ErrNotHere. Nodes of different
+// releases call each other, so these names must not change, and cache.Question may only gain fields.
 const (
 	cacheService    = "pontoon.cache.v1.CacheService"
 	cacheMethod     = "Read"
@@ -34,40 +35,40 @@ func (p cachePeers) Ask(ctx context.Context, node string, q cache.Question) ([]b
 	if err != nil {
 		return nil, err
 	}
-	question, err := json.Marshal(q)
+	request, err := json.Marshal(q)
 	if err != nil {
 		return nil, err
 	}
-	var piece wrapperspb.BytesValue
-	err = conn.Invoke(ctx, cacheMethodPath, wrapperspb.Bytes(question), &piece)
-	if code := status.Code(err); code == codes.NotFound || code == codes.Unimplemented { // it has no cache, or an older release
+	var data wrapperspb.BytesValue
+	err = conn.Invoke(ctx, cacheMethodPath, wrapperspb.Bytes(request), &data)
+	if code := status.Code(err); code == codes.NotFound || code == codes.Unimplemented { // Unimplemented: no cache, or an older release
 		return nil, cache.ErrNotHere
 	}
-	return piece.GetValue(), err
+	return data.GetValue(), err
 }
 
-// serveCache lets other nodes ask c.
-func serveCache(on grpc.ServiceRegistrar, c *cache.Cache) {
-	answer := func(ctx context.Context, request any) (any, error) {
+// serveCache registers the service through which other nodes read from c.
+func serveCache(registrar grpc.ServiceRegistrar, c *cache.Cache) {
+	read := func(ctx context.Context, request any) (any, error) {
 		var q cache.Question
 		if err := json.Unmarshal(request.(*wrapperspb.BytesValue).GetValue(), &q); err != nil {
 			return nil, status.Errorf(codes.InvalidArgument, "read the request: %v", err)
 		}
-		piece, err := c.Answer(ctx, q)
+		data, err := c.Answer(ctx, q)
 		if errors.Is(err, cache.ErrNotHere) {
 			return nil, status.Error(codes.NotFound, err.Error())
 		}
-		return wrapperspb.Bytes(piece), err
+		return wrapperspb.Bytes(data), err
 	}
-	handler := func(_ any, ctx context.Context, decode func(any) error, check grpc.UnaryServerInterceptor) (any, error) {
+	handler := func(_ any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 		request := new(wrapperspb.BytesValue)
 		if err := decode(request); err != nil {
 			return nil, err
 		}
-		if check == nil {
-			return answer(ctx, request)
+		if interceptor == nil {
+			return read(ctx, request)
 		}
-		return check(ctx, request, &grpc.UnaryServerInfo{FullMethod: cacheMethodPath}, answer) // the transport refuses strangers there
+		return interceptor(ctx, request, &grpc.UnaryServerInfo{FullMethod: cacheMethodPath}, read) // rejects callers from outside the cluster
 	}
-	on.RegisterService(&grpc.ServiceDesc{ServiceName: cacheService, Methods: []grpc.MethodDesc{{MethodName: cacheMethod, Handler: handler}}}, nil)
+	registrar.RegisterService(&grpc.ServiceDesc{ServiceName: cacheService, Methods: []grpc.MethodDesc{{MethodName: cacheMethod, Handler: handler}}}, nil)
 }

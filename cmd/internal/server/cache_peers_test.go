@@ -16,7 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/cache"
 )
 
-// readFromPeer asks a server for a layer that it has not.
+// readFromPeer requests a layer that the server does not have.
 func readFromPeer(t *testing.T, server *grpc.Server) error {
 	t.Helper()
 	l := bufconn.Listen(1 << 16)

@@ -7,19 +7,19 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 )
 
-// openNode opens the node.
+// openNode opens the Raft node with its log and replicated state.
 func (r *registry) openNode(ctx context.Context) (err error) {
-	c := r.cfg.ForCluster(r.secrets, r.metrics, r.log)
+	c := r.cfg.ForCluster(r.startupSecrets, r.metrics, r.log)
 	c.Release, c.Seams, c.Tokens = r.process.Release, r.faults.Seams(), r.signedTokens()
-	c.Abort = func(err error) { r.process.Exit(cluster.AbortCode(err)) } // the log takes its last lines first
+	c.Abort = func(err error) { r.process.Exit(cluster.AbortCode(err)) } // Exit flushes the log first
 	if r.store.objects != nil {
-		c.Mark = founder{r.store.mark(r.log), r.store}
+		c.Mark = bootstrapMark{r.store.mark(r.log), r.store}
 	}
 	if r.node, err = cluster.Open(ctx, c); err != nil {
 		return err
 	}
-	if r.store.make != nil && r.node.ClusterID() == "" { // of a member's only Watch makes one: it may not be mounted
-		if err := r.store.make(); err != nil {
+	if r.store.createDir != nil && r.node.ClusterID() == "" { // a member's missing directory may just be unmounted
+		if err := r.store.createDir(); err != nil {
 			return fmt.Errorf("open storage.filesystem: %w", err)
 		}
 	}
@@ -27,7 +27,7 @@ func (r *registry) openNode(ctx context.Context) (err error) {
 	return nil
 }
 
-// addLeaderJob registers a job.
+// addLeaderJob registers a job that runs whenever node is the leader. The job's context is canceled when leadership ends.
 func addLeaderJob(node *cluster.Node, name string, run func(context.Context) error) {
 	node.Lead(cluster.Duty{Name: name, Run: func(ctx context.Context, _ cluster.Leadership) error { return run(ctx) }})
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/pontoon-registry/pontoon/api/console"
 )
 
-// openConsole adds the web console to the mounts of the registry's listener, if console.enabled says so.
-func (r *registry) openConsole(operators http.Handler, mounts map[string]http.Handler) error {
+// openConsole adds the web console to mounts, the extra paths of the registry's listener, if console.enabled is set.
+func (r *registry) openConsole(adminAPI http.Handler, mounts map[string]http.Handler) error {
 	if !r.cfg.Console.Enabled {
 		return nil
 	}
 	pages, err := console.New(console.Config{
-		Operators: operators, Logins: r.auth, Log: r.log,
-		OnPanic: func(req *http.Request, cause any) { r.server.Panicked(req, cause) }, // the server is made after its mounts
+		Operators: adminAPI, Logins: r.auth, Log: r.log,
+		OnPanic: func(req *http.Request, cause any) { r.server.Panicked(req, cause) }, // r.server is not set yet
 	})
 	if err != nil {
 		return err

@@ -6,7 +6,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/doctor"
 )
 
-// openDoctor opens.
+// openDoctor creates the node's side of `pontoon doctor`.
 func (r *registry) openDoctor(context.Context) error {
 	r.doctor = doctor.NewNode(doctor.Config{
 		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status, Users: r.auth.Users,

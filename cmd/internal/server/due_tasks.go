@@ -11,32 +11,36 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// DueTasks answers for backup, gc and retention whether the schedule has asked for a run since the last one ended. A task that
-// never ran is due. One that is off, has no schedule or cannot be read is left out. Safe for concurrent use.
+// DueTasks reports for "backup", "gc" and "retention" whether the schedule has called for a run since the last run ended,
+// so that one alert fits every schedule. A task that has never run is due. A task that is disabled, has no schedule or
+// cannot be read is omitted.
+//
+// DueTasks reads the local state, so it works on every node and without a quorum. It starts nothing, and is safe for
+// concurrent use.
 func DueTasks(c *config.Config, ledger meta.Ledger, now time.Time) map[string]bool {
 	due := map[string]bool{}
-	judge := func(task, when string, ended *metav1.Stamp) {
-		if times, err := schedule.Parse(when); err == nil { // else it is empty, or never
+	evaluate := func(task, spec string, ended *metav1.Stamp) {
+		if times, err := schedule.Parse(spec); err == nil { // an empty schedule and "never" do not parse
 			next := times.Next(time.Unix(0, ended.GetWallTime()))
 			due[task] = !next.IsZero() && next.Before(now)
 		}
 	}
-	_ = ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { // health tells of a state that cannot be read
+	_ = ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { // health checks report an unreadable state
 		if rows, err := v.Backups(); err == nil && c.Backup.Enabled {
-			judge("backup", c.Backup.Schedule, lastBackup(rows))
+			evaluate("backup", c.Backup.Schedule, lastBackup(rows))
 		}
 		if cycles, err := v.Cycles(1); err == nil && c.GC.Enabled {
-			judge("gc", c.GC.Schedule, append(cycles, nil)[0].GetEnded())
+			evaluate("gc", c.GC.Schedule, append(cycles, nil)[0].GetEnded())
 		}
-		if r, err := v.Retention(); err == nil && r.Doubt() == nil { // in doubt it waits for an approval, and says so
-			judge("retention", r.Policy.GetSchedule(), r.State.GetScheduled())
+		if r, err := v.Retention(); err == nil && r.Doubt() == nil { // otherwise retention is waiting for an approval
+			evaluate("retention", r.Policy.GetSchedule(), r.State.GetScheduled())
 		}
 		return nil
 	})
 	return due
 }
 
-// lastBackup answers when the newest snapshot in the archive was complete; nil without one.
+// lastBackup returns when the newest snapshot in the backup location was completed, or nil if there is none.
 func lastBackup(rows []meta.BackupItem) (last *metav1.Stamp) {
 	for _, b := range rows {
 		if b.GetPlace() == backup.PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE && b.GetCompleted().GetIndex() > last.GetIndex() {

@@ -25,150 +25,155 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// collection is this node's part in garbage collection: the collector that runs while it leads, the owner mark, and
-// what it has seen of both, for status and metrics.
-type collection struct {
+// garbageCollection is this node's part in garbage collection: the collector, which runs on the leader, the store's
+// ownership marker, and their last observed status. It implements gc.Mark and admin.Collector.
+type garbageCollection struct {
 	cfg    config.GCConfig
 	ledger meta.Ledger
 	store  *store
 	mark   *owner.HeldMark
-	// same knows whether this node has the store that the cluster's layers are in; nil: it has.
-	same      *owner.Watch
-	collector *gc.Collector
-	// scratch is a folder with room for as much as the state has.
+	// storeIdentity checks that this node uses the cluster's store. If it is nil, the store is assumed to be the right
+	// one.
+	storeIdentity *owner.Watch
+	collector     *gc.Collector
+	// scratch is the directory for temporary files, which can grow as large as the replicated state.
 	scratch string
 	log     *slog.Logger
 
-	// seen is what the last look found; never nil.
-	seen atomic.Pointer[storeSeen]
+	// observed is the result of the last poll. It is never nil.
+	observed atomic.Pointer[gcObservation]
 }
 
-// storeSeen is what the last looks found beside the mark. Immutable.
-type storeSeen struct {
-	// findings are of the last look at the bucket.
+// gcObservation is the last observed status of the bucket settings and of the collection cycles. It is immutable once
+// stored.
+type gcObservation struct {
+	// findings are the problems that the last inspection of the bucket found.
 	findings []s3.Finding
-	// cycles: running and last were read.
-	cycles        bool
+	// hasCycles reports whether running and last have been read.
+	hasCycles     bool
 	running, last *metav1.Cycle
 }
 
-// collectionMetrics is gc.Watcher over the server's metrics.
-type collectionMetrics struct{ m *api.Metrics }
+// gcMetrics implements gc.Watcher by recording metrics.
+type gcMetrics struct{ m *api.Metrics }
 
-// Running shows the phase.
-func (w collectionMetrics) Running(phase metav1.CyclePhase) { w.m.Collecting(phase) }
+// Running records the current phase.
+func (w gcMetrics) Running(phase metav1.CyclePhase) { w.m.Collecting(phase) }
 
-// Ended counts the cycle.
-func (w collectionMetrics) Ended(cycle *metav1.Cycle) { w.m.Collected(cycle) }
+// Ended records a finished cycle.
+func (w gcMetrics) Ended(cycle *metav1.Cycle) { w.m.Collected(cycle) }
 
-// openGC opens.
+// openGC creates the garbage collector and registers its leader job. It also creates the store identity check, which
+// depends on the collector's ownership marker, and the write probe, which depends on that check.
 func (r *registry) openGC(context.Context) (err error) {
-	if r.gc, err = newCollection(r.cfg, r.ledger, r.store, r.faults, r.metrics, r.log); err != nil {
+	if r.gc, err = newGarbageCollection(r.cfg, r.ledger, r.store, r.faults, r.metrics, r.log); err != nil {
 		return err
 	}
-	r.same = watchStore(r.store, r.node, r.ledger, r.gc.mark.Prove, r.log)
-	r.gc.same = r.same
-	r.store.health.probe = r.tryStore
-	r.gc.duty(r.node)
+	r.storeIdentity = newStoreIdentity(r.store, r.node, r.ledger, r.gc.mark.Prove, r.log)
+	r.gc.storeIdentity = r.storeIdentity
+	r.store.health.probe = r.probeStore
+	r.gc.registerJob(r.node)
 	return nil
 }
 
-// newCollection wires collector, mark and metrics.
-func newCollection(c *config.Config, ledger meta.Ledger, s *store, between *faults.Faults, m *api.Metrics, log *slog.Logger) (*collection, error) {
-	f := &collection{cfg: c.GC, ledger: ledger, store: s, scratch: filepath.Join(c.Cluster.DataDir, scratchName), log: log}
-	f.seen.Store(&storeSeen{})
-	if err := emptyFolder(f.scratch); err != nil {
+// newGarbageCollection creates the collector and the ownership marker, and registers their metrics.
+func newGarbageCollection(c *config.Config, ledger meta.Ledger, s *store, injector *faults.Faults, m *api.Metrics, log *slog.Logger) (*garbageCollection, error) {
+	g := &garbageCollection{cfg: c.GC, ledger: ledger, store: s, scratch: filepath.Join(c.Cluster.DataDir, scratchDirName), log: log}
+	g.observed.Store(&gcObservation{})
+	if err := resetDir(g.scratch); err != nil {
 		return nil, err
 	}
-	f.mark = owner.NewHeldMark(s.objects, f.we, log)
+	g.mark = owner.NewHeldMark(s.objects, g.ownership, log)
 	var err error
-	f.collector, err = gc.New(gc.Config{
-		Ledger: ledger, Store: between.Store("gc", s.blobs), StoreName: s.name, Adopted: s.adopted, Mark: f, Schedule: c.GC.Schedule, Untagged: c.GC.Untagged,
-		DeletesPerSecond: int(c.GC.DeletesPerSecond), OrphanAge: c.GC.Orphans, UnsafeShort: c.GC.UnsafeShort, Watcher: collectionMetrics{m}, Log: log, Now: between.Now(),
+	g.collector, err = gc.New(gc.Config{
+		Ledger: ledger, Store: injector.Store("gc", s.blobs), StoreName: s.name, Adopted: s.adopted, Mark: g, Schedule: c.GC.Schedule, Untagged: c.GC.Untagged,
+		DeletesPerSecond: int(c.GC.DeletesPerSecond), OrphanAge: c.GC.Orphans, UnsafeShort: c.GC.UnsafeShort, Watcher: gcMetrics{m}, Log: log, Now: injector.Now(),
 	})
 	if err != nil {
 		return nil, err
 	}
-	return f, m.WatchCollection(f.figures)
+	return g, m.WatchCollection(g.stats)
 }
 
-// scratchName is the folder in the data directory for what a verification computes; nothing in it outlives a process.
-const scratchName = "scratch"
+// scratchDirName is the subdirectory of the data directory for the temporary files of `gc verify`. It is emptied at each
+// start.
+const scratchDirName = "scratch"
 
-// emptyFolder makes a folder that holds nothing: what a process left behind that was killed goes.
-func emptyFolder(path string) error {
+// resetDir creates an empty directory at path. It removes any files that a killed process left there.
+func resetDir(path string) error {
 	if err := errors.Join(os.RemoveAll(path), os.MkdirAll(path, 0o700)); err != nil {
 		return fmt.Errorf("empty the directory %s: %w", path, err)
 	}
 	return nil
 }
 
-// duty is the collector as cluster leads it; none where gc.enabled is false.
-func (f *collection) duty(n *cluster.Node) {
-	if !f.cfg.Enabled {
-		f.log.Warn("gc.enabled is false: while this node is the leader, garbage collection does not run and no space is freed")
+// registerJob registers the collector as a leader job, unless gc.enabled is false.
+func (g *garbageCollection) registerJob(n *cluster.Node) {
+	if !g.cfg.Enabled {
+		g.log.Warn("gc.enabled is false: while this node is the leader, garbage collection does not run and no space is freed")
 		return
 	}
-	addLeaderJob(n, "gc", f.collector.Run)
+	addLeaderJob(n, "gc", g.collector.Run)
 }
 
-// Raise is gc.Mark's.
-func (f *collection) Raise(ctx context.Context, sweptThrough uint64) error {
-	if other := f.other(); other != "" {
-		return fmt.Errorf("%w: %w: %s", gc.ErrNotOwner, owner.ErrNotOwner, other)
+// Raise implements gc.Mark. It also fails if this node does not use the cluster's store.
+func (g *garbageCollection) Raise(ctx context.Context, sweptThrough uint64) error {
+	if reason := g.wrongStoreReason(); reason != "" {
+		return fmt.Errorf("%w: %w: %s", gc.ErrNotOwner, owner.ErrNotOwner, reason)
 	}
-	err := f.mark.Raise(ctx, sweptThrough)
+	err := g.mark.Raise(ctx, sweptThrough)
 	if errors.Is(err, owner.ErrNotOwner) {
 		return fmt.Errorf("%w: %w", gc.ErrNotOwner, err)
 	}
 	return err
 }
 
-// checkOwner checks.
-func (f *collection) checkOwner(ctx context.Context) error { return f.Raise(ctx, 0) }
+// checkOwner returns nil if the store's ownership marker currently belongs to this cluster.
+func (g *garbageCollection) checkOwner(ctx context.Context) error { return g.Raise(ctx, 0) }
 
-// other says why the store of this node is not the one that the cluster's layers are in; empty while it is.
-func (f *collection) other() string {
-	if f.same == nil {
+// wrongStoreReason explains why this node's store is not the cluster's store. It returns "" if it is.
+func (g *garbageCollection) wrongStoreReason() string {
+	if g.storeIdentity == nil {
 		return ""
 	}
-	return f.same.Problem()
+	return g.storeIdentity.Problem()
 }
 
-// we is what the mark must say to be ours (GC-9).
-func (f *collection) we(ctx context.Context) (owner.Ownership, error) {
-	system, err := f.system(ctx)
+// ownership returns what the ownership marker must contain for this cluster to delete from the store (GC-9).
+func (g *garbageCollection) ownership(ctx context.Context) (owner.Ownership, error) {
+	system, err := g.system(ctx)
 	return owner.OwnershipOf(system), err
 }
 
-func (f *collection) system(ctx context.Context) (system *metav1.System, err error) {
-	err = f.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+func (g *garbageCollection) system(ctx context.Context) (system *metav1.System, err error) {
+	err = g.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		system, err = v.System()
 		return err
 	})
 	return system, err
 }
 
-// owned answers nil where a layer that is missing is really lost (BLOB-7): the store is this cluster's, or that of the cluster
-// which it was restored from. A restored one that has not adopted the store still reads its layers there.
-func (f *collection) owned(ctx context.Context) error {
-	system, err := f.system(ctx)
+// checkCanMarkLost returns nil if a layer that is missing from the store can be considered lost (BLOB-7). That requires
+// the store to belong to this cluster or to the cluster that it was restored from, because a restored cluster reads its
+// layers there even before it takes ownership.
+func (g *garbageCollection) checkCanMarkLost(ctx context.Context) error {
+	system, err := g.system(ctx)
 	if err != nil {
 		return err
 	}
-	return f.mark.Holds(ctx, system.GetClusterId(), system.GetRestored().GetClusterId())
+	return g.mark.Holds(ctx, system.GetClusterId(), system.GetRestored().GetClusterId())
 }
 
-// figures are what a scrape shows.
-func (f *collection) figures() api.CollectionFigures {
-	s := f.seen.Load()
-	out := api.CollectionFigures{Cycles: s.cycles, Kept: s.kept(), Findings: len(s.findings)}
+// stats returns the values of the garbage collection metrics.
+func (g *garbageCollection) stats() api.CollectionFigures {
+	s := g.observed.Load()
+	out := api.CollectionFigures{Cycles: s.hasCycles, Kept: s.kept(), Findings: len(s.findings)}
 	for _, found := range s.findings {
 		if found.Grave {
 			out.Grave++
 		}
 	}
-	if mark := f.mark.Last(); mark != nil {
+	if mark := g.mark.Last(); mark != nil {
 		out.Looked, out.MarkHeld, out.SweptThrough = true, mark.Held == nil, mark.Ownership.SweptThrough
 	}
 	if ended := s.last.GetEnded(); ended != nil {
@@ -177,21 +182,22 @@ func (f *collection) figures() api.CollectionFigures {
 	return out
 }
 
-// kept is what is condemned and waits, as the newest cycle knows it that has swept.
-func (s *storeSeen) kept() *metav1.CycleKept {
+// kept returns the data that is marked for deletion but not yet deleted, according to the latest cycle that has finished
+// sweeping.
+func (s *gcObservation) kept() *metav1.CycleKept {
 	if s.running.GetPhase() >= metav1.CyclePhase_CYCLE_PHASE_ORPHANS {
 		return s.running.GetKept()
 	}
 	return s.last.GetKept()
 }
 
-// status is what GetStatus shows; it asks nobody.
-func (f *collection) status() *adminv1.StoreStatus {
-	s := f.seen.Load()
+// status returns the store's part of the GetStatus response. It uses only cached observations.
+func (g *garbageCollection) status() *adminv1.StoreStatus {
+	s := g.observed.Load()
 	out := &adminv1.StoreStatus{Reclaimable: s.kept().GetBytes(), Findings: int32(len(s.findings))}
-	if other := f.other(); other != "" {
-		out.Known, out.Problem = true, "this node uses a different store than the cluster" // the check same-store says more
-	} else if mark := f.mark.Last(); mark != nil {
+	if reason := g.wrongStoreReason(); reason != "" {
+		out.Known, out.Problem = true, "this node uses a different store than the cluster" // the same-store check has details
+	} else if mark := g.mark.Last(); mark != nil {
 		out.Known, out.Owned, out.Problem = true, mark.Held == nil, mark.Problem()
 	}
 	if s.last.GetEnded() != nil {
@@ -200,39 +206,40 @@ func (f *collection) status() *adminv1.StoreStatus {
 	return out
 }
 
-// Settings is admin.Collector's: it looks anew, and falls back on what was seen where the store does not answer in time.
-func (f *collection) Settings(ctx context.Context, into *adminv1.GetCollectionResponse) {
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+// Settings implements admin.Collector. It reads the ownership marker and the bucket settings again, and falls back on the
+// last observation if the store does not respond in time.
+func (g *garbageCollection) Settings(ctx context.Context, into *adminv1.GetCollectionResponse) {
+	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
-	into.Enabled, into.Schedule, into.UnsafeShort = f.cfg.Enabled, f.cfg.Schedule, f.cfg.UnsafeShort
-	if other := f.other(); other != "" {
-		into.Mark = &adminv1.OwnerMark{Problem: other}
+	into.Enabled, into.Schedule, into.UnsafeShort = g.cfg.Enabled, g.cfg.Schedule, g.cfg.UnsafeShort
+	if reason := g.wrongStoreReason(); reason != "" {
+		into.Mark = &adminv1.OwnerMark{Problem: reason}
 		return
 	}
-	mark, err := f.mark.Look(ctx)
-	switch seen := f.mark.Last(); {
+	mark, err := g.mark.Look(ctx)
+	switch seen := g.mark.Last(); {
 	case err == nil:
-		into.Mark = markOf(mark)
+		into.Mark = markToProto(mark)
 	case seen != nil:
-		into.Mark = markOf(*seen)
+		into.Mark = markToProto(*seen)
 		into.Mark.Problem = fmt.Sprintf("the store is not responding (%v); this is its last known state", err)
 	default:
 		into.Mark = &adminv1.OwnerMark{Problem: fmt.Sprintf("unknown: %v", err)}
 	}
-	found, err := f.store.inspect(ctx, f.cfg.Uploads)
+	found, err := g.store.inspect(ctx, g.cfg.Uploads)
 	if err != nil {
-		found = append(f.seen.Load().findings, s3.Finding{Name: "unread", Text: fmt.Sprintf("the bucket settings could not be read: %v", err)})
+		found = append(g.observed.Load().findings, s3.Finding{Name: "unread", Text: fmt.Sprintf("the bucket settings could not be read: %v", err)})
 	}
-	into.Findings = findingsOf(found)
+	into.Findings = findingsToProto(found)
 }
 
-func markOf(s owner.MarkSeen) *adminv1.OwnerMark {
+func markToProto(s owner.MarkSeen) *adminv1.OwnerMark {
 	o := s.Ownership
 	return &adminv1.OwnerMark{Held: s.Held == nil, Problem: s.Problem(), Cluster: o.Cluster, Epoch: o.Epoch,
 		Incarnation: o.Incarnation, SweptThrough: o.SweptThrough, Seen: timestamppb.New(s.At)}
 }
 
-func findingsOf(all []s3.Finding) (out []*adminv1.Finding) {
+func findingsToProto(all []s3.Finding) (out []*adminv1.Finding) {
 	for _, found := range all {
 		out = append(out, &adminv1.Finding{Name: found.Name, Grave: found.Grave, Text: found.Text})
 	}

@@ -12,10 +12,10 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Plan is admin.Collector's.
-func (f *collection) Plan(ctx context.Context, forgetEpochs []string, yield func(*adminv1.PlanCycleResponse) error) error {
+// Plan implements admin.Collector.
+func (g *garbageCollection) Plan(ctx context.Context, forgetEpochs []string, yield func(*adminv1.PlanCycleResponse) error) error {
 	sum := &adminv1.PlanSum{Totals: map[string]*adminv1.PlanTotal{}}
-	err := f.collector.Plan(ctx, gc.PlanOptions{Untagged: f.cfg.Untagged, ForgetEpochs: forgetEpochs}, func(i gc.Item) error {
+	err := g.collector.Plan(ctx, gc.PlanOptions{Untagged: g.cfg.Untagged, ForgetEpochs: forgetEpochs}, func(i gc.Item) error {
 		total := sum.Totals[string(i.What)]
 		if total == nil {
 			total = &adminv1.PlanTotal{}
@@ -30,8 +30,8 @@ func (f *collection) Plan(ctx context.Context, forgetEpochs []string, yield func
 	if err != nil {
 		return err
 	}
-	if sum.Problem = f.other(); sum.Problem == "" {
-		mark, err := f.mark.Look(ctx)
+	if sum.Problem = g.wrongStoreReason(); sum.Problem == "" {
+		mark, err := g.mark.Look(ctx)
 		if err != nil {
 			return fmt.Errorf("read the ownership marker: %w", err)
 		}
@@ -40,62 +40,62 @@ func (f *collection) Plan(ctx context.Context, forgetEpochs []string, yield func
 	return yield(&adminv1.PlanCycleResponse{Kind: &adminv1.PlanCycleResponse_Sum{Sum: sum}})
 }
 
-// Verify is admin.Collector's.
-func (f *collection) Verify(ctx context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) error {
-	if err := f.inRightStore(ctx, "verify"); err != nil { // it would call every layer missing
+// Verify implements admin.Collector.
+func (g *garbageCollection) Verify(ctx context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) error {
+	if err := g.requireClusterStore(ctx, "verify"); err != nil { // the wrong store lacks every layer
 		return err
 	}
 	if markLost {
-		if err := f.owned(ctx); err != nil { // a wrong bucket lacks every layer, and none of them is lost (BLOB-7)
+		if err := g.checkCanMarkLost(ctx); err != nil { // layers missing from another cluster's bucket are not lost (BLOB-7)
 			return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE, "cannot mark layers of this store as lost: %s", err)
 		}
-		f.log.Warn("an operator is marking layers that are missing from the store as lost", "by", by.GetActor().GetName())
+		g.log.Warn("an operator is marking layers that are missing from the store as lost", "by", by.GetActor().GetName())
 	}
-	sum, err := f.verify(ctx, markLost, yield)
+	sum, err := g.verify(ctx, markLost, yield)
 	if err != nil {
 		return err
 	}
-	found, err := f.store.inspect(ctx, f.cfg.Uploads)
+	found, err := g.store.inspect(ctx, g.cfg.Uploads)
 	if err != nil {
 		return fmt.Errorf("inspect the bucket: %w", err)
 	}
 	return yield(&adminv1.VerifyStoreResponse{Kind: &adminv1.VerifyStoreResponse_Sum{Sum: &adminv1.VerifySum{
 		Index: sum.Index, Manifests: sum.Manifests, References: sum.References, Blobs: sum.Blobs, Keys: sum.Keys,
 		Differences: sum.Differences, MarkedLost: sum.MarkedLost, UnneededKeys: sum.UnneededKeys, UnneededBytes: sum.UnneededBytes,
-		OrphanKeys: sum.OrphanKeys, OrphanBytes: sum.OrphanBytes, Findings: findingsOf(found),
+		OrphanKeys: sum.OrphanKeys, OrphanBytes: sum.OrphanBytes, Findings: findingsToProto(found),
 	}}})
 }
 
-// inRightStore refuses what an operator asks for while this node has another store than the cluster. It looks anew: the
-// operator may just have mounted it.
-func (f *collection) inRightStore(ctx context.Context, verb string) error {
-	if f.same == nil {
+// requireClusterStore rejects an admin operation if this node does not use the cluster's store. It checks the store
+// again, because the operator may just have mounted it.
+func (g *garbageCollection) requireClusterStore(ctx context.Context, operation string) error {
+	if g.storeIdentity == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
-	if err := f.same.Look(ctx); err != nil {
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "%s: cannot check that this node uses the cluster's store: %s", verb, err)
+	if err := g.storeIdentity.Look(ctx); err != nil {
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "%s: cannot check that this node uses the cluster's store: %s", operation, err)
 	}
-	if other := f.other(); other != "" {
-		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "%s: %s", verb, other)
+	if reason := g.wrongStoreReason(); reason != "" {
+		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "%s: %s", operation, reason)
 	}
 	return nil
 }
 
-// verified is a sum, and how many layers are missing that are not marked lost yet, or were not before.
-type verified struct {
+// verifyResult is the summary of a verification, with the number of missing layers that were not already marked as lost.
+type verifyResult struct {
 	gc.Verified
 	missing int64
 }
 
-func (f *collection) verify(ctx context.Context, markLost bool, yield func(*adminv1.VerifyStoreResponse) error) (out verified, err error) {
+func (g *garbageCollection) verify(ctx context.Context, markLost bool, yield func(*adminv1.VerifyStoreResponse) error) (out verifyResult, err error) {
 	err = yield(&adminv1.VerifyStoreResponse{Kind: &adminv1.VerifyStoreResponse_Progress{Progress: &adminv1.VerifyProgress{
 		Step: "recomputing references and listing the store"}}})
 	if err != nil {
 		return out, err
 	}
-	out.Verified, err = f.collector.Verify(ctx, gc.VerifyOptions{Folder: f.scratch, MarkLost: markLost}, func(d gc.Difference) error {
+	out.Verified, err = g.collector.Verify(ctx, gc.VerifyOptions{Folder: g.scratch, MarkLost: markLost}, func(d gc.Difference) error {
 		if d.Kind == gc.Missing {
 			out.missing++
 		}
@@ -106,30 +106,30 @@ func (f *collection) verify(ctx context.Context, markLost bool, yield func(*admi
 	return out, err
 }
 
-// Adopt is admin.Collector's; see adoption.
-func (f *collection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) (*adminv1.Adoption, error) {
-	if unmade, err := f.mayAdopt(ctx, req); err != nil || unmade {
+// Adopt implements admin.Collector. It takes ownership of the store; owner.Adoption describes the steps.
+func (g *garbageCollection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) (*adminv1.Adoption, error) {
+	if dirMissing, err := g.prepareTakeOwnership(ctx, req); err != nil || dirMissing {
 		return &adminv1.Adoption{Search: true}, err
 	}
-	system, err := f.system(ctx)
+	system, err := g.system(ctx)
 	if err != nil {
 		return nil, err
 	}
-	a, err := f.mark.JudgeAdoption(ctx, req.GetFrom(), system.GetRestored())
+	a, err := g.mark.JudgeAdoption(ctx, req.GetFrom(), system.GetRestored())
 	if err != nil {
 		return nil, err
 	}
 	out := &adminv1.Adoption{Needless: a.Needless, Search: a.Search}
 	if !a.Seen.Missing {
-		out.Before = markOf(a.Seen)
+		out.Before = markToProto(a.Seen)
 		out.After = out.Before
 	}
 	if a.Needless || req.GetDryRun() {
 		return out, nil
 	}
-	f.log.Warn("an operator is taking ownership of the store", "by", by.GetActor().GetName(), "from", a.From, "search", a.Search)
+	g.log.Warn("an operator is taking ownership of the store", "by", by.GetActor().GetName(), "from", a.From, "search", a.Search)
 	if a.Search {
-		sum, err := f.verify(ctx, req.GetAcceptMissing(), yield)
+		sum, err := g.verify(ctx, req.GetAcceptMissing(), yield)
 		if err != nil {
 			return nil, err
 		}
@@ -139,81 +139,83 @@ func (f *collection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRequest, 
 		}
 		out.Lost = sum.MarkedLost
 	}
-	floor, err := f.sweptFloor(ctx)
+	swept, err := g.maxSweptIndex(ctx)
 	if err != nil {
 		return nil, err
 	}
-	taken, err := f.mark.Adopt(ctx, a, floor)
+	taken, err := g.mark.Adopt(ctx, a, swept)
 	if err != nil {
 		return nil, err
 	}
-	out.After = markOf(taken)
-	if f.same != nil {
-		if err := f.same.Look(ctx); err != nil {
-			f.log.Info("took ownership of the store, but it is not responding now", "error", err)
+	out.After = markToProto(taken)
+	if g.storeIdentity != nil {
+		if err := g.storeIdentity.Look(ctx); err != nil {
+			g.log.Info("took ownership of the store, but it is not responding now", "error", err)
 		}
 	}
 	return out, nil
 }
 
-// mayAdopt refuses to adopt a store that is not the one that the layers are in. Only where no node has that one any more may
-// an operator say that this one takes its place. unmade: its directory is to be made for that, and a preview makes none.
-func (f *collection) mayAdopt(ctx context.Context, req *adminv1.AdoptStoreRequest) (unmade bool, err error) {
-	err = f.inRightStore(ctx, "take ownership")
-	if !req.GetNewStore() || meta.KindOf(err) != metav1.Kind_KIND_PRECONDITION || !f.same.Alone() {
+// prepareTakeOwnership rejects taking ownership of a store that does not hold the cluster's layers. The exception is a
+// request for a new store when no other node has the old one. In that case it sets req.AcceptMissing and creates the
+// storage directory if it is missing. A dry run creates nothing, and reports a missing directory in dirMissing.
+func (g *garbageCollection) prepareTakeOwnership(ctx context.Context, req *adminv1.AdoptStoreRequest) (dirMissing bool, err error) {
+	err = g.requireClusterStore(ctx, "take ownership")
+	if !req.GetNewStore() || meta.KindOf(err) != metav1.Kind_KIND_PRECONDITION || !g.storeIdentity.Alone() {
 		return false, err
 	}
 	req.AcceptMissing = true
-	if f.store.follow == nil {
+	if g.store.reopenDir == nil {
 		return false, nil
 	}
-	if _, err := f.store.follow(); err == nil || req.GetDryRun() {
+	if _, err := g.store.reopenDir(); err == nil || req.GetDryRun() {
 		return err != nil, nil
 	}
-	if err := f.store.make(); err != nil {
+	if err := g.store.createDir(); err != nil {
 		return false, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "take ownership: %s", err)
 	}
 	return false, nil
 }
 
-// sweptFloor is the highest index whose condemned keys this cluster may have deleted itself: with a backup those below
-// what it protects (GC-6), else any.
-func (f *collection) sweptFloor(ctx context.Context) (floor uint64, err error) {
-	err = f.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+// maxSweptIndex returns the highest log index for which this cluster may already have deleted the objects that were
+// marked for deletion. That is the index before the oldest restorable backup (GC-6), or the current index if there is no
+// backup.
+func (g *garbageCollection) maxSweptIndex(ctx context.Context) (swept uint64, err error) {
+	err = g.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		oldest, kept, err := v.OldestRestorable()
-		if floor = v.Index(); kept {
-			floor = min(floor, max(oldest, 1)-1)
+		if swept = v.Index(); kept {
+			swept = min(swept, max(oldest, 1)-1)
 		}
 		return err
 	})
-	return floor, err
+	return swept, err
 }
 
-// holds is admin.Config.Holds: what keeps bytes that no tag needs, and what frees them.
-func (f *collection) holds(ctx context.Context, into *adminv1.GetCollectionResponse) error {
-	all, partial, err := f.collector.Holds(ctx)
+// holds implements admin.Config.Holds. It reports what retains storage that no tag needs, and how to free it.
+func (g *garbageCollection) holds(ctx context.Context, into *adminv1.GetCollectionResponse) error {
+	all, partial, err := g.collector.Holds(ctx)
 	if err != nil {
 		return fmt.Errorf("measure retained storage: %w", err)
 	}
 	into.HoldsPartial = partial
 	for _, h := range all {
-		one := &adminv1.Hold{By: string(h.By), Count: h.Count, Bytes: h.Bytes, Way: f.wayOf(h.By)}
+		hold := &adminv1.Hold{By: string(h.By), Count: h.Count, Bytes: h.Bytes, Way: g.howToFree(h.By)}
 		if h.ToTrash {
-			one.Way += "; restorable images then remain in the trash (trash.keep)"
+			hold.Way += "; restorable images then remain in the trash (trash.keep)"
 		}
 		if !h.Until.IsZero() {
-			one.Until = timestamppb.New(h.Until)
+			hold.Until = timestamppb.New(h.Until)
 		}
-		into.Holds = append(into.Holds, one)
+		into.Holds = append(into.Holds, hold)
 	}
 	return nil
 }
 
-// wayOf says what frees what a holder keeps.
-func (f *collection) wayOf(by gc.Holder) string {
+// howToFree tells an operator how the storage that by retains is freed.
+func (g *garbageCollection) howToFree(by gc.Holder) string {
 	switch by {
 	case gc.HeldUntagged:
-		if f.cfg.Untagged {
+		if g.cfg.Untagged {
 			return "deleted by garbage collection after gc.grace (gc.untagged)"
 		}
 		return "delete them with `pontoon manifest delete`, or set gc.untagged: true to delete all of them"

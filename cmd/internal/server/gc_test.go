@@ -23,37 +23,37 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// collecting is a collection over the real rules and a store in memory, whose cluster is "solo".
-type collecting struct {
-	*collection
+// gcFixture is a garbageCollection with a real state machine and an in-memory store. Its cluster is "solo".
+type gcFixture struct {
+	*garbageCollection
 	solo *meta.Solo
 	mem  *mem.Store
 	log  *strings.Builder
-	// down makes the store not answer; found are the settings of its bucket.
+	// down makes the store unavailable. found holds the findings about its bucket.
 	down  atomic.Bool
 	found []s3.Finding
 }
 
-// shaky is the objects of a store that may be down.
-type shaky struct {
+// flakyObjects is a blobs.Objects whose reads fail while down is set.
+type flakyObjects struct {
 	blobs.Objects
 	down *atomic.Bool
 }
 
-func (s shaky) Get(ctx context.Context, name string) ([]byte, string, error) {
+func (s flakyObjects) Get(ctx context.Context, name string) ([]byte, string, error) {
 	if s.down.Load() {
 		return nil, "", blobs.ErrUnavailable
 	}
 	return s.Objects.Get(ctx, name)
 }
 
-func newCollecting(t *testing.T) *collecting {
+func newGCFixture(t *testing.T) *gcFixture {
 	t.Helper()
 	state, err := kv.OpenMemory()
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &collecting{mem: mem.New(0), log: &strings.Builder{}}
+	f := &gcFixture{mem: mem.New(0), log: &strings.Builder{}}
 	if f.solo, err = meta.NewSolo(state, func() int64 { return time.Now().UnixNano() }); err != nil {
 		t.Fatal(err)
 	}
@@ -62,23 +62,23 @@ func newCollecting(t *testing.T) *collecting {
 			t.Error(err)
 		}
 	})
-	c := parsed(t, "").Config
+	c := parseConfig(t, "").Config
 	c.Cluster.DataDir = t.TempDir()
-	s := &store{blobs: f.mem, objects: shaky{f.mem, &f.down}, name: storeName, inspect: func(context.Context, time.Duration) ([]s3.Finding, error) {
+	s := &store{blobs: f.mem, objects: flakyObjects{f.mem, &f.down}, name: storeName, inspect: func(context.Context, time.Duration) ([]s3.Finding, error) {
 		if f.down.Load() {
 			return nil, blobs.ErrUnavailable
 		}
 		return f.found, nil
 	}}
-	f.collection, err = newCollection(c, f.solo, s, nil, api.NewMetrics(), slog.New(slog.NewTextHandler(f.log, nil)))
+	f.garbageCollection, err = newGarbageCollection(c, f.solo, s, nil, api.NewMetrics(), slog.New(slog.NewTextHandler(f.log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return f
 }
 
-// whose makes the store that cluster's.
-func (f *collecting) whose(t *testing.T, cluster, epoch string) {
+// setOwner makes the given cluster the owner of the store.
+func (f *gcFixture) setOwner(t *testing.T, cluster, epoch string) {
 	t.Helper()
 	if _, _, err := f.mem.Get(t.Context(), owner.MarkName); err == nil {
 		rewriteMark(t, f.mem, func(o *owner.Ownership) { *o = owner.Ownership{Cluster: cluster, Epoch: epoch, Incarnation: 1} })
@@ -89,7 +89,7 @@ func (f *collecting) whose(t *testing.T, cluster, epoch string) {
 	}
 }
 
-func (f *collecting) settings(t *testing.T) *adminv1.GetCollectionResponse {
+func (f *gcFixture) settings(t *testing.T) *adminv1.GetCollectionResponse {
 	t.Helper()
 	out := &adminv1.GetCollectionResponse{}
 	f.Settings(t.Context(), out)
@@ -97,11 +97,11 @@ func (f *collecting) settings(t *testing.T) *adminv1.GetCollectionResponse {
 }
 
 func TestALostMarkIsSaidOnceLoudlyAndEverywhere(t *testing.T) {
-	f := newCollecting(t)
+	f := newGCFixture(t)
 	if s := f.status(); s.GetKnown() || s.GetProblem() != "" {
 		t.Errorf("before a look: %v", s)
 	}
-	if fig := f.figures(); fig.Looked {
+	if fig := f.stats(); fig.Looked {
 		t.Errorf("before a look: %+v", fig)
 	}
 	for step, want := range []struct {
@@ -112,15 +112,15 @@ func TestALostMarkIsSaidOnceLoudlyAndEverywhere(t *testing.T) {
 	}{{"", 1, false, "no ownership marker"}, {"", 1, false, "pontoon gc take-ownership"}, {"other", 2, false, "belongs to cluster other"},
 		{"other", 2, false, "pontoon gc take-ownership --from other"}, {"solo", 2, true, ""}, {"other", 3, false, "belongs to cluster other"}} {
 		if want.cluster != "" {
-			f.whose(t, want.cluster, want.cluster)
+			f.setOwner(t, want.cluster, want.cluster)
 		}
-		if !f.lookAtMark(t.Context()) {
+		if !f.pollMarker(t.Context()) {
 			t.Fatal("the store does not answer")
 		}
 		if got := strings.Count(f.log.String(), "level=ERROR msg=\"NOTHING IS DELETED"); got != want.loud {
 			t.Errorf("step %d: said %d times, expected %d:\n%s", step, got, want.loud, f.log)
 		}
-		s, fig, full := f.status(), f.figures(), f.settings(t).GetMark()
+		s, fig, full := f.status(), f.stats(), f.settings(t).GetMark()
 		if !s.GetKnown() || s.GetOwned() != want.held || fig.MarkHeld != want.held || !fig.Looked || full.GetHeld() != want.held ||
 			!strings.Contains(s.GetProblem(), want.problem) || full.GetProblem() != s.GetProblem() || (want.problem == "") != (s.GetProblem() == "") {
 			t.Errorf("step %d: status %v, figures %+v, settings %v", step, s, fig, full)
@@ -130,7 +130,7 @@ func TestALostMarkIsSaidOnceLoudlyAndEverywhere(t *testing.T) {
 		}
 	}
 	f.down.Store(true)
-	if f.lookAtMark(t.Context()) {
+	if f.pollMarker(t.Context()) {
 		t.Error("a store that is down was looked at")
 	}
 	if m := f.settings(t).GetMark(); m.GetCluster() != "other" || !strings.Contains(m.GetProblem(), "is not responding") {
@@ -139,26 +139,26 @@ func TestALostMarkIsSaidOnceLoudlyAndEverywhere(t *testing.T) {
 }
 
 func TestFindingsAreSaidOnceAndGraveOnesLoudly(t *testing.T) {
-	f := newCollecting(t)
+	f := newGCFixture(t)
 	f.found = []s3.Finding{{Name: "versioning", Text: "has versioning enabled"}, {Name: "expiration", Grave: true, Text: "eats layers"}}
-	seen := storeSeen{}
+	seen := gcObservation{}
 	for range 2 {
-		if !f.lookAtBucket(t.Context(), &seen) {
+		if !f.pollBucket(t.Context(), &seen) {
 			t.Fatal("not looked at")
 		}
 	}
-	f.seen.Store(&seen)
+	f.observed.Store(&seen)
 	if log := f.log.String(); strings.Count(log, "has versioning enabled") != 1 || strings.Count(log, "level=ERROR msg=\"the bucket is DANGEROUS for a registry: eats layers") != 1 {
 		t.Errorf("said\n%s", log)
 	}
-	if fig := f.figures(); fig.Findings != 2 || fig.Grave != 1 || f.status().GetFindings() != 2 {
+	if fig := f.stats(); fig.Findings != 2 || fig.Grave != 1 || f.status().GetFindings() != 2 {
 		t.Errorf("figures %+v", fig)
 	}
 	if got := f.settings(t).GetFindings(); len(got) != 2 || !got[1].GetGrave() || got[1].GetText() != "eats layers" {
 		t.Errorf("settings %v", got)
 	}
 	f.down.Store(true)
-	if f.lookAtBucket(t.Context(), &seen) || len(seen.findings) != 2 {
+	if f.pollBucket(t.Context(), &seen) || len(seen.findings) != 2 {
 		t.Error("what was found is forgotten while the store is down")
 	}
 	if got := f.settings(t).GetFindings(); len(got) != 3 || got[2].GetName() != "unread" {
@@ -167,8 +167,8 @@ func TestFindingsAreSaidOnceAndGraveOnesLoudly(t *testing.T) {
 }
 
 func TestWatchingSeesCyclesAndEnds(t *testing.T) {
-	f := newCollecting(t)
-	f.whose(t, "solo", "solo")
+	f := newGCFixture(t)
+	f.setOwner(t, "solo", "solo")
 	run := func(c *metav1.Command) uint64 {
 		t.Helper()
 		res, err := f.solo.Propose(t.Context(), c)
@@ -185,7 +185,7 @@ func TestWatchingSeesCyclesAndEnds(t *testing.T) {
 	go func() { watched <- f.watch(ctx) }()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(time.Minute); f.status().GetCollected() == nil && time.Now().Before(end); { // the first look is at once
+	for end := time.Now().Add(time.Minute); f.status().GetCollected() == nil && time.Now().Before(end); { // the first poll is immediate
 		select {
 		case err := <-watched:
 			t.Fatalf("it ended: %v", err)
@@ -199,14 +199,14 @@ func TestWatchingSeesCyclesAndEnds(t *testing.T) {
 	if s := f.status(); s.GetReclaimable() != 77 || s.GetOutcome() != "troubled" || !s.GetOwned() {
 		t.Errorf("status %v", s)
 	}
-	if fig := f.figures(); !fig.Cycles || fig.Kept.GetKeys() != 2 || time.Since(fig.LastEnded) > time.Minute {
+	if fig := f.stats(); !fig.Cycles || fig.Kept.GetKeys() != 2 || time.Since(fig.LastEnded) > time.Minute {
 		t.Errorf("figures %+v", fig)
 	}
 }
 
 func TestLayersCountAsLostOnlyInAStoreThatIsOursOrWasOurParents(t *testing.T) {
-	f := newCollecting(t)
-	if err := f.owned(t.Context()); err == nil {
+	f := newGCFixture(t)
+	if err := f.checkCanMarkLost(t.Context()); err == nil {
 		t.Error("without a mark: owned")
 	}
 	refused := func(when string) {
@@ -217,7 +217,7 @@ func TestLayersCountAsLostOnlyInAStoreThatIsOursOrWasOurParents(t *testing.T) {
 		}
 	}
 	refused("without a mark")
-	f.whose(t, "other", "other")
+	f.setOwner(t, "other", "other")
 	refused("another's store")
 	if err := f.mark.Holds(t.Context(), "solo", "other"); err != nil {
 		t.Errorf("restored from the owner: %v", err)
@@ -225,17 +225,17 @@ func TestLayersCountAsLostOnlyInAStoreThatIsOursOrWasOurParents(t *testing.T) {
 	if err := f.mark.Holds(t.Context(), "solo", ""); err == nil {
 		t.Error("restored from nobody: owned")
 	}
-	f.whose(t, "solo", "solo")
-	if err := f.owned(t.Context()); err != nil {
+	f.setOwner(t, "solo", "solo")
+	if err := f.checkCanMarkLost(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestAMarkMadeAnewSaysAllThatMayBeSwept(t *testing.T) {
-	f := newCollecting(t)
-	floor := func() uint64 {
+	f := newGCFixture(t)
+	swept := func() uint64 {
 		t.Helper()
-		n, err := f.sweptFloor(t.Context())
+		n, err := f.maxSweptIndex(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -245,14 +245,14 @@ func TestAMarkMadeAnewSaysAllThatMayBeSwept(t *testing.T) {
 	if err := f.solo.View(t.Context(), meta.Read{}, func(v *meta.View) error { index = v.Index(); return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if got := floor(); got != index {
+	if got := swept(); got != index {
 		t.Errorf("without a backup: %d, expected %d", got, index)
 	}
 	res, err := f.solo.Propose(t.Context(), &metav1.Command{Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: strings.Repeat("a", 32), Place: "backup"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := floor(); got != res.GetIndex()-1 {
+	if got := swept(); got != res.GetIndex()-1 {
 		t.Errorf("with a backup at %d: %d", res.GetIndex(), got)
 	}
 }
@@ -262,18 +262,18 @@ func TestWhatAVerificationLeftBehindIsRemovedAtTheNextStart(t *testing.T) {
 	if err := os.MkdirAll(path+"/pontoon-verify-1/x", 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := emptyFolder(path); err != nil {
+	if err := resetDir(path); err != nil {
 		t.Fatal(err)
 	}
 	if left, err := os.ReadDir(path); err != nil || len(left) != 0 {
 		t.Errorf("left: %v, %v", left, err)
 	}
-	if err := emptyFolder("/dev/null/x"); err == nil {
+	if err := resetDir("/dev/null/x"); err == nil {
 		t.Error("a folder that cannot be made is no error")
 	}
 }
 
-// rewriteMark changes the owner mark in a store as its owner would.
+// rewriteMark changes a store's ownership marker as its owner would.
 func rewriteMark(t *testing.T, objects blobs.Objects, change func(*owner.Ownership)) {
 	t.Helper()
 	body, version, err := objects.Get(t.Context(), owner.MarkName)

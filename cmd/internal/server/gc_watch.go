@@ -9,37 +9,38 @@ import (
 )
 
 const (
-	// cyclesEvery is how often a node reads how collection stands, in its own state; markEvery how often it reads the
-	// owner mark, one small call to the store, and bucketEvery the bucket's settings.
-	cyclesEvery = 5 * time.Second
-	markEvery   = time.Minute
-	bucketEvery = time.Hour
-	// lookTime bounds a look.
-	lookTime = 10 * time.Second
+	// A node polls the collection cycles, the ownership marker (one small request to the store) and the bucket settings
+	// at these intervals.
+	cyclePollInterval  = 5 * time.Second
+	markerPollInterval = time.Minute
+	bucketPollInterval = time.Hour
+	// storeRequestTimeout limits a probe or inspection of the store.
+	storeRequestTimeout = 10 * time.Second
 )
 
-// watch looks at mark, bucket and cycles until ctx ends, and says what changes. Nothing is decided by it.
-func (f *collection) watch(ctx context.Context) error {
-	tick := time.NewTicker(cyclesEvery)
+// watch polls the ownership marker, the bucket settings and the cycles until ctx is canceled, and logs changes. The
+// results are used only for status and metrics.
+func (g *garbageCollection) watch(ctx context.Context) error {
+	tick := time.NewTicker(cyclePollInterval)
 	defer tick.Stop()
-	var marked, inspected time.Time
-	if f.same != nil { // what the mark means depends on whose store it is
+	var markerPolled, bucketPolled time.Time
+	if g.storeIdentity != nil { // the marker matters only if this is the cluster's store
 		select {
-		case <-f.same.Looked():
+		case <-g.storeIdentity.Looked():
 		case <-ctx.Done():
 			return nil
 		}
 	}
 	for {
-		next := *f.seen.Load()
-		if time.Since(inspected) >= bucketEvery && f.other() == "" && f.lookAtBucket(ctx, &next) {
-			inspected = time.Now()
+		next := *g.observed.Load()
+		if time.Since(bucketPolled) >= bucketPollInterval && g.wrongStoreReason() == "" && g.pollBucket(ctx, &next) {
+			bucketPolled = time.Now()
 		}
-		if time.Since(marked) >= markEvery && f.other() == "" && f.lookAtMark(ctx) {
-			marked = time.Now()
+		if time.Since(markerPolled) >= markerPollInterval && g.wrongStoreReason() == "" && g.pollMarker(ctx) {
+			markerPolled = time.Now()
 		}
-		f.lookAtCycles(ctx, &next)
-		f.seen.Store(&next)
+		g.pollCycles(ctx, &next)
+		g.observed.Store(&next)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -48,40 +49,41 @@ func (f *collection) watch(ctx context.Context) error {
 	}
 }
 
-// lookAtMark has the mark say loudly when this cluster may not delete; see HeldMark.note.
-func (f *collection) lookAtMark(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+// pollMarker reads the ownership marker and reports whether that succeeded. The marker itself logs when this cluster may
+// not delete.
+func (g *garbageCollection) pollMarker(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
-	_, err := f.mark.Look(ctx)
-	return err == nil // else no quorum, no cluster yet, or no store: others say so
+	_, err := g.mark.Look(ctx)
+	return err == nil // other checks report a missing quorum, cluster or store
 }
 
-// lookAtBucket says what it finds when it finds it first.
-func (f *collection) lookAtBucket(ctx context.Context, into *storeSeen) bool {
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+// pollBucket inspects the bucket settings, logs each new finding, and reports whether the inspection succeeded.
+func (g *garbageCollection) pollBucket(ctx context.Context, into *gcObservation) bool {
+	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
-	found, err := f.store.inspect(ctx, f.cfg.Uploads)
+	found, err := g.store.inspect(ctx, g.cfg.Uploads)
 	if err != nil {
-		return false // the breaker's check says that it does not answer
+		return false // the store's health check reports this
 	}
-	for _, one := range found {
+	for _, finding := range found {
 		switch {
-		case slices.Contains(into.findings, one):
-		case one.Grave:
-			f.log.Error("the bucket is DANGEROUS for a registry: "+one.Text, "finding", one.Name)
+		case slices.Contains(into.findings, finding):
+		case finding.Grave:
+			g.log.Error("the bucket is DANGEROUS for a registry: "+finding.Text, "finding", finding.Name)
 		default:
-			f.log.Warn("the bucket: "+one.Text, "finding", one.Name)
+			g.log.Warn("the bucket: "+finding.Text, "finding", finding.Name)
 		}
 	}
 	into.findings = found
 	return true
 }
 
-// lookAtCycles reads what the ledger says; without a quorum what was seen stays.
-func (f *collection) lookAtCycles(ctx context.Context, into *storeSeen) {
-	ctx, cancel := context.WithTimeout(ctx, scrapeTime)
+// pollCycles reads the running and the last cycle. Without a quorum, it keeps the previous values.
+func (g *garbageCollection) pollCycles(ctx context.Context, into *gcObservation) {
+	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
 	defer cancel()
-	_ = f.ledger.View(ctx, meta.Read{}, func(v *meta.View) error { // the next look comes soon
+	_ = g.ledger.View(ctx, meta.Read{}, func(v *meta.View) error { // the next poll retries
 		row, err := v.Collection()
 		if err != nil {
 			return err
@@ -90,7 +92,7 @@ func (f *collection) lookAtCycles(ctx context.Context, into *storeSeen) {
 		if err != nil {
 			return err
 		}
-		into.cycles, into.running, into.last = true, row.GetRunning(), nil
+		into.hasCycles, into.running, into.last = true, row.GetRunning(), nil
 		if len(history) > 0 {
 			into.last = history[0]
 		}

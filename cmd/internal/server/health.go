@@ -11,34 +11,37 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 )
 
-// storeCheckTime is how long readiness waits to hear of the store; the question itself goes on.
-const storeCheckTime = 500 * time.Millisecond
+// storeCheckTimeout is how long a readiness probe waits for a check of the store or of files. The check continues
+// afterwards.
+const storeCheckTimeout = 500 * time.Millisecond
 
-// openHealth opens.
+// openHealth creates the health checks behind /readyz and `pontoon status`. Advisory checks do not affect readiness.
 func (r *registry) openHealth(context.Context) (err error) {
-	// A dead store stops layers and nothing else, and it is dead for every node: unready ones would serve nothing at all.
-	// Nor may a store that hangs make /readyz slower than the patience of a balancer, 1 s by Kubernetes' default.
-	// One that only this node has is another matter: the others serve what was pushed.
+	// The store check is advisory. A store outage affects only layers, and it affects all nodes, so making them unready
+	// would stop manifests and tags as well. Its timeout keeps /readyz faster than a load balancer's timeout, which is 1
+	// s by default in Kubernetes. The same-store check is not advisory: if only this node has the wrong store, the other
+	// nodes can serve the layers.
 	checks := []api.Check{
-		{Name: "store", Advisory: true, Timeout: storeCheckTime, Run: r.store.ready},
-		{Name: "same-store", Run: r.same.Ready},
-		{Name: "stores", Advisory: true, Run: r.stores.Check},
+		{Name: "store", Advisory: true, Timeout: storeCheckTimeout, Run: r.store.checkHealth},
+		{Name: "same-store", Run: r.storeIdentity.Ready},
+		{Name: "stores", Advisory: true, Run: r.legacyStores.Check},
 		{Name: "address", Advisory: true, Run: r.node.Placed},
-		{Name: "certificate", Advisory: true, Run: r.certificates},
-		{Name: "files", Advisory: true, Timeout: storeCheckTime, Run: r.files},
+		{Name: "certificate", Advisory: true, Run: r.checkCertificates},
+		{Name: "files", Advisory: true, Timeout: storeCheckTimeout, Run: r.checkFiles},
 		{Name: "audit", Advisory: true, Run: r.audit.Check},
 		api.LogCheck(r.log), r.cfg.Limits.Check(),
 	}
-	checks = append(checks, r.elsewhere.checks...)
+	checks = append(checks, r.providers.checks...)
 	if r.cfg.NoTokens() != nil {
-		checks = append(checks, api.Check{Name: "tokens", Advisory: true, Run: r.tokens})
+		checks = append(checks, api.Check{Name: "tokens", Advisory: true, Run: r.checkTokens})
 	}
-	r.health, err = api.NewHealth(api.HealthConfig{Node: healthOf{r.node, new(atomic.Bool)}, Checks: checks})
+	r.health, err = api.NewHealth(api.HealthConfig{Node: nodeHealth{r.node, new(atomic.Bool)}, Checks: checks})
 	return err
 }
 
-// certificates says which certificate ends soon, or has: what clients see, and what other nodes see where the operator issues it.
-func (r *registry) certificates(ctx context.Context) error {
+// checkCertificates reports certificates that have expired or will soon: the registry's certificate, and the node's
+// certificate for other nodes if the operator issues it.
+func (r *registry) checkCertificates(ctx context.Context) error {
 	err := errors.Join(r.server.Expiring(), r.acme.Check(ctx))
 	if t := r.node.Trust(); t != nil {
 		err = errors.Join(err, t.Expiring())
@@ -46,27 +49,28 @@ func (r *registry) certificates(ctx context.Context) error {
 	return err
 }
 
-// healthOf is api.Node over the cluster's node.
-type healthOf struct {
-	node *cluster.Node
-	once *atomic.Bool
+// nodeHealth adapts a cluster.Node to api.Node.
+type nodeHealth struct {
+	node      *cluster.Node
+	everReady *atomic.Bool
 }
 
-// Ready is the node's, and remembers whether it ever was.
-func (h healthOf) Ready(ctx context.Context) error {
+// Ready implements api.Node, and records whether the node has ever been ready.
+func (h nodeHealth) Ready(ctx context.Context) error {
 	err := h.node.Ready(ctx)
 	if err == nil {
-		h.once.Store(true)
+		h.everReady.Store(true)
 	}
 	return err
 }
 
-// Started says whether Ready was ever nil, or would have been but for a newcomer's vote: that may take longer than an
-// orchestrator waits for a start.
-func (h healthOf) Started() bool { return h.once.Load() || h.node.Started() }
+// Started reports whether the node has ever been ready, or is a new member that only waits to become a voter. That wait
+// can be longer than an orchestrator's startup timeout.
+func (h nodeHealth) Started() bool { return h.everReady.Load() || h.node.Started() }
 
-// DebugState shows the index of the state and its hash: equal indexes have equal hashes on every node (META-9).
-func (h healthOf) DebugState() any {
+// DebugState returns the applied index and the hash of the state. At the same index, all nodes have the same hash
+// (META-9).
+func (h nodeHealth) DebugState() any {
 	applied, hash := h.node.State()
 	return struct {
 		Node    string `json:"node"`

@@ -11,47 +11,47 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// desk is a process on a host for tests, with an environment.
-func desk(env ...string) Process {
+// testProcess returns a process on a fictitious host with the given environment.
+func testProcess(env ...string) Process {
 	return Process{
 		Host: config.Host{Env: append([]string{"HOME=/home/ada"}, env...), EUID: 1000, Name: "laptop"},
 		Exit: func(code int) { panic(fmt.Sprintf("the process ends with %d", code)) },
 	}
 }
 
-// parsed is a configuration that is right; without a body it is that of no file.
-func parsed(t *testing.T, body string, env ...string) *config.Loaded {
+// parseConfig parses a valid configuration. An empty body stands for no configuration file.
+func parseConfig(t *testing.T, body string, env ...string) *config.Loaded {
 	t.Helper()
 	path := "p.yml"
 	if body == "" {
 		path = ""
 	}
-	c, err := config.Parse(path, []byte(body), desk(env...).Host)
+	c, err := config.Parse(path, []byte(body), testProcess(env...).Host)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-// output is a writer that tests read while it is written.
-type output struct {
+// syncBuffer is a buffer that is safe for concurrent use.
+type syncBuffer struct {
 	mu  sync.Mutex // guards buf
 	buf bytes.Buffer
 }
 
-func (o *output) Write(p []byte) (int, error) {
+func (o *syncBuffer) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.buf.Write(p)
 }
 
-func (o *output) String() string {
+func (o *syncBuffer) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.buf.String()
 }
 
-// socketDir is a temporary directory with a path short enough for a socket.
+// socketDir returns a temporary directory whose path is short enough for a Unix socket.
 func socketDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "p")
@@ -62,14 +62,14 @@ func socketDir(t *testing.T) string {
 	return dir
 }
 
-// eventuallyTrue waits for what is said to become true.
-func eventuallyTrue(t *testing.T, what string, is func() bool) {
+// waitFor polls condition until it is true, and fails the test after a minute.
+func waitFor(t *testing.T, description string, condition func() bool) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(time.Minute); !is(); <-tick.C {
+	for end := time.Now().Add(time.Minute); !condition(); <-tick.C {
 		if time.Now().After(end) {
-			t.Fatalf("not within a minute: %s", what)
+			t.Fatalf("not within a minute: %s", description)
 		}
 	}
 }

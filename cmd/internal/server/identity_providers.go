@@ -17,73 +17,76 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// elsewhere are those whom the node believes who somebody is. Its checks are advisory: others still log in.
-type elsewhere struct {
+// identityProviders holds the external identity providers: OIDC issuers, a token server and an LDAP directory. Their
+// health checks are advisory, because other users can still log in when a provider fails.
+type identityProviders struct {
 	auth.Elsewhere
-	checks  []api.Check
-	issuers *oidc.Issuers // may have no entry
-	tokens  *tokenserver.Server
-	ldap    *ldap.Directory
+	checks      []api.Check
+	issuers     *oidc.Issuers // never nil, but may be empty
+	tokenServer *tokenserver.Server
+	ldap        *ldap.Directory
 }
 
-// openElsewhere reads files and asks nobody, so a server that is down does not stop a start.
-func openElsewhere(c *config.Config, metrics *api.Metrics, log *slog.Logger) (e *elsewhere, err error) {
-	e = &elsewhere{}
-	if e.issuers, err = oidc.Load(c.Auth.OIDC, log); err != nil {
+// openIdentityProviders loads the configured providers. It only reads files, so a provider that is down does not prevent
+// the start.
+func openIdentityProviders(c *config.Config, metrics *api.Metrics, log *slog.Logger) (p *identityProviders, err error) {
+	p = &identityProviders{}
+	if p.issuers, err = oidc.Load(c.Auth.OIDC, log); err != nil {
 		return nil, err
 	}
 	if c.Auth.Has("oidc") {
-		e.Issuers, e.CodeFlow = e.issuers, e.issuers
+		p.Issuers, p.CodeFlow = p.issuers, p.issuers
 	}
 	if c.Auth.Has("ldap") {
-		if e.ldap, err = ldap.Open(c.ForLDAP(log)); err != nil {
+		if p.ldap, err = ldap.Open(c.ForLDAP(log)); err != nil {
 			return nil, err
 		}
-		e.Directory, e.Recheck = e.ldap, c.Auth.LDAP.Recheck
-		e.MaxFailures, e.FailureWindow = int(c.Auth.LDAP.MaxFailures), c.Auth.LDAP.FailureWindow
+		p.Directory, p.Recheck = p.ldap, c.Auth.LDAP.Recheck
+		p.MaxFailures, p.FailureWindow = int(c.Auth.LDAP.MaxFailures), c.Auth.LDAP.FailureWindow
 	}
 	if c.Auth.Has("token") {
-		if e.tokens, err = tokenserver.Load(c.ForTokenServer(), log); err != nil {
+		if p.tokenServer, err = tokenserver.Load(c.ForTokenServer(), log); err != nil {
 			return nil, err
 		}
-		e.TokenServer = e.tokens
+		p.TokenServer = p.tokenServer
 	}
-	if e.Issuers != nil || e.TokenServer != nil {
-		e.checks = append(e.checks, api.Check{Name: "issuers", Advisory: true, Run: e.checkKeys})
+	if p.Issuers != nil || p.TokenServer != nil {
+		p.checks = append(p.checks, api.Check{Name: "issuers", Advisory: true, Run: p.checkKeys})
 	}
-	return e, metrics.WatchIssuers(e.keyProblems)
+	return p, metrics.WatchIssuers(p.keyProblems)
 }
 
-// watchLDAP has the leader look up the directory's accounts again, and shows how that and the servers fare.
-func (e *elsewhere) watchLDAP(node *cluster.Node, a *auth.Authenticator, metrics *api.Metrics) error {
-	if e.ldap == nil {
+// watchLDAP registers the leader job that rechecks LDAP accounts, and the health checks and metrics for that job and the
+// servers.
+func (p *identityProviders) watchLDAP(node *cluster.Node, a *auth.Authenticator, metrics *api.Metrics) error {
+	if p.ldap == nil {
 		return nil
 	}
 	addLeaderJob(node, "ldap-recheck", a.Recheck)
-	e.checks = append(e.checks,
-		api.Check{Name: "ldap", Advisory: true, Run: e.ldap.Check}, api.Check{Name: "ldap-recheck", Advisory: true, Run: a.Rechecked})
-	return metrics.WatchLDAP(e.ldap.Failing, a.Rechecked)
+	p.checks = append(p.checks,
+		api.Check{Name: "ldap", Advisory: true, Run: p.ldap.Check}, api.Check{Name: "ldap-recheck", Advisory: true, Run: a.Rechecked})
+	return metrics.WatchLDAP(p.ldap.Failing, a.Rechecked)
 }
 
-// keyProblems has nil for an issuer without one.
-func (e *elsewhere) keyProblems() map[string]error {
-	problems := e.issuers.Problems()
-	if e.tokens != nil {
-		problems["token server"] = e.tokens.Problem() // no entry's name has a space
+// keyProblems returns the current error in loading each issuer's signing keys, or nil for an issuer that has no error.
+func (p *identityProviders) keyProblems() map[string]error {
+	problems := p.issuers.Problems()
+	if p.tokenServer != nil {
+		problems["token server"] = p.tokenServer.Problem() // cannot collide: issuer names have no spaces
 	}
 	return problems
 }
 
-func (e *elsewhere) checkKeys(context.Context) error {
-	var said []string
-	problems := e.keyProblems()
+func (p *identityProviders) checkKeys(context.Context) error {
+	var messages []string
+	problems := p.keyProblems()
 	for _, name := range slices.Sorted(maps.Keys(problems)) {
 		if err := problems[name]; err != nil {
-			said = append(said, "keys of "+name+": "+err.Error())
+			messages = append(messages, "keys of "+name+": "+err.Error())
 		}
 	}
-	if said == nil {
+	if messages == nil {
 		return nil
 	}
-	return errors.New(strings.Join(said, "; "))
+	return errors.New(strings.Join(messages, "; "))
 }

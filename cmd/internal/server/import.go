@@ -12,22 +12,24 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 )
 
-// openStores gives the node its adopted stores. Nothing is copied before r.same is there.
-func (r *registry) openStores(context.Context) error {
-	r.stores = JoinLegacyStores(adopted.Config{
-		Ledger: r.ledger, Stores: r.store.old.Stores, Own: r.store.blobs, OwnName: r.store.name, Node: r.cfg.Cluster.NodeName, Log: r.log,
-		Admit: func(ctx context.Context) error { return r.same.Admit(ctx) },
+// openLegacyStores connects the stores that were imported in place to the cluster. r.storeIdentity is not set yet, but it
+// is only needed once layers are copied.
+func (r *registry) openLegacyStores(context.Context) error {
+	r.legacyStores = JoinLegacyStores(adopted.Config{
+		Ledger: r.ledger, Stores: r.store.legacy.Stores, Own: r.store.blobs, OwnName: r.store.name, Node: r.cfg.Cluster.NodeName, Log: r.log,
+		Admit: func(ctx context.Context) error { return r.storeIdentity.Admit(ctx) },
 	}, r.node)
-	r.store.adopted = r.stores
-	return r.metrics.WatchAdopted(func() api.AdoptedFigures { return api.AdoptedFigures(r.stores.Figures()) })
+	r.store.adopted = r.legacyStores
+	return r.metrics.WatchAdopted(func() api.AdoptedFigures { return api.AdoptedFigures(r.legacyStores.Figures()) })
 }
 
-// adopter needs r.stores and r.remotes. Its patience outlasts an election.
-func (r *registry) adopter() *adopt.Adopter {
-	return &adopt.Adopter{Ledger: r.ledger, Stores: r.stores, Remote: r.remotes.Client, Untagged: r.cfg.GC.Untagged, Patience: time.Minute}
+// newAdopter returns the importer behind the admin API's import in place. Its timeout is longer than an election.
+func (r *registry) newAdopter() *adopt.Adopter {
+	return &adopt.Adopter{Ledger: r.ledger, Stores: r.legacyStores, Remote: r.remotes.Client, Untagged: r.cfg.GC.Untagged, Patience: time.Minute}
 }
 
-// JoinLegacyStores introduces a node's stores to those of the other nodes, and gives it their duty. Call it before the node runs.
+// JoinLegacyStores connects a node's legacy stores to those of the other nodes and registers their leader job. Call it
+// before the node runs.
 func JoinLegacyStores(c adopted.Config, node *cluster.Node) *adopted.Stores {
 	host := node.Transport()
 	if host != nil {

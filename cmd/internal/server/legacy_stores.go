@@ -18,43 +18,46 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// OwnDriver is the driver of the cluster's own store: one of the two.
+// OwnDriver holds the driver of the cluster's own store. At most one field is set.
 type OwnDriver struct {
 	Bucket    *s3.Store
 	Directory *fs.Store
 }
 
-// StoreWatcher hears of the storeCalls to one store.
+// StoreWatcher observes the calls to one store.
 type StoreWatcher interface {
 	blobs.Observer
 	blobs.Watcher
 }
 
-// LegacyStores are the stores of the settings.
+// LegacyStores holds the buckets and directories of earlier registries, as listed in the stores setting. Package
+// cluster/adopted serves and migrates their layers.
 type LegacyStores struct {
 	Stores  []adopted.Store
 	buckets []*s3.Store
 }
 
-// OpenLegacyStores opens each store, shielded as the cluster's own is (BLOB-5). watch is asked once for each name.
+// OpenLegacyStores opens each store read-only, with a concurrency limit like that of the cluster's own store (BLOB-5). It
+// calls watch once for each store. It sends no request to a store and creates nothing, so a node can start while a store
+// is unavailable.
 func OpenLegacyStores(ctx context.Context, all []config.OldStoreConfig, own OwnDriver, watch func(name string) StoreWatcher) (*LegacyStores, error) {
-	o := &LegacyStores{}
+	l := &LegacyStores{}
 	for _, c := range all {
 		s := adopted.Store{Name: c.Name, Place: c.Place(), Redirect: !c.Storage.RedirectDisable, BytesPerSecond: c.Bandwidth}
 		if c.Storage.Driver != "s3" {
 			openLegacyDirectory(&s, c, own, watch(c.Name))
-		} else if err := o.bucket(ctx, &s, c, own, watch(c.Name)); err != nil {
-			return nil, errors.Join(fmt.Errorf("open store %s: %w", c.Name, err), o.Close())
+		} else if err := l.openBucket(ctx, &s, c, own, watch(c.Name)); err != nil {
+			return nil, errors.Join(fmt.Errorf("open store %s: %w", c.Name, err), l.Close())
 		}
-		o.Stores = append(o.Stores, s)
+		l.Stores = append(l.Stores, s)
 	}
-	return o, nil
+	return l, nil
 }
 
 func openLegacyDirectory(s *adopted.Store, c config.OldStoreConfig, own OwnDriver, w StoreWatcher) {
 	old := fs.OpenOld(c.Storage.Filesystem.RootDirectory)
 	s.Glance = old.Glance
-	s.Blobs = blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), storeCalls, storeWait, w) // no Retry: a directory that is not mounted stays so
+	s.Blobs = blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), maxDirectoryCalls, storeQueueTimeout, w) // no Retry: it would not mount the directory
 	if own.Directory != nil {
 		s.Copy = func(ctx context.Context, key string, size int64, to blobs.Name) (string, error) {
 			return own.Directory.Link(ctx, old, key, size, to)
@@ -62,20 +65,21 @@ func openLegacyDirectory(s *adopted.Store, c config.OldStoreConfig, own OwnDrive
 	}
 }
 
-func (o *LegacyStores) bucket(ctx context.Context, s *adopted.Store, c config.OldStoreConfig, own OwnDriver, w StoreWatcher) (err error) {
-	driver, bucket := c.Storage.S3.ForDriver(), own.Bucket // whose credentials are renewed
+func (l *LegacyStores) openBucket(ctx context.Context, s *adopted.Store, c config.OldStoreConfig, own OwnDriver, w StoreWatcher) (err error) {
+	driver, bucket := c.Storage.S3.ForDriver(), own.Bucket // sharing the driver also shares renewed credentials
 	if !c.Own {
 		driver.Repeated = func() { w.Repeated("call") }
 		if bucket, err = s3.Open(ctx, driver); err != nil {
 			return err
 		}
-		o.buckets = append(o.buckets, bucket)
+		l.buckets = append(l.buckets, bucket)
 	}
 	old := bucket.Old()
 	s.Glance = old.Glance
 	w.Opened(false)
-	limited := blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), driver.MaxCalls, storeWait, w)
-	// Ranges that are read ahead count against the memory of the cluster's own bucket, where there is one: the node's limits allow for that.
+	limited := blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), driver.MaxCalls, storeQueueTimeout, w)
+	// Read-ahead buffers count against the memory limit of the cluster's own bucket, if there is one, because the node's
+	// memory budget includes that limit.
 	s.Blobs = ahead.New(blobs.Retry(blobs.NewBreaker(limited, bucket.Probe, w), w), cmp.Or(own.Bucket, bucket), driver.Memory/8)
 	if own.Bucket != nil {
 		s.Copy = func(ctx context.Context, key string, size int64, to blobs.Name) (string, error) {
@@ -85,17 +89,18 @@ func (o *LegacyStores) bucket(ctx context.Context, s *adopted.Store, c config.Ol
 	return nil
 }
 
-// Close lets go of idle connections.
-func (o *LegacyStores) Close() (err error) {
-	for _, bucket := range o.buckets {
+// Close closes the idle connections to the buckets.
+func (l *LegacyStores) Close() (err error) {
+	for _, bucket := range l.buckets {
 		err = errors.Join(err, bucket.Close())
 	}
 	return err
 }
 
-// Each storeCalls fn for each adopted store that the state of v serves layers from; it is for tools that work without a cluster. Of a store
-// that the settings lack, or that is not the right one, every layer would seem to be missing: away hears why in its place.
-func (o *LegacyStores) Each(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, away func(error) error) error {
+// Each calls fn for each legacy store from which the state in v serves layers. It is for commands that run without a
+// cluster. If a store is not configured or is not the expected one, all its layers would appear to be missing, so Each
+// calls unavailable with the reason instead of fn.
+func (l *LegacyStores) Each(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, unavailable func(error) error) error {
 	rows, err := v.AdoptedStores()
 	if err != nil {
 		return err
@@ -104,15 +109,15 @@ func (o *LegacyStores) Each(ctx context.Context, v *meta.View, fn func(name stri
 		if row.GetServed().GetBlobs() == 0 {
 			continue
 		}
-		i := slices.IndexFunc(o.Stores, func(s adopted.Store) bool { return s.Name == row.Name })
-		why := fmt.Errorf("add it to the stores setting: it is %s", strings.Join(row.GetPlaces(), ", "))
+		i := slices.IndexFunc(l.Stores, func(s adopted.Store) bool { return s.Name == row.Name })
+		reason := fmt.Errorf("add it to the stores setting: it is %s", strings.Join(row.GetPlaces(), ", "))
 		if i >= 0 {
-			why = o.Stores[i].Right(ctx, v)
+			reason = l.Stores[i].Right(ctx, v)
 		}
-		if why != nil {
-			err = away(fmt.Errorf("%d layers of this state are in the imported store %s, and were not checked: %w", row.GetServed().GetBlobs(), row.Name, why))
+		if reason != nil {
+			err = unavailable(fmt.Errorf("%d layers of this state are in the imported store %s, and were not checked: %w", row.GetServed().GetBlobs(), row.Name, reason))
 		} else {
-			err = fn(row.Name, blobs.ReadOnly(o.Stores[i].Blobs))
+			err = fn(row.Name, blobs.ReadOnly(l.Stores[i].Blobs))
 		}
 		if err != nil {
 			return err
@@ -121,15 +126,15 @@ func (o *LegacyStores) Each(ctx context.Context, v *meta.View, fn func(name stri
 	return nil
 }
 
-// openOld opens the stores of registries that were there before. They are closed with s.
-func (s *store) openOld(ctx context.Context, c *config.Config, m *api.Metrics) (err error) {
+// openLegacy opens the legacy stores, which are then closed together with s. On error, it closes s.
+func (s *store) openLegacy(ctx context.Context, c *config.Config, m *api.Metrics) (err error) {
 	directory, _ := s.objects.(*fs.Store)
-	s.old, err = OpenLegacyStores(ctx, c.Stores, OwnDriver{Bucket: s.bucket, Directory: directory},
+	s.legacy, err = OpenLegacyStores(ctx, c.Stores, OwnDriver{Bucket: s.bucket, Directory: directory},
 		func(name string) StoreWatcher { return storageMetrics{m, "adopted-" + name} })
 	if err != nil {
 		return errors.Join(err, s.close())
 	}
-	own := s.close
-	s.close = func() error { return errors.Join(s.old.Close(), own()) }
+	closeOwn := s.close
+	s.close = func() error { return errors.Join(s.legacy.Close(), closeOwn()) }
 	return nil
 }

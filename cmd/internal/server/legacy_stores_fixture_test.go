@@ -35,22 +35,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// world is a cluster without Raft, in a directory that it shares with an old registry. Its clock is the bubble's.
-type world struct {
+// legacyCluster is a cluster without Raft whose directory is shared with an earlier registry. It runs on synctest's
+// clock.
+type legacyCluster struct {
 	*meta.Solo
 	t      *testing.T
 	root   string
 	own    *fs.Store
 	faulty *blobstest.Faulty
-	nodes  []*node
-	// before hears each command before the ledger does, and may refuse it. Set it while no duty runs.
-	before func(*metav1.Command) error
-	// mark is the answer of the owner mark.
-	mark error
+	nodes  []*legacyNode
+	// beforePropose, if set, can reject each command before it is applied. Set it only while no job runs.
+	beforePropose func(*metav1.Command) error
+	// markErr is returned by Raise, in place of an ownership marker.
+	markErr error
 }
 
-// node is what one node has of the stores, wired as in the program.
-type node struct {
+// legacyNode holds one node's legacy stores and registry handler, connected as in the program.
+type legacyNode struct {
 	*adopted.Stores
 	name    string
 	handler *oci.Handler
@@ -65,51 +66,51 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func inWorld(t *testing.T, test func(*testing.T, *world, *node)) {
+func withLegacyCluster(t *testing.T, test func(*testing.T, *legacyCluster, *legacyNode)) {
 	synctest.Test(t, func(t *testing.T) {
 		state, err := kv.OpenMemory()
 		must(t, err)
-		w := &world{t: t, root: t.TempDir()}
+		w := &legacyCluster{t: t, root: t.TempDir()}
 		w.Solo, err = meta.NewSolo(state, func() int64 { return time.Now().UnixNano() })
 		must(t, err)
 		w.own, err = fs.Open(t.Context(), fs.Config{Root: w.root})
 		must(t, err)
 		w.faulty = blobstest.NewFaulty(w.own)
 		t.Cleanup(func() { must(t, errors.Join(w.own.Close(), w.Close(), state.Close())) })
-		test(t, w, w.node("a", "[{name: old}]", true))
+		test(t, w, w.addNode("a", "[{name: old}]", true))
 	})
 }
 
-func (w *world) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
-	if w.before != nil {
-		if err := w.before(c); err != nil {
+func (w *legacyCluster) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	if w.beforePropose != nil {
+		if err := w.beforePropose(c); err != nil {
 			return nil, err
 		}
 	}
 	return w.Solo.Propose(ctx, c)
 }
 
-func (w *world) Raise(context.Context, uint64) error { return w.mark }
+func (w *legacyCluster) Raise(context.Context, uint64) error { return w.markErr }
 
-func (w *world) do(c *metav1.Command) {
+func (w *legacyCluster) mustPropose(c *metav1.Command) {
 	w.t.Helper()
 	_, err := w.Solo.Propose(w.t.Context(), c)
 	must(w.t, err)
 }
 
-type nopStoreWatcher struct{ unwatched }
+type nopStoreWatcher struct{ nopWatcher }
 
 func (nopStoreWatcher) Observe(blobs.Call) {}
 
-type anybody struct{}
+type allowAll struct{}
 
-func (anybody) Allows(policy.Identity, policy.Access) bool { return true }
-func (anybody) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
+func (allowAll) Allows(policy.Identity, policy.Access) bool { return true }
+func (allowAll) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
 	return policy.Identity{}, nil
 }
 
-// node adds one with that setting of stores. links: it can make hard links.
-func (w *world) node(name, stores string, links bool) *node {
+// addNode adds a node with the given stores setting. If links is true, the node can migrate layers with hard links.
+func (w *legacyCluster) addNode(name, stores string, links bool) *legacyNode {
 	w.t.Helper()
 	c, err := config.Parse("config.yml", fmt.Appendf(nil, "version: 0.1\nstorage: {filesystem: {rootdirectory: %q}}\nstores: %s\n", w.root, stores), config.Host{Name: name})
 	must(w.t, err)
@@ -119,7 +120,7 @@ func (w *world) node(name, stores string, links bool) *node {
 	}
 	opened, err := OpenLegacyStores(w.t.Context(), c.Stores, own, func(string) StoreWatcher { return nopStoreWatcher{} })
 	must(w.t, err)
-	n := &node{name: name}
+	n := &legacyNode{name: name}
 	n.Stores = adopted.New(adopted.Config{
 		Ledger: w, Stores: opened.Stores, Own: w.faulty, OwnName: config.OwnStore, Node: name, Log: slog.New(slog.DiscardHandler),
 		Admit: func(context.Context) error { return nil },
@@ -133,27 +134,27 @@ func (w *world) node(name, stores string, links bool) *node {
 		},
 	})
 	n.Serve(n)
-	n.handler, err = oci.New(oci.Config{Ledger: w, Store: w.own, StoreName: config.OwnStore, Adopted: n.Stores, Access: anybody{}, Delete: true})
+	n.handler, err = oci.New(oci.Config{Ledger: w, Store: w.own, StoreName: config.OwnStore, Adopted: n.Stores, Access: allowAll{}, Delete: true})
 	must(w.t, err)
 	w.nodes = append(w.nodes, n)
 	return n
 }
 
-// alone is node, in place of all that there were.
-func (w *world) alone(stores string, links bool) *node {
+// replaceNodes removes all nodes and adds a new one.
+func (w *legacyCluster) replaceNodes(stores string, links bool) *legacyNode {
 	w.nodes = nil
-	return w.node("a", stores, links)
+	return w.addNode("a", stores, links)
 }
 
-func at(root string) string {
+func storesSetting(root string) string {
 	return fmt.Sprintf("[{name: old, filesystem: {rootdirectory: %q}}]", root)
 }
 
-func (n *node) RegisterService(_ *grpc.ServiceDesc, service any) {
+func (n *legacyNode) RegisterService(_ *grpc.ServiceDesc, service any) {
 	n.service = service.(clusterv1.AdoptedServiceServer)
 }
 
-func (n *node) Invoke(ctx context.Context, _ string, req, reply any, _ ...grpc.CallOption) error {
+func (n *legacyNode) Invoke(ctx context.Context, _ string, req, reply any, _ ...grpc.CallOption) error {
 	seen, err := n.service.LookAtAdopted(ctx, req.(*clusterv1.LookAtAdoptedRequest))
 	proto.Merge(reply.(proto.Message), seen)
 	return err
@@ -170,34 +171,34 @@ func keyOf(content string) string {
 	return blobs.OldFolder + "blobs/sha256/" + name[:2] + "/" + name + "/data"
 }
 
-func (w *world) write(root, key, content string) {
+func (w *legacyCluster) write(root, key, content string) {
 	w.t.Helper()
 	path := filepath.Join(root, key)
 	must(w.t, os.MkdirAll(filepath.Dir(path), 0o755))
 	must(w.t, os.WriteFile(path, []byte(content), 0o644))
 }
 
-func (w *world) remove(layer string) {
+func (w *legacyCluster) remove(layer string) {
 	must(w.t, os.Remove(filepath.Join(w.root, keyOf(layer))))
 }
 
-func (w *world) oldHas(layer string) bool {
+func (w *legacyCluster) oldHas(layer string) bool {
 	content, _ := os.ReadFile(filepath.Join(w.root, keyOf(layer)))
 	return string(content) == layer
 }
 
-// adopt gives the old registry an image for each layer, and adopts them.
-func (w *world) adopt(layers ...string) {
+// adopt writes an image for each layer into the earlier registry, and imports them in place.
+func (w *legacyCluster) adopt(layers ...string) {
 	w.t.Helper()
 	w.write(w.root, blobs.OldFolder+"repositories/app/_layers/link", "a link")
 	for _, layer := range layers {
 		w.write(w.root, keyOf(layer), layer)
 	}
-	w.pass(layers...)
+	w.importLayers(layers...)
 }
 
-// pass adopts layers as the store has them. Each time their image is another.
-func (w *world) pass(layers ...string) {
+// importLayers imports layers that are already in the store. Each call creates new images.
+func (w *legacyCluster) importLayers(layers ...string) {
 	w.t.Helper()
 	must(w.t, w.nodes[0].Adopt(w.t.Context(), nil, "old"))
 	for _, layer := range layers {
@@ -205,7 +206,7 @@ func (w *world) pass(layers ...string) {
 		_, err := w.Solo.Propose(w.t.Context(), &metav1.Command{Kind: &metav1.Command_AdoptContent{AdoptContent: &metav1.AdoptContent{
 			Store: "old", Repository: "app", Manifests: []*metav1.AdoptManifest{image(body, layer, &metav1.AdoptBlob{Digest: d, Key: keyOf(layer), Size: int64(len(layer))})},
 		}}})
-		if meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN { // of a layer that stays lost
+		if meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN { // expected for a layer that remains lost
 			must(w.t, err)
 		}
 	}
@@ -221,23 +222,23 @@ func image(salt, layer string, blob *metav1.AdoptBlob) *metav1.AdoptManifest {
 	}
 }
 
-// drop deletes the images that need a layer.
-func (w *world) drop(layer string) {
+// deleteImages deletes the images that reference a layer.
+func (w *legacyCluster) deleteImages(layer string) {
 	w.t.Helper()
 	var users []meta.Digest
 	w.view(func(v *meta.View) (err error) { users, err = v.Users("app", digestOf(layer), 10); return err })
 	for _, d := range users {
-		w.do(&metav1.Command{Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: "app", Digest: d.Bytes()}}})
+		w.mustPropose(&metav1.Command{Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: "app", Digest: d.Bytes()}}})
 	}
 }
 
-func (w *world) view(fn func(*meta.View) error) {
+func (w *legacyCluster) view(fn func(*meta.View) error) {
 	w.t.Helper()
 	must(w.t, w.View(w.t.Context(), meta.Read{}, fn))
 }
 
-// counts demands the layers that are served, unverified, lost and settled, and the unused objects.
-func (w *world) counts(want string) {
+// checkCounts checks the numbers of served, unverified, lost and migrated layers, and of unused objects.
+func (w *legacyCluster) checkCounts(want string) {
 	w.t.Helper()
 	w.view(func(v *meta.View) error {
 		s, err := v.AdoptedStore("old")
@@ -250,8 +251,8 @@ func (w *world) counts(want string) {
 	})
 }
 
-// answers demands the status of a request for each layer, and its bytes with a GET that succeeds.
-func (w *world) answers(n *node, method string, status int, layers ...string) {
+// checkResponses checks the status of a request for each layer, and the body of a successful GET.
+func (w *legacyCluster) checkResponses(n *legacyNode, method string, status int, layers ...string) {
 	w.t.Helper()
 	for _, layer := range layers {
 		got := httptest.NewRecorder()
@@ -262,51 +263,51 @@ func (w *world) answers(n *node, method string, status int, layers ...string) {
 	}
 }
 
-func (w *world) push(n *node, layer string) {
+func (w *legacyCluster) push(n *legacyNode, layer string) {
 	w.t.Helper()
 	must(w.t, n.handler.Pusher().Into("other", push.Caller{}).Blob(w.t.Context(), digestOf(layer), -1, strings.NewReader(layer)))
 }
 
-func (w *world) decide(n *node, verdict metav1.StoreVerdict) {
+func (w *legacyCluster) decide(n *legacyNode, verdict metav1.StoreVerdict) {
 	w.t.Helper()
 	must(w.t, n.Decide(w.t.Context(), nil, "old", verdict))
 }
 
-// start runs a duty until stop is called.
-func (w *world) start(duty func(context.Context) error) (stop func()) {
+// start runs a leader job until stop is called.
+func (w *legacyCluster) start(job func(context.Context) error) (stop func()) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { _ = duty(ctx) })
+	running.Go(func() { _ = job(ctx) })
 	return func() { cancel(); running.Wait() }
 }
 
-func (w *world) run(duty func(context.Context) error, d time.Duration) {
-	defer w.start(duty)()
+func (w *legacyCluster) run(job func(context.Context) error, d time.Duration) {
+	defer w.start(job)()
 	time.Sleep(d)
 }
 
-func (w *world) collector(n *node) *gc.Collector {
+func (w *legacyCluster) collector(n *legacyNode) *gc.Collector {
 	c, err := gc.New(gc.Config{Ledger: w, Store: w.own, StoreName: config.OwnStore, Adopted: n.Stores, Mark: w, Schedule: "never",
-		Now: func() time.Time { return time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC) }}) // all files are old
+		Now: func() time.Time { return time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC) }}) // makes all files old
 	must(w.t, err)
 	return c
 }
 
-// collect runs two cycles, each after all graces and delays are over.
-func (w *world) collect(n *node) {
+// collect runs two garbage collection cycles, each after all grace periods and delays have passed.
+func (w *legacyCluster) collect(n *legacyNode) {
 	for range 2 {
 		time.Sleep(26 * time.Hour)
 		w.cycle(n)
 	}
 }
 
-func (w *world) cycle(n *node) {
-	w.do(&metav1.Command{Kind: &metav1.Command_RequestCycle{RequestCycle: &metav1.RequestCycle{}}})
+func (w *legacyCluster) cycle(n *legacyNode) {
+	w.mustPropose(&metav1.Command{Kind: &metav1.Command_RequestCycle{RequestCycle: &metav1.RequestCycle{}}})
 	w.run(w.collector(n).Run, 5*time.Second)
 }
 
-// verify answers the kinds of the differences that gc verify finds.
-func (w *world) verify(n *node, mark bool) (kinds string) {
+// verify returns the kinds of the differences that `gc verify` finds.
+func (w *legacyCluster) verify(n *legacyNode, mark bool) (kinds string) {
 	w.t.Helper()
 	_, err := w.collector(n).Verify(w.t.Context(), gc.VerifyOptions{Folder: w.t.TempDir(), MarkLost: mark}, func(d gc.Difference) error {
 		w.t.Logf("%+v", d)
@@ -317,14 +318,14 @@ func (w *world) verify(n *node, mark bool) (kinds string) {
 	return strings.TrimSpace(kinds)
 }
 
-func (w *world) sound(n *node) {
+func (w *legacyCluster) checkConsistent(n *legacyNode) {
 	w.t.Helper()
 	if kinds := w.verify(n, false); kinds != "" {
 		w.t.Errorf("gc verify finds: %s", kinds)
 	}
 }
 
-func (w *world) ownObjects() (n int) {
+func (w *legacyCluster) ownObjects() (n int) {
 	for range w.own.List(w.t.Context(), "", "") {
 		n++
 	}

@@ -33,47 +33,47 @@ func layers(n int) (all []string) {
 }
 
 func TestWhatIsWrongOrMissingIsAbsentUntilAPushHealsIt(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, a *node) {
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("good", "", "wrong", "short", "missing")
-		w.answers(a, "GET", 200, "good", "")
+		w.checkResponses(a, "GET", 200, "good", "")
 		w.write(w.root, keyOf("wrong"), "WRONG")
 		w.write(w.root, keyOf("short"), "sh")
 		w.remove("missing")
 		w.run(a.Lead, time.Minute)
-		w.counts("served 2 unverified 0 lost 3 settled 0 unused 0")
-		w.answers(a, "HEAD", 404, "wrong", "short", "missing")
+		w.checkCounts("served 2 unverified 0 lost 3 settled 0 unused 0")
+		w.checkResponses(a, "HEAD", 404, "wrong", "short", "missing")
 
 		w.write(w.root, keyOf("missing"), "missing") // from a backup of the old registry
-		w.pass("wrong", "missing")
-		w.answers(a, "HEAD", 404, "wrong")
-		w.counts("served 3 unverified 1 lost 2 settled 0 unused 0")
+		w.importLayers("wrong", "missing")
+		w.checkResponses(a, "HEAD", 404, "wrong")
+		w.checkCounts("served 3 unverified 1 lost 2 settled 0 unused 0")
 
 		w.push(a, "wrong")
 		w.push(a, "short")
-		w.answers(a, "GET", 200, "wrong", "short", "missing")
-		w.counts("served 3 unverified 1 lost 0 settled 2 unused 2")
-		w.sound(a)
+		w.checkResponses(a, "GET", 200, "wrong", "short", "missing")
+		w.checkCounts("served 3 unverified 1 lost 0 settled 2 unused 2")
+		w.checkConsistent(a)
 	})
 }
 
 func TestPushedBytesReplaceAdoptedOnesThatNobodyHasVerified(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, a *node) {
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("layer")
 		w.write(w.root, keyOf("layer"), "LAYER")
 		w.push(a, "layer")
-		w.pass("layer")
+		w.importLayers("layer")
 		w.run(a.Lead, time.Minute)
-		w.answers(a, "GET", 200, "layer")
-		w.counts("served 0 unverified 0 lost 0 settled 1 unused 1")
+		w.checkResponses(a, "GET", 200, "layer")
+		w.checkCounts("served 0 unverified 0 lost 0 settled 1 unused 1")
 	})
 }
 
 func TestVerificationIsPacedAndANewLeaderGoesOn(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, _ *node) {
-		a, all := w.alone("[{name: old, bandwidth: 1MiB}]", true), layers(130)
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, _ *legacyNode) {
+		a, all := w.replaceNodes("[{name: old, bandwidth: 1MiB}]", true), layers(130)
 		w.adopt(all...)
 		noted := 0
-		w.before = func(c *metav1.Command) error {
+		w.beforePropose = func(c *metav1.Command) error {
 			if noted > 0 {
 				return errors.New("the leader has gone")
 			}
@@ -81,8 +81,8 @@ func TestVerificationIsPacedAndANewLeaderGoesOn(t *testing.T) {
 			return nil
 		}
 		w.run(a.Lead, time.Minute)
-		w.counts("served 130 unverified 66 lost 0 settled 0 unused 0")
-		w.before = func(c *metav1.Command) error { noted += len(c.GetNoteVerified().GetBlobs()); return nil }
+		w.checkCounts("served 130 unverified 66 lost 0 settled 0 unused 0")
+		w.beforePropose = func(c *metav1.Command) error { noted += len(c.GetNoteVerified().GetBlobs()); return nil }
 		if w.run(a.Lead, time.Minute); noted != len(all) {
 			t.Errorf("%d layers were verified, of %d", noted, len(all))
 		}
@@ -90,74 +90,74 @@ func TestVerificationIsPacedAndANewLeaderGoesOn(t *testing.T) {
 		w.adopt(strings.Repeat("x", 10<<20))
 		stop := w.start(a.Lead)
 		time.Sleep(9 * time.Second)
-		w.counts("served 131 unverified 1 lost 0 settled 0 unused 0")
+		w.checkCounts("served 131 unverified 1 lost 0 settled 0 unused 0")
 		time.Sleep(4 * time.Second)
-		w.counts("served 131 unverified 0 lost 0 settled 0 unused 0")
+		w.checkCounts("served 131 unverified 0 lost 0 settled 0 unused 0")
 		stop()
-		w.before = func(c *metav1.Command) error { t.Errorf("with nothing to do it proposes %v", c); return nil }
+		w.beforePropose = func(c *metav1.Command) error { t.Errorf("with nothing to do it proposes %v", c); return nil }
 		w.run(a.Lead, time.Minute)
 	})
 }
 
 func TestANodeThatCannotReadTheStoreSaysSoAndLosesNothing(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, a *node) {
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("one", "two")
 		another := t.TempDir()
 		w.write(another, keyOf("else"), "else")
-		for says, stores := range map[string]string{"not in the `stores` setting": "[]", "does not exist": at(t.TempDir()), "none of the layers": at(another)} {
+		for says, stores := range map[string]string{"not in the `stores` setting": "[]", "does not exist": storesSetting(t.TempDir()), "none of the layers": storesSetting(another)} {
 			w.nodes = w.nodes[:1]
-			b := w.node("b", stores, true)
+			b := w.addNode("b", stores, true)
 			if err := a.Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "node b") {
 				t.Errorf("%s: an adoption got %v", says, err)
 			}
-			w.nodes = []*node{b} // it must know without the other
+			w.nodes = []*legacyNode{b} // it must detect the problem without the other node
 			w.run(b.Run, 5*time.Second)
 			if err := b.Check(t.Context()); err == nil || !strings.Contains(err.Error(), says) || b.Figures().Unreadable != 1 {
 				t.Errorf("its check says %v, expected %q", err, says)
 			}
-			w.answers(b, "GET", 503, "one")
+			w.checkResponses(b, "GET", 503, "one")
 			w.run(b.Lead, time.Minute)
 			_, _ = w.collector(b).Verify(t.Context(), gc.VerifyOptions{Folder: t.TempDir(), MarkLost: true}, func(gc.Difference) error { return nil })
-			w.counts("served 2 unverified 2 lost 0 settled 0 unused 0")
-			w.nodes = []*node{a}
+			w.checkCounts("served 2 unverified 2 lost 0 settled 0 unused 0")
+			w.nodes = []*legacyNode{a}
 		}
-		w.answers(a, "GET", 200, "one", "two")
+		w.checkResponses(a, "GET", 200, "one", "two")
 	})
 }
 
 func TestALayerIsLostOnlyIfNoNodeHasIt(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, a *node) {
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("one", "two", "three")
 		stale := t.TempDir()
 		w.write(stale, keyOf("one"), "one")
-		b := w.node("b", at(stale), true)
-		w.answers(b, "GET", 503, "two")
+		b := w.addNode("b", storesSetting(stale), true)
+		w.checkResponses(b, "GET", 503, "two")
 		w.run(b.Lead, time.Minute)
-		w.counts("served 3 unverified 2 lost 0 settled 0 unused 0")
+		w.checkCounts("served 3 unverified 2 lost 0 settled 0 unused 0")
 		if err := a.Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "sees different layers") {
 			t.Errorf("an adoption got %v", err)
 		}
 
 		w.remove("two") // as the old registry's garbage-collect does
 		w.remove("three")
-		w.answers(a, "GET", 404, "two")
+		w.checkResponses(a, "GET", 404, "two")
 		if kinds := w.verify(a, true); kinds != "lost missing" {
 			t.Errorf("gc verify finds: %s", kinds)
 		}
-		w.counts("served 1 unverified 0 lost 2 settled 0 unused 0")
+		w.checkCounts("served 1 unverified 0 lost 2 settled 0 unused 0")
 	})
 }
 
 func TestNothingIsDeletedInAnOldStoreUntilItIsGivenUp(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, a *node) {
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("kept", "dropped", "back")
 		w.write(w.root, keyOf("never adopted"), "never adopted")
-		w.drop("dropped")
-		w.drop("back")
+		w.deleteImages("dropped")
+		w.deleteImages("back")
 		w.collect(a)
-		w.counts("served 1 unverified 1 lost 0 settled 0 unused 2")
-		w.pass("back") // its key was condemned long ago
-		w.answers(a, "GET", 200, "back")
+		w.checkCounts("served 1 unverified 1 lost 0 settled 0 unused 2")
+		w.importLayers("back") // its key was marked for deletion long ago
+		w.checkResponses(a, "GET", 200, "back")
 		w.decide(a, giveUp)
 
 		var planned []string
@@ -165,14 +165,14 @@ func TestNothingIsDeletedInAnOldStoreUntilItIsGivenUp(t *testing.T) {
 		if !slices.Equal(planned, []string{keyOf("dropped")}) {
 			t.Errorf("the dry run names %v", planned)
 		}
-		w.mark = gc.ErrNotOwner
+		w.markErr = gc.ErrNotOwner
 		w.collect(a)
-		w.mark = nil
+		w.markErr = nil
 		twin := t.TempDir()
 		w.write(twin, keyOf("kept"), "kept")
 		w.write(twin, keyOf("dropped"), "dropped")
-		w.collect(w.alone(at(twin), true))
-		w.counts("served 2 unverified 2 lost 0 settled 0 unused 1")
+		w.collect(w.replaceNodes(storesSetting(twin), true))
+		w.checkCounts("served 2 unverified 2 lost 0 settled 0 unused 1")
 		if !w.oldHas("dropped") {
 			t.Fatal("it was deleted without the owner mark, or before the store was given up")
 		}
@@ -183,32 +183,32 @@ func TestNothingIsDeletedInAnOldStoreUntilItIsGivenUp(t *testing.T) {
 				t.Errorf("%s: the old store has it: %v", layer, !want)
 			}
 		}
-		w.counts("served 2 unverified 2 lost 0 settled 0 unused 0")
-		w.sound(a)
+		w.checkCounts("served 2 unverified 2 lost 0 settled 0 unused 0")
+		w.checkConsistent(a)
 	})
 }
 
 func TestOneDirectoryUnderTwoNamesLosesNothingToTheOneThatIsGivenUp(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, _ *node) {
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, _ *legacyNode) {
 		alias := filepath.Join(t.TempDir(), "alias")
 		must(t, os.Symlink(w.root, alias))
-		a := w.alone(fmt.Sprintf("[{name: old}, {name: alias, filesystem: {rootdirectory: %q}}]", alias), true)
+		a := w.replaceNodes(fmt.Sprintf("[{name: old}, {name: alias, filesystem: {rootdirectory: %q}}]", alias), true)
 		w.adopt("layer")
-		w.drop("layer")
+		w.deleteImages("layer")
 		w.collect(a)
 		must(t, a.Adopt(t.Context(), nil, "alias"))
-		w.do(&metav1.Command{Kind: &metav1.Command_AdoptContent{AdoptContent: &metav1.AdoptContent{Store: "alias", Repository: "app",
+		w.mustPropose(&metav1.Command{Kind: &metav1.Command_AdoptContent{AdoptContent: &metav1.AdoptContent{Store: "alias", Repository: "app",
 			Manifests: []*metav1.AdoptManifest{image("", "layer", &metav1.AdoptBlob{Digest: digestOf("layer").Bytes(), Key: keyOf("layer"), Size: 5})}}}})
 		w.decide(a, giveUp)
 		w.collect(a)
-		w.answers(a, "GET", 200, "layer")
+		w.checkResponses(a, "GET", 200, "layer")
 	})
 }
 
 func TestSettledLayersOutliveTheOldStore(t *testing.T) {
 	for _, links := range []bool{true, false} {
-		inWorld(t, func(t *testing.T, w *world, _ *node) {
-			a, all := w.alone("[{name: old}]", links), append(layers(70), "")
+		withLegacyCluster(t, func(t *testing.T, w *legacyCluster, _ *legacyNode) {
+			a, all := w.replaceNodes("[{name: old}]", links), append(layers(70), "")
 			w.adopt(all...)
 			w.run(a.Lead, time.Minute)
 			w.adopt("unverified", "wrong", "missing")
@@ -216,7 +216,7 @@ func TestSettledLayersOutliveTheOldStore(t *testing.T) {
 			w.remove("missing")
 			w.decide(a, settle)
 			w.run(a.Lead, time.Minute)
-			w.counts("served 0 unverified 0 lost 2 settled 72 unused 72")
+			w.checkCounts("served 0 unverified 0 lost 2 settled 72 unused 72")
 			if n := w.ownObjects(); n != 72 || links && w.faulty.Calls("writer") > 2 {
 				t.Errorf("links %v: %d objects, of which %d were written", links, n, w.faulty.Calls("writer"))
 			}
@@ -224,7 +224,7 @@ func TestSettledLayersOutliveTheOldStore(t *testing.T) {
 				t.Error("the old store was touched")
 			}
 			must(t, os.RemoveAll(filepath.Join(w.root, "docker")))
-			w.answers(a, "GET", 200, append(all, "unverified")...)
+			w.checkResponses(a, "GET", 200, append(all, "unverified")...)
 			if kinds := w.verify(a, false); kinds != "lost lost" {
 				t.Errorf("gc verify finds: %s", kinds)
 			}
@@ -233,39 +233,39 @@ func TestSettledLayersOutliveTheOldStore(t *testing.T) {
 }
 
 func TestCopiesAreSafeBesideTheCollectorAndUnderADeadLeader(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, a *node) {
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("one", "two", "pushed")
 		w.decide(a, settle)
-		w.before = func(c *metav1.Command) error {
+		w.beforePropose = func(c *metav1.Command) error {
 			if c.GetCommitCopies() != nil {
 				return errors.New("the leader has gone")
 			}
 			return nil
 		}
 		w.run(a.Lead, 3*time.Second)
-		w.counts("served 3 unverified 3 lost 0 settled 0 unused 0")
+		w.checkCounts("served 3 unverified 3 lost 0 settled 0 unused 0")
 
-		w.before = func(c *metav1.Command) error {
-			if c.GetCommitCopies() != nil { // the copies are there, and look old to the sweep of orphans
+		w.beforePropose = func(c *metav1.Command) error {
+			if c.GetCommitCopies() != nil { // the copies exist, and look old to the orphan sweep
 				w.push(a, "pushed")
 				w.cycle(a)
 			}
 			return nil
 		}
 		w.run(a.Lead, time.Minute)
-		w.answers(a, "GET", 200, "one", "two", "pushed")
-		w.counts("served 0 unverified 0 lost 0 settled 3 unused 3")
+		w.checkResponses(a, "GET", 200, "one", "two", "pushed")
+		w.checkCounts("served 0 unverified 0 lost 0 settled 3 unused 3")
 		if w.collect(a); w.ownObjects() != 3 {
 			t.Errorf("%d objects are left for 3 layers", w.ownObjects())
 		}
-		w.answers(a, "GET", 200, "one", "two", "pushed")
-		w.sound(a)
+		w.checkResponses(a, "GET", 200, "one", "two", "pushed")
+		w.checkConsistent(a)
 	})
 }
 
 func TestAFullDiskStopsSettlingWithoutLossAndIsTold(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, _ *node) {
-		a := w.alone("[{name: old}]", false)
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, _ *legacyNode) {
+		a := w.replaceNodes("[{name: old}]", false)
 		w.adopt("one", "two")
 		w.decide(a, settle)
 		w.faulty.Set(blobstest.Fault{Action: "close", Before: blobs.ErrNoRoom})
@@ -275,11 +275,11 @@ func TestAFullDiskStopsSettlingWithoutLossAndIsTold(t *testing.T) {
 		if tries := w.faulty.Calls("writer"); !strings.Contains(problems, "no space left") || a.Figures().Stuck != 1 || tries > 16 || w.ownObjects() > 0 {
 			t.Errorf("after %d tries it has left %d objects, and says %q", tries, w.ownObjects(), problems)
 		}
-		w.answers(a, "GET", 200, "one", "two")
+		w.checkResponses(a, "GET", 200, "one", "two")
 		w.faulty.Set()
-		w.decide(a, settle) // which ends the wait
+		w.decide(a, settle) // ends the backoff
 		time.Sleep(5 * time.Second)
-		w.counts("served 0 unverified 0 lost 0 settled 2 unused 2")
+		w.checkCounts("served 0 unverified 0 lost 0 settled 2 unused 2")
 		if f := a.Figures(); f.Stuck+int(f.Exposed) != 0 {
 			t.Errorf("got %+v", f)
 		}
@@ -287,10 +287,10 @@ func TestAFullDiskStopsSettlingWithoutLossAndIsTold(t *testing.T) {
 }
 
 func TestABackupKeepsTheOldObjectsThatItNames(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, a *node) {
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("one", "two")
 		id := strings.Repeat("b", 32)
-		w.do(&metav1.Command{Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: id, Place: "file", Hold: true}}})
+		w.mustPropose(&metav1.Command{Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: id, Place: "file", Hold: true}}})
 		then := w.State().View()
 		defer then.Close()
 		w.decide(a, settle)
@@ -313,73 +313,73 @@ func TestABackupKeepsTheOldObjectsThatItNames(t *testing.T) {
 			}
 			return err
 		})
-		w.do(&metav1.Command{Kind: &metav1.Command_RetireBackup{RetireBackup: &metav1.RetireBackup{Id: id, Release: true}}})
+		w.mustPropose(&metav1.Command{Kind: &metav1.Command_RetireBackup{RetireBackup: &metav1.RetireBackup{Id: id, Release: true}}})
 		if w.collect(a); found() != 0 {
 			t.Errorf("%d old objects are left", found())
 		}
-		w.answers(a, "GET", 200, "one", "two")
+		w.checkResponses(a, "GET", 200, "one", "two")
 	})
 }
 
 func TestTheLayersOfAStoreThatIsGoneCanBePushedAgain(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, a *node) {
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("one", "two")
 		if err := a.Decide(t.Context(), nil, "old", gone); meta.KindOf(err) != metav1.Kind_KIND_PRECONDITION {
 			t.Errorf("while it is there: got %v", err)
 		}
 		must(t, os.RemoveAll(filepath.Join(w.root, "docker")))
-		w.answers(a, "GET", 503, "one")
+		w.checkResponses(a, "GET", 503, "one")
 		if err := a.Decide(t.Context(), nil, "old", giveUp); meta.KindOf(err) != metav1.Kind_KIND_PRECONDITION {
 			t.Errorf("to give up what nobody reads: got %v", err)
 		}
 		w.decide(a, gone)
 		w.run(a.Lead, time.Minute)
-		w.answers(a, "HEAD", 404, "one", "two")
+		w.checkResponses(a, "HEAD", 404, "one", "two")
 		w.push(a, "one")
-		w.adopt("two") // it has turned up again
-		w.answers(a, "GET", 200, "one", "two")
-		w.sound(a)
+		w.adopt("two") // the store is back
+		w.checkResponses(a, "GET", 200, "one", "two")
+		w.checkConsistent(a)
 	})
 }
 
 func TestAPushHealsAnObjectWhoseWrongLengthItsManifestsShare(t *testing.T) {
 	for _, noticed := range []bool{false, true} {
-		inWorld(t, func(t *testing.T, w *world, a *node) {
+		withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 			w.adopt("good")
 			w.write(w.root, keyOf("layer"), "la")
 			for _, repository := range []string{"app", "team/one", "team/two", "trashed/app"} {
 				m := image("", "layer", &metav1.AdoptBlob{Digest: digestOf("layer").Bytes(), Key: keyOf("layer"), Size: 2})
-				w.do(&metav1.Command{Kind: &metav1.Command_AdoptContent{AdoptContent: &metav1.AdoptContent{
+				w.mustPropose(&metav1.Command{Kind: &metav1.Command_AdoptContent{AdoptContent: &metav1.AdoptContent{
 					Store: "old", Repository: repository, Manifests: []*metav1.AdoptManifest{m},
 				}}})
 				if repository == "trashed/app" {
-					w.do(&metav1.Command{Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: repository, Digest: m.GetDigest()}}})
+					w.mustPropose(&metav1.Command{Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: repository, Digest: m.GetDigest()}}})
 				}
 			}
 			if noticed {
 				w.run(a.Lead, time.Minute)
 			}
 			w.push(a, "layer")
-			w.answers(a, "GET", 200, "layer")
-			w.sound(a)
-			w.drop("layer")
-			w.sound(a)
+			w.checkResponses(a, "GET", 200, "layer")
+			w.checkConsistent(a)
+			w.deleteImages("layer")
+			w.checkConsistent(a)
 		})
 	}
 }
 
 func TestTheNameOfASettledStoreIsNotTakenForAnother(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, a *node) {
+	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("one")
 		w.decide(a, settle)
 		w.run(a.Lead, time.Minute)
-		w.counts("served 0 unverified 0 lost 0 settled 1 unused 1")
+		w.checkCounts("served 0 unverified 0 lost 0 settled 1 unused 1")
 		another := t.TempDir()
 		w.write(another, keyOf("else"), "else")
-		if err := w.alone(at(another), true).Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "a different name") {
+		if err := w.replaceNodes(storesSetting(another), true).Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "a different name") {
 			t.Errorf("got %v", err)
 		}
-		w.write(another, keyOf("one"), "one") // the same one, mounted elsewhere
-		must(t, w.alone(at(another), true).Adopt(t.Context(), nil, "old"))
+		w.write(another, keyOf("one"), "one") // the same store at another mount point
+		must(t, w.replaceNodes(storesSetting(another), true).Adopt(t.Context(), nil, "old"))
 	})
 }

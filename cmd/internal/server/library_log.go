@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/grpclog"
 )
 
-// libraryLog takes the lines of libraries that know no logger but the standard one.
+// libraryLog forwards the output of libraries that use the standard logger to the node's log.
 type libraryLog struct{ log *slog.Logger }
 
 func (l libraryLog) Write(line []byte) (int, error) {
@@ -18,8 +18,8 @@ func (l libraryLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// takeLibraries lets the standard logger write to ours until the answer is called.
-func takeLibraries(to *slog.Logger) (release func()) {
+// redirectStandardLog sends the standard logger's output to the given logger until restore is called.
+func redirectStandardLog(to *slog.Logger) (restore func()) {
 	w, flags := log.Writer(), log.Flags()
 	log.SetOutput(libraryLog{to})
 	log.SetFlags(0)
@@ -29,7 +29,7 @@ func takeLibraries(to *slog.Logger) (release func()) {
 	}
 }
 
-// standardLog writes to the standard logger, wherever that writes by then.
+// standardLog writes to the standard logger's current destination.
 type standardLog struct{}
 
 func (standardLog) Write(line []byte) (int, error) {
@@ -37,7 +37,8 @@ func (standardLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// GRPCLogger is gRPC's own logger, which follows the same variables, over the standard one: its own holds on to standard error.
+// GRPCLogger returns a gRPC logger that writes to the standard logger, and thus to the node's log. It honors the severity
+// and verbosity variables of gRPC's default logger, which would always write to standard error.
 func GRPCLogger(getenv func(string) string) grpclog.LoggerV2 {
 	info, warning, errs := io.Discard, io.Discard, io.Discard
 	switch strings.ToLower(getenv("GRPC_GO_LOG_SEVERITY_LEVEL")) {
@@ -48,6 +49,6 @@ func GRPCLogger(getenv func(string) string) grpclog.LoggerV2 {
 	case "", "error":
 		errs = standardLog{}
 	}
-	verbosity, _ := strconv.Atoi(getenv("GRPC_GO_LOG_VERBOSITY_LEVEL")) // 0 where it is no number
+	verbosity, _ := strconv.Atoi(getenv("GRPC_GO_LOG_VERBOSITY_LEVEL")) // 0 if it is not a number
 	return grpclog.NewLoggerV2WithVerbosity(info, warning, errs, verbosity)
 }

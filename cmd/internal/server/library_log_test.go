@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// Libraries have the same log as we, so none of them waits for its reader either.
+// Libraries write to the node's log, so they cannot block on its reader either.
 func TestLibrariesWriteToOurLog(t *testing.T) {
-	var got output
-	release := takeLibraries(slog.New(slog.NewTextHandler(&got, nil)))
+	var got syncBuffer
+	release := redirectStandardLog(slog.New(slog.NewTextHandler(&got, nil)))
 	defer release()
 	for name, c := range map[string]struct{ severity, want string }{
 		"errors alone": {"", "failed"}, "all": {"info", "starts"}, "none": {"off", ""},

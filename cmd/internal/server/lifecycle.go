@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// leadLifecycle gives the node the duties of trash, retention and usage. now may be nil.
+// openLifecycle registers the leader jobs that expire the trash, apply retention and measure storage usage.
 func (r *registry) openLifecycle(context.Context) error {
 	now := r.faults.Now()
 	if now == nil {
@@ -24,28 +24,29 @@ func (r *registry) openLifecycle(context.Context) error {
 	return nil
 }
 
-// lifecycleOf is what the operators' API needs for them.
-func lifecycleOf(c *config.Config) admin.Lifecycle {
+// adminLifecycle returns the admin API's configuration for trash and retention.
+func adminLifecycle(c *config.Config) admin.Lifecycle {
 	return admin.Lifecycle{
 		Rest: pace.Rest,
 		CheckSchedule: func(text string) error {
 			_, err := schedule.Parse(text)
 			return err
 		},
-		Retired: func() time.Time { return retiredBy(c, time.Now().Add(c.GC.Grace)) },
+		Retired: func() time.Time { return backupExpiry(c, time.Now().Add(c.GC.Grace)) },
 	}
 }
 
-// retiredBy is when a snapshot of that time is both older than backup.keepfor and followed by backup.keep others.
-func retiredBy(c *config.Config, taken time.Time) time.Time {
-	old, followed := taken.Add(c.Backup.KeepFor), taken
+// backupExpiry returns when a snapshot from the given time is both older than backup.keepfor and followed by backup.keep
+// newer ones.
+func backupExpiry(c *config.Config, taken time.Time) time.Time {
+	byAge, byCount := taken.Add(c.Backup.KeepFor), taken
 	if times, err := schedule.Parse(c.Backup.Schedule); err == nil && c.Backup.Enabled {
 		for range c.Backup.Keep {
-			followed = times.Next(followed)
+			byCount = times.Next(byCount)
 		}
 	}
-	if followed.After(old) {
-		return followed
+	if byCount.After(byAge) {
+		return byCount
 	}
-	return old
+	return byAge
 }

@@ -14,19 +14,20 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// openListeners opens.
+// openListeners creates the registry's HTTP server, with the token endpoint, the admin API and the console, and opens the
+// admin socket. The HTTP server starts to listen in run.
 func (r *registry) openListeners(ctx context.Context) error {
 	c, err := r.cfg.ForAPI(r.process.Host, r.trust, r.metrics, r.log)
 	if err != nil {
 		return err
 	}
-	c.Handler, c.Health, c.OnListen = r.oci, r.health, r.listening
+	c.Handler, c.Health, c.OnListen = r.oci, r.health, r.onListen
 	c.Audit, c.Pulls = r.audit.Record, r.notifier
 	if r.acme.On() {
 		c.TLS.Ordered = r.acme
 	}
 	c.Mounts = map[string]http.Handler{auth.TokenPath: r.auth, auth.LoginPath: r.auth}
-	adminAPI, err := r.operators(c.Mounts)
+	adminAPI, err := r.newAdminAPI(c.Mounts)
 	if err != nil {
 		return err
 	}
@@ -36,21 +37,21 @@ func (r *registry) openListeners(ctx context.Context) error {
 	if r.server, err = api.New(c); err != nil {
 		return err
 	}
-	r.last = lastResort{log: r.log, exit: r.process.Exit, drain: r.server.DrainBound(), end: endTime}
-	r.admin = operatorsServer(admin.WithRegistry(adminAPI, r.ownOCI), r.log)
-	r.door, err = admin.Listen(ctx, filepath.Join(r.cfg.Cluster.DataDir, config.SocketName), r.log)
+	r.watchdog = shutdownWatchdog{log: r.log, exit: r.process.Exit, drainTimeout: r.server.DrainBound(), stopTimeout: shutdownTimeout}
+	r.adminServer = newAdminSocketServer(admin.WithRegistry(adminAPI, r.adminOCI), r.log)
+	r.adminListener, err = admin.Listen(ctx, filepath.Join(r.cfg.Cluster.DataDir, config.SocketName), r.log)
 	return err
 }
 
-// listening notes where clients reach the registry.
-func (r *registry) listening(addr, debug net.Addr) {
+// onListen records and logs the URL at which clients reach the registry.
+func (r *registry) onListen(addr, debug net.Addr) {
 	shown := addr.String()
 	if host, port, err := net.SplitHostPort(shown); err == nil && net.ParseIP(host).IsUnspecified() {
 		shown = net.JoinHostPort("localhost", port)
 	}
 	u := r.cfg.HTTP.TLS.Scheme() + "://" + shown
 	r.url.Store(&u)
-	args := []any{"registry", addr.String(), "tls", r.cfg.HTTP.TLS.Mode, "auth", cmp.Or(r.cfg.Auth.Kind, "none"), "store", r.store.where}
+	args := []any{"registry", addr.String(), "tls", r.cfg.HTTP.TLS.Mode, "auth", cmp.Or(r.cfg.Auth.Kind, "none"), "store", r.store.description}
 	if debug != nil {
 		args = append(args, "debug", debug.String())
 	}
@@ -64,7 +65,7 @@ func (r *registry) registryURL() string {
 	return ""
 }
 
-// announceReady waits until the node listens and is ready for the first time, and says so.
+// announceReady waits until the node listens and is ready for the first time, then logs that and calls r.onReady.
 func (r *registry) announceReady(ctx context.Context) error {
 	const poll = 50 * time.Millisecond
 	begun := time.Now()
@@ -78,6 +79,6 @@ func (r *registry) announceReady(ctx context.Context) error {
 		}
 	}
 	r.log.Info("ready", "after", time.Since(begun).Round(time.Millisecond).String())
-	r.announce(r.registryURL())
+	r.onReady(r.registryURL())
 	return nil
 }

@@ -16,7 +16,7 @@ func (readyNode) Ready(context.Context) error { return nil }
 func (readyNode) Started() bool               { return true }
 func (readyNode) DebugState() any             { return nil }
 
-// The only voter may lead before its listener is open.
+// A single voter can become the leader before its listener is open.
 func TestANodeIsAnnouncedOnlyOnceItListens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		health, err := api.NewHealth(api.HealthConfig{Node: readyNode{}})
@@ -24,7 +24,7 @@ func TestANodeIsAnnouncedOnlyOnceItListens(t *testing.T) {
 			t.Fatal(err)
 		}
 		said, url := "", "http://localhost:5000"
-		r := &registry{health: health, log: slog.New(slog.DiscardHandler), announce: func(url string) { said = url }}
+		r := &registry{health: health, log: slog.New(slog.DiscardHandler), onReady: func(url string) { said = url }}
 		time.AfterFunc(time.Second, func() { r.url.Store(&url) })
 		if err := r.announceReady(t.Context()); err != nil || said != url {
 			t.Errorf("announced %q, %v", said, err)

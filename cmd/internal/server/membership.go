@@ -11,102 +11,102 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// errLeaving ends the serving of a node that leaves.
+// errLeaving is the cause of the shutdown of a node that leaves the cluster.
 var errLeaving = errors.New("this node is leaving the cluster")
 
-// departTime bounds the removal of a node that has drained; without a leader it stays a member.
-const departTime = 30 * time.Second
+// leaveTimeout limits the removal of a drained node from the cluster. Without a leader, the node remains a member.
+const leaveTimeout = 30 * time.Second
 
-// departure is a leave: asked for once, by whoever is first, and answered to all.
+// departure coordinates this node's leaving the cluster. The first request starts it, and all requests get its result.
 //
-//	LeaveCluster ─ask─► serving ends, drain, step down ─► removed, directory marked ─► answer ─► stop
+//	LeaveCluster ─► drain, step down ─► remove the member, mark the data directory ─► respond ─► stop
 type departure struct {
 	once *sync.Once
-	// asked is closed when somebody asks, ended when the leave has succeeded or failed.
-	asked, ended chan struct{}
-	// wish is written before asked is closed, outcome before ended is.
-	wish    *wish
-	outcome *error
+	// requested is closed by the first request. done is closed when leaving has succeeded or failed.
+	requested, done chan struct{}
+	// request is written before requested is closed, and result before done is closed.
+	request *leaveRequest
+	result  *error
 }
 
-// wish is what was asked for.
-type wish struct {
+// leaveRequest holds the arguments of a request to leave.
+type leaveRequest struct {
 	force bool
 	by    *metav1.Envelope
 }
 
 func newDeparture() departure {
-	return departure{once: new(sync.Once), asked: make(chan struct{}), ended: make(chan struct{}), wish: &wish{}, outcome: new(error)}
+	return departure{once: new(sync.Once), requested: make(chan struct{}), done: make(chan struct{}), request: &leaveRequest{}, result: new(error)}
 }
 
-// ask begins the leave, and waits for its end.
-func (d departure) ask(ctx context.Context, w wish) error {
+// start begins the departure, unless it has already begun, and waits for its result.
+func (d departure) start(ctx context.Context, req leaveRequest) error {
 	d.once.Do(func() {
-		*d.wish = w
-		close(d.asked)
+		*d.request = req
+		close(d.requested)
 	})
 	select {
-	case <-d.ended:
-		return *d.outcome
+	case <-d.done:
+		return *d.result
 	case <-ctx.Done():
 		return fmt.Errorf("the node is still draining requests, and will leave afterwards: %w", context.Cause(ctx))
 	}
 }
 
-// await ends serving when somebody asks to leave.
-func (d departure) await(serving context.Context, fail context.CancelCauseFunc) error {
+// stopServingOnRequest calls fail, which shuts the node down, when a departure is requested.
+func (d departure) stopServingOnRequest(serving context.Context, fail context.CancelCauseFunc) error {
 	select {
-	case <-d.asked:
+	case <-d.requested:
 		fail(errLeaving)
 	case <-serving.Done():
 	}
 	return nil
 }
 
-// Remove is admin.Membership's.
+// Remove implements admin.Membership.
 func (r *registry) Remove(ctx context.Context, node string, force, dryRun bool, by *metav1.Envelope) (string, error) {
 	return r.node.Remove(ctx, node, force, dryRun, by)
 }
 
-// Leave is admin.Membership's: the node drains like at SIGTERM, is removed, and stops.
+// Leave implements admin.Membership. The node drains as on SIGTERM, is removed from the cluster, and stops.
 func (r *registry) Leave(ctx context.Context, force, dryRun bool, by *metav1.Envelope) (string, error) {
 	if err := r.node.MayLeave(ctx, force, by); err != nil || dryRun {
 		return r.node.ID(), err
 	}
 	r.log.Info("an operator is removing this node from the cluster", "by", by.GetActor().GetName(), "forced", force)
-	return r.node.ID(), r.departure.ask(ctx, wish{force, by})
+	return r.node.ID(), r.departure.start(ctx, leaveRequest{force, by})
 }
 
-// Transfer is admin.Membership's.
+// Transfer implements admin.Membership.
 func (r *registry) Transfer(ctx context.Context, node string, by *metav1.Envelope) (string, error) {
 	return r.node.Transfer(ctx, node, by)
 }
 
-// Finalize is admin.Membership's.
+// Finalize implements admin.Membership.
 func (r *registry) Finalize(ctx context.Context, by *metav1.Envelope) (before, version uint32, err error) {
 	return r.node.Finalize(ctx, by)
 }
 
-// depart carries a leave out, if one was asked for. On an error the node stops all the
-// same, since it serves nobody any more, and is still a member: started again it goes on as one.
-func (r *registry) depart(ctx context.Context) error {
+// leaveIfRequested removes this node from the cluster if a departure was requested. If that fails, the node still stops,
+// because it has already drained. It then remains a member and can be started again.
+func (r *registry) leaveIfRequested(ctx context.Context) error {
 	d := r.departure
-	d.once.Do(func() { // nobody asked in time
-		*d.outcome = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is shutting down and remains a member: start it again, then run `pontoon cluster leave`")
-		close(d.ended)
+	d.once.Do(func() { // there was no request, so reject later ones
+		*d.result = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is shutting down and remains a member: start it again, then run `pontoon cluster leave`")
+		close(d.done)
 	})
 	select {
-	case <-d.asked:
+	case <-d.requested:
 	default:
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, departTime)
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	err := r.node.Leave(ctx, d.wish.force, d.wish.by)
+	err := r.node.Leave(ctx, d.request.force, d.request.by)
 	if err == nil {
 		r.log.Info("this node left the cluster; empty its data directory to join as a new node")
 	}
-	*d.outcome = err
-	close(d.ended)
+	*d.result = err
+	close(d.done)
 	return err
 }

@@ -11,31 +11,31 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// scrapeTime bounds what one scrape asks of the node.
-const scrapeTime = 2 * time.Second
+// scrapeTimeout limits each query that a metrics scrape makes of the node.
+const scrapeTimeout = 2 * time.Second
 
 // projectPageSize is how many projects a scrape reads in one view.
 const projectPageSize = 1000
 
-// registerMetrics registers.
+// registerMetrics registers the node-wide metrics that are computed at each scrape. Features register their own metrics.
 func (r *registry) registerMetrics(context.Context) error {
 	m := r.metrics
 	return errors.Join(
-		m.WatchNode(r.figures),
-		m.WatchElections(r.won),
-		m.WatchProjects(r.projects),
+		m.WatchNode(r.nodeStats),
+		m.WatchElections(r.electionsWon),
+		m.WatchProjects(r.projectSizes),
 		m.WatchTasks(func() map[string]bool { return DueTasks(r.cfg, r.node, time.Now()) }),
 		m.WatchLog(r.log),
 		m.WatchAccess(r.node, r.auth.FailedInARow),
 		m.WatchLifecycle(r.node),
 		m.WatchStore(func() api.StoreFigures {
-			return api.StoreFigures{Refusing: r.store.health.problem() != "", Other: r.same.Problem() != ""}
+			return api.StoreFigures{Refusing: r.store.health.problem() != "", Other: r.storeIdentity.Problem() != ""}
 		}),
 	)
 }
 
-// won yields how often this node came to lead, for each cause.
-func (r *registry) won() iter.Seq2[string, uint64] {
+// electionsWon yields how often this node has become the leader, by cause.
+func (r *registry) electionsWon() iter.Seq2[string, uint64] {
 	return func(yield func(string, uint64) bool) {
 		for cause, n := range r.node.ElectionsWon() {
 			if !yield(string(cause), n) {
@@ -45,27 +45,28 @@ func (r *registry) won() iter.Seq2[string, uint64] {
 	}
 }
 
-func (r *registry) figures() api.NodeFigures {
-	ctx, cancel := context.WithTimeout(context.Background(), scrapeTime)
+func (r *registry) nodeStats() api.NodeFigures {
+	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	s := r.node.Status(ctx)
 	f := api.NodeFigures{
 		Leader: s.LeaderID == s.NodeID, LeaderKnown: s.LeaderID != "", Term: s.Term, Applied: s.Applied, Committed: s.Committed, Last: s.LastLog,
 		QueueBytes: s.QueueBytes, Panics: s.Panics, LeaderSilence: r.node.Silence(),
-		Voters: voters(s), FailureTolerance: s.FailureTolerance, PublicCertificate: r.server.CertificateExpiry(),
+		Voters: countVoters(s), FailureTolerance: s.FailureTolerance, PublicCertificate: r.server.CertificateExpiry(),
 	}
 	if t := r.node.Trust(); t != nil {
-		if expires, err := t.Expires(); err == nil { // absent from the scrape otherwise
+		if expires, err := t.Expires(); err == nil { // on error, the metric is omitted
 			f.ClusterCertificate = expires
 		}
 	}
-	return diskFigures(f, r.node.Space())
+	return withDiskStats(f, r.node.Space())
 }
 
-// projects yields the bytes of each project, in pages, from this node's own state: a scrape must not wait for a quorum.
-func (r *registry) projects() iter.Seq2[string, int64] {
+// projectSizes yields the stored bytes of each project. It reads the local state, because a scrape must not wait for a
+// quorum.
+func (r *registry) projectSizes() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
-		ctx, cancel := context.WithTimeout(context.Background(), scrapeTime)
+		ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 		defer cancel()
 		for after, more := "", true; more; {
 			var rows []meta.Standing
@@ -86,8 +87,8 @@ func (r *registry) projects() iter.Seq2[string, int64] {
 	}
 }
 
-// diskFigures adds where the disk stands.
-func diskFigures(f api.NodeFigures, s cluster.SpaceFigures) api.NodeFigures {
+// withDiskStats returns f with the disk statistics of s.
+func withDiskStats(f api.NodeFigures, s cluster.SpaceFigures) api.NodeFigures {
 	f.DiskSize, f.DiskFree, f.DiskWanted, f.Ballast, f.DiskLevel = s.Size, s.Free, s.MinFree, s.Ballast, int(s.Level)
 	return f
 }

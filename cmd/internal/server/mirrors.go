@@ -8,7 +8,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// openMirrors needs r.oci. Layers are read past the cache, which a first run would fill with what nobody pulls.
+// openMirrors creates the mirrors and registers their leader job. It needs r.oci. Mirrors bypass the layer cache, because
+// their first run would fill it with layers that no client pulls.
 func (r *registry) openMirrors(context.Context) error {
 	r.mirrors = mirror.New(mirror.Config{
 		Ledger: r.ledger, Log: r.log, Remote: r.remotes.Client, HasUser: r.auth.HasUser, ReadOnly: r.cfg.ReadOnly(),

@@ -13,32 +13,33 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/remotes"
 )
 
-// openProxy lets the registry pull through. It needs r.cache and r.remotes.
-func (r *registry) openProxy(registry *oci.Config) (err error) {
+// openProxy creates the pull-through proxy and adds it to ociConfig. It needs r.cache and r.remotes.
+func (r *registry) openProxy(ociConfig *oci.Config) (err error) {
 	c := proxy.Config{
-		Ledger: registry.Ledger, Locks: r.node, Push: registry.ForPush(), Cache: r.cache,
-		Configured: r.cfg.ForProxy(), ReadOnly: registry.ReadOnly, Log: r.log,
+		Ledger: ociConfig.Ledger, Locks: r.node, Push: ociConfig.ForPush(), Cache: r.cache,
+		Configured: r.cfg.ForProxy(), ReadOnly: ociConfig.ReadOnly, Log: r.log,
 	}
 	c.Source = func(name string) (blobs.Source, error) {
-		if name == registry.StoreName {
-			return registry.Store, nil
+		if name == ociConfig.StoreName {
+			return ociConfig.Store, nil
 		}
-		return r.stores.Source(name)
+		return r.legacyStores.Source(name)
 	}
-	if c.Upstream, err = r.upstreams(); err != nil {
+	if c.Upstream, err = r.upstreamClients(); err != nil {
 		return err
 	}
-	c.Push.Metrics = nil // they count what clients push
+	c.Push.Metrics = nil // these metrics count only pushes by clients
 	if r.proxy, err = proxy.New(c); err != nil {
 		return err
 	}
-	registry.Proxy, registry.OnRename = r.proxy, api.NoteRepository
+	ociConfig.Proxy, ociConfig.OnRename = r.proxy, api.NoteRepository
 	addLeaderJob(r.node, "proxies", r.proxy.Lead)
 	return r.metrics.WatchProxy(r.proxy.Figures)
 }
 
-// upstreams answers the clients of remotes by name, and that of the settings for none.
-func (r *registry) upstreams() (_ func(context.Context, string) (*remote.Client, error), err error) {
+// upstreamClients returns a function that looks up the client of a remote by name. The empty name selects
+// proxy.remoteurl.
+func (r *registry) upstreamClients() (_ func(context.Context, string) (*remote.Client, error), err error) {
 	var configured *remote.Client
 	if p := r.cfg.Proxy; p.RemoteURL != "" {
 		configured, err = r.remotes.FromSettings(remotes.Settings{URL: p.RemoteURL, User: p.Username, Password: p.Password, Command: p.Command, Lifetime: p.Lifetime})

@@ -31,63 +31,59 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// registry is one node, wired. It owns what open made and run started.
+// registry is one node with all its components. The function open creates them, and the method run starts and stops them.
 type registry struct {
-	cfg         *config.Config
-	log         *slog.Logger
-	started     time.Time
-	process     Process
-	faults      *faults.Faults
-	metrics     *api.Metrics
-	secrets     []string
-	ledger      meta.Ledger
-	clientStore blobs.Store
-	store       *store
-	stores      *adopted.Stores
-	cache       *cache.Cache
-	proxy       *proxy.Proxy
-	// same watches whether that is the store which the cluster's other nodes have.
-	same *owner.Watch
-	// trust issues the public certificate; the node has one of its own for other nodes.
-	trust *cluster.Trust
-	acme  *acme.Keeper
-	node  *cluster.Node
-	// gc forgets: the collector, the owner mark, and what was seen of both.
-	gc     *collection
-	backup *backups
-	audit  *audit.Trail
-	auth   *auth.Authenticator
-	oci    *oci.Handler
-	ownOCI *oci.Handler // on the operators' socket
-	server *api.Server
-	health *api.Health
-	doctor *doctor.Node
-	// elsewhere are the issuers and servers that auth believes.
-	elsewhere *elsewhere
-	// examiner writes the verdicts on signatures.
-	examiner *examine.Examiner
-	// notifier sends for webhooks.
+	cfg            *config.Config
+	log            *slog.Logger
+	started        time.Time
+	process        Process
+	faults         *faults.Faults
+	metrics        *api.Metrics
+	startupSecrets []string
+	ledger         meta.Ledger
+	clientStore    blobs.Store
+	store          *store
+	legacyStores   *adopted.Stores
+	cache          *cache.Cache
+	proxy          *proxy.Proxy
+	// storeIdentity checks that store is the one that the cluster's other nodes use.
+	storeIdentity *owner.Watch
+	// trust issues the registry's certificate. The Raft node has its own instance for connections to other nodes.
+	trust     *cluster.Trust
+	acme      *acme.Keeper
+	node      *cluster.Node
+	gc        *garbageCollection
+	backup    *backups
+	audit     *audit.Trail
+	auth      *auth.Authenticator
+	oci       *oci.Handler
+	adminOCI  *oci.Handler // served on the admin socket
+	server    *api.Server
+	health    *api.Health
+	doctor    *doctor.Node
+	providers *identityProviders
+	// verifier verifies signatures and records the results.
+	verifier *examine.Examiner
+	// notifier delivers webhooks.
 	notifier *notify.Notifier
-	// remotes has the clients of other registries. They and webhooks connect by egress.
-	egress  *egress.Dialer
-	remotes *remotes.Remotes
-	mirrors *mirror.Mirrors
-	scans   *scan.Scans
-	// door is the operators' socket.
-	door  net.Listener
-	admin *http.Server
-	// url is where clients reach the registry, once it listens.
+	// egress filters the outbound connections of remotes, webhooks and scanners.
+	egress        *egress.Dialer
+	remotes       *remotes.Remotes
+	mirrors       *mirror.Mirrors
+	scans         *scan.Scans
+	adminListener net.Listener
+	adminServer   *http.Server
+	// url is where clients reach the registry. It is nil until the server listens.
 	url      atomic.Pointer[string]
-	announce func(url string)
-	last     lastResort
-	// settings are read again while the node runs.
+	onReady  func(url string)
+	watchdog shutdownWatchdog
+	// settings reads the configuration again while the node runs.
 	settings config.Reread
-	// trustSeen is what trustFiles held at the start.
-	trustSeen reread.Sum
-	// unread is why the last reload of trust or store failed.
-	unread atomic.Pointer[error]
-	// departure is a leave, once an operator asks for one.
+	// trustChecksum is the checksum of trustFiles at startup.
+	trustChecksum reread.Sum
+	// reloadErr is the error of the last reload of secrets and storage credentials.
+	reloadErr atomic.Pointer[error]
 	departure departure
-	// draining is closed when the node begins to end.
+	// draining is closed when the shutdown begins.
 	draining chan struct{}
 }

@@ -15,68 +15,69 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// trustPoll is how often the files of cluster.secretfile and cluster.tls are looked at, and those that name the store's credentials;
-// the registry's certificates and passwords are watched where they are used.
-const trustPoll = 10 * time.Second
+// reloadPollInterval is how often the node checks cluster.secretfile, the files of cluster.tls and the files with storage
+// credentials for changes. The registry's certificates and password files are watched by the packages that use them.
+const reloadPollInterval = 10 * time.Second
 
-// reloadOn reads certificates, secrets and the store's credentials again at every SIGHUP, and when their files
-// change; the registry's own certificate at SIGHUP only. What cannot be read leaves the old in use, and is tried again.
-func (r *registry) reloadOn(ctx context.Context) error {
+// runReloader reloads the cluster's certificates, its secrets and the storage credentials on SIGHUP and when their files
+// change, until ctx is canceled. It reloads the registry's certificate only on SIGHUP. After a failed reload, the old
+// values remain in use and the next poll retries.
+func (r *registry) runReloader(ctx context.Context) error {
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP)
 	defer signal.Stop(hup)
-	tick := time.NewTicker(trustPoll)
+	tick := time.NewTicker(reloadPollInterval)
 	defer tick.Stop()
-	trust := &reloading{why: "a cluster secret or CA file changed", files: r.trustFiles, seen: r.trustSeen,
+	trust := &reloadGroup{reason: "a cluster secret or CA file changed", files: r.trustFiles, checksum: r.trustChecksum,
 		steps: []func() error{r.reloadSecrets, r.node.ReloadOperatorCA}}
-	store := &reloading{why: "a file with storage credentials may have changed", files: r.settings.Files, seen: r.settings.Seen,
+	store := &reloadGroup{reason: "a file with storage credentials may have changed", files: r.settings.Files, checksum: r.settings.Seen,
 		steps: []func() error{func() error { return r.reloadStore(ctx) }}}
 	poll := func() {
-		for _, l := range []*reloading{trust, store} {
-			// Two files that belong together are never replaced at the same moment.
-			if l.look() || l.failed != nil {
-				l.failed = r.reload(l.why, l.steps...)
+		for _, group := range []*reloadGroup{trust, store} {
+			// Retry after a failure, because files that belong together are never replaced at the same instant.
+			if group.changed() || group.err != nil {
+				group.err = r.reload(group.reason, group.steps...)
 			}
 		}
 	}
-	r.tellFixedKeys()
+	r.noteFixedCredentials()
 	poll()
 	for {
-		r.unread.Store(new(errors.Join(trust.failed, store.failed)))
+		r.reloadErr.Store(new(errors.Join(trust.err, store.err)))
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-hup:
-			trust.look()
-			store.look()
-			// Each for itself: a store that does not answer keeps no secret from being taken.
-			trust.failed = r.reload("SIGHUP", append([]func() error{r.server.Reload}, trust.steps...)...)
-			store.failed = r.reload("SIGHUP, for the store", store.steps...)
+			trust.changed()
+			store.changed()
+			// Reload the groups separately, so that an unresponsive store does not keep new secrets from being used.
+			trust.err = r.reload("SIGHUP", append([]func() error{r.server.Reload}, trust.steps...)...)
+			store.err = r.reload("SIGHUP, for the store", store.steps...)
 		case <-tick.C:
 			poll()
 		}
 	}
 }
 
-// reloading is what is read again when its files change.
-type reloading struct {
-	why    string
-	files  func() []string
-	steps  []func() error
-	seen   reread.Sum
-	failed error
+// reloadGroup is a set of files and the steps that reload them.
+type reloadGroup struct {
+	reason   string
+	files    func() []string
+	steps    []func() error
+	checksum reread.Sum
+	err      error
 }
 
-// look says whether a file has changed since the last look.
-func (l *reloading) look() bool { return l.seen.Changed(l.files()) }
+// changed reports whether a file has changed since the last call.
+func (group *reloadGroup) changed() bool { return group.checksum.Changed(group.files()) }
 
-// files is the check that names files which have changed and cannot be used.
-func (r *registry) files(context.Context) error {
+// checkFiles is the health check that reports changed files that could not be loaded.
+func (r *registry) checkFiles(context.Context) error {
 	errs := []error{r.server.Unread(), r.auth.Unread()}
-	if failed := r.unread.Load(); failed != nil {
+	if failed := r.reloadErr.Load(); failed != nil {
 		errs = append(errs, *failed)
 	}
-	if d := r.elsewhere.ldap; d != nil {
+	if d := r.providers.ldap; d != nil {
 		errs = append(errs, d.Unread())
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -85,27 +86,28 @@ func (r *registry) files(context.Context) error {
 	return nil
 }
 
-// trustFiles are all that the cluster's trust is read from.
+// trustFiles returns the paths of the cluster secret and of the certificate, key and CA for connections between nodes.
 func (r *registry) trustFiles() []string {
 	t := r.cfg.Cluster.TLS
 	return []string{r.cfg.SecretPath(), t.Certificate, t.Key, t.CA}
 }
 
-// reload logs what its steps answer, and hands it on for status.
-func (r *registry) reload(why string, steps ...func() error) error {
+// reload runs all steps, logs the outcome and returns their errors.
+func (r *registry) reload(reason string, steps ...func() error) error {
 	var errs []error
 	for _, step := range steps {
 		errs = append(errs, step())
 	}
 	if err := errors.Join(errs...); err != nil {
-		r.log.Error("reload failed; the previous values remain in use", "why", why, "error", err)
+		r.log.Error("reload failed; the previous values remain in use", "why", reason, "error", err)
 		return err
 	}
-	r.log.Info("reloaded", "why", why, "secrets", r.trust.SecretIDs())
+	r.log.Info("reloaded", "why", reason, "secrets", r.trust.SecretIDs())
 	return nil
 }
 
-// reloadSecrets gives new secrets to both authorities; the list is checked before it replaces anything.
+// reloadSecrets gives the current secrets to r.trust and the Raft node. The list is validated before it replaces the old
+// one.
 func (r *registry) reloadSecrets() error {
 	secrets, err := r.cfg.Secrets(r.log)
 	if err != nil {
@@ -117,7 +119,8 @@ func (r *registry) reloadSecrets() error {
 	return r.node.SetSecrets(secrets)
 }
 
-// reloadStore gives the credentials that the configuration names now to the buckets of layers and of backups, and to notifications.
+// reloadStore reads the configuration again and applies its credentials to the layer bucket, the backup bucket and the
+// notification endpoints. It logs other changes, which require a restart.
 func (r *registry) reloadStore(ctx context.Context) error {
 	s := &r.settings
 	if s.Read == nil {
@@ -134,19 +137,19 @@ func (r *registry) reloadStore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if waits := s.News(c); len(waits) > 0 {
-		r.log.Warn("the configuration has changes that require a restart: "+strings.Join(waits, ", "), "config", c.File)
+	if needRestart := s.News(c); len(needRestart) > 0 {
+		r.log.Warn("the configuration has changes that require a restart: "+strings.Join(needRestart, ", "), "config", c.File)
 	}
-	if why := c.HiddenKeys(); why != "" {
-		r.log.Warn("the credentials in the configuration file are not in use: "+why, "config", c.File)
+	if reason := c.HiddenKeys(); reason != "" {
+		r.log.Warn("the credentials in the configuration file are not in use: "+reason, "config", c.File)
 	}
 	r.notifier.Renew(c.Notifications.Endpoints)
 	return errors.Join(
-		r.renew(ctx, "storage.s3", r.store.renew, c.Storage.S3),
-		r.renew(ctx, "backup.s3", r.backup.renew, c.Backup.S3))
+		r.renewCredentials(ctx, "storage.s3", r.store.renewCredentials, c.Storage.S3),
+		r.renewCredentials(ctx, "backup.s3", r.backup.renewCredentials, c.Backup.S3))
 }
 
-func (r *registry) renew(ctx context.Context, section string, renew func(context.Context, config.S3Config) (bool, error), c config.S3Config) error {
+func (r *registry) renewCredentials(ctx context.Context, section string, renew func(context.Context, config.S3Config) (bool, error), c config.S3Config) error {
 	if renew == nil {
 		return nil
 	}
@@ -160,12 +163,12 @@ func (r *registry) renew(ctx context.Context, section string, renew func(context
 	return nil
 }
 
-// tellFixedKeys has status say which credentials of the layers' bucket wait for a restart.
-func (r *registry) tellFixedKeys() {
+// noteFixedCredentials makes the store's health check explain why new credentials would need a restart, if they would.
+func (r *registry) noteFixedCredentials() {
 	if r.settings.Read == nil {
 		return
 	}
-	if why := r.settings.First.FixedStoreKeys(); why != "" {
-		r.store.health.keysFrom(why)
+	if reason := r.settings.First.FixedStoreKeys(); reason != "" {
+		r.store.health.setFixedCredentials(reason)
 	}
 }

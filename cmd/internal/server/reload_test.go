@@ -14,7 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// TestFilesThatChangeWhileANodeStartsAreRead, as when it boots beside the agent that renders them.
+// This happens when a node boots together with the agent that renders its files.
 func TestFilesThatChangeWhileANodeStartsAreRead(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
@@ -33,7 +33,7 @@ func TestFilesThatChangeWhileANodeStartsAreRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var log output
+	var log syncBuffer
 	r, err := open(t.Context(), c.Config, Process{Host: host, Exit: os.Exit}, nil, slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestFilesThatChangeWhileANodeStartsAreRead(t *testing.T) {
 			t.Errorf("run: %v\n%s", err, log.String())
 		}
 	})
-	eventuallyTrue(t, "secret and configuration are read again", func() bool { return strings.Count(log.String(), "msg=reloaded") == 2 })
+	waitFor(t, "secret and configuration are read again", func() bool { return strings.Count(log.String(), "msg=reloaded") == 2 })
 }
 
 func TestAConfigurationThatCameThroughAPipeIsNotReadAgain(t *testing.T) {
@@ -55,9 +55,9 @@ func TestAConfigurationThatCameThroughAPipeIsNotReadAgain(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	var log output
+	var log syncBuffer
 	r := &registry{log: slog.New(slog.NewTextHandler(&log, nil))}
-	r.settings = config.Reread{Host: desk().Host, First: &config.Loaded{File: pipe}, Read: func() (*config.Loaded, error) {
+	r.settings = config.Reread{Host: testProcess().Host, First: &config.Loaded{File: pipe}, Read: func() (*config.Loaded, error) {
 		t.Error("it is read again: that waits for a writer, or finds nothing")
 		return nil, errors.New("empty")
 	}}
@@ -66,27 +66,27 @@ func TestAConfigurationThatCameThroughAPipeIsNotReadAgain(t *testing.T) {
 	}
 }
 
-// TestAVariableThatHidesNewKeysIsSaid: the file's are not taken, and neither log nor status may send an operator on with SIGHUP.
+// An environment variable overrides the keys in the file, so the log and the status must not suggest that SIGHUP helps.
 func TestAVariableThatHidesNewKeysIsSaid(t *testing.T) {
 	const file = "version: 0.1\nstorage: {s3: {bucket: b, region: r, accesskey: a, secretkey: new}}\n"
 	for variable, told := range map[string]bool{
 		"REGISTRY_STORAGE_S3_SECRETKEY=old": true,
 		"REGISTRY_STORAGE_S3_SECRETKEY=new": false, "REGISTRY_LOG_LEVEL=info": false,
 	} {
-		var log output
-		read := parsed(t, file, variable)
+		var log syncBuffer
+		read := parseConfig(t, file, variable)
 		health := newStoreHealth(func(error) string { return "was it rotated? Send SIGHUP" }, slog.New(slog.DiscardHandler))
 		renew := func(context.Context, config.S3Config) (bool, error) { return false, nil }
-		r := &registry{log: slog.New(slog.NewTextHandler(&log, nil)), store: &store{health: health, renew: renew}, backup: &backups{}}
-		r.settings = config.Reread{Host: desk().Host, First: read, Read: func() (*config.Loaded, error) { return read, nil }}
+		r := &registry{log: slog.New(slog.NewTextHandler(&log, nil)), store: &store{health: health, renewCredentials: renew}, backup: &backups{}}
+		r.settings = config.Reread{Host: testProcess().Host, First: read, Read: func() (*config.Loaded, error) { return read, nil }}
 		name, _, _ := strings.Cut(variable, "=")
 		want := "$" + name + " overrides the file; a variable changes only with a restart"
 		if err := r.reloadStore(t.Context()); err != nil || strings.Contains(log.String(), want) != told {
 			t.Errorf("%s: %v and the log\n%s", variable, err, log.String())
 		}
-		r.tellFixedKeys()
-		for range refusalsBelieved {
-			health.hear(&health.writing, errors.New("refused"))
+		r.noteFixedCredentials()
+		for range maxRejections {
+			health.record(&health.writes, errors.New("refused"))
 		}
 		if got := health.problem(); strings.Contains(got, want) != strings.Contains(name, "S3") {
 			t.Errorf("%s: status says %q", variable, got)

@@ -15,16 +15,17 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// openRemotes also makes the one dialer for all addresses that admins name.
+// openRemotes creates the clients of other registries, and the dialer that filters connections to addresses that admins
+// enter.
 func (r *registry) openRemotes(context.Context) error {
-	guard, err := r.cfg.ForEgress()
+	filter, err := r.cfg.ForEgress()
 	if err != nil {
 		return err
 	}
-	guard.Own = r.ownHosts
-	r.egress = egress.New(guard)
+	filter.Own = r.ownHosts
+	r.egress = egress.New(filter)
 	r.remotes = remotes.New(remotes.Config{
-		Ledger: r.ledger, Keys: r.trust, Log: r.log, Dialer: r.egress, Proxy: http.ProxyFromEnvironment, Leader: r.otherLeader,
+		Ledger: r.ledger, Keys: r.trust, Log: r.log, Dialer: r.egress, Proxy: http.ProxyFromEnvironment, Leader: r.remoteLeaderConn,
 		UserAgent: "pontoon/" + r.process.Release,
 	})
 	if host := r.node.Transport(); host != nil {
@@ -34,8 +35,9 @@ func (r *registry) openRemotes(context.Context) error {
 	return r.metrics.WatchRemotes(r.ledger, r.remotes.Figures)
 }
 
-// otherLeader is the connection to the node that has opened the last term, unless that is this one.
-func (r *registry) otherLeader() grpc.ClientConnInterface {
+// remoteLeaderConn returns a connection to the leader of the latest term. It returns nil if that is this node or is
+// unknown.
+func (r *registry) remoteLeaderConn() grpc.ClientConnInterface {
 	system, err := r.node.System()
 	if host, id := r.node.Transport(), system.GetLeader(); err == nil && host != nil && id != "" && id != r.node.ID() {
 		if conn, err := host.Conn(id, transport.Control); err == nil {
@@ -45,7 +47,7 @@ func (r *registry) otherLeader() grpc.ClientConnInterface {
 	return nil
 }
 
-// ownHosts are those of the members, and the one that clients use.
+// ownHosts returns the host of http.host and the hosts of all members.
 func (r *registry) ownHosts(ctx context.Context) (hosts []string, err error) {
 	if u, err := url.Parse(r.cfg.HTTP.Host); err == nil && u.Hostname() != "" {
 		hosts = append(hosts, u.Hostname())

@@ -10,7 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/scan"
 )
 
-// openScans needs r.auth and r.proxy.
+// openScans creates the vulnerability scanning job. It needs r.auth and r.proxy.
 func (r *registry) openScans(context.Context) error {
 	c, err := r.cfg.ForScan()
 	if err != nil {
@@ -20,7 +20,7 @@ func (r *registry) openScans(context.Context) error {
 	c.Token, c.User, c.Authority = r.auth.ScannerToken, auth.ScannerUser, r.trust.PublicCA
 	c.Cache = r.proxy
 	c.Registry = func() string {
-		if r.registryURL() == "" { // nothing listens yet
+		if r.registryURL() == "" { // not listening yet
 			return ""
 		}
 		return strings.TrimSuffix(cmp.Or(r.cfg.Scan.Registry, r.cfg.HTTP.Host, r.registryURL()), "/")

@@ -1,4 +1,19 @@
 // Package server builds a registry node from its configuration, runs it, and shuts it down.
+//
+// The package only connects other packages: cmd/config validates the settings, and the layers below implement the rules.
+// Start reading at [Serve]. The file startup.go lists the steps that build a node, and shutdown.go has the order in which
+// it stops. Each feature's step is in the file that is named after the feature.
+//
+// # Guarantees
+//
+//   - If startup fails, everything that was opened is closed again.
+//   - Running requests finish, or reach http.draintimeout, before the components that they use stop.
+//   - A shutdown that hangs ends the process, so that a supervisor can restart it.
+//   - A cluster member starts even if its layer store is unavailable. A node whose disk is full waits for free space.
+//
+// # Non-guarantees
+//
+//   - A reload applies only secrets, certificates and credentials. Other settings require a restart.
 package server
 
 import (
@@ -47,7 +62,7 @@ func Serve(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	defer takeLibraries(log)()
+	defer redirectStandardLog(log)()
 	log.Info("starting", "release", p.Release, "config", cmp.Or(c.File, "defaults"), "data", c.Cluster.DataDir)
 	if o.DiscardedNode != "" {
 		log.Info("discarded the data directory, because its node is no longer a member; joining as a new node", "was", o.DiscardedNode)
@@ -60,9 +75,9 @@ func Serve(ctx context.Context, o Options) error {
 		return err
 	}
 	defer release()
-	if err := awaitSpace(ctx, fitted, p, log); err != nil {
+	if err := waitForDiskSpace(ctx, fitted, p, log); err != nil {
 		if ctx.Err() != nil {
-			return nil // asked to stop while it waited
+			return nil // canceled while waiting
 		}
 		return err
 	}
@@ -74,7 +89,7 @@ func Serve(ctx context.Context, o Options) error {
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	r.announce = o.OnReady
+	r.onReady = o.OnReady
 	r.settings = settings
 	return errors.Join(r.run(ctx), f.Close())
 }

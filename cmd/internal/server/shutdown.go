@@ -13,31 +13,31 @@ import (
 	"github.com/pontoon-registry/pontoon/api/admin"
 )
 
-// stepDownTime bounds the handing over of leadership; without an answer the others elect.
-const stepDownTime = 3 * time.Second
+// stepDownTimeout limits the leadership transfer. If it fails, the other nodes hold an election.
+const stepDownTimeout = 3 * time.Second
 
-// run serves until ctx ends or something fails for good, and then takes the node
-// down. The order of the end is written here and nowhere else.
+// run serves until ctx is canceled or a component fails permanently, and then shuts the node down. This function alone
+// defines the shutdown order.
 func (r *registry) run(ctx context.Context) error {
 	serving, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	below := context.WithoutCancel(ctx)
-	pulling, stopPulls := context.WithCancel(below)
-	defer stopPulls()
-	recording, stopAudit := context.WithCancel(below)
+	uncanceled := context.WithoutCancel(ctx)
+	requestsCtx, stopRequestJobs := context.WithCancel(uncanceled)
+	defer stopRequestJobs()
+	auditCtx, stopAudit := context.WithCancel(uncanceled)
 	defer stopAudit()
-	deciding, stopNode := context.WithCancel(below)
+	nodeCtx, stopNode := context.WithCancel(uncanceled)
 	defer stopNode()
 
-	drained, over := make(chan struct{}), make(chan struct{})
-	var last sync.WaitGroup
-	last.Go(func() { r.last.watch(serving, drained, over) })
-	defer last.Wait()
-	defer close(over)
+	drained, stopped := make(chan struct{}), make(chan struct{})
+	var watchdog sync.WaitGroup
+	watchdog.Go(func() { r.watchdog.watch(serving, drained, stopped) })
+	defer watchdog.Wait()
+	defer close(stopped)
 
-	var node, pulls, trail, sides errgroup.Group
-	node.Go(func() error { return r.node.Run(deciding) })
-	sides.Go(func() error { // a node that cannot go on takes its door down with it, without waiting until it has ended
+	var node, requestJobs, auditLog, background errgroup.Group
+	node.Go(func() error { return r.node.Run(nodeCtx) })
+	background.Go(func() error { // if Raft fails, begin to drain without waiting until it has stopped
 		select {
 		case <-r.node.Ending():
 			fail(nil)
@@ -46,51 +46,52 @@ func (r *registry) run(ctx context.Context) error {
 		close(r.draining)
 		return nil
 	})
-	pulls.Go(func() error { return r.oci.Run(pulling) })
-	pulls.Go(func() error { return r.ownOCI.Run(pulling) })
-	pulls.Go(func() error { return r.cache.Run(pulling) })
-	pulls.Go(func() error { return r.proxy.Run(pulling) })
-	pulls.Go(func() error { return r.notifier.Run(pulling) })
-	pulls.Go(func() error { return r.elsewhere.issuers.Run(pulling) }) // logins need keys during the drain too
-	trail.Go(func() error { return r.audit.Run(recording) })
-	sides.Go(func() error { return r.serveSocket(fail) })
-	sides.Go(func() error { return admin.Keep(serving, r.door) })
-	sides.Go(func() error { return r.departure.await(serving, fail) })
-	sides.Go(func() error { return r.reloadOn(serving) })
-	sides.Go(func() error { return r.acme.Run(serving) })
-	sides.Go(func() error { return r.auth.Run(serving) })
-	sides.Go(func() error { return r.same.Run(serving) })
-	sides.Go(func() error { return r.stores.Run(serving) })
-	sides.Go(func() error { return r.store.health.run(serving) })
-	sides.Go(func() error { return r.doctor.Run(serving) })
-	sides.Go(func() error { return r.gc.watch(serving) })
-	sides.Go(func() error { return r.announceReady(serving) })
-	if d := r.elsewhere.ldap; d != nil {
+	requestJobs.Go(func() error { return r.oci.Run(requestsCtx) })
+	requestJobs.Go(func() error { return r.adminOCI.Run(requestsCtx) })
+	requestJobs.Go(func() error { return r.cache.Run(requestsCtx) })
+	requestJobs.Go(func() error { return r.proxy.Run(requestsCtx) })
+	requestJobs.Go(func() error { return r.notifier.Run(requestsCtx) })
+	requestJobs.Go(func() error { return r.providers.issuers.Run(requestsCtx) }) // logins need keys during the drain too
+	auditLog.Go(func() error { return r.audit.Run(auditCtx) })
+	background.Go(func() error { return r.serveAdminSocket(fail) })
+	background.Go(func() error { return admin.Keep(serving, r.adminListener) })
+	background.Go(func() error { return r.departure.stopServingOnRequest(serving, fail) })
+	background.Go(func() error { return r.runReloader(serving) })
+	background.Go(func() error { return r.acme.Run(serving) })
+	background.Go(func() error { return r.auth.Run(serving) })
+	background.Go(func() error { return r.storeIdentity.Run(serving) })
+	background.Go(func() error { return r.legacyStores.Run(serving) })
+	background.Go(func() error { return r.store.health.run(serving) })
+	background.Go(func() error { return r.doctor.Run(serving) })
+	background.Go(func() error { return r.gc.watch(serving) })
+	background.Go(func() error { return r.announceReady(serving) })
+	if d := r.providers.ldap; d != nil {
 		defer d.Close() // after the last login and the leader's recheck
-		sides.Go(func() error { return d.Run(serving) })
+		background.Go(func() error { return d.Run(serving) })
 	}
 
-	// 1. Unready first, so that balancers turn away while we still accept; then no new connections; then
-	//    running requests end, or are cut at http.draintimeout. They need all that is below.
+	//  1. Report unready while still accepting connections, so that load balancers stop sending requests. Then close the
+	//     listener, and wait up to http.draintimeout for running requests. They need everything that the later steps
+	//     stop.
 	err := r.server.Run(serving)
 	fail(err)
 	close(drained)
-	// 2. Hand leadership over while Raft still runs: the others need no election, so writes pause for milliseconds.
-	r.stepDown(below)
-	// 3. The last pull counts go into the log, through whoever leads now. Fills of the cache end.
-	stopPulls()
-	err = errors.Join(err, pulls.Wait())
-	// 4. Nobody is served here any more: a node that leaves is removed, by whoever leads now.
-	err = errors.Join(err, r.depart(below))
-	// 5. The operators' door stays open until here, so that a drain can be watched and a leave answered.
-	err = errors.Join(err, r.closeDoor(below), sides.Wait())
-	// 6. The audit trail has the last act of all above, and is shipped.
+	//  2. Transfer leadership while Raft still runs. That avoids an election, so writes pause only for milliseconds.
+	r.stepDown(uncanceled)
+	//  3. Commit the last pull counts through the current leader, and stop filling the cache.
+	stopRequestJobs()
+	err = errors.Join(err, requestJobs.Wait())
+	//  4. No client is served any more. If this node is leaving the cluster, the current leader removes it.
+	err = errors.Join(err, r.leaveIfRequested(uncanceled))
+	//  5. Close the admin socket. It was kept open so that operators can watch the drain and get the result of leaving.
+	err = errors.Join(err, r.closeAdminSocket(uncanceled), background.Wait())
+	//  6. Stop the audit log, which has now recorded the steps above, and let it ship its last records.
 	stopAudit()
-	err = errors.Join(err, trail.Wait())
-	// 7. Duties stop, Raft closes: nobody is left who would ask it.
+	err = errors.Join(err, auditLog.Wait())
+	//  7. Stop the leader jobs and Raft, which has no callers left.
 	stopNode()
 	err = errors.Join(err, node.Wait())
-	// 8. State and store close last: all above read them.
+	//  8. Close the state and the store last, because all other components read them.
 	err = errors.Join(err, r.close())
 	if err == nil {
 		r.log.Info("stopped")
@@ -99,18 +100,18 @@ func (r *registry) run(ctx context.Context) error {
 }
 
 func (r *registry) stepDown(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, stepDownTime)
+	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()
 	if err := r.node.StepDown(ctx); err != nil {
 		r.log.Warn("leadership transfer failed; the other nodes will elect a leader", "error", err)
 	}
 }
 
-// close lets go of what open made, from the top down. What was not opened is skipped.
+// close releases what open created, dependents first. It skips components that were not opened.
 func (r *registry) close() error {
 	var errs []error
-	if r.door != nil {
-		if err := r.door.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
+	if r.adminListener != nil {
+		if err := r.adminListener.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 			errs = append(errs, fmt.Errorf("close the admin socket: %w", err))
 		}
 	}

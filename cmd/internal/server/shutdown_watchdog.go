@@ -10,56 +10,57 @@ import (
 const (
 	// exitFailure is the exit code of a forced exit.
 	exitFailure = 1
-	// endTime bounds what follows once the clients are gone: departTime, and about as long to close.
-	endTime = time.Minute
-	// cutTime is how long the last words of a node that is cut off may take: its log may hang as well.
-	cutTime = 3 * time.Second
+	// shutdownTimeout limits the shutdown after the drain. It allows for leaveTimeout, and about as long again for
+	// closing.
+	shutdownTimeout = time.Minute
+	// stackDumpTimeout limits the logging of the stacks before a forced exit, because the log may hang too.
+	stackDumpTimeout = 3 * time.Second
 )
 
-// lastResort ends a process that does not come to its end, as a kill would, which loses nothing (CLUSTER-1): on a disk that answers
-// no more even closing may wait for ever, and so may each line of a log that nobody takes. A node that hangs is not started
-// again by anybody.
-type lastResort struct {
+// shutdownWatchdog forces the process to exit if the shutdown hangs, because no supervisor restarts a process that is
+// still running. Closing files can block forever on an unresponsive disk, and so can writing to a log that nobody reads.
+// A forced exit is like a kill, and loses no acknowledged write (CLUSTER-1).
+type shutdownWatchdog struct {
 	log  *slog.Logger
 	exit func(code int)
-	// drain is how long the clients may take at most, end what follows.
-	drain, end time.Duration
+	// drainTimeout limits the wait for running requests, and stopTimeout the rest of the shutdown.
+	drainTimeout, stopTimeout time.Duration
 }
 
-// watch waits for the end of the node: serving ends, drained is closed, over is closed. It returns when it is over, or once
-// the process was ended. The log has what all goroutines waited for then, unless it hangs too.
-func (l *lastResort) watch(serving context.Context, drained, over <-chan struct{}) {
+// watch times the shutdown, which begins when serving is canceled. The caller closes drained when requests have finished,
+// and stopped when the shutdown is complete. If stopped is not closed in time, watch logs all goroutine stacks and exits.
+func (w *shutdownWatchdog) watch(serving context.Context, drained, stopped <-chan struct{}) {
 	select {
 	case <-serving.Done():
-	case <-over:
+	case <-stopped:
 		return
 	}
-	closes(drained, l.drain)
-	if closes(over, l.end) {
+	waitClosed(drained, w.drainTimeout)
+	if waitClosed(stopped, w.stopTimeout) {
 		return
 	}
-	told := make(chan struct{})
-	go func() { // nobody can wait for it longer than this
-		defer close(told)
+	logged := make(chan struct{})
+	go func() { // may outlive watch if the log hangs
+		defer close(logged)
 		stacks := make([]byte, 1<<20)
 		stacks = stacks[:runtime.Stack(stacks, true)]
-		l.log.Error("the node did not shut down in time and is forced to exit", "stacks", string(stacks))
+		w.log.Error("the node did not shut down in time and is forced to exit", "stacks", string(stacks))
 	}()
 	select {
-	case <-told:
-	case <-time.After(cutTime):
+	case <-logged:
+	case <-time.After(stackDumpTimeout):
 	}
-	l.exit(exitFailure)
+	w.exit(exitFailure)
 }
 
-// closes says whether a channel is closed in time.
-func closes(c <-chan struct{}, within time.Duration) bool {
-	late := time.NewTimer(within)
-	defer late.Stop()
+// waitClosed waits until c is closed, and reports whether that happened before the timeout.
+func waitClosed(c <-chan struct{}, timeout time.Duration) bool {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
 	select {
 	case <-c:
 		return true
-	case <-late.C:
+	case <-timer.C:
 		return false
 	}
 }

@@ -15,32 +15,32 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// lastWords are what the chaos suite looks for in the logs of its nodes: change them there as well.
-const lastWords = "the node did not shut down in time and is forced to exit"
+// forcedExitMessage is also searched for by the chaos tests: change it there too.
+const forcedExitMessage = "the node did not shut down in time and is forced to exit"
 
-// stuck is a log that nobody reads, from the first line on that has a text.
-type stuck struct {
+// blockingLog blocks each write that contains text until released is closed.
+type blockingLog struct {
 	text     string
 	released chan struct{}
 }
 
-func (s stuck) Write(p []byte) (int, error) {
+func (s blockingLog) Write(p []byte) (int, error) {
 	if bytes.Contains(p, []byte(s.text)) {
 		<-s.released
 	}
 	return len(p), nil
 }
 
-// A node that hangs while it stops is cut off, with what its goroutines wait for in the log, unless that hangs too.
+// A node that hangs during shutdown is forced to exit. It logs the goroutine stacks first, unless the log hangs too.
 func TestANodeThatHangsWhileItStopsIsCutOff(t *testing.T) {
 	const drain = 30 * time.Second
 	for name, test := range map[string]struct {
 		drains, ends, logHangs bool
-		after                  time.Duration // it is cut off; 0: it is not
+		after                  time.Duration // when it is forced to exit; 0 for never
 	}{
-		"hangs":              {drains: true, after: endTime},
-		"hangs, and its log": {drains: true, logHangs: true, after: endTime + cutTime},
-		"hangs in the drain": {after: drain + endTime},
+		"hangs":              {drains: true, after: shutdownTimeout},
+		"hangs, and its log": {drains: true, logHangs: true, after: shutdownTimeout + stackDumpTimeout},
+		"hangs in the drain": {after: drain + shutdownTimeout},
 		"ends in time":       {drains: true, ends: true},
 		"drains late, ends":  {ends: true},
 	} {
@@ -51,15 +51,15 @@ func TestANodeThatHangsWhileItStopsIsCutOff(t *testing.T) {
 				released := make(chan struct{})
 				defer close(released)
 				if test.logHangs {
-					log = stuck{"", released}
+					log = blockingLog{"", released}
 				}
 				began, code, after := time.Now(), -1, time.Duration(0)
-				last := lastResort{slog.New(slog.NewTextHandler(log, nil)), func(c int) { code, after = c, time.Since(began) }, drain, endTime}
+				last := shutdownWatchdog{slog.New(slog.NewTextHandler(log, nil)), func(c int) { code, after = c, time.Since(began) }, drain, shutdownTimeout}
 				serving, stop := context.WithCancel(t.Context())
-				drained, over := make(chan struct{}), make(chan struct{})
+				drained, stopped := make(chan struct{}), make(chan struct{})
 				var watch sync.WaitGroup
-				watch.Go(func() { last.watch(serving, drained, over) })
-				time.Sleep(time.Hour) // it serves
+				watch.Go(func() { last.watch(serving, drained, stopped) })
+				time.Sleep(time.Hour) // the node is serving
 				if began = time.Now(); code != -1 {
 					t.Fatal("it was cut off while it served")
 				}
@@ -67,15 +67,15 @@ func TestANodeThatHangsWhileItStopsIsCutOff(t *testing.T) {
 				if test.drains {
 					close(drained)
 				}
-				time.Sleep(endTime - time.Second)
+				time.Sleep(shutdownTimeout - time.Second)
 				if test.ends {
-					close(over)
+					close(stopped)
 				}
 				watch.Wait()
 				if (test.after > 0) != (code == exitFailure) || after != test.after {
 					t.Errorf("ended with code %d after %v, want %v", code, after, test.after)
 				}
-				told := strings.Contains(out.String(), lastWords) && strings.Contains(out.String(), "goroutine ")
+				told := strings.Contains(out.String(), forcedExitMessage) && strings.Contains(out.String(), "goroutine ")
 				if told == (test.ends || test.logHangs) {
 					t.Errorf("stacks in the log: %v; the log says %q", told, out.String())
 				}
@@ -84,7 +84,7 @@ func TestANodeThatHangsWhileItStopsIsCutOff(t *testing.T) {
 	}
 }
 
-// TestEachNodeHasALastResort, wherever it hangs: with the first line of its drain, or with its last word.
+// The watchdog covers the whole shutdown, from the first log line of the drain to the last line.
 func TestEachNodeHasALastResort(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
@@ -93,7 +93,7 @@ func TestEachNodeHasALastResort(t *testing.T) {
 		t.Run(line, func(t *testing.T) {
 			dir := socketDir(t)
 			released, ended := make(chan struct{}), make(chan int, 1)
-			p := desk()
+			p := testProcess()
 			p.Exit = func(code int) { ended <- code; close(released) }
 			c, err := config.Parse("p.yml", fmt.Appendf(nil, `version: 0.1
 http: {addr: "127.0.0.1:0", debug: {addr: none}, drain: {delay: 0s}}
@@ -102,15 +102,15 @@ cluster: {datadir: %s/data}
 			if err != nil {
 				t.Fatal(err)
 			}
-			log := slog.New(slog.NewTextHandler(stuck{"msg=" + line, released}, nil))
+			log := slog.New(slog.NewTextHandler(blockingLog{"msg=" + line, released}, nil))
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
 			r, err := open(ctx, c.Config, p, nil, log)
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.last.drain, r.last.end = drain, 100*time.Millisecond
-			r.announce = func(string) { stop() }
+			r.watchdog.drainTimeout, r.watchdog.stopTimeout = drain, 100*time.Millisecond
+			r.onReady = func(string) { stop() }
 			if err := r.run(ctx); err != nil {
 				t.Error(err)
 			}

@@ -13,25 +13,26 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// openExaminer reads signatures past the cache, since each is read once. It needs r.proxy.
-func (r *registry) openExaminer(context.Context) error {
+// openVerifier creates the signature verifier and registers its leader job. It needs r.proxy. Signatures bypass the layer
+// cache, because each is read only once.
+func (r *registry) openVerifier(context.Context) error {
 	read := r.blobReader(r.clientStore)
-	r.examiner = examine.New(examine.Config{
+	r.verifier = examine.New(examine.Config{
 		Ledger: r.ledger, Log: r.log, FetchLayers: r.proxy.FetchLayers,
 		Open: func(ctx context.Context, blob *metav1.Blob) (io.ReadCloser, error) { return read(ctx, blob, 0) },
 	})
-	addLeaderJob(r.node, "examine", r.examiner.Lead)
+	addLeaderJob(r.node, "examine", r.verifier.Lead)
 	return nil
 }
 
-// signatures is what the operators' API needs for a policy.
-func (r *registry) signatures() *admin.Signatures {
-	return &admin.Signatures{Check: signature.Check, Examine: r.examiner.Examine}
+// adminSignatures returns the functions with which the admin API validates policies and verifies images.
+func (r *registry) adminSignatures() *admin.Signatures {
+	return &admin.Signatures{Check: signature.Check, Examine: r.verifier.Examine}
 }
 
-// leadCensus gives the node the duty to count images for the metrics. It needs r.examiner.
-func (r *registry) openCensus(context.Context) error {
+// openComplianceStats registers the leader job that counts images for the policy metrics, and the metrics of r.verifier.
+func (r *registry) openComplianceStats(context.Context) error {
 	c := &census.Census{Ledger: r.ledger}
 	addLeaderJob(r.node, "census", c.Lead)
-	return errors.Join(r.metrics.WatchCensus(c.Figures), r.metrics.WatchExaminer(func() api.ExaminerFigures { return r.examiner.Figures() }))
+	return errors.Join(r.metrics.WatchCensus(c.Figures), r.metrics.WatchExaminer(func() api.ExaminerFigures { return r.verifier.Figures() }))
 }

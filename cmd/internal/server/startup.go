@@ -13,14 +13,15 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/faults"
 )
 
-// open builds a node.
+// open creates and connects a node's components, starting with storage. Each step may use the results of the steps before
+// it. f injects faults in test builds and does nothing in a release. On error, open closes everything that it has opened.
 func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, log *slog.Logger) (*registry, error) {
 	if err := createDataDir(c); err != nil {
 		return nil, err
 	}
 	r := &registry{
 		cfg: c, process: p, faults: f, log: log, metrics: api.NewMetrics(), started: time.Now(),
-		announce: func(string) {}, departure: newDeparture(), draining: make(chan struct{}),
+		onReady: func(string) {}, departure: newDeparture(), draining: make(chan struct{}),
 	}
 	for _, step := range []func(context.Context) error{
 		// Storage and Raft.
@@ -28,7 +29,7 @@ func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, lo
 		r.openStore,
 		r.openNode,
 		r.checkStore,
-		r.openStores,
+		r.openLegacyStores,
 		// Jobs that need only storage and Raft.
 		r.openGC,
 		r.openLifecycle,
@@ -40,10 +41,10 @@ func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, lo
 		r.openAuth,
 		r.openWebhooks,
 		r.openOCI,
-		r.openExaminer,
+		r.openVerifier,
 		r.openScans,
 		r.openMirrors,
-		r.openCensus,
+		r.openComplianceStats,
 		// Monitoring and listeners.
 		r.openHealth,
 		r.registerMetrics,

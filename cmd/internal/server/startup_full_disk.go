@@ -23,46 +23,44 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// On a full disk neither log nor state may be opened: both write, and Raft
-// panics when it cannot persist a term. But a process that only ends tells
-// nobody anything. So, before anything of the node is opened, it waits for space,
-// without Raft, and every door says so:
+// On a full disk, the node must not open the Raft log or the state: both write, and Raft panics if it cannot persist a
+// term. Exiting would hide the reason from clients and operators. Instead, the node waits for free space without Raft,
+// and reports that on the registry's listener and the admin socket:
 //
-//	full at start ─► ballast given back ─► doors only, unready ─► space again ─► doors closed ─► the normal start
+//	disk full ─► delete the ballast ─► serve errors, unready ─► space available ─► close the listeners ─► normal start
 //
-// Nothing of the node was opened, so the normal start in the same process is as
-// good as one in a new process, and needs no supervisor. The ballast is what lets the
-// socket, the log lines and, for a first start, the secret be written at all.
+// Nothing else has been opened, so the normal start can follow in the same process, without a supervisor. Deleting the
+// ballast file frees the space for the socket, the log lines and, on a first start, the cluster secret.
 
-// spacePoll is how often a node that waits asks for the free space.
-const spacePoll = time.Second
+// diskPollInterval is how often a waiting node checks the free space.
+const diskPollInterval = time.Second
 
-// awaitSpace returns when the node may be opened: at once, unless the disk is full.
-func awaitSpace(ctx context.Context, c *config.Config, p Process, log *slog.Logger) error {
+// waitForDiskSpace returns when the node can be opened, which is immediately unless the disk is full.
+func waitForDiskSpace(ctx context.Context, c *config.Config, p Process, log *slog.Logger) error {
 	if err := createDataDir(c); err != nil {
 		return err
 	}
 	space := cluster.NewSpace(c.Cluster.DataDir, c.Cluster.MinFree, c.Cluster.Ballast)
-	figures, err := space.Look()
-	if err == nil && figures.Level == cluster.Full { // no node runs that would have its cache give way
+	usage, err := space.Look()
+	if err == nil && usage.Level == cluster.Full { // the cache is not running, so it cannot shrink itself
 		if err := cache.GiveWay(ctx, c.ForCache(log)); err != nil {
 			log.Warn("could not free disk space from the layer cache", "error", err)
 		}
-		figures, err = space.Look()
+		usage, err = space.Look()
 	}
 	if err != nil {
-		log.Warn("could not determine the free disk space", "error", err) // the node will say the same, or fail at its first write
+		log.Warn("could not determine the free disk space", "error", err) // let the node try to start anyway
 		return nil
 	}
-	if figures.Level != cluster.Full {
+	if usage.Level != cluster.Full {
 		return nil
 	}
 	if err := space.Release(); err != nil {
 		return err
 	}
-	log.Error("the disk is full; the node will start when space is available", "error", figures.Err())
-	w := &waiting{cfg: c, log: log, space: space, started: time.Now(), release: p.Release}
-	if err := w.run(ctx, p); err != nil {
+	log.Error("the disk is full; the node will start when space is available", "error", usage.Err())
+	n := &diskFullNode{cfg: c, log: log, space: space, started: time.Now(), release: p.Release}
+	if err := n.run(ctx, p); err != nil {
 		return err
 	}
 	if ctx.Err() == nil {
@@ -71,8 +69,8 @@ func awaitSpace(ctx context.Context, c *config.Config, p Process, log *slog.Logg
 	return context.Cause(ctx)
 }
 
-// waiting is a node that has not been opened for want of space. It answers at every door.
-type waiting struct {
+// diskFullNode stands in for a node that cannot start because its disk is full. It implements api.Node and admin.Members.
+type diskFullNode struct {
 	cfg     *config.Config
 	log     *slog.Logger
 	space   *cluster.Space
@@ -80,47 +78,47 @@ type waiting struct {
 	release string
 }
 
-// errSpace ends a wait: there is room.
-var errSpace = errors.New("there is space again")
+// errSpaceAvailable ends the wait for disk space.
+var errSpaceAvailable = errors.New("there is space again")
 
-// run serves until there is space or ctx ends; both are nil.
-func (w *waiting) run(ctx context.Context, p Process) error {
-	server, err := w.server(p.Host)
+// run serves until space is available or ctx is canceled. It returns nil in both cases.
+func (n *diskFullNode) run(ctx context.Context, p Process) error {
+	server, err := n.newServer(p.Host)
 	if err != nil {
 		return err
 	}
-	handler, err := admin.New(admin.Config{Members: w, Closed: w.refusal})
+	handler, err := admin.New(admin.Config{Members: n, Closed: n.adminError})
 	if err != nil {
 		return err
 	}
-	door, err := admin.Listen(ctx, filepath.Join(w.cfg.Cluster.DataDir, config.SocketName), w.log)
+	adminListener, err := admin.Listen(ctx, filepath.Join(n.cfg.Cluster.DataDir, config.SocketName), n.log)
 	if err != nil {
 		return err
 	}
-	operators := operatorsServer(handler, w.log)
+	adminServer := newAdminSocketServer(handler, n.log)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return server.Run(ctx) })
 	g.Go(func() error {
-		if err := operators.Serve(api.Bound(operators, door, doorConnections, nil)); !errors.Is(err, http.ErrServerClosed) {
+		if err := adminServer.Serve(api.Bound(adminServer, adminListener, adminSocketMaxConns, nil)); !errors.Is(err, http.ErrServerClosed) {
 			return fmt.Errorf("admin socket: %w", err)
 		}
 		return nil
 	})
 	g.Go(func() error {
 		<-ctx.Done()
-		return operators.Close()
+		return adminServer.Close()
 	})
-	g.Go(func() error { return admin.Keep(ctx, door) })
-	g.Go(func() error { return w.watch(ctx) })
-	if err := g.Wait(); err != nil && !errors.Is(err, errSpace) {
+	g.Go(func() error { return admin.Keep(ctx, adminListener) })
+	g.Go(func() error { return n.watch(ctx) })
+	if err := g.Wait(); err != nil && !errors.Is(err, errSpaceAvailable) {
 		return err
 	}
 	return nil
 }
 
-// watch answers errSpace once there is room.
-func (w *waiting) watch(ctx context.Context) error {
-	tick := time.NewTicker(spacePoll)
+// watch returns errSpaceAvailable when there is enough free space, or nil when ctx is canceled.
+func (n *diskFullNode) watch(ctx context.Context) error {
+	tick := time.NewTicker(diskPollInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -128,15 +126,15 @@ func (w *waiting) watch(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		if f, err := w.space.Look(); err == nil && f.Level == cluster.Roomy {
-			return errSpace
+		if f, err := n.space.Look(); err == nil && f.Level == cluster.Roomy {
+			return errSpaceAvailable
 		}
 	}
 }
 
-// server is the registry's, with everything refused but health.
-func (w *waiting) server(h config.Host) (*api.Server, error) {
-	secrets, err := w.cfg.Secrets(w.log)
+// newServer returns an HTTP server that serves health and metrics, and rejects all registry requests.
+func (n *diskFullNode) newServer(h config.Host) (*api.Server, error) {
+	secrets, err := n.cfg.Secrets(n.log)
 	if err != nil {
 		return nil, err
 	}
@@ -144,70 +142,70 @@ func (w *waiting) server(h config.Host) (*api.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	health, err := api.NewHealth(api.HealthConfig{Node: w, Checks: []api.Check{api.LogCheck(w.log)}})
+	health, err := api.NewHealth(api.HealthConfig{Node: n, Checks: []api.Check{api.LogCheck(n.log)}})
 	if err != nil {
 		return nil, err
 	}
 	metrics := api.NewMetrics()
-	if err := errors.Join(metrics.WatchNode(w.figures), metrics.WatchLog(w.log)); err != nil {
+	if err := errors.Join(metrics.WatchNode(n.nodeStats), metrics.WatchLog(n.log)); err != nil {
 		return nil, err
 	}
-	c, err := w.cfg.ForAPI(h, trust, metrics, w.log)
+	c, err := n.cfg.ForAPI(h, trust, metrics, n.log)
 	if err != nil {
 		return nil, err
 	}
-	c.Handler, c.Health, c.DrainDelay, c.DrainTimeout = http.HandlerFunc(w.refuse), health, -1, time.Second
+	c.Handler, c.Health, c.DrainDelay, c.DrainTimeout = http.HandlerFunc(n.serveUnavailable), health, -1, time.Second
 	return api.New(c)
 }
 
-// refuse answers a client as the registry does while it cannot serve; what is wrong is for operators only.
-func (w *waiting) refuse(rw http.ResponseWriter, _ *http.Request) {
+// serveUnavailable responds with the registry's 503 error. Only operators see the details.
+func (n *diskFullNode) serveUnavailable(rw http.ResponseWriter, _ *http.Request) {
 	const body = `{"errors":[{"code":"UNAVAILABLE","message":"the disk of this node is full: try again to reach another node"}]}` + "\n"
 	rw.Header().Set("Content-Type", "application/json; charset=utf-8")
 	rw.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	rw.Header().Set("Retry-After", "5")
 	rw.WriteHeader(http.StatusServiceUnavailable)
-	_, _ = rw.Write([]byte(body)) // the client may be gone
+	_, _ = rw.Write([]byte(body)) // the client may have disconnected
 }
 
-func (w *waiting) figures() api.NodeFigures {
-	return diskFigures(api.NodeFigures{}, w.space.Last())
+func (n *diskFullNode) nodeStats() api.NodeFigures {
+	return withDiskStats(api.NodeFigures{}, n.space.Last())
 }
 
-// Ready is api.Node's.
-func (w *waiting) Ready(context.Context) error { return fmt.Errorf("not ready: %w", w.err()) }
+// Ready implements api.Node.
+func (n *diskFullNode) Ready(context.Context) error { return fmt.Errorf("not ready: %w", n.err()) }
 
-// err is what the node waits for, also in the moment after there is space again.
-func (w *waiting) err() error {
-	if err := w.space.Last().Err(); err != nil {
+// err returns why the node has not started. It is never nil, even just after space has become available.
+func (n *diskFullNode) err() error {
+	if err := n.space.Last().Err(); err != nil {
 		return err
 	}
-	return errSpace
+	return errSpaceAvailable
 }
 
-// Started is api.Node's.
-func (w *waiting) Started() bool { return false }
+// Started implements api.Node.
+func (n *diskFullNode) Started() bool { return false }
 
-// DebugState is api.Node's: there is no state.
-func (w *waiting) DebugState() any {
+// DebugState implements api.Node. There is no state yet, so it returns the reason for waiting.
+func (n *diskFullNode) DebugState() any {
 	return struct {
 		Waiting string `json:"waiting"`
-	}{w.err().Error()}
+	}{n.err().Error()}
 }
 
-// Status is admin.Members'.
-func (w *waiting) Status(context.Context) (*adminv1.GetStatusResponse, error) {
-	text := w.err().Error()
+// Status implements admin.Members.
+func (n *diskFullNode) Status(context.Context) (*adminv1.GetStatusResponse, error) {
+	text := n.err().Error()
 	return &adminv1.GetStatusResponse{
 		Node: &adminv1.NodeStatus{
-			Name: w.cfg.Cluster.NodeName, Release: w.release, Started: timestamppb.New(w.started),
-			DataDirectory: w.cfg.Cluster.DataDir, Phase: text, Checks: []*adminv1.Check{{Name: "disk", Detail: text}},
+			Name: n.cfg.Cluster.NodeName, Release: n.release, Started: timestamppb.New(n.started),
+			DataDirectory: n.cfg.Cluster.DataDir, Phase: text, Checks: []*adminv1.Check{{Name: "disk", Detail: text}},
 		},
-		Cluster: &adminv1.ClusterStatus{Name: w.cfg.Cluster.Name},
+		Cluster: &adminv1.ClusterStatus{Name: n.cfg.Cluster.Name},
 	}, nil
 }
 
-// refusal is what every other call of an operator is answered.
-func (w *waiting) refusal() error {
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node has not started yet: %v", w.err())
+// adminError returns the error for all admin calls that need a running node.
+func (n *diskFullNode) adminError() error {
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node has not started yet: %v", n.err())
 }

@@ -15,12 +15,12 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// TestAnEndpointWhereNobodySpeaksIsAProblemOfANewNode, and a notice of a member, both with the reason.
+// An unreachable endpoint is an error for a new node and a notice for a member. Both give the reason.
 func TestAnEndpointWhereNobodySpeaksIsAProblemOfANewNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for what does not answer: make test has it")
 	}
-	g := newGround(t)
+	g := newConfigDir(t)
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
 	closed := httptest.NewServer(http.NotFoundHandler())
@@ -31,7 +31,7 @@ func TestAnEndpointWhereNobodySpeaksIsAProblemOfANewNode(t *testing.T) {
 	} {
 		data := filepath.Join(t.TempDir(), "data")
 		body := fmt.Sprintf("storage: {delete: {enabled: true}, s3: {bucket: b, regionendpoint: %q, accesskey: a, secretkey: b, forcepathstyle: true}}\ncluster: {datadir: %s}", endpoint, data)
-		if got := verdictOf(t.Context(), g.loaded(body), config.Asked); !strings.Contains(got, want) {
+		if got := validationError(t.Context(), g.load(body), config.Asked); !strings.Contains(got, want) {
 			t.Errorf("%s, a new node: got\n%s", endpoint, got)
 		}
 		for name, body := range map[string]string{"node.json": `{"format":1,"node_id":"n","cluster_id":"c"}`, "raft/log.db": "log"} {
@@ -40,7 +40,7 @@ func TestAnEndpointWhereNobodySpeaksIsAProblemOfANewNode(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := told(t, g.loaded(body), desk().Host, config.Asked); !strings.Contains(got, want) {
+		if got := validationNotices(t, g.load(body), testProcess().Host, config.Asked); !strings.Contains(got, want) {
 			t.Errorf("%s, a member: got the notices\n%s", endpoint, got)
 		}
 	}
@@ -49,25 +49,25 @@ func TestAnEndpointWhereNobodySpeaksIsAProblemOfANewNode(t *testing.T) {
 	}
 }
 
-// TestADirectoryBucketIsRefusedToANewClusterOnly: what began there with an earlier release goes on.
+// A cluster that an earlier release created in a directory bucket keeps working.
 func TestADirectoryBucketIsRefusedToANewClusterOnly(t *testing.T) {
-	g := newGround(t)
+	g := newConfigDir(t)
 	const unfit = "bucket layers--use1-az4--x-s3: is a directory bucket"
 	body := func(data, join string) string {
 		return fmt.Sprintf("storage: {delete: {enabled: true}, s3: {bucket: layers--use1-az4--x-s3, regionendpoint: 'http://127.0.0.1:1', accesskey: a, secretkey: b}}\n"+
 			"backup: {enabled: false}\ncluster: {datadir: D/%s%s}", data, join)
 	}
-	if got := verdictOf(t.Context(), g.loaded(body("new", "")), config.Starting); !strings.Contains(got, unfit) {
+	if got := validationError(t.Context(), g.load(body("new", "")), config.Starting); !strings.Contains(got, unfit) {
 		t.Errorf("a new node alone: got\n%s", got)
 	}
-	if got := told(t, g.loaded(body("member", "")), desk().Host, config.Starting); !strings.Contains(got, unfit) {
+	if got := validationNotices(t, g.load(body("member", "")), testProcess().Host, config.Starting); !strings.Contains(got, unfit) {
 		t.Errorf("a member: got the notices\n%s", got)
 	}
 	joining := ", join: ['127.0.0.1:1'], expect: 3, secretfile: D/secret"
-	if got := told(t, g.loaded(body("new", joining)), desk().Host, config.Starting); !strings.Contains(got, unfit) {
+	if got := validationNotices(t, g.load(body("new", joining)), testProcess().Host, config.Starting); !strings.Contains(got, unfit) {
 		t.Errorf("a node that may join the cluster there: got the notices\n%s", got)
 	}
-	f := founder{store: &store{unfit: unfit}}
+	f := bootstrapMark{store: &store{unsuitable: unfit}}
 	if err := f.Claim(t.Context(), "c", "e"); err == nil || !strings.Contains(err.Error(), unfit) {
 		t.Errorf("several nodes found a cluster there: %v", err)
 	}

@@ -24,14 +24,14 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// ground is a folder with everything that configurations of a test name.
-type ground struct {
+// configDir is a directory with all the files that the tests' configurations refer to.
+type configDir struct {
 	t   *testing.T
 	dir string
 }
 
-func newGround(t *testing.T) ground {
-	g := ground{t, socketDir(t)}
+func newConfigDir(t *testing.T) configDir {
+	g := configDir{t, socketDir(t)}
 	cert, key := selfSigned(t, time.Now().Add(time.Hour))
 	other, _ := selfSigned(t, time.Now().Add(time.Hour))
 	old, oldKey := selfSigned(t, time.Now().Add(-time.Minute))
@@ -77,10 +77,10 @@ func selfSigned(t *testing.T, ends time.Time) (cert, key []byte) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})
 }
 
-// loaded reads a configuration in which D stands for the folder. Unless it says otherwise the node is alone there, on free ports.
-func (g ground) loaded(body string) *config.Loaded {
+// load parses a configuration in which D stands for the directory. By default, it describes a single node on free ports.
+func (g configDir) load(body string) *config.Loaded {
 	g.t.Helper()
-	l, err := config.Parse("p.yml", []byte("version: 0.1\n"+strings.ReplaceAll(body, "D/", g.dir+"/")), desk(
+	l, err := config.Parse("p.yml", []byte("version: 0.1\n"+strings.ReplaceAll(body, "D/", g.dir+"/")), testProcess(
 		"REGISTRY_HTTP_DEBUG_ADDR=none", "AWS_EC2_METADATA_DISABLED=true").Host)
 	if err != nil {
 		g.t.Fatal(err)
@@ -97,33 +97,32 @@ func (g ground) loaded(body string) *config.Loaded {
 	return l
 }
 
-// verdictOf answers what is wrong with a configuration here.
-func verdictOf(ctx context.Context, l *config.Loaded, on config.Occasion) string {
-	if err := l.Examine(ctx, desk().Host, on); err != nil {
+// validationError returns the text of a configuration's validation error on this host, or "".
+func validationError(ctx context.Context, l *config.Loaded, on config.Occasion) string {
+	if err := l.Examine(ctx, testProcess().Host, on); err != nil {
 		return err.Error()
 	}
 	return ""
 }
 
-// start opens and runs a node without any examination, as it would have been, and answers what it ends with.
-func (g ground) start(ctx context.Context, l *config.Loaded) error {
+// start opens a node without validating its configuration, runs it until it is ready, and returns its error.
+func (g configDir) start(ctx context.Context, l *config.Loaded) error {
 	log := slog.New(slog.DiscardHandler)
-	r, err := open(ctx, l.Config, desk(), nil, log)
+	r, err := open(ctx, l.Config, testProcess(), nil, log)
 	if err != nil {
 		return err
 	}
 	ready := false
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r.announce = func(string) { ready = true; cancel() }
+	r.onReady = func(string) { ready = true; cancel() }
 	if err := r.run(ctx); err != nil || !ready {
 		return fmt.Errorf("ended, ready %t: %w", ready, err)
 	}
 	return nil
 }
 
-// TestWhatAStartRefusesIsRefusedBefore holds examine and the parts that a start opens together: what a row says is refused by both, and
-// named with its place by examine.
+// Validation and startup must agree: both reject each row, and validation also names the setting.
 func TestWhatAStartRefusesIsRefusedBefore(t *testing.T) {
 	for name, row := range map[string]struct{ body, want string }{
 		"no certificate":       {"http: {tls: {certificate: D/none, key: D/tls.key}}", "p.yml:2: http.tls.certificate: D/none does not exist: put"},
@@ -163,13 +162,13 @@ func TestWhatAStartRefusesIsRefusedBefore(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := newGround(t)
+			g := newConfigDir(t)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			want := strings.ReplaceAll(row.want, "D/", g.dir+"/")
 			before := listing(t, g.dir)
 			for _, on := range []config.Occasion{config.Starting, config.Asked} {
-				if got := verdictOf(ctx, g.loaded(row.body), on); !strings.Contains(got, want) {
+				if got := validationError(ctx, g.load(row.body), on); !strings.Contains(got, want) {
 					t.Errorf("got\n%s\nexpected\n%s", got, want)
 				}
 			}
@@ -177,9 +176,9 @@ func TestWhatAStartRefusesIsRefusedBefore(t *testing.T) {
 				t.Errorf("the look has changed the disk from\n%s\nto\n%s", before, after)
 			}
 			if name == "too many fields" {
-				return // serve makes the log itself
+				return // Serve checks this, not open
 			}
-			if err := g.start(ctx, g.loaded(row.body)); err == nil {
+			if err := g.start(ctx, g.load(row.body)); err == nil {
 				t.Error("a node starts with it")
 			}
 		})
@@ -209,7 +208,7 @@ func listing(t *testing.T, dir string) string {
 	return all.String()
 }
 
-// TestWhatIsTakenStarts: examine refuses nothing that a node starts with.
+// Validation accepts each configuration that a node can start with.
 func TestWhatIsTakenStarts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
@@ -229,22 +228,22 @@ func TestWhatIsTakenStarts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := newGround(t)
+			g := newConfigDir(t)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			if got := verdictOf(ctx, g.loaded(body), config.Asked); got != "" {
+			if got := validationError(ctx, g.load(body), config.Asked); got != "" {
 				t.Errorf("got\n%s", got)
 			}
-			if err := g.start(ctx, g.loaded(body)); err != nil {
+			if err := g.start(ctx, g.load(body)); err != nil {
 				t.Errorf("no node starts with it: %v", err)
 			}
 		})
 	}
 }
 
-// TestALookAtAFileNeverWaits: a pipe has no writer, and a device may never end. A start would hang.
+// Reading a pipe without a writer, or an endless device, would hang the start.
 func TestALookAtAFileNeverWaits(t *testing.T) {
-	g := newGround(t)
+	g := newConfigDir(t)
 	huge := filepath.Join(g.dir, "huge")
 	if err := errors.Join(os.WriteFile(huge, nil, 0o600), os.Truncate(huge, 1<<40)); err != nil {
 		t.Fatal(err)
@@ -258,15 +257,15 @@ func TestALookAtAFileNeverWaits(t *testing.T) {
 			"cluster: {addr: '127.0.0.1:0', tls: {certificate: D/tls.crt, key: D/tls.key, ca: %s, names: [r]}}",
 			"storage: {s3: {bucket: b, regionendpoint: 'https://127.0.0.1:1', accesskey: a, secretkey: b, cafile: %s}}",
 		} {
-			if got := verdictOf(t.Context(), g.loaded(fmt.Sprintf(body, path)), config.Asked); !strings.Contains(got, want) {
+			if got := validationError(t.Context(), g.load(fmt.Sprintf(body, path)), config.Asked); !strings.Contains(got, want) {
 				t.Errorf("%s: got\n%s\nexpected\n%s", fmt.Sprintf(body, path), got, want)
 			}
 		}
 	}
 }
 
-// told answers what is told, one a line.
-func told(t *testing.T, l *config.Loaded, h config.Host, on config.Occasion) string {
+// validationNotices validates a configuration and returns its notices, one per line.
+func validationNotices(t *testing.T, l *config.Loaded, h config.Host, on config.Occasion) string {
 	t.Helper()
 	if err := l.Examine(t.Context(), h, on); err != nil {
 		t.Fatal(err)
@@ -274,16 +273,16 @@ func told(t *testing.T, l *config.Loaded, h config.Host, on config.Occasion) str
 	return strings.Join(l.Notices, "\n")
 }
 
-// registry2 is what people bring; its folders are the test's.
+// registry2 is a typical configuration of distribution, with the test's directories.
 const registry2 = "storage: {filesystem: {rootdirectory: D/layers}}\nhttp: {addr: ':0'}\nauth: {htpasswd: {realm: r, path: D/users}}"
 
 func TestWhoComesFromDistributionIsTold(t *testing.T) {
-	g := newGround(t)
+	g := newConfigDir(t)
 	if err := os.MkdirAll(filepath.Join(g.dir, "layers", "docker/registry/v2", "repositories"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	for _, on := range []config.Occasion{config.Starting, config.Asked, config.Elsewhere} {
-		got := told(t, g.loaded(registry2), desk().Host, on)
+		got := validationNotices(t, g.load(registry2), testProcess().Host, on)
 		for _, want := range []string{
 			"p.yml:3: http.tls: is not set, so :0 serves HTTPS", "set `http.tls: none`",
 			"p.yml:2: storage.delete: is not set, so clients can delete", "set `storage.delete.enabled: false`",
@@ -301,8 +300,8 @@ func TestWhoComesFromDistributionIsTold(t *testing.T) {
 }
 
 func TestWhoSaysWhatIsWantedHearsNothing(t *testing.T) {
-	g := newGround(t)
-	container := desk().Host
+	g := newConfigDir(t)
+	container := testProcess().Host
 	container.Passing = func(dir string) bool { return dir != "/var/lib/registry" }
 	for name, body := range map[string]string{
 		"plain, deletes, directory": "storage: {filesystem: {rootdirectory: D/layers}, delete: {enabled: true}}\nhttp: {addr: ':0', tls: none}\nauth: none\ncluster: {datadir: D/data}",
@@ -311,21 +310,21 @@ func TestWhoSaysWhatIsWantedHearsNothing(t *testing.T) {
 		"three nodes": "storage: {filesystem: {rootdirectory: D/layers, shared: true}}\nhttp: {addr: ':0', tls: none}\nauth: none\n" +
 			"cluster: {join: [127.0.0.1, 127.0.0.2, 127.0.0.3], secretfile: D/secret, addr: '127.0.0.1:7947'}",
 	} {
-		if got := told(t, g.loaded(body), container, config.Asked); got != "" {
+		if got := validationNotices(t, g.load(body), container, config.Asked); got != "" {
 			t.Errorf("%s: got\n%s", name, got)
 		}
 	}
-	if got := told(t, g.loaded("log: {level: info}"), desk().Host, config.Asked); got != "" {
+	if got := validationNotices(t, g.load("log: {level: info}"), testProcess().Host, config.Asked); got != "" {
 		t.Errorf("a node on a laptop: got\n%s", got)
 	}
 }
 
-// TestAContainerThatMountsTheLayersOnlyIsTold: of a state that goes with the container.
+// The node warns that its state would be deleted with the container.
 func TestAContainerThatMountsTheLayersOnlyIsTold(t *testing.T) {
-	g := newGround(t)
-	container := desk().Host
+	g := newConfigDir(t)
+	container := testProcess().Host
 	container.Passing = func(dir string) bool { return dir != "/var/lib/registry" }
-	got := told(t, g.loaded("log: {level: info}"), container, config.Starting)
+	got := validationNotices(t, g.load("log: {level: info}"), container, config.Starting)
 	if !strings.Contains(got, g.dir+"/data holds tags and manifests and is deleted with this container") {
 		t.Errorf("got\n%s", got)
 	}
@@ -337,28 +336,28 @@ func TestRootIsToldWhatTheUserOfTheNodeCannotRead(t *testing.T) {
 		return
 	}
 	const nobody = 65534
-	g := newGround(t)
+	g := newConfigDir(t)
 	data := filepath.Join(g.dir, "member")
 	if err := errors.Join(os.Chmod(g.dir, 0o755), os.Chown(data, nobody, nobody), os.Chmod(filepath.Join(g.dir, "tls.crt"), 0o644),
 		os.Chown(filepath.Join(g.dir, "tls.key"), 0, nobody), os.Chmod(filepath.Join(g.dir, "tls.key"), 0o640)); err != nil {
 		t.Fatal(err)
 	}
-	root := desk().Host
+	root := testProcess().Host
 	root.EUID = 0
-	got := told(t, g.loaded("cluster: {datadir: D/member, secretfile: D/secret}\nhttp: {tls: {certificate: D/tls.crt, key: D/tls.key}}"), root, config.Asked)
+	got := validationNotices(t, g.load("cluster: {datadir: D/member, secretfile: D/secret}\nhttp: {tls: {certificate: D/tls.crt, key: D/tls.key}}"), root, config.Asked)
 	if !strings.Contains(got, "cluster.secretfile: "+g.dir+"/secret is not readable by nobody, who owns cluster.datadir") || strings.Contains(got, "http.tls") {
 		t.Errorf("got\n%s", got)
 	}
 }
 
 func TestWhereOtherNodesReachThisOneIsToldWhenAsked(t *testing.T) {
-	g := newGround(t)
-	l := g.loaded("storage: {filesystem: {rootdirectory: D/layers, shared: true}}\ncluster: {join: [127.0.0.1, 127.0.0.2, 127.0.0.3], secretfile: D/secret, addr: '127.0.0.2:7947'}")
-	if got := told(t, l, desk().Host, config.Asked); got != "" || l.Reach.Node != "127.0.0.2:7947" {
+	g := newConfigDir(t)
+	l := g.load("storage: {filesystem: {rootdirectory: D/layers, shared: true}}\ncluster: {join: [127.0.0.1, 127.0.0.2, 127.0.0.3], secretfile: D/secret, addr: '127.0.0.2:7947'}")
+	if got := validationNotices(t, l, testProcess().Host, config.Asked); got != "" || l.Reach.Node != "127.0.0.2:7947" {
 		t.Errorf("got %+v, and was told %q", l.Reach, got)
 	}
-	l = g.loaded("storage: {filesystem: {rootdirectory: D/layers, shared: true}}\ncluster: {join: [127.0.0.1, 127.0.0.1, ':7946'], secretfile: D/secret, advertise: '0.0.0.0:7947'}")
-	got := verdictOf(t.Context(), l, config.Asked)
+	l = g.load("storage: {filesystem: {rootdirectory: D/layers, shared: true}}\ncluster: {join: [127.0.0.1, 127.0.0.1, ':7946'], secretfile: D/secret, advertise: '0.0.0.0:7947'}")
+	got := validationError(t.Context(), l, config.Asked)
 	if !strings.Contains(got, "cluster.advertise: is 0.0.0.0:7947, which other nodes cannot connect to") {
 		t.Errorf("got\n%s", got)
 	}
@@ -367,63 +366,63 @@ func TestWhereOtherNodesReachThisOneIsToldWhenAsked(t *testing.T) {
 			t.Errorf("expected %q in\n%s", want, all)
 		}
 	}
-	l = g.loaded("storage: {filesystem: {rootdirectory: D/layers, shared: true}}\ncluster: {join: ['fe80::7', 'fe80::8'], secretfile: D/secret, advertise: '[fe80::7%lo]:7947'}")
-	_ = verdictOf(t.Context(), l, config.Asked)
+	l = g.load("storage: {filesystem: {rootdirectory: D/layers, shared: true}}\ncluster: {join: ['fe80::7', 'fe80::8'], secretfile: D/secret, advertise: '[fe80::7%lo]:7947'}")
+	_ = validationError(t.Context(), l, config.Asked)
 	if all := strings.Join(l.Notices, "\n"); !strings.Contains(all, "is [fe80::7%lo]:7947, but this node's gossip address cannot be determined") {
 		t.Errorf("got\n%s", all)
 	}
 }
 
-// TestAStoreWhoseStateWasLostIsRefusedBefore: as where a container is made anew that mounts the layers only.
+// This happens when a container that mounts only the layers is created again.
 func TestAStoreWhoseStateWasLostIsRefusedBefore(t *testing.T) {
-	g := newGround(t)
+	g := newConfigDir(t)
 	const body = "storage: {filesystem: {rootdirectory: D/layers}}\ncluster: {datadir: D/%s}"
-	if err := g.start(t.Context(), g.loaded(fmt.Sprintf(body, "first"))); err != nil {
+	if err := g.start(t.Context(), g.load(fmt.Sprintf(body, "first"))); err != nil {
 		t.Fatal(err)
 	}
-	if got := verdictOf(t.Context(), g.loaded(fmt.Sprintf(body, "first")), config.Asked); got != "" {
+	if got := validationError(t.Context(), g.load(fmt.Sprintf(body, "first")), config.Asked); got != "" {
 		t.Errorf("the node that it belongs to: got\n%s", got)
 	}
 	const want = "the store belongs to cluster "
 	for _, on := range []config.Occasion{config.Starting, config.Asked} {
-		if got := verdictOf(t.Context(), g.loaded(fmt.Sprintf(body, "second")), on); !strings.Contains(got, "storage: refused: "+want) {
+		if got := validationError(t.Context(), g.load(fmt.Sprintf(body, "second")), on); !strings.Contains(got, "storage: refused: "+want) {
 			t.Errorf("got\n%s", got)
 		}
 	}
-	if err := g.start(t.Context(), g.loaded(fmt.Sprintf(body, "second"))); err == nil || !strings.Contains(err.Error(), want) {
+	if err := g.start(t.Context(), g.load(fmt.Sprintf(body, "second"))); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("a start says %v", err)
 	}
 }
 
 func TestADamagedCertificateInABundleCausesAWarning(t *testing.T) {
-	g := newGround(t)
+	g := newConfigDir(t)
 	cert, _ := selfSigned(t, time.Now().Add(time.Hour))
 	if err := os.WriteFile(filepath.Join(g.dir, "bundle"), append(cert, cert[:100]...), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	loaded := g.loaded("http: {tls: {certificate: D/tls.crt, key: D/tls.key, clientcas: [D/bundle]}}")
-	if got := told(t, loaded, desk().Host, config.Asked); !strings.Contains(got, "1 of 2 certificates are truncated or damaged") {
+	loaded := g.load("http: {tls: {certificate: D/tls.crt, key: D/tls.key, clientcas: [D/bundle]}}")
+	if got := validationNotices(t, loaded, testProcess().Host, config.Asked); !strings.Contains(got, "1 of 2 certificates are truncated or damaged") {
 		t.Errorf("got\n%s", got)
 	}
 }
 
 func TestACertificateThatHasRunOutIsTold(t *testing.T) {
-	g := newGround(t)
-	if got := told(t, g.loaded("http: {tls: {certificate: D/old.crt, key: D/old.key}}"), desk().Host, config.Asked); !strings.Contains(got, "old.crt expired at") {
+	g := newConfigDir(t)
+	if got := validationNotices(t, g.load("http: {tls: {certificate: D/old.crt, key: D/old.key}}"), testProcess().Host, config.Asked); !strings.Contains(got, "old.crt expired at") {
 		t.Errorf("got\n%s", got)
 	}
 }
 
-// TestABucketIsAskedWhenItAnswers: what it refuses for good is refused, images of distribution in it are named, and one that is away is a notice.
+// A permanent error from the bucket is an error. Images of distribution in it, and an unresponsive bucket, cause notices.
 func TestABucketIsAskedWhenItAnswers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts an S3 server: make test has it")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	g := newGround(t)
+	g := newConfigDir(t)
 	files := filepath.Join(g.dir, "s3")
-	server, err := blobstest.NewS3(ctx, files, &output{})
+	server, err := blobstest.NewS3(ctx, files, &syncBuffer{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -432,28 +431,28 @@ func TestABucketIsAskedWhenItAnswers(t *testing.T) {
 		return fmt.Sprintf("cluster: {secretfile: D/secret}\nstorage: {delete: {enabled: true}, s3: {bucket: %s, regionendpoint: %q, accesskey: %q, secretkey: %q, forcepathstyle: true, rootdirectory: /old}}",
 			bucket, endpoint, server.AccessKey, server.SecretKey)
 	}
-	if got := told(t, g.loaded(inBucket(server.Bucket, server.Endpoint)), desk().Host, config.Asked); got != "" {
+	if got := validationNotices(t, g.load(inBucket(server.Bucket, server.Endpoint)), testProcess().Host, config.Asked); got != "" {
 		t.Errorf("an empty bucket: got\n%s", got)
 	}
-	if got := verdictOf(ctx, g.loaded(inBucket("typo", server.Endpoint)), config.Asked); !strings.Contains(got, "has no such bucket, create it first") {
+	if got := validationError(ctx, g.load(inBucket("typo", server.Endpoint)), config.Asked); !strings.Contains(got, "has no such bucket, create it first") {
 		t.Errorf("another bucket: got\n%s", got)
 	}
-	image := filepath.Join(files, server.Bucket, "old", "docker/registry/v2", "repositories/app") // the server keeps objects as files
+	image := filepath.Join(files, server.Bucket, "old", "docker/registry/v2", "repositories/app") // the server stores objects as files
 	if err := errors.Join(os.MkdirAll(filepath.Dir(image), 0o700), os.WriteFile(image, []byte("link"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	for _, on := range []config.Occasion{config.Starting, config.Asked} {
-		if got := told(t, g.loaded(inBucket(server.Bucket, server.Endpoint)), desk().Host, on); !strings.Contains(got, "the bucket "+server.Bucket+" contains images of distribution") {
+		if got := validationNotices(t, g.load(inBucket(server.Bucket, server.Endpoint)), testProcess().Host, on); !strings.Contains(got, "the bucket "+server.Bucket+" contains images of distribution") {
 			t.Errorf("a bucket of distribution: got\n%s", got)
 		}
 	}
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections, and never answers
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections, but never responds
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = silent.Close() }()
 	begun := time.Now()
-	if got := told(t, g.loaded(inBucket("b", "http://"+silent.Addr().String())), desk().Host, config.Asked); !strings.Contains(got, "did not respond within 2s") {
+	if got := validationNotices(t, g.load(inBucket("b", "http://"+silent.Addr().String())), testProcess().Host, config.Asked); !strings.Contains(got, "did not respond within 2s") {
 		t.Errorf("a silent bucket: got\n%s", got)
 	}
 	if took := time.Since(begun); took > 20*time.Second {
@@ -461,11 +460,11 @@ func TestABucketIsAskedWhenItAnswers(t *testing.T) {
 	}
 }
 
-// TestAnIntervalThatIsNoneIsRefusedToANewNode. A member goes on, and not every second.
+// A member starts with the default schedule instead.
 func TestAnIntervalThatIsNoneIsRefusedToANewNode(t *testing.T) {
-	g := newGround(t)
+	g := newConfigDir(t)
 	const body = "gc: {schedule: '@every 0s'}\nbackup: {enabled: true, schedule: 'CRON_TZ=UTC @every -1h'}"
-	got := verdictOf(t.Context(), g.loaded(body), config.Asked)
+	got := validationError(t.Context(), g.load(body), config.Asked)
 	if !strings.Contains(got, "p.yml:2: gc.schedule: @every 0s: expected a duration above zero") || !strings.Contains(got, "p.yml:3: backup.schedule: @every -1h: expected") {
 		t.Errorf("a new node: got\n%s", got)
 	}
@@ -474,8 +473,8 @@ func TestAnIntervalThatIsNoneIsRefusedToANewNode(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	l := g.loaded(body)
-	got = told(t, l, desk().Host, config.Starting)
+	l := g.load(body)
+	got = validationNotices(t, l, testProcess().Host, config.Starting)
 	if !strings.Contains(got, "gc.schedule: @every 0s: expected a duration above zero, such as @every 6h; until then, @every 6h is used") || !strings.Contains(got, "until then, @daily is used") {
 		t.Errorf("a member: got\n%s", got)
 	}

@@ -11,42 +11,42 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// Status is admin.Members: what the node and its health say, put together.
+// Status implements admin.Members. It combines the status of the Raft node, the health checks and the store.
 func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, error) {
 	s, report := r.node.Status(ctx), r.health.Report(ctx)
 	node := &adminv1.NodeStatus{
 		Id: s.NodeID, Name: r.cfg.Cluster.NodeName, Release: r.process.Release, Started: timestamppb.New(r.started),
 		Ready: report.Ready && r.registryURL() != "", AppliedIndex: s.Applied, RegistryUrl: r.registryURL(),
-		Store: r.store.where, DataDirectory: r.cfg.Cluster.DataDir, Phase: s.Phase, Due: DueTasks(r.cfg, r.node, time.Now()),
+		Store: r.store.description, DataDirectory: r.cfg.Cluster.DataDir, Phase: s.Phase, Due: DueTasks(r.cfg, r.node, time.Now()),
 	}
 	if s.Fresh >= 0 {
 		node.Fresh = durationpb.New(s.Fresh)
 	}
-	if ends := r.server.CertificateExpiry(); !ends.IsZero() {
-		node.CertificateExpires = timestamppb.New(ends)
+	if expiry := r.server.CertificateExpiry(); !expiry.IsZero() {
+		node.CertificateExpires = timestamppb.New(expiry)
 	}
 	for _, c := range report.Checks {
 		node.Checks = append(node.Checks, &adminv1.Check{Name: c.Name, Ok: c.OK, Detail: c.Error})
 	}
 	out := &adminv1.GetStatusResponse{Node: node, Cluster: &adminv1.ClusterStatus{
 		Id: s.ClusterID, Name: r.cfg.Cluster.Name, Epoch: s.Epoch, Incarnation: s.Incarnation, Version: s.Version,
-		Term: s.Term, Leader: s.LeaderID, Voters: int32(voters(s)), FailureTolerance: int32(s.FailureTolerance), Missing: s.Missing,
+		Term: s.Term, Leader: s.LeaderID, Voters: int32(countVoters(s)), FailureTolerance: int32(s.FailureTolerance), Missing: s.Missing,
 	}}
 	for _, m := range s.Members {
-		out.Members = append(out.Members, memberOf(m))
+		out.Members = append(out.Members, memberToProto(m))
 	}
 	for _, e := range s.Elections {
-		one := &adminv1.Election{Term: e.Term, At: timestamppb.New(e.At), Node: e.NodeID, Cause: string(e.Cause)}
+		election := &adminv1.Election{Term: e.Term, At: timestamppb.New(e.At), Node: e.NodeID, Cause: string(e.Cause)}
 		if e.Silence > 0 {
-			one.Silence = durationpb.New(e.Silence)
+			election.Silence = durationpb.New(e.Silence)
 		}
-		out.Cluster.Elections = append(out.Cluster.Elections, one)
+		out.Cluster.Elections = append(out.Cluster.Elections, election)
 	}
 	out.Store = r.gc.status()
 	return out, nil
 }
 
-func memberOf(m cluster.Member) *adminv1.Member {
+func memberToProto(m cluster.Member) *adminv1.Member {
 	out := &adminv1.Member{
 		Id: m.GetId(), Name: m.GetName(), Address: m.GetAddress(), Release: m.GetRelease(),
 		Voter: m.Voter, Leader: m.Leader, Reachable: m.Reachable, AppliedIndex: m.Applied, Lag: m.Lag,
@@ -65,7 +65,7 @@ func memberOf(m cluster.Member) *adminv1.Member {
 	return out
 }
 
-func voters(s cluster.Status) (n int) {
+func countVoters(s cluster.Status) (n int) {
 	for _, m := range s.Members {
 		if m.Voter {
 			n++

@@ -18,67 +18,73 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// store is where the bytes are, as configured.
+// store is the configured layer store, a bucket or a directory, with the operations that differ between the two.
 type store struct {
 	blobs blobs.Store
-	// objects is nil when the store has no conditional writes.
+	// objects is nil if the store has no conditional writes.
 	objects blobs.Objects
-	// bucket is the driver below blobs; nil for a directory.
+	// bucket is the driver behind blobs, or nil for a directory.
 	bucket *s3.Store
-	// old are the stores of registries that were there before.
-	old *LegacyStores
-	// adopted looks after their layers, on a node.
+	// legacy holds the stores of earlier registries.
+	legacy *LegacyStores
+	// adopted manages the layers in the legacy stores. It is nil outside a node.
 	adopted gc.Adopted
-	// name is how the ledger knows the store: rows hold it, so it never changes.
+	// name identifies the store in the replicated state. It is stored with each blob, so it never changes.
 	name string
-	// where is for people.
-	where string
-	// place says the same in full, ask asks an operator by name whether it is the right one, hint asks so without names.
-	place, ask, hint string
-	// alive answers nil while the store answers, check blobs.ErrUnavailable when nobody does; any other error of check is for good.
+	// description is a short name of the store for logs and status.
+	description string
+	// location is the store's full name. question asks an operator whether that store is the right one, and hint asks the
+	// same without naming it.
+	location, question, hint string
+	// alive returns nil while the store responds. check sends a request, and returns blobs.ErrUnavailable if there is no
+	// response. Its other errors are permanent.
 	alive, check func(context.Context) error
-	// serves goes the way of a push of the epoch, and leaves nothing behind; explain says what to mend when an error is the
-	// store's answer to everybody. health has what both say.
-	serves  func(ctx context.Context, epoch string) error
-	explain func(error) string
-	health  *storeHealth
-	// follow goes on with the directory that is at the store's path by now, make makes one there; nil for a bucket.
-	follow func() (changed bool, err error)
-	make   func() error
-	// renew takes the credentials that a configuration names, and says whether they are others; nil for a directory.
-	renew func(ctx context.Context, c config.S3Config) (changed bool, err error)
-	// unfit says why no new cluster can begin there; empty where one can.
-	unfit string
-	// inspect answers which settings of the bucket stand against the registry; a directory has none.
+	// probeWrite checks that a push in the given epoch could write, and leaves nothing behind. explain returns advice for
+	// an error that affects all requests, such as invalid credentials, and "" for other errors. health tracks the results
+	// of both.
+	probeWrite func(ctx context.Context, epoch string) error
+	explain    func(error) string
+	health     *storeHealth
+	// reopenDir switches to the directory that is now at the store's path, and createDir creates it. Both are nil for a
+	// bucket.
+	reopenDir func() (changed bool, err error)
+	createDir func() error
+	// renewCredentials switches to the credentials in c and reports whether they changed. It is nil for a directory.
+	renewCredentials func(ctx context.Context, c config.S3Config) (changed bool, err error)
+	// unsuitable explains why a new cluster cannot use this store. It is empty if one can.
+	unsuitable string
+	// inspect returns the bucket settings that are harmful to a registry. For a directory it returns none.
 	inspect func(ctx context.Context, uploads time.Duration) ([]s3.Finding, error)
 	close   func() error
 }
 
 const (
 	storeName = config.OwnStore
-	// storeCalls is how many calls to a directory may be in flight, storeWait how long one more waits for its turn (BLOB-5).
-	storeCalls = 512
-	storeWait  = 10 * time.Second
+	// maxDirectoryCalls limits the concurrent calls to a directory. storeQueueTimeout is how long a call to any store
+	// waits for a free slot (BLOB-5).
+	maxDirectoryCalls = 512
+	storeQueueTimeout = 10 * time.Second
 )
 
-// openStore opens.
+// openStore opens the layer store. A missing directory is not created yet; see openNode.
 func (r *registry) openStore(ctx context.Context) (err error) {
-	if r.store, err = openStoreOf(ctx, r.cfg, r.metrics, true, r.log); err != nil {
+	if r.store, err = openConfiguredStore(ctx, r.cfg, r.metrics, true, r.log); err != nil {
 		return err
 	}
 	r.store.objects = r.faults.Objects(r.store.objects)
 	return nil
 }
 
-// openStoreOf opens the store for a node. existing: a directory must be there already; see fs.Config.
-func openStoreOf(ctx context.Context, c *config.Config, m *api.Metrics, existing bool, log *slog.Logger) (s *store, err error) {
+// openConfiguredStore opens the layer store and the legacy stores. If existing is true, it does not create a missing
+// directory.
+func openConfiguredStore(ctx context.Context, c *config.Config, m *api.Metrics, existing bool, log *slog.Logger) (s *store, err error) {
 	if c.Storage.Driver == "s3" {
 		s, err = openS3(ctx, c.Storage.S3, storageMetrics{m, "s3"}, log)
 	} else {
-		s, err = openMount(ctx, c.Storage.Filesystem, storageMetrics{m, "fs"}, existing, log)
+		s, err = openDirectory(ctx, c.Storage.Filesystem, storageMetrics{m, "fs"}, existing, log)
 	}
 	if err == nil {
-		err = s.openOld(ctx, c, m)
+		err = s.openLegacy(ctx, c, m)
 	}
 	if err != nil {
 		return nil, err
@@ -86,11 +92,11 @@ func openStoreOf(ctx context.Context, c *config.Config, m *api.Metrics, existing
 	return s, nil
 }
 
-// mark is the owner mark in the store, which has objects.
+// mark returns the store's ownership marker. s.objects must not be nil.
 func (s *store) mark(log *slog.Logger) owner.Mark { return owner.MarkIn(s.objects, log) }
 
-// ready answers nil while the store answers and serves, for people: readiness does not depend on it (see openDoors).
-func (s *store) ready(ctx context.Context) error {
+// checkHealth returns nil while the store responds and accepts requests. The check is advisory; see openHealth.
+func (s *store) checkHealth(ctx context.Context) error {
 	problem := s.health.problem()
 	if err := s.alive(ctx); err != nil {
 		if problem != "" {
@@ -104,66 +110,67 @@ func (s *store) ready(ctx context.Context) error {
 	return nil
 }
 
-// openMount opens a directory that may be a mount. It has no breaker: a system call that hangs says nothing (see blobs).
-func openMount(ctx context.Context, c config.FilesystemConfig, watch storageMetrics, existing bool, log *slog.Logger) (*store, error) {
+// openDirectory opens a directory, which may be a mount point. It adds no circuit breaker, because a system call that
+// hangs returns no error that could trip it.
+func openDirectory(ctx context.Context, c config.FilesystemConfig, watch storageMetrics, existing bool, log *slog.Logger) (*store, error) {
 	s, err := fs.Open(ctx, fs.Config{Root: c.RootDirectory, Existing: existing})
 	if err != nil {
 		return nil, fmt.Errorf("open storage.filesystem: %w", err)
 	}
-	well := func(context.Context) error { return nil }
+	alwaysOK := func(context.Context) error { return nil }
 	health := newStoreHealth(fs.Refusal, log)
-	limited := blobs.Limit(blobs.Meter(s, observers{watch, health}), storeCalls, storeWait, watch)
-	place := "filesystem " + c.RootDirectory
+	limited := blobs.Limit(blobs.Meter(s, observers{watch, health}), maxDirectoryCalls, storeQueueTimeout, watch)
+	location := "filesystem " + c.RootDirectory
 	return &store{
-		blobs: blobs.Retry(limited, watch), objects: s, name: storeName, where: place, place: place,
-		ask:   fmt.Sprintf("is %s mounted, and is it the right directory (storage.filesystem.rootdirectory)?", c.RootDirectory),
-		hint:  "is its directory mounted?",
-		alive: well, check: well, close: s.Close, follow: s.Follow, make: s.Make,
-		serves: func(_ context.Context, epoch string) error { return s.Serves(epoch) }, explain: fs.Refusal, health: health,
+		blobs: blobs.Retry(limited, watch), objects: s, name: storeName, description: location, location: location,
+		question: fmt.Sprintf("is %s mounted, and is it the right directory (storage.filesystem.rootdirectory)?", c.RootDirectory),
+		hint:     "is its directory mounted?",
+		alive:    alwaysOK, check: alwaysOK, close: s.Close, reopenDir: s.Follow, createDir: s.Make,
+		probeWrite: func(_ context.Context, epoch string) error { return s.Serves(epoch) }, explain: fs.Refusal, health: health,
 		inspect: func(context.Context, time.Duration) ([]s3.Finding, error) { return nil, nil },
 	}, nil
 }
 
-// checkStore refuses to start with a store that cannot be right. A member of a
-// cluster starts all the same while its store does not answer, or refuses it: manifests, tags and HEADs need none, and Watch
-// keeps a node unready whose bucket is not there.
+// checkStore fails the start if the store is unusable. A cluster member still starts if the store does not respond or
+// rejects its requests, because manifests, tags and HEAD requests do not need the store. If a member's bucket is missing,
+// the store identity check keeps it unready.
 func (r *registry) checkStore(ctx context.Context) error {
 	err := r.store.check(ctx)
 	if err == nil {
 		return nil
 	}
 	err = fmt.Errorf("open storage.%s: %w", r.cfg.Storage.Driver, err)
-	why := r.store.explain(err)
-	if r.node.ClusterID() == "" || why == "" && !errors.Is(err, blobs.ErrUnavailable) {
+	reason := r.store.explain(err)
+	if r.node.ClusterID() == "" || reason == "" && !errors.Is(err, blobs.ErrUnavailable) {
 		return err
 	}
-	if why != "" {
+	if reason != "" {
 		r.log.Warn("the store rejects this node's requests; starting anyway: manifests and tags are served, and layers once the problem is fixed",
-			"store", r.store.place, "why", why)
+			"store", r.store.location, "why", reason)
 		return nil
 	}
 	r.log.Warn("the store is not responding; starting anyway: manifests and tags are served, and layers once it responds", "error", err)
 	return nil
 }
 
-// tryStore goes the way of a push, where a push may go that way.
-func (r *registry) tryStore(ctx context.Context) error {
-	if err := r.same.Admit(ctx); err != nil {
+// probeStore checks that a push could write to the store. It fails without a probe if this is not the cluster's store.
+func (r *registry) probeStore(ctx context.Context) error {
+	if err := r.storeIdentity.Admit(ctx); err != nil {
 		return err
 	}
 	system, err := r.node.System()
 	if err != nil {
 		return err
 	}
-	return r.store.serves(ctx, system.GetEpoch())
+	return r.store.probeWrite(ctx, system.GetEpoch())
 }
 
-// blobReader opens blobs from an offset, in whichever store they are.
+// blobReader returns a function that opens a blob at an offset, either in own or in the legacy store that holds it.
 func (r *registry) blobReader(own blobs.Source) func(context.Context, *metav1.Blob, int64) (io.ReadCloser, error) {
 	return func(ctx context.Context, blob *metav1.Blob, offset int64) (_ io.ReadCloser, err error) {
 		store := own
 		if blob.GetStore() != r.store.name {
-			if store, err = r.stores.Source(blob.GetStore()); err != nil {
+			if store, err = r.legacyStores.Source(blob.GetStore()); err != nil {
 				return nil, err
 			}
 		}

@@ -11,87 +11,86 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// storeHealth says whether the store serves, by what it answers to real requests: one whose keys were rotated or whose
-// directory became read-only answers quickly, and answers no. What refuses everybody counts, as the driver's explain
-// knows it; what is wrong with one request does not. Nobody has to push for it to be noticed: while no layer was written
-// for a while, and after each refusal, a probe goes the way of a push and leaves nothing behind.
+// storeHealth detects a store that responds but rejects requests, for example after its keys were rotated or its
+// directory became read-only. It counts only errors that affect all requests, as classified by explain. It observes real
+// requests, and also runs a write probe after a rejection and when no layer has been written for a while, so a problem is
+// noticed without a push.
 //
-//	real request refused ─► ask the probe ─► refused too: not ok ─► the probe, or a real request, succeeds: ok
-//	                                      └► allowed: not ok after refusalsBelieved real ones in a row
+//	request rejected ─► probe ─► rejected too: unhealthy ─► the probe or a request succeeds: healthy
+//	                          └► accepted: unhealthy only after maxRejections rejected requests in a row
 type storeHealth struct {
 	explain func(error) string
-	// probe goes the way of a push; see store.serves.
+	// probe checks that a push could write; see store.probeWrite.
 	probe func(context.Context) error
 	log   *slog.Logger
-	// wake has one in it when the probe is to be asked now.
+	// wake signals run to probe immediately.
 	wake chan struct{}
 
-	mu sync.Mutex // guards what follows
-	// writing and reading are the two ways of layers.
-	writing, reading passage
-	// keys says why SIGHUP brings no new credentials; empty where it does.
-	keys string
+	mu            sync.Mutex // guards the fields below
+	writes, reads accessHealth
+	// fixedCredentials explains why SIGHUP cannot load new credentials. It is empty if SIGHUP can.
+	fixedCredentials string
 }
 
-// passage is how one way of layers fares.
-type passage struct {
-	// name is for people.
+// accessHealth is the health of either reads or writes.
+type accessHealth struct {
+	// name is "reads" or "writes".
 	name string
-	// refusal says why the store refuses, and what to do; empty while it does not.
-	refusal string
-	// inRow counts the refusals since the last success, last is when the last one came.
-	inRow int
-	last  time.Time
-	// served is when it was last seen to work.
-	served time.Time
-	// probed: the probe was refused as well, so its success says that all is well.
-	probed bool
+	// problem explains why the store rejects requests and what to do. It is empty while the store is healthy.
+	problem string
+	// rejections counts the rejections since the last success. lastRejection is the time of the latest one.
+	rejections    int
+	lastRejection time.Time
+	lastSuccess   time.Time
+	// probeRejected records that the probe was rejected too, so a successful probe means that the problem is fixed.
+	probeRejected bool
 }
 
 const (
-	// refusalsBelieved real requests that are refused in a row count although the probe is not refused.
-	refusalsBelieved = 3
-	// probeAfter is how long a write speaks for the store, and a refusal that only real requests met against it.
-	probeAfter = 30 * time.Second
-	// probeAgain is how often a store is asked that refuses.
-	probeAgain = 5 * time.Second
+	// maxRejections consecutive rejected requests make the store unhealthy even if the probe succeeds.
+	maxRejections = 3
+	// observationTTL is how long a successful write makes a probe unnecessary, and how long a problem lasts that only
+	// real requests have encountered.
+	observationTTL = 30 * time.Second
+	// probeInterval is how often a store that rejects writes is probed.
+	probeInterval = 5 * time.Second
 )
 
 func newStoreHealth(explain func(error) string, log *slog.Logger) *storeHealth {
-	return &storeHealth{explain: explain, log: log, wake: make(chan struct{}, 1), writing: passage{name: "writes"}, reading: passage{name: "reads"}}
+	return &storeHealth{explain: explain, log: log, wake: make(chan struct{}, 1), writes: accessHealth{name: "writes"}, reads: accessHealth{name: "reads"}}
 }
 
-// Observe is blobs.Observer's.
+// Observe implements blobs.Observer.
 func (h *storeHealth) Observe(c blobs.Call) {
 	switch c.Action {
 	case "close", "finish":
-		h.hear(&h.writing, c.Err)
-	case "writer", "write", "save": // they may have asked the store nothing: only their errors say something
+		h.record(&h.writes, c.Err)
+	case "writer", "write", "save": // these may not have reached the store, so only their errors count
 		if c.Err != nil {
-			h.hear(&h.writing, c.Err)
+			h.record(&h.writes, c.Err)
 		}
 	case "open", "read", "stat":
-		h.hear(&h.reading, c.Err)
+		h.record(&h.reads, c.Err)
 	}
 }
 
-// hear takes the outcome of a real request.
-func (h *storeHealth) hear(p *passage, err error) {
-	why := ""
+// record records the outcome of a real request.
+func (h *storeHealth) record(p *accessHealth, err error) {
+	reason := ""
 	if err != nil {
-		if why = h.explain(err); why == "" {
-			return // of this one request, or no answer: the breaker's matter
+		if reason = h.explain(err); reason == "" {
+			return // specific to this request, or no response, which the circuit breaker handles
 		}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if why == "" {
-		h.served(p)
+	if reason == "" {
+		h.setHealthy(p)
 		return
 	}
-	p.inRow, p.last = p.inRow+1, time.Now()
-	if p.refusal != "" || p.inRow >= refusalsBelieved {
-		h.refused(p, why, err)
+	p.rejections, p.lastRejection = p.rejections+1, time.Now()
+	if p.problem != "" || p.rejections >= maxRejections {
+		h.setUnhealthy(p, reason, err)
 		return
 	}
 	select {
@@ -100,31 +99,31 @@ func (h *storeHealth) hear(p *passage, err error) {
 	}
 }
 
-// served notes that a way is open; mu is held.
-func (h *storeHealth) served(p *passage) {
-	if p.refusal != "" {
+// setHealthy clears the problem of p. The caller must hold h.mu.
+func (h *storeHealth) setHealthy(p *accessHealth) {
+	if p.problem != "" {
 		h.log.Info("the store accepts requests again", "way", p.name)
 	}
-	*p = passage{name: p.name, served: time.Now()}
+	*p = accessHealth{name: p.name, lastSuccess: time.Now()}
 }
 
-// refused notes that a way is closed; mu is held.
-func (h *storeHealth) refused(p *passage, why string, err error) {
-	if p.refusal == "" {
-		h.log.Warn("the store rejects "+p.name+": "+why, "error", err)
+// setUnhealthy sets the problem of p. The caller must hold h.mu.
+func (h *storeHealth) setUnhealthy(p *accessHealth, reason string, err error) {
+	if p.problem == "" {
+		h.log.Warn("the store rejects "+p.name+": "+reason, "error", err)
 	}
-	p.refusal = why
+	p.problem = reason
 }
 
-// problem says what the store refuses, and what to do; empty while nothing is refused.
+// problem describes what the store rejects and what to do. It returns "" while the store is healthy.
 func (h *storeHealth) problem() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, p := range []passage{h.writing, h.reading} {
-		if p.refusal != "" {
-			text := fmt.Sprintf("it rejects %s: %s", p.name, p.refusal)
-			if h.keys != "" && strings.Contains(text, "SIGHUP") {
-				text += ". But " + h.keys
+	for _, p := range []accessHealth{h.writes, h.reads} {
+		if p.problem != "" {
+			text := fmt.Sprintf("it rejects %s: %s", p.name, p.problem)
+			if h.fixedCredentials != "" && strings.Contains(text, "SIGHUP") {
+				text += ". But " + h.fixedCredentials
 			}
 			return text
 		}
@@ -132,69 +131,69 @@ func (h *storeHealth) problem() string {
 	return ""
 }
 
-// keysFrom notes why SIGHUP brings no new credentials.
-func (h *storeHealth) keysFrom(text string) {
+// setFixedCredentials records why SIGHUP cannot load new credentials.
+func (h *storeHealth) setFixedCredentials(text string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.keys = text
+	h.fixedCredentials = text
 }
 
-// run asks the probe where no real request speaks for the store, until ctx ends.
+// run probes the store after a rejection and whenever probeDue reports true, until ctx is canceled.
 func (h *storeHealth) run(ctx context.Context) error {
-	tick := time.NewTicker(probeAgain)
+	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	for {
-		asked := false
+		woken := false
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-h.wake:
-			asked = true
+			woken = true
 		case <-tick.C:
 		}
-		if asked || h.due() {
-			h.ask(ctx)
+		if woken || h.probeDue() {
+			h.runProbe(ctx)
 		}
 	}
 }
 
-// due says whether it is time for the probe.
-func (h *storeHealth) due() bool {
+// probeDue reports whether writes are being rejected, or none has succeeded recently.
+func (h *storeHealth) probeDue() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.writing.refusal != "" || time.Since(h.writing.served) >= probeAfter
+	return h.writes.problem != "" || time.Since(h.writes.lastSuccess) >= observationTTL
 }
 
-// ask has the probe tell how writes fare.
-func (h *storeHealth) ask(ctx context.Context) {
-	limited, cancel := context.WithTimeout(ctx, lookTime)
+// runProbe runs the write probe and records its outcome. It also clears a read problem that has not recurred recently.
+func (h *storeHealth) runProbe(ctx context.Context) {
+	limited, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
 	err := h.probe(limited)
-	why := ""
+	reason := ""
 	if err != nil {
-		if why = h.explain(err); why == "" {
-			return // no answer: the breaker's matter
+		if reason = h.explain(err); reason == "" {
+			return // no response, which the circuit breaker handles
 		}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	p := &h.writing
+	p := &h.writes
 	switch {
-	case why != "":
-		p.probed = true
-		h.refused(p, why, err)
-	case p.probed || time.Since(p.last) >= probeAfter:
-		h.served(p)
+	case reason != "":
+		p.probeRejected = true
+		h.setUnhealthy(p, reason, err)
+	case p.probeRejected || time.Since(p.lastRejection) >= observationTTL:
+		h.setHealthy(p)
 	}
-	if p := &h.reading; p.refusal != "" && time.Since(p.last) >= probeAfter {
-		h.served(p)
+	if p := &h.reads; p.problem != "" && time.Since(p.lastRejection) >= observationTTL {
+		h.setHealthy(p)
 	}
 }
 
-// observers tells several of each call.
+// observers passes each call on to several observers.
 type observers []blobs.Observer
 
-// Observe is blobs.Observer's.
+// Observe implements blobs.Observer.
 func (all observers) Observe(c blobs.Call) {
 	for _, o := range all {
 		o.Observe(c)

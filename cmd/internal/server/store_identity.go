@@ -18,52 +18,53 @@ import (
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
-// sightTime bounds what one node waits for another's look at its store.
-const sightTime = 3 * time.Second
+// peerStoreTimeout limits how long a node waits for the other members to check their stores.
+const peerStoreTimeout = 3 * time.Second
 
-// watchStore wires the watch of the store to the cluster; call it before the node runs.
-func watchStore(s *store, n *cluster.Node, ledger meta.Ledger, markable func(context.Context) error, log *slog.Logger) *owner.Watch {
-	asked := owner.Cluster{
+// newStoreIdentity returns the watch that checks whether s is the store that holds the cluster's layers. It detects, for
+// example, an unmounted directory or a mistyped bucket name. Call it before the node runs.
+func newStoreIdentity(s *store, n *cluster.Node, ledger meta.Ledger, markable func(context.Context) error, log *slog.Logger) *owner.Watch {
+	c := owner.Cluster{
 		Ours:     func() ([]string, error) { return owner.Ours(n) },
 		Layers:   func(ctx context.Context) ([]owner.Layer, error) { return owner.Layers(ctx, ledger, s.name) },
 		Markable: markable,
 	}
 	host := n.Transport()
 	if host != nil {
-		asked.Others = func(ctx context.Context, keys []string) []owner.Sight { return askOthers(ctx, n, keys) }
+		c.Others = func(ctx context.Context, keys []string) []owner.Sight { return queryPeerStores(ctx, n, keys) }
 	}
-	same := owner.NewWatch(s.watched(), asked, log)
+	watch := owner.NewWatch(s.ownerStore(), c, log)
 	if host != nil {
-		clusterv1.RegisterStoreServiceServer(host.Registrar(), same.Service())
+		clusterv1.RegisterStoreServiceServer(host.Registrar(), watch.Service())
 	}
-	return same
+	return watch
 }
 
-// watched is the store as the watch asks it.
-func (s *store) watched() owner.Store {
+// ownerStore adapts s to package owner.
+func (s *store) ownerStore() owner.Store {
 	w := owner.Store{
-		Blobs: s.blobs, Objects: s.objects, Place: s.place, Ask: s.ask, Hint: s.hint, Make: s.make,
+		Blobs: s.blobs, Objects: s.objects, Place: s.location, Ask: s.question, Hint: s.hint, Make: s.createDir,
 		NoBucket: func(err error) bool { return errors.Is(err, s3.ErrNoBucket) },
-		Heard:    func(err error) { s.health.hear(&s.health.reading, err) },
+		Heard:    func(err error) { s.health.record(&s.health.reads, err) },
 		Refused: func() error {
 			if s.health.problem() != "" {
-				return errStoreRefuses
+				return errStoreRejects
 			}
 			return nil
 		},
 	}
-	if s.follow != nil {
+	if s.reopenDir != nil {
 		w.Follow = func() (changed, missing bool, err error) {
-			changed, err = s.follow()
+			changed, err = s.reopenDir()
 			return changed, errors.Is(err, fs.ErrMissing), err
 		}
 	}
 	return w
 }
 
-// askOthers asks the other members at once, each for a moment.
-func askOthers(ctx context.Context, n *cluster.Node, keys []string) []owner.Sight {
-	ctx, cancel := context.WithTimeout(ctx, sightTime)
+// queryPeerStores asks all other members concurrently whether their stores have the keys.
+func queryPeerStores(ctx context.Context, n *cluster.Node, keys []string) []owner.Sight {
+	ctx, cancel := context.WithTimeout(ctx, peerStoreTimeout)
 	defer cancel()
 	var members []cluster.Member
 	for _, m := range n.Status(ctx).Members {
@@ -72,33 +73,33 @@ func askOthers(ctx context.Context, n *cluster.Node, keys []string) []owner.Sigh
 		}
 	}
 	out := make([]owner.Sight, len(members))
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, m := range members {
 		out[i] = owner.Sight{Node: cmp.Or(m.GetName(), m.GetId()), Leads: m.Leader, Silent: true}
-		asking.Go(func() {
+		wg.Go(func() {
 			if conn, err := n.Transport().Conn(m.GetId(), transport.Control); err == nil {
 				owner.Ask(ctx, conn, keys, &out[i])
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	return out
 }
 
-// founder is the owner mark as who founds a cluster takes it: each refusal says what to mend.
-type founder struct {
+// bootstrapMark is the ownership marker as a new cluster claims it. It adds advice for the operator to the errors.
+type bootstrapMark struct {
 	owner.Mark
 	store *store
 }
 
 // Claim implements cluster.Mark.
-func (f founder) Claim(ctx context.Context, clusterID, epoch string) error {
-	if f.store.unfit != "" {
-		return errors.New(f.store.unfit)
+func (m bootstrapMark) Claim(ctx context.Context, clusterID, epoch string) error {
+	if m.store.unsuitable != "" {
+		return errors.New(m.store.unsuitable)
 	}
-	err := f.Mark.Claim(ctx, clusterID, epoch)
-	if why := f.store.explain(err); why != "" {
-		return fmt.Errorf("%s: %w", why, err)
+	err := m.Mark.Claim(ctx, clusterID, epoch)
+	if reason := m.store.explain(err); reason != "" {
+		return fmt.Errorf("%s: %w", reason, err)
 	}
 	return err
 }

@@ -5,22 +5,22 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// storageMetrics is blobs.Observer and blobs.Watcher over the server's metrics.
+// storageMetrics implements blobs.Observer and blobs.Watcher by recording metrics.
 type storageMetrics struct {
 	m      *api.Metrics
 	driver string
 }
 
-// Observe counts a call to the store.
+// Observe records a call to the store.
 func (s storageMetrics) Observe(c blobs.Call) {
 	s.m.ObserveStorage(s.driver, c.Action, c.Took, c.Bytes, c.Err)
 }
 
-// Refused counts a call that the store was not asked.
-func (s storageMetrics) Refused(why string) { s.m.StorageRefused(s.driver, why) }
+// Refused records a call that was rejected before it reached the store.
+func (s storageMetrics) Refused(reason string) { s.m.StorageRefused(s.driver, reason) }
 
-// Repeated counts what was done again.
+// Repeated records a retry.
 func (s storageMetrics) Repeated(action string) { s.m.StorageRepeated(s.driver, action) }
 
-// Opened shows the breaker.
+// Opened records the state of the circuit breaker.
 func (s storageMetrics) Opened(open bool) { s.m.StorageOpened(s.driver, open) }

@@ -16,7 +16,7 @@ type OfflineStore struct{ store *store }
 
 // OpenOfflineStore opens the configured store and the legacy stores. It creates the storage directory if it is missing.
 func OpenOfflineStore(ctx context.Context, c *config.Config) (*OfflineStore, error) {
-	s, err := openStoreOf(ctx, c, api.NewMetrics(), false, slog.New(slog.DiscardHandler))
+	s, err := openConfiguredStore(ctx, c, api.NewMetrics(), false, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
@@ -26,13 +26,12 @@ func OpenOfflineStore(ctx context.Context, c *config.Config) (*OfflineStore, err
 // OwnerMark returns the ownership marker in the cluster's own store.
 func (s *OfflineStore) OwnerMark(log *slog.Logger) owner.Mark { return s.store.mark(log) }
 
-// Each calls fn for the cluster's own store, and then for each legacy store that holds layers of v. If a legacy store is
-// not configured or cannot be read, Each calls unavailable with the reason instead. It stops at the first error of either.
+// Each calls fn for the cluster's own store, and then for the legacy stores as [LegacyStores.Each] does.
 func (s *OfflineStore) Each(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, unavailable func(error) error) error {
 	if err := fn(s.store.name, s.store.blobs); err != nil {
 		return err
 	}
-	return s.store.old.Each(ctx, v, fn, unavailable)
+	return s.store.legacy.Each(ctx, v, fn, unavailable)
 }
 
 // Close closes all stores.

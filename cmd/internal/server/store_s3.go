@@ -13,11 +13,12 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// openS3 puts the decorators around the bucket in the order that blobs argues for (BLOB-5).
+// openS3 opens a bucket and adds metrics, a concurrency limit, a circuit breaker, retries and read-ahead, in that order
+// from the inside out. A call that is waiting to retry therefore holds no concurrency slot (BLOB-5).
 func openS3(ctx context.Context, c config.S3Config, watch storageMetrics, log *slog.Logger) (*store, error) {
 	config := c.ForDriver()
 	config.Repeated = func() { watch.Repeated("call") }
-	credentials, err := newRenewal(ctx, c)
+	credentials, err := newCredentialRenewer(ctx, c)
 	if err != nil {
 		return nil, fmt.Errorf("open storage.s3: %w", err)
 	}
@@ -27,59 +28,60 @@ func openS3(ctx context.Context, c config.S3Config, watch storageMetrics, log *s
 		return nil, fmt.Errorf("open storage.s3: %w", err)
 	}
 	health := newStoreHealth(s3.Refusal, log)
-	limited := blobs.Limit(blobs.Meter(s, observers{watch, health}), config.MaxCalls, storeWait, watch)
+	limited := blobs.Limit(blobs.Meter(s, observers{watch, health}), config.MaxCalls, storeQueueTimeout, watch)
 	watch.Opened(false)
 	breaker := blobs.NewBreaker(limited, s.Probe, watch)
-	reading := ahead.New(blobs.Retry(breaker, watch), s, config.Memory/4) // uploads always have the rest
+	readAhead := ahead.New(blobs.Retry(breaker, watch), s, config.Memory/4) // the rest of the memory is reserved for uploads
 	return &store{
-		blobs: reading, objects: s, name: storeName, where: "s3 " + c.RegionEndpoint + "/" + c.Bucket,
-		place: c.Place(), hint: "is its bucket the right one?",
-		ask:   fmt.Sprintf("is the bucket %s right (storage.s3.bucket), and are regionendpoint and rootdirectory?", c.Bucket),
-		alive: breaker.Check, check: s.Check, close: s.Close, inspect: s.Inspect,
-		serves: func(ctx context.Context, _ string) error { return owner.TryToWrite(ctx, s) }, explain: s3.Refusal, health: health,
-		renew: credentials.renew, unfit: config.Unfit(), bucket: s,
+		blobs: readAhead, objects: s, name: storeName, description: "s3 " + c.RegionEndpoint + "/" + c.Bucket,
+		location: c.Place(), hint: "is its bucket the right one?",
+		question: fmt.Sprintf("is the bucket %s right (storage.s3.bucket), and are regionendpoint and rootdirectory?", c.Bucket),
+		alive:    breaker.Check, check: s.Check, close: s.Close, inspect: s.Inspect,
+		probeWrite: func(ctx context.Context, _ string) error { return owner.TryToWrite(ctx, s) }, explain: s3.Refusal, health: health,
+		renewCredentials: credentials.renew, unsuitable: config.Unfit(), bucket: s,
 	}, nil
 }
 
-// renewal gives new credentials to a bucket that is in use.
-type renewal struct {
+// credentialRenewer replaces the credentials of a bucket that is in use.
+type credentialRenewer struct {
 	keys *s3.Keys
-	mu   sync.Mutex // guards at
-	// at is the bucket as it was opened, with the credentials that are in use.
-	at config.S3Config
+	mu   sync.Mutex // guards current
+	// current is the configuration that the bucket was opened with, updated with the credentials in use.
+	current config.S3Config
 }
 
-// newRenewal answers the credentials that c names, and how they are renewed.
-func newRenewal(ctx context.Context, c config.S3Config) (*renewal, error) {
+// newCredentialRenewer loads the credentials in c. The caller opens the bucket with the renewer's keys.
+func newCredentialRenewer(ctx context.Context, c config.S3Config) (*credentialRenewer, error) {
 	keys, err := s3.NewKeys(ctx, c.ForDriver())
-	return &renewal{keys: keys, at: c}, err
+	return &credentialRenewer{keys: keys, current: c}, err
 }
 
-// renew takes the credentials that c names, once the bucket that is in use has let them in; what is under way goes on with
-// the old ones. Where c names none they are those of the SDK's own chain, which is read again. An error leaves all as it was.
-func (r *renewal) renew(ctx context.Context, c config.S3Config) (changed bool, err error) {
+// renew switches to the credentials in c after checking that the bucket accepts them, and reports whether they changed.
+// Running requests keep the old credentials. If c has none, renew reloads the SDK's default credential chain. On error,
+// nothing changes.
+func (r *credentialRenewer) renew(ctx context.Context, c config.S3Config) (changed bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := r.at
+	next := r.current
 	next.AccessKey, next.SecretKey, next.SessionToken = c.AccessKey, c.SecretKey, c.SessionToken
-	if changed = next != r.at; !changed && next.AccessKey != "" {
+	if changed = next != r.current; !changed && next.AccessKey != "" {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
-	next.Memory = 8 << 20 // the least: nothing is written
+	next.Memory = 8 << 20 // the minimum, because nothing is written
 	trial, err := s3.Open(ctx, next.ForDriver())
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = trial.Close() }() // it was only to ask
+	defer func() { _ = trial.Close() }() // only used for the check
 	if err := trial.Check(ctx); err != nil {
 		return false, fmt.Errorf("the old credentials remain in use, because the store rejected the new ones: %w", err)
 	}
 	if err := r.keys.Renew(ctx, next.ForDriver()); err != nil {
 		return false, err
 	}
-	next.Memory = r.at.Memory
-	r.at = next
+	next.Memory = r.current.Memory
+	r.current = next
 	return changed, nil
 }

@@ -30,19 +30,20 @@ import (
 
 var everyDialect = stdflag.Bool("dialects", false, "collect and back up on every dialect and service of S3, over HTTP and HTTPS: minutes")
 
-// guardless says that a service which speaks this has no conditional writes, or ignores the conditions.
-func guardless(name string) bool {
+// lacksConditionalWrites reports whether the named service or dialect has no conditional writes, or ignores the
+// conditions.
+func lacksConditionalWrites(name string) bool {
 	return slices.Contains([]string{"no-conditions", "conditions-ignored", "conditions-early", "b2", "seaweedfs", "seaweedfs-4", "garage", "google"}, name)
 }
 
-// TestCollectionAndBackupsWorkOnEachService runs what deletes, and what guards it, against servers as they are documented.
+// Garbage collection and backups, which delete data, are tested against simulations of the services' documented behavior.
 func TestCollectionAndBackupsWorkOnEachService(t *testing.T) {
 	names, schemes := []string{"ceph", "minio-2024", "akamai", "garage", "seaweedfs-4"}, []bool{true}
 	if *everyDialect {
 		names, schemes = append(blobstest.Dialects(), blobstest.Services()...), []bool{false, true}
 	}
 	server := blobstest.StartS3(t)
-	t.Run("all", func(t *testing.T) { // ends when all of them have ended
+	t.Run("all", func(t *testing.T) { // waits for the parallel subtests
 		for _, name := range names {
 			for _, secure := range schemes {
 				t.Run(fmt.Sprintf("%s,tls=%v", name, secure), func(t *testing.T) {
@@ -56,17 +57,17 @@ func TestCollectionAndBackupsWorkOnEachService(t *testing.T) {
 						t.Fatal(err)
 					}
 					t.Cleanup(func() { _ = s.Close() })
-					w := newServed(t, s)
-					w.collects(!guardless(name))
-					w.backsUp(!guardless(name))
+					w := newBucketCluster(t, s)
+					w.checkGC(!lacksConditionalWrites(name))
+					w.checkBackups(!lacksConditionalWrites(name))
 				})
 			}
 		}
 	})
 }
 
-// served is a cluster of one without Raft on a bucket, whose clock can be put forward.
-type served struct {
+// bucketCluster is a single-node cluster without Raft on a bucket. Its clock can be advanced.
+type bucketCluster struct {
 	t     *testing.T
 	s     *s3.Store
 	solo  *meta.Solo
@@ -75,7 +76,7 @@ type served struct {
 	log   *syncedText
 }
 
-// syncedText is a log that is read while it is written.
+// syncedText is a log buffer that is safe for concurrent use.
 type syncedText struct {
 	mu   sync.Mutex // guards text
 	text strings.Builder
@@ -93,12 +94,12 @@ func (s *syncedText) String() string {
 	return s.text.String()
 }
 
-func newServed(t *testing.T, s *s3.Store) *served {
+func newBucketCluster(t *testing.T, s *s3.Store) *bucketCluster {
 	state, err := kv.OpenMemory()
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &served{t: t, s: s, log: &syncedText{}}
+	w := &bucketCluster{t: t, s: s, log: &syncedText{}}
 	if w.solo, err = meta.NewSolo(state, func() int64 { return w.now().UnixNano() }); err != nil {
 		t.Fatal(err)
 	}
@@ -116,11 +117,11 @@ func newServed(t *testing.T, s *s3.Store) *served {
 	return w
 }
 
-func (w *served) now() time.Time { return time.Now().Add(time.Duration(w.ahead.Load())) }
+func (w *bucketCluster) now() time.Time { return time.Now().Add(time.Duration(w.ahead.Load())) }
 
-func (w *served) logger() *slog.Logger { return slog.New(slog.NewTextHandler(w.log, nil)) }
+func (w *bucketCluster) logger() *slog.Logger { return slog.New(slog.NewTextHandler(w.log, nil)) }
 
-func (w *served) propose(c *metav1.Command) *metav1.Result {
+func (w *bucketCluster) propose(c *metav1.Command) *metav1.Result {
 	w.t.Helper()
 	r, err := w.solo.Propose(w.t.Context(), c)
 	if err != nil {
@@ -129,26 +130,26 @@ func (w *served) propose(c *metav1.Command) *metav1.Result {
 	return r
 }
 
-// until waits for what the duties bring about.
-func (w *served) until(what string, done func(v *meta.View) (bool, error)) {
+// until waits until done reports true.
+func (w *bucketCluster) until(what string, done func(v *meta.View) (bool, error)) {
 	w.t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for end := time.Now().Add(2 * time.Minute); ; {
-		over := false
-		err := w.solo.View(w.t.Context(), meta.Read{}, func(v *meta.View) (err error) { over, err = done(v); return err })
-		if err != nil || !over && time.Now().After(end) {
+		stopped := false
+		err := w.solo.View(w.t.Context(), meta.Read{}, func(v *meta.View) (err error) { stopped, err = done(v); return err })
+		if err != nil || !stopped && time.Now().After(end) {
 			w.t.Fatalf("%s: not yet, %v\n%s", what, err, w.log)
 		}
-		if over {
+		if stopped {
 			return
 		}
 		<-tick.C
 	}
 }
 
-// push stores a layer that no manifest names, and answers its key.
-func (w *served) push(data []byte) string {
+// push stores a layer that no manifest references, and returns its key.
+func (w *bucketCluster) push(data []byte) string {
 	w.t.Helper()
 	name := blobstest.NewLedger().Name()
 	name.Epoch = "solo"
@@ -176,10 +177,10 @@ func (w *served) push(data []byte) string {
 	return done.Key
 }
 
-// sweeper is the mark as the collector has it.
-type sweeper struct{ *owner.HeldMark }
+// collectorMark adapts the ownership marker to gc.Mark.
+type collectorMark struct{ *owner.HeldMark }
 
-func (s sweeper) Raise(ctx context.Context, sweptThrough uint64) error {
+func (s collectorMark) Raise(ctx context.Context, sweptThrough uint64) error {
 	err := s.HeldMark.Raise(ctx, sweptThrough)
 	if errors.Is(err, owner.ErrNotOwner) {
 		return fmt.Errorf("%w: %w", gc.ErrNotOwner, err)
@@ -187,10 +188,10 @@ func (s sweeper) Raise(ctx context.Context, sweptThrough uint64) error {
 	return err
 }
 
-// cycle collects once.
-func (w *served) cycle() (last *metav1.Cycle) {
+// cycle runs one garbage collection cycle.
+func (w *bucketCluster) cycle() (last *metav1.Cycle) {
 	w.t.Helper()
-	c, err := gc.New(gc.Config{Ledger: w.solo, Store: w.s, StoreName: storeName, Mark: sweeper{w.mark}, Schedule: "never", Poll: 10 * time.Millisecond,
+	c, err := gc.New(gc.Config{Ledger: w.solo, Store: w.s, StoreName: storeName, Mark: collectorMark{w.mark}, Schedule: "never", Poll: 10 * time.Millisecond,
 		Log: w.logger(), Now: w.now})
 	if err != nil {
 		w.t.Fatal(err)
@@ -211,23 +212,23 @@ func (w *served) cycle() (last *metav1.Cycle) {
 	return last
 }
 
-// lead runs a duty until the answer is called.
-func (w *served) lead(run func(context.Context) error) (stop func()) {
+// lead runs a leader job until stop is called.
+func (w *bucketCluster) lead(run func(context.Context) error) (stop func()) {
 	ctx, cancel := context.WithCancel(w.t.Context())
-	var duty sync.WaitGroup
-	duty.Go(func() {
+	var job sync.WaitGroup
+	job.Go(func() {
 		if err := run(ctx); err != nil {
 			w.t.Errorf("the duty ended: %v", err)
 		}
 	})
-	return func() { cancel(); duty.Wait() }
+	return func() { cancel(); job.Wait() }
 }
 
-// collects has a layer that nobody needs deleted, if the mark can be guarded, and never otherwise.
-func (w *served) collects(guarded bool) {
+// checkGC checks that an unreferenced layer is deleted if and only if the service has conditional writes.
+func (w *bucketCluster) checkGC(guarded bool) {
 	w.t.Helper()
 	key := w.push(blobstest.Bytes(1000))
-	for _, later := range []time.Duration{2 * time.Hour, 26 * time.Hour} { // the grace, then the delay
+	for _, later := range []time.Duration{2 * time.Hour, 26 * time.Hour} { // gc.grace, then gc.delay
 		w.ahead.Add(int64(later))
 		w.cycle()
 	}
@@ -240,10 +241,11 @@ func (w *served) collects(guarded bool) {
 	}
 }
 
-// backsUp has a backup written, verified and retired by the next one, or refused with its reason.
-func (w *served) backsUp(guardable bool) {
+// checkBackups checks that a backup is written and then replaced by the next, or rejected if there are no conditional
+// writes.
+func (w *bucketCluster) checkBackups(guardable bool) {
 	w.t.Helper()
-	archive := guarded(blobs.RetryArchive(w.s.Archive(), unwatched{}), w.logger())
+	archive := withWriteProbe(blobs.RetryArchive(w.s.Archive(), nopWatcher{}), w.logger())
 	k, err := backup.New(backup.Config{Ledger: w.solo, Archive: archive, Owns: func(context.Context) error { return nil }, Schedule: "@every 1h", Keep: 1,
 		Release: "test", Logger: w.logger(), Metrics: api.NewMetrics(), Now: w.now})
 	if err != nil {
@@ -252,7 +254,7 @@ func (w *served) backsUp(guardable bool) {
 	defer w.lead(k.Run)()
 	if !guardable {
 		w.until("the refusal", func(*meta.View) (bool, error) {
-			return strings.Contains(w.log.String(), errUnguarded.Error()), nil
+			return strings.Contains(w.log.String(), errNoConditionalWrites.Error()), nil
 		})
 		for o, err := range archive.List(w.t.Context(), backup.Prefix, "") {
 			w.t.Errorf("left behind: %+v, %v", o, err)
@@ -278,23 +280,23 @@ func (w *served) backsUp(guardable bool) {
 	}
 }
 
-// heedless is an archive that ignores whether a name is taken.
-type heedless struct{ blobs.Archive }
+// overwritingArchive is an archive that overwrites existing objects.
+type overwritingArchive struct{ blobs.Archive }
 
-func (h heedless) Put(ctx context.Context, name string, body []byte) error {
+func (h overwritingArchive) Put(ctx context.Context, name string, body []byte) error {
 	if err := h.Delete(ctx, name); err != nil {
 		return err
 	}
 	return h.Archive.Put(ctx, name, body)
 }
 
-// TestAPlaceThatIgnoresConditionsIsRefusedToNewClustersOnly: backups that worked go on, with a warning.
+// A cluster that already has backups there continues, with a warning.
 func TestAPlaceThatIgnoresConditionsIsRefusedToNewClustersOnly(t *testing.T) {
 	place := mem.New(0).Archive()
 	log := &syncedText{}
-	p := guarded(heedless{place}, slog.New(slog.NewTextHandler(log, nil)))
+	p := withWriteProbe(overwritingArchive{place}, slog.New(slog.NewTextHandler(log, nil)))
 	const name = "pontoon-backup/one/a"
-	if err := p.Put(t.Context(), name, []byte("x")); !errors.Is(err, errUnguarded) {
+	if err := p.Put(t.Context(), name, []byte("x")); !errors.Is(err, errNoConditionalWrites) {
 		t.Errorf("a new cluster: %v", err)
 	}
 	if _, err := place.Get(t.Context(), name); !errors.Is(err, blobs.ErrNotFound) {

@@ -10,17 +10,18 @@ import (
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
-// openTrust reads the secrets.
+// openTrust reads the cluster secrets and derives the registry's certificate authority and token keys from them.
 func (r *registry) openTrust(context.Context) (err error) {
-	if r.secrets, err = r.cfg.Secrets(r.log); err != nil {
+	if r.startupSecrets, err = r.cfg.Secrets(r.log); err != nil {
 		return err
 	}
-	r.trustSeen.Changed(r.trustFiles())
-	r.trust, err = cluster.NewTrust(r.secrets, "public", r.faults.Now())
+	r.trustChecksum.Changed(r.trustFiles())
+	r.trust, err = cluster.NewTrust(r.startupSecrets, "public", r.faults.Now())
 	return err
 }
 
-// signedTokens is what the node reports of the tokens that r.auth signs, which is made after it.
+// signedTokens returns the information about issued tokens that the node includes in its trust report, or nil if there
+// are no logins. r.auth is not set yet, so it is only accessed in a closure.
 func (r *registry) signedTokens() *cluster.Tokens {
 	if !r.cfg.Auth.Login() {
 		return nil
@@ -31,19 +32,20 @@ func (r *registry) signedTokens() *cluster.Tokens {
 	}
 }
 
-// Trust is admin.Trust: what every member says that it shows and trusts.
+// Trust implements admin.Trust. It returns the certificate that each member presents, and the secrets and CAs that it
+// trusts.
 func (r *registry) Trust(ctx context.Context) (*adminv1.GetTrustResponse, error) {
 	out := &adminv1.GetTrustResponse{}
 	for _, m := range r.node.TrustReport(ctx) {
-		out.Nodes = append(out.Nodes, trustOf(m))
+		out.Nodes = append(out.Nodes, trustToProto(m))
 	}
 	return out, nil
 }
 
-func trustOf(m cluster.MemberTrust) *adminv1.NodeTrust {
+func trustToProto(m cluster.MemberTrust) *adminv1.NodeTrust {
 	out := &adminv1.NodeTrust{
 		Id: m.GetId(), Name: m.GetName(), CertificateName: m.Report.GetCertificateName(), CertificateExpires: m.Report.GetExpires(),
-		Secrets: trustedOf(m.Report.GetSecrets()), Authorities: trustedOf(m.Report.GetAuthorities()),
+		Secrets: trustedKeysToProto(m.Report.GetSecrets()), Authorities: trustedKeysToProto(m.Report.GetAuthorities()),
 	}
 	if m.Err != nil {
 		out.Error = m.Err.Error()
@@ -51,15 +53,15 @@ func trustOf(m cluster.MemberTrust) *adminv1.NodeTrust {
 	return out
 }
 
-func trustedOf(keys []*clusterv1.Trusted) []*adminv1.TrustedKey {
+func trustedKeysToProto(keys []*clusterv1.Trusted) []*adminv1.TrustedKey {
 	var out []*adminv1.TrustedKey
 	for _, k := range keys {
-		out = append(out, &adminv1.TrustedKey{Id: k.GetId(), Signs: k.GetSigns(), Connections: k.GetConnections(), Tokens: tokenNeedOf(k.GetTokens()), Sealed: k.GetSealed()})
+		out = append(out, &adminv1.TrustedKey{Id: k.GetId(), Signs: k.GetSigns(), Connections: k.GetConnections(), Tokens: tokenNeedToProto(k.GetTokens()), Sealed: k.GetSealed()})
 	}
 	return out
 }
 
-func tokenNeedOf(n *clusterv1.TokenNeed) *adminv1.TokenNeed {
+func tokenNeedToProto(n *clusterv1.TokenNeed) *adminv1.TokenNeed {
 	if n == nil {
 		return nil
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/notify"
 )
 
-// openWebhooks needs r.auth.
+// openWebhooks creates the notifier and registers the leader job that delivers webhooks. It needs r.auth.
 func (r *registry) openWebhooks(context.Context) error {
 	r.notifier = notify.New(notify.Config{
 		Ledger: r.ledger, Keys: r.trust, Log: r.log, NodeID: r.node.ID(), Dialer: r.egress, HasUser: r.auth.HasUser,
