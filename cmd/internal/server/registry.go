@@ -33,57 +33,60 @@ import (
 
 // registry is one node with all its components. The function open creates them, and the method run starts and stops them.
 type registry struct {
-	cfg            *config.Config
-	log            *slog.Logger
-	started        time.Time
-	process        Process
-	faults         *faults.Faults
-	metrics        *api.Metrics
-	startupSecrets []string
-	ledger         meta.Ledger
-	clientStore    blobs.Store
-	store          *store
-	legacyStores   *adopted.Stores
-	cache          *cache.Cache
-	proxy          *proxy.Proxy
-	// storeIdentity checks that store is the one that the cluster's other nodes use.
-	storeIdentity *owner.Watch
+	cfg     *config.Config
+	process Process
+	faults  *faults.Faults // nil in a release
+	log     *slog.Logger
+	metrics *api.Metrics
+	started time.Time
+
+	// Cluster.
+	node           *cluster.Node
+	ledger         meta.Ledger // node, wrapped for fault injection
+	startupSecrets []string    // the cluster secrets as read at startup; reloads do not update them
 	// trust issues the registry's certificate. The Raft node has its own instance for connections to other nodes.
-	trust     *cluster.Trust
+	trust *cluster.Trust
+
+	// Storage.
+	store         *store
+	clientStore   blobs.Store  // store.blobs behind a guardedStore
+	storeIdentity *owner.Watch // checks that store is the one that holds the cluster's layers
+	legacyStores  *adopted.Stores
+	cache         *cache.Cache
+
+	// Features.
 	acme      *acme.Keeper
-	node      *cluster.Node
-	gc        *garbageCollection
-	backup    *backups
 	audit     *audit.Trail
 	auth      *auth.Authenticator
-	oci       *oci.Handler
-	adminOCI  *oci.Handler // served on the admin socket
-	server    *api.Server
-	health    *api.Health
+	backup    *backups
 	doctor    *doctor.Node
+	egress    *egress.Dialer // filters the outbound connections of remotes, webhooks and scanners
+	gc        *garbageCollection
+	mirrors   *mirror.Mirrors
+	notifier  *notify.Notifier // delivers webhooks
 	providers *identityProviders
-	// verifier verifies signatures and records the results.
-	verifier *examine.Examiner
-	// notifier delivers webhooks.
-	notifier *notify.Notifier
-	// egress filters the outbound connections of remotes, webhooks and scanners.
-	egress        *egress.Dialer
-	remotes       *remotes.Remotes
-	mirrors       *mirror.Mirrors
-	scans         *scan.Scans
+	proxy     *proxy.Proxy
+	remotes   *remotes.Remotes
+	scans     *scan.Scans
+	verifier  *examine.Examiner // verifies signatures and records the results
+
+	// Handlers and listeners.
+	oci           *oci.Handler
+	adminOCI      *oci.Handler // served on the admin socket
+	health        *api.Health
+	server        *api.Server
 	adminListener net.Listener
 	adminServer   *http.Server
-	// url is where clients reach the registry. It is nil until the server listens.
-	url      atomic.Pointer[string]
-	onReady  func(url string)
-	watchdog shutdownWatchdog
-	// settings reads the configuration again while the node runs.
-	settings config.Reread
-	// trustChecksum is the checksum of trustFiles at startup.
-	trustChecksum reread.Sum
-	// reloadErr is the error of the last reload of secrets and storage credentials.
-	reloadErr atomic.Pointer[error]
+	url           atomic.Pointer[string] // where clients reach the registry; nil until the server listens
+	onReady       func(url string)
+
+	// Reloading.
+	settings      config.Reread         // reads the configuration again
+	trustChecksum reread.Sum            // of trustFiles at startup
+	reloadErr     atomic.Pointer[error] // of the last reload of secrets and storage credentials
+
+	// Shutdown.
+	draining  chan struct{} // closed when the shutdown begins
 	departure departure
-	// draining is closed when the shutdown begins.
-	draining chan struct{}
+	watchdog  shutdownWatchdog
 }

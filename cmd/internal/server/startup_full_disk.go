@@ -69,7 +69,7 @@ func waitForDiskSpace(ctx context.Context, c *config.Config, p Process, log *slo
 	return context.Cause(ctx)
 }
 
-// diskFullNode stands in for a node that cannot start because its disk is full. It implements api.Node and admin.Members.
+// diskFullNode replaces a node that cannot start because its disk is full. It implements api.Node and admin.Members.
 type diskFullNode struct {
 	cfg     *config.Config
 	log     *slog.Logger
