@@ -6,10 +6,12 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs/cache"
 	"github.com/pontoon-registry/pontoon/cluster"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 func TestNewReturnsACache(t *testing.T) {
-	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Name: "a", Log: slog.New(slog.DiscardHandler)})
+	settings := &metav1.Settings{Grace: 1, UploadLifetime: 1}
+	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Name: "a", Settings: settings, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/adopted"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 func TestOpenAndJoinReturnTheStores(t *testing.T) {
@@ -17,7 +18,8 @@ func TestOpenAndJoinReturnTheStores(t *testing.T) {
 		t.Fatalf("got %v, %v", opened, err)
 	}
 	defer func() { _ = opened.Close() }()
-	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Name: "a", Log: slog.New(slog.DiscardHandler)})
+	settings := &metav1.Settings{Grace: 1, UploadLifetime: 1}
+	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Name: "a", Settings: settings, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
