@@ -13,12 +13,11 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// balancer is the demo's TCP balancer: it copies bytes, deals connections in
-// turn to the nodes that are ready, and knows nothing of what they carry. For
-// anything but the demo use a real one.
+// balancer is a minimal TCP load balancer that distributes connections round-robin over the ready nodes. It is not meant
+// for production.
 type balancer struct {
 	backends []*backend
-	turn     atomic.Uint64
+	next     atomic.Uint64
 }
 
 type backend struct {
@@ -27,11 +26,11 @@ type backend struct {
 }
 
 const (
-	balancerConns  = 512
-	balancerPoll   = 100 * time.Millisecond
-	balancerProbe  = time.Second
-	balancerDial   = time.Second
-	balancerBuffer = 32 << 10
+	balancerMaxConns     = 512
+	balancerPollInterval = 100 * time.Millisecond
+	balancerProbeTimeout = time.Second
+	balancerDialTimeout  = time.Second
+	balancerBufferSize   = 32 << 10
 )
 
 func newBalancer(addrs ...string) *balancer {
@@ -42,18 +41,18 @@ func newBalancer(addrs ...string) *balancer {
 	return b
 }
 
-// Run serves l until ctx ends, then closes it and every connection.
+// Run accepts connections on l until ctx is canceled, then closes l and all connections.
 func (b *balancer) Run(ctx context.Context, l net.Listener) error {
 	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
 	defer stop()
 	group, ctx := errgroup.WithContext(ctx)
-	for _, back := range b.backends {
-		group.Go(func() error { return back.watch(ctx) })
+	for _, target := range b.backends {
+		group.Go(func() error { return target.watch(ctx) })
 	}
 	conns := errgroup.Group{}
-	conns.SetLimit(balancerConns)
+	conns.SetLimit(balancerMaxConns)
 	group.Go(func() error {
-		defer func() { _ = conns.Wait() }() // connections tell each other of their end
+		defer func() { _ = conns.Wait() }() // serve never fails
 		for {
 			c, err := l.Accept()
 			switch {
@@ -68,11 +67,11 @@ func (b *balancer) Run(ctx context.Context, l net.Listener) error {
 	return group.Wait()
 }
 
-// watch asks a node's /readyz until ctx ends.
+// watch polls the node's /readyz until ctx is canceled.
 func (b *backend) watch(ctx context.Context) error {
 	tr := &http.Transport{DisableKeepAlives: true}
-	hc := &http.Client{Transport: tr, Timeout: balancerProbe}
-	tick := time.NewTicker(balancerPoll)
+	hc := &http.Client{Transport: tr, Timeout: balancerProbeTimeout}
+	tick := time.NewTicker(balancerPollInterval)
 	defer tick.Stop()
 	for {
 		b.ready.Store(Probe(ctx, hc, "http://"+b.addr+"/readyz"))
@@ -84,7 +83,7 @@ func (b *backend) watch(ctx context.Context) error {
 	}
 }
 
-// Probe is true when the URL answers 200.
+// Probe reports whether a GET of url responds with status 200.
 func Probe(ctx context.Context, hc *http.Client, url string) bool {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -94,49 +93,49 @@ func Probe(ctx context.Context, hc *http.Client, url string) bool {
 	if err != nil {
 		return false
 	}
-	_ = res.Body.Close() // only the status counts
+	_ = res.Body.Close() // only the status matters
 	return res.StatusCode == http.StatusOK
 }
 
-// serve copies both ways until both have ended or ctx has.
+// serve copies data between the client and a node until both directions are closed or ctx is canceled.
 func (b *balancer) serve(ctx context.Context, client net.Conn) {
 	defer func() { _ = client.Close() }()
 	node, err := b.dial(ctx)
 	if err != nil {
-		return // the client sees its connection closed, as behind any TCP balancer
+		return // the client sees a closed connection, as with any TCP load balancer
 	}
 	defer func() { _ = node.Close() }()
 	stop := context.AfterFunc(ctx, func() { _, _ = client.Close(), node.Close() })
 	defer stop()
-	var both errgroup.Group
-	both.Go(func() error { return pipe(node, client) })
-	both.Go(func() error { return pipe(client, node) })
-	_ = both.Wait() // a cut connection is the ends' business
+	var group errgroup.Group
+	group.Go(func() error { return pipe(node, client) })
+	group.Go(func() error { return pipe(client, node) })
+	_ = group.Wait() // the client and the node handle broken connections
 }
 
-// pipe copies and passes the end of the stream on.
+// pipe copies src to dst, then closes dst for writing, or entirely after an error.
 func pipe(dst, src net.Conn) error {
-	_, err := io.CopyBuffer(dst, src, make([]byte, balancerBuffer))
-	if half, ok := dst.(*net.TCPConn); ok && err == nil {
-		return half.CloseWrite()
+	_, err := io.CopyBuffer(dst, src, make([]byte, balancerBufferSize))
+	if tcp, ok := dst.(*net.TCPConn); ok && err == nil {
+		return tcp.CloseWrite()
 	}
 	return errors.Join(err, dst.Close())
 }
 
-// dial reaches the next node that is ready and answers.
+// dial connects to the next ready node that accepts the connection.
 func (b *balancer) dial(ctx context.Context) (net.Conn, error) {
-	d := net.Dialer{Timeout: balancerDial}
+	d := net.Dialer{Timeout: balancerDialTimeout}
 	err := errors.New("no node is ready")
 	for range b.backends {
-		back := b.backends[b.turn.Add(1)%uint64(len(b.backends))]
-		if !back.ready.Load() {
+		target := b.backends[b.next.Add(1)%uint64(len(b.backends))]
+		if !target.ready.Load() {
 			continue
 		}
 		var c net.Conn
-		if c, err = d.DialContext(ctx, "tcp", back.addr); err == nil {
+		if c, err = d.DialContext(ctx, "tcp", target.addr); err == nil {
 			return c, nil
 		}
-		back.ready.Store(false)
+		target.ready.Store(false)
 	}
 	return nil, err
 }

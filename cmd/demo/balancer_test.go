@@ -79,8 +79,8 @@ func awaitReady(t *testing.T, b *balancer, want ...bool) {
 	defer tick.Stop()
 	for end := time.Now().Add(time.Minute); ; <-tick.C {
 		same := true
-		for i, back := range b.backends {
-			same = same && back.ready.Load() == want[i]
+		for i, target := range b.backends {
+			same = same && target.ready.Load() == want[i]
 		}
 		if same {
 			return
@@ -116,7 +116,7 @@ func quickly(t *testing.T, try func() (wrong string)) {
 		if wrong == "" {
 			return
 		}
-		if time.Since(began) < balancerProbe {
+		if time.Since(began) < balancerProbeTimeout {
 			t.Fatal(wrong)
 		}
 	}

@@ -2,8 +2,8 @@ package demo
 
 import "syscall"
 
-// childAttributes makes a child a process group of its own, so that an interrupt at the
-// terminal reaches only us. This system cannot end it when we are killed.
+// childAttributes puts a child in its own process group, so that Ctrl-C reaches only the demo. On macOS, the child keeps
+// running if the demo is killed.
 func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true}
 }

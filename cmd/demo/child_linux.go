@@ -2,8 +2,8 @@ package demo
 
 import "syscall"
 
-// childAttributes makes a child a process group of its own, so that an interrupt at the
-// terminal reaches only us, and lets the kernel end it when we are gone (prctl(2), PR_SET_PDEATHSIG).
+// childAttributes puts a child in its own process group, so that Ctrl-C reaches only the demo. The kernel kills the child
+// when the demo exits (PR_SET_PDEATHSIG).
 func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -1,8 +1,16 @@
-// Package demo runs three nodes on this machine behind a TCP balancer, and tells a story with them: an image is pushed through
-// one and pulled through the others, the leader is killed and comes back.
+// Package demo implements `pontoon demo`. It runs three nodes on the local machine behind a TCP load balancer, pushes an
+// image through one node and pulls it through the others, then kills the leader and restarts it.
 //
-// Each step is checked, so a demo that ends well has proved what it tells. The nodes are processes of this same program, on
-// loopback and in a temporary directory, and none outlives the demo. Neither balancer nor client is for anything else.
+// # Guarantees
+//
+//   - Each step verifies its result, so a demo that succeeds has shown what it prints.
+//   - The nodes are child processes of the same program. They listen on loopback and keep their data in a temporary
+//     directory.
+//   - Run stops all nodes before it returns. On Linux, they also exit if the demo is killed.
+//
+// # Non-guarantees
+//
+//   - The load balancer and the registry client are minimal, and not meant for production.
 package demo
 
 import (
@@ -21,42 +29,42 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// Config says how a demo is run.
+// Config configures a demo.
 type Config struct {
-	// Addr is where the balancer listens.
+	// Addr is the listen address of the load balancer.
 	Addr string
-	// Once ends the demo after its story; Keep leaves the temporary directory, with data and logs.
+	// Once stops the cluster after the last step. Keep preserves the temporary directory with its data and logs.
 	Once, Keep bool
-	// Out is who is told the story: in lines, or in values of JSON.
+	// Out receives the progress, as lines of text or, if JSON is set, as one JSON object for each step.
 	Out  io.Writer
 	JSON bool
-	// Env is the environment of the nodes. Nothing in it may configure them.
+	// Env is the environment of the nodes. It must not contain configuration variables.
 	Env []string
-	// Status asks the node with this data directory how it and its cluster are.
+	// Status returns the status of the node with the given data directory.
 	Status func(ctx context.Context, dataDir string) (*adminv1.GetStatusResponse, error)
 }
 
-// demo is three nodes on this machine, a balancer before them, and the story told with them.
+// demo is a running demo with its nodes.
 type demo struct {
-	cfg   Config
-	dir   string
-	addr  string
-	nodes []*node
-	http  *Client
-	begun time.Time
+	cfg     Config
+	dir     string
+	addr    string
+	nodes   []*node
+	client  *Client
+	started time.Time
 }
 
 const (
-	// size is how many nodes the demo starts.
-	size = 3
-	// storyTime bounds the whole story; stepTime one wait in it.
-	storyTime = 3 * time.Minute
-	stepTime  = time.Minute
+	nodeCount = 3
+	// scenarioTimeout limits the whole scenario, and stepTimeout each step.
+	scenarioTimeout = 3 * time.Minute
+	stepTimeout     = time.Minute
 )
 
-// Run builds up, tells the story, and takes down in every case.
+// Run starts the cluster and runs the scenario. Unless c.Once is set, it then keeps the cluster running until ctx is
+// canceled. It always stops the nodes before it returns.
 func Run(ctx context.Context, c Config) (err error) {
-	d := &demo{cfg: c, addr: c.Addr, http: NewClient()}
+	d := &demo{cfg: c, addr: c.Addr, client: NewClient()}
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", d.addr)
 	if err != nil {
@@ -69,19 +77,19 @@ func Run(ctx context.Context, c Config) (err error) {
 	if err := d.prepare(ctx); err != nil {
 		return errors.Join(err, l.Close(), os.RemoveAll(d.dir))
 	}
-	d.begun = time.Now()
-	d.say("three nodes behind a TCP load balancer on %s, with their data in %s", d.addr, d.dir)
+	d.started = time.Now()
+	d.printf("three nodes behind a TCP load balancer on %s, with their data in %s", d.addr, d.dir)
 
 	group, groupCtx := errgroup.WithContext(ctx)
 	balanceCtx, stopBalancing := context.WithCancel(groupCtx)
 	group.Go(func() error { return newBalancer(d.addresses()...).Run(balanceCtx, l) })
 	group.Go(func() error {
 		defer stopBalancing()
-		if err := d.story(groupCtx); err != nil || c.Once {
+		if err := d.runScenario(groupCtx); err != nil || c.Once {
 			return err
 		}
-		d.advise()
-		d.watch(groupCtx)
+		d.printSuggestions()
+		d.reportExits(groupCtx)
 		return nil
 	})
 	err = group.Wait()
@@ -92,43 +100,43 @@ func Run(ctx context.Context, c Config) (err error) {
 	if !c.Keep {
 		return errors.Join(err, os.RemoveAll(d.dir))
 	}
-	d.say("data and logs are kept in %s", d.dir)
+	d.printf("data and logs are kept in %s", d.dir)
 	return err
 }
 
-// watch tells of nodes that end, by a reader who tries what advise said, until ctx ends.
-func (d *demo) watch(ctx context.Context) {
+// reportExits reports nodes that exit, for example because the user killed one as suggested, until ctx is canceled.
+func (d *demo) reportExits(ctx context.Context) {
 	var group errgroup.Group
 	for _, n := range d.nodes {
 		group.Go(func() error {
 			select {
 			case <-n.done:
-				d.say("%s has exited; see its log in %s", n.name, n.logFile())
+				d.printf("%s has exited; see its log in %s", n.name, n.logFile())
 			case <-ctx.Done():
 			}
 			return nil
 		})
 	}
-	_ = group.Wait() // nothing in it fails
+	_ = group.Wait() // the goroutines never fail
 	<-ctx.Done()
 }
 
-// prepare makes the secret, the configurations and the shared store's directory.
+// prepare writes the cluster secret and the configuration of each node.
 func (d *demo) prepare(ctx context.Context) error {
 	secret := filepath.Join(d.dir, "secret")
 	if err := os.WriteFile(secret, []byte(cluster.GenerateSecret()+"\n"), 0o600); err != nil {
 		return fmt.Errorf("make a cluster secret: %w", err)
 	}
-	ports, err := FreePorts(ctx, 3*size)
+	ports, err := FreePorts(ctx, 3*nodeCount)
 	if err != nil {
 		return err
 	}
 	var join []string
-	for i := range size {
+	for i := range nodeCount {
 		name := fmt.Sprintf("node%d", i+1)
 		n := &node{
 			env: d.cfg.Env, name: name, dir: filepath.Join(d.dir, name), config: filepath.Join(d.dir, name+".yml"),
-			registry: ports[3*i], node: ports[3*i+1], gossip: ports[3*i+2],
+			registry: ports[3*i], raft: ports[3*i+1], gossip: ports[3*i+2],
 		}
 		d.nodes = append(d.nodes, n)
 		join = append(join, n.gossip)
@@ -149,7 +157,7 @@ func (d *demo) addresses() []string {
 	return addrs
 }
 
-// stop ends all nodes: asked together, awaited one by one.
+// stop signals all nodes at once, then waits for each.
 func (d *demo) stop() {
 	for _, n := range d.nodes {
 		n.terminate()
@@ -159,17 +167,17 @@ func (d *demo) stop() {
 	}
 }
 
-func (d *demo) say(format string, args ...any) {
+func (d *demo) printf(format string, args ...any) {
 	if d.cfg.JSON {
 		return
 	}
-	_, _ = fmt.Fprintf(d.cfg.Out, format+"\n", args...) // nobody to tell when it fails
+	_, _ = fmt.Fprintf(d.cfg.Out, format+"\n", args...) // there is nowhere to report the error
 }
 
-// advise names what a reader can try as typed: with an image that is there, and with this program, which is on no path yet
-// when it was only built.
-func (d *demo) advise() {
-	d.say(`
+// printSuggestions prints commands that work when pasted. They use an image that exists, and the path by which this
+// program was started, because a fresh build is not in PATH.
+func (d *demo) printSuggestions() {
+	d.printf(`
 The cluster keeps running until you press Ctrl-C. Its console is at http://%[1]s/ui/
 Try in another terminal:
 

@@ -19,15 +19,15 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// Image is a small image made in code: one layer, its config and its manifest.
+// Image is a small generated image: one layer, its configuration and its manifest.
 type Image struct {
 	Layer, config, manifest []byte
 }
 
-// layerNoise is how many random bytes a demo layer holds, so that no two are the same.
-const layerNoise = 1 << 20
+// layerRandomBytes is the amount of random data in a layer, which makes each layer unique.
+const layerRandomBytes = 1 << 20
 
-// NewImage makes an image whose layer holds a greeting and some noise.
+// NewImage returns an image whose layer contains the greeting and random data.
 func NewImage(greeting string) (*Image, error) {
 	layer, diff, err := newLayer(greeting)
 	if err != nil {
@@ -45,8 +45,8 @@ func NewImage(greeting string) (*Image, error) {
 	manifest, err := json.Marshal(ocispec.Manifest{
 		Versioned: specs.Versioned{SchemaVersion: 2},
 		MediaType: ocispec.MediaTypeImageManifest,
-		Config:    describe(ocispec.MediaTypeImageConfig, config),
-		Layers:    []ocispec.Descriptor{describe(ocispec.MediaTypeImageLayerGzip, layer)},
+		Config:    newDescriptor(ocispec.MediaTypeImageConfig, config),
+		Layers:    []ocispec.Descriptor{newDescriptor(ocispec.MediaTypeImageLayerGzip, layer)},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("make manifest: %w", err)
@@ -54,13 +54,13 @@ func NewImage(greeting string) (*Image, error) {
 	return &Image{layer, config, manifest}, nil
 }
 
-func describe(mediaType string, body []byte) ocispec.Descriptor {
+func newDescriptor(mediaType string, body []byte) ocispec.Descriptor {
 	return ocispec.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(body), Size: int64(len(body))}
 }
 
-// newLayer answers a compressed tar and the digest of the tar itself.
+// newLayer returns a compressed tar archive and the digest of the uncompressed archive.
 func newLayer(greeting string) ([]byte, digest.Digest, error) {
-	noise := make([]byte, layerNoise)
+	noise := make([]byte, layerRandomBytes)
 	if _, err := rand.Read(noise); err != nil {
 		return nil, "", err
 	}
@@ -87,22 +87,23 @@ func newLayer(greeting string) ([]byte, digest.Digest, error) {
 
 func (i *Image) size() int64 { return int64(len(i.Layer) + len(i.config) + len(i.manifest)) }
 
-// Client speaks the distribution protocol, a connection for each request: behind a
-// balancer every one of them reaches another node.
+// Client is a minimal client of the OCI distribution API. It opens a connection for each request, so behind a load
+// balancer successive requests reach different nodes.
 type Client struct{ HTTP *http.Client }
 
-// requestTime bounds one request of the demo; its images are small.
-const requestTime = 15 * time.Second
+// requestTimeout limits each request. The demo's images are small.
+const requestTimeout = 15 * time.Second
 
-// NewClient answers a client that keeps no connection.
+// NewClient returns a client that does not reuse connections.
 func NewClient() *Client {
 	return &Client{&http.Client{
-		Timeout:   requestTime,
+		Timeout:   requestTimeout,
 		Transport: &http.Transport{DisableKeepAlives: true},
 	}}
 }
 
-// Push pushes an image. Request n goes to bases[n % len(bases)]: POST, PATCH and PUT of one layer may reach three nodes.
+// Push pushes an image. Request n goes to bases[n % len(bases)], so the POST, PATCH and PUT of one layer may reach three
+// nodes.
 func (c *Client) Push(ctx context.Context, bases []string, name, tag string, i *Image) error {
 	next := 0
 	base := func() string {
@@ -122,7 +123,7 @@ func (c *Client) Push(ctx context.Context, bases []string, name, tag string, i *
 }
 
 func (c *Client) pushBlob(ctx context.Context, base func() string, name string, blob []byte) error {
-	at := base() + "/v2/" + name + "/blobs/uploads/"
+	uploadURL := base() + "/v2/" + name + "/blobs/uploads/"
 	for _, step := range []struct {
 		method string
 		body   []byte
@@ -131,18 +132,18 @@ func (c *Client) pushBlob(ctx context.Context, base func() string, name string, 
 		{http.MethodPost, nil, http.StatusAccepted},
 		{http.MethodPatch, blob, http.StatusAccepted},
 	} {
-		res, err := c.do(ctx, step.method, at, step.body, "application/octet-stream", step.status)
+		res, err := c.do(ctx, step.method, uploadURL, step.body, "application/octet-stream", step.status)
 		if err != nil {
 			return err
 		}
-		// The path and its parameters are the upload; the node is whichever is next.
+		// The path and query identify the upload. Send the next request to the next node.
 		loc, err := url.Parse(res.header.Get("Location"))
 		if err != nil {
 			return fmt.Errorf("location of the upload: %w", err)
 		}
-		at = base() + loc.RequestURI()
+		uploadURL = base() + loc.RequestURI()
 	}
-	u, err := url.Parse(at)
+	u, err := url.Parse(uploadURL)
 	if err != nil {
 		return fmt.Errorf("location of the upload: %w", err)
 	}
@@ -153,7 +154,7 @@ func (c *Client) pushBlob(ctx context.Context, base func() string, name string, 
 	return err
 }
 
-// Pull reads an image by its tag and compares every byte.
+// Pull pulls an image by its tag and checks that every byte matches i.
 func (c *Client) Pull(ctx context.Context, base, name, tag string, i *Image) error {
 	for path, want := range map[string][]byte{
 		"/manifests/" + tag:                             i.manifest,
@@ -171,15 +172,15 @@ func (c *Client) Pull(ctx context.Context, base, name, tag string, i *Image) err
 	return nil
 }
 
-type answer struct {
+type response struct {
 	header http.Header
 	body   []byte
 }
 
-// bodyBound is the longest answer that the demo reads.
-const bodyBound = 8 << 20
+// maxBodySize limits how much of a response is read.
+const maxBodySize = 8 << 20
 
-func (c *Client) do(ctx context.Context, method, url string, body []byte, mediaType string, want int) (*answer, error) {
+func (c *Client) do(ctx context.Context, method, url string, body []byte, mediaType string, want int) (*response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -192,22 +193,22 @@ func (c *Client) do(ctx context.Context, method, url string, body []byte, mediaT
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = res.Body.Close() }() // it was read to its end or failed
-	got, err := io.ReadAll(io.LimitReader(res.Body, bodyBound))
+	defer func() { _ = res.Body.Close() }() // read-only
+	got, err := io.ReadAll(io.LimitReader(res.Body, maxBodySize))
 	if err != nil {
 		return nil, err
 	}
 	if res.StatusCode != want {
-		return nil, fmt.Errorf("%s %s: got status %d, expected %d: %s", method, req.URL.Path, res.StatusCode, want, begin(got))
+		return nil, fmt.Errorf("%s %s: got status %d, expected %d: %s", method, req.URL.Path, res.StatusCode, want, excerpt(got))
 	}
-	return &answer{res.Header, got}, nil
+	return &response{res.Header, got}, nil
 }
 
-// begin is how an answer begins, for messages.
-func begin(body []byte) string {
-	const bound = 80
-	if len(body) > bound {
-		return string(body[:bound]) + "..."
+// excerpt returns the beginning of a response body, for error messages.
+func excerpt(body []byte) string {
+	const limit = 80
+	if len(body) > limit {
+		return string(body[:limit]) + "..."
 	}
 	return string(body)
 }

@@ -19,15 +19,15 @@ import (
 // node is one child process of the demo, with its files and ports.
 type node struct {
 	name, dir, config      string
-	registry, node, gossip string // host:port
+	registry, raft, gossip string // host:port
 	env                    []string
 	cmd                    *exec.Cmd
-	// done is closed once the process has ended; err is why.
+	// done is closed when the process has exited. err is then its exit error.
 	done chan struct{}
 	err  error
 }
 
-// nodeConfig is what a node of the demo is given: production's shape, on loopback.
+// nodeConfig is the template of a node's configuration: a production-like cluster on loopback.
 const nodeConfig = `version: 0.1
 log:
   accesslog:
@@ -68,14 +68,13 @@ func (n *node) writeConfig(store, secret string, join []string) error {
 	if err := t.Execute(&buf, struct {
 		Name, Dir, Store, Secret, Registry, Node, Gossip string
 		Join                                             []string
-	}{n.name, n.dir, store, secret, n.registry, n.node, n.gossip, join}); err != nil {
+	}{n.name, n.dir, store, secret, n.registry, n.raft, n.gossip, join}); err != nil {
 		return fmt.Errorf("configuration of %s: %w", n.name, err)
 	}
 	return os.WriteFile(n.config, buf.Bytes(), 0o600)
 }
 
-// start starts `pontoon serve` as a child that ends with us, however we end. Wait
-// for it with done.
+// start starts `pontoon serve` as a child process; see childAttributes. n.done is closed when it exits.
 func (n *node) start() error {
 	self, err := os.Executable()
 	if err != nil {
@@ -85,7 +84,7 @@ func (n *node) start() error {
 	if err != nil {
 		return fmt.Errorf("log of %s: %w", n.name, err)
 	}
-	cmd := exec.Command(self, "serve", "--config", n.config) //nolint:noctx // it ends by stop or kill, in an order of their own
+	cmd := exec.Command(self, "serve", "--config", n.config) //nolint:noctx // stop and kill end it, in a fixed order
 	cmd.Args[0] = os.Args[0]
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = childAttributes()
@@ -94,7 +93,7 @@ func (n *node) start() error {
 		return errors.Join(fmt.Errorf("start %s: %w", n.name, err), log.Close())
 	}
 	n.cmd, n.done = cmd, make(chan struct{})
-	go func() { // ends with the process; stop and kill wait for it
+	go func() { // ends when the process exits; stop and kill wait for that
 		n.err = errors.Join(cmd.Wait(), log.Close())
 		close(n.done)
 	}()
@@ -104,7 +103,7 @@ func (n *node) start() error {
 func (n *node) logFile() string { return n.dir + ".log" }
 func (n *node) url() string     { return "http://" + n.registry }
 
-// running is true between start and the process's end.
+// running reports whether the process has started and not yet exited.
 func (n *node) running() bool {
 	if n.done == nil {
 		return false
@@ -117,31 +116,31 @@ func (n *node) running() bool {
 	}
 }
 
-// kill is kill -9, of the whole process group.
+// kill sends SIGKILL to the node's process group and waits until the node has exited.
 func (n *node) kill() {
 	if n.running() {
-		_ = syscall.Kill(-n.cmd.Process.Pid, syscall.SIGKILL) // it may have just ended
+		_ = syscall.Kill(-n.cmd.Process.Pid, syscall.SIGKILL) // it may just have exited
 		<-n.done
 	}
 }
 
-// stopTime is how long a node has to end by itself.
-const stopTime = 20 * time.Second
+// stopTimeout is how long a node may take to shut down before it is killed.
+const stopTimeout = 20 * time.Second
 
-// terminate asks the node to end; stop waits for it.
+// terminate sends SIGTERM to the node without waiting.
 func (n *node) terminate() {
 	if n.running() {
-		_ = n.cmd.Process.Signal(syscall.SIGTERM) // it may have just ended
+		_ = n.cmd.Process.Signal(syscall.SIGTERM) // it may just have exited
 	}
 }
 
-// stop ends the node in order, or by force when that takes too long.
+// stop shuts the node down, and kills it after stopTimeout.
 func (n *node) stop() {
 	if !n.running() {
 		return
 	}
 	n.terminate()
-	timer := time.NewTimer(stopTime)
+	timer := time.NewTimer(stopTimeout)
 	defer timer.Stop()
 	select {
 	case <-n.done:
@@ -150,68 +149,69 @@ func (n *node) stop() {
 	}
 }
 
-// poll is how often the demo looks whether something has come true.
-const poll = 50 * time.Millisecond
+// pollInterval is how often the demo checks a condition that it waits for.
+const pollInterval = 50 * time.Millisecond
 
-// until waits for come to be true, for the node's end, or for ctx.
-func (n *node) until(ctx context.Context, what string, come func(context.Context) bool) error {
-	tick := time.NewTicker(poll)
+// waitUntil waits until condition is true. It fails if the node exits or ctx is canceled first. state names the condition
+// in errors.
+func (n *node) waitUntil(ctx context.Context, state string, condition func(context.Context) bool) error {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	for !come(ctx) {
+	for !condition(ctx) {
 		select {
 		case <-tick.C:
 		case <-n.done:
-			return fmt.Errorf("%s exited before it was %s: %w; end of its log:\n%s", n.name, what, n.err, n.lastLines())
+			return fmt.Errorf("%s exited before it was %s: %w; end of its log:\n%s", n.name, state, n.err, n.lastLines())
 		case <-ctx.Done():
-			return fmt.Errorf("%s was not %s before the timeout: %w; end of its log:\n%s", n.name, what, context.Cause(ctx), n.lastLines())
+			return fmt.Errorf("%s was not %s before the timeout: %w; end of its log:\n%s", n.name, state, context.Cause(ctx), n.lastLines())
 		}
 	}
 	return nil
 }
 
-// ready waits until the node answers 200 at /readyz.
-func (n *node) ready(ctx context.Context, c *Client) error {
-	return n.until(ctx, "ready", func(ctx context.Context) bool { return Probe(ctx, c.HTTP, n.url()+"/readyz") })
+// waitReady waits until the node's /readyz responds with 200.
+func (n *node) waitReady(ctx context.Context, c *Client) error {
+	return n.waitUntil(ctx, "ready", func(ctx context.Context) bool { return Probe(ctx, c.HTTP, n.url()+"/readyz") })
 }
 
-// caughtUp waits until the node's own state has reached an index.
-func (d *demo) caughtUp(ctx context.Context, n *node, index uint64) error {
-	return n.until(ctx, "caught up", func(ctx context.Context) bool {
+// waitCaughtUp waits until the node has applied the log up to index.
+func (d *demo) waitCaughtUp(ctx context.Context, n *node, index uint64) error {
+	return n.waitUntil(ctx, "caught up", func(ctx context.Context) bool {
 		s, err := d.cfg.Status(ctx, n.dir)
 		return err == nil && s.GetNode().GetAppliedIndex() >= index
 	})
 }
 
-// lastLines is the end of the node's log.
+// lastLines returns the end of the node's log.
 func (n *node) lastLines() string {
-	const bound = 4 << 10
+	const limit = 4 << 10
 	f, err := os.Open(n.logFile())
 	if err != nil {
 		return err.Error()
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // read-only
 	if end, err := f.Seek(0, io.SeekEnd); err == nil {
-		_, _ = f.Seek(max(0, end-bound), io.SeekStart) // from the start is fine too
+		_, _ = f.Seek(max(0, end-limit), io.SeekStart) // best effort
 	}
-	body, err := io.ReadAll(io.LimitReader(f, bound))
+	body, err := io.ReadAll(io.LimitReader(f, limit))
 	if err != nil {
 		return err.Error()
 	}
 	return string(body)
 }
 
-// Ports below those that systems give to outgoing connections, any of which might take one before its node does.
-const firstPort, portsMost = 10_000, 10_000
+// The range of FreePorts is below the ephemeral ports, which an outgoing connection could take before the node binds
+// them.
+const firstPort, portCount = 10_000, 10_000
 
-// FreePorts answers n loopback addresses that are free for TCP and UDP. All are held
-// until the last is found, so they differ; nobody holds them afterwards, so a
-// node may still find one taken, and says so.
+// FreePorts returns n distinct loopback addresses that are free for both TCP and UDP. The ports are released before it
+// returns, so another process may still take one.
 func FreePorts(ctx context.Context, n int) ([]string, error) {
 	var addrs []string
 	var held []io.Closer
 	defer func() {
 		for _, c := range held {
-			_ = c.Close() // it only held the port
+			_ = c.Close() // it only reserved the port
 		}
 	}()
 	var lc net.ListenConfig
@@ -220,17 +220,17 @@ func FreePorts(ctx context.Context, n int) ([]string, error) {
 		if tries > 100*n {
 			return nil, fmt.Errorf("find free ports on 127.0.0.1: none in %d tries: %w", tries, last)
 		}
-		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(firstPort+rand.N(portsMost)))
+		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(firstPort+rand.N(portCount)))
 		l, err := lc.Listen(ctx, "tcp", addr)
 		if err != nil {
 			last = err
-			continue // taken: try another
+			continue // in use
 		}
 		held = append(held, l)
 		p, err := lc.ListenPacket(ctx, "udp", addr)
 		if err != nil {
 			last = err
-			continue // taken by somebody else's UDP: try another
+			continue // in use for UDP
 		}
 		held = append(held, p)
 		addrs = append(addrs, addr)

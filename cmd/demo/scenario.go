@@ -12,9 +12,9 @@ import (
 
 const repository = "demo/hello"
 
-// story is what the demo shows. Every step is checked, timed and told.
-func (d *demo) story(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, storyTime, fmt.Errorf("the demo took longer than %s", storyTime))
+// runScenario runs the steps of the demo, and prints each with its duration.
+func (d *demo) runScenario(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, scenarioTimeout, fmt.Errorf("the demo took longer than %s", scenarioTimeout))
 	defer cancel()
 	before, err := NewImage("hello from a cluster of three")
 	if err != nil {
@@ -28,16 +28,16 @@ func (d *demo) story(ctx context.Context) error {
 	var index uint64
 	first := d.nodes[0]
 	for _, step := range []struct {
-		tell func() string
-		do   func(context.Context) error
+		message func() string
+		do      func(context.Context) error
 	}{
 		{func() string { return fmt.Sprintf("three nodes formed one registry; the leader is %s", leader.name) },
-			func(ctx context.Context) error { leader, err = d.form(ctx); return err }},
+			func(ctx context.Context) error { leader, err = d.startCluster(ctx); return err }},
 		{func() string {
 			return fmt.Sprintf("pushed an image of %.1f MiB through %s", float64(before.size())/(1<<20), first.name)
 		},
 			func(ctx context.Context) error {
-				return d.http.Push(ctx, []string{first.url()}, repository, "before", before)
+				return d.client.Push(ctx, []string{first.url()}, repository, "before", before)
 			}},
 		{func() string { return "pulled and verified it through the other two nodes" },
 			func(ctx context.Context) error { return d.pullFrom(ctx, d.nodes[1:], "before", before) }},
@@ -46,33 +46,33 @@ func (d *demo) story(ctx context.Context) error {
 		{func() string {
 			return "pushed another image through the load balancer, which sends each request to the next node"
 		},
-			func(ctx context.Context) error { return d.insist(ctx, "after", after) }},
+			func(ctx context.Context) error { return d.pushWithRetry(ctx, "after", after) }},
 		{func() string { return "pulled and verified both images through the two remaining nodes" },
 			func(ctx context.Context) error {
 				return errors.Join(d.pullFrom(ctx, d.others(leader), "before", before), d.pullFrom(ctx, d.others(leader), "after", after))
 			}},
 		{func() string { return fmt.Sprintf("restarted %s; it has caught up to index %d", leader.name, index) },
-			func(ctx context.Context) error { index, err = d.revive(ctx, leader); return err }},
+			func(ctx context.Context) error { index, err = d.restart(ctx, leader); return err }},
 		{func() string { return fmt.Sprintf("pulled the image that it had missed through %s", leader.name) },
 			func(ctx context.Context) error { return d.pullFrom(ctx, []*node{leader}, "after", after) }},
 	} {
-		begun := time.Now()
-		stepCtx, done := context.WithTimeoutCause(ctx, stepTime, fmt.Errorf("it took longer than %s", stepTime))
+		start := time.Now()
+		stepCtx, done := context.WithTimeoutCause(ctx, stepTimeout, fmt.Errorf("it took longer than %s", stepTimeout))
 		err := step.do(stepCtx)
 		done()
 		if err != nil {
 			return fmt.Errorf("demo: %w", err)
 		}
-		if err := d.tell(step.tell(), time.Since(begun)); err != nil {
+		if err := d.reportStep(step.message(), time.Since(start)); err != nil {
 			return err
 		}
 	}
-	d.say("the demo took %s", time.Since(d.begun).Round(10*time.Millisecond))
+	d.printf("the demo took %s", time.Since(d.started).Round(10*time.Millisecond))
 	return nil
 }
 
-// tell writes the line of a step with its time.
-func (d *demo) tell(text string, took time.Duration) error {
+// reportStep prints a finished step with its duration.
+func (d *demo) reportStep(text string, took time.Duration) error {
 	if d.cfg.JSON {
 		enc := json.NewEncoder(d.cfg.Out)
 		enc.SetIndent("", "  ")
@@ -85,8 +85,8 @@ func (d *demo) tell(text string, took time.Duration) error {
 	return err
 }
 
-// form starts all nodes, waits until each is ready, and answers the leader.
-func (d *demo) form(ctx context.Context) (*node, error) {
+// startCluster starts all nodes, waits until they are ready, and returns the leader.
+func (d *demo) startCluster(ctx context.Context) (*node, error) {
 	for _, n := range d.nodes {
 		if err := n.start(); err != nil {
 			return nil, err
@@ -94,18 +94,18 @@ func (d *demo) form(ctx context.Context) (*node, error) {
 	}
 	group, groupCtx := errgroup.WithContext(ctx)
 	for _, n := range d.nodes {
-		group.Go(func() error { return n.ready(groupCtx, d.http) })
+		group.Go(func() error { return n.waitReady(groupCtx, d.client) })
 	}
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
-	return d.leader(ctx)
+	return d.waitForLeader(ctx)
 }
 
-// leader asks each node whether it leads a cluster that can lose one: before
-// the third votes, killing the leader would end the quorum.
-func (d *demo) leader(ctx context.Context) (*node, error) {
-	tick := time.NewTicker(poll)
+// waitForLeader waits until a node leads a cluster that tolerates one failure. Until the third node is a voter, killing
+// the leader would lose the quorum.
+func (d *demo) waitForLeader(ctx context.Context) (*node, error) {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		for _, n := range d.nodes {
@@ -117,15 +117,15 @@ func (d *demo) leader(ctx context.Context) (*node, error) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("the %d nodes do not agree on a leader: %w", size, context.Cause(ctx))
+			return nil, fmt.Errorf("the %d nodes do not agree on a leader: %w", nodeCount, context.Cause(ctx))
 		}
 	}
 }
 
-func (d *demo) others(but *node) []*node {
+func (d *demo) others(except *node) []*node {
 	var others []*node
 	for _, n := range d.nodes {
-		if n != but {
+		if n != except {
 			others = append(others, n)
 		}
 	}
@@ -134,19 +134,20 @@ func (d *demo) others(but *node) []*node {
 
 func (d *demo) pullFrom(ctx context.Context, nodes []*node, tag string, i *Image) error {
 	for _, n := range nodes {
-		if err := d.http.Pull(ctx, n.url(), repository, tag, i); err != nil {
+		if err := d.client.Pull(ctx, n.url(), repository, tag, i); err != nil {
 			return fmt.Errorf("through %s: %w", n.name, err)
 		}
 	}
 	return nil
 }
 
-// insist pushes through the balancer as clients do: a connection that was cut, and a 503, are tried again.
-func (d *demo) insist(ctx context.Context, tag string, i *Image) error {
-	tick := time.NewTicker(poll)
+// pushWithRetry pushes through the load balancer and retries after any error, as clients retry a broken connection or a
+// 503.
+func (d *demo) pushWithRetry(ctx context.Context, tag string, i *Image) error {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		err := d.http.Push(ctx, []string{"http://" + d.addr}, repository, tag, i)
+		err := d.client.Push(ctx, []string{"http://" + d.addr}, repository, tag, i)
 		if err == nil {
 			return nil
 		}
@@ -158,8 +159,8 @@ func (d *demo) insist(ctx context.Context, tag string, i *Image) error {
 	}
 }
 
-// revive starts a node again and waits until it has what the others have; it answers how far that is.
-func (d *demo) revive(ctx context.Context, n *node) (uint64, error) {
+// restart starts n again and waits until it has caught up with another node. It returns the log index that it waited for.
+func (d *demo) restart(ctx context.Context, n *node) (uint64, error) {
 	s, err := d.cfg.Status(ctx, d.others(n)[0].dir)
 	if err != nil {
 		return 0, err
@@ -168,8 +169,8 @@ func (d *demo) revive(ctx context.Context, n *node) (uint64, error) {
 	if err := n.start(); err != nil {
 		return 0, err
 	}
-	if err := n.ready(ctx, d.http); err != nil {
+	if err := n.waitReady(ctx, d.client); err != nil {
 		return 0, err
 	}
-	return index, d.caughtUp(ctx, n, index)
+	return index, d.waitCaughtUp(ctx, n, index)
 }
