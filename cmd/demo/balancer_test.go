@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// fakeNode answers its name, and /readyz as told.
+// fakeNode responds with its name, and on /readyz with the readiness that the test sets.
 type fakeNode struct {
 	*httptest.Server
 	ready atomic.Bool
@@ -37,7 +37,7 @@ func newFakeNode(t *testing.T, name string) *fakeNode {
 	return n
 }
 
-// balanced runs a balancer before nodes a and b, both ready.
+// balanced runs a balancer in front of two ready nodes, a and b.
 func balanced(t *testing.T) (a, b *fakeNode, bal *balancer, url string, stop func() error) {
 	t.Helper()
 	a, b = newFakeNode(t, "a"), newFakeNode(t, "b")
@@ -72,7 +72,7 @@ func balanced(t *testing.T) (a, b *fakeNode, bal *balancer, url string, stop fun
 	return a, b, bal, "http://" + l.Addr().String(), stop
 }
 
-// awaitReady waits until the balancer sees its nodes as told.
+// awaitReady waits until the balancer has observed the given readiness of its nodes.
 func awaitReady(t *testing.T, b *balancer, want ...bool) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
@@ -106,8 +106,8 @@ func ask(t *testing.T, url string) string {
 	return string(body)
 }
 
-// quickly does a try, which answers what is wrong, and another one where that took so long that a probe may have failed
-// meanwhile: on a machine that stands still the balancer leaves out who is ready.
+// quickly runs a check that returns a problem. It repeats a check that took so long that a readiness probe may have timed
+// out, because on a stalled machine the balancer skips ready nodes.
 func quickly(t *testing.T, try func() (wrong string)) {
 	t.Helper()
 	for range 20 {
@@ -123,7 +123,7 @@ func quickly(t *testing.T, try func() (wrong string)) {
 	t.Fatal("twenty tries took longer than a probe may")
 }
 
-// fourFromB says what is wrong unless the next four connections are b's.
+// fourFromB returns a problem unless the next four connections reach b.
 func fourFromB(t *testing.T, url string) string {
 	t.Helper()
 	for range 4 {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestTheAdviceNamesWhatIsThere: this program by the path that it was called by, and an image that the story pushed.
+// The suggested commands use the path by which the program was started, and an image that the demo has pushed.
 func TestTheAdviceNamesWhatIsThere(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
