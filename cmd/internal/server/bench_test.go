@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/logging"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
@@ -66,7 +66,7 @@ func (f *discardResponse) SetWriteDeadline(time.Time) error { return nil }
 
 // benchNode runs a node with the default settings until the benchmark ends.
 func benchNode(b *testing.B) http.Handler {
-	dir, lines := b.TempDir(), api.OpenLog(io.Discard)
+	dir, lines := b.TempDir(), logging.OpenQueue(io.Discard)
 	b.Cleanup(lines.Close)
 	c, err := config.Parse("p.yml", fmt.Appendf(nil, `version: 0.1
 http: {addr: "127.0.0.1:0", debug: {addr: none}}
@@ -76,7 +76,7 @@ cluster: {datadir: %s}
 	if err != nil {
 		b.Fatal(err)
 	}
-	log, err := api.NewLogger(lines, api.LogConfig{Formatter: "json"})
+	log, err := logging.New(lines, logging.Config{Formatter: "json"})
 	if err != nil {
 		b.Fatal(err)
 	}

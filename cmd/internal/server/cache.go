@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/cache"
@@ -26,7 +26,7 @@ func (r *registry) openCache(ociConfig *oci.Config) (err error) {
 		return err
 	}
 	ociConfig.Cache = r.cache
-	return r.metrics.WatchCache(func() api.CacheFigures { return api.CacheFigures(r.cache.Figures()) })
+	return r.metrics.WatchCache(func() metrics.CacheStats { return metrics.CacheStats(r.cache.Figures()) })
 }
 
 // CacheLayers tells a cache where layers are stored and whether they are still needed.

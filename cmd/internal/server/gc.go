@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 	"github.com/pontoon-registry/pontoon/cluster"
@@ -55,7 +55,7 @@ type gcObservation struct {
 }
 
 // gcMetrics implements gc.Watcher by recording metrics.
-type gcMetrics struct{ m *api.Metrics }
+type gcMetrics struct{ m *metrics.Registry }
 
 // Running records the current phase.
 func (w gcMetrics) Running(phase metav1.CyclePhase) { w.m.Collecting(phase) }
@@ -77,7 +77,7 @@ func (r *registry) openGC(context.Context) (err error) {
 }
 
 // newGarbageCollection creates the collector and the ownership marker, and registers their metrics.
-func newGarbageCollection(c *config.Config, ledger meta.Ledger, s *store, injector *faults.Faults, m *api.Metrics, log *slog.Logger) (*garbageCollection, error) {
+func newGarbageCollection(c *config.Config, ledger meta.Ledger, s *store, injector *faults.Faults, m *metrics.Registry, log *slog.Logger) (*garbageCollection, error) {
 	g := &garbageCollection{cfg: c.GC, ledger: ledger, store: s, scratch: filepath.Join(c.Cluster.DataDir, scratchDirName), log: log}
 	g.observed.Store(&gcObservation{})
 	if err := resetDir(g.scratch); err != nil {
@@ -165,9 +165,9 @@ func (g *garbageCollection) checkCanMarkLost(ctx context.Context) error {
 }
 
 // stats returns the values of the garbage collection metrics.
-func (g *garbageCollection) stats() api.CollectionFigures {
+func (g *garbageCollection) stats() metrics.GCStats {
 	s := g.observed.Load()
-	out := api.CollectionFigures{Cycles: s.hasCycles, Kept: s.kept(), Findings: len(s.findings)}
+	out := metrics.GCStats{Cycles: s.hasCycles, Kept: s.kept(), Findings: len(s.findings)}
 	for _, found := range s.findings {
 		if found.Grave {
 			out.Grave++

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
@@ -70,7 +70,7 @@ func newGCFixture(t *testing.T) *gcFixture {
 		}
 		return f.found, nil
 	}}
-	f.garbageCollection, err = newGarbageCollection(c, f.solo, s, nil, api.NewMetrics(), slog.New(slog.NewTextHandler(f.log, nil)))
+	f.garbageCollection, err = newGarbageCollection(c, f.solo, s, nil, metrics.New(), slog.New(slog.NewTextHandler(f.log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/api/ldap"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/oidc"
 	"github.com/pontoon-registry/pontoon/api/tokenserver"
 	"github.com/pontoon-registry/pontoon/cluster"
@@ -29,7 +30,7 @@ type identityProviders struct {
 
 // openIdentityProviders loads the configured providers. It only reads files, so a provider that is down does not prevent
 // the start.
-func openIdentityProviders(c *config.Config, metrics *api.Metrics, log *slog.Logger) (p *identityProviders, err error) {
+func openIdentityProviders(c *config.Config, m *metrics.Registry, log *slog.Logger) (p *identityProviders, err error) {
 	p = &identityProviders{}
 	if p.issuers, err = oidc.Load(c.Auth.OIDC, log); err != nil {
 		return nil, err
@@ -53,19 +54,19 @@ func openIdentityProviders(c *config.Config, metrics *api.Metrics, log *slog.Log
 	if p.Issuers != nil || p.TokenServer != nil {
 		p.checks = append(p.checks, api.Check{Name: "issuers", Advisory: true, Run: p.checkKeys})
 	}
-	return p, metrics.WatchIssuers(p.keyProblems)
+	return p, m.WatchIssuers(p.keyProblems)
 }
 
 // watchLDAP registers the leader job that rechecks LDAP accounts, and the health checks and metrics for that job and the
 // servers.
-func (p *identityProviders) watchLDAP(node *cluster.Node, a *auth.Authenticator, metrics *api.Metrics) error {
+func (p *identityProviders) watchLDAP(node *cluster.Node, a *auth.Authenticator, m *metrics.Registry) error {
 	if p.ldap == nil {
 		return nil
 	}
 	addLeaderJob(node, "ldap-recheck", a.Recheck)
 	p.checks = append(p.checks,
 		api.Check{Name: "ldap", Advisory: true, Run: p.ldap.Check}, api.Check{Name: "ldap-recheck", Advisory: true, Run: a.Rechecked})
-	return metrics.WatchLDAP(p.ldap.Failing, a.Rechecked)
+	return m.WatchLDAP(p.ldap.Failing, a.Rechecked)
 }
 
 // keyProblems returns the current error in loading each issuer's signing keys, or nil for an issuer that has no error.

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/adopt"
 	"github.com/pontoon-registry/pontoon/cluster/adopted"
@@ -20,7 +20,7 @@ func (r *registry) openLegacyStores(context.Context) error {
 		Admit: func(ctx context.Context) error { return r.storeIdentity.Admit(ctx) },
 	}, r.node)
 	r.store.adopted = r.legacyStores
-	return r.metrics.WatchAdopted(func() api.AdoptedFigures { return api.AdoptedFigures(r.legacyStores.Figures()) })
+	return r.metrics.WatchAdopted(func() metrics.AdoptedStats { return metrics.AdoptedStats(r.legacyStores.Figures()) })
 }
 
 // newAdopter returns the importer behind the admin API's import in place. Its timeout is longer than an election.

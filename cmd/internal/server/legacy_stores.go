@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/ahead"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
@@ -127,7 +127,7 @@ func (l *LegacyStores) Each(ctx context.Context, v *meta.View, fn func(name stri
 }
 
 // openLegacy opens the legacy stores, which are then closed together with s. On error, it closes s.
-func (s *store) openLegacy(ctx context.Context, c *config.Config, m *api.Metrics) (err error) {
+func (s *store) openLegacy(ctx context.Context, c *config.Config, m *metrics.Registry) (err error) {
 	directory, _ := s.objects.(*fs.Store)
 	s.legacy, err = OpenLegacyStores(ctx, c.Stores, OwnDriver{Bucket: s.bucket, Directory: directory},
 		func(name string) StoreWatcher { return storageMetrics{m, "adopted-" + name} })

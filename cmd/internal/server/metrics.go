@@ -6,7 +6,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/meta"
 )
@@ -28,8 +28,8 @@ func (r *registry) registerMetrics(context.Context) error {
 		m.WatchLog(r.log),
 		m.WatchAccess(r.node, r.auth.FailedInARow),
 		m.WatchLifecycle(r.node),
-		m.WatchStore(func() api.StoreFigures {
-			return api.StoreFigures{Refusing: r.store.health.problem() != "", Other: r.storeIdentity.Problem() != ""}
+		m.WatchStore(func() metrics.StoreStats {
+			return metrics.StoreStats{Refusing: r.store.health.problem() != "", Other: r.storeIdentity.Problem() != ""}
 		}),
 	)
 }
@@ -45,11 +45,11 @@ func (r *registry) electionsWon() iter.Seq2[string, uint64] {
 	}
 }
 
-func (r *registry) nodeStats() api.NodeFigures {
+func (r *registry) nodeStats() metrics.NodeStats {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	s := r.node.Status(ctx)
-	f := api.NodeFigures{
+	f := metrics.NodeStats{
 		Leader: s.LeaderID == s.NodeID, LeaderKnown: s.LeaderID != "", Term: s.Term, Applied: s.Applied, Committed: s.Committed, Last: s.LastLog,
 		QueueBytes: s.QueueBytes, Panics: s.Panics, LeaderSilence: r.node.Silence(),
 		Voters: countVoters(s), FailureTolerance: s.FailureTolerance, PublicCertificate: r.server.CertificateExpiry(),
@@ -88,7 +88,7 @@ func (r *registry) projectSizes() iter.Seq2[string, int64] {
 }
 
 // withDiskStats returns f with the disk statistics of s.
-func withDiskStats(f api.NodeFigures, s cluster.SpaceFigures) api.NodeFigures {
+func withDiskStats(f metrics.NodeStats, s cluster.SpaceFigures) metrics.NodeStats {
 	f.DiskSize, f.DiskFree, f.DiskWanted, f.Ballast, f.DiskLevel = s.Size, s.Free, s.MinFree, s.Ballast, int(s.Level)
 	return f
 }

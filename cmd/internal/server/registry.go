@@ -9,6 +9,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/api/proxy"
 	"github.com/pontoon-registry/pontoon/api/reread"
@@ -37,7 +38,7 @@ type registry struct {
 	process Process
 	faults  *faults.Faults // nil in a release
 	log     *slog.Logger
-	metrics *api.Metrics
+	metrics *metrics.Registry
 	started time.Time
 
 	// Cluster.

@@ -22,7 +22,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/logging"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
 )
@@ -35,7 +35,7 @@ type Process struct {
 	// Exit ends the process immediately. The node calls it if it cannot shut down in order.
 	Exit func(code int)
 	// Stdout is the queue in front of standard output, which receives audit records if audit.stdout is set.
-	Stdout *api.LogQueue
+	Stdout *logging.Queue
 }
 
 // Options configures Serve.
@@ -58,7 +58,7 @@ type Options struct {
 func Serve(ctx context.Context, o Options) error {
 	c, p := o.Config, o.Process
 	settings := config.NewReread(c, o.ConfigPath, p.Host)
-	log, err := api.NewLogger(o.Log, api.LogConfig{Level: c.Log.Level, Formatter: c.Log.Formatter, Fields: c.Log.Attributes()})
+	log, err := logging.New(o.Log, logging.Config{Level: c.Log.Level, Formatter: c.Log.Formatter, Fields: c.Log.Attributes()})
 	if err != nil {
 		return err
 	}

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"io"
 
-	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/cluster/census"
 	"github.com/pontoon-registry/pontoon/cluster/examine"
 	"github.com/pontoon-registry/pontoon/cluster/signature"
@@ -34,5 +34,5 @@ func (r *registry) adminSignatures() *admin.Signatures {
 func (r *registry) openComplianceStats(context.Context) error {
 	c := &census.Census{Ledger: r.ledger}
 	addLeaderJob(r.node, "census", c.Lead)
-	return errors.Join(r.metrics.WatchCensus(c.Figures), r.metrics.WatchExaminer(func() api.ExaminerFigures { return r.verifier.Figures() }))
+	return errors.Join(r.metrics.WatchCensus(c.Figures), r.metrics.WatchExaminer(func() metrics.SignatureStats { return r.verifier.Figures() }))
 }

@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
 )
@@ -20,7 +20,7 @@ func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, lo
 		return nil, err
 	}
 	r := &registry{
-		cfg: c, process: p, faults: f, log: log, metrics: api.NewMetrics(), started: time.Now(),
+		cfg: c, process: p, faults: f, log: log, metrics: metrics.New(), started: time.Now(),
 		onReady: func(string) {}, departure: newDeparture(), draining: make(chan struct{}),
 	}
 	for _, step := range []func(context.Context) error{

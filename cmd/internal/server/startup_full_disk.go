@@ -15,6 +15,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs/cache"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/config"
@@ -146,11 +147,11 @@ func (n *diskFullNode) newServer(h config.Host) (*api.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	metrics := api.NewMetrics()
-	if err := errors.Join(metrics.WatchNode(n.nodeStats), metrics.WatchLog(n.log)); err != nil {
+	m := metrics.New()
+	if err := errors.Join(m.WatchNode(n.nodeStats), m.WatchLog(n.log)); err != nil {
 		return nil, err
 	}
-	c, err := n.cfg.ForAPI(h, trust, metrics, n.log)
+	c, err := n.cfg.ForAPI(h, trust, m, n.log)
 	if err != nil {
 		return nil, err
 	}
@@ -168,8 +169,8 @@ func (n *diskFullNode) serveUnavailable(rw http.ResponseWriter, _ *http.Request)
 	_, _ = rw.Write([]byte(body)) // the client may have disconnected
 }
 
-func (n *diskFullNode) nodeStats() api.NodeFigures {
-	return withDiskStats(api.NodeFigures{}, n.space.Last())
+func (n *diskFullNode) nodeStats() metrics.NodeStats {
+	return withDiskStats(metrics.NodeStats{}, n.space.Last())
 }
 
 // Ready implements api.Node.

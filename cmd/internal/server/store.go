@@ -8,7 +8,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
@@ -77,7 +77,7 @@ func (r *registry) openStore(ctx context.Context) (err error) {
 
 // openConfiguredStore opens the layer store and the legacy stores. If existing is true, it does not create a missing
 // directory.
-func openConfiguredStore(ctx context.Context, c *config.Config, m *api.Metrics, existing bool, log *slog.Logger) (s *store, err error) {
+func openConfiguredStore(ctx context.Context, c *config.Config, m *metrics.Registry, existing bool, log *slog.Logger) (s *store, err error) {
 	if c.Storage.Driver == "s3" {
 		s, err = openS3(ctx, c.Storage.S3, storageMetrics{m, "s3"}, log)
 	} else {

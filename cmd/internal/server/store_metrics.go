@@ -1,13 +1,13 @@
 package server
 
 import (
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
 // storageMetrics implements blobs.Observer and blobs.Watcher by recording metrics.
 type storageMetrics struct {
-	m      *api.Metrics
+	m      *metrics.Registry
 	driver string
 }
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
@@ -16,7 +16,7 @@ type OfflineStore struct{ store *store }
 
 // OpenOfflineStore opens the configured store and the legacy stores. It creates the storage directory if it is missing.
 func OpenOfflineStore(ctx context.Context, c *config.Config) (*OfflineStore, error) {
-	s, err := openConfiguredStore(ctx, c, api.NewMetrics(), false, slog.New(slog.DiscardHandler))
+	s, err := openConfiguredStore(ctx, c, metrics.New(), false, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}

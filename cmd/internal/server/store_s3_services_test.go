@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
@@ -136,12 +136,12 @@ func (w *bucketCluster) until(what string, done func(v *meta.View) (bool, error)
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for end := time.Now().Add(2 * time.Minute); ; {
-		stopped := false
-		err := w.solo.View(w.t.Context(), meta.Read{}, func(v *meta.View) (err error) { stopped, err = done(v); return err })
-		if err != nil || !stopped && time.Now().After(end) {
+		finished := false
+		err := w.solo.View(w.t.Context(), meta.Read{}, func(v *meta.View) (err error) { finished, err = done(v); return err })
+		if err != nil || !finished && time.Now().After(end) {
 			w.t.Fatalf("%s: not yet, %v\n%s", what, err, w.log)
 		}
-		if stopped {
+		if finished {
 			return
 		}
 		<-tick.C
@@ -247,7 +247,7 @@ func (w *bucketCluster) checkBackups(guardable bool) {
 	w.t.Helper()
 	archive := withWriteProbe(blobs.RetryArchive(w.s.Archive(), nopWatcher{}), w.logger())
 	k, err := backup.New(backup.Config{Ledger: w.solo, Archive: archive, Owns: func(context.Context) error { return nil }, Schedule: "@every 1h", Keep: 1,
-		Release: "test", Logger: w.logger(), Metrics: api.NewMetrics(), Now: w.now})
+		Release: "test", Logger: w.logger(), Metrics: metrics.New(), Now: w.now})
 	if err != nil {
 		w.t.Fatal(err)
 	}
