@@ -10,6 +10,7 @@ import (
 
 	godigest "github.com/opencontainers/go-digest"
 
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -108,10 +109,4 @@ func (d Digest) String() string {
 func (d Digest) Bytes() []byte { return []byte(d) }
 
 // clip keeps what a caller sent short enough to be echoed in a message.
-func clip(s string) string {
-	const bound = 128
-	if len(s) > bound {
-		return s[:bound] + "..."
-	}
-	return s
-}
+func clip(s string) string { return units.Excerpt(s, 128) }

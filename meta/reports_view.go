@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -35,7 +36,7 @@ func ParseSeverity(name string) (metav1.Severity, bool) {
 
 // Line makes foreign text fit for a row, a header and a terminal: one printable line of at most n bytes.
 func Line(s string, n int) string {
-	s = strings.ToValidUTF8(s[:min(len(s), n)], "")
+	s = units.Truncate(s, n)
 	return strings.TrimSpace(strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return ' '

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -82,7 +83,7 @@ type platform struct {
 
 func (p platform) short() platform {
 	const most = 64
-	return platform{cut(p.OS, most), cut(p.Architecture, most), cut(p.Variant, most), cut(p.OSVersion, most)}
+	return platform{units.Shorten(p.OS, most), units.Shorten(p.Architecture, most), units.Shorten(p.Variant, most), units.Shorten(p.OSVersion, most)}
 }
 
 func (p *platform) describe(into *adminv1.Platform) {
@@ -183,14 +184,7 @@ const (
 	maxItems = 256
 )
 
-func text(s string) string { return cut(s, maxText) }
-
-func cut(s string, most int) string {
-	if len(s) <= most {
-		return s
-	}
-	return strings.ToValidUTF8(s[:most], "") + "…"
-}
+func text(s string) string { return units.Shorten(s, maxText) }
 
 func texts(all []string) (out []string) {
 	for _, s := range all[:min(len(all), maxItems)] {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -240,10 +241,4 @@ func worded(code string, e *meta.Error) string {
 }
 
 // clip keeps what a caller sent short enough to be echoed.
-func clip(s string) string {
-	const bound = 128
-	if len(s) > bound {
-		return s[:bound] + "..."
-	}
-	return s
-}
+func clip(s string) string { return units.Excerpt(s, 128) }

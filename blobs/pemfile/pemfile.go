@@ -61,6 +61,14 @@ func Certificates(file []byte) (all []*x509.Certificate, damaged int) {
 	return all, begun - len(all)
 }
 
+// SystemPool returns a copy of the system's root certificates, or an empty pool if the system has none.
+func SystemPool() *x509.CertPool {
+	if pool, err := x509.SystemCertPool(); err == nil {
+		return pool
+	}
+	return x509.NewCertPool()
+}
+
 // AddTo adds the certificates of a file to a pool. It skips damaged ones, as crypto/x509 does, and fails if none is left.
 // The error reads as the rest of a sentence that starts with the name of the file.
 func AddTo(pool *x509.CertPool, file []byte) error {

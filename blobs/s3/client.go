@@ -147,10 +147,7 @@ func readRoots(file string) (*x509.CertPool, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cafile: %w", err)
 	}
-	roots, err := x509.SystemCertPool()
-	if err != nil {
-		roots = x509.NewCertPool() // a machine without any is fine: the file is what was asked for
-	}
+	roots := pemfile.SystemPool()
 	if err := pemfile.AddTo(roots, pem); err != nil {
 		return nil, fmt.Errorf("cafile %s: %w", file, err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -203,8 +204,7 @@ func (t *turn) refuses(asked, gone int, err error) bool {
 
 // clip makes a text one line of at most troubleMost bytes.
 func clip(s string) string {
-	s = strings.ReplaceAll(s, "\n", "; ")
-	return strings.ToValidUTF8(s[:min(len(s), troubleMost)], "")
+	return units.Truncate(strings.ReplaceAll(s, "\n", "; "), troubleMost)
 }
 
 func (t *turn) rest(ctx context.Context) error { return t.rhythm.Rest(ctx) }

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/pontoon-registry/pontoon/api/redact"
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 // depthBound is how deep a file may nest; the table is five deep.
@@ -226,10 +227,4 @@ func kindOf(n *yaml.Node) string {
 }
 
 // clip keeps what was written short enough for a message.
-func clip(s string) string {
-	const bound = 80
-	if len(s) > bound {
-		return s[:bound] + "..."
-	}
-	return s
-}
+func clip(s string) string { return units.Excerpt(s, 80) }

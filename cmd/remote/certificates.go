@@ -31,9 +31,7 @@ func (c Config) tls(host string) (_ *tls.Config, own bool, err error) {
 	authorities := []string{c.CA}
 	if c.CA == "" {
 		authorities = c.files(host, ".crt")
-		if system, err := x509.SystemCertPool(); err == nil {
-			out.RootCAs = system
-		}
+		out.RootCAs = pemfile.SystemPool()
 	}
 	for _, file := range authorities {
 		text, err := os.ReadFile(file)

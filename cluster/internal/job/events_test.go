@@ -57,8 +57,9 @@ func TestReadEvents(t *testing.T) {
 	} {
 		var cursor meta.EventCursor
 		var got []meta.EventItem
+		calls := 0
 		more, err := ReadEvents(v, &cursor, 2, c.maxPages, func(e meta.EventItem) bool {
-			if len(got) == c.accept {
+			if calls++; calls == c.accept+1 { // rejects only once
 				return false
 			}
 			got = append(got, e)
