@@ -8,6 +8,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/redact"
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 // maxLogged bounds what a client can put into one field of a log line, in bytes.
@@ -71,12 +72,7 @@ func loggedURI(r *http.Request) string {
 	return uri
 }
 
-func bounded(s string) string {
-	if len(s) <= maxLogged {
-		return s
-	}
-	return strings.ToValidUTF8(s[:maxLogged], "") + "…"
-}
+func bounded(s string) string { return units.Shorten(s, maxLogged) }
 
 // connLog takes net/http's own complaints. Handshakes that fail are what scanners and half-open health checks cause.
 type connLog struct{ log *slog.Logger }

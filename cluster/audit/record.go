@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/meta/units"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
@@ -99,9 +100,7 @@ func plain(s string) bool {
 }
 
 func appendText(b []byte, s string, most int) []byte {
-	if len(s) > most {
-		s = strings.ToValidUTF8(s[:most], "") + "…"
-	}
+	s = units.Shorten(s, most)
 	if plain(s) {
 		return append(append(append(b, '"'), s...), '"')
 	}
