@@ -9,28 +9,30 @@ import (
 	"strings"
 )
 
-// MaxArchived bounds an object of an Archive, in bytes: it is written and read whole.
+// MaxArchived is the maximum size of an object in an Archive, in bytes. Objects are held in memory in full.
 const MaxArchived = 16 << 20
 
-// Archive keeps backups: named objects that are written once, whole, and read
-// whole. Implementations are made by the Archive methods of s3, fs and mem; all pass
-// blobstest. Safe for concurrent use; contexts bound every call.
+// Archive stores backups as named, immutable objects that are written and read in full. The Archive methods of packages
+// s3, fs and mem return implementations, all of which pass the blobstest suite. An Archive is safe for concurrent use,
+// and every call honors its context.
 //
-// Names are those of Objects whose first element holds a dash: no epoch and no Objects have one there,
-// so a backup beside the layers is never taken for one.
+// Names follow the rules of ValidateObjectName, and their first element must contain a dash. Neither an epoch nor the
+// prefix of Objects contains one, so a backup that is stored next to the layers is never mistaken for a layer.
 type Archive interface {
-	// Put creates the object, of at most MaxArchived bytes, or answers ErrExists. When it answers nil the object is
-	// durable and whole; nobody ever sees a part of it.
+	// Put atomically creates an object of at most MaxArchived bytes, or returns ErrExists. If it returns nil, the object
+	// is durable.
 	Put(ctx context.Context, name string, body []byte) error
-	// Get answers the whole object. One that is over MaxArchived is ErrCorrupt: no Put made it.
+	// Get returns the object's content. It returns ErrCorrupt for an object larger than MaxArchived, which Put cannot
+	// have written.
 	Get(ctx context.Context, name string) ([]byte, error)
-	// List yields objects under prefix, above after, in the order of names.
+	// List yields the objects whose names start with prefix and sort after after, in order of name.
 	List(ctx context.Context, prefix, after string) iter.Seq2[Object, error]
-	// Delete removes objects; absent ones are not an error. It answers the joined errors of those that remain.
+	// Delete removes objects, ignoring those that do not exist. It returns the joined errors of the deletions that
+	// failed.
 	Delete(ctx context.Context, names ...string) error
 }
 
-// ValidateArchiveName judges the name of an object of an Archive.
+// ValidateArchiveName returns an error if name is not a valid name for an object in an Archive.
 func ValidateArchiveName(name string) error {
 	if err := ValidateObjectName(name); err != nil {
 		return err
@@ -41,7 +43,7 @@ func ValidateArchiveName(name string) error {
 	return nil
 }
 
-// ValidateArchived judges what is to be put into an Archive: the name, and a body of at most 16 MiB.
+// ValidateArchived validates the arguments of Archive.Put: the name, and a body of at most MaxArchived bytes.
 func ValidateArchived(name string, body []byte) error {
 	if err := ValidateArchiveName(name); err != nil {
 		return err
@@ -52,26 +54,22 @@ func ValidateArchived(name string, body []byte) error {
 	return nil
 }
 
-// RetryArchive answers an Archive whose Get and Put survive a broken connection (BLOB-5).
+// RetryArchive returns an Archive that retries Get and Put after a connection failure (BLOB-5).
 //
-//	Get   read only                                          repeated here, whole: the driver does not see a body break
-//	Put   create-only, same bytes: what an earlier try       repeated here: on ErrExists the object is read, and
-//	      left is told from another's by reading it          the same bytes count as written
-//	List  read only                                          repeated by the driver
-//	Delete of what is gone is no error                       repeated by the driver
-//
-// Only a Put that was repeated takes what it finds for its own.
+// Get is retried here because the driver does not retry a response body that breaks off. If a retried Put fails with
+// ErrExists, an earlier try may have succeeded, so the object is read back and identical content counts as success.
+// ErrExists on the first try is returned as is. List and Delete are idempotent and are retried by the driver.
 func RetryArchive(archive Archive, w Watcher) Archive {
-	return &retryArchive{Archive: archive, watch: w}
+	return &retryArchive{Archive: archive, watcher: w}
 }
 
 type retryArchive struct {
 	Archive
-	watch Watcher
+	watcher Watcher
 }
 
 func (r *retryArchive) Get(ctx context.Context, name string) (body []byte, err error) {
-	err = r.again(ctx, "get", func(bool) error {
+	err = r.withRetries(ctx, "get", func(bool) error {
 		body, err = r.Archive.Get(ctx, name)
 		return err
 	})
@@ -79,15 +77,15 @@ func (r *retryArchive) Get(ctx context.Context, name string) (body []byte, err e
 }
 
 func (r *retryArchive) Put(ctx context.Context, name string, body []byte) error {
-	return r.again(ctx, "put", func(repeated bool) error {
+	return r.withRetries(ctx, "put", func(isRetry bool) error {
 		err := r.Archive.Put(ctx, name, body)
-		if !repeated || !errors.Is(err, ErrExists) {
+		if !isRetry || !errors.Is(err, ErrExists) {
 			return err
 		}
-		found, read := r.Archive.Get(ctx, name)
+		found, readErr := r.Archive.Get(ctx, name)
 		switch {
-		case read != nil:
-			return fmt.Errorf("put %s: read the result of an earlier attempt: %w", name, read)
+		case readErr != nil:
+			return fmt.Errorf("put %s: read the result of an earlier attempt: %w", name, readErr)
 		case !bytes.Equal(found, body):
 			return err
 		}
@@ -95,13 +93,13 @@ func (r *retryArchive) Put(ctx context.Context, name string, body []byte) error 
 	})
 }
 
-// again calls fn until it answers anything but an interruption, at most streamTries times more.
-func (r *retryArchive) again(ctx context.Context, action string, fn func(repeated bool) error) error {
+// withRetries calls fn and retries it up to maxRetries times while it fails with a connection error.
+func (r *retryArchive) withRetries(ctx context.Context, action string, fn func(isRetry bool) error) error {
 	for tries := 0; ; tries++ {
 		err := fn(tries > 0)
-		if err == nil || !interrupted(err) || errors.Is(err, ErrRefused) || tries == streamTries || !rest(ctx, streamPause<<tries) {
+		if err == nil || !isConnectionError(err) || errors.Is(err, ErrRefused) || tries == maxRetries || !sleepWithJitter(ctx, retryDelay<<tries) {
 			return err
 		}
-		r.watch.Repeated(action)
+		r.watcher.Repeated(action)
 	}
 }

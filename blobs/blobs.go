@@ -1,61 +1,67 @@
-// Package blobs is the second waist of Pontoon: all that is heavy goes through
-// Store. It promises that what a Save or Finish answered is complete and
-// durable in the store (BLOB-3), that memory does not grow with the size of a
-// layer (BLOB-1), and that a key once written never changes (BLOB-6, GC-5).
+// Package blobs defines Store, the interface to layer storage, and decorators that add retries, a circuit breaker, a
+// concurrency limit and metrics. The drivers are in packages s3, fs and mem.
 //
-// A Store does not know digests, repositories or who may do what; it does not hash
-// for identity (the caller does, BLOB-2), and it does not decide what is garbage.
+// A Store knows nothing about digests, repositories or permissions, and does not decide what is garbage.
+//
+// # Guarantees
+//
+// The drivers and their callers together maintain these invariants:
+//
+//   - BLOB-1: Layers are streamed. Memory use does not grow with the size of a layer.
+//   - BLOB-2: A blob is committed only under a digest that was computed over the received bytes. The caller computes it,
+//     not the Store.
+//   - BLOB-3: The bytes that Save, Close or Finish reports are complete and durable in the store. Only such bytes are
+//     recorded in the metadata store or acknowledged to a client.
+//   - BLOB-4: An upload can be resumed on any node, because its offset, Progress and hash state are kept in the metadata
+//     store.
+//   - BLOB-5: A slow or failing store does not make requests pile up. Concurrent calls are limited, excess calls fail
+//     fast, and only operations that are safe to repeat are retried.
+//
+// In addition, the bytes written under a key never change and keys are never reused (BLOB-6 and GC-5 in package meta).
+//
+// # Non-guarantees
+//
+//   - Layers are not verified against their digest when they are read; the caller or the client does that. (The s3 driver
+//     does verify a checksum when an object that was written in one request is read in full.)
+//   - An object that was deleted externally cannot be distinguished from one that never existed. Both yield ErrNotFound.
+//   - A Store does not remove objects that the metadata store no longer references.
 //
 // # Keys
 //
-// A key is "<epoch>/<upload id>/<attempt>", with ".<n>" after it for the
-// further objects of the same attempt (key.go). An attempt is one request that
-// writes the upload; its name is random. Keys are never reused and hold no digest.
+// An attempt is one request that writes to an upload; it has a random name. A key has the form "<epoch>/<upload
+// id>/<attempt>", with the suffix ".<n>" for additional objects of the same attempt. Keys contain no digest.
 //
-// # The life of an upload's bytes
+// # Upload lifecycle
 //
-//	Writer(attempt, from Progress) ── Write ── Save ──┐ (Progress to the ledger)
+//	Writer(attempt, from Progress) ── Write ── Save ──┐ (the caller records the Progress)
 //	        ▲                          ▲──────────────┘
-//	        │                          └── Close ──► Progress: all bytes, tail included
-//	        └── a later attempt, any node, from the Progress the ledger has
-//	Finish(Progress) ──► key that holds all the bytes
+//	        │                          └── Close ──► Progress: all bytes, including the tail
+//	        └── a later attempt, on any node, resumes from the recorded Progress
+//	Finish(Progress) ──► key of the complete object
 //
-// What the ledger accepted is the truth: bytes of attempts whose save was
-// refused are garbage under keys of their own, or parts that Finish does not list.
+// The tail is the final bytes of an attempt that do not form a part; it is stored as a plain object. The Progress in the
+// metadata store is authoritative. If a save is rejected, the attempt's bytes remain as garbage under its own keys, or as
+// parts that Finish does not list.
 //
 // # Part numbers
 //
-// An attempt uses numbers from PartBase to PartBase + Reserve(From, Length) - 1
-// before its first save. With every save the caller reserves again:
-// Reserve(p, bytes still to come) numbers above the highest of p. A Writer of unknown
-// length goes at most MaxUnsaved beyond the save *before* the last one it
-// answered: of that one it knows that the ledger accepted it, because otherwise the attempt
-// would have been abandoned. So no two attempts use one number.
+// Before its first save, an attempt uses the numbers from PartBase to PartBase + Reserve(From, Length) - 1. With each
+// save p, the caller reserves Reserve(p, remaining bytes) numbers above the highest number in p. A Writer of unknown
+// length stays within MaxUnsaved numbers of its second-to-last save. That save is known to have been accepted, because
+// the caller would otherwise have abandoned the attempt. As a result, no two attempts use the same number.
 //
-// # How a Store is shielded (BLOB-5)
+// # Order of decorators
 //
 //	Retry ─► Breaker ─► Limit ─► Meter ─► driver
 //
-// Who waits must hold nothing below. Retry is outermost: while it waits it has
-// no place among the calls in flight, and each of its tries is a call like any
-// other to those below. Breaker stands before Limit: a refusal must be quick, and
-// while a dead store's last calls hang there is no place to be had. Limit stands
-// before Meter, so that its queue does not count as the store's time. A refusal
-// of Limit tells Breaker nothing: it is this node that is busy.
+// Retry is outermost, because a call that is waiting to retry must not hold a concurrency slot. Breaker precedes Limit so
+// that it can fail fast even when hung calls occupy all slots; it ignores rejections by Limit, which only mean that this
+// node is busy. Limit precedes Meter so that queueing does not count as store latency. For S3, package ahead wraps the
+// whole chain and opens each range as an ordinary stream.
 //
-// Before them all, S3 has package ahead, each of whose ranges is a stream like any other to them.
-//
-// An Archive has RetryArchive alone: the one backup that runs at a time is no
-// load to limit, and nobody waits for it who would be served sooner by a refusal.
-//
-// fs has no Breaker: a system call that hangs answers to nobody, so only Limit
-// bounds what piles up behind it.
-//
-// # What is not promised
-//
-// Layers are not verified when they are read: the reader hashes, or the client
-// does. (s3 keeps the sum of an object that is written whole, and compares it when that is read whole.) A Store cannot tell an object that was removed behind its back from one
-// that never was (ErrNotFound). Objects that no ledger knows are not removed.
+// An Archive uses only RetryArchive: one backup runs at a time, so there is no load to limit and no client that would
+// benefit from failing fast. The fs driver has no Breaker, because a hung system call cannot be timed out; only Limit
+// bounds the calls that accumulate behind it.
 package blobs
 
 import (
@@ -66,116 +72,118 @@ import (
 	"time"
 )
 
-// Errors that every Store answers, wrapped with the verb and the key. All but
-// ErrUnavailable are permanent: repeating the call cannot help.
+// Errors returned by every Store, wrapped with the operation and the key. Only errors that match ErrUnavailable are worth
+// retrying.
 var (
-	// ErrNotFound: there is no such key.
+	// ErrNotFound means that the key does not exist.
 	ErrNotFound = errors.New("not in the store")
-	// ErrCorrupt: what is stored is not what was saved (length, checksum or ETag).
+	// ErrCorrupt means that the length, checksum or ETag of the stored bytes differs from what was saved.
 	ErrCorrupt = errors.New("stored bytes differ from what was saved")
-	// ErrNoRoom: the upload is beyond the store's bound (part numbers, size), or the disk is full.
+	// ErrNoRoom means that the disk is full, or that the upload exceeds the store's limit on size or part numbers.
 	ErrNoRoom = errors.New("no space left in the store")
-	// ErrTakeover: the store cannot continue this upload under another attempt; the client must start over.
+	// ErrTakeover means that the store cannot resume the upload in a new attempt. The client must restart the upload.
 	ErrTakeover = errors.New("upload cannot be continued by another request")
-	// ErrUnavailable: the store does not answer, or asks to slow down. Nothing can be said of the effect.
+	// ErrUnavailable means that the store is not responding or is throttling. The call may or may not have taken effect.
 	ErrUnavailable = errors.New("store unavailable")
-	// ErrRefused: this node did not ask the store, because it does not answer or has too much to do already.
-	// It comes with ErrUnavailable; that nothing was done is certain.
+	// ErrRefused means that this node did not send the request, because the breaker is open or the concurrency limit is
+	// reached. It is always combined with ErrUnavailable, and the call certainly had no effect.
 	ErrRefused = errors.New("request not sent")
-	// ErrExists: a conditional write found the object there.
+	// ErrExists means that a conditional write failed because the object already exists.
 	ErrExists = errors.New("object exists")
-	// ErrChanged: a conditional write found another version of the object.
+	// ErrChanged means that a conditional write failed because the object has a different version.
 	ErrChanged = errors.New("object has changed")
-	// ErrUnsupported: the store cannot do this (presign, conditional writes).
+	// ErrUnsupported means that the store lacks a feature, such as presigned URLs or conditional writes.
 	ErrUnsupported = errors.New("not supported by the store")
 )
 
-// Store keeps layers. Implementations: s3, fs, mem; all pass blobstest. Safe
-// for concurrent use; contexts bound every call.
+// Store stores layers. Packages s3, fs and mem implement it, and all pass the blobstest suite. A Store is safe for
+// concurrent use, and every call honors its context.
 type Store interface {
-	// Open reads length bytes of key from offset; length -1 is to the end. An offset beyond the end is an
-	// error, at the end an empty stream. The caller closes; ctx bounds the stream too. A stream that has
-	// fewer bytes than were asked for ends with io.ErrUnexpectedEOF, never silently.
-	// Give the length that the ledger says, not -1, for what is served: it then holds whatever else happens to the object.
+	// Open returns a stream of length bytes of key, starting at offset. A length of -1 reads to the end. An offset at the
+	// end yields an empty stream, and an offset beyond it an error. The caller must close the stream; ctx also applies to
+	// reading it. A stream that is shorter than requested ends with io.ErrUnexpectedEOF.
+	//
+	// When serving a blob, pass the length recorded in the metadata store instead of -1, so that the length is enforced
+	// even if the object has changed.
 	Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error)
-	// Stat answers the length of key.
+	// Stat returns the size of the object at key, in bytes.
 	Stat(ctx context.Context, key string) (int64, error)
 
-	// Writer begins an attempt. It may read the tail of a.From and verify it (BLOB-6):
-	// ErrCorrupt or ErrNotFound then mean that the upload must start over. ctx bounds
-	// the beginning only: what is written flies on until Close or Abandon.
+	// Writer starts an attempt. It may read and verify the tail of a.From (BLOB-6); ErrCorrupt or ErrNotFound then means
+	// that the upload must be restarted. ctx applies only to this call: uploading continues until Close or Abandon.
 	Writer(ctx context.Context, a Attempt) (Writer, error)
-	// Finish makes the bytes of p one object and answers its key, after checking
-	// that its length is p.Size. attempt names any key that must be made for it. Finish after a
-	// Finish that succeeded without being heard of answers the same key, unless attempt is another and
-	// the key was made for the first one (an empty layer, a join of files): then it answers another key with the same bytes.
+	// Finish assembles the bytes of p into one object, checks that its size is p.Size, and returns its key. If a new key
+	// is needed, it is derived from attempt.
+	//
+	// Finish is idempotent: repeating it after a lost response returns the same key. The exception is a different attempt
+	// when the key was derived from the first one (an empty layer, or joined files); then it returns another key with the
+	// same bytes.
 	Finish(ctx context.Context, attempt Name, p Progress) (Finished, error)
-	// AbortMultipart ends a multipart upload and frees its parts; of one that is not there it answers nil.
+	// AbortMultipart aborts a multipart upload and frees its parts. It returns nil if the upload does not exist.
 	AbortMultipart(ctx context.Context, key, id string) error
 
-	// Delete removes keys; absent ones are not an error. It answers the joined errors of those that remain.
+	// Delete removes keys, ignoring those that do not exist. It returns the joined errors of the deletions that failed.
 	Delete(ctx context.Context, keys ...string) error
-	// List yields objects under prefix in key order, above after.
+	// List yields the objects whose keys start with prefix and sort after after, in key order.
 	List(ctx context.Context, prefix, after string) iter.Seq2[Object, error]
-	// ListMultiparts yields open multipart uploads under prefix; a store may know of none (MinIO lists none by prefix).
+	// ListMultiparts yields the open multipart uploads under prefix. Some stores report none (MinIO does not list them by
+	// prefix).
 	ListMultiparts(ctx context.Context, prefix string) iter.Seq2[Multipart, error]
-	// Presign answers a URL for GET of key for lifetime, or ErrUnsupported.
+	// Presign returns a GET URL for key that is valid for lifetime, or ErrUnsupported.
 	Presign(ctx context.Context, key string, lifetime time.Duration) (string, error)
 
-	// Boundary answers the first offset above offset at which a Save may end:
-	// the caller keeps its hash state there. It is a pure function.
+	// Boundary returns the first offset greater than offset at which a Save may end. The caller keeps a copy of its hash
+	// state at that offset. Boundary is a pure function.
 	Boundary(offset int64) int64
-	// Reserve answers how many part numbers an attempt that writes length bytes
-	// (-1: unknown) after p may use: before its first save, and again from each p that it saved with what
-	// is still to come. It is a pure function.
+	// Reserve returns how many part numbers an attempt may use to write length bytes (-1 if unknown) after p. It is
+	// called before the first save, and again for each saved p with the remaining length. Reserve is a pure function.
 	Reserve(p Progress, length int64) int32
 }
 
-// Writer writes one attempt. Not safe for concurrent use. Every Writer ends
-// with Close or Abandon.
+// Writer writes the bytes of one attempt. It is not safe for concurrent use. The caller must call Close or Abandon.
 type Writer interface {
-	// Write takes bytes as they arrive; it blocks while the shared buffer is full and
-	// answers the first error of any part in flight.
+	// Write blocks while the shared buffer is full. It returns the first error of any part that is being uploaded.
 	io.Writer
-	// Save answers what is durable now without waiting for parts in flight: a
-	// prefix that ends at a Boundary or where the attempt began. fs syncs here. It is called
-	// again only after the ledger accepted the last answer; writing on meanwhile is fine.
+	// Save returns the progress that is durable so far, without waiting for parts in flight. The progress ends at a
+	// Boundary or where the attempt began. The fs driver syncs its file here. Save must not be called again until the
+	// metadata store has accepted the previous result; writing may continue in the meantime.
 	Save(ctx context.Context) (Progress, error)
-	// Close makes all written bytes durable, the unfinished tail included, and ends the attempt, also with an error.
-	// ctx bounds it, parts in flight included.
+	// Close makes all written bytes durable, including the tail, and ends the attempt even if it fails. ctx also applies
+	// to the parts in flight.
 	Close(ctx context.Context) (Progress, error)
-	// Abandon ends the attempt at once: what was not saved is garbage. It waits for parts in flight to end. Idempotent, and
-	// without effect after Close.
+	// Abandon cancels the attempt and waits for the parts in flight to stop. Unsaved bytes become garbage. Abandon is
+	// idempotent and has no effect after Close.
 	Abandon()
 }
 
-// Name is the name of an attempt: its keys begin with it.
+// Name identifies an attempt. All keys of the attempt start with it.
 type Name struct {
 	Epoch, Upload, Attempt string
 }
 
-// Attempt says who writes, from where, and with which part numbers.
+// Attempt describes one request that writes to an upload: its name, starting point and part numbers.
 type Attempt struct {
 	Name
-	// From is what the ledger has of the upload; zero for a new one.
+	// From is the upload's progress according to the metadata store. It is zero for a new upload.
 	From Progress
-	// PartBase is the first part number that the attempt may use if it continues From's
-	// multipart upload; Reserve how many before it saves (see Reserve). A new multipart upload begins at 1.
+	// PartBase is the first part number that the attempt may use if it continues the multipart upload of From.
+	// Store.Reserve gives the count. A new multipart upload starts at 1.
 	PartBase int32
-	// Length is how many bytes will come, -1 when unknown: a body that is known to fit one part needs no multipart upload.
+	// Length is the number of bytes to be written, or -1 if unknown. A body that fits in one part needs no multipart
+	// upload.
 	Length int64
-	// Chunk says that other attempts will probably go on from the end of this one.
+	// Chunk indicates that further attempts will probably append to this one.
 	Chunk bool
 }
 
-// Progress is what is durable of an upload, as the ledger keeps it: parts of
-// one multipart upload, then plain objects, together Size bytes from the start.
+// Progress describes the durable bytes of an upload, as recorded in the metadata store: the parts of one multipart
+// upload, followed by plain objects. Together they hold the first Size bytes.
 type Progress struct {
 	Size         int64
 	MultipartKey string
 	MultipartID  string
 	Parts        []Part
-	// Pieces are plain objects after the parts: on S3 at most the tail, on fs one for each attempt.
+	// Pieces are the plain objects that follow the parts: at most one (the tail) on S3, and one per attempt on fs.
 	Pieces []Piece
 	// Next is the part number that Finish may use for the tail.
 	Next int32
@@ -189,45 +197,46 @@ type Part struct {
 	Checksum string
 }
 
-// Piece is one plain object.
+// Piece is a plain (not multipart) object that holds a range of an upload.
 type Piece struct {
 	Key    string
 	Size   int64
 	CRC32C uint32
 }
 
-// Finished says where the bytes are now.
+// Finished describes the object that Finish produced.
 type Finished struct {
 	Key  string
 	Size int64
-	// Completed is true when the multipart upload became the object: its id need not be aborted.
+	// Completed is true if the multipart upload became the object, so that it need not be aborted.
 	Completed bool
 }
 
-// Object is one listed object.
+// Object is an entry in a listing.
 type Object struct {
 	Key      string
 	Size     int64
 	Modified time.Time
 }
 
-// Multipart is one open multipart upload.
+// Multipart is an open multipart upload.
 type Multipart struct {
 	Key, ID   string
 	Initiated time.Time
 }
 
-// Objects keeps small named objects with conditional writes (the owner mark),
-// outside the epochs' prefixes. Versions are opaque. What is larger and written once is Archive's.
+// Objects stores small named objects, such as the ownership marker, with conditional writes. They are kept outside the
+// epochs' prefixes. Versions are opaque. Use Archive for larger, immutable objects.
 type Objects interface {
-	// Get answers the body (at most 1 MiB) and its version.
+	// Get returns the object's body (at most 1 MiB) and version.
 	Get(ctx context.Context, name string) (body []byte, version string, err error)
-	// PutIfAbsent creates the object or answers ErrExists.
+	// PutIfAbsent creates the object, or returns ErrExists.
 	PutIfAbsent(ctx context.Context, name string, body []byte) (version string, err error)
-	// PutIfMatch replaces the version or answers ErrChanged (ErrNotFound when it is gone).
+	// PutIfMatch replaces the object if it has the given version. It returns ErrChanged if the version differs, and
+	// ErrNotFound if the object does not exist.
 	PutIfMatch(ctx context.Context, name string, body []byte, version string) (newVersion string, err error)
 }
 
-// MaxUnsaved is how many parts an attempt of unknown length may write between
-// two saves that the ledger accepted; a Writer blocks no one but answers ErrUnavailable beyond it.
+// MaxUnsaved is how many parts an attempt of unknown length may write between two accepted saves. Beyond that, a Writer
+// returns ErrUnavailable instead of blocking.
 const MaxUnsaved = 32

@@ -14,140 +14,138 @@ import (
 )
 
 const (
-	// breakerFailures calls in a row that the store did not answer open the breaker; each is the last word of several
-	// tries, or of a long wait. One answer in between, of whatever kind, begins the count anew: a slow store and one
-	// that asks to slow down now and then stay in use.
+	// breakerFailures is the number of consecutive ErrUnavailable results that open the breaker. Each of them already
+	// follows several retries or a long wait. Any other response resets the count, so a store that is slow or throttles
+	// occasionally stays in use.
 	breakerFailures = 3
-	// breakerRest is how long an open breaker asks nothing.
-	breakerRest = 3 * time.Second
-	// probeTime bounds the one question that decides whether the breaker closes.
-	probeTime = 2 * time.Second
-	// hungAfter is when a call that its caller gave up counts as not answered: clients are often less patient than we.
+	// breakerCooldown is how long the breaker stays open before it probes the store.
+	breakerCooldown = 3 * time.Second
+	// probeTimeout limits the probe that decides whether the breaker closes.
+	probeTimeout = 2 * time.Second
+	// hungAfter is the duration after which a canceled call counts as a failure. Clients often time out before the driver
+	// does.
 	hungAfter = 5 * time.Second
-	// believed is how long the last answer of the store speaks for its health, so that an idle node asks only now and then.
-	believed = 10 * time.Second
+	// healthTTL is how long Check relies on the store's last response, so that an idle node probes only occasionally.
+	healthTTL = 10 * time.Second
 )
 
-// Breaker is a Store that refuses at once while the one below does not answer
-// (BLOB-5): each call is answered ErrUnavailable and ErrRefused within
-// microseconds, and the store is left alone to get well.
+// Breaker is a circuit breaker for a Store (BLOB-5). While the underlying store is unresponsive, calls fail immediately
+// with ErrUnavailable and ErrRefused, which gives the store time to recover.
 //
-//	closed ── 3 in a row unanswered ──► open ── after 3 s the next call asks the probe ── answered ──► closed
-//	                                     ▲                                            └── not ──┐
-//	                                     └──────────────────────────────────────────────────────┘
+// The breaker opens after three consecutive failures. Three seconds later, the next call runs the probe. The breaker
+// closes if the store responds, and otherwise stays open for another three seconds. Other calls are rejected while the
+// probe runs, so a store that may be down receives only one small request.
 //
-// Unanswered is ErrUnavailable, our own deadlines included: a store that hangs
-// counts by them. Every other answer, such as ErrNotFound or a denial, says
-// that the store lives. While the probe is out, all others are refused: it is
-// the only call that a store which may be down has to bear, and it moves no bytes.
+// A failure is ErrUnavailable, which includes the driver's own timeouts. Any other result, such as ErrNotFound or access
+// denied, shows that the store is up.
 //
-// Presign, Boundary and Reserve ask nobody and always pass. A stream or a
-// Writer that was begun goes on: its parts fail by themselves, or get through.
+// Presign, Boundary and Reserve do not contact the store and always pass. Streams and Writers that are already open are
+// not interrupted.
 type Breaker struct {
 	Store
-	cb    *gobreaker.TwoStepCircuitBreaker[any]
-	probe func(context.Context) error
-	watch Watcher
-	// answered is when the store answered last, nil before; for Check only. It keeps the monotonic clock: by the wall's, a
-	// clock that is set back would speak for a dead store for as long.
-	answered atomic.Pointer[time.Time]
+	cb      *gobreaker.TwoStepCircuitBreaker[any]
+	probe   func(context.Context) error
+	watcher Watcher
+	// lastResponse is when the store last responded, or nil if it never has. Only Check reads it. It is a time.Time to
+	// keep the monotonic clock reading: if the wall clock were set back, a dead store would otherwise look healthy for
+	// that long.
+	lastResponse atomic.Pointer[time.Time]
 }
 
-// NewBreaker answers a Breaker over store. probe asks the store whether it is
-// there; it must be cheap, end with its context, and not pass through the Breaker.
+// NewBreaker returns a Breaker that wraps store. probe checks whether the store responds; it must be cheap, honor its
+// context, and not call through the Breaker.
 func NewBreaker(store Store, probe func(context.Context) error, w Watcher) *Breaker {
-	b := &Breaker{Store: store, probe: probe, watch: w}
+	b := &Breaker{Store: store, probe: probe, watcher: w}
 	b.cb = gobreaker.NewTwoStepCircuitBreaker[any](gobreaker.Settings{
-		MaxRequests: 1, Timeout: breakerRest,
+		MaxRequests: 1, Timeout: breakerCooldown,
 		ReadyToTrip:  func(c gobreaker.Counts) bool { return c.ConsecutiveFailures >= breakerFailures },
 		IsSuccessful: func(err error) bool { return !errors.Is(err, ErrUnavailable) },
-		IsExcluded:   func(err error) bool { return errors.Is(err, errNoAnswerYet) },
-		// Called under its lock, with every change.
+		IsExcluded:   func(err error) bool { return errors.Is(err, errInconclusive) },
+		// gobreaker calls this with its lock held.
 		OnStateChange: func(_ string, _, to gobreaker.State) { w.Opened(to != gobreaker.StateClosed) },
 	})
 	return b
 }
 
-// errNoAnswerYet marks the end of a call that says nothing of the store.
-var errNoAnswerYet = errors.New("no response from the store")
+// errInconclusive marks a call whose result says nothing about the store's health.
+var errInconclusive = errors.New("no response from the store")
 
-// Check answers nil while the store answers, else why not; it asks the probe
-// when nothing was heard for a while. It is for health checks: a node whose
-// store is down still serves all that needs none.
+// Check returns an error if the store is unresponsive. It runs the probe unless the store has responded recently. Check
+// is meant for health checks; a node whose store is down still serves requests that do not need it.
 func (b *Breaker) Check(ctx context.Context) error {
-	if last := b.answered.Load(); b.cb.State() == gobreaker.StateClosed && last != nil && time.Since(*last) < believed {
+	if last := b.lastResponse.Load(); b.cb.State() == gobreaker.StateClosed && last != nil && time.Since(*last) < healthTTL {
 		return nil
 	}
 	done, err := b.cb.Allow()
 	if err != nil {
-		return fmt.Errorf("%d consecutive requests to the store failed; the next attempt is within %v", breakerFailures, breakerRest)
+		return fmt.Errorf("%d consecutive requests to the store failed; the next attempt is within %v", breakerFailures, breakerCooldown)
 	}
-	return b.ask(ctx, done)
+	return b.runProbe(ctx, done)
 }
 
-// ask probes the store for a call that was allowed, and tells done.
-func (b *Breaker) ask(ctx context.Context, done func(error)) error {
-	probing, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTime) // not the caller's end decides
+// runProbe probes the store and reports the result to done.
+func (b *Breaker) runProbe(ctx context.Context, done func(error)) error {
+	probeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout) // the caller's cancellation must not affect the result
 	defer cancel()
-	err := b.probe(probing)
-	if err != nil && probing.Err() != nil {
-		err = fmt.Errorf("%w: no answer within %v: %w", ErrUnavailable, probeTime, err)
+	err := b.probe(probeCtx)
+	if err != nil && probeCtx.Err() != nil {
+		err = fmt.Errorf("%w: no answer within %v: %w", ErrUnavailable, probeTimeout, err)
 	}
-	b.tell(done, err)
+	b.record(done, err)
 	if errors.Is(err, ErrUnavailable) {
 		return err
 	}
 	return nil
 }
 
-// tell ends a call.
-func (b *Breaker) tell(done func(error), err error) {
-	if !errors.Is(err, ErrUnavailable) && !errors.Is(err, errNoAnswerYet) {
-		b.answered.Store(new(time.Now()))
+// record reports the result of a call to done, and notes the time if the store responded.
+func (b *Breaker) record(done func(error), err error) {
+	if !errors.Is(err, ErrUnavailable) && !errors.Is(err, errInconclusive) {
+		b.lastResponse.Store(new(time.Now()))
 	}
 	done(err)
 }
 
-// enter answers how to tell the end of a call, or the refusal.
-func (b *Breaker) enter(ctx context.Context, verb string) (end func(error), err error) {
+// admit returns an error if the breaker rejects the call. Otherwise it returns a function that records the call's result.
+func (b *Breaker) admit(ctx context.Context, op string) (end func(error), err error) {
 	done, err := b.cb.Allow()
 	if err == nil && b.cb.State() == gobreaker.StateHalfOpen {
-		if err := b.ask(ctx, done); err != nil {
-			b.watch.Refused(RefusedOpen)
-			return nil, fmt.Errorf("%s: %w: %w", verb, ErrRefused, err)
+		if err := b.runProbe(ctx, done); err != nil {
+			b.watcher.Refused(RefusedOpen)
+			return nil, fmt.Errorf("%s: %w: %w", op, ErrRefused, err)
 		}
 		done, err = b.cb.Allow()
 	}
 	if err != nil {
-		b.watch.Refused(RefusedOpen)
-		return nil, fmt.Errorf("%s: %w: %w: recent requests to the store failed", verb, ErrRefused, ErrUnavailable)
+		b.watcher.Refused(RefusedOpen)
+		return nil, fmt.Errorf("%s: %w: %w: recent requests to the store failed", op, ErrRefused, ErrUnavailable)
 	}
-	began, once := time.Now(), sync.Once{}
+	start, once := time.Now(), sync.Once{}
 	return func(err error) {
-		once.Do(func() { b.tell(done, verdict(ctx, err, time.Since(began))) })
+		once.Do(func() { b.record(done, classifyResult(ctx, err, time.Since(start))) })
 	}, nil
 }
 
-// verdict says what the end of a call tells of the store.
-func verdict(ctx context.Context, err error, took time.Duration) error {
+// classifyResult converts the result of a call to the error that the breaker counts.
+func classifyResult(ctx context.Context, err error, took time.Duration) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, ErrRefused): // by the limit below: of the store nothing was heard
-		return errNoAnswerYet
+	case errors.Is(err, ErrRefused): // rejected by Limit, so the store was not contacted
+		return errInconclusive
 	case errors.Is(err, ErrUnavailable):
 		return err
 	case ctx.Err() != nil && took >= hungAfter:
 		return ErrUnavailable
 	case ctx.Err() != nil:
-		return errNoAnswerYet
+		return errInconclusive
 	}
 	return err
 }
 
-// Open implements Store. The stream's end is not told: it may be the client's doing.
+// Open implements Store. Errors from reading the stream are not counted, because the client may have caused them.
 func (b *Breaker) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
-	end, err := b.enter(ctx, "open "+key)
+	end, err := b.admit(ctx, "open "+key)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +156,7 @@ func (b *Breaker) Open(ctx context.Context, key string, offset, length int64) (i
 
 // Stat implements Store.
 func (b *Breaker) Stat(ctx context.Context, key string) (int64, error) {
-	end, err := b.enter(ctx, "stat "+key)
+	end, err := b.admit(ctx, "stat "+key)
 	if err != nil {
 		return 0, err
 	}
@@ -167,10 +165,10 @@ func (b *Breaker) Stat(ctx context.Context, key string) (int64, error) {
 	return size, err
 }
 
-// Writer implements Store. A Writer that begins has asked the store nothing
-// unless it resumed a tail, so only what goes wrong is told; likewise of its Writes.
+// Writer implements Store. Starting a Writer contacts the store only to resume a tail, so success is not counted, only
+// failure. The same applies to its Write calls.
 func (b *Breaker) Writer(ctx context.Context, a Attempt) (Writer, error) {
-	end, err := b.enter(ctx, "begin "+a.Key(0))
+	end, err := b.admit(ctx, "begin "+a.Key(0))
 	if err != nil {
 		return nil, err
 	}
@@ -179,19 +177,19 @@ func (b *Breaker) Writer(ctx context.Context, a Attempt) (Writer, error) {
 		end(err)
 		return nil, err
 	}
-	end(errNoAnswerYet)
-	return &brokenWriter{Writer: w, b: b}, nil
+	end(errInconclusive)
+	return &breakerWriter{Writer: w, b: b}, nil
 }
 
-// Finish implements Store. Long work is no sign of a store that hangs: what its caller gave up is not told.
+// Finish implements Store. It can legitimately take long, so cancellation by the caller is not counted as a failure.
 func (b *Breaker) Finish(ctx context.Context, attempt Name, p Progress) (Finished, error) {
-	end, err := b.enter(ctx, "finish "+attempt.Key(0))
+	end, err := b.admit(ctx, "finish "+attempt.Key(0))
 	if err != nil {
 		return Finished{}, err
 	}
 	f, err := b.Store.Finish(ctx, attempt, p)
 	if ctx.Err() != nil && !errors.Is(err, ErrUnavailable) {
-		end(errNoAnswerYet)
+		end(errInconclusive)
 		return f, err
 	}
 	end(err)
@@ -200,7 +198,7 @@ func (b *Breaker) Finish(ctx context.Context, attempt Name, p Progress) (Finishe
 
 // AbortMultipart implements Store.
 func (b *Breaker) AbortMultipart(ctx context.Context, key, id string) error {
-	end, err := b.enter(ctx, "abort "+key)
+	end, err := b.admit(ctx, "abort "+key)
 	if err != nil {
 		return err
 	}
@@ -211,7 +209,7 @@ func (b *Breaker) AbortMultipart(ctx context.Context, key, id string) error {
 
 // Delete implements Store.
 func (b *Breaker) Delete(ctx context.Context, keys ...string) error {
-	end, err := b.enter(ctx, "delete")
+	end, err := b.admit(ctx, "delete")
 	if err != nil {
 		return err
 	}
@@ -222,24 +220,24 @@ func (b *Breaker) Delete(ctx context.Context, keys ...string) error {
 
 // List implements Store.
 func (b *Breaker) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
-	return breakSeq(ctx, b, "list "+prefix, b.Store.List(ctx, prefix, after))
+	return guardSeq(ctx, b, "list "+prefix, b.Store.List(ctx, prefix, after))
 }
 
 // ListMultiparts implements Store.
 func (b *Breaker) ListMultiparts(ctx context.Context, prefix string) iter.Seq2[Multipart, error] {
-	return breakSeq(ctx, b, "list multipart uploads "+prefix, b.Store.ListMultiparts(ctx, prefix))
+	return guardSeq(ctx, b, "list multipart uploads "+prefix, b.Store.ListMultiparts(ctx, prefix))
 }
 
-// breakSeq tells the first thing that a list yields: what comes later takes as long as its consumer.
-func breakSeq[T any](ctx context.Context, b *Breaker, verb string, seq iter.Seq2[T, error]) iter.Seq2[T, error] {
+// guardSeq applies the breaker to a listing. Only the first result counts, because later timing depends on the consumer.
+func guardSeq[T any](ctx context.Context, b *Breaker, op string, seq iter.Seq2[T, error]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		end, err := b.enter(ctx, verb)
+		end, err := b.admit(ctx, op)
 		if err != nil {
 			var none T
 			yield(none, err)
 			return
 		}
-		defer end(nil) // an empty list is an answer too
+		defer end(nil) // an empty listing is a success
 		for v, err := range seq {
 			end(err)
 			if !yield(v, err) {
@@ -249,42 +247,42 @@ func breakSeq[T any](ctx context.Context, b *Breaker, verb string, seq iter.Seq2
 	}
 }
 
-// brokenWriter tells the first error of a Writer, and that its Close was answered.
-type brokenWriter struct {
+// breakerWriter reports a Writer's first failure, or its successful Close, to the breaker.
+type breakerWriter struct {
 	Writer
-	b    *Breaker
-	told bool
+	b               *Breaker
+	failureRecorded bool
 }
 
-func (w *brokenWriter) Write(p []byte) (int, error) {
+func (w *breakerWriter) Write(p []byte) (int, error) {
 	n, err := w.Writer.Write(p)
-	w.tell(err, false)
+	w.record(err, false)
 	return n, err
 }
 
-func (w *brokenWriter) Save(ctx context.Context) (Progress, error) {
+func (w *breakerWriter) Save(ctx context.Context) (Progress, error) {
 	p, err := w.Writer.Save(ctx)
-	w.tell(err, false)
+	w.record(err, false)
 	return p, err
 }
 
-func (w *brokenWriter) Close(ctx context.Context) (Progress, error) {
+func (w *breakerWriter) Close(ctx context.Context) (Progress, error) {
 	p, err := w.Writer.Close(ctx)
-	w.tell(err, true)
+	w.record(err, true)
 	return p, err
 }
 
-// tell counts at most one failure of each Writer. Its calls were allowed when it began, so they are told under
-// what is allowed now: while the breaker is open there is nothing to tell.
-func (w *brokenWriter) tell(err error, answered bool) {
+// record counts at most one failure per Writer. The Writer was admitted when it started, so each result needs a new
+// admission from the breaker; results are dropped unless the breaker is closed.
+func (w *breakerWriter) record(err error, isClose bool) {
 	failed := errors.Is(err, ErrUnavailable)
-	if w.told || !failed && (err != nil || !answered) || w.b.cb.State() != gobreaker.StateClosed {
+	if w.failureRecorded || !failed && (err != nil || !isClose) || w.b.cb.State() != gobreaker.StateClosed {
 		return
 	}
-	done, refused := w.b.cb.Allow()
-	if refused != nil {
+	done, rejectErr := w.b.cb.Allow()
+	if rejectErr != nil {
 		return
 	}
-	w.told = failed
-	w.b.tell(done, err)
+	w.failureRecorded = failed
+	w.b.record(done, err)
 }

@@ -20,30 +20,30 @@ func jumped(t *testing.T, at time.Time, seconds int64) time.Time {
 	return now
 }
 
-// TestNoWallClockSpeaksForTheStore: how long the last answer is believed does not hang on a clock that somebody sets.
+// TestNoWallClockSpeaksForTheStore: the age of the last response does not depend on the wall clock.
 func TestNoWallClockSpeaksForTheStore(t *testing.T) {
 	probes := 0
 	b := NewBreaker(nil, func(context.Context) error { probes++; return nil }, nil)
-	check := func(want int, why string) {
+	check := func(want int, reason string) {
 		t.Helper()
 		if err := b.Check(t.Context()); err != nil || probes != want {
-			t.Errorf("%s: %v after %d probes, want %d", why, err, probes, want)
+			t.Errorf("%s: %v after %d probes, want %d", reason, err, probes, want)
 		}
 	}
 	check(1, "nothing was heard yet")
-	if b.answered.Load() == nil {
+	if b.lastResponse.Load() == nil {
 		t.Fatal("the answer was not noted")
 	}
-	answered := *b.answered.Load()
-	if answered == answered.Round(0) { //nolint:staticcheck // not the same instant: whether it has a monotonic clock
+	isClose := *b.lastResponse.Load()
+	if isClose == isClose.Round(0) { //nolint:staticcheck // not the same instant: whether it has a monotonic clock
 		t.Fatal("the time of the answer was noted by the wall clock alone")
 	}
 	// So far away that no pause of this test matters.
-	b.answered.Store(new(jumped(t, answered.Add(time.Hour), -2*3600)))
+	b.lastResponse.Store(new(jumped(t, isClose.Add(time.Hour), -2*3600)))
 	check(1, "the store has just answered, and the wall clock was set forward")
-	b.answered.Store(new(jumped(t, answered.Add(-time.Hour), 2*3600)))
+	b.lastResponse.Store(new(jumped(t, isClose.Add(-time.Hour), 2*3600)))
 	check(2, "the store has not answered for an hour, and the wall clock was set back")
-	if again := *b.answered.Load(); again == again.Round(0) || again.Before(answered) { //nolint:staticcheck // as above
-		t.Errorf("the probe's answer was noted as of %v", again)
+	if reopenErr := *b.lastResponse.Load(); reopenErr == reopenErr.Round(0) || reopenErr.Before(isClose) { //nolint:staticcheck // as above
+		t.Errorf("the probe's answer was noted as of %v", reopenErr)
 	}
 }

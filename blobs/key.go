@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// maxElement bounds each element of a key, in bytes: a file name may have 255.
+// maxElement is the maximum length of a key element, in bytes. It stays below the 255-byte limit on file names.
 const maxElement = 128
 
-// maxFurther bounds the number of further objects of an attempt.
-const maxFurther = 1<<31 - 1
+// maxObjectNumber is the highest number that an object of an attempt may have.
+const maxObjectNumber = 1<<31 - 1
 
-// Key answers the key of the attempt's object n: "<epoch>/<upload>/<attempt>"
-// for 0, with ".<n>" after it for the further ones. The name must be valid.
+// Key returns the key of the attempt's object with the given number: "<epoch>/<upload>/<attempt>" for 0, with the suffix
+// ".<object>" otherwise. The name must be valid.
 func (n Name) Key(object int) string {
 	key := n.Epoch + "/" + n.Upload + "/" + n.Attempt
 	if object > 0 {
@@ -22,9 +22,8 @@ func (n Name) Key(object int) string {
 	return key
 }
 
-// Validate answers an error that names the element and the bound: each is 1 to
-// 128 of the characters a-z and 0-9. So no key leaves its folder, no key is
-// another's folder, and the order of keys is the order of a walk through folders.
+// Validate checks that each element consists of 1 to 128 of the characters a-z and 0-9. This ensures that no key escapes
+// its directory or is another key's directory, and that key order matches the order of a directory walk.
 func (n Name) Validate() error {
 	for _, e := range []struct{ field, value string }{
 		{"epoch", n.Epoch}, {"upload", n.Upload}, {"attempt", n.Attempt},
@@ -36,29 +35,29 @@ func (n Name) Validate() error {
 	return nil
 }
 
-// ParseKey is the inverse of Name.Key: it accepts exactly what Key answers for valid names.
+// ParseKey is the inverse of Name.Key. It accepts exactly the keys that Key returns for valid names.
 func ParseKey(key string) (name Name, object int, err error) {
 	elements := strings.Split(key, "/")
 	if len(elements) != 3 {
 		return Name{}, 0, fmt.Errorf("key %.200q: must be epoch/upload/attempt, has %d elements", key, len(elements))
 	}
-	attempt, number, further := strings.Cut(elements[2], ".")
+	attempt, number, hasNumber := strings.Cut(elements[2], ".")
 	name = Name{Epoch: elements[0], Upload: elements[1], Attempt: attempt}
 	if err := name.Validate(); err != nil {
 		return Name{}, 0, err
 	}
-	if !further {
+	if !hasNumber {
 		return name, 0, nil
 	}
 	n, err := strconv.ParseInt(number, 10, 64)
-	if err != nil || n < 1 || n > maxFurther || strconv.FormatInt(n, 10) != number {
-		return Name{}, 0, fmt.Errorf("key %.200q: the number after the attempt must be 1 to %d, without leading zeros", key, maxFurther)
+	if err != nil || n < 1 || n > maxObjectNumber || strconv.FormatInt(n, 10) != number {
+		return Name{}, 0, fmt.Errorf("key %.200q: the number after the attempt must be 1 to %d, without leading zeros", key, maxObjectNumber)
 	}
 	return name, int(n), nil
 }
 
-// ValidateObjectName judges the name of a small object (Objects): 1 to 8
-// elements between slashes, each 1 to 128 of a-z A-Z 0-9 . _ - and not beginning with a dot.
+// ValidateObjectName validates a name for Objects. A name has 1 to 8 slash-separated elements. Each consists of 1 to 128
+// of the characters a-z A-Z 0-9 . _ - and does not start with a dot.
 func ValidateObjectName(name string) error {
 	elements := strings.Split(name, "/")
 	if len(elements) > 8 {
@@ -69,7 +68,7 @@ func ValidateObjectName(name string) error {
 			return fmt.Errorf("object name %.200q: elements have 1 to %d characters and begin with no dot", name, maxElement)
 		}
 		for i := range len(e) {
-			if c := e[i]; !lowerOrDigit(c) && (c < 'A' || c > 'Z') && c != '.' && c != '_' && c != '-' {
+			if c := e[i]; !isLowerOrDigit(c) && (c < 'A' || c > 'Z') && c != '.' && c != '_' && c != '-' {
 				return fmt.Errorf("object name %.200q: may hold a-z A-Z 0-9 . _ - and /, holds %q", name, c)
 			}
 		}
@@ -82,13 +81,13 @@ func checkElement(e string) error {
 		return fmt.Errorf("must have 1 to %d characters, has %d", maxElement, len(e))
 	}
 	for i := range len(e) {
-		if !lowerOrDigit(e[i]) {
+		if !isLowerOrDigit(e[i]) {
 			return fmt.Errorf("may hold a-z and 0-9 only, holds %q", e[i])
 		}
 	}
 	return nil
 }
 
-func lowerOrDigit(c byte) bool {
+func isLowerOrDigit(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
 }

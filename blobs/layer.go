@@ -5,19 +5,20 @@ import (
 	"io"
 )
 
-// Layer is bytes that are known by their digest, with the way to their source: a Store, or anything else that can be read from an
-// offset. Its functions may be called after the request that made them has ended, with another context.
+// Layer is content identified by its digest, together with functions that read it from its source, such as a Store. The
+// functions may be called with another context after the request that created the Layer has ended.
 type Layer struct {
-	// Digest is "algorithm:hex".
+	// Digest has the form "algorithm:hex".
 	Digest string
 	Size   int64
-	// Open is Store.Open for these bytes.
+	// Open reads a range of the layer, like Store.Open.
 	Open func(ctx context.Context, offset, length int64) (io.ReadCloser, error)
-	// Stat is Store.Stat for them. Nil: a copy counts, whatever has become of the source.
+	// Stat returns the layer's size at the source, like Store.Stat. If Stat is nil, a cached copy is served without
+	// checking the source.
 	Stat func(ctx context.Context) (int64, error)
 }
 
-// LayerIn is the layer that store has under key.
+// LayerIn returns the Layer that is stored under key in store.
 func LayerIn(store Source, key, digest string, size int64) Layer {
 	return Layer{
 		Digest: digest, Size: size,
@@ -28,12 +29,12 @@ func LayerIn(store Source, key, digest string, size int64) Layer {
 	}
 }
 
-// Checked is a stream that holds back what it has not checked, and sends from a buffer of its own. Who can, calls
-// Ready and Send in place of Read.
+// Checked is a stream that releases only verified bytes and can write them directly from its own buffer. Callers should
+// prefer Ready and Send to Read.
 type Checked interface {
 	io.ReadCloser
-	// Ready waits until there is something to send. After the last byte it answers io.EOF.
+	// Ready blocks until there are bytes to send. It returns io.EOF after the last byte.
 	Ready() error
-	// Send writes what is ready; its errors are those of w.
+	// Send writes the bytes that are ready to w. Any error comes from w.
 	Send(w io.Writer) (int, error)
 }

@@ -8,37 +8,36 @@ import (
 	"time"
 )
 
-// Call is one thing a Store was asked for and what came of it.
+// Call describes a completed operation on a Store.
 type Call struct {
-	// Action is open, read, stat, writer, write, save, close, abandon, finish,
-	// abort, delete, list, listmultiparts or presign. read is a stream from its opening to its end,
-	// write all that one Writer took.
+	// Action is one of open, read, stat, writer, write, save, close, abandon, finish, abort, delete, list, listmultiparts
+	// and presign. A read covers all reads of one stream, and a write all writes of one Writer.
 	Action string
-	// Took is the time inside the Store; of list the whole iteration, its consumer included.
+	// Took is the time spent in the Store. For a listing it covers the whole iteration, including the consumer.
 	Took time.Duration
-	// Bytes is what was moved; for actions that move none it is 0.
+	// Bytes is the number of bytes transferred, or 0 for actions that transfer none.
 	Bytes int64
 	Err   error
 }
 
-// Observer is told of every call when it ends. It must be quick and safe for concurrent use.
+// Observer is notified when a call completes. It must be fast and safe for concurrent use.
 type Observer interface {
 	Observe(Call)
 }
 
-// Meter answers a Store that tells o of every call to store.
+// Meter returns a Store that reports every call on store to o.
 func Meter(store Store, o Observer) Store {
-	return &meter{Store: store, o: o}
+	return &meter{Store: store, observer: o}
 }
 
-// meter passes Boundary and Reserve through: they are pure.
+// meter does not report Boundary and Reserve, which are pure functions.
 type meter struct {
 	Store
-	o Observer
+	observer Observer
 }
 
 func (m *meter) observe(action string, begin time.Time, bytes int64, err error) {
-	m.o.Observe(Call{Action: action, Took: time.Since(begin), Bytes: bytes, Err: err})
+	m.observer.Observe(Call{Action: action, Took: time.Since(begin), Bytes: bytes, Err: err})
 }
 
 func (m *meter) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
@@ -118,7 +117,7 @@ func meterSeq[T any](m *meter, action string, seq iter.Seq2[T, error]) iter.Seq2
 	}
 }
 
-// meteredReader counts only the time inside Read: a slow client is not a slow store.
+// meteredReader measures only the time spent in Read, so that a slow client does not look like a slow store.
 type meteredReader struct {
 	io.ReadCloser
 	m     *meter
@@ -139,13 +138,14 @@ func (r *meteredReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// SendFile implements FileSender. Its time may be the client's, and so may its error: a read tells whether the file has one.
+// SendFile implements FileSender. Its duration is not measured, because it may depend on the client. After an error, a
+// one-byte read determines whether the file, rather than the client, has failed.
 func (r *meteredReader) SendFile(w io.Writer, n int64) (int64, error) {
 	n, err := SendFile(w, r.ReadCloser, n)
 	r.bytes += n
 	if err != nil {
-		if _, own := r.ReadCloser.Read(make([]byte, 1)); !errors.Is(own, io.EOF) {
-			r.err = own
+		if _, fileErr := r.ReadCloser.Read(make([]byte, 1)); !errors.Is(fileErr, io.EOF) {
+			r.err = fileErr
 		}
 	}
 	return n, err
@@ -155,7 +155,7 @@ func (r *meteredReader) Close() error {
 	err := r.ReadCloser.Close()
 	if !r.ended {
 		r.ended = true
-		r.m.o.Observe(Call{Action: "read", Took: r.took, Bytes: r.bytes, Err: r.err})
+		r.m.observer.Observe(Call{Action: "read", Took: r.took, Bytes: r.bytes, Err: r.err})
 	}
 	return err
 }
@@ -207,6 +207,6 @@ func (w *meteredWriter) Abandon() {
 func (w *meteredWriter) end() {
 	if !w.ended {
 		w.ended = true
-		w.m.o.Observe(Call{Action: "write", Took: w.took, Bytes: w.bytes, Err: w.err})
+		w.m.observer.Observe(Call{Action: "write", Took: w.took, Bytes: w.bytes, Err: w.err})
 	}
 }

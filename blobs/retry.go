@@ -12,33 +12,32 @@ import (
 )
 
 const (
-	// streamTries is how often in a row a stream that broke is opened again; a byte that comes begins the count anew.
-	streamTries = 3
-	// streamPause is the longest wait before the first of them; it doubles, and half of it is chance.
-	streamPause = 200 * time.Millisecond
+	// maxRetries is the maximum number of consecutive retries. For a stream, receiving any byte resets the count.
+	maxRetries = 3
+	// retryDelay is the maximum delay before the first retry. It doubles with each retry, and up to half of it is jitter.
+	retryDelay = 200 * time.Millisecond
 )
 
-// Retry answers a Store whose streams survive a broken connection: the rest is
-// opened again and read on (BLOB-5). Keys are written once (BLOB-6), so the rest is of the same bytes.
+// Retry returns a Store whose streams survive a broken connection by reopening the key at the current offset (BLOB-5).
+// This is safe because stored bytes never change (BLOB-6).
 //
-// It repeats nothing else, because whoever repeats must know what is safe, and for the rest the driver does:
+// All other retries are left to the driver, which knows which requests are safe to repeat:
 //
-//	Open, Stat, List*       read only                                          repeated by the driver
-//	Writer's objects        written under a key of the attempt, same bytes     repeated by the driver
-//	Writer's parts          same number, same bytes                            repeated by the driver
-//	create multipart        leaves one that nobody knows, the sweep ends it    repeated by the driver
-//	Finish                  a second one answers as the first                  repeated by the driver
-//	Delete, AbortMultipart  of what is gone it is no error                     repeated by the driver
-//	Objects.PutIf*          the first may have had the effect                  never
+//	Open, Stat, List*       retried: read-only
+//	Writer's objects        retried: same bytes, under a key that belongs to the attempt
+//	Writer's parts          retried: same bytes and part number
+//	create multipart        retried: the orphan sweep aborts any duplicate
+//	Finish                  retried: idempotent
+//	Delete, AbortMultipart  retried: idempotent
+//	Objects.PutIf*          not retried: the first try may have taken effect
 //
-// s3 repeats with exponential backoff, jitter and a budget for all calls
-// together, so a store that asks to slow down is not asked more. Repeating
-// those calls here once more would multiply the two.
-func Retry(store Store, w Watcher) Store { return &retry{Store: store, watch: w} }
+// The s3 driver retries with exponential backoff, jitter and a budget shared by all calls, so that it does not add load
+// to a store that is throttling. Retrying those calls here as well would multiply the number of requests.
+func Retry(store Store, w Watcher) Store { return &retry{Store: store, watcher: w} }
 
 type retry struct {
 	Store
-	watch Watcher
+	watcher Watcher
 }
 
 func (r *retry) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
@@ -46,33 +45,33 @@ func (r *retry) Open(ctx context.Context, key string, offset, length int64) (io.
 	if err != nil || length == 0 {
 		return in, err
 	}
-	return &steady{r: r, ctx: ctx, key: key, at: offset, left: length, in: in}, nil
+	return &resumingReader{r: r, ctx: ctx, key: key, offset: offset, remaining: length, in: in}, nil
 }
 
-// steady is a stream over as many connections as it takes.
-type steady struct {
+// resumingReader is a stream that reopens its key after a connection failure.
+type resumingReader struct {
 	r   *retry
-	ctx context.Context // of the stream, as Open's is
+	ctx context.Context // the context passed to Open
 	key string
-	// at is the offset of the next byte, left how many come, -1 when that is to the end.
-	at, left int64
-	in       io.ReadCloser
-	tries    int
+	// offset is the position of the next byte. remaining is the number of bytes left, or -1 when reading to the end.
+	offset, remaining int64
+	in                io.ReadCloser
+	tries             int
 }
 
 // Read implements io.Reader.
-func (s *steady) Read(p []byte) (int, error) {
+func (s *resumingReader) Read(p []byte) (int, error) {
 	for {
 		n, err := s.in.Read(p)
-		s.gave(int64(n))
+		s.advance(int64(n))
 		switch {
-		case err == nil || !interrupted(err) || s.ctx.Err() != nil:
+		case err == nil || !isConnectionError(err) || s.ctx.Err() != nil:
 			return n, err
-		case s.left == 0: // it broke after the last byte that was asked for
+		case s.remaining == 0: // the connection broke after the last requested byte
 			return n, io.EOF
 		}
-		if again := s.again(err); again != nil {
-			return n, again
+		if reopenErr := s.reopen(err); reopenErr != nil {
+			return n, reopenErr
 		}
 		if n > 0 {
 			return n, nil
@@ -80,56 +79,56 @@ func (s *steady) Read(p []byte) (int, error) {
 	}
 }
 
-// SendFile implements FileSender. Nothing is repeated: the connection that broke is w's.
-func (s *steady) SendFile(w io.Writer, n int64) (int64, error) {
+// SendFile implements FileSender. It does not retry, because a broken connection here is that of w.
+func (s *resumingReader) SendFile(w io.Writer, n int64) (int64, error) {
 	n, err := SendFile(w, s.in, n)
-	s.gave(n)
+	s.advance(n)
 	return n, err
 }
 
-func (s *steady) gave(n int64) {
-	s.at += n
-	if s.left > 0 {
-		s.left -= n
+func (s *resumingReader) advance(n int64) {
+	s.offset += n
+	if s.remaining > 0 {
+		s.remaining -= n
 	}
 	if n > 0 {
 		s.tries = 0
 	}
 }
 
-// again opens the rest; an error ends the stream.
-func (s *steady) again(broke error) error {
+// reopen opens the remainder of the stream after the error cause. If it fails, the stream ends.
+func (s *resumingReader) reopen(cause error) error {
 	for {
-		if s.tries++; s.tries > streamTries {
-			return broke
+		if s.tries++; s.tries > maxRetries {
+			return cause
 		}
-		if !rest(s.ctx, streamPause<<(s.tries-1)) {
-			return broke
+		if !sleepWithJitter(s.ctx, retryDelay<<(s.tries-1)) {
+			return cause
 		}
-		s.r.watch.Repeated("read")
-		in, err := s.r.Store.Open(s.ctx, s.key, s.at, s.left)
+		s.r.watcher.Repeated("read")
+		in, err := s.r.Store.Open(s.ctx, s.key, s.offset, s.remaining)
 		if err == nil {
-			_ = s.in.Close() // only read; what was wrong with it is known
+			_ = s.in.Close() // read-only, and already known to have failed
 			s.in = in
 			return nil
 		}
-		if !interrupted(err) || errors.Is(err, ErrRefused) {
-			return fmt.Errorf("%w; reopen to read the rest: %w", broke, err)
+		if !isConnectionError(err) || errors.Is(err, ErrRefused) {
+			return fmt.Errorf("%w; reopen to read the rest: %w", cause, err)
 		}
 	}
 }
 
-func (s *steady) Close() error { return s.in.Close() }
+func (s *resumingReader) Close() error { return s.in.Close() }
 
-// interrupted says whether a stream ended by its connection, not by what is stored.
-func interrupted(err error) bool {
+// isConnectionError reports whether err comes from the connection to the store rather than from the stored data.
+func isConnectionError(err error) bool {
 	var network net.Error
 	return !errors.Is(err, ErrCorrupt) && (errors.Is(err, ErrUnavailable) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.As(err, &network) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
-// rest waits for up to d, at least half of it; false when ctx ends before.
-func rest(ctx context.Context, d time.Duration) bool {
+// sleepWithJitter sleeps for between d/2 and d. It returns false if ctx is done first.
+func sleepWithJitter(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d/2 + rand.N(d/2+1))
 	defer t.Stop()
 	select {

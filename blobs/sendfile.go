@@ -2,14 +2,15 @@ package blobs
 
 import "io"
 
-// FileSender is a stream of a Store that may be a stretch of an open file, which the kernel can send without copying it.
+// FileSender is implemented by streams that may be backed by an open file, which the kernel can send without copying.
 type FileSender interface {
-	// SendFile hands up to n of the next bytes to w as a file, and answers how many w took. After none and no error the
-	// stream is no file, or has ended: Read goes on, and says why. An error ends the stream, and may be w's or the file's.
+	// SendFile copies up to n bytes to w directly from the file, and returns the number written. A result of (0, nil)
+	// means that the stream is not a file or has ended; the caller then continues with Read. An error ends the stream and
+	// may come from either w or the file.
 	SendFile(w io.Writer, n int64) (int64, error)
 }
 
-// SendFile is FileSender.SendFile for any stream.
+// SendFile calls in.SendFile if in is a FileSender. Otherwise it returns (0, nil).
 func SendFile(w io.Writer, in io.Reader, n int64) (int64, error) {
 	if file, ok := in.(FileSender); ok {
 		return file.SendFile(w, n)

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Source is a place that layers are read from: a Store, or the bucket or directory of a registry that was there before. The
-// methods are Store's. Safe for concurrent use.
+// Source is the read-only subset of Store. It is also implemented by the bucket or directory of a previous registry. A
+// Source is safe for concurrent use.
 type Source interface {
 	Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error)
 	Stat(ctx context.Context, key string) (int64, error)
@@ -19,18 +19,20 @@ type Source interface {
 	Presign(ctx context.Context, key string, lifetime time.Duration) (string, error)
 }
 
-// Old is the store of a registry that was there before. Its keys are paths below OldFolder, which no key of a Store is: so the two may
-// share a bucket or a directory. Nothing can be written to it.
+// Old is the storage of a previous registry (CNCF Distribution) whose layers were imported in place. It cannot be written
+// to. Its keys are paths below OldFolder and never collide with those of a Store, so the two may share a bucket or
+// directory.
 type Old interface {
 	Source
-	// Delete is Store's. Only garbage collection calls it, and only once the old registry was given up.
+	// Delete is like Store.Delete. Only garbage collection calls it, and only after the old registry has been
+	// decommissioned.
 	Delete(ctx context.Context, keys ...string) error
 }
 
-// OldFolder is where distribution keeps everything, below its root directory.
+// OldFolder is the directory, relative to its root directory, in which Distribution stores all data.
 const OldFolder = "docker/registry/v2/"
 
-// ValidateOldKey refuses what is no key of an Old.
+// ValidateOldKey returns an error if key is not a valid path below OldFolder.
 func ValidateOldKey(key string) error {
 	if !strings.HasPrefix(key, OldFolder) || !iofs.ValidPath(key) {
 		return fmt.Errorf("key %.200q: must be a path below %s", key, OldFolder)
@@ -38,7 +40,7 @@ func ValidateOldKey(key string) error {
 	return nil
 }
 
-// ReadOnly makes a Store of an Old that refuses uploads, so that the decorators of a Store can stand before it (BLOB-5).
+// ReadOnly adapts old to a Store that rejects uploads, so that Retry, Breaker and Limit can wrap it (BLOB-5).
 func ReadOnly(old Old) Store { return readOnly{old} }
 
 type readOnly struct{ Old }

@@ -1,19 +1,19 @@
 package blobs
 
-// Why a call was refused without asking the store.
+// Reasons for rejecting a call without contacting the store, as passed to Watcher.Refused.
 const (
-	// RefusedOpen: the store did not answer the calls before (Breaker).
+	// RefusedOpen means that the Breaker is open.
 	RefusedOpen = "open"
-	// RefusedBusy: too many calls are in flight (Limit).
+	// RefusedBusy means that Limit has too many calls in flight.
 	RefusedBusy = "busy"
 )
 
-// Watcher is told what the decorators decide. It must be quick and safe for concurrent use.
+// Watcher receives events from the decorators, for use in metrics. It must be fast and safe for concurrent use.
 type Watcher interface {
-	// Refused counts a call that was answered ErrRefused, and why.
-	Refused(why string)
-	// Repeated counts what was done again after it had failed: a stream that was opened again, or a call of the driver.
+	// Refused is called when a call is rejected with ErrRefused.
+	Refused(reason string)
+	// Repeated is called for each retry, whether of a broken stream or of a driver's request.
 	Repeated(action string)
-	// Opened says whether the breaker refuses from now on.
+	// Opened is called when the breaker changes state. open reports whether it now rejects calls.
 	Opened(open bool)
 }

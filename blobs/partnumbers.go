@@ -2,17 +2,17 @@ package blobs
 
 import "fmt"
 
-// Numbers deals out the part numbers of one attempt within what the ledger
-// reserved for it (BLOB-6): no two attempts ever use the same number of one
-// multipart upload, however late the calls of the earlier one land. Not safe for concurrent use.
+// Numbers allocates the part numbers of an attempt from the range that the metadata store reserved for it. Two attempts
+// therefore never write the same part of a multipart upload, even if requests of the earlier attempt arrive late
+// (BLOB-6). Numbers is not safe for concurrent use.
 type Numbers struct {
 	next  int32
 	limit int32
 	saved int32
 }
 
-// NewNumbers begins at a.PartBase if the attempt continues a multipart upload,
-// at 1 otherwise; reserve is what the Store's Reserve answers for the attempt.
+// NewNumbers returns an allocator that starts at a.PartBase if the attempt continues a multipart upload, and at 1
+// otherwise. reserve is the result of Store.Reserve for the attempt.
 func NewNumbers(a Attempt, reserve int32) (Numbers, error) {
 	if a.From.MultipartID == "" {
 		return Numbers{next: 1, limit: reserve}, nil
@@ -28,8 +28,8 @@ func NewNumbers(a Attempt, reserve int32) (Numbers, error) {
 	return Numbers{next: a.PartBase, limit: a.PartBase - 1 + reserve}, nil
 }
 
-// Take answers the next number. It is an error, ErrUnavailable, when all
-// reserved ones are in use: the saves did not keep up.
+// Take allocates the next number. It returns ErrUnavailable if the reserved range is exhausted because saves have not
+// kept up.
 func (n *Numbers) Take() (int32, error) {
 	if n.next > n.limit {
 		return 0, fmt.Errorf("part %d exceeds the limit of %d unsaved parts: %w", n.next, MaxUnsaved, ErrUnavailable)
@@ -38,9 +38,8 @@ func (n *Numbers) Take() (int32, error) {
 	return n.next - 1, nil
 }
 
-// Saved is called when a Save answers, with the highest number in it. Only the
-// save *before* it is known to be accepted (otherwise the caller would have
-// abandoned the attempt), so only that one moves the limit.
+// Saved records that Save is returning parts up to the number highest. Only the previous save is known to have been
+// accepted (the caller would otherwise have abandoned the attempt), so only the previous save extends the range.
 func (n *Numbers) Saved(highest int32) {
 	if n.saved > 0 {
 		n.limit = max(n.limit, n.saved+MaxUnsaved)
@@ -48,8 +47,8 @@ func (n *Numbers) Saved(highest int32) {
 	n.saved = max(n.saved, highest)
 }
 
-// Next answers the first number that is not in use.
+// Next returns the first unallocated number.
 func (n *Numbers) Next() int32 { return n.next }
 
-// Beyond answers the first number that the attempt cannot use before another save.
+// Beyond returns the first number above the currently reserved range.
 func (n *Numbers) Beyond() int32 { return n.limit + 1 }

@@ -2,10 +2,10 @@ package blobs
 
 import "fmt"
 
-// maxObject bounds the body of a small named object, in bytes.
+// maxObject is the maximum body size for Objects, in bytes.
 const maxObject = 1 << 20
 
-// ValidateObject judges what is to be put under a name of Objects: the name, and a body of at most 1 MiB.
+// ValidateObject validates the arguments of a write to Objects: the name, and a body of at most 1 MiB.
 func ValidateObject(name string, body []byte) error {
 	if err := ValidateObjectName(name); err != nil {
 		return err
@@ -16,7 +16,7 @@ func ValidateObject(name string, body []byte) error {
 	return nil
 }
 
-// Validate answers an error that names the field and the bound.
+// Validate returns an error that identifies the first invalid field.
 func (a Attempt) Validate() error {
 	if err := a.Name.Validate(); err != nil {
 		return err
@@ -27,8 +27,8 @@ func (a Attempt) Validate() error {
 	return a.From.Validate()
 }
 
-// Validate answers an error when p cannot be what a Save answered: keys that
-// are none, numbers that do not rise, lengths that do not add up to Size.
+// Validate returns an error if p cannot have come from a Writer: it has invalid keys, part numbers that do not increase,
+// or sizes that do not add up to Size.
 func (p Progress) Validate() error {
 	if len(p.Parts) > 0 && (p.MultipartID == "" || p.MultipartKey == "") {
 		return fmt.Errorf("progress: %d parts without a multipart upload", len(p.Parts))
