@@ -16,35 +16,37 @@ import (
 	smithyendpoints "github.com/aws/smithy-go/endpoints"
 )
 
-// addressing is where requests name the bucket: in the host (layers.minio:9000), as Amazon wants it, or in the path
-// (minio:9000/layers), which most servers of one's own know alone. Nobody has to know which: both are asked once, and the host
-// is taken where it works.
+// addressing selects between virtual-hosted-style requests (layers.minio:9000), which Amazon prefers, and path-style
+// requests (minio:9000/layers), which are all that most self-hosted servers support. Both styles are probed once, and
+// virtual-hosted style is used if it works.
 type addressing struct {
 	s3.EndpointResolverV2
 	inPath atomic.Bool
-	// settled: the bucket has answered in one of the ways.
-	settled atomic.Bool
-	// asking is held by who asks. It guards next, before which the bucket is not asked again.
-	asking chan struct{}
-	next   time.Time
+	// detected is set once the style is known.
+	detected atomic.Bool
+	// probeLock is held while probing. It guards nextProbe, the earliest time for another probe.
+	probeLock chan struct{}
+	nextProbe time.Time
 }
 
 const (
-	// addressAgain is how long calls go on as they are after a server answered in neither way.
-	addressAgain = 10 * time.Second
-	// hostGrace is how much later than the path the host may answer: where names are looked up in vain that takes long.
+	// addressingRetryInterval is the time between probes while neither style works.
+	addressingRetryInterval = 10 * time.Second
+	// hostGrace is how long to wait for the virtual-hosted probe after the path-style probe has succeeded. A failing DNS
+	// lookup can take much longer.
 	hostGrace = time.Second
 )
 
-// newAddressing answers what is to be found out of a configuration, with the client's own resolver.
+// newAddressing returns the initial addressing state for c, wrapping the client's resolver.
 func newAddressing(c Config, resolver s3.EndpointResolverV2) *addressing {
-	a := &addressing{EndpointResolverV2: resolver, asking: make(chan struct{}, 1)}
+	a := &addressing{EndpointResolverV2: resolver, probeLock: make(chan struct{}, 1)}
 	a.inPath.Store(c.ForcePathStyle)
-	a.settled.Store(c.ForcePathStyle || !mayNeedPath(c.endpoint()))
+	a.detected.Store(c.ForcePathStyle || !mayNeedPath(c.endpoint()))
 	return a
 }
 
-// mayNeedPath is false for Amazon, and for an address without a name: the SDK puts the bucket into the path there.
+// mayNeedPath reports whether endpoint may require path style. It is false for Amazon, and for an IP address, for which
+// the SDK uses path style anyway.
 func mayNeedPath(endpoint string) bool {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Host == "" {
@@ -62,55 +64,57 @@ func (a *addressing) ResolveEndpoint(ctx context.Context, p s3.EndpointParameter
 	return a.EndpointResolverV2.ResolveEndpoint(ctx, p)
 }
 
-// address finds out where the bucket is to be named, unless that is known; others wait for who asks.
-func (b *bucket) address(ctx context.Context) {
+// detectAddressing determines the addressing style unless it is already known. Concurrent callers wait for the running
+// probe.
+func (b *bucket) detectAddressing(ctx context.Context) {
 	a := b.addressing
-	if a.settled.Load() {
+	if a.detected.Load() {
 		return
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, b.config.CallTimeout, errSlow) // who presigns may have no deadline
+	ctx, cancel := context.WithTimeoutCause(ctx, b.config.CallTimeout, errCallTimeout) // Presign may be called without a deadline
 	defer cancel()
 	select {
-	case a.asking <- struct{}{}:
-		defer func() { <-a.asking }()
+	case a.probeLock <- struct{}{}:
+		defer func() { <-a.probeLock }()
 	case <-ctx.Done():
 		return
 	}
-	if a.settled.Load() || time.Now().Before(a.next) {
+	if a.detected.Load() || time.Now().Before(a.nextProbe) {
 		return
 	}
-	inHost, inPath, err := b.askBoth(ctx)
-	if !inHost && !inPath && ctx.Err() != nil && !errors.Is(context.Cause(ctx), errSlow) {
-		return // who asked has gone, and the server has said nothing
+	inHost, inPath, err := b.probeBothStyles(ctx)
+	if !inHost && !inPath && ctx.Err() != nil && !errors.Is(context.Cause(ctx), errCallTimeout) {
+		return // the caller canceled, so the probe is inconclusive
 	}
-	// Where neither is right, the call itself says what is wrong: by the host if that answers, else by the endpoint's own name.
+	// If neither style works, choose the one that gives the caller the more useful error: virtual-hosted style if that
+	// host responded, and path style otherwise.
 	_, status := codeOf(err)
 	a.inPath.Store(!inHost && (inPath || err != nil && (status == 0 || status >= http.StatusInternalServerError)))
-	a.settled.Store(inHost || inPath)
-	a.next = time.Now().Add(addressAgain)
+	a.detected.Store(inHost || inPath)
+	a.nextProbe = time.Now().Add(addressingRetryInterval)
 }
 
-// askBoth asks in both ways at once; err is that of the host.
-func (b *bucket) askBoth(ctx context.Context) (inHost, inPath bool, err error) {
+// probeBothStyles probes both styles concurrently. err is the error of the virtual-hosted probe.
+func (b *bucket) probeBothStyles(ctx context.Context) (inHost, inPath bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var path sync.WaitGroup
 	path.Go(func() {
-		if inPath, _ = b.answersAs(ctx, true); inPath {
+		if inPath, _ = b.probeStyle(ctx, true); inPath {
 			time.AfterFunc(hostGrace, cancel)
 		}
 	})
-	if inHost, err = b.answersAs(ctx, false); inHost {
+	if inHost, err = b.probeStyle(ctx, false); inHost {
 		cancel()
 	}
 	path.Wait()
 	return inHost, inPath, err
 }
 
-// answersAs says whether the bucket answers when it is named in one of the ways. A server that takes all of the host for its own
-// name answers with a list of buckets, which names none.
-func (b *bucket) answersAs(ctx context.Context, inPath bool) (bool, error) {
+// probeStyle reports whether the bucket can be listed with the given style. A server without virtual-hosted support
+// responds with a list of buckets, so the response must also contain the bucket's name.
+func (b *bucket) probeStyle(ctx context.Context, inPath bool) (bool, error) {
 	out, err := b.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{Bucket: &b.config.Bucket, Prefix: &b.prefix, MaxKeys: aws.Int32(1)},
-		once, func(o *s3.Options) { o.EndpointResolverV2, o.UsePathStyle = b.addressing.EndpointResolverV2, inPath })
+		noRetries, func(o *s3.Options) { o.EndpointResolverV2, o.UsePathStyle = b.addressing.EndpointResolverV2, inPath })
 	return err == nil && aws.ToString(out.Name) == b.config.Bucket, err
 }

@@ -26,7 +26,7 @@ func named(t *testing.T, server blobstest.S3Server, hosts map[string]string) *St
 	c := against(server, Config{MaxAttempts: 1})
 	c.RegionEndpoint, c.ForcePathStyle = "http://minio:"+u.Port(), false
 	s := open(t, c)
-	s.web.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+	s.httpClient.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		name, port, _ := net.SplitHostPort(address)
 		switch to, known := hosts[name]; {
 		case !known:
@@ -89,9 +89,9 @@ func TestAServerThatWasAwayIsAskedAgainWhereItLooks(t *testing.T) {
 	if err := s.Probe(t.Context()); err != nil {
 		t.Errorf("once it is back: %v", err)
 	}
-	s.addressing.next = time.Time{}
-	if err := s.Probe(t.Context()); err != nil || !s.addressing.settled.Load() {
-		t.Errorf("a while later: %v, found out where: %v", err, s.addressing.settled.Load())
+	s.addressing.nextProbe = time.Time{}
+	if err := s.Probe(t.Context()); err != nil || !s.addressing.detected.Load() {
+		t.Errorf("a while later: %v, found out where: %v", err, s.addressing.detected.Load())
 	}
 }
 
@@ -100,11 +100,11 @@ func TestNobodyAsksWhereTheAnswerIsKnown(t *testing.T) {
 		"": true, "https://s3.eu-central-1.amazonaws.com": true, "http://10.0.0.7:9000": true, "http://[::1]:9000": true,
 		"http://minio:9000": false, "https://s3.example.com": false,
 	} {
-		if a := newAddressing(Config{RegionEndpoint: endpoint}, nil); a.settled.Load() != known {
+		if a := newAddressing(Config{RegionEndpoint: endpoint}, nil); a.detected.Load() != known {
 			t.Errorf("%q: settled %v, want %v", endpoint, !known, known)
 		}
 	}
-	if a := newAddressing(Config{RegionEndpoint: "http://minio:9000", ForcePathStyle: true}, nil); !a.settled.Load() || !a.inPath.Load() {
+	if a := newAddressing(Config{RegionEndpoint: "http://minio:9000", ForcePathStyle: true}, nil); !a.detected.Load() || !a.inPath.Load() {
 		t.Error("forcepathstyle: true is not taken at its word")
 	}
 }
@@ -128,8 +128,8 @@ func TestWhoGoesWhileAskingDecidesNothing(t *testing.T) {
 		s := named(t, blobstest.S3Server{Endpoint: "http://127.0.0.1:9", AccessKey: "a", SecretKey: "b", Bucket: "pontoon"}, map[string]string{"minio": "", "pontoon.minio": ""})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		s.address(ctx)
-		if s.addressing.inPath.Load() || !s.addressing.next.IsZero() {
+		s.detectAddressing(ctx)
+		if s.addressing.inPath.Load() || !s.addressing.nextProbe.IsZero() {
 			t.Error("a caller that went was taken for an answer of the server")
 		}
 	})

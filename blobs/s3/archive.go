@@ -14,20 +14,22 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Archive implements blobs.Archive beside the blobs of a bucket: its names are keys as they are, so that an operator finds them.
+// Archive implements blobs.Archive in the same bucket as the blobs. Names are used as keys unchanged, so that operators
+// can find them.
 type Archive struct{ b *bucket }
 
-// Archive answers the archive in this bucket.
+// Archive returns the archive in the store's bucket.
 func (s *Store) Archive() *Archive { return &Archive{&s.bucket} }
 
-// Put implements blobs.Archive by If-None-Match. It is not repeated here: blobs.RetryArchive tells its own first try from another's.
+// Put implements blobs.Archive using If-None-Match. It does not retry after a lost response; blobs.RetryArchive does,
+// because it can recognize the object written by an earlier try.
 func (a *Archive) Put(ctx context.Context, name string, body []byte) error {
 	if err := blobs.ValidateArchived(name, body); err != nil {
 		return fmt.Errorf("put: %w", err)
 	}
 	_, err := a.b.putIf(ctx, &s3.PutObjectInput{
 		Key: aws.String(a.b.prefix + name), StorageClass: types.StorageClass(a.b.config.StorageClass),
-	}, body, condition{absent: true, lost: blobs.ErrExists})
+	}, body, condition{absent: true, errFailed: blobs.ErrExists})
 	if err != nil {
 		return fmt.Errorf("put %s: %w", name, err)
 	}
@@ -46,12 +48,12 @@ func (a *Archive) Get(ctx context.Context, name string) (body []byte, err error)
 	return body, nil
 }
 
-// List implements blobs.Archive. Objects that no Put could have made are passed over.
+// List implements blobs.Archive. It skips objects whose names are not valid archive names.
 func (a *Archive) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	return a.b.list(ctx, prefix, after, blobs.ValidateArchiveName)
 }
 
-// Delete implements blobs.Archive, 1,000 names a call.
+// Delete implements blobs.Archive. It deletes up to 1,000 objects per request.
 func (a *Archive) Delete(ctx context.Context, names ...string) error {
 	var failed []error
 	for batch := range slices.Chunk(names, deleteBatch) {

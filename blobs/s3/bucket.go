@@ -13,25 +13,24 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// bucket makes the calls to the server, for layers, small objects and backups alike. What waits in memory is not its
-// concern.
+// bucket sends the S3 requests for layers, small objects and backups. It does no buffering.
 type bucket struct {
 	config Config
 	prefix string
 	client *s3.Client
-	calls  chan struct{} // one in it for each call in flight
-	// sumless is set once the server has refused the headers of checksums.
-	sumless *atomic.Bool
-	// even is set once the server has refused an upload whose parts differ in size.
-	even       *atomic.Bool
-	addressing *addressing
-	// old: keys are those of a blobs.Old.
+	calls  chan struct{} // holds a token for each call in flight
+	// noChecksums is set if the server does not accept checksum headers.
+	noChecksums *atomic.Bool
+	// needsEvenParts is set once the server has rejected an upload whose parts differ in size.
+	needsEvenParts *atomic.Bool
+	addressing     *addressing
+	// old is true if keys are those of a blobs.Old.
 	old bool
 }
 
-// key answers a blob's key as the bucket has it, or that it is none.
-func (b *bucket) key(key string) (*string, error) {
-	valid := isBlob
+// fullKey validates key and returns it with the root directory prepended.
+func (b *bucket) fullKey(key string) (*string, error) {
+	valid := validateBlobKey
 	if b.old {
 		valid = blobs.ValidateOldKey
 	}
@@ -41,19 +40,19 @@ func (b *bucket) key(key string) (*string, error) {
 	return aws.String(b.prefix + key), nil
 }
 
-// isBlob answers an error for a key that is no blob's.
-func isBlob(key string) error {
+// validateBlobKey returns an error if key is not the key of a blob.
+func validateBlobKey(key string) error {
 	_, _, err := blobs.ParseKey(key)
 	return err
 }
 
-// ours answers a key without the prefix, and whether it is one that is asked for.
-func (b *bucket) ours(full *string, valid func(string) error) (string, bool) {
+// relativeKey strips the root directory from full, and reports whether the result passes valid.
+func (b *bucket) relativeKey(full *string, valid func(string) error) (string, bool) {
 	key, found := strings.CutPrefix(aws.ToString(full), b.prefix)
 	return key, found && valid(key) == nil
 }
 
-// list answers the objects whose keys are valid; others are passed over.
+// list yields the objects whose keys pass valid, and skips all others.
 func (b *bucket) list(ctx context.Context, prefix, after string, valid func(string) error,
 ) iter.Seq2[blobs.Object, error] {
 	return func(yield func(blobs.Object, error) bool) {
@@ -72,8 +71,8 @@ func (b *bucket) list(ctx context.Context, prefix, after string, valid func(stri
 				return
 			}
 			for _, o := range page.Contents {
-				key, ours := b.ours(o.Key, valid)
-				if ours && !yield(blobs.Object{Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified)}, nil) {
+				key, ok := b.relativeKey(o.Key, valid)
+				if ok && !yield(blobs.Object{Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified)}, nil) {
 					return
 				}
 			}

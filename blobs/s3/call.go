@@ -14,40 +14,40 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// bytesPerSecond is the slowest store that is waited for, in bytes.
-const bytesPerSecond = 256 << 10
+// minBytesPerSecond is the lowest transfer rate that timeouts allow for.
+const minBytesPerSecond = 256 << 10
 
-// errSlow is the cause with which a call ends that ran into our own deadline.
-var errSlow = errors.New("the store did not respond in time")
+// errCallTimeout is the cancellation cause of a call that exceeded the driver's own deadline.
+var errCallTimeout = errors.New("the store did not respond in time")
 
-// call makes one call to the store: within the limit of calls in flight, under
-// a deadline that allows for moving size bytes, with its error mapped.
+// call runs fn within the concurrency limit, with a deadline that allows for transferring size bytes, and translates its
+// error.
 func (b *bucket) call(ctx context.Context, size int64, fn func(context.Context) error) error {
-	limit := b.config.CallTimeout + time.Duration(size/bytesPerSecond)*time.Second
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, errSlow)
+	limit := b.config.CallTimeout + time.Duration(size/minBytesPerSecond)*time.Second
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errCallTimeout)
 	defer cancel()
 	select {
 	case b.calls <- struct{}{}:
 		defer func() { <-b.calls }()
 	case <-ctx.Done():
-		return known(ctx, fmt.Errorf("wait for one of %d requests to finish", cap(b.calls)))
+		return translateError(ctx, fmt.Errorf("wait for one of %d requests to finish", cap(b.calls)))
 	}
-	b.address(ctx)
+	b.detectAddressing(ctx)
 	if err := fn(ctx); err != nil {
-		return known(ctx, err)
+		return translateError(ctx, err)
 	}
 	return nil
 }
 
-// known maps what the SDK answers to the errors of blobs, in this one place.
-// What no repetition and no other key can mend (denied, wrong signature) stays as it is.
-func known(ctx context.Context, err error) error {
+// translateError maps SDK errors to the errors of package blobs. Errors with no equivalent, such as access denied or a
+// bad signature, are returned unchanged.
+func translateError(ctx context.Context, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(context.Cause(ctx), errSlow):
-		// Not wrapped: it says that our context was canceled, which would pass for the caller's doing.
-		return fmt.Errorf("%w: %w: %v", blobs.ErrUnavailable, errSlow, err) //nolint:errorlint // see above
+	case errors.Is(context.Cause(ctx), errCallTimeout):
+		// Do not wrap err: it is a context error and would be mistaken for cancellation by the caller.
+		return fmt.Errorf("%w: %w: %v", blobs.ErrUnavailable, errCallTimeout, err) //nolint:errorlint // see above
 	case ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 	}
@@ -59,25 +59,25 @@ func known(ctx context.Context, err error) error {
 		}
 	}
 	code, status := codeOf(err)
-	if refusesEncryption(err) {
-		return err // MinIO has the code of a missing function for it
+	if isEncryptionUnsupported(err) {
+		return err // MinIO reports this as NotImplemented, but it is not ErrUnsupported
 	}
-	if kind := kindOf(code, status); kind != nil {
+	if kind := sentinelFor(code, status); kind != nil {
 		return fmt.Errorf("%w: %w", kind, err)
 	}
-	if code == "" && (status == 0 || status < http.StatusMultipleChoices && !strange(err)) {
-		return fmt.Errorf("%w: %w%s", blobs.ErrUnavailable, err, mendOf(err)) // never reached the server, or no answer, or half of one
+	if code == "" && (status == 0 || status < http.StatusMultipleChoices && !isMalformedResponse(err)) {
+		return fmt.Errorf("%w: %w%s", blobs.ErrUnavailable, err, connectionHint(err)) // no connection, no response or a truncated response
 	}
 	return err
 }
 
-// strange says that nobody understands an answer, which is whole as far as it was read: it did not break off.
-func strange(err error) bool {
+// isMalformedResponse reports whether a response was invalid XML, as opposed to being truncated.
+func isMalformedResponse(err error) bool {
 	var syntax *xml.SyntaxError
 	return errors.As(err, &syntax) && syntax.Msg != "unexpected EOF"
 }
 
-// codeOf answers S3's error code and the HTTP status, as far as err has them.
+// codeOf returns the S3 error code and HTTP status of err, or zero values if it has none.
 func codeOf(err error) (code string, status int) {
 	var api smithy.APIError
 	if errors.As(err, &api) {
@@ -90,24 +90,26 @@ func codeOf(err error) (code string, status int) {
 	return code, status
 }
 
-// ErrNoBucket says that the server has no bucket of that name.
+// ErrNoBucket means that the bucket does not exist.
 var ErrNoBucket = errors.New("no such bucket")
 
-// errForeign is a 404 without S3's words, such as a proxy's: no key may count as lost by it (BLOB-7).
-var errForeign = fmt.Errorf("%w: a 404 response that did not come from S3", blobs.ErrUnavailable)
+// errForeign404 is a 404 response without an S3 error code, for example from a proxy. It must not cause a blob to be
+// marked lost (BLOB-7).
+var errForeign404 = fmt.Errorf("%w: a 404 response that did not come from S3", blobs.ErrUnavailable)
 
-// unexplained says that a HEAD was refused. Its answer has no body, so a key that is missing looks like a bucket, or an
-// access key, that the server does not know: who needs to tell them apart asks again by a GET.
-func unexplained(err error) bool {
+// isAmbiguousHeadError reports whether a HEAD request was rejected. The response has no body, so a missing key looks the
+// same as an unknown bucket or access key. Callers that need to distinguish them repeat the request as a GET.
+func isAmbiguousHeadError(err error) bool {
 	_, status := codeOf(err)
 	return status >= http.StatusMultipleChoices && status < http.StatusInternalServerError && status != http.StatusTooManyRequests
 }
 
-// kindOf answers nil for what is none of blobs' errors. Codes: "Error responses" of the S3 API reference.
-func kindOf(code string, status int) error {
+// sentinelFor returns the sentinel error for an S3 error code and HTTP status, or nil if there is none. See "Error
+// responses" in the S3 API reference.
+func sentinelFor(code string, status int) error {
 	switch code {
 	case "NoSuchBucket":
-		return ErrNoBucket // of the key nothing is known: it must not count as lost
+		return ErrNoBucket // says nothing about the key, which must not be marked lost
 	case "NoSuchKey", "NoSuchUpload":
 		return blobs.ErrNotFound
 	case "InvalidPart", "InvalidPartOrder", "EntityTooSmall", "BadDigest", "XAmzContentChecksumMismatch":
@@ -121,8 +123,8 @@ func kindOf(code string, status int) error {
 		return blobs.ErrUnsupported
 	}
 	switch {
-	case status == http.StatusNotFound && (code == "" || code == "NotFound" || code == "UnknownError"): // the SDK's, where there are none
-		return errForeign
+	case status == http.StatusNotFound && (code == "" || code == "NotFound" || code == "UnknownError"): // the SDK substitutes these for a missing code
+		return errForeign404
 	case status == http.StatusInsufficientStorage:
 		return blobs.ErrNoRoom
 	case status == http.StatusNotImplemented:
@@ -133,13 +135,13 @@ func kindOf(code string, status int) error {
 	return nil
 }
 
-// hasCode answers whether err carries the S3 error code.
+// hasCode reports whether err has the given S3 error code.
 func hasCode(err error, want string) bool {
 	code, _ := codeOf(err)
 	return code == want
 }
 
-// hasStatus answers whether err is an answer with the HTTP status.
+// hasStatus reports whether err is a response with the given HTTP status.
 func hasStatus(err error, want int) bool {
 	_, status := codeOf(err)
 	return status == want

@@ -23,39 +23,40 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
-// connectTime bounds the making of a connection: a host that is gone does not answer at all.
-const connectTime = 5 * time.Second
+// dialTimeout limits connection setup, because a host that is down does not respond at all.
+const dialTimeout = 5 * time.Second
 
-// newClient makes the SDK's client; c is valid and has its defaults. The http.Client is the caller's to let go of.
+// newClient creates the SDK client for c, which must be valid and have its defaults applied. The caller must close the
+// idle connections of the returned http.Client.
 func newClient(ctx context.Context, c Config) (*s3.Client, *http.Client, error) {
 	transport, err := newTransport(c)
 	if err != nil {
 		return nil, nil, err
 	}
-	shared, err := loadShared(ctx, c)
+	shared, err := loadAWSConfig(ctx, c)
 	if err != nil {
 		return nil, nil, err
 	}
-	web := &http.Client{
+	httpClient := &http.Client{
 		Transport: transport,
-		// The SDK must see a redirect: it says that the bucket is in another region.
+		// The SDK must see redirects, which indicate that the bucket is in another region.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return s3.NewFromConfig(shared, func(o *s3.Options) {
-		o.HTTPClient = discreetClient{web}
+		o.HTTPClient = redactingClient{httpClient}
 		if c.Keys != nil {
 			o.Credentials, o.HTTPSignerV4 = c.Keys, c.Keys
 		}
 		if endpoint := c.endpoint(); endpoint != "" {
 			o.BaseEndpoint = aws.String(endpoint)
 		}
-		// Only what may be repeated passes through it: see once. Exponential, with jitter, and with a budget that all
-		// calls share: a store that refuses everything is soon asked once for each call and no more.
-		o.Retryer = counted{Standard: retry.NewStandard(func(so *retry.StandardOptions) {
+		// Retries use exponential backoff with jitter and a budget shared by all calls, so a store that rejects
+		// everything soon receives only one request per call. Calls that are unsafe to retry opt out with noRetries.
+		o.Retryer = countingRetryer{Standard: retry.NewStandard(func(so *retry.StandardOptions) {
 			so.MaxAttempts = c.MaxAttempts
 			so.MaxBackoff = 3 * time.Second
-			so.Retryables = append([]retry.IsErrorRetryable{retry.IsErrorRetryableFunc(hopeless), retry.IsErrorRetryableFunc(wordless)}, so.Retryables...)
-		}), repeated: c.Repeated}
+			so.Retryables = append([]retry.IsErrorRetryable{retry.IsErrorRetryableFunc(skipPermanentErrors), retry.IsErrorRetryableFunc(retryForbiddenHead)}, so.Retryables...)
+		}), onRetry: c.Repeated}
 		o.DisableLogOutputChecksumValidationSkipped = true
 		if c.Checksums == "required" {
 			o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
@@ -64,64 +65,64 @@ func newClient(ctx context.Context, c Config) (*s3.Client, *http.Client, error) 
 		o.APIOptions = append(o.APIOptions, func(stack *smithy.Stack) error {
 			return middleware.AddUserAgentKey(c.UserAgent)(stack)
 		})
-	}), web, nil
+	}), httpClient, nil
 }
 
-// counted tells of every repetition.
-type counted struct {
+// countingRetryer calls onRetry before every retry.
+type countingRetryer struct {
 	*retry.Standard
-	repeated func()
+	onRetry func()
 }
 
-// RetryDelay is asked once before each repetition.
-func (c counted) RetryDelay(attempt int, err error) (time.Duration, error) {
-	if c.repeated != nil {
-		c.repeated()
+// RetryDelay is called once before each retry.
+func (c countingRetryer) RetryDelay(attempt int, err error) (time.Duration, error) {
+	if c.onRetry != nil {
+		c.onRetry()
 	}
-	if wordless(err) == aws.TrueTernary {
-		return 0, nil // waiting mends no clock, and where it is truly forbidden that is to be said
+	if retryForbiddenHead(err) == aws.TrueTernary {
+		return 0, nil // waiting does not fix clock skew, and a real denial should be reported promptly
 	}
 	return c.Standard.RetryDelay(attempt, err)
 }
 
-// hopeless says that no repetition makes a certificate a good one; nor what a body is made of: a piece that is gone stays
-// so, and one with a wrong byte is read again by send.
-func hopeless(err error) aws.Ternary {
-	var bad *tls.CertificateVerificationError
-	if errors.As(err, &bad) || errors.Is(err, blobs.ErrCorrupt) || errors.Is(err, blobs.ErrNotFound) {
+// skipPermanentErrors prevents retries after certificate errors and after errors from reading the request body. A missing
+// piece stays missing, and send itself rereads a corrupt one.
+func skipPermanentErrors(err error) aws.Ternary {
+	var certErr *tls.CertificateVerificationError
+	if errors.As(err, &certErr) || errors.Is(err, blobs.ErrCorrupt) || errors.Is(err, blobs.ErrNotFound) {
 		return aws.FalseTernary
 	}
 	return aws.UnknownTernary
 }
 
-// wordless says that a HEAD may be repeated, at once, that was forbidden: its answer has no body that could say why. One why is
-// a clock that was set, here or there: the SDK learns of it by the answer, and signs the next try by the server's clock. Where
-// a body says RequestTimeTooSkewed the SDK repeats by itself.
-func wordless(err error) aws.Ternary {
-	var answer *awshttp.ResponseError
-	if !errors.As(err, &answer) || answer.HTTPStatusCode() != http.StatusForbidden {
+// retryForbiddenHead allows an immediate retry of a HEAD request that failed with 403. The response has no body to give
+// the reason, which may be clock skew: the SDK learns the server's time from the response and uses it to sign the retry.
+// For other methods the SDK sees RequestTimeTooSkewed and retries by itself.
+func retryForbiddenHead(err error) aws.Ternary {
+	var respErr *awshttp.ResponseError
+	if !errors.As(err, &respErr) || respErr.HTTPStatusCode() != http.StatusForbidden {
 		return aws.UnknownTernary
 	}
-	if r := answer.HTTPResponse(); r == nil || r.Request == nil || r.Request.Method != http.MethodHead {
+	if r := respErr.HTTPResponse(); r == nil || r.Request == nil || r.Request.Method != http.MethodHead {
 		return aws.UnknownTernary
 	}
 	return aws.TrueTernary
 }
 
-// once makes a call that is never repeated by itself: its first try may have
-// had the effect that the second then finds in its way.
-func once(o *s3.Options) { o.Retryer = aws.NopRetryer{} }
+// noRetries disables the SDK's retries for a call, for example because a retry could conflict with the effect of the
+// first try.
+func noRetries(o *s3.Options) { o.Retryer = aws.NopRetryer{} }
 
 func newTransport(c Config) (*http.Transport, error) {
-	transport := awshttp.NewBuildableClient().WithDialerOptions(func(d *net.Dialer) { d.Timeout = connectTime }).GetTransport()
-	// Calls are bounded by MaxCalls. A stream that a slow client reads holds a connection and no call, so a bound on
-	// connections would let slow clients keep all others from the store.
+	transport := awshttp.NewBuildableClient().WithDialerOptions(func(d *net.Dialer) { d.Timeout = dialTimeout }).GetTransport()
+	// MaxCalls limits calls. A stream read by a slow client holds a connection but no call slot, so a limit on
+	// connections would let slow clients block everyone else.
 	transport.MaxConnsPerHost = 0
-	transport.MaxIdleConns = 0 // those of one host are bounded below
+	transport.MaxIdleConns = 0 // limited per host below
 	transport.MaxIdleConnsPerHost = min(c.MaxCalls, 128)
 	transport.TLSClientConfig = &tls.Config{
 		MinVersion:         tls.VersionTLS12,
-		InsecureSkipVerify: c.SkipVerify, // the operator asked for it by name
+		InsecureSkipVerify: c.SkipVerify, // explicitly configured by the operator
 	}
 	if c.CAFile != "" {
 		roots, err := readRoots(c.CAFile)
@@ -134,14 +135,14 @@ func newTransport(c Config) (*http.Transport, error) {
 	if c.Proxy != "" {
 		proxy, err := url.Parse(c.Proxy)
 		if err != nil {
-			return nil, fmt.Errorf("proxy: must be a URL") // without the error: it could hold a password
+			return nil, fmt.Errorf("proxy: must be a URL") // omit err, which may contain a password
 		}
 		transport.Proxy = http.ProxyURL(proxy)
 	}
 	return transport, nil
 }
 
-// readRoots answers the system's certificates and those of the file.
+// readRoots returns the system's root certificates plus those in file.
 func readRoots(file string) (*x509.CertPool, error) {
 	pem, err := os.ReadFile(file)
 	if err != nil {

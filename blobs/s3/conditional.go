@@ -17,51 +17,52 @@ import (
 )
 
 const (
-	// refusedRounds bounds the repetition of a conditional put that was refused without an effect: by a conflict with another
-	// one, or by a server that takes one write a second to a key (Cloudflare R2).
-	refusedRounds = 5
-	// sameKeyPause is how long such a server is left alone, and half of it again by chance.
+	// maxConditionalTries limits the tries of a conditional put that is rejected without effect, either because it
+	// conflicts with a concurrent put or because the server allows only one write per key per second (Cloudflare R2).
+	maxConditionalTries = 5
+	// sameKeyPause is the delay before writing the key again on such a server. Up to half as much is added as jitter.
 	sameKeyPause = time.Second
 )
 
-// condition is what a put depends on.
+// condition is the precondition of a put.
 type condition struct {
 	absent bool
 	etag   string
-	// lost is the error of one that does not hold.
-	lost error
+	// errFailed is returned if the precondition does not hold.
+	errFailed error
 }
 
-// putIf stores a small object if the condition holds, and answers its ETag. It is never repeated after an answer that was
-// lost: the first try may have had its effect, and the second would find that in its way. ErrUnavailable then; whoever cares reads.
-func (b *bucket) putIf(ctx context.Context, in *s3.PutObjectInput, body []byte, on condition) (etag string, err error) {
-	if on.absent {
+// putIf stores a small object if the condition holds, and returns its ETag. It does not retry after a lost response,
+// because the first try may have succeeded and would make the retry fail. It then returns ErrUnavailable, and the caller
+// can read the object to learn the outcome.
+func (b *bucket) putIf(ctx context.Context, in *s3.PutObjectInput, body []byte, cond condition) (etag string, err error) {
+	if cond.absent {
 		in.IfNoneMatch = aws.String("*")
 	} else {
-		in.IfMatch = &on.etag
+		in.IfMatch = &cond.etag
 	}
 	for round := 1; ; round++ {
 		err = b.call(ctx, int64(len(body)), func(ctx context.Context) (err error) {
-			etag, err = b.put(ctx, in, bytes.NewReader(body), crc32.Checksum(body, castagnoli), once)
+			etag, err = b.put(ctx, in, bytes.NewReader(body), crc32.Checksum(body, castagnoli), noRetries)
 			return err
 		})
-		if round == refusedRounds || !hasStatus(err, http.StatusConflict) && (!tooSoon(err) || !pause(ctx)) {
+		if round == maxConditionalTries || !hasStatus(err, http.StatusConflict) && (!isThrottled(err) || !pauseBeforeRewrite(ctx)) {
 			break
 		}
 	}
 	if hasStatus(err, http.StatusPreconditionFailed) {
-		err = on.lost
+		err = cond.errFailed
 	}
 	return etag, err
 }
 
-// tooSoon says that the server refused a write because of the one before it.
-func tooSoon(err error) bool {
+// isThrottled reports whether the server rejected a write because it followed another too quickly.
+func isThrottled(err error) bool {
 	return hasStatus(err, http.StatusTooManyRequests) || hasCode(err, "SlowDown")
 }
 
-// pause waits before a key is written again; false when ctx ends before.
-func pause(ctx context.Context) bool {
+// pauseBeforeRewrite waits before a key is written again. It returns false if ctx is done first.
+func pauseBeforeRewrite(ctx context.Context) bool {
 	t := time.NewTimer(sameKeyPause + rand.N(sameKeyPause/2))
 	defer t.Stop()
 	select {
@@ -72,18 +73,18 @@ func pause(ctx context.Context) bool {
 	}
 }
 
-// putIfMatch tells a version that has changed from a server that compares ETags as text: Ceph RGW and DigitalOcean Spaces
-// answer them in quotes, and find only one without quotes equal. What was refused had no effect, so the version is tried in
-// that form too; a server that knows both refuses both.
+// putIfMatch replaces an object if its ETag matches. Ceph RGW and DigitalOcean Spaces return quoted ETags but match only
+// unquoted ones, so a failed put, which had no effect, is retried without the quotes. If the version really has changed,
+// both forms fail.
 func (b *bucket) putIfMatch(ctx context.Context, in *s3.PutObjectInput, body []byte, etag string) (string, error) {
-	version, err := b.putIf(ctx, in, body, condition{etag: etag, lost: blobs.ErrChanged})
+	version, err := b.putIf(ctx, in, body, condition{etag: etag, errFailed: blobs.ErrChanged})
 	bare := strings.Trim(strings.TrimPrefix(etag, "W/"), `"`)
 	if !errors.Is(err, blobs.ErrChanged) || bare == etag || bare == "" {
 		return version, err
 	}
-	version, again := b.putIf(ctx, in, body, condition{etag: bare, lost: blobs.ErrChanged})
-	if again == nil || errors.Is(again, blobs.ErrUnavailable) {
-		return version, again
+	version, retryErr := b.putIf(ctx, in, body, condition{etag: bare, errFailed: blobs.ErrChanged})
+	if retryErr == nil || errors.Is(retryErr, blobs.ErrUnavailable) {
+		return version, retryErr
 	}
 	return "", err
 }

@@ -55,7 +55,7 @@ func TestLayersMarksAndBackupsWorkInEachDialect(t *testing.T) {
 func layers(t *testing.T, s *Store) {
 	t.Helper()
 	several := []int{9 << 20, 1000}
-	if s.cut.equal > 0 { // the second request leaves a part and a tail, with which the third goes on
+	if s.layout.equal > 0 { // the second request leaves a part and a tail, with which the third goes on
 		several = []int{9 << 20, 8 << 20, 8 << 20}
 	}
 	for _, sizes := range [][]int{{100_000}, several} {
@@ -172,18 +172,18 @@ func suiteIn(t *testing.T, name string, secure bool) {
 		t.Fatal(err)
 	}
 	t.Cleanup(server.Stop)
-	cut := cutter{}
+	cut := partLayout{}
 	if likesEqualParts(name) {
 		cut.equal = minPart // what matters is that they are equal; smaller ones are cheaper
 	}
 	part := cut.boundary(0)
 	var fixtures atomic.Int32
 	blobstest.Run(t, func(t *testing.T) blobstest.Fixture {
-		c := against(blobstest.Speak(t, server.S3Server, secure, name), Config{Memory: (partsAtOnce + 1) * part}) // what one upload can make use of
+		c := against(blobstest.Speak(t, server.S3Server, secure, name), Config{Memory: (maxConcurrentParts + 1) * part}) // what one upload can make use of
 		c.RootDirectory = fmt.Sprintf("/registry/%d/", fixtures.Add(1))
 		forget(t, filepath.Join(dir, server.Bucket, c.RootDirectory))
 		a, b := openIn(t, name, c), openIn(t, name, c)
-		a.cut, b.cut = cut, cut
+		a.layout, b.layout = cut, cut
 		f := blobstest.Fixture{
 			Nodes: []blobs.Store{blobstest.Shield(a, a.Probe), b}, CAFile: c.CAFile, Part: part, Multipart: true, Heap: 2*c.Memory + 16<<20,
 			Damage: func(t *testing.T, key string) { damage(t, filepath.Join(dir, server.Bucket, c.RootDirectory, key)) },
@@ -238,12 +238,12 @@ func TestAServerThatWantsEvenPartsGetsThem(t *testing.T) {
 	if err := inChunks(t, s, false, sizes...); err != nil {
 		t.Errorf("the second: %v", err)
 	}
-	if err := s.uneven(blobs.Progress{Size: evenSize + 1}, errors.New("x")); errors.Is(err, blobs.ErrTakeover) || !strings.Contains(err.Error(), "storage.s3.equalparts: true") {
+	if err := s.handleUnevenParts(blobs.Progress{Size: evenSize + 1}, errors.New("x")); errors.Is(err, blobs.ErrTakeover) || !strings.Contains(err.Error(), "storage.s3.equalparts: true") {
 		t.Errorf("a layer whose parts must grow: %v, want the setting by its name", err)
 	}
 	r2 := "https://0123.r2.cloudflarestorage.com"
-	if s := open(t, Config{RegionEndpoint: r2, Bucket: "b", AccessKey: "a", SecretKey: "b"}); s.cut.equal != equalPart || s.gapless {
-		t.Errorf("parts for %s: of one size %d, without gaps %v; want the first alone", r2, s.cut.equal, s.gapless)
+	if s := open(t, Config{RegionEndpoint: r2, Bucket: "b", AccessKey: "a", SecretKey: "b"}); s.layout.equal != equalPart || s.gapless {
+		t.Errorf("parts for %s: of one size %d, without gaps %v; want the first alone", r2, s.layout.equal, s.gapless)
 	}
 }
 

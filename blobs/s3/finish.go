@@ -10,8 +10,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Finish implements blobs.Store. It copies nothing: parts become the object,
-// or the one piece is it already.
+// Finish implements blobs.Store. It does not copy the layer: either the parts become the object, or the only piece
+// already is the object.
 func (s *Store) Finish(ctx context.Context, attempt blobs.Name, p blobs.Progress) (blobs.Finished, error) {
 	f, err := s.finish(ctx, attempt, p)
 	if err != nil {
@@ -26,7 +26,7 @@ func (s *Store) finish(ctx context.Context, attempt blobs.Name, p blobs.Progress
 	}
 	switch {
 	case len(p.Parts) == 0 && len(p.Pieces) == 0:
-		// A multipart upload cannot be completed without parts. The same key gets the same bytes, so it may be repeated.
+		// A multipart upload needs at least one part, so write an empty object. Doing so is idempotent.
 		if _, err := s.putPiece(ctx, attempt.Key(0), content{}); err != nil {
 			return blobs.Finished{}, err
 		}
@@ -36,10 +36,10 @@ func (s *Store) finish(ctx context.Context, attempt blobs.Name, p blobs.Progress
 	case len(p.Pieces) > 1:
 		return blobs.Finished{}, fmt.Errorf("%d pieces, expected at most one (the tail)", len(p.Pieces))
 	}
-	err := s.join(ctx, p)
+	err := s.joinParts(ctx, p)
 	if len(p.Pieces) == 1 && errors.Is(err, blobs.ErrCorrupt) && hasCode(err, "InvalidPart") {
-		// Another Finish at this revision sent the same tail under the same number, and with SSE-KMS it got another ETag.
-		err = s.join(ctx, p)
+		// A concurrent Finish uploaded the same tail with the same part number, and SSE-KMS gave it a different ETag.
+		err = s.joinParts(ctx, p)
 	}
 	if err != nil {
 		return blobs.Finished{}, err
@@ -47,12 +47,12 @@ func (s *Store) finish(ctx context.Context, attempt blobs.Name, p blobs.Progress
 	return blobs.Finished{Key: p.MultipartKey, Size: p.Size, Completed: true}, s.verifyLength(ctx, p.MultipartKey, p.Size)
 }
 
-// join completes the multipart upload with the ledger's list and nothing else.
-// Of one that is gone it answers nil if its key is there: an earlier Finish was not heard of, and the length decides.
-func (s *Store) join(ctx context.Context, p blobs.Progress) error {
+// joinParts completes the multipart upload with exactly the parts and tail in p. If the upload no longer exists, an
+// earlier Finish may have succeeded, so it returns nil if the object exists with the right size.
+func (s *Store) joinParts(ctx context.Context, p blobs.Progress) error {
 	parts := p.Parts
 	if len(p.Pieces) == 1 {
-		last, err := s.tailPart(ctx, p)
+		last, err := s.uploadTail(ctx, p)
 		if hasCode(err, "NoSuchUpload") {
 			return s.verifyLength(ctx, p.MultipartKey, p.Size)
 		}
@@ -61,12 +61,12 @@ func (s *Store) join(ctx context.Context, p blobs.Progress) error {
 		}
 		parts = append(slices.Clone(parts), last)
 	}
-	err := s.complete(ctx, p.MultipartKey, p.MultipartID, parts)
+	err := s.completeMultipart(ctx, p.MultipartKey, p.MultipartID, parts)
 	if hasCode(err, "NoSuchUpload") {
 		return s.verifyLength(ctx, p.MultipartKey, p.Size)
 	}
 	if wantsEvenParts(err) {
-		return s.uneven(p, err)
+		return s.handleUnevenParts(p, err)
 	}
 	if err != nil {
 		return fmt.Errorf("complete %s: %w", p.MultipartKey, err)
@@ -74,24 +74,24 @@ func (s *Store) join(ctx context.Context, p blobs.Progress) error {
 	return nil
 }
 
-// wantsEvenParts says that the server takes only parts of one size, as Cloudflare R2 does.
+// wantsEvenParts reports whether err says that all parts must have the same size, as on Cloudflare R2.
 func wantsEvenParts(err error) bool {
 	return hasCode(err, "InvalidPart") && strings.Contains(messageOf(err), "same length")
 }
 
-// uneven has the client start over where the next try will have parts of one size: this node makes no others from now on, as
-// long as the grid allows. Of a longer layer it is no ErrTakeover, since that would end here each time.
-func (s *Store) uneven(p blobs.Progress, err error) error {
-	s.even.Store(true)
+// handleUnevenParts switches this node to evenly sized parts and returns ErrTakeover, so that the client restarts the
+// upload. For a layer larger than evenSize a restart would fail again, so it returns ErrUnsupported instead.
+func (s *Store) handleUnevenParts(p blobs.Progress, err error) error {
+	s.needsEvenParts.Store(true)
 	if p.Size <= evenSize {
-		return fmt.Errorf("complete %s: %w: %v", p.MultipartKey, blobs.ErrTakeover, err) //nolint:errorlint // it is no ErrCorrupt
+		return fmt.Errorf("complete %s: %w: %v", p.MultipartKey, blobs.ErrTakeover, err) //nolint:errorlint // must not match ErrCorrupt
 	}
-	const mend = "the server accepts only parts of equal size, set storage.s3.equalparts: true"
-	return fmt.Errorf("complete %s: %w: %s (%v)", p.MultipartKey, blobs.ErrUnsupported, mend, err) //nolint:errorlint // see above
+	const hint = "the server accepts only parts of equal size, set storage.s3.equalparts: true"
+	return fmt.Errorf("complete %s: %w: %s (%v)", p.MultipartKey, blobs.ErrUnsupported, hint, err) //nolint:errorlint // see above
 }
 
-// tailPart uploads the tail, read from its object and verified on the way (BLOB-6), as the last part.
-func (s *Store) tailPart(ctx context.Context, p blobs.Progress) (blobs.Part, error) {
+// uploadTail reads the tail object, verifies its checksum (BLOB-6) and uploads it as the last part.
+func (s *Store) uploadTail(ctx context.Context, p blobs.Progress) (blobs.Part, error) {
 	last := p.Parts[len(p.Parts)-1].Number
 	switch {
 	case p.Next <= last:
@@ -105,7 +105,7 @@ func (s *Store) tailPart(ctx context.Context, p blobs.Progress) (blobs.Part, err
 	return s.uploadPart(ctx, p.MultipartKey, p.MultipartID, p.Next, content{spilled: p.Pieces, size: tail.Size, crc: tail.CRC32C})
 }
 
-// verifyLength asks the store for the length of what is to be committed (BLOB-6).
+// verifyLength checks that the stored object has the expected size before it is committed (BLOB-6).
 func (s *Store) verifyLength(ctx context.Context, key string, want int64) error {
 	size, err := s.Stat(ctx, key)
 	if err != nil {

@@ -16,64 +16,64 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Finding is something about the bucket's settings that stands against what a registry does with it.
+// Finding is a bucket setting that conflicts with the way the registry uses the bucket.
 type Finding struct {
-	// Name is short and never changes: versioning, objectlock, expiration, uploads, transition, backups, unread.
+	// Name is a stable identifier: versioning, objectlock, expiration, uploads, transition, backups or unread.
 	Name string
-	// Grave: layers, uploads or backups that are needed may be lost.
+	// Grave is true if the setting can cause the loss of layers, uploads or backups.
 	Grave bool
-	// Text says what it is and what to do.
+	// Text describes the problem and how to fix it.
 	Text string
 }
 
-// Inspect reads the bucket's settings, and changes nothing. uploads is how long an upload may rest before it
-// expires. A server that knows no such settings has nothing to find; one that refuses to show them is a finding, and so
-// is one whose answer nobody understands. blobs.ErrUnavailable: nobody answered.
+// Inspect reads the bucket's settings and returns the problems that it finds. uploads is how long an upload may be idle
+// before it expires. Settings that the server does not support are ignored. A setting that cannot be read or parsed is
+// reported as a finding. Inspect returns blobs.ErrUnavailable if the server does not respond.
 func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, error) {
-	in := &inspector{bucket: &s.bucket, uploads: uploads}
+	in := &inspector{bucket: &s.bucket, uploadTTL: uploads}
 	var all []Finding
-	for _, look := range []struct {
+	for _, check := range []struct {
 		setting, action string
-		at              func(context.Context) ([]Finding, error)
+		inspect         func(context.Context) ([]Finding, error)
 	}{
-		{"versioning", "s3:GetBucketVersioning", in.versioning},
-		{"object lock", "s3:GetBucketObjectLockConfiguration", in.lock},
-		{"lifecycle rules", "s3:GetLifecycleConfiguration", in.rules},
+		{"versioning", "s3:GetBucketVersioning", in.checkVersioning},
+		{"object lock", "s3:GetBucketObjectLockConfiguration", in.checkObjectLock},
+		{"lifecycle rules", "s3:GetLifecycleConfiguration", in.checkLifecycle},
 	} {
-		found, err := look.at(ctx)
+		found, err := check.inspect(ctx)
 		switch {
-		case err == nil || unset(err):
+		case err == nil || isSettingAbsent(err):
 			all = append(all, found...)
 		case errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil:
-			return nil, fmt.Errorf("inspect bucket %s: %s: %w", s.config.Bucket, look.setting, err)
+			return nil, fmt.Errorf("inspect bucket %s: %s: %w", s.config.Bucket, check.setting, err)
 		case hasStatus(err, http.StatusForbidden):
 			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s, or check manually that "+
-				"the bucket is not versioned and does not expire objects or uploads", look.setting, look.action)})
+				"the bucket is not versioned and does not expire objects or uploads", check.setting, check.action)})
 		default:
-			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read: %v", look.setting, err)})
+			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read: %v", check.setting, err)})
 		}
 	}
 	return slices.DeleteFunc(all, func(f Finding) bool { return f.Name == "versioning" && in.versionsExpire }), nil
 }
 
-// unset says that the bucket has no such setting, or the server knows none.
-func unset(err error) bool {
+// isSettingAbsent reports whether err means that the setting is not configured or not supported.
+func isSettingAbsent(err error) bool {
 	code, status := codeOf(err)
 	return slices.Contains([]string{"NoSuchLifecycleConfiguration", "ObjectLockConfigurationNotFoundError", "NotImplemented", "MethodNotAllowed",
 		"UnsupportedOperation", "XNotImplemented"}, code) || status == http.StatusNotImplemented || status == http.StatusMethodNotAllowed ||
-		status == http.StatusNotFound && refusals[code] == ""
+		status == http.StatusNotFound && errorHints[code] == ""
 }
 
-// inspector reads one setting of a bucket after the other.
+// inspector checks the settings of a bucket.
 type inspector struct {
 	*bucket
-	// uploads is how long an upload may rest.
-	uploads time.Duration
-	// versionsExpire is set by rules: one of them frees the space of all that the registry deletes.
+	// uploadTTL is how long an upload may be idle.
+	uploadTTL time.Duration
+	// versionsExpire is set if a lifecycle rule expires the old versions of all objects that the registry deletes.
 	versionsExpire bool
 }
 
-func (in *inspector) versioning(ctx context.Context) (found []Finding, err error) {
+func (in *inspector) checkVersioning(ctx context.Context) (found []Finding, err error) {
 	err = in.call(ctx, 0, func(ctx context.Context) error {
 		out, err := in.client.GetBucketVersioning(ctx, &s3.GetBucketVersioningInput{Bucket: &in.config.Bucket})
 		if err != nil {
@@ -92,7 +92,7 @@ func (in *inspector) versioning(ctx context.Context) (found []Finding, err error
 	return found, err
 }
 
-func (in *inspector) lock(ctx context.Context) (found []Finding, err error) {
+func (in *inspector) checkObjectLock(ctx context.Context) (found []Finding, err error) {
 	err = in.call(ctx, 0, func(ctx context.Context) error {
 		out, err := in.client.GetObjectLockConfiguration(ctx, &s3.GetObjectLockConfigurationInput{Bucket: &in.config.Bucket})
 		if err != nil {
@@ -114,14 +114,14 @@ func (in *inspector) lock(ctx context.Context) (found []Finding, err error) {
 	return found, err
 }
 
-func (in *inspector) rules(ctx context.Context) (found []Finding, err error) {
+func (in *inspector) checkLifecycle(ctx context.Context) (found []Finding, err error) {
 	err = in.call(ctx, 0, func(ctx context.Context) error {
 		out, err := in.client.GetBucketLifecycleConfiguration(ctx, &s3.GetBucketLifecycleConfigurationInput{Bucket: &in.config.Bucket})
 		if err != nil {
 			return err
 		}
 		for _, rule := range out.Rules {
-			found = append(found, in.judgeRule(rule)...)
+			found = append(found, in.checkRule(rule)...)
 			in.versionsExpire = in.versionsExpire || in.expiresVersions(rule)
 		}
 		return nil
@@ -129,69 +129,71 @@ func (in *inspector) rules(ctx context.Context) (found []Finding, err error) {
 	return found, err
 }
 
-// expiresVersions says whether a rule removes the hidden versions of all our objects. Each has one, so it must keep none.
+// expiresVersions reports whether rule removes the noncurrent versions of all of the registry's objects. Each object has
+// only one version, so the rule must not retain any.
 func (in *inspector) expiresVersions(rule types.LifecycleRule) bool {
-	prefix, tagged := scope(rule)
+	prefix, tagged := ruleScope(rule)
 	f, expiry := rule.Filter, rule.NoncurrentVersionExpiration
-	some := tagged || f != nil && (f.And != nil || f.ObjectSizeLessThan != nil || f.ObjectSizeGreaterThan != nil)
-	return rule.Status == types.ExpirationStatusEnabled && !some && strings.HasPrefix(in.prefix, prefix) &&
+	filtered := tagged || f != nil && (f.And != nil || f.ObjectSizeLessThan != nil || f.ObjectSizeGreaterThan != nil)
+	return rule.Status == types.ExpirationStatusEnabled && !filtered && strings.HasPrefix(in.prefix, prefix) &&
 		expiry != nil && aws.ToInt32(expiry.NewerNoncurrentVersions) == 0
 }
 
-// judgeRule says what a lifecycle rule does to us: objects that it expires or moves out of reach, and uploads that it
-// aborts while somebody may go on with them. An upload lives from its last step on, so one that is aborted as long after
-// its beginning as it may rest is aborted under a client that rested once.
-func (in *inspector) judgeRule(rule types.LifecycleRule) (found []Finding) {
-	prefix, tagged := scope(rule)
+// checkRule returns findings if a lifecycle rule expires or archives the registry's objects, or aborts uploads that may
+// still be resumed. The rule counts from the start of an upload and the registry from its last activity, so the rule must
+// allow strictly more than uploadTTL.
+func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
+	prefix, tagged := ruleScope(rule)
 	overlaps := strings.HasPrefix(prefix, in.prefix) || strings.HasPrefix(in.prefix, prefix)
 	if rule.Status != types.ExpirationStatusEnabled || !overlaps {
 		return nil
 	}
 	name := fmt.Sprintf("lifecycle rule %q (prefix %q)", aws.ToString(rule.ID), prefix)
-	grave := func(finding, format string, args ...any) {
+	addGrave := func(finding, format string, args ...any) {
 		found = append(found, Finding{Name: finding, Grave: true, Text: name + " " + fmt.Sprintf(format, args...)})
 	}
 	expires := !tagged && rule.Expiration != nil && (rule.Expiration.Days != nil || rule.Expiration.Date != nil)
 	if below := strings.TrimPrefix(prefix, in.prefix); !in.mayBeLayers(prefix) {
-		if expires && strings.HasPrefix(below, smallObjects) {
-			grave("backups", "deletes backups by age while the registry still relies on them: a restore may find them missing or incomplete. Remove the rule: "+
+		if expires && strings.HasPrefix(below, auxiliaryPrefix) {
+			addGrave("backups", "deletes backups by age while the registry still relies on them: a restore may find them missing or incomplete. Remove the rule: "+
 				"backup.keep and backup.keepfor already limit backups")
 		}
 		return found
 	}
-	if a := rule.AbortIncompleteMultipartUpload; a != nil { // of the whole prefix: uploads have no tags
-		if days := aws.ToInt32(a.DaysAfterInitiation); time.Duration(days)*24*time.Hour <= in.uploads {
-			grave("uploads", "aborts uploads %d days after they began, but an upload may be idle for %v (gc.uploads) and then resume: such pushes fail. Set the "+
-				"rule to 7 days, or remove it: the registry aborts expired uploads itself", days, in.uploads)
+	if a := rule.AbortIncompleteMultipartUpload; a != nil { // applies to the whole prefix, because uploads have no tags
+		if days := aws.ToInt32(a.DaysAfterInitiation); time.Duration(days)*24*time.Hour <= in.uploadTTL {
+			addGrave("uploads", "aborts uploads %d days after they began, but an upload may be idle for %v (gc.uploads) and then resume: such pushes fail. Set the "+
+				"rule to 7 days, or remove it: the registry aborts expired uploads itself", days, in.uploadTTL)
 		}
 	}
 	if tagged {
-		return found // our objects have no tags
+		return found // the registry does not tag its objects
 	}
 	if expires {
-		grave("expiration", "deletes objects by age: layers that are in use will be LOST. "+
+		addGrave("expiration", "deletes objects by age: layers that are in use will be LOST. "+
 			"Remove it, or limit it to a prefix outside of the registry's %q", in.prefix)
 	}
 	for _, t := range rule.Transitions {
 		if c := t.StorageClass; c == types.TransitionStorageClassGlacier || c == types.TransitionStorageClassDeepArchive {
-			grave("transition", "moves objects to %s, where they cannot be read at once: pulls fail. Remove the transition", c)
+			addGrave("transition", "moves objects to %s, where they cannot be read at once: pulls fail. Remove the transition", c)
 		}
 	}
 	return found
 }
 
-// smallObjects is how the names begin of what lies beside the layers: backups, and the owner mark.
-const smallObjects = "pontoon-"
+// auxiliaryPrefix starts the names of the objects that are stored next to the layers: backups and the ownership marker.
+const auxiliaryPrefix = "pontoon-"
 
-// mayBeLayers says whether layers can lie under a rule's prefix: their keys begin with an epoch, of lowercase letters and digits.
+// mayBeLayers reports whether a rule's prefix can match layers. Their keys start with an epoch, which consists of
+// lowercase letters and digits.
 func (in *inspector) mayBeLayers(prefix string) bool {
 	epoch, _, _ := strings.Cut(strings.TrimPrefix(prefix, in.prefix), "/")
 	return len(prefix) <= len(in.prefix) || strings.Trim(epoch, "abcdefghijklmnopqrstuvwxyz0123456789") == ""
 }
 
-// scope is the prefix that a rule is for, and whether only objects with a tag match it.
-func scope(rule types.LifecycleRule) (prefix string, tagged bool) {
-	prefix = aws.ToString(rule.Prefix) //nolint:staticcheck // old rules have it here
+// ruleScope returns the prefix that rule applies to, and whether it matches only tagged objects.
+func ruleScope(rule types.LifecycleRule) (prefix string, tagged bool) {
+	prefix = aws.ToString(rule.Prefix) //nolint:staticcheck // legacy rules use this field
 	f := rule.Filter
 	if f == nil {
 		return prefix, false

@@ -102,7 +102,7 @@ func rules(xml string) func(http.ResponseWriter, *http.Request) bool {
 }
 
 func TestLifecycleRulesThatEatLayersOrUploadsAreFound(t *testing.T) {
-	s, b := openBetween(t, Config{RootDirectory: "/registry/"})
+	s, b := openWithProxy(t, Config{RootDirectory: "/registry/"})
 	const begin, end = "<Rule><ID>r</ID><Status>Enabled</Status>", "</Rule>"
 	const all, days = "<Filter><Prefix></Prefix></Filter>", "<Expiration><Days>30</Days></Expiration>"
 	abort := func(days string) string {
@@ -137,7 +137,7 @@ func TestLifecycleRulesThatEatLayersOrUploadsAreFound(t *testing.T) {
 }
 
 func TestServersThatKnowNoSettingsAreFineAndSilentOnesAreSaid(t *testing.T) {
-	s, b := openBetween(t, Config{MaxAttempts: 1})
+	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	asks := func(r *http.Request) bool {
 		q := r.URL.Query()
 		return q.Has("lifecycle") || q.Has("versioning") || q.Has("object-lock")
@@ -145,7 +145,7 @@ func TestServersThatKnowNoSettingsAreFineAndSilentOnesAreSaid(t *testing.T) {
 	answer := func(status int, code string) {
 		b.set(func(w http.ResponseWriter, r *http.Request) bool {
 			if asks(r) {
-				refuse(w, status, code)
+				writeError(w, status, code)
 			}
 			return asks(r)
 		})

@@ -63,7 +63,7 @@ func TestEqualPartsHaveOneSizeAndNoGaps(t *testing.T) {
 
 func TestChecksumsAreSentOnlyIfSupported(t *testing.T) {
 	for mode, want := range map[string]bool{"supported": true, "required": false} {
-		s, b := openBetween(t, Config{Checksums: mode})
+		s, b := openWithProxy(t, Config{Checksums: mode})
 		data := blobstest.Bytes(9 << 20)
 		l := blobstest.NewLedger()
 		w := begin(t, s, l, -1)

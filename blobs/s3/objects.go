@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// objectsPrefix keeps Objects apart from epochs: no epoch begins with an underscore.
+	// objectsPrefix separates blobs.Objects from layers. No epoch starts with an underscore.
 	objectsPrefix = "_objects/"
-	// maxObject bounds an object's body, in bytes.
+	// maxObject is the maximum size of an object's body, in bytes.
 	maxObject = 1 << 20
 )
 
@@ -29,19 +29,19 @@ func (s *Store) Get(ctx context.Context, name string) (body []byte, version stri
 	return body, version, nil
 }
 
-// PutIfAbsent implements blobs.Objects by If-None-Match.
+// PutIfAbsent implements blobs.Objects using If-None-Match.
 func (s *Store) PutIfAbsent(ctx context.Context, name string, body []byte) (version string, err error) {
 	if err := blobs.ValidateObject(name, body); err != nil {
 		return "", fmt.Errorf("put: %w", err)
 	}
-	version, err = s.putIf(ctx, s.object(name), body, condition{absent: true, lost: blobs.ErrExists})
+	version, err = s.putIf(ctx, s.objectInput(name), body, condition{absent: true, errFailed: blobs.ErrExists})
 	if err != nil {
 		return "", fmt.Errorf("put %s: %w", name, err)
 	}
 	return version, nil
 }
 
-// PutIfMatch implements blobs.Objects by If-Match; the version is the ETag.
+// PutIfMatch implements blobs.Objects using If-Match. The version is the ETag.
 func (s *Store) PutIfMatch(ctx context.Context, name string, body []byte, version string) (newVersion string, err error) {
 	if err := blobs.ValidateObject(name, body); err != nil {
 		return "", fmt.Errorf("put: %w", err)
@@ -49,13 +49,13 @@ func (s *Store) PutIfMatch(ctx context.Context, name string, body []byte, versio
 	if version == "" {
 		return "", fmt.Errorf("put %s: version must not be empty", name)
 	}
-	newVersion, err = s.putIfMatch(ctx, s.object(name), body, version)
+	newVersion, err = s.putIfMatch(ctx, s.objectInput(name), body, version)
 	if err != nil {
 		return "", fmt.Errorf("put %s: %w", name, err)
 	}
 	return newVersion, nil
 }
 
-func (s *Store) object(name string) *s3.PutObjectInput {
+func (s *Store) objectInput(name string) *s3.PutObjectInput {
 	return &s3.PutObjectInput{Key: aws.String(s.prefix + objectsPrefix + name)}
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// stageSize is what an upload holds besides the pool, in bytes: so a client that
-// sends a few bytes now and then takes no slab for them.
+// stageSize is the size of each upload's private buffer outside the pool, in bytes. It keeps a client that trickles data
+// from occupying a slab.
 const stageSize = 32 << 10
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// pending is the part that is being filled: spilled objects, then slabs, then
-// the stage. Write adds to it; a spill, from any goroutine, turns the slabs into an object.
+// pending is the part that is being filled. Its bytes are, in order, the spilled objects, the slabs and the stage. Write
+// appends to it; any goroutine may spill the slabs to an object.
 type pending struct {
-	// mu guards all below. It is not held while a slab is waited for.
+	// mu guards the fields below. It is not held while waiting for a slab.
 	mu      sync.Mutex
 	spilled []blobs.Piece
 	slabs   [][]byte
@@ -29,7 +29,7 @@ type pending struct {
 	crc     uint32
 }
 
-// content is a part that is complete: nobody changes it any more.
+// content holds the bytes of a complete part or piece. It is immutable.
 type content struct {
 	spilled []blobs.Piece
 	slabs   [][]byte
@@ -38,7 +38,7 @@ type content struct {
 	crc     uint32
 }
 
-// add appends some of b: n is 0 when a slab is needed first.
+// add appends a prefix of b and returns its length. It returns 0 if another slab is needed.
 func (p *pending) add(b []byte) (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,7 +58,7 @@ func (p *pending) add(b []byte) (n int) {
 	return n
 }
 
-// grow adds an empty slab; the stage, which comes next, moves into it.
+// grow appends an empty slab and moves the staged bytes into it.
 func (p *pending) grow(slab []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -66,7 +66,7 @@ func (p *pending) grow(slab []byte) {
 	p.stage = p.stage[:0]
 }
 
-// take answers what is there and begins anew.
+// take returns the buffered content and resets p.
 func (p *pending) take() content {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,11 +75,11 @@ func (p *pending) take() content {
 	return c
 }
 
-// errBusy says that a spill cannot be now.
+// errBusy means that the upload cannot be spilled now.
 var errBusy = errors.New("the upload is busy")
 
-// spill hands the slabs to put and keeps the piece that it answers in their
-// place. It frees nothing itself: the slabs that may be freed are answered.
+// spill passes the slabs to put and replaces them with the resulting piece. It returns the slabs, which the caller must
+// release.
 func (p *pending) spill(put func(content) (blobs.Piece, error)) ([][]byte, error) {
 	if !p.mu.TryLock() {
 		return nil, errBusy
@@ -106,20 +106,20 @@ func (p *pending) spill(put func(content) (blobs.Piece, error)) ([][]byte, error
 	return slabs, nil
 }
 
-// body reads a content as often as the SDK seeks back: it hashes, sends, repeats.
-// Spilled objects are read from the store again, and verified (BLOB-6).
+// body is a seekable request body for a content. The SDK rewinds it to hash, send and retry. Spilled objects are read
+// back from the store and verified (BLOB-6).
 type body struct {
-	ctx context.Context // of the one call that it is the body of
+	ctx context.Context // the context of the call that sends this body
 	s   *Store
 	c   content
-	at  int64
+	pos int64
 	r   io.ReadCloser // the spilled object that is being read, or nil
-	crc uint32        // of what was read of it
-	err error         // the first error of the store, which the SDK may hide
+	crc uint32        // checksum of the bytes read from r
+	err error         // errors from the store, which the SDK may hide
 }
 
-// newBody answers the body of a call. It reads within a limit of its own: it is
-// read inside a call, and if all calls waited for a second place none would end.
+// newBody returns a request body for c. The body has its own concurrency limit: it is read inside a call, and calls that
+// all waited for a second slot would deadlock.
 func (s *Store) newBody(ctx context.Context, c content) *body {
 	reader := *s
 	reader.calls = make(chan struct{}, 1)
@@ -130,7 +130,7 @@ func (b *body) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
-	offset := b.at
+	offset := b.pos
 	for _, piece := range b.c.spilled {
 		if offset < piece.Size {
 			n, err := b.readPiece(p[:min(int64(len(p)), piece.Size-offset)], piece, offset)
@@ -153,14 +153,14 @@ func (b *body) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n := copy(p, from[offset:])
-	b.at += int64(n)
+	b.pos += int64(n)
 	return n, nil
 }
 
-// readPiece reads on in a spilled object. Its last bytes are handed out only when all of them were right.
+// readPiece continues reading a spilled object. It returns the final bytes only if the checksum matches.
 func (b *body) readPiece(p []byte, piece blobs.Piece, offset int64) (int, error) {
 	if b.r == nil {
-		if offset != 0 { // the SDK seeks to the beginning only
+		if offset != 0 { // the SDK only seeks to the start
 			return 0, fmt.Errorf("piece %s: cannot be read from an offset", piece.Key)
 		}
 		size, err := b.s.Stat(b.ctx, piece.Key)
@@ -170,7 +170,7 @@ func (b *body) readPiece(p []byte, piece blobs.Piece, offset int64) (int, error)
 		if err != nil {
 			return 0, err
 		}
-		if b.r, err = b.s.openSteady(b.ctx, piece.Key, piece.Size); err != nil {
+		if b.r, err = b.s.openResuming(b.ctx, piece.Key, piece.Size); err != nil {
 			return 0, err
 		}
 		b.crc = 0
@@ -180,7 +180,7 @@ func (b *body) readPiece(p []byte, piece blobs.Piece, offset int64) (int, error)
 		return 0, fmt.Errorf("piece %s: %w", piece.Key, err)
 	}
 	b.crc = crc32.Update(b.crc, castagnoli, p)
-	b.at += int64(n)
+	b.pos += int64(n)
 	if offset+int64(n) < piece.Size {
 		return n, nil
 	}
@@ -194,17 +194,17 @@ func (b *body) readPiece(p []byte, piece blobs.Piece, offset int64) (int, error)
 func (b *body) Seek(offset int64, whence int) (int64, error) {
 	switch whence {
 	case io.SeekCurrent:
-		offset += b.at
+		offset += b.pos
 	case io.SeekEnd:
 		offset += b.c.size
 	}
 	if offset < 0 || offset > b.c.size {
 		return 0, fmt.Errorf("seek to %d of %d bytes", offset, b.c.size)
 	}
-	if offset != b.at {
+	if offset != b.pos {
 		b.closePiece()
 	}
-	b.at = offset
+	b.pos = offset
 	return offset, nil
 }
 
@@ -215,7 +215,7 @@ func (b *body) Close() error {
 
 func (b *body) closePiece() {
 	if b.r != nil {
-		_ = b.r.Close() // only read; what was wrong with it was said
+		_ = b.r.Close() // read-only, and read errors were already returned
 		b.r = nil
 	}
 }

@@ -99,7 +99,7 @@ func useEveryRight(ctx context.Context, s *Store) error {
 	_, put := s.PutIfAbsent(ctx, object, []byte("x"))
 	_, _, get := s.Get(ctx, object)
 	_, write := s.putPiece(ctx, key, content{})
-	id, create := s.create(ctx, other)
+	id, create := s.createMultipart(ctx, other)
 	refused := []error{s.Check(ctx), put, get, write, create, s.AbortMultipart(ctx, other, id), s.Delete(ctx, key)}
 	if _, err := s.Stat(ctx, other); !errors.Is(err, blobs.ErrNotFound) {
 		refused = append(refused, fmt.Errorf("a missing layer looks like another failure: %w", err))

@@ -11,75 +11,74 @@ import (
 )
 
 const (
-	// slabSize is what the pool hands out, in bytes.
+	// slabSize is the size of the pool's buffers, in bytes.
 	slabSize = 256 << 10
-	// maxSpare bounds the slabs that are kept while no upload runs.
+	// maxSpare is the number of free slabs that are retained while no upload is running.
 	maxSpare = 64
-	// idleAfter is how long an upload takes no bytes before it counts as idle.
+	// idleAfter is how long an upload must receive no data to count as idle.
 	idleAfter = 200 * time.Millisecond
-	// patience is how long slabs in flight are waited for before an upload is spilled instead.
-	patience = 250 * time.Millisecond
-	// bufferWait bounds the wait for a slab.
-	bufferWait = time.Minute
-	// lookAgain is how often a waiting upload looks whether it can relieve the pool.
-	lookAgain = 50 * time.Millisecond
+	// spillAfter is how long to wait for slabs in flight before spilling an active upload.
+	spillAfter = 250 * time.Millisecond
+	// slabTimeout limits the wait for a slab.
+	slabTimeout = time.Minute
+	// spillCheckInterval is how often a waiting upload looks for an upload to spill.
+	spillCheckInterval = 50 * time.Millisecond
 )
 
-// pool is the bounded memory that all uploads of a store share (BLOB-1).
+// pool is the fixed amount of buffer memory that all uploads of a store share (BLOB-1).
 //
-//	free ──take──► filling (a part that is not complete) ──fly──► flying (being uploaded) ──► free
-//	                  └──────────── spill: to an object ─────────────────────────────────────► free
+//	free ──get──► filling (incomplete part) ──markInFlight──► in flight (being uploaded) ──► free
+//	                 └──────────── spilled to an object ───────────────────────────────────► free
 //
-// Who gets a freed slab: uploads within their fair share before others; among
-// those, the one that lacks least to a complete part, since only complete parts
-// free memory by themselves; then the one that waits longest. An upload that
-// completed a part begins with nothing and so stands behind the others.
+// A free slab goes first to uploads that are within their fair share. Among those, it goes to the upload that is closest
+// to completing a part, because only complete parts release memory without a spill. Ties go to the longest waiter. An
+// upload that has just completed a part therefore has the lowest priority.
 //
-// Who waits relieves the pool: it writes another upload's incomplete part to an
-// object, in its own goroutine. First the longest idle; if none is idle, after
-// patience, the one farthest from a complete part, itself included. So slabs
-// always come back, whatever clients do, as long as the store takes writes.
+// A waiting upload frees memory, in its own goroutine, by spilling an incomplete part to an object. It picks the upload
+// that has been idle longest. If none is idle after spillAfter, it picks the upload that is farthest from a complete
+// part, which may be itself. Slabs are therefore always released eventually, whatever clients do, as long as the store
+// accepts writes.
 type pool struct {
 	total int
 
-	// mu guards all below, and the fields of accounts.
+	// mu guards the fields below and the fields of all accounts.
 	mu       sync.Mutex
 	free     int
-	flying   int
+	inFlight int
 	spare    [][]byte
 	accounts []*account
 	queue    []*waiter
 }
 
-// account is what one upload holds of the pool. Its fields are the pool's.
+// account tracks the slabs that one upload holds. The pool's mutex guards its fields.
 type account struct {
-	filling, flying int
-	// missing is how many bytes its part lacks to be complete.
-	missing int64
-	used    time.Time
-	// spill frees the filling slabs, or answers why not; it is called without the pool's lock.
+	filling, inFlight int
+	// missing is the number of bytes needed to complete the current part.
+	missing    int64
+	lastActive time.Time
+	// spill releases the filling slabs. It is called without the pool's mutex.
 	spill    func(context.Context) error
 	spilling bool
 }
 
 type waiter struct {
 	a *account
-	// slab gets one, or none ever; it has room for one.
+	// slab receives at most one slab, and is buffered.
 	slab chan []byte
 }
 
 func newPool(slabs int) *pool { return &pool{total: slabs, free: slabs} }
 
-func (p *pool) enter(spill func(context.Context) error) *account {
+func (p *pool) openAccount(spill func(context.Context) error) *account {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	a := &account{spill: spill, used: time.Now()}
+	a := &account{spill: spill, lastActive: time.Now()}
 	p.accounts = append(p.accounts, a)
 	return a
 }
 
-// leave ends an account that holds nothing.
-func (p *pool) leave(a *account) {
+// closeAccount removes an account, which must hold no slabs.
+func (p *pool) closeAccount(a *account) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.accounts = slices.DeleteFunc(p.accounts, func(other *account) bool { return other == a })
@@ -88,13 +87,13 @@ func (p *pool) leave(a *account) {
 	}
 }
 
-// get answers an empty slab, waiting bounded for one.
+// get returns an empty slab, waiting up to slabTimeout for one.
 func (p *pool) get(ctx context.Context, a *account, missing int64) ([]byte, error) {
 	p.mu.Lock()
-	a.used, a.missing = time.Now(), missing
+	a.lastActive, a.missing = time.Now(), missing
 	w := &waiter{a: a, slab: make(chan []byte, 1)}
 	p.queue = append(p.queue, w)
-	p.deal()
+	p.dispatch()
 	p.mu.Unlock()
 	select {
 	case slab := <-w.slab:
@@ -106,28 +105,28 @@ func (p *pool) get(ctx context.Context, a *account, missing int64) ([]byte, erro
 
 func (p *pool) wait(ctx context.Context, w *waiter) ([]byte, error) {
 	begin := time.Now()
-	deadline := time.NewTimer(bufferWait)
+	deadline := time.NewTimer(slabTimeout)
 	defer deadline.Stop()
-	tick := time.NewTicker(lookAgain)
+	tick := time.NewTicker(spillCheckInterval)
 	defer tick.Stop()
 	for {
-		p.relieve(ctx, time.Since(begin))
+		p.spillIfNeeded(ctx, time.Since(begin))
 		select {
 		case slab := <-w.slab:
 			return slab, nil
 		case <-ctx.Done():
-			p.giveUp(w)
+			p.cancelWait(w)
 			return nil, context.Cause(ctx)
 		case <-deadline.C:
-			p.giveUp(w)
-			return nil, fmt.Errorf("no buffer for %v: %w", bufferWait, blobs.ErrUnavailable)
+			p.cancelWait(w)
+			return nil, fmt.Errorf("no buffer for %v: %w", slabTimeout, blobs.ErrUnavailable)
 		case <-tick.C:
 		}
 	}
 }
 
-// giveUp takes a waiter out of the queue; what it was given meanwhile goes back.
-func (p *pool) giveUp(w *waiter) {
+// cancelWait removes w from the queue and releases any slab that it received in the meantime.
+func (p *pool) cancelWait(w *waiter) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.queue = slices.DeleteFunc(p.queue, func(other *waiter) bool { return other == w })
@@ -139,45 +138,46 @@ func (p *pool) giveUp(w *waiter) {
 	}
 }
 
-// fly notes that n slabs of a's part are being uploaded now.
-func (p *pool) fly(a *account, n int) {
+// markInFlight records that n of the account's slabs are now being uploaded.
+func (p *pool) markInFlight(a *account, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	a.filling -= n
-	a.flying += n
-	p.flying += n
+	a.inFlight += n
+	p.inFlight += n
 }
 
-// landed gives back slabs that flew, dropped those that did not.
-func (p *pool) landed(a *account, slabs [][]byte) {
+// releaseInFlight releases slabs whose upload has ended.
+func (p *pool) releaseInFlight(a *account, slabs [][]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	a.flying -= len(slabs)
-	p.flying -= len(slabs)
+	a.inFlight -= len(slabs)
+	p.inFlight -= len(slabs)
 	p.put(slabs)
 }
 
-func (p *pool) dropped(a *account, slabs [][]byte) {
+// releaseFilling releases slabs that were spilled or discarded.
+func (p *pool) releaseFilling(a *account, slabs [][]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	a.filling -= len(slabs)
 	p.put(slabs)
 }
 
-// put is called with mu held.
+// put returns slabs to the pool. The caller must hold mu.
 func (p *pool) put(slabs [][]byte) {
 	p.free += len(slabs)
 	p.spare = append(p.spare, slabs...)
-	p.deal()
+	p.dispatch()
 }
 
-// deal hands free slabs to those who wait; it is called with mu held.
-func (p *pool) deal() {
+// dispatch hands free slabs to waiters. The caller must hold mu.
+func (p *pool) dispatch() {
 	for p.free > 0 && len(p.queue) > 0 {
 		best := 0
-		share := p.share()
+		share := p.fairShare()
 		for n := range p.queue {
-			if before(p.queue[n].a, p.queue[best].a, share) {
+			if hasPriority(p.queue[n].a, p.queue[best].a, share) {
 				best = n
 			}
 		}
@@ -185,11 +185,11 @@ func (p *pool) deal() {
 		p.queue = slices.Delete(p.queue, best, best+1)
 		p.free--
 		w.a.filling++
-		w.slab <- p.slab()
+		w.slab <- p.allocSlab()
 	}
 }
 
-func (p *pool) slab() []byte {
+func (p *pool) allocSlab() []byte {
 	n := len(p.spare)
 	if n == 0 {
 		return make([]byte, 0, slabSize)
@@ -199,35 +199,35 @@ func (p *pool) slab() []byte {
 	return slab
 }
 
-// share answers how many slabs an upload may hold before others go first.
-func (p *pool) share() int {
+// fairShare returns how many slabs an upload may hold before others take priority.
+func (p *pool) fairShare() int {
 	busy := len(p.queue)
 	for _, a := range p.accounts {
-		if a.filling+a.flying > 0 {
+		if a.filling+a.inFlight > 0 {
 			busy++
 		}
 	}
 	return p.total / max(busy, 1)
 }
 
-// before answers whether a is served before b, which waits longer.
-func before(a, b *account, share int) bool {
-	aOver, bOver := a.filling+a.flying > share, b.filling+b.flying > share
+// hasPriority reports whether a should be served before b, which has waited longer.
+func hasPriority(a, b *account, share int) bool {
+	aOver, bOver := a.filling+a.inFlight > share, b.filling+b.inFlight > share
 	if aOver != bOver {
 		return bOver
 	}
 	return a.missing < b.missing
 }
 
-// relieve spills one upload's part if nothing else will free slabs soon.
-func (p *pool) relieve(ctx context.Context, waited time.Duration) {
+// spillIfNeeded spills one upload's part if no slabs will be released soon otherwise.
+func (p *pool) spillIfNeeded(ctx context.Context, waited time.Duration) {
 	p.mu.Lock()
-	p.deal()
+	p.dispatch()
 	if len(p.queue) == 0 || p.free > 0 {
 		p.mu.Unlock()
 		return
 	}
-	victim := p.victim(p.flying == 0 || waited > patience)
+	victim := p.pickVictim(p.inFlight == 0 || waited > spillAfter)
 	if victim == nil {
 		p.mu.Unlock()
 		return
@@ -235,37 +235,37 @@ func (p *pool) relieve(ctx context.Context, waited time.Duration) {
 	victim.spilling = true
 	p.mu.Unlock()
 
-	_ = victim.spill(ctx) // it could not be: its slabs stay, another look follows
+	_ = victim.spill(ctx) // on failure the slabs stay in use, and the next check tries again
 
 	p.mu.Lock()
 	victim.spilling = false
 	p.mu.Unlock()
 }
 
-// victim answers the longest idle upload that holds slabs; with anyone set, and
-// none idle, the one farthest from a complete part. It is called with mu held.
-func (p *pool) victim(anyone bool) *account {
-	var idle, far *account
+// pickVictim returns the longest-idle upload that holds slabs. If none is idle and includeActive is set, it returns the
+// upload that is farthest from a complete part. The caller must hold mu.
+func (p *pool) pickVictim(includeActive bool) *account {
+	var idle, farthest *account
 	for _, a := range p.accounts {
 		if a.filling == 0 || a.spilling {
 			continue
 		}
 		waiting := slices.ContainsFunc(p.queue, func(w *waiter) bool { return w.a == a })
-		if !waiting && time.Since(a.used) > idleAfter && (idle == nil || a.used.Before(idle.used)) {
+		if !waiting && time.Since(a.lastActive) > idleAfter && (idle == nil || a.lastActive.Before(idle.lastActive)) {
 			idle = a
 		}
-		if far == nil || a.missing > far.missing {
-			far = a
+		if farthest == nil || a.missing > farthest.missing {
+			farthest = a
 		}
 	}
-	if idle != nil || !anyone {
+	if idle != nil || !includeActive {
 		return idle
 	}
-	return far
+	return farthest
 }
 
-// Lend lets others hold so many bytes of Config.Memory until TakeBack, if no upload needs them now. The caller leaves enough
-// for uploads, since they cannot ask for it back.
+// Lend reserves bytes of Config.Memory for the caller until TakeBack. It returns false if that much is not free. Uploads
+// cannot reclaim the memory, so the caller must leave enough for them.
 func (s *Store) Lend(bytes int64) bool {
 	p := s.pool
 	p.mu.Lock()
@@ -274,24 +274,24 @@ func (s *Store) Lend(bytes int64) bool {
 		return false
 	}
 	p.free -= slabsOf(bytes)
-	p.spare = slices.Delete(p.spare, min(len(p.spare), p.free), len(p.spare)) // the borrower brings its own
+	p.spare = slices.Delete(p.spare, min(len(p.spare), p.free), len(p.spare)) // the borrower allocates its own buffers
 	return true
 }
 
-// TakeBack ends a loan, or a part of one that is a multiple of 256 KiB.
+// TakeBack returns memory that was reserved with Lend. A partial amount must be a multiple of 256 KiB.
 func (s *Store) TakeBack(bytes int64) {
 	p := s.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.free += slabsOf(bytes)
-	p.deal()
+	p.dispatch()
 }
 
 func slabsOf(bytes int64) int { return int((bytes + slabSize - 1) / slabSize) }
 
-// touch notes that bytes came.
+// touch records that the upload has received data.
 func (p *pool) touch(a *account, missing int64) {
 	p.mu.Lock()
-	a.used, a.missing = time.Now(), missing
+	a.lastActive, a.missing = time.Now(), missing
 	p.mu.Unlock()
 }

@@ -9,7 +9,7 @@ import (
 func TestUploadsAndLoansShareOneMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Store{pool: newPool(4)}
-		a := s.pool.enter(func(context.Context) error { return errBusy })
+		a := s.pool.openAccount(func(context.Context) error { return errBusy })
 		var slabs [][]byte
 		get := func() {
 			slab, err := s.pool.get(t.Context(), a, 1)
@@ -31,7 +31,7 @@ func TestUploadsAndLoansShareOneMemory(t *testing.T) {
 		if synctest.Wait(); len(slabs) != 3 {
 			t.Fatal("an upload waits for a slab that is back")
 		}
-		s.pool.dropped(a, slabs)
+		s.pool.releaseFilling(a, slabs)
 		if !s.Lend(3*slabSize) || len(s.pool.spare) != 1 {
 			t.Errorf("%d slabs are kept beside three that are lent", len(s.pool.spare))
 		}

@@ -156,16 +156,16 @@ func poolIsWhole(t *testing.T, s *Store) {
 	t.Helper()
 	s.pool.mu.Lock()
 	defer s.pool.mu.Unlock()
-	if s.pool.free != s.pool.total || s.pool.flying != 0 || len(s.pool.accounts) != 0 || len(s.pool.queue) != 0 {
+	if s.pool.free != s.pool.total || s.pool.inFlight != 0 || len(s.pool.accounts) != 0 || len(s.pool.queue) != 0 {
 		t.Errorf("the pool has %d of %d free, %d flying, %d accounts, %d waiting",
-			s.pool.free, s.pool.total, s.pool.flying, len(s.pool.accounts), len(s.pool.queue))
+			s.pool.free, s.pool.total, s.pool.inFlight, len(s.pool.accounts), len(s.pool.queue))
 	}
 }
 
 func TestPoolServesWhoLacksLeastWithinItsShare(t *testing.T) {
 	p := newPool(4)
 	none := func(context.Context) error { return errBusy }
-	hog, near, far := p.enter(none), p.enter(none), p.enter(none)
+	hog, near, far := p.openAccount(none), p.openAccount(none), p.openAccount(none)
 	var held [][]byte
 	for range 4 {
 		slab, err := p.get(t.Context(), hog, 1)
@@ -180,7 +180,7 @@ func TestPoolServesWhoLacksLeastWithinItsShare(t *testing.T) {
 	p.queue = append(p.queue, queue...)
 	p.mu.Unlock()
 	for _, want := range []*waiter{queue[2], queue[1], queue[0]} {
-		p.dropped(hog, held[:1])
+		p.releaseFilling(hog, held[:1])
 		held = held[1:]
 		if len(want.slab) != 1 {
 			t.Fatalf("the slab went to another: %d %d %d", len(queue[0].slab), len(queue[1].slab), len(queue[2].slab))
@@ -190,7 +190,7 @@ func TestPoolServesWhoLacksLeastWithinItsShare(t *testing.T) {
 
 func TestPoolWaitEndsWithTheContextAndLosesNoSlab(t *testing.T) {
 	p := newPool(1)
-	a := p.enter(func(context.Context) error { return errBusy })
+	a := p.openAccount(func(context.Context) error { return errBusy })
 	slab, err := p.get(t.Context(), a, 1)
 	if err != nil {
 		t.Fatal(err)
@@ -198,11 +198,11 @@ func TestPoolWaitEndsWithTheContextAndLosesNoSlab(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	stop := errors.New("stop")
 	cancel(stop)
-	b := p.enter(func(context.Context) error { return errBusy })
+	b := p.openAccount(func(context.Context) error { return errBusy })
 	if _, err := p.get(ctx, b, 1); !errors.Is(err, stop) {
 		t.Errorf("get = %v, want the context's cause", err)
 	}
-	p.dropped(a, [][]byte{slab})
+	p.releaseFilling(a, [][]byte{slab})
 	if p.free != 1 || len(p.queue) != 0 {
 		t.Errorf("%d free, %d waiting", p.free, len(p.queue))
 	}

@@ -16,15 +16,15 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// checksumName begins Part.Checksum.
-const checksumName = "crc32c:"
+// checksumPrefix is the prefix of Part.Checksum.
+const checksumPrefix = "crc32c:"
 
-// checksum answers a CRC-32C as S3 writes it.
-func checksum(crc uint32) *string {
+// encodeChecksum returns a CRC-32C in S3's encoding.
+func encodeChecksum(crc uint32) *string {
 	return aws.String(base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, crc)))
 }
 
-// encryption answers the two fields that ask for SSE-S3 or SSE-KMS.
+// encryption returns the request fields that select SSE-S3 or SSE-KMS.
 func (b *bucket) encryption() (types.ServerSideEncryption, *string) {
 	switch {
 	case !b.config.Encrypt:
@@ -35,16 +35,17 @@ func (b *bucket) encryption() (types.ServerSideEncryption, *string) {
 	return types.ServerSideEncryptionAwsKms, &b.config.KeyID
 }
 
-// put stores a body, whole; size and SSE are its to say. Every object that is not made of parts comes from here.
+// put stores body in one request and fills in the bucket, checksum and encryption fields. It uploads all objects that are
+// not multipart.
 func (b *bucket) put(ctx context.Context, in *s3.PutObjectInput, body io.ReadSeeker, crc uint32, options ...func(*s3.Options)) (etag string, err error) {
-	in.Bucket, in.Metadata = &b.config.Bucket, sumText(crc)
+	in.Bucket, in.Metadata = &b.config.Bucket, checksumMetadata(crc)
 	in.ServerSideEncryption, in.SSEKMSKeyId = b.encryption()
-	err = b.summed(func(sums bool) error {
+	err = b.withChecksumFallback(func(withChecksum bool) error {
 		if _, err := body.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
-		if in.Body, in.ChecksumCRC32C = body, nil; sums {
-			in.ChecksumCRC32C = checksum(crc)
+		if in.Body, in.ChecksumCRC32C = body, nil; withChecksum {
+			in.ChecksumCRC32C = encodeChecksum(crc)
 		}
 		out, err := b.client.PutObject(ctx, in, options...)
 		if err == nil {
@@ -55,10 +56,9 @@ func (b *bucket) put(ctx context.Context, in *s3.PutObjectInput, body io.ReadSee
 	return etag, err
 }
 
-// putPiece stores a content under a key that nobody else uses, so it may be
-// repeated (BLOB-6), and answers its piece.
+// putPiece stores c under key and returns the piece. Retries are safe because only this attempt uses the key (BLOB-6).
 func (s *Store) putPiece(ctx context.Context, key string, c content) (blobs.Piece, error) {
-	full, err := s.key(key)
+	full, err := s.fullKey(key)
 	if err != nil {
 		return blobs.Piece{}, err
 	}
@@ -74,8 +74,9 @@ func (s *Store) putPiece(ctx context.Context, key string, c content) (blobs.Piec
 	return blobs.Piece{Key: key, Size: c.size, CRC32C: c.crc}, nil
 }
 
-// send makes a call whose body is c. What went wrong with reading the body comes first: it may be that a tail is gone.
-// It is made again where an object that is part of the body was not what it should be: that may have been damaged on its way.
+// send makes a call with c as its body. An error from reading the body takes precedence, because it may show that a tail
+// is missing. If a spilled object fails verification, the call is retried, because the object may have been corrupted in
+// transit.
 func (s *Store) send(ctx context.Context, c content, fn func(context.Context, *body) error) error {
 	for reads := 1; ; reads++ {
 		err := s.call(ctx, c.size, func(ctx context.Context) error {
@@ -87,15 +88,16 @@ func (s *Store) send(ctx context.Context, c content, fn func(context.Context, *b
 			}
 			return err
 		})
-		if reads == tailReads || len(c.spilled) == 0 || !errors.Is(err, blobs.ErrCorrupt) {
+		if reads == maxCorruptReads || len(c.spilled) == 0 || !errors.Is(err, blobs.ErrCorrupt) {
 			return err
 		}
 	}
 }
 
-// create begins a multipart upload. A repetition may leave one that nobody knows: the orphan sweep ends it.
-func (b *bucket) create(ctx context.Context, key string) (id string, err error) {
-	full, err := b.key(key)
+// createMultipart starts a multipart upload. A retry may leave an unreferenced upload behind, which the orphan sweep
+// aborts.
+func (b *bucket) createMultipart(ctx context.Context, key string) (id string, err error) {
+	full, err := b.fullKey(key)
 	if err != nil {
 		return "", err
 	}
@@ -105,8 +107,8 @@ func (b *bucket) create(ctx context.Context, key string) (id string, err error) 
 		ServerSideEncryption: sse, SSEKMSKeyId: keyID, StorageClass: types.StorageClass(b.config.StorageClass),
 	}
 	err = b.call(ctx, 0, func(ctx context.Context) error {
-		return b.summed(func(sums bool) error {
-			if input.ChecksumAlgorithm = ""; sums {
+		return b.withChecksumFallback(func(withChecksum bool) error {
+			if input.ChecksumAlgorithm = ""; withChecksum {
 				input.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
 			}
 			out, err := b.client.CreateMultipartUpload(ctx, input)
@@ -125,22 +127,22 @@ func (b *bucket) create(ctx context.Context, key string) (id string, err error) 
 	return id, nil
 }
 
-// uploadPart may be repeated: number and bytes are the same.
+// uploadPart uploads c as a part. Retries are safe because they send the same number and bytes.
 func (s *Store) uploadPart(ctx context.Context, key, id string, number int32, c content) (blobs.Part, error) {
-	full, err := s.key(key)
+	full, err := s.fullKey(key)
 	if err != nil {
 		return blobs.Part{}, err
 	}
 	part := blobs.Part{Number: number, Size: c.size}
 	input := &s3.UploadPartInput{Bucket: &s.config.Bucket, Key: full, UploadId: &id, PartNumber: &number, ContentLength: aws.Int64(c.size)}
 	err = s.send(ctx, c, func(ctx context.Context, b *body) error {
-		return s.summed(func(sums bool) error {
+		return s.withChecksumFallback(func(withChecksum bool) error {
 			if _, err := b.Seek(0, io.SeekStart); err != nil {
 				return err
 			}
-			if input.Body, input.ChecksumCRC32C, part.Checksum = b, nil, ""; sums {
-				input.ChecksumCRC32C = checksum(c.crc)
-				part.Checksum = checksumName + *input.ChecksumCRC32C
+			if input.Body, input.ChecksumCRC32C, part.Checksum = b, nil, ""; withChecksum {
+				input.ChecksumCRC32C = encodeChecksum(c.crc)
+				part.Checksum = checksumPrefix + *input.ChecksumCRC32C
 			}
 			out, err := s.client.UploadPart(ctx, input)
 			if err == nil {
@@ -155,20 +157,20 @@ func (s *Store) uploadPart(ctx context.Context, key, id string, number int32, c 
 	return part, nil
 }
 
-// complete makes exactly the given parts the object. It may be repeated: see Finish.
-func (b *bucket) complete(ctx context.Context, key, id string, parts []blobs.Part) error {
-	full, err := b.key(key)
+// completeMultipart assembles exactly the given parts into the object. Retries are safe; see joinParts.
+func (b *bucket) completeMultipart(ctx context.Context, key, id string, parts []blobs.Part) error {
+	full, err := b.fullKey(key)
 	if err != nil {
 		return err
 	}
 	list := make([]types.CompletedPart, len(parts))
 	for n, p := range parts {
 		list[n] = types.CompletedPart{PartNumber: aws.Int32(p.Number), ETag: aws.String(p.ETag)}
-		if sum, ok := strings.CutPrefix(p.Checksum, checksumName); ok && !b.sumless.Load() {
+		if sum, ok := strings.CutPrefix(p.Checksum, checksumPrefix); ok && !b.noChecksums.Load() {
 			list[n].ChecksumCRC32C = &sum
 		}
 	}
-	return b.call(ctx, partsSize(parts)/16, func(ctx context.Context) error { // some servers copy the bytes
+	return b.call(ctx, partsSize(parts)/16, func(ctx context.Context) error { // some servers copy the data
 		_, err := b.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
 			Bucket: &b.config.Bucket, Key: full, UploadId: &id,
 			MultipartUpload: &types.CompletedMultipartUpload{Parts: list},

@@ -1,30 +1,33 @@
-// Package s3 keeps blobs in a bucket of an S3 server.
+// Package s3 implements blobs.Store for Amazon S3 and compatible servers. Requests use only widely supported features;
+// see compat.go.
 //
-// It promises what blobs promises, as far as the server keeps what it
-// acknowledged and is consistent (read after write, conditional writes). Its
-// memory is bounded by Config.Memory, 32 KiB for each upload and what the HTTP
-// client holds for each connection.
-// It does not promise: conditional writes where the server lacks them (Objects
-// then answer ErrUnsupported, or worse, a server may ignore the condition);
-// ListMultiparts where the server lists none; more than one result when a
-// store with SSE-KMS gives a repeated part another ETag, which fails that upload with ErrCorrupt.
+// # Guarantees
 //
-// Many services speak S3 in dialects: plainly.go says how requests are made so that most understand them.
+// The guarantees of package blobs hold if the server keeps what it acknowledges and provides read-after-write consistency
+// and conditional writes. Memory use is limited to Config.Memory, plus 32 KiB per upload and the HTTP client's buffers
+// for each connection. In addition:
 //
-// # How bytes go
+//   - S3-1: A part is complete, in memory or in objects of its attempt, before its upload starts. A slow client therefore
+//     never holds a request to the store open.
+//   - S3-2: Slabs (pooled buffers) are allocated only for bytes that have arrived. When none is free, the longest-idle
+//     upload is spilled to an object, or else the upload that is farthest from a complete part.
+//   - S3-3: Keys are written once. A request that fails or loses its response leaves only garbage under its attempt's
+//     key, or a part that the metadata store does not list.
+//
+// # Non-guarantees
+//
+//   - Conditional writes depend on the server. Without them, the blobs.Objects methods return ErrUnsupported or, worse,
+//     the server ignores the condition.
+//   - ListMultiparts yields nothing on servers that do not list multipart uploads.
+//   - With SSE-KMS, a retried part may get a different ETag, which fails the upload with ErrCorrupt.
+//
+// # Data flow
 //
 //	Write ─► slabs of a shared pool ─► parts, up to 4 at once ─► multipart upload
-//	            │ under pressure                    ▲ (numbers from the ledger's base)
-//	            └─► spilled to an object ───────────┘ read again when its part is complete
-//	Close ─► what is left: a part if it is long enough, else a plain object, the tail
-//	Finish ─► the tail as last part, Complete with the ledger's list, HEAD
-//
-// S3-1: a part's bytes are complete in memory or in objects of its attempt before
-// its upload begins, so a slow client never holds a call to the store open.
-// S3-2: slabs are held only by bytes that have come. When there is none for an upload, the
-// longest idle one is spilled, else the one farthest from a complete part (pool.go).
-// S3: keys are written once. What a call left behind that failed or was not
-// heard of is garbage under the key of its attempt, or a part that the ledger does not list.
+//	            │ pool exhausted                    ▲ (numbered from Attempt.PartBase)
+//	            └─► spilled to an object ───────────┘ read back when the part is complete
+//	Close ─► remaining bytes: a part if long enough, otherwise a plain object (the tail)
+//	Finish ─► upload the tail as the last part, complete with the recorded parts, check the size
 package s3
 
 import (
@@ -47,50 +50,50 @@ import (
 // Store implements blobs.Store and blobs.Objects.
 type Store struct {
 	bucket
-	presign *s3.PresignClient
-	web     *http.Client
-	cut     cutter
-	// gapless: the numbers of parts must follow each other.
+	presign    *s3.PresignClient
+	httpClient *http.Client
+	layout     partLayout
+	// gapless is true if part numbers must be consecutive.
 	gapless bool
 	pool    *pool
 }
 
-// Open makes a store; it reads certificates and credentials but asks the server
-// nothing: Check does, so that a wrong endpoint, name, region or key is named at start.
+// Open returns a Store. It loads certificates and credentials but does not contact the server. Call Check to detect a
+// wrong endpoint, bucket, region or key at startup.
 func Open(ctx context.Context, c Config) (*Store, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
 	c = c.withDefaults()
-	client, web, err := newClient(ctx, c)
+	client, httpClient, err := newClient(ctx, c)
 	if err != nil {
 		return nil, fmt.Errorf("open bucket %s: %w", c.Bucket, err)
 	}
 	addressing := newAddressing(c, client.Options().EndpointResolverV2)
-	client = plainly(client, addressing)
+	client = withCompatibility(client, addressing)
 	presign := s3.NewPresignClient(client, func(o *s3.PresignOptions) {
 		if c.Keys != nil {
-			o.Presigner = c.Keys // the SDK's own would sign on with a secret that was replaced
+			o.Presigner = c.Keys // the SDK's presigner would keep using a replaced secret
 		}
 	})
 	s := &Store{
 		bucket: bucket{
 			config: c, prefix: c.prefix(), client: client, calls: make(chan struct{}, c.MaxCalls),
-			sumless: new(atomic.Bool), even: new(atomic.Bool), addressing: addressing,
+			noChecksums: new(atomic.Bool), needsEvenParts: new(atomic.Bool), addressing: addressing,
 		},
-		presign: presign, web: web,
+		presign: presign, httpClient: httpClient,
 		pool:    newPool(int(c.Memory / slabSize)),
 		gapless: c.EqualParts && !wantsEqualParts(c.endpoint()),
 	}
 	if c.EqualParts || wantsEqualParts(c.endpoint()) {
-		s.cut.equal = equalPart
+		s.layout.equal = equalPart
 	}
-	s.sumless.Store(c.Checksums == "required" || wantsNoSums(c.endpoint()))
+	s.noChecksums.Store(c.Checksums == "required" || wantsNoChecksums(c.endpoint()))
 	return s, nil
 }
 
-// Check asks the bucket whether it is there and lets us in, and says what to
-// mend. blobs.ErrUnavailable means that nobody answered: it may yet be well.
+// Check verifies that the bucket exists and is accessible. Its error says what to fix. blobs.ErrUnavailable means that
+// the server did not respond, so the configuration may still be correct.
 func (s *Store) Check(ctx context.Context) error {
 	if err := s.checkBucket(ctx); err != nil {
 		return fmt.Errorf("open bucket %s: %w", s.config.Bucket, err)
@@ -98,65 +101,65 @@ func (s *Store) Check(ctx context.Context) error {
 	return nil
 }
 
-// Probe asks whether the server answers, by one small call that waits for no other and is not repeated: any
-// answer of its own is a good one. It is what a blobs.Breaker asks.
+// Probe checks whether the server responds, for use by a blobs.Breaker. It sends one small request that bypasses the
+// concurrency limit and is not retried. A rejection by the server counts as a response.
 func (s *Store) Probe(ctx context.Context) error {
-	s.address(ctx)
-	_, err := s.client.HeadBucket(ctx, &s3.HeadBucketInput{Bucket: &s.config.Bucket}, once)
-	if unexplained(err) {
-		return nil // what it refuses is told by those who ask for it
+	s.detectAddressing(ctx)
+	_, err := s.client.HeadBucket(ctx, &s3.HeadBucketInput{Bucket: &s.config.Bucket}, noRetries)
+	if isAmbiguousHeadError(err) {
+		return nil // the server is up; real requests will report the rejection
 	}
-	if err = known(ctx, err); err != nil {
+	if err = translateError(ctx, err); err != nil {
 		return fmt.Errorf("probe bucket %s: %w", s.config.Bucket, err)
 	}
 	return nil
 }
 
 func (s *Store) checkBucket(ctx context.Context) error {
-	var answer, first error
+	var sdkErr, first error
 	err := s.call(ctx, 0, func(ctx context.Context) error {
-		_, answer = s.client.HeadBucket(ctx, &s3.HeadBucketInput{Bucket: &s.config.Bucket}, remember(&first))
-		if unexplained(answer) {
-			_, answer = s.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{Bucket: &s.config.Bucket, Prefix: &s.prefix, MaxKeys: aws.Int32(1)})
+		_, sdkErr = s.client.HeadBucket(ctx, &s3.HeadBucketInput{Bucket: &s.config.Bucket}, recordFirstError(&first))
+		if isAmbiguousHeadError(sdkErr) {
+			_, sdkErr = s.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{Bucket: &s.config.Bucket, Prefix: &s.prefix, MaxKeys: aws.Int32(1)})
 		}
-		return answer
+		return sdkErr
 	})
-	if first != nil && (errors.Is(err, errSlow) || errors.Is(context.Cause(ctx), context.DeadlineExceeded)) {
-		err = fmt.Errorf("%w: %w%s", blobs.ErrUnavailable, first, mendOf(first)) // it says more than that the time was over
+	if first != nil && (errors.Is(err, errCallTimeout) || errors.Is(context.Cause(ctx), context.DeadlineExceeded)) {
+		err = fmt.Errorf("%w: %w%s", blobs.ErrUnavailable, first, connectionHint(first)) // more informative than the timeout
 	}
-	where := s.config.endpoint()
-	if where == "" {
-		where = "Amazon S3, region " + s.config.Region
-	} else if strings.HasSuffix(strings.TrimRight(where, "/"), "/"+s.config.Bucket) { // as Cloudflare's dashboard shows it
-		where += " (leave the bucket's name out of regionendpoint)"
+	endpoint := s.config.endpoint()
+	if endpoint == "" {
+		endpoint = "Amazon S3, region " + s.config.Region
+	} else if strings.HasSuffix(strings.TrimRight(endpoint, "/"), "/"+s.config.Bucket) { // Cloudflare's dashboard shows the URL this way
+		endpoint += " (leave the bucket's name out of regionendpoint)"
 	}
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, ErrNoBucket):
-		return fmt.Errorf("%s has no such bucket, create it first: %w", where, err)
+		return fmt.Errorf("%s has no such bucket, create it first: %w", endpoint, err)
 	}
 	if text := Refusal(err); text != "" {
-		return fmt.Errorf("%s rejected the request, %s: %w", where, text, err)
+		return fmt.Errorf("%s rejected the request, %s: %w", endpoint, text, err)
 	}
-	return fmt.Errorf("connect to %s: %w", where, err)
+	return fmt.Errorf("connect to %s: %w", endpoint, err)
 }
 
-// Close lets go of idle connections. All streams and writers must have ended.
+// Close closes idle connections. All streams and writers must have ended.
 func (s *Store) Close() error {
-	s.web.CloseIdleConnections()
+	s.httpClient.CloseIdleConnections()
 	return nil
 }
 
 // Boundary implements blobs.Store.
-func (s *Store) Boundary(offset int64) int64 { return s.cut.boundary(offset) }
+func (s *Store) Boundary(offset int64) int64 { return s.layout.boundary(offset) }
 
 // Reserve implements blobs.Store.
-func (s *Store) Reserve(p blobs.Progress, length int64) int32 { return s.cut.reserve(p, length) }
+func (s *Store) Reserve(p blobs.Progress, length int64) int32 { return s.layout.reserve(p, length) }
 
 // Stat implements blobs.Store.
 func (s *Store) Stat(ctx context.Context, key string) (int64, error) {
-	full, err := s.key(key)
+	full, err := s.fullKey(key)
 	if err != nil {
 		return 0, fmt.Errorf("stat: %w", err)
 	}
@@ -166,18 +169,18 @@ func (s *Store) Stat(ctx context.Context, key string) (int64, error) {
 		if err == nil {
 			size = aws.ToInt64(head.ContentLength)
 		}
-		if !unexplained(err) {
+		if !isAmbiguousHeadError(err) {
 			return err
 		}
-		out, words := s.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &s.config.Bucket, Key: full})
-		if words != nil {
-			return words
+		out, getErr := s.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &s.config.Bucket, Key: full})
+		if getErr != nil {
+			return getErr
 		}
-		_ = out.Body.Close() // unread: it was only to hear why
+		_ = out.Body.Close() // the GET was needed only for its error
 		if !hasStatus(err, http.StatusNotFound) {
 			return err
 		}
-		size = aws.ToInt64(out.ContentLength) // it came between the two
+		size = aws.ToInt64(out.ContentLength) // the object was created between the two requests
 		return nil
 	})
 	if err != nil {
@@ -186,7 +189,8 @@ func (s *Store) Stat(ctx context.Context, key string) (int64, error) {
 	return size, nil
 }
 
-// Open implements blobs.Store. The stream has no deadline but ctx's; it ends when no byte comes for Config.ReadTimeout.
+// Open implements blobs.Store. The stream has no deadline other than that of ctx, but fails if a read waits longer than
+// Config.ReadTimeout.
 func (s *Store) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
 	r, err := s.open(ctx, key, offset, length)
 	if err != nil {
@@ -195,25 +199,26 @@ func (s *Store) Open(ctx context.Context, key string, offset, length int64) (io.
 	return r, nil
 }
 
-// openSteady opens the first size bytes for the driver itself, which reads below all that reads on (blobs.Retry).
-func (s *Store) openSteady(ctx context.Context, key string, size int64) (io.ReadCloser, error) {
-	return blobs.Retry(s, repeats(s.config.Repeated)).Open(ctx, key, 0, size)
+// openResuming opens the first size bytes of key with resumption after connection failures. The driver's own reads do not
+// pass through the caller's blobs.Retry.
+func (s *Store) openResuming(ctx context.Context, key string, size int64) (io.ReadCloser, error) {
+	return blobs.Retry(s, retryWatcher(s.config.Repeated)).Open(ctx, key, 0, size)
 }
 
-// repeats counts streams that are read on.
-type repeats func()
+// retryWatcher is a blobs.Watcher that calls the function for each retry.
+type retryWatcher func()
 
-func (r repeats) Repeated(string) {
+func (r retryWatcher) Repeated(string) {
 	if r != nil {
 		r()
 	}
 }
 
-func (repeats) Refused(string) {}
-func (repeats) Opened(bool)    {}
+func (retryWatcher) Refused(string) {}
+func (retryWatcher) Opened(bool)    {}
 
 func (s *Store) open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
-	full, err := s.key(key)
+	full, err := s.fullKey(key)
 	if err != nil {
 		return nil, err
 	}
@@ -221,18 +226,18 @@ func (s *Store) open(ctx context.Context, key string, offset, length int64) (io.
 		return nil, fmt.Errorf("offset %d: must be 0 or more", offset)
 	}
 	if length == 0 {
-		return s.openNothing(ctx, key, offset, 0) // there is no Range of no bytes
+		return s.openEmpty(ctx, key, offset, 0) // a Range header cannot express zero bytes
 	}
 	streaming, cancel := context.WithCancelCause(ctx)
 	var out *s3.GetObjectOutput
-	var answer error
+	var sdkErr error
 	err = s.call(ctx, 0, func(ctx context.Context) error {
-		stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) }) // the deadline is for the answer only
+		stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) }) // the deadline applies only to the response headers
 		defer stop()
-		out, answer = s.client.GetObject(streaming, &s3.GetObjectInput{
+		out, sdkErr = s.client.GetObject(streaming, &s3.GetObjectInput{
 			Bucket: &s.config.Bucket, Key: full, Range: rangeOf(offset, length),
 		})
-		return answer
+		return sdkErr
 	})
 	if err == nil {
 		want := aws.ToInt64(out.ContentLength)
@@ -241,19 +246,20 @@ func (s *Store) open(ctx context.Context, key string, offset, length int64) (io.
 		}
 		in := newStream(out.Body, want, s.config.ReadTimeout, cancel)
 		if offset == 0 && isWhole(out, want) {
-			in.sum = sumOf(out)
+			in.sum = storedChecksum(out)
 		}
 		return in, nil
 	}
 	cancel(nil)
-	if hasCode(answer, "InvalidRange") || hasStatus(answer, http.StatusRequestedRangeNotSatisfiable) {
-		return s.openNothing(ctx, key, offset, max(length, 0))
+	if hasCode(sdkErr, "InvalidRange") || hasStatus(sdkErr, http.StatusRequestedRangeNotSatisfiable) {
+		return s.openEmpty(ctx, key, offset, max(length, 0))
 	}
 	return nil, err
 }
 
-// openNothing answers an empty stream at an offset that the object has, its end included.
-func (s *Store) openNothing(ctx context.Context, key string, offset, want int64) (io.ReadCloser, error) {
+// openEmpty returns a stream with no data, or an error if offset is beyond the end of the object. If want is positive,
+// reading fails with io.ErrUnexpectedEOF.
+func (s *Store) openEmpty(ctx context.Context, key string, offset, want int64) (io.ReadCloser, error) {
 	size, err := s.Stat(ctx, key)
 	if err != nil {
 		return nil, err
@@ -274,16 +280,16 @@ func rangeOf(offset, length int64) *string {
 	return nil
 }
 
-// Presign implements blobs.Store; it asks nobody, once the bucket has answered.
+// Presign implements blobs.Store. It does not contact the server once the addressing style is known.
 func (s *Store) Presign(ctx context.Context, key string, lifetime time.Duration) (string, error) {
-	full, err := s.key(key)
+	full, err := s.fullKey(key)
 	if err == nil && (lifetime < time.Second || lifetime > 7*24*time.Hour) {
 		err = fmt.Errorf("lifetime %v: must be 1s to 7 days", lifetime)
 	}
 	if err != nil {
 		return "", fmt.Errorf("presign: %w", err)
 	}
-	s.address(ctx)
+	s.detectAddressing(ctx)
 	signed, err := s.presign.PresignGetObject(ctx, &s3.GetObjectInput{Bucket: &s.config.Bucket, Key: full}, s3.WithPresignExpires(lifetime))
 	if err != nil {
 		return "", fmt.Errorf("presign %s: %w", key, err)
@@ -291,35 +297,35 @@ func (s *Store) Presign(ctx context.Context, key string, lifetime time.Duration)
 	return signed.URL, nil
 }
 
-// errSilent is the cause with which a stream ends that brings no bytes.
-var errSilent = errors.New("timed out waiting for data")
+// errReadTimeout is the cancellation cause of a stream that stopped delivering data.
+var errReadTimeout = errors.New("timed out waiting for data")
 
-// stream is the body of an answer; want counts down to its right end.
+// stream reads a response body that must contain exactly want more bytes.
 type stream struct {
 	body io.ReadCloser
-	// sum is the CRC-32C of all that comes, nil where it is not known; crc is that of what came.
-	sum     *uint32
-	crc     uint32
-	want    int64
-	silence time.Duration
-	cancel  context.CancelCauseFunc
-	timer   *time.Timer
+	// sum is the expected CRC-32C of the whole body, or nil if unknown. crc is the checksum of the bytes read so far.
+	sum         *uint32
+	crc         uint32
+	want        int64
+	readTimeout time.Duration
+	cancel      context.CancelCauseFunc
+	timer       *time.Timer
 }
 
-func newStream(body io.ReadCloser, want int64, silence time.Duration, cancel context.CancelCauseFunc) *stream {
-	timer := time.AfterFunc(silence, func() { cancel(errSilent) })
+func newStream(body io.ReadCloser, want int64, readTimeout time.Duration, cancel context.CancelCauseFunc) *stream {
+	timer := time.AfterFunc(readTimeout, func() { cancel(errReadTimeout) })
 	timer.Stop()
-	return &stream{body: body, want: want, silence: silence, cancel: cancel, timer: timer}
+	return &stream{body: body, want: want, readTimeout: readTimeout, cancel: cancel, timer: timer}
 }
 
-// Read waits for the store at most as long as silence allows; how long the caller takes between two reads does not count.
+// Read waits at most readTimeout for data. Time between reads does not count.
 func (r *stream) Read(p []byte) (int, error) {
 	if r.want == 0 {
-		return r.end(p)
+		return r.readEOF(p)
 	}
-	r.timer.Reset(r.silence)
+	r.timer.Reset(r.readTimeout)
 	n, err := r.body.Read(p[:min(int64(len(p)), r.want)])
-	quick := r.timer.Stop()
+	inTime := r.timer.Stop()
 	r.want -= int64(n)
 	if r.sum != nil {
 		r.crc = crc32.Update(r.crc, castagnoli, p[:n])
@@ -328,27 +334,27 @@ func (r *stream) Read(p []byte) (int, error) {
 	case errors.Is(err, io.EOF) && r.want > 0:
 		err = io.ErrUnexpectedEOF
 	case errors.Is(err, io.EOF):
-		err = nil // the next Read answers it, when nothing is left
-	case err != nil && !quick:
-		err = fmt.Errorf("%w: %w: %w", blobs.ErrUnavailable, errSilent, io.ErrUnexpectedEOF)
+		err = nil // the next Read returns io.EOF
+	case err != nil && !inTime:
+		err = fmt.Errorf("%w: %w: %w", blobs.ErrUnavailable, errReadTimeout, io.ErrUnexpectedEOF)
 	}
 	return n, err
 }
 
-// end reads on to the end of the body, and says there whether the bytes were those that were stored: all of them were
-// handed out, so that who reads again can tell damage on the way from damage in the store.
-func (r *stream) end(p []byte) (int, error) {
+// readEOF checks that the body has ended and verifies the checksum. All bytes have been returned by then, so a caller
+// that reads again can distinguish corruption in transit from corruption in the store.
+func (r *stream) readEOF(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
-	r.timer.Reset(r.silence)
+	r.timer.Reset(r.readTimeout)
 	defer r.timer.Stop()
 	n, err := r.body.Read(p[:1])
 	if n > 0 {
 		return 0, fmt.Errorf("%w: more bytes than were requested", blobs.ErrCorrupt)
 	}
 	if errors.Is(err, io.EOF) && r.sum != nil && *r.sum != r.crc {
-		return 0, wrongSum(r.crc, *r.sum)
+		return 0, checksumError(r.crc, *r.sum)
 	}
 	return 0, err
 }

@@ -22,38 +22,38 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-// between stands between the store and a real server. meddle sees every
-// request first, and answers true when it has answered it itself.
-type between struct {
+// faultProxy sits between the store and a real server. intercept sees every request first and reports whether it has
+// responded.
+type faultProxy struct {
 	*httptest.Server
 	forward http.Handler
 
-	mu     sync.Mutex // guards all below
-	meddle func(w http.ResponseWriter, r *http.Request) bool
-	seen   []*http.Request
+	mu        sync.Mutex // guards the fields below
+	intercept func(w http.ResponseWriter, r *http.Request) bool
+	seen      []*http.Request
 }
 
-func newBetween(t *testing.T, server blobstest.S3Server) *between {
+func newFaultProxy(t *testing.T, server blobstest.S3Server) *faultProxy {
 	t.Helper()
 	target, err := url.Parse(server.Endpoint)
 	if err != nil {
 		t.Fatal(err)
 	}
 	transport := &http.Transport{}
-	b := &between{forward: &httputil.ReverseProxy{
+	b := &faultProxy{forward: &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(target)
-			r.Out.Host = r.In.Host // it is signed
+			r.Out.Host = r.In.Host // the signature covers Host
 		},
 		Transport: transport,
-		ErrorLog:  log.New(io.Discard, "", 0), // ends of calls that a test wants
+		ErrorLog:  log.New(io.Discard, "", 0), // tests abort requests deliberately
 	}}
 	b.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b.mu.Lock()
 		b.seen = append(b.seen, r.Clone(context.Background()))
-		meddle := b.meddle
+		intercept := b.intercept
 		b.mu.Unlock()
-		if meddle == nil || !meddle(w, r) {
+		if intercept == nil || !intercept(w, r) {
 			b.forward.ServeHTTP(w, r)
 		}
 	}))
@@ -65,13 +65,13 @@ func newBetween(t *testing.T, server blobstest.S3Server) *between {
 	return b
 }
 
-func (b *between) set(meddle func(w http.ResponseWriter, r *http.Request) bool) {
+func (b *faultProxy) set(intercept func(w http.ResponseWriter, r *http.Request) bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.meddle, b.seen = meddle, nil
+	b.intercept, b.seen = intercept, nil
 }
 
-func (b *between) count(match func(*http.Request) bool) (n int) {
+func (b *faultProxy) count(match func(*http.Request) bool) (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, r := range b.seen {
@@ -90,18 +90,18 @@ func isPart(r *http.Request) bool {
 	return r.Method == http.MethodPut && r.URL.Query().Has("partNumber")
 }
 
-// refuse answers as S3 does.
-func refuse(w http.ResponseWriter, status int, code string) {
+// writeError writes an S3 error response.
+func writeError(w http.ResponseWriter, status int, code string) {
 	w.Header().Set("Content-Type", "application/xml")
 	w.WriteHeader(status)
 	_, _ = io.WriteString(w, "<Error><Code>"+code+"</Code><Message>by the test</Message></Error>")
 }
 
-// openBetween answers a store whose calls go through a between.
-func openBetween(t *testing.T, c Config) (*Store, *between) {
+// openWithProxy returns a store whose requests go through a faultProxy.
+func openWithProxy(t *testing.T, c Config) (*Store, *faultProxy) {
 	t.Helper()
 	server := blobstest.StartS3(t)
-	b := newBetween(t, server)
+	b := newFaultProxy(t, server)
 	c = against(server, c)
 	c.RegionEndpoint = b.URL
 	return open(t, c), b
@@ -121,9 +121,9 @@ func put(t *testing.T, s *Store, l *blobstest.Ledger, data []byte) {
 	l.Save(p, 0)
 }
 
-// Complete has its effect, its answer is lost, and the server forgets the upload as S3 and MinIO do.
+// The upload is completed but the response is lost. The server then forgets the upload, as S3 and MinIO do.
 func TestCompleteWhoseAnswerWasLostIsFoundByItsLength(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	for _, tail := range []int64{0, 100} {
 		data := blobstest.Bytes(16<<20 + tail)
 		l := blobstest.NewLedger()
@@ -135,9 +135,9 @@ func TestCompleteWhoseAnswerWasLostIsFoundByItsLength(t *testing.T) {
 			case isComplete(r) && !completed:
 				completed = true
 				b.forward.ServeHTTP(httptest.NewRecorder(), r)
-				refuse(w, http.StatusInternalServerError, "InternalError")
+				writeError(w, http.StatusInternalServerError, "InternalError")
 			case completed && r.URL.Query().Has("uploadId"):
-				refuse(w, http.StatusNotFound, "NoSuchUpload")
+				writeError(w, http.StatusNotFound, "NoSuchUpload")
 			default:
 				return false
 			}
@@ -155,12 +155,12 @@ func TestCompleteWhoseAnswerWasLostIsFoundByItsLength(t *testing.T) {
 }
 
 func TestUploadThatIsGoneWithoutItsObjectIsNotFound(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	l := blobstest.NewLedger()
 	put(t, s, l, blobstest.Bytes(17<<20))
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if isComplete(r) || isPart(r) {
-			refuse(w, http.StatusNotFound, "NoSuchUpload")
+			writeError(w, http.StatusNotFound, "NoSuchUpload")
 			return true
 		}
 		return false
@@ -170,9 +170,9 @@ func TestUploadThatIsGoneWithoutItsObjectIsNotFound(t *testing.T) {
 	}
 }
 
-// Every part is sent twice, the second time late; the late one has the same bytes.
+// Every part is sent twice with the same bytes, and the duplicate arrives late.
 func TestDoubledPartsDoNoHarm(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if !isPart(r) {
 			return false
@@ -202,7 +202,7 @@ func TestDoubledPartsDoNoHarm(t *testing.T) {
 }
 
 func TestWhatMayBeRepeatedIsRepeatedAfter503(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	failed := map[string]bool{}
 	var mu sync.Mutex // guards failed
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
@@ -213,7 +213,7 @@ func TestWhatMayBeRepeatedIsRepeatedAfter503(t *testing.T) {
 			return false
 		}
 		failed[what] = true
-		refuse(w, http.StatusServiceUnavailable, "SlowDown")
+		writeError(w, http.StatusServiceUnavailable, "SlowDown")
 		return true
 	})
 	data := blobstest.Bytes(17 << 20)
@@ -226,13 +226,13 @@ func TestWhatMayBeRepeatedIsRepeatedAfter503(t *testing.T) {
 }
 
 func TestConditionalPutsAreNeverRepeated(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodPut {
 			return false
 		}
-		b.forward.ServeHTTP(httptest.NewRecorder(), r) // it has its effect
-		refuse(w, http.StatusInternalServerError, "InternalError")
+		b.forward.ServeHTTP(httptest.NewRecorder(), r) // the write takes effect
+		writeError(w, http.StatusInternalServerError, "InternalError")
 		return true
 	})
 	if _, err := s.PutIfAbsent(t.Context(), "owner", []byte("one")); !errors.Is(err, blobs.ErrUnavailable) {
@@ -244,7 +244,7 @@ func TestConditionalPutsAreNeverRepeated(t *testing.T) {
 }
 
 func TestErrorsOfTheServerAreNamed(t *testing.T) {
-	s, b := openBetween(t, Config{MaxAttempts: 1})
+	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	key := blobstest.NewLedger().Name().Key(0)
 	for _, c := range []struct {
 		status int
@@ -265,7 +265,7 @@ func TestErrorsOfTheServerAreNamed(t *testing.T) {
 		{400, "ExpiredToken", nil},
 	} {
 		b.set(func(w http.ResponseWriter, _ *http.Request) bool {
-			refuse(w, c.status, c.code)
+			writeError(w, c.status, c.code)
 			return true
 		})
 		_, err := s.Open(t.Context(), key, 0, -1)
@@ -283,9 +283,10 @@ func TestErrorsOfTheServerAreNamed(t *testing.T) {
 	}
 }
 
-// A blob counts as lost when its key is missing (BLOB-7): a proxy that knows nothing of the bucket must not lose them all.
+// A blob is marked lost when its key is missing (BLOB-7), so a 404 from a misconfigured proxy must not count as a missing
+// key.
 func TestA404OfAProxyIsNoMissingKey(t *testing.T) {
-	s, b := openBetween(t, Config{MaxAttempts: 1})
+	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	for _, body := range []string{"", "404 page not found\n", "<html><body>nothing here</body></html>"} {
 		b.set(func(w http.ResponseWriter, _ *http.Request) bool {
 			w.WriteHeader(http.StatusNotFound)
@@ -299,7 +300,7 @@ func TestA404OfAProxyIsNoMissingKey(t *testing.T) {
 	}
 }
 
-// openAndCheck is what a node does at start.
+// openAndCheck opens and checks a store as a node does at startup.
 func openAndCheck(t *testing.T, c Config) error {
 	t.Helper()
 	s, err := Open(t.Context(), c)
@@ -328,25 +329,25 @@ func TestOpenOrCheckSaysWhatIsWrong(t *testing.T) {
 func TestCheckTellsAServerThatDoesNotAnswerFromOneThatRefuses(t *testing.T) {
 	server := blobstest.StartS3(t)
 	c := against(server, Config{MaxAttempts: 1})
-	c.RegionEndpoint = "http://127.0.0.1:1" // nobody listens there
+	c.RegionEndpoint = "http://127.0.0.1:1" // a closed port
 	if err := openAndCheck(t, c); !errors.Is(err, blobs.ErrUnavailable) {
 		t.Errorf("Check of a server that is not there = %v, want ErrUnavailable", err)
 	}
 }
 
-// unhurried is the same store within the usual bounds, for what must not fail on a machine that stands still for a second.
-func unhurried(t *testing.T, s *Store) *Store {
+// withDefaultTimeouts returns the same store with default timeouts, for steps that must not fail on a stalled machine.
+func withDefaultTimeouts(t *testing.T, s *Store) *Store {
 	t.Helper()
 	c := s.config
 	c.CallTimeout, c.ReadTimeout, c.MaxAttempts = 0, 0, 0
 	return open(t, c)
 }
 
-// A server that stops in the middle of a body, or never answers.
+// The server stalls in the middle of a body, or never responds.
 func TestSilentServersEndCalls(t *testing.T) {
-	s, b := openBetween(t, Config{CallTimeout: time.Second, ReadTimeout: time.Second, MaxAttempts: 1})
+	s, b := openWithProxy(t, Config{CallTimeout: time.Second, ReadTimeout: time.Second, MaxAttempts: 1})
 	l := blobstest.NewLedger()
-	put(t, unhurried(t, s), l, blobstest.Bytes(1000))
+	put(t, withDefaultTimeouts(t, s), l, blobstest.Bytes(1000))
 	release := make(chan struct{})
 	defer close(release)
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
@@ -365,7 +366,7 @@ func TestSilentServersEndCalls(t *testing.T) {
 	}
 	var got []byte
 	var err error
-	for try := 0; try < 5 && len(got) != 10; try++ { // a machine that stands still hears nothing in time either
+	for try := 0; try < 5 && len(got) != 10; try++ { // a stalled machine can also cause the timeout
 		var r io.ReadCloser
 		if r, err = s.Open(t.Context(), l.Progress.Pieces[0].Key, 0, -1); err != nil {
 			continue
@@ -381,7 +382,7 @@ func TestSilentServersEndCalls(t *testing.T) {
 }
 
 func TestBodiesThatAreCutAreNoticed(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	l := blobstest.NewLedger()
 	put(t, s, l, blobstest.Bytes(1000))
 	b.set(func(w http.ResponseWriter, _ *http.Request) bool {
@@ -400,10 +401,10 @@ func TestBodiesThatAreCutAreNoticed(t *testing.T) {
 	_ = r.Close() // the connection is gone
 }
 
-// TestATailIsReadAgain: an upload goes on over a connection that does not hold (BLOB-5) or that damages what it brings, and is
-// unavailable, no more, where none holds.
+// An upload resumes even if the connection breaks (BLOB-5) or corrupts the tail. If every connection breaks, the error is
+// ErrUnavailable.
 func TestATailIsReadAgain(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	l := blobstest.NewLedger()
 	data := blobstest.Bytes(200_000)
 	put(t, s, l, data)
@@ -445,7 +446,7 @@ func TestATailIsReadAgain(t *testing.T) {
 			return true
 		})
 	}
-	for times, want := range map[int32]error{tailReads - 1: nil, tailReads: blobs.ErrCorrupt} {
+	for times, want := range map[int32]error{maxCorruptReads - 1: nil, maxCorruptReads: blobs.ErrCorrupt} {
 		b.set(nil)
 		l = blobstest.NewLedger()
 		put(t, s, l, data)
@@ -475,9 +476,9 @@ func TestATailIsReadAgain(t *testing.T) {
 	}
 }
 
-// TestATailIsReadAgainWhereItBecomesAPart: at the end of a large upload, when all depends on it.
+// The tail is also reread when Finish uploads it as the last part of a large upload.
 func TestATailIsReadAgainWhereItBecomesAPart(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	data := blobstest.Bytes(16<<20 + 100_000)
 	for name, spoil := range map[string]func(body []byte) []byte{
 		"damaged": func(body []byte) []byte { body[len(body)/2] ^= 1; return body },
@@ -495,7 +496,7 @@ func TestATailIsReadAgainWhereItBecomesAPart(t *testing.T) {
 		}
 		l.Save(p, 0)
 		var left atomic.Int32
-		left.Store(tailReads - 1)
+		left.Store(maxCorruptReads - 1)
 		b.set(func(w http.ResponseWriter, r *http.Request) bool {
 			if r.Method != http.MethodGet || left.Add(-1) < 0 {
 				return false
@@ -509,7 +510,7 @@ func TestATailIsReadAgainWhereItBecomesAPart(t *testing.T) {
 			return true
 		})
 		if done, err := s.Finish(t.Context(), l.Name(), l.Progress); err != nil || done.Size != int64(len(data)) {
-			t.Errorf("%s %d times: %+v, %v", name, tailReads-1, done, err)
+			t.Errorf("%s %d times: %+v, %v", name, maxCorruptReads-1, done, err)
 		}
 		if left.Load() >= 0 {
 			t.Errorf("%s: the tail was not read so often: nothing is shown", name)
@@ -517,11 +518,11 @@ func TestATailIsReadAgainWhereItBecomesAPart(t *testing.T) {
 	}
 }
 
-// TestASilentTailIsNotWaitedForLong: the stream is opened again, within a bound for all.
+// A stalled read of the tail is retried, within one overall deadline.
 func TestASilentTailIsNotWaitedForLong(t *testing.T) {
-	s, b := openBetween(t, Config{CallTimeout: 2 * time.Second, ReadTimeout: time.Second})
+	s, b := openWithProxy(t, Config{CallTimeout: 2 * time.Second, ReadTimeout: time.Second})
 	l := blobstest.NewLedger()
-	put(t, unhurried(t, s), l, blobstest.Bytes(1000))
+	put(t, withDefaultTimeouts(t, s), l, blobstest.Bytes(1000))
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodGet {
 			return false
@@ -533,14 +534,14 @@ func TestASilentTailIsNotWaitedForLong(t *testing.T) {
 		return true
 	})
 	_, err := s.Writer(t.Context(), l.Take(s, -1))
-	if !errors.Is(err, blobs.ErrUnavailable) || !errors.Is(err, errSlow) { // not after four times ReadTimeout
+	if !errors.Is(err, blobs.ErrUnavailable) || !errors.Is(err, errCallTimeout) { // not after four times ReadTimeout
 		t.Errorf("got %v, want ErrUnavailable by the bound of the whole", err)
 	}
 }
 
-// TestHalfAnAnswerIsNone: a list that is cut says nothing of what is there, as if nobody had answered.
+// A truncated listing is treated like no response.
 func TestHalfAnAnswerIsNone(t *testing.T) {
-	s, b := openBetween(t, Config{MaxAttempts: 1})
+	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	b.set(func(w http.ResponseWriter, _ *http.Request) bool {
 		_, _ = io.WriteString(w, `<?xml version="1.0" encoding="UTF-8"?><ListBucketResult><Contents><Key>a`)
 		return true
@@ -589,12 +590,12 @@ func TestHalfAnAnswerIsNone(t *testing.T) {
 
 // TestADenialIsSaidAtOnce, though its HEAD is repeated: with keys that are wrong a node must not start as if nobody answered.
 func TestADenialIsSaidAtOnce(t *testing.T) {
-	s, b := openBetween(t, Config{CallTimeout: 2 * time.Second, MaxAttempts: 10})
+	s, b := openWithProxy(t, Config{CallTimeout: 2 * time.Second, MaxAttempts: 10})
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodHead {
 			w.WriteHeader(http.StatusForbidden)
 		} else {
-			refuse(w, http.StatusForbidden, "AccessDenied")
+			writeError(w, http.StatusForbidden, "AccessDenied")
 		}
 		return true
 	})
@@ -614,7 +615,7 @@ func TestADenialIsSaidAtOnce(t *testing.T) {
 
 // TestAHeadThatIsForbiddenIsAskedAgain: it does not say why, and a clock may have been set.
 func TestAHeadThatIsForbiddenIsAskedAgain(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	l := blobstest.NewLedger()
 	put(t, s, l, blobstest.Bytes(1000))
 	key := l.Progress.Pieces[0].Key
@@ -635,7 +636,7 @@ func TestAHeadThatIsForbiddenIsAskedAgain(t *testing.T) {
 }
 
 func TestCallsInFlightAreBounded(t *testing.T) {
-	s, b := openBetween(t, Config{MaxCalls: 1, CallTimeout: time.Second, MaxAttempts: 1})
+	s, b := openWithProxy(t, Config{MaxCalls: 1, CallTimeout: time.Second, MaxAttempts: 1})
 	entered, release := make(chan struct{}), make(chan struct{})
 	var once sync.Once
 	b.set(func(http.ResponseWriter, *http.Request) bool {
@@ -664,7 +665,7 @@ func TestCallsInFlightAreBounded(t *testing.T) {
 
 // With one call at a time a part that was spilled is still read while it is sent.
 func TestSpilledPartsNeedNoSecondPlace(t *testing.T) {
-	s, _ := openBetween(t, Config{MaxCalls: 1})
+	s, _ := openWithProxy(t, Config{MaxCalls: 1})
 	data := blobstest.Bytes(9 << 20)
 	l := blobstest.NewLedger()
 	w := begin(t, s, l, -1)
@@ -682,7 +683,7 @@ func TestSpilledPartsNeedNoSecondPlace(t *testing.T) {
 }
 
 func TestAbandonReleasesAllAndAbortsWhatNobodyKnows(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	entered, release := make(chan struct{}), make(chan struct{})
 	var once sync.Once
 	b.set(func(_ http.ResponseWriter, r *http.Request) bool {
@@ -709,10 +710,10 @@ func TestAbandonReleasesAllAndAbortsWhatNobodyKnows(t *testing.T) {
 
 // A part that cannot be uploaded fails the next call, and all memory comes back.
 func TestPartsThatFailEndTheAttempt(t *testing.T) {
-	s, b := openBetween(t, Config{MaxAttempts: 1})
+	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if isPart(r) {
-			refuse(w, http.StatusServiceUnavailable, "SlowDown")
+			writeError(w, http.StatusServiceUnavailable, "SlowDown")
 			return true
 		}
 		return false
@@ -734,7 +735,7 @@ func TestPartsThatFailEndTheAttempt(t *testing.T) {
 }
 
 func TestSmallBodiesAreOnePut(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	data := blobstest.Bytes(8 << 20)
 	l := blobstest.NewLedger()
 	put(t, s, l, data)

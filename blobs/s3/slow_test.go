@@ -161,7 +161,7 @@ func TestStreamsAreNotBoundedByConnections(t *testing.T) {
 
 // A store that asks to slow down is asked less, not more: the repetitions of all calls share a budget.
 func TestAStoreThatAsksToSlowDownGetsNoStorm(t *testing.T) {
-	b := newBetween(t, blobstest.StartS3(t))
+	b := newFaultProxy(t, blobstest.StartS3(t))
 	var mu sync.Mutex
 	repeated := 0
 	s := open(t, against(blobstest.S3Server{Endpoint: b.URL, AccessKey: "a", SecretKey: "b", Bucket: "pontoon"},
@@ -198,7 +198,7 @@ func TestAStoreThatAsksToSlowDownGetsNoStorm(t *testing.T) {
 
 // A call to a store that hangs ends by our own deadline, as ErrUnavailable and not as a context that somebody canceled.
 func TestAHungStoreIsUnavailable(t *testing.T) {
-	b := newBetween(t, blobstest.StartS3(t))
+	b := newFaultProxy(t, blobstest.StartS3(t))
 	s := open(t, against(blobstest.S3Server{Endpoint: b.URL, AccessKey: "a", SecretKey: "b", Bucket: "pontoon"}, Config{CallTimeout: time.Second}))
 	release := make(chan struct{})
 	defer close(release)

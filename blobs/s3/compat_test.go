@@ -200,7 +200,7 @@ func everyCall(t *testing.T, s *Store, l *listener) {
 	}
 	put(t, s, ledger, blobstest.Bytes(9<<20)) // a part and a tail
 	p := ledger.Progress
-	_ = s.complete(ctx, p.MultipartKey, p.MultipartID, p.Parts) // the listener's answer says nothing
+	_ = s.completeMultipart(ctx, p.MultipartKey, p.MultipartID, p.Parts) // the listener's answer says nothing
 	well(s.AbortMultipart(ctx, key, "id"))
 	well(s.Delete(ctx, key))
 	_, err = s.Stat(ctx, key)
@@ -234,7 +234,7 @@ func TestATailThatIsGoneIsAskedForOnce(t *testing.T) {
 // TestARefusalByTheHeadersIsHeard: the server hangs up where a body comes that it does not want, as one does that refuses the
 // headers of checksums.
 func TestARefusalByTheHeadersIsHeard(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodPut || r.Header.Get("X-Amz-Checksum-Crc32c") == "" {
 			return false
@@ -254,7 +254,7 @@ func TestARefusalByTheHeadersIsHeard(t *testing.T) {
 		return true
 	})
 	put(t, s, blobstest.NewLedger(), blobstest.Bytes(8<<20))
-	if !s.sumless.Load() {
+	if !s.noChecksums.Load() {
 		t.Error("the refusal was not understood")
 	}
 }

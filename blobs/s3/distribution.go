@@ -17,10 +17,10 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Old implements blobs.Old over the bucket of distribution.
+// Old implements blobs.Old for the bucket of a Distribution registry.
 type Old struct{ s *Store }
 
-// Old answers what distribution keeps in the bucket, below the same root directory. It lives as long as s.
+// Old returns a view of Distribution's data in the same bucket and root directory. It is valid until s is closed.
 func (s *Store) Old() *Old {
 	old := *s
 	old.old = true
@@ -43,7 +43,7 @@ func (o *Old) Presign(ctx context.Context, key string, lifetime time.Duration) (
 // Delete implements blobs.Old.
 func (o *Old) Delete(ctx context.Context, keys ...string) error { return o.s.Delete(ctx, keys...) }
 
-// List implements blobs.Source. What else the bucket holds is not asked for.
+// List implements blobs.Source. It does not list the parts of the bucket outside blobs.OldFolder.
 func (o *Old) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	if strings.HasPrefix(blobs.OldFolder, prefix) {
 		prefix = blobs.OldFolder
@@ -51,34 +51,34 @@ func (o *Old) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Ob
 	return o.s.list(ctx, prefix, after, blobs.ValidateOldKey)
 }
 
-// mostCopied is S3's bound on the bytes of one CopyObject, and of one part that is copied. copiedPart is the size of such a part,
-// which suits servers that want parts of one size too.
+// maxCopySize is S3's size limit for CopyObject and for a copied part. copyPartSize is the size of each copied part; it
+// is fixed, which also suits servers that require equal parts.
 const (
-	mostCopied = 5 << 30
-	copiedPart = 1 << 30
+	maxCopySize  = 5 << 30
+	copyPartSize = 1 << 30
 )
 
-// Copy has the server copy an object of size bytes to the first key of an attempt, and answers that key once it has this length. No
-// byte passes this node. The old bucket must be at the same endpoint, or the error is blobs.ErrUnsupported, and the credentials of s
-// must be allowed to read it.
+// Copy performs a server-side copy of an object of size bytes to the first key of the attempt to, verifies the size, and
+// returns the new key. No data passes through this node. The credentials of s must allow reading from. Copy returns
+// blobs.ErrUnsupported if from is at another endpoint.
 func (s *Store) Copy(ctx context.Context, from *Old, key string, size int64, to blobs.Name) (string, error) {
-	if err := s.copy(ctx, from, key, size, to, mostCopied, copiedPart); err != nil {
+	if err := s.copy(ctx, from, key, size, to, maxCopySize, copyPartSize); err != nil {
 		return "", fmt.Errorf("copy %s: %w", key, err)
 	}
 	return to.Key(0), nil
 }
 
-func (s *Store) copy(ctx context.Context, from *Old, key string, size int64, to blobs.Name, most, part int64) error {
+func (s *Store) copy(ctx context.Context, from *Old, key string, size int64, to blobs.Name, maxSize, part int64) error {
 	if strings.TrimRight(from.s.config.endpoint(), "/") != strings.TrimRight(s.config.endpoint(), "/") {
 		return fmt.Errorf("it is at another endpoint: %w", blobs.ErrUnsupported)
 	}
-	full, err := from.s.key(key)
+	full, err := from.s.fullKey(key)
 	if err != nil {
 		return err
 	}
 	source := aws.String((&url.URL{Path: from.s.config.Bucket + "/" + *full}).EscapedPath())
-	*source = strings.ReplaceAll(*source, "+", "%2B") // servers take it for a space
-	if size <= most {
+	*source = strings.ReplaceAll(*source, "+", "%2B") // servers decode "+" as a space
+	if size <= maxSize {
 		err = s.copyWhole(ctx, source, size, to.Key(0))
 	} else {
 		err = s.copyParts(ctx, source, size, to.Key(0), part)
@@ -89,9 +89,9 @@ func (s *Store) copy(ctx context.Context, from *Old, key string, size int64, to 
 	return s.verifyLength(ctx, to.Key(0), size)
 }
 
-// copyWhole may be repeated: key and bytes are the same.
+// copyWhole copies an object in one request, which is safe to retry.
 func (s *Store) copyWhole(ctx context.Context, source *string, size int64, key string) error {
-	full, err := s.key(key)
+	full, err := s.fullKey(key)
 	if err != nil {
 		return err
 	}
@@ -106,13 +106,14 @@ func (s *Store) copyWhole(ctx context.Context, source *string, size int64, key s
 	})
 }
 
-// copyParts aborts its multipart upload if it fails. One that a killed node leaves is an orphan.
+// copyParts copies an object with a multipart upload, which it aborts on failure. If the node is killed, the upload
+// becomes an orphan.
 func (s *Store) copyParts(ctx context.Context, source *string, size int64, key string, part int64) (err error) {
-	full, err := s.key(key)
+	full, err := s.fullKey(key)
 	if err != nil {
 		return err
 	}
-	id, err := s.create(ctx, key)
+	id, err := s.createMultipart(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -136,7 +137,7 @@ func (s *Store) copyParts(ctx context.Context, source *string, size int64, key s
 				return fmt.Errorf("the response identifies no part: %w", blobs.ErrUnsupported)
 			}
 			if p.ETag = aws.ToString(out.CopyPartResult.ETag); out.CopyPartResult.ChecksumCRC32C != nil {
-				p.Checksum = checksumName + *out.CopyPartResult.ChecksumCRC32C
+				p.Checksum = checksumPrefix + *out.CopyPartResult.ChecksumCRC32C
 			}
 			return nil
 		})
@@ -145,5 +146,5 @@ func (s *Store) copyParts(ctx context.Context, source *string, size int64, key s
 		}
 		parts = append(parts, p)
 	}
-	return s.complete(ctx, key, id, parts)
+	return s.completeMultipart(ctx, key, id, parts)
 }

@@ -19,7 +19,7 @@ func TestPartsGrowWithTheOffset(t *testing.T) {
 		{56000 * mib, 56064 * mib},
 		{1 << 40, 56000*mib + ((1<<40-56000*mib)/(64*mib)+1)*64*mib},
 	} {
-		if got := (cutter{}).boundary(c.offset); got != c.want {
+		if got := (partLayout{}).boundary(c.offset); got != c.want {
 			t.Errorf("boundary(%d) = %d, want %d", c.offset, got, c.want)
 		}
 	}
@@ -29,12 +29,12 @@ func TestTenThousandPartsHoldTheLargestLayer(t *testing.T) {
 	for equal, want := range map[int64]int64{0: 504_000 * mib, equalPart: 160_000 * mib} {
 		offset := int64(0)
 		for range maxParts {
-			offset = (cutter{equal: equal}).end(offset)
+			offset = (partLayout{equal: equal}).end(offset)
 		}
 		if offset != want {
 			t.Errorf("equal %d: %d parts hold %d bytes, want %d", equal, maxParts, offset, want)
 		}
-		if n := (cutter{equal: equal}).reserve(blobs.Progress{}, want+1); n != maxParts {
+		if n := (partLayout{equal: equal}).reserve(blobs.Progress{}, want+1); n != maxParts {
 			t.Errorf("equal %d: reserve of one byte more than fits = %d, want %d and the tail", equal, n, maxParts)
 		}
 	}
@@ -44,11 +44,11 @@ func TestPartsAreNeverBelowTheBoundOfS3(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 100_000 {
 		start := r.Int64N(1 << 39)
-		end := (cutter{}).end(start)
+		end := (partLayout{}).end(start)
 		if end-start < minPart {
 			t.Fatalf("a part from %d ends at %d", start, end)
 		}
-		if (cutter{}).boundary(end-1) != end {
+		if (partLayout{}).boundary(end-1) != end {
 			t.Fatalf("a part from %d ends at %d, which is no boundary", start, end)
 		}
 		if end-start > 96*mib {
@@ -61,7 +61,7 @@ func TestPartsAreNeverBelowTheBoundOfS3(t *testing.T) {
 func TestReserveIsWhatAnAttemptUses(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for _, equal := range []int64{0, equalPart} {
-		c := cutter{equal: equal}
+		c := partLayout{equal: equal}
 		for range 2000 {
 			var p blobs.Progress
 			next := int32(1)
@@ -83,7 +83,7 @@ func TestReserveIsWhatAnAttemptUses(t *testing.T) {
 }
 
 // replay answers the progress after an attempt and how many numbers it used.
-func replay(c cutter, p blobs.Progress, length int64, next int32) (blobs.Progress, int32) {
+func replay(c partLayout, p blobs.Progress, length int64, next int32) (blobs.Progress, int32) {
 	if length == 0 {
 		return p, 0
 	}

@@ -39,7 +39,7 @@ func TestAnOldBucketIsReadAndCopiedInsideTheServer(t *testing.T) {
 		return err == nil && bytes.Equal(got, content)
 	}
 	size := int64(len(content))
-	for attempt, most := range map[string]int64{"whole": mostCopied, "parts": 1} {
+	for attempt, most := range map[string]int64{"whole": maxCopySize, "parts": 1} {
 		to := blobs.Name{Epoch: "e", Upload: "u", Attempt: attempt}
 		if err := own.copy(t.Context(), beside.Old(), key, size, to, most, 5<<20); err != nil || !has(own, to.Key(0)) {
 			t.Errorf("%s: %v", attempt, err)

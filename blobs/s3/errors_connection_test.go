@@ -23,7 +23,7 @@ func TestACheckThatRunsOutOfTimeNamesTheSettingToo(t *testing.T) {
 
 // TestAnEndpointWithTheBucketsNameIsExplained: the dashboard of Cloudflare R2 shows such an address to copy.
 func TestAnEndpointWithTheBucketsNameIsExplained(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { refuse(w, http.StatusNotFound, "NoSuchKey") }))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeError(w, http.StatusNotFound, "NoSuchKey") }))
 	defer server.Close()
 	for endpoint, want := range map[string]bool{server.URL + "/layers": true, server.URL + "/layers/": true, server.URL: false, server.URL + "/s3": false} {
 		s := open(t, Config{RegionEndpoint: endpoint, Bucket: "layers", AccessKey: "a", SecretKey: "b", MaxAttempts: 1})

@@ -17,7 +17,7 @@ import (
 // TestARefusalIsNeitherAMissingKeyNorSilence: whatever a server answers to everybody is explained at each door, no layer counts
 // as lost by it, and the store counts as one that answers.
 func TestARefusalIsNeitherAMissingKeyNorSilence(t *testing.T) {
-	s, b := openBetween(t, Config{MaxAttempts: 1})
+	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	l := blobstest.NewLedger()
 	put(t, s, l, blobstest.Bytes(1000))
 	key := l.Progress.Pieces[0].Key
@@ -36,7 +36,7 @@ func TestARefusalIsNeitherAMissingKeyNorSilence(t *testing.T) {
 		"SomethingNew":       {400, "SomethingNew (400): by the test"},
 		"SomethingGone":      {404, "SomethingGone (404): by the test"},
 	} {
-		b.set(func(w http.ResponseWriter, _ *http.Request) bool { refuse(w, c.status, code); return true })
+		b.set(func(w http.ResponseWriter, _ *http.Request) bool { writeError(w, c.status, code); return true })
 		_, stat := s.Stat(t.Context(), key)
 		_, open := s.Open(t.Context(), key, 0, 10)
 		_, finish := s.Finish(t.Context(), l.Name(), l.Progress)
@@ -55,7 +55,7 @@ func TestARefusalIsNeitherAMissingKeyNorSilence(t *testing.T) {
 		}
 	}
 	for code, status := range map[string]int{"NoSuchKey": 404, "NoSuchUpload": 404, "PreconditionFailed": 412, "InvalidRange": 416, "BadDigest": 400, "SlowDown": 503} {
-		b.set(func(w http.ResponseWriter, _ *http.Request) bool { refuse(w, status, code); return true })
+		b.set(func(w http.ResponseWriter, _ *http.Request) bool { writeError(w, status, code); return true })
 		if _, err := s.Open(t.Context(), key, 0, 10); err == nil || Refusal(err) != "" {
 			t.Errorf("%s: %v counts as a refusal of everybody: %s", code, err, Refusal(err))
 		}
@@ -68,7 +68,7 @@ func TestARefusalIsNeitherAMissingKeyNorSilence(t *testing.T) {
 
 // TestErrorsNameTheSettingThatMendsThem, at the check of a start.
 func TestErrorsNameTheSettingThatMendsThem(t *testing.T) {
-	s, b := openBetween(t, Config{MaxAttempts: 1})
+	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	for _, c := range []struct {
 		status        int
 		code, message string
@@ -108,7 +108,7 @@ func TestErrorsNameTheSettingThatMendsThem(t *testing.T) {
 		"cafile": x509.UnknownAuthorityError{}, "regionendpoint": x509.HostnameError{Certificate: &x509.Certificate{}, Host: "layers.minio"},
 		"secure: false": http.ErrSchemeMismatch, "region": &net.DNSError{IsNotFound: true},
 	} {
-		if told := known(t.Context(), fmt.Errorf("ask: %w", err)); !errors.Is(told, blobs.ErrUnavailable) || !strings.Contains(told.Error(), want) {
+		if told := translateError(t.Context(), fmt.Errorf("ask: %w", err)); !errors.Is(told, blobs.ErrUnavailable) || !strings.Contains(told.Error(), want) {
 			t.Errorf("%v: told %v, want %q in it", err, told, want)
 		}
 	}

@@ -8,7 +8,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
-// Holds answers whether the bucket has any object below a prefix within the root directory, a blob or not. It is one small call.
+// Holds reports whether any object, blob or not, exists under prefix within the root directory. It makes one small
+// request.
 func (s *Store) Holds(ctx context.Context, prefix string) (bool, error) {
 	found := false
 	err := s.call(ctx, 0, func(ctx context.Context) error {

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// deleteBatch is S3's bound on keys in one DeleteObjects.
+	// deleteBatch is S3's limit on the number of keys in a DeleteObjects request.
 	deleteBatch = 1000
-	// abortRounds bounds the repetition of an abort whose parts still arrive.
-	abortRounds = 5
+	// maxAbortTries limits how often an upload is aborted while its parts are still arriving.
+	maxAbortTries = 5
 )
 
-// Delete implements blobs.Store, 1,000 keys a call.
+// Delete implements blobs.Store. It deletes up to 1,000 keys per request.
 func (s *Store) Delete(ctx context.Context, keys ...string) error {
 	var failed []error
 	for batch := range slices.Chunk(keys, deleteBatch) {
@@ -34,7 +34,7 @@ func (s *Store) deleteBatch(ctx context.Context, keys []string) error {
 	var failed []error
 	var objects []types.ObjectIdentifier
 	for _, key := range keys {
-		full, err := s.key(key)
+		full, err := s.fullKey(key)
 		if err != nil {
 			failed = append(failed, fmt.Errorf("delete: %w", err))
 			continue
@@ -45,7 +45,7 @@ func (s *Store) deleteBatch(ctx context.Context, keys []string) error {
 	return errors.Join(failed...)
 }
 
-// deleteObjects makes one call for at most deleteBatch full keys.
+// deleteObjects deletes at most deleteBatch objects, given by their full keys, in one request.
 func (b *bucket) deleteObjects(ctx context.Context, objects []types.ObjectIdentifier) error {
 	if len(objects) == 0 {
 		return nil
@@ -60,7 +60,7 @@ func (b *bucket) deleteObjects(ctx context.Context, objects []types.ObjectIdenti
 		}
 		for _, e := range out.Errors {
 			if code := aws.ToString(e.Code); code != "NoSuchKey" {
-				failed = append(failed, refused(aws.ToString(e.Key), code, aws.ToString(e.Message)))
+				failed = append(failed, deleteError(aws.ToString(e.Key), code, aws.ToString(e.Message)))
 			}
 		}
 		return nil
@@ -74,7 +74,7 @@ func (b *bucket) deleteObjects(ctx context.Context, objects []types.ObjectIdenti
 	return errors.Join(failed...)
 }
 
-// deleteSingly makes a call for each key, for servers without DeleteObjects.
+// deleteSingly sends one request per key, for servers that lack DeleteObjects.
 func (b *bucket) deleteSingly(ctx context.Context, objects []types.ObjectIdentifier) error {
 	var failed []error
 	for _, o := range objects {
@@ -92,17 +92,17 @@ func (b *bucket) deleteSingly(ctx context.Context, objects []types.ObjectIdentif
 	return errors.Join(failed...)
 }
 
-// refused is the error of one key in a batch.
-func refused(key, code, message string) error {
-	if kind := kindOf(code, 0); kind != nil {
+// deleteError returns the error for one key of a DeleteObjects request.
+func deleteError(key, code, message string) error {
+	if kind := sentinelFor(code, 0); kind != nil {
 		return fmt.Errorf("delete %s: %s: %s: %w", key, code, message, kind)
 	}
 	return fmt.Errorf("delete %s: %s: %s", key, code, message)
 }
 
-// List implements blobs.Store. Objects that are no blobs are passed over.
+// List implements blobs.Store. It skips objects that are not blobs.
 func (s *Store) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
-	return s.list(ctx, prefix, after, isBlob)
+	return s.list(ctx, prefix, after, validateBlobKey)
 }
 
 // ListMultiparts implements blobs.Store.
@@ -120,8 +120,8 @@ func (s *Store) ListMultiparts(ctx context.Context, prefix string) iter.Seq2[blo
 				return
 			}
 			for _, u := range page.Uploads {
-				key, ours := s.ours(u.Key, isBlob)
-				if ours && !yield(blobs.Multipart{Key: key, ID: aws.ToString(u.UploadId), Initiated: aws.ToTime(u.Initiated)}, nil) {
+				key, ok := s.relativeKey(u.Key, validateBlobKey)
+				if ok && !yield(blobs.Multipart{Key: key, ID: aws.ToString(u.UploadId), Initiated: aws.ToTime(u.Initiated)}, nil) {
 					return
 				}
 			}
@@ -129,14 +129,14 @@ func (s *Store) ListMultiparts(ctx context.Context, prefix string) iter.Seq2[blo
 	}
 }
 
-// AbortMultipart implements blobs.Store. A part that arrives during an abort
-// may stay ("AbortMultipartUpload" in the API reference), so it is repeated until none is listed.
+// AbortMultipart implements blobs.Store. A part that arrives during an abort may survive it (see "AbortMultipartUpload"
+// in the S3 API reference), so the abort is repeated until no parts are listed.
 func (s *Store) AbortMultipart(ctx context.Context, key, id string) error {
-	full, err := s.key(key)
+	full, err := s.fullKey(key)
 	if err != nil {
 		return fmt.Errorf("abort: %w", err)
 	}
-	for range abortRounds {
+	for range maxAbortTries {
 		gone, err := s.abortOnce(ctx, full, id)
 		if err != nil {
 			return fmt.Errorf("abort %s: %w", key, err)
@@ -159,7 +159,7 @@ func (b *bucket) abortOnce(ctx context.Context, full *string, id string) (gone b
 	return err == nil && parts == 0, err
 }
 
-// abort answers nil for an upload that is not there.
+// abort aborts a multipart upload. It returns nil if the upload does not exist.
 func (b *bucket) abort(ctx context.Context, full *string, id string) error {
 	err := b.call(ctx, 0, func(ctx context.Context) error {
 		_, err := b.client.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: &b.config.Bucket, Key: full, UploadId: &id})
@@ -171,7 +171,7 @@ func (b *bucket) abort(ctx context.Context, full *string, id string) error {
 	return err
 }
 
-// countParts counts those of the first page.
+// countParts returns the number of parts on the first page of the listing.
 func (b *bucket) countParts(ctx context.Context, full *string, id string) (parts int, err error) {
 	err = b.call(ctx, 0, func(ctx context.Context) error {
 		out, err := b.client.ListParts(ctx, &s3.ListPartsInput{Bucket: &b.config.Bucket, Key: full, UploadId: &id})

@@ -42,7 +42,7 @@ func wantNoTrace(t *testing.T, s *Store) {
 
 func TestVersionsAreNeitherLeftByATrialNorFoundWhereTheyExpire(t *testing.T) {
 	t.Setenv("VGW_VERSIONING_DIR", t.TempDir())
-	s, b := openBetween(t, Config{RootDirectory: "/registry/"})
+	s, b := openWithProxy(t, Config{RootDirectory: "/registry/"})
 	if _, err := s.client.PutBucketVersioning(t.Context(), &s3.PutBucketVersioningInput{Bucket: &s.config.Bucket,
 		VersioningConfiguration: &types.VersioningConfiguration{Status: types.BucketVersioningStatusEnabled}}); err != nil {
 		t.Fatal(err)
@@ -62,7 +62,7 @@ func TestVersionsAreNeitherLeftByATrialNorFoundWhereTheyExpire(t *testing.T) {
 }
 
 func TestATrialThatIsCutShortTidiesUp(t *testing.T) {
-	s, b := openBetween(t, Config{})
+	s, b := openWithProxy(t, Config{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {

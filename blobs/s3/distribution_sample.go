@@ -2,7 +2,7 @@ package s3
 
 import "context"
 
-// Glance answers at most n keys from the root directory on, whoever wrote them.
+// Glance returns up to n keys under the root directory, whether or not they belong to a registry.
 func (o *Old) Glance(ctx context.Context, n int) (keys []string, err error) {
 	for object, err := range o.s.list(ctx, "", "", func(string) error { return nil }) {
 		if err != nil || len(keys) == n {

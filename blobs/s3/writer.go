@@ -1,0 +1,401 @@
+package s3
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+)
+
+const (
+	// maxConcurrentParts limits the concurrent part uploads of one attempt.
+	maxConcurrentParts = 4
+	// cleanupTimeout limits the removal of an attempt's temporary objects. The orphan sweep removes whatever remains.
+	cleanupTimeout = 5 * time.Second
+)
+
+// writer implements blobs.Writer.
+//
+//	Write: fills pending; when the part is full and more bytes arrive, uploads it in a goroutine
+//	Save:  returns the longest prefix of finished parts
+//	Close: stores the remainder as a part or as the tail, then waits for the uploads
+//
+// Close and Abandon wait for all goroutines.
+type writer struct {
+	s       *Store
+	attempt blobs.Attempt
+	numbers blobs.Numbers
+	account *account
+	pending pending
+	// start is the offset in the layer at which pending begins.
+	start int64
+	key   string // key of the multipart upload
+	id    string
+	ended bool
+
+	// ctx lasts for the whole attempt, because parts are uploaded between calls.
+	ctx         context.Context
+	cancel      context.CancelCauseFunc
+	partUploads sync.WaitGroup
+	slots       chan struct{}
+
+	// mu guards the results of the upload goroutines.
+	mu    sync.Mutex
+	parts []blobs.Part // this attempt's parts, in order; ETag is empty until a part is finished
+	err   error
+	// objects is the number of keys that the attempt has used.
+	objects int
+	saved   bool // Save has returned this attempt's multipart upload
+}
+
+// maxCorruptReads is how many times an object that fails verification is read before giving up.
+const maxCorruptReads = 3
+
+// errEnded is the cancellation cause when the attempt ends.
+var errEnded = errors.New("the attempt has ended")
+
+// Writer implements blobs.Store. It reads and verifies the tail of a.From (BLOB-6), which becomes the start of the next
+// part.
+func (s *Store) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, error) {
+	if err := a.Validate(); err != nil {
+		return nil, err
+	}
+	if len(a.From.Pieces) > 1 {
+		return nil, fmt.Errorf("resume %s: %d pieces, expected at most one (the tail)", a.Key(0), len(a.From.Pieces))
+	}
+	numbers, err := blobs.NewNumbers(a, s.Reserve(a.From, a.Length))
+	if err != nil {
+		return nil, fmt.Errorf("resume %s: %w", a.Key(0), err)
+	}
+	if n := len(a.From.Parts); s.gapless && n > 0 && a.PartBase != a.From.Parts[n-1].Number+1 {
+		return nil, fmt.Errorf("resume %s: part %d would follow %d: %w", a.Key(0), a.PartBase, a.From.Parts[n-1].Number, blobs.ErrTakeover)
+	}
+	w := &writer{
+		s: s, attempt: a, numbers: numbers, start: partsSize(a.From.Parts), key: a.From.MultipartKey, id: a.From.MultipartID,
+		slots: make(chan struct{}, maxConcurrentParts),
+	}
+	w.ctx, w.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	w.account = s.pool.openAccount(w.spill)
+	if err := w.resume(ctx); err != nil {
+		w.Abandon()
+		return nil, fmt.Errorf("resume %s: %w", a.Key(0), err)
+	}
+	return w, nil
+}
+
+// resume loads the previous attempt's tail into the pending part.
+func (w *writer) resume(ctx context.Context) error {
+	if len(w.attempt.From.Pieces) == 0 {
+		return nil
+	}
+	tail := w.attempt.From.Pieces[0]
+	size, err := w.s.Stat(ctx, tail.Key)
+	if err != nil {
+		return err
+	}
+	if size != tail.Size {
+		return fmt.Errorf("tail %s has %d bytes, the metadata records %d: %w", tail.Key, size, tail.Size, blobs.ErrCorrupt)
+	}
+	if goal := w.s.layout.end(w.start) - w.start; size > goal {
+		return fmt.Errorf("tail %s has %d bytes, a part at most %d: %w", tail.Key, size, goal, blobs.ErrTakeover)
+	}
+	// This deadline also covers waiting for slabs, although that has its own limit (slabTimeout).
+	limit := w.s.config.CallTimeout + w.s.config.ReadTimeout + time.Duration(maxCorruptReads*size/minBytesPerSecond)*time.Second
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errCallTimeout)
+	defer cancel()
+	for reads := 1; ; reads++ {
+		err := w.loadTail(ctx, tail)
+		if reads == maxCorruptReads || !errors.Is(err, blobs.ErrCorrupt) {
+			return err
+		}
+		w.discardPending() // the tail may have been corrupted in transit
+	}
+}
+
+// loadTail reads the tail and verifies its checksum. The caller has checked its size.
+func (w *writer) loadTail(ctx context.Context, tail blobs.Piece) error {
+	r, err := w.s.openResuming(ctx, tail.Key, tail.Size)
+	if err != nil {
+		return err
+	}
+	stop := context.AfterFunc(ctx, func() { _ = w.fail(translateError(ctx, context.Cause(ctx))) }) // interrupts a wait for a slab
+	defer stop()
+	buf := make([]byte, stageSize)
+	for rest := tail.Size; rest > 0 && err == nil; {
+		var n int
+		n, err = io.ReadFull(r, buf[:min(rest, stageSize)])
+		if err = translateError(ctx, err); err == nil {
+			err = w.fill(buf[:n])
+		}
+		rest -= int64(n)
+	}
+	if err := errors.Join(err, r.Close()); err != nil {
+		return err
+	}
+	if w.pending.crc != tail.CRC32C {
+		return fmt.Errorf("tail %s: CRC-32C is %08x, the metadata records %08x: %w", tail.Key, w.pending.crc, tail.CRC32C, blobs.ErrCorrupt)
+	}
+	return nil
+}
+
+func (w *writer) Write(b []byte) (int, error) {
+	total := 0
+	for len(b) > 0 {
+		if err := w.failure(); err != nil {
+			return total, fmt.Errorf("write %s: %w", w.attempt.Key(0), err)
+		}
+		room := w.s.layout.end(w.start) - w.start - w.pending.size
+		if room == 0 { // upload only when more bytes arrive, so that a one-part body needs no multipart upload
+			if err := w.startPart(w.ctx); err != nil {
+				return total, fmt.Errorf("write %s: %w", w.attempt.Key(0), w.fail(err))
+			}
+			continue
+		}
+		n := int(min(int64(len(b)), room))
+		if err := w.fill(b[:n]); err != nil {
+			return total, fmt.Errorf("write %s: %w", w.attempt.Key(0), w.fail(err))
+		}
+		total += n
+		b = b[n:]
+	}
+	return total, nil
+}
+
+// fill appends b to the pending part, which must have room for it.
+func (w *writer) fill(b []byte) error {
+	missing := func() int64 { return w.s.layout.end(w.start) - w.start - w.pending.size }
+	for len(b) > 0 {
+		n := w.pending.add(b)
+		b = b[n:]
+		if n == 0 {
+			slab, err := w.s.pool.get(w.ctx, w.account, missing())
+			if err != nil {
+				return err
+			}
+			w.pending.grow(slab)
+		}
+	}
+	w.s.pool.touch(w.account, missing())
+	return nil
+}
+
+// startPart starts uploading the pending part. It blocks while maxConcurrentParts uploads are running.
+func (w *writer) startPart(ctx context.Context) error {
+	number, err := w.numbers.Take()
+	if err != nil {
+		return err
+	}
+	if number > maxParts {
+		return fmt.Errorf("part %d: at most %d: %w", number, maxParts, blobs.ErrNoRoom)
+	}
+	if w.id == "" {
+		key := w.nextKey()
+		id, err := w.s.createMultipart(ctx, key)
+		if err != nil {
+			return err
+		}
+		w.key, w.id = key, id
+	}
+	select {
+	case w.slots <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	c := w.pending.take()
+	w.s.pool.markInFlight(w.account, len(c.slabs))
+	w.start += c.size
+	w.mu.Lock()
+	index := len(w.parts)
+	w.parts = append(w.parts, blobs.Part{Number: number, Size: c.size})
+	w.mu.Unlock()
+	w.partUploads.Go(func() {
+		defer func() { <-w.slots }()
+		w.sendPart(index, number, c)
+	})
+	return nil
+}
+
+// sendPart uploads one part and releases its slabs and spilled objects.
+func (w *writer) sendPart(index int, number int32, c content) {
+	part, err := w.s.uploadPart(w.ctx, w.key, w.id, number, c)
+	w.s.pool.releaseInFlight(w.account, c.slabs)
+	w.deleteSpilled(c.spilled)
+	if err == nil && part.ETag == "" {
+		err = fmt.Errorf("part %d: the response has no ETag: %w", number, blobs.ErrUnavailable)
+	}
+	if err != nil {
+		_ = w.fail(err) // the next call returns the error
+		return
+	}
+	w.mu.Lock()
+	w.parts[index] = part
+	w.mu.Unlock()
+}
+
+// spill frees the slabs of the pending part by writing them to an object.
+func (w *writer) spill(ctx context.Context) error {
+	slabs, err := w.pending.spill(func(c content) (blobs.Piece, error) {
+		return w.s.putPiece(ctx, w.nextKey(), c)
+	})
+	w.s.pool.releaseFilling(w.account, slabs)
+	return err
+}
+
+// deleteSpilled deletes spilled objects that are no longer needed. Objects that it fails to delete are left to the orphan
+// sweep.
+func (w *writer) deleteSpilled(spilled []blobs.Piece) {
+	if len(spilled) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(w.ctx), cleanupTimeout)
+	defer cancel()
+	keys := make([]string, len(spilled))
+	for n, p := range spilled {
+		keys[n] = p.Key
+	}
+	_ = w.s.Delete(ctx, keys...) // best effort
+}
+
+// nextKey returns an unused key of the attempt.
+func (w *writer) nextKey() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.objects++
+	return w.attempt.Key(w.objects - 1)
+}
+
+// fail records the first error, cancels the running uploads, and returns the first error.
+func (w *writer) fail(err error) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.err == nil {
+		w.err = err
+		w.cancel(err)
+	}
+	return w.err
+}
+
+func (w *writer) failure() error {
+	if w.ended {
+		return errEnded
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.err
+}
+
+// finishedParts returns the longest prefix of this attempt's parts that are durable.
+func (w *writer) finishedParts() []blobs.Part {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	n := slices.IndexFunc(w.parts, func(p blobs.Part) bool { return p.ETag == "" })
+	if n < 0 {
+		n = len(w.parts)
+	}
+	return slices.Clone(w.parts[:n])
+}
+
+// progress returns From with parts appended in place of its tail.
+func (w *writer) progress(parts []blobs.Part) blobs.Progress {
+	p := blobs.Progress{MultipartKey: w.key, MultipartID: w.id, Parts: slices.Concat(w.attempt.From.Parts, parts)}
+	p.Size = partsSize(p.Parts)
+	return p
+}
+
+func (w *writer) Save(context.Context) (blobs.Progress, error) {
+	if err := w.failure(); err != nil {
+		return blobs.Progress{}, fmt.Errorf("save %s: %w", w.attempt.Key(0), err)
+	}
+	parts := w.finishedParts()
+	if len(parts) == 0 {
+		return w.attempt.From, nil
+	}
+	w.saved = true
+	w.numbers.Saved(parts[len(parts)-1].Number)
+	p := w.progress(parts)
+	p.Next = w.numbers.Beyond()
+	return p, nil
+}
+
+func (w *writer) Close(ctx context.Context) (blobs.Progress, error) {
+	if err := w.failure(); err != nil {
+		return blobs.Progress{}, fmt.Errorf("close %s: %w", w.attempt.Key(0), err)
+	}
+	stop := context.AfterFunc(ctx, func() { _ = w.fail(context.Cause(ctx)) })
+	defer stop()
+	tail, err := w.flushPending()
+	if err != nil {
+		_ = w.fail(err)
+	}
+	w.partUploads.Wait()
+	err = w.failure()
+	w.end()
+	if err != nil {
+		return blobs.Progress{}, fmt.Errorf("close %s: %w", w.attempt.Key(0), err)
+	}
+	if len(w.parts) == 0 && tail == nil {
+		return w.attempt.From, nil
+	}
+	p := w.progress(w.parts)
+	p.Next = w.numbers.Next()
+	if w.id == w.attempt.From.MultipartID { // From.Next does not apply to a new multipart upload
+		p.Next = max(p.Next, w.attempt.From.Next)
+	}
+	if tail != nil {
+		p.Pieces = []blobs.Piece{*tail}
+		p.Size += tail.Size
+	}
+	return p, nil
+}
+
+// flushPending stores the pending bytes, either by starting a part upload or as a tail, which it returns.
+func (w *writer) flushPending() (tail *blobs.Piece, err error) {
+	size := w.pending.size
+	if size == 0 || w.start+size == w.attempt.From.Size { // no new bytes were written
+		return nil, nil
+	}
+	if w.id != "" && w.s.layout.isPart(w.start, size, w.attempt.Chunk || w.s.needsEvenParts.Load()) {
+		return nil, w.startPart(w.ctx)
+	}
+	c := w.pending.take()
+	w.s.pool.markInFlight(w.account, len(c.slabs))
+	defer w.s.pool.releaseInFlight(w.account, c.slabs)
+	defer w.deleteSpilled(c.spilled)
+	piece, err := w.s.putPiece(w.ctx, w.nextKey(), c)
+	return &piece, err
+}
+
+// Abandon implements blobs.Writer.
+func (w *writer) Abandon() {
+	if w.ended {
+		return
+	}
+	_ = w.fail(errEnded) // keeps any earlier error
+	w.partUploads.Wait()
+	w.end()
+	if w.id != "" && w.id != w.attempt.From.MultipartID && !w.saved { // no other attempt knows the upload's ID
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(w.ctx), cleanupTimeout)
+		defer cancel()
+		_ = w.s.AbortMultipart(ctx, w.key, w.id) // on failure, the orphan sweep aborts it
+	}
+}
+
+// end ends the attempt and releases its resources.
+func (w *writer) end() {
+	w.ended = true
+	w.cancel(errEnded)
+	w.discardPending()
+	w.s.pool.closeAccount(w.account)
+}
+
+// discardPending releases the pending part's slabs and spilled objects.
+func (w *writer) discardPending() {
+	c := w.pending.take()
+	w.s.pool.releaseFilling(w.account, c.slabs)
+	w.deleteSpilled(c.spilled)
+}
