@@ -18,19 +18,19 @@ import (
 )
 
 const (
-	// halfDir holds what a Put has not given its name yet. No key and no archived name begins with an underscore.
-	halfDir = "_archive"
-	// halfLife is when a file there was left by a process that is gone.
-	halfLife = time.Hour
+	// archiveTempDir holds the temporary files of Archive.Put. No key or archive name starts with an underscore.
+	archiveTempDir = "_archive"
+	// staleTempAge is the age at which a temporary file is assumed to belong to a dead process.
+	staleTempAge = time.Hour
 )
 
-// Archive implements blobs.Archive: a file of plain bytes under the root for each object, so that any tool can copy a backup.
+// Archive implements blobs.Archive. Each object is a plain file under the root, so that any tool can copy a backup.
 type Archive struct{ s *Store }
 
-// Archive answers the archive in this directory.
+// Archive returns the archive in the store's directory.
 func (s *Store) Archive() *Archive { return &Archive{s} }
 
-// Put implements blobs.Archive: a durable file gets its name by link(2), which never replaces.
+// Put implements blobs.Archive. It syncs a temporary file and publishes it with link(2), which never overwrites.
 func (a *Archive) Put(ctx context.Context, name string, body []byte) error {
 	if err := blobs.ValidateArchived(name, body); err != nil {
 		return fmt.Errorf("put: %w", err)
@@ -39,22 +39,22 @@ func (a *Archive) Put(ctx context.Context, name string, body []byte) error {
 		return fmt.Errorf("put %s: %w", name, context.Cause(ctx))
 	}
 	if err := a.put(name, body); err != nil {
-		return fmt.Errorf("put %s: %w", name, known(err))
+		return fmt.Errorf("put %s: %w", name, translateError(err))
 	}
 	return nil
 }
 
 func (a *Archive) put(name string, body []byte) (err error) {
-	if err := a.s.mkdir(halfDir); err != nil {
+	if err := a.s.mkdir(archiveTempDir); err != nil {
 		return err
 	}
-	a.tidy()
-	half := halfDir + "/" + rand.Text()
-	f, err := a.s.dir().OpenFile(half, os.O_CREATE|os.O_EXCL|os.O_WRONLY, a.s.perm&0o666)
+	a.removeStaleTemps()
+	temp := archiveTempDir + "/" + rand.Text()
+	f, err := a.s.dir().OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, a.s.perm&0o666)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = a.s.dir().Remove(half) }() // its first name; what remains is tidied up
+	defer func() { _ = a.s.dir().Remove(temp) }() // on failure, a later Put removes it
 	_, err = f.Write(body)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
@@ -62,10 +62,10 @@ func (a *Archive) put(name string, body []byte) (err error) {
 	if err := a.s.dir().MkdirAll(path.Dir(name), a.s.perm); err != nil {
 		return err
 	}
-	err = a.s.dir().Link(half, name)
+	err = a.s.dir().Link(temp, name)
 	if errors.Is(err, iofs.ErrNotExist) {
-		// Another's Delete took the folder away while it was empty.
-		err = errors.Join(a.s.dir().MkdirAll(path.Dir(name), a.s.perm), a.s.dir().Link(half, name))
+		// A concurrent Delete removed the directory while it was empty.
+		err = errors.Join(a.s.dir().MkdirAll(path.Dir(name), a.s.perm), a.s.dir().Link(temp, name))
 	}
 	if errors.Is(err, iofs.ErrExist) {
 		return blobs.ErrExists
@@ -78,15 +78,15 @@ func (a *Archive) put(name string, body []byte) (err error) {
 	return err
 }
 
-// tidy removes what processes left that died within a Put.
-func (a *Archive) tidy() {
-	names, err := a.s.names(halfDir + "/")
+// removeStaleTemps removes the temporary files of processes that died during a Put.
+func (a *Archive) removeStaleTemps() {
+	names, err := a.s.readNames(archiveTempDir + "/")
 	if err != nil {
 		return // the next Put tries again
 	}
 	for _, name := range names {
-		if info, err := a.s.dir().Lstat(halfDir + "/" + name); err == nil && time.Since(info.ModTime()) > halfLife {
-			_ = a.s.dir().Remove(halfDir + "/" + name) // the next Put tries again
+		if info, err := a.s.dir().Lstat(archiveTempDir + "/" + name); err == nil && time.Since(info.ModTime()) > staleTempAge {
+			_ = a.s.dir().Remove(archiveTempDir + "/" + name) // the next Put tries again
 		}
 	}
 }
@@ -101,7 +101,7 @@ func (a *Archive) Get(ctx context.Context, name string) ([]byte, error) {
 	}
 	body, err := a.get(name)
 	if err != nil {
-		return nil, fmt.Errorf("get %s: %w", name, known(err))
+		return nil, fmt.Errorf("get %s: %w", name, translateError(err))
 	}
 	return body, nil
 }
@@ -111,7 +111,7 @@ func (a *Archive) get(name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // read-only
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
 		return nil, errors.Join(err, fmt.Errorf("not a regular file: %w", blobs.ErrCorrupt))
 	}
@@ -122,7 +122,7 @@ func (a *Archive) get(name string) ([]byte, error) {
 	return body, err
 }
 
-// List implements blobs.Archive. It reads one folder at a time; what comes or goes meanwhile may or may not be seen.
+// List implements blobs.Archive. It reads one directory at a time, so it may or may not see concurrent changes.
 func (a *Archive) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	return func(yield func(blobs.Object, error) bool) {
 		_, err := a.walk(ctx, "", prefix, after, func(o blobs.Object) bool { return yield(o, nil) })
@@ -132,9 +132,9 @@ func (a *Archive) List(ctx context.Context, prefix, after string) iter.Seq2[blob
 	}
 }
 
-// walk goes through a folder in the order of whole names: a folder's own name counts with its slash.
+// walk yields the files below folder in the order of their full names. Directories therefore sort with a trailing slash.
 func (a *Archive) walk(ctx context.Context, folder, prefix, after string, yield func(blobs.Object) bool) (more bool, err error) {
-	names, err := a.s.names(folder)
+	names, err := a.s.readNames(folder)
 	if err != nil {
 		return false, err
 	}
@@ -146,7 +146,7 @@ func (a *Archive) walk(ctx context.Context, folder, prefix, after string, yield 
 			continue
 		}
 		if err != nil {
-			return false, known(err)
+			return false, translateError(err)
 		}
 		if info.IsDir() {
 			name += "/"
@@ -163,7 +163,7 @@ func (a *Archive) walk(ctx context.Context, folder, prefix, after string, yield 
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
 		case infos[name].IsDir():
-			if overlap(full, prefix) && (full > after || strings.HasPrefix(after, full)) {
+			if mayContain(full, prefix) && (full > after || strings.HasPrefix(after, full)) {
 				more, err = a.walk(ctx, full, prefix, after, yield)
 			}
 		case infos[name].Mode().IsRegular() && strings.HasPrefix(full, prefix) && full > after:
@@ -176,7 +176,7 @@ func (a *Archive) walk(ctx context.Context, folder, prefix, after string, yield 
 	return true, nil
 }
 
-// Delete implements blobs.Archive. Folders that become empty go with their last file.
+// Delete implements blobs.Archive. It also removes directories that become empty.
 func (a *Archive) Delete(ctx context.Context, names ...string) error {
 	var failed []error
 	for _, name := range names {
@@ -188,11 +188,11 @@ func (a *Archive) Delete(ctx context.Context, names ...string) error {
 			continue
 		}
 		if err := a.s.dir().Remove(name); err != nil && !errors.Is(err, iofs.ErrNotExist) {
-			failed = append(failed, fmt.Errorf("delete %s: %w", name, known(err)))
+			failed = append(failed, fmt.Errorf("delete %s: %w", name, translateError(err)))
 			continue
 		}
 		for folder := path.Dir(name); folder != "."; folder = path.Dir(folder) {
-			if a.s.dir().Remove(folder) != nil { // refused by the system unless empty
+			if a.s.dir().Remove(folder) != nil { // fails unless the directory is empty
 				break
 			}
 		}

@@ -9,9 +9,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Finish implements blobs.Store. One sealed file of the right length is the
-// layer as it is (FS-2). Otherwise the pieces are joined once, verified while
-// they are copied, into a fresh file of attempt.
+// Finish implements blobs.Store. A single sealed file of the right size becomes the layer without copying (FS-2).
+// Otherwise the pieces are verified and concatenated into a new file of attempt.
 func (s *Store) Finish(ctx context.Context, attempt blobs.Name, p blobs.Progress) (blobs.Finished, error) {
 	f, err := s.finish(ctx, attempt, p)
 	if err != nil {
@@ -28,11 +27,11 @@ func (s *Store) finish(ctx context.Context, attempt blobs.Name, p blobs.Progress
 		return blobs.Finished{}, errors.New("a directory store has no parts")
 	}
 	if len(p.Pieces) == 1 {
-		whole, err := s.isWhole(p.Pieces[0])
+		sealed, err := s.isSealedPiece(p.Pieces[0])
 		if err != nil {
 			return blobs.Finished{}, err
 		}
-		if whole {
+		if sealed {
 			return blobs.Finished{Key: p.Pieces[0].Key, Size: p.Size}, nil
 		}
 	}
@@ -43,11 +42,11 @@ func (s *Store) finish(ctx context.Context, attempt blobs.Name, p blobs.Progress
 	return blobs.Finished{Key: key, Size: p.Size}, nil
 }
 
-// isWhole answers whether the piece's file is sealed and nothing but the piece.
-func (s *Store) isWhole(p blobs.Piece) (bool, error) {
+// isSealedPiece reports whether the piece's file is sealed and has exactly the piece's size.
+func (s *Store) isSealedPiece(p blobs.Piece) (bool, error) {
 	info, err := s.dir().Lstat(p.Key)
 	if err != nil {
-		return false, fmt.Errorf("piece %s: %w", p.Key, known(err))
+		return false, fmt.Errorf("piece %s: %w", p.Key, translateError(err))
 	}
 	if info.Size() < p.Size {
 		return false, fmt.Errorf("piece %s has %d bytes, the metadata records %d: %w", p.Key, info.Size(), p.Size, blobs.ErrCorrupt)
@@ -55,18 +54,18 @@ func (s *Store) isWhole(p blobs.Piece) (bool, error) {
 	return info.Mode().Perm()&0o222 == 0 && info.Size() == p.Size, nil
 }
 
-// maxJoins bounds the joins of one attempt: each begins a file of its own.
+// maxJoins limits how often one attempt tries to join the pieces. Each try creates a new file.
 const maxJoins = 100
 
-// join writes all pieces to a fresh file of the attempt, seals it and makes it
-// durable. A sealed one of the right length is an earlier join of the same
-// attempt whose answer was lost. The writer's own file is object 0, so joins begin at 1.
+// join concatenates the pieces into a new file of the attempt, then seals and syncs it. If a sealed file of the right
+// size exists, it is the result of an earlier join by the same attempt and is reused. Object 0 is the writer's file, so
+// joins start at 1.
 func (s *Store) join(ctx context.Context, attempt blobs.Name, p blobs.Progress) (string, error) {
 	for n := 1; n <= maxJoins; n++ {
 		key := attempt.Key(n)
 		f, err := s.create(key)
 		if errors.Is(err, blobs.ErrExists) {
-			if done, err := s.isWhole(blobs.Piece{Key: key, Size: p.Size}); err == nil && done {
+			if done, err := s.isSealedPiece(blobs.Piece{Key: key, Size: p.Size}); err == nil && done {
 				return key, nil
 			}
 			continue
@@ -74,20 +73,20 @@ func (s *Store) join(ctx context.Context, attempt blobs.Name, p blobs.Progress) 
 		if err != nil {
 			return "", err
 		}
-		err = errors.Join(s.fill(ctx, f, p), f.Close())
+		err = errors.Join(s.writeJoined(ctx, f, p), f.Close())
 		if err == nil {
 			err = s.syncFolders(key)
 		}
 		if err != nil {
-			_ = s.dir().Remove(key) // what remains is an orphan, which the sweep finds; the error says why
-			return "", known(err)
+			_ = s.dir().Remove(key) // on failure, the orphan sweep removes it
+			return "", translateError(err)
 		}
 		return key, nil
 	}
 	return "", fmt.Errorf("%d attempts to join the pieces did not finish: %w", maxJoins, blobs.ErrUnavailable)
 }
 
-func (s *Store) fill(ctx context.Context, f *os.File, p blobs.Progress) error {
+func (s *Store) writeJoined(ctx context.Context, f *os.File, p blobs.Progress) error {
 	for _, piece := range p.Pieces {
 		if err := s.copyPiece(ctx, f, piece); err != nil {
 			return err
@@ -100,5 +99,5 @@ func (s *Store) fill(ctx context.Context, f *os.File, p blobs.Progress) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Chmod(s.perm&0o444), f.Sync()) // the seal after the bytes: a crash leaves no sealed half
+	return errors.Join(f.Sync(), f.Chmod(s.perm&0o444), f.Sync()) // sync before sealing, so that a crash cannot leave a partial sealed file
 }

@@ -1,28 +1,30 @@
-// Package fs keeps blobs in a directory, which several nodes may share.
+// Package fs implements blobs.Store in a directory, which several nodes may share.
 //
-// It promises what blobs promises: what Save, Close and Finish answered is on
-// disk, its folders included (fsync); Objects change atomically.
-// It does not promise more than the file system keeps: a mount that lies about
-// fsync, that has no O_EXCL, link(2) or flock(2) between the nodes, or that is
-// lost, is beyond it. Checksums are verified when pieces are joined or resumed,
-// not on every read.
+// # Guarantees
+//
+// The guarantees of package blobs hold. The bytes that Save, Close and Finish report have been synced to disk, including
+// their directories. Writes to blobs.Objects are atomic. In addition:
+//
+//   - FS-1: Only the attempt that created a file (with O_EXCL) writes to it, and only by appending. Bytes below a length
+//     that the metadata store accepted therefore never change, even if the file is still open.
+//   - FS-2: Close seals a file by removing its write permission after the last write. Only a sealed file of exactly the
+//     accepted length becomes a layer directly. Otherwise the writer was interrupted, or is paused and may still append,
+//     so Finish copies the accepted bytes into a new file.
+//   - FS-3: A resuming attempt copies a small last piece to the start of its own file, so that an upload in small chunks
+//     has few pieces.
+//
+// # Non-guarantees
+//
+//   - The store is only as reliable as the file system. It needs a mount that honors fsync and supports O_EXCL, link(2)
+//     and flock(2) across nodes, and it does not survive the loss of that file system.
+//   - Checksums are verified when pieces are joined or resumed, not on every read.
 //
 // # Files
 //
-//	<root>/<epoch>/<upload>/<attempt>[.<n>]   one file for each key
-//	<root>/_objects/<name>                    Objects, with a line that holds the version
-//	<root>/<name with a dash>                 Archive, plain bytes
-//	<root>/_archive/<random>                  of an Archive, until it has its name
-//
-// FS-1: a file is written by the one attempt that created it (O_EXCL), by
-// appending only, so the bytes below a length that the ledger accepted never
-// change, whoever still holds a descriptor.
-// FS-2: Close seals a file: the last thing done with the descriptor takes the
-// write permission off. Only a sealed file of exactly the accepted length
-// becomes a layer as it is; otherwise (the writer was cut off, or is paused and
-// may still append) Finish copies the accepted bytes into a fresh file.
-// FS-3: a piece below a bound is not kept beside the next attempt's file but
-// copied into its beginning, so that an upload of small chunks has few pieces.
+//	<root>/<epoch>/<upload>/<attempt>[.<n>]   one file per key
+//	<root>/_objects/<name>                    blobs.Objects; the first line holds the version
+//	<root>/<name with a dash>                 blobs.Archive; the content only
+//	<root>/_archive/<random>                  temporary files of Archive.Put
 package fs
 
 import (
@@ -41,19 +43,19 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Config says where the files are.
+// Config configures a Store.
 type Config struct {
-	// Root is the directory. No default. It is made if its parent exists. Nothing else may write below it.
+	// Root is the store's directory. Required. It is created if its parent exists. No other program may write below it.
 	Root string
-	// Existing says that the directory must be there already: one that is missing is not made. Every call answers
-	// blobs.ErrUnavailable then, until Follow finds it or Make makes it.
+	// Existing prevents Open from creating Root. While the directory is missing, calls return blobs.ErrUnavailable, until
+	// Follow finds it or Make creates it.
 	Existing bool
-	// Perm is the permission of new folders; files have it without the x bits. Default 0750.
-	// Danger: without r and w for all nodes that share a mount, they cannot resume each other's uploads.
+	// Perm is the mode of new directories; files get the same mode without execute bits. Default: 0750. Warning: nodes
+	// that share a mount need read and write permission to resume each other's uploads.
 	Perm os.FileMode
 }
 
-// Validate answers an error that names the field and the bound.
+// Validate returns an error that identifies the first invalid field.
 func (c Config) Validate() error {
 	if c.Root == "" {
 		return errors.New("fs: root must be set to a directory")
@@ -64,20 +66,20 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// Store implements blobs.Store and blobs.Objects. Every path goes through an
-// os.Root, so that no key and no symbolic link leads out of the directory.
+// Store implements blobs.Store and blobs.Objects. It resolves paths through an os.Root, so that no key or symbolic link
+// can escape the directory.
 type Store struct {
 	path string
 	perm os.FileMode
-	// now is the directory that path named when it was last looked at; see Follow.
-	now atomic.Pointer[os.Root]
+	// root is the directory that path named when it was last resolved; see Follow.
+	root atomic.Pointer[os.Root]
 
-	// mu guards synced: epochs whose folder is known to be durable in the root.
+	// mu guards synced, the set of epochs whose directory entry in the root is known to be durable.
 	mu     sync.Mutex
 	synced map[string]bool
 }
 
-// Open makes the directory if need be and checks that it can be written.
+// Open returns a Store for c.Root. It creates the directory as Make does, unless c.Existing is set.
 func Open(_ context.Context, c Config) (*Store, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -86,11 +88,11 @@ func Open(_ context.Context, c Config) (*Store, error) {
 		c.Perm = 0o750
 	}
 	s := &Store{path: c.Root, perm: c.Perm, synced: map[string]bool{}}
-	nowhere, err := closedRoot()
+	placeholder, err := closedRoot()
 	if err != nil {
 		return nil, fmt.Errorf("open directory store %s: %w", c.Root, err)
 	}
-	s.now.Store(nowhere)
+	s.root.Store(placeholder)
 	if !c.Existing {
 		return s, s.Make()
 	}
@@ -100,7 +102,7 @@ func Open(_ context.Context, c Config) (*Store, error) {
 	return s, nil
 }
 
-// Close lets go of the directory. Streams and writers that are open go on.
+// Close releases the directory. Open streams and writers keep their files.
 func (s *Store) Close() error {
 	return s.dir().Close()
 }
@@ -111,26 +113,26 @@ func (s *Store) Open(_ context.Context, key string, offset, length int64) (io.Re
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", key, err)
 	}
-	return streamOf(f, key, size, offset, length)
+	return newStream(f, key, size, offset, length)
 }
 
-// streamOf answers a part of an open file of size bytes, or closes it.
-func streamOf(f *os.File, key string, size, offset, length int64) (io.ReadCloser, error) {
+// newStream returns a stream over a range of f, which has size bytes. It closes f on error.
+func newStream(f *os.File, key string, size, offset, length int64) (io.ReadCloser, error) {
 	if offset < 0 || offset > size {
-		_ = f.Close() // only read
+		_ = f.Close() // read-only
 		return nil, fmt.Errorf("open %s: offset %d is outside its %d bytes", key, offset, size)
 	}
 	if length < 0 {
 		length = size - offset
 	}
 	if _, err := f.Seek(offset, io.SeekStart); err != nil {
-		_ = f.Close() // the seek's error says why
-		return nil, fmt.Errorf("open %s: %w", key, known(err))
+		_ = f.Close() // the seek error takes precedence
+		return nil, fmt.Errorf("open %s: %w", key, translateError(err))
 	}
 	return &stream{LimitedReader: io.LimitedReader{R: f, N: length}, f: f}, nil
 }
 
-// stream reads N more bytes of a file.
+// stream reads the next N bytes of a file.
 type stream struct {
 	io.LimitedReader
 	f *os.File
@@ -144,7 +146,8 @@ func (r *stream) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// SendFile implements blobs.FileSender. A connection finds the file below one LimitedReader, and below nothing else.
+// SendFile implements blobs.FileSender. A connection uses sendfile(2) only if the file is wrapped in at most one
+// io.LimitedReader.
 func (r *stream) SendFile(w io.Writer, n int64) (int64, error) {
 	n, err := io.CopyN(w, r.f, min(n, r.N))
 	r.N -= n
@@ -156,22 +159,22 @@ func (r *stream) SendFile(w io.Writer, n int64) (int64, error) {
 
 func (r *stream) Close() error { return r.f.Close() }
 
-// openKey opens the file of a key, which must be one: nothing else is ever opened.
+// openKey validates key, opens its file and returns the file's size.
 func (s *Store) openKey(key string) (*os.File, int64, error) {
 	if _, _, err := blobs.ParseKey(key); err != nil {
 		return nil, 0, err
 	}
 	f, err := s.dir().Open(key)
 	if err != nil {
-		return nil, 0, known(err)
+		return nil, 0, translateError(err)
 	}
 	info, err := f.Stat()
 	if err == nil && !info.Mode().IsRegular() {
 		err = fmt.Errorf("not a regular file: %w", blobs.ErrCorrupt)
 	}
 	if err != nil {
-		_ = f.Close() // only read
-		return nil, 0, known(err)
+		_ = f.Close() // read-only
+		return nil, 0, translateError(err)
 	}
 	return f, info.Size(), nil
 }
@@ -183,12 +186,12 @@ func (s *Store) Stat(_ context.Context, key string) (int64, error) {
 	}
 	info, err := s.dir().Lstat(key)
 	if err != nil {
-		return 0, fmt.Errorf("stat %s: %w", key, known(err))
+		return 0, fmt.Errorf("stat %s: %w", key, translateError(err))
 	}
 	return info.Size(), nil
 }
 
-// Delete implements blobs.Store. A folder that becomes empty goes with its last file.
+// Delete implements blobs.Store. It also removes upload directories that become empty.
 func (s *Store) Delete(ctx context.Context, keys ...string) error {
 	var failed []error
 	folders := map[string]bool{}
@@ -201,18 +204,18 @@ func (s *Store) Delete(ctx context.Context, keys ...string) error {
 			continue
 		}
 		if err := s.dir().Remove(key); err != nil && !errors.Is(err, iofs.ErrNotExist) {
-			failed = append(failed, fmt.Errorf("delete %s: %w", key, known(err)))
+			failed = append(failed, fmt.Errorf("delete %s: %w", key, translateError(err)))
 			continue
 		}
 		folders[path.Dir(key)] = true
 	}
 	for folder := range folders {
-		_ = s.dir().Remove(folder) // refused by the system unless empty; a writer that loses its folder makes it again
+		_ = s.dir().Remove(folder) // fails unless empty; a concurrent writer recreates the directory
 	}
 	return errors.Join(failed...)
 }
 
-// AbortMultipart implements blobs.Store: there are none, so it is done.
+// AbortMultipart implements blobs.Store. It does nothing, because a directory has no multipart uploads.
 func (s *Store) AbortMultipart(context.Context, string, string) error { return nil }
 
 // Presign implements blobs.Store.
@@ -220,17 +223,17 @@ func (s *Store) Presign(_ context.Context, key string, _ time.Duration) (string,
 	return "", fmt.Errorf("presign %s: %w", key, blobs.ErrUnsupported)
 }
 
-// boundary is the distance of the offsets at which a Save may end, in bytes.
+// boundary is the spacing of the offsets at which a Save may end, in bytes.
 const boundary = 8 << 20
 
 // Boundary implements blobs.Store.
 func (s *Store) Boundary(offset int64) int64 { return (offset/boundary + 1) * boundary }
 
-// Reserve implements blobs.Store: files have no part numbers.
+// Reserve implements blobs.Store. It returns 0, because files have no part numbers.
 func (s *Store) Reserve(blobs.Progress, int64) int32 { return 0 }
 
-// known maps the system's errors to those of blobs, in this one place. Others stay as they are.
-func known(err error) error {
+// translateError maps system errors to the errors of package blobs. Other errors are returned unchanged.
+func translateError(err error) error {
 	switch {
 	case err == nil:
 		return nil

@@ -149,7 +149,7 @@ func TestFullDiskIsNoRoom(t *testing.T) {
 			t.Errorf("on a full disk: %v, want ErrNoRoom", err)
 		}
 		w.Abandon()
-		if _, err := s.Stat(t.Context(), w.a.Key(0)); !errors.Is(err, blobs.ErrNotFound) {
+		if _, err := s.Stat(t.Context(), w.attempt.Key(0)); !errors.Is(err, blobs.ErrNotFound) {
 			t.Errorf("the file that nobody knows was left: %v", err)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// List implements blobs.Store. It reads one folder at a time; an upload that
-// comes or goes meanwhile may or may not be seen. Files that are no keys are passed over.
+// List implements blobs.Store. It reads one directory at a time, so it may or may not see concurrent changes. It skips
+// files whose paths are not valid keys.
 func (s *Store) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	return func(yield func(blobs.Object, error) bool) {
 		_, err := s.walk(ctx, "", 0, prefix, after, func(o blobs.Object) bool { return yield(o, nil) })
@@ -24,10 +24,10 @@ func (s *Store) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.
 	}
 }
 
-// walk goes through a folder in the order of names, which is the order of keys
-// because no element of a key has a character below the slash, but the dot of a last one.
+// walk yields the files below folder in name order. That is also key order, because the only character in a key that
+// sorts before a slash is the dot in its last element.
 func (s *Store) walk(ctx context.Context, folder string, depth int, prefix, after string, yield func(blobs.Object) bool) (bool, error) {
-	names, err := s.names(folder)
+	names, err := s.readNames(folder)
 	if err != nil {
 		return false, err
 	}
@@ -39,9 +39,9 @@ func (s *Store) walk(ctx context.Context, folder string, depth int, prefix, afte
 		if depth < 2 {
 			full += "/"
 			if _, _, err := blobs.ParseKey(full + strings.Repeat("x/", 1-depth) + "x"); err != nil {
-				continue // Objects, or not ours
+				continue // _objects, or an unrelated directory
 			}
-			if !overlap(full, prefix) || full < after && !strings.HasPrefix(after, full) {
+			if !mayContain(full, prefix) || full < after && !strings.HasPrefix(after, full) {
 				continue
 			}
 			more, err := s.walk(ctx, full, depth+1, prefix, after, yield)
@@ -57,11 +57,11 @@ func (s *Store) walk(ctx context.Context, folder string, depth int, prefix, afte
 			continue
 		}
 		info, err := s.dir().Lstat(full)
-		if errors.Is(err, iofs.ErrNotExist) || err == nil && info.IsDir() { // blobs.OldFolder has the form of a key
+		if errors.Is(err, iofs.ErrNotExist) || err == nil && info.IsDir() { // the directory blobs.OldFolder parses as a key
 			continue
 		}
 		if err != nil {
-			return false, known(err)
+			return false, translateError(err)
 		}
 		if !yield(blobs.Object{Key: full, Size: info.Size(), Modified: info.ModTime()}) {
 			return false, nil
@@ -70,33 +70,33 @@ func (s *Store) walk(ctx context.Context, folder string, depth int, prefix, afte
 	return true, nil
 }
 
-// overlap answers whether a folder can hold keys with the prefix.
-func overlap(folder, prefix string) bool {
+// mayContain reports whether folder can contain keys that start with prefix.
+func mayContain(folder, prefix string) bool {
 	return strings.HasPrefix(folder, prefix) || strings.HasPrefix(prefix, folder)
 }
 
-// names answers the sorted names in a folder; of one that is gone or is no folder, none.
-func (s *Store) names(folder string) ([]string, error) {
+// readNames returns the sorted names in folder, or none if it is missing or not a directory.
+func (s *Store) readNames(folder string) ([]string, error) {
 	d, err := s.dir().Open("./" + strings.TrimSuffix(folder, "/"))
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, known(err)
+		return nil, translateError(err)
 	}
-	defer func() { _ = d.Close() }() // only read
+	defer func() { _ = d.Close() }() // read-only
 	if info, err := d.Stat(); err != nil || !info.IsDir() {
-		return nil, known(err)
+		return nil, translateError(err)
 	}
 	names, err := d.Readdirnames(-1)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, known(err)
+		return nil, translateError(err)
 	}
 	slices.Sort(names)
 	return names, nil
 }
 
-// ListMultiparts implements blobs.Store: there are none.
+// ListMultiparts implements blobs.Store. It yields nothing.
 func (s *Store) ListMultiparts(context.Context, string) iter.Seq2[blobs.Multipart, error] {
 	return func(func(blobs.Multipart, error) bool) {}
 }

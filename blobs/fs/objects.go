@@ -19,11 +19,11 @@ import (
 
 const (
 	objectsDir = "_objects"
-	// magic begins every object's file; the version follows up to the end of the line, then the body.
+	// magic starts every object's file. The version follows on the same line, and the body on the next.
 	magic = "pontoon object "
-	// maxFile bounds an object's file: the line and 1 MiB.
+	// maxFile is the maximum size of an object's file: the version line plus 1 MiB.
 	maxFile = 1<<20 + 256
-	// lockWait bounds waiting for another process' lock, lockPoll is how often it is tried.
+	// lockWait limits the wait for another process's lock, and lockPoll is the polling interval.
 	lockWait, lockPoll = 10 * time.Second, 5 * time.Millisecond
 )
 
@@ -42,12 +42,12 @@ func (s *Store) get(name string) ([]byte, string, error) {
 	}
 	f, err := s.dir().Open(objectsDir + "/" + name)
 	if err != nil {
-		return nil, "", known(err)
+		return nil, "", translateError(err)
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // read-only
 	all, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err != nil {
-		return nil, "", known(err)
+		return nil, "", translateError(err)
 	}
 	line, body, ok := bytes.Cut(all, []byte("\n"))
 	version, isObject := strings.CutPrefix(string(line), magic)
@@ -57,14 +57,14 @@ func (s *Store) get(name string) ([]byte, string, error) {
 	return body, version, nil
 }
 
-// PutIfAbsent implements blobs.Objects: link(2) never replaces, so one of any number wins.
+// PutIfAbsent implements blobs.Objects. It uses link(2), which never overwrites, so only one concurrent caller succeeds.
 func (s *Store) PutIfAbsent(_ context.Context, name string, body []byte) (string, error) {
 	version, err := s.put(name, body, func(temporary, target string) error {
 		err := s.dir().Link(temporary, target)
 		if errors.Is(err, iofs.ErrExist) {
 			return blobs.ErrExists
 		}
-		_ = s.dir().Remove(temporary) // its second name; what remains is passed over
+		_ = s.dir().Remove(temporary) // a leftover temporary file is harmless
 		return err
 	})
 	if err != nil {
@@ -73,8 +73,8 @@ func (s *Store) PutIfAbsent(_ context.Context, name string, body []byte) (string
 	return version, nil
 }
 
-// PutIfMatch implements blobs.Objects: compare and rename under a lock that the
-// system takes back when its holder dies.
+// PutIfMatch implements blobs.Objects. It compares and renames under a file lock, which the kernel releases if its holder
+// dies.
 func (s *Store) PutIfMatch(ctx context.Context, name string, body []byte, version string) (string, error) {
 	unlock, err := s.lock(ctx, name)
 	if err != nil {
@@ -94,38 +94,38 @@ func (s *Store) PutIfMatch(ctx context.Context, name string, body []byte, versio
 	return version, nil
 }
 
-// put writes a durable temporary file, has publish give it its name, and makes the name durable.
+// put writes and syncs a temporary file, calls publish to give it its final name, and syncs the directories.
 func (s *Store) put(name string, body []byte, publish func(temporary, target string) error) (string, error) {
 	if err := blobs.ValidateObject(name, body); err != nil {
 		return "", err
 	}
 	target := objectsDir + "/" + name
 	if err := s.dir().MkdirAll(path.Dir(target), s.perm); err != nil {
-		return "", known(err)
+		return "", translateError(err)
 	}
 	version := rand.Text()
 	temporary := path.Dir(target) + "/." + version
 	f, err := s.dir().OpenFile(temporary, os.O_CREATE|os.O_EXCL|os.O_WRONLY, s.perm&0o666)
 	if err != nil {
-		return "", known(err)
+		return "", translateError(err)
 	}
 	_, err = f.Write(append([]byte(magic+version+"\n"), body...))
 	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
 		err = publish(temporary, target)
 	}
 	if err != nil {
-		_ = s.dir().Remove(temporary) // the first error says why
-		return "", known(err)
+		_ = s.dir().Remove(temporary) // the first error takes precedence
+		return "", translateError(err)
 	}
 	for folder := path.Dir(target); folder != "."; folder = path.Dir(folder) {
 		if err := s.syncFolder(folder); err != nil {
-			return "", known(err)
+			return "", translateError(err)
 		}
 	}
-	return version, known(s.syncFolder("."))
+	return version, translateError(s.syncFolder("."))
 }
 
-// lock takes the lock of an object's name, between processes and nodes.
+// lock acquires the lock for an object's name, which excludes other processes and nodes.
 func (s *Store) lock(ctx context.Context, name string) (unlock func(), err error) {
 	if err := blobs.ValidateObjectName(name); err != nil {
 		return nil, err
@@ -133,7 +133,7 @@ func (s *Store) lock(ctx context.Context, name string) (unlock func(), err error
 	folder := objectsDir + "/" + path.Dir(name)
 	f, err := s.dir().OpenFile(folder+"/."+path.Base(name)+".lock", os.O_CREATE|os.O_RDWR, s.perm&0o666)
 	if err != nil {
-		return nil, known(err)
+		return nil, translateError(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, lockWait)
 	defer cancel()
@@ -142,15 +142,15 @@ func (s *Store) lock(ctx context.Context, name string) (unlock func(), err error
 	for {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		if err == nil {
-			return func() { _ = f.Close() }, nil // closing unlocks
+			return func() { _ = f.Close() }, nil // closing releases the lock
 		}
 		if !errors.Is(err, syscall.EWOULDBLOCK) && !errors.Is(err, syscall.EINTR) {
-			_ = f.Close() // the lock's error says why
+			_ = f.Close() // the lock error takes precedence
 			return nil, fmt.Errorf("lock: %w: %w", blobs.ErrUnsupported, err)
 		}
 		select {
 		case <-ctx.Done():
-			_ = f.Close() // only a lock
+			_ = f.Close() // nothing was written
 			return nil, fmt.Errorf("lock: %w: %w", blobs.ErrUnavailable, context.Cause(ctx))
 		case <-tick.C:
 		}

@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// Try does all that a store does with files in a folder of its own below root, and removes that. It does not make root.
+// Try tests the file operations that a Store needs, in a temporary directory below root. It does not create root.
 func Try(root string) (err error) {
-	dir, err := os.MkdirTemp(root, ".probe-") // the dot keeps it out of lists
+	dir, err := os.MkdirTemp(root, ".probe-") // listings skip names that start with a dot
 	if err != nil {
 		return err
 	}

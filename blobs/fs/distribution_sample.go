@@ -7,7 +7,8 @@ import (
 	"os"
 )
 
-// Glance answers the paths of at most n files from the root on, whoever wrote them. It passes over folders that it may not read, such as lost+found.
+// Glance returns the paths of up to n files under the root, whether or not they belong to a registry. It skips unreadable
+// directories, such as lost+found.
 func (o *Old) Glance(ctx context.Context, n int) (names []string, err error) {
 	err = iofs.WalkDir(os.DirFS(o.root), ".", func(name string, e iofs.DirEntry, err error) error {
 		switch {
@@ -21,7 +22,7 @@ func (o *Old) Glance(ctx context.Context, n int) (names []string, err error) {
 		return context.Cause(ctx)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list %s: %w", o.root, known(err))
+		return nil, fmt.Errorf("list %s: %w", o.root, translateError(err))
 	}
 	return names, nil
 }

@@ -19,43 +19,44 @@ import (
 )
 
 const (
-	// writeBuffer is what one writer holds in memory, in bytes.
+	// writeBuffer is the size of each writer's buffer, in bytes.
 	writeBuffer = 256 << 10
-	// maxPieces bounds the pieces of one upload: its row in the ledger must stay small.
+	// maxPieces limits the pieces of an upload, to keep its record in the metadata store small.
 	maxPieces = 4096
-	// smallPiece and bigPiece bound the pieces that a resuming attempt copies (FS-3), in bytes; the bound
-	// doubles from one to the other as pieces get more, so 4,096 of them hold at least 120 GiB however small the chunks.
+	// A resuming attempt copies the last piece if it is below a threshold (FS-3). The threshold doubles from smallPiece
+	// to bigPiece bytes as the number of pieces grows, so maxPieces pieces hold at least 120 GiB with any chunk size.
 	smallPiece, bigPiece = 4 << 20, 32 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// writer is one attempt and its file.
+// writer implements blobs.Writer with one file per attempt.
 //
 //	open ── Write, Save ──► open ── Close ──► sealed
-//	  └────── an error, Abandon ──► abandoned (the file is garbage unless the ledger accepted a Save)
+//	  └────── error, Abandon ──► abandoned (the file is garbage unless a Save was accepted)
 type writer struct {
-	s    *Store
-	a    blobs.Attempt
-	base blobs.Progress // what stands before the file
-	f    *os.File
-	buf  *bufio.Writer
-	err  error // the first error; nothing is written or saved after it
-	// size and sum are of the file's bytes; at is their state at the last Boundary.
-	size int64
-	sum  uint32
-	at   mark
-	// synced is how many bytes of the file, its folders included, are durable.
+	s       *Store
+	attempt blobs.Attempt
+	base    blobs.Progress // the bytes that precede the file
+	f       *os.File
+	buf     *bufio.Writer
+	err     error // the first error; nothing is written or saved after it
+	// size and sum are the file's length and CRC-32C. lastBoundary holds their values at the last Boundary.
+	size         int64
+	sum          uint32
+	lastBoundary mark
+	// synced is the number of durable bytes in the file. If it is positive, the file's directories are durable too.
 	synced int64
 }
 
-// mark is a place in the file where a Save may end.
+// mark is a position in the file at which a Save may end, with the checksum up to there.
 type mark struct {
 	size int64
 	sum  uint32
 }
 
-// Writer implements blobs.Store. A small last piece of a.From is verified and copied (FS-3).
+// Writer implements blobs.Store. If the last piece of a.From is small, it is verified and copied into the new file
+// (FS-3).
 func (s *Store) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, error) {
 	if err := a.Validate(); err != nil {
 		return nil, err
@@ -70,26 +71,26 @@ func (s *Store) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, erro
 	if err != nil {
 		return nil, fmt.Errorf("begin %s: %w", a.Key(0), err)
 	}
-	w := &writer{s: s, a: a, base: a.From, f: f, buf: bufio.NewWriterSize(f, writeBuffer)}
-	if err := w.absorb(ctx); err != nil {
+	w := &writer{s: s, attempt: a, base: a.From, f: f, buf: bufio.NewWriterSize(f, writeBuffer)}
+	if err := w.mergeLastPiece(ctx); err != nil {
 		w.Abandon()
 		return nil, fmt.Errorf("resume %s: %w", a.Key(0), err)
 	}
 	return w, nil
 }
 
-// create makes the file of a new key and its folders. The folder may be
-// removed by a Delete between the two steps: then they are repeated.
+// create creates the file for a new key, and its directories. It retries if a concurrent Delete removes the directory in
+// between.
 func (s *Store) create(key string) (*os.File, error) {
 	for range 10 {
 		if err := s.mkdir(path.Dir(path.Dir(key))); err != nil {
-			return nil, known(err)
+			return nil, translateError(err)
 		}
 		if err := s.mkdir(path.Dir(key)); err != nil {
 			if errors.Is(err, iofs.ErrNotExist) {
 				continue
 			}
-			return nil, known(err)
+			return nil, translateError(err)
 		}
 		f, err := s.dir().OpenFile(key, os.O_CREATE|os.O_EXCL|os.O_RDWR, s.perm&0o666)
 		if errors.Is(err, iofs.ErrNotExist) {
@@ -98,13 +99,13 @@ func (s *Store) create(key string) (*os.File, error) {
 		if errors.Is(err, iofs.ErrExist) {
 			return nil, fmt.Errorf("%w: keys are never used twice: %w", blobs.ErrExists, err)
 		}
-		return f, known(err)
+		return f, translateError(err)
 	}
 	return nil, fmt.Errorf("its directory was removed repeatedly: %w", blobs.ErrUnavailable)
 }
 
-// absorb copies a small last piece to the beginning of the file, verified (BLOB-6).
-func (w *writer) absorb(ctx context.Context) error {
+// mergeLastPiece verifies a small last piece (BLOB-6) and copies it to the start of the file.
+func (w *writer) mergeLastPiece(ctx context.Context) error {
 	n := len(w.base.Pieces)
 	if n == 0 {
 		return nil
@@ -118,7 +119,7 @@ func (w *writer) absorb(ctx context.Context) error {
 	return w.s.copyPiece(ctx, w, last)
 }
 
-// statPiece notices a piece that is gone or too short before bytes are added to it; its checksum is verified at Finish.
+// statPiece detects a missing or truncated piece before the upload continues. Finish verifies its checksum.
 func (s *Store) statPiece(p blobs.Piece) error {
 	size, err := s.Stat(context.Background(), p.Key)
 	if err == nil && size < p.Size {
@@ -127,25 +128,25 @@ func (s *Store) statPiece(p blobs.Piece) error {
 	return err
 }
 
-// copyPiece writes the piece's bytes to w; they must be those that were saved.
+// copyPiece copies the piece to w and verifies its checksum.
 func (s *Store) copyPiece(ctx context.Context, w io.Writer, p blobs.Piece) error {
 	f, size, err := s.openKey(p.Key)
 	if err != nil {
 		return fmt.Errorf("piece %s: %w", p.Key, err)
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // read-only
 	if size < p.Size {
 		return fmt.Errorf("piece %s has %d bytes, the metadata records %d: %w", p.Key, size, p.Size, blobs.ErrCorrupt)
 	}
 	buf := make([]byte, min(1<<20, p.Size))
 	sum := uint32(0)
-	for rest := p.Size; rest > 0; { // never beyond p.Size: a paused writer may have appended more (FS-1)
+	for rest := p.Size; rest > 0; { // stop at p.Size, because a paused writer may have appended more (FS-1)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		n, err := io.ReadFull(f, buf[:min(rest, int64(len(buf)))])
 		if err != nil {
-			return fmt.Errorf("piece %s: %w", p.Key, known(err))
+			return fmt.Errorf("piece %s: %w", p.Key, translateError(err))
 		}
 		sum = crc32.Update(sum, castagnoli, buf[:n])
 		if _, err := w.Write(buf[:n]); err != nil {
@@ -173,42 +174,42 @@ func (w *writer) Write(b []byte) (int, error) {
 			break
 		}
 		if w.base.Size+w.size == next {
-			w.at = mark{size: w.size, sum: w.sum}
+			w.lastBoundary = mark{size: w.size, sum: w.sum}
 		}
 		b = b[n:]
 	}
 	if w.err != nil {
-		return total, fmt.Errorf("write %s: %w", w.a.Key(0), w.err)
+		return total, fmt.Errorf("write %s: %w", w.attempt.Key(0), w.err)
 	}
 	return total, nil
 }
 
-// fail ends the attempt with its first error: after a failed write or fsync
-// nothing can be said of the file's end, and a second fsync may wrongly succeed.
+// fail ends the attempt and records its first error. After a failed write or fsync the end of the file is undefined, and
+// a second fsync may wrongly succeed.
 func (w *writer) fail(err error) {
 	if w.err == nil {
-		w.err = known(err)
+		w.err = translateError(err)
 	}
-	_ = w.f.Close()    // the first error says why
-	if w.synced == 0 { // no Save answered with it, so the ledger does not know it
-		_ = w.s.dir().Remove(w.a.Key(0)) // what remains is an orphan, which the sweep finds
+	_ = w.f.Close()    // the first error takes precedence
+	if w.synced == 0 { // never saved, so the metadata store does not reference it
+		_ = w.s.dir().Remove(w.attempt.Key(0)) // on failure, the orphan sweep removes it
 	}
 }
 
 func (w *writer) Save(context.Context) (blobs.Progress, error) {
 	if w.err != nil {
-		return blobs.Progress{}, fmt.Errorf("save %s: %w", w.a.Key(0), w.err)
+		return blobs.Progress{}, fmt.Errorf("save %s: %w", w.attempt.Key(0), w.err)
 	}
-	if w.base.Size+w.at.size <= w.a.From.Size {
-		return w.a.From, nil
+	if w.base.Size+w.lastBoundary.size <= w.attempt.From.Size {
+		return w.attempt.From, nil
 	}
-	if err := w.sync(w.at.size); err != nil {
-		return blobs.Progress{}, fmt.Errorf("save %s: %w", w.a.Key(0), err)
+	if err := w.sync(w.lastBoundary.size); err != nil {
+		return blobs.Progress{}, fmt.Errorf("save %s: %w", w.attempt.Key(0), err)
 	}
-	return w.progress(w.at), nil
+	return w.progress(w.lastBoundary), nil
 }
 
-// sync makes the first size bytes of the file and its name durable.
+// sync makes the first size bytes of the file, and its directory entry, durable.
 func (w *writer) sync(size int64) error {
 	if w.synced >= size && size > 0 {
 		return nil
@@ -218,7 +219,7 @@ func (w *writer) sync(size int64) error {
 	switch {
 	case err != nil:
 	case w.synced == 0:
-		err = together(w.f.Sync, func() error { return w.s.syncFolders(w.a.Key(0)) })
+		err = syncConcurrently(w.f.Sync, func() error { return w.s.syncFolders(w.attempt.Key(0)) })
 	default:
 		err = w.f.Sync()
 	}
@@ -232,36 +233,36 @@ func (w *writer) sync(size int64) error {
 
 func (w *writer) progress(m mark) blobs.Progress {
 	p := w.base
-	p.Pieces = append(slices.Clone(w.base.Pieces), blobs.Piece{Key: w.a.Key(0), Size: m.size, CRC32C: m.sum})
+	p.Pieces = append(slices.Clone(w.base.Pieces), blobs.Piece{Key: w.attempt.Key(0), Size: m.size, CRC32C: m.sum})
 	p.Size += m.size
 	return p
 }
 
-// errEnded is what a writer answers after Close or Abandon.
+// errEnded is returned after Close or Abandon.
 var errEnded = errors.New("the attempt has ended")
 
 func (w *writer) Close(context.Context) (blobs.Progress, error) {
 	if w.err != nil {
-		return blobs.Progress{}, fmt.Errorf("close %s: %w", w.a.Key(0), w.err)
+		return blobs.Progress{}, fmt.Errorf("close %s: %w", w.attempt.Key(0), w.err)
 	}
-	if w.base.Size+w.size == w.a.From.Size { // nothing came: the file is not needed
+	if w.base.Size+w.size == w.attempt.From.Size { // no new bytes, so the file is not needed
 		w.Abandon()
-		return w.a.From, nil
+		return w.attempt.From, nil
 	}
 	err := w.buf.Flush()
 	if err == nil {
-		err = w.f.Chmod(w.s.perm & 0o444) // FS-2
+		err = w.f.Chmod(w.s.perm & 0o444) // seal the file (FS-2)
 	}
 	if err == nil {
-		err = w.sync(w.size + 1) // always: the seal, too, must be durable
+		err = w.sync(w.size + 1) // force a sync, to make the seal durable
 	}
 	if err != nil {
 		w.fail(err)
-		return blobs.Progress{}, fmt.Errorf("close %s: %w", w.a.Key(0), w.err)
+		return blobs.Progress{}, fmt.Errorf("close %s: %w", w.attempt.Key(0), w.err)
 	}
 	w.err = errEnded
 	if err := w.f.Close(); err != nil {
-		return blobs.Progress{}, fmt.Errorf("close %s: %w", w.a.Key(0), known(err))
+		return blobs.Progress{}, fmt.Errorf("close %s: %w", w.attempt.Key(0), translateError(err))
 	}
 	return w.progress(mark{size: w.size, sum: w.sum}), nil
 }
@@ -272,7 +273,7 @@ func (w *writer) Abandon() {
 	}
 }
 
-// mkdir makes one folder; that it exists is fine.
+// mkdir creates a directory unless it already exists.
 func (s *Store) mkdir(name string) error {
 	err := s.dir().Mkdir(name, s.perm)
 	if errors.Is(err, iofs.ErrExist) {
@@ -281,12 +282,12 @@ func (s *Store) mkdir(name string) error {
 	return err
 }
 
-// syncFolders makes the name of a file durable: in its folder, that in the epoch's, that in the root.
+// syncFolders makes a file's path durable by syncing the upload's directory, the epoch's directory and the root.
 func (s *Store) syncFolders(key string) error {
 	upload := path.Dir(key)
 	epoch := path.Dir(upload)
-	err := together(func() error { return s.syncFolder(upload) }, func() error { return s.syncFolder(epoch) })
-	if errors.Is(err, iofs.ErrNotExist) { // its file was just written: Follow went on in another directory
+	err := syncConcurrently(func() error { return s.syncFolder(upload) }, func() error { return s.syncFolder(epoch) })
+	if errors.Is(err, iofs.ErrNotExist) { // the file was just written, so Follow must have switched directories
 		return fmt.Errorf("%w: the directory was replaced while %s was written", blobs.ErrUnavailable, key)
 	}
 	if err != nil {
@@ -304,12 +305,12 @@ func (s *Store) syncFolders(key string) error {
 	return nil
 }
 
-// together waits for two syncs side by side, so that one commit of the journal, or one flush of the disk, can serve both.
-// Their order does not matter: nothing names a key before all its syncs have ended.
-func together(one, other func() error) error {
+// syncConcurrently runs two syncs in parallel, so that one journal commit or disk flush can serve both. Their order does
+// not matter, because a key is not referenced until all its syncs have finished.
+func syncConcurrently(first, second func() error) error {
 	var g errgroup.Group
-	g.Go(other)
-	err := one()
+	g.Go(second)
+	err := first()
 	return cmp.Or(err, g.Wait())
 }
 

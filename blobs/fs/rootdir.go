@@ -9,13 +9,13 @@ import (
 	"syscall"
 )
 
-// ErrMissing says that there is no directory at the store's path: perhaps what it lies on is not mounted.
+// ErrMissing means that the store's directory does not exist, perhaps because its file system is not mounted.
 var ErrMissing = errors.New("the directory does not exist")
 
-// dir is where files are; see Follow.
-func (s *Store) dir() *os.Root { return s.now.Load() }
+// dir returns the directory that is currently in use; see Follow.
+func (s *Store) dir() *os.Root { return s.root.Load() }
 
-// closedRoot is where a store is whose directory is missing: each of its calls fails with os.ErrClosed.
+// closedRoot returns a placeholder for a missing directory. All its operations fail with os.ErrClosed.
 func closedRoot() (*os.Root, error) {
 	root, err := os.OpenRoot(string(os.PathSeparator))
 	if err != nil {
@@ -24,47 +24,47 @@ func closedRoot() (*os.Root, error) {
 	return root, root.Close()
 }
 
-// Follow looks which directory the path names now, and goes on in that one. An open directory stays what it was: one that
-// was opened before its mount came would be written below the mount for as long as the process lives. changed says
-// that it is another one than before; what was being written there fails. It costs two calls of the system, and waits
-// for a mount that hangs.
+// Follow resolves the store's path again and switches to the directory that it now names. Without this, a directory that
+// was opened before a file system was mounted over it would stay in use for the life of the process. changed reports
+// whether the directory differs from the previous one; if so, writes in progress fail. Follow costs two system calls and
+// blocks if the mount hangs.
 func (s *Store) Follow() (changed bool, err error) {
-	there, err := os.Stat(s.path)
+	pathInfo, err := os.Stat(s.path)
 	if err != nil {
 		if !errors.Is(err, iofs.ErrNotExist) {
-			return false, known(err)
+			return false, translateError(err)
 		}
-		nowhere, cerr := closedRoot()
+		placeholder, cerr := closedRoot()
 		if cerr != nil {
 			return false, cerr
 		}
-		return s.move(nowhere), fmt.Errorf("%s: %w", s.path, ErrMissing)
+		return s.switchDir(placeholder), fmt.Errorf("%s: %w", s.path, ErrMissing)
 	}
-	if here, err := s.dir().Stat("."); err == nil && os.SameFile(here, there) {
+	if openInfo, err := s.dir().Stat("."); err == nil && os.SameFile(openInfo, pathInfo) {
 		return false, nil
 	}
 	root, err := os.OpenRoot(s.path)
 	if err != nil {
-		return false, known(err)
+		return false, translateError(err)
 	}
-	return s.move(root), nil
+	return s.switchDir(root), nil
 }
 
-// move goes on in another directory. It answers false when there was none and is none.
-func (s *Store) move(to *os.Root) (changed bool) {
+// switchDir replaces the current directory. It returns false if both the old and the new directory are missing.
+func (s *Store) switchDir(to *os.Root) (changed bool) {
 	_, err := to.Stat(".")
-	before := s.now.Swap(to)
-	if _, was := before.Stat("."); was == nil || err == nil {
+	previous := s.root.Swap(to)
+	if _, statErr := previous.Stat("."); statErr == nil || err == nil {
 		changed = true
 	}
-	_ = before.Close() // only a place
+	_ = previous.Close() // a directory handle has nothing to flush
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.synced)
 	return changed
 }
 
-// Make makes the directory if need be, and checks that it can be written.
+// Make creates the store's directory and its subdirectory for small objects if they do not exist.
 func (s *Store) Make() error {
 	err := os.Mkdir(s.path, s.perm)
 	if err == nil || errors.Is(err, iofs.ErrExist) {
@@ -79,28 +79,28 @@ func (s *Store) Make() error {
 	return nil
 }
 
-// probeSize is what Serves writes, in bytes: enough that a full disk says so.
+// probeSize is the size of the test file of Serves and Try, in bytes. It is large enough to detect a full disk.
 const probeSize = 64 << 10
 
-// Serves writes a little where the layers of the epoch go, and takes it away again: nil when a push gets that far.
+// Serves checks that layers can be written, by creating and removing a small file in the epoch's directory.
 func (s *Store) Serves(epoch string) error {
 	if err := s.mkdir(epoch); err != nil {
-		return fmt.Errorf("write to %s: %w", s.path, known(err))
+		return fmt.Errorf("write to %s: %w", s.path, translateError(err))
 	}
-	name := epoch + "/.probe-" + rand.Text() // the dot keeps it out of lists
+	name := epoch + "/.probe-" + rand.Text() // listings skip names that start with a dot
 	f, err := s.dir().OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, s.perm&0o666)
 	if err != nil {
-		return fmt.Errorf("write to %s: %w", s.path, known(err))
+		return fmt.Errorf("write to %s: %w", s.path, translateError(err))
 	}
 	_, err = f.Write(make([]byte, probeSize))
 	if err = errors.Join(err, f.Close(), s.dir().Remove(name)); err != nil {
-		return fmt.Errorf("write to %s: %w", s.path, known(err))
+		return fmt.Errorf("write to %s: %w", s.path, translateError(err))
 	}
 	return nil
 }
 
-// Refusal says in a sentence what to mend when an error is the directory's answer to everybody; empty for one that is of
-// a single request, or that says nothing.
+// Refusal returns advice for the operator if err indicates a problem that affects all requests, such as a full disk. It
+// returns "" for errors that are specific to one request or have no known cause.
 func Refusal(err error) string {
 	switch {
 	case errors.Is(err, syscall.EROFS):

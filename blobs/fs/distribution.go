@@ -18,39 +18,40 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Old implements blobs.Old over the directory of distribution. It follows symbolic links as distribution does, and holds nothing open,
-// so it sees a mount as soon as that is there.
+// Old implements blobs.Old for the directory of a Distribution registry. Like Distribution, it follows symbolic links. It
+// keeps nothing open, so it sees a new mount immediately.
 type Old struct{ root string }
 
-// OpenOld answers the directory that distribution calls its rootdirectory. It makes nothing, and looks at nothing.
+// OpenOld returns an Old for Distribution's rootdirectory. It does not access the file system.
 func OpenOld(root string) *Old { return &Old{root} }
 
 func (o *Old) path(key string) (string, error) {
 	return filepath.Join(o.root, filepath.FromSlash(key)), blobs.ValidateOldKey(key)
 }
 
-// known tells a file that is missing from a directory that is: what is not mounted has lost nothing.
-func (o *Old) known(err error) error {
+// translateError returns ErrUnavailable instead of ErrNotFound if the whole directory is missing, so that an unmounted
+// file system does not cause blobs to be marked lost.
+func (o *Old) translateError(err error) error {
 	if errors.Is(err, iofs.ErrNotExist) {
 		if _, err := os.Stat(filepath.Join(o.root, blobs.OldFolder)); err != nil {
 			return fmt.Errorf("%w: %s has no %s: %w", blobs.ErrUnavailable, o.root, blobs.OldFolder, ErrMissing)
 		}
 	}
-	return known(err)
+	return translateError(err)
 }
 
 // Open implements blobs.Source.
 func (o *Old) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
-	size, err := o.Stat(ctx, key) // first: to open a pipe would wait for ever
+	size, err := o.Stat(ctx, key) // before opening, because opening a FIFO would block forever
 	if err != nil {
 		return nil, err
 	}
-	path, _ := o.path(key) // Stat has judged it
+	path, _ := o.path(key) // Stat has validated the key
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", key, o.known(err))
+		return nil, fmt.Errorf("open %s: %w", key, o.translateError(err))
 	}
-	return streamOf(f, key, size, offset, length)
+	return newStream(f, key, size, offset, length)
 }
 
 // Stat implements blobs.Source.
@@ -61,7 +62,7 @@ func (o *Old) Stat(_ context.Context, key string) (int64, error) {
 	}
 	info, err := os.Stat(path)
 	if err != nil {
-		return 0, fmt.Errorf("stat %s: %w", key, o.known(err))
+		return 0, fmt.Errorf("stat %s: %w", key, o.translateError(err))
 	}
 	if !info.Mode().IsRegular() {
 		return 0, fmt.Errorf("stat %s: not a regular file: %w", key, blobs.ErrNotFound)
@@ -74,7 +75,7 @@ func (o *Old) Presign(_ context.Context, key string, _ time.Duration) (string, e
 	return "", fmt.Errorf("presign %s: %w", key, blobs.ErrUnsupported)
 }
 
-// Delete implements blobs.Old. A folder that becomes empty goes with its file.
+// Delete implements blobs.Old. It also removes a file's directory if that becomes empty.
 func (o *Old) Delete(ctx context.Context, keys ...string) error {
 	var failed []error
 	for _, key := range keys {
@@ -83,20 +84,20 @@ func (o *Old) Delete(ctx context.Context, keys ...string) error {
 		}
 		path, err := o.path(key)
 		if err == nil {
-			err = o.known(os.Remove(path))
+			err = o.translateError(os.Remove(path))
 		}
 		if err != nil && !errors.Is(err, blobs.ErrNotFound) {
 			failed = append(failed, fmt.Errorf("delete %s: %w", key, err))
 			continue
 		}
 		if folder, err := os.Lstat(filepath.Dir(path)); err == nil && folder.IsDir() {
-			_ = os.Remove(filepath.Dir(path)) // refused by the system unless empty
+			_ = os.Remove(filepath.Dir(path)) // fails unless the directory is empty
 		}
 	}
 	return errors.Join(failed...)
 }
 
-// List implements blobs.Source. It reads one folder at a time, and none that has no key to yield.
+// List implements blobs.Source. It reads one directory at a time and skips directories that cannot contain matching keys.
 func (o *Old) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	return func(yield func(blobs.Object, error) bool) {
 		if _, err := o.walk(ctx, blobs.OldFolder, prefix, after, func(f blobs.Object) bool { return yield(f, nil) }); err != nil {
@@ -115,7 +116,7 @@ func (o *Old) walk(ctx context.Context, folder, prefix, after string, yield func
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
 		case strings.HasSuffix(key, "/"):
-			if !overlap(key, prefix) || key < after && !strings.HasPrefix(after, key) {
+			if !mayContain(key, prefix) || key < after && !strings.HasPrefix(after, key) {
 				continue
 			}
 			if more, err := o.walk(ctx, key, prefix, after, yield); err != nil || !more {
@@ -123,7 +124,7 @@ func (o *Old) walk(ctx context.Context, folder, prefix, after string, yield func
 			}
 		case strings.HasPrefix(key, prefix) && key > after:
 			info, err := os.Stat(filepath.Join(o.root, key))
-			if err = o.known(err); err != nil && !errors.Is(err, blobs.ErrNotFound) {
+			if err = o.translateError(err); err != nil && !errors.Is(err, blobs.ErrNotFound) {
 				return false, err
 			}
 			if err == nil && info.Mode().IsRegular() && !yield(blobs.Object{Key: key, Size: info.Size(), Modified: info.ModTime()}) {
@@ -134,8 +135,8 @@ func (o *Old) walk(ctx context.Context, folder, prefix, after string, yield func
 	return true, nil
 }
 
-// children answers what a folder has, in the order of keys: folders with their slash. Where prefix names a folder in it, that is
-// all, so that a look at one tag does not read the names of all repositories.
+// children returns the keys in folder in sorted order, with a trailing slash for directories. If prefix selects one
+// subdirectory, it returns only that, so that looking up one tag does not read the names of all repositories.
 func (o *Old) children(folder, prefix string) (keys []string, err error) {
 	if rest, below := strings.CutPrefix(prefix, folder); below {
 		if name, _, deeper := strings.Cut(rest, "/"); deeper && name != "" && name != "." && name != ".." {
@@ -143,15 +144,15 @@ func (o *Old) children(folder, prefix string) (keys []string, err error) {
 		}
 	}
 	entries, err := os.ReadDir(filepath.Join(o.root, folder))
-	if err = o.known(err); err != nil && !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, syscall.ENOTDIR) {
+	if err = o.translateError(err); err != nil && !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, syscall.ENOTDIR) {
 		return nil, err
 	}
 	for _, e := range entries {
 		key, isDir := folder+e.Name(), e.IsDir()
 		if e.Type()&iofs.ModeSymlink != 0 {
 			info, err := os.Stat(filepath.Join(o.root, key))
-			if err != nil { // a loop, or a disk that is not there: to pass it over would hide what is below
-				return nil, fmt.Errorf("follow the link %s: %w: %v", key, blobs.ErrUnavailable, err) //nolint:errorlint // it is no missing key
+			if err != nil { // a loop or an unmounted disk; skipping the link would hide its content
+				return nil, fmt.Errorf("follow the link %s: %w: %v", key, blobs.ErrUnavailable, err) //nolint:errorlint // must not match ErrNotExist
 			}
 			isDir = info.IsDir()
 		}
@@ -164,9 +165,9 @@ func (o *Old) children(folder, prefix string) (keys []string, err error) {
 	return keys, nil
 }
 
-// Link gives a file of size bytes a second name, the first key of an attempt, and answers that key once it is durable. No byte
-// is written, and the file keeps its owner and mode. It fails between two file systems, and where the system allows links only
-// to a user's own files.
+// Link creates a hard link to a file of size bytes at the first key of the attempt to, and returns that key once it is
+// durable. No data is copied, and the file keeps its owner and mode. Link fails across file systems, and if the system
+// allows users to link only their own files.
 func (s *Store) Link(ctx context.Context, from *Old, key string, size int64, to blobs.Name) (string, error) {
 	if err := s.link(ctx, from, key, size, to); err != nil {
 		return "", fmt.Errorf("link %s: %w", key, err)
@@ -175,22 +176,22 @@ func (s *Store) Link(ctx context.Context, from *Old, key string, size int64, to 
 }
 
 func (s *Store) link(ctx context.Context, from *Old, key string, size int64, to blobs.Name) error {
-	if has, err := from.Stat(ctx, key); err != nil || has != size {
-		return cmp.Or(err, fmt.Errorf("it has %d bytes, the metadata records %d: %w", has, size, blobs.ErrCorrupt))
+	if actual, err := from.Stat(ctx, key); err != nil || actual != size {
+		return cmp.Or(err, fmt.Errorf("it has %d bytes, the metadata records %d: %w", actual, size, blobs.ErrCorrupt))
 	}
 	source, err := filepath.EvalSymlinks(filepath.Join(from.root, key))
 	if err := cmp.Or(err, to.Validate()); err != nil {
-		return known(err)
+		return translateError(err)
 	}
 	if err := cmp.Or(s.mkdir(to.Epoch), s.mkdir(to.Epoch+"/"+to.Upload)); err != nil {
-		return known(err)
+		return translateError(err)
 	}
 	if err := os.Link(source, filepath.Join(s.path, to.Key(0))); err != nil {
-		return known(err)
+		return translateError(err)
 	}
-	f, _, err := s.openKey(to.Key(0)) // by the directory that is in use, which the path may no longer name
+	f, _, err := s.openKey(to.Key(0)) // through the directory in use, which s.path may no longer name
 	if err != nil {
 		return err
 	}
-	return known(errors.Join(f.Sync(), f.Close(), s.syncFolders(to.Key(0))))
+	return translateError(errors.Join(f.Sync(), f.Close(), s.syncFolders(to.Key(0))))
 }
