@@ -14,10 +14,10 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Archive implements blobs.Archive beside the blobs of a Store.
+// Archive implements blobs.Archive within a Store.
 type Archive struct{ s *Store }
 
-// Archive answers the archive in this store.
+// Archive returns the store's archive.
 func (s *Store) Archive() *Archive { return &Archive{s} }
 
 // Put implements blobs.Archive.
@@ -30,7 +30,7 @@ func (a *Archive) Put(ctx context.Context, name string, body []byte) error {
 	}
 	a.s.mu.Lock()
 	defer a.s.mu.Unlock()
-	if _, there := a.s.archived[name]; there {
+	if _, exists := a.s.archived[name]; exists {
 		return fmt.Errorf("put %s: %w", name, blobs.ErrExists)
 	}
 	a.s.archived[name] = object{data: bytes.Clone(body), modified: time.Now()}
@@ -47,8 +47,8 @@ func (a *Archive) Get(ctx context.Context, name string) ([]byte, error) {
 	}
 	a.s.mu.Lock()
 	defer a.s.mu.Unlock()
-	o, there := a.s.archived[name]
-	if !there {
+	o, exists := a.s.archived[name]
+	if !exists {
 		return nil, fmt.Errorf("get %s: %w", name, blobs.ErrNotFound)
 	}
 	if len(o.data) > blobs.MaxArchived {
@@ -57,7 +57,7 @@ func (a *Archive) Get(ctx context.Context, name string) ([]byte, error) {
 	return bytes.Clone(o.data), nil
 }
 
-// List implements blobs.Archive; it yields what is there when it begins.
+// List implements blobs.Archive. It yields a snapshot taken when the iteration starts.
 func (a *Archive) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	return func(yield func(blobs.Object, error) bool) {
 		if ctx.Err() != nil {
@@ -99,7 +99,8 @@ func (a *Archive) Delete(ctx context.Context, names ...string) error {
 	return errors.Join(failed...)
 }
 
-// Change replaces the bytes of an object behind the archive's back, nil to remove it: for tests of damage.
+// Change replaces an object's content with the result of change, or deletes the object if the result is nil. Tests use it
+// to simulate corruption.
 func (a *Archive) Change(name string, change func(body []byte) []byte) {
 	a.s.mu.Lock()
 	defer a.s.mu.Unlock()

@@ -1,10 +1,9 @@
-// Package mem keeps blobs in memory, for tests of what stands above: a whole
-// Store, Objects and Archive with the shape of S3 (multipart uploads, part numbers,
-// ETags, a tail), so that a caller who treats it well treats S3 well.
+// Package mem implements blobs.Store, blobs.Objects and blobs.Archive in memory, for tests. It models S3 (multipart
+// uploads, part numbers, ETags and tails), so code that uses it correctly also uses S3 correctly. Simulated nodes share
+// one Store.
 //
-// It promises what blobs promises except durability: all is gone with the
-// process. It bounds no memory and is not for production. Several "nodes" share
-// one Store value.
+// The guarantees of package blobs hold, except that nothing is durable and memory use is unbounded. The package is not
+// for production use.
 package mem
 
 import (
@@ -27,18 +26,18 @@ import (
 // DefaultPartSize is the part size of New(0), in bytes.
 const DefaultPartSize = 1 << 20
 
-// maxParts is S3's bound on part numbers.
+// maxParts is S3's highest part number.
 const maxParts = 10_000
 
 // Store implements blobs.Store and blobs.Objects.
 type Store struct {
 	partSize int64
 
-	// mu guards all below. The byte slices are never changed once they are here.
+	// mu guards the fields below. Stored byte slices are never modified.
 	mu         sync.Mutex
 	objects    map[string]object
 	multiparts map[string]*multipart
-	named      map[string]named
+	named      map[string]namedObject
 	archived   map[string]object
 	counter    int
 }
@@ -59,19 +58,19 @@ type part struct {
 	etag string
 }
 
-type named struct {
+type namedObject struct {
 	body    []byte
 	version int
 }
 
-// New answers an empty store whose parts have partSize bytes (0: DefaultPartSize);
-// a small one makes many parts of little data.
+// New returns an empty store whose parts have partSize bytes, or DefaultPartSize if partSize is 0. A small size produces
+// many parts from little data.
 func New(partSize int64) *Store {
 	if partSize <= 0 {
 		partSize = DefaultPartSize
 	}
 	return &Store{
-		partSize: partSize, objects: map[string]object{}, multiparts: map[string]*multipart{}, named: map[string]named{},
+		partSize: partSize, objects: map[string]object{}, multiparts: map[string]*multipart{}, named: map[string]namedObject{},
 		archived: map[string]object{},
 	}
 }
@@ -94,15 +93,15 @@ func (s *Store) Open(ctx context.Context, key string, offset, length int64) (io.
 		return io.NopCloser(bytes.NewReader(rest)), nil
 	}
 	if length > int64(len(rest)) {
-		return io.NopCloser(io.MultiReader(bytes.NewReader(rest), cut{})), nil
+		return io.NopCloser(io.MultiReader(bytes.NewReader(rest), truncatedReader{})), nil
 	}
 	return io.NopCloser(bytes.NewReader(rest[:length])), nil
 }
 
-// cut is the end of a stream that has less than was asked for.
-type cut struct{}
+// truncatedReader ends a stream that is shorter than requested.
+type truncatedReader struct{}
 
-func (cut) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
+func (truncatedReader) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
 // Stat implements blobs.Store.
 func (s *Store) Stat(_ context.Context, key string) (int64, error) {
@@ -129,7 +128,7 @@ func (s *Store) Delete(_ context.Context, keys ...string) error {
 	return errors.Join(failed...)
 }
 
-// List implements blobs.Store; it yields what is there when it begins.
+// List implements blobs.Store. It yields a snapshot taken when the iteration starts.
 func (s *Store) List(_ context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	return func(yield func(blobs.Object, error) bool) {
 		s.mu.Lock()
@@ -178,7 +177,7 @@ func (s *Store) AbortMultipart(_ context.Context, key, id string) error {
 	return nil
 }
 
-// Presign implements blobs.Store: there is no URL of memory.
+// Presign implements blobs.Store. It always returns blobs.ErrUnsupported.
 func (s *Store) Presign(_ context.Context, key string, _ time.Duration) (string, error) {
 	return "", fmt.Errorf("presign %s: %w", key, blobs.ErrUnsupported)
 }
@@ -234,6 +233,6 @@ func (s *Store) put(name string, body []byte, version string) (string, error) {
 		return "", fmt.Errorf("put %s: %w", name, blobs.ErrChanged)
 	}
 	s.counter++
-	s.named[name] = named{body: bytes.Clone(body), version: s.counter}
+	s.named[name] = namedObject{body: bytes.Clone(body), version: s.counter}
 	return strconv.Itoa(s.counter), nil
 }

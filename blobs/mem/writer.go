@@ -14,15 +14,15 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// writer is one attempt. Parts end at multiples of the part size.
+// writer implements blobs.Writer. Parts end at multiples of the part size.
 type writer struct {
-	s       *Store
-	a       blobs.Attempt
-	p       blobs.Progress // what is durable, without the tail
-	tail    []byte         // bytes after p's parts
-	numbers blobs.Numbers
-	begun   bool // an own part is durable
-	ended   bool
+	s         *Store
+	attempt   blobs.Attempt
+	progress  blobs.Progress // the stored parts, without the tail
+	tail      []byte         // the bytes after the parts
+	numbers   blobs.Numbers
+	wrotePart bool // this attempt has stored a part
+	ended     bool
 }
 
 // Writer implements blobs.Store.
@@ -34,18 +34,18 @@ func (s *Store) Writer(_ context.Context, a blobs.Attempt) (blobs.Writer, error)
 	if err != nil {
 		return nil, err
 	}
-	w := &writer{s: s, a: a, p: a.From, numbers: numbers}
-	w.p.Parts = slices.Clone(a.From.Parts)
-	w.p.Pieces = nil
-	if w.tail, err = s.pieces(a.From.Pieces); err != nil {
+	w := &writer{s: s, attempt: a, progress: a.From, numbers: numbers}
+	w.progress.Parts = slices.Clone(a.From.Parts)
+	w.progress.Pieces = nil
+	if w.tail, err = s.readPieces(a.From.Pieces); err != nil {
 		return nil, fmt.Errorf("resume %s: %w", a.Key(0), err)
 	}
-	w.p.Size -= int64(len(w.tail))
+	w.progress.Size -= int64(len(w.tail))
 	return w, nil
 }
 
-// pieces answers the verified bytes of plain objects (BLOB-6).
-func (s *Store) pieces(pieces []blobs.Piece) ([]byte, error) {
+// readPieces verifies the pieces (BLOB-6) and returns their concatenated bytes.
+func (s *Store) readPieces(pieces []blobs.Piece) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var all []byte
@@ -66,12 +66,12 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func (w *writer) Write(b []byte) (int, error) {
 	if w.ended {
-		return 0, fmt.Errorf("write %s: the attempt has ended", w.a.Key(0))
+		return 0, fmt.Errorf("write %s: the attempt has ended", w.attempt.Key(0))
 	}
 	w.tail = append(w.tail, b...)
 	for int64(len(w.tail)) >= w.s.partSize {
 		if err := w.upload(w.tail[:w.s.partSize]); err != nil {
-			return 0, fmt.Errorf("write %s: %w", w.a.Key(0), err)
+			return 0, fmt.Errorf("write %s: %w", w.attempt.Key(0), err)
 		}
 		w.tail = bytes.Clone(w.tail[w.s.partSize:])
 	}
@@ -86,21 +86,21 @@ func (w *writer) upload(data []byte) error {
 	if number > maxParts {
 		return fmt.Errorf("part %d of at most %d: %w", number, maxParts, blobs.ErrNoRoom)
 	}
-	if w.p.MultipartID == "" {
-		w.p.MultipartKey = w.a.Key(0)
-		w.p.MultipartID = w.s.create(w.p.MultipartKey)
+	if w.progress.MultipartID == "" {
+		w.progress.MultipartKey = w.attempt.Key(0)
+		w.progress.MultipartID = w.s.createMultipart(w.progress.MultipartKey)
 	}
-	p, err := w.s.uploadPart(w.p.MultipartID, number, data)
+	p, err := w.s.uploadPart(w.progress.MultipartID, number, data)
 	if err != nil {
 		return err
 	}
-	w.p.Parts = append(w.p.Parts, p)
-	w.p.Size += p.Size
-	w.begun = true
+	w.progress.Parts = append(w.progress.Parts, p)
+	w.progress.Size += p.Size
+	w.wrotePart = true
 	return nil
 }
 
-func (s *Store) create(key string) (id string) {
+func (s *Store) createMultipart(key string) (id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.counter++
@@ -124,13 +124,13 @@ func (s *Store) uploadPart(id string, number int32, data []byte) (blobs.Part, er
 
 func (w *writer) Save(context.Context) (blobs.Progress, error) {
 	if w.ended {
-		return blobs.Progress{}, fmt.Errorf("save %s: the attempt has ended", w.a.Key(0))
+		return blobs.Progress{}, fmt.Errorf("save %s: the attempt has ended", w.attempt.Key(0))
 	}
-	if !w.begun {
-		return w.a.From, nil
+	if !w.wrotePart {
+		return w.attempt.From, nil
 	}
-	p := w.p
-	p.Parts = slices.Clone(w.p.Parts)
+	p := w.progress
+	p.Parts = slices.Clone(w.progress.Parts)
 	w.numbers.Saved(p.Parts[len(p.Parts)-1].Number)
 	p.Next = w.numbers.Beyond()
 	return p, nil
@@ -138,17 +138,17 @@ func (w *writer) Save(context.Context) (blobs.Progress, error) {
 
 func (w *writer) Close(context.Context) (blobs.Progress, error) {
 	if w.ended {
-		return blobs.Progress{}, fmt.Errorf("close %s: the attempt has ended", w.a.Key(0))
+		return blobs.Progress{}, fmt.Errorf("close %s: the attempt has ended", w.attempt.Key(0))
 	}
 	w.ended = true
-	p := w.p
-	p.Next = max(w.a.From.Next, w.numbers.Next())
-	if p.Size+int64(len(w.tail)) == w.a.From.Size && !w.begun {
-		p.Pieces = w.a.From.Pieces // nothing came
+	p := w.progress
+	p.Next = max(w.attempt.From.Next, w.numbers.Next())
+	if p.Size+int64(len(w.tail)) == w.attempt.From.Size && !w.wrotePart {
+		p.Pieces = w.attempt.From.Pieces // no new bytes were written
 	} else if len(w.tail) > 0 {
-		key := w.a.Key(0)
-		if w.p.MultipartKey == key {
-			key = w.a.Key(1)
+		key := w.attempt.Key(0)
+		if w.progress.MultipartKey == key {
+			key = w.attempt.Key(1)
 		}
 		w.s.putObject(key, w.tail)
 		p.Pieces = []blobs.Piece{{Key: key, Size: int64(len(w.tail)), CRC32C: crc32.Checksum(w.tail, castagnoli)}}
@@ -198,8 +198,8 @@ func (s *Store) finish(attempt blobs.Name, p blobs.Progress) (blobs.Finished, er
 		return blobs.Finished{}, fmt.Errorf("%d parts and %d pieces: at most one piece after the parts", len(p.Parts), len(p.Pieces))
 	}
 	parts := p.Parts
-	if s.open(p.MultipartID) && len(p.Pieces) == 1 {
-		tail, err := s.pieces(p.Pieces)
+	if s.hasMultipart(p.MultipartID) && len(p.Pieces) == 1 {
+		tail, err := s.readPieces(p.Pieces)
 		if err != nil {
 			return blobs.Finished{}, err
 		}
@@ -212,14 +212,14 @@ func (s *Store) finish(attempt blobs.Name, p blobs.Progress) (blobs.Finished, er
 	return blobs.Finished{Key: p.MultipartKey, Size: p.Size, Completed: true}, s.complete(p.MultipartKey, p.MultipartID, parts)
 }
 
-func (s *Store) open(id string) bool {
+func (s *Store) hasMultipart(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.multiparts[id] != nil
 }
 
-// complete makes the parts one object; of a multipart upload that is gone it
-// says nothing: the length of the object decides.
+// complete assembles the parts into one object. If the multipart upload no longer exists it returns nil, and the caller's
+// check of the object's size determines the outcome.
 func (s *Store) complete(key, id string, parts []blobs.Part) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
