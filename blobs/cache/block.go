@@ -126,4 +126,6 @@ func newSum(digest string, state []byte) (*sum, error) {
 	return s, nil
 }
 
-func (s *sum) right() bool { return godigest.NewDigest(s.digest.Algorithm(), s.Hash) == s.digest }
+func (s *sum) right() bool {
+	return godigest.NewDigest(s.digest.Algorithm(), s.Hash) == s.digest
+}
