@@ -11,94 +11,98 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Arrival is a fill from a source that is to be read once, such as another registry. It differs from other fills (CACHE-8):
+// Arrival is a download from a source that must be read only once, such as an upstream registry. It differs from other
+// fills (CACHE-8) as follows:
 //
-//   - It needs room within Config.Transit, not within Config.Size, so a node without a cache has arrivals too.
-//   - Nobody finds it by its digest, and it finds no file by that: its source may claim any.
-//   - Its readers wait however slow it is. They leave only when it has failed.
-//   - The last bytes of every read, also of a part, wait until the whole layer has its digest.
+//   - It counts against Config.Transit instead of Config.Size, so it also works on a node with no cache.
+//   - It is never looked up by digest and never reuses a cached file, because its source may claim any digest.
+//   - Its readers wait however slow it is, and fall back only if it fails.
+//   - Every read, even of a range, withholds its last bytes until the whole layer's digest is verified.
 //
-// When its last reader has gone it becomes a layer of the cache if it is whole and there is room, or is removed. Safe for concurrent use.
+// When its last reader closes, the file is added to the cache if it is complete and fits, and is removed otherwise. An
+// Arrival is safe for concurrent use.
 type Arrival struct {
 	c *Cache
-	// e is nil for one that found no room.
+	// e is nil if the download could not be started.
 	e *entry
 }
 
-// Arrive begins to fill a layer, if the disk works and has room. The caller closes what it answers.
+// Arrive starts downloading a layer if the disk is usable and has space. The caller must close the result.
 func (c *Cache) Arrive(layer blobs.Layer) *Arrival {
 	a := &Arrival{c: c}
 	if _, fills := c.disk.usable(); !fills || layer.Size <= 0 || layer.Size > c.cfg.Transit || godigest.Digest(layer.Digest).Validate() != nil {
 		return a
 	}
-	if err := c.look(); err != nil {
-		c.disk.rest(err)
+	if err := c.checkSpace(); err != nil {
+		c.disk.suspend(err)
 		return a
 	}
-	e := &entry{layout: newLayout(layer.Digest, layer.Size), progressed: time.Now(), readers: 1}
+	e := &entry{layout: newLayout(layer.Digest, layer.Size), lastProgress: time.Now(), readers: 1}
 	e.reserved = e.length()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	taken, unwritten := c.inTransit()
-	if !c.running || !c.loaded || c.figures.Fills >= int64(c.cfg.Fills) || taken+e.takes() > c.cfg.Transit || unwritten+e.takes() > c.spare {
+	if !c.running || !c.loaded || c.stats.Fills >= int64(c.cfg.Fills) || taken+e.diskUsage() > c.cfg.Transit || unwritten+e.diskUsage() > c.spare {
 		return a
 	}
 	a.e, c.arrivals[e] = e, ""
-	c.figures.Fills++
+	c.stats.Fills++
 	c.admitted <- &fill{c: c, entry: e, layer: layer, arrival: true}
 	return a
 }
 
-// Alive says whether it has a file, which its fill has not given up.
+// Alive reports whether the download was started and has not failed or been evicted.
 func (a *Arrival) Alive() (alive bool) {
-	a.c.locked(func() { alive = a.e != nil && !a.e.gone })
+	a.c.locked(func() { alive = a.e != nil && !a.e.dropped })
 	return alive
 }
 
-// Open is Cache.Open for this layer. What the arrival does not give is read from rest. It may be called after Close.
+// Open is like Cache.Open for this layer. Bytes that the arrival cannot supply are read from rest. Open may be called
+// after Close.
 func (a *Arrival) Open(ctx context.Context, rest blobs.Layer, offset, length int64) (io.ReadCloser, error) {
 	r, err := a.c.newReader(ctx, rest, offset, length)
 	if err != nil {
 		return nil, err
 	}
 	a.c.locked(func() {
-		if a.e != nil && !a.e.gone {
+		if a.e != nil && !a.e.dropped {
 			a.e.readers++
 			r.file = &file{c: a.c, entry: a.e, arrival: true}
 		}
 	})
-	return r.begin()
+	return r.start()
 }
 
-// Wait returns when the layer is whole, or will not become so, or ctx ends.
+// Wait blocks until the download completes or fails, or until ctx is done.
 func (a *Arrival) Wait(ctx context.Context) {
 	if a.e != nil {
-		_ = (&file{c: a.c, entry: a.e, arrival: true}).await(ctx, a.e.blocks()-1) // its readers hear why
+		_ = (&file{c: a.c, entry: a.e, arrival: true}).await(ctx, a.e.blocks()-1) // readers receive the error
 	}
 }
 
-// Lend lets all nodes Borrow its bytes under a name, in the place of an earlier arrival of that name.
+// Lend makes the download available under name to Borrow on all nodes, replacing any earlier arrival with that name.
 func (a *Arrival) Lend(name string) {
 	a.c.mu.Lock()
 	defer a.c.mu.Unlock()
-	if earlier := a.c.lent(name); earlier != nil {
+	if earlier := a.c.arrivalByName(name); earlier != nil {
 		a.c.arrivals[earlier] = ""
 	}
-	if _, here := a.c.arrivals[a.e]; here {
+	if _, ok := a.c.arrivals[a.e]; ok {
 		a.c.arrivals[a.e] = name
 	}
 }
 
-// Close leaves the arrival to its readers. Call it once.
+// Close releases the caller's reference; open readers continue. It must be called exactly once.
 func (a *Arrival) Close() {
 	if a.e != nil {
-		a.c.locked(func() { a.c.leave(a.e) })
+		a.c.locked(func() { a.c.release(a.e) })
 	}
 }
 
-// Borrow answers the next bytes from offset of what a node lends, which may be this one. It waits for them for a few seconds.
+// Borrow returns the next bytes, starting at offset, of the arrival that node has lent under name. node may be this node.
+// Borrow waits a few seconds at most.
 func (c *Cache) Borrow(ctx context.Context, node, name string, offset int64) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	q := Question{Arrival: name, Offset: offset}
 	if c.cfg.Peers == nil {
@@ -111,26 +115,26 @@ func (c *Cache) Borrow(ctx context.Context, node, name string, offset int64) ([]
 	if err != nil {
 		return nil, fmt.Errorf("ask node %s: %w", node, err)
 	}
-	c.locked(func() { c.figures.FromPeers += uint64(len(piece)) })
+	c.locked(func() { c.stats.FromPeers += uint64(len(piece)) })
 	return piece, nil
 }
 
-// The rest of this file is for who holds Cache.mu.
+// The functions below require Cache.mu to be held.
 
-// inTransit is what arrivals take on the disk, and how much of that they have still to write.
+// inTransit returns the disk space that arrivals need, and how much of it they have yet to write.
 func (x *index) inTransit() (taken, unwritten int64) {
 	for e := range x.arrivals {
-		taken, unwritten = taken+e.takes(), unwritten+e.reserved
+		taken, unwritten = taken+e.diskUsage(), unwritten+e.reserved
 	}
 	return taken, unwritten
 }
 
-func (x *index) arriving(e *entry) bool {
-	_, is := x.arrivals[e]
-	return is
+func (x *index) isArrival(e *entry) bool {
+	_, ok := x.arrivals[e]
+	return ok
 }
 
-func (x *index) lent(name string) *entry {
+func (x *index) arrivalByName(name string) *entry {
 	for e, lent := range x.arrivals {
 		if lent == name {
 			return e
@@ -139,21 +143,21 @@ func (x *index) lent(name string) *entry {
 	return nil
 }
 
-// leave ends a read of e. The last one of an arrival decides what becomes of it.
-func (c *Cache) leave(e *entry) {
-	if e.readers--; e.readers > 0 || !c.arriving(e) {
+// release removes a reader from e. When the last reader of an arrival leaves, the arrival is cached or dropped.
+func (c *Cache) release(e *entry) {
+	if e.readers--; e.readers > 0 || !c.isArrival(e) {
 		return
 	}
-	c.asked.count(e.digest, len(c.entries))
-	victims, room := c.room(e.layout)
-	if !room || !e.whole() || e.size > c.cfg.Size/2 || c.entries[e.digest] != nil {
+	c.requests.count(e.digest, len(c.entries))
+	victims, fits := c.findVictims(e.layout)
+	if !fits || !e.isComplete() || e.size > c.cfg.Size/2 || c.entries[e.digest] != nil {
 		c.drop(e, new(uint64))
 		return
 	}
 	for _, victim := range victims {
-		c.drop(victim, &c.figures.Evicted)
+		c.drop(victim, &c.stats.Evicted)
 	}
 	delete(c.arrivals, e)
 	c.add(e)
-	c.unsure = true
+	c.needsPurge = true
 }

@@ -28,7 +28,7 @@ func TestAnArrivalNeedsItsOwnRoomAndStaysOnlyInACache(t *testing.T) {
 		size, transit, volume int64
 		alive, stays          bool
 	}
-	each(t, map[string]world{
+	runCases(t, map[string]world{
 		"a cache":     {8 << 20, 2 << 20, 1 << 30, true, true},
 		"no cache":    {0, 2 << 20, 1 << 30, true, false},
 		"a small one": {1 << 20, 2 << 20, 1 << 30, true, false},
@@ -43,7 +43,7 @@ func TestAnArrivalNeedsItsOwnRoomAndStaysOnlyInACache(t *testing.T) {
 		equal(t, "whole", err == nil && bytes.Equal(got, s.content), true)
 		equal(t, "alive", alive, c.alive)
 		equal(t, "reads of the source", s.opens.Load(), 1)
-		equal(t, "stays", n.holds(s), c.stays)
+		equal(t, "stays", n.isCached(s), c.stays)
 		equal(t, "counted", n.Figures().Bytes > 0, c.stays)
 	})
 }
@@ -53,11 +53,11 @@ func TestAnArrivalAndTheCacheDoNotMeetByDigest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, func(cfg *Config) { cfg.Transit = 8 << 20 })
 		s, liar := newSource(1, 1<<20), newSource(1, 1<<20)
-		liar.spoil(0)
+		liar.corrupt(0)
 		liar.delay = time.Second
 		a := n.Arrive(liar.layer())
 		time.Sleep(3 * time.Second)
-		n.part(s, 0, 100)
+		n.checkRange(s, 0, 100)
 		a.Close()
 		n.warm(s)
 		_, _, err := n.arrive(liar, liar)
@@ -66,9 +66,9 @@ func TestAnArrivalAndTheCacheDoNotMeetByDigest(t *testing.T) {
 }
 
 func TestArrivalsGiveWayAndTheirReadersGoOn(t *testing.T) {
-	each(t, map[string]func(*node){
+	runCases(t, map[string]func(*node){
 		"the disk fills": func(n *node) { n.volume.Store(0); n.Tick(0, 0) },
-		"the disk fails": func(n *node) { n.harms("write", 0, func() error { return errors.New("broken") }) },
+		"the disk fails": func(n *node) { n.injectFault("write", 0, func() error { return errors.New("broken") }) },
 	}, func(t *testing.T, harm func(*node)) {
 		n := newNode(t, func(cfg *Config) { cfg.Size, cfg.Transit, cfg.Keep = 0, 8<<20, 1 })
 		s, rest := newSource(1, 1<<20), newSource(1, 1<<20)
@@ -77,6 +77,6 @@ func TestArrivalsGiveWayAndTheirReadersGoOn(t *testing.T) {
 		got, _, err := n.arrive(s, rest)
 		equal(t, "whole", err == nil && bytes.Equal(got, s.content), true)
 		equal(t, "bytes from the rest", rest.sent.Load(), 5*blockSize)
-		equal(t, "a file", n.holds(s), false)
+		equal(t, "a file", n.isCached(s), false)
 	})
 }

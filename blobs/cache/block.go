@@ -18,39 +18,41 @@ import (
 	godigest "github.com/opencontainers/go-digest"
 )
 
-// A file is named "<algorithm>-<hex>.<size>.<chance>" and has nothing but blocks, of which only the last may be short:
+// A cache file is named "<algorithm>-<hex>.<size>.<random>" and consists of blocks, of which only the last may be short:
 //
-//	bytes of the layer │ n │ state of the digest's hash after these bytes: n of 251 │ CRC-32C of all that
+//	layer bytes │ n (1 byte) │ digest hash state after these bytes (n of 251 bytes) │ CRC-32C of the preceding fields
 //
-// The checksum begins with the file's name and the block's number, so a block counts only in its place. The state lets a reader
-// that leaves the file go on hashing (CACHE-3), though it has hashed nothing so far. A file is whole when it is as long as its name says
-// (CACHE-2). What a power cut has left of one is found by the checksums, so nothing needs a sync.
+// The checksum is seeded with the file name and block number, so a block is valid only in its own position. The hash
+// state lets a reader that falls back to the source continue verifying the digest (CACHE-3) without having hashed the
+// earlier blocks. A file is complete when its length matches the size in its name (CACHE-2). The checksums detect damage
+// from a power failure, so files are never synced.
 const (
 	blockSize   = 128 << 10
 	trailerSize = 256
 	stride      = blockSize + trailerSize
 )
 
-// block is the memory for one.
+// block is a buffer for one block, including its trailer.
 type block [stride]byte
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errDamaged is a block that is not what was written.
+// errDamaged means that a block failed verification.
 var errDamaged = errors.New("a block has the wrong checksum")
 
-// layout is what a file's name says.
+// layout holds the information in a cache file's name.
 type layout struct {
 	name, digest string
 	size         int64
 }
 
-// newLayout names a file that has not been there before, so that its removal meets no later one.
+// newLayout returns a layout with a new random name, so that a delayed removal cannot delete a later file of the same
+// layer.
 func newLayout(digest string, size int64) layout {
 	return layout{fmt.Sprintf("%s.%d.%08x", strings.Replace(digest, ":", "-", 1), size, rand.Uint32()), digest, size}
 }
 
-// parseLayout answers false for a name that the cache does not give.
+// parseLayout parses a file name. It returns false if the name is not that of a cache file.
 func parseLayout(name string) (layout, bool) {
 	parts := strings.Split(name, ".")
 	if len(parts) != 3 || len(parts[2]) != 8 {
@@ -63,20 +65,21 @@ func parseLayout(name string) (layout, bool) {
 
 func (l layout) blocks() int64 { return (l.size + blockSize - 1) / blockSize }
 
-// length is that of the whole file.
+// length returns the length of the complete file.
 func (l layout) length() int64 { return l.size + l.blocks()*trailerSize }
 
-// takes is the file's share of the disk, in pages.
-func (l layout) takes() int64 { return (l.length() + 4095) &^ 4095 }
+// diskUsage returns the file's length, rounded up to whole pages.
+func (l layout) diskUsage() int64 { return (l.length() + 4095) &^ 4095 }
 
-// bytesOf is how many bytes of the layer block i has.
+// bytesOf returns the number of layer bytes in block i.
 func (l layout) bytesOf(i int64) int { return int(min(blockSize, l.size-i*blockSize)) }
 
 func (l layout) checksum(i int64, p []byte) uint32 {
 	return crc32.Update(crc32.Checksum([]byte(l.name), castagnoli)+uint32(i), castagnoli, p)
 }
 
-// seal writes the trailer after the bytes of block i, which h has seen last, and answers both.
+// seal appends the trailer to block i and returns the complete block. h must have hashed all bytes up to the end of the
+// block.
 func (l layout) seal(i int64, b *block, h hash.Hash) ([]byte, error) {
 	all := b[:l.bytesOf(i)+trailerSize]
 	trailer := all[l.bytesOf(i) : len(all)-4]
@@ -94,8 +97,8 @@ func (l layout) seal(i int64, b *block, h hash.Hash) ([]byte, error) {
 	return all, nil
 }
 
-// open checks block i, and answers its bytes and the state of the hash after them.
-func (l layout) open(i int64, b *block) (bytes, state []byte, err error) {
+// unseal verifies block i and returns its layer bytes and the hash state after them.
+func (l layout) unseal(i int64, b *block) (bytes, state []byte, err error) {
 	n := l.bytesOf(i)
 	end := n + trailerSize - 4
 	if binary.BigEndian.Uint32(b[end:]) != l.checksum(i, b[:end]) || n+1+int(b[n]) > end {
@@ -104,15 +107,15 @@ func (l layout) open(i int64, b *block) (bytes, state []byte, err error) {
 	return b[:n], b[n+1:][:b[n]], nil
 }
 
-// sum is the hash of a layer so far.
-type sum struct {
+// digester is the running hash of a layer.
+type digester struct {
 	hash.Hash
 	digest godigest.Digest
 }
 
-// newSum goes on from a state, or begins without one. The digest must be valid.
-func newSum(digest string, state []byte) (*sum, error) {
-	s := &sum{godigest.Digest(digest).Algorithm().Hash(), godigest.Digest(digest)}
+// newDigester returns a digester that resumes from state, or starts afresh if state is empty. digest must be valid.
+func newDigester(digest string, state []byte) (*digester, error) {
+	s := &digester{godigest.Digest(digest).Algorithm().Hash(), godigest.Digest(digest)}
 	if len(state) == 0 {
 		return s, nil
 	}
@@ -126,6 +129,6 @@ func newSum(digest string, state []byte) (*sum, error) {
 	return s, nil
 }
 
-func (s *sum) right() bool {
+func (s *digester) matches() bool {
 	return godigest.NewDigest(s.digest.Algorithm(), s.Hash) == s.digest
 }

@@ -13,98 +13,99 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Cache is the layers on one node's disk. Safe for concurrent use. Before and after Run every read goes to the source.
+// Cache holds layers on one node's disk. It is safe for concurrent use. While Run is not running, all reads go to the
+// source.
 type Cache struct {
 	cfg     Config
 	disk    disk
 	space   func(dir string) (space, error)
 	buffers sync.Pool
-	// admitted are fills that Run has still to start. It has room for all that there may be.
+	// admitted holds the fills that Run has yet to start. Its capacity is Config.Fills, so sends never block.
 	admitted chan *fill
-	// wake asks for a round of tidy.
+	// wake triggers a maintenance round.
 	wake chan struct{}
-	// answering has one in it for each question of a peer.
-	answering chan struct{}
+	// peerSlots holds a token for each peer request in progress.
+	peerSlots chan struct{}
 
-	mu sync.Mutex // guards what follows, and what entry says. Nobody who holds it waits for anything
+	mu sync.Mutex // guards the fields below and those of all entries; never held while blocking
 	index
-	// running is true during Run, loaded once the directory was read.
+	// running is true during Run. loaded is true once the directory has been read.
 	running, loaded bool
-	// looked is when the file system was last asked for its space, purged when Config.Unneeded was.
-	looked, purged time.Time
-	// sweepAgain is when files that could not be removed are worth a round of their own.
-	sweepAgain time.Time
-	sweepPause time.Duration
-	// unsure says that a layer may have become unneeded since; revision is the last that Tick was told.
-	unsure   bool
-	revision uint64
-	// shunned are peers that are not asked until then.
-	shunned map[string]time.Time
-	// given is how many bytes each peer has given.
-	given   map[string]int64
-	figures Figures
+	// lastSpaceCheck is when free space was last checked. lastPurge is when Config.Unneeded was last called.
+	lastSpaceCheck, lastPurge time.Time
+	// nextSweep is the earliest time at which Tick triggers a retry of failed file removals.
+	nextSweep    time.Time
+	sweepBackoff time.Duration
+	// needsPurge is true if a layer may have become unneeded since lastPurge. revision is the last one passed to Tick.
+	needsPurge bool
+	revision   uint64
+	// peerBackoff maps failed peers to the time until which they are skipped.
+	peerBackoff map[string]time.Time
+	// received is the number of bytes received from each peer.
+	received map[string]int64
+	stats    Figures
 }
 
-// entry is one layer on the disk, whole or on its way.
+// entry is a layer on disk that is complete or being filled.
 type entry struct {
 	layout
 
-	// The rest is guarded by Cache.mu.
-	place *list.Element
-	// ready is how many blocks may be read; progressed is when the fill last got one.
-	ready      int64
-	progressed time.Time
-	// moved is closed at the next change of ready or gone; nil while nobody waits.
-	moved chan struct{}
-	// gone: it has left the index.
-	gone    bool
+	// Cache.mu guards the fields below.
+	lruElement *list.Element
+	// ready is the number of readable blocks. lastProgress is when the fill last made progress.
+	ready        int64
+	lastProgress time.Time
+	// changed is closed when ready or dropped changes. It is nil if there are no waiters.
+	changed chan struct{}
+	// dropped is true once the entry has been removed from the index.
+	dropped bool
 	readers int
-	// confirmed is when the source was last seen to have the layer.
+	// confirmed is when the source was last known to have the layer.
 	confirmed time.Time
-	// reserved is what its fill has not written, in bytes. It stays as it is once the entry is gone.
+	// reserved is the number of bytes that the fill has yet to write. It stops changing once the entry is dropped.
 	reserved int64
-	// stop ends its fill; nil without one.
+	// stop cancels the fill. It is nil if no fill is running.
 	stop context.CancelFunc
 }
 
-func (e *entry) whole() bool { return e.ready == e.blocks() }
+func (e *entry) isComplete() bool { return e.ready == e.blocks() }
 
-// written is what its file takes so far.
-func (e *entry) written() int64 { return e.takes() - e.reserved }
+// written returns the disk space that the file uses so far.
+func (e *entry) written() int64 { return e.diskUsage() - e.reserved }
 
-// tell wakes who waits for the entry.
-func (e *entry) tell() {
-	if e.moved != nil {
-		close(e.moved)
-		e.moved = nil
+// notify wakes the goroutines that are waiting for the entry.
+func (e *entry) notify() {
+	if e.changed != nil {
+		close(e.changed)
+		e.changed = nil
 	}
 }
 
-// New makes a Cache. It starts nothing, and does not touch the disk.
+// New returns a Cache. It starts no goroutines and does not access the disk.
 func New(cfg Config) (*Cache, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	c := &Cache{
 		cfg: cfg, space: spaceOf, admitted: make(chan *fill, cfg.Fills), wake: make(chan struct{}, 1),
-		answering: make(chan struct{}, maxAnswers), shunned: map[string]time.Time{}, given: map[string]int64{}, unsure: true,
-		disk: disk{before: cfg.Disk, log: cfg.Log, slots: make(chan struct{}, cfg.Fills+readSlots)},
+		peerSlots: make(chan struct{}, maxPeerRequests), peerBackoff: map[string]time.Time{}, received: map[string]int64{}, needsPurge: true,
+		disk: disk{hook: cfg.Disk, log: cfg.Log, slots: make(chan struct{}, cfg.Fills+readSlots)},
 	}
-	c.entries, c.asked.seed, c.limit, c.most = map[string]*entry{}, maphash.MakeSeed(), cfg.Size, maxEntries
+	c.entries, c.requests.seed, c.limit, c.maxFiles = map[string]*entry{}, maphash.MakeSeed(), cfg.Size, maxEntries
 	c.arrivals = map[*entry]string{}
 	c.buffers.New = func() any { return new(block) }
 	return c, nil
 }
 
-// readSlots is how many calls to the disk there may be at once besides one for each fill.
+// readSlots is the number of concurrent disk operations that are allowed in addition to one per fill.
 const readSlots = 32
 
-// Run reads the directory, then fills and tidies until ctx ends. It waits for all that it started, except for calls to a disk that
-// hangs. Nothing that fails ends it.
+// Run loads the directory, then runs fills and maintenance until ctx is done. Errors do not stop it. Before returning it
+// waits for its goroutines, except for hung disk operations.
 func (c *Cache) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	c.locked(func() { c.running = true })
-	group.Go(func() { c.keep(ctx) })
+	group.Go(func() { c.maintainLoop(ctx) })
 	for ctx.Err() == nil {
 		select {
 		case f := <-c.admitted:
@@ -114,78 +115,81 @@ func (c *Cache) Run(ctx context.Context) error {
 	}
 	c.locked(func() { c.running = false })
 	for len(c.admitted) > 0 {
-		(<-c.admitted).run(ctx) // only ends, and tells its readers
+		(<-c.admitted).run(ctx) // fails at once and notifies its readers
 	}
 	group.Wait()
 	c.disk.wait()
 	return nil
 }
 
-// Open reads length bytes of a layer from offset, as blobs.Store does; the stream is a blobs.Checked. It answers when the first bytes
-// are there. Its errors, and those of the stream, are the source's, or blobs.ErrCorrupt for a layer with another digest.
+// Open returns a stream of length bytes of layer, starting at offset. The stream implements blobs.Checked. Open blocks
+// until the first bytes are available. Errors from Open and from the stream are those of the source, or blobs.ErrCorrupt
+// if the content does not match the digest.
 func (c *Cache) Open(ctx context.Context, layer blobs.Layer, offset, length int64) (io.ReadCloser, error) {
 	r, err := c.newReader(ctx, layer, offset, length)
 	if err != nil {
 		return nil, err
 	}
 	if length > 0 {
-		e, confirm := c.enter(layer, offset, length)
-		if confirm && lost(ctx, layer) { // CACHE-6: its reader meets what the source has to say
-			c.locked(func() { e.readers--; c.drop(e, &c.figures.Purged) })
+		e, confirm := c.acquire(layer, offset, length)
+		if confirm && isLostAtSource(ctx, layer) { // CACHE-6: let the reader see the source's error
+			c.locked(func() { e.readers--; c.drop(e, &c.stats.Purged) })
 		} else if e != nil {
 			r.file = &file{c: c, entry: e}
 		}
 	}
-	return r.begin()
+	return r.start()
 }
 
 const (
-	// nearBlocks is how far ahead of a fill a read may begin and wait for it. A short one waits for about its own length.
+	// nearBlocks is how many blocks ahead of a fill a read may start and still wait for it. For a short read, the limit
+	// is about its own length.
 	nearBlocks = 32
-	// partsToFill is how often parts of a layer are asked for before all of it is fetched.
-	partsToFill = 3
+	// requestsToFill is the number of requests for a layer at which a range request also starts a fill.
+	requestsToFill = 3
 )
 
-// enter answers the entry for a read, of which the caller is then a reader; nil: it goes to the source. confirm says that it is the
-// caller's turn to ask whether the source has the layer.
-func (c *Cache) enter(layer blobs.Layer, offset, length int64) (e *entry, confirm bool) {
+// acquire returns the entry for a read and registers the caller as its reader, or returns nil if the read must go to the
+// source. If confirm is true, the caller must check that the source still has the layer.
+func (c *Cache) acquire(layer blobs.Layer, offset, length int64) (e *entry, confirm bool) {
 	reads, fills := c.disk.usable()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.asked.count(layer.Digest, len(c.entries))
-	e, how := c.entries[layer.Digest], &c.figures.Joined
-	if e == nil && fills && (length == layer.Size || c.asked.of(layer.Digest) >= partsToFill) {
-		e, how = c.begin(layer), &c.figures.Filled
+	c.requests.count(layer.Digest, len(c.entries))
+	e, counter := c.entries[layer.Digest], &c.stats.Joined
+	if e == nil && fills && (length == layer.Size || c.requests.estimate(layer.Digest) >= requestsToFill) {
+		e, counter = c.startFill(layer), &c.stats.Filled
 	}
 	if e == nil || !reads || !c.running || e.size != layer.Size || offset/blockSize > e.ready+min(nearBlocks, length/blockSize+1) {
-		c.figures.Passed++
+		c.stats.Passed++
 		return nil, false
 	}
-	if e.whole() {
-		how = &c.figures.Hits
+	if e.isComplete() {
+		counter = &c.stats.Hits
 		if confirm = layer.Stat != nil && time.Since(e.confirmed) >= confirmEvery; confirm {
 			e.confirmed = time.Now()
 		}
 	}
-	*how++
-	c.use(e)
+	*counter++
+	c.addReader(e)
 	return e, confirm
 }
 
-// lost says whether the source is known not to have a layer as it should. One that does not answer has lost nothing.
-func lost(ctx context.Context, layer blobs.Layer) bool {
-	ctx, cancel := context.WithTimeout(ctx, confirmTime)
+// isLostAtSource reports whether the source says that the layer is missing or has another size. It is false if the source
+// does not respond.
+func isLostAtSource(ctx context.Context, layer blobs.Layer) bool {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	size, err := layer.Stat(ctx)
 	return errors.Is(err, blobs.ErrNotFound) || err == nil && size != layer.Size
 }
 
-// Figures answers where the cache stands.
+// Figures returns the cache's current statistics.
 func (c *Cache) Figures() Figures {
 	_, fills := c.disk.usable()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := c.figures
+	f := c.stats
 	f.Bytes, f.Limit, f.Layers, f.Failing = c.used, c.limit, int64(len(c.entries)), !fills
 	return f
 }

@@ -24,7 +24,7 @@ const (
 )
 
 func TestEveryPartOfALayerComesRightFromOneReadOfTheSource(t *testing.T) {
-	each(t, map[string]int{"a byte": 1, "a block": blockSize, "and a byte": blockSize + 1, "some": some}, func(t *testing.T, size int) {
+	runCases(t, map[string]int{"a byte": 1, "a block": blockSize, "and a byte": blockSize + 1, "some": some}, func(t *testing.T, size int) {
 		for _, algorithm := range []godigest.Algorithm{godigest.SHA256, godigest.SHA384, godigest.SHA512} {
 			n, s := newNode(t, nil), newSource(1, size)
 			s.digest = algorithm.FromBytes(s.content).String()
@@ -33,7 +33,7 @@ func TestEveryPartOfALayerComesRightFromOneReadOfTheSource(t *testing.T) {
 			for _, from := range edges {
 				for _, to := range edges {
 					if from <= to && to <= size {
-						n.part(s, from, to-from)
+						n.checkRange(s, from, to-from)
 					}
 				}
 			}
@@ -72,7 +72,7 @@ func TestReadersFollowOneFillAsItArrives(t *testing.T) {
 			readers.Go(func() { equal(t, "time of a pull", n.pull(s), 6*time.Second) })
 		}
 		synctest.Wait()
-		n.part(s, blockSize+5, 100)
+		n.checkRange(s, blockSize+5, 100)
 		equal(t, "time of a part of the second block", time.Since(began), 2*time.Second)
 		readers.Wait()
 		equal(t, "reads of the source", s.opens.Load(), 1)
@@ -105,13 +105,13 @@ func TestPartsFetchALayerOnlyWhenAskedForOftenAndDoNotWaitForAFarFill(t *testing
 	synctest.Test(t, func(t *testing.T) {
 		n, s := newNode(t, nil), newSource(1, (nearBlocks+3)*blockSize)
 		s.delay = tick
-		for i := range partsToFill {
-			equal(t, "is cached", n.holds(s), false)
+		for i := range requestsToFill {
+			equal(t, "is cached", n.isCached(s), false)
 			began := time.Now()
-			n.part(s, len(s.content)-10-i, 10)
+			n.checkRange(s, len(s.content)-10-i, 10)
 			equal(t, "time of the end", time.Since(began), tick)
 		}
-		equal(t, "is cached", n.holds(s), true)
+		equal(t, "is cached", n.isCached(s), true)
 	})
 }
 
@@ -119,9 +119,9 @@ func TestAShortPartDoesNotWaitForAFillThatIsNear(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := newNode(t, nil), newSource(1, nearBlocks/2*blockSize)
 		s.delay = tick
-		for i := range partsToFill {
+		for i := range requestsToFill {
 			began := time.Now()
-			n.part(s, len(s.content)-10-i, 10)
+			n.checkRange(s, len(s.content)-10-i, 10)
 			equal(t, "time of the end", time.Since(began), tick)
 		}
 	})
@@ -141,7 +141,7 @@ func TestNoHarmToTheDiskFailsAPull(t *testing.T) {
 	}
 	for _, kind := range []string{"fails", "hangs", "is slow"} {
 		t.Run(kind, func(t *testing.T) {
-			each(t, harms, func(t *testing.T, h harm) {
+			runCases(t, harms, func(t *testing.T, h harm) {
 				n, s := newNode(t, nil), newSource(1, some)
 				if h.hot {
 					n.warm(s)
@@ -151,20 +151,20 @@ func TestNoHarmToTheDiskFailsAPull(t *testing.T) {
 				case "fails":
 					do = func() error { return syscall.ENOSPC }
 				case "is slow":
-					do = func() error { time.Sleep(patience * 2 / 5); return nil }
+					do = func() error { time.Sleep(callTimeout * 2 / 5); return nil }
 				}
-				n.harms(h.verb, h.after, do)
-				if took := n.pull(s); took > 3*patience || kind != "is slow" && took > patience {
+				n.injectFault(h.verb, h.after, do)
+				if took := n.pull(s); took > 3*callTimeout || kind != "is slow" && took > callTimeout {
 					t.Errorf("the pull took %v", took)
 				}
-				time.Sleep(patience + tick)
+				time.Sleep(callTimeout + tick)
 				if kind == "hangs" {
 					time.Sleep(time.Hour)
 					equal(t, "time of a pull while it still hangs", n.pull(s), 0)
 					equal(t, "failing", n.Figures().Failing, true)
 				}
 				release()
-				time.Sleep(2 * restTime)
+				time.Sleep(2 * failureBackoff)
 				n.Tick(1<<40, 0)
 				synctest.Wait()
 				n.warm(s)
@@ -172,7 +172,7 @@ func TestNoHarmToTheDiskFailsAPull(t *testing.T) {
 				n.warm(s)
 				equal(t, "reads of the source by a pull after the harm", s.opens.Load()-opens, 0)
 				equal(t, "files", len(n.files()), 1)
-				equal(t, "bytes", n.Figures().Bytes, layout{size: some}.takes())
+				equal(t, "bytes", n.Figures().Bytes, layout{size: some}.diskUsage())
 				n.locked(func() { equal(t, "unwritten", n.unwritten, 0) })
 			})
 		})
@@ -180,10 +180,10 @@ func TestNoHarmToTheDiskFailsAPull(t *testing.T) {
 }
 
 func TestASlowDiskIsLeft(t *testing.T) {
-	each(t, map[string]string{"by a fill": "write", "by a reader": "read"}, func(t *testing.T, verb string) {
+	runCases(t, map[string]string{"by a fill": "write", "by a reader": "read"}, func(t *testing.T, verb string) {
 		n, s := newNode(t, nil), newSource(1, 20*blockSize)
-		n.harms(verb, 0, func() error { time.Sleep(time.Second); return nil })
-		equal(t, "time of a pull", n.pull(s), patience)
+		n.injectFault(verb, 0, func() error { time.Sleep(time.Second); return nil })
+		equal(t, "time of a pull", n.pull(s), callTimeout)
 	})
 }
 
@@ -192,16 +192,16 @@ func TestADiskThatHangsHoldsABoundedNumberOfGoroutinesAndNotTheEnd(t *testing.T)
 		n, s := newNode(t, func(c *Config) { c.Fills = 1 }), newSource(1, 100)
 		n.warm(s)
 		hang, _ := n.hang()
-		n.harms("", 0, hang)
+		n.injectFault("", 0, hang)
 		var readers sync.WaitGroup
 		for range 100 {
-			readers.Go(func() { equal(t, "time of a pull", n.pull(s), patience) })
+			readers.Go(func() { equal(t, "time of a pull", n.pull(s), callTimeout) })
 		}
 		readers.Wait()
 		equal(t, "calls that hang", n.disk.stuck, 1+readSlots)
 		began := time.Now()
 		n.stop()
-		equal(t, "time to end", time.Since(began), patience)
+		equal(t, "time to end", time.Since(began), callTimeout)
 		n.pull(s)
 	})
 }
@@ -212,7 +212,7 @@ func TestNoDamageToAFileFailsAPull(t *testing.T) {
 		copy(b[2*stride:3*stride], b[stride:])
 		os.WriteFile(name, b, 0o600)
 	}
-	each(t, map[string]struct {
+	runCases(t, map[string]struct {
 		harm func(t *testing.T, n *node, name string)
 		from int
 	}{
@@ -246,17 +246,17 @@ func TestNoDamageToAFileFailsAPull(t *testing.T) {
 }
 
 func TestAWholeLayerWithAWrongByteNeverEndsAsASuccess(t *testing.T) {
-	each(t, map[string]func(n *node, s *source){
-		"behind a fill":    func(_ *node, s *source) { s.spoil(blockSize) },
-		"in the last byte": func(_ *node, s *source) { s.spoil(some - 1) },
-		"past the cache":   func(n *node, s *source) { s.spoil(0); n.stop() },
+	runCases(t, map[string]func(n *node, s *source){
+		"behind a fill":    func(_ *node, s *source) { s.corrupt(blockSize) },
+		"in the last byte": func(_ *node, s *source) { s.corrupt(some - 1) },
+		"past the cache":   func(n *node, s *source) { s.corrupt(0); n.stop() },
 		"after a damaged file": func(n *node, s *source) {
 			n.warm(s)
 			flip(n.t, n.files()[0], 2*stride)
-			s.spoil(3 * blockSize)
+			s.corrupt(3 * blockSize)
 		},
 		"from a fill that broke, and the rest is right": func(_ *node, s *source) {
-			s.spoil(0)
+			s.corrupt(0)
 			s.opened = func(_ context.Context, n int64, in io.Reader) io.Reader {
 				if n == 1 {
 					return io.LimitReader(in, 3*blockSize)
@@ -271,7 +271,7 @@ func TestAWholeLayerWithAWrongByteNeverEndsAsASuccess(t *testing.T) {
 		if got, err := n.read(s, 0, some); !errors.Is(err, blobs.ErrCorrupt) || len(got) == some {
 			t.Errorf("got %d of %d bytes: %v", len(got), some, err)
 		}
-		equal(t, "is cached", n.holds(s), false)
+		equal(t, "is cached", n.isCached(s), false)
 	})
 }
 
@@ -284,7 +284,7 @@ func TestReadersLeaveAFillThatStandsStill(t *testing.T) {
 			}
 			return io.MultiReader(io.LimitReader(in, 2*blockSize), readerFunc(func([]byte) (int, error) { return 0, sleep(ctx, time.Hour) }))
 		}
-		equal(t, "time of the first pull", n.pull(s), stall)
+		equal(t, "time of the first pull", n.pull(s), stallTimeout)
 		equal(t, "time of the next", n.pull(s), 0)
 		equal(t, "bytes from the source", s.sent.Load(), 2*some-2*blockSize)
 	})
@@ -298,13 +298,13 @@ func TestReadersLeaveAFillThatCrawls(t *testing.T) {
 				return in
 			}
 			return readerFunc(func(p []byte) (int, error) {
-				if err := sleep(ctx, stall/2); err != nil {
+				if err := sleep(ctx, stallTimeout/2); err != nil {
 					return 0, err
 				}
 				return in.Read(p)
 			})
 		}
-		if took := n.pull(s); took > crawl+stall {
+		if took := n.pull(s); took > slowFillTimeout+stallTimeout {
 			t.Errorf("a pull followed one bad connection for %v", took)
 		}
 	})
@@ -325,7 +325,7 @@ func TestFillsAreBounded(t *testing.T) {
 }
 
 func TestACopyDoesNotHideALostLayer(t *testing.T) {
-	each(t, map[string]*[]byte{"gone": nil, "cut": {1, 2, 3}}, func(t *testing.T, stored *[]byte) {
+	runCases(t, map[string]*[]byte{"gone": nil, "cut": {1, 2, 3}}, func(t *testing.T, stored *[]byte) {
 		n, s := newNode(t, nil), newSource(1, some)
 		n.warm(s)
 		time.Sleep(confirmEvery)
@@ -336,7 +336,7 @@ func TestACopyDoesNotHideALostLayer(t *testing.T) {
 		if _, err := n.read(s, 0, some); !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("got %v", err)
 		}
-		equal(t, "is cached", n.holds(s), false)
+		equal(t, "is cached", n.isCached(s), false)
 	})
 }
 
@@ -352,7 +352,7 @@ func TestACopyIsServedWhileTheSourceHangs(t *testing.T) {
 			t.Fatal(err)
 		}
 		in.Close()
-		equal(t, "time", time.Since(began), confirmTime)
+		equal(t, "time", time.Since(began), confirmTimeout)
 		equal(t, "reads of the source", s.opens.Load(), 1)
 	})
 }

@@ -11,64 +11,66 @@ import (
 )
 
 const (
-	// patience is how long a disk or a peer may take over one call, and a disk over all calls for paceBytes together.
-	patience  = 3 * time.Second
-	paceBytes = 3 << 20
-	// stall is how long a fill may bring nothing before its readers leave it: longer than it waits for a peer.
-	stall = 5 * time.Second
-	// crawl is how long a reader waits for a fill over paceBytes. It is long, since a store that is slow for all is no faster when each
-	// reader asks it itself; one connection that is so slow is broken.
-	crawl = 30 * time.Second
-	// peerCrawl is how long a fill waits for a peer over paceBytes. It is long, since a peer is slowest when most clients pull, which is when
-	// the source must be spared. It ends before the fill's readers leave.
-	peerCrawl = crawl / 2
-	// restTime is how long a disk or a peer that failed is left alone, distrustTime a peer whose bytes were wrong.
-	restTime     = 10 * time.Second
-	distrustTime = time.Minute
-	// holdBack is how long a fill keeps the bytes of a peer to itself. Most layers are whole by then, so that wrong bytes cost no
-	// client its answer.
+	// callTimeout limits one disk operation or peer request. It also limits the total disk time per paceBytes.
+	callTimeout = 3 * time.Second
+	paceBytes   = 3 << 20
+	// stallTimeout is how long a fill may make no progress before its readers fall back to the source. It exceeds the
+	// fill's timeout for a peer.
+	stallTimeout = 5 * time.Second
+	// slowFillTimeout is how long a reader waits for a fill to deliver paceBytes. It is generous, because an overloaded
+	// store does not get faster when every reader contacts it directly. A single connection that is this slow is broken.
+	slowFillTimeout = 30 * time.Second
+	// slowPeerTimeout is how long a fill waits for a peer to deliver paceBytes. It is generous, because peers are slowest
+	// when many clients pull, which is when the source most needs protection. It expires before slowFillTimeout.
+	slowPeerTimeout = slowFillTimeout / 2
+	// failureBackoff is how long a failed disk or peer is not used. corruptPeerBackoff applies to a peer that sent
+	// corrupt data.
+	failureBackoff     = 10 * time.Second
+	corruptPeerBackoff = time.Minute
+	// holdBack is how long a fill withholds bytes from a peer from its readers. Most layers are complete and verified by
+	// then, so corrupt bytes do not fail a client's request.
 	holdBack = 500 * time.Millisecond
-	// confirmEvery is how often a hit asks whether the source still has the layer, confirmTime how long it waits for the answer.
-	confirmEvery = time.Minute
-	confirmTime  = time.Second
-	// purgeEvery is how often Config.Unneeded is asked at most.
+	// confirmEvery is how often a cache hit checks that the source still has the layer. confirmTimeout limits that check.
+	confirmEvery   = time.Minute
+	confirmTimeout = time.Second
+	// purgeEvery is the minimum interval between calls to Config.Unneeded.
 	purgeEvery = time.Minute
 
-	// maxEntries bounds the layers, and with them the memory of the index.
+	// maxEntries limits the number of layers, and thereby the memory of the index.
 	maxEntries = 50_000
-	// maxFills is the default of Config.Fills.
+	// maxFills is the default and maximum of Config.Fills.
 	maxFills = 64
-	// spareInodes are left to others.
+	// spareInodes is the number of inodes that the cache leaves free.
 	spareInodes = 1024
 )
 
-// Config is what a Cache needs.
+// Config configures a Cache.
 type Config struct {
-	// Dir holds the files, and is made if need be. Required. Files with other names than the cache gives stay as they are.
+	// Dir is the cache directory, which is created if necessary. Required. Unrelated files in it are left untouched.
 	Dir string
-	// Size is what the files may take, in bytes. With 0 nothing is kept, and what an earlier process kept is removed.
+	// Size is the maximum total size of cached files, in bytes. 0 disables caching and removes the files of earlier runs.
 	Size int64
-	// Transit is what arrivals may take besides, in bytes. With 0 there are none.
+	// Transit is the additional space that arrivals may use, in bytes. 0 disables arrivals.
 	Transit int64
-	// Keep is what must stay free on the file system, in bytes.
+	// Keep is the space that must remain free on the file system, in bytes.
 	Keep int64
-	// Fills is how many layers may be filled at once; each takes two file descriptors and about 1 MiB. Default and at most 64.
+	// Fills limits concurrent fills. Each uses two file descriptors and about 1 MiB. Default and maximum: 64.
 	Fills int
 
-	// Peers are the other nodes. Nil: there are none.
+	// Peers connects to the other nodes. It is nil if there are none.
 	Peers Peers
-	// Find answers the layer that a peer wants filled. Required with Peers.
+	// Find looks up a layer that a peer asks this node to fill. It is required if Peers is set.
 	Find func(ctx context.Context, digest string) (blobs.Layer, error)
-	// Unneeded answers those of the digests whose bytes must go. Nil: none must.
+	// Unneeded returns the subset of digests whose layers must be removed. If it is nil, no layers are purged.
 	Unneeded func(ctx context.Context, digests []string) ([]string, error)
 
-	// Disk is called before each call to the disk, with its verb, and counts as a part of it. For tests; nil in a release.
+	// Disk is a test hook that runs as part of each disk operation, before the system call. It is nil in production.
 	Disk func(verb string) error
-	// Log hears what fails. Default: discard.
+	// Log receives reports of failures. Default: discard.
 	Log *slog.Logger
 }
 
-// Validate fills the defaults in and names the first field that is out of bounds.
+// Validate applies the defaults, or returns an error that identifies the first invalid field.
 func (c *Config) Validate() error {
 	switch {
 	case c.Dir == "":
@@ -87,40 +89,42 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// Figures are what a Cache has done and holds.
+// Figures holds the statistics of a Cache.
 type Figures struct {
-	// Reads by how they began: at a whole file, at a fill that ran, at a fill of their own, at the source.
+	// Reads, by how they started: from a complete file, by joining a running fill, by starting a fill, or at the source.
 	Hits, Joined, Filled, Passed uint64
-	// Fallbacks are reads that left the cache for the source.
+	// Fallbacks counts reads that switched from the cache to the source.
 	Fallbacks uint64
-	// Bytes that readers took from the disk, that fills took from peers and from the source, and that peers were given.
+	// Bytes served to readers from disk, fetched from peers, fetched from the source, and sent to peers.
 	Served, FromPeers, FromSource, ToPeers uint64
-	// Layers that were removed: for others, for free space, as damaged or gone from the disk, as unneeded or lost.
+	// Layers removed, by reason: to make room for other layers, to free disk space, because the file was damaged or
+	// missing, or because the layer was unneeded or lost.
 	Evicted, GivenWay, Damaged, Purged uint64
-	// FailedFills ended before their layer was whole; PeerFailures are peers that were then left alone.
+	// FailedFills counts fills that ended early. PeerFailures counts how often a peer was put in backoff.
 	FailedFills, PeerFailures uint64
-	// Bytes is what files take, and fills will. Limit is Config.Size, or less on a disk with less room.
+	// Bytes is the space used or reserved. Limit is Config.Size, or less if the disk is short of space. Layers and Fills
+	// are the current numbers of entries and running fills.
 	Bytes, Limit, Layers, Fills int64
-	// Failing is true while the disk is left alone, for reads or for fills.
+	// Failing is true while reads or fills are suspended because of disk errors.
 	Failing bool
 }
 
-// pace judges a disk or a peer by the time that is spent waiting for it.
+// pace measures the throughput of a disk or peer by the time spent waiting for it.
 type pace struct {
 	spent time.Duration
 	bytes int
 }
 
-// errSlow ends the use of what is too slow.
+// errSlow means that a disk, peer or fill is too slow to keep using.
 var errSlow = errors.New("too slow")
 
-// left is how long the next call may take.
-func (p *pace) left() time.Duration { return patience - p.spent }
+// remaining returns how long the next call may take.
+func (p *pace) remaining() time.Duration { return callTimeout - p.spent }
 
-// note counts a call, and answers errSlow when paceBytes take longer than within.
-func (p *pace) note(began time.Time, bytes int, within time.Duration) error {
+// record adds a call to the measurement. It returns errSlow if transferring paceBytes takes longer than limit.
+func (p *pace) record(began time.Time, bytes int, limit time.Duration) error {
 	p.spent += time.Since(began)
-	if p.spent >= within {
+	if p.spent >= limit {
 		return errSlow
 	}
 	if p.bytes += bytes; p.bytes >= paceBytes {

@@ -10,54 +10,54 @@ import (
 	"time"
 )
 
-// errHangs is a call to the disk that nobody waits for any more.
-var errHangs = fmt.Errorf("the disk has not responded for %v", patience)
+// errDiskTimeout means that the caller stopped waiting for a disk operation.
+var errDiskTimeout = fmt.Errorf("the disk has not responded for %v", callTimeout)
 
-// disk makes every system call on the cache's files, each on a goroutine of its own: a call that hangs cannot be interrupted, but its
-// caller can leave (CACHE-1). Safe for concurrent use.
+// disk runs each system call on the cache's files in its own goroutine. A hung call cannot be interrupted, but its caller
+// can time out and fall back to the source (CACHE-1). It is safe for concurrent use.
 type disk struct {
-	before func(verb string) error
-	log    *slog.Logger
-	// slots has one in it for each of those goroutines.
+	hook func(op string) error
+	log  *slog.Logger
+	// slots holds a token for each running goroutine.
 	slots chan struct{}
 
-	mu sync.Mutex // guards what follows
-	// closing are files that the next goroutine closes before it ends.
+	mu sync.Mutex // guards the fields below
+	// closing holds files that the next goroutine to finish will close.
 	closing []*os.File
-	// stuck counts calls that were left and have not ended.
+	// stuck counts the calls that timed out and are still running.
 	stuck int
-	// noReads and noFills are until when the disk is left alone; told is when the log last heard of it.
-	noReads, noFills, told time.Time
+	// Reads and fills are suspended until noReadsUntil and noFillsUntil. lastLogged is when a failure was last logged.
+	noReadsUntil, noFillsUntil, lastLogged time.Time
 }
 
-// ask makes a call. undo, if not nil, is given the answer of a call that succeeded after its caller had left. After errHangs the call may
-// still use what it was given.
-func ask[T any](d *disk, verb string, call func() (T, error), undo func(T)) (T, error) {
-	type answer struct {
+// callDisk runs call with a timeout. If call succeeds after the timeout, its result is passed to undo, unless undo is
+// nil. After errDiskTimeout, call may still be using its buffers.
+func callDisk[T any](d *disk, op string, call func() (T, error), undo func(T)) (T, error) {
+	type result struct {
 		value T
 		err   error
 	}
 	var none T
-	late := time.NewTimer(patience)
-	defer late.Stop()
+	timer := time.NewTimer(callTimeout)
+	defer timer.Stop()
 	select {
 	case d.slots <- struct{}{}:
-	case <-late.C:
-		return none, d.hangs(verb)
+	case <-timer.C:
+		return none, d.timeoutError(op)
 	}
-	answers, left := make(chan answer), make(chan struct{})
+	results, abandoned := make(chan result), make(chan struct{})
 	go func() {
 		defer d.release()
-		var a answer
-		if d.before != nil {
-			a.err = d.before(verb)
+		var a result
+		if d.hook != nil {
+			a.err = d.hook(op)
 		}
 		if a.err == nil {
 			a.value, a.err = call()
 		}
 		select {
-		case answers <- a:
-		case <-left:
+		case results <- a:
+		case <-abandoned:
 			if a.err == nil && undo != nil {
 				undo(a.value)
 			}
@@ -65,18 +65,18 @@ func ask[T any](d *disk, verb string, call func() (T, error), undo func(T)) (T, 
 		}
 	}()
 	select {
-	case a := <-answers:
+	case a := <-results:
 		return a.value, a.err
-	case <-late.C:
+	case <-timer.C:
 		d.countStuck(1)
-		close(left)
-		return none, d.hangs(verb)
+		close(abandoned)
+		return none, d.timeoutError(op)
 	}
 }
 
-// do is ask for a call without an answer.
-func (d *disk) do(verb string, call func() error) error {
-	_, err := ask(d, verb, func() (struct{}, error) { return struct{}{}, call() }, nil)
+// do is like callDisk for a call with no result.
+func (d *disk) do(op string, call func() error) error {
+	_, err := callDisk(d, op, func() (struct{}, error) { return struct{}{}, call() }, nil)
 	return err
 }
 
@@ -86,39 +86,40 @@ func (d *disk) countStuck(n int) {
 	d.stuck += n
 }
 
-func (d *disk) hangs(verb string) error {
-	err := fmt.Errorf("%s: %w", verb, errHangs)
-	d.rest(err)
+func (d *disk) timeoutError(op string) error {
+	err := fmt.Errorf("%s: %w", op, errDiskTimeout)
+	d.suspend(err)
 	return err
 }
 
-// rest leaves the disk alone for a while: altogether if it hangs, else only for fills, since a full one can be read.
-func (d *disk) rest(why error) {
+// suspend stops using the disk for a while. A timeout suspends reads and fills. Other errors suspend only fills, because
+// a full disk can still be read.
+func (d *disk) suspend(cause error) {
 	now := time.Now()
 	d.mu.Lock()
-	d.noFills = now.Add(restTime)
-	if errors.Is(why, errHangs) {
-		d.noReads = d.noFills
+	d.noFillsUntil = now.Add(failureBackoff)
+	if errors.Is(cause, errDiskTimeout) {
+		d.noReadsUntil = d.noFillsUntil
 	}
-	news := now.Sub(d.told) >= time.Minute
-	if news {
-		d.told = now
+	shouldLog := now.Sub(d.lastLogged) >= time.Minute
+	if shouldLog {
+		d.lastLogged = now
 	}
 	d.mu.Unlock()
-	if news {
-		d.log.Warn("the layer cache disk is failing: layers are served from the store until it recovers", "error", why)
+	if shouldLog {
+		d.log.Warn("the layer cache disk is failing: layers are served from the store until it recovers", "error", cause)
 	}
 }
 
-// usable says what the disk is good for now.
+// usable reports whether the disk may currently be used for reads and for fills.
 func (d *disk) usable() (reads, fills bool) {
 	now := time.Now()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.stuck == 0 && !now.Before(d.noReads), d.stuck == 0 && !now.Before(d.noFills)
+	return d.stuck == 0 && !now.Before(d.noReadsUntil), d.stuck == 0 && !now.Before(d.noFillsUntil)
 }
 
-// close closes a file without waiting: to close the last descriptor of a removed file is to write to the disk.
+// close closes a file asynchronously, because closing the last descriptor of a removed file writes to the disk.
 func (d *disk) close(f *os.File) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -130,7 +131,7 @@ func (d *disk) close(f *os.File) {
 	}
 }
 
-// release gives a slot back, once no file waits to be closed.
+// release closes the queued files and then frees a slot.
 func (d *disk) release() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -138,28 +139,29 @@ func (d *disk) release() {
 		f := d.closing[0]
 		d.closing = d.closing[1:]
 		d.mu.Unlock()
-		_ = f.Close() // whether its bytes have arrived, the checksums tell
+		_ = f.Close() // the block checksums detect failed writes
 		d.mu.Lock()
 	}
 	<-d.slots
 }
 
-// wait waits for all goroutines, but not for a disk that hangs: the process must be able to end.
+// wait waits for all goroutines, with a timeout so that a hung disk cannot prevent the process from exiting.
 func (d *disk) wait() {
-	late := time.NewTimer(patience)
-	defer late.Stop()
+	timer := time.NewTimer(callTimeout)
+	defer timer.Stop()
 	for range cap(d.slots) {
 		select {
 		case d.slots <- struct{}{}:
 			defer d.release()
-		case <-late.C:
+		case <-timer.C:
 			d.log.Warn("operations on the layer cache disk have not finished")
 			return
 		}
 	}
 }
 
-// space is what a file system has left for this user. One that does not count inodes has -1 of them.
+// space is the capacity of a file system that is available to this user. inodes is -1 if the file system does not count
+// them.
 type space struct{ bytes, inodes int64 }
 
 func spaceOf(dir string) (space, error) {

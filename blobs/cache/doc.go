@@ -1,26 +1,37 @@
-// Package cache keeps hot layers on a node's disk, and has a cluster read a cold one from its source once.
+// Package cache keeps frequently pulled layers on a node's local disk. Nodes fetch layers from each other, so that the
+// cluster reads an uncached layer from its source only once.
 //
-//	Open ─► a whole file ──────────────────────┐
-//	     ─► a fill: a peer, else the source ───┼─► blocks, each checked ─► client
-//	     ─► the source itself ◄── any failure ─┘   (from the offset reached)
+// Each layer is one file of checksummed blocks. A fill is the background download that writes the file. Any number of
+// readers follow a fill, each at its own speed.
 //
-// A layer is one file of blocks (block.go). One fill writes it, at its own pace, and any number of readers follow, each at theirs.
+//	Open ─► complete file ──────────────────────┐
+//	     ─► fill, from a peer or the source ────┼─► verified blocks ─► client
+//	     ─► source, directly ◄── any failure ───┘   (resumes at the current offset)
 //
-// What it promises:
+// # Guarantees
 //
-//	CACHE-1  What the source would serve is served. A reader whose file, disk or fill fails, or is slow, goes on at the source; a fill
-//	    whose peer does so too. The exception is CACHE-3: a stream that may have given wrong bytes ends with an error.
-//	CACHE-2  A block from the disk is checked before it is sent. The last block of a layer is written only when the digest is right.
-//	CACHE-3  A read of a whole layer gives its last bytes only when all have the digest, wherever each came from.
-//	CACHE-4  Nobody waits for a reader: neither the fill nor another reader.
-//	CACHE-5  Files take at most Config.Size, and arrivals Config.Transit. All leave Config.Keep free. None is synced, and few of their pages are dirty at once.
-//	CACHE-6  A copy does not hide that the source has lost the layer (confirmEvery), nor outlast the need for it (purgeEvery).
-//	CACHE-7  Without requests it does nothing but answer Tick.
-//	CACHE-8  The source of an Arrival is read once, and no read of one ends well before its digest is right. CACHE-1 does not hold for it.
+//   - CACHE-1: The cache serves whatever the source would serve. A reader falls back to the source if its file, disk or
+//     fill fails or is slow, and a fill does so if its peer fails or is slow. The exception is that a stream that may
+//     have delivered wrong bytes ends with an error (CACHE-3).
+//   - CACHE-2: A block from disk is verified before it is sent. A layer's last block is written only if the digest
+//     matches.
+//   - CACHE-3: A read of a whole layer delivers its last bytes only after the digest is verified, wherever the bytes came
+//     from.
+//   - CACHE-4: A slow reader delays neither the fill nor other readers.
+//   - CACHE-5: Cached files use at most Config.Size and arrivals at most Config.Transit, and both leave Config.Keep free.
+//     Files are never synced, and few of their pages are dirty at any time.
+//   - CACHE-6: A cached copy does not hide the loss of a layer at the source, and is removed when the layer is no longer
+//     needed. Both are checked at most once a minute.
+//   - CACHE-7: An idle cache does no work other than handling Tick.
+//   - CACHE-8: The source of an Arrival is read only once, and no read of an Arrival succeeds before its digest is
+//     verified. CACHE-1 does not apply to arrivals.
 //
-// It does not judge who may read, nor whether a layer exists: its caller does that first. A part of a layer from a fill or from the
-// source is as right as they are, since no digest covers it.
+// # Non-guarantees
 //
-// Blocks leave from the buffer in which they were checked. By sendfile they left no faster, since they must be read for their checksum
-// anyway, and the socket would refer to the file's pages: what somebody wrote or cut there after the check would be sent.
+//   - The cache does not authorize reads or check that a layer exists. The caller must do both first.
+//   - A range that is read from a fill or from the source is not verified, because no digest covers it.
+//
+// Blocks are sent from the buffer in which they were verified. sendfile(2) is no faster, because blocks must be read for
+// their checksums anyway. It would also let the socket refer to the file's pages, so that changes made after verification
+// would be sent.
 package cache

@@ -11,51 +11,51 @@ import (
 )
 
 var (
-	errGone    = errors.New("the layer was evicted from the cache")
-	errStalled = fmt.Errorf("the cache fill has received no data for %v", stall)
+	errEvicted = errors.New("the layer was evicted from the cache")
+	errStalled = fmt.Errorf("the cache fill has received no data for %v", stallTimeout)
 )
 
-// file is an entry as one of its readers has it. Not safe for concurrent use.
+// file is one reader's handle on an entry. It is not safe for concurrent use.
 type file struct {
 	c *Cache
 	*entry
-	// arrival says that it began as one, and is waited for without end.
+	// arrival is true if the entry started as an Arrival, in which case waits have no timeout.
 	arrival bool
-	// in is opened for the first block.
+	// in is opened when the first block is read.
 	in   *os.File
 	pace pace
-	// buffer has the block that was read last.
+	// buffer holds the most recently read block.
 	buffer *block
 }
 
-// has says whether block i can be read without waiting for the fill.
-func (f *file) has(i int64) (has bool) {
+// isReady reports whether block i can be read without waiting for the fill.
+func (f *file) isReady(i int64) (has bool) {
 	f.c.locked(func() { has = i < f.ready })
 	return has
 }
 
-// await waits until block i may be read.
+// await blocks until block i is readable.
 func (f *file) await(ctx context.Context, i int64) error {
 	for {
 		f.c.mu.Lock()
-		gone, ready, left := f.gone, f.ready, stall-time.Since(f.progressed)
-		if f.moved == nil && i >= ready {
-			f.moved = make(chan struct{})
+		dropped, ready, left := f.dropped, f.ready, stallTimeout-time.Since(f.lastProgress)
+		if f.changed == nil && i >= ready {
+			f.changed = make(chan struct{})
 		}
-		moved := f.moved
+		changed := f.changed
 		f.c.mu.Unlock()
 		switch {
-		case gone:
-			return errGone
+		case dropped:
+			return errEvicted
 		case i < ready:
 			return nil
 		case f.arrival:
-			left = stall
+			left = stallTimeout
 		case left <= 0:
 			return errStalled
 		}
 		select {
-		case <-moved:
+		case <-changed:
 		case <-time.After(left):
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -63,7 +63,7 @@ func (f *file) await(ctx context.Context, i int64) error {
 	}
 }
 
-// read waits for block i, and answers its bytes and the state of the hash after them. Both hold until the next call.
+// read waits for block i and returns its bytes and the hash state after them. Both are valid until the next call.
 func (f *file) read(ctx context.Context, i int64) (bytes, state []byte, err error) {
 	if err := f.await(ctx, i); err != nil {
 		return nil, nil, err
@@ -71,51 +71,52 @@ func (f *file) read(ctx context.Context, i int64) (bytes, state []byte, err erro
 	if f.buffer == nil {
 		f.buffer = f.c.buffers.Get().(*block)
 	}
-	// A reader of hot blocks never waits, and would keep its processor for 10 ms. Behind hundreds of them Raft's heartbeats would be late.
+	// A reader of blocks in the page cache never blocks and would run for a full 10 ms time slice. Hundreds of such
+	// readers would delay Raft's heartbeats.
 	runtime.Gosched()
 	began := time.Now()
 	if f.in == nil {
 		path := f.c.path(f.entry)
-		f.in, err = ask(&f.c.disk, "open", func() (*os.File, error) { return os.Open(path) }, f.c.disk.close)
+		f.in, err = callDisk(&f.c.disk, "open", func() (*os.File, error) { return os.Open(path) }, f.c.disk.close)
 	}
 	if err == nil {
-		bytes, state, err = f.check(i, f.buffer)
+		bytes, state, err = f.readBlock(i, f.buffer)
 	}
 	switch {
 	case err == nil:
-		return bytes, state, f.pace.note(began, len(bytes), patience)
-	case errors.Is(err, errHangs):
-		f.buffer = nil // the call still has it
-	case errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE): // says nothing of the file
+		return bytes, state, f.pace.record(began, len(bytes), callTimeout)
+	case errors.Is(err, errDiskTimeout):
+		f.buffer = nil // the hung call may still write to it
+	case errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE): // does not mean that the file is damaged
 	default:
-		f.spoilt(ctx, err)
+		f.dropDamaged(ctx, err)
 	}
 	return nil, nil, err
 }
 
-// check reads block i into b, and checks it (CACHE-2).
-func (f *file) check(i int64, b *block) (bytes, state []byte, err error) {
+// readBlock reads block i into b and verifies it (CACHE-2).
+func (f *file) readBlock(i int64, b *block) (bytes, state []byte, err error) {
 	in, into := f.in, b[:f.bytesOf(i)+trailerSize]
 	if err := f.c.disk.do("read", func() error { _, err := in.ReadAt(into, i*stride); return err }); err != nil {
 		return nil, nil, err
 	}
-	return f.open(i, b)
+	return f.unseal(i, b)
 }
 
-// spoilt drops an entry whose file cannot be read as it was written.
-func (f *file) spoilt(ctx context.Context, why error) {
-	var news bool
+// dropDamaged drops an entry whose file is unreadable or corrupt.
+func (f *file) dropDamaged(ctx context.Context, cause error) {
+	var shouldLog bool
 	f.c.locked(func() {
-		news = !f.gone
-		f.c.drop(f.entry, &f.c.figures.Damaged)
+		shouldLog = !f.dropped
+		f.c.drop(f.entry, &f.c.stats.Damaged)
 	})
-	if news && !errors.Is(why, os.ErrNotExist) { // to delete them is allowed
-		f.c.cfg.Log.WarnContext(ctx, "removing a damaged file from the layer cache", "file", f.name, "error", why)
+	if shouldLog && !errors.Is(cause, os.ErrNotExist) { // operators may delete cache files
+		f.c.cfg.Log.WarnContext(ctx, "removing a damaged file from the layer cache", "file", f.name, "error", cause)
 	}
 }
 
 func (f *file) close() {
-	f.c.locked(func() { f.c.leave(f.entry) })
+	f.c.locked(func() { f.c.release(f.entry) })
 	if f.in != nil {
 		f.c.disk.close(f.in)
 	}

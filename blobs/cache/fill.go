@@ -11,28 +11,29 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// dirtyBytes is how much all fills together write before they have the kernel put it on the disk. They wait for the portion before, so about
-// twice as much is dirty: that is what an fsync of somebody else may have to wait for (CACHE-5).
+// dirtyBytes is how much all fills together may write before they start writeback. Each fill waits for its previous
+// batch, so about twice this amount is dirty. That bounds the delay that the cache adds to an unrelated fsync (CACHE-5).
 const dirtyBytes = 8 << 20
 
-// fill writes one layer to the disk. It belongs to Run and to no request: it goes on when its readers are gone (CACHE-4).
+// fill downloads one layer to disk. It is owned by Run, not by a request, and continues after its readers have left
+// (CACHE-4).
 type fill struct {
 	c *Cache
 	*entry
 	layer blobs.Layer
-	// victims make room for it.
+	// victims are the evicted entries whose files must be removed to make room.
 	victims []*entry
-	// arrival says that it is an Arrival's: no peer is asked, and its source is not the store.
+	// arrival is true for the fill of an Arrival, which uses no peers and whose source is not the store.
 	arrival bool
 
-	loan loan
-	// in is the source, once no peer gives more; at is the offset of the next byte from either.
-	in io.ReadCloser
-	at int64
+	peers peerReader
+	// in is the source, opened once no peer supplies more bytes. offset is the position of the next byte from either.
+	in     io.ReadCloser
+	offset int64
 
 	out  *os.File
 	pace pace
-	// flushed is how much of the file the kernel was told to write.
+	// flushed is the file offset up to which writeback has been started.
 	flushed int64
 }
 
@@ -41,7 +42,7 @@ func (f *fill) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.locked(func() {
-		if f.stop = cancel; f.gone {
+		if f.stop = cancel; f.dropped {
 			cancel()
 		}
 	})
@@ -52,15 +53,15 @@ func (f *fill) run(ctx context.Context) {
 	}
 	c.locked(func() {
 		f.stop = nil
-		c.figures.Fills--
+		c.stats.Fills--
 		if err != nil {
-			c.drop(f.entry, &c.figures.FailedFills)
+			c.drop(f.entry, &c.stats.FailedFills)
 		}
 	})
 	if f.in != nil {
-		_ = f.in.Close() // only read
+		_ = f.in.Close() // read-only
 	}
-	if err != nil && wanted { // its readers tell of what fails for them too
+	if err != nil && wanted { // debug level, because readers report the errors that affect them
 		c.cfg.Log.DebugContext(ctx, "layer is not cached", "digest", f.digest, "error", err)
 	}
 }
@@ -69,38 +70,38 @@ func (f *fill) write(ctx context.Context) error {
 	if err := f.prepare(ctx); err != nil {
 		return err
 	}
-	sum, err := newSum(f.digest, nil)
+	sum, err := newDigester(f.digest, nil)
 	if err != nil {
 		return err
 	}
 	began := time.Now()
 	if !f.arrival {
-		f.loan = f.c.newLoan(f.layout)
+		f.peers = f.c.newPeerReader(f.layout)
 	}
-	b := new(block) // not of the pool: a write that hangs keeps it
+	b := new(block) // not pooled, because a hung write would keep using it
 	for i := range f.blocks() {
 		bytes := b[:f.bytesOf(i)]
 		if err := f.fetch(ctx, bytes); err != nil {
 			return err
 		}
-		_, _ = sum.Write(bytes) // a hash takes all
+		_, _ = sum.Write(bytes) // hashes never fail
 		last := i == f.blocks()-1
-		if last && !sum.right() { // CACHE-2
-			f.loan.blame(ctx)
+		if last && !sum.matches() { // CACHE-2: write the last block only if the digest matches
+			f.peers.reportCorrupt(ctx)
 			return fmt.Errorf("fill %s: %w", f.digest, blobs.ErrCorrupt)
 		}
 		sealed, err := f.seal(i, b, sum.Hash)
 		if err != nil {
 			return err
 		}
-		if err := f.put(ctx, i, sealed, last || f.loan.lender == "" || time.Since(began) >= holdBack); err != nil {
+		if err := f.writeBlock(ctx, i, sealed, last || f.peers.supplier == "" || time.Since(began) >= holdBack); err != nil {
 			return err
 		}
 	}
 	return f.flush(f.length(), true)
 }
 
-// prepare makes room, and the file.
+// prepare frees space and creates the file.
 func (f *fill) prepare(ctx context.Context) (err error) {
 	c := f.c
 	for _, victim := range f.victims {
@@ -108,54 +109,54 @@ func (f *fill) prepare(ctx context.Context) (err error) {
 			err = errors.Join(ctx.Err(), c.remove(victim))
 		}
 		if err != nil {
-			c.locked(func() { c.doom(victim) })
+			c.locked(func() { c.queueRemoval(victim) })
 		}
 	}
 	if err == nil {
-		err = c.look()
+		err = c.checkSpace()
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	if err != nil {
-		return f.failed(err)
+		return f.suspendOnError(err)
 	}
-	discard := func(out *os.File) { // tidy may have looked for it already
-		_ = os.Remove(out.Name()) // else the next start does
+	discard := func(out *os.File) { // sweep may already have tried to remove the file
+		_ = os.Remove(out.Name()) // on failure, the next startup removes it
 		c.disk.close(out)
 	}
-	f.out, err = ask(&c.disk, "create", func() (*os.File, error) {
+	f.out, err = callDisk(&c.disk, "create", func() (*os.File, error) {
 		out, err := os.OpenFile(c.path(f.entry), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		var gone bool
-		if c.locked(func() { gone = f.gone }); err == nil && gone {
+		var dropped bool
+		if c.locked(func() { dropped = f.dropped }); err == nil && dropped {
 			discard(out)
 			return nil, context.Canceled
 		}
 		return out, err
 	}, discard)
-	return f.failed(err)
+	return f.suspendOnError(err)
 }
 
-// failed lets the disk rest after an error of it.
-func (f *fill) failed(err error) error {
+// suspendOnError suspends the disk if err is a disk error, and returns err.
+func (f *fill) suspendOnError(err error) error {
 	if err != nil && !errors.Is(err, context.Canceled) {
-		f.c.disk.rest(err)
+		f.c.disk.suspend(err)
 	}
 	return err
 }
 
-// fetch reads the next bytes of the layer: from a peer for as long as one gives them, and from there on from the source.
+// fetch reads the next len(p) bytes of the layer, from a peer for as long as one supplies them and then from the source.
 func (f *fill) fetch(ctx context.Context, p []byte) error {
 	for f.in == nil && len(p) > 0 {
-		n := f.loan.read(ctx, p, f.at)
-		p, f.at = p[n:], f.at+int64(n)
+		n := f.peers.read(ctx, p, f.offset)
+		p, f.offset = p[n:], f.offset+int64(n)
 		if n > 0 {
 			continue
 		}
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		in, err := f.layer.Open(ctx, f.at, f.size-f.at)
+		in, err := f.layer.Open(ctx, f.offset, f.size-f.offset)
 		if err != nil {
 			return err
 		}
@@ -167,27 +168,27 @@ func (f *fill) fetch(ctx context.Context, p []byte) error {
 	}
 	n, err := io.ReadFull(f.in, p)
 	if !f.arrival {
-		f.c.locked(func() { f.c.figures.FromSource += uint64(n) })
+		f.c.locked(func() { f.c.stats.FromSource += uint64(n) })
 	}
 	return err
 }
 
-// put writes block i. With show, readers may have it and all before.
-func (f *fill) put(ctx context.Context, i int64, sealed []byte, show bool) error {
+// writeBlock writes block i. If publish is set, it makes that block and all earlier ones readable.
+func (f *fill) writeBlock(ctx context.Context, i int64, sealed []byte, publish bool) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	c, out, began := f.c, f.out, time.Now()
 	if err := c.disk.do("write", func() error { _, err := out.WriteAt(sealed, i*stride); return err }); err != nil {
-		return f.failed(err)
+		return f.suspendOnError(err)
 	}
 	var fills int64
 	c.locked(func() {
-		c.wrote(f.entry, int64(len(sealed)))
-		f.progressed, fills = time.Now(), c.figures.Fills
-		if show {
+		c.recordWrite(f.entry, int64(len(sealed)))
+		f.lastProgress, fills = time.Now(), c.stats.Fills
+		if publish {
 			f.ready = i + 1
-			f.tell()
+			f.notify()
 		}
 	})
 	if end := i*stride + int64(len(sealed)); end-f.flushed >= dirtyBytes/fills {
@@ -195,14 +196,14 @@ func (f *fill) put(ctx context.Context, i int64, sealed []byte, show bool) error
 			return err
 		}
 	}
-	return f.failed(f.pace.note(began, len(sealed), patience))
+	return f.suspendOnError(f.pace.record(began, len(sealed), callTimeout))
 }
 
-// flush has the file written up to end, and waits for what was flushed before, or for all.
+// flush starts writeback up to end and waits for the previous batch. If all is set, it also waits for this batch.
 func (f *fill) flush(end int64, all bool) error {
 	out, begun := f.out, f.flushed
 	f.flushed = end
-	return f.failed(f.c.disk.do("flush", func() error {
+	return f.suspendOnError(f.c.disk.do("flush", func() error {
 		if err := flush(out, begun, end); err != nil || !all {
 			return err
 		}

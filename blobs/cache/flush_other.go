@@ -4,5 +4,5 @@ package cache
 
 import "os"
 
-// flush leaves it to the kernel when pages are written: only Linux can be told without an fsync.
+// flush does nothing, because only Linux can start writeback without an fsync.
 func flush(*os.File, int64, int64) error { return nil }

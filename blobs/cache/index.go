@@ -7,140 +7,141 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// index says which layers there are, and decides which stay. It does not touch the disk. All functions of this file are for who holds
-// Cache.mu.
+// index tracks the cached layers and implements the eviction policy. It does not access the disk. All functions in this
+// file require Cache.mu to be held.
 type index struct {
 	entries map[string]*entry
-	// arrivals are none of the entries, and no part of used. Each has the name under which it is lent, or none.
+	// arrivals maps each arrival to the name under which it is lent, or "". Arrivals are not included in entries or used.
 	arrivals map[*entry]string
-	// recent has the entries, the one that was used last in front.
-	recent list.List
-	asked  frequency
-	// doomed have left the index, and their files wait for tidy.
-	doomed []*entry
-	// used is what entries and doomed take, in bytes. unwritten is the part of it that fills have still to write.
+	// recent lists the entries, most recently used first.
+	recent   list.List
+	requests frequency
+	// toRemove holds dropped entries whose files have yet to be removed.
+	toRemove []*entry
+	// used is the space of entries and toRemove, in bytes. unwritten is the part of it that fills have yet to write.
 	used, unwritten int64
-	// limit and most bound used and the number of entries, as the file system was seen last.
-	limit int64
-	most  int
-	// spare is what could be written then, if all entries gave way.
+	// limit and maxFiles bound used and the number of entries, based on the last check of the file system.
+	limit    int64
+	maxFiles int
+	// spare is the space that would have been available at that check if all entries were evicted.
 	spare int64
 }
 
 func (x *index) add(e *entry) {
-	x.entries[e.digest], e.place = e, x.recent.PushFront(e)
-	x.used, x.unwritten = x.used+e.takes(), x.unwritten+e.reserved
+	x.entries[e.digest], e.lruElement = e, x.recent.PushFront(e)
+	x.used, x.unwritten = x.used+e.diskUsage(), x.unwritten+e.reserved
 }
 
-// wrote notes that the fill of e has that many bytes less to write.
-func (x *index) wrote(e *entry, bytes int64) {
-	if x.arriving(e) {
+// recordWrite reduces the reservation of e by the bytes that its fill has written.
+func (x *index) recordWrite(e *entry, bytes int64) {
+	if x.isArrival(e) {
 		e.reserved -= bytes
-	} else if !e.gone {
+	} else if !e.dropped {
 		e.reserved, x.unwritten = e.reserved-bytes, x.unwritten-bytes
 	}
 }
 
-// use makes the caller a reader of e.
-func (x *index) use(e *entry) {
+// addReader registers a reader of e and marks e as recently used.
+func (x *index) addReader(e *entry) {
 	e.readers++
-	x.recent.MoveToFront(e.place)
+	x.recent.MoveToFront(e.lruElement)
 }
 
-// take takes an entry out, and ends its fill. Its file is the caller's to remove.
-func (x *index) take(e *entry) {
-	if x.arriving(e) {
+// detach removes e from the index and cancels its fill. The caller must remove its file.
+func (x *index) detach(e *entry) {
+	if x.isArrival(e) {
 		delete(x.arrivals, e)
 	} else {
 		delete(x.entries, e.digest)
-		x.recent.Remove(e.place)
-		x.used, x.unwritten = x.used-e.takes(), x.unwritten-e.reserved
+		x.recent.Remove(e.lruElement)
+		x.used, x.unwritten = x.used-e.diskUsage(), x.unwritten-e.reserved
 	}
-	e.gone = true
-	e.tell()
+	e.dropped = true
+	e.notify()
 	if e.stop != nil {
 		e.stop()
 	}
 }
 
-// doom leaves the file of an entry that is out to tidy.
-func (x *index) doom(e *entry) {
-	x.doomed = append(x.doomed, e)
+// queueRemoval schedules the removal of a detached entry's file.
+func (x *index) queueRemoval(e *entry) {
+	x.toRemove = append(x.toRemove, e)
 	x.used += e.written()
 }
 
-// drop takes an entry out and has its file removed. why is the figure that counts it.
-func (c *Cache) drop(e *entry, why *uint64) {
-	if e.gone {
+// drop detaches e, schedules the removal of its file and increments counter.
+func (c *Cache) drop(e *entry, counter *uint64) {
+	if e.dropped {
 		return
 	}
-	*why++
-	c.take(e)
-	c.doom(e)
-	c.nudge()
+	*counter++
+	c.detach(e)
+	c.queueRemoval(e)
+	c.triggerMaintenance()
 }
 
-// spared is how many layers the search for room passes over before it gives up.
-const spared = 128
+// maxSkipped is how many entries findVictims may skip before it gives up.
+const maxSkipped = 128
 
-// room answers what must go for a new file: the layers that were used longest ago, except those that are in use or were asked for more
-// often than the new one. So a scan of the whole registry displaces nothing that is pulled again and again.
-func (x *index) room(l layout) (victims []*entry, ok bool) {
-	wanted, passed := x.asked.of(l.digest), 0
-	bytes, files := x.used+l.takes()-x.limit, len(x.entries)+1-x.most
+// findVictims returns the entries to evict to make room for a new file. It picks the least recently used, skipping those
+// that are in use or were requested more often than the new layer. A scan of the whole registry therefore does not evict
+// popular layers.
+func (x *index) findVictims(l layout) (victims []*entry, ok bool) {
+	popularity, skipped := x.requests.estimate(l.digest), 0
+	bytes, files := x.used+l.diskUsage()-x.limit, len(x.entries)+1-x.maxFiles
 	for at := x.recent.Back(); bytes > 0 || files > len(victims); at = at.Prev() {
-		if at == nil || passed > spared {
+		if at == nil || skipped > maxSkipped {
 			return nil, false
 		}
 		e := at.Value.(*entry)
-		if e.readers > 0 || !e.whole() || x.asked.of(e.digest) > wanted {
-			passed++
+		if e.readers > 0 || !e.isComplete() || x.requests.estimate(e.digest) > popularity {
+			skipped++
 			continue
 		}
-		victims, bytes = append(victims, e), bytes-e.takes()
+		victims, bytes = append(victims, e), bytes-e.diskUsage()
 	}
 	return victims, true
 }
 
-// begin admits a layer that is not there, and hands its fill to Run; nil: it is not admitted.
-func (c *Cache) begin(layer blobs.Layer) *entry {
-	if !c.running || !c.loaded || c.figures.Fills >= int64(c.cfg.Fills) || layer.Size <= 0 || layer.Size > c.cfg.Size/2 {
+// startFill adds an entry for an uncached layer and passes its fill to Run. It returns nil if the layer is not admitted.
+func (c *Cache) startFill(layer blobs.Layer) *entry {
+	if !c.running || !c.loaded || c.stats.Fills >= int64(c.cfg.Fills) || layer.Size <= 0 || layer.Size > c.cfg.Size/2 {
 		return nil
 	}
-	e := &entry{layout: newLayout(layer.Digest, layer.Size), progressed: time.Now()}
-	victims, ok := c.room(e.layout)
+	e := &entry{layout: newLayout(layer.Digest, layer.Size), lastProgress: time.Now()}
+	victims, ok := c.findVictims(e.layout)
 	if !ok {
-		if time.Since(c.looked) >= restTime { // the disk may have more room by now
-			c.nudge()
+		if time.Since(c.lastSpaceCheck) >= failureBackoff { // the disk may have more space by now
+			c.triggerMaintenance()
 		}
 		return nil
 	}
 	for _, victim := range victims {
-		c.take(victim)
+		c.detach(victim)
 	}
 	e.reserved = e.length()
 	c.add(e)
-	c.unsure = true
-	c.figures.Evicted += uint64(len(victims))
-	c.figures.Fills++
+	c.needsPurge = true
+	c.stats.Evicted += uint64(len(victims))
+	c.stats.Fills++
 	c.admitted <- &fill{c: c, entry: e, layer: layer, victims: victims}
 	return e
 }
 
-// shrink drops layers, in use or not, until the rest is within the bounds.
+// shrink drops entries, even those in use, until the cache is within its limits.
 func (c *Cache) shrink() {
 	for e := range c.arrivals {
 		if c.spare < 0 {
-			c.drop(e, &c.figures.GivenWay)
+			c.drop(e, &c.stats.GivenWay)
 		}
 	}
 	over := c.used - c.limit
-	for _, e := range c.doomed {
+	for _, e := range c.toRemove {
 		over -= e.written()
 	}
-	for c.recent.Len() > 0 && (over > 0 || len(c.entries) > c.most) {
+	for c.recent.Len() > 0 && (over > 0 || len(c.entries) > c.maxFiles) {
 		e := c.recent.Back().Value.(*entry)
-		over -= e.takes()
-		c.drop(e, &c.figures.GivenWay)
+		over -= e.diskUsage()
+		c.drop(e, &c.stats.GivenWay)
 	}
 }

@@ -12,64 +12,66 @@ import (
 	"time"
 )
 
-// Every layer puts the nodes into an order of its own, which all nodes compute alike (rendezvous hashing). A fill asks the nodes before
-// its own to fill the layer too, and follows the first that does. Those after it are asked only for a whole copy. So the first node
-// that takes the layer is the only one that reads the source, however many begin at the same moment. And a fill waits only for fills
-// earlier in the order, so no two wait for each other, also while nodes differ on who is there.
+// For each layer, all nodes compute the same ranking of the nodes (rendezvous hashing). A fill asks the nodes that rank
+// before its own to fill the layer too, and reads from the first that does. Nodes that rank after it are asked only for a
+// complete copy. The first node that admits the layer is therefore the only one that reads the source, however many start
+// at once. A fill waits only for fills that rank before it, so fills cannot deadlock, even if nodes disagree about
+// membership.
 
 const (
-	// maxAsked is how many peers a fill asks before it goes to the source.
-	maxAsked = 3
-	// copyTime is how long it looks for a whole copy.
-	copyTime = time.Second
-	// pieceBlocks bounds one answer, and maxAnswers those that are made at once. Pieces are asked for one by one and not streamed, since
-	// a stream would fill its window of many MiB while the disk of its reader is slow.
-	pieceBlocks = 4
-	maxAnswers  = 128
-	// maxAgain is how often in a row a late answer is asked for again, from a peer that gives other fills their bytes meanwhile.
-	maxAgain = 3
+	// maxPeers is how many peers a fill tries before it uses the source.
+	maxPeers = 3
+	// copySearchTimeout limits the search for a complete copy.
+	copySearchTimeout = time.Second
+	// pieceBlocks is the maximum number of blocks per response, and maxPeerRequests limits the requests served
+	// concurrently. Pieces are requested one at a time, because a stream would fill its flow-control window of many MiB
+	// while the receiver's disk is slow.
+	pieceBlocks     = 4
+	maxPeerRequests = 128
+	// maxPeerRetries limits consecutive retries after a timeout, for a peer that is still supplying other fills.
+	maxPeerRetries = 3
 )
 
-// errLate is a question that a peer has not answered in time.
-var errLate = errors.New("timed out waiting for a response")
+// errPeerTimeout means that a peer did not respond in time.
+var errPeerTimeout = errors.New("timed out waiting for a response")
 
-// ErrNotHere is the answer of a node that works, and does not give the layer.
+// ErrNotHere means that a node is healthy but cannot supply the layer.
 var ErrNotHere = errors.New("the layer is not in this node's cache")
 
-// Peers is the way to the caches of the other nodes. Safe for concurrent use.
+// Peers connects to the caches of the other nodes. It must be safe for concurrent use.
 type Peers interface {
-	// Nodes answers the ids of this node, and of the others that seem to be alive.
+	// Nodes returns the ID of this node and those of the other nodes that appear to be alive.
 	Nodes() (self string, others []string)
-	// Ask answers what Answer does on that node.
+	// Ask calls Cache.Answer on the given node.
 	Ask(ctx context.Context, node string, q Question) ([]byte, error)
 }
 
-// Question asks for the bytes of a layer from Offset on.
+// Question is a peer's request for the bytes of a layer, starting at Offset.
 type Question struct {
 	Digest string `json:"digest"`
 	Offset int64  `json:"offset"`
-	// Fill says that the asker waits for a fill, and wants one begun.
+	// Fill asks the node to start a fill if necessary, and indicates that the requester will wait for it.
 	Fill bool `json:"fill"`
-	// Arrival asks for what is lent under this name, in the place of a digest.
+	// Arrival, if set, is used instead of Digest to request the arrival that is lent under this name.
 	Arrival string `json:"arrival,omitempty"`
 }
 
-// Answer gives a peer at least one byte, and as many more of a piece as are there.
+// Answer serves a peer's request. It returns at least one byte, and at most four blocks of the data that is available.
 func (c *Cache) Answer(ctx context.Context, q Question) ([]byte, error) {
 	select {
-	case c.answering <- struct{}{}:
-		defer func() { <-c.answering }()
+	case c.peerSlots <- struct{}{}:
+		defer func() { <-c.peerSlots }()
 	default:
 		return nil, ErrNotHere
 	}
-	e := c.offer(ctx, q)
+	e := c.acquireForPeer(ctx, q)
 	if e == nil {
 		return nil, ErrNotHere
 	}
 	f := &file{c: c, entry: e, arrival: q.Arrival != ""}
 	defer f.close()
 	var piece []byte
-	for first, i := q.Offset/blockSize, q.Offset/blockSize; i == first || i < first+pieceBlocks && f.has(i); i++ {
+	for first, i := q.Offset/blockSize, q.Offset/blockSize; i == first || i < first+pieceBlocks && f.isReady(i); i++ {
 		bytes, _, err := f.read(ctx, i)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrNotHere, err)
@@ -79,12 +81,13 @@ func (c *Cache) Answer(ctx context.Context, q Question) ([]byte, error) {
 		}
 		piece = append(piece, bytes...)
 	}
-	c.locked(func() { c.figures.ToPeers += uint64(len(piece)) })
+	c.locked(func() { c.stats.ToPeers += uint64(len(piece)) })
 	return piece, nil
 }
 
-// offer answers the entry that a question is answered from, of which the caller is then a reader; nil: there is none.
-func (c *Cache) offer(ctx context.Context, q Question) *entry {
+// acquireForPeer returns the entry that can serve q and registers the caller as its reader. It returns nil if there is
+// none.
+func (c *Cache) acquireForPeer(ctx context.Context, q Question) *entry {
 	reads, fills := c.disk.usable()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,7 +95,7 @@ func (c *Cache) offer(ctx context.Context, q Question) *entry {
 		return nil
 	}
 	if q.Arrival != "" {
-		e := c.lent(q.Arrival)
+		e := c.arrivalByName(q.Arrival)
 		if e == nil || q.Offset < 0 || q.Offset >= e.size {
 			return nil
 		}
@@ -101,93 +104,95 @@ func (c *Cache) offer(ctx context.Context, q Question) *entry {
 	}
 	wanted := q.Fill && q.Offset == 0 && c.cfg.Size > 0
 	if wanted {
-		c.asked.count(q.Digest, len(c.entries))
+		c.requests.count(q.Digest, len(c.entries))
 	}
 	if wanted && fills && c.entries[q.Digest] == nil && c.cfg.Find != nil {
 		c.mu.Unlock()
 		layer, err := c.cfg.Find(ctx, q.Digest)
 		c.mu.Lock()
 		if err == nil && c.entries[layer.Digest] == nil {
-			c.begin(layer)
+			c.startFill(layer)
 		}
 	}
 	e := c.entries[q.Digest]
-	if e == nil || q.Offset < 0 || q.Offset >= e.size || !q.Fill && !e.whole() {
+	if e == nil || q.Offset < 0 || q.Offset >= e.size || !q.Fill && !e.isComplete() {
 		return nil
 	}
-	c.use(e)
+	c.addReader(e)
 	return e
 }
 
-// loan is what one fill gets from peers. Not safe for concurrent use.
-type loan struct {
+// peerReader reads a layer from peers for one fill. It is not safe for concurrent use.
+type peerReader struct {
 	c *Cache
 	layout
-	// candidates are still to be asked; the first is asked now. lender is who has given bytes.
+	// candidates are the remaining peers, starting with the current one. supplier is the peer that has sent bytes, if
+	// any.
 	candidates []candidate
-	lender     string
-	// piece is what is left of the last answer.
+	supplier   string
+	// piece is the unread remainder of the last response.
 	piece []byte
 	pace  pace
-	// again counts the questions that were repeated since the last answer.
-	again int
+	// retries counts the retries since the last response.
+	retries int
 }
 
 type candidate struct {
 	node string
 	rank uint64
-	// fill: it stands before this node.
+	// fill is true if the peer ranks before this node.
 	fill bool
-	// given is Cache.given at its last answer.
-	given int64
+	// received is the peer's value in Cache.received at its last response.
+	received int64
 }
 
-func (c *Cache) newLoan(of layout) loan {
-	l := loan{c: c, layout: of}
+func (c *Cache) newPeerReader(target layout) peerReader {
+	l := peerReader{c: c, layout: target}
 	if c.cfg.Peers == nil {
 		return l
 	}
 	rank := func(node string) uint64 {
-		sum := sha256.Sum256([]byte(node + " " + of.digest))
+		sum := sha256.Sum256([]byte(node + " " + target.digest))
 		return binary.BigEndian.Uint64(sum[:])
 	}
 	self, others := c.cfg.Peers.Nodes()
-	own := rank(self)
+	selfRank := rank(self)
 	for _, node := range others {
 		r := rank(node)
-		l.candidates = append(l.candidates, candidate{node: node, rank: r, fill: r < own})
+		l.candidates = append(l.candidates, candidate{node: node, rank: r, fill: r < selfRank})
 	}
 	c.locked(func() {
-		maps.DeleteFunc(c.shunned, func(_ string, until time.Time) bool { return time.Now().After(until) })
-		maps.DeleteFunc(c.given, func(node string, _ int64) bool { return !slices.Contains(others, node) })
-		l.candidates = slices.DeleteFunc(l.candidates, func(p candidate) bool { return !c.shunned[p.node].IsZero() })
+		maps.DeleteFunc(c.peerBackoff, func(_ string, until time.Time) bool { return time.Now().After(until) })
+		maps.DeleteFunc(c.received, func(node string, _ int64) bool { return !slices.Contains(others, node) })
+		l.candidates = slices.DeleteFunc(l.candidates, func(p candidate) bool { return !c.peerBackoff[p.node].IsZero() })
 	})
 	slices.SortFunc(l.candidates, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
-	l.candidates = l.candidates[:min(len(l.candidates), maxAsked)]
+	l.candidates = l.candidates[:min(len(l.candidates), maxPeers)]
 	return l
 }
 
-// read copies bytes from offset on, which is where the last ended; 0: no peer gives more.
-func (l *loan) read(ctx context.Context, p []byte, offset int64) int {
+// read copies bytes starting at offset, which must be where the previous read ended. It returns 0 if no peer supplies
+// more.
+func (l *peerReader) read(ctx context.Context, p []byte, offset int64) int {
 	for len(l.piece) == 0 && len(l.candidates) > 0 && ctx.Err() == nil {
 		peer := l.candidates[0]
-		within, fair := l.timeFor(peer)
-		if within <= 0 {
+		timeout, timeoutIsFailure := l.timeoutFor(peer)
+		if timeout <= 0 {
 			break
 		}
-		given := l.c.givenBy(peer.node)
-		err := l.ask(ctx, peer, offset, within)
+		received := l.c.receivedFrom(peer.node)
+		err := l.fetchPiece(ctx, peer, offset, timeout)
 		if err == nil {
 			break
 		}
-		if errors.Is(err, errLate) && fair && l.again < maxAgain && l.c.givenBy(peer.node) > given {
-			l.bear()
+		if errors.Is(err, errPeerTimeout) && timeoutIsFailure && l.retries < maxPeerRetries && l.c.receivedFrom(peer.node) > received {
+			l.extendDeadlines()
 			continue
 		}
-		if !errors.Is(err, ErrNotHere) && ctx.Err() == nil && (fair || !errors.Is(err, errLate)) {
-			l.c.shun(ctx, peer.node, restTime, err)
+		if !errors.Is(err, ErrNotHere) && ctx.Err() == nil && (timeoutIsFailure || !errors.Is(err, errPeerTimeout)) {
+			l.c.backOff(ctx, peer.node, failureBackoff, err)
 		}
-		if l.candidates = l.candidates[1:]; l.lender != "" {
+		if l.candidates = l.candidates[1:]; l.supplier != "" {
 			l.candidates = nil
 		}
 	}
@@ -196,43 +201,45 @@ func (l *loan) read(ctx context.Context, p []byte, offset int64) int {
 	return n
 }
 
-// bear gives a peer that is busy its patience anew, and the readers of the fill theirs: at the source they would only add to the load.
-func (l *loan) bear() {
-	l.again, l.pace = l.again+1, pace{}
+// extendDeadlines resets the timeouts for a busy peer and for the fill's readers. Falling back to the source would only
+// add load.
+func (l *peerReader) extendDeadlines() {
+	l.retries, l.pace = l.retries+1, pace{}
 	l.c.locked(func() {
 		if e := l.c.entries[l.digest]; e != nil {
-			e.progressed = time.Now()
+			e.lastProgress = time.Now()
 		}
 	})
 }
 
-func (c *Cache) givenBy(node string) (bytes int64) {
-	c.locked(func() { bytes = c.given[node] })
+func (c *Cache) receivedFrom(node string) (bytes int64) {
+	c.locked(func() { bytes = c.received[node] })
 	return bytes
 }
 
-// timeFor is how long a peer may take over its answer, and whether it has failed if it takes longer. Until the first byte all peers
-// have one patience together, so that readers do not lose theirs. The search for a copy has less: other nodes may wait for this fill.
-func (l *loan) timeFor(peer candidate) (within time.Duration, fair bool) {
+// timeoutFor returns the timeout for a request to peer, and whether exceeding it counts as a failure of the peer. Until
+// the first byte arrives, all peers share one callTimeout, so that the fill's readers do not time out. The search for a
+// complete copy gets less time, because other nodes may be waiting for this fill.
+func (l *peerReader) timeoutFor(peer candidate) (timeout time.Duration, timeoutIsFailure bool) {
 	switch {
-	case l.lender != "":
-		return patience, true
+	case l.supplier != "":
+		return callTimeout, true
 	case peer.fill:
-		return l.pace.left(), true
+		return l.pace.remaining(), true
 	}
-	return copyTime - l.pace.spent, false
+	return copySearchTimeout - l.pace.spent, false
 }
 
-// ask gets the next piece. A peer's pace is that of all it gives to this node: where many fills share one way, each is slow, and none would
-// be faster at the source.
-func (l *loan) ask(ctx context.Context, peer candidate, offset int64, within time.Duration) error {
+// fetchPiece requests the next piece. A peer's throughput is measured over all that it sends to this node, because fills
+// that share a link are each slow but would be no faster at the source.
+func (l *peerReader) fetchPiece(ctx context.Context, peer candidate, offset int64, timeout time.Duration) error {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	piece, err := l.c.cfg.Peers.Ask(ctx, peer.node, Question{Digest: l.digest, Offset: offset, Fill: peer.fill})
 	switch {
-	case err != nil && time.Since(began) >= within:
-		err = errLate
+	case err != nil && time.Since(began) >= timeout:
+		err = errPeerTimeout
 	case err == nil && (len(piece) == 0 || int64(len(piece)) > l.size-offset):
 		err = fmt.Errorf("got %d bytes, expected 1 to %d", len(piece), l.size-offset)
 	}
@@ -240,43 +247,43 @@ func (l *loan) ask(ctx context.Context, peer candidate, offset int64, within tim
 		l.pace.spent += time.Since(began)
 		return err
 	}
-	seen := peer.given
+	seen := peer.received
 	l.c.locked(func() {
-		l.c.figures.FromPeers += uint64(len(piece))
-		l.c.given[peer.node] += int64(len(piece))
-		l.candidates[0].given = l.c.given[peer.node]
+		l.c.stats.FromPeers += uint64(len(piece))
+		l.c.received[peer.node] += int64(len(piece))
+		l.candidates[0].received = l.c.received[peer.node]
 	})
-	l.piece, l.again = piece, 0
-	if l.lender == "" { // the wait for the first byte says nothing of the pace
-		l.lender, l.pace = peer.node, pace{}
+	l.piece, l.retries = piece, 0
+	if l.supplier == "" { // time to first byte does not indicate throughput
+		l.supplier, l.pace = peer.node, pace{}
 		return nil
 	}
-	if err := l.pace.note(began, int(max(l.candidates[0].given-seen, 0)), peerCrawl); err != nil && offset+int64(len(piece)) < l.size {
-		return err // the piece counts all the same
+	if err := l.pace.record(began, int(max(l.candidates[0].received-seen, 0)), slowPeerTimeout); err != nil && offset+int64(len(piece)) < l.size {
+		return err // the piece is still used
 	}
 	return nil
 }
 
-// blame is for a layer with the wrong digest.
-func (l *loan) blame(ctx context.Context) {
-	if l.lender != "" {
-		l.c.shun(ctx, l.lender, distrustTime, fmt.Errorf("the data it sent does not match the digest %s", l.digest))
+// reportCorrupt backs off from the peer that supplied a layer with the wrong digest.
+func (l *peerReader) reportCorrupt(ctx context.Context) {
+	if l.supplier != "" {
+		l.c.backOff(ctx, l.supplier, corruptPeerBackoff, fmt.Errorf("the data it sent does not match the digest %s", l.digest))
 	}
 }
 
-// shun leaves a peer alone for a while.
-func (c *Cache) shun(ctx context.Context, node string, d time.Duration, why error) {
-	var news bool
+// backOff stops using a peer for the duration d.
+func (c *Cache) backOff(ctx context.Context, node string, d time.Duration, cause error) {
+	var shouldLog bool
 	c.locked(func() {
-		news = time.Now().After(c.shunned[node])
-		if until := time.Now().Add(d); until.After(c.shunned[node]) {
-			c.shunned[node] = until
+		shouldLog = time.Now().After(c.peerBackoff[node])
+		if until := time.Now().Add(d); until.After(c.peerBackoff[node]) {
+			c.peerBackoff[node] = until
 		}
-		if news {
-			c.figures.PeerFailures++
+		if shouldLog {
+			c.stats.PeerFailures++
 		}
 	})
-	if news {
-		c.cfg.Log.InfoContext(ctx, "temporarily not requesting layers from a node", "node", node, "for", d, "why", why)
+	if shouldLog {
+		c.cfg.Log.InfoContext(ctx, "temporarily not requesting layers from a node", "node", node, "for", d, "why", cause)
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func TestAClusterReadsEachColdLayerOnce(t *testing.T) {
-	each(t, map[string]int{"three nodes": 3, "seven": 7}, func(t *testing.T, nodes int) {
+	runCases(t, map[string]int{"three nodes": 3, "seven": 7}, func(t *testing.T, nodes int) {
 		var all []*source
 		for i := range 10 {
 			all = append(all, newSource(byte(i), 1+i*blockSize/2))
@@ -58,13 +58,13 @@ func TestNoHarmToAPeerFailsAPull(t *testing.T) {
 		took    time.Duration
 		shunned uint64
 	}
-	each(t, map[string]harm{
+	runCases(t, map[string]harm{
 		"dead":    {func(context.Context, []byte) ([]byte, error) { return nil, syscall.ECONNREFUSED }, piece, 0, 1},
 		"refuses": {func(context.Context, []byte) ([]byte, error) { return nil, ErrNotHere }, piece, 0, 0},
-		"hangs":   {func(ctx context.Context, _ []byte) ([]byte, error) { return nil, sleep(ctx, time.Hour) }, piece, patience, 1},
+		"hangs":   {func(ctx context.Context, _ []byte) ([]byte, error) { return nil, sleep(ctx, time.Hour) }, piece, callTimeout, 1},
 		"trickles": {func(ctx context.Context, p []byte) ([]byte, error) {
-			return p[:blockSize], sleep(ctx, peerCrawl/6)
-		}, piece + 6*blockSize, peerCrawl, 1},
+			return p[:blockSize], sleep(ctx, slowPeerTimeout/6)
+		}, piece + 6*blockSize, slowPeerTimeout, 1},
 		"is slow": {func(ctx context.Context, p []byte) ([]byte, error) {
 			return p[:blockSize], sleep(ctx, time.Second/2)
 		}, size, 4 * time.Second, 0},
@@ -80,7 +80,7 @@ func TestNoHarmToAPeerFailsAPull(t *testing.T) {
 		order := m.order(s)
 		order[0].warm(s)
 		s.sent.Store(0)
-		m.between = func(ctx context.Context, q Question, answer func() ([]byte, error)) ([]byte, error) {
+		m.intercept = func(ctx context.Context, q Question, answer func() ([]byte, error)) ([]byte, error) {
 			p, err := answer()
 			if q.Offset == 0 || err != nil {
 				return p, err
@@ -90,9 +90,9 @@ func TestNoHarmToAPeerFailsAPull(t *testing.T) {
 		equal(t, "time of the pull", order[1].pull(s), h.took)
 		equal(t, "bytes from the source", s.sent.Load(), size-h.from)
 		equal(t, "peers that are left alone", order[1].Figures().PeerFailures, h.shunned)
-		equal(t, "peers that are asked", len(order[1].newLoan(layout{}).candidates), 1-int(h.shunned))
-		time.Sleep(distrustTime + tick)
-		equal(t, "peers that are asked later", len(order[1].newLoan(layout{}).candidates), 1)
+		equal(t, "peers that are asked", len(order[1].newPeerReader(layout{}).candidates), 1-int(h.shunned))
+		time.Sleep(corruptPeerBackoff + tick)
+		equal(t, "peers that are asked later", len(order[1].newPeerReader(layout{}).candidates), 1)
 	})
 }
 
@@ -117,21 +117,21 @@ func TestFillsThatShareANarrowWayKeepTheirPeer(t *testing.T) {
 }
 
 func TestALateAnswerOfAPeerThatServesOtherFillsIsWaitedForAWhile(t *testing.T) {
-	each(t, map[string]struct{ late, reads int64 }{"it comes": {maxAgain, 0}, "it never does": {maxAgain + 1, 1}}, func(t *testing.T, c struct{ late, reads int64 }) {
+	runCases(t, map[string]struct{ late, reads int64 }{"it comes": {maxPeerRetries, 0}, "it never does": {maxPeerRetries + 1, 1}}, func(t *testing.T, c struct{ late, reads int64 }) {
 		s := newSource(1, some)
 		m := newMesh(t, 2, s)
 		order := m.order(s)
 		order[0].warm(s)
 		lender, _ := order[0].cfg.Peers.Nodes()
 		var asked int64
-		m.between = func(ctx context.Context, _ Question, answer func() ([]byte, error)) ([]byte, error) {
+		m.intercept = func(ctx context.Context, _ Question, answer func() ([]byte, error)) ([]byte, error) {
 			if asked++; asked > c.late {
 				return answer()
 			}
-			order[1].locked(func() { order[1].given[lender]++ }) // as another fill does
+			order[1].locked(func() { order[1].received[lender]++ }) // as another fill does
 			return nil, sleep(ctx, time.Hour)
 		}
-		equal(t, "time of the pull", order[1].pull(s), time.Duration(c.late)*patience)
+		equal(t, "time of the pull", order[1].pull(s), time.Duration(c.late)*callTimeout)
 		equal(t, "further reads of the source", s.opens.Load()-1, c.reads)
 	})
 }
@@ -140,14 +140,14 @@ func TestANodeThatHangsKeepsTheOthersNotFromSharing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSource(1, some)
 		m := newMesh(t, 3, s)
-		m.between = func(ctx context.Context, q Question, answer func() ([]byte, error)) ([]byte, error) {
+		m.intercept = func(ctx context.Context, q Question, answer func() ([]byte, error)) ([]byte, error) {
 			if !q.Fill {
 				return nil, sleep(ctx, time.Hour)
 			}
 			return answer()
 		}
 		order := m.order(s)
-		equal(t, "time of the pull", order[1].pull(s), copyTime)
+		equal(t, "time of the pull", order[1].pull(s), copySearchTimeout)
 		order[0].pull(s)
 		equal(t, "reads of the source", s.opens.Load(), 1)
 	})
@@ -157,11 +157,11 @@ func TestAllPeersTogetherHaveOnePatience(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSource(1, some)
 		m := newMesh(t, 4, s)
-		m.between = func(ctx context.Context, _ Question, _ func() ([]byte, error)) ([]byte, error) {
+		m.intercept = func(ctx context.Context, _ Question, _ func() ([]byte, error)) ([]byte, error) {
 			return nil, sleep(ctx, time.Hour)
 		}
 		n := m.order(s)[3]
-		equal(t, "time of the pull", n.pull(s), patience)
+		equal(t, "time of the pull", n.pull(s), callTimeout)
 		equal(t, "peers that are left alone", n.Figures().PeerFailures, 1)
 	})
 }
@@ -172,7 +172,7 @@ func TestALieThatHasReachedTheClientCutsItsAnswerAndNotTheNext(t *testing.T) {
 		m := newMesh(t, 2, s)
 		order := m.order(s)
 		order[0].warm(s)
-		m.between = func(ctx context.Context, _ Question, answer func() ([]byte, error)) ([]byte, error) {
+		m.intercept = func(ctx context.Context, _ Question, answer func() ([]byte, error)) ([]byte, error) {
 			p, err := answer()
 			p[0] ^= 1
 			return p, errors.Join(err, sleep(ctx, holdBack))

@@ -13,29 +13,31 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// reader is one stream: from a file for as long as that works, and from there on from the source (CACHE-1). Not safe for concurrent use.
+// reader is the stream that Open returns. It reads from the cache file until that fails, and then from the source
+// (CACHE-1). It is not safe for concurrent use.
 type reader struct {
 	c     *Cache
-	ctx   context.Context // of the stream, as that of blobs.Store.Open is
+	ctx   context.Context // the context passed to Open
 	layer blobs.Layer
-	// first and at are the offsets of the first and the next byte to fetch, end that after the last. whole says that all of the layer is read.
-	first, at, end int64
-	whole          bool
+	// first, pos and end are the offsets of the first byte, the next byte to fetch and the end of the range. whole is
+	// true if the range is the entire layer.
+	first, pos, end int64
+	whole           bool
 
-	// ready are bytes that were fetched and may be given; err comes after them.
+	// ready holds fetched bytes that may be delivered. err is returned after them.
 	ready []byte
 	err   error
 
-	// file is nil once the reader has left it; state is that of the hash at at, as the file has told it.
+	// file is nil after falling back to the source. state is the hash state at pos, as stored in the file.
 	file  *file
 	state []byte
-	// following is the pace of the file, waits for its fill included.
-	following pace
+	// filePace measures the throughput of the file, including waits for its fill.
+	filePace pace
 
-	// in is the source, buffer what it is read into, and sum the hash of a whole layer so far.
-	in     io.ReadCloser
-	buffer *block
-	sum    *sum
+	// in is the source and buffer its read buffer. digester is the running hash when reading a whole layer.
+	in       io.ReadCloser
+	buffer   *block
+	digester *digester
 }
 
 var _ blobs.Checked = (*reader)(nil)
@@ -47,11 +49,11 @@ func (c *Cache) newReader(ctx context.Context, layer blobs.Layer, offset, length
 	if offset < 0 || length < 0 || length > layer.Size-offset {
 		return nil, fmt.Errorf("open %s: %d bytes from %d are outside its %d", layer.Digest, length, offset, layer.Size)
 	}
-	return &reader{c: c, ctx: ctx, layer: layer, first: offset, at: offset, end: offset + length, whole: length == layer.Size}, nil
+	return &reader{c: c, ctx: ctx, layer: layer, first: offset, pos: offset, end: offset + length, whole: length == layer.Size}, nil
 }
 
-// begin answers the reader when its first bytes are there.
-func (r *reader) begin() (io.ReadCloser, error) {
+// start waits for the first bytes and returns the reader.
+func (r *reader) start() (io.ReadCloser, error) {
 	if err := r.Ready(); err != nil && r.first < r.end {
 		return nil, errors.Join(err, r.Close())
 	}
@@ -62,14 +64,14 @@ func (r *reader) begin() (io.ReadCloser, error) {
 func (r *reader) Ready() error {
 	for len(r.ready) == 0 && r.err == nil {
 		switch {
-		case r.at == r.end:
+		case r.pos == r.end:
 			r.err = io.EOF
 		case r.file != nil:
 			r.ready, r.err = r.fromFile()
 		default:
 			r.ready, r.err = r.fromSource()
 		}
-		r.at += int64(len(r.ready))
+		r.pos += int64(len(r.ready))
 	}
 	if len(r.ready) > 0 {
 		return nil
@@ -77,66 +79,67 @@ func (r *reader) Ready() error {
 	return r.err
 }
 
-// fromFile answers the next bytes, or none when it has left the file.
+// fromFile returns the next bytes from the file. It returns no bytes and no error if it falls back to the source.
 func (r *reader) fromFile() ([]byte, error) {
 	bytes, state, err := r.nextBlock()
 	if r.ctx.Err() != nil {
 		return nil, context.Cause(r.ctx)
 	}
-	if err != nil && r.file.arrival && !r.whole && r.at > r.first { // CACHE-8: nothing can vouch for the bytes that it has given
+	if err != nil && r.file.arrival && !r.whole && r.pos > r.first { // CACHE-8: the bytes already delivered cannot be verified
 		return nil, fmt.Errorf("read %s: %w: %w", r.layer.Digest, blobs.ErrUnavailable, err)
 	}
 	if err != nil {
-		r.c.cfg.Log.DebugContext(r.ctx, "serving a layer from the store instead of the cache", "digest", r.layer.Digest, "offset", r.at, "why", err)
-		r.c.locked(func() { r.c.figures.Fallbacks++ })
+		r.c.cfg.Log.DebugContext(r.ctx, "serving a layer from the store instead of the cache", "digest", r.layer.Digest, "offset", r.pos, "why", err)
+		r.c.locked(func() { r.c.stats.Fallbacks++ })
 		r.file.close()
 		r.file = nil
 		return nil, nil
 	}
-	bytes = bytes[r.at%blockSize:]
-	bytes = bytes[:min(int64(len(bytes)), r.end-r.at)]
+	bytes = bytes[r.pos%blockSize:]
+	bytes = bytes[:min(int64(len(bytes)), r.end-r.pos)]
 	r.state = append(r.state[:0], state...)
-	r.c.locked(func() { r.c.figures.Served += uint64(len(bytes)) })
+	r.c.locked(func() { r.c.stats.Served += uint64(len(bytes)) })
 	return bytes, nil
 }
 
-// nextBlock reads the block of the next byte.
+// nextBlock reads the block that contains the next byte.
 func (r *reader) nextBlock() (bytes, state []byte, err error) {
-	i, began := r.at/blockSize, time.Now()
-	if r.file.arrival && i == (r.end-1)/blockSize { // CACHE-8
+	i, began := r.pos/blockSize, time.Now()
+	if r.file.arrival && i == (r.end-1)/blockSize { // CACHE-8: withhold the last block until the digest is verified
 		if err := r.file.await(r.ctx, r.file.blocks()-1); err != nil {
 			return nil, nil, err
 		}
 	}
 	if bytes, state, err = r.file.read(r.ctx, i); err == nil && !r.file.arrival {
-		err = r.following.note(began, len(bytes), crawl)
+		err = r.filePace.record(began, len(bytes), slowFillTimeout)
 	}
 	return bytes, state, err
 }
 
-// fromSource answers the next bytes, also those that came before an error: a client goes on from there.
+// fromSource returns the next bytes from the source. It also returns bytes received before an error, so that a client can
+// resume after them.
 func (r *reader) fromSource() (_ []byte, err error) {
 	if r.in == nil {
 		if r.whole {
-			if r.sum, err = newSum(r.layer.Digest, r.state); err != nil {
+			if r.digester, err = newDigester(r.layer.Digest, r.state); err != nil {
 				return nil, err
 			}
 		}
-		in, err := r.layer.Open(r.ctx, r.at, r.end-r.at)
+		in, err := r.layer.Open(r.ctx, r.pos, r.end-r.pos)
 		if err != nil {
 			return nil, err
 		}
 		r.in, r.buffer = in, r.c.buffers.Get().(*block)
 	}
-	left := r.end - r.at
+	left := r.end - r.pos
 	p, least := r.buffer[:min(blockSize, left)], 1
 	if left <= blockSize {
 		least = len(p)
 	}
 	n, err := io.ReadAtLeast(r.in, p, least)
 	if r.whole {
-		_, _ = r.sum.Write(p[:n])               // a hash takes all
-		if int64(n) == left && !r.sum.right() { // CACHE-3
+		_, _ = r.digester.Write(p[:n])                 // hashes never fail
+		if int64(n) == left && !r.digester.matches() { // CACHE-3: withhold the last bytes if the digest is wrong
 			err = fmt.Errorf("read %s: the content does not match the digest: %w", r.layer.Digest, blobs.ErrCorrupt)
 		}
 	}

@@ -35,13 +35,13 @@ func TestAScanDisplacesNothingThatIsHotAndWhatWasHotOnceGoesInTime(t *testing.T)
 			}
 		}
 		for _, s := range hot {
-			equal(t, "a hot one is cached", n.holds(s), true)
+			equal(t, "a hot one is cached", n.isCached(s), true)
 		}
 		n.warm(slices.Repeat(hot, 20)...)
 		n.warm(slices.Repeat(next[:1], 1100)...)
 		n.warm(next...)
 		for _, s := range next {
-			equal(t, "a new one is cached", n.holds(s), true)
+			equal(t, "a new one is cached", n.isCached(s), true)
 		}
 	})
 }
@@ -51,10 +51,10 @@ func TestNeitherALayerThatIsReadNorAllOthersMakeRoomForOne(t *testing.T) {
 		n, all, large := newNode(t, func(c *Config) { c.Size = 2 * unit }), many(3), newSource(9, unit+1)
 		n.open(all[0])
 		n.warm(all[1], all[2])
-		equal(t, "the one that is read is cached", n.holds(all[0]), true)
+		equal(t, "the one that is read is cached", n.isCached(all[0]), true)
 		n = newNode(t, func(c *Config) { c.Size = 2 * unit })
 		n.warm(large)
-		equal(t, "one of more than half is cached", n.holds(large), false)
+		equal(t, "one of more than half is cached", n.isCached(large), false)
 	})
 }
 
@@ -72,7 +72,7 @@ func TestWholeLayersSurviveARestartAndNothingElse(t *testing.T) {
 		}
 		equal(t, "files", len(n.files()), 2)
 		n.start(n.cfg)
-		equal(t, "half a layer is cached", n.holds(half), false)
+		equal(t, "half a layer is cached", n.isCached(half), false)
 		n.pull(whole)
 		equal(t, "reads of the source", whole.opens.Load(), 1)
 
@@ -92,8 +92,8 @@ func TestAFileThatCannotBeRemovedIsTriedSeldomAndStopsNoFill(t *testing.T) {
 		n, stuck, next := newNode(t, nil), newSource(1, some), newSource(2, some)
 		n.warm(stuck)
 		tries := 0
-		n.harms("remove", 0, func() error { tries++; return os.ErrPermission })
-		n.locked(func() { n.drop(n.entries[stuck.digest], &n.figures.Purged) })
+		n.injectFault("remove", 0, func() error { tries++; return os.ErrPermission })
+		n.locked(func() { n.drop(n.entries[stuck.digest], &n.stats.Purged) })
 		for range 60 {
 			time.Sleep(time.Second)
 			n.Tick(1<<40, 0)
@@ -101,7 +101,7 @@ func TestAFileThatCannotBeRemovedIsTriedSeldomAndStopsNoFill(t *testing.T) {
 		}
 		equal(t, "tries in a minute", tries, 3)
 		n.warm(next)
-		equal(t, "is cached", n.holds(next), true)
+		equal(t, "is cached", n.isCached(next), true)
 	})
 }
 
@@ -115,11 +115,11 @@ func TestACacheThatIsOffMakesNoDirectoryAndOneThatCannotBeMadeIsTriedAgain(t *te
 		n.warm(s)
 		equal(t, "failing", n.Figures().Failing, true)
 		os.Remove(n.cfg.Dir)
-		time.Sleep(restTime)
+		time.Sleep(failureBackoff)
 		n.Tick(1<<40, 0)
 		synctest.Wait()
 		n.warm(s)
-		equal(t, "is cached", n.holds(s), true)
+		equal(t, "is cached", n.isCached(s), true)
 	})
 }
 
@@ -138,7 +138,7 @@ func TestTheCacheLeavesSpaceFreeAndGivesWay(t *testing.T) {
 
 		n.volume.Add(-2 * unit) // others write
 		n.Tick(n.volume.Load()-n.onDisk(), 0)
-		equal(t, "the oldest is cached", n.holds(all[5]), false)
+		equal(t, "the oldest is cached", n.isCached(all[5]), false)
 		equal(t, "files", len(n.files()), 3)
 
 		n.volume.Store(keep / 2)
@@ -147,7 +147,7 @@ func TestTheCacheLeavesSpaceFreeAndGivesWay(t *testing.T) {
 		equal(t, "files on a full disk", len(n.files()), 0)
 
 		n.volume.Store(2 * keep)
-		time.Sleep(restTime)
+		time.Sleep(failureBackoff)
 		n.warm(all[11:]...)
 		equal(t, "files when there is room again", len(n.files()), 8)
 	})
@@ -197,7 +197,7 @@ func TestFillsTogetherKeepFewPagesDirty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, nil)
 		var flushes atomic.Int64
-		n.harms("flush", 0, func() error { flushes.Add(1); return nil })
+		n.injectFault("flush", 0, func() error { flushes.Add(1); return nil })
 		for i := range 7 {
 			other := newSource(byte(i), blockSize+1)
 			other.delay = time.Second
@@ -232,11 +232,11 @@ func TestUnneededLayersLeaveWithinAMinuteAndAnIdleCacheAsksNobody(t *testing.T) 
 		pass(time.Second, 1)
 		collected.Store(true)
 		pass(purgeEvery, 2)
-		equal(t, "the collected one is cached", n.holds(all[0]), false)
-		equal(t, "the other is cached", n.holds(all[1]), true)
+		equal(t, "the collected one is cached", n.isCached(all[0]), false)
+		equal(t, "the other is cached", n.isCached(all[1]), true)
 		equal(t, "questions to the ledger", asked.Load(), 2)
 
-		n.harms("", 0, func() error { calls.Add(1); return nil })
+		n.injectFault("", 0, func() error { calls.Add(1); return nil })
 		pass(10*purgeEvery, 2)
 		equal(t, "questions to the ledger", asked.Load(), 2)
 		equal(t, "calls to the disk while idle", calls.Load(), 0)

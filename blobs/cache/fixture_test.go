@@ -20,15 +20,15 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// source is one layer in a store that counts, and can be slow or wrong.
+// source is a fake store for one layer. It counts calls and can be made slow or corrupt.
 type source struct {
-	// content is what the digest is of, stored what the store has; nil: nothing.
+	// content is the data that the digest covers. stored is the data in the store, or nil if the layer is missing.
 	content []byte
 	digest  string
 	stored  atomic.Pointer[[]byte]
-	// delay is before each read, of at most a block.
+	// delay precedes each read, which returns at most one block.
 	delay time.Duration
-	// opened may stand between the store and its n-th stream.
+	// opened, if set, wraps the store's nth stream.
 	opened func(ctx context.Context, n int64, in io.Reader) io.Reader
 
 	opens, sent, stats atomic.Int64
@@ -42,8 +42,8 @@ func newSource(seed byte, size int) *source {
 	return s
 }
 
-// spoil changes a byte in the store.
-func (s *source) spoil(at int) {
+// corrupt changes one stored byte.
+func (s *source) corrupt(at int) {
 	wrong := bytes.Clone(s.content)
 	wrong[at] ^= 1
 	s.stored.Store(&wrong)
@@ -97,13 +97,13 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// node is a running cache on a disk that can be harmed. It lives in a bubble.
+// node is a running cache whose disk can be made to fail. It must be used in a synctest bubble.
 type node struct {
 	*Cache
 	t *testing.T
-	// harm is Config.Disk; nil: none.
-	harm atomic.Pointer[func(verb string) error]
-	// volume and inodes are what the file system has for the cache and for what is free.
+	// diskHook is called as Config.Disk, unless it is nil.
+	diskHook atomic.Pointer[func(verb string) error]
+	// volume and inodes are the file system's capacity: the cache's usage plus what is free.
 	volume, inodes atomic.Int64
 	stop           func()
 }
@@ -114,7 +114,7 @@ func newNode(t *testing.T, change func(*Config)) *node {
 	n.volume.Store(1 << 40)
 	n.inodes.Store(1 << 20)
 	cfg := Config{Dir: filepath.Join(t.TempDir(), "cache"), Size: 64 << 20, Disk: func(verb string) error {
-		if harm := n.harm.Load(); harm != nil {
+		if harm := n.diskHook.Load(); harm != nil {
 			return (*harm)(verb)
 		}
 		return nil
@@ -143,8 +143,8 @@ func (n *node) start(cfg Config) {
 	synctest.Wait()
 }
 
-// harms lets each call of a verb, or of all, do something after so many have passed.
-func (n *node) harms(verb string, after int64, do func() error) {
+// injectFault runs do in every disk operation named verb (all, if verb is empty), skipping the first after of them.
+func (n *node) injectFault(verb string, after int64, do func() error) {
 	var calls atomic.Int64
 	harm := func(v string) error {
 		if verb != "" && v != verb || calls.Add(1) <= after {
@@ -152,13 +152,13 @@ func (n *node) harms(verb string, after int64, do func() error) {
 		}
 		return do()
 	}
-	n.harm.Store(&harm)
+	n.diskHook.Store(&harm)
 }
 
-// hang is a call that ends with the test, or when it is released.
+// hang returns a call that blocks until release is called or the test ends.
 func (n *node) hang() (call func() error, release func()) {
 	released := make(chan struct{})
-	release = sync.OnceFunc(func() { n.harm.Store(nil); close(released) })
+	release = sync.OnceFunc(func() { n.diskHook.Store(nil); close(released) })
 	n.t.Cleanup(release)
 	return func() error { <-released; return nil }, release
 }
@@ -177,8 +177,8 @@ func (n *node) onDisk() (sum int64) {
 	return sum
 }
 
-// holds says whether the layer has a file.
-func (n *node) holds(s *source) bool {
+// isCached reports whether the layer has a cache file.
+func (n *node) isCached(s *source) bool {
 	synctest.Wait()
 	return slices.ContainsFunc(n.files(), func(name string) bool {
 		l, _ := parseLayout(filepath.Base(name))
@@ -197,23 +197,23 @@ func (n *node) read(s *source, offset, length int) ([]byte, error) {
 	return got.Bytes(), err
 }
 
-// part demands the right bytes.
-func (n *node) part(s *source, offset, length int) {
+// checkRange reads a range and checks its bytes.
+func (n *node) checkRange(s *source, offset, length int) {
 	n.t.Helper()
 	if got, err := n.read(s, offset, length); err != nil || !bytes.Equal(got, s.content[offset:offset+length]) {
 		n.t.Errorf("%d bytes from %d: got %d that are not they: %v", length, offset, len(got), err)
 	}
 }
 
-// pull demands all of a layer, and answers how long that took.
+// pull reads and checks a whole layer, and returns how long that took.
 func (n *node) pull(s *source) time.Duration {
 	n.t.Helper()
 	began := time.Now()
-	n.part(s, 0, len(s.content))
+	n.checkRange(s, 0, len(s.content))
 	return time.Since(began)
 }
 
-// warm pulls layers, each until its fill has ended.
+// warm pulls each layer and waits for its fill to end.
 func (n *node) warm(sources ...*source) {
 	n.t.Helper()
 	for _, s := range sources {
@@ -232,7 +232,7 @@ func (n *node) open(s *source) io.ReadCloser {
 	return in
 }
 
-// flip changes a byte of a file in place.
+// flip changes one byte of a file in place.
 func flip(t testing.TB, name string, at int64) {
 	t.Helper()
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
@@ -256,21 +256,21 @@ func equal[T comparable](t *testing.T, what string, got, want T) {
 	}
 }
 
-// each runs a test for every case, in a bubble.
-func each[T any](t *testing.T, cases map[string]T, test func(t *testing.T, c T)) {
+// runCases runs test for every case in a synctest bubble.
+func runCases[T any](t *testing.T, cases map[string]T, test func(t *testing.T, c T)) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, c) }) })
 	}
 }
 
-// mesh is nodes that ask each other.
+// mesh is a set of nodes that are each other's peers.
 type mesh struct {
 	nodes map[string]*node
-	// between may stand in the way of every question.
-	between func(ctx context.Context, q Question, answer func() ([]byte, error)) ([]byte, error)
+	// intercept, if set, wraps every peer request.
+	intercept func(ctx context.Context, q Question, answer func() ([]byte, error)) ([]byte, error)
 }
 
-type end struct {
+type meshPeers struct {
 	*mesh
 	self string
 }
@@ -280,7 +280,7 @@ func newMesh(t *testing.T, size int, sources ...*source) *mesh {
 	for i := range size {
 		id := fmt.Sprint("node", i)
 		m.nodes[id] = newNode(t, func(c *Config) {
-			c.Peers = end{m, id}
+			c.Peers = meshPeers{m, id}
 			c.Find = func(_ context.Context, digest string) (blobs.Layer, error) {
 				if i := slices.IndexFunc(sources, func(s *source) bool { return s.digest == digest }); i >= 0 {
 					return sources[i].layer(), nil
@@ -292,17 +292,17 @@ func newMesh(t *testing.T, size int, sources ...*source) *mesh {
 	return m
 }
 
-// order is the nodes as a layer ranks them.
+// order returns the nodes in their ranking for a layer.
 func (m *mesh) order(s *source) []*node {
 	order := make([]*node, len(m.nodes))
 	for _, n := range m.nodes {
-		before := slices.DeleteFunc(n.newLoan(layout{digest: s.digest}).candidates, func(c candidate) bool { return !c.fill })
+		before := slices.DeleteFunc(n.newPeerReader(layout{digest: s.digest}).candidates, func(c candidate) bool { return !c.fill })
 		order[len(before)] = n
 	}
 	return order
 }
 
-func (e end) Nodes() (self string, others []string) {
+func (e meshPeers) Nodes() (self string, others []string) {
 	for id := range e.nodes {
 		if id != e.self {
 			others = append(others, id)
@@ -311,10 +311,10 @@ func (e end) Nodes() (self string, others []string) {
 	return e.self, others
 }
 
-func (e end) Ask(ctx context.Context, node string, q Question) ([]byte, error) {
+func (e meshPeers) Ask(ctx context.Context, node string, q Question) ([]byte, error) {
 	answer := func() ([]byte, error) { return e.nodes[node].Answer(ctx, q) }
-	if e.between != nil {
-		return e.between(ctx, q, answer)
+	if e.intercept != nil {
+		return e.intercept(ctx, q, answer)
 	}
 	return answer()
 }
