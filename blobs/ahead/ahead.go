@@ -1,17 +1,22 @@
-// Package ahead reads large layers from a distant store by several ranges at once, since one connection gives only so much.
+// Package ahead provides a blobs.Store decorator that reads large layers from a high-latency store with parallel range
+// requests, because a single connection has limited throughput.
 //
-//	one plain stream ── its reader is faster ──► ranges, fetched ahead into memory ── its reader is slower ──► one plain stream
-//	                                             └─────────────────────────────────── a range fails, or is late ──┘
+// A read starts as one sequential stream. It switches to ranges, prefetched into memory, if the consumer is faster than
+// the stream. It switches back if the consumer is slower, or if a range fails or times out.
 //
-// What it promises:
+// # Guarantees
 //
-//	AHEAD-1  What the store would give is given. A range is handed out only whole, and in its order. After one that failed, however,
-//	    the rest is one plain stream, whose errors are the reader's.
-//	AHEAD-2  A read that is small, of a near store, or for a reader that one connection keeps up with, is one request.
-//	AHEAD-3  All streams together hold no more than their bound, and only what Memory lends them. None waits for it.
-//	AHEAD-4  Ranges end with the stream's context. Close ends them too, and waits for them.
+//   - AHEAD-1: A read returns the same bytes as the underlying store. Ranges are delivered in order, and only when
+//     complete. After a range fails, the rest is read as one sequential stream, whose errors are returned to the caller.
+//   - AHEAD-2: A read uses a single request if it is small, if the store has low latency, or if one connection keeps up
+//     with the consumer.
+//   - AHEAD-3: All streams together buffer no more than the configured limit, and only what Memory lends them. No stream
+//     waits for memory.
+//   - AHEAD-4: Range requests are canceled with the stream's context. Close also cancels them, and waits for them.
 //
-// It does not promise that the store sends each byte once: what is on its way in a stream that is left is lost.
+// # Non-guarantees
+//
+//   - The store may send a byte more than once. Data in flight on an abandoned request is discarded.
 package ahead
 
 import (
@@ -24,25 +29,29 @@ import (
 )
 
 const (
-	// rangeSize is what one request fetches. With the same memory smaller ones would be faster, and cost more requests.
+	// rangeSize is the size of one range request. Smaller ranges would be faster for the same memory, but need more
+	// requests.
 	rangeSize = 4 << 20
-	// mostRanges is how many one stream holds.
-	mostRanges = 8
-	// leastRanges is the size of the smallest read that is split. It is above that of all objects that S3 has a checksum of as a
-	// whole, so those are still compared with it.
-	leastRanges = 8
-	// rangeTime bounds the fetching of a range. Its reader gets nothing meanwhile, and the readers of a cache wait 5 s for a fill.
-	rangeTime = 3 * time.Second
-	// restTime is how long no range is asked for after one has failed: the store may be in trouble, or the way to it narrow.
-	restTime = time.Minute
-	// near is the time within which only a near store answers. One such answer counts for nearTime, since under load all are late.
-	near     = 5 * time.Millisecond
-	nearTime = 10 * time.Minute
+	// maxRanges is the maximum number of ranges that one stream holds.
+	maxRanges = 8
+	// minRanges is the size, in ranges, of the smallest read that is split. It exceeds the size of any object that has a
+	// whole-object checksum on S3, so those checksums are still verified.
+	minRanges = 8
+	// rangeTimeout limits one range request. The consumer gets no data in the meantime, and readers of the layer cache
+	// wait only 5 s.
+	rangeTimeout = 3 * time.Second
+	// failureBackoff is how long prefetching is suspended after a range fails. The store may be overloaded, or the link
+	// congested.
+	failureBackoff = time.Minute
+	// A response within lowLatency shows that the store is nearby. That holds for lowLatencyTTL, because all responses
+	// are slow under load.
+	lowLatency    = 5 * time.Millisecond
+	lowLatencyTTL = 10 * time.Minute
 )
 
-// Memory is where the bytes of ranges count. Safe for concurrent use.
+// Memory is the memory budget for prefetched ranges. It must be safe for concurrent use.
 type Memory interface {
-	// Lend answers at once whether so many bytes may be held, until TakeBack.
+	// Lend reserves bytes until TakeBack is called, and reports whether they were available. It does not block.
 	Lend(bytes int64) bool
 	TakeBack(bytes int64)
 }
@@ -55,13 +64,14 @@ type store struct {
 	size    int64
 	buffers sync.Pool
 
-	mu sync.Mutex // guards what follows
-	// free is how many more ranges the bound allows.
-	free                 int
-	nearUntil, restUntil time.Time
+	mu sync.Mutex // guards the fields below
+	// free is the number of additional ranges that the memory limit allows.
+	free                            int
+	lowLatencyUntil, suspendedUntil time.Time
 }
 
-// New answers a Store that reads ahead in below, with at most bound bytes of memory. One stream takes half of that at most.
+// New returns a Store that reads ahead from below, using at most bound bytes of memory. One stream uses at most half of
+// that.
 func New(below blobs.Store, memory Memory, bound int64) blobs.Store {
 	return newStore(below, memory, bound, rangeSize)
 }
@@ -80,37 +90,38 @@ func (s *store) Open(ctx context.Context, key string, offset, length int64) (io.
 		return nil, err
 	}
 	latency := time.Since(began)
-	if s.isNear(latency) || length < leastRanges*s.size {
+	if s.isLowLatency(latency) || length < minRanges*s.size {
 		return in, nil
 	}
-	return &stream{s: s, ctx: ctx, key: key, at: offset, end: offset + length, latency: latency, plain: in, step: s.stepFrom(offset)}, nil
+	return &stream{s: s, ctx: ctx, key: key, pos: offset, end: offset + length, latency: latency, sequential: in, step: s.stepFrom(offset)}, nil
 }
 
-// isNear takes the time of an answer, and says whether the store is near.
-func (s *store) isNear(latency time.Duration) bool {
+// isLowLatency records the latency of a response and reports whether the store has recently shown low latency.
+func (s *store) isLowLatency(latency time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if latency < near {
-		s.nearUntil = time.Now().Add(nearTime)
+	if latency < lowLatency {
+		s.lowLatencyUntil = time.Now().Add(lowLatencyTTL)
 	}
-	return time.Now().Before(s.nearUntil)
+	return time.Now().Before(s.lowLatencyUntil)
 }
 
-// grant answers how many ranges a stream may add to those that it has, and at most as many as are left of it. A stream gets half of
-// what it has and what is free, so all come to equal shares and a newcomer finds some. One whose share is below least gets none.
-func (s *store) grant(has, least, left int) int {
+// grant reserves additional ranges for a stream that holds held ranges and has left more to fetch, and returns their
+// number. A stream's share is half of the sum of its own and the free ranges, so shares converge and new streams find
+// some free. A stream whose share is below minShare gets none.
+func (s *store) grant(held, minShare, left int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	share := min(mostRanges, (has+s.free)/2)
-	more := min(share-has, left)
-	if share < least || more <= 0 || time.Now().Before(s.restUntil) || !s.memory.Lend(int64(more)*s.size) {
+	share := min(maxRanges, (held+s.free)/2)
+	more := min(share-held, left)
+	if share < minShare || more <= 0 || time.Now().Before(s.suspendedUntil) || !s.memory.Lend(int64(more)*s.size) {
 		return 0
 	}
 	s.free -= more
 	return more
 }
 
-// release takes back a range that was granted.
+// release frees a granted range.
 func (s *store) release(buffer *[]byte) {
 	s.buffers.Put(buffer)
 	s.memory.TakeBack(s.size)
@@ -119,8 +130,8 @@ func (s *store) release(buffer *[]byte) {
 	s.free++
 }
 
-func (s *store) rest() {
+func (s *store) suspend() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.restUntil = time.Now().Add(restTime)
+	s.suspendedUntil = time.Now().Add(failureBackoff)
 }

@@ -166,11 +166,11 @@ func TestWhatRangesWouldNotSpeedUpIsOneRequest(t *testing.T) {
 		length, memory        int
 	}
 	each(t, map[string]read{
-		"a small layer":             {50 * ms, 100 * ms, 0, leastRanges*size - 1, 16},
-		"a near store":              {near - 1, 100 * ms, 0, layer, 16},
+		"a small layer":             {50 * ms, 100 * ms, 0, minRanges*size - 1, 16},
+		"a near store":              {lowLatency - 1, 100 * ms, 0, layer, 16},
 		"a slow client":             {50 * ms, 100 * ms, 300 * ms, layer, 16},
 		"a stream that is fast":     {50 * ms, 5 * ms, 0, layer, 16},
-		"a way too narrow for more": {50 * ms, rangeTime + ms, 0, layer, 16},
+		"a way too narrow for more": {50 * ms, rangeTimeout + ms, 0, layer, 16},
 		"a low bound":               {50 * ms, 100 * ms, 0, layer, 3},
 	}, func(t *testing.T, c read) {
 		d := newDistant()
@@ -202,7 +202,7 @@ func TestANearStoreIsNotTakenForADistantOneUnderLoad(t *testing.T) {
 		if d.pull(t, s, 0, layer, nil); d.requests.Load() != 2 {
 			t.Errorf("%d requests for two reads", d.requests.Load())
 		}
-		time.Sleep(nearTime)
+		time.Sleep(lowLatencyTTL)
 		if took := d.pull(t, s, 0, layer, nil); took > d.alone()/4 {
 			t.Errorf("later it took %v", took)
 		}
@@ -213,7 +213,7 @@ func TestAClientThatSlowsDownGoesBackToOneStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDistant()
 		d.pull(t, d.over(t, 16), 0, layer, func(has int) time.Duration { return time.Duration(min(has/(10*size), 1)) * time.Second })
-		if got := d.requests.Load(); got < 10 || got > 12+mostRanges {
+		if got := d.requests.Load(); got < 10 || got > 12+maxRanges {
 			t.Errorf("%d requests", got)
 		}
 	})
@@ -240,14 +240,14 @@ func TestNoFailureOfARangeFailsARead(t *testing.T) {
 					return in, nil
 				}
 				s := d.over(t, 16)
-				if took := d.pull(t, s, 0, layer, nil); took > d.alone()+rangeTime {
+				if took := d.pull(t, s, 0, layer, nil); took > d.alone()+rangeTimeout {
 					t.Errorf("it took %v", took)
 				}
 				before := d.requests.Load()
 				if d.pull(t, s, 0, layer, nil); d.requests.Load() != before+1 {
 					t.Errorf("the next read made %d requests", d.requests.Load()-before)
 				}
-				time.Sleep(restTime)
+				time.Sleep(failureBackoff)
 				d.harm = nil
 				if took := d.pull(t, s, 0, layer, nil); took > d.alone()/4 {
 					t.Errorf("after the rest it took %v", took)
@@ -297,7 +297,7 @@ func TestRangesEndWhenTheClientLeaves(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer in.Close()
-		if _, err := io.CopyN(io.Discard, in, 2*size); err != nil || d.open.Load() < mostRanges {
+		if _, err := io.CopyN(io.Discard, in, 2*size); err != nil || d.open.Load() < maxRanges {
 			t.Fatalf("%d streams are open: %v", d.open.Load(), err)
 		}
 		began := time.Now()

@@ -9,37 +9,38 @@ import (
 	"time"
 )
 
-// stream goes through a read in steps of one range, and decides after each how the next ones come. Not safe for concurrent use.
+// stream reads in steps of one range, and decides after each step how to fetch the next ones. It is not safe for
+// concurrent use.
 type stream struct {
 	s   *store
-	ctx context.Context // of the stream, as that of blobs.Store.Open is
+	ctx context.Context // the context passed to Open
 	key string
-	// at is the offset of the next byte, end that after the last.
-	at, end int64
-	err     error
+	// pos is the offset of the next byte, and end the offset after the last.
+	pos, end int64
+	err      error
 
-	// plain has all bytes from at on; nil once a range has given some.
-	plain io.ReadCloser
-	// ranges follow each other. The first has the byte at, or begins with the next step.
-	ranges []*fetched
+	// sequential is a stream of all bytes from pos on. It is nil once a range has supplied bytes.
+	sequential io.ReadCloser
+	// ranges are contiguous. The first contains pos or starts at the next step.
+	ranges []*prefetch
 
 	step step
-	// latency is how long the store took to answer, alone how long the last step took that came by plain.
-	latency, alone time.Duration
+	// latency is the store's response time. sequentialTime is the duration of the last step that was read sequentially.
+	latency, sequentialTime time.Duration
 }
 
-// step is the stretch that the reader is in.
+// step is the range-sized section that the consumer is currently reading.
 type step struct {
 	end   int64
 	began time.Time
-	// waited is the time that its reader has spent in Read.
+	// waited is the time that the consumer has spent in Read.
 	waited time.Duration
 }
 
 func (s *store) stepFrom(offset int64) step { return step{end: offset + s.size, began: time.Now()} }
 
-// fetched is one range.
-type fetched struct {
+// prefetch is one range request.
+type prefetch struct {
 	offset int64
 	buffer *[]byte
 	bytes  []byte
@@ -54,44 +55,45 @@ func (r *stream) Read(p []byte) (n int, err error) {
 	if r.err != nil {
 		return 0, r.err
 	}
-	if r.at == r.step.end {
-		r.decide()
+	if r.pos == r.step.end {
+		r.startStep()
 	}
 	began := time.Now()
-	n, r.err = r.read(p[:min(int64(len(p)), r.step.end-r.at)])
-	r.at += int64(n)
+	n, r.err = r.read(p[:min(int64(len(p)), r.step.end-r.pos)])
+	r.pos += int64(n)
 	r.step.waited += time.Since(began)
 	return n, r.err
 }
 
 func (r *stream) read(p []byte) (int, error) {
-	if len(r.ranges) > 0 && r.ranges[0].offset <= r.at {
+	if len(r.ranges) > 0 && r.ranges[0].offset <= r.pos {
 		if first := r.ranges[0]; first.wait() == nil {
-			return r.take(p, first), nil
+			return r.copyFromRange(p, first), nil
 		}
-		r.drop()
+		r.cancelRanges()
 		if r.ctx.Err() != nil {
 			return 0, context.Cause(r.ctx)
 		}
-		r.s.rest()
+		r.s.suspend()
 	}
-	if r.plain == nil {
-		if r.at == r.end {
+	if r.sequential == nil {
+		if r.pos == r.end {
 			return 0, io.EOF
 		}
-		in, err := r.s.Store.Open(r.ctx, r.key, r.at, r.end-r.at)
+		in, err := r.s.Store.Open(r.ctx, r.key, r.pos, r.end-r.pos)
 		if err != nil {
 			return 0, fmt.Errorf("%w; reopen to read the rest: %w", io.ErrUnexpectedEOF, err)
 		}
-		r.plain = in
+		r.sequential = in
 	}
-	return r.plain.Read(p)
+	return r.sequential.Read(p)
 }
 
-// take gives bytes of the first range. Only now is plain left: it goes on as it is where the store gives no ranges.
-func (r *stream) take(p []byte, first *fetched) int {
-	_ = r.leavePlain() // only read
-	rest := first.bytes[r.at-first.offset:]
+// copyFromRange copies bytes from the first range. The sequential stream is closed only now, so that it can continue if
+// range requests fail.
+func (r *stream) copyFromRange(p []byte, first *prefetch) int {
+	_ = r.closeSequential() // read-only
+	rest := first.bytes[r.pos-first.offset:]
 	n := copy(p, rest)
 	if n == len(rest) {
 		r.s.release(first.buffer)
@@ -100,55 +102,55 @@ func (r *stream) take(p []byte, first *fetched) int {
 	return n
 }
 
-// decide begins a step, and asks for further ranges if they would bring the bytes sooner.
-func (r *stream) decide() {
+// startStep starts the next step, and prefetches more ranges if that would deliver the bytes sooner.
+func (r *stream) startStep() {
 	took := time.Since(r.step.began)
-	reader := took - r.step.waited
-	r.step = r.s.stepFrom(r.at)
-	if r.plain != nil {
-		r.alone = max(took, 1)
+	consumerTime := took - r.step.waited
+	r.step = r.s.stepFrom(r.pos)
+	if r.sequential != nil {
+		r.sequentialTime = max(took, 1)
 	}
-	if 3*reader >= 2*r.alone || r.alone >= rangeTime {
+	if 3*consumerTime >= 2*r.sequentialTime || r.sequentialTime >= rangeTimeout {
 		return
 	}
-	from := r.at
+	from := r.pos
 	if n := len(r.ranges); n > 0 {
 		from = r.ranges[n-1].offset + r.s.size
-	} else if r.plain != nil { // it gives this step, while the first ranges are on their way
+	} else if r.sequential != nil { // read this step sequentially while the first ranges are fetched
 		from = r.step.end
 	}
-	// Each range pays the latency anew, so it takes that many to be faster than one stream.
-	least := 2 + int(min(r.latency/r.alone, mostRanges))
+	// Each range incurs the latency again, so this many are needed to outperform one stream.
+	minShare := 2 + int(min(r.latency/r.sequentialTime, maxRanges))
 	left := int((r.end - from + r.s.size - 1) / r.s.size)
-	if len(r.ranges) == 0 && left < least {
+	if len(r.ranges) == 0 && left < minShare {
 		return
 	}
-	for range r.s.grant(len(r.ranges), least, left) {
+	for range r.s.grant(len(r.ranges), minShare, left) {
 		r.ranges = append(r.ranges, r.fetch(from))
 		from += r.s.size
 	}
 }
 
-// fetch begins a range that was granted.
-func (r *stream) fetch(offset int64) *fetched {
-	ctx, cancel := context.WithTimeout(r.ctx, rangeTime)
+// fetch starts the request for a granted range.
+func (r *stream) fetch(offset int64) *prefetch {
+	ctx, cancel := context.WithTimeout(r.ctx, rangeTimeout)
 	buffer := r.s.buffers.Get().(*[]byte)
-	f := &fetched{offset: offset, buffer: buffer, bytes: (*buffer)[:min(r.s.size, r.end-offset)], cancel: cancel, done: make(chan struct{})}
+	f := &prefetch{offset: offset, buffer: buffer, bytes: (*buffer)[:min(r.s.size, r.end-offset)], cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(f.done)
 		defer cancel()
-		f.err = r.s.fill(ctx, r.key, offset, f.bytes)
+		f.err = r.s.readRange(ctx, r.key, offset, f.bytes)
 	}()
 	return f
 }
 
-// fill reads exactly p, and hears what the store says at the end.
-func (s *store) fill(ctx context.Context, key string, offset int64, p []byte) error {
+// readRange reads exactly len(p) bytes and then reads to EOF, to receive any error that the store reports at the end.
+func (s *store) readRange(ctx context.Context, key string, offset int64, p []byte) error {
 	in, err := s.Store.Open(ctx, key, offset, int64(len(p)))
 	if err != nil {
 		return err
 	}
-	defer func() { _ = in.Close() }() // only read
+	defer func() { _ = in.Close() }() // read-only
 	if _, err := io.ReadFull(in, p); err != nil {
 		return err
 	}
@@ -158,13 +160,13 @@ func (s *store) fill(ctx context.Context, key string, offset int64, p []byte) er
 	return nil
 }
 
-func (f *fetched) wait() error {
+func (f *prefetch) wait() error {
 	<-f.done
 	return f.err
 }
 
-// drop ends all ranges.
-func (r *stream) drop() {
+// cancelRanges cancels all ranges, waits for them and frees their buffers.
+func (r *stream) cancelRanges() {
 	for _, f := range r.ranges {
 		f.cancel()
 	}
@@ -175,16 +177,16 @@ func (r *stream) drop() {
 	r.ranges = nil
 }
 
-func (r *stream) leavePlain() (err error) {
-	if r.plain != nil {
-		err, r.plain = r.plain.Close(), nil
+func (r *stream) closeSequential() (err error) {
+	if r.sequential != nil {
+		err, r.sequential = r.sequential.Close(), nil
 	}
 	return err
 }
 
 // Close implements io.Closer.
 func (r *stream) Close() error {
-	r.drop()
+	r.cancelRanges()
 	r.err = os.ErrClosed
-	return r.leavePlain()
+	return r.closeSequential()
 }
