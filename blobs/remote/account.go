@@ -8,63 +8,64 @@ import (
 )
 
 const (
-	// maxTokenBytes bounds the tokens of one Account, with their scopes.
+	// maxTokenBytes limits the memory for an Account's tokens and scopes. tokenOverhead is added for each token.
 	maxTokenBytes, tokenOverhead = 4 << 20, 128
-	// loginTime is how long others wait for a login before the next one tries.
-	loginTime = 10 * time.Second
+	// loginTimeout is how long other callers wait for a login before one of them tries.
+	loginTimeout = 10 * time.Second
 )
 
-// Shared is what the clients of one account at one registry have in common (REMOTE-7). Account is that within a process.
-// Its methods are called concurrently, and bound their own waits.
+// Shared holds the tokens and rate limit state that all clients of one account at one registry share (REMOTE-7). Account
+// implements it within a process. Implementations must be safe for concurrent use and must not block indefinitely.
 type Shared interface {
-	// Token answers the token for a scope, unless that is the refused one. One without Life tells the caller to log in and to
-	// Offer what came of it, and others wait for that. The only error is ctx's.
+	// Token returns the cached token for scope, unless its value is refused. If the result has no Life, the caller must
+	// log in and pass the outcome to Offer, while other callers wait. The only possible error is that of ctx.
 	Token(ctx context.Context, scope, refused string) (Token, error)
-	// Offer ends a login. A token without Life says that nothing came of it.
+	// Offer completes a login. A token with no Life means that the login produced no result.
 	Offer(ctx context.Context, scope string, t Token)
-	// Reserve books a cost.
+	// Reserve charges c against the rate limits and returns how long to wait.
 	Reserve(ctx context.Context, c Cost) Turn
-	// Report tells what an answer has said.
+	// Report records the rate limit information from a response.
 	Report(ctx context.Context, b Budget)
 }
 
-// Token is what came of a login: a Value, or the Status and the words of the token server's refusal.
+// Token is the outcome of a login: either a Value, or the Status and message (Problem) of the token server's error.
 type Token struct {
 	Value   string
 	Status  int
 	Problem string
-	// Life is how long it counts from now.
+	// Life is how much longer the outcome is valid.
 	Life time.Duration
 }
 
-// Cost is a request, or bytes of a blob.
+// Cost is a charge against the rate limits: one request, or a number of blob bytes.
 type Cost struct {
-	// Pull marks a request that Budget.Remaining counts.
+	// Request marks a request. Pull marks one that also counts against Budget.Remaining.
 	Request, Pull bool
 	Bytes         int64
 	Limits        Limits
-	// Patience is the longest that a request would wait.
+	// Patience is the longest time that a request may be asked to wait.
 	Patience time.Duration
 }
 
-// Turn says how long to wait. If Refused, nothing was booked, and nothing may be sent.
+// Turn is the result of Reserve. The caller waits for Wait. If Refused is set, nothing was charged and the request must
+// not be sent.
 type Turn struct {
 	Wait    time.Duration
 	Refused bool
 	Budget  Budget
 }
 
-// Budget is what a registry has said of its limits.
+// Budget is the rate limit state that a registry has reported.
 type Budget struct {
-	// Of Limit pulls in each Window, Remaining are left, as Docker Hub tells. A Limit of 0: nothing was said.
+	// Remaining of the Limit pulls per Window are left, as reported by Docker Hub. Limit is 0 if no limit was reported.
 	Limit, Remaining int64
 	Window           time.Duration
-	// Nothing is asked before Until, and no manifest is fetched before Refill.
+	// No request is sent before Until, and no manifest is fetched before Refill.
 	Until, Refill time.Time
 }
 
-// with adds what was heard later.
-func (b Budget) with(later Budget) Budget {
+// merge returns b updated with a later report.
+func (b Budget) merge(later Budget) Budget {
 	if later.Limit > 0 {
 		b.Limit, b.Remaining, b.Window, b.Refill = later.Limit, later.Remaining, later.Window, later.Refill
 	}
@@ -74,31 +75,31 @@ func (b Budget) with(later Budget) Budget {
 	return b
 }
 
-// Account is a Shared in memory. The zero value is ready.
+// Account is an in-memory implementation of Shared. The zero value is ready to use.
 type Account struct {
-	mu     sync.Mutex // guards all below
-	tokens map[string]*held
+	mu     sync.Mutex // guards the fields below
+	tokens map[string]*cachedToken
 	size   int
 	budget Budget
-	// requests and bytes are when all that was booked of each is paid for.
-	requests, bytes time.Time
+	// nextRequest and nextBytes are the earliest times at which the rate limits allow another request or more bytes.
+	nextRequest, nextBytes time.Time
 }
 
-// held is a token, or with done a login under way. Either counts until its end.
-type held struct {
+// cachedToken is a token or, if done is non-nil, a login in progress. Either is valid until expires.
+type cachedToken struct {
 	Token
-	end  time.Time
-	done chan struct{}
+	expires time.Time
+	done    chan struct{}
 }
 
-func (h *held) weight(scope string) int {
+func (h *cachedToken) size(scope string) int {
 	return tokenOverhead + len(scope) + len(h.Value) + len(h.Problem)
 }
 
 // Token implements Shared.
-func (a *Account) Token(ctx context.Context, scope, refused string) (Token, error) {
-	for range 3 { // behind so many logins that came to nothing, a caller tries its own
-		t, done := a.claim(scope, refused)
+func (resp *Account) Token(ctx context.Context, scope, refused string) (Token, error) {
+	for range 3 { // after three fruitless waits, the caller logs in itself
+		t, done := resp.claim(scope, refused)
 		if done == nil {
 			return t, nil
 		}
@@ -109,78 +110,79 @@ func (a *Account) Token(ctx context.Context, scope, refused string) (Token, erro
 			return Token{}, ctx.Err()
 		}
 	}
-	t, done := a.claim(scope, refused)
+	t, done := resp.claim(scope, refused)
 	if done != nil {
 		return Token{}, nil
 	}
 	return t, nil
 }
 
-// claim answers a token, or a login to wait for and for how long, or neither: then the login is the caller's.
-func (a *Account) claim(scope, refused string) (Token, <-chan struct{}) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+// claim returns a cached token, or a channel and a timeout (in Life) for a login in progress. If it returns neither, the
+// caller must log in.
+func (resp *Account) claim(scope, refused string) (Token, <-chan struct{}) {
+	resp.mu.Lock()
+	defer resp.mu.Unlock()
 	now := time.Now()
-	if h := a.tokens[scope]; h != nil && h.end.After(now) && (refused == "" || h.Value != refused) {
+	if h := resp.tokens[scope]; h != nil && h.expires.After(now) && (refused == "" || h.Value != refused) {
 		t := h.Token
-		t.Life = h.end.Sub(now)
+		t.Life = h.expires.Sub(now)
 		return t, h.done
 	}
-	a.keep(scope, &held{end: now.Add(loginTime), done: make(chan struct{})})
+	resp.storeToken(scope, &cachedToken{expires: now.Add(loginTimeout), done: make(chan struct{})})
 	return Token{}, nil
 }
 
 // Offer implements Shared.
-func (a *Account) Offer(_ context.Context, scope string, t Token) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if h := a.tokens[scope]; t.Life > 0 || h != nil && h.done != nil {
-		a.keep(scope, &held{Token: t, end: time.Now().Add(t.Life)})
+func (resp *Account) Offer(_ context.Context, scope string, t Token) {
+	resp.mu.Lock()
+	defer resp.mu.Unlock()
+	if h := resp.tokens[scope]; t.Life > 0 || h != nil && h.done != nil {
+		resp.storeToken(scope, &cachedToken{Token: t, expires: time.Now().Add(t.Life)})
 	}
 }
 
-func (a *Account) keep(scope string, h *held) {
-	if old := a.tokens[scope]; old != nil {
-		if a.size -= old.weight(scope); old.done != nil {
+func (resp *Account) storeToken(scope string, h *cachedToken) {
+	if old := resp.tokens[scope]; old != nil {
+		if resp.size -= old.size(scope); old.done != nil {
 			close(old.done)
 		}
 	}
-	if a.tokens == nil {
-		a.tokens = map[string]*held{}
+	if resp.tokens == nil {
+		resp.tokens = map[string]*cachedToken{}
 	}
-	a.tokens[scope] = h
-	if a.size += h.weight(scope); a.size <= maxTokenBytes {
+	resp.tokens[scope] = h
+	if resp.size += h.size(scope); resp.size <= maxTokenBytes {
 		return
 	}
-	// What has ended goes, and of the rest any, down to half: a token that is missed costs a login.
+	// Evict expired tokens, and arbitrary others down to half the limit. An evicted token costs only a login.
 	now := time.Now()
-	maps.DeleteFunc(a.tokens, func(s string, other *held) bool {
-		gone := other != h && (!other.end.After(now) || other.done == nil && a.size > maxTokenBytes/2)
+	maps.DeleteFunc(resp.tokens, func(s string, other *cachedToken) bool {
+		gone := other != h && (!other.expires.After(now) || other.done == nil && resp.size > maxTokenBytes/2)
 		if gone {
-			a.size -= other.weight(s)
+			resp.size -= other.size(s)
 		}
 		return gone
 	})
 }
 
 // Reserve implements Shared.
-func (a *Account) Reserve(_ context.Context, c Cost) Turn {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	now, turn := time.Now(), Turn{Budget: a.budget}
+func (resp *Account) Reserve(_ context.Context, c Cost) Turn {
+	resp.mu.Lock()
+	defer resp.mu.Unlock()
+	now, turn := time.Now(), Turn{Budget: resp.budget}
 	switch {
-	case c.Request && a.budget.Until.After(now):
-		turn.Wait, turn.Refused = a.budget.Until.Sub(now), true
-	case c.Pull && a.budget.Refill.After(now):
-		turn.Wait, turn.Refused = a.budget.Refill.Sub(now), true
+	case c.Request && resp.budget.Until.After(now):
+		turn.Wait, turn.Refused = resp.budget.Until.Sub(now), true
+	case c.Pull && resp.budget.Refill.After(now):
+		turn.Wait, turn.Refused = resp.budget.Refill.Sub(now), true
 	case c.Request && c.Limits.RequestsPerSecond > 0:
-		turn.Wait = max(a.requests.Sub(now), 0)
+		turn.Wait = max(resp.nextRequest.Sub(now), 0)
 		if turn.Refused = turn.Wait > c.Patience; !turn.Refused {
-			a.requests = now.Add(turn.Wait + seconds(1/c.Limits.RequestsPerSecond))
+			resp.nextRequest = now.Add(turn.Wait + seconds(1/c.Limits.RequestsPerSecond))
 		}
 	case c.Bytes > 0 && c.Limits.BytesPerSecond > 0:
-		turn.Wait = max(a.bytes.Sub(now), 0)
-		a.bytes = now.Add(turn.Wait + seconds(float64(c.Bytes)/float64(c.Limits.BytesPerSecond)))
+		turn.Wait = max(resp.nextBytes.Sub(now), 0)
+		resp.nextBytes = now.Add(turn.Wait + seconds(float64(c.Bytes)/float64(c.Limits.BytesPerSecond)))
 	}
 	return turn
 }
@@ -188,8 +190,8 @@ func (a *Account) Reserve(_ context.Context, c Cost) Turn {
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
 // Report implements Shared.
-func (a *Account) Report(_ context.Context, b Budget) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.budget = a.budget.with(b)
+func (resp *Account) Report(_ context.Context, b Budget) {
+	resp.mu.Lock()
+	defer resp.mu.Unlock()
+	resp.budget = resp.budget.merge(b)
 }

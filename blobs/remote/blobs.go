@@ -16,76 +16,78 @@ import (
 )
 
 const (
-	// After the last byte of a blob a registry may take so many times Config.Patience: distribution then copies it.
-	commitTime = 20
-	// cancelTime bounds the ending of an upload that is not needed.
-	cancelTime = 5 * time.Second
+	// commitTimeoutFactor multiplies Config.Patience after a blob's last byte, because Distribution then copies the blob.
+	commitTimeoutFactor = 20
+	// cancelTimeout limits the cancellation of an upload.
+	cancelTimeout = 5 * time.Second
 )
 
-func (c *Client) askBlob(ctx context.Context, method, repository string, d digest.Digest, byteRange string) (*answer, error) {
-	r, err := c.at(method, repository, "blobs", d.String())
+func (c *Client) requestBlob(ctx context.Context, method, repository string, d digest.Digest, byteRange string) (*response, error) {
+	r, err := c.newRequest(method, repository, "blobs", d.String())
 	if err := cmp.Or(err, checkDigest(d)); err != nil {
 		return nil, err
 	}
 	if byteRange != "" {
 		r.header.Set("Range", "bytes="+byteRange)
 	}
-	a, err := c.do(ctx, r)
-	if err == nil && isPage(a.Response) && a.claimed() != d {
-		a.discard()
-		return nil, pageError(a.Response)
+	resp, err := c.do(ctx, r)
+	if err == nil && isHTML(resp.Response) && resp.contentDigest() != d {
+		resp.discard()
+		return nil, htmlError(resp.Response)
 	}
-	return a, err
+	return resp, err
 }
 
 func checkDigest(d digest.Digest) error {
 	if d.Validate() != nil {
-		return failure(ErrRejected, "%.80q is not a valid digest", d.String())
+		return newError(ErrRejected, "%.80q is not a valid digest", d.String())
 	}
 	return nil
 }
 
-// StatBlob answers the bytes of a blob; -1 if the registry has it and does not say. Where a HEAD does not tell, the first
-// byte is asked for: ECR Public denies it, a bucket's URL may be signed for GET alone, and some caches give it no length, or 0.
+// StatBlob returns the size of a blob, or -1 if the blob exists but the registry does not report its size. If HEAD is
+// inconclusive, it requests the first byte instead: ECR Public denies HEAD, a bucket's URL may be signed only for GET,
+// and some caches omit the length or report 0.
 func (c *Client) StatBlob(ctx context.Context, repository string, d digest.Digest) (size int64, err error) {
-	defer c.about(&err, "look up blob %s of %s", d, repository)
+	defer c.wrapError(&err, "look up blob %s of %s", d, repository)
 	if err := checkDigest(d); err != nil {
 		return 0, err
 	}
-	if empty := d == d.Algorithm().FromBytes(nil); empty || !c.failsHeads.Load() {
-		a, err := c.askBlob(ctx, http.MethodHead, repository, d, "")
+	if empty := d == d.Algorithm().FromBytes(nil); empty || !c.skipBlobHead.Load() {
+		resp, err := c.requestBlob(ctx, http.MethodHead, repository, d, "")
 		if err == nil {
-			if a.discard(); empty || a.ContentLength > 0 {
-				return a.ContentLength, nil
+			if resp.discard(); empty || resp.ContentLength > 0 {
+				return resp.ContentLength, nil
 			}
 		} else if empty || !isForeign(err) && !errors.Is(err, ErrDenied) && !errors.Is(err, ErrUnsupported) {
 			return 0, err
 		}
 	}
-	a, err := c.askBlob(ctx, http.MethodGet, repository, d, "0-0")
+	resp, err := c.requestBlob(ctx, http.MethodGet, repository, d, "0-0")
 	if err != nil {
 		return 0, err
 	}
-	c.failsHeads.Store(true)
-	if a.StatusCode == http.StatusPartialContent {
-		defer a.discard()
-	} else { // it sends all
-		defer a.Body.Close()
+	c.skipBlobHead.Store(true)
+	if resp.StatusCode == http.StatusPartialContent {
+		defer resp.discard()
+	} else { // the registry ignored Range, so do not drain the body
+		defer resp.Body.Close()
 	}
-	return a.seek(a.Body, 0)
+	return resp.seek(resp.Body, 0)
 }
 
-// OpenBlob reads a blob from an offset to its end, and answers the bytes of the whole; -1 if the registry does not say, and
-// the caller must then bound what it reads. Read from its start, a blob that does not fit its digest ends with ErrCorrupt in
-// place of its last bytes. From elsewhere the caller must hash. ctx bounds the stream too. The caller closes.
+// OpenBlob returns a stream of a blob from offset to its end, and the blob's total size. The size is -1 if the registry
+// does not report it; the caller must then limit how much it reads. If offset is 0 and the content does not match d, the
+// stream returns ErrCorrupt instead of its last bytes. For other offsets the caller must verify the digest. ctx also
+// applies to the stream, which the caller must close.
 func (c *Client) OpenBlob(ctx context.Context, repository string, d digest.Digest, offset int64) (_ io.ReadCloser, size int64, err error) {
-	about := func(err *error) { c.about(err, "get blob %s of %s", d, repository) }
-	defer about(&err)
+	wrapError := func(err *error) { c.wrapError(err, "get blob %s of %s", d, repository) }
+	defer wrapError(&err)
 	var rest string
 	if offset > 0 {
 		rest = fmt.Sprint(offset, "-")
 	}
-	a, err := c.askBlob(ctx, http.MethodGet, repository, d, rest)
+	resp, err := c.requestBlob(ctx, http.MethodGet, repository, d, rest)
 	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusRequestedRangeNotSatisfiable {
 		if size, err := c.StatBlob(ctx, repository, d); err == nil && size == offset {
 			return http.NoBody, size, nil
@@ -94,45 +96,45 @@ func (c *Client) OpenBlob(ctx context.Context, repository string, d digest.Diges
 	if err != nil {
 		return nil, 0, err
 	}
-	body := c.paced(ctx, a.Body)
-	if size, err = a.seek(body, offset); err != nil {
-		a.Body.Close()
+	body := c.throttle(ctx, resp.Body)
+	if size, err = resp.seek(body, offset); err != nil {
+		resp.Body.Close()
 		return nil, 0, err
 	}
-	b := &download{Closer: a.Body, r: bufio.NewReader(body), left: max(size-offset, -1), about: about}
+	b := &download{Closer: resp.Body, r: bufio.NewReader(body), left: max(size-offset, -1), wrapError: wrapError}
 	if offset <= 0 {
 		b.want, b.hash = d, d.Algorithm().Digester()
 	}
 	return b, size, nil
 }
 
-// seek brings the body to the offset, also if the registry has ignored Range, and answers the size of the whole.
-func (a *answer) seek(body io.Reader, offset int64) (size int64, err error) {
-	if a.StatusCode != http.StatusPartialContent {
+// seek advances body to offset if the registry ignored Range, and returns the blob's total size.
+func (resp *response) seek(body io.Reader, offset int64) (size int64, err error) {
+	if resp.StatusCode != http.StatusPartialContent {
 		if _, err = io.CopyN(io.Discard, body, offset); errors.Is(err, io.EOF) {
-			err = failure(ErrCorrupt, "the blob ends before byte %d", offset)
+			err = newError(ErrCorrupt, "the blob ends before byte %d", offset)
 		}
-		return a.ContentLength, err
+		return resp.ContentLength, err
 	}
 	var first, last int64
-	said := a.Header.Get("Content-Range")
-	size = -1 // stays for "*"
-	if n, _ := fmt.Sscanf(said, "bytes %d-%d/%d", &first, &last, &size); n < 2 || first != offset || n == 3 && size <= first {
-		return 0, failure(ErrUnavailable, "asked for the bytes from %d, got the range %q", offset, said)
+	contentRange := resp.Header.Get("Content-Range")
+	size = -1 // remains -1 if the size is "*"
+	if n, _ := fmt.Sscanf(contentRange, "bytes %d-%d/%d", &first, &last, &size); n < 2 || first != offset || n == 3 && size <= first {
+		return 0, newError(ErrUnavailable, "asked for the bytes from %d, got the range %q", offset, contentRange)
 	}
 	return size, nil
 }
 
-// download is the body of a blob.
+// download is the stream that OpenBlob returns.
 type download struct {
 	io.Closer
 	r *bufio.Reader
-	// left is how many bytes must come; -1 if that is not known.
-	left  int64
-	want  digest.Digest
-	hash  digest.Digester
-	about func(*error)
-	err   error
+	// left is the number of bytes still expected, or -1 if unknown.
+	left      int64
+	want      digest.Digest
+	hash      digest.Digester
+	wrapError func(*error)
+	err       error
 }
 
 func (b *download) Read(p []byte) (n int, err error) {
@@ -142,22 +144,22 @@ func (b *download) Read(p []byte) (n int, err error) {
 	n, b.err = b.next(p)
 	if b.hash != nil {
 		b.hash.Hash().Write(p[:n])
-		if ended(b.err) && b.hash.Digest() != b.want {
-			n, b.err = 0, failure(ErrCorrupt, "its content has the digest %s", b.hash.Digest())
+		if isEOF(b.err) && b.hash.Digest() != b.want {
+			n, b.err = 0, newError(ErrCorrupt, "its content has the digest %s", b.hash.Digest())
 		}
 	}
-	if !ended(b.err) {
-		b.about(&b.err)
+	if !isEOF(b.err) {
+		b.wrapError(&b.err)
 	}
 	return n, b.err
 }
 
-// ended says whether a stream has come to its end.
-func ended(err error) bool {
-	return err == io.EOF //nolint:errorlint // an EOF that is wrapped is that of a connection
+// isEOF reports whether err is the normal end of a stream.
+func isEOF(err error) bool {
+	return err == io.EOF //nolint:errorlint // a wrapped EOF comes from a broken connection
 }
 
-// next answers io.EOF together with the last bytes, so that they can be held back.
+// next returns io.EOF together with the last bytes, so that Read can withhold them if the digest is wrong.
 func (b *download) next(p []byte) (int, error) {
 	if b.left < 0 {
 		ahead, err := b.r.Peek(2)
@@ -170,45 +172,45 @@ func (b *download) next(p []byte) (int, error) {
 	if b.left -= int64(n); b.left == 0 {
 		return n, io.EOF
 	}
-	if ended(err) {
-		err = failure(ErrUnavailable, "the response ends %d bytes early", b.left)
+	if isEOF(err) {
+		err = newError(ErrUnavailable, "the response ends %d bytes early", b.left)
 	}
 	return n, err
 }
 
-// PushBlob stores size bytes of r in one request, which the registry checks against d. An error of r is returned, wrapped.
-// r is not read after the return. An upload that fails is cancelled, if the registry can be reached.
+// PushBlob uploads size bytes from r in one request, and the registry verifies them against d. An error from r is
+// returned wrapped. r is not read after PushBlob returns. A failed upload is canceled if the registry is reachable.
 func (c *Client) PushBlob(ctx context.Context, repository string, d digest.Digest, size int64, r io.Reader) (err error) {
-	defer c.about(&err, "push blob %s to %s", d, repository)
-	begin, err := c.beginUpload(repository, d)
+	defer c.wrapError(&err, "push blob %s to %s", d, repository)
+	begin, err := c.newUploadRequest(repository, d)
 	if err != nil {
 		return err
 	}
-	a, err := c.write(ctx, begin)
+	resp, err := c.doWrite(ctx, begin)
 	if err != nil {
 		return err
 	}
-	to, err := a.location()
+	to, err := resp.location()
 	if err != nil {
 		return err
 	}
-	if to.RawQuery != "" { // which may be signed as it stands
+	if to.RawQuery != "" { // append without re-encoding, because the query may be signed
 		to.RawQuery += "&"
 	}
 	to.RawQuery += "digest=" + url.QueryEscape(d.String())
-	body := &upload{r: c.paced(ctx, r), size: size}
-	_, err = c.write(ctx, &request{
+	body := &upload{r: c.throttle(ctx, r), size: size}
+	_, err = c.doWrite(ctx, &request{
 		method: http.MethodPut, url: to, scope: begin.scope, header: http.Header{"Content-Type": {"application/octet-stream"}}, stream: body,
 	})
 	if err == nil {
 		return nil
 	}
-	c.cancelUpload(ctx, a, begin.scope)
+	c.cancelUpload(ctx, resp, begin.scope)
 	return cmp.Or(body.err, err)
 }
 
-func (c *Client) beginUpload(repository string, d digest.Digest) (*request, error) {
-	r, err := c.at(http.MethodPost, repository, "blobs", "uploads")
+func (c *Client) newUploadRequest(repository string, d digest.Digest) (*request, error) {
+	r, err := c.newRequest(http.MethodPost, repository, "blobs", "uploads")
 	if err := cmp.Or(err, checkDigest(d)); err != nil {
 		return nil, err
 	}
@@ -219,53 +221,54 @@ func (c *Client) beginUpload(repository string, d digest.Digest) (*request, erro
 	return r, nil
 }
 
-func (c *Client) cancelUpload(ctx context.Context, begun *answer, scope string) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTime)
+func (c *Client) cancelUpload(ctx context.Context, started *response, scope string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
-	if to, err := begun.location(); err == nil {
-		_, _ = c.write(ctx, &request{method: http.MethodDelete, url: to, scope: scope}) // registries end forgotten uploads too
+	if to, err := started.location(); err == nil {
+		_, _ = c.doWrite(ctx, &request{method: http.MethodDelete, url: to, scope: scope}) // best effort; registries expire abandoned uploads
 	}
 }
 
-// MountBlob gives a repository a blob that another one of the same registry has; with an empty from, any that the registry
-// finds. If that is not done, the caller pushes it.
+// MountBlob mounts a blob into repository from the repository from of the same registry. If from is empty, the registry
+// may use any repository. If mounted is false, the caller must push the blob.
 func (c *Client) MountBlob(ctx context.Context, repository, from string, d digest.Digest) (mounted bool, err error) {
-	defer c.about(&err, "mount blob %s in %s", d, repository)
-	r, err := c.beginUpload(repository, d)
+	defer c.wrapError(&err, "mount blob %s in %s", d, repository)
+	r, err := c.newUploadRequest(repository, d)
 	if err != nil {
 		return false, err
 	}
 	push, query := r.scope, url.Values{"mount": {d.String()}}
 	if from != "" {
-		if from, err = c.named(from); err != nil {
+		if from, err = c.remoteName(from); err != nil {
 			return false, err
 		}
 		r.scope += " repository:" + from + ":pull"
 		query.Set("from", from)
 	}
 	r.url.RawQuery = query.Encode()
-	a, err := c.write(ctx, r)
+	resp, err := c.doWrite(ctx, r)
 	switch {
 	case errors.Is(err, ErrDenied), errors.Is(err, ErrNotFound), errors.Is(err, ErrUnsupported), errors.Is(err, ErrRejected):
-		return false, nil // it may be of the source alone: the push tells
+		return false, nil // may concern only the source repository; the push will show
 	case err != nil:
 		return false, err
-	case a.StatusCode != http.StatusCreated:
-		c.cancelUpload(ctx, a, push)
+	case resp.StatusCode != http.StatusCreated:
+		c.cancelUpload(ctx, resp, push)
 	}
-	return a.StatusCode == http.StatusCreated, nil
+	return resp.StatusCode == http.StatusCreated, nil
 }
 
-// upload is the body of a request, which the transport reads in a goroutine of its own, also after the answer has come.
+// upload is a streamed request body. The transport reads it in its own goroutine, possibly after the response has
+// arrived.
 type upload struct {
-	size  int64
-	watch *watch
+	size     int64
+	watchdog *watchdog
 
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards the fields below
 	r       io.Reader
 	sent    int64
 	stopped bool
-	// err is the source's.
+	// err is the error from reading r.
 	err error
 }
 
@@ -275,19 +278,19 @@ func (u *upload) Read(p []byte) (int, error) {
 	if u.stopped {
 		return 0, io.ErrClosedPipe
 	}
-	u.watch.rest()
+	u.watchdog.pause()
 	n, err := u.r.Read(p)
 	u.sent += int64(n)
 	switch {
 	case err != nil && err != io.EOF:
 		u.err = err
 	case u.size >= 0 && (u.sent > u.size || err == io.EOF && u.sent < u.size):
-		u.err = failure(ErrCorrupt, "the blob does not have the %d bytes that were announced", u.size)
+		u.err = newError(ErrCorrupt, "the blob does not have the %d bytes that were announced", u.size)
 	}
 	if err == io.EOF || u.sent == u.size {
-		u.watch.wait(commitTime)
+		u.watchdog.reset(commitTimeoutFactor)
 	} else {
-		u.watch.wait(1)
+		u.watchdog.reset(1)
 	}
 	if u.err != nil {
 		return 0, u.err

@@ -13,43 +13,45 @@ import (
 	"unicode"
 )
 
-// What went wrong, for errors.Is. Only after ErrLimited, ErrUnavailable and ErrNoRoom can waiting help.
+// Kinds of errors, for use with errors.Is. Retrying later can help only after ErrLimited, ErrUnavailable and ErrNoRoom.
 var (
-	// ErrNotFound: the registry itself says that it has no such thing.
+	// ErrNotFound means that the registry itself reported that the resource does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrDenied: the login failed, or does not allow this.
+	// ErrDenied means that authentication failed or the operation is not permitted.
 	ErrDenied = errors.New("denied")
-	// ErrLimited: the registry asks to wait, now or before. RetryAfter says how long.
+	// ErrLimited means that a rate limit applies, reported in this response or an earlier one. RetryAfter returns the
+	// delay.
 	ErrLimited = errors.New("too many requests")
-	// ErrUnavailable: no answer, half of one, or one that is not a registry's. Nothing can be said of the effect.
+	// ErrUnavailable means that the response was missing, truncated or not from a registry. The request may have taken
+	// effect.
 	ErrUnavailable = errors.New("unavailable")
-	// ErrNoRoom: the registry's disk or quota is full, or it takes nothing so large.
+	// ErrNoRoom means that the registry's disk or quota is full, or that the content is too large for it.
 	ErrNoRoom = errors.New("no space left")
-	// ErrCorrupt: bytes do not fit their digest.
+	// ErrCorrupt means that content does not match its digest.
 	ErrCorrupt = errors.New("corrupt")
-	// ErrUnsupported: the registry does not do this, or has what this package does not take.
+	// ErrUnsupported means that the registry lacks the feature, or returned content that this package does not accept.
 	ErrUnsupported = errors.New("not supported")
-	// ErrRejected: the registry refuses this name or content.
+	// ErrRejected means that the registry rejected the name or content.
 	ErrRejected = errors.New("rejected")
-	// ErrChanged: the condition of a request does not hold (412). It comes with ErrRejected.
+	// ErrChanged means that a precondition failed (status 412). The error also matches ErrRejected.
 	ErrChanged = errors.New("changed concurrently")
 )
 
-// maxText bounds, in characters, what an error repeats of a registry's words. maxWait bounds the wait that one may ask for.
+// maxText limits how many characters of a registry's message an error quotes. maxWait caps Retry-After.
 const maxText, maxWait = 300, time.Hour
 
-// Error is every error of a Client but a context's.
+// Error is the type of all errors that a Client returns, other than context errors.
 type Error struct {
-	// Kind is one of the errors above.
+	// Kind is one of this package's sentinel errors.
 	Kind error
-	// Status and Code are those of the answer, if there was one. Code and Message have no control characters.
+	// Status and Code come from the response, if there was one. Code and Message contain no control characters.
 	Status        int
 	Code, Message string
-	// Wait is how long the registry wants to be left alone; 0 if it did not say.
+	// Wait is the delay that the registry requested, or 0 if it requested none.
 	Wait time.Duration
 
 	cause error
-	// foreign says that a server to which the registry has sent us refuses, and not as a registry would.
+	// foreign is true if the error came from a redirect target that is not a registry.
 	foreign bool
 }
 
@@ -64,15 +66,15 @@ func (e *Error) Error() string {
 	return text
 }
 
-// Is compares with the kind.
+// Is reports whether target is the error's Kind, or is ErrChanged and a precondition failed.
 func (e *Error) Is(target error) bool {
 	return target == e.Kind || target == ErrChanged && e.Status == http.StatusPreconditionFailed && e.Kind == ErrRejected
 }
 
-// Unwrap answers the transport's error, if there was one.
+// Unwrap returns the transport's error, if any.
 func (e *Error) Unwrap() error { return e.cause }
 
-// RetryAfter is the Wait of an Error, else 0.
+// RetryAfter returns the Wait of the *Error in err's chain, or 0 if there is none.
 func RetryAfter(err error) time.Duration {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Wait
@@ -80,18 +82,18 @@ func RetryAfter(err error) time.Duration {
 	return 0
 }
 
-// isForeign says whether the refusal is that of a bucket or a web site, which may have nothing against another request.
+// isForeign reports whether err came from a bucket or web server instead of a registry. A different request may succeed.
 func isForeign(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && e.foreign
 }
 
-func failure(kind error, format string, args ...any) *Error {
-	return &Error{Kind: kind, Message: plain(fmt.Sprintf(format, args...))}
+func newError(kind error, format string, args ...any) *Error {
+	return &Error{Kind: kind, Message: sanitize(fmt.Sprintf(format, args...))}
 }
 
-// plain makes foreign text fit for a terminal and for one line of a log.
-func plain(text string) string {
+// sanitize makes untrusted text safe for a terminal and for a single log line.
+func sanitize(text string) string {
 	text = strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
 	if r := []rune(text); len(r) > maxText {
 		return string(r[:maxText]) + "…"
@@ -100,54 +102,55 @@ func plain(text string) string {
 }
 
 func contentType(res *http.Response) string {
-	t, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")) // what cannot be read is no type
+	t, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")) // a malformed header yields ""
 	return t
 }
 
-func isPage(res *http.Response) bool { return contentType(res) == "text/html" }
+func isHTML(res *http.Response) bool { return contentType(res) == "text/html" }
 
-func pageError(res *http.Response) *Error {
+func htmlError(res *http.Response) *Error {
 	return &Error{Kind: ErrUnavailable, Status: res.StatusCode, Message: "the response is a web page, not a registry response: check the URL and any proxy in front of the registry"}
 }
 
-// refusal reads an answer that is no success. hidden are the secrets that were sent, in case the answer repeats them.
-func refusal(res *http.Response, body []byte, hidden ...string) *Error {
-	var said struct {
+// parseErrorResponse converts an unsuccessful response to an Error, redacting any of the secrets that it quotes.
+func parseErrorResponse(res *http.Response, body []byte, secrets ...string) *Error {
+	var parsed struct {
 		Errors []struct {
 			Code, Message string
 			Detail        json.RawMessage
 		}
-		Details string // Docker Hub's token server
+		Details string // used by Docker Hub's token server
 	}
-	_ = json.Unmarshal(body, &said) // without words, the status tells
-	e := &Error{Status: res.StatusCode, Message: said.Details, Wait: retryAfter(res.Header)}
+	_ = json.Unmarshal(body, &parsed) // without a valid body, the status alone is used
+	e := &Error{Status: res.StatusCode, Message: parsed.Details, Wait: retryAfter(res.Header)}
 	var detail string
-	if len(said.Errors) > 0 {
-		e.Code, e.Message, detail = said.Errors[0].Code, said.Errors[0].Message, string(said.Errors[0].Detail)
+	if len(parsed.Errors) > 0 {
+		e.Code, e.Message, detail = parsed.Errors[0].Code, parsed.Errors[0].Message, string(parsed.Errors[0].Detail)
 	}
 	e.Kind = kindOf(e.Status, e.Code, strings.ToLower(e.Message+detail))
-	if isPage(res) && e.Code == "" {
-		if e.Message = pageError(res).Message; errors.Is(e.Kind, ErrRejected) || errors.Is(e.Kind, ErrUnsupported) {
+	if isHTML(res) && e.Code == "" {
+		if e.Message = htmlError(res).Message; errors.Is(e.Kind, ErrRejected) || errors.Is(e.Kind, ErrUnsupported) {
 			e.Kind = ErrUnavailable
 		}
 	}
-	for _, secret := range hidden {
+	for _, secret := range secrets {
 		if secret != "" {
 			e.Code, e.Message = strings.ReplaceAll(e.Code, secret, "…"), strings.ReplaceAll(e.Message, secret, "…")
 		}
 	}
-	e.Code, e.Message = plain(e.Code), plain(cmp.Or(e.Message, http.StatusText(e.Status)))
+	e.Code, e.Message = sanitize(e.Code), sanitize(cmp.Or(e.Message, http.StatusText(e.Status)))
 	return e
 }
 
-func kindOf(status int, code, words string) error {
+func kindOf(status int, code, message string) error {
 	switch {
 	case status == http.StatusTooManyRequests, code == "TOOMANYREQUESTS":
 		return ErrLimited
-	// distribution passes ENOSPC on in a 500, as text or as its number. Harbor and Pontoon refuse for a quota with 403.
+	// Distribution reports ENOSPC in a 500 response, as text or as a number. Harbor and Pontoon report an exceeded quota
+	// with 403.
 	case status == http.StatusInsufficientStorage, status == http.StatusRequestEntityTooLarge,
-		status >= 500 && (strings.Contains(words, "no space left") || strings.Contains(words, `"err":28`)),
-		status == http.StatusForbidden && (strings.Contains(words, "quota") || strings.Contains(words, "exceed the configured upper limit")):
+		status >= 500 && (strings.Contains(message, "no space left") || strings.Contains(message, `"err":28`)),
+		status == http.StatusForbidden && (strings.Contains(message, "quota") || strings.Contains(message, "exceed the configured upper limit")):
 		return ErrNoRoom
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
 		return ErrDenied
@@ -163,7 +166,8 @@ func kindOf(status int, code, words string) error {
 	return ErrRejected
 }
 
-// retryAfter reads seconds or a date (RFC 9110, 10.2.3). A date is held against the answer's own, not against our clock.
+// retryAfter parses Retry-After as seconds or a date (RFC 9110, 10.2.3). A date is compared with the response's Date
+// header, to avoid clock skew.
 func retryAfter(h http.Header) time.Duration {
 	text := h.Get("Retry-After")
 	if seconds, err := strconv.ParseUint(text, 10, 63); err == nil {

@@ -17,33 +17,35 @@ import (
 )
 
 const (
-	// pageSize is asked for. maxPage bounds the bytes of a page, also of a registry that sends all at once.
+	// pageSize is the requested number of entries per page. maxPage limits the bytes of a page, even if the registry does
+	// not paginate.
 	pageSize, maxPage = 1000, 32 << 20
-	// maxPageNames bounds the names of a page, which take more memory than bytes if they are short.
+	// maxPageNames limits the names per page, because short names use more memory than their encoding.
 	maxPageNames = 1_000_000
-	// A list has at most so many pages, and names.
+	// maxPages and maxNames limit a whole listing.
 	maxPages, maxNames = 100_000, 10_000_000
 )
 
 var nextPattern = regexp.MustCompile(`<([^>]*)>[^<]*?;\s*rel="?next\b`)
 
-// errEnough ends a list whose reader has stopped.
-var errEnough = errors.New("enough")
+// errStopped ends a listing whose consumer has stopped iterating.
+var errStopped = errors.New("enough")
 
-// Tags yields the tags of a repository in the registry's order. An error is the last element.
+// Tags yields the tags of a repository in the registry's order. An error ends the sequence.
 func (c *Client) Tags(ctx context.Context, repository string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		r, err := c.at(http.MethodGet, repository, "tags", "list")
+		r, err := c.newRequest(http.MethodGet, repository, "tags", "list")
 		if err == nil {
-			err = c.names(ctx, r, "tags", tagPattern, nil, func(tag string) bool { return yield(tag, nil) })
+			err = c.listNames(ctx, r, "tags", tagPattern, nil, func(tag string) bool { return yield(tag, nil) })
 		}
-		if c.about(&err, "list the tags of %s", repository); err != nil {
+		if c.wrapError(&err, "list the tags of %s", repository); err != nil {
 			yield("", err)
 		}
 	}
 }
 
-// References is Tags, followed by the digests of pinned images without a tag. Only Pontoon lists those, and only for its own jobs.
+// References yields the same as Tags, followed by the digests of untagged pinned images. Only Pontoon lists those, and
+// only for its own jobs.
 func (c *Client) References(ctx context.Context, repository string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		pinned, wanted := false, true
@@ -51,133 +53,133 @@ func (c *Client) References(ctx context.Context, repository string) iter.Seq2[st
 			wanted = yield(reference, nil)
 			return wanted
 		}
-		r, err := c.at(http.MethodGet, repository, "tags", "list")
+		r, err := c.newRequest(http.MethodGet, repository, "tags", "list")
 		if err == nil {
 			maps.Copy(r.header, c.header)
-			err = c.names(ctx, r, "tags", tagPattern, func(h http.Header) { pinned = pinned || h.Get("Pontoon-Pinned") != "" }, each)
+			err = c.listNames(ctx, r, "tags", tagPattern, func(h http.Header) { pinned = pinned || h.Get("Pontoon-Pinned") != "" }, each)
 		}
 		if err == nil && pinned && wanted {
 			r.url.RawQuery = "pinned=true"
-			err = c.pages(ctx, *r, func(_ *answer, body []byte) error {
+			err = c.forEachPage(ctx, *r, func(_ *response, body []byte) error {
 				var page struct{ Pinned []digest.Digest }
 				if countValues(body) > pageSize+1 || json.Unmarshal(body, &page) != nil {
-					return failure(ErrUnavailable, "the response is not a list of pinned images")
+					return newError(ErrUnavailable, "the response is not a list of pinned images")
 				}
 				for _, d := range page.Pinned {
 					if d.Validate() == nil && !each(d.String()) {
-						return errEnough
+						return errStopped
 					}
 				}
 				return nil
 			})
 		}
-		if c.about(&err, "list the tags of %s", repository); err != nil && wanted {
+		if c.wrapError(&err, "list the tags of %s", repository); err != nil && wanted {
 			yield("", err)
 		}
 	}
 }
 
-// Catalog yields the repositories, if the registry tells them; many do not. An error is the last element.
+// Catalog yields the names of the repositories. Many registries do not support this. An error ends the sequence.
 func (c *Client) Catalog(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		r := &request{method: http.MethodGet, url: c.root.JoinPath("_catalog"), scope: "registry:catalog:*"}
-		err := c.names(ctx, r, "repositories", namePattern, nil, func(name string) bool {
-			name, ours := strings.CutPrefix(name, c.under)
-			return !ours || yield(name, nil)
+		err := c.listNames(ctx, r, "repositories", namePattern, nil, func(name string) bool {
+			name, hasPrefix := strings.CutPrefix(name, c.repoPrefix)
+			return !hasPrefix || yield(name, nil)
 		})
 		if e, ok := errors.AsType[*Error](err); ok && errors.Is(e.Kind, ErrNotFound) {
 			e.Kind = ErrUnsupported
 		}
-		if c.about(&err, "list the repositories"); err != nil {
+		if c.wrapError(&err, "list the repositories"); err != nil {
 			yield("", err)
 		}
 	}
 }
 
-// names leaves out what is not of the grammar: it could not be asked for, and must not reach a terminal. header is called
-// for each page, unless it is nil.
-func (c *Client) names(ctx context.Context, r *request, field string, grammar *regexp.Regexp, header func(http.Header), yield func(string) bool) error {
+// listNames yields the names in a paginated listing. It skips names that do not match grammar, because they could not be
+// requested and must not reach a terminal. header, if not nil, is called for each page.
+func (c *Client) listNames(ctx context.Context, r *request, field string, grammar *regexp.Regexp, header func(http.Header), yield func(string) bool) error {
 	var count int
 	var last string
-	read := func(a *answer, body []byte) error {
+	read := func(resp *response, body []byte) error {
 		if header != nil {
-			header(a.Header)
+			header(resp.Header)
 		}
 		if countValues(body) > maxPageNames {
-			return failure(ErrUnsupported, "a page of the list has more than %d names", maxPageNames)
+			return newError(ErrUnsupported, "a page of the list has more than %d names", maxPageNames)
 		}
 		var page map[string]json.RawMessage
 		var names []string
 		if json.Unmarshal(body, &page) != nil || json.Unmarshal(page[field], &names) != nil {
-			return failure(ErrUnavailable, "the response is not a list of %s", field)
+			return newError(ErrUnavailable, "the response is not a list of %s", field)
 		}
-		if len(names) == 0 || names[len(names)-1] == last { // it has ignored ?last=
+		if len(names) == 0 || names[len(names)-1] == last { // empty, or the registry ignored ?last=
 			return nil
 		}
 		last = names[len(names)-1]
 		if count += len(names); count > maxNames {
-			return failure(ErrUnsupported, "the list has more than %d names", maxNames)
+			return newError(ErrUnsupported, "the list has more than %d names", maxNames)
 		}
 		for _, name := range names {
 			if len(name) <= maxName && grammar.MatchString(name) && !yield(name) {
-				return errEnough
+				return errStopped
 			}
 		}
 		return nil
 	}
 	query := url.Values{"n": {strconv.Itoa(pageSize)}}
 	r.url.RawQuery = query.Encode()
-	err := c.pages(ctx, *r, read)
-	for before := 0; err == nil && count-before == pageSize; { // the specification lets a full page come without a Link
+	err := c.forEachPage(ctx, *r, read)
+	for before := 0; err == nil && count-before == pageSize; { // the specification allows a full page without a Link header
 		before = count
 		query.Set("last", last)
 		r.url.RawQuery = query.Encode()
-		if err = c.pages(ctx, *r, read); count == before && (errors.Is(err, ErrRejected) || errors.Is(err, ErrUnsupported)) {
-			return nil // ECR takes only a cursor of its own, which it would have sent
+		if err = c.forEachPage(ctx, *r, read); count == before && (errors.Is(err, ErrRejected) || errors.Is(err, ErrUnsupported)) {
+			return nil // ECR accepts only its own cursor, which it would have sent if there were more
 		}
 	}
-	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && count == 0 { // its pages are smaller
+	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && count == 0 { // the registry's maximum page size is smaller
 		r.url.RawQuery = ""
-		err = c.pages(ctx, *r, read)
+		err = c.forEachPage(ctx, *r, read)
 	}
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errStopped) {
 		return nil
 	}
 	return err
 }
 
-// countValues answers no less than the elements and members of JSON, without decoding them.
+// countValues returns an upper bound on the number of values in a JSON document, without decoding it.
 func countValues(body []byte) int { return 1 + bytes.Count(body, []byte(",")) }
 
-// pages follows the header Link (RFC 8288).
-func (c *Client) pages(ctx context.Context, r request, read func(*answer, []byte) error) error {
+// forEachPage calls read for each page, following Link headers (RFC 8288).
+func (c *Client) forEachPage(ctx context.Context, r request, read func(*response, []byte) error) error {
 	seen := map[string]bool{}
 	for len(seen) < maxPages {
-		a, err := c.do(ctx, &r)
+		resp, err := c.do(ctx, &r)
 		if e, ok := errors.AsType[*Error](err); ok && errors.Is(e.Kind, ErrNotFound) && len(seen) > 0 {
-			return failure(ErrUnavailable, "the next page of the list does not exist")
+			return newError(ErrUnavailable, "the next page of the list does not exist")
 		}
 		if err != nil {
 			return err
 		}
-		body, err := a.read(maxPage)
+		body, err := resp.read(maxPage)
 		if err == nil {
-			err = read(a, body)
+			err = read(resp, body)
 		}
-		link := nextPattern.FindStringSubmatch(strings.Join(a.Header.Values("Link"), ","))
+		link := nextPattern.FindStringSubmatch(strings.Join(resp.Header.Values("Link"), ","))
 		if err != nil || link == nil {
 			return err
 		}
-		next, err := a.from.Parse(link[1])
+		next, err := resp.from.Parse(link[1])
 		if err != nil || len(link[1]) > 4*maxURL || seen[link[1]] {
-			return failure(ErrUnavailable, "the list's next page cannot be read, or was read before")
+			return newError(ErrUnavailable, "the list's next page cannot be read, or was read before")
 		}
 		seen[link[1]] = true
-		if strings.HasSuffix(r.url.Path, next.Path) { // a registry behind a proxy may know neither its public host nor its path
+		if strings.HasSuffix(r.url.Path, next.Path) { // a registry behind a proxy may not know its public host or path
 			same := *r.url
 			same.RawQuery, next = next.RawQuery, &same
 		}
 		r.url = next
 	}
-	return failure(ErrUnsupported, "the list has more than %d pages", maxPages)
+	return newError(ErrUnsupported, "the list has more than %d pages", maxPages)
 }

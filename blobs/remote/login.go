@@ -15,11 +15,12 @@ import (
 
 const (
 	basic, bearer = "basic", "bearer"
-	// A token lives a minute unless its server says otherwise (distribution's "Token Authentication Specification").
-	defaultLife, maxLife = time.Minute, 12 * time.Hour
-	// failedLife is how long a login that failed is not tried again: a burst with a wrong password locks accounts.
-	failedLife = 5 * time.Second
-	// MaxToken bounds the bytes of a token.
+	// A token is valid for a minute unless its server says otherwise (see Distribution's "Token Authentication
+	// Specification").
+	defaultTokenTTL, maxTokenTTL = time.Minute, 12 * time.Hour
+	// failedLoginTTL is how long a failed login is cached. A burst of logins with a wrong password can lock an account.
+	failedLoginTTL = 5 * time.Second
+	// MaxToken is the maximum size of a token, in bytes.
 	MaxToken = 32 << 10
 )
 
@@ -29,14 +30,14 @@ var (
 	tokenPattern     = regexp.MustCompile(`^[!-~]+$`)
 )
 
-// challenge is what WWW-Authenticate says. Without a scheme, no login is asked for.
+// challenge is a parsed WWW-Authenticate header. An empty scheme means that no authentication is required.
 type challenge struct {
 	scheme, realm, service string
 	insufficient           bool
 }
 
-// challengeOf prefers tokens, with which the password travels less.
-func challengeOf(h http.Header) *challenge {
+// parseChallenge parses WWW-Authenticate. It prefers Bearer to Basic, so that the password is sent less often.
+func parseChallenge(h http.Header) *challenge {
 	c := &challenge{}
 	for _, line := range h.Values("Www-Authenticate") {
 		found := schemePattern.FindAllStringSubmatchIndex(line, -1)
@@ -47,99 +48,101 @@ func challengeOf(h http.Header) *challenge {
 			if i+1 < len(found) {
 				line = line[:found[i+1][0]]
 			}
-			said := map[string]string{}
+			parsed := map[string]string{}
 			for _, p := range parameterPattern.FindAllStringSubmatch(line[at[3]:], -1) {
-				said[strings.ToLower(p[1])] = strings.ReplaceAll(p[2], `\`, "") + p[3]
+				parsed[strings.ToLower(p[1])] = strings.ReplaceAll(p[2], `\`, "") + p[3]
 			}
-			return &challenge{bearer, said["realm"], said["service"], said["error"] == "insufficient_scope"}
+			return &challenge{bearer, parsed["realm"], parsed["service"], parsed["error"] == "insufficient_scope"}
 		}
 	}
 	return c
 }
 
-// Ping says whether a registry answers at the URL, and takes the login.
+// Ping checks that a registry responds at the URL and accepts the credentials.
 func (c *Client) Ping(ctx context.Context) (err error) {
-	defer c.about(&err, "log in")
-	a, err := c.do(ctx, &request{method: http.MethodGet, url: c.root})
+	defer c.wrapError(&err, "log in")
+	resp, err := c.do(ctx, &request{method: http.MethodGet, url: c.root})
 	if err != nil {
 		if errors.Is(err, ErrNotFound) {
-			return c.noRegistry()
+			return c.noRegistryError()
 		}
 		return err
 	}
-	if a.discard(); isPage(a.Response) {
-		return pageError(a.Response)
+	if resp.discard(); isHTML(resp.Response) {
+		return htmlError(resp.Response)
 	}
 	return nil
 }
 
-// RefusesLogin says whether the client has a login, and the registry denies it whatever the repository. It costs a request.
+// RefusesLogin reports whether the client has credentials that the registry rejects regardless of the repository. It
+// sends a request.
 func (c *Client) RefusesLogin(ctx context.Context) bool {
 	return c.cfg.Login != nil && errors.Is(c.Ping(ctx), ErrDenied)
 }
 
-func (c *Client) noRegistry() error {
-	return failure(ErrUnavailable, "no registry found at %s: check the URL and any proxy in front of the registry", c.root)
+func (c *Client) noRegistryError() error {
+	return newError(ErrUnavailable, "no registry found at %s: check the URL and any proxy in front of the registry", c.root)
 }
 
-// knownChallenge asks /v2/ before anything else is asked: some registries tell strangers 404 of what a login would find.
+// knownChallenge returns the registry's challenge, probing /v2/ on first use. The probe must come first because some
+// registries respond 404 instead of 401 to unauthenticated requests.
 func (c *Client) knownChallenge(ctx context.Context) (*challenge, error) {
-	if how := c.challenge.Load(); how != nil {
-		return how, nil
+	if chal := c.challenge.Load(); chal != nil {
+		return chal, nil
 	}
-	long := time.NewTimer(c.cfg.Patience)
-	defer long.Stop()
+	timer := time.NewTimer(c.cfg.Patience)
+	defer timer.Stop()
 	select {
 	case c.probing <- struct{}{}:
 		defer func() { <-c.probing }()
-	case <-long.C:
-		return nil, failure(ErrUnavailable, "no response for %v", c.cfg.Patience)
+	case <-timer.C:
+		return nil, newError(ErrUnavailable, "no response for %v", c.cfg.Patience)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if how := c.challenge.Load(); how != nil {
-		return how, nil
+	if chal := c.challenge.Load(); chal != nil {
+		return chal, nil
 	}
-	how, err := c.probe(ctx)
+	chal, err := c.probe(ctx)
 	if err == nil {
-		c.challenge.Store(how)
+		c.challenge.Store(chal)
 	}
-	return how, err
+	return chal, err
 }
 
 func (c *Client) probe(ctx context.Context) (*challenge, error) {
-	a, err := c.ask(ctx, &request{method: http.MethodGet, url: c.root}, "")
+	resp, err := c.send(ctx, &request{method: http.MethodGet, url: c.root}, "")
 	if err != nil {
 		return nil, err
 	}
-	e, how, own := a.refusal(), challengeOf(a.Header), sameOrigin(a.from, c.root)
-	switch ok := a.StatusCode == http.StatusOK; {
-	case own && how.scheme != "" && (ok || a.StatusCode == http.StatusUnauthorized):
-		return how, nil
-	case ok && isPage(a.Response) && a.Header.Get("Docker-Distribution-Api-Version") == "":
-		return nil, pageError(a.Response)
+	e, chal, own := resp.readError(), parseChallenge(resp.Header), sameOrigin(resp.from, c.root)
+	switch ok := resp.StatusCode == http.StatusOK; {
+	case own && chal.scheme != "" && (ok || resp.StatusCode == http.StatusUnauthorized):
+		return chal, nil
+	case ok && isHTML(resp.Response) && resp.Header.Get("Docker-Distribution-Api-Version") == "":
+		return nil, htmlError(resp.Response)
 	case ok:
 		return &challenge{}, nil
 	case !own && !errors.Is(e.Kind, ErrNotFound):
-		return nil, a.elsewhere(e, c.root)
+		return nil, resp.redirectedError(e, c.root)
 	case errors.Is(e.Kind, ErrLimited), errors.Is(e.Kind, ErrDenied), errors.Is(e.Kind, ErrUnavailable):
 		return nil, e
 	}
-	return nil, c.noRegistry()
+	return nil, c.noRegistryError()
 }
 
-// proof is the value of Authorization, the token in it, and what of it must not be repeated.
-type proof struct {
+// credentials holds an Authorization header, the bearer token in it, and the secrets to redact from errors.
+type credentials struct {
 	header, token string
 	secrets       []string
 }
 
-func (l Login) proof() proof {
+func (l Login) basicCredentials() credentials {
 	if l.User == "" && l.Password == "" {
-		return proof{secrets: []string{l.IdentityToken}}
+		return credentials{secrets: []string{l.IdentityToken}}
 	}
-	both := base64.StdEncoding.EncodeToString([]byte(l.User + ":" + l.Password))
-	return proof{header: "Basic " + both, secrets: []string{both, l.Password, l.IdentityToken}}
+	encoded := base64.StdEncoding.EncodeToString([]byte(l.User + ":" + l.Password))
+	return credentials{header: "Basic " + encoded, secrets: []string{encoded, l.Password, l.IdentityToken}}
 }
 
 func (c *Client) login(ctx context.Context) (Login, error) {
@@ -148,41 +151,41 @@ func (c *Client) login(ctx context.Context) (Login, error) {
 	}
 	l, err := c.cfg.Login(ctx)
 	if _, typed := errors.AsType[*Error](err); err != nil && !typed {
-		err = cmp.Or(ctx.Err(), error(failure(ErrDenied, "get the password: %v", err)))
+		err = cmp.Or(ctx.Err(), error(newError(ErrDenied, "get the password: %v", err)))
 	}
 	return l, err
 }
 
-// prove answers a challenge, with another token than the one that was refused.
-func (c *Client) prove(ctx context.Context, how *challenge, scope, refused string) (proof, error) {
-	switch how.scheme {
+// authenticate returns credentials that satisfy the challenge. It does not reuse the cached token if that equals refused.
+func (c *Client) authenticate(ctx context.Context, chal *challenge, scope, refused string) (credentials, error) {
+	switch chal.scheme {
 	case "":
-		return proof{}, nil
+		return credentials{}, nil
 	case basic:
 		l, err := c.login(ctx)
-		return l.proof(), err
+		return l.basicCredentials(), err
 	}
 	t, err := c.cfg.Shared.Token(ctx, scope, refused)
 	if err != nil {
-		return proof{}, err
+		return credentials{}, err
 	}
 	if t.Life <= 0 {
-		t, err = c.fetchToken(ctx, how, scope)
+		t, err = c.fetchToken(ctx, chal, scope)
 		if e, ok := errors.AsType[*Error](err); ok && e.Status != 0 {
-			t = Token{Status: e.Status, Problem: e.Message, Life: max(e.Wait, failedLife)}
+			t = Token{Status: e.Status, Problem: e.Message, Life: max(e.Wait, failedLoginTTL)}
 		}
 		if c.cfg.Shared.Offer(context.WithoutCancel(ctx), scope, t); t.Life <= 0 {
-			return proof{}, err
+			return credentials{}, err
 		}
 	}
 	if t.Status != 0 {
-		return proof{}, t.failure()
+		return credentials{}, t.loginError()
 	}
-	return proof{"Bearer " + t.Value, t.Value, []string{t.Value}}, nil
+	return credentials{"Bearer " + t.Value, t.Value, []string{t.Value}}, nil
 }
 
-// failure is the error of a failed login, which is never ErrNotFound (REMOTE-5).
-func (t Token) failure() error {
+// loginError returns the error for a failed login, which is never ErrNotFound (REMOTE-5).
+func (t Token) loginError() error {
 	e := &Error{Kind: ErrUnavailable, Status: t.Status, Message: "the token server returned: " + t.Problem}
 	switch t.Status {
 	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden:
@@ -193,50 +196,50 @@ func (t Token) failure() error {
 	return e
 }
 
-func (c *Client) fetchToken(ctx context.Context, how *challenge, scope string) (Token, error) {
-	realm, err := c.root.Parse(how.realm)
-	if err != nil || how.realm == "" {
-		return Token{}, failure(ErrUnavailable, "the registry requires a token but names no valid token server")
+func (c *Client) fetchToken(ctx context.Context, chal *challenge, scope string) (Token, error) {
+	realm, err := c.root.Parse(chal.realm)
+	if err != nil || chal.realm == "" {
+		return Token{}, newError(ErrUnavailable, "the registry requires a token but names no valid token server")
 	}
 	l, err := c.login(ctx)
-	if err == nil { // each name has a token of its own, and whoever pulls through a proxy can make names up
-		err = c.spend(ctx, Cost{Request: true})
+	if err == nil { // rate limited, because each repository needs its own token and proxy users can invent names
+		err = c.waitForLimits(ctx, Cost{Request: true})
 	}
 	if err != nil {
 		return Token{}, err
 	}
-	proof, r := l.proof(), tokenRequest(realm, how.service, scope, l.IdentityToken)
+	creds, r := l.basicCredentials(), tokenRequest(realm, chal.service, scope, l.IdentityToken)
 	if r.private {
-		proof.header = ""
+		creds.header = ""
 	}
-	a, err := c.follow(ctx, r, realm, proof.header)
+	resp, err := c.follow(ctx, r, realm, creds.header)
 	if err != nil {
 		return Token{}, err
 	}
-	if a.StatusCode == http.StatusTooManyRequests {
-		c.hear(ctx, a.Response, false)
+	if resp.StatusCode == http.StatusTooManyRequests {
+		c.recordRateLimit(ctx, resp.Response, false)
 	}
-	if a.StatusCode != http.StatusOK {
-		return Token{}, a.refusal(proof.secrets...)
+	if resp.StatusCode != http.StatusOK {
+		return Token{}, resp.readError(creds.secrets...)
 	}
-	body, err := a.read(4 * MaxToken)
+	body, err := resp.read(4 * MaxToken)
 	if ctx.Err() != nil {
 		return Token{}, ctx.Err()
 	}
-	var said struct {
+	var parsed struct {
 		Token       string      `json:"token"`
 		AccessToken string      `json:"access_token"`
 		ExpiresIn   json.Number `json:"expires_in"`
 	}
-	err = cmp.Or(err, json.Unmarshal(body, &said))
-	t := Token{Value: cmp.Or(said.Token, said.AccessToken), Life: defaultLife}
+	err = cmp.Or(err, json.Unmarshal(body, &parsed))
+	t := Token{Value: cmp.Or(parsed.Token, parsed.AccessToken), Life: defaultTokenTTL}
 	if err != nil || len(t.Value) > MaxToken || !tokenPattern.MatchString(t.Value) {
-		return Token{}, &Error{Kind: ErrUnavailable, Status: a.StatusCode, Message: "an invalid token"}
+		return Token{}, &Error{Kind: ErrUnavailable, Status: resp.StatusCode, Message: "an invalid token"}
 	}
-	if seconds, err := said.ExpiresIn.Float64(); err == nil && seconds >= 1 {
-		t.Life = time.Duration(min(seconds, maxLife.Seconds()) * float64(time.Second))
+	if seconds, err := parsed.ExpiresIn.Float64(); err == nil && seconds >= 1 {
+		t.Life = time.Duration(min(seconds, maxTokenTTL.Seconds()) * float64(time.Second))
 	}
-	t.Life -= t.Life / 5 // so that it does not end on its way, before a stream that cannot be sent again
+	t.Life -= t.Life / 5 // renew early, so that the token does not expire before a stream that cannot be resent
 	return t, nil
 }
 

@@ -32,7 +32,7 @@ func TestABurstLogsInOnce(t *testing.T) {
 		up, shared := remotetest.New(guarded()), remote.Config{Shared: &remote.Account{}}
 		up.AddImage("a/b", "1")
 		up.Fail("GET", "/token", 0, remotetest.Slow(time.Second))
-		a, b := client(t, up, shared), client(t, up, shared)
+		resp, b := client(t, up, shared), client(t, up, shared)
 		for i, step := range []struct {
 			name string
 			do   func()
@@ -45,7 +45,7 @@ func TestABurstLogsInOnce(t *testing.T) {
 			{"when that is right again", func() { up.SetPassword(password); time.Sleep(10 * time.Second) }, nil},
 		} {
 			step.do()
-			if burst(t, step.want, a, b); up.Logins() != i+1 {
+			if burst(t, step.want, resp, b); up.Logins() != i+1 {
 				t.Fatalf("%s: %d logins so far, want %d", step.name, up.Logins(), i+1)
 			}
 		}
@@ -55,8 +55,8 @@ func TestABurstLogsInOnce(t *testing.T) {
 func TestTheLimitOnPullsIsReadFromTheHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, up, shared := t.Context(), remotetest.New(remotetest.Options{PullLimit: 1}), remote.Config{Shared: &remote.Account{}}
-		image, a, b := up.AddImage("a/b", "1"), client(t, up, shared), client(t, up, shared)
-		_, err := a.GetManifest(ctx, "a/b", "1")
+		image, resp, b := up.AddImage("a/b", "1"), client(t, up, shared), client(t, up, shared)
+		_, err := resp.GetManifest(ctx, "a/b", "1")
 		must(t, err)
 		_, err = b.GetManifest(ctx, "a/b", "1")
 		is(t, err, remote.ErrLimited)
@@ -70,7 +70,7 @@ func TestTheLimitOnPullsIsReadFromTheHeaders(t *testing.T) {
 		must(t, err)
 		up.Refill()
 		burst(t, nil, b)
-		_, err = a.GetManifest(ctx, "a/b", "1")
+		_, err = resp.GetManifest(ctx, "a/b", "1")
 		must(t, err)
 	})
 }
@@ -79,15 +79,15 @@ func TestAfterA429NobodyAsksUntilItsTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		up, shared := remotetest.New(remotetest.Options{}), remote.Config{Shared: &remote.Account{}}
 		up.AddImage("a/b", "1")
-		a, b := client(t, up, shared), client(t, up, shared)
+		resp, b := client(t, up, shared), client(t, up, shared)
 		up.Fail("HEAD", "", 1, remotetest.Limit(90*time.Second))
-		_, err := a.HeadManifest(t.Context(), "a/b", "1")
+		_, err := resp.HeadManifest(t.Context(), "a/b", "1")
 		time.Sleep(89 * time.Second)
-		if burst(t, remote.ErrLimited, a, b); up.Count("HEAD", "") != 1 || remote.RetryAfter(err) != 90*time.Second {
+		if burst(t, remote.ErrLimited, resp, b); up.Count("HEAD", "") != 1 || remote.RetryAfter(err) != 90*time.Second {
 			t.Errorf("asked %v, told to wait %v", up.Requests(), remote.RetryAfter(err))
 		}
 		time.Sleep(time.Second)
-		burst(t, nil, a, b)
+		burst(t, nil, resp, b)
 	})
 }
 
@@ -95,7 +95,7 @@ func TestLimitsHoldForAllWhoShareThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		up := remotetest.New(remotetest.Options{})
 		shared := remote.Config{Shared: &remote.Account{}, Limits: remote.Limits{RequestsPerSecond: 2, BytesPerSecond: 4096}}
-		d, a, b := up.AddImage("a/b", "1", layer()).Layers[0].Digest, client(t, up, shared), client(t, up, shared)
+		d, resp, b := up.AddImage("a/b", "1", layer()).Layers[0].Digest, client(t, up, shared), client(t, up, shared)
 		takes := func(what string, want time.Duration, do ...func()) {
 			var all sync.WaitGroup
 			began := time.Now() // of the bubble
@@ -109,9 +109,9 @@ func TestLimitsHoldForAllWhoShareThem(t *testing.T) {
 		by := func(c *remote.Client) func() {
 			return func() { _, err := fetch(t.Context(), c, d, 0); is(t, err, nil) }
 		}
-		takes("20 requests", 10*time.Second, func() { burst(t, nil, a, b) })
-		takes("128 KiB", 32*time.Second, by(a), by(b))
-		takes("64 KiB under a further limit", 64*time.Second, by(a.Limited(remote.Limits{BytesPerSecond: 1024})))
+		takes("20 requests", 10*time.Second, func() { burst(t, nil, resp, b) })
+		takes("128 KiB", 32*time.Second, by(resp), by(b))
+		takes("64 KiB under a further limit", 64*time.Second, by(resp.Limited(remote.Limits{BytesPerSecond: 1024})))
 	})
 }
 

@@ -3,7 +3,7 @@ package remote
 import (
 	"cmp"
 	"context"
-	_ "crypto/sha256" // go-digest knows the algorithms that are linked
+	_ "crypto/sha256" // registers the algorithm with go-digest
 	_ "crypto/sha512"
 	"encoding/json"
 	"errors"
@@ -16,25 +16,26 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// MaxManifest bounds the bytes of a manifest, as the distribution specification advises.
+// MaxManifest is the maximum size of a manifest in bytes, as the distribution specification recommends.
 const MaxManifest = 4 << 20
 
 const (
-	// accepted has every kind, since distribution converts what a client does not name (REMOTE-4).
-	accepted = v1.MediaTypeImageIndex + ", " + v1.MediaTypeImageManifest +
+	// acceptedManifestTypes lists every type, because Distribution converts manifests of types that a client omits
+	// (REMOTE-4).
+	acceptedManifestTypes = v1.MediaTypeImageIndex + ", " + v1.MediaTypeImageManifest +
 		", application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json, */*"
 	schema1 = "application/vnd.docker.distribution.manifest.v1+"
 )
 
-// Manifest is one as a registry has it.
+// Manifest is a manifest exactly as the registry stores it.
 type Manifest struct {
 	MediaType string
 	Digest    digest.Digest
 	Body      []byte
 }
 
-// outline is what this package reads of a manifest.
-type outline struct {
+// manifestFields holds the fields of a manifest that this package uses.
+type manifestFields struct {
 	MediaType, ArtifactType string
 	Config                  struct{ MediaType string }
 	Manifests               []json.RawMessage
@@ -42,44 +43,44 @@ type outline struct {
 	Annotations             map[string]string
 }
 
-func (m Manifest) outline() (o outline) {
-	_ = json.Unmarshal(m.Body, &o) // whoever takes the manifest judges it
+func (m Manifest) fields() (o manifestFields) {
+	_ = json.Unmarshal(m.Body, &o) // the recipient validates the manifest
 	return o
 }
 
-func (c *Client) askManifest(ctx context.Context, method, repository, ref string) (*answer, error) {
-	r, err := c.at(method, repository, "manifests", ref)
+func (c *Client) requestManifest(ctx context.Context, method, repository, ref string) (*response, error) {
+	r, err := c.newRequest(method, repository, "manifests", ref)
 	if err != nil {
 		return nil, err
 	}
-	r.header.Set("Accept", accepted)
+	r.header.Set("Accept", acceptedManifestTypes)
 	r.pull = method == http.MethodGet
-	a, err := c.do(ctx, r)
+	resp, err := c.do(ctx, r)
 	switch {
 	case err != nil:
 		return nil, err
-	case isPage(a.Response):
-		err = pageError(a.Response)
-	case strings.HasPrefix(contentType(a.Response), schema1):
-		err = failure(ErrUnsupported, "the manifest uses Docker schema 1: push the image again with a current client")
+	case isHTML(resp.Response):
+		err = htmlError(resp.Response)
+	case strings.HasPrefix(contentType(resp.Response), schema1):
+		err = newError(ErrUnsupported, "the manifest uses Docker schema 1: push the image again with a current client")
 	default:
-		return a, nil
+		return resp, nil
 	}
-	a.discard()
+	resp.discard()
 	return nil, err
 }
 
-// claimed is the digest that an answer names; empty if it names none that can be checked.
-func (a *answer) claimed() digest.Digest {
-	if d := digest.Digest(a.Header.Get("Docker-Content-Digest")); d.Validate() == nil {
+// contentDigest returns the Docker-Content-Digest header, or "" if it is missing or invalid.
+func (resp *response) contentDigest() digest.Digest {
+	if d := digest.Digest(resp.Header.Get("Docker-Content-Digest")); d.Validate() == nil {
 		return d
 	}
 	return ""
 }
 
-// typed is the media type of a manifest as the answer has it; empty if that would fit anything.
-func (a *answer) typed() string {
-	if t := contentType(a.Response); strings.HasPrefix(t, "application/vnd.") {
+// manifestType returns the response's media type, or "" if it is a generic one.
+func (resp *response) manifestType() string {
+	if t := contentType(resp.Response); strings.HasPrefix(t, "application/vnd.") {
 		return t
 	}
 	return ""
@@ -87,69 +88,69 @@ func (a *answer) typed() string {
 
 func isDigest(ref string) bool { return strings.Contains(ref, ":") }
 
-// HeadManifest describes what a tag or a digest names. Docker Hub does not count it. Of a registry whose answer lacks the
-// digest, the type or the size, the manifest is fetched.
+// HeadManifest returns the descriptor of the manifest that a tag or digest refers to. It uses HEAD, which Docker Hub does
+// not count as a pull, and fetches the manifest only if the response lacks the digest, type or size.
 func (c *Client) HeadManifest(ctx context.Context, repository, ref string) (v1.Descriptor, error) {
 	d, _, err := c.InspectManifest(ctx, repository, ref)
 	return d, err
 }
 
-// InspectManifest is HeadManifest with the headers of the answer, which are foreign text.
+// InspectManifest is like HeadManifest but also returns the response headers, which are untrusted.
 func (c *Client) InspectManifest(ctx context.Context, repository, ref string) (_ v1.Descriptor, _ http.Header, err error) {
-	defer c.about(&err, "look up %s %s", repository, ref)
-	a, err := c.askManifest(ctx, http.MethodHead, repository, ref)
+	defer c.wrapError(&err, "look up %s %s", repository, ref)
+	resp, err := c.requestManifest(ctx, http.MethodHead, repository, ref)
 	var header http.Header
 	switch {
 	case err == nil:
-		a.discard()
-		if d := a.claimed(); d != "" && (!isDigest(ref) || ref == d.String()) && a.typed() != "" && a.ContentLength > 0 {
-			c.recent.note(repository, d, ref)
-			return v1.Descriptor{MediaType: a.typed(), Digest: d, Size: a.ContentLength}, a.Header, nil
+		resp.discard()
+		if d := resp.contentDigest(); d != "" && (!isDigest(ref) || ref == d.String()) && resp.manifestType() != "" && resp.ContentLength > 0 {
+			c.recent.add(repository, d, ref)
+			return v1.Descriptor{MediaType: resp.manifestType(), Digest: d, Size: resp.ContentLength}, resp.Header, nil
 		}
-		header = a.Header
-	case !isForeign(err): // else the URL may be signed for GET alone, or only a body would show that a 404 is a registry's
+		header = resp.Header
+	case !isForeign(err): // otherwise try GET: the URL may be signed only for GET, or only a body can show that a 404 is from a registry
 		return v1.Descriptor{}, nil, err
 	}
 	m, err := c.getManifest(ctx, repository, ref)
-	c.recent.note(repository, m.Digest, ref)
+	c.recent.add(repository, m.Digest, ref)
 	return v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: int64(len(m.Body))}, header, err
 }
 
-// recentTags are those that were looked up last, by what they named. Safe for concurrent use.
+// recentTags maps repositories and digests to the tags that recently resolved to them. It is safe for concurrent use.
 type recentTags struct {
-	mu sync.Mutex // guards both
-	// young takes the place of old when it has maxRecent.
-	young, old map[[2]string]string
+	mu sync.Mutex // guards the fields below
+	// current replaces previous when it reaches maxRecent entries.
+	current, previous map[[2]string]string
 }
 
 const maxRecent = 1024
 
-func (r *recentTags) note(repository string, d digest.Digest, ref string) {
+func (r *recentTags) add(repository string, d digest.Digest, ref string) {
 	if d == "" || isDigest(ref) {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.young == nil || len(r.young) == maxRecent {
-		r.young, r.old = map[[2]string]string{}, r.young
+	if r.current == nil || len(r.current) == maxRecent {
+		r.current, r.previous = map[[2]string]string{}, r.current
 	}
-	r.young[[2]string{repository, d.String()}] = ref
+	r.current[[2]string{repository, d.String()}] = ref
 }
 
-func (r *recentTags) of(repository, d string) string {
+func (r *recentTags) lookup(repository, d string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return cmp.Or(r.young[[2]string{repository, d}], r.old[[2]string{repository, d}])
+	return cmp.Or(r.current[[2]string{repository, d}], r.previous[[2]string{repository, d}])
 }
 
-// GetManifest fetches what a tag or a digest names. It is checked against the digest that was asked for, else against the one
-// that the registry names. One that it does not give by digest is asked for by the tag under which it was just found: Ollama's
-// registry has no other way, nor has registry.k8s.io for signatures.
+// GetManifest fetches the manifest that a tag or digest refers to. It verifies the content against the requested digest
+// or, for a tag, the digest that the registry reports. If a request by digest fails, it retries with the tag that
+// recently resolved to that digest. Ollama's registry requires this, as does registry.k8s.io for signatures.
 func (c *Client) GetManifest(ctx context.Context, repository, ref string) (_ Manifest, err error) {
-	defer c.about(&err, "get %s %s", repository, ref)
+	defer c.wrapError(&err, "get %s %s", repository, ref)
 	m, err := c.getManifest(ctx, repository, ref)
 	e, ok := errors.AsType[*Error](err)
-	if tag := c.recent.of(repository, ref); tag != "" && ok && (errors.Is(e.Kind, ErrNotFound) || e.Status == http.StatusInternalServerError) {
+	if tag := c.recent.lookup(repository, ref); tag != "" && ok && (errors.Is(e.Kind, ErrNotFound) || e.Status == http.StatusInternalServerError) {
 		if tagged, err := c.getManifest(ctx, repository, tag); err == nil && tagged.Digest.String() == ref {
 			return tagged, nil
 		}
@@ -158,12 +159,12 @@ func (c *Client) GetManifest(ctx context.Context, repository, ref string) (_ Man
 }
 
 func (c *Client) getManifest(ctx context.Context, repository, ref string) (Manifest, error) {
-	a, err := c.askManifest(ctx, http.MethodGet, repository, ref)
+	resp, err := c.requestManifest(ctx, http.MethodGet, repository, ref)
 	if err != nil {
 		return Manifest{}, err
 	}
-	m := Manifest{MediaType: a.typed(), Digest: a.claimed()}
-	if m.Body, err = a.read(MaxManifest); err != nil {
+	m := Manifest{MediaType: resp.manifestType(), Digest: resp.contentDigest()}
+	if m.Body, err = resp.read(MaxManifest); err != nil {
 		return Manifest{}, err
 	}
 	if isDigest(ref) {
@@ -172,13 +173,13 @@ func (c *Client) getManifest(ctx context.Context, repository, ref string) (Manif
 	if m.Digest == "" {
 		m.Digest = digest.FromBytes(m.Body)
 	} else if got := m.Digest.Algorithm().FromBytes(m.Body); got != m.Digest {
-		return Manifest{}, failure(ErrCorrupt, "the manifest has the digest %s, expected %s", got, m.Digest)
+		return Manifest{}, newError(ErrCorrupt, "the manifest has the digest %s, expected %s", got, m.Digest)
 	}
 	if !json.Valid(m.Body) {
-		return Manifest{}, failure(ErrUnavailable, "the response is not a manifest: it is not JSON")
+		return Manifest{}, newError(ErrUnavailable, "the response is not a manifest: it is not JSON")
 	}
 	if m.MediaType == "" {
-		o, guessed := m.outline(), v1.MediaTypeImageManifest
+		o, guessed := m.fields(), v1.MediaTypeImageManifest
 		if o.Manifests != nil {
 			guessed = v1.MediaTypeImageIndex
 		}
@@ -187,19 +188,20 @@ func (c *Client) getManifest(ctx context.Context, repository, ref string) (Manif
 	return m, nil
 }
 
-// PutManifest stores a manifest under a tag or its digest. If it has a subject and the registry does not say that it has noted
-// that, it is added to the subject's fallback tag. A registry that changes the manifest is ErrCorrupt.
+// PutManifest stores a manifest under a tag or its digest. If the manifest has a subject and the registry does not
+// acknowledge it, the manifest is added to the subject's fallback tag. PutManifest returns ErrCorrupt if the registry
+// modifies the manifest.
 func (c *Client) PutManifest(ctx context.Context, repository, ref string, m Manifest) (err error) {
-	defer c.about(&err, "put %s %s", repository, ref)
-	a, err := c.putManifest(ctx, repository, ref, m)
-	if err != nil || a.Header.Get("Oci-Subject") != "" {
+	defer c.wrapError(&err, "put %s %s", repository, ref)
+	resp, err := c.putManifest(ctx, repository, ref, m)
+	if err != nil || resp.Header.Get("Oci-Subject") != "" {
 		return err
 	}
-	return c.list(ctx, repository, m, true)
+	return c.updateFallbackTag(ctx, repository, m, true)
 }
 
-// PutTag is PutManifest on the condition that the tag names was, or with an empty one that it is not there. Pontoon answers
-// ErrChanged otherwise; most registries ignore the condition.
+// PutTag is like PutManifest, with the precondition that the tag points to was or, if was is empty, does not exist. If
+// the precondition fails on a Pontoon registry, it returns ErrChanged. Most other registries ignore the precondition.
 func (c *Client) PutTag(ctx context.Context, repository, tag string, m Manifest, was digest.Digest) error {
 	condition := http.Header{"If-None-Match": {"*"}}
 	if was != "" {
@@ -208,61 +210,62 @@ func (c *Client) PutTag(ctx context.Context, repository, tag string, m Manifest,
 	return c.With(condition).PutManifest(ctx, repository, tag, m)
 }
 
-func (c *Client) putManifest(ctx context.Context, repository, ref string, m Manifest) (*answer, error) {
+func (c *Client) putManifest(ctx context.Context, repository, ref string, m Manifest) (*response, error) {
 	var tag url.Values
-	if !isDigest(ref) && m.Digest.Validate() == nil && m.Digest.Algorithm() != digest.Canonical { // by tag it would get a SHA-256
+	if !isDigest(ref) && m.Digest.Validate() == nil && m.Digest.Algorithm() != digest.Canonical { // a push by tag would assign a SHA-256 digest
 		tag, ref = url.Values{"tag": {ref}}, m.Digest.String()
 	}
-	r, err := c.at(http.MethodPut, repository, "manifests", ref)
+	r, err := c.newRequest(http.MethodPut, repository, "manifests", ref)
 	if err != nil {
 		return nil, err
 	}
 	r.header.Set("Content-Type", m.MediaType)
 	r.body, r.url.RawQuery = m.Body, tag.Encode()
-	a, err := c.write(ctx, r)
+	resp, err := c.doWrite(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	if d := a.claimed(); d != "" && d != cmp.Or(m.Digest, digest.FromBytes(m.Body)) {
-		return nil, failure(ErrCorrupt, "the registry has stored the manifest as %s, which is not its digest", d)
+	if d := resp.contentDigest(); d != "" && d != cmp.Or(m.Digest, digest.FromBytes(m.Body)) {
+		return nil, newError(ErrCorrupt, "the registry has stored the manifest as %s, which is not its digest", d)
 	}
-	if tag != nil && a.Header.Get("Oci-Tag") == "" {
-		return nil, failure(ErrUnsupported, "the registry cannot tag a manifest with a %s digest", m.Digest.Algorithm())
+	if tag != nil && resp.Header.Get("Oci-Tag") == "" {
+		return nil, newError(ErrUnsupported, "the registry cannot tag a manifest with a %s digest", m.Digest.Algorithm())
 	}
-	return a, nil
+	return resp, nil
 }
 
-// write is do for a request that changes something, and whose answer has no body that matters.
-func (c *Client) write(ctx context.Context, r *request) (*answer, error) {
-	a, err := c.do(ctx, r)
+// doWrite is like do for a modifying request whose response body is not needed.
+func (c *Client) doWrite(ctx context.Context, r *request) (*response, error) {
+	resp, err := c.do(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	if a.discard(); a.StatusCode == http.StatusOK && isPage(a.Response) { // a portal says 200 to everything
-		return nil, pageError(a.Response)
+	if resp.discard(); resp.StatusCode == http.StatusOK && isHTML(resp.Response) { // a captive portal responds 200 to everything
+		return nil, htmlError(resp.Response)
 	}
-	return a, nil
+	return resp, nil
 }
 
-// DeleteManifest deletes a tag and nothing else, or the manifest of a digest, which also leaves the fallback tag of its subject.
+// DeleteManifest deletes only the tag if ref is a tag. If ref is a digest, it deletes the manifest and removes it from
+// its subject's fallback tag.
 func (c *Client) DeleteManifest(ctx context.Context, repository, ref string) (err error) {
-	defer c.about(&err, "delete %s %s", repository, ref)
-	r, err := c.at(http.MethodDelete, repository, "manifests", ref)
+	defer c.wrapError(&err, "delete %s %s", repository, ref)
+	r, err := c.newRequest(http.MethodDelete, repository, "manifests", ref)
 	if err != nil {
 		return err
 	}
 	if isDigest(ref) && !c.hasReferrers.Load() {
 		m, err := c.getManifest(ctx, repository, ref)
 		if err == nil {
-			err = c.list(ctx, repository, m, false)
+			err = c.updateFallbackTag(ctx, repository, m, false)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	_, err = c.write(ctx, r)
+	_, err = c.doWrite(ctx, r)
 	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && !isDigest(ref) {
-		e.Kind = ErrUnsupported // distribution 2 takes the tag for a bad digest
+		e.Kind = ErrUnsupported // Distribution 2 treats the tag as an invalid digest
 	}
 	return err
 }

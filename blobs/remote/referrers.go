@@ -13,27 +13,28 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// errNoAPI says that a registry keeps no referrers itself.
-var errNoAPI = errors.New("no referrers API")
+// errNoReferrersAPI means that the registry does not support the referrers API.
+var errNoReferrersAPI = errors.New("no referrers API")
 
-// maxValues bounds those of JSON in a list of referrers, where one has about ten. Bytes alone do not bound memory: the three of "{},"
-// become a descriptor of over a hundred.
+// maxValues limits the JSON values in a list of referrers, which has about ten per referrer. A byte limit alone does not
+// bound memory, because the three bytes "{}," decode to a descriptor of over a hundred.
 const maxValues = 200_000
 
-func tooMany() error { return failure(ErrUnsupported, "the list has more than %d values", maxValues) }
+func tooMany() error { return newError(ErrUnsupported, "the list has more than %d values", maxValues) }
 
-// FallbackTag is where clients list the referrers of a valid digest in a registry that does not (distribution specification,
-// "Referrers Tag Schema").
+// FallbackTag returns the tag that lists the referrers of d in a registry without the referrers API (see "Referrers Tag
+// Schema" in the distribution specification). d must be valid.
 func FallbackTag(d digest.Digest) string {
 	hex := d.Encoded()
 	return d.Algorithm().String() + "-" + hex[:min(len(hex), 64)]
 }
 
-// Referrers answers the manifests whose subject is d, by the API or else by the fallback tag. Their digests are valid.
+// Referrers returns the descriptors of the manifests whose subject is d, using the referrers API or else the fallback
+// tag. Descriptors with invalid digests are omitted.
 func (c *Client) Referrers(ctx context.Context, repository string, d digest.Digest) (found []v1.Descriptor, err error) {
-	defer c.about(&err, "list the referrers of %s in %s", d, repository)
-	if found, err = c.askReferrers(ctx, repository, d); errors.Is(err, errNoAPI) {
-		found, err = c.listed(ctx, repository, d)
+	defer c.wrapError(&err, "list the referrers of %s in %s", d, repository)
+	if found, err = c.requestReferrers(ctx, repository, d); errors.Is(err, errNoReferrersAPI) {
+		found, err = c.readFallbackTag(ctx, repository, d)
 	}
 	if err != nil {
 		return nil, err
@@ -41,40 +42,41 @@ func (c *Client) Referrers(ctx context.Context, repository string, d digest.Dige
 	return slices.DeleteFunc(found, func(r v1.Descriptor) bool { return r.Digest.Validate() != nil }), nil
 }
 
-func (c *Client) askReferrers(ctx context.Context, repository string, d digest.Digest) (found []v1.Descriptor, err error) {
-	r, err := c.at(http.MethodGet, repository, "referrers", d.String())
+func (c *Client) requestReferrers(ctx context.Context, repository string, d digest.Digest) (found []v1.Descriptor, err error) {
+	r, err := c.newRequest(http.MethodGet, repository, "referrers", d.String())
 	if err := cmp.Or(err, checkDigest(d)); err != nil {
 		return nil, err
 	}
 	size, values := 0, 0
-	err = c.pages(ctx, *r, func(_ *answer, body []byte) error {
+	err = c.forEachPage(ctx, *r, func(_ *response, body []byte) error {
 		if values += countValues(body); values > maxValues {
 			return tooMany()
 		}
 		var page v1.Index
 		if json.Unmarshal(body, &page) != nil || page.SchemaVersion == 0 && page.Manifests == nil {
-			return failure(ErrUnavailable, "the response is not an index")
+			return newError(ErrUnavailable, "the response is not an index")
 		}
 		if size += len(body); size > maxPage {
-			return failure(ErrUnsupported, "the list has more than %d bytes", maxPage)
+			return newError(ErrUnsupported, "the list has more than %d bytes", maxPage)
 		}
 		c.hasReferrers.Store(true)
 		found = append(found, page.Manifests...)
 		return nil
 	})
-	// An unknown route is answered in many ways, with web pages too. Those are believed until the API has answered once.
+	// Registries respond to an unknown route in many ways, including with web pages. Treat those as a missing API unless
+	// the API has responded before.
 	if e, ok := errors.AsType[*Error](err); ok && size == 0 && (errors.Is(e.Kind, ErrNotFound) || !c.hasReferrers.Load() && (e.foreign ||
 		slices.Contains([]int{http.StatusNotFound, http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotAcceptable}, e.Status))) {
-		return nil, errNoAPI
+		return nil, errNoReferrersAPI
 	}
 	return found, err
 }
 
-// listed reads the fallback tag.
-func (c *Client) listed(ctx context.Context, repository string, subject digest.Digest) ([]v1.Descriptor, error) {
+// readFallbackTag returns the referrers listed in the subject's fallback tag.
+func (c *Client) readFallbackTag(ctx context.Context, repository string, subject digest.Digest) ([]v1.Descriptor, error) {
 	m, err := c.getManifest(ctx, repository, FallbackTag(subject))
 	switch {
-	case errors.Is(err, ErrNotFound), m.Digest == subject: // GitLab takes the tag for the digest
+	case errors.Is(err, ErrNotFound), m.Digest == subject: // GitLab interprets the tag as the digest
 		return nil, nil
 	case err != nil:
 		return nil, err
@@ -83,24 +85,25 @@ func (c *Client) listed(ctx context.Context, repository string, subject digest.D
 	}
 	var index v1.Index
 	if m.MediaType != v1.MediaTypeImageIndex || json.Unmarshal(m.Body, &index) != nil {
-		return nil, nil // as the specification has it
+		return nil, nil // as the specification requires
 	}
 	return index.Manifests, nil
 }
 
-// list adds a manifest to the fallback tag of its subject, or takes it out, unless the registry keeps referrers itself.
-func (c *Client) list(ctx context.Context, repository string, m Manifest, add bool) error {
-	o := m.outline()
+// updateFallbackTag adds m to, or removes it from, its subject's fallback tag. It does nothing if the registry has the
+// referrers API.
+func (c *Client) updateFallbackTag(ctx context.Context, repository string, m Manifest, add bool) error {
+	o := m.fields()
 	if o.Subject == nil || checkDigest(o.Subject.Digest) != nil || c.hasReferrers.Load() {
 		return nil
 	}
-	if _, err := c.askReferrers(ctx, repository, o.Subject.Digest); !errors.Is(err, errNoAPI) {
+	if _, err := c.requestReferrers(ctx, repository, o.Subject.Digest); !errors.Is(err, errNoReferrersAPI) {
 		return err
 	}
-	c = &Client{registry: c.registry, paces: c.paces} // a condition is about the manifest, not about this tag
-	c.listing.Lock()
-	defer c.listing.Unlock()
-	listed, err := c.listed(ctx, repository, o.Subject.Digest)
+	c = &Client{registry: c.registry, limiters: c.limiters} // drop the precondition headers, which apply to the manifest and not to this tag
+	c.fallbackTagMu.Lock()
+	defer c.fallbackTagMu.Unlock()
+	listed, err := c.readFallbackTag(ctx, repository, o.Subject.Digest)
 	d := cmp.Or(m.Digest, digest.FromBytes(m.Body))
 	same := func(r v1.Descriptor) bool { return r.Digest == d }
 	if err != nil || slices.ContainsFunc(listed, same) == add {

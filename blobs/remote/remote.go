@@ -1,28 +1,35 @@
-// Package remote is the client of another registry: manifests as bytes, blobs as streams, tags, the catalog and referrers.
+// Package remote is a client for other OCI registries. It transfers manifests and blobs, and lists tags, repositories and
+// referrers.
 //
-// # What it promises
+// # Guarantees
 //
-//	REMOTE-1  Every connection goes through Config.Transport, those to token servers and after redirects too.
-//	REMOTE-2  Of a registry that was named with https://, nothing is asked over plain HTTP.
-//	REMOTE-3  Passwords and tokens go to the registry and to the token server that it names, and follow no redirect to another
-//	    scheme, host or port. No error holds one.
-//	REMOTE-4  A manifest is never converted, and is checked against its digest. So is a blob that is read from its start.
-//	REMOTE-5  ErrNotFound is the registry's own word. A failed login, a 429, a 5xx and the page of a proxy are other errors.
-//	REMOTE-6  Every wait is bounded, and every body but a blob's. A stream that stalls or ends early is an error.
-//	REMOTE-7  Clients with one Shared log in once, keep one pace, and all stop asking when one is told to.
+//   - REMOTE-1: All connections use Config.Transport, including those to token servers and redirect targets.
+//   - REMOTE-2: If the registry's URL uses HTTPS, no request is sent over plain HTTP.
+//   - REMOTE-3: Passwords and tokens are sent only to the registry and the token server that it names, and are not
+//     forwarded on redirects to another scheme, host or port. Errors never contain them.
+//   - REMOTE-4: Manifests are never converted. Manifests, and blobs that are read from the start, are verified against
+//     their digests.
+//   - REMOTE-5: ErrNotFound is returned only if the registry itself reports it. A failed login, a 429, a 5xx or a proxy's
+//     error page yields a different error.
+//   - REMOTE-6: Every wait has a timeout, and every response body other than a blob has a size limit. A stream that
+//     stalls or ends early returns an error.
+//   - REMOTE-7: Clients with the same Shared log in once, share one rate limit, and all pause when the registry throttles
+//     one of them.
 //
-// # What it does not
+// # Non-guarantees
 //
-// It repeats no request but one that was refused for its token, or that some registries take only in another form: callers know
-// whether somebody waits. It does not judge what a manifest says.
-// Two clients that add referrers to one subject at once, in a registry without the referrers API, may lose one
-// from the fallback tag, as the distribution specification warns.
+//   - Requests are not retried, except with a new token or in another form that some registries require. Only the caller
+//     knows whether a user is waiting.
+//   - The content of manifests is not validated.
+//   - In a registry without the referrers API, concurrent updates of a subject's fallback tag by two clients may lose a
+//     referrer, as the distribution specification warns.
 //
-// # Why no library
+// # Why not a library
 //
-// go-containerregistry tries plain HTTP by itself for names that look local, and oras-go knows no path before /v2/. Both read
-// every 404 as "not found", keep a token to one process, and leave a stalled stream to the context, which cannot tell it from
-// a large layer. With login, errors and streams replaced, what is left of either is a dozen URLs.
+// go-containerregistry falls back to plain HTTP for host names that look local, and oras-go does not support a path
+// before /v2/. Both treat every 404 as "not found", cannot share tokens between processes, and rely on the context to end
+// a stalled stream, although a deadline cannot distinguish that from a large layer. With authentication, errors and
+// streams replaced, either would contribute only a dozen URLs.
 package remote
 
 import (
@@ -45,37 +52,39 @@ import (
 )
 
 const (
-	defaultPatience = 30 * time.Second
-	// Docker Hub has one name for people, and another for clients.
+	defaultTimeout = 30 * time.Second
+	// Docker Hub's name in image references differs from its API host.
 	hubName, hubHost = "docker.io", "registry-1.docker.io"
 	maxURL, maxName  = 1024, 255
 )
 
-// The grammar of the distribution specification, "Pulling manifests". What passes needs no escaping in a URL.
+// These patterns come from "Pulling manifests" in the distribution specification. Matching strings need no URL escaping.
 var (
 	namePattern = regexp.MustCompile(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
 	tagPattern  = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9._-]{0,127}$`)
 )
 
-// Config describes a Client. URL and Transport are required.
+// Config configures a Client. URL and Transport are required.
 type Config struct {
-	// URL is as ParseURL takes it.
+	// URL is the registry's address, in a form that ParseURL accepts.
 	URL       string
 	Transport http.RoundTripper
-	// Login is asked whenever a password is needed, also concurrently. Without it the client is anonymous.
+	// Login is called, possibly concurrently, whenever credentials are needed. If it is nil, the client is anonymous.
 	Login  func(context.Context) (Login, error)
 	Limits Limits
-	// Shared has the tokens and the budget. By default they are this client's own.
+	// Shared holds the tokens and rate limit state. Default: a new Account for this client.
 	Shared Shared
-	// Patience bounds the wait for a turn under Limits, for headers, and for each step of a stream. Default 30 s.
+	// Patience is the timeout for waiting under Limits, for response headers, and for each read or write of a stream.
+	// Default: 30 s.
 	Patience  time.Duration
 	UserAgent string
 }
 
-// Login is who the client is. An IdentityToken, as credential helpers give it, is traded by OAuth 2 in place of the password.
+// Login holds a client's credentials. An IdentityToken, as provided by credential helpers, is exchanged through OAuth 2
+// instead of the password.
 type Login struct{ User, Password, IdentityToken string }
 
-// Password makes a Config.Login that never changes; nil if both are empty.
+// Password returns a Config.Login function for fixed credentials, or nil if both are empty.
 func Password(user, password string) func(context.Context) (Login, error) {
 	if user == "" && password == "" {
 		return nil
@@ -83,13 +92,13 @@ func Password(user, password string) func(context.Context) (Login, error) {
 	return func(context.Context) (Login, error) { return Login{User: user, Password: password}, nil }
 }
 
-// Limits bound what is asked of a registry; 0 is no bound. Bytes are those of blobs, in both directions together.
+// Limits are client-side rate limits; 0 means unlimited. BytesPerSecond applies to blob uploads and downloads combined.
 type Limits struct {
 	RequestsPerSecond float64
 	BytesPerSecond    int64
 }
 
-// Validate refuses what is negative, or so small that a request would wait for hours.
+// Validate rejects limits that are negative, or so low that a request would wait for hours.
 func (l Limits) Validate() error {
 	if r := l.RequestsPerSecond; r != 0 && (r < 0.1 || math.IsNaN(r) || math.IsInf(r, 0)) {
 		return fmt.Errorf("requests per second: got %v, expected 0.1 or more, or 0 for no limit", r)
@@ -100,35 +109,37 @@ func (l Limits) Validate() error {
 	return nil
 }
 
-// Client speaks to one registry. It is safe for concurrent use. Each error is ctx's, or one of this package's.
+// Client is a client for one registry. It is safe for concurrent use. Its errors are context errors or match one of this
+// package's sentinel errors.
 type Client struct {
 	*registry
-	// paces has the registry's own first, then those that Limited added.
-	paces []pace
-	// header is what With added.
+	// limiters holds the registry's limiter, followed by those added by Limited.
+	limiters []limiter
+	// header holds the headers added by With.
 	header http.Header
 }
 
-// registry is what a client has in common with those that Limited made of it.
+// registry is the state that a client shares with the clients derived from it by Limited and With.
 type registry struct {
 	cfg Config
-	// root ends with /v2/. under stands before the names of repositories: empty, or with a slash at its end.
-	root  *url.URL
-	under string
-	// challenge is how the registry wants logins; nil until it was asked. probing is held by who asks.
+	// root ends with /v2/. repoPrefix is prepended to repository names; it is empty or ends with a slash.
+	root       *url.URL
+	repoPrefix string
+	// challenge is the registry's authentication challenge, or nil before the first probe. probing is held during that
+	// probe.
 	challenge atomic.Pointer[challenge]
 	probing   chan struct{}
 	budget    atomic.Pointer[Budget]
-	// hasReferrers says that the referrers API has answered, failsHeads that a GET has told of a blob what a HEAD did not.
-	hasReferrers, failsHeads atomic.Bool
-	recent                   recentTags
+	// hasReferrers is set once the referrers API has responded. skipBlobHead is set once a GET was needed to stat a blob.
+	hasReferrers, skipBlobHead atomic.Bool
+	recent                     recentTags
 	// isPontoon is set once a response has had a header that only Pontoon sends.
 	isPontoon atomic.Bool
-	// listing is held while a fallback tag is read, changed and written.
-	listing sync.Mutex
+	// fallbackTagMu serializes updates of fallback tags.
+	fallbackTagMu sync.Mutex
 }
 
-// New starts nothing, and asks nobody.
+// New returns a Client. It starts no goroutines and sends no requests.
 func New(c Config) (*Client, error) {
 	u, err := ParseURL(c.URL)
 	if err := cmp.Or(err, c.Limits.Validate()); err != nil {
@@ -140,17 +151,17 @@ func New(c Config) (*Client, error) {
 	if c.Shared == nil {
 		c.Shared = &Account{}
 	}
-	c.Patience, c.UserAgent = cmp.Or(c.Patience, defaultPatience), cmp.Or(c.UserAgent, "pontoon")
-	before, under, _ := strings.Cut(u.Path+"/", "/v2/")
+	c.Patience, c.UserAgent = cmp.Or(c.Patience, defaultTimeout), cmp.Or(c.UserAgent, "pontoon")
+	before, repoPrefix, _ := strings.Cut(u.Path+"/", "/v2/")
 	u.Path = strings.TrimSuffix(before, "/") + "/v2/"
-	r := &registry{cfg: c, root: u, under: under, probing: make(chan struct{}, 1)}
+	r := &registry{cfg: c, root: u, repoPrefix: repoPrefix, probing: make(chan struct{}, 1)}
 	r.budget.Store(&Budget{})
-	return &Client{registry: r, paces: []pace{{c.Shared, c.Limits}}}, nil
+	return &Client{registry: r, limiters: []limiter{{c.Shared, c.Limits}}}, nil
 }
 
-// ParseURL reads the address of a registry: https://host[:port][/path], where https:// may be left out, and http:// is taken
-// if it is written. The path stands before /v2/. If it has /v2/ itself, what follows stands before the name of every
-// repository. Docker Hub's names all mean its registry. The error never repeats the text, which may hold a password.
+// ParseURL parses a registry address of the form [https://]host[:port][/path]. An explicit http:// is also accepted. The
+// path precedes /v2/ in requests; if it contains /v2/ itself, the part after that is a prefix for all repository names.
+// Docker Hub's names are mapped to its API host. Errors never quote text, which may contain a password.
 func ParseURL(text string) (*url.URL, error) {
 	const expected = "expected https://HOST[:PORT][/PATH]"
 	if text = strings.TrimSpace(text); !strings.Contains(text, "://") {
@@ -173,7 +184,7 @@ func ParseURL(text string) (*url.URL, error) {
 		return nil, errors.New("the URL's port is above 65535")
 	}
 	u = &url.URL{Scheme: u.Scheme, Host: strings.ToLower(u.Host), Path: strings.TrimSuffix(strings.TrimRight(u.Path, "/"), "/v2")}
-	if _, under, ok := strings.Cut(u.Path, "/v2/"); ok && !namePattern.MatchString(under) {
+	if _, repoPrefix, ok := strings.Cut(u.Path, "/v2/"); ok && !namePattern.MatchString(repoPrefix) {
 		return nil, errors.New("the path after /v2/ in the URL must be a repository name prefix")
 	}
 	if u.Host == hubName || u.Host == "index."+hubName {
@@ -182,7 +193,7 @@ func ParseURL(text string) (*url.URL, error) {
 	return u, nil
 }
 
-// Host is the registry as the names of images have it: host[:port], and docker.io for Docker Hub.
+// Host returns the registry's name as used in image references: host[:port], or docker.io for Docker Hub.
 func (c *Client) Host() string {
 	if c.root.Host == hubHost {
 		return hubName
@@ -190,45 +201,45 @@ func (c *Client) Host() string {
 	return c.root.Host
 }
 
-// Limited answers the same client with further limits, which count for the result alone.
+// Limited returns a copy of the client with additional limits that apply only to the copy.
 func (c *Client) Limited(l Limits) *Client {
-	return &Client{c.registry, append(c.paces[:len(c.paces):len(c.paces)], pace{&Account{}, l}), c.header}
+	return &Client{c.registry, append(c.limiters[:len(c.limiters):len(c.limiters)], limiter{&Account{}, l}), c.header}
 }
 
-// With answers the same client, which adds headers to what it asks about a manifest: If-Match, for instance. It is cheap.
+// With returns a copy of the client that adds headers, such as If-Match, to its manifest requests. It is cheap to call.
 func (c *Client) With(h http.Header) *Client {
-	both := http.Header{}
-	maps.Copy(both, c.header)
-	maps.Copy(both, h)
-	return &Client{c.registry, c.paces, both}
+	merged := http.Header{}
+	maps.Copy(merged, c.header)
+	maps.Copy(merged, h)
+	return &Client{c.registry, c.limiters, merged}
 }
 
-// Budget is what the registry last said of its limits, to this client or, as far as it has heard, to one that shares them.
+// Budget returns the latest known rate limit state, as reported to this client or learned through Config.Shared.
 func (c *Client) Budget() Budget { return *c.budget.Load() }
 
 // IsPontoon reports whether an earlier response has shown that the registry is a Pontoon. It sends no request.
 func (c *Client) IsPontoon() bool { return c.isPontoon.Load() }
 
-// named answers what the registry calls a repository.
-func (c *Client) named(repository string) (string, error) {
-	name := c.under + repository
+// remoteName returns the validated name of a repository in the registry.
+func (c *Client) remoteName(repository string) (string, error) {
+	name := c.repoPrefix + repository
 	if c.root.Host == hubHost && !strings.Contains(name, "/") {
 		name = "library/" + name
 	}
 	if len(name) > maxName || !namePattern.MatchString(name) {
-		return "", failure(ErrRejected, "%.80q is not the name of a repository", repository)
+		return "", newError(ErrRejected, "%.80q is not the name of a repository", repository)
 	}
 	return name, nil
 }
 
-// at makes the request for /v2/<repository>/<kind>/<ref>, where ref is a tag or a digest.
-func (c *Client) at(method, repository, kind, ref string) (*request, error) {
-	name, err := c.named(repository)
+// newRequest returns a request for /v2/<repository>/<kind>/<ref>, where ref is a tag or digest.
+func (c *Client) newRequest(method, repository, kind, ref string) (*request, error) {
+	name, err := c.remoteName(repository)
 	if err != nil {
 		return nil, err
 	}
 	if !tagPattern.MatchString(ref) && digest.Digest(ref).Validate() != nil {
-		return nil, failure(ErrRejected, "%.80q is neither a tag nor a digest", ref)
+		return nil, newError(ErrRejected, "%.80q is neither a tag nor a digest", ref)
 	}
 	actions := "pull,push"
 	switch method {
@@ -244,9 +255,9 @@ func (c *Client) at(method, repository, kind, ref string) (*request, error) {
 	return r, nil
 }
 
-// about says in an error what was done, and where.
-func (c *Client) about(err *error, format string, args ...any) {
+// wrapError adds the operation and the registry's host to *err, unless it is nil.
+func (c *Client) wrapError(err *error, format string, args ...any) {
 	if *err != nil {
-		*err = fmt.Errorf("%s at %s: %w", plain(fmt.Sprintf(format, args...)), c.Host(), *err)
+		*err = fmt.Errorf("%s at %s: %w", sanitize(fmt.Sprintf(format, args...)), c.Host(), *err)
 	}
 }

@@ -15,104 +15,106 @@ import (
 
 const (
 	maxRedirects = 10
-	// maxRefusal is how much is read of an answer that says no.
-	maxRefusal = 64 << 10
-	// A body that is read into memory may take so many times Config.Patience, however it trickles.
-	wholeBody = 4
+	// maxErrorBody is how many bytes of an error response are read.
+	maxErrorBody = 64 << 10
+	// bodyTimeoutFactor multiplies Config.Patience to give the total time allowed for reading a body into memory.
+	bodyTimeoutFactor = 4
 )
 
 type request struct {
 	method string
 	url    *url.URL
 	header http.Header
-	// scope is what a token must allow; several are parted by blanks.
+	// scope is the space-separated list of scopes that the token needs.
 	scope string
-	// body can be sent again, and stream cannot. private says that the body holds a secret.
+	// body can be resent, but stream cannot. private is true if body contains a secret.
 	body    []byte
 	stream  *upload
 	private bool
-	// pull says that Docker Hub counts it.
+	// pull is true if Docker Hub counts the request as a pull.
 	pull bool
 }
 
-// answer is a response whose Body is watched.
-type answer struct {
+// response is an HTTP response whose Body has an idle timeout.
+type response struct {
 	*http.Response
-	// from is who gave it, after redirects.
-	from   *url.URL
-	method string
-	watch  *watch
+	// from is the URL that responded, after redirects.
+	from     *url.URL
+	method   string
+	watchdog *watchdog
 }
 
-// do answers a success, whose Body the caller closes, or an error.
-func (c *Client) do(ctx context.Context, r *request) (*answer, error) {
-	how, err := c.knownChallenge(ctx)
+// do sends an authenticated request and returns a 2xx response, whose Body the caller must close, or an error.
+func (c *Client) do(ctx context.Context, r *request) (*response, error) {
+	chal, err := c.knownChallenge(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var refused string
-	for again := r.stream == nil; ; again = false {
-		proof, err := c.prove(ctx, how, r.scope, refused)
+	for canRetry := r.stream == nil; ; canRetry = false {
+		creds, err := c.authenticate(ctx, chal, r.scope, refused)
 		if err != nil {
 			return nil, err
 		}
-		a, err := c.ask(ctx, r, proof.header)
-		if err != nil || a.StatusCode/100 == 2 {
-			return a, err
+		resp, err := c.send(ctx, r, creds.header)
+		if err != nil || resp.StatusCode/100 == 2 {
+			return resp, err
 		}
-		e := a.refusal(proof.secrets...)
-		if !sameOrigin(a.from, c.root) {
-			return nil, a.elsewhere(e, r.url)
+		e := resp.readError(creds.secrets...)
+		if !sameOrigin(resp.from, c.root) {
+			return nil, resp.redirectedError(e, r.url)
 		}
-		if now := challengeOf(a.Header); e.Status == http.StatusUnauthorized && now.scheme != "" {
-			c.challenge.Store(now)
-			// A token that lacks a right is good for what it has: another would be the same, and cost a login.
-			if again && (now.scheme != how.scheme || now.scheme == bearer && !now.insufficient) {
-				how, refused = now, proof.token
+		if latest := parseChallenge(resp.Header); e.Status == http.StatusUnauthorized && latest.scheme != "" {
+			c.challenge.Store(latest)
+			// Do not replace a token for insufficient scope. A new token would have the same permissions and cost a
+			// login.
+			if canRetry && (latest.scheme != chal.scheme || latest.scheme == bearer && !latest.insufficient) {
+				chal, refused = latest, creds.token
 				continue
 			}
 		}
-		if again && proof.token != "" && a.mayRefuseToken(e) {
-			refused = proof.token
+		if canRetry && creds.token != "" && resp.mayRejectToken(e) {
+			refused = creds.token
 			continue
 		}
 		if errors.Is(e.Kind, ErrNotFound) {
-			return nil, c.believe(ctx, a, e)
+			return nil, c.confirmNotFound(ctx, resp, e)
 		}
 		return nil, e
 	}
 }
 
-// mayRefuseToken says whether an answer without a challenge may mean that a token has ended early. Docker Hub has said that with a
-// bare 401, and ECR Public says it with 400 DENIED.
-func (a *answer) mayRefuseToken(e *Error) bool {
-	return e.Status == http.StatusUnauthorized && challengeOf(a.Header).scheme == "" ||
-		e.Status == http.StatusBadRequest && (e.Code == "DENIED" || a.method == http.MethodHead)
+// mayRejectToken reports whether a response without a challenge may mean that the token expired early. Docker Hub has
+// signaled that with a bare 401, and ECR Public signals it with 400 DENIED.
+func (resp *response) mayRejectToken(e *Error) bool {
+	return e.Status == http.StatusUnauthorized && parseChallenge(resp.Header).scheme == "" ||
+		e.Status == http.StatusBadRequest && (e.Code == "DENIED" || resp.method == http.MethodHead)
 }
 
-// elsewhere is the refusal of a server to which the registry has sent us. It says nothing of what the registry has or allows, but
-// for the 404 of another registry that was passed the same question: registry.k8s.io answers none itself.
-func (a *answer) elsewhere(e *Error, asked *url.URL) *Error {
-	registry := strings.Contains(a.from.Path, "/v2/") && path.Base(a.from.Path) == path.Base(asked.Path) && a.isRegistrys(e)
+// redirectedError adjusts an error from a redirect target. Such an error says nothing about the registry's content or
+// permissions, unless it is a 404 from another registry for the same request: registry.k8s.io redirects all requests.
+func (resp *response) redirectedError(e *Error, requested *url.URL) *Error {
+	registry := strings.Contains(resp.from.Path, "/v2/") && path.Base(resp.from.Path) == path.Base(requested.Path) && resp.isFromRegistry(e)
 	e.foreign = !registry && e.Status < http.StatusInternalServerError
 	if !errors.Is(e.Kind, ErrLimited) && !errors.Is(e.Kind, ErrNoRoom) && (!errors.Is(e.Kind, ErrNotFound) || !registry) {
 		e.Kind = ErrUnavailable
 	}
-	e.Message = plain("redirected to " + a.from.Host + ", which returned: " + e.Message)
+	e.Message = sanitize("redirected to " + resp.from.Host + ", which returned: " + e.Message)
 	return e
 }
 
-func (a *answer) isRegistrys(e *Error) bool {
-	return e.Code != "" || a.Header.Get("Docker-Distribution-Api-Version") != ""
+func (resp *response) isFromRegistry(e *Error) bool {
+	return e.Code != "" || resp.Header.Get("Docker-Distribution-Api-Version") != ""
 }
 
-// believe judges a 404, which a balancer without a route answers too (REMOTE-5).
-func (c *Client) believe(ctx context.Context, a *answer, e *Error) error {
+// confirmNotFound checks that a 404 came from the registry and not, for example, from a load balancer with no route
+// (REMOTE-5).
+func (c *Client) confirmNotFound(ctx context.Context, resp *response, e *Error) error {
 	switch {
-	case a.isRegistrys(e):
+	case resp.isFromRegistry(e):
 		return e
-	case isPage(a.Response):
-		return pageError(a.Response)
+	case isHTML(resp.Response):
+		return htmlError(resp.Response)
 	}
 	if _, err := c.probe(ctx); err != nil {
 		return err
@@ -120,47 +122,47 @@ func (c *Client) believe(ctx context.Context, a *answer, e *Error) error {
 	return e
 }
 
-// ask sends one request to the registry when its turn has come, and notes what the answer says of limits.
-func (c *Client) ask(ctx context.Context, r *request, authorization string) (*answer, error) {
-	if err := c.spend(ctx, Cost{Request: true, Pull: r.pull}); err != nil {
+// send waits for the rate limits, sends a request to the registry, and records the rate limit headers of the response.
+func (c *Client) send(ctx context.Context, r *request, authorization string) (*response, error) {
+	if err := c.waitForLimits(ctx, Cost{Request: true, Pull: r.pull}); err != nil {
 		return nil, err
 	}
-	a, err := c.follow(ctx, r, c.root, authorization)
-	if err == nil && sameOrigin(a.from, c.root) {
-		c.hear(ctx, a.Response, r.pull)
-		if a.Header.Get("Pontoon-Revision") != "" || a.Header.Get("Pontoon-Features") != "" {
+	resp, err := c.follow(ctx, r, c.root, authorization)
+	if err == nil && sameOrigin(resp.from, c.root) {
+		c.recordRateLimit(ctx, resp.Response, r.pull)
+		if resp.Header.Get("Pontoon-Revision") != "" || resp.Header.Get("Pontoon-Features") != "" {
 			c.isPontoon.Store(true)
 		}
 	}
-	return a, err
+	return resp, err
 }
 
-// follow sends a request and follows its redirects. Only trusted gets the authorization (REMOTE-3). http.Client would give it to
-// subdomains and other ports too, and would turn a POST into a GET.
-func (c *Client) follow(ctx context.Context, r *request, trusted *url.URL, authorization string) (*answer, error) {
+// follow sends a request and follows redirects. It sends authorization only to the origin of trusted (REMOTE-3).
+// http.Client would also send it to subdomains and other ports, and would turn a POST into a GET.
+func (c *Client) follow(ctx context.Context, r *request, trusted *url.URL, authorization string) (*response, error) {
 	to := r.url
 	for range maxRedirects {
 		if to.Scheme != "https" && to.Scheme != c.root.Scheme {
-			return nil, failure(ErrUnavailable, "the registry redirects to %s://%s, which is not HTTPS: if it is behind a proxy, configure its public URL", to.Scheme, to.Host)
+			return nil, newError(ErrUnavailable, "the registry redirects to %s://%s, which is not HTTPS: if it is behind a proxy, configure its public URL", to.Scheme, to.Host)
 		}
 		if !sameOrigin(to, trusted) {
 			if authorization = ""; r.private {
-				return nil, failure(ErrUnavailable, "the token server redirects to %s, and credentials are not sent there", to.Host)
+				return nil, newError(ErrUnavailable, "the token server redirects to %s, and credentials are not sent there", to.Host)
 			}
 		}
-		a, err := c.exchange(ctx, r, to, authorization)
-		if err != nil || !r.follows(a.StatusCode) {
-			return a, err
+		resp, err := c.roundTrip(ctx, r, to, authorization)
+		if err != nil || !r.canRedirect(resp.StatusCode) {
+			return resp, err
 		}
-		a.discard()
-		if to, err = a.location(); err != nil {
+		resp.discard()
+		if to, err = resp.location(); err != nil {
 			return nil, err
 		}
 	}
-	return nil, failure(ErrUnavailable, "redirected %d times", maxRedirects)
+	return nil, newError(ErrUnavailable, "redirected %d times", maxRedirects)
 }
 
-func (r *request) follows(status int) bool {
+func (r *request) canRedirect(status int) bool {
 	switch status {
 	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther:
 		return r.method == http.MethodGet || r.method == http.MethodHead
@@ -170,127 +172,127 @@ func (r *request) follows(status int) bool {
 	return false
 }
 
-func sameOrigin(a, b *url.URL) bool {
+func sameOrigin(resp, b *url.URL) bool {
 	port := "443"
-	if a.Scheme == "http" {
+	if resp.Scheme == "http" {
 		port = "80"
 	}
-	return a.Scheme == b.Scheme && strings.EqualFold(a.Hostname(), b.Hostname()) && cmp.Or(a.Port(), port) == cmp.Or(b.Port(), port)
+	return resp.Scheme == b.Scheme && strings.EqualFold(resp.Hostname(), b.Hostname()) && cmp.Or(resp.Port(), port) == cmp.Or(b.Port(), port)
 }
 
-// exchange is the one place that uses the transport (REMOTE-1).
-func (c *Client) exchange(ctx context.Context, r *request, to *url.URL, authorization string) (*answer, error) {
-	watched, w := newWatch(ctx, c.cfg.Patience)
+// roundTrip sends one HTTP request. It is the only user of the transport (REMOTE-1).
+func (c *Client) roundTrip(ctx context.Context, r *request, to *url.URL, authorization string) (*response, error) {
+	watched, w := newWatchdog(ctx, c.cfg.Patience)
 	req, err := http.NewRequestWithContext(watched, r.method, to.String(), bytes.NewReader(r.body))
 	if err != nil {
-		w.end()
-		return nil, failure(ErrUnavailable, "the registry redirects to an invalid URL")
+		w.close()
+		return nil, newError(ErrUnavailable, "the registry redirects to an invalid URL")
 	}
 	if r.header != nil {
 		req.Header = r.header.Clone()
 	}
 	req.Header.Set("User-Agent", c.cfg.UserAgent)
-	req.Header.Set("Accept-Encoding", "identity") // or the transport would unpack what a digest describes packed
+	req.Header.Set("Accept-Encoding", "identity") // otherwise the transport would decompress the bytes that the digest covers
 	if authorization != "" {
 		req.Header.Set("Authorization", authorization)
 	}
 	if r.stream != nil && r.stream.size != 0 {
-		r.stream.watch = w
+		r.stream.watchdog = w
 		req.Body, req.GetBody, req.ContentLength = io.NopCloser(r.stream), nil, r.stream.size
 	}
-	res, err := c.cfg.Transport.RoundTrip(req) //nolint:bodyclose // by whoever gets the answer
+	res, err := c.cfg.Transport.RoundTrip(req) //nolint:bodyclose // closed by the caller
 	if r.stream != nil {
 		r.stream.stop()
 	}
-	if w.rest(); err != nil {
-		defer w.end()
-		return nil, w.explain(err)
+	if w.pause(); err != nil {
+		defer w.close()
+		return nil, w.translateError(err)
 	}
 	res.Body = &watchedBody{res.Body, w}
-	return &answer{res, to, r.method, w}, nil
+	return &response{res, to, r.method, w}, nil
 }
 
-func (a *answer) location() (*url.URL, error) {
-	to, err := a.from.Parse(a.Header.Get("Location"))
-	if err != nil || a.Header.Get("Location") == "" {
-		return nil, &Error{Kind: ErrUnavailable, Status: a.StatusCode, Message: "the response has no valid Location header"}
+func (resp *response) location() (*url.URL, error) {
+	to, err := resp.from.Parse(resp.Header.Get("Location"))
+	if err != nil || resp.Header.Get("Location") == "" {
+		return nil, &Error{Kind: ErrUnavailable, Status: resp.StatusCode, Message: "the response has no valid Location header"}
 	}
 	to.User = nil
 	return to, nil
 }
 
-// read answers the body, of at most so many bytes, and closes it.
-func (a *answer) read(most int64) ([]byte, error) {
-	defer a.Body.Close()
-	slow := time.AfterFunc(wholeBody*a.watch.patience, a.watch.giveUp)
+// read returns the body, which may have at most limit bytes, and closes it.
+func (resp *response) read(limit int64) ([]byte, error) {
+	defer resp.Body.Close()
+	slow := time.AfterFunc(bodyTimeoutFactor*resp.watchdog.timeout, resp.watchdog.expire)
 	defer slow.Stop()
-	body, err := io.ReadAll(io.LimitReader(a.Body, most+1))
-	if int64(len(body)) > most {
-		return nil, failure(ErrUnsupported, "the response has more than %d bytes", most)
+	body, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
+	if int64(len(body)) > limit {
+		return nil, newError(ErrUnsupported, "the response has more than %d bytes", limit)
 	}
 	return body, err
 }
 
-// discard reads a body that does not matter, so that its connection can serve again.
-func (a *answer) discard() { _, _ = a.read(maxRefusal) }
+// discard drains and closes the body, so that the connection can be reused.
+func (resp *response) discard() { _, _ = resp.read(maxErrorBody) }
 
-func (a *answer) refusal(hidden ...string) *Error {
-	body, _ := a.read(maxRefusal) // the status is the answer; words only add to it
-	return refusal(a.Response, body, hidden...)
+func (resp *response) readError(secrets ...string) *Error {
+	body, _ := resp.read(maxErrorBody) // the status suffices if the body cannot be read
+	return parseErrorResponse(resp.Response, body, secrets...)
 }
 
-// watch ends an exchange in which the other side is silent for too long. Time that we take does not count.
-type watch struct {
-	patience time.Duration
-	timer    *time.Timer
-	cancel   context.CancelCauseFunc
-	// outer is the error of the caller's context, and cause why the exchange was ended.
+// watchdog cancels a request if the server is silent for too long. Time spent by the caller does not count.
+type watchdog struct {
+	timeout time.Duration
+	timer   *time.Timer
+	cancel  context.CancelCauseFunc
+	// outer returns the error of the caller's context, and cause the reason why the request was canceled.
 	outer, cause func() error
 }
 
-var errSilent = errors.New("silent")
+var errIdleTimeout = errors.New("silent")
 
-func newWatch(outer context.Context, patience time.Duration) (context.Context, *watch) {
+func newWatchdog(outer context.Context, timeout time.Duration) (context.Context, *watchdog) {
 	ctx, cancel := context.WithCancelCause(outer)
-	w := &watch{patience: patience, cancel: cancel, outer: outer.Err, cause: func() error { return context.Cause(ctx) }}
-	w.timer = time.AfterFunc(patience, w.giveUp)
+	w := &watchdog{timeout: timeout, cancel: cancel, outer: outer.Err, cause: func() error { return context.Cause(ctx) }}
+	w.timer = time.AfterFunc(timeout, w.expire)
 	return ctx, w
 }
 
-func (w *watch) giveUp()            { w.cancel(errSilent) }
-func (w *watch) wait(times float64) { w.timer.Reset(time.Duration(times * float64(w.patience))) }
-func (w *watch) rest()              { w.timer.Stop() }
-func (w *watch) end()               { w.rest(); w.cancel(nil) }
+func (w *watchdog) expire()              { w.cancel(errIdleTimeout) }
+func (w *watchdog) reset(factor float64) { w.timer.Reset(time.Duration(factor * float64(w.timeout))) }
+func (w *watchdog) pause()               { w.timer.Stop() }
+func (w *watchdog) close()               { w.pause(); w.cancel(nil) }
 
-func (w *watch) explain(err error) error {
+func (w *watchdog) translateError(err error) error {
 	switch {
 	case w.outer() != nil:
 		return w.outer()
-	case errors.Is(w.cause(), errSilent):
-		return failure(ErrUnavailable, "no response data for %v", w.patience)
+	case errors.Is(w.cause(), errIdleTimeout):
+		return newError(ErrUnavailable, "no response data for %v", w.timeout)
 	}
-	e := failure(ErrUnavailable, "%v", err)
+	e := newError(ErrUnavailable, "%v", err)
 	if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) && !errors.Is(err, io.EOF) {
-		e.cause = err // those three would tell the caller of a context or a stream that has not ended
+		e.cause = err // wrapping those three would falsely signal the end of the caller's context or stream
 	}
 	return e
 }
 
 type watchedBody struct {
-	body  io.ReadCloser
-	watch *watch
+	body     io.ReadCloser
+	watchdog *watchdog
 }
 
 func (b *watchedBody) Read(p []byte) (int, error) {
-	b.watch.wait(1)
+	b.watchdog.reset(1)
 	n, err := b.body.Read(p)
-	if b.watch.rest(); err != nil && !ended(err) {
-		err = b.watch.explain(err)
+	if b.watchdog.pause(); err != nil && !isEOF(err) {
+		err = b.watchdog.translateError(err)
 	}
 	return n, err
 }
 
 func (b *watchedBody) Close() error {
-	defer b.watch.end()
+	defer b.watchdog.close()
 	return b.body.Close()
 }
