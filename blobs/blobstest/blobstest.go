@@ -1,11 +1,10 @@
-// Package blobstest is the one suite that every blobs.Store passes, and real
-// and faulty stores for the tests of others: a versitygw process (StartS3,
-// NewS3) and Faulty.
+// Package blobstest provides the conformance suite for implementations of blobs.Store, and stores for other packages'
+// tests: a real S3 server (StartS3, NewS3), a proxy that imitates other S3 services (Speak), and fault injection
+// (Faulty).
 //
-// The suite promises to try what blobs.go promises, with several Store values
-// over one storage as nodes: any cut of the bytes over attempts, writers that
-// come back too late, lost answers, corrupted tails. It does not try power
-// cuts, nor what a store does that lies.
+// The suite tests the guarantees of package blobs, using several Store values over the same storage as nodes. It covers
+// uploads split across attempts in various ways, stale writers, lost responses and corrupted tails. It does not cover
+// power failures or servers that violate their own guarantees.
 package blobstest
 
 import (
@@ -28,34 +27,35 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Fixture is one empty storage and what the suite has to know of it. What it
-// started ends by t.Cleanup; the suite then looks for goroutines left behind.
+// Fixture describes one empty storage backend to the suite. It must stop its goroutines in t.Cleanup, because the suite
+// checks for leaks.
 type Fixture struct {
-	// Nodes are at least two stores over the same storage; they may be one value twice.
+	// Nodes holds at least two stores over the same storage. They may be the same value.
 	Nodes []blobs.Store
-	// Objects are over the same storage, nil if the store has none.
+	// Objects use the same storage. It is nil if the store does not implement blobs.Objects.
 	Objects []blobs.Objects
-	// Archives are over the same storage, nil if the store has none.
+	// Archives use the same storage. It is nil if the store has no archive.
 	Archives []blobs.Archive
-	// CAFile holds the certificate of a server over TLS that presigned URLs lead to.
+	// CAFile holds the certificate of the TLS server that presigned URLs point to.
 	CAFile string
-	// Part is the size around which sizes are tried: of the first part, or of a Boundary.
+	// Part is the size of the first part, or the first Boundary. The suite tests sizes around it.
 	Part int64
-	// Multipart says that layers above Part are multipart uploads.
+	// Multipart is true if layers larger than Part use multipart uploads.
 	Multipart bool
-	// Damage changes a byte of the stored object behind the store's back.
+	// Damage changes one byte of a stored object, bypassing the store.
 	Damage func(t *testing.T, key string)
-	// Heap bounds the growth of the heap while Stream bytes pass, in bytes, and half of it what is in use there: the collector
-	// lets the heap double. Heap 0: all is in memory; Stream 0: that is tried elsewhere.
+	// Heap limits heap growth, in bytes, while Stream bytes are transferred. Live data may use half of it, because the
+	// garbage collector lets the heap double. A Heap of 0 marks an in-memory store, and a Stream of 0 skips the memory
+	// test.
 	Heap, Stream int64
 }
 
-// Run runs the suite; each subtest gets a Fixture of its own.
+// Run runs the suite, with a new Fixture for each subtest.
 func Run(t *testing.T, fixture func(t *testing.T) Fixture) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			before := goleak.IgnoreCurrent()
-			t.Cleanup(func() { goleak.VerifyNone(t, before) }) // runs after the fixture's own
+			t.Cleanup(func() { goleak.VerifyNone(t, before) }) // runs after the fixture's cleanup
 			c.run(t, fixture(t))
 		})
 	}
@@ -65,67 +65,66 @@ var cases = []struct {
 	name string
 	run  func(*testing.T, Fixture)
 }{
-	{"AnySizeRoundTrips", anySizeRoundTrips},
-	{"AnyChunkSizeOverManyNodesRoundTrips", anyChunkSize},
-	{"RangesAreWhatWasAsked", ranges},
-	{"AbsentKeysAreNotFound", absentKeys},
-	{"ResumeAfterSaveWithoutClose", resumeAfterSave},
-	{"SavesEndAtBoundariesOrWhereTheAttemptBegan", savesEndAtBoundaries},
-	{"PausedWriterWokenAfterCommitChangesNothing", pausedWriter},
-	{"PausedWriterOfACommittedSaveChangesNothing", pausedWriterOfCommittedSave},
-	{"BytesOfARefusedSaveAreNotInTheLayer", refusedSave},
-	{"TwoWritersOfOneUploadDoNotMix", twoWriters},
-	{"EndedWritersRefuse", endedWriters},
-	{"AbandonedBytesAreNotInTheWay", abandoned},
-	{"GapsInPartNumbersAreFine", gaps},
-	{"WrongETagIsRefused", wrongETag},
-	{"TooManyUnsavedPartsAreAnError", tooManyUnsaved},
-	{"DamagedTailIsNoticed", damagedTail},
-	{"WrongProgressIsRefused", wrongProgress},
-	{"FinishTwiceAnswersTheSameBytes", finishTwice},
-	{"FinishAfterLostAnswerElsewhere", finishElsewhere},
-	{"AbortEndsAMultipart", abort},
-	{"DeleteOfAbsentKeysIsNoError", deleteKeys},
-	{"ListIsInKeyOrder", listOrder},
-	{"ListMultipartsNamesOpenOnes", listMultiparts},
-	{"PresignedURLServesTheBytes", presign},
-	{"ObjectsChangeOnlyWhenTheConditionHolds", objects},
-	{"ObjectsHaveOneWinner", objectsRace},
-	{"ArchivesKeepWhatIsPutOnce", archive},
-	{"ArchivesListInTheOrderOfNames", archiveOrder},
-	{"ArchivesHaveOneWinner", archiveRace},
-	{"UploadsAtOnceDoNotMix", atOnce},
-	{"EndedContextsEndCalls", endedContext},
-	{"MemoryDoesNotGrowWithTheLayer", memory},
+	{"AnySizeRoundTrips", testAnySize},
+	{"AnyChunkSizeOverManyNodesRoundTrips", testAnyChunkSize},
+	{"RangesAreWhatWasAsked", testRanges},
+	{"AbsentKeysAreNotFound", testAbsentKeys},
+	{"ResumeAfterSaveWithoutClose", testResumeAfterSave},
+	{"SavesEndAtBoundariesOrWhereTheAttemptBegan", testSavesEndAtBoundaries},
+	{"PausedWriterWokenAfterCommitChangesNothing", testPausedWriter},
+	{"PausedWriterOfACommittedSaveChangesNothing", testPausedWriterOfCommittedSave},
+	{"BytesOfARefusedSaveAreNotInTheLayer", testRejectedSave},
+	{"TwoWritersOfOneUploadDoNotMix", testTwoWriters},
+	{"EndedWritersRefuse", testEndedWriters},
+	{"AbandonedBytesAreNotInTheWay", testAbandoned},
+	{"GapsInPartNumbersAreFine", testPartNumberGaps},
+	{"WrongETagIsRefused", testWrongETag},
+	{"TooManyUnsavedPartsAreAnError", testTooManyUnsaved},
+	{"DamagedTailIsNoticed", testDamagedTail},
+	{"WrongProgressIsRefused", testWrongProgress},
+	{"FinishTwiceAnswersTheSameBytes", testFinishTwice},
+	{"FinishAfterLostAnswerElsewhere", testFinishOnOtherNode},
+	{"AbortEndsAMultipart", testAbort},
+	{"DeleteOfAbsentKeysIsNoError", testDelete},
+	{"ListIsInKeyOrder", testListOrder},
+	{"ListMultipartsNamesOpenOnes", testListMultiparts},
+	{"PresignedURLServesTheBytes", testPresign},
+	{"ObjectsChangeOnlyWhenTheConditionHolds", testObjects},
+	{"ObjectsHaveOneWinner", testObjectsRace},
+	{"ArchivesKeepWhatIsPutOnce", testArchive},
+	{"ArchivesListInTheOrderOfNames", testArchiveOrder},
+	{"ArchivesHaveOneWinner", testArchiveRace},
+	{"UploadsAtOnceDoNotMix", testConcurrentUploads},
+	{"EndedContextsEndCalls", testCanceledContext},
+	{"MemoryDoesNotGrowWithTheLayer", testMemory},
 }
 
-// Ledger is what meta keeps of one upload, as far as a Store sees it: the
-// progress accepted last, the revision, and the first part number that no
-// attempt can have used. For tests; not safe for concurrent use.
+// Ledger simulates the metadata store's record of one upload: the last accepted progress, the revision, and the first
+// unreserved part number. It is not safe for concurrent use.
 type Ledger struct {
 	Progress blobs.Progress
 	Revision int
-	// base is the first number of the attempt that took or saved last.
+	// base is the first part number of the attempt that last called Take or Save.
 	base, next int32
 	upload     string
 	attempts   int
 }
 
-// NewLedger begins an upload with a random id.
+// NewLedger returns the record of a new upload with a random ID.
 func NewLedger() *Ledger {
 	return &Ledger{upload: randomName(), base: 1, next: 1}
 }
 
-// Name answers the name of a new attempt.
+// Name returns the name of a new attempt.
 func (l *Ledger) Name() blobs.Name {
 	l.attempts++
 	return blobs.Name{Epoch: "e1", Upload: l.upload, Attempt: fmt.Sprintf("a%03d%s", l.attempts, randomName()[:8])}
 }
 
-// Take begins an attempt as api does: every earlier one loses the right to save.
+// Take starts an attempt as the API layer does, superseding all earlier attempts.
 func (l *Ledger) Take(s blobs.Store, length int64) blobs.Attempt {
 	l.Revision++
-	// As the real ledger deals numbers: whoever finished before may have used the next one for a tail.
+	// As in the real metadata store, skip a number if an earlier Finish may have used it for the tail.
 	switch {
 	case l.Progress.MultipartID == "":
 		l.base = 1
@@ -138,7 +137,7 @@ func (l *Ledger) Take(s blobs.Store, length int64) blobs.Attempt {
 	return blobs.Attempt{Name: l.Name(), From: l.Progress, PartBase: l.base, Length: length}
 }
 
-// Save accepts p; reserve is as in SaveUpload.
+// Save accepts p and reserves further part numbers, like the SaveUpload command.
 func (l *Ledger) Save(p blobs.Progress, reserve int32) {
 	l.Revision++
 	if p.MultipartID != l.Progress.MultipartID {
@@ -161,26 +160,26 @@ func randomName() string {
 	return hex.EncodeToString(b[:])
 }
 
-// Bytes answers n reproducible bytes that do not repeat within a part.
+// Bytes returns n deterministic pseudorandom bytes.
 func Bytes(n int64) []byte {
 	b := make([]byte, n)
-	noise(n).XORKeyStream(b, b)
+	randomStream(n).XORKeyStream(b, b)
 	return b
 }
 
-// noise answers a source of bytes, another one for each seed. The suite makes gigabytes, also under the race detector,
-// and processors have this cipher built in.
-func noise(seed int64) cipher.Stream {
+// randomStream returns a deterministic byte stream for seed. It uses AES because the suite generates gigabytes, even
+// under the race detector, and processors accelerate AES.
+func randomStream(seed int64) cipher.Stream {
 	var key, iv [aes.BlockSize]byte
 	binary.LittleEndian.PutUint64(key[:], uint64(seed))
 	block, err := aes.NewCipher(key[:])
 	if err != nil {
-		panic(err) // the key has its length
+		panic(err) // unreachable: the key length is valid
 	}
 	return cipher.NewCTR(block, iv[:])
 }
 
-// timeout bounds every step of the suite.
+// timeout limits each test of the suite.
 const timeout = 2 * time.Minute
 
 func testContext(t *testing.T) context.Context {
@@ -189,7 +188,7 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// put writes data in one attempt and accepts it.
+// put writes data in one attempt and saves the progress in l.
 func put(ctx context.Context, t *testing.T, s blobs.Store, l *Ledger, data []byte, length int64) {
 	t.Helper()
 	w, err := s.Writer(ctx, l.Take(s, length))
@@ -210,7 +209,7 @@ func put(ctx context.Context, t *testing.T, s blobs.Store, l *Ledger, data []byt
 	l.Save(p, 0)
 }
 
-// write writes in pieces of odd sizes.
+// write writes data in chunks of an odd size.
 func write(t *testing.T, w io.Writer, data []byte) {
 	t.Helper()
 	for len(data) > 0 {
@@ -222,7 +221,7 @@ func write(t *testing.T, w io.Writer, data []byte) {
 	}
 }
 
-// finish commits and compares what is stored with data.
+// finish finishes the upload and checks that the stored object equals data.
 func finish(ctx context.Context, t *testing.T, s blobs.Store, l *Ledger, data []byte) blobs.Finished {
 	t.Helper()
 	f, err := s.Finish(ctx, l.Name(), l.Progress)
@@ -232,12 +231,12 @@ func finish(ctx context.Context, t *testing.T, s blobs.Store, l *Ledger, data []
 	if f.Size != int64(len(data)) {
 		t.Fatalf("Finish answered %d bytes, want %d", f.Size, len(data))
 	}
-	same(ctx, t, s, f.Key, data)
+	checkStored(ctx, t, s, f.Key, data)
 	return f
 }
 
-// same compares a stored object with data.
-func same(ctx context.Context, t *testing.T, s blobs.Store, key string, data []byte) {
+// checkStored checks that the object at key equals data.
+func checkStored(ctx context.Context, t *testing.T, s blobs.Store, key string, data []byte) {
 	t.Helper()
 	if err := compare(ctx, s, key, 0, -1, data); err != nil {
 		t.Fatal(err)
@@ -247,21 +246,21 @@ func same(ctx context.Context, t *testing.T, s blobs.Store, key string, data []b
 	}
 }
 
-// compare reads length bytes of a stored object from offset and answers where they are not want.
+// compare returns an error if length bytes of the object at key, starting at offset, differ from want.
 func compare(ctx context.Context, s blobs.Store, key string, offset, length int64, want []byte) error {
 	r, err := s.Open(ctx, key, offset, length)
 	if err != nil {
 		return fmt.Errorf("open %s (%d, %d): %w", key, offset, length, err)
 	}
-	err = differ(r, want)
+	err = compareStream(r, want)
 	if err := errors.Join(err, r.Close()); err != nil {
 		return fmt.Errorf("read %s (%d, %d): %w", key, offset, length, err)
 	}
 	return nil
 }
 
-// differ reads r to its end, in pieces: a buffer for all of it costs more than the reading.
-func differ(r io.Reader, want []byte) error {
+// compareStream compares r with want in chunks, because allocating a buffer for all of r costs more than reading it.
+func compareStream(r io.Reader, want []byte) error {
 	buf := make([]byte, 128<<10)
 	for at := 0; ; {
 		n, err := r.Read(buf)
@@ -280,7 +279,7 @@ func differ(r io.Reader, want []byte) error {
 	}
 }
 
-// saveUntil saves until at least size bytes are durable. Save does not wait, so this does.
+// saveUntil polls Save until at least size bytes are durable.
 func saveUntil(ctx context.Context, t *testing.T, w blobs.Writer, size int64) blobs.Progress {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -301,8 +300,8 @@ func saveUntil(ctx context.Context, t *testing.T, w blobs.Writer, size int64) bl
 	}
 }
 
-// keys answers all keys under a prefix.
-func keys(ctx context.Context, t *testing.T, s blobs.Store, prefix, after string) []string {
+// listKeys returns the keys that List yields, and checks their order.
+func listKeys(ctx context.Context, t *testing.T, s blobs.Store, prefix, after string) []string {
 	t.Helper()
 	var all []string
 	for o, err := range s.List(ctx, prefix, after) {

@@ -138,7 +138,7 @@ func TestBreakerCountsOnlyWhatWasNotAnswered(t *testing.T) {
 	denied := errors.New("AccessDenied")
 	for name, c := range map[string]struct {
 		fault Fault
-		gone  time.Duration // the caller's patience with a store that hangs
+		gone  time.Duration // the caller's timeout when the store hangs
 		opens bool
 	}{
 		"unavailable":             {Fault{Action: "stat", Before: blobs.ErrUnavailable}, 0, true},

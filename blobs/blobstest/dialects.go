@@ -12,136 +12,137 @@ import (
 	"time"
 )
 
-// dialect is one thing that a service does otherwise than Amazon S3, from what is documented of it. The rest is the real server's.
+// dialect simulates one documented deviation of an S3 service. The real server provides all other behavior.
 type dialect struct {
 	name string
-	// says which service does what.
-	says string
-	// hear sees a request first. It may change it (and says so: x.changed), and answers true when it has answered it.
-	hear func(x *exchange, w http.ResponseWriter, r *http.Request) bool
-	// answer, when set, changes an answer of the real server.
-	answer func(x *exchange, answer *http.Response) error
+	// description says which services behave this way.
+	description string
+	// onRequest intercepts a request and reports whether it has responded. If it modifies the request, it must set
+	// x.changed.
+	onRequest func(x *exchange, w http.ResponseWriter, r *http.Request) bool
+	// onResponse, if set, modifies the real server's response.
+	onResponse func(x *exchange, resp *http.Response) error
 }
 
-// dialects has them all; Speak takes their names, or that of a service.
+// dialects lists all dialects. Speak accepts their names and those of services.
 var dialects = []dialect{
 	{
-		name: "composite-bare",
-		says: "Amazon S3 answered a Range over a whole object of several parts with the sum of their sums, but without its -N.",
-		hear: askForSums, answer: bareComposite,
+		name:        "composite-bare",
+		description: "Amazon S3 answered a Range over a whole object of several parts with the sum of their sums, but without its -N.",
+		onRequest:   requestChecksums, onResponse: stripCompositeSuffix,
 	}, {
-		name: "range-sum",
-		says: "Ceph Squid answered a Range with the checksum of the whole object.",
-		hear: askForSums, answer: sumOfWhole,
+		name:        "range-sum",
+		description: "Ceph Squid answered a Range with the checksum of the whole object.",
+		onRequest:   requestChecksums, onResponse: addWholeObjectChecksum,
 	}, {
-		name: "bare-etags",
-		says: "Ceph RGW and DigitalOcean Spaces answer ETags in quotes, and find only one without quotes equal in If-Match.",
-		hear: func(x *exchange, _ http.ResponseWriter, r *http.Request) bool {
+		name:        "bare-etags",
+		description: "Ceph RGW and DigitalOcean Spaces answer ETags in quotes, and find only one without quotes equal in If-Match.",
+		onRequest: func(x *exchange, _ http.ResponseWriter, r *http.Request) bool {
 			if strings.Contains(r.Header.Get("If-Match"), `"`) {
-				x.change(r, "If-Match", `"00000000000000000000000000000000"`)
+				x.setHeader(r, "If-Match", `"00000000000000000000000000000000"`)
 			}
 			return false
 		},
 	}, {
-		name: "need-md5",
-		says: "MinIO before 2025, StorageGRID and Dell ECS delete several objects only with Content-MD5.",
-		hear: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
+		name:        "need-md5",
+		description: "MinIO before 2025, StorageGRID and Dell ECS delete several objects only with Content-MD5.",
+		onRequest: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
 			return isDelete(r) && r.Header.Get("Content-Md5") == "" &&
-				refuse(w, http.StatusBadRequest, "MissingContentMD5", "Missing required header for this request: Content-Md5.")
+				writeError(w, http.StatusBadRequest, "MissingContentMD5", "Missing required header for this request: Content-Md5.")
 		},
 	}, {
-		name: "no-chunks",
-		says: "Akamai and Storj know no aws-chunked bodies, nor checksums behind them.",
-		hear: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
-			return isChunked(r) && refuse(w, http.StatusNotImplemented, "NotImplemented", "A header you provided implies functionality that is not implemented.")
+		name:        "no-chunks",
+		description: "Akamai and Storj know no aws-chunked bodies, nor checksums behind them.",
+		onRequest: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
+			return isChunked(r) && writeError(w, http.StatusNotImplemented, "NotImplemented", "A header you provided implies functionality that is not implemented.")
 		},
 	}, {
-		name: "chunks-stored",
-		says: "SeaweedFS stored the framing of aws-chunked bodies as if it were content.",
-		hear: func(x *exchange, _ http.ResponseWriter, r *http.Request) bool {
+		name:        "chunks-stored",
+		description: "SeaweedFS stored the framing of aws-chunked bodies as if it were content.",
+		onRequest: func(x *exchange, _ http.ResponseWriter, r *http.Request) bool {
 			if isChunked(r) {
 				for _, name := range []string{"Content-Encoding", "X-Amz-Trailer", "X-Amz-Decoded-Content-Length"} {
-					x.change(r, name, "")
+					x.setHeader(r, name, "")
 				}
-				x.change(r, "X-Amz-Content-Sha256", unsigned)
+				x.setHeader(r, "X-Amz-Content-Sha256", unsignedPayload)
 			}
 			return false
 		},
 	}, {
-		name: "equal-parts",
-		says: "Cloudflare R2 wants all parts of one size, but for the last, which is no larger.",
-		hear: wantEqualParts,
+		name:        "equal-parts",
+		description: "Cloudflare R2 wants all parts of one size, but for the last, which is no larger.",
+		onRequest:   requireEqualParts,
 	}, {
-		name: "slow-key",
-		says: "Cloudflare R2 takes one write a second to a key.",
-		hear: func(x *exchange, w http.ResponseWriter, r *http.Request) bool {
-			return isPut(r) && x.server.wroteJustNow(r.URL.Path) && refuse(w, http.StatusTooManyRequests, "TooManyRequests", "Reduce your request rate for the same object.")
+		name:        "slow-key",
+		description: "Cloudflare R2 takes one write a second to a key.",
+		onRequest: func(x *exchange, w http.ResponseWriter, r *http.Request) bool {
+			return isPut(r) && x.server.wasJustWritten(r.URL.Path) && writeError(w, http.StatusTooManyRequests, "TooManyRequests", "Reduce your request rate for the same object.")
 		},
-		answer: func(x *exchange, answer *http.Response) error {
-			if isPut(answer.Request) && answer.StatusCode == http.StatusOK {
-				x.server.wrote(answer.Request.URL.Path)
+		onResponse: func(x *exchange, resp *http.Response) error {
+			if isPut(resp.Request) && resp.StatusCode == http.StatusOK {
+				x.server.recordWrite(resp.Request.URL.Path)
 			}
 			return nil
 		},
 	}, {
-		name: "no-sums",
-		says: "Backblaze B2 refuses requests with the headers of checksums.",
-		hear: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
-			name := namesSums(r)
-			return name != "" && refuse(w, http.StatusBadRequest, "InvalidArgument", fmt.Sprintf("Unsupported header '%s' received for this API call.", name))
+		name:        "no-sums",
+		description: "Backblaze B2 refuses requests with the headers of checksums.",
+		onRequest: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
+			name := firstChecksumHeader(r)
+			return name != "" && writeError(w, http.StatusBadRequest, "InvalidArgument", fmt.Sprintf("Unsupported header '%s' received for this API call.", name))
 		},
 	}, {
-		name: "sums-break-signatures",
-		says: "Google Cloud Storage finds that the signature does not match where a request has the headers of checksums.",
-		hear: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
-			return namesSums(r) != "" && refuse(w, http.StatusForbidden, "SignatureDoesNotMatch", "Invalid argument.")
+		name:        "sums-break-signatures",
+		description: "Google Cloud Storage finds that the signature does not match where a request has the headers of checksums.",
+		onRequest: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
+			return firstChecksumHeader(r) != "" && writeError(w, http.StatusForbidden, "SignatureDoesNotMatch", "Invalid argument.")
 		},
 	}, {
-		name: "no-conditions",
-		says: "Backblaze B2 has no conditional writes, and says so.",
-		hear: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
-			return isConditional(r) && refuse(w, http.StatusNotImplemented, "NotImplemented", "A header you provided implies functionality that is not implemented.")
+		name:        "no-conditions",
+		description: "Backblaze B2 has no conditional writes, and says so.",
+		onRequest: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
+			return isConditional(r) && writeError(w, http.StatusNotImplemented, "NotImplemented", "A header you provided implies functionality that is not implemented.")
 		},
 	}, {
-		name: "conditions-ignored",
-		says: "Garage, SeaweedFS up to 3.96 and Google's XML API take a conditional write and ignore the condition.",
-		hear: func(x *exchange, _ http.ResponseWriter, r *http.Request) bool {
+		name:        "conditions-ignored",
+		description: "Garage, SeaweedFS up to 3.96 and Google's XML API take a conditional write and ignore the condition.",
+		onRequest: func(x *exchange, _ http.ResponseWriter, r *http.Request) bool {
 			if isConditional(r) {
-				x.change(r, "If-Match", "")
-				x.change(r, "If-None-Match", "")
+				x.setHeader(r, "If-Match", "")
+				x.setHeader(r, "If-None-Match", "")
 			}
 			return false
 		},
 	}, {
-		name: "conditions-early",
-		says: "SeaweedFS 3.97 to 4.16 looks at the condition when a write begins, so that all take effect that begin together.",
-		hear: judgeEarly,
+		name:        "conditions-early",
+		description: "SeaweedFS 3.97 to 4.16 looks at the condition when a write begins, so that all take effect that begin together.",
+		onRequest:   checkConditionEarly,
 	}, {
-		name: "encoding-changed",
-		says: "Google Cloud Storage changes Accept-Encoding before it compares signatures.",
-		hear: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
-			return strings.Contains(r.Header.Get("Authorization"), "accept-encoding") && refuse(w, http.StatusForbidden, "SignatureDoesNotMatch", "The signatures differ.")
+		name:        "encoding-changed",
+		description: "Google Cloud Storage changes Accept-Encoding before it compares signatures.",
+		onRequest: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
+			return strings.Contains(r.Header.Get("Authorization"), "accept-encoding") && writeError(w, http.StatusForbidden, "SignatureDoesNotMatch", "The signatures differ.")
 		},
 	}, {
-		name: "no-bulk-delete",
-		says: "Google Cloud Storage had no call that deletes several objects until 2026, and said so with 400.",
-		hear: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
-			return isDelete(r) && refuse(w, http.StatusBadRequest, "NotImplemented", "A header or query you provided requested a function that is not implemented.")
+		name:        "no-bulk-delete",
+		description: "Google Cloud Storage had no call that deletes several objects until 2026, and said so with 400.",
+		onRequest: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
+			return isDelete(r) && writeError(w, http.StatusBadRequest, "NotImplemented", "A header or query you provided requested a function that is not implemented.")
 		},
 	}, {
-		name: "error-in-200",
-		says: "Amazon S3 may answer 200 to the completion of an upload, then white space for as long as it takes, then an error.",
-		hear: func(x *exchange, w http.ResponseWriter, r *http.Request) bool {
-			if !isComplete(r) || !x.server.first(r.URL.RawQuery) {
+		name:        "error-in-200",
+		description: "Amazon S3 may answer 200 to the completion of an upload, then white space for as long as it takes, then an error.",
+		onRequest: func(x *exchange, w http.ResponseWriter, r *http.Request) bool {
+			if !isComplete(r) || !x.server.firstTime(r.URL.RawQuery) {
 				return false
 			}
 			_, _ = io.Copy(io.Discard, r.Body)
-			return refuse(w, http.StatusOK, "InternalError", "We encountered an internal error. Please try again.")
+			return writeError(w, http.StatusOK, "InternalError", "We encountered an internal error. Please try again.")
 		},
 	}, {
-		name: "short-pages",
-		says: "A server may list fewer keys at once than it was asked for.",
-		hear: func(x *exchange, _ http.ResponseWriter, r *http.Request) bool {
+		name:        "short-pages",
+		description: "A server may list fewer keys at once than it was asked for.",
+		onRequest: func(x *exchange, _ http.ResponseWriter, r *http.Request) bool {
 			query := r.URL.Query()
 			if r.Method == http.MethodGet && (query.Has("list-type") || query.Has("uploads")) {
 				query.Set("max-keys", "2")
@@ -154,7 +155,7 @@ var dialects = []dialect{
 	},
 }
 
-// services are dialects as they come together, by the name of who speaks them.
+// services maps each S3 service to its dialects.
 var services = map[string][]string{
 	"amazon":      {"composite-bare", "error-in-200"},
 	"ceph":        {"range-sum", "bare-etags", "short-pages"},
@@ -167,14 +168,14 @@ var services = map[string][]string{
 	"seaweedfs":   {"chunks-stored", "conditions-ignored"},
 	"seaweedfs-4": {"conditions-early"},
 	"garage":      {"conditions-ignored"},
-	"babel": { // all that one server can speak at once and still guard a mark; what refuses headers comes before what adds them
+	"babel": { // all dialects that can be combined and still support the ownership marker; those that reject headers come first
 		"no-sums", "range-sum", "composite-bare", "bare-etags", "need-md5", "no-chunks", "encoding-changed", "no-bulk-delete", "error-in-200", "short-pages",
 	},
 	"google": {"encoding-changed", "sums-break-signatures", "no-bulk-delete", "conditions-ignored"},
 }
 
-// unsigned is the sum of a body that the signature leaves out.
-const unsigned = "UNSIGNED-PAYLOAD"
+// unsignedPayload is the payload hash of a request whose body is not signed.
+const unsignedPayload = "UNSIGNED-PAYLOAD"
 
 func isDelete(r *http.Request) bool {
 	return r.Method == http.MethodPost && r.URL.Query().Has("delete")
@@ -184,7 +185,7 @@ func isComplete(r *http.Request) bool {
 	return r.Method == http.MethodPost && r.URL.Query().Has("uploadId")
 }
 
-// isPut says that a request stores an object whole.
+// isPut reports whether r stores a whole object, as opposed to a part.
 func isPut(r *http.Request) bool {
 	return r.Method == http.MethodPut && !r.URL.Query().Has("partNumber")
 }
@@ -197,8 +198,8 @@ func isChunked(r *http.Request) bool {
 	return strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING-") || strings.Contains(r.Header.Get("Content-Encoding"), "aws-chunked")
 }
 
-// namesSums answers the first header of checksums that a request has; empty without one.
-func namesSums(r *http.Request) string {
+// firstChecksumHeader returns the name of the first checksum header in r, or "" if there is none.
+func firstChecksumHeader(r *http.Request) string {
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 		if lower := strings.ToLower(name); strings.HasPrefix(lower, "x-amz-checksum-") || lower == "x-amz-sdk-checksum-algorithm" || lower == "x-amz-trailer" {
 			return lower
@@ -207,47 +208,47 @@ func namesSums(r *http.Request) string {
 	return ""
 }
 
-// refuse answers as S3 does, and true.
-func refuse(w http.ResponseWriter, status int, code, message string) bool {
+// writeError writes an S3 error response and returns true.
+func writeError(w http.ResponseWriter, status int, code, message string) bool {
 	w.Header().Set("Content-Type", "application/xml")
 	w.WriteHeader(status)
-	_, _ = fmt.Fprintf(w, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error><Code>%s</Code><Message>%s</Message></Error>", code, message) // who has gone needs none
+	_, _ = fmt.Fprintf(w, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error><Code>%s</Code><Message>%s</Message></Error>", code, message) // fails only if the client has disconnected
 	return true
 }
 
-// askForSums has the server answer its checksum of an object, asked for by the client or not.
-func askForSums(x *exchange, _ http.ResponseWriter, r *http.Request) bool {
+// requestChecksums makes the server return its checksum for a Range request, even if the client did not ask for it.
+func requestChecksums(x *exchange, _ http.ResponseWriter, r *http.Request) bool {
 	if r.Method == http.MethodGet && r.Header.Get("Range") != "" {
-		x.change(r, "X-Amz-Checksum-Mode", "ENABLED")
+		x.setHeader(r, "X-Amz-Checksum-Mode", "ENABLED")
 	}
 	return false
 }
 
-const sumHeader = "X-Amz-Checksum-Crc32c"
+const checksumHeader = "X-Amz-Checksum-Crc32c"
 
-func bareComposite(_ *exchange, answer *http.Response) error {
-	if sum, _, composite := strings.Cut(answer.Header.Get(sumHeader), "-"); composite && answer.StatusCode == http.StatusPartialContent {
-		answer.Header.Set(sumHeader, sum)
+func stripCompositeSuffix(_ *exchange, resp *http.Response) error {
+	if sum, _, composite := strings.Cut(resp.Header.Get(checksumHeader), "-"); composite && resp.StatusCode == http.StatusPartialContent {
+		resp.Header.Set(checksumHeader, sum)
 	}
 	return nil
 }
 
-func sumOfWhole(x *exchange, answer *http.Response) error {
-	if answer.StatusCode != http.StatusPartialContent || answer.Header.Get(sumHeader) != "" {
+func addWholeObjectChecksum(x *exchange, resp *http.Response) error {
+	if resp.StatusCode != http.StatusPartialContent || resp.Header.Get(checksumHeader) != "" {
 		return nil
 	}
-	sum, err := x.server.sumOf(answer.Request)
+	sum, err := x.server.checksumOf(resp.Request)
 	if err == nil && sum != "" {
-		answer.Header.Set(sumHeader, sum)
+		resp.Header.Set(checksumHeader, sum)
 	}
 	return err
 }
 
-// wantEqualParts notes the size of each part, and judges them when the upload is completed.
-func wantEqualParts(x *exchange, w http.ResponseWriter, r *http.Request) bool {
+// requireEqualParts records the size of each part and validates the sizes when the upload is completed.
+func requireEqualParts(x *exchange, w http.ResponseWriter, r *http.Request) bool {
 	query := r.URL.Query()
 	if r.Method == http.MethodPut && query.Has("partNumber") {
-		x.server.noteSize(query.Get("uploadId")+"/"+query.Get("partNumber"), r.ContentLength)
+		x.server.recordSize(query.Get("uploadId")+"/"+query.Get("partNumber"), r.ContentLength)
 	}
 	if !isComplete(r) {
 		return false
@@ -258,7 +259,7 @@ func wantEqualParts(x *exchange, w http.ResponseWriter, r *http.Request) bool {
 		Part []struct{ PartNumber string }
 	}
 	if err != nil || xml.Unmarshal(body, &list) != nil {
-		return false // the server says what is wrong with it
+		return false // let the real server report the error
 	}
 	var first int64
 	for n, part := range list.Part {
@@ -267,37 +268,38 @@ func wantEqualParts(x *exchange, w http.ResponseWriter, r *http.Request) bool {
 			first = size
 		}
 		if size > first || size < first && n < len(list.Part)-1 {
-			return refuse(w, http.StatusBadRequest, "InvalidPart", "All non-trailing parts must have the same length.")
+			return writeError(w, http.StatusBadRequest, "InvalidPart", "All non-trailing parts must have the same length.")
 		}
 	}
 	return false
 }
 
-// sameKeyPause is how long a slow key takes no second write.
+// sameKeyPause is how long the slow-key dialect rejects further writes to a key.
 const sameKeyPause = time.Second
 
-// togetherTime is how long a write waits for others that begin with it.
-const togetherTime = 100 * time.Millisecond
+// raceWindow is how long a write is delayed so that concurrent writes overlap with it.
+const raceWindow = 100 * time.Millisecond
 
-// judgeEarly refuses a conditional write by what is there when it begins, and lets it go on without its condition.
-func judgeEarly(x *exchange, w http.ResponseWriter, r *http.Request) bool {
+// checkConditionEarly evaluates a write's precondition when the request starts, and then forwards it without the
+// precondition.
+func checkConditionEarly(x *exchange, w http.ResponseWriter, r *http.Request) bool {
 	if !isConditional(r) {
 		return false
 	}
 	etag, err := x.server.etagOf(r)
 	if err != nil {
-		return refuse(w, http.StatusServiceUnavailable, "ServiceUnavailable", err.Error())
+		return writeError(w, http.StatusServiceUnavailable, "ServiceUnavailable", err.Error())
 	}
 	if want := r.Header.Get("If-Match"); want != "" && etag == "" {
-		return refuse(w, http.StatusNotFound, "NoSuchKey", "The specified key does not exist.")
+		return writeError(w, http.StatusNotFound, "NoSuchKey", "The specified key does not exist.")
 	} else if want != "" && want != etag || want == "" && etag != "" {
-		return refuse(w, http.StatusPreconditionFailed, "PreconditionFailed", "At least one of the pre-conditions you specified did not hold")
+		return writeError(w, http.StatusPreconditionFailed, "PreconditionFailed", "At least one of the pre-conditions you specified did not hold")
 	}
-	select { // the service writes the bytes meanwhile
-	case <-time.After(togetherTime):
+	select { // simulates the time that the service takes to write
+	case <-time.After(raceWindow):
 	case <-r.Context().Done():
 	}
-	x.change(r, "If-Match", "")
-	x.change(r, "If-None-Match", "")
+	x.setHeader(r, "If-Match", "")
+	x.setHeader(r, "If-None-Match", "")
 	return false
 }

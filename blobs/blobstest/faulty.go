@@ -10,38 +10,38 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Fault says what goes wrong with which call.
+// Fault describes a failure to inject into a call.
 type Fault struct {
-	// Action is open, stat, writer, write, save, close, finish, abort, delete, list, listmultiparts or presign.
+	// Action is one of open, stat, writer, write, save, close, finish, abort, delete, list, listmultiparts and presign.
 	Action string
-	// N is the number of the call of that action that is hit, from 1; 0 hits every one.
+	// N selects the Nth call of the action, counting from 1. 0 selects every call.
 	N int
-	// Wait delays the call until the channel is closed or its context ends.
+	// Wait delays the call until the channel is closed or the call's context is done.
 	Wait <-chan struct{}
-	// Before is answered instead of making the call.
+	// Before is returned instead of making the call.
 	Before error
-	// Twice makes the call twice and answers the second time's answer; of a stream or a Writer it makes no second one.
+	// Twice makes the call twice and returns the second result. It does not create a second stream or Writer.
 	Twice bool
-	// After is answered after the call was made: its effect stands, its answer is lost.
+	// After is returned after making the call, which simulates a lost response.
 	After error
 }
 
-// Faulty is a Store that fails, delays and doubles chosen calls to another. Safe for concurrent use.
+// Faulty wraps a Store and fails, delays or duplicates selected calls. It is safe for concurrent use.
 type Faulty struct {
 	blobs.Store
 
-	// mu guards the faults and the counts of calls by action.
+	// mu guards faults and counts, the number of calls per action.
 	mu     sync.Mutex
 	faults []Fault
 	counts map[string]int
 }
 
-// NewFaulty answers a Faulty over store.
+// NewFaulty returns a Faulty that wraps store.
 func NewFaulty(store blobs.Store, faults ...Fault) *Faulty {
 	return &Faulty{Store: store, faults: faults, counts: map[string]int{}}
 }
 
-// Set replaces the faults and begins to count anew.
+// Set replaces the faults and resets the call counts.
 func (f *Faulty) Set(faults ...Fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -49,15 +49,15 @@ func (f *Faulty) Set(faults ...Fault) {
 	clear(f.counts)
 }
 
-// Calls answers how many calls of the action there were since the last Set.
+// Calls returns the number of calls of action since the last Set.
 func (f *Faulty) Calls(action string) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.counts[action]
 }
 
-// hit counts a call and answers the fault that meets it.
-func (f *Faulty) hit(action string) Fault {
+// nextFault counts a call and returns the fault that applies to it, if any.
+func (f *Faulty) nextFault(action string) Fault {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts[action]++
@@ -69,9 +69,9 @@ func (f *Faulty) hit(action string) Fault {
 	return Fault{}
 }
 
-// do makes a call under the fault that meets it.
+// do runs call with the applicable fault.
 func (f *Faulty) do(ctx context.Context, action string, call func() error) error {
-	fault := f.hit(action)
+	fault := f.nextFault(action)
 	if fault.Wait != nil {
 		select {
 		case <-fault.Wait:
@@ -83,7 +83,7 @@ func (f *Faulty) do(ctx context.Context, action string, call func() error) error
 		return fault.Before
 	}
 	if fault.Twice {
-		_ = call() // the second answer counts
+		_ = call() // only the second result is returned
 	}
 	err := call()
 	if fault.After != nil {
@@ -101,7 +101,7 @@ func (f *Faulty) Open(ctx context.Context, key string, offset, length int64) (r 
 		return err
 	})
 	if err != nil && r != nil {
-		_ = r.Close() // its answer is lost
+		_ = r.Close() // the caller never receives the stream
 		r = nil
 	}
 	return r, err
@@ -146,12 +146,12 @@ func (f *Faulty) Delete(ctx context.Context, keys ...string) error {
 	return f.do(ctx, "delete", func() error { return f.Store.Delete(ctx, keys...) })
 }
 
-// List implements blobs.Store; a fault ends it before it begins.
+// List implements blobs.Store. A fault occurs before the first element.
 func (f *Faulty) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	return faultySeq(ctx, f, "list", f.Store.List(ctx, prefix, after))
 }
 
-// ListMultiparts implements blobs.Store; a fault ends it before it begins.
+// ListMultiparts implements blobs.Store. A fault occurs before the first element.
 func (f *Faulty) ListMultiparts(ctx context.Context, prefix string) iter.Seq2[blobs.Multipart, error] {
 	return faultySeq(ctx, f, "listmultiparts", f.Store.ListMultiparts(ctx, prefix))
 }
@@ -176,7 +176,7 @@ func (f *Faulty) Presign(ctx context.Context, key string, lifetime time.Duration
 type faultyWriter struct {
 	blobs.Writer
 	f *Faulty
-	// ctx bounds the waiting of a Write, which has no context of its own.
+	// ctx limits the delay of Write, which has no context parameter.
 	ctx context.Context
 }
 

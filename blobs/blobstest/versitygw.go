@@ -14,35 +14,35 @@ import (
 	"time"
 )
 
-// versitygwInstall is how to get the server that the tests run against.
+// versitygwInstall is the command that installs the S3 server for tests.
 const versitygwInstall = "go install github.com/versity/versitygw/cmd/versitygw@v1.8.0"
 
-// S3Server says how to reach a running S3 server.
+// S3Server holds the address and credentials of a running S3 server.
 type S3Server struct {
 	// Endpoint is a URL with scheme, host and port.
 	Endpoint             string
 	AccessKey, SecretKey string
-	// Bucket exists.
+	// Bucket is the name of an existing bucket.
 	Bucket string
-	// CAFile holds the certificate of a server that Speak started over TLS.
+	// CAFile holds the certificate of a TLS proxy that Speak started.
 	CAFile string
 }
 
-// Server is a versitygw process that keeps its objects as plain files below a directory.
+// Server is a versitygw process that stores its objects as plain files in a directory.
 type Server struct {
 	S3Server
 	cmd    *exec.Cmd
-	exited chan struct{} // closed when the process has ended
+	exited chan struct{} // closed when the process exits
 }
 
-// StartS3 starts a versitygw with an empty bucket for the time of the test. The
-// test fails, saying how to install it, where there is none.
+// StartS3 runs versitygw with an empty bucket until the test ends. If versitygw is not installed, the test fails with
+// installation instructions. In short mode, the test is skipped.
 func StartS3(t testing.TB) S3Server {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts an S3 server: make test has it")
 	}
-	dir, err := os.MkdirTemp("", "pontoon-s3-") // not t.TempDir: the server may still write while that is removed
+	dir, err := os.MkdirTemp("", "pontoon-s3-") // not t.TempDir, whose removal could race with the server's writes
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,13 +59,13 @@ func StartS3(t testing.TB) S3Server {
 	return server.S3Server
 }
 
-// NewS3 starts a versitygw on a free loopback port with its files in dir and
-// its output to log, and waits until it answers. The caller stops it; the end of ctx after that does not.
+// NewS3 starts versitygw on a free loopback port, with its files in dir and its output sent to log, and waits until it
+// accepts connections. ctx applies only to startup; the caller must call Stop.
 func NewS3(ctx context.Context, dir string, log io.Writer) (*Server, error) {
 	return startS3(ctx, dir, log, "http")
 }
 
-// NewS3TLS is NewS3 over TLS with a certificate for 127.0.0.1, files in PEM.
+// NewS3TLS is like NewS3 but serves TLS, using PEM files with a certificate for 127.0.0.1 and its key.
 func NewS3TLS(ctx context.Context, dir string, log io.Writer, certFile, keyFile string) (*Server, error) {
 	return startS3(ctx, dir, log, "https", "--cert", certFile, "--key", keyFile)
 }
@@ -79,7 +79,7 @@ func startS3(ctx context.Context, dir string, log io.Writer, scheme string, flag
 	if err := os.MkdirAll(filepath.Join(dir, bucket), 0o750); err != nil {
 		return nil, fmt.Errorf("start versitygw: %w", err)
 	}
-	for range 5 { // another process may take the port between our look and its start
+	for range 5 { // another process may take the port before the server binds it
 		address, err := freeAddress(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("start versitygw: %w", err)
@@ -89,16 +89,16 @@ func startS3(ctx context.Context, dir string, log io.Writer, scheme string, flag
 			exited:   make(chan struct{}),
 		}
 		args := append([]string{"--port", address, "--access", s.AccessKey, "--secret", s.SecretKey, "--quiet", "--keep-alive"}, flags...)
-		s.cmd = exec.Command(binary, append(args, "posix", dir)...) //nolint:noctx // it outlives ctx; Stop ends it
+		s.cmd = exec.Command(binary, append(args, "posix", dir)...) //nolint:noctx // the process outlives ctx; Stop kills it
 		s.cmd.Stdout, s.cmd.Stderr = log, log
 		if err := s.cmd.Start(); err != nil {
 			return nil, fmt.Errorf("start versitygw: %w", err)
 		}
 		go func() {
 			defer close(s.exited)
-			_ = s.cmd.Wait() // killed by Stop, or ended by itself: then it does not answer
+			_ = s.cmd.Wait() // waitReady detects an early exit
 		}()
-		if s.answers(ctx, address) {
+		if s.waitReady(ctx, address) {
 			return s, nil
 		}
 		s.Stop()
@@ -109,8 +109,8 @@ func startS3(ctx context.Context, dir string, log io.Writer, scheme string, flag
 	return nil, errors.New("start versitygw: it did not answer in five attempts; its output says why")
 }
 
-// answers waits, bounded, until the port takes connections or the process has ended.
-func (s *Server) answers(ctx context.Context, address string) bool {
+// waitReady reports whether the server accepts connections before it exits or the wait times out.
+func (s *Server) waitReady(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	tick := time.NewTicker(10 * time.Millisecond)
@@ -118,7 +118,7 @@ func (s *Server) answers(ctx context.Context, address string) bool {
 	for {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 		if err == nil {
-			_ = conn.Close() // it was only to see whether someone listens
+			_ = conn.Close() // only a probe
 		}
 		select {
 		case <-s.exited:
@@ -133,9 +133,9 @@ func (s *Server) answers(ctx context.Context, address string) bool {
 	}
 }
 
-// Stop kills the process and waits for its end.
+// Stop kills the process and waits for it to exit.
 func (s *Server) Stop() {
-	_ = s.cmd.Process.Kill() // an error says that it has ended
+	_ = s.cmd.Process.Kill() // fails only if the process has already exited
 	<-s.exited
 }
 
@@ -147,7 +147,7 @@ func freeAddress(ctx context.Context) (string, error) {
 	return l.Addr().String(), l.Close()
 }
 
-// findVersitygw looks in PATH, GOBIN and GOPATH/bin.
+// findVersitygw searches PATH, GOBIN and GOPATH/bin.
 func findVersitygw() (string, error) {
 	if path, err := exec.LookPath("versitygw"); err == nil {
 		return path, nil

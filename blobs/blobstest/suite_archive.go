@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-func archive(t *testing.T, f Fixture) {
+func testArchive(t *testing.T, f Fixture) {
 	if f.Archives == nil {
 		return
 	}
@@ -65,13 +65,13 @@ func archive(t *testing.T, f Fixture) {
 	}
 }
 
-func archiveOrder(t *testing.T, f Fixture) {
+func testArchiveOrder(t *testing.T, f Fixture) {
 	if f.Archives == nil {
 		return
 	}
 	ctx := testContext(t)
 	a, b := f.Archives[0], f.Archives[len(f.Archives)-1]
-	// A dash and a dot are below the slash, digits above: the order of names is not that of a walk through folders.
+	// Dashes and dots sort before a slash and digits after it, so name order differs from the order of a directory walk.
 	all := []string{
 		"pontoon-backup-x/a", "pontoon-backup/a-b/x", "pontoon-backup/a.b", "pontoon-backup/a/x", "pontoon-backup/a/y/z",
 		"pontoon-backup/a0", "pontoon-backup/b/x",
@@ -84,12 +84,12 @@ func archiveOrder(t *testing.T, f Fixture) {
 	for prefix, want := range map[string][]string{
 		"": all, "pontoon-backup/": all[1:], "pontoon-backup/a/": all[3:5], "pontoon-backup/a": all[1:6], "pontoon-backup/c": nil, "pontoon-backup/a/y/z": all[4:5],
 	} {
-		if got := archived(ctx, t, b, prefix, ""); !slices.Equal(got, want) {
+		if got := archiveNames(ctx, t, b, prefix, ""); !slices.Equal(got, want) {
 			t.Errorf("List(%q) = %q, want %q", prefix, got, want)
 		}
 	}
 	for n, after := range all {
-		if got := archived(ctx, t, b, "", after); !slices.Equal(got, all[n+1:]) {
+		if got := archiveNames(ctx, t, b, "", after); !slices.Equal(got, all[n+1:]) {
 			t.Errorf("List after %q = %q, want %q", after, got, all[n+1:])
 		}
 	}
@@ -97,17 +97,17 @@ func archiveOrder(t *testing.T, f Fixture) {
 		if err != nil || o.Size != int64(len(o.Key)) || o.Modified.IsZero() {
 			t.Errorf("List yields %+v, %v", o, err)
 		}
-		break // a list may be left early
+		break // stopping early must work
 	}
 	if err := b.Delete(ctx, all...); err != nil {
 		t.Fatal(err)
 	}
-	if got := archived(ctx, t, a, "", ""); len(got) > 0 {
+	if got := archiveNames(ctx, t, a, "", ""); len(got) > 0 {
 		t.Errorf("after the deletion of all there are %q", got)
 	}
 }
 
-func archiveRace(t *testing.T, f Fixture) {
+func testArchiveRace(t *testing.T, f Fixture) {
 	if f.Archives == nil {
 		return
 	}
@@ -135,8 +135,8 @@ func archiveRace(t *testing.T, f Fixture) {
 	}
 }
 
-// archived answers all names under a prefix.
-func archived(ctx context.Context, t *testing.T, a blobs.Archive, prefix, after string) []string {
+// archiveNames returns the names that List yields.
+func archiveNames(ctx context.Context, t *testing.T, a blobs.Archive, prefix, after string) []string {
 	t.Helper()
 	var all []string
 	for o, err := range a.List(ctx, prefix, after) {

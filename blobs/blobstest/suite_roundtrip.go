@@ -10,7 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-func anySizeRoundTrips(t *testing.T, f Fixture) {
+func testAnySize(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	all := Bytes(2 * f.Part)
 	for _, size := range []int64{0, 1, f.Part - 1, f.Part, f.Part + 1, 2 * f.Part} {
@@ -23,9 +23,9 @@ func anySizeRoundTrips(t *testing.T, f Fixture) {
 	}
 }
 
-// anyChunkSize has attempts that end in the first and in the second half of a part and at its end, go on from each of these,
-// and are more than an attempt may have unsaved parts.
-func anyChunkSize(t *testing.T, f Fixture) {
+// testAnyChunkSize resumes attempts that end in the first half, in the second half and at the end of a part. It also uses
+// more than MaxUnsaved attempts.
+func testAnyChunkSize(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	all := Bytes(3*f.Part + 9)
 	for _, c := range []struct {
@@ -59,7 +59,7 @@ func anyChunkSize(t *testing.T, f Fixture) {
 	}
 }
 
-func ranges(t *testing.T, f Fixture) {
+func testRanges(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	data := Bytes(f.Part + 100)
 	size := int64(len(data))
@@ -78,7 +78,7 @@ func ranges(t *testing.T, f Fixture) {
 		}
 	}
 	if r, err := f.Nodes[0].Open(ctx, done.Key, size+1, -1); err == nil {
-		_ = r.Close() // it should not be there
+		_ = r.Close() // Open should have failed
 		t.Errorf("Open beyond the end is no error")
 	}
 	r, err := f.Nodes[0].Open(ctx, done.Key, size-10, 20)
@@ -94,7 +94,7 @@ func ranges(t *testing.T, f Fixture) {
 	}
 }
 
-func absentKeys(t *testing.T, f Fixture) {
+func testAbsentKeys(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	key := NewLedger().Name().Key(0)
 	if _, err := f.Nodes[0].Stat(ctx, key); !errors.Is(err, blobs.ErrNotFound) {
@@ -106,12 +106,12 @@ func absentKeys(t *testing.T, f Fixture) {
 			t.Errorf("Open of an absent key, length %d: %v, want ErrNotFound", length, err)
 		}
 		if err == nil {
-			_ = r.Close() // it should not be there
+			_ = r.Close() // Open should have failed
 		}
 	}
 }
 
-func atOnce(t *testing.T, f Fixture) {
+func testConcurrentUploads(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	var all sync.WaitGroup
 	for n := range 6 {
@@ -124,7 +124,7 @@ func atOnce(t *testing.T, f Fixture) {
 	all.Wait()
 }
 
-// upload pushes data in one attempt and compares what is stored.
+// upload stores data in one attempt and verifies the result.
 func upload(ctx context.Context, s blobs.Store, data []byte) error {
 	l := NewLedger()
 	w, err := s.Writer(ctx, l.Take(s, int64(len(data))))

@@ -8,7 +8,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-func resumeAfterSave(t *testing.T, f Fixture) {
+func testResumeAfterSave(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	data := Bytes(3*f.Part + 1000)
 	l := NewLedger()
@@ -20,12 +20,12 @@ func resumeAfterSave(t *testing.T, f Fixture) {
 	write(t, first, data[:2*f.Part+500])
 	p := saveUntil(ctx, t, first, 2*f.Part)
 	l.Save(p, f.Nodes[0].Reserve(p, int64(len(data))-p.Size))
-	// The first node dies here: nobody closes its writer before the end.
+	// Simulate a crash of the first node: its writer stays open until the test ends.
 	put(ctx, t, f.Nodes[1], l, data[l.Progress.Size:], -1)
 	finish(ctx, t, f.Nodes[1], l, data)
 }
 
-func savesEndAtBoundaries(t *testing.T, f Fixture) {
+func testSavesEndAtBoundaries(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	s := f.Nodes[0]
 	data := Bytes(2*f.Part + 300)
@@ -63,8 +63,8 @@ func savesEndAtBoundaries(t *testing.T, f Fixture) {
 	saveUntil(ctx, t, w, s.Boundary(begun))
 }
 
-// pausedWriter: A writes and saves, B takes over and commits; A wakes up and goes on.
-func pausedWriter(t *testing.T, f Fixture) {
+// testPausedWriter lets writer A save and pause. B takes over and finishes the upload, and then A continues writing.
+func testPausedWriter(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	for _, half := range []int64{100, f.Part / 2, f.Part + f.Part/2} {
 		data := Bytes(2*f.Part + 77)
@@ -83,16 +83,16 @@ func pausedWriter(t *testing.T, f Fixture) {
 		put(ctx, t, f.Nodes[1], l, data[l.Progress.Size:], -1)
 		done := finish(ctx, t, f.Nodes[1], l, data)
 
-		// Its calls may fail or succeed; the bytes must not care.
+		// These calls may fail or succeed, but must not change the stored bytes.
 		_, _ = a.Write(Bytes(f.Part + 5))
 		_, _ = a.Save(ctx)
 		_, _ = a.Close(ctx)
-		same(ctx, t, f.Nodes[1], done.Key, data)
+		checkStored(ctx, t, f.Nodes[1], done.Key, data)
 	}
 }
 
-// pausedWriterOfCommittedSave: what A saved is all there is; it is committed while A still holds its end.
-func pausedWriterOfCommittedSave(t *testing.T, f Fixture) {
+// testPausedWriterOfCommittedSave finishes an upload with exactly the bytes that writer A saved, while A is still open.
+func testPausedWriterOfCommittedSave(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	data := Bytes(2 * f.Part)
 	l := NewLedger()
@@ -102,18 +102,19 @@ func pausedWriterOfCommittedSave(t *testing.T, f Fixture) {
 	}
 	defer a.Abandon()
 	write(t, a, data)
-	write(t, a, []byte{1}) // so that the second part is complete for every store
+	write(t, a, []byte{1}) // makes every store complete the second part
 	p := saveUntil(ctx, t, a, 2*f.Part)
 	l.Save(p, blobs.MaxUnsaved)
 	done := finish(ctx, t, f.Nodes[1], l, data)
 	_, _ = a.Write(Bytes(f.Part + 5)) // may fail or succeed
 	_, _ = a.Save(ctx)
 	_, _ = a.Close(ctx)
-	same(ctx, t, f.Nodes[1], done.Key, data)
+	checkStored(ctx, t, f.Nodes[1], done.Key, data)
 }
 
-// refusedSave: A saves, closes with more, and the ledger refuses that; what it had accepted is committed.
-func refusedSave(t *testing.T, f Fixture) {
+// testRejectedSave lets a writer save, write more and close. The final progress is rejected, so only the saved bytes are
+// finished.
+func testRejectedSave(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	data := Bytes(3*f.Part + 9)
 	l := NewLedger()
@@ -132,8 +133,9 @@ func refusedSave(t *testing.T, f Fixture) {
 	finish(ctx, t, f.Nodes[1], l, data[:p.Size])
 }
 
-// twoWriters write the same place of one upload at once with different bytes; the ledger accepts one.
-func twoWriters(t *testing.T, f Fixture) {
+// testTwoWriters writes different bytes at the same offset of one upload concurrently. Only one writer's progress is
+// accepted.
+func testTwoWriters(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	for _, begun := range []int64{0, 100, f.Part + 100} {
 		data, other := Bytes(begun+2*f.Part+9), Bytes(begun+2*f.Part+10)
@@ -157,14 +159,14 @@ func twoWriters(t *testing.T, f Fixture) {
 			t.Fatal(err)
 		}
 		if _, err := a.Close(ctx); err != nil {
-			t.Fatal(err) // durable, but the ledger does not accept it
+			t.Fatal(err) // the bytes are durable, but never accepted
 		}
 		l.Save(p, 0)
 		finish(ctx, t, f.Nodes[0], l, data)
 	}
 }
 
-func endedWriters(t *testing.T, f Fixture) {
+func testEndedWriters(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	l := NewLedger()
 	for _, end := range []func(blobs.Writer){
@@ -194,7 +196,7 @@ func endedWriters(t *testing.T, f Fixture) {
 	}
 }
 
-func abandoned(t *testing.T, f Fixture) {
+func testAbandoned(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	data := Bytes(f.Part + 50)
 	l := NewLedger()
@@ -209,12 +211,12 @@ func abandoned(t *testing.T, f Fixture) {
 	finish(ctx, t, f.Nodes[1], l, data)
 }
 
-func gaps(t *testing.T, f Fixture) {
+func testPartNumberGaps(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	data := Bytes(3*f.Part + 3)
 	l := NewLedger()
 	for _, end := range []int64{f.Part + 1, 2*f.Part + 2, int64(len(data))} {
-		l.next += 1000 // as if attempts had reserved these and died
+		l.next += 1000 // as if crashed attempts had reserved these numbers
 		put(ctx, t, f.Nodes[0], l, data[l.Progress.Size:end], -1)
 	}
 	l.next += 1000
@@ -222,14 +224,14 @@ func gaps(t *testing.T, f Fixture) {
 	finish(ctx, t, f.Nodes[1], l, data)
 }
 
-func tooManyUnsaved(t *testing.T, f Fixture) {
+func testTooManyUnsaved(t *testing.T, f Fixture) {
 	if !f.Multipart {
 		return
 	}
 	ctx := testContext(t)
 	s := f.Nodes[0]
 	l := NewLedger()
-	a := l.Take(s, 1) // lies: it reserves no more than one byte needs
+	a := l.Take(s, 1) // understate the length, so that too few numbers are reserved
 	w, err := s.Writer(ctx, a)
 	if err != nil {
 		t.Fatal(err)

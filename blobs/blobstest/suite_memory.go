@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// memory passes many bytes through a store and looks at the heap on the way (BLOB-1).
-func memory(t *testing.T, f Fixture) {
+// testMemory streams a large layer through the store and checks that the heap does not grow with it (BLOB-1).
+func testMemory(t *testing.T, f Fixture) {
 	if f.Stream == 0 {
 		return
 	}
@@ -19,13 +19,13 @@ func memory(t *testing.T, f Fixture) {
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	peak, live := uint64(0), uint64(0)
-	look := func() {
+	samplePeak := func() {
 		var now runtime.MemStats
 		runtime.ReadMemStats(&now)
 		peak = max(peak, now.HeapInuse)
 	}
-	// What is still held after a collection is told from garbage, so that a few megabytes too many are seen in a short stream.
-	lookLive := func() {
+	// Measure live data after a garbage collection, so that even a short stream reveals a few excess megabytes.
+	sampleLive := func() {
 		var now runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&now)
@@ -38,7 +38,7 @@ func memory(t *testing.T, f Fixture) {
 		t.Fatal(err)
 	}
 	defer w.Abandon()
-	source := noise(42)
+	source := randomStream(42)
 	block := make([]byte, 1<<20)
 	sum := uint32(0)
 	for n := range f.Stream >> 20 {
@@ -47,9 +47,9 @@ func memory(t *testing.T, f Fixture) {
 		if _, err := w.Write(block); err != nil {
 			t.Fatal(err)
 		}
-		look()
+		samplePeak()
 		if n%16 == 15 {
-			lookLive()
+			sampleLive()
 		}
 	}
 	p, err := w.Close(ctx)
@@ -65,7 +65,7 @@ func memory(t *testing.T, f Fixture) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = r.Close() }() // all was read
+	defer func() { _ = r.Close() }() // read-only
 	got := uint32(0)
 	for {
 		n, err := r.Read(block)
@@ -77,7 +77,7 @@ func memory(t *testing.T, f Fixture) {
 			t.Fatal(err)
 		}
 	}
-	look()
+	samplePeak()
 	if got != sum {
 		t.Errorf("the stored bytes differ from those written")
 	}

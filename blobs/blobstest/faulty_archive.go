@@ -7,22 +7,22 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// FaultyArchive is an Archive that fails, delays and doubles chosen calls to
-// another. Its actions are put, get, list and delete; "any" counts and hits all of them together. Safe for concurrent use.
+// FaultyArchive wraps an Archive and fails, delays or duplicates selected calls. Its actions are put, get, list and
+// delete; the action "any" matches and counts all of them. It is safe for concurrent use.
 type FaultyArchive struct {
 	archive blobs.Archive
 	f       *Faulty
 }
 
-// NewFaultyArchive answers a FaultyArchive over archive.
+// NewFaultyArchive returns a FaultyArchive that wraps archive.
 func NewFaultyArchive(archive blobs.Archive, faults ...Fault) *FaultyArchive {
 	return &FaultyArchive{archive: archive, f: NewFaulty(nil, faults...)}
 }
 
-// Set replaces the faults and begins to count anew.
+// Set replaces the faults and resets the call counts.
 func (f *FaultyArchive) Set(faults ...Fault) { f.f.Set(faults...) }
 
-// Calls answers how many calls of the action there were since the last Set.
+// Calls returns the number of calls of action since the last Set.
 func (f *FaultyArchive) Calls(action string) int { return f.f.Calls(action) }
 
 func (f *FaultyArchive) do(ctx context.Context, action string, call func() error) error {
@@ -43,7 +43,7 @@ func (f *FaultyArchive) Get(ctx context.Context, name string) (body []byte, err 
 	return body, nil
 }
 
-// List implements blobs.Archive; a fault ends it before it begins.
+// List implements blobs.Archive. A fault occurs before the first element.
 func (f *FaultyArchive) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	return func(yield func(blobs.Object, error) bool) {
 		if err := f.do(ctx, "list", func() error { return nil }); err != nil {

@@ -22,7 +22,8 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 )
 
-// Dialects answers the names of all dialects.
+// Dialects returns the names of all dialects. A dialect is one way in which an S3 service deviates from the usual
+// behavior.
 func Dialects() (names []string) {
 	for _, d := range dialects {
 		names = append(names, d.name)
@@ -30,19 +31,19 @@ func Dialects() (names []string) {
 	return names
 }
 
-// Services answers the names of all services whose dialects are known.
+// Services returns the names of all S3 services that Speak can imitate.
 func Services() []string { return slices.Sorted(maps.Keys(services)) }
 
-// Speak answers a server that stands in front of another on loopback, for the time of the test, and speaks the named
-// dialects or those of the named services; over TLS its CAFile holds the certificate that it made. What no dialect
-// changes goes on as it came, so the real server judges signatures; what one changes is signed anew.
+// Speak starts a loopback proxy in front of server that imitates the named dialects or services until the test ends. If
+// secure is set, the proxy uses TLS and the result's CAFile holds its certificate. Unmodified requests are forwarded as
+// they are, so the real server verifies their signatures; modified requests are signed again.
 func Speak(t testing.TB, server S3Server, secure bool, names ...string) S3Server {
 	t.Helper()
 	target, err := url.Parse(server.Endpoint)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &speaker{target: target, real: server, sizes: map[string]int64{}, seen: map[string]bool{}, writes: map[string]time.Time{}}
+	s := &dialectProxy{target: target, backend: server, sizes: map[string]int64{}, seen: map[string]bool{}, writes: map[string]time.Time{}}
 	for _, name := range names {
 		for _, each := range append([]string{name}, services[name]...) {
 			at := slices.IndexFunc(dialects, func(d dialect) bool { return d.name == each })
@@ -57,7 +58,7 @@ func Speak(t testing.TB, server S3Server, secure bool, names ...string) S3Server
 	s.transport = &http.Transport{DisableCompression: true}
 	s.forward = &httputil.ReverseProxy{
 		Rewrite: s.rewrite, ModifyResponse: s.modify, Transport: s.transport,
-		ErrorLog: log.New(io.Discard, "", 0), // ends of calls that a test wants
+		ErrorLog: log.New(io.Discard, "", 0), // tests abort requests deliberately
 	}
 	front := httptest.NewUnstartedServer(s)
 	front.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -80,32 +81,32 @@ func Speak(t testing.TB, server S3Server, secure bool, names ...string) S3Server
 	return server
 }
 
-// speaker is a server that speaks dialects.
-type speaker struct {
+// dialectProxy is the handler of the proxy that Speak starts.
+type dialectProxy struct {
 	dialects  []dialect
-	real      S3Server
+	backend   S3Server
 	target    *url.URL
 	transport *http.Transport
 	forward   *httputil.ReverseProxy
 
-	// mu guards what dialects remember.
+	// mu guards the dialects' state below.
 	mu     sync.Mutex
 	sizes  map[string]int64
 	seen   map[string]bool
 	writes map[string]time.Time
 }
 
-// exchange is one request and its answer.
+// exchange holds the state of one proxied request.
 type exchange struct {
-	server *speaker
-	// changed: its signature is none any more.
+	server *dialectProxy
+	// changed is true if the request was modified and must be signed again.
 	changed bool
 }
 
 type exchangeKey struct{}
 
-// change sets a header, or removes it.
-func (x *exchange) change(r *http.Request, name, value string) {
+// setHeader sets a request header, or removes it if value is empty.
+func (x *exchange) setHeader(r *http.Request, name, value string) {
 	if value == "" {
 		r.Header.Del(name)
 	} else {
@@ -114,114 +115,114 @@ func (x *exchange) change(r *http.Request, name, value string) {
 	x.changed = true
 }
 
-func (s *speaker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *dialectProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x := &exchange{server: s}
 	r = r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x))
-	presigned := r.URL.Query().Has("X-Amz-Signature") // a plain request of a client that speaks no S3
+	presigned := r.URL.Query().Has("X-Amz-Signature") // from an ordinary HTTP client, to which dialects do not apply
 	for _, d := range s.dialects {
-		if !presigned && d.hear(x, w, r) {
+		if !presigned && d.onRequest(x, w, r) {
 			return
 		}
 	}
 	s.forward.ServeHTTP(w, r)
 }
 
-func (s *speaker) rewrite(r *httputil.ProxyRequest) {
+func (s *dialectProxy) rewrite(r *httputil.ProxyRequest) {
 	r.SetURL(s.target)
-	r.Out.Host = r.In.Host // it is signed
+	r.Out.Host = r.In.Host // the signature covers Host
 	if x, _ := r.In.Context().Value(exchangeKey{}).(*exchange); x.changed {
 		s.sign(r.Out)
 	}
 }
 
-func (s *speaker) modify(answer *http.Response) error {
-	x, _ := answer.Request.Context().Value(exchangeKey{}).(*exchange)
+func (s *dialectProxy) modify(resp *http.Response) error {
+	x, _ := resp.Request.Context().Value(exchangeKey{}).(*exchange)
 	for _, d := range s.dialects {
-		if d.answer == nil {
+		if d.onResponse == nil {
 			continue
 		}
-		if err := d.answer(x, answer); err != nil {
+		if err := d.onResponse(x, resp); err != nil {
 			return fmt.Errorf("%s: %w", d.name, err)
 		}
 	}
 	return nil
 }
 
-// sign makes a request one of ours: the real server knows no other keys.
-func (s *speaker) sign(r *http.Request) {
+// sign signs r with the real server's credentials.
+func (s *dialectProxy) sign(r *http.Request) {
 	sum := r.Header.Get("X-Amz-Content-Sha256")
 	if sum == "" {
-		sum = unsigned
+		sum = unsignedPayload
 		r.Header.Set("X-Amz-Content-Sha256", sum)
 	}
 	r.Header.Del("Authorization")
-	keys := aws.Credentials{AccessKeyID: s.real.AccessKey, SecretAccessKey: s.real.SecretKey}
+	keys := aws.Credentials{AccessKeyID: s.backend.AccessKey, SecretAccessKey: s.backend.SecretKey}
 	_ = v4.NewSigner(func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true }).
-		SignHTTP(r.Context(), keys, r, sum, "s3", "us-east-1", time.Now()) // the server refuses what is not signed
+		SignHTTP(r.Context(), keys, r, sum, "s3", "us-east-1", time.Now()) // on failure, the server rejects the unsigned request
 }
 
-// sumOf asks the real server for its checksum of the object that a request was for.
-func (s *speaker) sumOf(asked *http.Request) (string, error) {
-	answer, err := s.head(asked)
+// checksumOf returns the real server's checksum of the object that req refers to.
+func (s *dialectProxy) checksumOf(req *http.Request) (string, error) {
+	resp, err := s.head(req)
 	if err != nil {
 		return "", err
 	}
-	return answer.Get(sumHeader), nil
+	return resp.Get(checksumHeader), nil
 }
 
-// etagOf asks the real server for the version of the object that a request is for; empty without one.
-func (s *speaker) etagOf(asked *http.Request) (string, error) {
-	to := asked.Clone(asked.Context())
+// etagOf returns the real server's ETag of the object that req refers to, or "" if it does not exist.
+func (s *dialectProxy) etagOf(req *http.Request) (string, error) {
+	to := req.Clone(req.Context())
 	to.URL.Scheme, to.URL.Host = s.target.Scheme, s.target.Host
-	answer, err := s.head(to)
+	resp, err := s.head(to)
 	if err != nil {
 		return "", err
 	}
-	return answer.Get("ETag"), nil
+	return resp.Get("ETag"), nil
 }
 
-func (s *speaker) head(asked *http.Request) (http.Header, error) {
-	r, err := http.NewRequestWithContext(asked.Context(), http.MethodHead, asked.URL.String(), nil)
+func (s *dialectProxy) head(req *http.Request) (http.Header, error) {
+	r, err := http.NewRequestWithContext(req.Context(), http.MethodHead, req.URL.String(), nil)
 	if err != nil {
 		return nil, err
 	}
 	r.Header.Set("X-Amz-Checksum-Mode", "ENABLED")
 	s.sign(r)
-	answer, err := s.transport.RoundTrip(r)
+	resp, err := s.transport.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
-	return answer.Header, answer.Body.Close()
+	return resp.Header, resp.Body.Close()
 }
 
-func (s *speaker) noteSize(part string, size int64) {
+func (s *dialectProxy) recordSize(part string, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sizes[part] = size
 }
 
-func (s *speaker) sizeOf(part string) int64 {
+func (s *dialectProxy) sizeOf(part string) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.sizes[part]
 }
 
-// first answers true once for each text.
-func (s *speaker) first(what string) bool {
+// firstTime returns true only the first time that it is called with key.
+func (s *dialectProxy) firstTime(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	first := !s.seen[what]
-	s.seen[what] = true
+	first := !s.seen[key]
+	s.seen[key] = true
 	return first
 }
 
-func (s *speaker) wrote(key string) {
+func (s *dialectProxy) recordWrite(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writes[key] = time.Now()
 }
 
-func (s *speaker) wroteJustNow(key string) bool {
+func (s *dialectProxy) wasJustWritten(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return time.Since(s.writes[key]) < sameKeyPause

@@ -16,7 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// putSmall stores a few bytes and answers their key.
+// putSmall stores three bytes and returns their key.
 func putSmall(ctx context.Context, t *testing.T, s blobs.Store, name blobs.Name) string {
 	t.Helper()
 	w, err := s.Writer(ctx, blobs.Attempt{Name: name, Length: 3})
@@ -31,7 +31,7 @@ func putSmall(ctx context.Context, t *testing.T, s blobs.Store, name blobs.Name)
 	return p.Pieces[0].Key
 }
 
-func deleteKeys(t *testing.T, f Fixture) {
+func testDelete(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	s := f.Nodes[0]
 	var all []string
@@ -42,7 +42,7 @@ func deleteKeys(t *testing.T, f Fixture) {
 	if err := s.Delete(ctx, all...); err != nil {
 		t.Fatalf("Delete: %v", err)
 	}
-	if left := keys(ctx, t, f.Nodes[1], "", ""); len(left) != 0 {
+	if left := listKeys(ctx, t, f.Nodes[1], "", ""); len(left) != 0 {
 		t.Errorf("after Delete: %q", left)
 	}
 	if err := s.Delete(ctx, all...); err != nil {
@@ -54,10 +54,10 @@ func deleteKeys(t *testing.T, f Fixture) {
 	if err := s.Delete(ctx, "../../etc/passwd", "a/b"); err == nil {
 		t.Error("Delete of what is no key is no error")
 	}
-	putSmall(ctx, t, s, blobs.Name{Epoch: "e1", Upload: "u1", Attempt: "again"}) // its folder was removed
+	putSmall(ctx, t, s, blobs.Name{Epoch: "e1", Upload: "u1", Attempt: "again"}) // its directory was removed
 }
 
-func listOrder(t *testing.T, f Fixture) {
+func testListOrder(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	s := f.Nodes[0]
 	var want []string
@@ -84,7 +84,7 @@ func listOrder(t *testing.T, f Fixture) {
 				expect = append(expect, k)
 			}
 		}
-		if got := keys(ctx, t, f.Nodes[1], c.prefix, c.after); !slices.Equal(got, expect) {
+		if got := listKeys(ctx, t, f.Nodes[1], c.prefix, c.after); !slices.Equal(got, expect) {
 			t.Errorf("List(%q, %q) = %q, want %q", c.prefix, c.after, got, expect)
 		}
 	}
@@ -92,11 +92,11 @@ func listOrder(t *testing.T, f Fixture) {
 		if err != nil || o.Size != 3 || time.Since(o.Modified) > time.Hour || time.Since(o.Modified) < -time.Hour {
 			t.Errorf("List yields %+v, %v", o, err)
 		}
-		break // ending early must be fine
+		break // stopping early must work
 	}
 }
 
-func listMultiparts(t *testing.T, f Fixture) {
+func testListMultiparts(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	s := f.Nodes[0]
 	l, done := NewLedger(), NewLedger()
@@ -128,7 +128,7 @@ func listMultiparts(t *testing.T, f Fixture) {
 	}
 }
 
-func presign(t *testing.T, f Fixture) {
+func testPresign(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	key := putSmall(ctx, t, f.Nodes[0], NewLedger().Name())
 	url, err := f.Nodes[1].Presign(ctx, key, time.Minute)
@@ -165,13 +165,13 @@ func presign(t *testing.T, f Fixture) {
 	}
 }
 
-func endedContext(t *testing.T, f Fixture) {
+func testCanceledContext(t *testing.T, f Fixture) {
 	l := NewLedger()
 	put(t.Context(), t, f.Nodes[0], l, Bytes(100), 100)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if f.Heap == 0 {
-		return // all in memory: there is nothing to wait for
+		return // an in-memory store never blocks
 	}
 	for o, err := range f.Nodes[0].List(ctx, "", "") {
 		if err == nil {

@@ -9,15 +9,16 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Shield decorates a store as the product does, with a small limit.
+// Shield wraps store in the same decorators as production, with a low concurrency limit.
 func Shield(store blobs.Store, probe func(context.Context) error) blobs.Store {
 	w := new(Watch)
 	return blobs.Retry(blobs.NewBreaker(blobs.Limit(blobs.Meter(store, w), 8, time.Minute, w), probe, w), w)
 }
 
-// Watch is a blobs.Watcher and blobs.Observer that counts. The zero value is ready; safe for concurrent use.
+// Watch is a blobs.Watcher and blobs.Observer that counts events. The zero value is ready to use, and it is safe for
+// concurrent use.
 type Watch struct {
-	mu     sync.Mutex // guards all below
+	mu     sync.Mutex // guards the fields below
 	counts map[string]int
 	open   bool
 }
@@ -32,7 +33,7 @@ func (w *Watch) add(name string) {
 }
 
 // Refused implements blobs.Watcher.
-func (w *Watch) Refused(why string) { w.add("refused " + why) }
+func (w *Watch) Refused(reason string) { w.add("refused " + reason) }
 
 // Repeated implements blobs.Watcher.
 func (w *Watch) Repeated(action string) { w.add("repeated " + action) }
@@ -47,14 +48,14 @@ func (w *Watch) Opened(open bool) {
 	w.open = open
 }
 
-// Open says whether the breaker is open.
+// Open reports whether the breaker is open.
 func (w *Watch) Open() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.open
 }
 
-// Counts answers how often each thing was told: actions, "refused open", "refused busy", "repeated read".
+// Counts returns the number of events by name: an action, "refused open", "refused busy" or "repeated read".
 func (w *Watch) Counts() map[string]int {
 	w.mu.Lock()
 	defer w.mu.Unlock()

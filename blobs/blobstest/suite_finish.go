@@ -8,7 +8,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-func wrongETag(t *testing.T, f Fixture) {
+func testWrongETag(t *testing.T, f Fixture) {
 	if !f.Multipart {
 		return
 	}
@@ -24,14 +24,14 @@ func wrongETag(t *testing.T, f Fixture) {
 	}
 }
 
-func damagedTail(t *testing.T, f Fixture) {
+func testDamagedTail(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	for _, size := range []int64{1000, f.Part + 1000} {
 		l := NewLedger()
 		data := Bytes(size)
 		if f.Multipart {
 			put(ctx, t, f.Nodes[0], l, data, -1)
-		} else { // two pieces or more, so that the last is a tail
+		} else { // use two attempts, so that the last piece is a tail
 			put(ctx, t, f.Nodes[0], l, data[:size-900], -1)
 			put(ctx, t, f.Nodes[0], l, data[size-900:], -1)
 		}
@@ -62,7 +62,7 @@ func damagedTail(t *testing.T, f Fixture) {
 	}
 }
 
-// resume begins an attempt and answers what the Writer says to that.
+// resume starts and abandons an attempt, and returns the error from starting it.
 func resume(ctx context.Context, s blobs.Store, l *Ledger) error {
 	w, err := s.Writer(ctx, l.Take(s, -1))
 	if err == nil {
@@ -71,12 +71,12 @@ func resume(ctx context.Context, s blobs.Store, l *Ledger) error {
 	return err
 }
 
-func wrongProgress(t *testing.T, f Fixture) {
+func testWrongProgress(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	l := NewLedger()
 	put(ctx, t, f.Nodes[0], l, Bytes(100), 100)
 	good := l.Progress
-	for what, change := range map[string]func(*blobs.Progress){
+	for description, change := range map[string]func(*blobs.Progress){
 		"a size that is not the sum": func(p *blobs.Progress) { p.Size++ },
 		"a key that is none":         func(p *blobs.Progress) { p.Pieces[0].Key = "../../etc/passwd" },
 		"another length": func(p *blobs.Progress) {
@@ -87,13 +87,13 @@ func wrongProgress(t *testing.T, f Fixture) {
 		p.Pieces = append([]blobs.Piece(nil), good.Pieces...)
 		change(&p)
 		if done, err := f.Nodes[0].Finish(ctx, l.Name(), p); err == nil {
-			t.Errorf("Finish with %s answers %q", what, done.Key)
+			t.Errorf("Finish with %s answers %q", description, done.Key)
 		}
 	}
 	finish(ctx, t, f.Nodes[0], l, Bytes(100))
 }
 
-func finishTwice(t *testing.T, f Fixture) {
+func testFinishTwice(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	for _, size := range []int64{0, 10, f.Part + 10} {
 		data := Bytes(size)
@@ -112,12 +112,12 @@ func finishTwice(t *testing.T, f Fixture) {
 		if first != second {
 			t.Errorf("Finish twice: %+v, then %+v", first, second)
 		}
-		same(ctx, t, f.Nodes[0], second.Key, data)
+		checkStored(ctx, t, f.Nodes[0], second.Key, data)
 	}
 }
 
-// finishElsewhere: the answer of the first Finish is lost; the client's retry is another attempt on another node.
-func finishElsewhere(t *testing.T, f Fixture) {
+// testFinishOnOtherNode loses the response to the first Finish. The client retries with another attempt on another node.
+func testFinishOnOtherNode(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	for _, size := range []int64{0, 10, 2 * f.Part, f.Part + 10} {
 		data := Bytes(size)
@@ -134,7 +134,7 @@ func finishElsewhere(t *testing.T, f Fixture) {
 	}
 }
 
-func abort(t *testing.T, f Fixture) {
+func testAbort(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	s := f.Nodes[0]
 	l := NewLedger()

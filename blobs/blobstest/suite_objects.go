@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-func objects(t *testing.T, f Fixture) {
+func testObjects(t *testing.T, f Fixture) {
 	if f.Objects == nil {
 		return
 	}
@@ -60,12 +60,12 @@ func objects(t *testing.T, f Fixture) {
 	}
 }
 
-func objectsRace(t *testing.T, f Fixture) {
+func testObjectsRace(t *testing.T, f Fixture) {
 	if f.Objects == nil {
 		return
 	}
 	ctx := testContext(t)
-	race := func(what string, lose error, put func(o blobs.Objects, body []byte) error) (winner int64) {
+	race := func(op string, loserErr error, put func(o blobs.Objects, body []byte) error) (winner int64) {
 		t.Helper()
 		var won atomic.Int64
 		var all sync.WaitGroup
@@ -80,14 +80,14 @@ func objectsRace(t *testing.T, f Fixture) {
 					mu.Lock()
 					winner = int64(n)
 					mu.Unlock()
-				case !errors.Is(err, lose):
-					t.Errorf("%s: %v, want %v", what, err, lose)
+				case !errors.Is(err, loserErr):
+					t.Errorf("%s: %v, want %v", op, err, loserErr)
 				}
 			})
 		}
 		all.Wait()
 		if won.Load() != 1 {
-			t.Errorf("%s: %d of 16 succeeded, want 1", what, won.Load())
+			t.Errorf("%s: %d of 16 succeeded, want 1", op, won.Load())
 		}
 		return winner
 	}
