@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// Fault answers a request in the registry's place. next is the registry.
+// Fault handles a request in place of the registry. next is the registry's normal handler.
 type Fault func(w http.ResponseWriter, req *http.Request, next http.Handler)
 
-type planned struct {
+type plannedFault struct {
 	method, pathPart string
-	// left is below 0 for a fault without end.
+	// left is the number of requests that remain to be affected, or negative for unlimited.
 	left  int
 	fault Fault
 }
 
-// Fail has a fault answer the next so many requests with a method, and a part in their path; with 0, all until it is undone.
-// Empty strings fit all. Of several faults that fit, the oldest answers.
+// Fail applies f to the next times requests that have the given method and contain pathPart in their path. If times is 0,
+// it applies until undo is called. Empty strings match all requests. If several faults match, the oldest applies.
 func (r *Registry) Fail(method, pathPart string, times int, f Fault) (undo func()) {
 	defer r.lock()()
-	p := &planned{method, pathPart, times, f}
+	p := &plannedFault{method, pathPart, times, f}
 	if times == 0 {
 		p.left = -1
 	}
@@ -33,11 +33,11 @@ func (r *Registry) Fail(method, pathPart string, times int, f Fault) (undo func(
 	}
 }
 
-func instead(h http.HandlerFunc) Fault {
+func handlerFault(h http.HandlerFunc) Fault {
 	return func(w http.ResponseWriter, req *http.Request, _ http.Handler) { h(w, req) }
 }
 
-// Status answers with an error as a registry words it.
+// Status responds with the given status and a registry error body.
 func Status(status int) Fault {
 	code := map[int]string{401: "UNAUTHORIZED", 403: "DENIED", 404: "NAME_UNKNOWN", 405: "UNSUPPORTED", 429: "TOOMANYREQUESTS"}[status]
 	if code == "" {
@@ -45,11 +45,11 @@ func Status(status int) Fault {
 	}
 	return func(w http.ResponseWriter, req *http.Request, _ http.Handler) {
 		w.Header().Set("Docker-Distribution-Api-Version", "registry/2.0")
-		refuse(status, code)(w, req)
+		errorHandler(status, code)(w, req)
 	}
 }
 
-// Limit answers 429 with Retry-After, in whole seconds.
+// Limit responds with 429 and a Retry-After header in whole seconds.
 func Limit(retryAfter time.Duration) Fault {
 	return func(w http.ResponseWriter, req *http.Request, next http.Handler) {
 		w.Header().Set("Retry-After", strconv.Itoa(int(retryAfter.Seconds())))
@@ -57,22 +57,22 @@ func Limit(retryAfter time.Duration) Fault {
 	}
 }
 
-// HTML answers with a web page, as a balancer or a captive portal does.
+// HTML responds with a web page, as a load balancer or captive portal does.
 func HTML(status int) Fault {
-	return instead(reply(status, "text/html; charset=utf-8", []byte("<html><body>Something went wrong</body></html>")))
+	return handlerFault(reply(status, "text/html; charset=utf-8", []byte("<html><body>Something went wrong</body></html>")))
 }
 
-// Full answers as distribution does whose disk is full.
+// Full responds as Distribution does when its disk is full.
 func Full() Fault {
-	return instead(refuseWith(http.StatusInternalServerError, "UNKNOWN", "write data: no space left on device"))
+	return handlerFault(errorHandlerWithMessage(http.StatusInternalServerError, "UNKNOWN", "write data: no space left on device"))
 }
 
-// Down breaks the connection without an answer.
+// Down aborts the connection without responding.
 func Down() Fault {
 	return func(http.ResponseWriter, *http.Request, http.Handler) { panic(http.ErrAbortHandler) }
 }
 
-// Hang never answers.
+// Hang never responds.
 func Hang() Fault {
 	return func(_ http.ResponseWriter, req *http.Request, _ http.Handler) {
 		<-req.Context().Done()
@@ -80,7 +80,7 @@ func Hang() Fault {
 	}
 }
 
-// Slow answers rightly, after a while.
+// Slow responds normally after the delay d.
 func Slow(d time.Duration) Fault {
 	return func(w http.ResponseWriter, req *http.Request, next http.Handler) {
 		select {
@@ -92,7 +92,7 @@ func Slow(d time.Duration) Fault {
 	}
 }
 
-// Before answers rightly, after a function has run that may change the registry.
+// Before calls f, which may modify the registry, and then responds normally.
 func Before(f func()) Fault {
 	return func(w http.ResponseWriter, req *http.Request, next http.Handler) {
 		f()
@@ -100,27 +100,27 @@ func Before(f func()) Fault {
 	}
 }
 
-// headed sends the headers of the right answer, and answers its body.
-func headed(w http.ResponseWriter, req *http.Request, next http.Handler) []byte {
-	right := httptest.NewRecorder()
-	next.ServeHTTP(right, req)
-	maps.Copy(w.Header(), right.Header())
-	w.WriteHeader(right.Code)
-	return right.Body.Bytes()
+// sendHeaders sends the headers of the normal response and returns its body.
+func sendHeaders(w http.ResponseWriter, req *http.Request, next http.Handler) []byte {
+	recorder := httptest.NewRecorder()
+	next.ServeHTTP(recorder, req)
+	maps.Copy(w.Header(), recorder.Header())
+	w.WriteHeader(recorder.Code)
+	return recorder.Body.Bytes()
 }
 
-// halved sends the first half of the right answer, and answers the second.
-func halved(w http.ResponseWriter, req *http.Request, next http.Handler) []byte {
-	body := headed(w, req, next)
+// sendFirstHalf sends the first half of the normal response's body and returns the second half.
+func sendFirstHalf(w http.ResponseWriter, req *http.Request, next http.Handler) []byte {
+	body := sendHeaders(w, req, next)
 	w.Write(body[:len(body)/2])
-	_ = http.NewResponseController(w).Flush() // a client that has gone needs nothing
+	_ = http.NewResponseController(w).Flush() // fails only if the client has disconnected
 	return body[len(body)/2:]
 }
 
-// Half sends half of the body, and breaks the connection.
+// Half sends half of the body and then aborts the connection.
 func Half() Fault {
 	return func(w http.ResponseWriter, req *http.Request, next http.Handler) {
-		halved(w, req, next)
+		sendFirstHalf(w, req, next)
 		panic(http.ErrAbortHandler)
 	}
 }
@@ -128,7 +128,7 @@ func Half() Fault {
 // Stall sends half of the body, and the rest once release is closed.
 func Stall(release <-chan struct{}) Fault {
 	return func(w http.ResponseWriter, req *http.Request, next http.Handler) {
-		rest := halved(w, req, next)
+		rest := sendFirstHalf(w, req, next)
 		select {
 		case <-release:
 			w.Write(rest)
@@ -138,10 +138,10 @@ func Stall(release <-chan struct{}) Fault {
 	}
 }
 
-// Lie sends the right headers, and a body that differs in one bit.
+// Lie sends the correct headers and a body with one bit flipped.
 func Lie() Fault {
 	return func(w http.ResponseWriter, req *http.Request, next http.Handler) {
-		body := headed(w, req, next)
+		body := sendHeaders(w, req, next)
 		if len(body) > 0 {
 			body[len(body)/2] ^= 1
 		}

@@ -1,11 +1,12 @@
-// Package remotetest is a registry in memory, for tests of what speaks to other registries: it answers as distribution does,
-// notes what it is asked, and fails on demand in the ways in which real ones do.
+// Package remotetest provides an in-memory registry for testing registry clients. It behaves like CNCF Distribution,
+// records requests, and can inject the failures that real registries show.
 //
-// It checks digests, and that a manifest's layers and children are there. It knows one user, who may do everything.
+// It verifies digests and checks that a manifest's layers and children exist. It has a single user, who has all
+// permissions.
 package remotetest
 
 import (
-	_ "crypto/sha256" // go-digest knows the algorithms that are linked
+	_ "crypto/sha256" // registers the algorithm with go-digest
 	_ "crypto/sha512"
 	"encoding/json"
 	"maps"
@@ -19,34 +20,36 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// URL is an address for a Registry that is reached by its Transport. No name under .test resolves.
+// URL is an address to use with Registry.Transport. Names under .test never resolve.
 const URL = "https://upstream.test"
 
-// Options say what kind of registry it is. The zero value asks for no login, and can do everything.
+// Options configures a Registry. The zero value requires no authentication and enables all features.
 type Options struct {
 	User, Password string
-	// Tokens has clients log in at /token, anonymous ones too. Otherwise a User logs in with each request.
+	// Tokens requires all clients, including anonymous ones, to get a token from /token. Otherwise, setting User enables
+	// basic authentication.
 	Tokens                            bool
 	NoReferrers, NoMount, NoTagDelete bool
-	// PageSize bounds the pages of lists.
+	// PageSize limits the entries per page of a listing.
 	PageSize int
-	// PullLimit is how many GETs of manifests are answered before 429, with Docker Hub's headers.
+	// PullLimit is the number of manifest GET requests allowed before 429 responses. It also enables Docker Hub's rate
+	// limit headers.
 	PullLimit int
 }
 
-// Registry is an http.Handler, safe for concurrent use.
+// Registry is an in-memory registry. It implements http.Handler and is safe for concurrent use.
 type Registry struct {
 	sent atomic.Int64
 
-	mu           sync.Mutex // guards all below
+	mu           sync.Mutex // guards the fields below
 	options      Options
 	repositories map[string]*repository
 	uploads      map[string][]byte
-	// tokens has the scopes of each.
+	// tokens maps each valid token to its scopes.
 	tokens                map[string][]string
 	logins, pulls, serial int
 	requests              []string
-	faults                []*planned
+	faults                []*plannedFault
 }
 
 type repository struct {
@@ -55,7 +58,7 @@ type repository struct {
 	tags      map[string]digest.Digest
 }
 
-// Image is a manifest or an index that the registry was given.
+// Image is a manifest or index that was added to the registry.
 type Image struct {
 	v1.Descriptor
 	Body   []byte
@@ -63,7 +66,7 @@ type Image struct {
 	Layers []v1.Descriptor
 }
 
-// New makes an empty one.
+// New returns an empty Registry.
 func New(o Options) *Registry {
 	return &Registry{options: o, repositories: map[string]*repository{}, uploads: map[string][]byte{}, tokens: map[string][]string{}}
 }
@@ -73,7 +76,7 @@ func (r *Registry) lock() (unlock func()) {
 	return r.mu.Unlock
 }
 
-// find answers an empty repository for one that is not there, and made makes it.
+// find returns the named repository, or a temporary empty one if it does not exist.
 func (r *Registry) find(name string) *repository {
 	if found := r.repositories[name]; found != nil {
 		return found
@@ -81,23 +84,23 @@ func (r *Registry) find(name string) *repository {
 	return &repository{map[digest.Digest][]byte{}, map[digest.Digest]Image{}, map[string]digest.Digest{}}
 }
 
-func (r *Registry) made(name string) *repository {
+func (r *Registry) findOrCreate(name string) *repository {
 	r.repositories[name] = r.find(name)
 	return r.repositories[name]
 }
 
-// AddBlob stores a blob, and describes it as a layer.
+// AddBlob stores a blob and returns a layer descriptor for it.
 func (r *Registry) AddBlob(repo string, b []byte) v1.Descriptor {
 	defer r.lock()()
 	d := digest.FromBytes(b)
-	r.made(repo).blobs[d] = b
+	r.findOrCreate(repo).blobs[d] = b
 	return v1.Descriptor{MediaType: v1.MediaTypeImageLayerGzip, Digest: d, Size: int64(len(b))}
 }
 
-// AddManifest stores any bytes as a manifest, under a tag unless that is empty.
+// AddManifest stores body as a manifest without validating it, and tags it unless tag is empty.
 func (r *Registry) AddManifest(repo, tag, mediaType string, body []byte) v1.Descriptor {
 	defer r.lock()()
-	return r.made(repo).put(tag, mediaType, digest.FromBytes(body), body)
+	return r.findOrCreate(repo).put(tag, mediaType, digest.FromBytes(body), body)
 }
 
 func (p *repository) put(tag, mediaType string, d digest.Digest, body []byte) v1.Descriptor {
@@ -108,13 +111,13 @@ func (p *repository) put(tag, mediaType string, d digest.Digest, body []byte) v1
 	return p.manifests[d].Descriptor
 }
 
-// encode is for types that cannot fail it.
+// encode returns the JSON of v, whose type must always marshal successfully.
 func encode(v any) []byte {
 	b, _ := json.Marshal(v)
 	return b
 }
 
-// AddImage stores an image with its layers and a configuration. The same layers make the same image.
+// AddImage stores an image with the given layers and a configuration. The same layers produce the same digest.
 func (r *Registry) AddImage(repo, tag string, layers ...[]byte) Image {
 	m := v1.Manifest{Layers: []v1.Descriptor{}}
 	config := v1.Image{Platform: v1.Platform{OS: "linux", Architecture: "amd64"}, RootFS: v1.RootFS{Type: "layers"}}
@@ -124,33 +127,34 @@ func (r *Registry) AddImage(repo, tag string, layers ...[]byte) Image {
 	}
 	m.Config = r.AddBlob(repo, encode(config))
 	m.Config.MediaType = v1.MediaTypeImageConfig
-	return r.add(repo, tag, m)
+	return r.addImageManifest(repo, tag, m)
 }
 
-func (r *Registry) add(repo, tag string, m v1.Manifest) Image {
+func (r *Registry) addImageManifest(repo, tag string, m v1.Manifest) Image {
 	m.SchemaVersion, m.MediaType = 2, v1.MediaTypeImageManifest
 	body := encode(m)
 	return Image{r.AddManifest(repo, tag, m.MediaType, body), body, m.Config, m.Layers}
 }
 
-func index(children []v1.Descriptor) []byte {
+func encodeIndex(children []v1.Descriptor) []byte {
 	return encode(v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: append([]v1.Descriptor{}, children...)})
 }
 
-// AddIndex stores an index, whether its children are there or not.
+// AddIndex stores an index without checking that its children exist.
 func (r *Registry) AddIndex(repo, tag string, children ...v1.Descriptor) Image {
-	body := index(children)
+	body := encodeIndex(children)
 	return Image{Descriptor: r.AddManifest(repo, tag, v1.MediaTypeImageIndex, body), Body: body}
 }
 
-// AddReferrer stores an artifact of one layer about a subject. With NoReferrers it keeps the fallback tag, as a client would.
+// AddReferrer stores a single-layer artifact that refers to subject. With NoReferrers, it updates the fallback tag as a
+// client would.
 func (r *Registry) AddReferrer(repo string, subject v1.Descriptor, artifactType string, payload []byte) Image {
 	config := r.AddBlob(repo, []byte("{}"))
 	config.MediaType = v1.MediaTypeEmptyJSON
-	image := r.add(repo, "", v1.Manifest{ArtifactType: artifactType, Config: config, Layers: []v1.Descriptor{r.AddBlob(repo, payload)}, Subject: &subject})
+	image := r.addImageManifest(repo, "", v1.Manifest{ArtifactType: artifactType, Config: config, Layers: []v1.Descriptor{r.AddBlob(repo, payload)}, Subject: &subject})
 	defer r.lock()()
-	if p := r.made(repo); r.options.NoReferrers {
-		body := index(p.referrers(subject.Digest))
+	if p := r.findOrCreate(repo); r.options.NoReferrers {
+		body := encodeIndex(p.referrers(subject.Digest))
 		p.put(strings.Replace(subject.Digest.String(), ":", "-", 1), v1.MediaTypeImageIndex, digest.FromBytes(body), body)
 	}
 	return image
@@ -162,16 +166,16 @@ func (p *repository) referrers(subject digest.Digest) (found []v1.Descriptor) {
 		if json.Unmarshal(p.manifests[d].Body, &m) != nil || m.Subject == nil || m.Subject.Digest != subject {
 			continue
 		}
-		one := p.manifests[d].Descriptor
-		if one.ArtifactType, one.Annotations = m.ArtifactType, m.Annotations; m.ArtifactType == "" {
-			one.ArtifactType = m.Config.MediaType
+		desc := p.manifests[d].Descriptor
+		if desc.ArtifactType, desc.Annotations = m.ArtifactType, m.Annotations; m.ArtifactType == "" {
+			desc.ArtifactType = m.Config.MediaType
 		}
-		found = append(found, one)
+		found = append(found, desc)
 	}
 	return found
 }
 
-// Remove deletes a tag, or the blob or the manifest of a digest with its tags, whatever needs it.
+// Remove deletes a tag or, for a digest, the blob or the manifest and its tags. It does not check for references.
 func (r *Registry) Remove(repo, ref string) {
 	defer r.lock()()
 	r.find(repo).remove(ref)
@@ -183,19 +187,19 @@ func (p *repository) remove(ref string) {
 	maps.DeleteFunc(p.tags, func(tag string, d digest.Digest) bool { return tag == ref || d.String() == ref })
 }
 
-// Tag answers what a tag names; empty if it is not there.
+// Tag returns the digest that tag points to, or "" if the tag does not exist.
 func (r *Registry) Tag(repo, tag string) digest.Digest {
 	defer r.lock()()
 	return r.find(repo).tags[tag]
 }
 
-// Tags answers those of a repository, sorted.
+// Tags returns the sorted tags of a repository.
 func (r *Registry) Tags(repo string) []string {
 	defer r.lock()()
 	return slices.Sorted(maps.Keys(r.find(repo).tags))
 }
 
-// Has says whether a repository has a blob or a manifest.
+// Has reports whether a repository contains a blob or manifest with the digest d.
 func (r *Registry) Has(repo string, d digest.Digest) bool {
 	defer r.lock()()
 	return r.find(repo).has(d)
@@ -207,50 +211,52 @@ func (p *repository) has(d digest.Digest) bool {
 	return blob || manifest
 }
 
-// SetPassword changes the user's, and ends all tokens.
+// SetPassword changes the user's password and revokes all tokens.
 func (r *Registry) SetPassword(password string) {
 	defer r.lock()()
 	r.options.Password = password
 	clear(r.tokens)
 }
 
-// ExpireTokens ends all tokens before their time.
+// ExpireTokens revokes all tokens.
 func (r *Registry) ExpireTokens() {
 	defer r.lock()()
 	clear(r.tokens)
 }
 
-// Refill makes all of Options.PullLimit remain again.
+// Refill resets the count of pulls against Options.PullLimit.
 func (r *Registry) Refill() {
 	defer r.lock()()
 	r.pulls = 0
 }
 
-// Requests answers "GET /v2/a/tags/list" and the like for all so far, but for those that lacked a login.
+// Requests returns all requests so far in the form "GET /v2/a/tags/list", except those that received an authentication
+// challenge.
 func (r *Registry) Requests() []string {
 	defer r.lock()()
 	return slices.Clone(r.requests)
 }
 
-// Count counts those of Requests that have a method, and a part in their path. Empty strings fit all.
+// Count returns the number of Requests that have the given method and contain pathPart in their path. Empty strings match
+// all requests.
 func (r *Registry) Count(method, pathPart string) (n int) {
 	for _, request := range r.Requests() {
-		if m, path, _ := strings.Cut(request, " "); fits(method, pathPart, m, path) {
+		if m, path, _ := strings.Cut(request, " "); matchesRequest(method, pathPart, m, path) {
 			n++
 		}
 	}
 	return n
 }
 
-func fits(wantMethod, pathPart, method, path string) bool {
+func matchesRequest(wantMethod, pathPart, method, path string) bool {
 	return (wantMethod == "" || wantMethod == method) && strings.Contains(path, pathPart)
 }
 
-// Logins counts the requests for tokens, refused ones too.
+// Logins returns the number of token requests, including rejected ones.
 func (r *Registry) Logins() int {
 	defer r.lock()()
 	return r.logins
 }
 
-// BytesSent counts those of the bodies of blobs and manifests.
+// BytesSent returns the total size of the blob and manifest bodies that were sent.
 func (r *Registry) BytesSent() int64 { return r.sent.Load() }

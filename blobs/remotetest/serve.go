@@ -20,22 +20,22 @@ import (
 
 var route = regexp.MustCompile(`^/v2/(.+?)/(manifests|blobs/uploads|blobs|tags|referrers)/([^/]*)$`)
 
-// ServeHTTP answers the distribution API under /v2/, and logins at /token.
+// ServeHTTP serves the distribution API under /v2/ and tokens at /token.
 func (r *Registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	fault, answer := r.admit(req)
+	fault, handler := r.admit(req)
 	var next http.Handler = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		body, err := io.ReadAll(req.Body)
 		if err != nil {
 			panic(http.ErrAbortHandler)
 		}
 		w.Header().Set("Docker-Distribution-Api-Version", "registry/2.0")
-		if answer == nil {
-			answer = r.answer(w.Header(), req, body)
+		if handler == nil {
+			handler = r.dispatch(w.Header(), req, body)
 		}
-		answer(w, req) // without the lock: the client may be slow
+		handler(w, req) // without the lock, because the client may be slow
 	})
 	if req.Method == http.MethodGet && (strings.Contains(req.URL.Path, "/blobs/") || strings.Contains(req.URL.Path, "/manifests/")) {
-		w = &counted{ResponseWriter: w, registry: r}
+		w = &countingWriter{ResponseWriter: w, registry: r}
 	}
 	if fault != nil {
 		fault(w, req, next)
@@ -44,7 +44,8 @@ func (r *Registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// admit notes a request and finds its fault, or answers its challenge. Faults of everything come before the login.
+// admit records a request, and returns its fault and authentication challenge, if any. Faults without a pathPart also
+// apply to unauthenticated requests.
 func (r *Registry) admit(req *http.Request) (Fault, http.HandlerFunc) {
 	defer r.lock()()
 	challenge := r.challenge(req)
@@ -52,7 +53,7 @@ func (r *Registry) admit(req *http.Request) (Fault, http.HandlerFunc) {
 		r.requests = append(r.requests, req.Method+" "+req.URL.Path)
 	}
 	for _, p := range r.faults {
-		if p.left != 0 && fits(p.method, p.pathPart, req.Method, req.URL.Path) && (challenge == nil || p.pathPart == "") {
+		if p.left != 0 && matchesRequest(p.method, p.pathPart, req.Method, req.URL.Path) && (challenge == nil || p.pathPart == "") {
 			p.left--
 			return p.fault, challenge
 		}
@@ -60,13 +61,13 @@ func (r *Registry) admit(req *http.Request) (Fault, http.HandlerFunc) {
 	return nil, challenge
 }
 
-func (r *Registry) knows(req *http.Request) bool {
+func (r *Registry) hasValidPassword(req *http.Request) bool {
 	user, password, _ := req.BasicAuth()
 	return r.options.User == "" || user == r.options.User && password == r.options.Password
 }
 
 func (r *Registry) challenge(req *http.Request) http.HandlerFunc {
-	if req.URL.Path == "/token" || !r.options.Tokens && r.knows(req) {
+	if req.URL.Path == "/token" || !r.options.Tokens && r.hasValidPassword(req) {
 		return nil
 	}
 	challenge := `Basic realm="remotetest"`
@@ -85,7 +86,7 @@ func (r *Registry) challenge(req *http.Request) http.HandlerFunc {
 	}
 	return func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Www-Authenticate", challenge)
-		refuse(http.StatusUnauthorized, "UNAUTHORIZED")(w, req)
+		errorHandler(http.StatusUnauthorized, "UNAUTHORIZED")(w, req)
 	}
 }
 
@@ -100,11 +101,11 @@ func allows(scopes []string, req *http.Request) bool {
 	})
 }
 
-func refuse(status int, code string) http.HandlerFunc {
-	return refuseWith(status, code, strings.ToLower(strings.ReplaceAll(code, "_", " ")))
+func errorHandler(status int, code string) http.HandlerFunc {
+	return errorHandlerWithMessage(status, code, strings.ToLower(strings.ReplaceAll(code, "_", " ")))
 }
 
-func refuseWith(status int, code, message string) http.HandlerFunc {
+func errorHandlerWithMessage(status int, code, message string) http.HandlerFunc {
 	return reply(status, "application/json", encode(map[string]any{"errors": []any{map[string]string{"code": code, "message": message}}}))
 }
 
@@ -119,7 +120,7 @@ func reply(status int, mediaType string, body []byte) http.HandlerFunc {
 	}
 }
 
-func (r *Registry) answer(h http.Header, req *http.Request, body []byte) http.HandlerFunc {
+func (r *Registry) dispatch(h http.Header, req *http.Request, body []byte) http.HandlerFunc {
 	defer r.lock()()
 	switch req.URL.Path {
 	case "/token":
@@ -137,11 +138,11 @@ func (r *Registry) answer(h http.Header, req *http.Request, body []byte) http.Ha
 	switch parts[2] {
 	case "tags":
 		if r.repositories[name] == nil {
-			return refuse(http.StatusNotFound, "NAME_UNKNOWN")
+			return errorHandler(http.StatusNotFound, "NAME_UNKNOWN")
 		}
 		return r.page(h, req, "tags", slices.Sorted(maps.Keys(r.find(name).tags)))
 	case "referrers":
-		return reply(http.StatusOK, v1.MediaTypeImageIndex, index(r.find(name).referrers(digest.Digest(ref))))
+		return reply(http.StatusOK, v1.MediaTypeImageIndex, encodeIndex(r.find(name).referrers(digest.Digest(ref))))
 	case "blobs/uploads":
 		return r.upload(h, req, name, ref, body)
 	case "manifests":
@@ -152,7 +153,7 @@ func (r *Registry) answer(h http.Header, req *http.Request, body []byte) http.Ha
 	}
 	blob, ok := r.find(name).blobs[digest.Digest(ref)]
 	if !ok {
-		return refuse(http.StatusNotFound, "BLOB_UNKNOWN")
+		return errorHandler(http.StatusNotFound, "BLOB_UNKNOWN")
 	}
 	h.Set("Docker-Content-Digest", ref)
 	h.Set("Content-Type", "application/octet-stream")
@@ -162,8 +163,8 @@ func (r *Registry) answer(h http.Header, req *http.Request, body []byte) http.Ha
 }
 
 func (r *Registry) login(req *http.Request) http.HandlerFunc {
-	if r.logins++; !r.knows(req) {
-		return refuse(http.StatusUnauthorized, "UNAUTHORIZED")
+	if r.logins++; !r.hasValidPassword(req) {
+		return errorHandler(http.StatusUnauthorized, "UNAUTHORIZED")
 	}
 	token := fmt.Sprintf("token-%d", r.logins)
 	r.tokens[token] = req.URL.Query()["scope"]
@@ -195,9 +196,9 @@ func (r *Registry) manifest(h http.Header, req *http.Request, name, ref string) 
 	m, ok := p.manifests[d]
 	switch {
 	case !ok:
-		return refuse(http.StatusNotFound, "MANIFEST_UNKNOWN")
+		return errorHandler(http.StatusNotFound, "MANIFEST_UNKNOWN")
 	case req.Method == http.MethodDelete && tagged && r.options.NoTagDelete:
-		return refuse(http.StatusBadRequest, "DIGEST_INVALID") // as distribution 2 does
+		return errorHandler(http.StatusBadRequest, "DIGEST_INVALID") // as Distribution 2 does
 	case req.Method == http.MethodDelete:
 		p.remove(ref)
 		return reply(http.StatusAccepted, "", nil)
@@ -209,14 +210,14 @@ func (r *Registry) manifest(h http.Header, req *http.Request, name, ref string) 
 		h.Set("Ratelimit-Limit", fmt.Sprintf("%d;w=21600", limit))
 		h.Set("Ratelimit-Remaining", fmt.Sprintf("%d;w=21600", max(limit-r.pulls, 0)))
 		if req.Method == http.MethodGet && r.pulls > limit {
-			return refuse(http.StatusTooManyRequests, "TOOMANYREQUESTS")
+			return errorHandler(http.StatusTooManyRequests, "TOOMANYREQUESTS")
 		}
 	}
 	h.Set("Docker-Content-Digest", d.String())
 	return reply(http.StatusOK, m.MediaType, m.Body)
 }
 
-func fitting(ref string, body []byte) bool {
+func matchesDigest(ref string, body []byte) bool {
 	d := digest.Digest(ref)
 	return d.Validate() == nil && d.Algorithm().FromBytes(body) == d
 }
@@ -224,8 +225,8 @@ func fitting(ref string, body []byte) bool {
 func (r *Registry) putManifest(h http.Header, req *http.Request, name, ref string, body []byte) http.HandlerFunc {
 	d, tag := digest.FromBytes(body), ref
 	if strings.Contains(ref, ":") {
-		if d, tag = digest.Digest(ref), ""; !fitting(ref, body) {
-			return refuse(http.StatusBadRequest, "DIGEST_INVALID")
+		if d, tag = digest.Digest(ref), ""; !matchesDigest(ref, body) {
+			return errorHandler(http.StatusBadRequest, "DIGEST_INVALID")
 		}
 	}
 	var m struct {
@@ -233,14 +234,14 @@ func (r *Registry) putManifest(h http.Header, req *http.Request, name, ref strin
 		Layers, Manifests []v1.Descriptor
 	}
 	if json.Unmarshal(body, &m) != nil {
-		return refuse(http.StatusBadRequest, "MANIFEST_INVALID")
+		return errorHandler(http.StatusBadRequest, "MANIFEST_INVALID")
 	}
 	for _, needed := range slices.Concat(m.Layers, m.Manifests, []v1.Descriptor{m.Config}) {
 		if needed.Digest != "" && len(needed.URLs) == 0 && !r.find(name).has(needed.Digest) {
-			return refuse(http.StatusBadRequest, "MANIFEST_BLOB_UNKNOWN")
+			return errorHandler(http.StatusBadRequest, "MANIFEST_BLOB_UNKNOWN")
 		}
 	}
-	r.made(name).put(tag, req.Header.Get("Content-Type"), d, body)
+	r.findOrCreate(name).put(tag, req.Header.Get("Content-Type"), d, body)
 	if h.Set("Docker-Content-Digest", d.String()); m.Subject.Digest != "" && !r.options.NoReferrers {
 		h.Set("Oci-Subject", m.Subject.Digest.String())
 	}
@@ -252,7 +253,7 @@ func (r *Registry) upload(h http.Header, req *http.Request, name, id string, bod
 	if req.Method == http.MethodPost {
 		d := digest.Digest(query.Get("mount"))
 		if blob, ok := r.find(query.Get("from")).blobs[d]; ok && !r.options.NoMount {
-			r.made(name).blobs[d] = blob
+			r.findOrCreate(name).blobs[d] = blob
 			return reply(http.StatusCreated, "", nil)
 		}
 		r.serial++
@@ -261,7 +262,7 @@ func (r *Registry) upload(h http.Header, req *http.Request, name, id string, bod
 	}
 	before, ok := r.uploads[id]
 	if !ok {
-		return refuse(http.StatusNotFound, "BLOB_UPLOAD_UNKNOWN")
+		return errorHandler(http.StatusNotFound, "BLOB_UPLOAD_UNKNOWN")
 	}
 	delete(r.uploads, id)
 	body = append(before, body...)
@@ -272,29 +273,29 @@ func (r *Registry) upload(h http.Header, req *http.Request, name, id string, bod
 		r.uploads[id] = body
 		h.Set("Location", "/v2/"+name+"/blobs/uploads/"+id+"?_state=a")
 		return reply(http.StatusAccepted, "", nil)
-	case !fitting(query.Get("digest"), body):
-		return refuse(http.StatusBadRequest, "DIGEST_INVALID")
+	case !matchesDigest(query.Get("digest"), body):
+		return errorHandler(http.StatusBadRequest, "DIGEST_INVALID")
 	}
-	r.made(name).blobs[digest.Digest(query.Get("digest"))] = body
+	r.findOrCreate(name).blobs[digest.Digest(query.Get("digest"))] = body
 	return reply(http.StatusCreated, "", nil)
 }
 
-// counted counts the bytes of a successful answer, before the client can have them.
-type counted struct {
+// countingWriter counts the bytes of a successful response before sending them.
+type countingWriter struct {
 	http.ResponseWriter
 	registry *Registry
-	refused  bool
+	failed   bool
 }
 
-func (c *counted) Unwrap() http.ResponseWriter { return c.ResponseWriter }
+func (c *countingWriter) Unwrap() http.ResponseWriter { return c.ResponseWriter }
 
-func (c *counted) WriteHeader(status int) {
-	c.refused = status >= http.StatusMultipleChoices
+func (c *countingWriter) WriteHeader(status int) {
+	c.failed = status >= http.StatusMultipleChoices
 	c.ResponseWriter.WriteHeader(status)
 }
 
-func (c *counted) Write(p []byte) (int, error) {
-	if !c.refused {
+func (c *countingWriter) Write(p []byte) (int, error) {
+	if !c.failed {
 		c.registry.sent.Add(int64(len(p)))
 	}
 	return c.ResponseWriter.Write(p)

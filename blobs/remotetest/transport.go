@@ -8,18 +8,18 @@ import (
 	"strconv"
 )
 
-// Transport reaches the registry without a socket, under any host's name.
+// Transport returns a RoundTripper that calls the registry in process, for any host name.
 func (r *Registry) Transport() http.RoundTripper { return Transport(r) }
 
-// Transport reaches a handler without a socket, and streams its answers. The handler runs in a goroutine that ends with the
-// request's context, or when the body is read or closed.
-func Transport(h http.Handler) http.RoundTripper { return direct{h} }
+// Transport returns a RoundTripper that calls h in process and streams its responses. The handler runs in a goroutine
+// that ends when the request's context is done, or when the response body is fully read or closed.
+func Transport(h http.Handler) http.RoundTripper { return handlerTransport{h} }
 
-type direct struct{ handler http.Handler }
+type handlerTransport struct{ handler http.Handler }
 
 var errBroken = errors.New("connection reset by peer")
 
-func (d direct) RoundTrip(req *http.Request) (*http.Response, error) {
+func (d handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err := req.Context().Err(); err != nil {
 		return nil, err
 	}
@@ -30,12 +30,12 @@ func (d direct) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	from, to := io.Pipe()
 	context.AfterFunc(ctx, func() { to.CloseWithError(ctx.Err()) })
-	w := &piped{header: http.Header{}, body: to, head: req.Method == http.MethodHead, headed: make(chan *http.Response, 1)}
+	w := &pipeResponseWriter{header: http.Header{}, body: to, head: req.Method == http.MethodHead, response: make(chan *http.Response, 1)}
 	go w.serve(d.handler, in)
 	select {
-	case res := <-w.headed:
+	case res := <-w.response:
 		if res != nil {
-			res.Request, res.Body = req, body{from, cancel}
+			res.Request, res.Body = req, cancelingBody{from, cancel}
 			return res, nil
 		}
 	case <-ctx.Done():
@@ -47,27 +47,27 @@ func (d direct) RoundTrip(req *http.Request) (*http.Response, error) {
 	return nil, errBroken
 }
 
-type body struct {
+type cancelingBody struct {
 	io.Reader
 	cancel func()
 }
 
-func (b body) Close() error {
+func (b cancelingBody) Close() error {
 	b.cancel()
 	return nil
 }
 
-// piped is a ResponseWriter.
-type piped struct {
+// pipeResponseWriter is an http.ResponseWriter that writes the body to a pipe.
+type pipeResponseWriter struct {
 	header     http.Header
 	body       *io.PipeWriter
 	head, sent bool
-	// headed gets the response, and is closed when the handler has ended.
-	headed chan *http.Response
+	// response receives the response when its headers are written, and is closed when the handler returns.
+	response chan *http.Response
 }
 
-func (w *piped) serve(h http.Handler, req *http.Request) {
-	defer close(w.headed)
+func (w *pipeResponseWriter) serve(h http.Handler, req *http.Request) {
+	defer close(w.response)
 	defer req.Body.Close()
 	defer func() {
 		if p := recover(); p != nil {
@@ -82,10 +82,10 @@ func (w *piped) serve(h http.Handler, req *http.Request) {
 	w.body.CloseWithError(io.EOF)
 }
 
-func (w *piped) Header() http.Header { return w.header }
-func (w *piped) Flush()              { w.WriteHeader(http.StatusOK) }
+func (w *pipeResponseWriter) Header() http.Header { return w.header }
+func (w *pipeResponseWriter) Flush()              { w.WriteHeader(http.StatusOK) }
 
-func (w *piped) WriteHeader(status int) {
+func (w *pipeResponseWriter) WriteHeader(status int) {
 	if w.sent {
 		return
 	}
@@ -94,10 +94,10 @@ func (w *piped) WriteHeader(status int) {
 	if err != nil {
 		length = -1
 	}
-	w.headed <- &http.Response{StatusCode: status, Status: http.StatusText(status), Header: w.header.Clone(), ContentLength: length, ProtoMajor: 1, ProtoMinor: 1}
+	w.response <- &http.Response{StatusCode: status, Status: http.StatusText(status), Header: w.header.Clone(), ContentLength: length, ProtoMajor: 1, ProtoMinor: 1}
 }
 
-func (w *piped) Write(p []byte) (int, error) {
+func (w *pipeResponseWriter) Write(p []byte) (int, error) {
 	if w.WriteHeader(http.StatusOK); w.head || len(p) == 0 {
 		return len(p), nil
 	}
