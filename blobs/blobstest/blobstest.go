@@ -201,7 +201,7 @@ func put(ctx context.Context, t *testing.T, s blobs.Store, l *Ledger, data []byt
 		t.Fatalf("Close: %v", err)
 	}
 	if want := l.Progress.Size + int64(len(data)); p.Size != want {
-		t.Fatalf("Close answered %d bytes, want %d", p.Size, want)
+		t.Fatalf("Close returned %d bytes, want %d", p.Size, want)
 	}
 	if err := p.Validate(); err != nil {
 		t.Fatalf("Close: %v", err)
@@ -229,7 +229,7 @@ func finish(ctx context.Context, t *testing.T, s blobs.Store, l *Ledger, data []
 		t.Fatalf("Finish: %v", err)
 	}
 	if f.Size != int64(len(data)) {
-		t.Fatalf("Finish answered %d bytes, want %d", f.Size, len(data))
+		t.Fatalf("Finish returned %d bytes, want %d", f.Size, len(data))
 	}
 	checkStored(ctx, t, s, f.Key, data)
 	return f
@@ -295,7 +295,7 @@ func saveUntil(ctx context.Context, t *testing.T, w blobs.Writer, size int64) bl
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			t.Fatalf("Save answers %d bytes, want %d", p.Size, size)
+			t.Fatalf("Save returned %d bytes, want %d", p.Size, size)
 		}
 	}
 }

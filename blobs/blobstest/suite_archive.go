@@ -52,7 +52,7 @@ func testArchive(t *testing.T, f Fixture) {
 			t.Errorf("Put of %q is no error", wrong)
 		}
 		if _, err := a.Get(ctx, wrong); err == nil || errors.Is(err, blobs.ErrNotFound) {
-			t.Errorf("Get of %q: %v, want a refusal of the name", wrong, err)
+			t.Errorf("Get of %q: %v, want an invalid name error", wrong, err)
 		}
 		if err := a.Delete(ctx, wrong); err == nil {
 			t.Errorf("Delete of %q is no error", wrong)

@@ -87,7 +87,7 @@ func testWrongProgress(t *testing.T, f Fixture) {
 		p.Pieces = append([]blobs.Piece(nil), good.Pieces...)
 		change(&p)
 		if done, err := f.Nodes[0].Finish(ctx, l.Name(), p); err == nil {
-			t.Errorf("Finish with %s answers %q", description, done.Key)
+			t.Errorf("Finish with %s returned %q", description, done.Key)
 		}
 	}
 	finish(ctx, t, f.Nodes[0], l, Bytes(100))
@@ -129,7 +129,7 @@ func testFinishOnOtherNode(t *testing.T, f Fixture) {
 		}
 		done := finish(ctx, t, f.Nodes[1], l, data)
 		if f.Multipart && size > f.Part && done.Key != l.Progress.MultipartKey {
-			t.Errorf("the second Finish answers %q, want the multipart upload's key %q", done.Key, l.Progress.MultipartKey)
+			t.Errorf("the second Finish returned %q, want the multipart upload's key %q", done.Key, l.Progress.MultipartKey)
 		}
 	}
 }

@@ -56,7 +56,7 @@ func testSavesEndAtBoundaries(t *testing.T, f Fixture) {
 			t.Fatalf("Save: %v", err)
 		}
 		if !slices.Contains(boundaries, p.Size) || p.Size > at || p.Size < l.Progress.Size {
-			t.Fatalf("Save after %d bytes answers %d, want one of %d", at, p.Size, boundaries)
+			t.Fatalf("Save after %d bytes returned %d, want one of %d", at, p.Size, boundaries)
 		}
 		l.Save(p, blobs.MaxUnsaved)
 	}
