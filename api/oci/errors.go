@@ -103,7 +103,9 @@ func notMissing(err error) error {
 }
 
 // noSuchRoute is an extension that the cluster does not have yet: clients know that by 404.
-func noSuchRoute(err error) error { return &fault{answer{http.StatusNotFound, "UNSUPPORTED"}, err} }
+func noSuchRoute(err error) error {
+	return &fault{answer{http.StatusNotFound, "UNSUPPORTED"}, err}
+}
 
 // stalled is a body that stopped; what arrived was saved.
 func stalled(err error) error {

@@ -84,7 +84,9 @@ func (c uploader) mount() (done bool, err error) {
 // caller whose token alone is in the way is challenged to fetch another.
 func (c uploader) mountSource(d meta.Digest, from string) (source string, err error) {
 	pull := func(repository string) policy.Access { return policy.Access{Repository: repository, Verb: policy.Pull} }
-	inScope := func(repository string) bool { return c.who.InScope(pull("")) || c.who.InScope(pull(repository)) }
+	inScope := func(repository string) bool {
+		return c.who.InScope(pull("")) || c.who.InScope(pull(repository))
+	}
 	readable := func(repository string) bool {
 		return (from == "" || from == repository || inScope(repository)) && c.Access.Allows(c.who, pull(repository))
 	}
