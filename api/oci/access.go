@@ -13,59 +13,62 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Access finds out who sends a request, and turns away who may not. An identity with a Subject is judged again by each View and
-// command of the request. Safe for concurrent use.
+// Access authenticates and authorizes requests. An identity with a Subject is authorized again by each View and command
+// of the request. Implementations must be safe for concurrent use.
 type Access interface {
-	// Authorize answers who sends r, if they may do all that is asked; nothing
-	// asked means "who has logged in, if login is required". A refusal is a *meta.Error of
-	// KIND_UNAUTHENTICATED or KIND_DENIED; an error in the chain that has
-	// the method Challenge() []string gives the values of WWW-Authenticate.
-	Authorize(r *http.Request, asked ...policy.Access) (policy.Identity, error)
-	// Allows says the same of one thing quietly, without a challenge.
+	// Authorize returns the sender of r if the sender has all the requested permissions. With none requested, it only
+	// checks for a login, if one is required. A denial is a *meta.Error of KIND_UNAUTHENTICATED or KIND_DENIED. If an
+	// error in its chain has the method Challenge() []string, that method supplies the WWW-Authenticate values.
+	Authorize(r *http.Request, required ...policy.Access) (policy.Identity, error)
+	// Allows reports whether id has one permission. It produces no challenge.
 	Allows(id policy.Identity, a policy.Access) bool
 }
 
-// challenger is an Access that adds its challenge to a refusal of a View or a command: a login may end after Authorize.
+// challenger is an Access that can add a challenge to an error from a View or a command. A login may expire after
+// Authorize.
 type challenger interface {
-	Challenge(r *http.Request, err error, asked ...policy.Access) error
+	Challenge(r *http.Request, err error, required ...policy.Access) error
 }
 
 func (c *call) authorize(verb policy.Verb) (err error) {
 	if verb != "" {
-		c.asked = []policy.Access{{Repository: c.name, Verb: verb}}
+		c.required = []policy.Access{{Repository: c.name, Verb: verb}}
 	}
-	if c.who, err = c.Access.Authorize(c.r, c.asked...); c.who.Warning != "" {
-		c.warn(c.who.Warning)
+	if c.identity, err = c.Access.Authorize(c.r, c.required...); c.identity.Warning != "" {
+		c.warn(c.identity.Warning)
 	}
 	return err
 }
 
-// judge asks the state that is read (META-8), unless the door has asked this very one.
-func (c *call) judge(v *meta.View) error {
-	if c.scanning() {
-		return c.judgeScanner(v)
+// reauthorize checks the caller's permissions against the state being read (META-8), unless Access already used that same
+// state.
+func (c *call) reauthorize(v *meta.View) error {
+	if c.isScanner() {
+		return c.authorizeScanner(v)
 	}
-	if c.who.Judged != 0 && c.who.Judged == v.Index() {
+	if c.identity.Judged != 0 && c.identity.Judged == v.Index() {
 		return nil
 	}
-	return v.Access().Judge(c.who, c.asked...)
+	return v.Access().Judge(c.identity, c.required...)
 }
 
-func (c *call) challenged(err error) error {
+func (c *call) withChallenge(err error) error {
 	if access, ok := c.Access.(challenger); ok {
-		return access.Challenge(c.r, err, c.asked...)
+		return access.Challenge(c.r, err, c.required...)
 	}
 	return err
 }
 
-// mayPush says whether the caller may push here, with this token or the next: clients look what is there with one for pulls (GC-8).
+// mayPush reports whether the caller may push to the repository, whatever the token's scope. Clients check for existing
+// content with a pull token before they push (GC-8).
 func (c *call) mayPush() bool {
-	return c.Access.Allows(c.who, policy.Access{Repository: c.name, Verb: policy.Push})
+	return c.Access.Allows(c.identity, policy.Access{Repository: c.name, Verb: policy.Push})
 }
 
-// mayErase refuses a placeholder over a tag that the caller may not delete. When a DELETE fails, regctl pushes one over the tag
-// and deletes that: it would be refused again, and leave the tag ruined. This prevents an accident; who may push may ruin a tag.
-func (m pushedManifest) mayErase() error {
+// checkPlaceholder rejects a placeholder image pushed over a tag that the caller may not delete. When a DELETE fails,
+// regctl pushes a placeholder over the tag and deletes that. The second DELETE would fail too and leave the tag broken.
+// The check only prevents this accident: anyone who may push can overwrite a tag.
+func (m pushedManifest) checkPlaceholder() error {
 	if len(m.tagged) != 1 || !isPlaceholder(m.Body) {
 		return nil
 	}
@@ -74,7 +77,7 @@ func (m pushedManifest) mayErase() error {
 		if _, err := v.Tag(m.name, tag); meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 			return nil
 		}
-		rights, err := v.Access().Rights(m.who)
+		rights, err := v.Access().Rights(m.identity)
 		if err != nil {
 			return err
 		}
@@ -82,7 +85,7 @@ func (m pushedManifest) mayErase() error {
 	})
 }
 
-// isPlaceholder says whether an image's only layer claims to be an archive, and is the two bytes {}.
+// isPlaceholder reports whether the image's only layer has an archive media type but consists of the two bytes "{}".
 func isPlaceholder(body []byte) bool {
 	var image ocispec.Manifest
 	empty := ocispec.DescriptorEmptyJSON.Digest
@@ -90,5 +93,5 @@ func isPlaceholder(body []byte) bool {
 		len(image.Layers) == 1 && image.Layers[0].Digest == empty && strings.Contains(image.Layers[0].MediaType, ".tar")
 }
 
-// bookkeeper is the actor of what the node notes because of pulls, which need no right to write.
-func bookkeeper() *metav1.Actor { return &metav1.Actor{Name: "system:pulls", Method: "system"} }
+// pullsActor returns the actor for commands that result from pulls, since a puller needs no write permission.
+func pullsActor() *metav1.Actor { return &metav1.Actor{Name: "system:pulls", Method: "system"} }

@@ -13,8 +13,8 @@ import (
 // only refuses with err all but what is allowed.
 func only(err error, allowed ...policy.Access) func(policy.Access) error {
 	return func(a policy.Access) error {
-		for _, one := range allowed {
-			if a == one {
+		for _, entry := range allowed {
+			if a == entry {
 				return nil
 			}
 		}
@@ -43,7 +43,7 @@ func TestEveryRouteAsksFirst(t *testing.T) {
 			name = "missing"
 		}
 		var asked []policy.Access
-		r.access.refuse = func(a policy.Access) error {
+		r.access.reject = func(a policy.Access) error {
 			asked = append(asked, a)
 			return challenged{meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_REPOSITORY, "log in")}
 		}
@@ -58,7 +58,7 @@ func TestEveryRouteAsksFirst(t *testing.T) {
 			t.Errorf("%s %s: asked %v", c.method, c.path, asked)
 		}
 	}
-	r.access.refuse = only(meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY, "may not"))
+	r.access.reject = only(meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY, "may not"))
 	r.wantError(r.do("GET", "/v2/_catalog", nil), 403, "DENIED")
 	r.wantError(r.do("GET", "/v2/a/manifests/v", nil), 403, "DENIED")
 }
@@ -69,12 +69,12 @@ func TestAMountTakesOnlyWhatTheCallerMayRead(t *testing.T) {
 	denied := meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY, "may not")
 	push := policy.Access{Repository: "mine", Verb: policy.Push}
 	for _, query := range []string{"?mount=" + d + "&from=secret", "?mount=" + d} {
-		r.access.refuse = only(denied, push, policy.Access{Repository: "mine", Verb: policy.Pull})
+		r.access.reject = only(denied, push, policy.Access{Repository: "mine", Verb: policy.Pull})
 		p := r.want(r.do("POST", "/v2/mine/blobs/uploads/"+query, nil), 202)
 		r.want(r.do("DELETE", p.Header.Get("Location"), nil), 204)
 		r.want(r.do("HEAD", "/v2/mine/blobs/"+d, nil), 404)
 	}
-	r.access.refuse = nil
+	r.access.reject = nil
 	for repo, query := range map[string]string{
 		"one": "?mount=" + d + "&from=secret", "two": "?mount=" + d, "three": "?mount=" + d + "&from=elsewhere", "secret": "?mount=" + d,
 	} {

@@ -8,16 +8,16 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// getBlob is end-2. HEAD makes no storage call.
+// getBlob handles GET and HEAD of a blob (end-2). HEAD makes no storage call.
 func (c *call) getBlob() error {
 	d, err := meta.ParseDigest(c.ref)
 	if err != nil {
 		return err
 	}
 	head := c.r.Method == http.MethodHead
-	row, renew, err := c.lookBlob(d, head)
-	if c.from != nil {
-		row, err = c.throughBlob(d, row, err)
+	row, renew, err := c.lookupBlob(d, head)
+	if c.proxied != nil {
+		row, err = c.proxyBlob(d, row, err)
 	}
 	if err != nil {
 		return err
@@ -32,7 +32,7 @@ func (c *call) getBlob() error {
 	header.Set("ETag", etag(d))
 	header.Set("Accept-Ranges", "bytes")
 	if notModified(c.r.Header, d) {
-		return c.notChanged()
+		return c.writeNotModified()
 	}
 	header.Set("Content-Type", "application/octet-stream")
 	if head {
@@ -41,16 +41,16 @@ func (c *call) getBlob() error {
 		c.w.WriteHeader(http.StatusOK)
 		return nil
 	}
-	b := stored{c, d, row}
+	b := storedBlob{c, d, row}
 	if url, ok := b.presign(); ok {
 		header.Set("Location", url)
-		return c.empty(http.StatusTemporaryRedirect)
+		return c.writeEmpty(http.StatusTemporaryRedirect)
 	}
-	return c.refetchable(b.serve())
+	return c.retryableIfProxied(b.serve())
 }
 
-// lookBlob finds where a blob is, and whether a pusher's HEAD must renew its grace (GC-8).
-func (c *call) lookBlob(d meta.Digest, head bool) (b *metav1.Blob, renew bool, err error) {
+// lookupBlob returns a blob's location and whether a pusher's HEAD must renew its garbage collection grace period (GC-8).
+func (c *call) lookupBlob(d meta.Digest, head bool) (b *metav1.Blob, renew bool, err error) {
 	err = c.view(true, func(v *meta.View) error {
 		if b, err = v.Layer(c.name, d); err != nil {
 			return err
@@ -63,46 +63,46 @@ func (c *call) lookBlob(d meta.Digest, head bool) (b *metav1.Blob, renew bool, e
 	return b, renew, err
 }
 
-// confirm renews the grace of what a pusher is about to be told exists; without
-// it the answer would promise what garbage collection may break (GC-8).
+// confirm renews the grace period of content before a pusher is told that it exists. Otherwise garbage collection could
+// delete it before the push completes (GC-8).
 func (c *call) confirm(content *metav1.ConfirmContent) error {
 	_, err := c.propose(c.r.Context(), &metav1.Command{Kind: &metav1.Command_ConfirmContent{ConfirmContent: content}})
 	return err
 }
 
-// deleteBlob is end-10.
+// deleteBlob handles DELETE of a blob (end-10).
 func (c *call) deleteBlob() error {
 	d, err := meta.ParseDigest(c.ref)
 	if err != nil {
 		return err
 	}
-	if err := c.deletionOn(); err != nil {
+	if err := c.checkDeleteEnabled(); err != nil {
 		return err
 	}
 	_, err = c.propose(c.r.Context(), &metav1.Command{Kind: &metav1.Command_DeleteBlob{DeleteBlob: &metav1.DeleteBlob{
 		Repository: c.name, Digest: d.Bytes(),
 	}}})
 	if err != nil {
-		return c.notDeleted(d, err)
+		return c.deleteBlobError(d, err)
 	}
 	c.w.Header().Set(headerDigest, d.String())
-	return c.empty(http.StatusAccepted)
+	return c.writeEmpty(http.StatusAccepted)
 }
 
-// notDeleted answers 404 instead of "in use" for the body of a manifest, which is no blob to clients.
-func (c *call) notDeleted(d meta.Digest, refusal error) error {
-	if meta.KindOf(refusal) != metav1.Kind_KIND_UNSUPPORTED {
-		return refusal
+// deleteBlobError turns "in use" into 404 if d is a manifest body, which clients do not see as a blob.
+func (c *call) deleteBlobError(d meta.Digest, cause error) error {
+	if meta.KindOf(cause) != metav1.Kind_KIND_UNSUPPORTED {
+		return cause
 	}
 	return c.view(false, func(v *meta.View) error {
 		if _, err := v.Layer(c.name, d); err != nil {
 			return err
 		}
-		return refusal
+		return cause
 	})
 }
 
-func (c *call) deletionOn() error {
+func (c *call) checkDeleteEnabled() error {
 	if c.Delete {
 		return nil
 	}

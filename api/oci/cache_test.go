@@ -64,11 +64,11 @@ func TestACachedLayerNeedsNoStoreAndIsStillJudgedByTheLedger(t *testing.T) {
 	}
 
 	r.want(r.do("GET", "/v2/b/blobs/"+sha(data), nil), 404)
-	r.access.refuse = func(policy.Access) error {
+	r.access.reject = func(policy.Access) error {
 		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_UNSPECIFIED, "no")
 	}
 	r.want(r.do("GET", path, nil), 403)
-	r.access.refuse = nil
+	r.access.reject = nil
 
 	files, _ := filepath.Glob(filepath.Join(dir, "*"))
 	if err := os.Truncate(files[0], 300_000); err != nil {
@@ -80,14 +80,14 @@ func TestACachedLayerNeedsNoStoreAndIsStillJudgedByTheLedger(t *testing.T) {
 	r.want(r.do("GET", path, nil), 404)
 }
 
-// harmed is a store that keeps no checksums, and whose objects are missing or begin with another byte once it is told so.
-type harmed struct {
+// corruptingStore keeps no checksums. On demand, its objects are missing or have a wrong first byte.
+type corruptingStore struct {
 	blobs.Store
 	missing bool
 	on      atomic.Bool
 }
 
-func (s *harmed) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+func (s *corruptingStore) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
 	switch {
 	case !s.on.Load() || !s.missing && offset > 0:
 		return s.Store.Open(ctx, key, offset, length)
@@ -105,7 +105,7 @@ func TestLostLayersAreFoundAndHealedThroughACache(t *testing.T) {
 	for name, missing := range map[string]bool{"missing": true, "a wrong byte": false} {
 		t.Run(name, func(t *testing.T) {
 			r, _ := withCache(t)
-			store := &harmed{Store: r.store.Store, missing: missing}
+			store := &corruptingStore{Store: r.store.Store, missing: missing}
 			r.store.Store = store
 			data := append([]byte{1}, content("x", 700_000)...)
 			path := "/v2/a/blobs/" + r.pushBlob("a", data)

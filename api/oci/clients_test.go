@@ -26,16 +26,16 @@ func (r *rig) manyTags(repo string, n int) (names []string) {
 	for i := range n {
 		names = append(names, fmt.Sprintf("v%06d", i))
 	}
-	for some := range slices.Chunk(names, meta.MaxTags) {
-		r.want(r.do("PUT", "/v2/"+repo+"/manifests/"+d+"?tag="+strings.Join(some, "&tag="), bytes.NewReader(m), "Content-Type", typeImage), 201)
+	for batch := range slices.Chunk(names, meta.MaxTags) {
+		r.want(r.do("PUT", "/v2/"+repo+"/manifests/"+d+"?tag="+strings.Join(batch, "&tag="), bytes.NewReader(m), "Content-Type", typeImage), 201)
 	}
 	return names
 }
 
 func TestATagListWithoutNHasAllTags(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.TagsMax = 3 })
-	names := r.manyTags("a", 2*tagsAtOnce+1)
-	for query, want := range map[string][]string{"": names, "?last=" + names[0]: names[1:], "?last=" + names[tagsAtOnce]: names[tagsAtOnce+1:]} {
+	names := r.manyTags("a", 2*tagBatchSize+1)
+	for query, want := range map[string][]string{"": names, "?last=" + names[0]: names[1:], "?last=" + names[tagBatchSize]: names[tagBatchSize+1:]} {
 		p := r.want(r.do("GET", "/v2/a/tags/list"+query, nil), 200)
 		if got := listed(t, p); !slices.Equal(got, want) || p.Header.Get("Link") != "" || p.Header.Get("Content-Type") != "application/json" {
 			t.Errorf("%q: %d tags, %v", query, len(got), p.Header)
@@ -59,7 +59,7 @@ func (l *failingLedger) View(ctx context.Context, read meta.Read, fn func(*meta.
 
 func TestATagListThatBreaksOffIsNotWhole(t *testing.T) {
 	r := newRig(t, nil)
-	r.manyTags("a", tagsAtOnce+1)
+	r.manyTags("a", tagBatchSize+1)
 	ledger := &failingLedger{Ledger: r.ledger.Ledger}
 	ledger.views.Store(1)
 	r.ledger.Ledger = ledger

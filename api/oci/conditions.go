@@ -10,13 +10,13 @@ import (
 
 func etag(d meta.Digest) string { return `"` + d.String() + `"` }
 
-// notModified says whether If-None-Match names d (RFC 9110, 13.1.2: weak comparison). Distribution takes a digest
-// without quotes as well, and its own client sends one.
+// notModified reports whether If-None-Match matches d by weak comparison (RFC 9110, 13.1.2). Like distribution, it
+// accepts an unquoted digest, which distribution's client sends.
 func notModified(header http.Header, d meta.Digest) bool {
 	for _, value := range header.Values("If-None-Match") {
-		for one := range strings.SplitSeq(value, ",") {
-			one = strings.TrimPrefix(strings.TrimSpace(one), "W/")
-			if one == "*" || one == etag(d) || one == d.String() {
+		for entry := range strings.SplitSeq(value, ",") {
+			entry = strings.TrimPrefix(strings.TrimSpace(entry), "W/")
+			if entry == "*" || entry == etag(d) || entry == d.String() {
 				return true
 			}
 		}
@@ -24,15 +24,15 @@ func notModified(header http.Header, d meta.Digest) bool {
 	return false
 }
 
-// notChanged answers 304, which has no body and no length.
-func (c *call) notChanged() error {
+// writeNotModified responds with 304, which has no body and no length.
+func (c *call) writeNotModified() error {
 	c.sent = true
 	c.w.WriteHeader(http.StatusNotModified)
 	return nil
 }
 
-// tagCondition reads the precondition of a tag write (META-6): If-Match with the digest that the
-// tag must have, or If-None-Match: *. Nil is none. What cannot be promised is refused, never ignored.
+// tagCondition parses the precondition of a tag write (META-6): If-Match with the tag's expected digest, or
+// "If-None-Match: *". It returns nil if there is none. Unsupported preconditions are rejected, never ignored.
 func tagCondition(header http.Header) (*metav1.TagCondition, error) {
 	match, none := header.Values("If-Match"), header.Values("If-None-Match")
 	switch {

@@ -16,110 +16,114 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// maxWarnings bounds the texts of all Warning headers together, in bytes
-// (distribution-spec, section "Warnings").
+// maxWarnings limits the total size of the configured Warning headers, in bytes (distribution-spec, section "Warnings").
 const maxWarnings = 4096
 
-// Silence is how long a client may be silent within a layer unless it is configured: as long as deploy/haproxy.cfg allows. Builders
-// begin several pushes at once and leave some of them waiting for minutes.
+// Silence is the default idle timeout of a layer transfer. It matches deploy/haproxy.cfg. It is long because builders
+// start several pushes at once and leave some of them waiting for minutes.
 const Silence = 15 * time.Minute
 
-// Metrics counts. Safe for concurrent use; called on the request's path, so it must not block.
+// Metrics receives the handler's counters. Implementations must be safe for concurrent use and must not block.
 type Metrics interface {
-	// Pulled counts a GET of "manifests" or "blobs" by its result: ok, denied,
-	// unauthenticated, not_found, refused (any other 4xx), client_gone, error (the registry failed).
-	Pulled(what, result string)
+	// Pulled counts a GET of "manifests" or "blobs" by result: ok, denied, unauthenticated, not_found, refused (any other
+	// 4xx), client_gone or error (a registry failure).
+	Pulled(kind, result string)
 	// Pushed counts a commit of "manifests" or "blobs".
-	Pushed(what string)
-	// Received and Sent count bytes of blobs.
+	Pushed(kind string)
+	// Received and Sent count blob bytes.
 	Received(bytes int64)
-	// Lost counts a blob that was marked lost (BLOB-7).
+	// Lost counts a blob that was marked as lost (BLOB-7).
 	Lost()
 	Sent(bytes int64)
 }
 
-// Cache reads layers as the store would, from wherever that is quickest. It is asked only for what the ledger has shown to the caller.
+// Cache reads layers from the fastest available source. It is called only for layers that the caller is authorized to
+// read.
 type Cache interface {
 	Open(ctx context.Context, layer blobs.Layer, offset, length int64) (io.ReadCloser, error)
 }
 
-// Config is what a Handler needs. Zero values of the optional fields mean their defaults.
+// Config configures a Handler. Optional fields take their default when zero.
 type Config struct {
 	// Ledger, Store and Access are required.
 	Ledger meta.Ledger
 	Store  blobs.Store
 	Access Access
-	// StoreName is the name by which the ledger knows Store. Required.
+	// StoreName is the name of Store in the metadata. It is required.
 	StoreName string
-	// Adopted has the other stores that rows of blobs name. Nil: there are none.
+	// Adopted provides the stores that were imported in place. It may be nil.
 	Adopted Adopted
-	// Cache stands before Store for what is sent to clients. Nil: there is none.
+	// Cache caches reads from Store for pulls. It may be nil.
 	Cache Cache
-	// Proxy fetches what the repositories of proxies lack. Nil: they serve what they have.
+	// Proxy fetches missing content for pull-through caches. If nil, they serve only cached content.
 	Proxy *proxy.Proxy
 
-	// Delete allows DELETE of tags, manifests and blobs; without it they answer 405.
+	// Delete allows DELETE of tags, manifests and blobs. If false, those requests get 405.
 	Delete bool
-	// ReadOnly answers every request that would write. Nil: they are taken.
+	// ReadOnly, if not nil, is the error returned for every write request.
 	ReadOnly error
-	// Redirect answers GET of a blob with a presigned URL of the store, where it can make one.
+	// Redirect redirects blob GETs to presigned URLs, if the store supports them.
 	Redirect bool
-	// RedirectLifetime is how long such a URL is valid. Default 20 min, at most 24 h
-	// (garbage collection waits for it, GC-6).
+	// RedirectLifetime is how long a presigned URL is valid. The default is 20 minutes. The maximum is 24 hours, which
+	// garbage collection waits out (GC-6).
 	RedirectLifetime time.Duration
-	// CatalogMax and TagsMax bound one page of the lists; a larger n is lowered to it. Default 1,000 and 10,000. Who asks
-	// for tags without n gets all of them.
+	// CatalogMax and TagsMax are the maximum page sizes; a larger n is reduced. The defaults are 1,000 and 10,000. A tag
+	// list request without n returns all tags.
 	CatalogMax, TagsMax int
-	// Platforms are those of an index whose manifests must be there although the ledger lets indexes lack some. Default: none.
+	// Platforms lists the platforms whose manifests must exist when an index is pushed, even if sparse indexes are
+	// allowed.
 	Platforms []Platform
-	// Warnings are sent with every answer as `Warning: 299 - "text"`; together at most 4096 bytes.
+	// Warnings are sent with every response as `Warning: 299 - "text"`. They may total at most 4096 bytes.
 	Warnings []string
-	// LocationBase stands before "/v2/" in Location headers, such as
-	// "https://registry.example.org". Default empty: relative, which survives every proxy.
+	// LocationBase is the prefix of "/v2/" in Location headers, such as "https://registry.example.org". By default
+	// locations are relative, which works behind any reverse proxy.
 	LocationBase string
 
-	// IdleTimeout is how long a body may bring, or a reader take, no byte. Default Silence.
+	// IdleTimeout is how long a request or response body may make no progress. The default is Silence.
 	IdleTimeout time.Duration
-	// ProposeTimeout bounds one proposal. Default 10 s.
+	// ProposeTimeout limits one proposal. The default is 10 seconds.
 	ProposeTimeout time.Duration
-	// SaveBytes and SaveInterval say how often an upload in progress is saved. Default 64 MiB and 30 s.
+	// SaveBytes and SaveInterval set how often an upload's progress is saved. The defaults are 64 MiB and 30 seconds.
 	SaveBytes    int64
 	SaveInterval time.Duration
-	// PullsInterval is how long further pulls of a manifest may wait after Run has reported one. Default 1 min.
+	// PullsInterval is how long Run may delay further pulls of a manifest after reporting one. The default is 1 minute.
 	PullsInterval time.Duration
-	// PullsIgnore are those whose pulls do not count: user:NAME, robot:NAME, Scanners, or agent:PATTERN for a whole User-Agent in
-	// any case, with * for any text. Retention may delete what only they pull. Default: nobody.
+	// PullsIgnore lists clients whose pulls are not recorded, so retention may delete images that only they pull. An
+	// entry is user:NAME, robot:NAME, Scanners or agent:PATTERN. A pattern matches the whole User-Agent, ignoring case,
+	// and * matches any text.
 	PullsIgnore []string
-	// PullsMarker is a file that exists while pulls wait to be reported. Run reports them as lost if it finds it. Default: none.
+	// PullsMarker is the path of a file that exists while pulls are unreported. If Run finds it at startup, it reports
+	// that pulls were lost. It is optional.
 	PullsMarker string
 
-	// Owned asks the store whether it is the one that the ledger speaks of, and answers why it cannot be told: no blob is
-	// marked lost in an empty bucket, or below a mount point without its mount. Nil: it is.
+	// Owned returns an error unless the store has this cluster's ownership marker. It prevents marking blobs as lost
+	// because of a wrong bucket or a missing mount. If nil, the check is skipped.
 	Owned func(context.Context) error
-	// Elsewhere answers an error when another node has the object of that key and length, and this one has not: then its
-	// blob is not lost, and this node's store is the wrong one. Nil: there are no others.
+	// Elsewhere returns an error if another node can see the object with this key and size. In that case this node's
+	// store is misconfigured and the blob is not lost. If nil, the check is skipped.
 	Elsewhere func(ctx context.Context, key string, size int64) error
-	// Admit answers why no push of a blob may begin here now. What moves bytes asks Store, which refuses by itself. Nil: it may.
+	// Admit returns an error if no blob push may start on this node now. Running transfers are rejected by Store itself.
+	// It may be nil.
 	Admit func(context.Context) error
-	// Limit counts a request of who was let in, and may refuse it. An error of it or of Access that has the method
-	// RetryAfter() string is answered with 429. Nil: there is no limit.
+	// Limit applies the rate limit to an authorized request. An error from Limit or Access that has the method
+	// RetryAfter() string results in 429. If nil, there is no limit.
 	Limit func(*http.Request, policy.Identity) error
-	// RequestID answers the id of a request for the audit log. Default: none.
+	// RequestID returns the request's ID for the audit log. It may be nil.
 	RequestID func(context.Context) string
-	// Log gets what the client is not told. Default: discard.
+	// Log receives the details that are withheld from clients. By default they are discarded.
 	Log *slog.Logger
 	// Metrics may be nil.
 	Metrics Metrics
-	// Timing hears how long the request with this context waited for "ledger", "store" or "upstream", before
-	// the header of the answer is written. May be nil.
+	// Timing is called with the time that a request waited for "ledger", "store" or "upstream", before the response
+	// header is written. It may be nil.
 	Timing func(ctx context.Context, phase string, took time.Duration)
-	// OnError hears why the request with this context is not served. May be nil; must not block.
+	// OnError is called with the error of a failed request. It may be nil and must not block.
 	OnError func(context.Context, error)
-	// OnRename hears the repository that ?ns= has led the request with this context to. May be nil; must not block.
+	// OnRename is called with the repository to which ?ns= mapped a request. It may be nil and must not block.
 	OnRename func(ctx context.Context, repository string)
 }
 
-// Validate fills the defaults in and names the first field that is out of bounds.
+// Validate sets the defaults and returns an error for the first invalid field.
 func (c *Config) Validate() error {
 	switch {
 	case c.Ledger == nil:
@@ -131,7 +135,7 @@ func (c *Config) Validate() error {
 	case c.StoreName == "":
 		return errors.New("oci: StoreName is required")
 	}
-	c.defaults()
+	c.setDefaults()
 	if c.RedirectLifetime < time.Second || c.RedirectLifetime > 24*time.Hour {
 		return fmt.Errorf("oci: RedirectLifetime is %s, expected 1s to 24h", c.RedirectLifetime)
 	}
@@ -154,7 +158,7 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// ForPush answers what a Pusher needs to push as the handler does.
+// ForPush returns the configuration of a Pusher that behaves like the handler's.
 func (c *Config) ForPush() push.Config {
 	return push.Config{
 		Ledger: c.Ledger, Store: c.Store, StoreName: c.StoreName, Admit: c.Admit, Log: c.Log, Metrics: c.Metrics, Timing: c.Timing,
@@ -162,7 +166,7 @@ func (c *Config) ForPush() push.Config {
 	}
 }
 
-func (c *Config) defaults() {
+func (c *Config) setDefaults() {
 	orDefault(&c.RedirectLifetime, 20*time.Minute)
 	orDefault(&c.CatalogMax, 1000)
 	orDefault(&c.TagsMax, 10_000)
@@ -178,7 +182,7 @@ func (c *Config) defaults() {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	if c.Metrics == nil {
-		c.Metrics = uncounted{}
+		c.Metrics = nopMetrics{}
 	}
 	if c.Timing == nil {
 		c.Timing = func(context.Context, string, time.Duration) {}
@@ -192,11 +196,11 @@ func orDefault[T comparable](field *T, value T) {
 	}
 }
 
-// uncounted is no Metrics.
-type uncounted struct{}
+// nopMetrics discards all counts.
+type nopMetrics struct{}
 
-func (uncounted) Pulled(string, string) {}
-func (uncounted) Pushed(string)         {}
-func (uncounted) Received(int64)        {}
-func (uncounted) Sent(int64)            {}
-func (uncounted) Lost()                 {}
+func (nopMetrics) Pulled(string, string) {}
+func (nopMetrics) Pushed(string)         {}
+func (nopMetrics) Received(int64)        {}
+func (nopMetrics) Sent(int64)            {}
+func (nopMetrics) Lost()                 {}

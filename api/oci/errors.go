@@ -14,31 +14,31 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// This file is the only place where an error becomes a status and a code of
-// the OCI specification (section "Error Codes").
+// This file is the only place that maps errors to HTTP statuses and OCI error codes (distribution-spec, section "Error
+// Codes").
 
-// statusClientClosed is what proxies write into their logs for a client that has gone; nobody receives it.
+// statusClientClosed is the status that reverse proxies log when the client has disconnected. No client receives it.
 const statusClientClosed = 499
 
-// answer is a status with a code.
-type answer struct {
+// errorStatus is an HTTP status with an OCI error code.
+type errorStatus struct {
 	status int
 	code   string
 }
 
-// fault is an error whose answer is not that of its kind and noun.
-type fault struct {
-	answer
+// statusError overrides the status that an error's kind and noun would map to.
+type statusError struct {
+	errorStatus
 	err error
 }
 
-func (f *fault) Error() string { return f.err.Error() }
-func (f *fault) Unwrap() error { return f.err }
+func (f *statusError) Error() string { return f.err.Error() }
+func (f *statusError) Unwrap() error { return f.err }
 
-// errTakenOver ends an attempt because a later request writes the same upload.
+// errTakenOver ends an attempt because a later request is writing the same upload.
 var errTakenOver = errors.New("a newer request is writing this upload")
 
-// errStalled ends a body that brings no byte.
+// errStalled ends a request body that was idle for too long.
 var errStalled = errors.New("no data received within the idle timeout")
 
 func invalid(noun metav1.Noun, format string, args ...any) *meta.Error {
@@ -49,8 +49,7 @@ func unknown(noun metav1.Noun, format string, args ...any) *meta.Error {
 	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, format, args...)
 }
 
-// missingContent marks a refusal of a manifest that names what is not there:
-// the specification has a code of its own for it.
+// missingContent gives the code MANIFEST_BLOB_UNKNOWN to the error for a manifest that references missing content.
 func missingContent(err error) error {
 	var e *meta.Error
 	if !errors.As(err, &e) || e.Kind != metav1.Kind_KIND_UNKNOWN {
@@ -59,133 +58,133 @@ func missingContent(err error) error {
 	if e.Noun != metav1.Noun_NOUN_BLOB && e.Noun != metav1.Noun_NOUN_MANIFEST {
 		return err
 	}
-	return &fault{answer{http.StatusNotFound, "MANIFEST_BLOB_UNKNOWN"}, err}
+	return &statusError{errorStatus{http.StatusNotFound, "MANIFEST_BLOB_UNKNOWN"}, err}
 }
 
-// unsupportedManifest marks a manifest of a kind that is not taken: 405 would speak of the method.
+// unsupportedManifest maps an unsupported manifest type to 400, because 405 would refer to the method.
 func unsupportedManifest(err error) error {
 	if meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED {
 		return err
 	}
-	return &fault{answer{http.StatusBadRequest, "MANIFEST_INVALID"}, err}
+	return &statusError{errorStatus{http.StatusBadRequest, "MANIFEST_INVALID"}, err}
 }
 
-// outOfOrder is a chunk that does not continue the upload: the specification's 416.
+// outOfOrder returns the 416 error for a chunk that does not continue the upload.
 func outOfOrder(format string, args ...any) error {
-	return &fault{answer{http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID"},
+	return &statusError{errorStatus{http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID"},
 		invalid(metav1.Noun_NOUN_RANGE, format, args...)}
 }
 
-// tooManyTags is the specification's 414.
+// tooManyTags returns the specification's 414 error.
 func tooManyTags(n int) error {
-	return &fault{answer{http.StatusRequestURITooLong, "TAG_INVALID"}, meta.Refuse(metav1.Kind_KIND_TOO_LARGE,
+	return &statusError{errorStatus{http.StatusRequestURITooLong, "TAG_INVALID"}, meta.Refuse(metav1.Kind_KIND_TOO_LARGE,
 		metav1.Noun_NOUN_TAG, "tag: got %d tags, expected at most %d", n, meta.MaxTags)}
 }
 
-// notInBlob is a Range that a blob does not have.
-func notInBlob(header string, size int64) error {
-	return &fault{answer{http.StatusRequestedRangeNotSatisfiable, "SIZE_INVALID"}, invalid(metav1.Noun_NOUN_RANGE,
+// rangeNotSatisfiable returns the 416 error for a Range outside the blob.
+func rangeNotSatisfiable(header string, size int64) error {
+	return &statusError{errorStatus{http.StatusRequestedRangeNotSatisfiable, "SIZE_INVALID"}, invalid(metav1.Noun_NOUN_RANGE,
 		"Range: got %q, expected bytes=<first>-<last> within %d bytes", clip(header), size)}
 }
 
-// takenOver ends the earlier of two requests that write one upload.
+// takenOver returns the error for the earlier of two requests that write one upload.
 func takenOver() error {
-	return &fault{answer{http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID"}, errTakenOver}
+	return &statusError{errorStatus{http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID"}, errTakenOver}
 }
 
-// notMissing turns "its bytes are lost" into a failure, where 404 would be
-// understood as "there is no such API".
-func notMissing(err error) error {
+// notFoundAsUnavailable maps a not-found error to 503, for cases in which a client would misread 404, for example as "no
+// such API".
+func notFoundAsUnavailable(err error) error {
 	if meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 		return err
 	}
-	return &fault{answer{http.StatusServiceUnavailable, "UNAVAILABLE"}, err}
+	return &statusError{errorStatus{http.StatusServiceUnavailable, "UNAVAILABLE"}, err}
 }
 
-// noSuchRoute is an extension that the cluster does not have yet: clients know that by 404.
+// noSuchRoute returns 404 for an extension that the cluster does not support yet, which is how clients detect that.
 func noSuchRoute(err error) error {
-	return &fault{answer{http.StatusNotFound, "UNSUPPORTED"}, err}
+	return &statusError{errorStatus{http.StatusNotFound, "UNSUPPORTED"}, err}
 }
 
-// stalled is a body that stopped; what arrived was saved.
+// stalled returns the 408 error for a request body that timed out.
 func stalled(err error) error {
-	return &fault{answer{http.StatusRequestTimeout, "BLOB_UPLOAD_INVALID"}, err}
+	return &statusError{errorStatus{http.StatusRequestTimeout, "BLOB_UPLOAD_INVALID"}, err}
 }
 
-// clientGone is a connection that broke while it was written or read.
+// clientGone returns the error for a connection that broke during a read or write.
 func clientGone(err error) error {
-	return &fault{answer{statusClientClosed, "UNKNOWN"}, fmt.Errorf("client has gone: %w", err)}
+	return &statusError{errorStatus{statusClientClosed, "UNKNOWN"}, fmt.Errorf("client has gone: %w", err)}
 }
 
-// bodyError tells a body that is no HTTP, whose client is there to hear of it, from one whose client has gone.
+// bodyError distinguishes a malformed HTTP body, which gets 400, from a client that has disconnected.
 func (c *call) bodyError(err error) error {
 	var network net.Error
 	if c.r.Context().Err() != nil || errors.As(err, &network) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return clientGone(err)
 	}
-	return &fault{answer{http.StatusBadRequest, "SIZE_INVALID"}, invalid(metav1.Noun_NOUN_SIZE, "body: it cannot be read to its end: %v", err)}
+	return &statusError{errorStatus{http.StatusBadRequest, "SIZE_INVALID"}, invalid(metav1.Noun_NOUN_SIZE, "body: it cannot be read to its end: %v", err)}
 }
 
-// retryAfter answers when a brake lets the caller in again; empty for any other error.
+// retryAfter returns the Retry-After value of a rate limit error, or "" for any other error.
 func retryAfter(err error) string {
-	var brake interface{ RetryAfter() string }
-	if errors.As(err, &brake) {
-		return brake.RetryAfter()
+	var limited interface{ RetryAfter() string }
+	if errors.As(err, &limited) {
+		return limited.RetryAfter()
 	}
 	return ""
 }
 
-// answerOf is the table.
-func answerOf(err error) answer {
-	var f *fault
+// statusOf maps an error to its HTTP status and OCI error code.
+func statusOf(err error) errorStatus {
+	var f *statusError
 	if errors.As(err, &f) {
-		return f.answer
+		return f.errorStatus
 	}
 	if retryAfter(err) != "" {
-		return answer{http.StatusTooManyRequests, "TOOMANYREQUESTS"}
+		return errorStatus{http.StatusTooManyRequests, "TOOMANYREQUESTS"}
 	}
 	var e *meta.Error
 	if errors.As(err, &e) {
-		return answerOfRefusal(e)
+		return statusOfMetaError(e)
 	}
 	switch {
 	case errors.Is(err, context.Canceled):
-		return answer{statusClientClosed, "UNKNOWN"}
+		return errorStatus{statusClientClosed, "UNKNOWN"}
 	case errors.Is(err, blobs.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
-		return answer{http.StatusServiceUnavailable, "UNAVAILABLE"}
+		return errorStatus{http.StatusServiceUnavailable, "UNAVAILABLE"}
 	case errors.Is(err, blobs.ErrNoRoom):
-		return answer{http.StatusInsufficientStorage, "UNAVAILABLE"}
+		return errorStatus{http.StatusInsufficientStorage, "UNAVAILABLE"}
 	}
-	return answer{http.StatusInternalServerError, "UNKNOWN"}
+	return errorStatus{http.StatusInternalServerError, "UNKNOWN"}
 }
 
-func answerOfRefusal(e *meta.Error) answer {
+func statusOfMetaError(e *meta.Error) errorStatus {
 	switch e.Kind {
 	case metav1.Kind_KIND_INVALID:
-		return answer{http.StatusBadRequest, invalidCode(e.Noun)}
+		return errorStatus{http.StatusBadRequest, invalidCode(e.Noun)}
 	case metav1.Kind_KIND_UNKNOWN:
-		return answer{http.StatusNotFound, unknownCode(e.Noun)}
+		return errorStatus{http.StatusNotFound, unknownCode(e.Noun)}
 	case metav1.Kind_KIND_UNAUTHENTICATED:
-		return answer{http.StatusUnauthorized, "UNAUTHORIZED"}
+		return errorStatus{http.StatusUnauthorized, "UNAUTHORIZED"}
 	case metav1.Kind_KIND_DENIED, metav1.Kind_KIND_IMMUTABLE, metav1.Kind_KIND_QUOTA, metav1.Kind_KIND_FROZEN:
-		return answer{http.StatusForbidden, "DENIED"}
+		return errorStatus{http.StatusForbidden, "DENIED"}
 	case metav1.Kind_KIND_UNSUPPORTED:
-		return answer{http.StatusMethodNotAllowed, "UNSUPPORTED"}
+		return errorStatus{http.StatusMethodNotAllowed, "UNSUPPORTED"}
 	case metav1.Kind_KIND_PRECONDITION:
-		return answer{http.StatusPreconditionFailed, "DENIED"}
+		return errorStatus{http.StatusPreconditionFailed, "DENIED"}
 	case metav1.Kind_KIND_CONFLICT:
 		if e.Noun == metav1.Noun_NOUN_UPLOAD {
-			return answer{http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID"}
+			return errorStatus{http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID"}
 		}
-		return answer{http.StatusConflict, "DENIED"}
+		return errorStatus{http.StatusConflict, "DENIED"}
 	case metav1.Kind_KIND_TOO_LARGE:
-		return answer{http.StatusRequestEntityTooLarge, "SIZE_INVALID"}
-	case metav1.Kind_KIND_PENDING: // clients try again, and no balancer takes the node for broken
-		return answer{http.StatusTooManyRequests, "TOOMANYREQUESTS"}
+		return errorStatus{http.StatusRequestEntityTooLarge, "SIZE_INVALID"}
+	case metav1.Kind_KIND_PENDING: // clients retry, and load balancers do not mark the node as failed
+		return errorStatus{http.StatusTooManyRequests, "TOOMANYREQUESTS"}
 	case metav1.Kind_KIND_UNAVAILABLE, metav1.Kind_KIND_OUTCOME_UNKNOWN:
-		return answer{http.StatusServiceUnavailable, "UNAVAILABLE"}
+		return errorStatus{http.StatusServiceUnavailable, "UNAVAILABLE"}
 	}
-	return answer{http.StatusInternalServerError, "UNKNOWN"}
+	return errorStatus{http.StatusInternalServerError, "UNKNOWN"}
 }
 
 func invalidCode(noun metav1.Noun) string {
@@ -220,27 +219,27 @@ func unknownCode(noun metav1.Noun) string {
 	return "UNSUPPORTED"
 }
 
-// worded begins a refusal with the words that distribution has for its code: scripts and tools look for them.
-func worded(code string, e *meta.Error) string {
-	words := ""
+// errorMessage prefixes the message with distribution's text for the code, because scripts and tools match on that text.
+func errorMessage(code string, e *meta.Error) string {
+	prefix := ""
 	switch code {
 	case "NAME_UNKNOWN":
-		words = "repository name not known to registry"
+		prefix = "repository name not known to registry"
 	case "MANIFEST_UNKNOWN":
-		words = "manifest unknown"
+		prefix = "manifest unknown"
 	case "BLOB_UNKNOWN", "MANIFEST_BLOB_UNKNOWN":
-		words = "blob unknown to registry"
+		prefix = "blob unknown to registry"
 	case "BLOB_UPLOAD_UNKNOWN":
-		words = "blob upload unknown to registry"
+		prefix = "blob upload unknown to registry"
 	default:
 		if e.Kind != metav1.Kind_KIND_DENIED || e.Noun == metav1.Noun_NOUN_PIN || e.Noun == metav1.Noun_NOUN_PROXY ||
-			e.Noun == metav1.Noun_NOUN_VERDICT { // no other login helps
+			e.Noun == metav1.Noun_NOUN_VERDICT { // different credentials would not help
 			return e.Message
 		}
-		words = "requested access to the resource is denied"
+		prefix = "requested access to the resource is denied"
 	}
-	return words + ": " + e.Message
+	return prefix + ": " + e.Message
 }
 
-// clip keeps what a caller sent short enough to be echoed.
+// clip truncates client input for use in an error message.
 func clip(s string) string { return units.Excerpt(s, 128) }

@@ -15,17 +15,17 @@ func TestAFreezeRefusesUploadsAtTheirStartAndLetsPushersLook(t *testing.T) {
 	image, large := r.image("a", nil), content("large", 4<<20)
 	r.putManifest("a", "v", image)
 	waiting, begun := r.pushBlob("a", []byte("waiting")), r.begin("a")
-	r.later(30 * time.Minute) // a HEAD renews the grace now
+	r.advance(30 * time.Minute) // a HEAD renews the grace now
 	r.operate(&metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: &metav1.SetFreeze{Repositories: "a", Reason: "audit", Ttl: int64(50 * time.Minute)}}})
-	const why = "UTC (another 50m): audit"
-	r.denied(r.do("POST", "/v2/a/blobs/uploads/", nil), 403, why)
-	r.denied(r.do("POST", "/v2/a/blobs/uploads/?digest="+sha(large), bytes.NewReader(large)), 403, why)
-	r.denied(r.do("PUT", begun+"&digest="+sha([]byte("x")), bytes.NewReader([]byte("x"))), 403, why)
-	r.denied(r.offer("a", "w", image), 403, why)
-	r.denied(r.do("DELETE", "/v2/a/manifests/v", nil), 403, why)
+	const reason = "UTC (another 50m): audit"
+	r.denied(r.do("POST", "/v2/a/blobs/uploads/", nil), 403, reason)
+	r.denied(r.do("POST", "/v2/a/blobs/uploads/?digest="+sha(large), bytes.NewReader(large)), 403, reason)
+	r.denied(r.do("PUT", begun+"&digest="+sha([]byte("x")), bytes.NewReader([]byte("x"))), 403, reason)
+	r.denied(r.offer("a", "w", image), 403, reason)
+	r.denied(r.do("DELETE", "/v2/a/manifests/v", nil), 403, reason)
 	r.want(r.do("HEAD", "/v2/a/blobs/"+waiting, nil), 200)
 	r.want(r.do("GET", "/v2/a/manifests/v", nil), 200)
-	r.later(50 * time.Minute)
+	r.advance(50 * time.Minute)
 	r.want(r.do("POST", "/v2/b/blobs/uploads/?from=a&mount="+waiting, nil), 201)
 	r.putManifest("a", "w", image)
 }

@@ -21,7 +21,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Headers of our own.
+// Header names.
 const (
 	headerRevision    = "Pontoon-Revision"
 	headerMinRevision = "Pontoon-Min-Revision"
@@ -29,56 +29,56 @@ const (
 	headerDigest      = "Docker-Content-Digest"
 )
 
-// Handler answers /v2/. It is an http.Handler, safe for concurrent use.
+// Handler is the http.Handler for /v2/. It is safe for concurrent use.
 type Handler struct {
 	Config
-	endpoints map[target]map[string]endpoint
-	pushes    *push.Pusher
-	writers   writers
-	pulls     pulls
-	heldPulls await.Room
-	ignored   ignored
-	buffers   sync.Pool
-	wide      wideBuffers
+	endpoints    map[target]map[string]endpoint
+	pushService  *push.Pusher
+	writers      writers
+	pulls        pullQueue
+	heldPulls    await.Room
+	ignored      ignoreList
+	buffers      sync.Pool
+	largeBuffers largeBufferPool
 	// reporting is true once Run has started. Without Run, no pulls are recorded.
 	reporting atomic.Bool
 }
 
-// endpoint is one method of a target: what it asks of Access, and what it does.
+// endpoint is the handler and required permission for one method of a target.
 type endpoint struct {
-	// verb is what is asked for the repository; empty asks for a login only.
-	verb policy.Verb
-	do   func(*call) error
+	// verb is the permission required on the repository. If empty, only a login is required.
+	verb   policy.Verb
+	handle func(*call) error
 }
 
-// call is one request on its way.
+// call is the state of one request.
 type call struct {
 	*Handler
 	route
-	w     http.ResponseWriter
-	r     *http.Request
-	query url.Values
-	who   policy.Identity
-	// asked is what the endpoint needs the caller to be allowed.
-	asked []policy.Access
-	// min is Pontoon-Min-Revision.
-	min uint64
-	// sent is true once the header of the answer is out; stale once a View was.
+	w        http.ResponseWriter
+	r        *http.Request
+	query    url.Values
+	identity policy.Identity
+	// required lists the permissions that the endpoint needs.
+	required []policy.Access
+	// minRevision is the value of the Pontoon-Min-Revision header.
+	minRevision uint64
+	// sent is true once the response header is written. stale is true once a View was stale.
 	sent, stale bool
 	// urgentPull is true if the pull must be recorded before the response is sent.
 	urgentPull bool
 	// cachedDigest is set if a pull-through cache already had the manifest that was requested by digest.
 	cachedDigest bool
-	// from is what fills the repository, once a View has shown that; nil for all but reads through a proxy.
-	from *meta.Proxied
-	// arriving reads the blob while it is fetched; nil for one that is stored.
-	arriving func(ctx context.Context, offset, length int64) (io.ReadCloser, error)
-	// values has room for those of a pull's headers; so many are taken.
-	values [7]string
-	taken  int
+	// proxied describes the repository's upstream. A View sets it, and only for reads through a pull-through cache.
+	proxied *meta.Proxied
+	// openInFlight reads a blob that is still being fetched. It is nil for a stored blob.
+	openInFlight func(ctx context.Context, offset, length int64) (io.ReadCloser, error)
+	// headerValues is preallocated storage for a pull's response headers. headersUsed counts the used elements.
+	headerValues [7]string
+	headersUsed  int
 }
 
-// New makes a Handler. It starts nothing; Run may be called to propose pull counts.
+// New returns a Handler. It starts nothing; call Run to record pulls.
 func New(c Config) (*Handler, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func New(c Config) (*Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Handler{Config: c, pushes: pushes, pulls: pulls{some: make(chan struct{}, 1)}}
+	h := &Handler{Config: c, pushService: pushes, pulls: pullQueue{nonEmpty: make(chan struct{}, 1)}}
 	for _, entry := range c.PullsIgnore {
 		if err := h.ignored.add(entry); err != nil {
 			return nil, fmt.Errorf("oci: PullsIgnore: %w", err)
@@ -102,20 +102,20 @@ func New(c Config) (*Handler, error) {
 		return table
 	}
 	uploading := func(do func(uploader) error) func(*call) error {
-		return func(c *call) error { return do(uploader{c, c.pusher(meta.ActorOf(c.who))}) }
+		return func(c *call) error { return do(uploader{c, c.pusher(meta.ActorOf(c.identity))}) }
 	}
 	h.endpoints = map[target]map[string]endpoint{
-		base:      read("", (*call).ping),
-		catalog:   read(policy.List, (*call).listRepositories),
-		tagList:   read(policy.Pull, (*call).listTags),
-		history:   read(policy.Pull, (*call).listHistory),
-		referrers: read(policy.Pull, (*call).listReferrers),
-		blobsOf:   with(read(policy.Pull, (*call).getBlob), http.MethodDelete, policy.Delete, (*call).deleteBlob),
-		manifests: with(with(read(policy.Pull, (*call).getManifest),
+		targetBase:      read("", (*call).ping),
+		targetCatalog:   read(policy.List, (*call).listRepositories),
+		targetTags:      read(policy.Pull, (*call).listTags),
+		targetHistory:   read(policy.Pull, (*call).listHistory),
+		targetReferrers: read(policy.Pull, (*call).listReferrers),
+		targetBlob:      with(read(policy.Pull, (*call).getBlob), http.MethodDelete, policy.Delete, (*call).deleteBlob),
+		targetManifest: with(with(read(policy.Pull, (*call).getManifest),
 			http.MethodPut, policy.Push, (*call).putManifest),
 			http.MethodDelete, policy.Delete, (*call).deleteManifest),
-		uploads: {http.MethodPost: {policy.Push, uploading(uploader.postUpload)}},
-		upload: with(with(with(read(policy.Push, uploading(uploader.getUpload)),
+		targetUploads: {http.MethodPost: {policy.Push, uploading(uploader.postUpload)}},
+		targetUpload: with(with(with(read(policy.Push, uploading(uploader.getUpload)),
 			http.MethodPatch, policy.Push, uploading(uploader.patchUpload)),
 			http.MethodPut, policy.Push, uploading(uploader.putUpload)),
 			http.MethodDelete, policy.Push, uploading(uploader.deleteUpload)),
@@ -123,32 +123,32 @@ func New(c Config) (*Handler, error) {
 	return h, nil
 }
 
-// ServeHTTP answers one request: it is the only place where errors are written.
+// ServeHTTP handles one request. It is the only place that writes errors.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{Handler: h, w: w, r: r, query: parameters(r.URL)}
-	c.set("Docker-Distribution-Api-Version", "registry/2.0")
+	c := &call{Handler: h, w: w, r: r, query: parseQuery(r.URL)}
+	c.setHeader("Docker-Distribution-Api-Version", "registry/2.0")
 	for _, text := range h.Warnings {
 		w.Header().Add("Warning", warning(text))
 	}
-	guardBody(w, r, h.IdleTimeout)
-	err := c.unproven(c.serve())
+	setBodyDeadline(w, r, h.IdleTimeout)
+	err := c.maskStaleNotFound(c.serve())
 	c.countPull(err)
 	switch {
 	case err == nil:
-	case turnedAway(err) && c.target != manifests && r.ProtoMajor == 1 && r.ContentLength != 0:
-		c.refuseSender(err)
+	case isEarlyRejection(err) && c.target != targetManifest && r.ProtoMajor == 1 && r.ContentLength != 0:
+		c.rejectAndDrain(err)
 	default:
-		c.writeError(c.challenged(err))
+		c.writeError(c.withChallenge(err))
 	}
 }
 
-// parameters reads a query, in which a second "?" begins one more: scripts append "?digest=" to the address of an upload,
-// whether it has a query or not.
-func parameters(u *url.URL) url.Values {
+// parseQuery parses a query, treating a further "?" as "&". Scripts append "?digest=" to an upload URL even if it has a
+// query.
+func parseQuery(u *url.URL) url.Values {
 	if u.RawQuery == "" {
 		return nil
 	}
-	query, _ := url.ParseQuery(strings.ReplaceAll(u.RawQuery, "?", "&")) // what cannot be read is left out, as by URL.Query
+	query, _ := url.ParseQuery(strings.ReplaceAll(u.RawQuery, "?", "&")) // like URL.Query, skip malformed pairs
 	return query
 }
 
@@ -164,51 +164,52 @@ func (c *call) serve() error {
 	if !ok {
 		return c.wrongMethod()
 	}
-	if err := c.rename(); err != nil {
+	if err := c.resolveNamespace(); err != nil {
 		return err
 	}
 	if err := c.authorize(e.verb); err != nil {
 		return err
 	}
-	if c.ReadOnly != nil && writes(c.r.Method) {
+	if c.ReadOnly != nil && isWrite(c.r.Method) {
 		return c.ReadOnly
 	}
-	if err := c.limit(); err != nil {
+	if err := c.checkRateLimit(); err != nil {
 		return err
 	}
 	if v := c.r.Header.Get(headerMinRevision); v != "" {
-		if c.min, err = strconv.ParseUint(v, 10, 64); err != nil {
+		if c.minRevision, err = strconv.ParseUint(v, 10, 64); err != nil {
 			return invalid(metav1.Noun_NOUN_CURSOR, "%s: got %q, expected a decimal number", headerMinRevision, clip(v))
 		}
 	}
-	return e.do(c)
+	return e.handle(c)
 }
 
-func writes(method string) bool { return method != http.MethodGet && method != http.MethodHead }
+func isWrite(method string) bool { return method != http.MethodGet && method != http.MethodHead }
 
-// turnedAway says whether a quota, a freeze, a proxy or Config.ReadOnly has refused, which may be before the body was read.
-func turnedAway(err error) bool {
+// isEarlyRejection reports whether err comes from a quota, a freeze, a proxy or Config.ReadOnly. These can reject a
+// request before its body is read.
+func isEarlyRejection(err error) bool {
 	return push.OverQuota(err) || meta.NounOf(err) == metav1.Noun_NOUN_FREEZE || meta.NounOf(err) == metav1.Noun_NOUN_PROXY
 }
 
 func (c *call) wrongMethod() error {
 	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED,
-		"method: got %s, expected one of %s", clip(c.r.Method), c.allow(c.r.Method))
+		"method: got %s, expected one of %s", clip(c.r.Method), c.allowedMethods(c.r.Method))
 }
 
-// preflight answers before any login: a browser asks without credentials whether it may send them (Fetch standard, "CORS-preflight
-// fetch"). What it may send is said by http.headers.
+// preflight handles OPTIONS without authentication, because browsers send CORS preflight requests without credentials.
+// The CORS headers come from the http.headers setting.
 func (c *call) preflight() error {
-	c.w.Header().Set("Allow", c.allow(""))
-	return c.empty(http.StatusOK)
+	c.w.Header().Set("Allow", c.allowedMethods(""))
+	return c.writeEmpty(http.StatusOK)
 }
 
-// allow answers the value of Allow: the methods of the target, without what the configuration switches off, and without the one
-// that was refused.
-func (c *call) allow(refused string) string {
+// allowedMethods returns the Allow header: the target's methods, except those disabled by the configuration and the
+// rejected one.
+func (c *call) allowedMethods(rejected string) string {
 	methods := []string{http.MethodOptions}
 	for method, e := range c.endpoints[c.target] {
-		if method != refused && (e.verb != policy.Delete || c.Delete) && (c.ReadOnly == nil || !writes(method)) {
+		if method != rejected && (e.verb != policy.Delete || c.Delete) && (c.ReadOnly == nil || !isWrite(method)) {
 			methods = append(methods, method)
 		}
 	}
@@ -216,36 +217,37 @@ func (c *call) allow(refused string) string {
 	return strings.Join(methods, ", ")
 }
 
-// ping is end-1. The feature header advertises META-6 before anybody relies on it.
+// ping handles GET /v2/ (end-1). The features header lets clients detect conditional tag writes (META-6) before relying
+// on them.
 func (c *call) ping() error {
 	c.w.Header().Set(headerFeatures, "conditional-tags")
 	return c.writeJSON(http.StatusOK, "application/json", []byte("{}"))
 }
 
-// view reads the ledger, if the state that it reads lets the caller. content allows the fallback of meta.Read, and is only
-// for reads by digest. A HEAD never falls back for a caller who may push: it would
-// leave out what it says is there (GC-8).
+// view authorizes the caller against a View and then calls fn with it. content allows the fallback described at
+// meta.Read, and is only for reads by digest. A HEAD by a caller who may push never falls back, because the caller would
+// skip uploading content that may since have been deleted (GC-8).
 func (c *call) view(content bool, fn func(*meta.View) error) error {
-	began := time.Now()
+	started := time.Now()
 	if c.r.Method != http.MethodGet && c.mayPush() {
 		content = false
 	}
-	read := meta.Read{Content: content, MinIndex: c.min}
+	read := meta.Read{Content: content, MinIndex: c.minRevision}
 	return c.Ledger.View(c.r.Context(), read, func(v *meta.View) error {
-		c.Timing(c.r.Context(), "ledger", time.Since(began))
-		c.revision(v.Index())
-		if v.Stale() && (c.target == upload || c.r.Method != http.MethodGet && c.mayPush()) {
-			// Whatever age the operator allows for reads: an upload that was saved since would be judged by
-			// what it was, and its PUT cancelled for a wrong digest.
+		c.Timing(c.r.Context(), "ledger", time.Since(started))
+		c.setRevision(v.Index())
+		if v.Stale() && (c.target == targetUpload || c.r.Method != http.MethodGet && c.mayPush()) {
+			// This applies even if stale reads are allowed: an outdated upload state could get a PUT cancelled for a
+			// wrong digest.
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: pushes need the latest state")
 		}
 		if v.Stale() && !c.stale {
 			c.stale = true
 			c.w.Header().Add("Warning", staleWarning)
 		}
-		err := c.judge(v)
-		if err == nil && c.pullsThrough() {
-			c.from, err = v.Proxies().Of(c.name)
+		err := c.reauthorize(v)
+		if err == nil && c.mayUseProxy() {
+			c.proxied, err = v.Proxies().Of(c.name)
 		}
 		if err != nil {
 			return err
@@ -254,12 +256,13 @@ func (c *call) view(content bool, fn func(*meta.View) error) error {
 	})
 }
 
-// staleWarning says that an answer is of a state without a quorum. The specification has no code but 299 (section "Warnings").
+// staleWarning marks a response that was served without a quorum. The specification allows only code 299 (section
+// "Warnings").
 const staleWarning = `299 - "Response is Stale"`
 
-// unproven is the answer to an error that rests on an old state: what that does not know may have been pushed since, and a
-// 404 would end a pull that another node, or this one soon, can serve.
-func (c *call) unproven(err error) error {
+// maskStaleNotFound turns a not-found error from stale state into 503. The content may have been pushed since, and a 404
+// would fail a pull that another node, or a retry, could serve.
+func (c *call) maskStaleNotFound(err error) error {
 	if !c.stale || meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 		return err
 	}
@@ -268,42 +271,41 @@ func (c *call) unproven(err error) error {
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node has no earlier copy of it: %v", err)
 }
 
-// propose commits one command as the caller's act, which Apply judges.
+// propose commits a command on behalf of the caller. Apply authorizes it.
 func (c *call) propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
-	return c.pusher(meta.ActorOf(c.who)).Propose(ctx, cmd)
+	return c.pusher(meta.ActorOf(c.identity)).Propose(ctx, cmd)
 }
 
-// lasting answers a context that survives the client's for at most d: for
-// what must be put in order after it has gone.
-func (c *call) lasting(d time.Duration) (context.Context, context.CancelFunc) {
+// detachedContext returns a context with timeout d that survives the client's disconnect, for cleanup work.
+func (c *call) detachedContext(d time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(c.r.Context()), d)
 }
 
-func (c *call) revision(index uint64) {
-	c.set(headerRevision, strconv.FormatUint(index, 10))
+func (c *call) setRevision(index uint64) {
+	c.setHeader(headerRevision, strconv.FormatUint(index, 10))
 }
 
-// set is Header.Set for a name in its canonical form, without an allocation for the first few.
-func (c *call) set(name, value string) {
-	if c.taken == len(c.values) {
+// setHeader is Header.Set for a canonical name. The first few calls do not allocate.
+func (c *call) setHeader(name, value string) {
+	if c.headersUsed == len(c.headerValues) {
 		c.w.Header()[name] = []string{value}
 		return
 	}
-	c.values[c.taken] = value
-	c.taken++
-	c.w.Header()[name] = c.values[c.taken-1 : c.taken : c.taken]
+	c.headerValues[c.headersUsed] = value
+	c.headersUsed++
+	c.w.Header()[name] = c.headerValues[c.headersUsed-1 : c.headersUsed : c.headersUsed]
 }
 
-// identify names the content of the answer.
-func (c *call) identify(d meta.Digest) {
+// setDigestHeaders sets Docker-Content-Digest and ETag.
+func (c *call) setDigestHeaders(d meta.Digest) {
 	quoted := etag(d)
-	c.set(headerDigest, quoted[1:len(quoted)-1])
-	c.set("Etag", quoted)
+	c.setHeader(headerDigest, quoted[1:len(quoted)-1])
+	c.setHeader("Etag", quoted)
 }
 
-// location makes a Location: a path only, since a client that sees another
-// scheme or host drops its credentials. ns is kept for those who sent it.
-func (c *call) location(path string, query url.Values) {
+// setLocation sets the Location header, preserving the ns parameter. By default it is only a path, because clients drop
+// their credentials when the scheme or host changes.
+func (c *call) setLocation(path string, query url.Values) {
 	if ns := c.query.Get("ns"); ns != "" {
 		query.Set("ns", ns)
 	}
@@ -313,13 +315,13 @@ func (c *call) location(path string, query url.Values) {
 	c.w.Header().Set("Location", c.LocationBase+path)
 }
 
-func (c *call) blobLocation(d meta.Digest) {
-	c.location("/v2/"+c.name+"/blobs/"+d.String(), url.Values{})
+func (c *call) setBlobLocation(d meta.Digest) {
+	c.setLocation("/v2/"+c.name+"/blobs/"+d.String(), url.Values{})
 	c.w.Header().Set(headerDigest, d.String())
 }
 
-// empty answers without a body.
-func (c *call) empty(status int) error {
+// writeEmpty writes a response without a body.
+func (c *call) writeEmpty(status int) error {
 	if status != http.StatusNoContent {
 		c.w.Header().Set("Content-Length", "0")
 	}
@@ -328,10 +330,10 @@ func (c *call) empty(status int) error {
 	return nil
 }
 
-// writeJSON answers with a body that is at hand.
+// writeJSON writes a response whose body is in memory.
 func (c *call) writeJSON(status int, mediaType string, body []byte) error {
-	c.set("Content-Type", mediaType)
-	c.set("Content-Length", strconv.Itoa(len(body)))
+	c.setHeader("Content-Type", mediaType)
+	c.setHeader("Content-Length", strconv.Itoa(len(body)))
 	c.sent = true
 	c.w.WriteHeader(status)
 	if c.r.Method == http.MethodHead {
@@ -348,7 +350,7 @@ func (c *call) warn(text string) {
 	c.w.Header().Add("Warning", warning(suggest.ForHost(text, c.r.Host)))
 }
 
-// warning makes the value of a Warning header.
+// warning formats the value of a Warning header.
 func warning(text string) string {
 	clean := strings.Map(func(r rune) rune {
 		if r < ' ' || r == '"' || r == '\\' || r == 0x7f {

@@ -11,40 +11,40 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// nameList gathers one page of names, of tags or of repositories.
+// nameList collects one page of tag or repository names.
 type nameList struct {
 	*call
-	// n is how many names are asked for, last the one after which they begin.
+	// n is the page size. The page starts after last.
 	n     int
 	last  string
 	names []string
-	// more: the page ends before the list does.
+	// more is true if further pages follow.
 	more bool
 }
 
-// newNameList reads n and last. An absent n, or more than the bound, means the bound. last is a place in the order and need
-// be no name: "team/" begins a list with the repositories of a team.
-func newNameList(c *call, bound int) (*nameList, error) {
-	n, err := c.pageSize(bound)
+// newNameList parses the parameters n and last. n defaults to, and is capped at, limit. last need not be an existing
+// name: "team/" starts the list at that team's repositories.
+func newNameList(c *call, limit int) (*nameList, error) {
+	n, err := c.pageSize(limit)
 	return &nameList{call: c, n: n, last: c.query.Get("last"), names: []string{}}, err
 }
 
-func (c *call) pageSize(bound int) (int, error) {
+func (c *call) pageSize(limit int) (int, error) {
 	if c.query.Get("n") == "" {
-		return bound, nil
+		return limit, nil
 	}
-	n, ok := decimal(c.query.Get("n"))
+	n, ok := parseDecimal(c.query.Get("n"))
 	if !ok {
 		return 0, invalid(metav1.Noun_NOUN_CURSOR, "n: got %q, expected a number from 0", clip(c.query.Get("n")))
 	}
-	return int(min(n, int64(bound))), nil
+	return int(min(n, int64(limit))), nil
 }
 
-// tagsAtOnce is how many tags are read from the ledger, and held, at a time.
-const tagsAtOnce = 1000
+// tagBatchSize is the number of tags read and held in memory at a time.
+const tagBatchSize = 1000
 
-// listTags is end-8. Without n the answer has all tags, as distribution's has: the many clients that follow no Link would
-// take a page for the whole.
+// listTags handles the tag list (end-8). Like distribution, it returns all tags if n is absent, because many clients
+// ignore Link and would take one page for the whole list.
 func (c *call) listTags() error {
 	l, err := newNameList(c, c.TagsMax)
 	if err != nil {
@@ -55,10 +55,10 @@ func (c *call) listTags() error {
 	}
 	all := c.query.Get("n") == ""
 	if all {
-		l.n = tagsAtOnce
+		l.n = tagBatchSize
 	}
-	if err = l.readTags(); c.from != nil {
-		err = l.throughTags(all, err)
+	if err = l.readTags(); c.proxied != nil {
+		err = l.proxyTags(all, err)
 	}
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func (c *call) listTags() error {
 	}{c.name, l.names})
 }
 
-// readTags gathers the next n tags after last.
+// readTags reads the next n tags after last.
 func (l *nameList) readTags() error {
 	return l.view(false, func(v *meta.View) error {
 		if _, err := v.Repository(l.name); err != nil || l.n == 0 {
@@ -89,8 +89,8 @@ func (l *nameList) readTags() error {
 	})
 }
 
-// streamTags answers with the tags that were read and all that follow. Each step is a read of its own, so that a slow client
-// holds neither a state nor much memory; a tag that stays is in the list, whatever comes and goes meanwhile.
+// streamTags writes the tags already read and all that follow. Each batch uses its own View, so a slow client holds
+// neither a View nor much memory. A tag that exists throughout the request is always listed.
 func (l *nameList) streamTags() error {
 	l.w.Header().Set("Content-Type", "application/json")
 	l.sent = true
@@ -101,7 +101,7 @@ func (l *nameList) streamTags() error {
 	body, comma := fmt.Appendf(nil, `{"name":%q,"tags":[`, l.name), ""
 	for {
 		for _, tag := range l.names {
-			body = append(append(append(append(body, comma...), '"'), tag...), '"') // a tag has nothing that JSON escapes
+			body = append(append(append(append(body, comma...), '"'), tag...), '"') // tags need no JSON escaping
 			comma = ","
 		}
 		if !l.more {
@@ -120,14 +120,15 @@ func (l *nameList) streamTags() error {
 	}
 }
 
-// listRepositories is the Docker API's catalog, with the same paging. It has what the caller may list.
+// listRepositories handles the Docker API's catalog, paged like tags. It lists only repositories that the caller may
+// list.
 func (c *call) listRepositories() error {
 	l, err := newNameList(c, c.CatalogMax)
 	if err != nil {
 		return err
 	}
 	err = c.view(false, func(v *meta.View) error {
-		rights, err := v.Access().Rights(c.who)
+		rights, err := v.Access().Rights(c.identity)
 		if err != nil || l.n == 0 {
 			return err
 		}
@@ -143,10 +144,10 @@ func (c *call) listRepositories() error {
 	}{l.names})
 }
 
-// write answers with the list, and with a Link to the rest.
+// write sends the list, with a Link header if more pages follow.
 func (l *nameList) write(path string, list any) error {
 	if l.more && len(l.names) > 0 {
-		l.link(path, url.Values{"n": {strconv.Itoa(l.n)}, "last": {l.names[len(l.names)-1]}})
+		l.setNextLink(path, url.Values{"n": {strconv.Itoa(l.n)}, "last": {l.names[len(l.names)-1]}})
 	}
 	body, err := json.Marshal(list)
 	if err != nil {
@@ -155,8 +156,8 @@ func (l *nameList) write(path string, list any) error {
 	return l.writeJSON(http.StatusOK, "application/json", append(body, '\n'))
 }
 
-// link points to the next page (RFC 5988). It keeps ns, like every address we give out.
-func (c *call) link(path string, query url.Values) {
+// setNextLink sets the Link header for the next page (RFC 5988), preserving the ns parameter.
+func (c *call) setNextLink(path string, query url.Values) {
 	if ns := c.query.Get("ns"); ns != "" {
 		query.Set("ns", ns)
 	}

@@ -179,8 +179,8 @@ func TestReferrersAreListedFilteredAndDescribed(t *testing.T) {
 		if p := r.want(r.do("GET", path, nil), 200); p.Header.Get("OCI-Filters-Applied") != "artifactType" {
 			t.Errorf("%q: filters %q", filter, p.Header.Get("OCI-Filters-Applied"))
 		}
-		if some, _ := r.referrersOf(path); len(some) != want {
-			t.Errorf("%q: %d, want %d", filter, len(some), want)
+		if batch, _ := r.referrersOf(path); len(batch) != want {
+			t.Errorf("%q: %d, want %d", filter, len(batch), want)
 		}
 	}
 }
@@ -219,9 +219,9 @@ func TestTheFallbackTagIsFoldedIn(t *testing.T) {
 	if !slices.Equal(got, []string{both, legacy}) {
 		t.Errorf("got %v, want %s and %s once each", got, both, legacy)
 	}
-	some, _ := r.referrersOf("/v2/a/referrers/" + subject + "?artifactType=application/vnd.y")
-	if len(some) != 1 || some[0].Digest.String() != legacy || some[0].Annotations["k"] != "v" {
-		t.Errorf("filtered: %+v", some)
+	batch, _ := r.referrersOf("/v2/a/referrers/" + subject + "?artifactType=application/vnd.y")
+	if len(batch) != 1 || batch[0].Digest.String() != legacy || batch[0].Annotations["k"] != "v" {
+		t.Errorf("filtered: %+v", batch)
 	}
 }
 

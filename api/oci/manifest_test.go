@@ -38,7 +38,7 @@ func TestTagParametersAreSetTogether(t *testing.T) {
 
 func TestATagWriteHoldsItsPrecondition(t *testing.T) {
 	r := newRig(t, nil)
-	one, two := r.image("a", nil), r.image("a", map[string]any{"annotations": map[string]string{"n": "2"}})
+	entry, two := r.image("a", nil), r.image("a", map[string]any{"annotations": map[string]string{"n": "2"}})
 	put := func(m []byte, header ...string) reply {
 		return r.do("PUT", "/v2/a/manifests/v", bytes.NewReader(m), append(header, "Content-Type", typeImage)...)
 	}
@@ -55,21 +55,21 @@ func TestATagWriteHoldsItsPrecondition(t *testing.T) {
 			t.Errorf("ETag %q", p.Header.Get("ETag"))
 		}
 	}
-	refused(put(one, "If-Match", `"`+sha(one)+`"`), "")
-	r.want(put(one, "If-None-Match", "*"), 201)
-	refused(put(two, "If-None-Match", "*"), sha(one))
-	refused(put(two, "If-Match", `"`+sha(two)+`"`), sha(one))
-	r.want(put(two, "If-Match", `"`+sha(one)+`"`), 201)
+	refused(put(entry, "If-Match", `"`+sha(entry)+`"`), "")
+	r.want(put(entry, "If-None-Match", "*"), 201)
+	refused(put(two, "If-None-Match", "*"), sha(entry))
+	refused(put(two, "If-Match", `"`+sha(two)+`"`), sha(entry))
+	r.want(put(two, "If-Match", `"`+sha(entry)+`"`), 201)
 	del := func(header ...string) reply { return r.do("DELETE", "/v2/a/manifests/v", nil, header...) }
-	refused(del("If-Match", `"`+sha(one)+`"`), sha(two))
+	refused(del("If-Match", `"`+sha(entry)+`"`), sha(two))
 	r.want(del("If-Match", `"`+sha(two)+`"`), 202)
 	for _, header := range [][]string{
-		{"If-Match", sha(one)}, {"If-Match", "*"}, {"If-Match", `W/"` + sha(one) + `"`}, {"If-None-Match", `"` + sha(one) + `"`},
-		{"If-Match", `"` + sha(one) + `"`, "If-None-Match", "*"},
+		{"If-Match", sha(entry)}, {"If-Match", "*"}, {"If-Match", `W/"` + sha(entry) + `"`}, {"If-None-Match", `"` + sha(entry) + `"`},
+		{"If-Match", `"` + sha(entry) + `"`, "If-None-Match", "*"},
 	} {
-		r.wantError(put(one, header...), 400, "TAG_INVALID")
+		r.wantError(put(entry, header...), 400, "TAG_INVALID")
 	}
-	r.wantError(r.do("PUT", "/v2/a/manifests/"+sha(one), bytes.NewReader(one), "Content-Type", typeImage, "If-None-Match", "*"), 400, "TAG_INVALID")
+	r.wantError(r.do("PUT", "/v2/a/manifests/"+sha(entry), bytes.NewReader(entry), "Content-Type", typeImage, "If-None-Match", "*"), 400, "TAG_INVALID")
 }
 
 func TestASha512ManifestIsKnownByItsDigest(t *testing.T) {

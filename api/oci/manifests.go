@@ -14,8 +14,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// reference reads <tag-or-digest>: exactly one of the two is set.
-func reference(ref string) (tag string, d meta.Digest, err error) {
+// parseReference parses a tag or digest. Exactly one of the two results is set.
+func parseReference(ref string) (tag string, d meta.Digest, err error) {
 	if strings.Contains(ref, ":") {
 		d, err = meta.ParseDigest(ref)
 		return "", d, err
@@ -23,34 +23,34 @@ func reference(ref string) (tag string, d meta.Digest, err error) {
 	return ref, "", meta.ParseTag(ref)
 }
 
-// found is a manifest as one View saw it.
-type found struct {
+// manifestInfo is a manifest as read from one View.
+type manifestInfo struct {
 	digest meta.Digest
-	// tag is the row of the one that was asked for.
+	// tag is the requested tag, or nil for a request by digest.
 	tag *metav1.Tag
 	row *metav1.Manifest
-	// body is there for a GET of a manifest that the ledger holds; blob says where a larger one is.
+	// body is set for a GET of a manifest that is stored in the metadata. blob locates a larger manifest.
 	body []byte
 	blob *metav1.Blob
-	// renew: a pusher's HEAD must renew the grace (GC-8).
+	// renew is true if a pusher's HEAD must renew the grace period (GC-8).
 	renew bool
-	// writable: the caller is a mirror that may correct the tag's push time.
+	// writable is true if the caller is a mirror that may correct the tag's push time.
 	writable bool
-	// gates is what those of its repository say.
-	gates meta.Pull
+	// policy is the result of the repository's signature and vulnerability policies.
+	policy meta.Pull
 }
 
-// getManifest is end-3. The stored media type is served whatever Accept says:
-// a client that cannot use it finds out itself, and those that send no or a short list go on working.
+// getManifest handles GET and HEAD of a manifest (end-3). It serves the stored media type regardless of Accept, so
+// clients that send no list or an incomplete one keep working.
 func (c *call) getManifest() error {
-	tag, d, err := reference(c.ref)
+	tag, d, err := parseReference(c.ref)
 	if err != nil {
 		return err
 	}
 	head := c.r.Method == http.MethodHead
-	f, err := c.lookManifest(tag, d, head)
-	if c.from != nil {
-		f, err = c.throughManifest(tag, f, err)
+	f, err := c.lookupManifest(tag, d, head)
+	if c.proxied != nil {
+		f, err = c.proxyManifest(tag, f, err)
 	}
 	if err != nil {
 		return err
@@ -63,34 +63,35 @@ func (c *call) getManifest() error {
 			return err
 		}
 	}
-	c.identify(f.digest)
+	c.setDigestHeaders(f.digest)
 	if notModified(c.r.Header, f.digest) {
 		c.notePull(f.digest)
-		return c.notChanged()
+		return c.writeNotModified()
 	}
 	if head {
 		// A client that has the image sends only a HEAD. Pushers send one by digest to find what they can skip, which is no pull.
-		if tag != "" && !c.tellWritten(f) || tag == "" && !c.mayPush() && len(c.r.Header[meta.HeaderWritten]) == 0 {
+		if tag != "" && !c.setTagTimeHeaders(f) || tag == "" && !c.mayPush() && len(c.r.Header[meta.HeaderWritten]) == 0 {
 			c.notePull(f.digest)
 		}
-		c.set("Content-Type", f.row.GetMediaType())
-		c.set("Content-Length", strconv.FormatInt(f.row.GetSize(), 10))
+		c.setHeader("Content-Type", f.row.GetMediaType())
+		c.setHeader("Content-Length", strconv.FormatInt(f.row.GetSize(), 10))
 		c.sent = true
 		c.w.WriteHeader(http.StatusOK)
 		return nil
 	}
 	if f.blob != nil && f.body == nil {
-		if f.body, err = (stored{c, f.digest, f.blob}).manifest(); err != nil {
-			return c.refetchable(err)
+		if f.body, err = (storedBlob{c, f.digest, f.blob}).readManifest(); err != nil {
+			return c.retryableIfProxied(err)
 		}
 	}
 	c.notePull(f.digest)
 	return c.writeJSON(http.StatusOK, f.row.GetMediaType(), f.body)
 }
 
-// lookManifest reads all that an answer needs at one index. A read by tag never falls back to a stale state.
-func (c *call) lookManifest(tag string, d meta.Digest, head bool) (*found, error) {
-	f := &found{digest: d}
+// lookupManifest reads everything that the response needs from one View. A read by tag never uses the stale-content
+// fallback.
+func (c *call) lookupManifest(tag string, d meta.Digest, head bool) (*manifestInfo, error) {
+	f := &manifestInfo{digest: d}
 	err := c.view(tag == "", func(v *meta.View) (err error) {
 		if tag != "" {
 			if f.tag, err = v.Tag(c.name, tag); err != nil {
@@ -105,12 +106,12 @@ func (c *call) lookManifest(tag string, d meta.Digest, head bool) (*found, error
 			return err
 		}
 		if f.row.GetLarge() {
-			// Also for a HEAD: one that is lost must be pushed again (BLOB-7).
+			// HEAD checks this too, because a lost manifest must be pushed again (BLOB-7).
 			if f.blob, err = v.BlobLocation(f.digest); err != nil {
 				return lostManifest(f.digest, err)
 			}
 		}
-		if f.gates, err = c.judgePull(v, f.digest, nil); err != nil {
+		if f.policy, err = c.evaluatePolicy(v, f.digest, nil); err != nil {
 			return err
 		}
 		if tag == "" && (!head || !c.mayPush()) && c.reporting.Load() {
@@ -129,8 +130,8 @@ func (c *call) lookManifest(tag string, d meta.Digest, head bool) (*found, error
 	return f, err
 }
 
-// manifest reads the body of a manifest that is a blob.
-func (b stored) manifest() ([]byte, error) {
+// readManifest reads the body of a large manifest from the store.
+func (b storedBlob) readManifest() ([]byte, error) {
 	if b.row.GetSize() > meta.MaxManifest {
 		return nil, fmt.Errorf("read manifest %s: it has %d bytes", b.digest, b.row.GetSize())
 	}
@@ -144,18 +145,18 @@ func (b stored) manifest() ([]byte, error) {
 		err = cerr
 	}
 	if err == nil {
-		err = isOf(b.digest, body)
+		err = verifyDigest(b.digest, body)
 	}
 	if err != nil {
-		return nil, lostManifest(b.digest, b.suspect(fmt.Errorf("read manifest %s: %w", b.digest, err)))
+		return nil, lostManifest(b.digest, b.diagnose(fmt.Errorf("read manifest %s: %w", b.digest, err)))
 	}
 	return body, nil
 }
 
-// isOf answers blobs.ErrCorrupt unless a body is what its digest says.
-func isOf(d meta.Digest, body []byte) error {
+// verifyDigest returns blobs.ErrCorrupt if body does not match d.
+func verifyDigest(d meta.Digest, body []byte) error {
 	s := push.NewSum(d.Algorithm())
-	_, _ = s.Write(body) // a hash takes all
+	_, _ = s.Write(body) // a hash never fails
 	computed, err := s.Digest()
 	if err == nil && computed != d {
 		err = fmt.Errorf("%w: its digest is %s", blobs.ErrCorrupt, computed)
@@ -163,7 +164,7 @@ func isOf(d meta.Digest, body []byte) error {
 	return err
 }
 
-// lostManifest names the manifest where a blob is not there that is its body.
+// lostManifest turns a not-found error for a manifest's body into one for the manifest.
 func lostManifest(d meta.Digest, err error) error {
 	if meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 		return err
@@ -171,13 +172,13 @@ func lostManifest(d meta.Digest, err error) error {
 	return unknown(metav1.Noun_NOUN_MANIFEST, "manifest %s: its bytes are lost; push it again", d)
 }
 
-// deleteManifest is end-9: of a tag, or of a manifest with all its tags.
+// deleteManifest deletes a tag, or a manifest with all its tags (end-9).
 func (c *call) deleteManifest() error {
-	tag, d, err := reference(c.ref)
+	tag, d, err := parseReference(c.ref)
 	if err != nil {
 		return err
 	}
-	if err := c.deletionOn(); err != nil {
+	if err := c.checkDeleteEnabled(); err != nil {
 		return err
 	}
 	condition, err := tagCondition(c.r.Header)
@@ -201,5 +202,5 @@ func (c *call) deleteManifest() error {
 	if d != "" {
 		c.w.Header().Set(headerDigest, d.String())
 	}
-	return c.empty(http.StatusAccepted)
+	return c.writeEmpty(http.StatusAccepted)
 }

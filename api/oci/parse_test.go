@@ -12,24 +12,24 @@ import (
 func TestRoutesAreReadFromTheEnd(t *testing.T) {
 	const id = "0123456789abcdef0123456789abcdef"
 	for path, want := range map[string]route{
-		"/v2":                                     {target: base},
-		"/v2/":                                    {target: base},
-		"/v2/_catalog":                            {target: catalog},
-		"/v2/a/tags/list":                         {target: tagList, name: "a"},
-		"/v2/a/b/c/tags/list":                     {target: tagList, name: "a/b/c"},
-		"/v2/_catalog/":                           {target: catalog},
-		"/v2/a/tags/list/":                        {target: tagList, name: "a"},
-		"/v2/a/manifests/latest":                  {target: manifests, name: "a", ref: "latest"},
-		"/v2/a/manifests/sha256:0":                {target: manifests, name: "a", ref: "sha256:0"},
-		"/v2/a/blobs/sha256:0":                    {target: blobsOf, name: "a", ref: "sha256:0"},
-		"/v2/a/blobs/uploads":                     {target: uploads, name: "a"},
-		"/v2/a/blobs/uploads/":                    {target: uploads, name: "a"},
-		"/v2/a/blobs/uploads/" + id:               {target: upload, name: "a", ref: id},
-		"/v2/a/referrers/sha256:0":                {target: referrers, name: "a", ref: "sha256:0"},
-		"/v2/manifests/blobs/manifests/blobs":     {target: manifests, name: "manifests/blobs", ref: "blobs"},
-		"/v2/a/blobs/uploads/manifests/latest":    {target: manifests, name: "a/blobs/uploads", ref: "latest"},
-		"/v2/tags/list/tags/list":                 {target: tagList, name: "tags/list"},
-		"/v2/a/blobs/uploads/blobs/uploads/" + id: {target: upload, name: "a/blobs/uploads", ref: id},
+		"/v2":                                     {target: targetBase},
+		"/v2/":                                    {target: targetBase},
+		"/v2/_catalog":                            {target: targetCatalog},
+		"/v2/a/tags/list":                         {target: targetTags, name: "a"},
+		"/v2/a/b/c/tags/list":                     {target: targetTags, name: "a/b/c"},
+		"/v2/_catalog/":                           {target: targetCatalog},
+		"/v2/a/tags/list/":                        {target: targetTags, name: "a"},
+		"/v2/a/manifests/latest":                  {target: targetManifest, name: "a", ref: "latest"},
+		"/v2/a/manifests/sha256:0":                {target: targetManifest, name: "a", ref: "sha256:0"},
+		"/v2/a/blobs/sha256:0":                    {target: targetBlob, name: "a", ref: "sha256:0"},
+		"/v2/a/blobs/uploads":                     {target: targetUploads, name: "a"},
+		"/v2/a/blobs/uploads/":                    {target: targetUploads, name: "a"},
+		"/v2/a/blobs/uploads/" + id:               {target: targetUpload, name: "a", ref: id},
+		"/v2/a/referrers/sha256:0":                {target: targetReferrers, name: "a", ref: "sha256:0"},
+		"/v2/manifests/blobs/manifests/blobs":     {target: targetManifest, name: "manifests/blobs", ref: "blobs"},
+		"/v2/a/blobs/uploads/manifests/latest":    {target: targetManifest, name: "a/blobs/uploads", ref: "latest"},
+		"/v2/tags/list/tags/list":                 {target: targetTags, name: "tags/list"},
+		"/v2/a/blobs/uploads/blobs/uploads/" + id: {target: targetUpload, name: "a/blobs/uploads", ref: id},
 	} {
 		got, err := parseRoute(path)
 		if err != nil || got != want {
@@ -64,7 +64,7 @@ func TestRangesAreServedAsRFC9110Says(t *testing.T) {
 		header string
 		size   int64
 		want   span
-		is     verdict
+		is     rangeResult
 	}{
 		{"", 10, span{}, whole},
 		{"bytes=0-0", 10, span{0, 1}, partial},
@@ -101,7 +101,7 @@ func TestSeveralRangesCostNoMoreThanTheBlob(t *testing.T) {
 	for _, c := range []struct {
 		header string
 		want   []span
-		is     verdict
+		is     rangeResult
 	}{
 		{"bytes=0-1,3-4", []span{{0, 2}, {3, 2}}, partial},
 		{"bytes= 7-8 , ,-1, 0-0", []span{{7, 2}, {9999, 1}, {0, 1}}, partial},

@@ -8,8 +8,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// The mirror of another Pontoon also copies pinned images that have no tag. A list of tags tells such a job, by headerPinned, that
-// the repository has some. The same URL with ?pinned=true lists their digests.
+// headerPinned, on a tag list, tells another Pontoon's mirror that the repository has pinned images without a tag, which
+// the mirror also copies. The same URL with ?pinned=true lists their digests.
 const headerPinned = "Pontoon-Pinned"
 
 // announcePinned sets headerPinned for a job, if the repository has a pinned image without a tag.
@@ -30,7 +30,7 @@ func (l *nameList) listPinned() error {
 		if _, err := v.Repository(l.name); err != nil {
 			return err
 		}
-		digests, more, err := v.PinnedUntagged(l.name, l.last, max(1, min(l.n, tagsAtOnce)))
+		digests, more, err := v.PinnedUntagged(l.name, l.last, max(1, min(l.n, tagBatchSize)))
 		l.names, l.more = append(l.names, digests...), more
 		return err
 	})
@@ -38,7 +38,7 @@ func (l *nameList) listPinned() error {
 		return err
 	}
 	if l.more {
-		l.link("/v2/"+l.name+"/tags/list", url.Values{"pinned": {"true"}, "last": {l.names[len(l.names)-1]}})
+		l.setNextLink("/v2/"+l.name+"/tags/list", url.Values{"pinned": {"true"}, "last": {l.names[len(l.names)-1]}})
 	}
 	body, err := json.Marshal(map[string][]string{"pinned": l.names})
 	if err != nil {

@@ -22,7 +22,7 @@ func everyPath() []string {
 
 func TestABrowsersPreflightNeedsNoLogin(t *testing.T) {
 	r := newRig(t, nil)
-	r.access.refuse = func(policy.Access) error {
+	r.access.reject = func(policy.Access) error {
 		return challenged{meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, "login")}
 	}
 	for _, path := range everyPath() {

@@ -6,21 +6,22 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// provenance is what the mirror of another Pontoon says of the tag that it writes or deletes; nil for all other clients.
+// provenance returns the origin that another Pontoon's mirror sends with a tag write or deletion. It is nil for other
+// clients.
 func (c *call) provenance() *metav1.Provenance {
-	said := c.r.Header[meta.HeaderWritten]
-	if len(said) == 0 {
+	values := c.r.Header[meta.HeaderWritten]
+	if len(values) == 0 {
 		return nil
 	}
-	p, ok := meta.ParseWritten(said[0])
+	p, ok := meta.ParseWritten(values[0])
 	if ok {
 		p.Relayed = true
 	}
 	return p
 }
 
-// placeImportAfterDeletion moves the write time of an import past the deletion of its tags. An import sends the original time,
-// and mirrors would take a tag that is deleted and imported again for older than the value that they copied before.
+// placeImportAfterDeletion moves the write time of an import past the deletion of its tags. An import sends the original
+// time, so mirrors would otherwise consider a deleted and reimported tag older than the value that they copied before.
 func (c *call) placeImportAfterDeletion(written *metav1.Provenance, tags []string) error {
 	if written == nil || c.r.Header.Get(meta.HeaderJob) != meta.JobImport {
 		return nil
@@ -55,18 +56,19 @@ func (c *call) claimedPushTime() (claim *metav1.PushTime, err error) {
 // mayCorrectPushTime reports whether a mirror asks for the times of a tag, and may correct its push time.
 func (c *call) mayCorrectPushTime(v *meta.View) bool {
 	return len(c.r.Header[meta.HeaderWritten]) > 0 && v.RecordsPushTimes() &&
-		c.Access.Allows(c.who, policy.Access{Repository: c.name, Verb: policy.Delete})
+		c.Access.Allows(c.identity, policy.Access{Repository: c.name, Verb: policy.Delete})
 }
 
-// tellWritten answers a mirror that asks when a tag was written, and says whether one did. Its look is no pull.
-func (c *call) tellWritten(f *found) bool {
-	asked := len(c.r.Header[meta.HeaderWritten]) > 0
-	if asked {
-		c.set(meta.HeaderWritten, meta.FormatWritten(meta.ProvenanceOf(f.tag)))
-		c.set(meta.HeaderPushed, meta.FormatPushed(meta.PushTimeOf(f.tag)))
+// setTagTimeHeaders sends a tag's write and push times if a mirror requested them, and reports whether one did. Such a
+// request is not a pull.
+func (c *call) setTagTimeHeaders(f *manifestInfo) bool {
+	requested := len(c.r.Header[meta.HeaderWritten]) > 0
+	if requested {
+		c.setHeader(meta.HeaderWritten, meta.FormatWritten(meta.ProvenanceOf(f.tag)))
+		c.setHeader(meta.HeaderPushed, meta.FormatPushed(meta.PushTimeOf(f.tag)))
 	}
 	if f.writable {
-		c.set(meta.HeaderPushedWritable, "true")
+		c.setHeader(meta.HeaderPushedWritable, "true")
 	}
-	return asked
+	return requested
 }

@@ -206,10 +206,10 @@ func TestOnlyAPusherConfirms(t *testing.T) {
 		d := r.pushBlob("a", content("x", 10))
 		m := r.image("a", nil)
 		md := r.putManifest("a", sha(m), m)
-		r.later(30 * time.Minute)
+		r.advance(30 * time.Minute)
 		r.begin("b") // the state's clock moves with its entries
 		if !push {
-			r.access.refuse = func(a policy.Access) error {
+			r.access.reject = func(a policy.Access) error {
 				if a.Verb == policy.Push {
 					return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY, "no")
 				}

@@ -9,23 +9,23 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// maxPulls bounds the manifests of a tally.
+// maxPulls limits the number of manifests in a pullCounts.
 const maxPulls = 50_000
 
-type pulled struct {
+type pullKey struct {
 	repository string
 	digest     meta.Digest
 }
 
-// tally is pulls by manifest. lost says that there were others.
-type tally struct {
-	counts map[pulled]int64
+// pullCounts counts pulls by manifest. lost is true if some pulls were dropped.
+type pullCounts struct {
+	counts map[pullKey]int64
 	lost   bool
 }
 
-func (t *tally) add(key pulled, n int64) {
+func (t *pullCounts) add(key pullKey, n int64) {
 	if t.counts == nil {
-		t.counts = map[pulled]int64{}
+		t.counts = map[pullKey]int64{}
 	}
 	if len(t.counts) < maxPulls || t.counts[key] > 0 {
 		t.counts[key] += n
@@ -34,43 +34,43 @@ func (t *tally) add(key pulled, n int64) {
 	}
 }
 
-func (t *tally) empty() bool { return len(t.counts) == 0 && !t.lost }
+func (t *pullCounts) empty() bool { return len(t.counts) == 0 && !t.lost }
 
-// pulls is where requests leave their pulls for the reporter, without waiting for it.
-type pulls struct {
-	// some gets a value with the first pull after a take, and has room for it.
-	some chan struct{}
-	// mu guards fresh.
-	mu    sync.Mutex
-	fresh tally
+// pullQueue passes pulls from requests to the reporter without blocking.
+type pullQueue struct {
+	// nonEmpty has capacity 1 and is signaled by the first add after a take.
+	nonEmpty chan struct{}
+	// mu guards counts.
+	mu     sync.Mutex
+	counts pullCounts
 }
 
-func (p *pulls) add(repository string, d meta.Digest) {
+func (p *pullQueue) add(repository string, d meta.Digest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.fresh.empty() {
-		p.some <- struct{}{}
+	if p.counts.empty() {
+		p.nonEmpty <- struct{}{}
 	}
-	p.fresh.add(pulled{repository, d}, 1)
+	p.counts.add(pullKey{repository, d}, 1)
 }
 
-func (p *pulls) take() (taken tally) {
+func (p *pullQueue) take() (taken pullCounts) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	select {
-	case <-p.some:
+	case <-p.nonEmpty:
 	default:
 	}
-	taken, p.fresh = p.fresh, tally{}
+	taken, p.counts = p.counts, pullCounts{}
 	return taken
 }
 
-// notePull counts that the caller uses a manifest, unless it is one of Pontoon's jobs or is in Config.PullsIgnore.
+// notePull records a pull of a manifest, unless the caller is one of Pontoon's jobs or is in Config.PullsIgnore.
 func (c *call) notePull(d meta.Digest) {
-	if !c.scanning() && !c.isJob() && !c.ignored.has(c.who.Subject, c.r.UserAgent()) {
+	if !c.isScanner() && !c.isJob() && !c.ignored.has(c.identity.Subject, c.r.UserAgent()) {
 		c.recordPull(d)
 		if c.cachedDigest {
-			c.Proxy.ReportPull(c.from, d)
+			c.Proxy.ReportPull(c.proxied, d)
 		}
 	}
 }
@@ -78,16 +78,16 @@ func (c *call) notePull(d meta.Digest) {
 // isJob reports whether the caller is a mirror or an import. A pull-through cache is not a job: it pulls for its clients.
 func (c *call) isJob() bool { return len(c.r.Header[meta.HeaderJob]) > 0 }
 
-// countPull tells the metrics how a GET of content ended.
+// countPull records the result of a manifest or blob GET in the metrics.
 func (c *call) countPull(err error) {
-	if c.r.Method != http.MethodGet || (c.target != manifests && c.target != blobsOf) {
+	if c.r.Method != http.MethodGet || (c.target != targetManifest && c.target != targetBlob) {
 		return
 	}
-	what := "blobs"
-	if c.target == manifests {
-		what = "manifests"
+	kind := "blobs"
+	if c.target == targetManifest {
+		kind = "manifests"
 	}
-	c.Metrics.Pulled(what, pullResult(err))
+	c.Metrics.Pulled(kind, pullResult(err))
 }
 
 func pullResult(err error) string {
@@ -97,7 +97,7 @@ func pullResult(err error) string {
 	if errors.Is(err, context.Canceled) {
 		return "client_gone"
 	}
-	status := answerOf(err).status
+	status := statusOf(err).status
 	switch status {
 	case http.StatusUnauthorized:
 		return "unauthenticated"

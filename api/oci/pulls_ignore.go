@@ -8,29 +8,30 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// Scanners is the entry of Config.PullsIgnore that stands for well-known programs which read every image and run none.
+// Scanners is the Config.PullsIgnore entry for well-known programs that read every image but run none.
 const Scanners = "scanners"
 
-// scanners has no pull-through cache, and no library or tool that deployments use too: somebody runs what those pull.
-func scanners() []string {
+// scannerAgents returns the User-Agent patterns for Scanners. It excludes pull-through caches, and libraries and tools
+// that deployments also use, because images pulled by those are run.
+func scannerAgents() []string {
 	return []string{"trivy*", "grype*", "syft*", "clair/*", "claircore/*", "regclient/regsync*", "regclient/regbot*", "pontoon-import"}
 }
 
-// ignored are those whose pulls do not count.
-type ignored struct {
+// ignoreList matches the clients whose pulls are not recorded.
+type ignoreList struct {
 	subjects []string
-	// agents are patterns in lower case, and beginnings what each has before its first *.
-	agents, beginnings []string
+	// agents holds lowercase patterns. prefixes holds the part of each before its first "*".
+	agents, prefixes []string
 }
 
-// CheckIgnored refuses what cannot be an entry of Config.PullsIgnore.
-func CheckIgnored(entry string) error { return new(ignored).add(entry) }
+// CheckIgnored returns an error if entry is not valid in Config.PullsIgnore.
+func CheckIgnored(entry string) error { return new(ignoreList).add(entry) }
 
-func (i *ignored) add(entry string) error {
+func (i *ignoreList) add(entry string) error {
 	switch pattern, isAgent := strings.CutPrefix(entry, "agent:"); {
 	case entry == Scanners:
-		i.addAgents(scanners()...)
-	case isAgent && strings.Trim(pattern, "*") != "" && pattern == strings.TrimSpace(pattern): // with agent:* all would look unused
+		i.addAgents(scannerAgents()...)
+	case isAgent && strings.Trim(pattern, "*") != "" && pattern == strings.TrimSpace(pattern): // agent:* would make every image look unused
 		i.addAgents(strings.ToLower(pattern))
 	case policy.CheckSubject(entry) == nil && !strings.Contains(entry, "*"):
 		i.subjects = append(i.subjects, entry)
@@ -40,16 +41,17 @@ func (i *ignored) add(entry string) error {
 	return nil
 }
 
-func (i *ignored) addAgents(patterns ...string) {
+func (i *ignoreList) addAgents(patterns ...string) {
 	for _, pattern := range patterns {
-		beginning, _, _ := strings.Cut(pattern, "*")
-		i.agents, i.beginnings = append(i.agents, pattern), append(i.beginnings, beginning)
+		prefix, _, _ := strings.Cut(pattern, "*")
+		i.agents, i.prefixes = append(i.agents, pattern), append(i.prefixes, prefix)
 	}
 }
 
-// has is asked at every pull: most agents are told apart by their beginning, without a copy in lower case.
-func (i *ignored) has(subject, agent string) bool {
+// has reports whether the client is ignored. It runs on every pull, so it compares prefixes first to avoid a lowercase
+// copy.
+func (i *ignoreList) has(subject, agent string) bool {
 	begins := func(s string) bool { return len(agent) >= len(s) && strings.EqualFold(agent[:len(s)], s) }
 	return slices.Contains(i.subjects, subject) ||
-		slices.ContainsFunc(i.beginnings, begins) && policy.MatchesTag(i.agents, strings.ToLower(agent))
+		slices.ContainsFunc(i.prefixes, begins) && policy.MatchesTag(i.agents, strings.ToLower(agent))
 }

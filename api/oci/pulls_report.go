@@ -14,31 +14,33 @@ import (
 )
 
 const (
-	// gatherTime is how long a pull waits for others to share its proposal, and the pause after a proposal that failed.
-	gatherTime = time.Second
-	// maxLately bounds the manifests whose further pulls may wait. They must leave room below maxPulls.
-	maxLately = 20_000
-	// pullRows keeps a command far below the log's bound.
+	// batchDelay is how long a pull waits to share a proposal with others. It is also the delay after a failed proposal.
+	batchDelay = time.Second
+	// maxRecent limits the manifests whose further pulls may be delayed. It must stay well below maxPulls.
+	maxRecent = 20_000
+	// pullRows limits the manifests in one command, to stay far below the log's entry size limit.
 	pullRows = 1000
 )
 
-// reporter brings pulls into the ledger, where retention deletes by them. So a pull may be reported twice, but is not dropped
-// without the ledger hearing of it. Only Run uses it.
+// reporter writes pulls to the metadata, where retention relies on them. A pull may be reported twice, but is never
+// dropped without the loss being recorded. Only Run uses it.
 //
-//	idle ── pull ──► marker written ── gatherTime ──► report ── nothing pending ──► marker removed, idle
-//	                                        ▲            │ failed, or repeats wait
+//	idle ── pull ──► marker written ── batchDelay ──► report ── nothing pending ──► marker removed, idle
+//	                                        ▲            │ failed, or repeated pulls are delayed
 //	                                        └────────────┘
 type reporter struct {
 	*Handler
-	pending tally
-	// lately are the manifests that were reported in the PullsInterval that ends at due. Their further pulls wait until then.
-	lately map[pulled]bool
+	pending pullCounts
+	// recent holds the manifests reported in the PullsInterval that ends at due. Their further pulls are delayed until
+	// then.
+	recent map[pullKey]bool
 	due    time.Time
-	// marked: PullsMarker is on disk. unmarkable and failing: the last attempt to write it, or to report, failed.
-	marked, unmarkable, failing bool
+	// marked is true while PullsMarker exists. markerFailed and failing are true if the last attempt to write it, or to
+	// report, failed.
+	marked, markerFailed, failing bool
 }
 
-// Run reports the pulls counted on this node until ctx ends, and then once more. It answers nil.
+// Run reports this node's pulls until ctx is done, and then once more. It always returns nil.
 func (h *Handler) Run(ctx context.Context) error {
 	h.reporting.Store(true)
 	r := &reporter{Handler: h}
@@ -47,19 +49,19 @@ func (h *Handler) Run(ctx context.Context) error {
 		h.Log.InfoContext(ctx, "this node stopped before it had reported all pulls: for retention, every image counts as pulled now")
 	}
 	for r.await(ctx) {
-		r.report(ctx, r.unmarkable || !time.Now().Before(r.due))
+		r.report(ctx, r.markerFailed || !time.Now().Before(r.due))
 	}
-	patience := h.ProposeTimeout
+	timeout := h.ProposeTimeout
 	if r.failing {
-		patience = gatherTime
+		timeout = batchDelay
 	}
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 	r.report(last, true)
 	return nil
 }
 
-// await waits until there is something to report, and answers false when ctx ends. An idle node has no timer.
+// await blocks until there is something to report. It returns false when ctx is done. An idle node runs no timer.
 func (r *reporter) await(ctx context.Context) bool {
 	var again <-chan time.Time
 	if r.failing || r.pending.lost {
@@ -68,63 +70,63 @@ func (r *reporter) await(ctx context.Context) bool {
 		again = time.After(time.Until(r.due))
 	}
 	select {
-	case <-r.pulls.some:
+	case <-r.pulls.nonEmpty:
 	case <-again:
 	case <-ctx.Done():
 		return false
 	}
-	r.mark(ctx)
+	r.writeMarker(ctx)
 	select {
-	case <-time.After(min(gatherTime, r.PullsInterval)):
+	case <-time.After(min(batchDelay, r.PullsInterval)):
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// report proposes all that is pending, or only the manifests that were not reported lately.
+// report proposes all pending pulls or, if all is false, only those of manifests that were not reported recently.
 func (r *reporter) report(ctx context.Context, all bool) {
 	taken := r.pulls.take()
 	r.pending.lost = r.pending.lost || taken.lost
 	for key, n := range taken.counts {
-		r.pending.add(pulled{strings.Clone(key.repository), key.digest}, n) // the name is part of a request, which it would keep
+		r.pending.add(pullKey{strings.Clone(key.repository), key.digest}, n) // the substring would keep the request's path in memory
 	}
 	if r.pending.empty() {
-		r.unmark()
+		r.removeMarker()
 		return
 	}
-	r.mark(ctx)
+	r.writeMarker(ctx)
 	if all {
-		r.lately, r.due = map[pulled]bool{}, time.Now().Add(r.PullsInterval)
+		r.recent, r.due = map[pullKey]bool{}, time.Now().Add(r.PullsInterval)
 	}
-	err := r.proposeNews(ctx)
+	err := r.proposePending(ctx)
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return // the last report follows
+		return // Run makes a final report
 	}
 	if err != nil && !r.failing {
 		r.Log.InfoContext(ctx, "pulls cannot be reported now, and are kept", "manifests", len(r.pending.counts), "error", err)
 	}
 	if r.failing = err != nil; r.pending.empty() {
-		r.pending = tally{}
-		r.unmark()
+		r.pending = pullCounts{}
+		r.removeMarker()
 	}
 }
 
-// proposeNews stops at the first command that fails.
-func (r *reporter) proposeNews(ctx context.Context) error {
+// proposePending proposes the pending pulls of manifests that are not in recent. It stops at the first error.
+func (r *reporter) proposePending(ctx context.Context) error {
 	if r.pending.lost {
 		if err := r.proposePulls(ctx, &metav1.AddPulls{Lost: true}); err != nil {
 			return err
 		}
 		r.pending.lost = false
 	}
-	var news []pulled
+	var due []pullKey
 	for key := range r.pending.counts {
-		if !r.lately[key] {
-			news = append(news, key)
+		if !r.recent[key] {
+			due = append(due, key)
 		}
 	}
-	for keys := range slices.Chunk(news, pullRows) {
+	for keys := range slices.Chunk(due, pullRows) {
 		add := &metav1.AddPulls{}
 		for _, key := range keys {
 			add.Pulls = append(add.Pulls, &metav1.PullCount{Repository: key.repository, Digest: key.digest.Bytes(), Count: r.pending.counts[key]})
@@ -133,8 +135,8 @@ func (r *reporter) proposeNews(ctx context.Context) error {
 			return err
 		}
 		for _, key := range keys {
-			if delete(r.pending.counts, key); len(r.lately) < maxLately {
-				r.lately[key] = true
+			if delete(r.pending.counts, key); len(r.recent) < maxRecent {
+				r.recent[key] = true
 			}
 		}
 	}
@@ -145,33 +147,33 @@ func (h *Handler) proposePulls(ctx context.Context, add *metav1.AddPulls) error 
 	ctx, cancel := context.WithTimeout(ctx, h.ProposeTimeout)
 	defer cancel()
 	_, err := h.Ledger.Propose(ctx, &metav1.Command{
-		Envelope: &metav1.Envelope{Actor: bookkeeper()},
+		Envelope: &metav1.Envelope{Actor: pullsActor()},
 		Kind:     &metav1.Command_AddPulls{AddPulls: add},
 	})
 	return err
 }
 
-// mark writes the marker. Where that fails, no pull waits for longer than gatherTime.
-func (r *reporter) mark(ctx context.Context) {
+// writeMarker creates the marker file. While that fails, no pull is delayed for longer than batchDelay.
+func (r *reporter) writeMarker(ctx context.Context) {
 	if r.marked || r.PullsMarker == "" {
 		return
 	}
 	err := touch(r.PullsMarker)
-	if err != nil && !r.unmarkable {
+	if err != nil && !r.markerFailed {
 		r.Log.WarnContext(ctx, "pending pulls cannot be saved to disk: retention will miss them if this node is killed", "error", err)
 	}
-	r.marked, r.unmarkable = err == nil, err != nil
+	r.marked, r.markerFailed = err == nil, err != nil
 }
 
-// unmark removes the marker, unless pulls have come meanwhile.
-func (r *reporter) unmark() {
-	if r.PullsMarker != "" && len(r.pulls.some) == 0 {
-		_ = os.Remove(r.PullsMarker) // one that stays makes retention keep more, never less
+// removeMarker removes the marker file, unless new pulls have arrived.
+func (r *reporter) removeMarker() {
+	if r.PullsMarker != "" && len(r.pulls.nonEmpty) == 0 {
+		_ = os.Remove(r.PullsMarker) // a leftover marker only makes retention keep more
 		r.marked = false
 	}
 }
 
-// touch makes a file that outlives a power cut. It is empty, so it needs no block of a full disk.
+// touch durably creates a file. The file is empty, so it needs no data block on a full disk.
 func touch(path string) error {
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		return err

@@ -30,13 +30,13 @@ func countPulls(t *testing.T, test func(*testing.T, *counting)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &counting{rig: &rig{t: t, url: "http://127.0.0.1", ledger: &countedLedger{}}, stop: func() {}}
 		r.ledger.Ledger, r.client = r.newLedger(), &http.Client{Transport: r}
-		r.ledger.refuse = func(*metav1.Command) error {
+		r.ledger.reject = func(*metav1.Command) error {
 			if r.noQuorum.Load() {
 				return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum")
 			}
 			return nil
 		}
-		r.config = Config{Ledger: r.ledger, Store: mem.New(0), StoreName: "test", Access: lagging{},
+		r.config = Config{Ledger: r.ledger, Store: mem.New(0), StoreName: "test", Access: staleAccess{},
 			PullsIgnore: []string{Scanners, "user:mirror", "agent:*Nightly*"}, PullsMarker: filepath.Join(t.TempDir(), "marker")}
 		r.restart()
 		defer func() { r.stop() }()
@@ -193,7 +193,7 @@ func TestWithoutAPlaceForTheMarkerNoPullWaits(t *testing.T) {
 }
 
 func BenchmarkCountingAPull(b *testing.B) {
-	h, err := New(Config{Ledger: &countedLedger{}, Store: mem.New(0), StoreName: "s", Access: lagging{}, PullsIgnore: []string{Scanners}})
+	h, err := New(Config{Ledger: &countedLedger{}, Store: mem.New(0), StoreName: "s", Access: staleAccess{}, PullsIgnore: []string{Scanners}})
 	if err != nil {
 		b.Fatal(err)
 	}

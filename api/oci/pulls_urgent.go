@@ -15,7 +15,7 @@ const urgentPullTimeout = 2 * time.Second
 // and the reporter retries.
 func (c *call) recordPull(d meta.Digest) {
 	if c.urgentPull {
-		ctx, cancel := c.lasting(urgentPullTimeout)
+		ctx, cancel := c.detachedContext(urgentPullTimeout)
 		defer cancel()
 		add := &metav1.AddPulls{Pulls: []*metav1.PullCount{{Repository: c.name, Digest: d.Bytes(), Count: 1}}}
 		if c.proposePulls(ctx, add) == nil {

@@ -180,12 +180,12 @@ func TestARepeatedPutPromisesTheBlobForAnotherGrace(t *testing.T) {
 	loc := r.begin("a")
 	r.want(r.do("PUT", loc+"?digest="+sha(data), bytes.NewReader(data)), 201)
 	for range 3 { // each time the grace of the one before is nearly over
-		r.later(50 * time.Minute)
+		r.advance(50 * time.Minute)
 		r.begin("b") // the state's clock moves with its entries
 		r.want(r.do("PUT", loc+"?digest="+sha(data), bytes.NewReader(data)), 201)
 	}
 	r.want(r.do("HEAD", "/v2/a/blobs/"+sha(data), nil), 200)
-	r.later(61 * time.Minute)
+	r.advance(61 * time.Minute)
 	r.begin("b")
 	r.wantError(r.do("PUT", loc+"?digest="+sha(data), bytes.NewReader(data)), 404, "BLOB_UPLOAD_UNKNOWN")
 }

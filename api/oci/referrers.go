@@ -15,32 +15,31 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// referrerRows is how many rows are read from the ledger at a time: their
-// annotations may be 64 KiB each.
+// referrerRows is the number of rows read at a time. It is small because each row may have 64 KiB of annotations.
 const referrerRows = 64
 
-// maxIndex bounds the body of a referrers answer, like every manifest.
+// maxIndex limits the size of a referrers response, like that of any manifest.
 const maxIndex = meta.MaxManifest
 
-// indexOverhead is what surrounds the descriptors of an index.
+// indexOverhead is the number of bytes reserved for the JSON around the descriptors.
 const indexOverhead = 256
 
-// referrerList gathers one page of what refers to subject.
+// referrerList collects one page of the referrers of subject.
 type referrerList struct {
 	*call
 	subject meta.Digest
-	// filter is applied when filtered is true, also if it is empty.
+	// filter is the artifact type to match if filtered is true. It may be empty.
 	filter   string
 	filtered bool
 	at       cursor
 	items    []json.RawMessage
 	size     int
-	// full: the page ends before the list does.
+	// full is true if further pages follow.
 	full bool
 }
 
-// listReferrers is end-12. It never answers 404: for clients that would mean
-// that there is no such API. What only the legacy fallback tag lists comes after what refers by its subject.
+// listReferrers handles the referrers API (end-12). It never responds with 404, which clients take to mean that the API
+// is unsupported. Manifests listed only under the legacy fallback tag come last.
 func (c *call) listReferrers() error {
 	subject, err := meta.ParseDigest(c.ref)
 	if err != nil {
@@ -64,22 +63,22 @@ func (c *call) listReferrers() error {
 			return err
 		}
 	}
-	if c.from != nil {
-		if err := l.throughReferrers(at); err != nil {
+	if c.proxied != nil {
+		if err := l.proxyReferrers(at); err != nil {
 			return err
 		}
 	}
 	return l.write()
 }
 
-// referrer is one row with what is needed to describe it.
+// referrer holds the data for one descriptor.
 type referrer struct {
 	meta.ReferrerItem
-	// blob is where a large manifest is: its annotations are in the body.
+	// blob locates a large manifest, whose annotations are only in its body.
 	blob *metav1.Blob
 }
 
-// gatherBySubject fills the page from the ledger's rows.
+// gatherBySubject fills the page with the manifests that have the subject.
 func (l *referrerList) gatherBySubject() error {
 	for {
 		rows, more, err := l.page()
@@ -88,7 +87,7 @@ func (l *referrerList) gatherBySubject() error {
 		}
 		for _, row := range rows {
 			if l.filtered && row.ArtifactType != l.filter {
-				more = false // an empty filter: rows without a type come first
+				more = false // the filter is empty, and rows without a type sort first
 				break
 			}
 			item, err := l.describe(row)
@@ -114,7 +113,7 @@ func (l *referrerList) page() (rows []referrer, more bool, err error) {
 		for _, item := range items {
 			row := referrer{ReferrerItem: item}
 			if item.GetLarge() && err == nil {
-				row.blob, err = bodyOf(v, item.Digest)
+				row.blob, err = bodyLocation(v, item.Digest)
 			}
 			rows = append(rows, row)
 		}
@@ -123,8 +122,8 @@ func (l *referrerList) page() (rows []referrer, more bool, err error) {
 	return rows, more, err
 }
 
-// bodyOf answers where a large manifest is, nil if it is lost: it refers all the same.
-func bodyOf(v *meta.View, d meta.Digest) (*metav1.Blob, error) {
+// bodyLocation returns the location of a large manifest, or nil if it is lost. A lost manifest is still listed.
+func bodyLocation(v *meta.View, d meta.Digest) (*metav1.Blob, error) {
 	b, err := v.BlobLocation(d)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return nil, nil
@@ -132,14 +131,14 @@ func bodyOf(v *meta.View, d meta.Digest) (*metav1.Blob, error) {
 	return b, err
 }
 
-// describe makes the descriptor of a referrer; a large manifest's annotations are read from its body.
+// describe returns a referrer's descriptor. It reads the annotations of a large manifest from the store.
 func (l *referrerList) describe(row referrer) (json.RawMessage, error) {
 	annotations := row.GetAnnotations()
 	if row.blob != nil {
-		body, err := stored{l.call, row.Digest, row.blob}.manifest()
+		body, err := storedBlob{l.call, row.Digest, row.blob}.readManifest()
 		switch {
 		case meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN:
-			// It refers, though its bytes are lost: one lost manifest must not hide the others.
+			// One lost manifest must not fail the list, so it is listed without annotations.
 			return descriptor(row.GetMediaType(), row.Digest, row.GetSize(), row.ArtifactType, nil)
 		case err != nil:
 			return nil, err
@@ -164,7 +163,7 @@ func descriptor(mediaType string, d meta.Digest, size int64, artifactType string
 	return json.Marshal(out)
 }
 
-// add appends an item, or answers false when the page has no room for it. A page takes at least one.
+// add appends an item, or returns false if the page is full. The first item always fits.
 func (l *referrerList) add(item json.RawMessage) bool {
 	if len(l.items) > 0 && l.size+len(item)+1 > maxIndex {
 		l.full = true
@@ -194,29 +193,28 @@ func (l *referrerList) write() error {
 	}
 	if l.full {
 		query.Set("next", l.at.encode())
-		l.link("/v2/"+l.name+"/referrers/"+l.subject.String(), query)
+		l.setNextLink("/v2/"+l.name+"/referrers/"+l.subject.String(), query)
 	}
 	return l.writeJSON(http.StatusOK, ocispec.MediaTypeImageIndex, body)
 }
 
-// fallbackTag is the tag under which clients keep referrers of a digest in
-// registries without this API (section "Referrers Tag Schema").
+// fallbackTag returns the tag under which clients list the referrers of d in registries without the referrers API
+// (section "Referrers Tag Schema").
 func fallbackTag(d meta.Digest) string {
 	algorithm, encoded, _ := strings.Cut(d.String(), ":")
 	return algorithm[:min(len(algorithm), 32)] + "-" + encoded[:min(len(encoded), 64)]
 }
 
-// gatherByTag adds what the index under the fallback tag lists and the ledger's
-// rows do not: manifests of this repository that name no subject of their own. Those that name
-// this subject are there already; those that name another do not belong here.
+// gatherByTag adds the manifests of this repository that the fallback index lists and that have no subject. Manifests
+// with this subject are already listed, and those with another do not belong.
 func (l *referrerList) gatherByTag() error {
 	listed, err := l.fallbackIndex()
 	if err != nil {
 		return err
 	}
 	rest, _ := slices.BinarySearch(listed, l.at.after.Digest+"\x00")
-	for some := range slices.Chunk(listed[rest:], referrerRows) {
-		rows, err := l.listedRows(some)
+	for batch := range slices.Chunk(listed[rest:], referrerRows) {
+		rows, err := l.listedRows(batch)
 		if err != nil {
 			return err
 		}
@@ -234,10 +232,10 @@ func (l *referrerList) gatherByTag() error {
 	return nil
 }
 
-// fallbackIndex answers the digests that the index under the fallback tag lists,
-// in order and each once; none when there is no such tag or it is no index.
+// fallbackIndex returns the sorted, unique digests in the index under the fallback tag. It returns none if the tag is
+// missing or is not an index.
 func (l *referrerList) fallbackIndex() ([]meta.Digest, error) {
-	f, err := l.lookManifest(fallbackTag(l.subject), "", false)
+	f, err := l.lookupManifest(fallbackTag(l.subject), "", false)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return nil, nil
 	}
@@ -245,8 +243,8 @@ func (l *referrerList) fallbackIndex() ([]meta.Digest, error) {
 		return nil, err
 	}
 	if f.blob != nil {
-		if f.body, err = (stored{l.call, f.digest, f.blob}).manifest(); err != nil {
-			return nil, notMissing(err)
+		if f.body, err = (storedBlob{l.call, f.digest, f.blob}).readManifest(); err != nil {
+			return nil, notFoundAsUnavailable(err)
 		}
 	}
 	facts, err := meta.ParseManifest(f.row.GetMediaType(), f.body)
@@ -258,8 +256,8 @@ func (l *referrerList) fallbackIndex() ([]meta.Digest, error) {
 	return slices.Compact(children), nil
 }
 
-// listedRows looks up those of the listed manifests that belong here. A sparse
-// index may list others, which are left out.
+// listedRows looks up the listed manifests that belong on the page. It skips those that are missing, as in a sparse
+// index.
 func (l *referrerList) listedRows(listed []meta.Digest) (rows []referrer, err error) {
 	err = l.view(false, func(v *meta.View) error {
 		for _, d := range listed {
@@ -277,7 +275,7 @@ func (l *referrerList) listedRows(listed []meta.Digest) (rows []referrer, err er
 				MediaType: m.GetMediaType(), Size: m.GetSize(), Annotations: m.GetAnnotations(), Large: m.GetLarge(),
 			}}}
 			if m.GetLarge() {
-				if row.blob, err = bodyOf(v, d); err != nil {
+				if row.blob, err = bodyLocation(v, d); err != nil {
 					return err
 				}
 			}

@@ -7,45 +7,45 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// target is which endpoint of the specification a path names.
+// target identifies the kind of resource that a path refers to.
 type target int
 
-// The endpoints; end-N are their ids in the specification's table.
+// The targets. "end-N" is the endpoint's ID in the specification.
 const (
-	nowhere   target = iota
-	base             // end-1
-	catalog          // of the Docker API, kept by every registry
-	tagList          // end-8
-	manifests        // end-3, 7, 9
-	blobsOf          // end-2, 10
-	uploads          // end-4, 11
-	upload           // end-5, 6, 13, 14
-	referrers        // end-12
-	history          // of the extension _oci
+	targetNone      target = iota
+	targetBase             // end-1
+	targetCatalog          // from the Docker API
+	targetTags             // end-8
+	targetManifest         // end-3, 7, 9
+	targetBlob             // end-2, 10
+	targetUploads          // end-4, 11
+	targetUpload           // end-5, 6, 13, 14
+	targetReferrers        // end-12
+	targetHistory          // the _oci extension
 )
 
-// route is a parsed path. ref is the tag, digest or upload id, as it came.
+// route is a parsed path. ref is the unvalidated tag, digest or upload ID.
 type route struct {
 	target target
 	name   string
 	ref    string
 }
 
-// parseRoute reads a decoded path. It goes from the end, because a repository
-// name may itself hold components such as "blobs" or "tags". A path of no endpoint
-// is KIND_UNKNOWN, a malformed name KIND_INVALID; references are checked by whoever uses them.
+// parseRoute parses a decoded path. It works from the end, because a repository name may contain components such as
+// "blobs" or "tags". An unknown endpoint is KIND_UNKNOWN and a malformed name is KIND_INVALID. Handlers validate the
+// reference.
 func parseRoute(path string) (route, error) {
 	rest, ok := strings.CutPrefix(path, "/v2")
 	switch {
 	case !ok || (rest != "" && rest[0] != '/'):
 		return route{}, noEndpoint()
 	case rest == "" || rest == "/":
-		return route{target: base}, nil
+		return route{target: targetBase}, nil
 	case rest == "/_catalog", rest == "/_catalog/":
-		return route{target: catalog}, nil
+		return route{target: targetCatalog}, nil
 	}
-	r := split(rest[1:])
-	if r.target == nowhere {
+	r := splitPath(rest[1:])
+	if r.target == targetNone {
 		return route{}, noEndpoint()
 	}
 	if err := meta.ParseRepository(r.name); err != nil {
@@ -59,15 +59,15 @@ func noEndpoint() error {
 		"path: expected /v2/, /v2/_catalog or /v2/<name>/{blobs,manifests,tags/list,referrers}/..., got none of them")
 }
 
-// split takes the endpoint off the end of path, which has no leading slash. Lists may have a slash at the end: distribution
-// redirects those who write one, which most clients follow unseen.
-func split(path string) route {
+// splitPath splits a path without a leading slash into name and endpoint. Lists may have a trailing slash, because
+// distribution redirects such requests and most clients follow silently.
+func splitPath(path string) route {
 	if name, ok := strings.CutSuffix(strings.TrimSuffix(path, "/"), "/tags/list"); ok {
-		return route{target: tagList, name: name}
+		return route{target: targetTags, name: name}
 	}
 	for _, suffix := range []string{"/blobs/uploads/", "/blobs/uploads"} {
 		if name, ok := strings.CutSuffix(path, suffix); ok {
-			return route{target: uploads, name: name}
+			return route{target: targetUploads, name: name}
 		}
 	}
 	head, ref, ok := cutLast(path)
@@ -75,10 +75,10 @@ func split(path string) route {
 		return route{}
 	}
 	if name, ok := strings.CutSuffix(head, "/blobs/uploads"); ok {
-		return route{target: upload, name: name, ref: ref}
+		return route{target: targetUpload, name: name, ref: ref}
 	}
 	if name, ok := strings.CutSuffix(head, historyPath); ok {
-		return route{target: history, name: name, ref: ref}
+		return route{target: targetHistory, name: name, ref: ref}
 	}
 	name, noun, ok := cutLast(head)
 	if !ok {
@@ -86,11 +86,11 @@ func split(path string) route {
 	}
 	switch noun {
 	case "manifests":
-		return route{target: manifests, name: name, ref: ref}
+		return route{target: targetManifest, name: name, ref: ref}
 	case "blobs":
-		return route{target: blobsOf, name: name, ref: ref}
+		return route{target: targetBlob, name: name, ref: ref}
 	case "referrers":
-		return route{target: referrers, name: name, ref: ref}
+		return route{target: targetReferrers, name: name, ref: ref}
 	}
 	return route{}
 }

@@ -45,11 +45,11 @@ func TestPullsAreProposedTogether(t *testing.T) {
 
 // results counts what the metrics hear.
 type results struct {
-	uncounted
+	nopMetrics
 	pulled map[string]int
 }
 
-func (r results) Pulled(what, result string) { r.pulled[what+" "+result]++ }
+func (r results) Pulled(kind, result string) { r.pulled[kind+" "+result]++ }
 
 func TestPullsAreCountedByResult(t *testing.T) {
 	m := results{pulled: map[string]int{}}
@@ -58,22 +58,22 @@ func TestPullsAreCountedByResult(t *testing.T) {
 	r.want(r.do("GET", "/v2/a/manifests/v", nil), 200)
 	r.want(r.do("GET", "/v2/a/manifests/w", nil), 404)
 	r.want(r.do("GET", "/v2/a/blobs/"+sha([]byte("{}")), nil), 200)
-	r.access.refuse = only(meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY, "may not"))
+	r.access.reject = only(meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY, "may not"))
 	r.want(r.do("GET", "/v2/a/manifests/v", nil), 403)
-	r.access.refuse = only(meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_REPOSITORY, "log in"))
+	r.access.reject = only(meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_REPOSITORY, "log in"))
 	r.want(r.do("GET", "/v2/a/manifests/v", nil), 401)
-	for what, want := range map[string]int{
+	for kind, want := range map[string]int{
 		"manifests ok": 1, "manifests not_found": 1, "manifests denied": 1, "manifests unauthenticated": 1, "blobs ok": 1,
 	} {
-		if m.pulled[what] != want {
-			t.Errorf("%s: %d, want %d", what, m.pulled[what], want)
+		if m.pulled[kind] != want {
+			t.Errorf("%s: %d, want %d", kind, m.pulled[kind], want)
 		}
 	}
 }
 
 func TestAConfigNamesTheFieldThatIsWrong(t *testing.T) {
 	good := func() Config {
-		return Config{Ledger: &countedLedger{}, Store: mem.New(0), StoreName: "s", Access: &rules{}}
+		return Config{Ledger: &countedLedger{}, Store: mem.New(0), StoreName: "s", Access: &fakeAccess{}}
 	}
 	for field, change := range map[string]func(*Config){
 		"Ledger":           func(c *Config) { c.Ledger = nil },

@@ -8,36 +8,38 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxParts bounds the manifests that a scanner reaches from its image.
-const maxParts = 1000
+// maxScanManifests limits the manifests that a scanner can reach from its image.
+const maxScanManifests = 1000
 
-// scanning says whether the caller is a scanner with the right to one image. Its reads are no use of the image: they are not
-// counted, limited or gated, and make no proxy fetch.
-func (c *call) scanning() bool { return c.who.Method == policy.MethodScan }
+// isScanner reports whether the caller is a scanner with a token for one image. Its reads are not recorded as pulls, are
+// exempt from rate limits and policies, and cause no upstream fetch.
+func (c *call) isScanner() bool { return c.identity.Method == policy.MethodScan }
 
-// judgeScanner refuses all that is not the scanner's image, part of it or attached to it, be it there or not.
-func (c *call) judgeScanner(v *meta.View) error {
-	image, err := meta.ParseDigest(c.who.Image)
+// authorizeScanner denies access to everything except the scanner's image, its parts and its referrers. The error does
+// not reveal whether the content exists.
+func (c *call) authorizeScanner(v *meta.View) error {
+	image, err := meta.ParseDigest(c.identity.Image)
 	if err != nil {
 		return err
 	}
-	if c.target == manifests || c.target == blobsOf || c.target == referrers {
-		tag, d, err := reference(c.ref)
+	if c.target == targetManifest || c.target == targetBlob || c.target == targetReferrers {
+		tag, d, err := parseReference(c.ref)
 		if err != nil {
 			return err
 		}
 		if tag != "" {
 			d = meta.SubjectOfTag(tag)
 		}
-		if is, err := partOf(v, c.name, image, d); is || err != nil {
+		if ok, err := partOfImage(v, c.name, image, d); ok || err != nil {
 			return err
 		}
 	}
-	return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "%s may pull the image %s by its digest, and nothing else", c.who.Name, c.who.Image)
+	return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "%s may pull the image %s by its digest, and nothing else", c.identity.Name, c.identity.Image)
 }
 
-// partOf walks from an image down to its platforms and layers, and on to what is attached to any of its manifests.
-func partOf(v *meta.View, repository string, image, wanted meta.Digest) (bool, error) {
+// partOfImage reports whether wanted is the image, one of its platforms or layers, or part of a referrer of any of its
+// manifests.
+func partOfImage(v *meta.View, repository string, image, wanted meta.Digest) (bool, error) {
 	isWanted := func(d []byte) bool { return meta.Digest(d) == wanted }
 	for all, i := []meta.Digest{image}, 0; i < len(all) && wanted != ""; i++ {
 		if all[i] == wanted {
@@ -50,7 +52,7 @@ func partOf(v *meta.View, repository string, image, wanted meta.Digest) (bool, e
 		if err != nil || slices.ContainsFunc(m.GetBlobs(), isWanted) || slices.ContainsFunc(m.GetOptionalBlobs(), isWanted) {
 			return err == nil, err
 		}
-		next, err := v.Attached(repository, all[i], maxParts)
+		next, err := v.Attached(repository, all[i], maxScanManifests)
 		if err != nil {
 			return false, err
 		}
@@ -58,7 +60,7 @@ func partOf(v *meta.View, repository string, image, wanted meta.Digest) (bool, e
 			next = append(next, meta.Digest(child))
 		}
 		for _, d := range next {
-			if len(all) < maxParts && !slices.Contains(all, d) {
+			if len(all) < maxScanManifests && !slices.Contains(all, d) {
 				all = append(all, d)
 			}
 		}

@@ -11,19 +11,19 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// scannersDoor takes who sends the header Scans for a scanner of that image.
-type scannersDoor struct{ lagging }
+// scanHeaderAccess treats a request with the header Scans as coming from a scanner of that image.
+type scanHeaderAccess struct{ staleAccess }
 
-func (d scannersDoor) Authorize(r *http.Request, asked ...policy.Access) (policy.Identity, error) {
+func (d scanHeaderAccess) Authorize(r *http.Request, asked ...policy.Access) (policy.Identity, error) {
 	if image := r.Header.Get("Scans"); image != "" {
 		return policy.Identity{Name: "scanner:s", Subject: "scanner:s", Method: policy.MethodScan, Image: image}, nil
 	}
-	return d.lagging.Authorize(r, asked...)
+	return d.staleAccess.Authorize(r, asked...)
 }
 
 func TestAScannerReadsItsImageAndWhatIsAttachedAndNothingElse(t *testing.T) {
 	r := newRig(t, func(c *Config) {
-		c.Access = scannersDoor{}
+		c.Access = scanHeaderAccess{}
 		c.Limit = func(_ *http.Request, id policy.Identity) error {
 			if id.Method == policy.MethodScan {
 				return meta.Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_UNSPECIFIED, "too many")
@@ -58,7 +58,7 @@ func TestAScannerReadsItsImageAndWhatIsAttachedAndNothingElse(t *testing.T) {
 
 func TestAScanIsNoPull(t *testing.T) {
 	countPulls(t, func(_ *testing.T, r *counting) {
-		r.config.Access = scannersDoor{}
+		r.config.Access = scanHeaderAccess{}
 		r.restart()
 		r.want(r.do("GET", "/v2/a/manifests/"+r.digest, nil, "Scans", r.digest), 200)
 		r.pull()

@@ -12,13 +12,13 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-// filing is a connection that counts the bytes which it is given in the form that the kernel can send by itself.
-type filing struct {
+// sendfileConn counts the bytes that it receives in a form that allows sendfile.
+type sendfileConn struct {
 	*httptest.ResponseRecorder
 	asFile int64
 }
 
-func (w *filing) ReadFrom(in io.Reader) (int64, error) {
+func (w *sendfileConn) ReadFrom(in io.Reader) (int64, error) {
 	n, err := w.Body.ReadFrom(in)
 	if part, ok := in.(*io.LimitedReader); ok {
 		if _, ok := part.R.(*os.File); ok {
@@ -39,7 +39,7 @@ func TestALayerOfADirectoryLeavesAsAFileUnlessTLSIsOn(t *testing.T) {
 	}{{nil, "", data}, {nil, "bytes=7-900006", data[7:900007]}, {new(tls.ConnectionState), "", data}} {
 		request := httptest.NewRequest(http.MethodGet, path, nil)
 		request.TLS, request.Header["Range"] = c.tls, []string{c.ranges}
-		w := &filing{ResponseRecorder: httptest.NewRecorder()}
+		w := &sendfileConn{ResponseRecorder: httptest.NewRecorder()}
 		r.handler.ServeHTTP(w, request)
 		if !bytes.Equal(w.Body.Bytes(), c.want) || (w.asFile > int64(len(c.want))/2) != (c.tls == nil) {
 			t.Errorf("%q, TLS %v: %d bytes came, %d as a file; expected %d", c.ranges, c.tls != nil, w.Body.Len(), w.asFile, len(c.want))

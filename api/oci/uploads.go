@@ -12,16 +12,16 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// uploader answers the requests that begin, continue, end or look at an upload.
+// uploader handles the requests that start, continue, finish or inspect an upload.
 type uploader struct {
 	*call
-	into *push.Repository
+	repo *push.Repository
 }
 
-// settle bounds what is done for a client that has gone: saving what arrived.
-const settle = 10 * time.Second
+// cleanupTimeout limits work that continues after the client has disconnected, such as saving the received bytes.
+const cleanupTimeout = 10 * time.Second
 
-// postUpload is end-4 and end-11: a mount, a whole blob in one request, or an open upload.
+// postUpload mounts a blob, receives a whole blob, or opens an upload (end-4 and end-11).
 func (c uploader) postUpload() error {
 	if c.query.Has("mount") {
 		if done, err := c.mount(); done || err != nil {
@@ -38,25 +38,25 @@ func (c uploader) postUpload() error {
 			return err
 		}
 	}
-	id, _, err := c.into.Open(c.r.Context(), algorithm)
+	id, _, err := c.repo.Open(c.r.Context(), algorithm)
 	if err != nil {
 		return err
 	}
-	c.uploadHeaders(id, 0)
-	return c.empty(http.StatusAccepted)
+	c.setUploadHeaders(id, 0)
+	return c.writeEmpty(http.StatusAccepted)
 }
 
-// uploadHeaders say where the upload goes on. For no bytes at all the range is
-// "0-0" like everywhere: the grammar has no empty range. The query says nothing and may be left out. It is there because
-// distribution's addresses have one, to which scripts append "&digest=".
-func (c uploader) uploadHeaders(id string, offset int64) {
-	c.location("/v2/"+c.name+"/blobs/uploads/"+id, url.Values{"_state": {"path"}})
+// setUploadHeaders tells the client where to continue the upload. An empty upload has the range "0-0", as in other
+// registries, because the syntax has no empty range. The query is ignored. It exists because scripts append "&digest=" to
+// distribution's URLs, which have one.
+func (c uploader) setUploadHeaders(id string, offset int64) {
+	c.setLocation("/v2/"+c.name+"/blobs/uploads/"+id, url.Values{"_state": {"path"}})
 	c.w.Header().Set("Docker-Upload-UUID", id)
 	c.w.Header().Set("Range", "0-"+strconv.FormatInt(max(offset-1, 0), 10))
 }
 
-// mount is end-11. It answers false when nothing can be mounted, and the caller opens an upload: also for a digest or a
-// name that nothing can have, since clients name where an image came from in another registry's words.
+// mount mounts a blob from another repository (end-11). If it returns false, the caller opens an upload instead. A
+// malformed digest or source is not an error, because clients may send another registry's name for the source.
 func (c uploader) mount() (done bool, err error) {
 	d, err := meta.ParseDigest(c.query.Get("mount"))
 	if err != nil {
@@ -73,22 +73,22 @@ func (c uploader) mount() (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if mounted, err := c.into.Mount(c.r.Context(), d, source); !mounted {
-		return false, err // none if it was deleted since the View: the client uploads
+	if mounted, err := c.repo.Mount(c.r.Context(), d, source); !mounted {
+		return false, err // err is nil if the blob was deleted since the View
 	}
-	c.blobLocation(d)
-	return true, c.empty(http.StatusCreated)
+	c.setBlobLocation(d)
+	return true, c.writeEmpty(http.StatusCreated)
 }
 
-// mountSource answers a repository that has the blob and that the caller may pull from: the one that was named, else any. A
-// caller whose token alone is in the way is challenged to fetch another.
+// mountSource returns a repository that has the blob and that the caller may pull from, preferring from. If only the
+// token's scope is missing, the caller is challenged to get a new token.
 func (c uploader) mountSource(d meta.Digest, from string) (source string, err error) {
 	pull := func(repository string) policy.Access { return policy.Access{Repository: repository, Verb: policy.Pull} }
 	inScope := func(repository string) bool {
-		return c.who.InScope(pull("")) || c.who.InScope(pull(repository))
+		return c.identity.InScope(pull("")) || c.identity.InScope(pull(repository))
 	}
 	readable := func(repository string) bool {
-		return (from == "" || from == repository || inScope(repository)) && c.Access.Allows(c.who, pull(repository))
+		return (from == "" || from == repository || inScope(repository)) && c.Access.Allows(c.identity, pull(repository))
 	}
 	err = c.view(false, func(v *meta.View) error {
 		if from != "" && readable(from) {
@@ -109,45 +109,45 @@ func (c uploader) mountSource(d meta.Digest, from string) (source string, err er
 	return source, err
 }
 
-// getUpload is end-13.
+// getUpload returns an upload's status (end-13).
 func (c uploader) getUpload() error {
-	u, err := c.lookUpload()
+	u, err := c.lookupUpload()
 	if err != nil {
 		return err
 	}
-	if err := mustBeOpen(u); err != nil {
+	if err := checkOpen(u); err != nil {
 		return err
 	}
-	c.uploadHeaders(u.ID, u.GetOffset())
-	return c.empty(http.StatusNoContent)
+	c.setUploadHeaders(u.ID, u.GetOffset())
+	return c.writeEmpty(http.StatusNoContent)
 }
 
-func mustBeOpen(u *push.Upload) error {
+func checkOpen(u *push.Upload) error {
 	if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED {
 		return nil
 	}
 	return unknown(metav1.Noun_NOUN_UPLOAD, "upload %s: it has ended", u.ID)
 }
 
-// deleteUpload is end-14; repeated, it answers the same.
+// deleteUpload cancels an upload (end-14). It is idempotent.
 func (c uploader) deleteUpload() error {
-	leave, err := c.writers.enter(c.r.Context(), c.key(), func() {})
+	release, err := c.writers.acquire(c.r.Context(), c.key(), func() {})
 	if err != nil {
 		return err
 	}
-	defer leave()
-	u, err := c.lookUpload()
+	defer release()
+	u, err := c.lookupUpload()
 	if err != nil {
 		return err
 	}
 	if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_CANCELLED {
-		return c.empty(http.StatusNoContent)
+		return c.writeEmpty(http.StatusNoContent)
 	}
-	if err := mustBeOpen(u); err != nil {
+	if err := checkOpen(u); err != nil {
 		return err
 	}
-	if err := c.into.Cancel(c.r.Context(), u.ID); err != nil {
+	if err := c.repo.Cancel(c.r.Context(), u.ID); err != nil {
 		return err
 	}
-	return c.empty(http.StatusNoContent)
+	return c.writeEmpty(http.StatusNoContent)
 }

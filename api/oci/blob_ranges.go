@@ -7,30 +7,30 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// span is a part of a blob: length bytes from offset.
+// span is a byte range of a blob.
 type span struct {
 	offset, length int64
 }
 
-// end is the offset after the last byte.
+// end returns the offset after the last byte.
 func (s span) end() int64 { return s.offset + s.length }
 
-// maxRanges is how many ranges of one request are served. Podman asks for 1,024 at most.
+// maxRanges limits the ranges served for one request. Podman requests at most 1,024.
 const maxRanges = 1024
 
-// verdict is what a Range header means for a blob.
-type verdict int
+// rangeResult says how to respond to a Range header.
+type rangeResult int
 
 const (
-	whole         verdict = iota // no range, one of another unit, or too many: serve all (RFC 9110, 14.2)
-	partial                      // serve the spans
-	unsatisfiable                // 416
+	whole         rangeResult = iota // no range, another unit, or too many: serve the whole blob (RFC 9110, 14.2)
+	partial                          // serve the spans
+	unsatisfiable                    // respond with 416
 )
 
-// parseRanges reads a Range header for size bytes. Ranges that begin after the end are left out, unless all do. What would
-// cost more than the blob, since ranges overlap or are very many, is answered with the whole, as RFC 9110 allows. A
-// malformed range of bytes is unsatisfiable: the client that sent it must not take 200 for the part it meant.
-func parseRanges(header string, size int64) ([]span, verdict) {
+// parseRanges parses a Range header for a blob of size bytes. Ranges that start past the end are dropped, unless all do.
+// If there are too many ranges, or they add up to more than the blob, the whole blob is served, as RFC 9110 allows. A
+// malformed byte range is unsatisfiable, so that the client cannot mistake a 200 for the part that it wanted.
+func parseRanges(header string, size int64) ([]span, rangeResult) {
 	unit, list, ok := strings.Cut(header, "=")
 	if header == "" || (ok && !strings.EqualFold(strings.TrimSpace(unit), "bytes")) {
 		return nil, whole
@@ -39,7 +39,7 @@ func parseRanges(header string, size int64) ([]span, verdict) {
 	left := size
 	for spec := range strings.SplitSeq(list, ",") {
 		if spec = strings.TrimSpace(spec); spec == "" {
-			continue // an empty element of a list counts for nothing (RFC 9110, 5.6.1.2)
+			continue // empty list elements are ignored (RFC 9110, 5.6.1.2)
 		}
 		part, ok := parseRange(spec, size)
 		if !ok {
@@ -59,24 +59,24 @@ func parseRanges(header string, size int64) ([]span, verdict) {
 	return parts, partial
 }
 
-// parseRange reads one range, of no length if it begins after the end. It answers false for what is no range.
+// parseRange parses one range. The span is empty if it starts past the end. It returns false if spec is malformed.
 func parseRange(spec string, size int64) (span, bool) {
 	first, last, ok := strings.Cut(spec, "-")
 	if !ok {
 		return span{}, false
 	}
 	if first == "" {
-		n, ok := decimal(last)
+		n, ok := parseDecimal(last)
 		n = min(n, size)
 		return span{size - n, n}, ok
 	}
-	start, ok := decimal(first)
+	start, ok := parseDecimal(first)
 	if !ok {
 		return span{}, false
 	}
 	end := size - 1
 	if last != "" {
-		if end, ok = decimal(last); !ok || end < start {
+		if end, ok = parseDecimal(last); !ok || end < start {
 			return span{}, false
 		}
 	}
@@ -86,8 +86,8 @@ func parseRange(spec string, size int64) (span, bool) {
 	return span{start, min(end, size-1) - start + 1}, true
 }
 
-// decimal reads digits only; what overflows is the largest number, which is beyond every size.
-func decimal(s string) (int64, bool) {
+// parseDecimal parses a string of digits. On overflow it returns the largest int64, which exceeds every size.
+func parseDecimal(s string) (int64, bool) {
 	if s == "" {
 		return 0, false
 	}
@@ -103,9 +103,9 @@ func decimal(s string) (int64, bool) {
 	return n, true
 }
 
-// parseContentRange reads the Content-Range of a chunk: "start-end" as the
-// distribution specification has it, or "bytes start-end", "bytes start-end/total" as HTTP has it. No
-// header is ok = false. The end is inclusive and must fit a file size.
+// parseContentRange parses a chunk's Content-Range: "start-end" as in the distribution specification, or "bytes
+// start-end" or "bytes start-end/total" as in HTTP. The end is inclusive and must be below 2^62. ok is false if the
+// header is empty.
 func parseContentRange(header string) (s span, ok bool, err error) {
 	if header == "" {
 		return span{}, false, nil
@@ -113,10 +113,10 @@ func parseContentRange(header string) (s span, ok bool, err error) {
 	spec := strings.TrimPrefix(strings.TrimSpace(header), "bytes ")
 	spec, _, _ = strings.Cut(spec, "/")
 	first, last, found := strings.Cut(strings.TrimSpace(spec), "-")
-	start, ok1 := decimal(first)
-	end, ok2 := decimal(last)
-	const bound = 1 << 62
-	if !found || !ok1 || !ok2 || end < start || end >= bound {
+	start, ok1 := parseDecimal(first)
+	end, ok2 := parseDecimal(last)
+	const limit = 1 << 62
+	if !found || !ok1 || !ok2 || end < start || end >= limit {
 		return span{}, false, invalid(metav1.Noun_NOUN_RANGE,
 			"Content-Range: got %q, expected <start>-<end>, both inclusive and start not above end", clip(header))
 	}

@@ -24,7 +24,7 @@ func (r *rig) setGate(revision uint64, g *metav1.Gate) {
 
 // pullOnly takes the permission to push from the following requests.
 func (r *rig) pullOnly() {
-	r.access.refuse = func(a policy.Access) error {
+	r.access.reject = func(a policy.Access) error {
 		if a.Verb == policy.Push {
 			return meta.Refuse(metav1.Kind_KIND_DENIED, 0, "no")
 		}

@@ -9,58 +9,58 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxDiscard bounds what is read and thrown away so that a client can hear that its blob is there already.
+// maxDiscard limits the bytes that are discarded so that a client can receive the response that its blob already exists.
 const maxDiscard = 64 << 20
 
-// putUpload is end-6: the last bytes, if any, and the commit.
+// putUpload receives the last bytes of an upload, if any, and commits it (end-6).
 func (c uploader) putUpload() error {
 	d, err := meta.ParseDigest(c.query.Get("digest"))
 	if err != nil {
 		return err
 	}
-	s, err := c.hold()
+	s, err := c.acquire()
 	if err != nil {
 		return err
 	}
-	defer s.end()
-	u, err := c.lookUpload()
+	defer s.release()
+	u, err := c.lookupUpload()
 	if err != nil {
 		return err
 	}
 	if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED {
 		s.body.discard(maxDiscard)
-		return c.committed(u, d)
+		return c.respondCommitted(u, d)
 	}
-	if err := mustBeOpen(u); err != nil {
+	if err := checkOpen(u); err != nil {
 		return err
 	}
-	if err := s.inOrder(u); err != nil {
+	if err := s.checkOffset(u); err != nil {
 		return err
 	}
-	a := c.into.Attempt(u, c.r.ContentLength)
+	a := c.repo.Attempt(u, c.r.ContentLength)
 	a.HashFor(d)
 	if !s.ranged && c.r.ContentLength != 0 && a.Holds(d) {
-		// The same PUT came before and was saved, not committed: its bytes are here.
+		// An earlier, identical PUT saved these bytes but did not commit them.
 		s.body.discard(maxDiscard)
 		return c.commit(a, d)
 	}
 	if err := a.Admit(c.r.Context(), d); err != nil {
 		return err
 	}
-	// Without Content-Range the same bytes are sent again when it breaks (package doc).
-	a.Saves = s.ranged || c.r.ContentLength < 0 // of unknown length the store takes only so much unsaved
-	if err := a.Receive(s.held, s.limited()); err != nil {
-		return c.commitLost(d, s.breakOff(a, err, s.ranged))
+	// A PUT without Content-Range is retried from its first byte, so it is not saved (see the package comment).
+	a.Saves = s.ranged || c.r.ContentLength < 0 // the store limits unsaved bytes of unknown length
+	if err := a.Receive(s.ctx, s.limitedBody()); err != nil {
+		return c.resolveCommitConflict(d, s.abort(a, err, s.ranged))
 	}
 	if err := s.checkChunk(); err != nil {
-		return s.breakOff(a, err, false)
+		return s.abort(a, err, false)
 	}
 	return c.commit(a, d)
 }
 
-// committed answers a PUT that is repeated after its success. It tells a pusher once more that the blob is there: so it
-// must be, and for another grace (GC-8).
-func (c uploader) committed(u *push.Upload, d meta.Digest) error {
+// respondCommitted handles a PUT that is repeated after it succeeded. The response says that the blob exists, so it
+// checks that and renews the grace period (GC-8).
+func (c uploader) respondCommitted(u *push.Upload, d meta.Digest) error {
 	was, err := meta.UnpackDigest(u.GetDigest())
 	if err != nil {
 		return err
@@ -84,18 +84,18 @@ func (c uploader) committed(u *push.Upload, d meta.Digest) error {
 	if err != nil {
 		return err
 	}
-	c.blobLocation(d)
-	return c.empty(http.StatusCreated)
+	c.setBlobLocation(d)
+	return c.writeEmpty(http.StatusCreated)
 }
 
-// postBlob is end-4b: a whole blob in one request, two proposals.
+// postBlob receives a whole blob in one request (end-4b). It costs two proposals.
 func (c uploader) postBlob() error {
 	d, err := meta.ParseDigest(c.query.Get("digest"))
 	if err != nil {
 		return err
 	}
 	var broken *push.ReadError
-	switch err := c.into.Blob(c.r.Context(), d, c.r.ContentLength, newBody(c.call)); {
+	switch err := c.repo.Blob(c.r.Context(), d, c.r.ContentLength, newBody(c.call)); {
 	case errors.Is(err, errStalled):
 		return stalled(err)
 	case errors.As(err, &broken):
@@ -103,32 +103,33 @@ func (c uploader) postBlob() error {
 	case err != nil:
 		return err
 	}
-	c.blobLocation(d)
-	return c.empty(http.StatusCreated)
+	c.setBlobLocation(d)
+	return c.writeEmpty(http.StatusCreated)
 }
 
-// commit makes the bytes of the attempt the blob d, and answers 201.
+// commit commits the attempt's bytes as the blob d and responds with 201.
 func (c uploader) commit(a *push.Attempt, d meta.Digest) error {
 	if err := a.Commit(c.r.Context(), d); err != nil {
-		return c.commitLost(d, err)
+		return c.resolveCommitConflict(d, err)
 	}
-	c.blobLocation(d)
-	return c.empty(http.StatusCreated)
+	c.setBlobLocation(d)
+	return c.writeEmpty(http.StatusCreated)
 }
 
-// commitLost answers a PUT that found another revision, or the upload ended: perhaps the same PUT came twice.
-func (c uploader) commitLost(d meta.Digest, refusal error) error {
+// resolveCommitConflict handles a PUT that found the upload changed or ended. It succeeds if a duplicate of the PUT
+// committed the upload.
+func (c uploader) resolveCommitConflict(d meta.Digest, cause error) error {
 	row := (*metav1.Upload)(nil)
-	if kind := meta.KindOf(refusal); meta.NounOf(refusal) != metav1.Noun_NOUN_UPLOAD ||
+	if kind := meta.KindOf(cause); meta.NounOf(cause) != metav1.Noun_NOUN_UPLOAD ||
 		kind != metav1.Kind_KIND_CONFLICT && kind != metav1.Kind_KIND_UNKNOWN {
-		return refusal
+		return cause
 	}
 	err := c.view(false, func(v *meta.View) (err error) {
 		row, err = v.Upload(c.ref)
 		return err
 	})
 	if err != nil || row.GetOutcome() != metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED {
-		return refusal
+		return cause
 	}
-	return c.committed(&push.Upload{ID: c.ref, Upload: row}, d)
+	return c.respondCommitted(&push.Upload{ID: c.ref, Upload: row}, d)
 }

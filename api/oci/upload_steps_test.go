@@ -42,7 +42,7 @@ func newStepper(t testing.TB) *stepper {
 		}
 	})
 	s := &stepper{Ledger: solo, t: t}
-	if s.handler, err = New(Config{Ledger: s, Store: mem.New(1 << 20), StoreName: "test", Access: &rules{}}); err != nil {
+	if s.handler, err = New(Config{Ledger: s, Store: mem.New(1 << 20), StoreName: "test", Access: &fakeAccess{}}); err != nil {
 		t.Fatal(err)
 	}
 	return s

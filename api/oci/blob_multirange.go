@@ -10,16 +10,16 @@ import (
 	"net/textproto"
 )
 
-// near is how many bytes between two parts are rather read and thrown away than spared by another call to the store.
-const near = 1 << 20
+// maxRangeGap is the largest gap between two ranges, in bytes, that is read and discarded to avoid another store request.
+const maxRangeGap = 1 << 20
 
-// serveParts answers a request for several ranges, each with its own header, in the order in which they were asked for
-// (RFC 9110, 15.3.7.2). Clients that pull parts of a layer count them.
-func (b stored) serveParts(parts []span) error {
-	var text bytes.Buffer // what stands between the parts
+// serveParts sends a multipart/byteranges response. Ranges are sent unmerged and in request order (RFC 9110, 15.3.7.2),
+// because clients that pull parts of a layer count them.
+func (b storedBlob) serveParts(parts []span) error {
+	var text bytes.Buffer // boundaries and part headers
 	between := multipart.NewWriter(&text)
 	var readers []io.Reader
-	from := &source{stored: b, parts: parts}
+	from := &rangeSource{storedBlob: b, parts: parts}
 	length := int64(0)
 	for i, part := range parts {
 		_, err := between.CreatePart(textproto.MIMEHeader{
@@ -29,39 +29,39 @@ func (b stored) serveParts(parts []span) error {
 			return fmt.Errorf("write header of part: %w", err)
 		}
 		length += int64(text.Len()) + part.length
-		readers = append(readers, bytes.NewReader(bytes.Clone(text.Bytes())), &partReader{source: from, i: i, left: part.length})
+		readers = append(readers, bytes.NewReader(bytes.Clone(text.Bytes())), &partReader{rangeSource: from, i: i, left: part.length})
 		text.Reset()
 	}
 	if err := between.Close(); err != nil {
 		return fmt.Errorf("write end of parts: %w", err)
 	}
 	length += int64(text.Len())
-	if err := from.seek(0); err != nil { // before the header is sent, so that it can be an error
+	if err := from.seek(0); err != nil { // open first, while an error status can still be sent
 		return err
 	}
 	b.w.Header().Set("Content-Type", "multipart/byteranges; boundary="+between.Boundary())
 	err := b.stream(http.StatusPartialContent, io.MultiReader(append(readers, &text)...), length)
 	if err != nil {
-		err = b.suspect(err)
+		err = b.diagnose(err)
 	}
 	return errors.Join(err, from.close())
 }
 
-func (b stored) contentRange(part span) string {
+func (b storedBlob) contentRange(part span) string {
 	return fmt.Sprintf("bytes %d-%d/%d", part.offset, part.end()-1, b.row.GetSize())
 }
 
-// source reads the parts of a blob one after the other. Parts that follow each other closely come from one stream.
-type source struct {
-	stored
+// rangeSource reads ranges of a blob in sequence. Consecutive ranges that lie close together share one stream.
+type rangeSource struct {
+	storedBlob
 	parts []span
-	// in is the open stream, nil before the first; rest is what it still has.
+	// in is the open stream, or nil. rest is the range that it has yet to deliver.
 	in   io.ReadCloser
 	rest span
 }
 
-// seek makes the next byte the first of part i.
-func (s *source) seek(i int) error {
+// seek positions the source at the first byte of part i.
+func (s *rangeSource) seek(i int) error {
 	part := s.parts[i]
 	if s.in != nil && part.offset >= s.rest.offset && part.end() <= s.rest.end() {
 		gap := part.offset - s.rest.offset
@@ -71,19 +71,19 @@ func (s *source) seek(i int) error {
 	if err := s.close(); err != nil {
 		return err
 	}
-	in, err := s.open(s.reach(i))
+	in, err := s.open(s.coalesce(i))
 	if err != nil {
 		return err
 	}
-	s.in, s.rest = in, s.reach(i)
+	s.in, s.rest = in, s.coalesce(i)
 	return nil
 }
 
-// reach is what one stream is opened for: part i, and those after it that are near.
-func (s *source) reach(i int) span {
+// coalesce returns the range for one stream: part i and the following parts that are within maxRangeGap of each other.
+func (s *rangeSource) coalesce(i int) span {
 	all := s.parts[i]
 	for _, next := range s.parts[i+1:] {
-		if next.offset < all.end() || next.offset-all.end() > near {
+		if next.offset < all.end() || next.offset-all.end() > maxRangeGap {
 			break
 		}
 		all.length = next.end() - all.offset
@@ -91,23 +91,23 @@ func (s *source) reach(i int) span {
 	return all
 }
 
-// Read reads on in the open stream.
-func (s *source) Read(p []byte) (int, error) {
+// Read reads from the open stream.
+func (s *rangeSource) Read(p []byte) (int, error) {
 	n, err := s.in.Read(p)
 	s.rest.offset += int64(n)
 	s.rest.length -= int64(n)
 	return n, err
 }
 
-// sound hears what a store that keeps checksums says of a stream that was read to its end.
-func (s *source) sound() error {
+// verifyIfDrained returns the store's checksum error, if any, once the stream has been read to its end.
+func (s *rangeSource) verifyIfDrained() error {
 	if s.rest.length > 0 {
 		return nil
 	}
-	return atEnd(s.in)
+	return checksumError(s.in)
 }
 
-func (s *source) close() error {
+func (s *rangeSource) close() error {
 	if s.in == nil {
 		return nil
 	}
@@ -119,9 +119,10 @@ func (s *source) close() error {
 	return nil
 }
 
-// partReader reads part i of its source. It never ends early: what follows would be taken for its bytes.
+// partReader reads part i of its source. A short part is an error, because the client would take the following bytes for
+// its rest.
 type partReader struct {
-	*source
+	*rangeSource
 	i     int
 	begun bool
 	left  int64
@@ -129,7 +130,7 @@ type partReader struct {
 
 func (r *partReader) Read(p []byte) (int, error) {
 	if r.left == 0 {
-		if err := r.sound(); err != nil {
+		if err := r.verifyIfDrained(); err != nil {
 			return 0, err
 		}
 		return 0, io.EOF
@@ -140,7 +141,7 @@ func (r *partReader) Read(p []byte) (int, error) {
 		}
 		r.begun = true
 	}
-	n, err := r.source.Read(p[:min(int64(len(p)), r.left)])
+	n, err := r.rangeSource.Read(p[:min(int64(len(p)), r.left)])
 	r.left -= int64(n)
 	switch {
 	case r.left == 0:

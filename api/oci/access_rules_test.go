@@ -12,11 +12,11 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// lagging is the door of a node whose own state is old: it says yes to all. The header As names the subject, each
-// Scope a repository that their token was asked for.
-type lagging struct{}
+// staleAccess allows everything, like a node with outdated state. The header As names the subject, and each header
+// Scope names a repository in the scope of the token.
+type staleAccess struct{}
 
-func (lagging) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
+func (staleAccess) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
 	id := policy.Identity{Name: r.Header.Get("As"), Subject: r.Header.Get("As"), Judged: 1}
 	for _, repository := range r.Header["Scope"] {
 		id.Scopes = append(id.Scopes, policy.Access{Repository: repository, Verb: policy.Pull})
@@ -24,15 +24,15 @@ func (lagging) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, 
 	return id, nil
 }
 
-func (lagging) Allows(policy.Identity, policy.Access) bool { return true }
+func (staleAccess) Allows(policy.Identity, policy.Access) bool { return true }
 
-func (lagging) Challenge(_ *http.Request, err error, _ ...policy.Access) error {
+func (staleAccess) Challenge(_ *http.Request, err error, _ ...policy.Access) error {
 	return challenged{err}
 }
 
 // ruledRig has a user for each role, with that role on team/**, where the tags v* are immutable.
 func ruledRig(t *testing.T) *rig {
-	r := newRig(t, func(c *Config) { c.Access = lagging{} })
+	r := newRig(t, func(c *Config) { c.Access = staleAccess{} })
 	p := &metav1.Policy{Protections: []*metav1.Protection{{Name: "releases", Repositories: []string{"**"}, Tags: []string{"v*"}, Move: []string{"nobody"}}}}
 	for _, role := range policy.Roles() {
 		p.Rules = append(p.Rules, &metav1.Rule{Name: role.Name, Who: []string{"user:" + role.Name}, Role: role.Name, Repositories: []string{"team/**"}})
@@ -66,18 +66,18 @@ func TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid(t *testing.T) {
 		{"GET DELETE", "/v2/absent/manifests/latest", ""},
 	}
 	r := ruledRig(t)
-	image, asked := r.image("team/a", nil), map[target][]string{base: {"GET", "HEAD"}} // Access alone answers for a login
+	image, asked := r.image("team/a", nil), map[target][]string{targetBase: {"GET", "HEAD"}} // Access alone answers for a login
 	for _, line := range table {
 		for method := range strings.FieldsSeq(line.methods) {
 			for who := range strings.FieldsSeq(pullers + " auditor stranger anonymous") {
 				path := strings.NewReplacer("MANIFEST", r.putManifest("team/a", "latest", image), "BLOB", r.pushBlob("team/a", []byte("loose")), "UPLOAD", r.begin("team/a")).Replace(line.path)
-				subject, refusal := "user:"+who, http.StatusForbidden
+				subject, cause := "user:"+who, http.StatusForbidden
 				if who == policy.Anonymous {
-					subject, refusal = who, http.StatusUnauthorized
+					subject, cause = who, http.StatusUnauthorized
 				}
 				p := r.do(method, path, bytes.NewReader(image), "As", subject, "Content-Type", typeImage)
 				may := slices.Contains(strings.Fields(line.may), who)
-				if may && p.StatusCode > 299 || !may && p.StatusCode != refusal || (p.StatusCode == 401) != (p.Header.Get("WWW-Authenticate") != "") {
+				if may && p.StatusCode > 299 || !may && p.StatusCode != cause || (p.StatusCode == 401) != (p.Header.Get("WWW-Authenticate") != "") {
 					t.Errorf("%s %s by %s: %d %s", method, line.path, who, p.StatusCode, p.body)
 				}
 				to, _ := parseRoute(strings.Split(path, "?")[0])

@@ -7,24 +7,22 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxCursor bounds an encoded cursor, in bytes: an artifact type is at most 255 bytes,
-// a digest 65.
+// maxCursor limits an encoded cursor, in bytes. An artifact type has at most 255 bytes and a digest at most 65.
 const maxCursor = 1024
 
-// The phases of a referrers list: what refers by its subject, then what only
-// the legacy fallback tag lists.
+// A referrers list has two phases: manifests with a subject field, then those listed only under the legacy fallback tag.
 const (
 	bySubject byte = 's'
 	byTag     byte = 't'
 )
 
-// cursor is the place in a referrers list after which the next page begins.
+// cursor is the position in a referrers list after which the next page starts.
 type cursor struct {
 	phase byte
 	after meta.ReferrerCursor
 }
 
-// encode makes the opaque form: phase, length of the packed digest, digest, artifact type.
+// encode returns the opaque form: phase, length of the packed digest, digest and artifact type.
 func (c cursor) encode() string {
 	b := []byte{c.phase, byte(len(c.after.Digest))}
 	b = append(b, c.after.Digest...)
@@ -32,7 +30,7 @@ func (c cursor) encode() string {
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// parseCursor reads what encode made; "" is the beginning.
+// parseCursor is the inverse of encode. The empty string is the start of the list.
 func parseCursor(s string) (cursor, error) {
 	if s == "" {
 		return cursor{phase: bySubject}, nil
@@ -51,7 +49,7 @@ func parseCursor(s string) (cursor, error) {
 	}
 	c := cursor{phase: b[0], after: meta.ReferrerCursor{ArtifactType: string(b[2+n:])}}
 	if n == 0 {
-		// Only the beginning of the second phase has no digest before it.
+		// Only the start of the second phase has no digest.
 		if c.phase != byTag || c.after.ArtifactType != "" {
 			return cursor{}, malformed
 		}

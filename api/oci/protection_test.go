@@ -63,10 +63,10 @@ func (r *rig) offer(repo, tag string, image []byte) reply {
 	return r.do("PUT", "/v2/"+repo+"/manifests/"+tag, bytes.NewReader(image), "Content-Type", typeImage)
 }
 
-func (r *rig) denied(p reply, status int, words string) {
+func (r *rig) denied(p reply, status int, prefix string) {
 	r.t.Helper()
-	if r.wantError(p, status, "DENIED"); !strings.Contains(string(p.body), words) || p.Header.Get("Retry-After") != "" {
-		r.t.Fatalf("got %s %v, want %q and no Retry-After", p.body, p.Header, words)
+	if r.wantError(p, status, "DENIED"); !strings.Contains(string(p.body), prefix) || p.Header.Get("Retry-After") != "" {
+		r.t.Fatalf("got %s %v, want %q and no Retry-After", p.body, p.Header, prefix)
 	}
 }
 
@@ -166,8 +166,8 @@ func TestHeldContentIsNeitherPulledNorMounted(t *testing.T) {
 	r, layer := newRig(t, nil).withTrash(), content("held", 1000)
 	image := r.image("team/a", nil, layer)
 	r.want(r.do("DELETE", "/v2/team/a/manifests/"+r.putManifest("team/a", "v", image), nil), 202)
-	r.later(3 * time.Hour) // past the grace
-	r.begin("other")       // which a command tells the ledger
+	r.advance(3 * time.Hour) // past the grace
+	r.begin("other")         // which a command tells the ledger
 	if s := r.team(); s.Held != 1002 {
 		t.Fatalf("got %+v", s)
 	}

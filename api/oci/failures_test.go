@@ -54,8 +54,8 @@ func TestAWriterThatLostItsUploadDoesNotFinishIt(t *testing.T) {
 		r := newRigOn(t, s, nil)
 		_, other := r.node()
 		head := content("head", 3<<10)
-		one, two := content("one", 3<<10), content("two", 3<<10)
-		first, second := append(bytes.Clone(head), one...), append(bytes.Clone(head), two...)
+		entry, two := content("one", 3<<10), content("two", 3<<10)
+		first, second := append(bytes.Clone(head), entry...), append(bytes.Clone(head), two...)
 		loc := r.begin("a")
 		r.want(r.do("PATCH", loc, bytes.NewReader(head)), 202)
 
@@ -67,7 +67,7 @@ func TestAWriterThatLostItsUploadDoesNotFinishIt(t *testing.T) {
 			r.revisedFrom(loc, before)
 			return answer, release
 		}
-		a, releaseA := end(r.url, one, sha(first))
+		a, releaseA := end(r.url, entry, sha(first))
 		b, releaseB := end(other, two, sha(second))
 		releaseA()
 		r.wantError(<-a, http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID")
@@ -86,14 +86,14 @@ func TestAnUploadWhoseMultipartIsGoneStartsOver(t *testing.T) {
 	data := content("gone", 6<<10)
 	loc := r.begin("a")
 	r.want(r.do("PATCH", loc, bytes.NewReader(data[:3<<10])), 202)
-	r.ledger.refuse = func(c *metav1.Command) error {
+	r.ledger.reject = func(c *metav1.Command) error {
 		if c.GetCommitUpload() != nil {
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum")
 		}
 		return nil
 	}
 	r.wantError(r.do("PUT", loc+"?digest="+sha(data[:3<<10]), nil), 503, "UNAVAILABLE")
-	r.ledger.refuse = nil
+	r.ledger.reject = nil
 	r.wantError(r.do("PATCH", other+loc, bytes.NewReader(data[3<<10:])), 404, "BLOB_UPLOAD_UNKNOWN")
 	r.want(r.do("PUT", other+loc+"?digest="+sha(data[:3<<10]), nil), 201)
 }
@@ -128,7 +128,7 @@ func TestAPutWhoseCommitDidNotArriveIsRepeatedAsItWas(t *testing.T) {
 		data := content("again", 9000)
 		loc := r.begin("a")
 		r.want(r.do("PATCH", loc, bytes.NewReader(data[:3000])), 202)
-		r.ledger.refuse = func(c *metav1.Command) error {
+		r.ledger.reject = func(c *metav1.Command) error {
 			if c.GetCommitUpload() != nil {
 				return meta.Refuse(metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Noun_NOUN_CLUSTER, "lost")
 			}
@@ -138,7 +138,7 @@ func TestAPutWhoseCommitDidNotArriveIsRepeatedAsItWas(t *testing.T) {
 			return r.do("PUT", node+loc+"?digest="+sha(data), bytes.NewReader(data[3000:]))
 		}
 		r.wantError(put(r.url), 503, "UNAVAILABLE")
-		r.ledger.refuse = nil
+		r.ledger.reject = nil
 		r.want(put(other), 201)
 		r.want(put(r.url), 201)
 		if p := r.want(r.do("GET", "/v2/a/blobs/"+sha(data), nil), 200); !bytes.Equal(p.body, data) {

@@ -13,13 +13,13 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// putManifest is end-7: by tag, by digest, or by digest with tags (7b).
+// putManifest pushes a manifest by tag, by digest, or by digest with tags (end-7 and end-7b).
 func (c *call) putManifest() error {
-	tag, d, err := reference(c.ref)
+	tag, d, err := parseReference(c.ref)
 	if err != nil {
 		return err
 	}
-	tags, err := c.tags(tag)
+	tags, err := c.parseTags(tag)
 	if err != nil {
 		return err
 	}
@@ -39,39 +39,39 @@ func (c *call) putManifest() error {
 		return unsupportedManifest(err)
 	}
 	m := pushedManifest{c, parsed, tags}
-	if err := m.mayErase(); err != nil {
+	if err := m.checkPlaceholder(); err != nil {
 		return err
 	}
-	if err := m.platforms(); err != nil {
+	if err := m.checkPlatforms(); err != nil {
 		return missingContent(err)
 	}
-	by := c.caller(meta.ActorOf(c.who))
-	if by.Envelope.PushTime, err = c.claimedPushTime(); err != nil {
+	caller := c.caller(meta.ActorOf(c.identity))
+	if caller.Envelope.PushTime, err = c.claimedPushTime(); err != nil {
 		return err
 	}
-	if err := c.placeImportAfterDeletion(by.Envelope.GetProvenance(), tags); err != nil {
+	if err := c.placeImportAfterDeletion(caller.Envelope.GetProvenance(), tags); err != nil {
 		return err
 	}
-	if err := c.pushes.Into(c.name, by).Put(c.r.Context(), parsed, tags, condition); err != nil {
+	if err := c.pushService.Into(c.name, caller).Put(c.r.Context(), parsed, tags, condition); err != nil {
 		return missingContent(err)
 	}
 	c.warnOfQuota()
 	m.warnIfUnscanned()
-	return m.created()
+	return m.writeCreated()
 }
 
-// pushedManifest is a manifest that was read and found well, on its way into the ledger.
+// pushedManifest is a parsed and validated manifest that is being pushed.
 type pushedManifest struct {
 	*call
 	*push.Manifest
-	// tagged are the tags that it gets.
+	// tagged lists the tags to set.
 	tagged []string
 }
 
-// created answers 201.
-func (m pushedManifest) created() error {
+// writeCreated responds with 201.
+func (m pushedManifest) writeCreated() error {
 	header := m.w.Header()
-	m.location("/v2/"+m.name+"/manifests/"+m.Digest.String(), url.Values{})
+	m.setLocation("/v2/"+m.name+"/manifests/"+m.Digest.String(), url.Values{})
 	header.Set(headerDigest, m.Digest.String())
 	header.Set("ETag", etag(m.Digest))
 	if m.Subject != "" {
@@ -80,11 +80,11 @@ func (m pushedManifest) created() error {
 	for _, tag := range m.query["tag"] {
 		header.Add("OCI-Tag", tag)
 	}
-	return m.empty(http.StatusCreated)
+	return m.writeEmpty(http.StatusCreated)
 }
 
-// tags answers the tags that a PUT sets, each once: all or none.
-func (c *call) tags(tag string) ([]string, error) {
+// parseTags returns the deduplicated tags that a PUT sets. One invalid tag fails the request.
+func (c *call) parseTags(tag string) ([]string, error) {
 	var tags []string
 	if tag != "" {
 		tags = []string{tag}
@@ -103,7 +103,7 @@ func (c *call) tags(tag string) ([]string, error) {
 	return tags, nil
 }
 
-// manifestBody reads the body, at most meta.MaxManifest bytes of it.
+// manifestBody reads a body of at most meta.MaxManifest bytes.
 func (c *call) manifestBody() ([]byte, error) {
 	tooLarge := meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_MANIFEST,
 		"manifest: expected at most %d bytes, got more", meta.MaxManifest)

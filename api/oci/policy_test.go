@@ -51,7 +51,7 @@ func TestAPushOfATagWaitsForTheScanOfWhatIsHere(t *testing.T) {
 
 		next := r.runnable(note + "er")
 		r.putManifest("a", "dev", next)
-		r.ledger.refuse = func(c *metav1.Command) error {
+		r.ledger.reject = func(c *metav1.Command) error {
 			if c.GetWantExaminations() != nil {
 				r.scanned(next)
 			}
@@ -85,7 +85,7 @@ func TestAGateWarnsAPullAndRefusesOnlyWhomItMustWhenAsked(t *testing.T) {
 	}
 	r.gate(0, true)
 	warned("GET", d, true) // a signer, or a builder that looks for its cache
-	r.access.refuse = func(a policy.Access) error {
+	r.access.reject = func(a policy.Access) error {
 		if a.Verb == policy.Push {
 			return meta.Refuse(metav1.Kind_KIND_DENIED, 0, "no")
 		}

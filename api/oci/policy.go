@@ -11,13 +11,13 @@ import (
 // Apply enforces signature and vulnerability policies when a tag moves (META-18). This file enforces them on pulls, and adds their
 // warnings to responses.
 
-// judgePull evaluates the policy for the pull of a manifest. body is nil unless the caller has read it. Scanners are exempt, and so
-// is a HEAD by digest, with which a pusher checks what it can skip.
-func (c *call) judgePull(v *meta.View, d meta.Digest, body []byte) (meta.Pull, error) {
-	if !v.HasVerdictRules(c.name) || c.scanning() {
+// evaluatePolicy evaluates the policy for the pull of a manifest. body is nil unless the caller has read it. Scanners are
+// exempt, and so is a HEAD by digest, with which a pusher checks what it can skip.
+func (c *call) evaluatePolicy(v *meta.View, d meta.Digest, body []byte) (meta.Pull, error) {
+	if !v.HasVerdictRules(c.name) || c.isScanner() {
 		return meta.Pull{}, nil
 	}
-	tag, _, err := reference(c.ref) // a proxy looks up by digest what was requested by tag
+	tag, _, err := parseReference(c.ref) // a proxy looks up by digest what was requested by tag
 	if err != nil || tag == "" && c.r.Method == http.MethodHead {
 		return meta.Pull{}, err
 	}
@@ -30,48 +30,50 @@ func (c *call) judgePull(v *meta.View, d meta.Digest, body []byte) (meta.Pull, e
 }
 
 // enforcePolicy denies a pull, holds it until a scan has completed, or adds warnings to its response.
-func (c *call) enforcePolicy(f *found) (err error) {
-	if !f.gates.Evaluated {
+func (c *call) enforcePolicy(f *manifestInfo) (err error) {
+	if !f.policy.Evaluated {
 		return nil
 	}
 	evaluate := func(v *meta.View) (err error) {
-		f.gates, err = c.judgePull(v, f.digest, f.body)
+		f.policy, err = c.evaluatePolicy(v, f.digest, f.body)
 		return err
 	}
 	if f.blob != nil { // the first evaluation did not have the body
-		if f.body, err = (stored{c, f.digest, f.blob}).manifest(); err != nil {
-			return c.refetchable(err)
+		if f.body, err = (storedBlob{c, f.digest, f.blob}).readManifest(); err != nil {
+			return c.retryableIfProxied(err)
 		}
 		if err := c.Ledger.View(c.r.Context(), meta.Read{Local: true}, evaluate); err != nil {
 			return err
 		}
 	}
-	err = c.pullRefusal(f.gates)
-	if meta.KindOf(err) == metav1.Kind_KIND_PENDING && f.gates.FailClosed {
+	err = c.policyDenial(f.policy)
+	if meta.KindOf(err) == metav1.Kind_KIND_PENDING && f.policy.FailClosed {
 		err = c.heldPulls.Until(c.r.Context(), c.Ledger, err, func(v *meta.View) error {
 			if err := evaluate(v); err != nil {
 				return err
 			}
-			return c.pullRefusal(f.gates)
+			return c.policyDenial(f.policy)
 		})
 	}
 	if err == nil {
-		c.warnOfPolicy(f.gates.Warning)
-		c.warnOfPolicy(f.gates.FailOpen)
+		c.warnOfPolicy(f.policy.Warning)
+		c.warnOfPolicy(f.policy.FailOpen)
 	}
 	return err
 }
 
-// pullRefusal returns the refusal unless the request is exempt. Builders send HEAD before they push, and signers GET the image that
-// they sign. Nobody pushes to a pull-through cache, so a rule that fails closed exempts no client there.
-func (c *call) pullRefusal(p meta.Pull) error {
-	if p.Refusal == nil || c.r.Method != http.MethodGet || c.mayPush() && (c.from == nil || !p.FailClosed) {
+// policyDenial returns the policy's error unless the request is exempt. Builders send HEAD before they push, and signers
+// GET the image that they sign. Nobody pushes to a pull-through cache, so a rule that fails closed exempts no client
+// there.
+func (c *call) policyDenial(p meta.Pull) error {
+	if p.Refusal == nil || c.r.Method != http.MethodGet || c.mayPush() && (c.proxied == nil || !p.FailClosed) {
 		return nil
 	}
 	return p.Refusal
 }
 
-// warnIfUnscanned tells a pusher that a vulnerability rule let the image pass without a scan. This node's state has the push (CLUSTER-2).
+// warnIfUnscanned warns a pusher that a vulnerability rule let the image pass without a scan. The local state already
+// includes the push (CLUSTER-2).
 func (m pushedManifest) warnIfUnscanned() {
 	if len(m.tagged) == 0 {
 		return

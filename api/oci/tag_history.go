@@ -17,13 +17,14 @@ import (
 )
 
 const (
-	// historyPath stands between repository and tag. No component of a name begins with _.
+	// historyPath separates the repository from the tag. It is unambiguous because no name component starts with "_".
 	historyPath = "/_oci/tag-history"
-	// maxHistory bounds a page. A request reads values in at most historyBatches batches, however few its filters let through.
+	// maxHistory limits a page. A request reads at most historyBatches batches of historyBatch values, however few match
+	// its filters.
 	maxHistory, historyBatch, historyBatches = 1000, 100, 100
 )
 
-// tagEvent is a descriptor of the manifest that a tag got or lost.
+// tagEvent is the descriptor of a manifest that a tag was set to or deleted from.
 type tagEvent struct {
 	MediaType   string            `json:"mediaType"`
 	Size        int64             `json:"size"`
@@ -31,23 +32,24 @@ type tagEvent struct {
 	Annotations map[string]string `json:"annotations"`
 }
 
-// historyPage gathers one page of the events of a tag.
+// historyPage collects one page of a tag's events.
 type historyPage struct {
 	*call
 	n int
-	// before, since and digest filter, unless they are zero.
+	// before, since and digest are filters. A zero value matches everything.
 	before, since time.Time
 	digest        meta.Digest
-	// batch and below are the cursor: a token of History.Of, and the log index of the last event that was given out. Times
-	// would not do, since clocks go back and two events may have one.
+	// batch and below form the cursor: a History.Of token and the log index of the last event returned. A timestamp would
+	// not work, because clocks go backwards and events can share one.
 	batch  string
 	below  uint64
 	events []tagEvent
 	more   bool
 }
 
-// listHistory is the extension tag-history as https://github.com/opencontainers/distribution-spec/pull/606 proposes it. There 404
-// means that the registry has no such route, so a tag or repository that is unknown has an empty list.
+// listHistory implements the tag-history extension proposed in
+// https://github.com/opencontainers/distribution-spec/pull/606. There, 404 means that the extension is unsupported, so an
+// unknown tag or repository yields an empty list.
 func (c *call) listHistory() error {
 	p := &historyPage{call: c, below: math.MaxUint64, events: []tagEvent{}}
 	if err := p.parse(); err != nil {
@@ -68,7 +70,7 @@ func (c *call) listHistory() error {
 	if p.more {
 		query := maps.Clone(c.query)
 		query.Set("last", strconv.FormatUint(p.below, 10)+"-"+p.batch)
-		c.link("/v2/"+c.name+historyPath+"/"+c.ref, query)
+		c.setNextLink("/v2/"+c.name+historyPath+"/"+c.ref, query)
 	}
 	body, err := json.Marshal(map[string]any{"schemaVersion": 2, "mediaType": ocispec.MediaTypeImageIndex, "manifests": p.events})
 	if err != nil {
@@ -81,10 +83,10 @@ func (p *historyPage) parse() (err error) {
 	if p.n, err = p.pageSize(maxHistory); err != nil {
 		return err
 	}
-	if p.before, err = p.moment("before"); err != nil {
+	if p.before, err = p.parseTime("before"); err != nil {
 		return err
 	}
-	if p.since, err = p.moment("since"); err != nil {
+	if p.since, err = p.parseTime("since"); err != nil {
 		return err
 	}
 	if p.query.Has("digest") {
@@ -102,8 +104,8 @@ func (p *historyPage) parse() (err error) {
 	return meta.ParseTag(p.ref)
 }
 
-// moment reads a time of the query, where the + of a zone that was not escaped has become a space.
-func (p *historyPage) moment(name string) (time.Time, error) {
+// parseTime parses a time parameter. It accepts a space in place of the zone's "+", which results from missing escaping.
+func (p *historyPage) parseTime(name string) (time.Time, error) {
 	text := p.query.Get(name)
 	if date, clock, _ := strings.Cut(text, " "); len(date) == len(time.DateOnly) { // RFC 3339 allows a space, which commands print
 		text = date + "T" + clock
@@ -115,12 +117,13 @@ func (p *historyPage) moment(name string) (time.Time, error) {
 	return t, nil
 }
 
-// read fills the page from the present life of the repository. Former ones are for the operators' API.
+// read fills the page from the current repository. Deleted repositories of the same name are visible only in the admin
+// API.
 func (p *historyPage) read(v *meta.View) error {
 	if _, err := v.Repository(p.name); err != nil || p.n == 0 {
 		return err
 	}
-	life, _, err := v.History().Life(p.who, p.name, meta.Point{})
+	life, _, err := v.History().Life(p.identity, p.name, meta.Point{})
 	if err != nil {
 		return err
 	}
@@ -141,7 +144,7 @@ func (p *historyPage) read(v *meta.View) error {
 	return nil
 }
 
-// add takes an event if it is asked for and the page has room.
+// add appends an event if it matches the filters and the page has room.
 func (p *historyPage) add(value meta.Value, event string, stamp *metav1.Stamp) {
 	d, at := meta.Digest(value.GetDigest()), time.Unix(0, stamp.GetWallTime()).UTC()
 	if stamp.GetIndex() >= p.below || p.digest != "" && p.digest != d || !at.After(p.since) || !p.before.IsZero() && !at.Before(p.before) {
@@ -163,5 +166,5 @@ func (p *historyPage) add(value meta.Value, event string, stamp *metav1.Stamp) {
 
 // anonymous reports whether the client has not logged in. Such a client is not shown user names.
 func (c *call) anonymous() bool {
-	return c.who.Name == "" || strings.TrimPrefix(c.who.Subject, policy.KindForeign) == policy.Anonymous
+	return c.identity.Name == "" || strings.TrimPrefix(c.identity.Subject, policy.KindForeign) == policy.Anonymous
 }

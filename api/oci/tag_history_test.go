@@ -49,14 +49,14 @@ func TestHistoryHasEachEventOfATagNewestFirst(t *testing.T) {
 	const repo, path = "a/tag-history", "/v2/a/tag-history/_oci/tag-history/manifests"
 	r := newRig(t, nil)
 	tick := func() string {
-		r.later(time.Minute)
+		r.advance(time.Minute)
 		return time.Unix(0, r.clock.Load()).In(time.FixedZone("", 3600)).Format(time.RFC3339Nano)
 	}
-	first, one := tick(), r.putManifest(repo, "manifests", r.index())
+	first, entry := tick(), r.putManifest(repo, "manifests", r.index())
 	tick()
 	two := r.putManifest(repo, "manifests", r.image(repo, nil))
 	r.want(r.do("DELETE", "/v2/"+repo+"/manifests/"+two, nil), 202)
-	all := []string{"created " + one, "deleted " + two, "created " + two, "created " + one}
+	all := []string{"created " + entry, "deleted " + two, "created " + two, "created " + entry}
 	r.wantEvents(path, all[1:]...)
 	last := tick()
 	r.putManifest(repo, "manifests", r.index())
@@ -95,7 +95,7 @@ func TestHistoryIsOfThePresentLifeOnly(t *testing.T) {
 }
 
 func TestHistoryNamesNobodyToAnonymous(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Access = lagging{} })
+	r := newRig(t, func(c *Config) { c.Access = staleAccess{} })
 	r.allow("user:ann", "user:ben")
 	r.want(r.do("PUT", "/v2/public/a/manifests/v", bytes.NewReader(r.index()), "Content-Type", typeIndex, "As", "user:ann"), 201)
 	for who, named := range map[string]bool{"user:ben": true, "anonymous": false, "": false} {

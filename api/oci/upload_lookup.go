@@ -7,9 +7,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// pusher is the caller as package push knows them.
+// pusher returns the request's repository for pushes by actor.
 func (c *call) pusher(actor *metav1.Actor) *push.Repository {
-	return c.pushes.Into(c.name, c.caller(actor))
+	return c.pushService.Into(c.name, c.caller(actor))
 }
 
 // caller describes the request for package push.
@@ -23,20 +23,20 @@ func (c *call) caller(actor *metav1.Actor) push.Caller {
 			RequestId:     c.RequestID(c.r.Context()),
 			Provenance:    c.provenance(),
 		},
-		Applied: func(res *metav1.Result) { c.revision(res.GetIndex()) },
+		Applied: func(res *metav1.Result) { c.setRevision(res.GetIndex()) },
 	}
 }
 
-// Pusher answers the Pusher that the handler pushes with.
-func (h *Handler) Pusher() *push.Pusher { return h.pushes }
+// Pusher returns the handler's Pusher.
+func (h *Handler) Pusher() *push.Pusher { return h.pushService }
 
-// lookUpload reads the upload of this request. An id that cannot be one is unknown.
-func (c uploader) lookUpload() (u *push.Upload, err error) {
+// lookupUpload reads the request's upload. A malformed ID is reported as unknown.
+func (c uploader) lookupUpload() (u *push.Upload, err error) {
 	if !isUploadID(c.ref) {
 		return nil, unknown(metav1.Noun_NOUN_UPLOAD, "upload: got %q, expected an open upload of %s", clip(c.ref), c.name)
 	}
 	err = c.view(false, func(v *meta.View) error {
-		u, err = c.into.Upload(v, c.ref)
+		u, err = c.repo.Upload(v, c.ref)
 		return err
 	})
 	return u, err

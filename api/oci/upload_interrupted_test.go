@@ -89,7 +89,7 @@ func TestABrokenWholePutIsRepeatedFromTheBeginning(t *testing.T) {
 func TestABrokenPostLeavesNothingOpen(t *testing.T) {
 	r := newRig(t, nil)
 	cancelled := make(chan struct{})
-	r.ledger.refuse = func(c *metav1.Command) error {
+	r.ledger.reject = func(c *metav1.Command) error {
 		if c.GetCancelUpload() != nil {
 			close(cancelled)
 		}
@@ -242,7 +242,7 @@ func TestALongUploadIsSavedOnTheWay(t *testing.T) {
 		loc := r.begin("a")
 		data := content("long", 20<<20)
 		saves := 0
-		r.ledger.refuse = func(c *metav1.Command) error {
+		r.ledger.reject = func(c *metav1.Command) error {
 			if c.GetSaveUpload() != nil {
 				saves++
 			}
@@ -265,7 +265,7 @@ func TestAResumeFromAMidwaySaveContinuesTheHash(t *testing.T) {
 	loc := r.begin("a")
 	// The node dies: nothing after the midway save reaches the ledger.
 	saves := 0
-	r.ledger.refuse = func(c *metav1.Command) error {
+	r.ledger.reject = func(c *metav1.Command) error {
 		if c.GetSaveUpload() == nil {
 			return nil
 		}
@@ -275,7 +275,7 @@ func TestAResumeFromAMidwaySaveContinuesTheHash(t *testing.T) {
 		return nil
 	}
 	r.wantError(r.do("PATCH", loc, bytes.NewReader(data)), 503, "UNAVAILABLE")
-	r.ledger.refuse = nil
+	r.ledger.reject = nil
 	p := r.want(r.do("GET", loc, nil), 204)
 	var end int
 	if _, err := fmt.Sscanf(p.Header.Get("Range"), "0-%d", &end); err != nil || end < 1 {

@@ -10,13 +10,13 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Platform is what an image runs on, by the words of indexes.
+// Platform is an image's architecture and operating system, as spelled in an index.
 type Platform struct{ Architecture, OS string }
 
-// platforms refuses an index of which Config.Platforms are absent. All others the ledger lets be absent, and what is here now may be
-// deleted at any time: this is a question to who pushes, no promise to who pulls.
-func (m pushedManifest) platforms() error {
-	needed, err := m.needed()
+// checkPlatforms rejects an index if a manifest for one of Config.Platforms is missing. The check applies only at push
+// time: the manifests may be deleted later.
+func (m pushedManifest) checkPlatforms() error {
+	needed, err := m.requiredManifests()
 	if err != nil || len(needed) == 0 {
 		return err
 	}
@@ -34,13 +34,13 @@ func (m pushedManifest) platforms() error {
 	if err != nil || len(missing) == 0 {
 		return err
 	}
-	refusal := unknown(metav1.Noun_NOUN_MANIFEST, "manifest: %d manifests of required platforms are not in repository %s; push them first", len(missing), m.name)
-	refusal.Names = missing
-	return refusal
+	cause := unknown(metav1.Noun_NOUN_MANIFEST, "manifest: %d manifests of required platforms are not in repository %s; push them first", len(missing), m.name)
+	cause.Names = missing
+	return cause
 }
 
-// needed are the manifests of an index whose platform must be there.
-func (m pushedManifest) needed() (digests []meta.Digest, err error) {
+// requiredManifests returns the index's manifests whose platform is in Config.Platforms.
+func (m pushedManifest) requiredManifests() (digests []meta.Digest, err error) {
 	if len(m.Platforms) == 0 || len(m.Children) == 0 {
 		return nil, nil
 	}
@@ -48,11 +48,11 @@ func (m pushedManifest) needed() (digests []meta.Digest, err error) {
 	if err := json.Unmarshal(m.Body, &index); err != nil {
 		return nil, invalid(metav1.Noun_NOUN_MANIFEST, "manifest: %v", err)
 	}
-	for _, one := range index.Manifests {
-		if p := one.Platform; p == nil || !slices.Contains(m.Platforms, Platform{p.Architecture, p.OS}) {
+	for _, entry := range index.Manifests {
+		if p := entry.Platform; p == nil || !slices.Contains(m.Platforms, Platform{p.Architecture, p.OS}) {
 			continue
 		}
-		d, err := meta.ParseDigest(one.Digest.String())
+		d, err := meta.ParseDigest(entry.Digest.String())
 		if err != nil {
 			return nil, err
 		}

@@ -68,13 +68,13 @@ func TestSeveralRangesComeAsParts(t *testing.T) {
 			if len(bodies) != len(asked) {
 				t.Fatalf("%.40s: %d parts", ranges, len(bodies))
 			}
-			for i, one := range asked {
+			for i, entry := range asked {
 				var first, last int
-				if n, _ := fmt.Sscanf(one, "%d-%d", &first, &last); n == 1 {
+				if n, _ := fmt.Sscanf(entry, "%d-%d", &first, &last); n == 1 {
 					last = len(data) - 1
 				}
 				if want := fmt.Sprintf("bytes %d-%d/%d", first, last, len(data)); places[i] != want || !bytes.Equal(bodies[i], data[first:last+1]) {
-					t.Errorf("%s: got %d bytes of %q", one, len(bodies[i]), places[i])
+					t.Errorf("%s: got %d bytes of %q", entry, len(bodies[i]), places[i])
 				}
 			}
 		}

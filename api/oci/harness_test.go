@@ -34,14 +34,14 @@ const (
 	typeIndex = "application/vnd.oci.image.index.v1+json"
 )
 
-// rig is a registry of one node on the real rules, with counters at both waists.
+// rig is a one-node registry with the real state machine. It counts calls to the ledger and the store.
 type rig struct {
 	t       *testing.T
 	url     string
 	client  *http.Client
 	ledger  *countedLedger
 	store   *countedStore
-	access  *rules
+	access  *fakeAccess
 	handler *Handler
 	config  Config
 	clock   atomic.Int64
@@ -65,20 +65,20 @@ func (r *rig) newLedger() *meta.Solo {
 	return solo
 }
 
-// later moves the clock.
-func (r *rig) later(d time.Duration) { r.clock.Add(int64(d)) }
+// advance moves the clock forward.
+func (r *rig) advance(d time.Duration) { r.clock.Add(int64(d)) }
 
 // countedLedger counts proposals.
 type countedLedger struct {
 	meta.Ledger
 	proposals atomic.Int64
-	// refuse, if set, may answer a proposal instead of the ledger.
-	refuse func(*metav1.Command) error
+	// reject, if set, can fail a proposal before it reaches the ledger.
+	reject func(*metav1.Command) error
 }
 
 func (l *countedLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
-	if l.refuse != nil {
-		if err := l.refuse(c); err != nil {
+	if l.reject != nil {
+		if err := l.reject(c); err != nil {
 			return nil, err
 		}
 	}
@@ -137,21 +137,21 @@ func (s *countedStore) Presign(ctx context.Context, key string, lifetime time.Du
 	return s.url + key, nil
 }
 
-// rules is Access by a function; nil allows everything.
-type rules struct {
-	refuse func(a policy.Access) error
+// fakeAccess implements Access with a function. A nil function allows everything.
+type fakeAccess struct {
+	reject func(a policy.Access) error
 }
 
-// challenged is a refusal with an offer.
+// challenged is an error with a Basic challenge.
 type challenged struct{ error }
 
 func (challenged) Challenge() []string { return []string{`Basic realm="test"`} }
 func (c challenged) Unwrap() error     { return c.error }
 
-func (a *rules) Authorize(_ *http.Request, asked ...policy.Access) (policy.Identity, error) {
-	for _, one := range asked {
-		if a.refuse != nil {
-			if err := a.refuse(one); err != nil {
+func (a *fakeAccess) Authorize(_ *http.Request, asked ...policy.Access) (policy.Identity, error) {
+	for _, entry := range asked {
+		if a.reject != nil {
+			if err := a.reject(entry); err != nil {
 				return policy.Identity{}, err
 			}
 		}
@@ -159,11 +159,11 @@ func (a *rules) Authorize(_ *http.Request, asked ...policy.Access) (policy.Ident
 	return policy.Identity{Name: "tester", Method: "test"}, nil
 }
 
-func (a *rules) Allows(_ policy.Identity, one policy.Access) bool {
-	return a.refuse == nil || a.refuse(one) == nil
+func (a *fakeAccess) Allows(_ policy.Identity, entry policy.Access) bool {
+	return a.reject == nil || a.reject(entry) == nil
 }
 
-// newRig starts a registry; change may alter its configuration.
+// newRig starts a registry. change, if not nil, modifies its configuration.
 func newRig(t *testing.T, change func(*Config)) *rig {
 	t.Helper()
 	return newRigOn(t, mem.New(1<<10), change)
@@ -171,7 +171,7 @@ func newRig(t *testing.T, change func(*Config)) *rig {
 
 func newRigOn(t *testing.T, store blobs.Store, change func(*Config)) *rig {
 	t.Helper()
-	r := &rig{t: t, ledger: &countedLedger{}, store: &countedStore{Store: store}, access: &rules{}}
+	r := &rig{t: t, ledger: &countedLedger{}, store: &countedStore{Store: store}, access: &fakeAccess{}}
 	r.clock.Store(time.Now().UnixNano())
 	r.ledger.Ledger = r.newLedger()
 	r.config = Config{Ledger: r.ledger, Store: r.store, StoreName: "test", Access: r.access, Delete: true}
@@ -188,7 +188,7 @@ func newRigOn(t *testing.T, store blobs.Store, change func(*Config)) *rig {
 	return r
 }
 
-// node starts another door to the same ledger and store.
+// node starts another handler on the same ledger and store.
 func (r *rig) node() (*Handler, string) {
 	r.t.Helper()
 	h, err := New(r.config)
@@ -200,13 +200,13 @@ func (r *rig) node() (*Handler, string) {
 	return h, s.URL
 }
 
-// reply is an answer, read to its end.
+// reply is a response with its body already read.
 type reply struct {
 	*http.Response
 	body []byte
 }
 
-// code is the first error code of an error body.
+// code returns the first error code of an error body.
 func (p reply) code() string {
 	var e struct {
 		Errors []struct{ Code, Message string }
@@ -217,7 +217,7 @@ func (p reply) code() string {
 	return e.Errors[0].Code
 }
 
-// do sends a request; header comes as name, value pairs. Paths are absolute or, with a scheme, whole addresses.
+// do sends a request to an absolute path or a full URL. header holds name and value pairs.
 func (r *rig) do(method, path string, body io.Reader, header ...string) reply {
 	r.t.Helper()
 	if strings.HasPrefix(path, "/") {
@@ -250,7 +250,7 @@ func (r *rig) send(req *http.Request) reply {
 	return reply{res, data}
 }
 
-// want fails the test unless the answer has the status.
+// want fails the test unless the response has the status.
 func (r *rig) want(p reply, status int) reply {
 	r.t.Helper()
 	if p.StatusCode != status {
@@ -259,7 +259,7 @@ func (r *rig) want(p reply, status int) reply {
 	return p
 }
 
-// wantError fails the test unless the answer is this error.
+// wantError fails the test unless the response has the status and error code.
 func (r *rig) wantError(p reply, status int, code string) reply {
 	r.t.Helper()
 	if p.StatusCode != status || p.code() != code {
@@ -278,7 +278,7 @@ func sha5(b []byte) string {
 	return "sha512:" + hex.EncodeToString(sum[:])
 }
 
-// content makes n bytes that differ by seed.
+// content returns n pseudo-random bytes derived from seed.
 func content(seed string, n int) []byte {
 	b := make([]byte, 0, n+64)
 	for i := 0; len(b) < n; i++ {
@@ -288,20 +288,20 @@ func content(seed string, n int) []byte {
 	return b[:n]
 }
 
-// begin opens an upload and answers its location.
+// begin opens an upload and returns its location.
 func (r *rig) begin(repo string) string {
 	r.t.Helper()
 	p := r.want(r.do("POST", "/v2/"+repo+"/blobs/uploads/", nil), http.StatusAccepted)
 	return p.Header.Get("Location")
 }
 
-// uploadAt answers the id of the upload at a location.
+// uploadAt returns the upload ID in a location.
 func uploadAt(location string) string {
 	path, _, _ := strings.Cut(location, "?")
 	return path[strings.LastIndexByte(path, '/')+1:]
 }
 
-// pushBlob pushes by POST and PUT, and answers the digest.
+// pushBlob pushes a blob with POST and PUT, and returns its digest.
 func (r *rig) pushBlob(repo string, data []byte) string {
 	r.t.Helper()
 	loc := r.begin(repo)
@@ -309,7 +309,7 @@ func (r *rig) pushBlob(repo string, data []byte) string {
 	return sha(data)
 }
 
-// image makes a manifest of a pushed config and layers, and what else is to be in it.
+// image pushes a config and layers, and returns their manifest with the extra fields in more.
 func (r *rig) image(repo string, more map[string]any, layers ...[]byte) []byte {
 	r.t.Helper()
 	config := []byte("{}")
@@ -333,7 +333,7 @@ func (r *rig) json(v any) []byte {
 	return b
 }
 
-// putManifest pushes a manifest and answers the digest.
+// putManifest pushes a manifest and returns its digest.
 func (r *rig) putManifest(repo, ref string, body []byte) string {
 	r.t.Helper()
 	var m struct{ MediaType string }

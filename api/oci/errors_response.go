@@ -14,18 +14,19 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// errorItem is one error of an OCI error body.
+// errorItem is one entry of an OCI error body.
 type errorItem struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
 	Detail  any    `json:"detail,omitempty"`
 }
 
-// writeError answers with err. An error after the header was sent can only cut
-// the connection. net/http does so because bytes of Content-Length are missing; without one the answer would seem to be whole.
+// writeError writes the error response for err. If the header was already sent, it can only abort the connection. With a
+// Content-Length, net/http aborts because bytes are missing. Without one, the abort must be explicit or the response
+// would look complete.
 func (c *call) writeError(err error) {
-	a := answerOf(err)
-	c.report(a, err)
+	a := statusOf(err)
+	c.logError(a, err)
 	if c.OnError != nil {
 		c.OnError(c.r.Context(), err)
 	}
@@ -41,7 +42,7 @@ func (c *call) writeError(err error) {
 			header.Del(name)
 		}
 	}
-	c.errorHeaders(a, err)
+	c.setErrorHeaders(a, err)
 	items := errorItems(a, err)
 	for i := range items {
 		if c.anonymous() {
@@ -57,16 +58,16 @@ func (c *call) writeError(err error) {
 	header.Set("Content-Length", strconv.Itoa(len(body)))
 	c.sent = true
 	c.w.WriteHeader(a.status)
-	_, _ = c.w.Write(body) // the client may have gone; there is nobody left to tell
+	_, _ = c.w.Write(body) // a failed write means that the client has disconnected
 }
 
-func (c *call) errorHeaders(a answer, err error) {
+func (c *call) setErrorHeaders(a errorStatus, err error) {
 	header := c.w.Header()
 	switch a.status {
 	case http.StatusUnauthorized:
-		var offers interface{ Challenge() []string }
-		if errors.As(err, &offers) {
-			for _, value := range offers.Challenge() {
+		var challenges interface{ Challenge() []string }
+		if errors.As(err, &challenges) {
+			for _, value := range challenges.Challenge() {
 				header.Add("WWW-Authenticate", value)
 			}
 		}
@@ -77,7 +78,7 @@ func (c *call) errorHeaders(a answer, err error) {
 			header.Set(headerDigest, e.Current)
 		}
 	case http.StatusMethodNotAllowed:
-		header.Set("Allow", c.allow(c.r.Method))
+		header.Set("Allow", c.allowedMethods(c.r.Method))
 	case http.StatusServiceUnavailable:
 		header.Set("Retry-After", "1")
 	case http.StatusTooManyRequests:
@@ -87,8 +88,9 @@ func (c *call) errorHeaders(a answer, err error) {
 	}
 }
 
-// errorItems tells what clients may know: refusals in full, anything else by its kind only.
-func errorItems(a answer, err error) []errorItem {
+// errorItems builds the error body. It includes the details of a *meta.Error, but only the status text of an internal
+// error.
+func errorItems(a errorStatus, err error) []errorItem {
 	var e *meta.Error
 	if !errors.As(err, &e) {
 		message := http.StatusText(a.status)
@@ -97,7 +99,7 @@ func errorItems(a answer, err error) []errorItem {
 		}
 		return []errorItem{{Code: a.code, Message: strings.ToLower(message)}}
 	}
-	message := redact.Text(worded(a.code, e))
+	message := redact.Text(errorMessage(a.code, e))
 	switch {
 	case a.code == "MANIFEST_BLOB_UNKNOWN" && len(e.Names) > 0:
 		items := make([]errorItem, 0, len(e.Names))
@@ -115,8 +117,8 @@ func errorItems(a answer, err error) []errorItem {
 	return []errorItem{{Code: a.code, Message: message}}
 }
 
-// report logs what the client is not told.
-func (c *call) report(a answer, err error) {
+// logError logs server errors and client disconnects, whose details the client does not receive.
+func (c *call) logError(a errorStatus, err error) {
 	if a.status < http.StatusInternalServerError && a.status != statusClientClosed {
 		return
 	}

@@ -18,27 +18,27 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// dice is a source that many requests share.
-type dice struct {
+// sharedRand is a random source that is safe for concurrent use.
+type sharedRand struct {
 	mu  sync.Mutex
 	rng *rand.Rand
 }
 
-func newDice(seed uint64) *dice { return &dice{rng: rand.New(rand.NewPCG(seed, 11))} }
+func newDice(seed uint64) *sharedRand { return &sharedRand{rng: rand.New(rand.NewPCG(seed, 11))} }
 
-func (d *dice) n(n int) int {
+func (d *sharedRand) n(n int) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.rng.IntN(n)
 }
 
-// unsure is a ledger whose commands are lost on the way there, or whose answers on the way back.
-type unsure struct {
+// lossyLedger randomly loses commands or their responses.
+type lossyLedger struct {
 	meta.Ledger
-	dice *dice
+	dice *sharedRand
 }
 
-func (l *unsure) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (l *lossyLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	lost := func(kind metav1.Kind) error { return meta.Refuse(kind, metav1.Noun_NOUN_CLUSTER, "lost") }
 	switch l.dice.n(12) {
 	case 0:
@@ -50,28 +50,28 @@ func (l *unsure) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result
 	return l.Ledger.Propose(ctx, c)
 }
 
-// shaky is a store whose calls fail, before or after their effect.
-type shaky struct {
+// flakyStore fails calls at random, before or after they take effect.
+type flakyStore struct {
 	blobs.Store
-	dice *dice
+	dice *sharedRand
 }
 
-func (s *shaky) fails() error {
+func (s *flakyStore) fails() error {
 	if s.dice.n(15) == 0 {
 		return fmt.Errorf("shaken: %w", blobs.ErrUnavailable)
 	}
 	return nil
 }
 
-func (s *shaky) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, error) {
+func (s *flakyStore) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, error) {
 	if err := s.fails(); err != nil {
 		return nil, err
 	}
 	w, err := s.Store.Writer(ctx, a)
-	return &shakyWriter{w, s}, err
+	return &flakyWriter{w, s}, err
 }
 
-func (s *shaky) Finish(ctx context.Context, n blobs.Name, p blobs.Progress) (blobs.Finished, error) {
+func (s *flakyStore) Finish(ctx context.Context, n blobs.Name, p blobs.Progress) (blobs.Finished, error) {
 	if err := s.fails(); err != nil {
 		return blobs.Finished{}, err
 	}
@@ -82,12 +82,12 @@ func (s *shaky) Finish(ctx context.Context, n blobs.Name, p blobs.Progress) (blo
 	return f, err
 }
 
-type shakyWriter struct {
+type flakyWriter struct {
 	blobs.Writer
-	s *shaky
+	s *flakyStore
 }
 
-func (w *shakyWriter) Close(ctx context.Context) (blobs.Progress, error) {
+func (w *flakyWriter) Close(ctx context.Context) (blobs.Progress, error) {
 	if err := w.s.fails(); err != nil {
 		w.Abandon()
 		return blobs.Progress{}, err
@@ -99,7 +99,7 @@ func (w *shakyWriter) Close(ctx context.Context) (blobs.Progress, error) {
 // contents of one length, and repeat, break off and cancel as they like.
 type storm struct {
 	*rig
-	dice  *dice
+	dice  *sharedRand
 	nodes []string
 	// pair answers two contents of one length.
 	pair func(n int) [2][]byte
@@ -255,8 +255,8 @@ func TestNoStormMakesABlobOfOtherBytes(t *testing.T) {
 		for seed := range uint64(40) {
 			d := newDice(seed)
 			s := &storm{dice: d, meet: make(chan struct{}), contents: map[string][2][]byte{}}
-			s.rig = newRigOn(t, &shaky{store, d}, func(c *Config) {
-				c.Ledger = &unsure{c.Ledger, d}
+			s.rig = newRigOn(t, &flakyStore{store, d}, func(c *Config) {
+				c.Ledger = &lossyLedger{c.Ledger, d}
 				c.SaveBytes = 2 << 10
 			})
 			s.nodes = []string{s.url}

@@ -38,7 +38,7 @@ func TestAPullIsHeldUntilItsScanHasCompleted(t *testing.T) {
 		r.setGate(0, &metav1.Gate{DenyUnscanned: true})
 		r.pullOnly()
 		requested := false
-		r.ledger.refuse = func(c *metav1.Command) error {
+		r.ledger.reject = func(c *metav1.Command) error {
 			if c.GetWantExaminations() != nil {
 				requested = true
 				r.scanned(image, found...)
@@ -54,7 +54,7 @@ func TestAPullIsHeldUntilItsScanHasCompleted(t *testing.T) {
 func TestALargeManifestFromBeforeVersion10IsCheckedByItsBody(t *testing.T) {
 	r := newRig(t, nil)
 	honest, ambiguous := r.largeIndexes()
-	r.ledger.refuse = func(c *metav1.Command) error {
+	r.ledger.reject = func(c *metav1.Command) error {
 		if put := c.GetPutManifest(); put != nil {
 			put.Nature = metav1.ManifestNature_MANIFEST_NATURE_UNSPECIFIED
 		}
@@ -62,7 +62,7 @@ func TestALargeManifestFromBeforeVersion10IsCheckedByItsBody(t *testing.T) {
 	}
 	r.putManifest("a", "honest", honest)
 	r.putManifest("a", "ambiguous", ambiguous)
-	r.ledger.refuse = nil
+	r.ledger.reject = nil
 	r.setGate(0, &metav1.Gate{})
 
 	outer := r.json(map[string]any{"schemaVersion": 2, "mediaType": meta.MediaTypeIndex, "manifests": []map[string]any{
@@ -72,7 +72,7 @@ func TestALargeManifestFromBeforeVersion10IsCheckedByItsBody(t *testing.T) {
 	r.pullOnly()
 	r.want(r.do("GET", "/v2/a/manifests/honest", nil), http.StatusOK)
 	r.denied(r.do("GET", "/v2/a/manifests/ambiguous", nil), http.StatusForbidden, "capitals")
-	r.access.refuse = nil
+	r.access.reject = nil
 	r.putManifest("a", "honest", honest)
 	r.putManifest("a", "outer", outer)
 }

@@ -1,0 +1,204 @@
+package oci
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/api/proxy"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// A read from a pull-through cache starts like any other, with a View that authorizes the caller. That View sets
+// call.proxied. Only then is Config.Proxy asked for missing content.
+
+// mayUseProxy reports whether the request is of a kind that a pull-through cache can serve.
+func (c *call) mayUseProxy() bool {
+	return c.Proxy != nil && !c.isScanner() && !isWrite(c.r.Method) && (c.target == targetManifest || c.target == targetBlob || c.target == targetTags || c.target == targetReferrers)
+}
+
+// resolveNamespace maps the repository name according to ?ns=. It runs before authorization.
+func (c *call) resolveNamespace() error {
+	ns := c.query.Get("ns")
+	if ns == "" || !c.mayUseProxy() {
+		return nil
+	}
+	requested := c.name
+	err := c.Ledger.View(c.r.Context(), meta.Read{Content: true, Recent: true}, func(v *meta.View) (err error) {
+		c.name, err = v.Proxies().Named(ns, requested)
+		return err
+	})
+	if err == nil && c.name != requested && c.OnRename != nil {
+		c.OnRename(c.r.Context(), c.name)
+	}
+	return err
+}
+
+// shouldFetch reports whether err is a cache miss that can be fetched. Nothing is fetched without a quorum.
+func (c *call) shouldFetch(err error) bool {
+	return c.proxied != nil && !c.stale && meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN
+}
+
+// timeUpstream calls fn and reports its duration as upstream time.
+func (c *call) timeUpstream(fn func(context.Context) error) error {
+	defer func(started time.Time) { c.Timing(c.r.Context(), "upstream", time.Since(started)) }(time.Now())
+	return fn(c.r.Context())
+}
+
+// setStaleHeaders adds Warning and Age headers if the response could not be revalidated (RFC 9111, 5.1).
+func (c *call) setStaleHeaders(d proxy.Doubt) {
+	if d.Why != "" {
+		c.warn("Response is Stale: " + d.Why)
+	}
+	if d.Age > 0 {
+		c.w.Header().Set("Age", strconv.FormatInt(int64(d.Age/time.Second), 10))
+	}
+}
+
+func (c *call) countProxied(hit bool, size int64) {
+	if c.r.Method == http.MethodHead {
+		size = 0
+	}
+	c.Proxy.Count(c.target == targetBlob, hit, size)
+}
+
+// proxyManifest takes the result of lookupManifest, revalidates the tag if there is one, and fetches a missing manifest.
+func (c *call) proxyManifest(tag string, f *manifestInfo, lookupErr error) (*manifestInfo, error) {
+	if lookupErr != nil && !c.shouldFetch(lookupErr) {
+		return nil, lookupErr
+	}
+	d, head := f.digest, c.r.Method == http.MethodHead
+	if tag != "" && !proxy.Fresh(c.proxied, f.tag) {
+		var doubt proxy.Doubt
+		err := c.timeUpstream(func(ctx context.Context) (err error) {
+			d, doubt, err = c.Proxy.Tag(ctx, c.proxied, tag, f.tag)
+			return err
+		})
+		if err != nil {
+			c.countProxied(false, 0)
+			return nil, err
+		}
+		c.setStaleHeaders(doubt)
+	}
+	hit := lookupErr == nil && d == f.digest
+	c.cachedDigest = hit && tag == ""
+	if d != f.digest {
+		f, lookupErr = c.lookupManifest("", d, head)
+	}
+	if c.shouldFetch(lookupErr) {
+		if err := c.timeUpstream(func(ctx context.Context) error { return c.Proxy.Manifest(ctx, c.proxied, d) }); err != nil {
+			c.countProxied(false, 0)
+			return nil, err
+		}
+		f, lookupErr = c.lookupManifest("", d, head)
+	}
+	if lookupErr == nil && (f.policy.Warning != "" || f.policy.Refusal != nil) && !c.stale {
+		f, lookupErr = c.proxySignatures(f)
+	}
+	c.countProxied(hit, f.row.GetSize())
+	return f, notFoundAsUnavailable(lookupErr)
+}
+
+// proxySignatures fetches the upstream's signatures and evaluates the policies again. If the fetch fails, a denied pull
+// gets the upstream's error, because the image may be signed.
+func (c *call) proxySignatures(before *manifestInfo) (*manifestInfo, error) {
+	head := c.r.Method == http.MethodHead
+	fetchErr := c.timeUpstream(func(ctx context.Context) error {
+		return c.Proxy.FetchSignatures(ctx, c.proxied, before.digest, before.policy.Refusal != nil && !head)
+	})
+	f, err := c.lookupManifest("", before.digest, head)
+	if f.tag = before.tag; f.policy.Refusal != nil && fetchErr != nil {
+		f.policy.Refusal = fetchErr
+	}
+	return f, err
+}
+
+// proxyBlob takes the result of lookupBlob and fetches a missing blob. A HEAD requests only the size.
+func (c *call) proxyBlob(d meta.Digest, row *metav1.Blob, lookupErr error) (*metav1.Blob, error) {
+	if !c.shouldFetch(lookupErr) {
+		if lookupErr == nil {
+			c.countProxied(true, row.GetSize())
+		}
+		return row, lookupErr
+	}
+	err := c.timeUpstream(func(ctx context.Context) (err error) {
+		if c.r.Method == http.MethodHead {
+			row = &metav1.Blob{}
+			row.Size, err = c.Proxy.Size(ctx, c.proxied, d)
+			return err
+		}
+		layer, err := c.Proxy.Layer(ctx, c.proxied, d)
+		row, c.openInFlight = layer.Row, layer.Open
+		return err
+	})
+	c.countProxied(false, row.GetSize())
+	return row, err
+}
+
+// retryableIfProxied turns the 404 for a lost blob into 503 in a pull-through cache, because the next request fetches it
+// again.
+func (c *call) retryableIfProxied(err error) error {
+	if c.proxied == nil || c.openInFlight != nil {
+		return err
+	}
+	return notFoundAsUnavailable(err)
+}
+
+// proxyTags replaces the local tags with the upstream's, unless the upstream is unavailable.
+func (l *nameList) proxyTags(all bool, lookupErr error) error {
+	if lookupErr != nil && !l.shouldFetch(lookupErr) {
+		return lookupErr
+	}
+	return l.timeUpstream(func(ctx context.Context) error {
+		tags, doubt, err := l.Proxy.Tags(ctx, l.proxied, len(l.names) > 0)
+		if l.setStaleHeaders(doubt); err != nil || doubt.Why != "" {
+			return err
+		}
+		first, found := slices.BinarySearch(tags, l.last)
+		if found {
+			first++
+		}
+		if tags = tags[first:]; all {
+			l.n = len(tags)
+		}
+		l.names, l.more = append(l.names[:0], tags[:min(l.n, len(tags))]...), len(tags) > l.n
+		return nil
+	})
+}
+
+// proxyReferrers is like proxyTags for the page of referrers that starts at the cursor.
+func (l *referrerList) proxyReferrers(at cursor) error {
+	return l.timeUpstream(func(ctx context.Context) error {
+		all, doubt, err := l.Proxy.Referrers(ctx, l.proxied, l.subject, len(l.items) > 0)
+		if l.setStaleHeaders(doubt); err != nil || doubt.Why != "" {
+			return err
+		}
+		l.items, l.size, l.full, l.at = nil, indexOverhead, false, cursor{phase: byTag}
+		if at.phase == byTag && at.after.Digest != "" {
+			rest, _ := slices.BinarySearchFunc(all, at.after.Digest.String()+"\x00", func(d ocispec.Descriptor, after string) int {
+				return cmp.Compare(d.Digest.String(), after)
+			})
+			all = all[rest:]
+		}
+		for _, d := range all {
+			if l.filtered && d.ArtifactType != l.filter {
+				continue
+			}
+			item, err := json.Marshal(d)
+			if err != nil || !l.add(item) {
+				return err
+			}
+			if l.at.after.Digest, err = meta.ParseDigest(d.Digest.String()); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

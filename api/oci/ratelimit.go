@@ -1,0 +1,109 @@
+package oci
+
+import (
+	"net/http"
+	"slices"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// maxAncestors limits the manifests, and the tags of each, that are inspected to decide whether content belongs to a
+// referrer.
+const maxAncestors = 32
+
+// checkRateLimit applies Config.Limit. Reads of referrers are exempt, because verifiers treat a signature that they
+// cannot fetch as missing. So are the ping that precedes them, and uploads in progress, because clients cannot resend a
+// layer. In a pull-through cache the exemption covers only cached subjects, since there are unlimited others and each
+// costs an upstream request.
+func (c *call) checkRateLimit() error {
+	if c.Limit == nil || c.isScanner() || c.target == targetBase || c.target == targetUpload {
+		return nil
+	}
+	if c.r.Method != http.MethodGet && c.r.Method != http.MethodHead || c.target != targetManifest && c.target != targetBlob && c.target != targetReferrers {
+		return c.Limit(c.r, c.identity)
+	}
+	if c.readsReferrer(meta.Read{Local: true}) {
+		return nil
+	}
+	err := c.Limit(c.r, c.identity)
+	if err != nil && c.readsReferrer(meta.Read{Content: true}) { // it may just have been pushed through another node
+		return nil
+	}
+	return err
+}
+
+// readsReferrer reports whether the request is for a referrers list, a referrer or part of a referrer.
+func (c *call) readsReferrer(read meta.Read) (exempt bool) {
+	tag, d, err := parseReference(c.ref)
+	if err != nil {
+		return false
+	}
+	subject := meta.SubjectOfTag(tag)
+	if c.target == targetReferrers {
+		subject = d
+	}
+	byName := subject != "" || d.String() == ocispec.DescriptorEmptyJSON.Digest.String() // the config of most referrers, and of many other artifacts
+	err = c.Ledger.View(c.r.Context(), read, func(v *meta.View) (err error) {
+		if byName {
+			if exempt = !isUncached(v, c.name, subject); exempt {
+				return nil
+			}
+		}
+		if tag != "" {
+			row, err := v.Tag(c.name, tag)
+			if err != nil {
+				return err
+			}
+			d = meta.Digest(row.GetDigest())
+		}
+		exempt, err = partOfReferrer(v, c.name, d)
+		return err
+	})
+	return err == nil && exempt
+}
+
+// isUncached reports whether the repository is a pull-through cache that lacks the manifest d. If d is empty, it reports
+// whether the cache lacks the whole repository.
+func isUncached(v *meta.View, repository string, d meta.Digest) bool {
+	if from, _ := v.Proxies().Of(repository); from == nil { // a denied name causes no upstream request
+		return false
+	}
+	_, err := v.Repository(repository)
+	if d != "" {
+		_, err = v.Manifest(repository, d)
+	}
+	return err != nil
+}
+
+// partOfReferrer reports whether d, or a manifest that references it directly or indirectly, is a referrer.
+func partOfReferrer(v *meta.View, repository string, d meta.Digest) (bool, error) {
+	for all, i := []meta.Digest{d}, 0; i < len(all); i++ {
+		if ok, err := isReferrer(v, repository, all[i]); ok || err != nil {
+			return ok, err
+		}
+		if len(all) < maxAncestors {
+			parents, err := v.Users(repository, all[i], maxAncestors-len(all))
+			if err != nil {
+				return false, err
+			}
+			all = append(all, parents...)
+		}
+	}
+	return false, nil
+}
+
+// isReferrer reports whether d is a manifest with a subject, or has a tag that encodes a subject.
+func isReferrer(v *meta.View, repository string, d meta.Digest) (bool, error) {
+	m, err := v.Manifest(repository, d)
+	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
+		return false, nil
+	}
+	if err != nil || len(m.GetSubject()) > 0 {
+		return err == nil, err
+	}
+	tags, err := v.TagsOf(repository, d, maxAncestors)
+	return slices.ContainsFunc(tags, func(tag string) bool { return meta.SubjectOfTag(tag) != "" }), err
+}
