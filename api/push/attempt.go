@@ -12,53 +12,55 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Attempt is one request that writes an upload (BLOB-6):
+// Attempt is one request that writes to an upload (BLOB-6):
 //
-//	first byte ──► begin (take if offset > 0, Writer) ──► write … save … write ──► Keep, Commit or Abandon
+//	first byte ──► begin (TakeUpload if offset > 0, Writer) ──► write … save … write ──► Keep, Commit or Abandon
 //
-// Nothing is proposed or opened before the first byte. Used by one goroutine.
+// Nothing is proposed or opened before the first byte. An Attempt is not safe for concurrent use.
 type Attempt struct {
-	// Saves has the ledger hear of progress on the way, not only at the end. A store takes only so much of an unknown length
-	// unsaved. Chunk says that other attempts will probably go on from the end of this one. Set both before the first byte.
+	// Saves enables saving progress to the metadata during the transfer. It is needed for an unknown length, because a
+	// store limits unsaved bytes. Chunk indicates that later attempts will probably continue after this one. Set both
+	// before the first byte.
 	Saves, Chunk bool
 
 	*target
 	id       string
 	keys     blobs.Name
 	revision uint64
-	// saved is what the ledger has, written what the store last said to be durable.
+	// saved is the progress recorded in the metadata. written is what the store last reported as durable.
 	saved, written blobs.Progress
-	// metered: the project has a quota.
-	metered bool
-	// offset is the end of what was written.
+	// hasQuota is true if the project has a quota.
+	hasQuota bool
+	// offset is the end of the written bytes.
 	offset int64
-	// end is where the body will end, -1 when unknown.
+	// end is the offset at which the body will end, or -1 if unknown.
 	end int64
-	// sum hashes all bytes from 0; nil when that is not possible, and at the end they are read again.
+	// sum hashes all bytes from offset 0. If it is nil, the finished object is read again and hashed.
 	sum *Sum
-	// marks are hash states at boundaries above saved.Size, ascending; next is where the next is due.
-	marks []mark
-	next  int64
-	// out is nil before the first byte and after the end.
+	// checkpoints holds the hash states at part boundaries above saved.Size, in ascending order. nextBoundary is the
+	// offset of the next.
+	checkpoints  []checkpoint
+	nextBoundary int64
+	// out is nil before the first byte and after the attempt has ended.
 	out blobs.Writer
-	// dropped: the upload's cancellation was proposed.
-	dropped bool
-	savedAt time.Time
-	savedTo int64
+	// cancelled is true once the upload's cancellation has been proposed.
+	cancelled bool
+	savedAt   time.Time
+	savedTo   int64
 }
 
-// mark is the hash state at an offset.
-type mark struct {
+// checkpoint is the hash state at an offset.
+type checkpoint struct {
 	offset int64
 	state  []byte
 }
 
-// Attempt prepares to write an upload at its offset. length is how many bytes will come, -1 when unknown.
+// Attempt prepares to write to an upload at its current offset. length is the number of bytes expected, or -1 if unknown.
 func (r *Repository) Attempt(u *Upload, length int64) *Attempt {
 	a := &Attempt{
 		target: &r.target, id: u.ID, revision: u.GetRevision(), saved: progressOf(u.Upload), end: -1,
 		keys:   blobs.Name{Epoch: u.epoch, Upload: u.ID, Attempt: randomName()},
-		offset: u.GetOffset(), metered: u.metered,
+		offset: u.GetOffset(), hasQuota: u.hasQuota,
 	}
 	if length >= 0 {
 		a.end = a.offset + length
@@ -72,17 +74,17 @@ func (r *Repository) Attempt(u *Upload, length int64) *Attempt {
 	return a
 }
 
-// Offset answers the end of what was written, in bytes from the start of the blob.
+// Offset returns the end of the written bytes, counted from the start of the blob.
 func (a *Attempt) Offset() int64 { return a.offset }
 
-// randomName answers 32 lowercase hexadecimal digits, for uploads and attempts.
+// randomName returns 32 lowercase hexadecimal digits to identify an upload or attempt.
 func randomName() string {
 	var b [16]byte
-	_, _ = rand.Read(b[:]) // it never fails (crypto/rand)
+	_, _ = rand.Read(b[:]) // crypto/rand never fails
 	return hex.EncodeToString(b[:])
 }
 
-// begin opens the writer. ctx must outlive the request: it ends with the attempt.
+// begin opens the store writer. ctx must outlive the request and last until the attempt ends.
 func (a *Attempt) begin(ctx context.Context) error {
 	base := int32(0)
 	if a.offset > 0 {
@@ -99,12 +101,12 @@ func (a *Attempt) begin(ctx context.Context) error {
 	if err != nil {
 		return lostUpload(a.id, fmt.Errorf("open writer of upload %s: %w", a.id, err))
 	}
-	a.out, a.next = w, a.cfg.Store.Boundary(a.offset)
+	a.out, a.nextBoundary = w, a.cfg.Store.Boundary(a.offset)
 	a.savedAt, a.savedTo = time.Now(), a.offset
 	return nil
 }
 
-// remaining answers how many bytes come after offset, -1 when unknown.
+// remaining returns the number of bytes after offset, or -1 if unknown.
 func (a *Attempt) remaining(offset int64) int64 {
 	if a.end < 0 {
 		return -1
@@ -112,7 +114,8 @@ func (a *Attempt) remaining(offset int64) int64 {
 	return a.end - offset
 }
 
-// Receive writes in to the store until it ends. Its own error comes as *ReadError. After an error, call Keep or Abandon.
+// Receive copies in to the store until EOF. An error from in is returned as a *ReadError. After any error, call Keep or
+// Abandon.
 func (a *Attempt) Receive(ctx context.Context, in io.Reader) error {
 	buffer := a.buffers.Get().(*[]byte)
 	defer a.buffers.Put(buffer)
@@ -145,18 +148,18 @@ func (a *Attempt) Receive(ctx context.Context, in io.Reader) error {
 	}
 }
 
-// atBoundary keeps the hash state where a save may end, and saves every
-// SaveBytes, or sooner while parts are small: a store takes only so many unsaved ones.
+// atBoundary records the hash state at a part boundary. It saves every SaveBytes, or sooner while parts are small,
+// because a store limits the number of unsaved parts.
 func (a *Attempt) atBoundary(ctx context.Context) error {
-	a.marks = append(a.marks, mark{a.offset, a.sum.state()})
-	a.next = a.cfg.Store.Boundary(a.offset)
-	if a.offset-a.savedTo < a.cfg.SaveBytes && len(a.marks) < blobs.MaxUnsaved/4 {
+	a.checkpoints = append(a.checkpoints, checkpoint{a.offset, a.sum.state()})
+	a.nextBoundary = a.cfg.Store.Boundary(a.offset)
+	if a.offset-a.savedTo < a.cfg.SaveBytes && len(a.checkpoints) < blobs.MaxUnsaved/4 {
 		return nil
 	}
 	return a.save(ctx)
 }
 
-// write passes bytes on and hashes them, keeping the hash state wherever a save may end.
+// write stores and hashes p, recording the hash state at each part boundary.
 func (a *Attempt) write(ctx context.Context, p []byte) error {
 	if a.out == nil {
 		if err := a.begin(ctx); err != nil {
@@ -165,21 +168,21 @@ func (a *Attempt) write(ctx context.Context, p []byte) error {
 	}
 	for len(p) > 0 {
 		n := int64(len(p))
-		if a.next > a.offset {
-			n = min(n, a.next-a.offset)
+		if a.nextBoundary > a.offset {
+			n = min(n, a.nextBoundary-a.offset)
 		}
 		if _, err := a.out.Write(p[:n]); err != nil {
 			if cause := context.Cause(ctx); cause != nil {
 				err = cause
 			}
-			return a.lost(fmt.Errorf("write upload %s: %w", a.id, err))
+			return a.wrapIfLost(fmt.Errorf("write upload %s: %w", a.id, err))
 		}
 		if a.sum != nil {
 			_, _ = a.sum.Write(p[:n]) // a hash never fails
 		}
 		a.offset += n
 		p = p[n:]
-		if a.offset >= a.next {
+		if a.offset >= a.nextBoundary {
 			if err := a.atBoundary(ctx); err != nil {
 				return err
 			}
@@ -188,10 +191,10 @@ func (a *Attempt) write(ctx context.Context, p []byte) error {
 	return nil
 }
 
-// save tells the ledger what is durable now, if that is more than before and saves are wanted.
+// save records the durable progress in the metadata, if Saves is set and there is new progress.
 func (a *Attempt) save(ctx context.Context) error {
 	if !a.Saves {
-		a.marks = nil // they serve saves only
+		a.checkpoints = nil // only saves need them
 		return nil
 	}
 	a.savedAt, a.savedTo = time.Now(), a.offset
@@ -205,17 +208,17 @@ func (a *Attempt) save(ctx context.Context) error {
 	return a.record(ctx, p, a.cfg.Store.Reserve(p, a.remaining(p.Size)))
 }
 
-// closeOut makes all bytes durable and ends the writer; without one it answers what the ledger has.
-func (a *Attempt) closeOut(ctx context.Context) (blobs.Progress, error) {
+// closeWriter makes all bytes durable and closes the writer. Without a writer it returns the saved progress.
+func (a *Attempt) closeWriter(ctx context.Context) (blobs.Progress, error) {
 	if a.out == nil {
 		return a.saved, nil
 	}
-	began := time.Now()
+	started := time.Now()
 	p, err := a.out.Close(ctx)
-	a.cfg.Timing(ctx, "store", time.Since(began))
+	a.cfg.Timing(ctx, "store", time.Since(started))
 	if err != nil {
 		a.Abandon()
-		return p, a.lost(fmt.Errorf("close upload %s: %w", a.id, err))
+		return p, a.wrapIfLost(fmt.Errorf("close upload %s: %w", a.id, err))
 	}
 	a.out, a.written = nil, p
 	if p.Size != a.offset {
@@ -224,28 +227,28 @@ func (a *Attempt) closeOut(ctx context.Context) (blobs.Progress, error) {
 	return p, nil
 }
 
-// lost says so if what is missing or wrong in the store is what the ledger has of the
-// upload, such as a multipart upload that a PUT ended whose commit did not arrive: no repetition mends that.
-func (a *Attempt) lost(err error) error {
+// wrapIfLost tells the client to start over if the store lacks progress that the metadata has recorded, which no retry
+// can fix. This happens, for example, if a PUT completed the multipart upload but its commit was lost.
+func (a *Attempt) wrapIfLost(err error) error {
 	if a.saved.Size == 0 {
 		return err
 	}
 	return lostUpload(a.id, err)
 }
 
-// Keep closes the writer and saves all of it, for a later attempt.
+// Keep closes the writer and saves all progress for a later attempt.
 func (a *Attempt) Keep(ctx context.Context) error {
 	if a.out == nil {
 		return nil
 	}
-	p, err := a.closeOut(ctx)
+	p, err := a.closeWriter(ctx)
 	if err != nil {
 		return err
 	}
 	return a.record(ctx, p, 0)
 }
 
-// Abandon ends the writer; what was not saved is garbage. Idempotent.
+// Abandon closes the writer and leaves unsaved bytes to garbage collection. It is idempotent.
 func (a *Attempt) Abandon() {
 	if a.out != nil {
 		a.out.Abandon()
@@ -253,34 +256,34 @@ func (a *Attempt) Abandon() {
 	}
 }
 
-// record proposes the save of p.
+// record proposes SaveUpload for p.
 func (a *Attempt) record(ctx context.Context, p blobs.Progress, reserve int32) error {
 	a.written = p
-	if err := a.admit(ctx, "", p.Size); err != nil {
+	if err := a.checkQuota(ctx, "", p.Size); err != nil {
 		return err
 	}
 	res, err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_SaveUpload{SaveUpload: &metav1.SaveUpload{
 		Id: a.id, Repository: a.repository, Revision: a.revision, Attempt: a.keys.Attempt,
 		Offset: p.Size, HashState: a.stateAt(p.Size),
 		MultipartKey: p.MultipartKey, MultipartId: p.MultipartID,
-		Parts: newParts(a.saved.Parts, p.Parts), Pieces: pieces(p.Pieces), Reserve: reserve,
+		Parts: newParts(a.saved.Parts, p.Parts), Pieces: piecesToProto(p.Pieces), Reserve: reserve,
 	}}})
 	if err != nil {
-		return a.endIfOver(ctx, err)
+		return a.cancelIfOverQuota(ctx, err)
 	}
 	a.revision, a.saved = res.GetUpload().GetRevision(), p
-	for len(a.marks) > 0 && a.marks[0].offset <= p.Size {
-		a.marks = a.marks[1:]
+	for len(a.checkpoints) > 0 && a.checkpoints[0].offset <= p.Size {
+		a.checkpoints = a.checkpoints[1:]
 	}
 	return nil
 }
 
-// stateAt answers the hash state at offset; none means that the bytes are read again at the end.
+// stateAt returns the hash state at offset. If it returns nil, the finished object must be hashed again.
 func (a *Attempt) stateAt(offset int64) []byte {
 	if offset == a.offset {
 		return a.sum.state()
 	}
-	for _, m := range a.marks {
+	for _, m := range a.checkpoints {
 		if m.offset == offset {
 			return m.state
 		}

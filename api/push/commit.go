@@ -11,8 +11,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// HashFor hashes by the algorithm that is claimed, where nothing was hashed yet.
-// With another one the state of an upload in progress is of no use (BLOB-4).
+// HashFor selects the hash algorithm of d. If bytes were already hashed with another algorithm, that state is discarded
+// and the finished object is hashed again (BLOB-4).
 func (a *Attempt) HashFor(d meta.Digest) {
 	switch {
 	case a.offset == 0:
@@ -22,23 +22,23 @@ func (a *Attempt) HashFor(d meta.Digest) {
 	}
 }
 
-// Commit makes the bytes of the attempt the blob d. Bytes of another digest end the upload.
+// Commit commits the upload's bytes as the blob d. A digest mismatch cancels the upload.
 func (a *Attempt) Commit(ctx context.Context, d meta.Digest) error {
 	cmd, err := a.finishBytes(ctx, d)
 	if err != nil {
 		return err
 	}
 	if _, err = a.propose(ctx, &metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: cmd}}); err != nil {
-		return a.endIfOver(ctx, err, cmd.GetKey())
+		return a.cancelIfOverQuota(ctx, err, cmd.GetKey())
 	}
 	a.cfg.Metrics.Pushed("blobs")
 	return nil
 }
 
-// finishBytes verifies the digest, makes the bytes one object and answers the
-// command that commits it. A mismatch cancels the upload: these bytes are nobody's.
+// finishBytes verifies the digest, completes the object in the store, and returns the commit command. A mismatch cancels
+// the upload.
 func (a *Attempt) finishBytes(ctx context.Context, d meta.Digest) (*metav1.CommitUpload, error) {
-	p, err := a.closeOut(ctx)
+	p, err := a.closeWriter(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -47,12 +47,12 @@ func (a *Attempt) finishBytes(ctx context.Context, d meta.Digest) (*metav1.Commi
 			return nil, err
 		}
 	}
-	if err := a.share(ctx, p); err != nil {
+	if err := a.saveBeforeFinish(ctx, p); err != nil {
 		return nil, err
 	}
-	began := time.Now()
+	started := time.Now()
 	done, err := a.cfg.Store.Finish(ctx, a.keys, p)
-	a.cfg.Timing(ctx, "store", time.Since(began))
+	a.cfg.Timing(ctx, "store", time.Since(started))
 	if err != nil {
 		return nil, lostUpload(a.id, fmt.Errorf("finish upload %s: %w", a.id, err))
 	}
@@ -86,8 +86,8 @@ func (a *Attempt) verify(ctx context.Context, d meta.Digest) error {
 	return nil
 }
 
-// rehash reads the finished object: for a hash state that could not travel, or
-// an algorithm that was not known while the bytes came (BLOB-4).
+// rehash reads and hashes the finished object. It is needed if the hash state could not be restored or the algorithm
+// changed (BLOB-4).
 func (a *Attempt) rehash(ctx context.Context, done blobs.Finished, algorithm byte) (*Sum, error) {
 	s := NewSum(algorithm)
 	in, err := a.cfg.Store.Open(ctx, done.Key, 0, done.Size)
@@ -107,18 +107,18 @@ func (a *Attempt) rehash(ctx context.Context, done blobs.Finished, algorithm byt
 	return s, nil
 }
 
-// share saves p before it is finished, if other attempts may finish the same multipart
-// upload. A Finish whose answer was lost is known by its length alone: so only what the ledger
-// accepted may be finished, of which there is one of each length. Without this, two requests that
-// end one upload with other bytes of one length would commit the digest of the one with the bytes of the other.
-func (a *Attempt) share(ctx context.Context, p blobs.Progress) error {
+// saveBeforeFinish saves p if other attempts could complete the same multipart upload. When the response to Finish is
+// lost, the result is identified only by its length. So only progress that the metadata accepted may be finished, since
+// that is unique for each length. Otherwise two requests that finish one upload with different bytes of equal length
+// could commit one's digest with the other's bytes.
+func (a *Attempt) saveBeforeFinish(ctx context.Context, p blobs.Progress) error {
 	if a.saved.MultipartID == "" || p.Size == a.saved.Size {
 		return nil
 	}
 	return a.record(ctx, p, 0)
 }
 
-// Holds says whether what is saved is d already.
+// Holds reports whether the saved bytes already have the digest d.
 func (a *Attempt) Holds(d meta.Digest) bool {
 	if a.sum == nil || a.offset == 0 {
 		return false

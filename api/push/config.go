@@ -11,44 +11,46 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// Defaults of Config.
+// Default values for Config.
 const (
 	DefaultProposeTimeout = 10 * time.Second
 	DefaultSaveBytes      = 64 << 20
 	DefaultSaveInterval   = 30 * time.Second
 )
 
-// Metrics counts. Safe for concurrent use; it must not block.
+// Metrics receives push counters. Implementations must be safe for concurrent use and must not block.
 type Metrics interface {
 	// Pushed counts a commit of "manifests" or "blobs".
-	Pushed(what string)
-	// Received counts bytes of blobs.
+	Pushed(kind string)
+	// Received counts blob bytes.
 	Received(bytes int64)
 }
 
-// Config is what a Pusher needs. Zero values of the optional fields mean their defaults.
+// Config configures a Pusher. Optional fields take their default when zero.
 type Config struct {
-	// Ledger and Store are required, and so is StoreName, by which the one knows the other.
+	// Ledger, Store and StoreName are required. StoreName is the name of Store in the metadata.
 	Ledger    meta.Ledger
 	Store     blobs.Store
 	StoreName string
 
-	// Admit answers why no upload or mount may begin here now. What moves bytes asks Store, which refuses by itself. Nil: it may.
+	// Admit returns an error if no upload or mount may start on this node now. Running transfers are rejected by Store
+	// itself. It may be nil.
 	Admit func(context.Context) error
-	// ProposeTimeout bounds one proposal.
+	// ProposeTimeout limits one proposal. The default is DefaultProposeTimeout.
 	ProposeTimeout time.Duration
-	// SaveBytes and SaveInterval say how often an upload in progress is saved.
+	// SaveBytes and SaveInterval set how often an upload's progress is saved. The defaults are DefaultSaveBytes and
+	// DefaultSaveInterval.
 	SaveBytes    int64
 	SaveInterval time.Duration
-	// Log gets what the caller is not told. Default: discard.
+	// Log receives errors that are not returned to the caller. By default they are discarded.
 	Log *slog.Logger
 	// Metrics may be nil.
 	Metrics Metrics
-	// Timing hears how long the push with this context waited for "ledger" or "store". May be nil.
+	// Timing is called with the time that a push waited for "ledger" or "store". It may be nil.
 	Timing func(ctx context.Context, phase string, took time.Duration)
 }
 
-// Validate fills the defaults in and names what is out of bounds.
+// Validate sets the defaults and returns an error if a field is invalid.
 func (c *Config) Validate() error {
 	switch {
 	case c.Ledger == nil, c.Store == nil, c.StoreName == "":
@@ -66,7 +68,7 @@ func (c *Config) Validate() error {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	if c.Metrics == nil {
-		c.Metrics = uncounted{}
+		c.Metrics = nopMetrics{}
 	}
 	if c.Timing == nil {
 		c.Timing = func(context.Context, string, time.Duration) {}
@@ -74,8 +76,8 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// uncounted is no Metrics.
-type uncounted struct{}
+// nopMetrics discards all counts.
+type nopMetrics struct{}
 
-func (uncounted) Pushed(string)  {}
-func (uncounted) Received(int64) {}
+func (nopMetrics) Pushed(string)  {}
+func (nopMetrics) Received(int64) {}

@@ -8,7 +8,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// ReadError is the error of the reader that a blob comes from: its source broke off, and neither store nor ledger failed.
+// ReadError wraps an error from the reader that supplies a blob, as opposed to a failure of the store or the metadata.
 type ReadError struct{ Err error }
 
 func (e *ReadError) Error() string { return "read body: " + e.Err.Error() }
@@ -18,13 +18,13 @@ func invalid(noun metav1.Noun, format string, args ...any) error {
 	return meta.Refuse(metav1.Kind_KIND_INVALID, noun, format, args...)
 }
 
-// Mismatch is the refusal of content that is not what its digest says.
+// Mismatch returns the error for content that does not match its digest.
 func Mismatch(claimed, computed meta.Digest) error {
 	return invalid(metav1.Noun_NOUN_DIGEST, "digest: expected %s, got content of %s", claimed, computed)
 }
 
-// lostUpload is an upload whose saved bytes the store no longer has, or cannot
-// continue: the client starts over (BLOB-6).
+// lostUpload tells the client to start over if err means that the store has lost the saved bytes or cannot continue them
+// (BLOB-6). It returns other errors unchanged.
 func lostUpload(id string, err error) error {
 	if errors.Is(err, blobs.ErrCorrupt) || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrTakeover) {
 		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_UPLOAD, "upload %s: it cannot be continued, start over", id)

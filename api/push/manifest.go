@@ -8,15 +8,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Manifest is a manifest whose bytes were found well.
+// Manifest is a parsed and validated manifest.
 type Manifest struct {
 	Digest meta.Digest
 	Body   []byte
 	*meta.Facts
 }
 
-// ParseManifest checks a body against the digest that is claimed; without one, its digest is the SHA-256. A manifest of a kind that is
-// not taken is refused as KIND_UNSUPPORTED. The body must not change afterwards.
+// ParseManifest parses body and verifies it against the claimed digest. If claimed is empty, it computes a SHA-256
+// digest. An unsupported manifest type is rejected with KIND_UNSUPPORTED. The caller must not modify body afterwards.
 func ParseManifest(claimed meta.Digest, mediaType string, body []byte) (*Manifest, error) {
 	if len(body) > meta.MaxManifest {
 		return nil, meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_MANIFEST,
@@ -32,7 +32,7 @@ func ParseManifest(claimed meta.Digest, mediaType string, body []byte) (*Manifes
 	if err != nil {
 		return nil, err
 	}
-	// The specification has the parameters of a Content-Type ignored.
+	// The specification requires ignoring Content-Type parameters.
 	mediaType, _, _ = strings.Cut(mediaType, ";")
 	if m.Facts, err = meta.ParseManifest(strings.TrimSpace(mediaType), body); err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func ParseManifest(claimed meta.Digest, mediaType string, body []byte) (*Manifes
 	return m, nil
 }
 
-// Manifest is ParseManifest and Put. It checks the names of the tags, and answers the digest.
+// Manifest validates the repository and tag names, calls ParseManifest and Put, and returns the manifest's digest.
 func (r *Repository) Manifest(ctx context.Context, d meta.Digest, mediaType string, body []byte, tags []string, condition *metav1.TagCondition) (meta.Digest, error) {
 	if err := meta.ParseRepository(r.repository); err != nil {
 		return "", err
@@ -57,8 +57,9 @@ func (r *Repository) Manifest(ctx context.Context, d meta.Digest, mediaType stri
 	return m.Digest, r.Put(ctx, m, tags, condition)
 }
 
-// Put commits a manifest, and sets all its tags or none. condition holds for each of them, and may be nil. What the manifest names
-// must be there, or the refusal is of KIND_UNKNOWN (META-4). A tag with a gate may wait for await.Longest.
+// Put commits a manifest and sets its tags atomically. condition applies to each tag and may be nil. If referenced
+// content is missing, the error is KIND_UNKNOWN (META-4). A tag under a signature or vulnerability policy may wait up to
+// await.Longest for the result.
 func (r *Repository) Put(ctx context.Context, m *Manifest, tags []string, condition *metav1.TagCondition) (err error) {
 	put := putCommand(r.repository, m.Digest, m.Facts, int64(len(m.Body)))
 	put.Tags, put.Condition = tags, condition
@@ -68,7 +69,7 @@ func (r *Repository) Put(ctx context.Context, m *Manifest, tags []string, condit
 	} else {
 		put.Body = m.Body
 		_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.propose)
-		r.forgiveIfOver(ctx, err)
+		r.releaseIfOverQuota(ctx, err)
 	}
 	if err == nil {
 		r.cfg.Metrics.Pushed("manifests")
@@ -76,7 +77,7 @@ func (r *Repository) Put(ctx context.Context, m *Manifest, tags []string, condit
 	return err
 }
 
-// putLarge stores a body that is too large for the log as an upload like any other, which the manifest's command commits.
+// putLarge stores a body that is too large for the Raft log as an upload, which the manifest's command commits.
 func (r *Repository) putLarge(ctx context.Context, m *Manifest, cmd *metav1.Command) error {
 	if err := r.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		cmd.GetPutManifest().Nature = v.NatureOf(m.Body)
@@ -84,7 +85,7 @@ func (r *Repository) putLarge(ctx context.Context, m *Manifest, cmd *metav1.Comm
 	}); err != nil {
 		return err
 	}
-	a, err := r.own(ctx, m.Digest, int64(len(m.Body)))
+	a, err := r.openPrivate(ctx, m.Digest, int64(len(m.Body)))
 	if err != nil {
 		return err
 	}
@@ -97,14 +98,14 @@ func (r *Repository) putLarge(ctx context.Context, m *Manifest, cmd *metav1.Comm
 	}
 	cmd.GetPutManifest().Upload = commit
 	_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.propose)
-	return a.conclude(ctx, a.endIfOver(ctx, err, commit.GetKey()))
+	return a.conclude(ctx, a.cancelIfOverQuota(ctx, err, commit.GetKey()))
 }
 
 func putCommand(repository string, d meta.Digest, facts *meta.Facts, size int64) *metav1.PutManifest {
 	put := &metav1.PutManifest{
 		Repository: repository, Digest: d.Bytes(), MediaType: facts.MediaType, Size: size,
-		Blobs: packed(facts.Blobs), Children: packed(facts.Children),
-		ArtifactType: facts.ArtifactType, OptionalBlobs: packed(facts.Optional),
+		Blobs: packDigests(facts.Blobs), Children: packDigests(facts.Children),
+		ArtifactType: facts.ArtifactType, OptionalBlobs: packDigests(facts.Optional),
 	}
 	if facts.Subject != "" {
 		put.Subject = facts.Subject.Bytes()
@@ -115,7 +116,7 @@ func putCommand(repository string, d meta.Digest, facts *meta.Facts, size int64)
 	return put
 }
 
-func packed(digests []meta.Digest) [][]byte {
+func packDigests(digests []meta.Digest) [][]byte {
 	var out [][]byte
 	for _, d := range digests {
 		out = append(out, d.Bytes())

@@ -1,21 +1,25 @@
-// Package push puts blobs and manifests into the registry, for whoever has them: a request (package oci), a proxy, a mirror, an
-// import. It is the only code that writes a pushed blob to blobs.Store and proposes its commit to meta.Ledger.
+// Package push writes blobs and manifests to the registry on behalf of HTTP requests (package oci), pull-through caches,
+// mirrors and imports. It is the only code that writes a pushed blob to blobs.Store and proposes its commit to
+// meta.Ledger.
 //
-// It promises:
+// An error is a *meta.Error, or wraps an error of package blobs, a context error or a *ReadError.
 //
-//   - Bytes, then truth. An upload is in the ledger before its bytes exist (GC-1). It is committed once the store holds every
-//     byte (BLOB-3), under the digest that ran over those bytes (BLOB-2).
-//   - Memory does not grow with the size of a blob (BLOB-1). A blob of known length costs two proposals. A manifest costs one,
-//     or two if it is too large for the log.
-//   - A push that fails leaves nothing that can be pulled, and may be repeated from its start. The exception is
-//     KIND_OUTCOME_UNKNOWN, after which it may have succeeded as well.
-//   - An upload that a quota refuses is cancelled, before its bytes are read if their length tells.
-//   - What it says is there stays for the grace (GC-8).
+// # Guarantees
 //
-// Errors are refusals (*meta.Error), or wrap those of package blobs, the context's, or a *ReadError.
+//   - An upload is recorded in the metadata before its bytes exist (GC-1). It is committed only after the store holds
+//     every byte (BLOB-3), under the digest computed from those bytes (BLOB-2).
+//   - Memory use does not grow with blob size (BLOB-1). A blob of known length costs two proposals. A manifest costs one,
+//     or two if it is too large for the Raft log.
+//   - A failed push leaves nothing that can be pulled, and can be retried from the start. After KIND_OUTCOME_UNKNOWN,
+//     however, the push may have succeeded.
+//   - An upload that exceeds a quota is cancelled, before its bytes are read if its length is known.
+//   - Content that is reported to exist is kept for the garbage collection grace period (GC-8).
 //
-// It does not judge rights, protections or freezes: Apply does, by the envelope. It cannot end a Read that waits, so a
-// reader must end with its context. Two pushes of one blob both store it, and garbage collection takes the later.
+// # Non-guarantees
+//
+//   - The package does not check permissions, tag protection or freezes. Apply does, based on the command's envelope.
+//   - It cannot interrupt a blocked Read, so a reader must end with its context.
+//   - Concurrent pushes of one blob both store it. Garbage collection deletes the later copy.
 package push
 
 import (
@@ -31,18 +35,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// settle bounds what is put in order for a caller that has gone.
-const settle = 10 * time.Second
+// cleanupTimeout limits cleanup after the caller's context is done.
+const cleanupTimeout = 10 * time.Second
 
-// Pusher pushes. Safe for concurrent use.
+// Pusher pushes blobs and manifests. It is safe for concurrent use.
 type Pusher struct {
 	cfg     Config
 	buffers sync.Pool
-	// waiting are the pushes whose tags wait for an examination.
+	// waiting holds the pushes that wait for a signature verification or scan.
 	waiting await.Room
 }
 
-// New makes a Pusher. It starts nothing.
+// New returns a Pusher. It starts nothing.
 func New(c Config) (*Pusher, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -52,38 +56,39 @@ func New(c Config) (*Pusher, error) {
 	return p, nil
 }
 
-// Caller says who pushes.
+// Caller identifies the originator of a push.
 type Caller struct {
-	// Envelope is copied into each command. No rule of access limits an actor without a subject.
+	// Envelope is copied into each command. An actor without a subject is exempt from access control.
 	Envelope *metav1.Envelope
-	// Wrap sees each command, with its envelope, and answers the one to propose, whose result must be that of the first. May be nil.
+	// Wrap, if not nil, receives each command with its envelope and returns the command to propose instead. That command
+	// must yield the same result.
 	Wrap func(*metav1.Command) *metav1.Command
-	// Applied hears the result of each command that was accepted. May be nil.
+	// Applied, if not nil, is called with the result of each accepted command.
 	Applied func(*metav1.Result)
 }
 
-// Repository is where one caller pushes to. It is as safe for concurrent use as the caller's functions are.
+// Repository pushes to one repository for one caller. It is safe for concurrent use if the Caller's functions are.
 type Repository struct{ target }
 
-// target is what a Repository shares with its attempts.
+// target is the state that a Repository shares with its attempts.
 type target struct {
 	*Pusher
 	repository string
-	by         Caller
+	caller     Caller
 }
 
-// Into answers the repository of that name, which need not exist. It asks nobody.
-func (p *Pusher) Into(repository string, by Caller) *Repository {
-	return &Repository{target{p, repository, by}}
+// Into returns a handle for the named repository, which need not exist. It performs no I/O.
+func (p *Pusher) Into(repository string, caller Caller) *Repository {
+	return &Repository{target{p, repository, caller}}
 }
 
-// Blob stores what in brings until its end as the blob d. size is in bytes, -1 when unknown. Bytes of another digest or length are
-// refused as KIND_INVALID.
+// Blob stores the content of in as the blob d. size is in bytes, or -1 if unknown. A wrong digest or length is rejected
+// with KIND_INVALID.
 func (r *Repository) Blob(ctx context.Context, d meta.Digest, size int64, in io.Reader) error {
 	if err := meta.ParseRepository(r.repository); err != nil {
 		return err
 	}
-	a, err := r.own(ctx, d, size)
+	a, err := r.openPrivate(ctx, d, size)
 	if err != nil {
 		return err
 	}
@@ -97,7 +102,7 @@ func (r *Repository) Blob(ctx context.Context, d meta.Digest, size int64, in io.
 	return a.conclude(ctx, a.Commit(ctx, d))
 }
 
-// Mount links a blob of another repository, and answers false if that does not have it.
+// Mount links a blob from another repository. It returns false if that repository does not have the blob.
 func (r *Repository) Mount(ctx context.Context, d meta.Digest, from string) (bool, error) {
 	if err := meta.ParseRepository(r.repository); err != nil {
 		return false, err
@@ -108,11 +113,12 @@ func (r *Repository) Mount(ctx context.Context, d meta.Digest, from string) (boo
 	_, err := r.propose(ctx, &metav1.Command{Kind: &metav1.Command_MountBlob{MountBlob: &metav1.MountBlob{
 		Repository: r.repository, From: from, Digest: d.Bytes(),
 	}}})
-	r.forgiveIfOver(ctx, err)
-	return found(err)
+	r.releaseIfOverQuota(ctx, err)
+	return exists(err)
 }
 
-// HasBlob says whether a layer need not be pushed. It reads whatever the caller's rights.
+// HasBlob reports whether the repository has the layer, so that pushing it can be skipped. It does not check read
+// permission.
 func (r *Repository) HasBlob(ctx context.Context, d meta.Digest) (bool, error) {
 	return r.has(ctx, d, &metav1.ConfirmContent{Repository: r.repository, Blobs: [][]byte{d.Bytes()}}, func(v *meta.View) error {
 		_, err := v.Layer(r.repository, d)
@@ -120,27 +126,27 @@ func (r *Repository) HasBlob(ctx context.Context, d meta.Digest) (bool, error) {
 	})
 }
 
-// HasManifest is HasBlob for a manifest.
+// HasManifest is like HasBlob for a manifest.
 func (r *Repository) HasManifest(ctx context.Context, d meta.Digest) (bool, error) {
 	return r.has(ctx, d, &metav1.ConfirmContent{Repository: r.repository, Manifests: [][]byte{d.Bytes()}}, func(v *meta.View) error {
 		row, err := v.Manifest(r.repository, d)
 		if err == nil && row.GetLarge() {
-			_, err = v.BlobLocation(d) // one that is lost must be pushed again (BLOB-7)
+			_, err = v.BlobLocation(d) // a lost body must be pushed again (BLOB-7)
 		}
 		return err
 	})
 }
 
-// has looks for content in the latest state, and renews its grace where that is due (GC-8).
-func (t *target) has(ctx context.Context, d meta.Digest, content *metav1.ConfirmContent, look func(*meta.View) error) (bool, error) {
+// has looks up content in the latest state and renews its grace period if necessary (GC-8).
+func (t *target) has(ctx context.Context, d meta.Digest, content *metav1.ConfirmContent, lookup func(*meta.View) error) (bool, error) {
 	renew := false
-	looking, cancel := context.WithTimeout(ctx, t.cfg.ProposeTimeout)
+	lookupCtx, cancel := context.WithTimeout(ctx, t.cfg.ProposeTimeout)
 	defer cancel()
-	err := t.cfg.Ledger.View(looking, meta.Read{}, func(v *meta.View) (err error) {
+	err := t.cfg.Ledger.View(lookupCtx, meta.Read{}, func(v *meta.View) (err error) {
 		if v.Stale() {
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: pushes need the latest state")
 		}
-		if err = look(v); err == nil {
+		if err = lookup(v); err == nil {
 			renew, err = v.NeedsConfirm(t.repository, d)
 		}
 		return err
@@ -148,11 +154,11 @@ func (t *target) has(ctx context.Context, d meta.Digest, content *metav1.Confirm
 	if err == nil && renew {
 		err = t.confirm(ctx, content)
 	}
-	return found(err)
+	return exists(err)
 }
 
-// found makes an answer of the refusal that says "not there".
-func found(err error) (bool, error) {
+// exists converts the error of a lookup to a boolean. KIND_UNKNOWN means false.
+func exists(err error) (bool, error) {
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return false, nil
 	}
@@ -164,7 +170,7 @@ func (t *target) confirm(ctx context.Context, content *metav1.ConfirmContent) er
 	return err
 }
 
-// Propose commits any command as the caller's act, with an envelope and a deadline of its own.
+// Propose commits any command with the caller's envelope, within Config.ProposeTimeout.
 func (r *Repository) Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
 	return r.propose(ctx, cmd)
 }
@@ -172,20 +178,20 @@ func (r *Repository) Propose(ctx context.Context, cmd *metav1.Command) (*metav1.
 func (t *target) propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.ProposeTimeout)
 	defer cancel()
-	cmd.Envelope = proto.CloneOf(t.by.Envelope)
-	if t.by.Wrap != nil {
-		cmd = t.by.Wrap(cmd)
+	cmd.Envelope = proto.CloneOf(t.caller.Envelope)
+	if t.caller.Wrap != nil {
+		cmd = t.caller.Wrap(cmd)
 	}
-	began := time.Now()
+	started := time.Now()
 	res, err := t.cfg.Ledger.Propose(ctx, cmd)
-	t.cfg.Timing(ctx, "ledger", time.Since(began))
-	if err == nil && t.by.Applied != nil {
-		t.by.Applied(res)
+	t.cfg.Timing(ctx, "ledger", time.Since(started))
+	if err == nil && t.caller.Applied != nil {
+		t.caller.Applied(res)
 	}
 	return res, err
 }
 
-// lasting answers a context that survives ctx for a moment.
-func lasting(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(context.WithoutCancel(ctx), settle)
+// cleanupContext returns a context that ignores the cancellation of ctx and expires after cleanupTimeout.
+func cleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 }

@@ -25,7 +25,7 @@ type rig struct {
 	t     *testing.T
 	store *blobstest.Faulty
 	into  *Repository
-	// proposed are the kinds of the commands so far. around stands in for the ledger's Propose; nil: nothing does.
+	// proposed lists the kinds of the commands so far. around, if not nil, replaces the Propose of the ledger.
 	proposed []string
 	around   func(*metav1.Command) (*metav1.Result, error)
 	// later is added to the clock.
@@ -63,7 +63,7 @@ func (r *rig) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, e
 	return r.Solo.Propose(ctx, c)
 }
 
-// cost demands that these were the commands since its last call.
+// cost checks which commands were proposed since its last call.
 func (r *rig) cost(want string) {
 	r.t.Helper()
 	if got := strings.Join(r.proposed, " "); got != want {
@@ -81,11 +81,11 @@ func (r *rig) push(content string) error {
 	return r.into.Blob(r.t.Context(), sumOf(content), int64(len(content)), strings.NewReader(content))
 }
 
-// serves says whether the repository has the blob, and demands that the store has its bytes then.
+// serves reports whether the repository has the blob, and if so checks that the store has its bytes.
 func (r *rig) serves(content string) bool {
 	r.t.Helper()
 	var row *metav1.Blob
-	has, err := found(r.View(r.t.Context(), meta.Read{}, func(v *meta.View) (err error) {
+	has, err := exists(r.View(r.t.Context(), meta.Read{}, func(v *meta.View) (err error) {
 		row, err = v.Blob("team/app", sumOf(content))
 		return err
 	}))
@@ -309,13 +309,13 @@ func TestWhatIsSaidToBeThereStaysForTheGrace(t *testing.T) {
 
 func TestACallerSeesEachCommandWithAnEnvelopeOfItsOwn(t *testing.T) {
 	r := newRig(t)
-	by, applied := Caller{Envelope: &metav1.Envelope{RequestId: "r"}}, 0
-	by.Applied = func(*metav1.Result) { applied++ }
-	by.Wrap = func(c *metav1.Command) *metav1.Command {
+	caller, applied := Caller{Envelope: &metav1.Envelope{RequestId: "r"}}, 0
+	caller.Applied = func(*metav1.Result) { applied++ }
+	caller.Wrap = func(c *metav1.Command) *metav1.Command {
 		c.Envelope.RequestId += "+"
 		return &metav1.Command{Envelope: &metav1.Envelope{RequestId: c.GetEnvelope().GetRequestId() + "w"}, Kind: c.GetKind()}
 	}
-	r.into = r.into.Into("team/app", by)
+	r.into = r.into.Into("team/app", caller)
 	r.around = func(c *metav1.Command) (*metav1.Result, error) {
 		if got := c.GetEnvelope().GetRequestId(); got != "r+w" {
 			t.Errorf("the ledger got request %q", got)

@@ -10,13 +10,13 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Sum is a running hash (BLOB-2). That of an upload travels in the ledger (BLOB-4).
+// Sum is a running hash (BLOB-2). An upload's hash state is saved in the metadata, so any node can resume it (BLOB-4).
 type Sum struct {
 	algorithm byte
 	hash.Hash
 }
 
-// NewSum begins a hash; algorithm comes from meta.ParseAlgorithm or a Digest.
+// NewSum returns a new hash, or nil for an unknown algorithm. algorithm comes from meta.ParseAlgorithm or a Digest.
 func NewSum(algorithm byte) *Sum {
 	switch algorithm {
 	case meta.SHA256:
@@ -29,8 +29,8 @@ func NewSum(algorithm byte) *Sum {
 	return nil
 }
 
-// resumeSum continues a hash from its state; nil when the state does not
-// unmarshal (another Go release, FIPS mode): the bytes are then read again.
+// resumeSum restores a hash from its state. It returns nil if the state cannot be unmarshaled, for example in another Go
+// release or in FIPS mode. The finished object is then hashed again.
 func resumeSum(algorithm byte, state []byte) *Sum {
 	s := NewSum(algorithm)
 	if s == nil || len(state) == 0 {
@@ -43,7 +43,7 @@ func resumeSum(algorithm byte, state []byte) *Sum {
 	return s
 }
 
-// state answers the hash state as SaveUpload carries it; nil for no hash.
+// state returns the hash state for SaveUpload, or nil if it is unavailable.
 func (s *Sum) state() []byte {
 	if s == nil {
 		return nil
@@ -59,10 +59,10 @@ func (s *Sum) state() []byte {
 	return b
 }
 
-// Digest answers the digest of what was written.
+// Digest returns the digest of the bytes written so far.
 func (s *Sum) Digest() (meta.Digest, error) { return meta.PackDigest(s.algorithm, s.Sum(nil)) }
 
-// Verify answers Mismatch unless body is what d says.
+// Verify returns a Mismatch error if body does not match d.
 func Verify(d meta.Digest, body []byte) error {
 	computed, err := digestOf(d.Algorithm(), body)
 	if err == nil && computed != d {

@@ -11,17 +11,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Upload is an upload as one View saw it. Its row is shared.
+// Upload is an upload as read from one View. Its row is shared and must not be modified.
 type Upload struct {
 	ID string
 	*metav1.Upload
 
 	epoch string
-	// metered: the project has a quota.
-	metered bool
+	// hasQuota is true if the project has a quota.
+	hasQuota bool
 }
 
-// Open proposes an upload, whose bytes will be hashed by that algorithm: it is in the ledger before they exist (GC-1).
+// Open records a new upload that will be hashed with the given algorithm. The record precedes any bytes in the store
+// (GC-1).
 func (r *Repository) Open(ctx context.Context, algorithm byte) (id string, revision uint64, err error) {
 	if err := r.cfg.Admit(ctx); err != nil {
 		return "", 0, err
@@ -33,35 +34,35 @@ func (r *Repository) Open(ctx context.Context, algorithm byte) (id string, revis
 	return id, res.GetUpload().GetRevision(), err
 }
 
-// own opens an upload that only the attempt will write.
-func (r *Repository) own(ctx context.Context, d meta.Digest, length int64) (*Attempt, error) {
+// openPrivate opens an upload that only the returned attempt will write.
+func (r *Repository) openPrivate(ctx context.Context, d meta.Digest, length int64) (*Attempt, error) {
 	id, revision, err := r.Open(ctx, d.Algorithm())
 	if err != nil {
 		return nil, err
 	}
 	u := &Upload{ID: id, Upload: &metav1.Upload{Revision: revision, Algorithm: uint32(d.Algorithm())}}
-	// Apply has judged the caller, and this node's state has the opening (CLUSTER-2): no other node need be asked.
-	if err := r.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return r.surroundings(v, u) }); err != nil {
+	// Apply has authorized the caller and the local state includes the new upload (CLUSTER-2), so a local read suffices.
+	if err := r.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return r.loadEpochAndQuota(v, u) }); err != nil {
 		return nil, err
 	}
 	return r.Attempt(u, length), nil
 }
 
-// Upload reads an upload, ended ones included, in a View that must be a fresh one. One of another repository, or one that
-// another identity began, is unknown.
+// Upload reads an upload, even a finished one, from v, which must be fresh. An upload of another repository or identity
+// is reported as unknown.
 func (r *Repository) Upload(v *meta.View, id string) (*Upload, error) {
 	row, err := v.Upload(id)
 	switch {
 	case err != nil:
 		return nil, err
-	case row.GetRepository() != r.repository || !mayContinue(r.by.Envelope.GetActor(), row):
+	case row.GetRepository() != r.repository || !mayContinue(r.caller.Envelope.GetActor(), row):
 		return nil, meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_UPLOAD, "upload: got %q, expected an open upload of %s", id, r.repository)
 	case row.GetStore() != r.cfg.StoreName:
 		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
 			"upload %s is in store %q, this node has %q", id, row.GetStore(), r.cfg.StoreName)
 	}
 	u := &Upload{ID: id, Upload: row}
-	return u, r.surroundings(v, u)
+	return u, r.loadEpochAndQuota(v, u)
 }
 
 // mayContinue reports whether the actor began the upload. Anybody may continue an upload that was begun without a login.
@@ -73,18 +74,18 @@ func mayContinue(actor *metav1.Actor, row *metav1.Upload) bool {
 	return owner == "" || strings.TrimPrefix(owner, policy.KindUser) == strings.TrimPrefix(actor.GetName(), policy.KindUser)
 }
 
-// surroundings fills in what an upload's row does not say.
-func (r *Repository) surroundings(v *meta.View, u *Upload) error {
+// loadEpochAndQuota sets the fields of u that are not in its row.
+func (r *Repository) loadEpochAndQuota(v *meta.View, u *Upload) error {
 	system, err := v.System()
 	if err != nil {
 		return err
 	}
-	s, err := r.standing(v)
-	u.epoch, u.metered = system.GetEpoch(), s.Quota != nil
+	s, err := r.quotaUsage(v)
+	u.epoch, u.hasQuota = system.GetEpoch(), s.Quota != nil
 	return err
 }
 
-// Cancel ends an upload, and hands what it has saved to garbage collection.
+// Cancel cancels an upload and leaves its saved bytes to garbage collection.
 func (r *Repository) Cancel(ctx context.Context, id string) error { return r.cancel(ctx, id) }
 
 func (t *target) cancel(ctx context.Context, id string) error {
@@ -94,34 +95,34 @@ func (t *target) cancel(ctx context.Context, id string) error {
 	return err
 }
 
-// drop cancels an upload that is of no use any more, also after ctx has ended. If that fails it expires by itself.
-func (a *Attempt) drop(ctx context.Context) {
-	if a.dropped {
+// cancelUpload cancels the upload once, even if ctx is done. If that fails, the upload expires later.
+func (a *Attempt) cancelUpload(ctx context.Context) {
+	if a.cancelled {
 		return
 	}
-	a.dropped = true
-	ctx, cancel := lasting(ctx)
+	a.cancelled = true
+	ctx, cancel := cleanupContext(ctx)
 	defer cancel()
 	if err := a.cancel(ctx, a.id); err != nil {
 		a.cfg.Log.DebugContext(ctx, "upload left to expire", "upload", a.id, "error", err)
 	}
 }
 
-// conclude ends the attempt of an own upload with its result, and answers that. Where the ledger does not answer, the upload is
-// left to expire: a cancellation would wait as long again, and could overtake a commit that is under way.
+// conclude ends the attempt of a private upload and returns err. It cancels a failed upload, unless the cluster did not
+// respond: a cancellation would then wait just as long, and could overtake a pending commit.
 func (a *Attempt) conclude(ctx context.Context, err error) error {
 	if a.Abandon(); err == nil {
 		return nil
 	}
 	kind := meta.KindOf(err)
-	silent := kind == metav1.Kind_KIND_OUTCOME_UNKNOWN || kind == metav1.Kind_KIND_UNAVAILABLE && meta.NounOf(err) == metav1.Noun_NOUN_CLUSTER
-	if _, source := errors.AsType[*ReadError](err); source || !silent { // a source's error may be of another ledger
-		a.drop(ctx)
+	noResponse := kind == metav1.Kind_KIND_OUTCOME_UNKNOWN || kind == metav1.Kind_KIND_UNAVAILABLE && meta.NounOf(err) == metav1.Noun_NOUN_CLUSTER
+	if _, source := errors.AsType[*ReadError](err); source || !noResponse { // a reader's error may come from another cluster
+		a.cancelUpload(ctx)
 	}
 	return err
 }
 
-// progressOf answers what the ledger has of an upload, as the store speaks of it.
+// progressOf converts an upload's row to the store's representation.
 func progressOf(row *metav1.Upload) blobs.Progress {
 	p := blobs.Progress{
 		Size: row.GetOffset(), MultipartKey: row.GetMultipartKey(), MultipartID: row.GetMultipartId(), Next: row.GetNextPart(),
@@ -137,7 +138,7 @@ func progressOf(row *metav1.Upload) blobs.Progress {
 	return p
 }
 
-// newParts answers the parts of now that are above those of before; numbers rise.
+// newParts returns the parts of now that are numbered above those of before. Part numbers are ascending.
 func newParts(before, now []blobs.Part) []*metav1.Part {
 	last := int32(0)
 	if len(before) > 0 {
@@ -152,7 +153,7 @@ func newParts(before, now []blobs.Part) []*metav1.Part {
 	return parts
 }
 
-func pieces(now []blobs.Piece) []*metav1.Piece {
+func piecesToProto(now []blobs.Piece) []*metav1.Piece {
 	var out []*metav1.Piece
 	for _, p := range now {
 		out = append(out, &metav1.Piece{Key: p.Key, Size: p.Size, Crc32C: p.CRC32C})
