@@ -119,7 +119,9 @@ type errand struct {
 	known bool
 }
 
-func fetcher() push.Caller { return push.Caller{Envelope: &metav1.Envelope{Actor: meta.Fetcher()}} }
+func fetcher() push.Caller {
+	return push.Caller{Envelope: &metav1.Envelope{Actor: meta.Fetcher()}}
+}
 
 // errand refuses if nothing may be fetched into the repository now.
 func (p *Proxy) errand(ctx context.Context, from *meta.Proxied) (*errand, error) {
