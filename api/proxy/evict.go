@@ -15,54 +15,56 @@ import (
 )
 
 const (
-	// inUse is for how long after its last pull an image is not evicted for its size: its layers may still be on their way.
-	inUse = 10 * time.Minute
-	// surveyStep is how many manifests one View looks at. After a survey the next waits for surveyRest times as long as it took.
-	surveyStep, surveyRest = 500, 100
-	// removalStep is how many links to layers one command may drop with a repository.
+	// minIdleTime protects a recently pulled image from eviction by size, because its layers may still be downloading.
+	minIdleTime = 10 * time.Minute
+	// scanBatch is the number of manifests read in one View. The pause after a scan is scanPauseFactor times its
+	// duration.
+	scanBatch, scanPauseFactor = 500, 100
+	// removalStep limits the layer links that one command may remove with a repository.
 	removalStep = 1000
-	// lookAgain is when a proxy is surveyed anew whose images are due and kept. askAgain is the same for one whose upstream is down.
-	lookAgain, askAgain = 10 * time.Minute, time.Minute
+	// rescanInterval is the delay before the next scan if images are due for eviction but kept. pingInterval is that
+	// delay while the upstream is down.
+	rescanInterval, pingInterval = 10 * time.Minute, time.Minute
 )
 
-// eviction is what a leader remembers of one revision of a proxy. All times are its own.
-type eviction struct {
+// evictionState is the leader's eviction schedule for one revision of a proxy. Times are from the leader's clock.
+type evictionState struct {
 	revision uint64
-	// due is when an image may next be too old or free to go, and rested when the next survey may begin.
-	due, rested time.Time
-	// surveyed is the log index of the last.
-	surveyed uint64
+	// due is when an image may next become evictable. notBefore is the earliest time for the next scan.
+	due, notBefore time.Time
+	// scannedIndex is the log index of the last scan.
+	scannedIndex uint64
 }
 
-// evict surveys the proxies that may have something to evict.
-func (p *Proxy) evict(ctx context.Context, known map[string]*eviction) error {
+// evict scans the proxies that may have something to evict.
+func (p *Proxy) evict(ctx context.Context, known map[string]*evictionState) error {
 	var all []*metav1.Proxy
 	var index uint64
-	err := p.look(ctx, func(v *meta.View) (err error) {
-		if paused, err := v.Paused(); paused || err != nil { // a restored state does not know what was pulled since its snapshot
+	err := p.viewLocal(ctx, func(v *meta.View) (err error) {
+		if paused, err := v.Paused(); paused || err != nil { // a restored state lacks the pulls since its snapshot
 			return err
 		}
 		index = v.Index()
 		all, err = v.Proxies().All()
 		return err
 	})
-	maps.DeleteFunc(known, func(pattern string, e *eviction) bool {
-		return !slices.ContainsFunc(all, func(is *metav1.Proxy) bool {
-			return is.GetRepositories() == pattern && is.GetSet().GetIndex() == e.revision
+	maps.DeleteFunc(known, func(pattern string, e *evictionState) bool {
+		return !slices.ContainsFunc(all, func(current *metav1.Proxy) bool {
+			return current.GetRepositories() == pattern && current.GetSet().GetIndex() == e.revision
 		})
 	})
 	for _, proxy := range all {
-		e, began := cmp.Or(known[proxy.GetRepositories()], &eviction{revision: proxy.GetSet().GetIndex()}), time.Now()
+		e, started := cmp.Or(known[proxy.GetRepositories()], &evictionState{revision: proxy.GetSet().GetIndex()}), time.Now()
 		known[proxy.GetRepositories()] = e
-		if p.cfg.ReadOnly != nil || began.Before(e.rested) || began.Before(e.due) && (proxy.GetSize() == 0 || index == e.surveyed) {
+		if p.cfg.ReadOnly != nil || started.Before(e.notBefore) || started.Before(e.due) && (proxy.GetSize() == 0 || index == e.scannedIndex) {
 			continue
 		}
-		s := &survey{Proxy: p, proxy: proxy, needs: map[meta.Digest]int{}}
+		s := &evictionScan{Proxy: p, proxy: proxy, refs: map[meta.Digest]int{}}
 		failed := s.read(ctx)
-		e.rested = time.Now().Add(surveyRest * time.Since(began))
+		e.notBefore = time.Now().Add(scanPauseFactor * time.Since(started))
 		if failed == nil {
 			e.due, failed = s.evict(ctx)
-			e.surveyed = s.index
+			e.scannedIndex = s.index
 		}
 		if failed != nil {
 			err = errors.Join(err, fmt.Errorf("evict from %s: %w", proxy.GetRepositories(), failed))
@@ -71,29 +73,30 @@ func (p *Proxy) evict(ctx context.Context, known map[string]*eviction) error {
 	return err
 }
 
-// survey is what one proxy holds. It is read in steps, so it is of no one index; Apply judges each eviction again.
-type survey struct {
+// evictionScan is the content of one proxy. It is read in several Views, so it may be inconsistent; Apply checks each
+// eviction again.
+type evictionScan struct {
 	*Proxy
 	proxy *metav1.Proxy
-	// index is that of the first step, and now the cluster time then.
+	// index and now are the log index and cluster time of the first View.
 	index  uint64
 	now    int64
 	images []image
-	// needs counts the images that need each blob, and bytes sums these blobs.
-	needs map[meta.Digest]int
+	// refs counts the images that reference each blob. bytes is the total size of those blobs.
+	refs  map[meta.Digest]int
 	bytes int64
 }
 
-// image is one that was fetched, or without a digest a repository that has none.
+// image is a cached image. With an empty digest, it represents an empty repository.
 type image struct {
 	meta.FetchedImage
 	repository string
 }
 
-func (s *survey) read(ctx context.Context) error {
+func (s *evictionScan) read(ctx context.Context) error {
 	var names []string
-	err := s.look(ctx, func(v *meta.View) error {
-		// The state's clock stands still while nothing is written.
+	err := s.viewLocal(ctx, func(v *meta.View) error {
+		// Cluster time does not advance while nothing is written.
 		s.index, s.now = v.Index(), v.ClusterTime()+max(time.Now().UnixNano()-v.WallTime(), 0)
 		if s.proxy.GetKeep() == 0 && s.proxy.GetSize() == 0 {
 			return nil
@@ -109,14 +112,14 @@ func (s *survey) read(ctx context.Context) error {
 	})
 	for _, name := range names {
 		for after, more := meta.Digest(""), true; more && err == nil; more = after != "" {
-			err = s.look(ctx, func(v *meta.View) (err error) {
-				var some []meta.FetchedImage
-				if some, after, err = v.Proxies().Images(name, after, surveyStep); isUnknown(err) { // it is being deleted
+			err = s.viewLocal(ctx, func(v *meta.View) (err error) {
+				var batch []meta.FetchedImage
+				if batch, after, err = v.Proxies().Images(name, after, scanBatch); isUnknown(err) { // the repository is being deleted
 					return nil
 				}
-				for _, one := range some {
-					s.images = append(s.images, image{one, name})
-					s.count(one, 1)
+				for _, img := range batch {
+					s.images = append(s.images, image{img, name})
+					s.count(img, 1)
 				}
 				return cmp.Or(err, ctx.Err())
 			})
@@ -126,92 +129,95 @@ func (s *survey) read(ctx context.Context) error {
 	return err
 }
 
-// count adds the blobs of an image, or with -1 takes them off.
-func (s *survey) count(one meta.FetchedImage, n int) {
-	for d, size := range one.Blobs {
-		was := s.needs[d]
-		if s.needs[d] += n; was == 0 || s.needs[d] == 0 {
+// count adds an image's blobs to the totals, or subtracts them if n is -1.
+func (s *evictionScan) count(img meta.FetchedImage, n int) {
+	for d, size := range img.Blobs {
+		previous := s.refs[d]
+		if s.refs[d] += n; previous == 0 || s.refs[d] == 0 {
 			s.bytes += int64(n) * size
 		}
 	}
 }
 
-// evict removes what is too old, and the oldest beyond the size. It answers when to look again if nothing is written until then.
-func (s *survey) evict(ctx context.Context) (time.Time, error) {
-	began, keep := time.Now(), time.Duration(s.proxy.GetKeep())
+// evict removes expired images, and the least recently used ones beyond the size limit. It returns when to scan again if
+// nothing is written in the meantime.
+func (s *evictionScan) evict(ctx context.Context) (time.Time, error) {
+	started, keep := time.Now(), time.Duration(s.proxy.GetKeep())
 	next := cmp.Or(keep, time.Duration(meta.MaxProxyTime))
-	var asked, answers bool
-	for _, one := range s.images {
-		idle := time.Duration(s.now - one.Used)
-		left := keep - time.Duration(s.now-max(one.Used, one.Unsure))
-		old, beyond := keep > 0 && left <= 0, s.proxy.GetSize() > 0 && s.bytes > s.proxy.GetSize()
-		if old && !one.Kept && !asked {
-			asked, answers = true, s.answers(ctx)
+	var pinged, reachable bool
+	for _, img := range s.images {
+		idle := time.Duration(s.now - img.Used)
+		left := keep - time.Duration(s.now-max(img.Used, img.Unsure))
+		old, oversize := keep > 0 && left <= 0, s.proxy.GetSize() > 0 && s.bytes > s.proxy.GetSize()
+		if old && !img.Kept && !pinged {
+			pinged, reachable = true, s.pingUpstream(ctx)
 		}
 		switch {
-		case !one.Kept && (old && answers || beyond && idle >= inUse):
-			if err := s.remove(ctx, one); err != nil {
-				return began, err
+		case !img.Kept && (old && reachable || oversize && idle >= minIdleTime):
+			if err := s.remove(ctx, img); err != nil {
+				return started, err
 			}
-		case old && !one.Kept:
-			next = min(next, askAgain)
-		case old || beyond:
-			next = min(next, lookAgain)
+		case old && !img.Kept:
+			next = min(next, pingInterval)
+		case old || oversize:
+			next = min(next, rescanInterval)
 		}
 		if left > 0 {
 			next = min(next, left)
 		}
 	}
-	return began.Add(next), nil
+	return started.Add(next), nil
 }
 
-// answers says whether the upstream does. While it does not, nothing goes for its age: it could not be fetched again.
-func (s *survey) answers(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+// pingUpstream reports whether the upstream responds. While it is down, nothing is evicted by age, because it could not
+// be fetched again.
+func (s *evictionScan) pingUpstream(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 	defer cancel()
 	client, err := s.cfg.Upstream(ctx, s.proxy.GetRemote())
 	if err == nil {
 		err = client.Ping(ctx)
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) {
-		s.heard(ctx, s.proxy, err)
+		s.recordHealth(ctx, s.proxy, err)
 	}
 	return err == nil
 }
 
-// remove evicts an image, and its repository with the last one.
-func (s *survey) remove(ctx context.Context, one image) (err error) {
-	into := s.pusher.Into(one.repository, fetcher())
-	if one.Digest != "" {
-		if _, err = into.Propose(ctx, &metav1.Command{Kind: &metav1.Command_EvictImage{
-			EvictImage: &metav1.EvictImage{Repository: one.repository, Digest: one.Digest.Bytes(), Judged: s.index},
+// remove evicts an image, and deletes its repository if it was the last.
+func (s *evictionScan) remove(ctx context.Context, img image) (err error) {
+	repo := s.pusher.Into(img.repository, systemCaller())
+	if img.Digest != "" {
+		if _, err = repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_EvictImage{
+			EvictImage: &metav1.EvictImage{Repository: img.repository, Digest: img.Digest.Bytes(), Judged: s.index},
 		}}); err == nil {
-			s.count(one.FetchedImage, -1)
+			s.count(img.FetchedImage, -1)
 			s.evictions.Add(1)
 		}
 	}
 	if err == nil {
-		err = s.removeIfEmpty(ctx, into, one.repository)
+		err = s.removeIfEmpty(ctx, repo, img.repository)
 	}
-	if meta.KindOf(err) == metav1.Kind_KIND_UNSPECIFIED || passing(err) {
+	if meta.KindOf(err) == metav1.Kind_KIND_UNSPECIFIED || isTransient(err) {
 		return err
 	}
-	return nil // it was pulled, pinned or deleted meanwhile
+	return nil // pulled, pinned or deleted in the meantime
 }
 
-// removeIfEmpty proposes nothing that would be refused. Nor what takes several steps: nothing could be fetched between them, and the
-// leader may die there. Garbage collection makes such a repository smaller.
-func (s *survey) removeIfEmpty(ctx context.Context, into *push.Repository, name string) error {
+// removeIfEmpty deletes an empty repository if a dry run succeeds. It skips a repository that would take several
+// commands, because nothing could be fetched between them and the leader might fail midway. Garbage collection shrinks
+// such a repository first.
+func (s *evictionScan) removeIfEmpty(ctx context.Context, repo *push.Repository, name string) error {
 	removal := &metav1.DeleteRepository{Repository: name, Limit: removalStep}
-	c := &metav1.Command{Envelope: fetcher().Envelope, Kind: &metav1.Command_DeleteRepository{DeleteRepository: removal}}
+	c := &metav1.Command{Envelope: systemCaller().Envelope, Kind: &metav1.Command_DeleteRepository{DeleteRepository: removal}}
 	var tried *metav1.Result
-	err := s.look(ctx, func(v *meta.View) (err error) {
+	err := s.viewLocal(ctx, func(v *meta.View) (err error) {
 		removal.Judged = v.Index()
 		tried, err = v.Try(c)
 		return err
 	})
-	if err == nil && tried.GetCount().GetRows() <= removalStep/2 { // room for layers that are arriving
-		_, err = into.Propose(ctx, c)
+	if err == nil && tried.GetCount().GetRows() <= removalStep/2 { // leave room for layers that are being downloaded
+		_, err = repo.Propose(ctx, c)
 	}
 	return err
 }

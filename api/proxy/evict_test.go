@@ -12,14 +12,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func digestOf(w *world, image remotetest.Image) meta.Digest {
+func digestOf(w *testCluster, image remotetest.Image) meta.Digest {
 	d, err := meta.ParseDigest(image.Digest.String())
 	w.must(err)
 	return d
 }
 
 func TestEvictionGoesByLastUseAndLeavesASharedLayer(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		n := w.nodes[0]
 		n.lead()
 		used, amd := w.up.AddImage("app", "used", []byte("shared")), w.up.AddImage("app", "", []byte("shared"), []byte("own"))
@@ -58,7 +58,7 @@ func TestEvictionGoesByLastUseAndLeavesASharedLayer(t *testing.T) {
 }
 
 func TestGarbageCollectionLeavesWhatIsPulledByDigest(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		image := w.up.AddImage("app", "")
 		w.nodes[0].pull(image.Digest.String(), image)
 		w.view(func(v *meta.View) {
@@ -70,7 +70,7 @@ func TestGarbageCollectionLeavesWhatIsPulledByDigest(t *testing.T) {
 }
 
 func TestNothingGoesForItsAgeWhileTheUpstreamIsAwayOrItIsPinned(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Hour) }))
 		image, pinned, n := w.up.AddImage("app", "v1"), w.up.AddImage("app", "v2", []byte("pinned")), w.nodes[0]
 		n.lead()
@@ -89,7 +89,7 @@ func TestNothingGoesForItsAgeWhileTheUpstreamIsAwayOrItIsPinned(t *testing.T) {
 }
 
 func TestARestoredClusterEvictsNothingUntilItIsResumed(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Minute) }))
 		image := w.up.AddImage("app", "v1")
 		w.nodes[0].pull("v1", image)
@@ -107,7 +107,7 @@ func TestARestoredClusterEvictsNothingUntilItIsResumed(t *testing.T) {
 }
 
 func TestARepositoryGoesWithItsLastImage(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Hour) }))
 		first, second, n := w.up.AddImage("app", "v1", []byte("first")), w.up.AddImage("app", "v2", []byte("second")), w.nodes[0]
 		after := func(d time.Duration, want string) {
@@ -129,13 +129,13 @@ func TestARepositoryGoesWithItsLastImage(t *testing.T) {
 }
 
 func TestBeyondItsSizeAProxyEvictsWhatWasPulledLongestAgo(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Size = 7 << 19 })) // three layers and a half
 		n := w.nodes[0]
 		n.lead()
 		var images []remotetest.Image
 		for i := range 3 {
-			images = append(images, w.up.AddImage("app", fmt.Sprint("v", i), noise(9), noise(byte(i))))
+			images = append(images, w.up.AddImage("app", fmt.Sprint("v", i), randomLayer(9), randomLayer(byte(i))))
 		}
 		held := func() string {
 			return fmt.Sprint(w.has(images[0].Descriptor), w.has(images[1].Descriptor), w.has(images[2].Descriptor))
@@ -151,7 +151,7 @@ func TestBeyondItsSizeAProxyEvictsWhatWasPulledLongestAgo(t *testing.T) {
 }
 
 func TestAnImageThatWasPulledSinceItWasJudgedStays(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		amd, n := w.up.AddImage("app", ""), w.nodes[0]
 		index := w.up.AddIndex("app", "v1", amd.Descriptor)
 		n.get(v1)
@@ -174,7 +174,7 @@ func TestAnImageThatWasPulledSinceItWasJudgedStays(t *testing.T) {
 }
 
 func TestTheLeadersSettingsDecideWhatTheirProxyIs(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		image := w.up.AddImage("app", "v1", []byte("layer"))
 		w.nodes[0].pull("v1", image)
 		w.nodes[0].want(201, http.MethodPost, "team/app/blobs/uploads/?from=hub/app&mount="+image.Layers[0].Digest.String())

@@ -14,7 +14,7 @@ func TestTheFirstPullThroughACacheIsHeldUntilTheScanIsDone(t *testing.T) {
 	for status, found := range map[int][]*metav1.Finding{
 		http.StatusOK: nil, http.StatusForbidden: {{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH}},
 	} {
-		run(t, func(w *world) {
+		run(t, func(w *testCluster) {
 			image, n := w.up.AddImage("app", "", []byte("layer")), w.nodes[0]
 			w.up.AddIndex("app", "v1", image.Descriptor)
 			w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "s"}}}}}))

@@ -10,95 +10,98 @@ import (
 )
 
 const (
-	// maxJobs bounds the jobs of one kind on a node, maxProxyJobs those of one proxy among them: an upstream that hangs leaves room.
+	// maxJobs limits the jobs of one kind on a node. maxProxyJobs limits one proxy's share, so a hanging upstream cannot
+	// block the others.
 	maxJobs, maxProxyJobs = 1024, 256
-	// maxLists bounds those of them that read a list at once: one may take many megabytes.
+	// maxLists limits one proxy's concurrent list requests of one kind, because a list may take many megabytes.
 	maxLists = 16
-	// rememberAbsent is for how long "not there" is said without asking again: it may be pushed next.
-	rememberAbsent = 5 * time.Second
-	// rememberFailure is the same for any other error.
-	rememberFailure = 2 * time.Second
-	// maxRemembered bounds the jobs of one kind that have ended and still answer. Each counts as jobWeight entries of a list.
-	maxRemembered, jobWeight = 20_000, 10
+	// notFoundTTL is how long "not found" is cached. It is short because the content may be pushed next.
+	notFoundTTL = 5 * time.Second
+	// errorTTL is how long any other error is cached.
+	errorTTL = 2 * time.Second
+	// maxCachedJobs limits the finished jobs of one kind whose results are cached. Each job weighs as much as jobWeight
+	// list entries.
+	maxCachedJobs, jobWeight = 20_000, 10
 )
 
-// job is work that all requests for the same thing share. It belongs to Run, and to none of them.
+// job is work shared by all requests for the same content. It runs under Run's context, not a request's.
 type job[T any] struct {
-	key   jobKey
-	began time.Time
-	share *share
-	// ready is closed when result may be read, done when the work has ended and err may.
+	key     jobKey
+	started time.Time
+	slots   *proxySlots
+	// ready is closed when result is usable early. done is closed when the work has finished and err is set.
 	ready, done chan struct{}
 	result      T
 	err         error
-	// show closes ready before the end.
-	show func()
+	// markReady closes ready.
+	markReady func()
 
-	// until and weight are guarded by jobs.mu, and set once it is remembered.
+	// until and weight are guarded by jobs.mu, and are set when the result is cached.
 	until  time.Time
 	weight int
 }
 
-// share is what the jobs of one kind and one proxy have in common, while there are any.
-type share struct {
+// proxySlots limits the running jobs of one kind and one proxy. It exists only while there are such jobs.
+type proxySlots struct {
 	// running is guarded by jobs.mu.
 	running int
-	// lists has a value for each that reads one.
+	// lists is a semaphore for list requests.
 	lists chan struct{}
-	// reporting has a value while a job reports a pull to the upstream.
+	// reporting is a semaphore for reporting pulls to the upstream.
 	reporting chan struct{}
 }
 
 type jobKey struct {
-	repository, what string
-	// revision is that of the proxy: a change of it counts at once.
+	repository, item string
+	// revision is the proxy's revision, so that a configuration change takes effect at once.
 	revision uint64
 }
 
-// jobs are those of one kind. The zero value is ready.
+// jobs deduplicates the jobs of one kind and caches their results. The zero value is ready to use.
 type jobs[T any] struct {
-	// weigh counts the entries of a result. Nil: results are not remembered, since the ledger has them.
+	// weigh returns the number of entries in a result. If it is nil, results are not cached, because they are in the
+	// metadata.
 	weigh func(T) int
-	// keep is how long a result is remembered. Default: listFresh.
-	keep time.Duration
+	// ttl is how long a result is cached. The default is listTTL.
+	ttl time.Duration
 
-	mu  sync.Mutex // guards what follows
+	mu  sync.Mutex // guards the fields below
 	all map[jobKey]*job[T]
-	// shares are by proxy, and total counts the jobs of all.
-	shares map[string]*share
-	total  int
-	// ended are remembered, oldest first, and have that weight.
+	// slots is keyed by proxy. total counts the running jobs of all proxies.
+	slots map[string]*proxySlots
+	total int
+	// ended holds the cached jobs, oldest first. weight is their total weight.
 	ended  []*job[T]
 	weight int
 }
 
-// join answers the job for something of a repository, and has Run begin it if there is none.
-func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, what string, work func(context.Context, *errand, *job[T]) error) (*job[T], error) {
-	key, proxy := jobKey{from.Repository, what, from.Proxy.GetSet().GetIndex()}, from.Proxy.GetRepositories()
+// join returns the job for an item of a repository. If there is none, it queues a new one for Run.
+func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, item string, work func(context.Context, *fetcher, *job[T]) error) (*job[T], error) {
+	key, proxy := jobKey{from.Repository, item, from.Proxy.GetSet().GetIndex()}, from.Proxy.GetRepositories()
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	if j := js.all[key]; j != nil && (j.until.IsZero() || time.Now().Before(j.until)) {
 		return j, nil
 	}
-	own := js.shares[proxy]
-	if own == nil {
-		own = &share{lists: make(chan struct{}, maxLists), reporting: make(chan struct{}, 1)}
+	slots := js.slots[proxy]
+	if slots == nil {
+		slots = &proxySlots{lists: make(chan struct{}, maxLists), reporting: make(chan struct{}, 1)}
 	}
-	if js.total >= maxJobs || own.running >= maxProxyJobs {
+	if js.total >= maxJobs || slots.running >= maxProxyJobs {
 		return nil, unavailable(from, "has too many pending requests from this node")
 	}
 	if js.all == nil {
-		js.all, js.shares = map[jobKey]*job[T]{}, map[string]*share{}
+		js.all, js.slots = map[jobKey]*job[T]{}, map[string]*proxySlots{}
 	}
-	j := &job[T]{key: key, began: time.Now(), share: own, ready: make(chan struct{}), done: make(chan struct{})}
-	j.show = sync.OnceFunc(func() { close(j.ready) })
-	js.all[key], js.shares[proxy] = j, own
-	own.running++
+	j := &job[T]{key: key, started: time.Now(), slots: slots, ready: make(chan struct{}), done: make(chan struct{})}
+	j.markReady = sync.OnceFunc(func() { close(j.ready) })
+	js.all[key], js.slots[proxy] = j, slots
+	slots.running++
 	js.total++
-	p.admitted <- func(ctx context.Context) {
-		e, err := p.errand(ctx, from)
+	p.queue <- func(ctx context.Context) {
+		e, err := p.newFetcher(ctx, from)
 		if err == nil {
-			err = e.told(ctx, work(ctx, e, j))
+			err = e.clientError(ctx, work(ctx, e, j))
 		}
 		j.err = err
 		js.end(j, from)
@@ -107,29 +110,29 @@ func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, what string, work func(con
 	return j, nil
 }
 
-// end remembers a job for a while, or forgets it.
+// end releases a job's slot and either caches or drops its result.
 func (js *jobs[T]) end(j *job[T], from *meta.Proxied) {
 	now := time.Now()
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	proxy := from.Proxy.GetRepositories()
 	js.total--
-	if j.share.running--; j.share.running == 0 {
-		delete(js.shares, proxy)
+	if j.slots.running--; j.slots.running == 0 {
+		delete(js.slots, proxy)
 	}
 	switch j.weight = jobWeight; {
 	case isUnknown(j.err):
-		j.until = now.Add(rememberAbsent)
+		j.until = now.Add(notFoundTTL)
 	case j.err != nil:
-		j.until = now.Add(rememberFailure)
+		j.until = now.Add(errorTTL)
 	case js.weigh != nil:
-		j.until, j.weight = now.Add(cmp.Or(js.keep, listFresh(from))), j.weight+js.weigh(j.result)
+		j.until, j.weight = now.Add(cmp.Or(js.ttl, listTTL(from))), j.weight+js.weigh(j.result)
 	default:
 		delete(js.all, j.key)
 		return
 	}
 	js.ended, js.weight = append(js.ended, j), js.weight+j.weight
-	for len(js.ended) > 1 && (js.weight > maxRemembered*jobWeight || !now.Before(js.ended[0].until)) {
+	for len(js.ended) > 1 && (js.weight > maxCachedJobs*jobWeight || !now.Before(js.ended[0].until)) {
 		oldest := js.ended[0]
 		js.ended[0], js.ended, js.weight = nil, js.ended[1:], js.weight-oldest.weight
 		if js.all[oldest.key] == oldest {
@@ -138,7 +141,7 @@ func (js *jobs[T]) end(j *job[T], from *meta.Proxied) {
 	}
 }
 
-// wait answers the result when the job has ended, or has shown it.
+// wait returns the result once the job is done or has marked it ready.
 func (j *job[T]) wait(ctx context.Context) (result T, err error) {
 	select {
 	case <-j.done:
@@ -155,9 +158,10 @@ func (j *job[T]) wait(ctx context.Context) (result T, err error) {
 	}
 }
 
-// within is wait for who has something else to answer. Patience counts from the job's beginning, so only its first requests wait.
-func (j *job[T]) within(ctx context.Context, from *meta.Proxied, patience time.Duration) (T, error) {
-	ctx, cancel := context.WithDeadlineCause(ctx, j.began.Add(patience), unavailable(from, "does not respond in time"))
+// waitAtMost is like wait, for callers that have a fallback. The timeout counts from the job's start, so later requests
+// do not wait.
+func (j *job[T]) waitAtMost(ctx context.Context, from *meta.Proxied, timeout time.Duration) (T, error) {
+	ctx, cancel := context.WithDeadlineCause(ctx, j.started.Add(timeout), unavailable(from, "does not respond in time"))
 	defer cancel()
 	return j.wait(ctx)
 }

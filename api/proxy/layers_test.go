@@ -20,22 +20,22 @@ import (
 )
 
 // stalling adds a layer of which the first GET stops in the middle until it is released.
-func (w *world) stalling() (d ocispec.Descriptor, content []byte, release func()) {
-	content, released := noise(1), make(chan struct{})
+func (w *testCluster) stalling() (d ocispec.Descriptor, content []byte, release func()) {
+	content, released := randomLayer(1), make(chan struct{})
 	w.up.Fail(http.MethodGet, "/blobs/", 1, remotetest.Stall(released))
 	return w.up.AddBlob("app", content), content, func() { close(released) }
 }
 
 // follow begins a pull and reads a quarter. end reads the rest.
-func (n *node) follow(repository string, d ocispec.Descriptor) (end func() answer) {
+func (n *node) follow(repository string, d ocispec.Descriptor) (end func() response) {
 	res, first := n.begin(http.MethodGet, blobPath(repository, d), nil), make([]byte, d.Size/4) //nolint:bodyclose // finish does
 	_, err := io.ReadFull(res.Body, first)
 	n.w.must(err)
-	return func() answer { return finish(res, first) }
+	return func() response { return finish(res, first) }
 }
 
 // isKept demands that a layer is served with no upstream.
-func (w *world) isKept(repository string, d ocispec.Descriptor) {
+func (w *testCluster) isKept(repository string, d ocispec.Descriptor) {
 	w.Helper()
 	time.Sleep(time.Minute)
 	defer w.up.Fail("", "", 0, remotetest.Down())()
@@ -43,10 +43,10 @@ func (w *world) isKept(repository string, d ocispec.Descriptor) {
 }
 
 func TestEachNodeServesALayerWhileItArrivesOnce(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		d, content, release := w.stalling()
 		w.up.AddBlob("other", content)
-		ends := []func() answer{w.nodes[0].follow("hub/app", d), w.nodes[0].follow("hub/other", d), w.nodes[1].follow("hub/app", d), w.nodes[2].follow("hub/other", d)}
+		ends := []func() response{w.nodes[0].follow("hub/app", d), w.nodes[0].follow("hub/other", d), w.nodes[1].follow("hub/app", d), w.nodes[2].follow("hub/other", d)}
 		time.Sleep(20 * time.Second) // longer than a lock lasts, and than readers wait for any other fill
 		release()
 		for i, end := range ends {
@@ -60,20 +60,20 @@ func TestEachNodeServesALayerWhileItArrivesOnce(t *testing.T) {
 
 func TestThirtyClientsAtOnceCauseOneDownloadWithAndWithoutRoomOnTheDisk(t *testing.T) {
 	for _, transit := range []int64{1 << 30, 1 << 10, 0} {
-		run(t, func(w *world) {
+		run(t, func(w *testCluster) {
 			w.up.Fail(http.MethodGet, "/blobs/", 0, remotetest.Slow(10*time.Second))
-			for _, content := range [][]byte{noise(1), {}} {
+			for _, content := range [][]byte{randomLayer(1), {}} {
 				d := w.up.AddBlob("app", content)
-				w.atOnce(10, func(n *node) { n.layer("hub/app", d) })
+				w.concurrently(10, func(n *node) { n.layer("hub/app", d) })
 				w.isKept("hub/app", d)
 				w.equal("downloads", w.up.Count(http.MethodGet, d.Digest.String()), min(len(content), 1))
 			}
-		}, func(w *world) { w.transit = transit })
+		}, func(w *testCluster) { w.transit = transit })
 	}
 }
 
 func TestAClientThatHangsUpDoesNotEndTheDownload(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		d, _, release := w.stalling()
 		w.nodes[0].begin(http.MethodGet, blobPath("hub/app", d), nil).Body.Close()
 		synctest.Wait()
@@ -83,8 +83,8 @@ func TestAClientThatHangsUpDoesNotEndTheDownload(t *testing.T) {
 }
 
 func TestAHeadFetchesNothing(t *testing.T) {
-	run(t, func(w *world) {
-		d := w.up.AddBlob("app", noise(1))
+	run(t, func(w *testCluster) {
+		d := w.up.AddBlob("app", randomLayer(1))
 		w.equal("length", w.nodes[0].want(200, http.MethodHead, blobPath("hub/app", d)).Header.Get("Content-Length"), d.Size)
 		time.Sleep(time.Minute)
 		w.equal("downloads", w.up.Count(http.MethodGet, "/blobs/"), 0)
@@ -92,7 +92,7 @@ func TestAHeadFetchesNothing(t *testing.T) {
 }
 
 // ranges collects the Range of each GET of a layer that no earlier fault answers.
-func (w *world) ranges() *[]string {
+func (w *testCluster) ranges() *[]string {
 	all := new([]string)
 	w.up.Fail(http.MethodGet, "/blobs/", 0, func(out http.ResponseWriter, r *http.Request, next http.Handler) {
 		*all = append(*all, r.Header.Get("Range"))
@@ -102,46 +102,46 @@ func (w *world) ranges() *[]string {
 }
 
 func TestWhenTheFetchingNodeDiesAnotherGoesOnFromItsByte(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		d, content, _ := w.stalling()
-		asked := w.ranges()
+		pinged := w.ranges()
 		first, second := w.nodes[0].follow("hub/app", d), w.nodes[1].follow("hub/app", d)
 		time.Sleep(time.Second)
-		began := time.Now()
+		started := time.Now()
 		w.nodes[0].kill()
-		w.equal("cut on the dead node", first().cut, true)
+		w.equal("cut on the dead node", first().truncated, true)
 		w.equal("whole on the other", bytes.Equal(second().body, content), true)
-		if took := time.Since(began); took > 7*time.Second {
+		if took := time.Since(started); took > 7*time.Second {
 			w.Errorf("the dead node has held it up for %v", took)
 		}
 		w.isKept("hub/app", d)
-		w.equal("further requests", *asked, "[bytes=524288-]")
+		w.equal("further requests", *pinged, "[bytes=524288-]")
 	})
 }
 
 func TestHalfALayerIsContinued(t *testing.T) {
-	run(t, func(w *world) {
-		d := w.up.AddBlob("app", noise(1))
+	run(t, func(w *testCluster) {
+		d := w.up.AddBlob("app", randomLayer(1))
 		w.up.Fail(http.MethodGet, "/blobs/", 1, remotetest.Half())
 		w.up.Fail(http.MethodGet, "/blobs/", 3, remotetest.Down())
-		asked := w.ranges()
+		pinged := w.ranges()
 		w.nodes[0].layer("hub/app", d)
 		w.isKept("hub/app", d)
-		w.equal("the last request", *asked, fmt.Sprintf("[bytes=%d-]", d.Size/2))
+		w.equal("the last request", *pinged, fmt.Sprintf("[bytes=%d-]", d.Size/2))
 	})
 }
 
 func TestAnUpstreamThatStaysAwayCutsItsClientsAndLeavesNothingBehind(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		d, _, _ := w.stalling()
-		ends := []func() answer{w.nodes[0].follow("hub/app", d), w.nodes[1].follow("hub/app", d)}
+		ends := []func() response{w.nodes[0].follow("hub/app", d), w.nodes[1].follow("hub/app", d)}
 		mend := w.up.Fail("", "", 0, remotetest.Down())
 		for _, end := range ends {
-			w.equal("cut", end().cut, true)
+			w.equal("cut", end().truncated, true)
 		}
 		mend()
 		time.Sleep(2 * time.Second)
-		w.atOnce(1, func(n *node) { n.layer("hub/app", d) })
+		w.concurrently(1, func(n *node) { n.layer("hub/app", d) })
 	})
 }
 
@@ -149,8 +149,8 @@ func TestAnUpstreamThatStaysAwayCutsItsClientsAndLeavesNothingBehind(t *testing.
 func TestWrongBytesNeverEndAsASuccess(t *testing.T) {
 	for _, transit := range []int64{1 << 30, 0} {
 		for _, resumed := range []bool{false, true} {
-			run(t, func(w *world) {
-				d := w.up.AddBlob("app", noise(1))
+			run(t, func(w *testCluster) {
+				d := w.up.AddBlob("app", randomLayer(1))
 				mend := w.up.Fail(http.MethodGet, "/blobs/", 0, func(out http.ResponseWriter, r *http.Request, next http.Handler) {
 					lie := http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) { remotetest.Lie()(out, r, next) })
 					if resumed && r.Header.Get("Range") == "" {
@@ -161,8 +161,8 @@ func TestWrongBytesNeverEndAsASuccess(t *testing.T) {
 					remotetest.Stall(late)(out, r, lie)
 				})
 				for _, part := range []string{"", "bytes=0-9", "bytes=100-800000", "bytes=100-", "bytes=0-9,700000-800000"} {
-					w.atOnce(1, func(n *node) {
-						if a := n.do(http.MethodGet, blobPath("hub/app", d), "Range", part); !a.cut && a.StatusCode != 503 {
+					w.concurrently(1, func(n *node) {
+						if a := n.do(http.MethodGet, blobPath("hub/app", d), "Range", part); !a.truncated && a.StatusCode != 503 {
 							w.Errorf("transit %d, resumed %v, %q on %s: %d", transit, resumed, part, n.id, a.StatusCode)
 						}
 					})
@@ -170,17 +170,17 @@ func TestWrongBytesNeverEndAsASuccess(t *testing.T) {
 				}
 				mend()
 				w.nodes[0].layer("hub/app", d)
-			}, func(w *world) { w.transit = transit })
+			}, func(w *testCluster) { w.transit = transit })
 		}
 	}
 }
 
 func TestRangesOfAColdLayerAreRight(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		for i, span := range [][2]int{{0, 0}, {5, 300_000}, {900_000, 1<<20 + 76}} {
-			content := noise(byte(i))
+			content := randomLayer(byte(i))
 			d := w.up.AddBlob("app", content)
-			w.atOnce(1, func(n *node) {
+			w.concurrently(1, func(n *node) {
 				a := n.want(206, http.MethodGet, blobPath("hub/app", d), "Range", fmt.Sprintf("bytes=%d-%d", span[0], span[1]))
 				w.equal(fmt.Sprint(span), bytes.Equal(a.body, content[span[0]:span[1]+1]), true)
 			})
@@ -191,9 +191,9 @@ func TestRangesOfAColdLayerAreRight(t *testing.T) {
 
 // TestADigestIsNotServedForBeingNamed (PROXY-5), also by an upstream that claims to have it.
 func TestADigestIsNotServedForBeingNamed(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories = "team/**" }))
-		image, n := w.up.AddImage("app", "v1", noise(1)), w.nodes[0]
+		image, n := w.up.AddImage("app", "v1", randomLayer(1)), w.nodes[0]
 		n.pull("v1", image)
 		w.up.AddManifest("other", "v1", image.MediaType, image.Body)
 		for _, repository := range []string{"hub/other", "team/other"} {
@@ -203,7 +203,7 @@ func TestADigestIsNotServedForBeingNamed(t *testing.T) {
 		n.want(404, http.MethodGet, "hub/third/manifests/"+image.Digest.String())
 
 		time.Sleep(time.Minute)
-		w.up.AddBlob("other", noise(1))
+		w.up.AddBlob("other", randomLayer(1))
 		w.up.Fail(http.MethodGet, "/blobs/", 0, remotetest.Status(500))
 		n.want(503, http.MethodGet, blobPath("team/other", image.Layers[0]))
 		n.layer("hub/other", image.Layers[0])
@@ -211,20 +211,20 @@ func TestADigestIsNotServedForBeingNamed(t *testing.T) {
 }
 
 func TestALayerThatCannotBeKeptIsServedFromOneDownload(t *testing.T) {
-	for name, hinder := range map[string]func(*world){
-		"a full store": func(w *world) { w.store.Set(blobstest.Fault{Action: "write", Before: blobs.ErrNoRoom}) },
-		"a dead store": func(w *world) { w.store.Set(blobstest.Fault{Action: "writer", Before: blobs.ErrUnavailable}) },
-		"a quota": func(w *world) {
+	for name, hinder := range map[string]func(*testCluster){
+		"a full store": func(w *testCluster) { w.store.Set(blobstest.Fault{Action: "write", Before: blobs.ErrNoRoom}) },
+		"a dead store": func(w *testCluster) { w.store.Set(blobstest.Fault{Action: "writer", Before: blobs.ErrUnavailable}) },
+		"a quota": func(w *testCluster) {
 			w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: &metav1.SetQuota{Project: "hub", Quota: &metav1.Quota{Bytes: 1000, Tags: 1}}}}))
 			w.up.AddImage("app", "v0")
 			w.nodes[0].get("hub/app/manifests/v0")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, func(w *world) {
+			run(t, func(w *testCluster) {
 				hinder(w)
-				image := w.up.AddImage("app", "v1", noise(1))
-				w.atOnce(3, func(n *node) { n.get(v1); n.layer("hub/app", image.Layers[0]) })
+				image := w.up.AddImage("app", "v1", randomLayer(1))
+				w.concurrently(3, func(n *node) { n.get(v1); n.layer("hub/app", image.Layers[0]) })
 				w.equal("downloads", w.up.Count(http.MethodGet, image.Layers[0].Digest.String()), 1)
 				time.Sleep(time.Minute)
 				var unkept uint64
@@ -238,7 +238,7 @@ func TestALayerThatCannotBeKeptIsServedFromOneDownload(t *testing.T) {
 }
 
 func TestALeaderThatDiesAtTheCommitCostsNoSecondDownload(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		var commits atomic.Int64
 		refuse := func(c *metav1.Command) error {
 			if c.GetCommitUpload() != nil && commits.Add(1) == 1 {
@@ -246,8 +246,8 @@ func TestALeaderThatDiesAtTheCommitCostsNoSecondDownload(t *testing.T) {
 			}
 			return nil
 		}
-		w.refuse.Store(&refuse)
-		d := w.up.AddBlob("app", noise(1))
+		w.reject.Store(&refuse)
+		d := w.up.AddBlob("app", randomLayer(1))
 		w.nodes[0].layer("hub/app", d)
 		w.isKept("hub/app", d)
 		w.equal("downloads", w.up.Count(http.MethodGet, "/blobs/"), 1)
@@ -255,8 +255,8 @@ func TestALeaderThatDiesAtTheCommitCostsNoSecondDownload(t *testing.T) {
 }
 
 func TestALayerThatTheStoreHasLostIsFetchedAgain(t *testing.T) {
-	run(t, func(w *world) {
-		d := w.up.AddBlob("app", noise(1))
+	run(t, func(w *testCluster) {
+		d := w.up.AddBlob("app", randomLayer(1))
 		w.nodes[0].layer("hub/app", d)
 		synctest.Wait()
 		for object := range w.store.List(w.Context(), "", "") {

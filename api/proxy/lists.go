@@ -14,25 +14,25 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Lists are the upstream's, and are not kept in the ledger. When it cannot be asked, the caller lists what was fetched: only that
-// could be pulled anyway.
+// Tag and referrer lists come from the upstream and are not stored in the metadata. If the upstream is unavailable, the
+// caller lists the cached content, which is all that could be pulled anyway.
 
 const (
-	// listPatience is how long a list waits for the upstream if a part of it is here. A long one has many pages.
-	listPatience = 10 * time.Second
-	// maxTags bounds a list of tags.
+	// listWait is how long a request waits for the upstream if a partial list is cached. A long list takes many pages.
+	listWait = 10 * time.Second
+	// maxTags limits the length of a tag list.
 	maxTags = 200_000
 )
 
-// listFresh is for how long a node answers with the list that it has: at least while a client turns the pages.
-func listFresh(from *meta.Proxied) time.Duration {
+// listTTL returns how long a node caches a list. The minimum lets a client page through it.
+func listTTL(from *meta.Proxied) time.Duration {
 	return min(max(time.Duration(from.Proxy.GetFresh()), 5*time.Second), time.Minute)
 }
 
-// Tags answers the upstream's tags in byte order; they must not be changed. here says that the caller has some of its own: with a
-// Doubt it is to answer those.
-func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, here bool) ([]string, Doubt, error) {
-	return listed(ctx, p, &p.tagLists, from, "", here, func(ctx context.Context, e *errand) (tags []string, err error) {
+// Tags returns the upstream's tags in byte order. The caller must not modify them. cached says that the caller has local
+// tags, which it should serve if a Doubt is returned.
+func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, cached bool) ([]string, Doubt, error) {
+	return fetchList(ctx, p, &p.tagLists, from, "", cached, func(ctx context.Context, e *fetcher) (tags []string, err error) {
 		for tag, failed := range e.client.Tags(ctx, from.Upstream) {
 			if err = failed; len(tags) == maxTags {
 				return nil, unavailable(from, fmt.Sprintf("has more than %d tags there, which is more than are listed", maxTags))
@@ -42,32 +42,33 @@ func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, here bool) ([]stri
 			}
 		}
 		slices.Sort(tags)
-		return slices.Compact(tags), e.asked(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
+		return slices.Compact(tags), e.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
 	})
 }
 
-// Referrers is Tags for what refers to a manifest, by digest. A repository that the upstream does not have has none. One
-// that it refuses to speak of may have some, and an empty list would say that an image is not signed.
-func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.Digest, here bool) ([]ocispec.Descriptor, Doubt, error) {
-	all, doubt, err := listed(ctx, p, &p.referrers, from, string(subject), here, func(ctx context.Context, e *errand) ([]ocispec.Descriptor, error) {
+// Referrers is like Tags for the referrers of a manifest, sorted by digest. A repository that the upstream lacks has
+// none. If the upstream denies access, Referrers returns an error, because an empty list would claim that the image is
+// unsigned.
+func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.Digest, cached bool) ([]ocispec.Descriptor, Doubt, error) {
+	all, doubt, err := fetchList(ctx, p, &p.referrers, from, string(subject), cached, func(ctx context.Context, e *fetcher) ([]ocispec.Descriptor, error) {
 		all, err := e.client.Referrers(ctx, from.Upstream, godigest.Digest(subject.String()))
 		all = slices.DeleteFunc(all, func(d ocispec.Descriptor) bool {
 			_, err := meta.ParseDigest(d.Digest.String())
 			return err != nil
 		})
 		slices.SortFunc(all, func(a, b ocispec.Descriptor) int { return cmp.Compare(a.Digest, b.Digest) })
-		return all, e.asked(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
+		return all, e.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
 	})
 	switch {
-	case absent(err):
+	case isAbsentUpstream(err):
 		return nil, Doubt{}, nil
-	case isUnknown(err): // and 404 would say that there is no such API
+	case isUnknown(err): // a 404 would mean that the referrers API is unsupported
 		return nil, Doubt{}, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "%v", err)
 	}
 	return all, doubt, err
 }
 
-// weighReferrers counts as one entry what takes the memory of a long tag.
+// weighReferrers estimates the memory of a referrers list, in units of one long tag.
 func weighReferrers(all []ocispec.Descriptor) (weight int) {
 	const entry = 128
 	for _, d := range all {
@@ -79,19 +80,19 @@ func weighReferrers(all []ocispec.Descriptor) (weight int) {
 	return weight
 }
 
-func listed[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.Proxied, what string, here bool,
-	ask func(context.Context, *errand) ([]T, error),
+func fetchList[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.Proxied, item string, cached bool,
+	request func(context.Context, *fetcher) ([]T, error),
 ) (list []T, _ Doubt, err error) {
-	j, err := js.join(p, from, what, func(ctx context.Context, e *errand, j *job[[]T]) error {
-		ctx, cancel := context.WithTimeout(ctx, askTime)
+	j, err := js.join(p, from, item, func(ctx context.Context, e *fetcher, j *job[[]T]) error {
+		ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 		defer cancel()
 		select {
-		case j.share.lists <- struct{}{}:
-			defer func() { <-j.share.lists }()
+		case j.slots.lists <- struct{}{}:
+			defer func() { <-j.slots.lists }()
 		case <-ctx.Done():
 			return unavailable(from, "has too many pending list requests from this node")
 		}
-		list, err := ask(ctx, e)
+		list, err := request(ctx, e)
 		if err == nil {
 			j.result = list
 		}
@@ -99,13 +100,13 @@ func listed[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.Prox
 	})
 	switch {
 	case err != nil:
-	case here:
-		list, err = j.within(ctx, from, listPatience)
+	case cached:
+		list, err = j.waitAtMost(ctx, from, listWait)
 	default:
 		list, err = j.wait(ctx)
 	}
-	if err == nil || ctx.Err() != nil || absent(err) || !here {
+	if err == nil || ctx.Err() != nil || isAbsentUpstream(err) || !cached {
 		return list, Doubt{}, err
 	}
-	return nil, p.doubt(fmt.Errorf("%w, so only what was fetched is listed", err), 0), nil
+	return nil, p.markStale(fmt.Errorf("%w, so only what was fetched is listed", err), 0), nil
 }

@@ -12,77 +12,80 @@ import (
 )
 
 const (
-	// tagPatience is how long a tag that is here waits for the upstream's word. Its job goes on.
-	tagPatience = 2 * time.Second
-	// askTime bounds a job that fetches no layer. It ends before containerd gives up on the header of an answer, at 30 s.
-	askTime = 25 * time.Second
-	// noteEvery is how often the ledger hears that a tag was confirmed, if the proxy asks at every pull.
-	noteEvery = time.Minute
-	// skew is how far the leader's clock may be ahead of this node's. A confirmation that lies further ahead counts as old.
-	skew = 5 * time.Second
-	// tagTries is how often a tag is asked for that moves while it is fetched.
+	// tagWait is how long a request for a cached tag waits for revalidation. The job continues afterwards.
+	tagWait = 2 * time.Second
+	// upstreamTimeout limits a job that fetches no layer. It is below containerd's response header timeout of 30 seconds.
+	upstreamTimeout = 25 * time.Second
+	// confirmInterval is how often a tag's revalidation is recorded if the proxy revalidates on every pull.
+	confirmInterval = time.Minute
+	// maxClockSkew is how far the leader's clock may be ahead of this node's. A revalidation further in the future counts
+	// as expired.
+	maxClockSkew = 5 * time.Second
+	// tagTries limits the attempts to fetch a tag that keeps changing.
 	tagTries = 3
 )
 
-// Doubt marks an answer that the upstream has not confirmed. The zero value is none.
+// Doubt marks a response as stale, because the upstream could not confirm it. The zero value means not stale.
 type Doubt struct {
-	// Why is a sentence for the client.
+	// Why is the reason, as a sentence for the client.
 	Why string
-	// Age is how long ago the upstream last confirmed it; 0 where that is not known.
+	// Age is the time since the upstream last confirmed the content, or 0 if unknown.
 	Age time.Duration
 }
 
-func (p *Proxy) doubt(why error, age time.Duration) Doubt {
+func (p *Proxy) markStale(cause error, age time.Duration) Doubt {
 	p.stale.Add(1)
-	return Doubt{why.Error(), age}
+	return Doubt{cause.Error(), age}
 }
 
 func ageOf(tag *metav1.Tag) time.Duration { return time.Since(time.Unix(0, meta.Confirmed(tag))) }
 
-// Fresh says whether a tag, which may be nil, is served without asking the upstream (PROXY-6).
+// Fresh reports whether a tag can be served without revalidation (PROXY-6). tag may be nil.
 func Fresh(from *meta.Proxied, tag *metav1.Tag) bool {
 	age, fresh := ageOf(tag), time.Duration(from.Proxy.GetFresh())
-	return tag != nil && fresh > 0 && age < fresh && age > -skew
+	return tag != nil && fresh > 0 && age < fresh && age > -maxClockSkew
 }
 
-// Tag answers the manifest of a tag that is not Fresh, and fetches it if need be. here is the tag's row, nil if there is none.
-func (p *Proxy) Tag(ctx context.Context, from *meta.Proxied, tag string, here *metav1.Tag) (d meta.Digest, _ Doubt, err error) {
-	j, err := p.tags.join(p, from, tag, func(ctx context.Context, e *errand, j *job[meta.Digest]) (err error) {
+// Tag revalidates a tag that is not Fresh and returns its digest, fetching the manifest if necessary. cached is the tag's
+// row, or nil.
+func (p *Proxy) Tag(ctx context.Context, from *meta.Proxied, tag string, cached *metav1.Tag) (d meta.Digest, _ Doubt, err error) {
+	j, err := p.tags.join(p, from, tag, func(ctx context.Context, e *fetcher, j *job[meta.Digest]) (err error) {
 		j.result, err = e.revalidate(ctx, tag)
 		return err
 	})
-	age, limit := max(ageOf(here), 0), time.Duration(from.Proxy.GetStale())
-	usable := here != nil && (limit == 0 || age < limit)
+	age, limit := max(ageOf(cached), 0), time.Duration(from.Proxy.GetStale())
+	usable := cached != nil && (limit == 0 || age < limit)
 	switch {
 	case err != nil:
 	case usable:
-		d, err = j.within(ctx, from, tagPatience)
+		d, err = j.waitAtMost(ctx, from, tagWait)
 	default:
 		d, err = j.wait(ctx)
 	}
 	switch {
-	case err == nil || ctx.Err() != nil || absent(err) || here == nil:
+	case err == nil || ctx.Err() != nil || isAbsentUpstream(err) || cached == nil:
 		return d, Doubt{}, err
-	case usable || keptHere(err):
-		return meta.Digest(here.GetDigest()), p.doubt(err, age), nil
-	case errors.As(err, new(limited)):
+	case usable || isBlockedLocally(err):
+		return meta.Digest(cached.GetDigest()), p.markStale(err, age), nil
+	case errors.As(err, new(rateLimitedError)):
 		return "", Doubt{}, err
 	}
 	return "", Doubt{}, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY,
 		"tag %s: was last confirmed %s ago, and is served for %s: %v", tag, age.Round(time.Second), limit, err)
 }
 
-// keptHere says whether a rule of this cluster keeps a tag as it is, whatever the upstream says (META-10, META-13, META-15).
-func keptHere(err error) bool {
+// isBlockedLocally reports whether tag protection, a pin or a freeze prevents following the upstream (META-10, META-13,
+// META-15).
+func isBlockedLocally(err error) bool {
 	noun := meta.NounOf(err)
 	return meta.KindOf(err) == metav1.Kind_KIND_IMMUTABLE || noun == metav1.Noun_NOUN_PIN || noun == metav1.Noun_NOUN_FREEZE
 }
 
-// errMoved is a tag that changed, here or there, while it was fetched.
+// errMoved means that a tag changed, locally or upstream, during the fetch.
 var errMoved = errors.New("the tag moves while it is fetched")
 
-func (e *errand) revalidate(ctx context.Context, tag string) (d meta.Digest, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+func (e *fetcher) revalidate(ctx context.Context, tag string) (d meta.Digest, err error) {
+	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 	defer cancel()
 	for range tagTries {
 		if d, err = e.resolve(ctx, tag); !errors.Is(err, errMoved) {
@@ -92,21 +95,21 @@ func (e *errand) revalidate(ctx context.Context, tag string) (d meta.Digest, err
 	return d, err
 }
 
-// resolve asks by HEAD, which Docker Hub does not count as a pull, and fetches by digest.
-func (e *errand) resolve(ctx context.Context, tag string) (meta.Digest, error) {
+// resolve resolves a tag with HEAD, which Docker Hub does not count as a pull, and then fetches the manifest by digest.
+func (e *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) {
 	var row *metav1.Tag
-	err := e.look(ctx, func(v *meta.View) (err error) {
+	err := e.viewLocal(ctx, func(v *meta.View) (err error) {
 		row, err = v.Tag(e.from.Repository, tag)
-		_, err = there(err)
+		_, err = exists(err)
 		return err
 	})
-	if err != nil || Fresh(e.from, row) { // another job has just ended, or another node's
+	if err != nil || Fresh(e.from, row) { // another job, perhaps on another node, has just revalidated it
 		return meta.Digest(row.GetDigest()), err
 	}
 	head, err := e.client.HeadManifest(ctx, e.from.Upstream, tag)
-	if err = e.asked(ctx, metav1.Noun_NOUN_TAG, "tag "+tag, err); absent(err) && row != nil {
-		if refusal := e.follow(ctx, tag, row, ""); refusal != nil { // or the next outage would bring it back
-			return "", refusal
+	if err = e.upstreamError(ctx, metav1.Noun_NOUN_TAG, "tag "+tag, err); isAbsentUpstream(err) && row != nil {
+		if updateErr := e.updateTag(ctx, tag, row, ""); updateErr != nil { // delete the tag, or the next outage would serve it again
+			return "", updateErr
 		}
 	}
 	if err != nil {
@@ -116,7 +119,7 @@ func (e *errand) resolve(ctx context.Context, tag string) (meta.Digest, error) {
 	if err != nil {
 		return "", unavailable(e.from, "names tag "+tag+" by a digest that is not supported")
 	}
-	if d == meta.Digest(row.GetDigest()) && e.from.Proxy.GetFresh() == 0 && ageOf(row).Abs() < noteEvery {
+	if d == meta.Digest(row.GetDigest()) && e.from.Proxy.GetFresh() == 0 && ageOf(row).Abs() < confirmInterval {
 		return d, nil
 	}
 	if d != meta.Digest(row.GetDigest()) {
@@ -126,32 +129,34 @@ func (e *errand) resolve(ctx context.Context, tag string) (meta.Digest, error) {
 			return "", err
 		}
 	}
-	return d, e.follow(ctx, tag, row, d)
+	return d, e.updateTag(ctx, tag, row, d)
 }
 
-// follow tells the ledger what the upstream has said. The client is served although that fails, unless the tag is not to follow.
-func (e *errand) follow(ctx context.Context, tag string, row *metav1.Tag, d meta.Digest) error {
-	_, err := e.into.Propose(ctx, &metav1.Command{Kind: &metav1.Command_FollowTag{FollowTag: &metav1.FollowTag{
+// updateTag records the upstream's value of a tag; an empty d deletes it. It returns an error only if a local rule blocks
+// the change or the tag has moved. After other failures the client is still served.
+func (e *fetcher) updateTag(ctx context.Context, tag string, row *metav1.Tag, d meta.Digest) error {
+	_, err := e.repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_FollowTag{FollowTag: &metav1.FollowTag{
 		Repository: e.from.Repository, Tag: tag, Digest: d.Bytes(), Before: row.GetDigest(),
 	}}})
 	switch {
-	case err == nil || keptHere(err):
+	case err == nil || isBlockedLocally(err):
 		return err
 	case meta.KindOf(err) == metav1.Kind_KIND_PRECONDITION || isUnknown(err):
 		return errMoved
 	}
-	e.notKept(ctx, "tag "+tag, err)
+	e.reportNotStored(ctx, "tag "+tag, err)
 	return nil
 }
 
-func (e *errand) notKept(ctx context.Context, what string, why error) {
+func (e *fetcher) reportNotStored(ctx context.Context, item string, cause error) {
 	if !errors.Is(ctx.Err(), context.Canceled) {
-		e.unkept.Add(1)
-		e.cfg.Log.WarnContext(ctx, "a pull-through cache could not store the fetched content, and will fetch it again", "repository", e.from.Repository, "what", what, "error", why)
+		e.notStored.Add(1)
+		e.cfg.Log.WarnContext(ctx, "a pull-through cache could not store the fetched content, and will fetch it again", "repository", e.from.Repository, "what", item, "error", cause)
 	}
 }
 
-// Manifest returns when the repository has a manifest, as it is upstream. It does not wait for the manifest's layers or platforms.
+// Manifest fetches a manifest, unmodified, unless the repository has it. It does not wait for the manifest's layers or
+// platforms.
 func (p *Proxy) Manifest(ctx context.Context, from *meta.Proxied, d meta.Digest) error {
 	err := p.manifest(ctx, from, d)
 	if err == nil {
@@ -161,20 +166,20 @@ func (p *Proxy) Manifest(ctx context.Context, from *meta.Proxied, d meta.Digest)
 }
 
 func (p *Proxy) manifest(ctx context.Context, from *meta.Proxied, d meta.Digest) error {
-	j, err := p.manifests.join(p, from, string(d), func(ctx context.Context, e *errand, j *job[struct{}]) error {
-		ctx, cancel := context.WithTimeout(ctx, askTime)
+	j, err := p.manifests.join(p, from, string(d), func(ctx context.Context, e *fetcher, j *job[struct{}]) error {
+		ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 		defer cancel()
-		t := turn{errand: e, lock: lockName(from.Repository, d), had: func(v *meta.View) (bool, error) {
+		t := fetchLock{fetcher: e, lock: lockName(from.Repository, d), present: func(v *meta.View) (bool, error) {
 			row, err := v.Manifest(from.Repository, d)
 			if row.GetLarge() {
-				_, err = v.BlobLocation(d) // one that is lost is fetched again (BLOB-7)
+				_, err = v.BlobLocation(d) // a lost body is fetched again (BLOB-7)
 			}
-			return there(err)
+			return exists(err)
 		}}
-		return t.take(ctx, func() error {
+		return t.fetchOnce(ctx, func() error {
 			err := e.fetchManifest(ctx, d)
 			if err == nil {
-				j.show() // nobody waits for the lock's release
+				j.markReady() // clients need not wait for the lock's release
 			}
 			return err
 		})
@@ -185,25 +190,26 @@ func (p *Proxy) manifest(ctx context.Context, from *meta.Proxied, d meta.Digest)
 	return err
 }
 
-func (e *errand) fetchManifest(ctx context.Context, d meta.Digest) error {
-	what := "manifest " + d.String()
+func (e *fetcher) fetchManifest(ctx context.Context, d meta.Digest) error {
+	item := "manifest " + d.String()
 	got, err := e.client.GetManifest(ctx, e.from.Upstream, d.String())
-	if err := e.asked(ctx, metav1.Noun_NOUN_MANIFEST, what, err); err != nil {
+	if err := e.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, item, err); err != nil {
 		return err
 	}
 	e.manifestCount.fetched.Add(uint64(len(got.Body)))
 	m, err := push.ParseManifest(d, got.MediaType, got.Body)
 	if err != nil {
-		return unavailable(e.from, fmt.Sprintf("has %s in a form that is not accepted here: %v", what, err))
+		return unavailable(e.from, fmt.Sprintf("has %s in a form that is not accepted here: %v", item, err))
 	}
-	return persist(ctx, func() error { return e.into.Put(ctx, m, nil, nil) }, func() bool { return true })
+	return retryPush(ctx, func() error { return e.repo.Put(ctx, m, nil, nil) }, func() bool { return true })
 }
 
-// persist repeats a push that a change of the leader, or a moment of the store, has ended, while its bytes are at hand.
-func persist(ctx context.Context, keep func() error, atHand func() bool) (err error) {
+// retryPush retries a push after transient errors, such as a leader change or a brief store outage, while canRetry
+// returns true.
+func retryPush(ctx context.Context, attempt func() error, canRetry func() bool) (err error) {
 	const tries = 3
 	for i := 1; ; i++ {
-		if err = keep(); i == tries || !passing(err) || !atHand() || !sleep(ctx, time.Duration(i)*time.Second) {
+		if err = attempt(); i == tries || !isTransient(err) || !canRetry() || !sleep(ctx, time.Duration(i)*time.Second) {
 			return err
 		}
 	}

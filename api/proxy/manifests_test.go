@@ -20,7 +20,7 @@ import (
 const v1 = "hub/app/manifests/v1"
 
 func TestAFreshTagAndAKnownDigestCostNothing(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		image := w.up.AddImage("app", "v1", []byte("layer"))
 		w.nodes[0].pull("v1", image)
 		calls, writes := len(w.up.Requests()), w.writes.Load()
@@ -34,15 +34,15 @@ func TestAFreshTagAndAKnownDigestCostNothing(t *testing.T) {
 }
 
 func TestAnOldTagCostsOneHeadAndFollowsTheUpstream(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		first := w.up.AddImage("app", "v1", []byte("first"))
 		w.up.Fail(http.MethodHead, "/manifests/", 0, remotetest.Slow(time.Second))
-		w.atOnce(10, func(n *node) { w.equal("cold", n.get(v1).digest(), first.Digest) })
+		w.concurrently(10, func(n *node) { w.equal("cold", n.get(v1).digest(), first.Digest) })
 		w.equal("GETs for thirty clients on three nodes", w.up.Count(http.MethodGet, "/manifests/"), 1)
 
 		time.Sleep(fresh)
 		heads := w.up.Count(http.MethodHead, "")
-		w.atOnce(10, func(*node) { w.equal("marked", w.nodes[0].get(v1).marked(), false) })
+		w.concurrently(10, func(*node) { w.equal("marked", w.nodes[0].get(v1).isStale(), false) })
 		w.nodes[1].get(v1)
 		w.equal("HEADs", w.up.Count(http.MethodHead, "")-heads, 1)
 		w.equal("GETs", w.up.Count(http.MethodGet, "/manifests/"), 1)
@@ -56,7 +56,7 @@ func TestAnOldTagCostsOneHeadAndFollowsTheUpstream(t *testing.T) {
 }
 
 func TestAProxyThatAsksAtEveryPullSeldomWrites(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Fresh = 0 }))
 		w.up.AddImage("app", "v1")
 		w.nodes[0].get(v1)
@@ -82,19 +82,19 @@ func TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404(t *testing.
 		"429": {remotetest.Limit(time.Hour), 429}, "401": {remotetest.Status(401), 503},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, func(w *world) {
+			run(t, func(w *testCluster) {
 				image, other, n := w.up.AddImage("app", "v1", []byte("here")), w.up.AddImage("app", "v2", []byte("there")), w.nodes[0]
 				n.pull("v1", image)
 				w.up.Fail("", "", 0, c.fault)
 				time.Sleep(time.Hour)
-				began := time.Now()
+				started := time.Now()
 				a := n.get(v1)
-				if !a.marked() || a.Header.Get("Age") != "3600" || time.Since(began) > 2*time.Second {
-					w.Errorf("after %v: %v", time.Since(began), a.Header)
+				if !a.isStale() || a.Header.Get("Age") != "3600" || time.Since(started) > 2*time.Second {
+					w.Errorf("after %v: %v", time.Since(started), a.Header)
 				}
-				began = time.Now()
+				started = time.Now()
 				n.pull("v1", image)
-				w.equal("the wait of the next pull", time.Since(began), "0s")
+				w.equal("the wait of the next pull", time.Since(started), "0s")
 				for _, path := range []string{"hub/app/manifests/v2", manifestPath(other.Descriptor), blobPath("hub/app", other.Layers[0]),
 					"hub/app/referrers/" + image.Digest.String(), "hub/other/tags/list"} {
 					status := c.status
@@ -107,7 +107,7 @@ func TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404(t *testing.
 					}
 				}
 				a = n.get("hub/app/tags/list")
-				w.equal("tags", fmt.Sprint(a.marked(), " ", string(a.body)), `true {"name":"hub/app","tags":["v1"]}`+"\n")
+				w.equal("tags", fmt.Sprint(a.isStale(), " ", string(a.body)), `true {"name":"hub/app","tags":["v1"]}`+"\n")
 				w.equal("trouble", n.proxy.Trouble("hub/**") != "", true)
 			})
 		})
@@ -115,7 +115,7 @@ func TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404(t *testing.
 }
 
 func TestATagIsServedUnconfirmedOnlyForAsLongAsTheProxySays(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Stale = int64(time.Hour) }))
 		image, n := w.up.AddImage("app", "v1"), w.nodes[0]
 		n.pull("v1", image)
@@ -129,12 +129,12 @@ func TestATagIsServedUnconfirmedOnlyForAsLongAsTheProxySays(t *testing.T) {
 		n.pull(image.Digest.String(), image)
 		mend()
 		time.Sleep(10 * time.Second)
-		w.equal("marked", n.get(v1).marked(), false)
+		w.equal("marked", n.get(v1).isStale(), false)
 	})
 }
 
 func TestWhatTheUpstreamLacksIs404ForSecondsAndDoesNotComeBackInAnOutage(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		n := w.nodes[0]
 		w.up.AddImage("app", "other")
 		n.want(404, http.MethodGet, v1)
@@ -159,7 +159,7 @@ func TestWhatTheUpstreamLacksIs404ForSecondsAndDoesNotComeBackInAnOutage(t *test
 }
 
 func TestATagThatMovesWhileItIsFetchedGivesAWholeImage(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		first := w.up.AddImage("app", "v1", []byte("first"))
 		var second remotetest.Image
 		w.up.Fail(http.MethodGet, "/manifests/", 1, remotetest.Before(func() {
@@ -171,7 +171,7 @@ func TestATagThatMovesWhileItIsFetchedGivesAWholeImage(t *testing.T) {
 }
 
 func TestAManifestThatLiesOrIsNoneIsNotKept(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		image := w.up.AddImage("app", "v1")
 		w.up.AddManifest("app", "junk", ocispec.MediaTypeImageManifest, []byte(`{"schemaVersion":2,"layers":7}`))
 		w.up.Fail(http.MethodGet, image.Digest.String(), 1, remotetest.Lie())
@@ -184,7 +184,7 @@ func TestAManifestThatLiesOrIsNoneIsNotKept(t *testing.T) {
 }
 
 func TestAnIndexIsKeptWholeAndOnlyThePlatformsThatArePulledAreFetched(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		n := w.nodes[0]
 		amd, arm, gone := w.up.AddImage("app", "", []byte("amd")), w.up.AddImage("app", "", []byte("arm")), w.up.AddImage("app", "", []byte("gone"))
 		index := w.up.AddIndex("app", "v1", amd.Descriptor, arm.Descriptor, gone.Descriptor)
@@ -201,7 +201,7 @@ func TestAnIndexIsKeptWholeAndOnlyThePlatformsThatArePulledAreFetched(t *testing
 }
 
 func TestAManifestTooLargeForTheLogIsFetchedToo(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		body := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"manifests":[],"annotations":{"a":%q}}`, ocispec.MediaTypeImageIndex, strings.Repeat("x", 100_000))
 		w.up.AddManifest("app", "v1", ocispec.MediaTypeImageIndex, body)
 		w.equal("whole", string(w.nodes[0].get(v1).body) == string(body), true)
@@ -210,20 +210,20 @@ func TestAManifestTooLargeForTheLogIsFetchedToo(t *testing.T) {
 
 func TestRulesOfThisClusterHoldAgainstTheUpstream(t *testing.T) {
 	for name, c := range map[string]struct {
-		rule   func(*world)
+		rule   func(*testCluster)
 		status int
 	}{
-		"a protection": {func(w *world) {
-			w.govern(&metav1.Policy{Protections: []*metav1.Protection{
+		"a protection": {func(w *testCluster) {
+			w.applyPolicy(&metav1.Policy{Protections: []*metav1.Protection{
 				{Name: "releases", Repositories: []string{"hub/**"}, Tags: []string{"v1"}, Move: []string{"nobody"}, Delete: []string{"nobody"}},
 			}})
 		}, 200},
-		"a freeze": {func(w *world) {
+		"a freeze": {func(w *testCluster) {
 			w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: &metav1.SetFreeze{Repositories: "**", Reason: "audit", Ttl: int64(time.Hour)}}}))
 		}, 403},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, func(w *world) {
+			run(t, func(w *testCluster) {
 				w.must(w.setProxy(func(p *metav1.Proxy) { p.Stale = p.GetFresh() }))
 				image, n := w.up.AddImage("app", "v1", []byte("first")), w.nodes[0]
 				n.pull("v1", image)
@@ -233,7 +233,7 @@ func TestRulesOfThisClusterHoldAgainstTheUpstream(t *testing.T) {
 					change()
 					time.Sleep(fresh)
 					a := n.get(v1)
-					w.equal("answer", fmt.Sprint(a.marked(), " ", a.digest()), "true "+image.Digest)
+					w.equal("answer", fmt.Sprint(a.isStale(), " ", a.digest()), "true "+image.Digest)
 				}
 				n.want(c.status, http.MethodGet, "hub/app/manifests/v2")
 			})
@@ -242,11 +242,11 @@ func TestRulesOfThisClusterHoldAgainstTheUpstream(t *testing.T) {
 }
 
 func TestWithoutAQuorumNothingIsFetchedAndNothingIs404(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		image, other, n := w.up.AddImage("app", "v1", []byte("here")), w.up.AddImage("app", "v2", []byte("there")), w.nodes[0]
 		n.pull("v1", image)
 		calls := len(w.up.Requests())
-		w.alone.Store(true)
+		w.noQuorum.Store(true)
 		n.pull(image.Digest.String(), image)
 		for _, path := range []string{v1, manifestPath(other.Descriptor), blobPath("hub/app", other.Layers[0])} {
 			n.want(503, http.MethodGet, path)
@@ -256,7 +256,7 @@ func TestWithoutAQuorumNothingIsFetchedAndNothingIs404(t *testing.T) {
 }
 
 func TestListsAreTheUpstreamsAndInAnOutageWhatWasFetched(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		n, image := w.nodes[0], w.up.AddImage("app", "v1")
 		for _, tag := range []string{"c", "a", "b"} {
 			w.up.AddImage("app", tag)
@@ -274,7 +274,7 @@ func TestListsAreTheUpstreamsAndInAnOutageWhatWasFetched(t *testing.T) {
 			a := n.get(path + query)
 			var index ocispec.Index
 			w.must(json.Unmarshal(a.body, &index))
-			return fmt.Sprint(len(index.Manifests), a.marked(), strings.Contains(string(a.body), signature.Digest.String()))
+			return fmt.Sprint(len(index.Manifests), a.isStale(), strings.Contains(string(a.body), signature.Digest.String()))
 		}
 		w.equal("referrers", referrers(""), "2 false true")
 		w.equal("of a type", referrers("?artifactType=application/sbom"), "1 false false")
@@ -291,7 +291,7 @@ func TestListsAreTheUpstreamsAndInAnOutageWhatWasFetched(t *testing.T) {
 }
 
 func TestALongListOfReferrersHasPages(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		subject, want := w.up.AddImage("app", "v1"), 3
 		next := 0
 		w.up.Fail(http.MethodGet, "/referrers/", 0, func(out http.ResponseWriter, r *http.Request, _ http.Handler) {
@@ -315,7 +315,7 @@ func TestALongListOfReferrersHasPages(t *testing.T) {
 }
 
 func TestAnUpstreamThatHangsTakesBoundedRoomAndLeavesOtherProxiesTheirs(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories = "other/**" }))
 		w.up.AddImage("app", "v1")
 		w.up.Fail("", "/silent/", 0, remotetest.Hang())
@@ -332,9 +332,9 @@ func TestAnUpstreamThatHangsTakesBoundedRoomAndLeavesOtherProxiesTheirs(t *testi
 }
 
 func TestRightsAreJudgedUnderTheMappedNameBeforeTheUpstreamIsAsked(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Namespaces, p.Allow = []string{"docker.io"}, []string{"library/*"} }))
-		w.govern(&metav1.Policy{Rules: []*metav1.Rule{
+		w.applyPolicy(&metav1.Policy{Rules: []*metav1.Rule{
 			{Name: "a", Who: []string{"user:ann"}, Role: "viewer", Repositories: []string{"hub/**"}},
 			{Name: "b", Who: []string{"user:bob"}, Role: "viewer", Repositories: []string{"library/**"}},
 		}})
@@ -360,7 +360,7 @@ func TestRightsAreJudgedUnderTheMappedNameBeforeTheUpstreamIsAsked(t *testing.T)
 }
 
 func TestTheLongestPrefixCountsAndAnotherRegistrysImageIsNotFetched(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories, p.Upstream = "hub/base/**", "library" }))
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories, p.Namespaces = "**", []string{"docker.io"} }))
 		for i, name := range [][2]string{{"hub/base/app", "library/app"}, {"hub/based", "based"}, {"hub", "hub"}, {"team/app", "team/app"}} {
@@ -373,7 +373,7 @@ func TestTheLongestPrefixCountsAndAnotherRegistrysImageIsNotFetched(t *testing.T
 }
 
 func TestWhatIsFetchedAndWhatIsPushedStayApart(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]
 		n.pull("v1", image)
 		refused := func(words string) {

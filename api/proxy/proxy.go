@@ -19,38 +19,38 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Locks are those of the cluster, as cluster.Node grants them: a holder's name begins with its node's id and a slash.
+// Locks grants cluster-wide locks, as cluster.Node does. A holder's name starts with its node ID and a slash.
 type Locks interface {
 	Lock(ctx context.Context, name string, ttl time.Duration) (held context.Context, token uint64, release func() error, err error)
 }
 
-// Config is what a Proxy needs. All fields are required but the last three.
+// Config configures a Proxy. All fields are required except Configured, ReadOnly and Log.
 type Config struct {
 	Ledger meta.Ledger
 	Locks  Locks
-	// Push says how what is fetched is kept.
+	// Push configures how fetched content is stored.
 	Push push.Config
-	// Cache holds layers while they arrive. It must run, whatever its size.
+	// Cache holds layers during their download. It must be running, whatever its size.
 	Cache *cache.Cache
-	// Source answers the store of that name.
+	// Source returns the store with the given name.
 	Source func(name string) (blobs.Source, error)
-	// Upstream answers the client of a remote, or for an empty name that of the settings.
+	// Upstream returns the client for a named remote, or for the upstream in the configuration file if the name is empty.
 	Upstream func(ctx context.Context, remote string) (*remote.Client, error)
 
-	// Configured is the proxy that the settings describe, which Lead brings into the ledger. Nil: they have none.
+	// Configured is the proxy described by the configuration file, or nil. Lead writes it to the metadata.
 	Configured *metav1.Proxy
-	// ReadOnly is why this node fetches nothing. Nil: it does.
+	// ReadOnly, if not nil, is the reason why this node fetches nothing.
 	ReadOnly error
-	// Log hears when an upstream begins to fail, and ends to. Default: discard.
+	// Log receives upstream failures and recoveries. By default they are discarded.
 	Log *slog.Logger
 }
 
-// Proxy serves all proxies on one node. Safe for concurrent use. It fetches only during Run.
+// Proxy serves all pull-through caches on one node. It is safe for concurrent use. It fetches only while Run is running.
 type Proxy struct {
 	cfg    Config
 	pusher *push.Pusher
-	// admitted is work that Run has still to start. It has room for all that there may be.
-	admitted chan func(context.Context)
+	// queue holds the jobs that Run has yet to start. It is large enough that sends never block.
+	queue chan func(context.Context)
 
 	tags      jobs[meta.Digest]
 	manifests jobs[struct{}]
@@ -63,15 +63,15 @@ type Proxy struct {
 	// reports send pulls of cached manifests to the upstream.
 	reports jobs[struct{}]
 
-	manifestCount, blobCount           counts
-	stale, failures, unkept, evictions atomic.Uint64
+	manifestCount, blobCount              counts
+	stale, failures, notStored, evictions atomic.Uint64
 
-	mu sync.Mutex // guards what follows
-	// troubles has the last failure of each proxy whose upstream has not answered since.
-	troubles map[string]trouble
+	mu sync.Mutex // guards the field below
+	// failing holds the last failure of each proxy whose upstream has not succeeded since.
+	failing map[string]upstreamFailure
 }
 
-// New makes a Proxy. It starts nothing.
+// New returns a Proxy. It starts nothing.
 func New(c Config) (*Proxy, error) {
 	if c.Ledger == nil || c.Locks == nil || c.Cache == nil || c.Source == nil || c.Upstream == nil {
 		return nil, errors.New("proxy: Ledger, Locks, Cache, Source and Upstream are required")
@@ -84,54 +84,54 @@ func New(c Config) (*Proxy, error) {
 		return nil, err
 	}
 	const kindsOfJobs = 9
-	p := &Proxy{cfg: c, pusher: pusher, admitted: make(chan func(context.Context), kindsOfJobs*maxJobs), troubles: map[string]trouble{}}
+	p := &Proxy{cfg: c, pusher: pusher, queue: make(chan func(context.Context), kindsOfJobs*maxJobs), failing: map[string]upstreamFailure{}}
 	p.tagLists.weigh = func(tags []string) int { return len(tags) }
 	p.referrers.weigh = weighReferrers
-	p.signatures.weigh = func(struct{}) int { return 0 } // remembered, so that pulls of an unsigned image share one lookup
-	p.reports.weigh, p.reports.keep = func(struct{}) int { return 0 }, reportInterval
+	p.signatures.weigh = func(struct{}) int { return 0 } // cached, so that pulls of an unsigned image share one lookup
+	p.reports.weigh, p.reports.ttl = func(struct{}) int { return 0 }, reportInterval
 	return p, nil
 }
 
-// Run does the jobs until ctx ends, and waits for them. It answers nil.
+// Run runs jobs until ctx is done and then waits for them. It always returns nil.
 func (p *Proxy) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	for {
 		select {
-		case work := <-p.admitted:
+		case work := <-p.queue:
 			group.Go(func() { work(ctx) })
 		case <-ctx.Done():
-			for len(p.admitted) > 0 {
-				(<-p.admitted)(ctx) // only ends, and tells who waits
+			for len(p.queue) > 0 {
+				(<-p.queue)(ctx) // fails at once, which releases its waiters
 			}
 			return nil
 		}
 	}
 }
 
-// errand is one job's view of the node: a repository, its upstream, and the way into it.
-type errand struct {
+// fetcher holds what a job needs to fetch into one repository.
+type fetcher struct {
 	*Proxy
 	from   *meta.Proxied
 	client *remote.Client
-	into   *push.Repository
-	// known says that something of the repository was fetched before, so its name is no typo.
+	repo   *push.Repository
+	// known is true if the repository has cached content, so its name is not a typo.
 	known bool
 }
 
-func fetcher() push.Caller {
+func systemCaller() push.Caller {
 	return push.Caller{Envelope: &metav1.Envelope{Actor: meta.Fetcher()}}
 }
 
-// errand refuses if nothing may be fetched into the repository now.
-func (p *Proxy) errand(ctx context.Context, from *meta.Proxied) (*errand, error) {
+// newFetcher returns a fetcher, or an error if nothing may be fetched into the repository now.
+func (p *Proxy) newFetcher(ctx context.Context, from *meta.Proxied) (*fetcher, error) {
 	if p.cfg.ReadOnly != nil {
 		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_FREEZE, "nothing is fetched: %v", p.cfg.ReadOnly)
 	}
 	var known bool
-	err := p.look(ctx, func(v *meta.View) error {
+	err := p.viewLocal(ctx, func(v *meta.View) error {
 		_, err := v.Repository(from.Repository)
-		known, err = there(err)
+		known, err = exists(err)
 		return cmp.Or(err, v.Frozen(from.Repository))
 	})
 	if err != nil {
@@ -139,20 +139,20 @@ func (p *Proxy) errand(ctx context.Context, from *meta.Proxied) (*errand, error)
 	}
 	client, err := p.cfg.Upstream(ctx, from.Proxy.GetRemote())
 	if err != nil {
-		p.heard(ctx, from.Proxy, err)
+		p.recordHealth(ctx, from.Proxy, err)
 		return nil, unavailable(from, "cannot be contacted: `pontoon proxy list` shows why")
 	}
-	return &errand{p, from, client, p.pusher.Into(from.Repository, fetcher()), known}, nil
+	return &fetcher{p, from, client, p.pusher.Into(from.Repository, systemCaller()), known}, nil
 }
 
-// look reads this node's own state, which is no older than the View of the request that began the job.
-func (p *Proxy) look(ctx context.Context, fn func(*meta.View) error) error {
+// viewLocal reads this node's state, which is at least as new as the View of the request that started the job.
+func (p *Proxy) viewLocal(ctx context.Context, fn func(*meta.View) error) error {
 	return p.cfg.Ledger.View(ctx, meta.Read{Local: true}, fn)
 }
 
 func isUnknown(err error) bool { return meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN }
 
-// sleep answers false if ctx ends first.
+// sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -19,10 +19,10 @@ import (
 )
 
 func TestAClientOverItsLimitReachesTheUpstreamOnlyForSignaturesOfWhatIsHere(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		image, other, n := w.up.AddImage("app", "v1"), w.up.AddImage("app", "v2", []byte("other")), w.nodes[0]
 		n.pull("v1", image)
-		w.over.Store(true)
+		w.rateLimited.Store(true)
 		calls := len(w.up.Requests())
 		for _, path := range []string{
 			"hub/app/referrers/" + other.Digest.String(), "hub/app/manifests/sha256-" + other.Digest.Encoded() + ".sig",
@@ -37,7 +37,7 @@ func TestAClientOverItsLimitReachesTheUpstreamOnlyForSignaturesOfWhatIsHere(t *t
 }
 
 func TestAFetchInVainLeavesNeitherEventsNorRows(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		events := func() (n int) {
 			w.view(func(v *meta.View) {
 				all, _, err := v.Events(meta.EventCursor{}, 100)
@@ -58,7 +58,7 @@ func TestAFetchInVainLeavesNeitherEventsNorRows(t *testing.T) {
 }
 
 func TestWhatIsNoLongerAllowedIsNotReadByWayOfAnotherRepository(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]
 		n.pull("v1", image)
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Allow = []string{"other"} }))
@@ -79,11 +79,11 @@ func TestALoginThatFailsIsAnOutageAndATypoIsNone(t *testing.T) {
 		"not to be had": {func(context.Context) (remote.Login, error) { return remote.Login{}, errors.New("exit status 1") }, 503},
 	} {
 		for _, tokens := range []bool{false, true} {
-			run(t, func(w *world) {
+			run(t, func(w *testCluster) {
 				w.up.Fail("", "/v2/typo/", 0, remotetest.Status(401))
 				w.nodes[0].want(c.want, http.MethodGet, "hub/typo/manifests/v1")
 				w.equal(name+": trouble", w.nodes[0].proxy.Trouble("hub/**") != "", c.want == 503)
-			}, func(w *world) {
+			}, func(w *testCluster) {
 				w.login, w.up = c.login, remotetest.New(remotetest.Options{User: "ada", Password: "right", Tokens: tokens})
 			})
 		}
@@ -91,7 +91,7 @@ func TestALoginThatFailsIsAnOutageAndATypoIsNone(t *testing.T) {
 }
 
 func TestFewListsAreReadAtOnce(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.up.Fail("", "/tags/list", 0, remotetest.Slow(time.Second))
 		var asking sync.WaitGroup
 		for i := range 40 {
@@ -105,7 +105,7 @@ func TestFewListsAreReadAtOnce(t *testing.T) {
 }
 
 func TestAnEdgeThatIsCutOffTakesPushesBesideItsProxy(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]
 		n.pull("v1", image)
 		w.up.Fail("", "", 0, remotetest.Down())
@@ -118,7 +118,7 @@ func TestAnEdgeThatIsCutOffTakesPushesBesideItsProxy(t *testing.T) {
 			a := finish(n.begin(http.MethodPut, path, image.Body, "Content-Type", image.MediaType), nil) //nolint:bodyclose // finish does
 			w.equal(path, a.StatusCode, want)
 		}
-		w.equal("marked", w.nodes[1].get("site/app/manifests/v1").marked(), false)
+		w.equal("marked", w.nodes[1].get("site/app/manifests/v1").isStale(), false)
 		w.nodes[1].layer("site/app", image.Layers[0])
 		w.equal("calls", len(w.up.Requests()), calls)
 	})

@@ -17,7 +17,7 @@ func asPontoon(w http.ResponseWriter, r *http.Request, next http.Handler) {
 
 func TestPullsByDigestAreReportedOnlyToAPontoon(t *testing.T) {
 	for _, pontoon := range []bool{true, false} {
-		run(t, func(w *world) {
+		run(t, func(w *testCluster) {
 			each := 0
 			if pontoon {
 				each = 1
@@ -29,12 +29,12 @@ func TestPullsByDigestAreReportedOnlyToAPontoon(t *testing.T) {
 			synctest.Wait()
 			w.equal("HEADs after the fetch", w.up.Count(http.MethodHead, "/manifests/"), 0)
 			before := len(w.up.Requests())
-			pull := func(what string, reports int, header ...string) {
+			pull := func(item string, reports int, header ...string) {
 				w.Helper()
 				n.get(path, header...)
 				synctest.Wait()
-				w.equal("HEADs after "+what, w.up.Count(http.MethodHead, image.Digest.String()), reports)
-				w.equal("requests after "+what, len(w.up.Requests())-before, reports)
+				w.equal("HEADs after "+item, w.up.Count(http.MethodHead, image.Digest.String()), reports)
+				w.equal("requests after "+item, len(w.up.Requests())-before, reports)
 			}
 			pull("a mirror's pull", 0, "Pontoon-Job", "mirror")
 			pull("a cached pull", each)
@@ -47,17 +47,17 @@ func TestPullsByDigestAreReportedOnlyToAPontoon(t *testing.T) {
 }
 
 func TestReportsRunOneAtATimeAndDoNotDelayPulls(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.up.Fail(http.MethodGet, "/manifests/", 1, asPontoon)
 		w.up.Fail(http.MethodHead, "/manifests/", 2, remotetest.Hang())
-		n, began := w.nodes[0], time.Now()
+		n, started := w.nodes[0], time.Now()
 		for _, layer := range []string{"a", "b"} {
 			path := manifestPath(w.up.AddImage("app", "", []byte(layer)).Descriptor)
 			n.get(path)
 			n.get(path)
 		}
 		synctest.Wait()
-		w.equal("time of the pulls", time.Since(began), time.Duration(0))
+		w.equal("time of the pulls", time.Since(started), time.Duration(0))
 		w.equal("HEADs while the first hangs", w.up.Count(http.MethodHead, "/manifests/"), 1)
 		time.Sleep(time.Minute)
 		w.equal("HEADs after the timeout", w.up.Count(http.MethodHead, "/manifests/"), 2)

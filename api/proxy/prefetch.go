@@ -59,7 +59,7 @@ func (p *Proxy) FetchLayers(ctx context.Context, repository string, manifest met
 }
 
 func (p *Proxy) absentLayers(ctx context.Context, repository string, manifest meta.Digest) (from *meta.Proxied, absent []meta.Digest, err error) {
-	err = p.look(ctx, func(v *meta.View) (err error) {
+	err = p.viewLocal(ctx, func(v *meta.View) (err error) {
 		if from, err = v.Proxies().Of(repository); from == nil {
 			return err
 		}
@@ -80,7 +80,7 @@ func (p *Proxy) absentLayers(ctx context.Context, repository string, manifest me
 // scanned before their first pull. A platform that is skipped or fails is fetched when a client requests it.
 func (p *Proxy) prefetchPlatforms(ctx context.Context, from *meta.Proxied, d meta.Digest) {
 	var index ocispec.Index
-	err := p.look(ctx, func(v *meta.View) error {
+	err := p.viewLocal(ctx, func(v *meta.View) error {
 		if scans, err := v.Proxies().ScansPlatforms(from.Repository); !scans {
 			return err
 		}
@@ -94,7 +94,7 @@ func (p *Proxy) prefetchPlatforms(ctx context.Context, from *meta.Proxied, d met
 	if err != nil || len(platforms) == 0 {
 		return
 	}
-	_, _ = p.platforms.join(p, from, string(d), func(ctx context.Context, e *errand, _ *job[struct{}]) error {
+	_, _ = p.platforms.join(p, from, string(d), func(ctx context.Context, e *fetcher, _ *job[struct{}]) error {
 		for _, m := range platforms[:min(len(platforms), maxPrefetched)] {
 			if b := e.client.Budget(); 2*b.Remaining < b.Limit { // the second half of the upstream's pull limit is reserved for clients
 				return nil
@@ -108,9 +108,9 @@ func (p *Proxy) prefetchPlatforms(ctx context.Context, from *meta.Proxied, d met
 }
 
 // fetchDescribed fetches a manifest that the upstream has listed, and ignores an entry that does not resolve.
-func (e *errand) fetchDescribed(ctx context.Context, m ocispec.Descriptor) error {
+func (e *fetcher) fetchDescribed(ctx context.Context, m ocispec.Descriptor) error {
 	if d, invalid := meta.ParseDigest(m.Digest.String()); invalid == nil {
-		if err := e.manifest(ctx, e.from, d); !absent(err) {
+		if err := e.manifest(ctx, e.from, d); !isAbsentUpstream(err) {
 			return err
 		}
 	}
@@ -122,7 +122,7 @@ func (e *errand) fetchDescribed(ctx context.Context, m ocispec.Descriptor) error
 // the upstream may have a signature that is not here.
 func (p *Proxy) FetchSignatures(ctx context.Context, from *meta.Proxied, d meta.Digest, denied bool) error {
 	var subjects []meta.Digest
-	err := p.look(ctx, func(v *meta.View) error {
+	err := p.viewLocal(ctx, func(v *meta.View) error {
 		lacks, err := v.Proxies().LacksSignature(from.Repository, d, time.Now().UnixNano())
 		if lacks && err == nil {
 			subjects, err = withIndexes(v, from.Repository, d)
@@ -132,7 +132,7 @@ func (p *Proxy) FetchSignatures(ctx context.Context, from *meta.Proxied, d meta.
 	if err != nil || len(subjects) == 0 {
 		return err
 	}
-	j, err := p.signatures.join(p, from, string(d), func(ctx context.Context, e *errand, _ *job[struct{}]) error {
+	j, err := p.signatures.join(p, from, string(d), func(ctx context.Context, e *fetcher, _ *job[struct{}]) error {
 		ctx, cancel := context.WithTimeout(ctx, signatureTimeout)
 		defer cancel()
 		err := e.fetchAttached(ctx, subjects, ".sig", isSignature)
@@ -143,14 +143,14 @@ func (p *Proxy) FetchSignatures(ctx context.Context, from *meta.Proxied, d meta.
 	case denied:
 		_, err = j.wait(ctx)
 	default:
-		_, err = j.within(ctx, from, tagPatience)
+		_, err = j.waitAtMost(ctx, from, tagWait)
 	}
-	if err == nil || keptHere(err) { // a freeze or a protection decides which signatures the repository has
+	if err == nil || isBlockedLocally(err) { // a freeze or a protection decides which signatures the repository has
 		return nil
 	}
-	return p.look(ctx, func(v *meta.View) error { // the signature may have arrived by the way that worked
-		if lacks, unread := v.Proxies().LacksSignature(from.Repository, d, time.Now().UnixNano()); !lacks {
-			return unread
+	return p.viewLocal(ctx, func(v *meta.View) error { // the signature may have arrived by the other method
+		if lacks, readErr := v.Proxies().LacksSignature(from.Repository, d, time.Now().UnixNano()); !lacks {
+			return readErr
 		}
 		return err
 	})
@@ -161,7 +161,7 @@ func (p *Proxy) FetchSignatures(ctx context.Context, from *meta.Proxied, d meta.
 func (p *Proxy) FetchAttestations(ctx context.Context, repository string, d meta.Digest) error {
 	var from *meta.Proxied
 	var subjects []meta.Digest
-	err := p.look(ctx, func(v *meta.View) (err error) {
+	err := p.viewLocal(ctx, func(v *meta.View) (err error) {
 		if from, err = v.Proxies().Of(repository); from != nil {
 			subjects, err = withIndexes(v, repository, d)
 		}
@@ -170,7 +170,7 @@ func (p *Proxy) FetchAttestations(ctx context.Context, repository string, d meta
 	if err != nil || from == nil {
 		return err
 	}
-	e, err := p.errand(ctx, from)
+	e, err := p.newFetcher(ctx, from)
 	if err != nil {
 		return err
 	}
@@ -193,10 +193,10 @@ func isSignature(r ocispec.Descriptor) bool {
 
 // fetchAttached fetches, for each subject, the manifest under cosign's tag with a suffix and the referrers that are wanted. It
 // continues after an error, because an upstream may support only one of the two, and returns the first error.
-func (e *errand) fetchAttached(ctx context.Context, subjects []meta.Digest, suffix string, wanted func(ocispec.Descriptor) bool) (first error) {
+func (e *fetcher) fetchAttached(ctx context.Context, subjects []meta.Digest, suffix string, wanted func(ocispec.Descriptor) bool) (first error) {
 	for _, subject := range subjects {
 		if tag := cosignTag(subject, suffix); meta.SubjectOfTag(tag) != "" {
-			if _, _, err := e.Tag(ctx, e.from, tag, nil); !absent(err) {
+			if _, _, err := e.Tag(ctx, e.from, tag, nil); !isAbsentUpstream(err) {
 				first = cmp.Or(first, err)
 			}
 		}
@@ -216,10 +216,10 @@ func cosignTag(d meta.Digest, suffix string) string {
 
 // awaitVerification requests the verification of the signatures that have no current result, and waits for it. A timeout is no
 // error: the policy then reports the image as not verified yet.
-func (e *errand) awaitVerification(ctx context.Context, subjects []meta.Digest) error {
+func (e *fetcher) awaitVerification(ctx context.Context, subjects []meta.Digest) error {
 	for requested := false; ; requested = true {
 		var wanted []*metav1.Wanted
-		err := e.look(ctx, func(v *meta.View) error {
+		err := e.viewLocal(ctx, func(v *meta.View) error {
 			for _, d := range subjects {
 				if verified, err := v.Examined(e.from.Repository, d); err != nil {
 					return err
@@ -231,7 +231,7 @@ func (e *errand) awaitVerification(ctx context.Context, subjects []meta.Digest) 
 		})
 		if err == nil && len(wanted) > 0 && !requested {
 			_, err = e.cfg.Ledger.Propose(ctx, &metav1.Command{
-				Envelope: fetcher().Envelope, Kind: &metav1.Command_WantExaminations{WantExaminations: &metav1.WantExaminations{Wanted: wanted}},
+				Envelope: systemCaller().Envelope, Kind: &metav1.Command_WantExaminations{WantExaminations: &metav1.WantExaminations{Wanted: wanted}},
 			})
 		}
 		switch {
@@ -239,7 +239,7 @@ func (e *errand) awaitVerification(ctx context.Context, subjects []meta.Digest) 
 			return nil
 		case err != nil, len(wanted) == 0:
 			return err
-		case !sleep(ctx, lastLook):
+		case !sleep(ctx, maxLockPoll):
 			return nil
 		}
 	}

@@ -15,19 +15,19 @@ import (
 
 const notation = "application/vnd.cncf.notary.signature"
 
-func (w *world) packed(d ocispec.Descriptor) meta.Digest {
+func (w *testCluster) packed(d ocispec.Descriptor) meta.Digest {
 	digest, err := meta.ParseDigest(d.Digest.String())
 	w.must(err)
 	return digest
 }
 
-func (w *world) setVerdictPolicy(p *metav1.VerdictPolicy) {
+func (w *testCluster) setVerdictPolicy(p *metav1.VerdictPolicy) {
 	w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: p}}}))
 }
 
 // requireSignatures denies pulls of unsigned images. In place of cluster/examine, which this package may not import, it accepts
 // every signature whose verification is requested.
-func (w *world) requireSignatures() {
+func (w *testCluster) requireSignatures() {
 	signer := &metav1.Signer{Name: "vendor", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: "key"}}}
 	w.setVerdictPolicy(&metav1.VerdictPolicy{
 		Signers:      []*metav1.Signer{signer},
@@ -52,43 +52,43 @@ func (w *world) requireSignatures() {
 		}
 		return nil
 	}
-	w.refuse.Store(&verify)
+	w.reject.Store(&verify)
 }
 
-func (w *world) signWithCosign(image ocispec.Descriptor) {
+func (w *testCluster) signWithCosign(image ocispec.Descriptor) {
 	w.up.AddImage("app", "sha256-"+image.Digest.Encoded()+".sig", []byte("signature"))
 }
 
 func TestTheFirstPullOfASignedImageSucceeds(t *testing.T) {
-	referrer := func(w *world, image ocispec.Descriptor) {
+	referrer := func(w *testCluster, image ocispec.Descriptor) {
 		w.up.AddReferrer("app", image, notation, []byte("signature"))
 	}
 	for name, c := range map[string]struct {
 		upstream remotetest.Options
-		sign     func(*world, ocispec.Descriptor)
+		sign     func(*testCluster, ocispec.Descriptor)
 	}{
-		"cosign's tag":               {sign: (*world).signWithCosign},
+		"cosign's tag":               {sign: (*testCluster).signWithCosign},
 		"a referrer":                 {sign: referrer},
 		"the referrers fallback tag": {upstream: remotetest.Options{NoReferrers: true}, sign: referrer},
-		"cosign's tag while the referrers API fails": {sign: func(w *world, image ocispec.Descriptor) {
+		"cosign's tag while the referrers API fails": {sign: func(w *testCluster, image ocispec.Descriptor) {
 			w.signWithCosign(image)
 			w.up.Fail("", "/referrers/", 0, remotetest.Status(http.StatusNotImplemented))
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, func(w *world) {
+			run(t, func(w *testCluster) {
 				w.requireSignatures()
 				platform := w.up.AddImage("app", "", []byte("layer"))
 				c.sign(w, w.up.AddIndex("app", "v1", platform.Descriptor).Descriptor)
 				w.nodes[0].get(v1)
 				w.nodes[1].pull(platform.Digest.String(), platform)
-			}, func(w *world) { w.up = remotetest.New(c.upstream) })
+			}, func(w *testCluster) { w.up = remotetest.New(c.upstream) })
 		})
 	}
 }
 
 func TestAnUnsignedImageIsDeniedUntilTheUpstreamSignsIt(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		w.requireSignatures()
 		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]
 		sbom := w.up.AddReferrer("app", image.Descriptor, "application/spdx+json", []byte("sbom"))
@@ -109,9 +109,9 @@ func TestAnUnsignedImageIsDeniedUntilTheUpstreamSignsIt(t *testing.T) {
 }
 
 func TestLayersThatNoClientRequestedAreFetchedOnce(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		n := w.nodes[0]
-		base, image := w.up.AddImage("base", "v1", noise(1)), w.up.AddImage("app", "v1", noise(1), noise(2))
+		base, image := w.up.AddImage("base", "v1", randomLayer(1)), w.up.AddImage("app", "v1", randomLayer(1), randomLayer(2))
 		n.get("hub/base/manifests/v1")
 		n.layer("hub/base", base.Layers[0])
 		n.get(v1)
@@ -130,8 +130,8 @@ func TestLayersThatNoClientRequestedAreFetchedOnce(t *testing.T) {
 }
 
 func TestFetchingLayersRespectsTheQuotaAndTheAllowList(t *testing.T) {
-	run(t, func(w *world) {
-		image, n := w.up.AddImage("app", "v1", noise(1)), w.nodes[0]
+	run(t, func(w *testCluster) {
+		image, n := w.up.AddImage("app", "v1", randomLayer(1)), w.nodes[0]
 		n.get(v1)
 		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: &metav1.SetQuota{Project: "hub", Quota: &metav1.Quota{Bytes: 1000}}}}))
 		w.equal("beyond the quota", meta.KindOf(n.proxy.FetchLayers(w.Context(), "hub/app", w.packed(image.Descriptor))), metav1.Kind_KIND_QUOTA)
@@ -151,7 +151,7 @@ func TestPlatformsAreFetchedForAVulnerabilityPolicy(t *testing.T) {
 		"up to half of the pull limit": {covers: "hub/**", pullLimit: 6, want: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, func(w *world) {
+			run(t, func(w *testCluster) {
 				w.setVerdictPolicy(&metav1.VerdictPolicy{Gates: []*metav1.Gate{{Name: "g", Repositories: []string{c.covers}, Severity: metav1.Severity_SEVERITY_HIGH}}})
 				w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "s"}}}}}))
 				var platforms []ocispec.Descriptor
@@ -165,13 +165,13 @@ func TestPlatformsAreFetchedForAVulnerabilityPolicy(t *testing.T) {
 				for i, platform := range platforms {
 					w.equal("fetched "+platform.Platform.OS, w.has(platform), i >= 2 && i < 2+c.want)
 				}
-			}, func(w *world) { w.up = remotetest.New(remotetest.Options{PullLimit: c.pullLimit}) })
+			}, func(w *testCluster) { w.up = remotetest.New(remotetest.Options{PullLimit: c.pullLimit}) })
 		})
 	}
 }
 
 func TestAttestationsAreFetchedWithoutSignatures(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *testCluster) {
 		image, n := w.up.AddImage("app", "v1"), w.nodes[0]
 		vex := w.up.AddReferrer("app", image.Descriptor, "application/vnd.openvex+json", []byte("vex"))
 		signature := w.up.AddReferrer("app", image.Descriptor, notation, []byte("signature"))

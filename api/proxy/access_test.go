@@ -11,8 +11,8 @@ import (
 
 // TestTheAdminOfAProjectGetsNoMoreThanTheirOwn: not the login of the cluster's remote, a namespace, or another project.
 func TestTheAdminOfAProjectGetsNoMoreThanTheirOwn(t *testing.T) {
-	run(t, func(w *world) {
-		w.govern(&metav1.Policy{Rules: []*metav1.Rule{{Name: "a", Who: []string{"user:ann"}, Role: "admin", Repositories: []string{"team/**"}}}})
+	run(t, func(w *testCluster) {
+		w.applyPolicy(&metav1.Policy{Rules: []*metav1.Rule{{Name: "a", Who: []string{"user:ann"}, Role: "admin", Repositories: []string{"team/**"}}}})
 		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: &metav1.Remote{Name: "team/own", Url: remotetest.URL}}}}))
 		w.must(w.setProxy(func(p *metav1.Proxy) {
 			p.Repositories, p.Remote, p.Namespaces = "team/ns/**", "team/own", []string{"a.io"}

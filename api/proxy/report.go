@@ -17,18 +17,18 @@ const reportInterval = 5 * time.Minute
 // upstream another request.
 func (p *Proxy) ReportPull(from *meta.Proxied, d meta.Digest) {
 	// If there are too many jobs, the next pull tries again.
-	_, _ = p.reports.join(p, from, string(d), func(ctx context.Context, e *errand, j *job[struct{}]) error {
+	_, _ = p.reports.join(p, from, string(d), func(ctx context.Context, e *fetcher, j *job[struct{}]) error {
 		if !e.client.IsPontoon() {
 			return nil
 		}
 		// Reports run one at a time, so that they cannot queue ahead of clients' requests under the remote's rate limit.
 		select {
-		case j.share.reporting <- struct{}{}:
-			defer func() { <-j.share.reporting }()
+		case j.slots.reporting <- struct{}{}:
+			defer func() { <-j.slots.reporting }()
 		case <-ctx.Done():
 			return nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, askTime)
+		ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 		defer cancel()
 		if _, err := e.client.HeadManifest(ctx, from.Upstream, d.String()); err != nil {
 			e.cfg.Log.DebugContext(ctx, "a pull-through cache could not report a pull to its upstream", "repository", from.Repository, "error", err)

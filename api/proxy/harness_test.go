@@ -36,44 +36,45 @@ import (
 
 const fresh = 30 * time.Second
 
-// world is three nodes on one ledger and one store, whose proxy hub/** has an upstream in memory. It lives in a bubble.
-type world struct {
+// testCluster is three nodes that share a ledger and a store. Its proxy hub/** has an in-memory upstream. It runs in a
+// synctest bubble.
+type testCluster struct {
 	*testing.T
 	rows  *kv.Store
 	solo  *meta.Solo
 	store *blobstest.Faulty
 	up    *remotetest.Registry
 	nodes []*node
-	// login is the proxy's; nil for none.
+	// login returns the proxy's upstream credentials. It may be nil.
 	login func(context.Context) (remote.Login, error)
-	// transit is that of each node's cache.
+	// transit is each node's cache.Config.Transit.
 	transit int64
-	// writes counts proposals but those of pulls. alone says that there is no quorum.
-	writes atomic.Int64
-	alone  atomic.Bool
-	// over says that all clients are over their rate limit.
-	over atomic.Bool
-	// refuse may answer a proposal in the place of the ledger.
-	refuse atomic.Pointer[func(*metav1.Command) error]
+	// writes counts proposals other than AddPulls. noQuorum simulates the loss of the quorum.
+	writes   atomic.Int64
+	noQuorum atomic.Bool
+	// rateLimited puts all clients over their rate limit.
+	rateLimited atomic.Bool
+	// reject, if set, can fail a proposal before it reaches the ledger.
+	reject atomic.Pointer[func(*metav1.Command) error]
 }
 
 type node struct {
-	w      *world
+	w      *testCluster
 	id     string
 	cache  *cache.Cache
 	proxy  *proxy.Proxy
 	client *http.Client
-	// dead nodes neither answer, nor renew or release a lock.
+	// dead is true if the node neither responds nor renews or releases locks.
 	dead atomic.Bool
 	ctx  context.Context
 	stop func()
 	runs sync.WaitGroup
 }
 
-func run(t *testing.T, test func(w *world), changes ...func(*world)) {
+func run(t *testing.T, test func(w *testCluster), changes ...func(*testCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, store: blobstest.NewFaulty(mem.New(1 << 20)), up: remotetest.New(remotetest.Options{}), transit: 1 << 30}
+		w := &testCluster{T: t, store: blobstest.NewFaulty(mem.New(1 << 20)), up: remotetest.New(remotetest.Options{}), transit: 1 << 30}
 		for _, change := range changes {
 			change(w)
 		}
@@ -96,20 +97,20 @@ func run(t *testing.T, test func(w *world), changes ...func(*world)) {
 	})
 }
 
-func (w *world) openLedger() {
+func (w *testCluster) openLedger() {
 	var err error
 	w.solo, err = meta.NewSolo(w.rows, func() int64 { return time.Now().UnixNano() })
 	w.must(err)
 }
 
-func (w *world) must(err error) {
+func (w *testCluster) must(err error) {
 	w.Helper()
 	if err != nil {
 		w.Fatal(err)
 	}
 }
 
-func (w *world) start(id string, configured *metav1.Proxy) *node {
+func (w *testCluster) start(id string, configured *metav1.Proxy) *node {
 	n := &node{w: w, id: id}
 	var err error
 	n.cache, err = cache.New(cache.Config{
@@ -119,7 +120,7 @@ func (w *world) start(id string, configured *metav1.Proxy) *node {
 	w.must(err)
 	client, err := remote.New(remote.Config{URL: remotetest.URL, Transport: w.up.Transport(), Login: w.login})
 	w.must(err)
-	c := oci.Config{Ledger: n, Store: w.store, StoreName: "main", Access: door{}, Delete: true}
+	c := oci.Config{Ledger: n, Store: w.store, StoreName: "main", Access: headerAccess{}, Delete: true}
 	n.proxy, err = proxy.New(proxy.Config{
 		Ledger: n, Locks: n, Push: c.ForPush(), Cache: n.cache, Configured: configured,
 		Source:   func(string) (blobs.Source, error) { return w.store, nil },
@@ -127,7 +128,7 @@ func (w *world) start(id string, configured *metav1.Proxy) *node {
 	})
 	w.must(err)
 	c.Proxy, c.Limit = n.proxy, func(*http.Request, policy.Identity) error {
-		if w.over.Load() {
+		if w.rateLimited.Load() {
 			return overLimit{meta.Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_UNSPECIFIED, "too many")}
 		}
 		return nil
@@ -156,7 +157,7 @@ var errNoQuorum = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLU
 
 // View implements meta.Ledger.
 func (n *node) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
-	alone := n.w.alone.Load() && !read.Local
+	alone := n.w.noQuorum.Load() && !read.Local
 	if alone && !read.Content {
 		return errNoQuorum
 	}
@@ -170,10 +171,10 @@ func (n *node) View(ctx context.Context, read meta.Read, fn func(*meta.View) err
 
 // Propose implements meta.Ledger.
 func (n *node) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
-	if n.dead.Load() || n.w.alone.Load() {
+	if n.dead.Load() || n.w.noQuorum.Load() {
 		return nil, errNoQuorum
 	}
-	if refuse := n.w.refuse.Load(); refuse != nil {
+	if refuse := n.w.reject.Load(); refuse != nil {
 		if err := (*refuse)(c); err != nil {
 			return nil, err
 		}
@@ -184,7 +185,7 @@ func (n *node) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, 
 	return n.w.solo.Propose(ctx, c)
 }
 
-// Lock implements proxy.Locks by the ledger's own rules.
+// Lock implements proxy.Locks with the ledger's lock commands.
 func (n *node) Lock(ctx context.Context, name string, ttl time.Duration) (context.Context, uint64, func() error, error) {
 	granted, err := n.Propose(ctx, &metav1.Command{Kind: &metav1.Command_AcquireLock{AcquireLock: &metav1.AcquireLock{Name: name, Holder: n.id + "/x", Ttl: int64(ttl)}}})
 	if err != nil {
@@ -223,26 +224,27 @@ func (n *node) Ask(ctx context.Context, id string, q cache.Question) ([]byte, er
 	return other.cache.Answer(ctx, q)
 }
 
-// door leaves all judging to the ledger. The header As names the subject; without it no rule limits the caller.
-type door struct{}
+// headerAccess leaves authorization to the ledger. The header As names the subject; without it, the caller is
+// unrestricted.
+type headerAccess struct{}
 
-func (door) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
+func (headerAccess) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
 	return policy.Identity{Name: r.Header.Get("As"), Subject: r.Header.Get("As"), Method: r.Header.Get("By"), Image: r.Header.Get("Image")}, nil
 }
 
-func (door) Allows(_ policy.Identity, a policy.Access) bool { return a.Verb == policy.Pull }
+func (headerAccess) Allows(_ policy.Identity, a policy.Access) bool { return a.Verb == policy.Pull }
 
-func (w *world) propose(c *metav1.Command) error {
+func (w *testCluster) propose(c *metav1.Command) error {
 	_, err := w.solo.Propose(w.Context(), c)
 	return err
 }
 
-func (w *world) view(fn func(*meta.View)) {
+func (w *testCluster) view(fn func(*meta.View)) {
 	w.must(w.solo.View(w.Context(), meta.Read{}, func(v *meta.View) error { fn(v); return nil }))
 }
 
-// setProxy changes hub/**, or makes another proxy like it if the change is of the pattern.
-func (w *world) setProxy(change func(*metav1.Proxy)) error {
+// setProxy modifies the proxy hub/**. If change sets another pattern, it creates or modifies that proxy instead.
+func (w *testCluster) setProxy(change func(*metav1.Proxy)) error {
 	p := &metav1.Proxy{Repositories: "hub/**", Remote: "hub", Allow: []string{"**"}, Fresh: int64(fresh)}
 	change(p)
 	set := &metav1.SetProxy{Proxy: p}
@@ -258,42 +260,42 @@ func (w *world) setProxy(change func(*metav1.Proxy)) error {
 	return w.propose(&metav1.Command{Kind: &metav1.Command_SetProxy{SetProxy: set}})
 }
 
-func (w *world) govern(p *metav1.Policy) {
+func (w *testCluster) applyPolicy(p *metav1.Policy) {
 	w.must(w.propose(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{Policy: p, Sections: []string{"rules", "protect"}, EndInitial: true}}}))
 }
 
-// has says whether the ledger has a manifest in hub/app.
-func (w *world) has(d ocispec.Descriptor) (has bool) {
+// has reports whether hub/app has the manifest.
+func (w *testCluster) has(d ocispec.Descriptor) (has bool) {
 	digest, err := meta.ParseDigest(d.Digest.String())
 	w.must(err)
 	w.view(func(v *meta.View) { _, err := v.Manifest("hub/app", digest); has = err == nil })
 	return has
 }
 
-func (w *world) equal(what string, got, want any) {
+func (w *testCluster) equal(item string, got, want any) {
 	w.Helper()
 	if fmt.Sprint(got) != fmt.Sprint(want) {
-		w.Errorf("%s: got %v, want %v", what, got, want)
+		w.Errorf("%s: got %v, want %v", item, got, want)
 	}
 }
 
-// noise is a layer of several blocks of the cache.
-func noise(seed byte) []byte {
+// randomLayer returns a layer that spans several cache blocks.
+func randomLayer(seed byte) []byte {
 	content := make([]byte, 1<<20+77)
 	rand.NewChaCha8([32]byte{seed}).Read(content)
 	return content
 }
 
-type answer struct {
+type response struct {
 	*http.Response
 	body []byte
-	// cut says that the body was not as long as its header said.
-	cut bool
+	// truncated is true if the body is incomplete.
+	truncated bool
 }
 
-func (a answer) digest() string { return a.Header.Get("Docker-Content-Digest") }
+func (a response) digest() string { return a.Header.Get("Docker-Content-Digest") }
 
-// begin answers when the header is there. path lies below /v2/.
+// begin sends a request and returns as soon as the header has arrived. path is relative to /v2/.
 func (n *node) begin(method, path string, body []byte, header ...string) *http.Response {
 	req, err := http.NewRequestWithContext(n.w.Context(), method, "http://here/v2/"+path, bytes.NewReader(body))
 	n.w.must(err)
@@ -305,30 +307,30 @@ func (n *node) begin(method, path string, body []byte, header ...string) *http.R
 	return res
 }
 
-func finish(res *http.Response, first []byte) answer {
+func finish(res *http.Response, first []byte) response {
 	defer res.Body.Close()
 	rest, err := io.ReadAll(res.Body)
-	a := answer{Response: res, body: append(first, rest...)}
+	a := response{Response: res, body: append(first, rest...)}
 	length := res.Header.Get("Content-Length")
-	a.cut = err != nil || res.Request.Method != http.MethodHead && length != "" && length != fmt.Sprint(len(a.body))
+	a.truncated = err != nil || res.Request.Method != http.MethodHead && length != "" && length != fmt.Sprint(len(a.body))
 	return a
 }
 
-func (n *node) do(method, path string, header ...string) answer {
+func (n *node) do(method, path string, header ...string) response {
 	return finish(n.begin(method, path, nil, header...), nil) //nolint:bodyclose // finish does
 }
 
-// want demands a status, and a whole answer.
-func (n *node) want(status int, method, path string, header ...string) answer {
+// want fails the test unless the response is complete and has the status.
+func (n *node) want(status int, method, path string, header ...string) response {
 	n.w.Helper()
 	a := n.do(method, path, header...)
-	if a.StatusCode != status || a.cut {
-		n.w.Errorf("%s %s on %s: got %d (cut: %v) %.200q, want %d", method, path, n.id, a.StatusCode, a.cut, a.body, status)
+	if a.StatusCode != status || a.truncated {
+		n.w.Errorf("%s %s on %s: got %d (cut: %v) %.200q, want %d", method, path, n.id, a.StatusCode, a.truncated, a.body, status)
 	}
 	return a
 }
 
-func (n *node) get(path string, header ...string) answer {
+func (n *node) get(path string, header ...string) response {
 	n.w.Helper()
 	return n.want(http.StatusOK, http.MethodGet, path, header...)
 }
@@ -339,7 +341,7 @@ func blobPath(repository string, d ocispec.Descriptor) string {
 
 func manifestPath(d ocispec.Descriptor) string { return "hub/app/manifests/" + d.Digest.String() }
 
-// pull demands all of an image of hub/app, and waits until it is kept.
+// pull pulls and verifies a whole image from hub/app, and waits until it is stored.
 func (n *node) pull(reference string, image remotetest.Image) {
 	n.w.Helper()
 	if a := n.get("hub/app/manifests/" + reference); !bytes.Equal(a.body, image.Body) {
@@ -358,12 +360,12 @@ func (n *node) layer(repository string, d ocispec.Descriptor) {
 	}
 }
 
-func (a answer) marked() bool {
+func (a response) isStale() bool {
 	return strings.Contains(a.Header.Get("Warning"), "Response is Stale: ")
 }
 
-// atOnce calls fn so many times on each node.
-func (w *world) atOnce(times int, fn func(*node)) {
+// concurrently calls fn the given number of times for each node, all in parallel.
+func (w *testCluster) concurrently(times int, fn func(*node)) {
 	var group sync.WaitGroup
 	for i := range times * len(w.nodes) {
 		group.Go(func() { fn(w.nodes[i%len(w.nodes)]) })
