@@ -118,7 +118,9 @@ func (a *Authenticator) Return(w http.ResponseWriter, r *http.Request, provider 
 	return kept.Get("next"), a.enter(w, r, s, l, err)
 }
 
-func same(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
+func same(a, b string) bool {
+	return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1
+}
 
 // byCode finds out whom an issuer has sent back, and tells the ledger what it says of them now.
 func (a *Authenticator) byCode(r *http.Request, trip Trip) (*login, error) {

@@ -252,7 +252,9 @@ func (*world) Begin(_ context.Context, t Trip) (string, error) {
 	return "https://id.test/?" + url.Values{"state": {t.State}, "nonce": {t.Nonce}, "back": {t.Redirect}}.Encode(), nil
 }
 
-func (w *world) Redeem(_ context.Context, _ Trip, code string) (string, error) { return code, w.fault }
+func (w *world) Redeem(_ context.Context, _ Trip, code string) (string, error) {
+	return code, w.fault
+}
 
 // depart answers the address that the issuer sends the browser back to, with a token of gil that change may spoil.
 func (b browser) depart(d *door, change func(*IDToken)) (back string) {
