@@ -11,7 +11,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Sources are the ways by which people log in besides the htpasswd file: policy.SourceLDAP and the names of issuers.
+// Sources returns the identity providers that users can log in with besides the htpasswd file: policy.SourceLDAP and the
+// names of the OIDC issuers.
 func (a *Authenticator) Sources() (names []string) {
 	if a.cfg.Elsewhere.Directory != nil {
 		names = append(names, policy.SourceLDAP)
@@ -29,9 +30,10 @@ func (a *Authenticator) providers() []Provider {
 	return a.cfg.Elsewhere.Issuers.Providers()
 }
 
-// confirmSource refuses a user of a source that this node does not believe, and one whose name the file has (AUTH-10).
-func (a *Authenticator) confirmSource(name, source string) error {
-	if a.users.set().lines[name] != "" {
+// checkSource rejects a user whose provider is not configured on this node, or whose name is in the htpasswd file
+// (AUTH-10).
+func (a *Authenticator) checkSource(name, source string) error {
+	if a.users.snapshot().lines[name] != "" {
 		return unauthenticated("the name %s belongs to a user of the htpasswd file, so %s cannot use it", name, source)
 	}
 	if !slices.Contains(a.Sources(), source) {
@@ -40,25 +42,25 @@ func (a *Authenticator) confirmSource(name, source string) error {
 	return nil
 }
 
-// accountOf is a person as the ledger keeps them: without the groups that no rule could name.
+// accountOf converts a person to an account row, omitting groups whose names are not valid in rules.
 func accountOf(source string, p Person) *metav1.Account {
 	groups := slices.DeleteFunc(slices.Sorted(slices.Values(p.Groups)), func(g string) bool { return g == "" || policy.CheckDescription(g) != nil })
 	return &metav1.Account{Source: source, Id: p.ID, Groups: slices.Compact(groups)}
 }
 
-// acceptable refuses a person whom the ledger would not take.
-func (a *Authenticator) acceptable(name string, account *metav1.Account) error {
+// checkAccount returns an error if the account cannot be recorded or may not log in.
+func (a *Authenticator) checkAccount(name string, account *metav1.Account) error {
 	if err := meta.CheckAccount(policy.KindUser+name, account); err != nil {
 		return unauthenticated("%v", err)
 	}
-	return cmp.Or(a.confirmSource(name, account.GetSource()), a.local(func(v *meta.View) error {
-		return cmp.Or(upgraded(v.Access()), keptOut(v.Access(), policy.KindUser+name))
+	return cmp.Or(a.checkSource(name, account.GetSource()), a.viewLocal(func(v *meta.View) error {
+		return cmp.Or(checkExternalLoginsSupported(v.Access()), checkNotPreDisabled(v.Access(), policy.KindUser+name))
 	}))
 }
 
-// keptOut refuses the first login of somebody who was disabled before it in other capitals: nothing could tell the admin the
-// source's spelling then.
-func keptOut(access meta.Access, subject string) error {
+// checkNotPreDisabled rejects the first login of a user who was disabled in advance. It ignores case, because the
+// administrator could not know the provider's spelling before that login.
+func checkNotPreDisabled(access meta.Access, subject string) error {
 	if access.Account(subject) != nil {
 		return nil
 	}
@@ -71,9 +73,10 @@ func keptOut(access meta.Access, subject string) error {
 	return err
 }
 
-// follow lets an account keep the id that it had before its issuer moved, and with it its name, its tokens and being disabled.
-func (a *Authenticator) follow(account *metav1.Account, former []string) error {
-	return a.local(func(v *meta.View) error {
+// keepFormerID keeps the ID that an account had before its issuer's URL changed, and with it the account's name, tokens
+// and disabled state.
+func (a *Authenticator) keepFormerID(account *metav1.Account, former []string) error {
+	return a.viewLocal(func(v *meta.View) error {
 		for _, id := range slices.Concat([]string{account.GetId()}, former) {
 			if subject, err := v.Access().Holder(&metav1.Account{Source: account.GetSource(), Id: id}); subject != "" || err != nil {
 				account.Id = id
@@ -84,30 +87,32 @@ func (a *Authenticator) follow(account *metav1.Account, former []string) error {
 	})
 }
 
-// upgraded refuses logins from elsewhere while a node of an older release may apply their commands, by other rules.
-func upgraded(access meta.Access) error {
+// checkExternalLoginsSupported rejects external logins while a node of an older release might apply their commands
+// differently.
+func checkExternalLoginsSupported(access meta.Access) error {
 	if err := access.Elsewhere(); err != nil {
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "login through an identity provider: %v", err)
 	}
 	return nil
 }
 
-// findAccount lets a login with the directory's password rest on the account of that very entry.
+// findAccount binds a login to the account with the same provider ID, and fails if there is no such account.
 func (l *login) findAccount(access meta.Access) error {
-	if l.person == "" {
+	if l.personID == "" {
 		return nil
 	}
 	row := access.Account(l.Subject)
-	if row.GetId() != l.person {
+	if row.GetId() != l.personID {
 		return unauthenticated("the account of %s has just ended: log in again in a minute", l.Subject)
 	}
 	l.Issued, l.row = row.GetCreated().GetIndex(), &metav1.Secret{LastUsed: row.GetLastUsed()}
 	return nil
 }
 
-// identified refuses as ErrUnavailable an entry that has lost its id. Taken for another person, it would end their tokens.
-func identified(was *metav1.Account, p Person) error {
-	if was.GetSource() == policy.SourceLDAP && strings.HasPrefix(p.ID, ByDN) && !strings.HasPrefix(was.GetId(), ByDN) {
+// checkStableID returns ErrUnavailable if a directory entry's unique ID is no longer readable. Treating the entry as a
+// different person would revoke the user's tokens.
+func checkStableID(previous *metav1.Account, p Person) error {
+	if previous.GetSource() == policy.SourceLDAP && strings.HasPrefix(p.ID, ByDN) && !strings.HasPrefix(previous.GetId(), ByDN) {
 		return fmt.Errorf("the directory %w: it no longer lets auth.ldap.binddn read the entryUUID or objectGUID of %s", ErrUnavailable, p.Name)
 	}
 	return nil

@@ -18,13 +18,13 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// The modes of Config.Mode, and the values of policy.Identity.Method; ModeHtpasswd is both.
+// Values of Config.Mode and of policy.Identity.Method. ModeHtpasswd is both.
 const (
-	// ModeNone lets everybody do everything.
+	// ModeNone disables authentication and allows everything.
 	ModeNone = "none"
-	// ModeHtpasswd knows the users of a file.
+	// ModeHtpasswd authenticates the users of an htpasswd file.
 	ModeHtpasswd = "htpasswd"
-	// ModeElsewhere has no file: all users are known through Config.Elsewhere.
+	// ModeElsewhere uses no htpasswd file, only the external identity providers in Config.Elsewhere.
 	ModeElsewhere = "elsewhere"
 
 	methodAnonymous = "anonymous"
@@ -32,70 +32,78 @@ const (
 	methodRobot     = "robot"
 	methodWorkload  = "workload"
 	methodForeign   = "foreign"
-	// Only of logins that failed: a registry token that is not ours, and credentials that cannot be read.
+	// These appear only in failed logins: an invalid registry token, and unparsable credentials.
 	methodToken   = "token"
 	methodUnknown = "unknown"
 )
 
-// Bounds on what a client may send as credentials, in bytes. bcrypt reads 72 bytes of a password; an ID token has thousands.
+// Size limits for credentials, in bytes. bcrypt reads only 72 bytes, but an ID token sent as a password has thousands.
 const (
 	maxUser     = 255
 	maxPassword = 4096
 )
 
-// Config says who may come in. Keys are distribution's, below auth.
+// Config configures an Authenticator. The settings below auth have the same names as in distribution.
 type Config struct {
-	// Mode is ModeNone, ModeHtpasswd or ModeElsewhere. Required, so that no mistake opens a registry.
+	// Mode is ModeNone, ModeHtpasswd or ModeElsewhere. It has no default, so that an omission cannot disable
+	// authentication.
 	Mode string
-	// Realm is what clients show when they ask for a password (auth.htpasswd.realm). Required but with
-	// ModeNone; at most 255 bytes of UTF-8 without control characters.
+	// Realm is shown by clients that prompt for a password (auth.htpasswd.realm). It is required except with ModeNone,
+	// and is at most 255 bytes of UTF-8 without control characters.
 	Realm string
-	// Path is the htpasswd file (auth.htpasswd.path), bcrypt hashes only. Required with ModeHtpasswd.
+	// Path is the htpasswd file (auth.htpasswd.path). Only bcrypt hashes are accepted. It is required with ModeHtpasswd.
 	Path string
-	// Elsewhere counts for nothing without a Ledger, or with ModeNone.
+	// Elsewhere configures external identity providers. It is ignored without a Ledger or with ModeNone.
 	Elsewhere Elsewhere
 
-	// Ledger has the rules and secrets. Nil: there are none, and no tokens; each user of the file may do everything.
+	// Ledger holds the access rules and secrets. If it is nil, no tokens are issued and every htpasswd user may do
+	// everything.
 	Ledger meta.Ledger
-	// NodeID, Keys and ClientAddress are required with a Ledger. Keys answers those of now: the first signs tokens, all
-	// verify them. ClientAddress answers the client's own address, zero where only a balancer's is known.
+	// NodeID, Keys and ClientAddress are required with a Ledger. Keys returns the current token keys: the first signs,
+	// and all verify. ClientAddress returns the client's address, or the zero value if only a load balancer's is known.
 	NodeID        string
 	Keys          func() []Key
 	ClientAddress func(*http.Request) netip.Addr
-	// Host is the URL at which clients reach the registry (http.host), for the realm. Default: the one that a request names.
+	// Host is the registry's external URL (http.host), used for the token realm. The default is the request's host.
 	Host string
-	// TokenLifetime is how long a registry token lasts (access.tokenlifetime). Default 15 min; 1 min to 24 h.
+	// TokenLifetime is the lifetime of a registry token (access.tokenlifetime), from 1 minute to 24 hours. The default is
+	// 15 minutes.
 	TokenLifetime time.Duration
-	// SessionLifetime is how long a login at the console lasts (access.sessionlifetime). Default 12 h; at most MaxSession.
+	// SessionLifetime is the lifetime of a console session (access.sessionlifetime), at most MaxSession. The default is
+	// 12 hours.
 	SessionLifetime time.Duration
 
-	// RequestsPerMinute is what Limiter allows one identity (access.requests.perminute); 0: any number. RequestBurst of them
-	// may come at once (access.requests.burst); default: a minute's. Both are at most MaxRequests.
+	// RequestsPerMinute is Limiter's rate for each identity (access.requests.perminute); 0 means unlimited. RequestBurst
+	// is its burst size (access.requests.burst), by default RequestsPerMinute. Both are at most MaxRequests.
 	RequestsPerMinute, RequestBurst int
 
-	// Remember is how long after its last use a good login is not computed again. Default 1 min; at most 1 h. A change of
-	// the file ends it at once.
+	// Remember is how long a verified password stays cached after its last use. The default is 1 minute and the maximum 1
+	// hour. A change of the htpasswd file clears the cache.
 	Remember time.Duration
-	// Wait bounds the wait for a core that computes a login, and is how long a suspect one that fails is held. Default 3 s; at most 1 min.
+	// Wait limits how long a login waits for a bcrypt slot. It is also the delay before a suspicious login fails. The
+	// default is 3 seconds and the maximum 1 minute.
 	Wait time.Duration
 
-	// OnLogin hears of each login that was judged: ok, failed, braked or busy. May be nil; must not block.
+	// OnLogin is called with the result of each login: ok, failed, braked (throttled) or busy. It may be nil and must not
+	// block.
 	OnLogin func(result string)
-	// OnIdentity hears who sends the request with this context, once it is known. May be nil; must not block.
+	// OnIdentity is called once a request's sender is authenticated. It may be nil and must not block.
 	OnIdentity func(context.Context, policy.Identity)
-	// OnFailure hears of credentials that were refused: wrong, ended, forged, braked or from the wrong address. It does not hear
-	// of a missing right, or of a registry token that is only too old or too narrow. The identity has a Method ("token" and
-	// "unknown" too), and a name or a secret's id only if that exists: people type passwords as names. May be nil; must not block.
+	// OnFailure is called for credentials that are wrong, expired, revoked, forged, throttled or used from the wrong
+	// address. It is not called for a missing permission, or for a registry token that has merely expired or lacks a
+	// scope. The identity has a Method, which may be "token" or "unknown". It has a name or secret ID only if that
+	// exists, because people type passwords as names. It may be nil and must not block.
 	OnFailure func(context.Context, policy.Identity)
-	// OnRefusal hears why the token endpoint refuses a request. May be nil; must not block.
+	// OnRefusal is called with the error when the token endpoint or a console login rejects a request. It may be nil and
+	// must not block.
 	OnRefusal func(context.Context, error)
-	// Timing hears how long the request with this context spent in phase "auth". May be nil; must not block.
+	// Timing is called with the time that a request spent in the phase "auth". It may be nil and must not block.
 	Timing func(ctx context.Context, phase string, took time.Duration)
-	// Log takes warnings about the file. Default: discarded.
+	// Log receives warnings, such as those about the htpasswd file. By default they are discarded.
 	Log *slog.Logger
 }
 
-// Validate names the field that is out of its bounds. It opens no file.
+// Validate returns an error for the first invalid field. It opens no file.
 func (c Config) Validate() error {
 	if min(c.RequestsPerMinute, c.RequestBurst) < 0 || max(c.RequestsPerMinute, c.RequestBurst) > MaxRequests {
 		return fmt.Errorf("auth: RequestsPerMinute %d or RequestBurst %d is not between 0 and %d", c.RequestsPerMinute, c.RequestBurst, MaxRequests)
@@ -131,18 +139,19 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// Authenticator judges requests. Safe for concurrent use.
+// Authenticator authenticates and authorizes requests. It is safe for concurrent use.
 type Authenticator struct {
 	cfg       Config
 	challenge string
-	users     *passwords // nil with ModeNone
+	users     *htpasswdFile // nil with ModeNone
 	tokens    tokens
-	uses      uses
+	uses      pendingUses
 	streaks   streaks
 	directory directory
 }
 
-// New checks the config and, with ModeHtpasswd, reads the file: it must be there and have a user (AUTH-5).
+// New validates c and returns an Authenticator. With ModeHtpasswd it reads the file, which must contain a valid user
+// (AUTH-5).
 func New(c Config) (*Authenticator, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -169,13 +178,13 @@ func New(c Config) (*Authenticator, error) {
 		c.SessionLifetime = 12 * time.Hour
 	}
 	a := &Authenticator{
-		cfg: c, uses: uses{pending: map[[2]string]bool{}}, streaks: streaks{of: newMemory[int](streakTTL, maxMetered)},
-		tokens: tokens{keys: c.Keys, seen: newMemory[*verified](c.TokenLifetime, maxRemembered), signed: map[string]time.Time{}},
+		cfg: c, uses: pendingUses{pending: map[[2]string]bool{}}, streaks: streaks{counts: newTTLCache[int](streakTTL, maxBuckets)},
+		tokens: tokens{keys: c.Keys, cache: newTTLCache[*verifiedToken](c.TokenLifetime, maxCached), signed: map[string]time.Time{}},
 	}
 	if c.Mode == ModeNone {
 		return a, nil
 	}
-	users, err := openPasswords(c)
+	users, err := openHtpasswd(c)
 	if err != nil {
 		return nil, fmt.Errorf("auth.htpasswd.path: %w", err)
 	}
@@ -184,39 +193,39 @@ func New(c Config) (*Authenticator, error) {
 	return a, nil
 }
 
-// Unread says why the htpasswd file is not in use as it is now.
+// Unread returns an error if the htpasswd file could not be reloaded, so that an earlier version is still in use.
 func (a *Authenticator) Unread() error {
 	if a.users == nil {
 		return nil
 	}
-	a.users.set()
+	a.users.snapshot()
 	a.users.mu.Lock()
 	defer a.users.mu.Unlock()
-	if fault := a.users.seen.fault; fault != "" {
-		return fmt.Errorf("%s: %s", a.users.path, fault)
+	if problem := a.users.seen.problem; problem != "" {
+		return fmt.Errorf("%s: %s", a.users.path, problem)
 	}
 	return nil
 }
 
-// Unusable is what is wrong with lines of the file that were passed over, each with its number. New has logged it.
+// Unusable describes the invalid lines of the htpasswd file, with their line numbers. They have already been logged.
 func (a *Authenticator) Unusable() []string {
 	if a.users == nil {
 		return nil
 	}
 	a.users.mu.Lock()
 	defer a.users.mu.Unlock()
-	return a.users.seen.passed
+	return a.users.seen.skipped
 }
 
-// Users are the names in this node's htpasswd file, sorted; nil with ModeNone.
+// Users returns the sorted names in this node's htpasswd file, or nil with ModeNone.
 func (a *Authenticator) Users() []string {
 	if a.users == nil {
 		return nil
 	}
-	return slices.Sorted(maps.Keys(a.users.set().hashes))
+	return slices.Sorted(maps.Keys(a.users.snapshot().hashes))
 }
 
-// HasUser says whether Users has a name.
+// HasUser reports whether name is in this node's htpasswd file.
 func (a *Authenticator) HasUser(name string) bool {
-	return a.users != nil && a.users.set().lines[name] != ""
+	return a.users != nil && a.users.snapshot().lines[name] != ""
 }

@@ -237,7 +237,7 @@ func TestAUserThatWasRemovedIsOutWhateverElseIsInTheFile(t *testing.T) {
 	path := file(t, entry(t, "alice", "pw")+entry(t, "bob", "pw"))
 	a := open(t, path, nil)
 	rewrite(t, path, entry(t, "bob", "pw")+"old:$apr1$x$y\n")
-	a.users.look()
+	a.users.reloadIfChanged()
 	if logIn(a, "bob", "pw") != nil || logIn(a, "alice", "pw") == nil {
 		t.Error("the new file does not count")
 	}
@@ -324,7 +324,7 @@ func TestChangeWithoutATraceInTimeAndSizeIsSeen(t *testing.T) {
 	if err := os.Chtimes(path, before.ModTime(), before.ModTime()); err != nil {
 		t.Fatal(err)
 	}
-	a.users.look()
+	a.users.reloadIfChanged()
 	if logIn(a, "alice", "old") == nil || logIn(a, "alice", "new") != nil {
 		t.Error("not seen")
 	}
@@ -334,16 +334,16 @@ func TestLoginsAreComputedOnceAndForgottenInTime(t *testing.T) {
 	path := file(t, entry(t, "alice", "pw"))
 	synctest.Test(t, func(t *testing.T) {
 		a := open(t, path, nil)
-		set, c := a.users.set(), a.users.credential("alice", "pw")
-		if set.ok.has(c) {
+		set, c := a.users.snapshot(), a.users.credential("alice", "pw")
+		if set.valid.has(c) {
 			t.Error("remembered before")
 		}
-		if err := logIn(a, "alice", "pw"); err != nil || !set.ok.has(c) {
+		if err := logIn(a, "alice", "pw"); err != nil || !set.valid.has(c) {
 			t.Errorf("not remembered: %v", err)
 		}
 		// While the cores are taken, only what is remembered is answered.
-		for range cap(a.users.judge.gates[laneCalm]) {
-			a.users.judge.gates[laneCalm] <- struct{}{}
+		for range cap(a.users.queue.gates[laneNormal]) {
+			a.users.queue.gates[laneNormal] <- struct{}{}
 		}
 		if err := logIn(a, "alice", "pw"); err != nil {
 			t.Error(err)
@@ -356,8 +356,8 @@ func TestLoginsAreComputedOnceAndForgottenInTime(t *testing.T) {
 		if err := logIn(a, "alice", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
 			t.Errorf("remembered beyond its time: %v", err)
 		}
-		for range cap(a.users.judge.gates[laneCalm]) {
-			<-a.users.judge.gates[laneCalm]
+		for range cap(a.users.queue.gates[laneNormal]) {
+			<-a.users.queue.gates[laneNormal]
 		}
 		if err := logIn(a, "alice", "pw"); err != nil {
 			t.Error(err)
@@ -367,15 +367,15 @@ func TestLoginsAreComputedOnceAndForgottenInTime(t *testing.T) {
 
 func TestWaitingLoginsAreBounded(t *testing.T) {
 	a := open(t, file(t, entry(t, "alice", "pw")), nil)
-	for range cap(a.users.judge.waiting[laneCalm]) {
-		a.users.judge.waiting[laneCalm] <- struct{}{}
+	for range cap(a.users.queue.waiting[laneNormal]) {
+		a.users.queue.waiting[laneNormal] <- struct{}{}
 	}
 	var results []string
 	a.cfg.OnLogin = func(result string) { results = append(results, result) }
 	if err := logIn(a, "alice", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
 		t.Error(err)
 	}
-	<-a.users.judge.waiting[laneCalm]
+	<-a.users.queue.waiting[laneNormal]
 	_ = logIn(a, "alice", "pw")
 	_ = logIn(a, "alice", "no")
 	_ = logIn(a, "alice", "no")
@@ -388,8 +388,8 @@ func TestConnectionsOfOneClientShareOneComputation(t *testing.T) {
 	path := file(t, entry(t, "alice", "pw"))
 	synctest.Test(t, func(t *testing.T) {
 		a := open(t, path, nil)
-		for range cap(a.users.judge.gates[laneCalm]) {
-			a.users.judge.gates[laneCalm] <- struct{}{}
+		for range cap(a.users.queue.gates[laneNormal]) {
+			a.users.queue.gates[laneNormal] <- struct{}{}
 		}
 		var wg sync.WaitGroup
 		for range 20 {
@@ -400,11 +400,11 @@ func TestConnectionsOfOneClientShareOneComputation(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		if n := len(a.users.judge.waiting[laneCalm]); n != 1 {
+		if n := len(a.users.queue.waiting[laneNormal]); n != 1 {
 			t.Errorf("%d computations of one login", n)
 		}
-		for range cap(a.users.judge.gates[laneCalm]) {
-			<-a.users.judge.gates[laneCalm]
+		for range cap(a.users.queue.gates[laneNormal]) {
+			<-a.users.queue.gates[laneNormal]
 		}
 		wg.Wait()
 	})
@@ -422,16 +422,16 @@ func TestUnknownUserCostsAComparison(t *testing.T) {
 		t.Error("the decoy is not the dearest hash")
 	}
 	a := open(t, file(t, cheap), nil)
-	for range cap(a.users.judge.gates[laneCalm]) {
-		a.users.judge.gates[laneCalm] <- struct{}{}
+	for range cap(a.users.queue.gates[laneNormal]) {
+		a.users.queue.gates[laneNormal] <- struct{}{}
 	}
-	a.users.judge.wait = time.Millisecond
+	a.users.queue.wait = time.Millisecond
 	if err := logIn(a, "nobody", "pw"); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
 		t.Errorf("an unknown user was refused without computing: %v", err)
 	}
 }
 
-// The decoy's own password must not open the door to names that do not exist.
+// The decoy's own password must not authenticate names that do not exist.
 func TestDecoyOpensNothing(t *testing.T) {
 	a := open(t, file(t, entry(t, "alice", "pw")), nil)
 	for range 2 { // computed, then remembered
@@ -442,17 +442,17 @@ func TestDecoyOpensNothing(t *testing.T) {
 }
 
 func TestMemoryIsBounded(t *testing.T) {
-	m := newMemory[struct{}](time.Minute, maxRemembered)
-	for i := range maxRemembered * 2 {
+	m := newTTLCache[struct{}](time.Minute, maxCached)
+	for i := range maxCached * 2 {
 		m.add(credential{byte(i), byte(i >> 8), byte(i >> 16)}, struct{}{})
 	}
-	if len(m.members) > maxRemembered {
-		t.Errorf("%d remembered", len(m.members))
+	if len(m.entries) > maxCached {
+		t.Errorf("%d remembered", len(m.entries))
 	}
 }
 
 func TestCredentialsOfDifferentUsersDiffer(t *testing.T) {
-	p := &passwords{}
+	p := &htpasswdFile{}
 	if p.credential("ab", "c") == p.credential("a", "bc") {
 		t.Error("ab:c is a:bc")
 	}
@@ -468,9 +468,9 @@ func FuzzHtpasswd(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		users, faults := parseHtpasswd(body)
-		if len(faults) > maxNamed+1 {
-			t.Errorf("%d faults", len(faults))
+		users, problems := parseHtpasswd(body)
+		if len(problems) > maxReportedLines+1 {
+			t.Errorf("%d faults", len(problems))
 		}
 		for user, hash := range users {
 			if !validUser(user) || len(hash) != 60 {

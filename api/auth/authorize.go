@@ -14,81 +14,88 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// login is a caller whose password or signature is proven, and whom the ledger has yet to confirm.
+// login is a caller whose password or signature is verified, but who has yet to be checked against the metadata.
 type login struct {
 	policy.Identity
-	// sum is the SHA-256 of the random secret that the caller brought; line the fingerprint of their htpasswd line.
-	sum  []byte
-	line string
-	// cluster is the one that gave out the caller's token; expired is when that ended, zero if it has not.
+	// secretHash is the SHA-256 of the presented robot secret or personal token. line is the fingerprint of the user's
+	// htpasswd line.
+	secretHash []byte
+	line       string
+	// cluster is the ID of the cluster that issued the token. expired is the token's expiry time if that has passed, and
+	// zero otherwise.
 	cluster string
 	expired time.Time
-	// row is that of the secret, and stale says that it is of a state without a quorum.
+	// row is the secret's row. stale is true if it was read without a quorum.
 	row   *metav1.Secret
 	stale bool
-	// recorded says that the login has a row, or would get one.
+	// recorded is true if the login has a secret row or should get one.
 	recorded bool
-	// person is the id of whom the directory has proven; idToken is proven too, and was sent under the user name typed.
-	person, typed string
-	idToken       *IDToken
-	// renew says that the refusal is one that clients mend by fetching another token.
-	renew bool
+	// personID is the provider's ID of the verified person. idToken is a verified ID token, and typedName the user name
+	// sent with it.
+	personID, typedName string
+	idToken             *IDToken
+	// needsNewToken is true if the client can fix the error by fetching another token.
+	needsNewToken bool
 }
 
-// Authorize answers who sends r, if they may do all that is asked; nothing asked means "who has logged in, if
-// login is required". A refusal is a *meta.Error in the chain, of KIND_UNAUTHENTICATED (with *ChallengeError around
-// it), KIND_DENIED, KIND_QUOTA when the login is braked (with an error around it that has the method RetryAfter() string),
-// or KIND_UNAVAILABLE when too many logins wait or the ledger does not answer.
+// Authorize returns the sender of r if the sender has all the required permissions. With none required, it only checks
+// for a login, if the registry needs one. The error's chain contains a *meta.Error of one of these kinds:
 //
-// A yes to what is asked may be that of an old state: judge the identity again, by meta.Access in the View that reads or by
-// meta.ActorOf in the command.
-func (a *Authenticator) Authorize(r *http.Request, asked ...policy.Access) (policy.Identity, error) {
+//   - KIND_UNAUTHENTICATED, wrapped in a *ChallengeError.
+//   - KIND_DENIED.
+//   - KIND_QUOTA if the login is throttled, wrapped in an error with the method RetryAfter() string.
+//   - KIND_UNAVAILABLE if too many logins are waiting or the metadata is unavailable.
+//
+// A grant may be based on outdated state. The caller must authorize the identity again, with meta.Access in the View that
+// it reads, or with meta.ActorOf in the command that it proposes.
+func (a *Authenticator) Authorize(r *http.Request, required ...policy.Access) (policy.Identity, error) {
 	if token := a.scannerToken(r.Header); token != "" {
-		return a.authorizeScanner(r, token, asked)
+		return a.authorizeScanner(r, token, required)
 	}
 	begin := time.Now()
 	l, err := a.identify(r)
 	if err == nil {
-		err = a.admit(r, l, asked)
+		err = a.authorizeLogin(r, l, required)
 	}
-	a.report(r, l, err)
-	if err == nil && (len(asked) == 0 || asked[0].Repository == "") && l.Subject == policy.Anonymous && l.Scopes == nil {
-		// Also where anonymous may pull. After a 200 at /v2/ docker would never send its credentials, and regctl would take
-		// the public part of the catalog for the whole.
+	a.reportLogin(r, l, err)
+	if err == nil && (len(required) == 0 || required[0].Repository == "") && l.Subject == policy.Anonymous && l.Scopes == nil {
+		// This applies even if anonymous pulls are allowed. After a 200 from /v2/, docker would never send its
+		// credentials, and regctl would take the public part of the catalog for the whole.
 		err = unauthenticated("%v", errNoCredentials)
 	}
 	if a.cfg.Timing != nil {
 		a.cfg.Timing(r.Context(), "auth", time.Since(begin))
 	}
 	if err != nil {
-		return policy.Identity{}, a.Challenge(r, err, asked...)
+		return policy.Identity{}, a.Challenge(r, err, required...)
 	}
 	return l.Identity, nil
 }
 
-// Allows says whether rules allow id, as Authorize answered it, one thing; its token's scopes are not asked. It reads this
-// node's own state, which is never older than a View that is open.
+// Allows reports whether the rules grant one permission to an identity from Authorize, regardless of its token's scopes.
+// It reads this node's local state, which is never older than an open View.
 func (a *Authenticator) Allows(id policy.Identity, access policy.Access) bool {
-	if id.Method == policy.MethodScan { // it has no repository, only an image
+	if id.Method == policy.MethodScan { // a scanner has access to one image, not to a repository
 		return false
 	}
 	if a.users == nil || a.cfg.Ledger == nil {
 		return a.users == nil || id.Method == ModeHtpasswd
 	}
-	return id.Subject != "" && a.local(func(v *meta.View) error { return v.Access().Judge(id, access) }) == nil
+	return id.Subject != "" && a.viewLocal(func(v *meta.View) error { return v.Access().Judge(id, access) }) == nil
 }
 
-func (a *Authenticator) local(fn func(*meta.View) error) error {
-	return a.cfg.Ledger.View(context.Background(), meta.Read{Local: true}, fn) // waits for nothing
+func (a *Authenticator) viewLocal(fn func(*meta.View) error) error {
+	return a.cfg.Ledger.View(context.Background(), meta.Read{Local: true}, fn) // a local read does not block
 }
 
-// identify chooses the way in by the Authorization header. With a refusal, the login is who was claimed; nil: nobody.
+// identify selects the authentication method by the Authorization header. On error, the login is the claimed identity, or
+// nil.
 func (a *Authenticator) identify(r *http.Request) (*login, error) {
 	if a.users == nil {
 		return &login{Identity: policy.Identity{Method: methodAnonymous}}, nil
 	}
 	if token, ok := bearerToken(r.Header); ok && a.cfg.Ledger != nil {
-		if server := a.cfg.Elsewhere.TokenServer; server != nil && !a.tokens.ours(token) {
+		if server := a.cfg.Elsewhere.TokenServer; server != nil && !a.tokens.hasOwnKeyID(token) {
 			return byForeignToken(server, token)
 		}
 		return a.byToken(token)
@@ -104,82 +111,84 @@ func (a *Authenticator) byBasic(r *http.Request) (*login, error) {
 	case errors.Is(err, errNoCredentials):
 		return nil, unauthenticated("%v", err)
 	case err != nil:
-		return claimed(methodUnknown), unauthenticated("%v", err)
+		return unverifiedLogin(methodUnknown), unauthenticated("%v", err)
 	}
 	return a.byCredentials(r, user, password)
 }
 
-// byCredentials never tries as a password what looks like a random secret or an ID token.
+// byCredentials authenticates a user name and password. Anything that looks like a secret or an ID token is never tried
+// as a password.
 func (a *Authenticator) byCredentials(r *http.Request, user, password string) (*login, error) {
 	if l := bySecret(user, password); l != nil && a.cfg.Ledger != nil {
 		return l, nil
 	}
-	if token := bare(password); a.cfg.Elsewhere.Issuers != nil && likeJWT(token) {
+	if token := trimSecret(password); a.cfg.Elsewhere.Issuers != nil && looksLikeJWT(token) {
 		return a.byWorkload(r, user, token)
 	}
 	return a.byPassword(r, user, password)
 }
 
-// admit has the ledger confirm a login and judge what is asked, and tells who wants to know.
-func (a *Authenticator) admit(r *http.Request, l *login, asked []policy.Access) (err error) {
+// authorizeLogin checks a login and the required permissions against the metadata, and calls the hooks.
+func (a *Authenticator) authorizeLogin(r *http.Request, l *login, required []policy.Access) (err error) {
 	if a.users != nil && a.cfg.Ledger != nil {
 		l.Time, l.Address = time.Now().UnixNano(), a.cfg.ClientAddress(r)
-		err = a.consult(r, l, asked)
+		err = a.checkLogin(r, l, required)
 	}
 	known := err == nil || meta.KindOf(err) == metav1.Kind_KIND_DENIED
-	switch first := l.sum != nil || l.idToken != nil; {
+	switch first := l.secretHash != nil || l.idToken != nil; {
 	case first && known:
-		a.counted(loginOK)
+		a.countLogin(loginOK)
 	case first && meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED:
-		a.counted(loginFailed)
+		a.countLogin(loginFailed)
 	}
 	if known && a.cfg.OnIdentity != nil {
 		a.cfg.OnIdentity(r.Context(), l.Identity)
 	}
-	if err == nil && (l.recorded && l.Trust == "" || l.person != "") {
-		a.used(l)
+	if err == nil && (l.recorded && l.Trust == "" || l.personID != "") {
+		a.queueUse(l)
 	}
 	return err
 }
 
-// initialPatience is how long a door without rules waits for a fresh state. Its answers need no cluster.
-const initialPatience = 500 * time.Millisecond
+// freshStateTimeout is how long a registry without access rules waits for fresh state. It can then decide without the
+// cluster.
+const freshStateTimeout = 500 * time.Millisecond
 
-// consult takes a yes of this node's own state where somebody judges again. A no, and a bare login, need a fresh state,
-// or without a quorum the one that pulls fall back to.
-func (a *Authenticator) consult(r *http.Request, l *login, asked []policy.Access) error {
+// checkLogin accepts a grant from the local state if permissions are required, because the caller checks those again. A
+// denial, or a plain login, needs fresh state or, without a quorum, the state that pulls fall back to.
+func (a *Authenticator) checkLogin(r *http.Request, l *login, required []policy.Access) error {
 	ctx, initial := r.Context(), false
-	own := a.local(func(v *meta.View) error {
+	localErr := a.viewLocal(func(v *meta.View) error {
 		initial = v.Access().Rules().OnlyInitial()
-		return a.judge(v, r, l, asked)
+		return a.evaluate(v, r, l, required)
 	})
-	if own == nil && len(asked) > 0 {
+	if localErr == nil && len(required) > 0 {
 		return nil
 	}
-	initial = initial && l.sum == nil && l.Scopes == nil && l.person == "" && l.idToken == nil // secrets and tokens tell of a state that this node may lack
+	initial = initial && l.secretHash == nil && l.Scopes == nil && l.personID == "" && l.idToken == nil // secrets and tokens may depend on state that this node lacks
 	if initial {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, initialPatience)
+		ctx, cancel = context.WithTimeout(ctx, freshStateTimeout)
 		defer cancel()
 	}
-	err := a.cfg.Ledger.View(ctx, meta.Read{Content: !writes(asked) || l.Subject == policy.Anonymous}, func(v *meta.View) error {
-		return a.judge(v, r, l, asked)
+	err := a.cfg.Ledger.View(ctx, meta.Read{Content: !needsWrite(required) || l.Subject == policy.Anonymous}, func(v *meta.View) error {
+		return a.evaluate(v, r, l, required)
 	})
 	if initial && meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE {
-		return own
+		return localErr
 	}
 	return err
 }
 
-func writes(asked []policy.Access) bool {
-	return slices.ContainsFunc(asked, func(a policy.Access) bool { return a.Verb != policy.Pull })
+func needsWrite(required []policy.Access) bool {
+	return slices.ContainsFunc(required, func(a policy.Access) bool { return a.Verb != policy.Pull })
 }
 
-// judge is all that one state says of a request.
-func (a *Authenticator) judge(v *meta.View, r *http.Request, l *login, asked []policy.Access) (err error) {
+// evaluate authenticates and authorizes a login against one View.
+func (a *Authenticator) evaluate(v *meta.View, r *http.Request, l *login, required []policy.Access) (err error) {
 	access := v.Access()
-	l.stale, l.Judged, l.renew = v.Stale(), v.Index(), false
-	if err := cmp.Or(a.mapWorkload(access, l), l.findAccount(access), l.confirmVersion(access)); err != nil {
+	l.stale, l.Judged, l.needsNewToken = v.Stale(), v.Index(), false
+	if err := cmp.Or(a.mapWorkload(access, l), l.findAccount(access), l.checkClusterVersion(access)); err != nil {
 		return err
 	}
 	if l.Subject != policy.Anonymous {
@@ -189,25 +198,25 @@ func (a *Authenticator) judge(v *meta.View, r *http.Request, l *login, asked []p
 		if l.row, err = access.Secret(l.Subject, cmp.Or(l.Secret, l.line)); err != nil {
 			return err
 		}
-		if l.row == nil && l.stale && (l.sum != nil || l.Issued > v.Index()) {
+		if l.row == nil && l.stale && (l.secretHash != nil || l.Issued > v.Index()) {
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node cannot verify a new login")
 		}
 	}
-	if err := cmp.Or(l.confirmSecret(), a.confirmUser(l), a.confirmTrust(access, l)); err != nil {
+	if err := cmp.Or(l.checkSecret(), a.checkUser(l), a.checkMapping(access, l)); err != nil {
 		return err
 	}
-	if err := l.confirmToken(v, r, asked); err != nil {
-		l.renew = true
+	if err := l.checkToken(v, r, required); err != nil {
+		l.needsNewToken = true
 		return err
 	}
-	l.Rule, err = access.Grant(l.Identity, asked...)
+	l.Rule, err = access.Grant(l.Identity, required...)
 	if l.Subject == policy.Anonymous && l.Scopes == nil && meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED {
 		return unauthenticated("%v", errNoCredentials)
 	}
 	return err
 }
 
-// nameOf is what logs and lists call a subject: without rules, a user has the bare name.
+// nameOf returns a subject's display name for logs and lists. Without access rules, users have no prefix.
 func nameOf(subject string, rules *policy.Rules) string {
 	if rules.OnlyInitial() {
 		return strings.TrimPrefix(subject, policy.KindUser)
@@ -215,7 +224,7 @@ func nameOf(subject string, rules *policy.Rules) string {
 	return subject
 }
 
-func (a *Authenticator) counted(result string) {
+func (a *Authenticator) countLogin(result string) {
 	if a.cfg.OnLogin != nil && result != "" {
 		a.cfg.OnLogin(result)
 	}

@@ -13,36 +13,36 @@ import (
 
 func TestBasicIsOfferedUntilThereAreRulesAndBearerAloneAfterwards(t *testing.T) {
 	l := newLedger(t)
-	d := l.door(t, "n1")
-	d.pulls("", `no credentials were sent [Basic realm="Registry"]`)
-	d.pulls(basic("ann", "ann"), "yes ann")
-	if _, w := d.apply(at("GET", TokenPath, "")); w.Code != 401 {
+	d := l.newNode(t, "n1")
+	d.wantPull("", `no credentials were sent [Basic realm="Registry"]`)
+	d.wantPull(basic("ann", "ann"), "yes ann")
+	if _, w := d.requestToken(at("GET", TokenPath, "")); w.Code != 401 {
 		t.Errorf("a token for anonymous, who may do nothing: %d", w.Code)
 	}
 	l.do(someRules)
-	d.says(at("GET", "/v2/_catalog", ""), []policy.Access{{Verb: policy.List}}, `scope="registry:catalog:*"]`)
+	d.wantResult(at("GET", "/v2/_catalog", ""), []policy.Access{{Verb: policy.List}}, `scope="registry:catalog:*"]`)
 	const bearer = ` [Bearer realm="https://registry.test/auth/token",service="pontoon"`
 	anonymous, public := d.bearer(""), []policy.Access{{Repository: "public/app", Verb: policy.Pull}}
-	d.says(at("GET", "/v2/", ""), nil, bearer+"]")
-	d.says(at("GET", "/v2/", anonymous), nil, "yes")
-	for _, who := range []string{"", basic("", ""), anonymous} {
-		d.says(at("GET", "/v2/public/app/tags/list", who), public, "yes")
+	d.wantResult(at("GET", "/v2/", ""), nil, bearer+"]")
+	d.wantResult(at("GET", "/v2/", anonymous), nil, "yes")
+	for _, name := range []string{"", basic("", ""), anonymous} {
+		d.wantResult(at("GET", "/v2/public/app/tags/list", name), public, "yes")
 	}
-	d.says(at("GET", "/v2/public/app/tags/list", basic("ann", "wrong")), public, "password is wrong")
-	d.pulls("", bearer+`,scope="repository:team/app:pull"]`)
-	d.pulls(anonymous, "anonymous may not pull", `error="insufficient_scope"]`)
-	d.pulls(basic("ann", "ann"), "yes user:ann")
-	d.says(at("POST", "/v2/team/app/blobs/uploads/?mount=d&from=base/os", ""), []policy.Access{pushApp}, `scope="repository:team/app:pull,push repository:base/os:pull"]`)
-	d.says(at("POST", "/v2/team/app/blobs/uploads/?mount=d", ""), []policy.Access{pushApp}, `pull,push registry:mount:*"]`)
-	mounts, _ := d.apply(at("GET", TokenPath+"?scope="+mountScope, basic("ann", "ann")))
-	d.pulls("Bearer "+mounts.Token, "insufficient_scope")
+	d.wantResult(at("GET", "/v2/public/app/tags/list", basic("ann", "wrong")), public, "password is wrong")
+	d.wantPull("", bearer+`,scope="repository:team/app:pull"]`)
+	d.wantPull(anonymous, "anonymous may not pull", `error="insufficient_scope"]`)
+	d.wantPull(basic("ann", "ann"), "yes user:ann")
+	d.wantResult(at("POST", "/v2/team/app/blobs/uploads/?mount=d&from=base/os", ""), []policy.Access{pushApp}, `scope="repository:team/app:pull,push repository:base/os:pull"]`)
+	d.wantResult(at("POST", "/v2/team/app/blobs/uploads/?mount=d", ""), []policy.Access{pushApp}, `pull,push registry:mount:*"]`)
+	mounts, _ := d.requestToken(at("GET", TokenPath+"?scope="+mountScope, basic("ann", "ann")))
+	d.wantPull("Bearer "+mounts.Token, "insufficient_scope")
 	ann := d.bearer(basic("ann", "ann"))
-	d.says(at("GET", "/v2/_catalog", ann), []policy.Access{{Verb: policy.List}}, `scope="registry:catalog:*",error="insufficient_scope"]`)
-	d.says(at("DELETE", "/v2/team/app/manifests/v1", ann), []policy.Access{{Repository: "team/app", Verb: policy.Delete}}, "KIND_DENIED", "rule team")
+	d.wantResult(at("GET", "/v2/_catalog", ann), []policy.Access{{Verb: policy.List}}, `scope="registry:catalog:*",error="insufficient_scope"]`)
+	d.wantResult(at("DELETE", "/v2/team/app/manifests/v1", ann), []policy.Access{{Repository: "team/app", Verb: policy.Delete}}, "KIND_DENIED", "rule team")
 }
 
 func TestNoRealmTakesPasswordsOverPlainHTTP(t *testing.T) { // AUTH-7
-	d := newLedger(t, someRules).door(t, "n1")
+	d := newLedger(t, someRules).newNode(t, "n1")
 	for _, c := range []struct{ host, url, header, offer string }{
 		{"", "http://127.0.0.1:5000", "", `"http://127.0.0.1:5000/auth/token"`},
 		{"", "http://[::1]:5000", "", `"http://[::1]:5000/auth/token"`},
@@ -54,68 +54,68 @@ func TestNoRealmTakesPasswordsOverPlainHTTP(t *testing.T) { // AUTH-7
 		r := httptest.NewRequest("GET", c.url+"/v2/", nil)
 		r.Header.Set(c.header, "https")
 		d.cfg.Host = c.host
-		d.says(r, nil, c.offer)
+		d.wantResult(r, nil, c.offer)
 	}
 }
 
 func TestAYesOfTheOwnStateSufficesAndANoNeedsAFreshOne(t *testing.T) {
 	l := newLedger(t, someRules)
-	d := l.door(t, "n1")
+	d := l.newNode(t, "n1")
 	l.behind = l.State().View()
 	defer l.behind.Close()
-	if d.pulls(basic("ann", "ann"), "yes"); l.fresh != 0 {
+	if d.wantPull(basic("ann", "ann"), "yes"); l.fresh != 0 {
 		t.Errorf("a yes took %d fresh views", l.fresh)
 	}
-	d.pulls(basic("ci", l.issue("robot:ci", "")), "yes robot:ci")
+	d.wantPull(basic("ci", l.issue("robot:ci", "")), "yes robot:ci")
 	l.do("disable_subject {subject: 'user:ann' disabled: true}")
-	d.says(at("GET", "/v2/", basic("ann", "ann")), nil, "user:ann is disabled") // nobody would judge these again
-	if _, w := d.apply(at("GET", TokenPath, basic("ann", "ann"))); w.Code != 401 {
+	d.wantResult(at("GET", "/v2/", basic("ann", "ann")), nil, "user:ann is disabled") // nothing checks these again
+	if _, w := d.requestToken(at("GET", TokenPath, basic("ann", "ann"))); w.Code != 401 {
 		t.Errorf("a token for who is disabled: %d", w.Code)
 	}
 }
 
 func TestWithoutAQuorumPullsAreJudgedByWhatTheNodeKnew(t *testing.T) {
 	l := newLedger(t, someRules)
-	d := l.door(t, "n1")
-	l.alone = true
-	g, _ := d.apply(at("GET", TokenPath+"?scope=repository:team/app:pull", basic("ann", "ann")))
+	d := l.newNode(t, "n1")
+	l.noQuorum = true
+	g, _ := d.requestToken(at("GET", TokenPath+"?scope=repository:team/app:pull", basic("ann", "ann")))
 	ann := "Bearer " + g.Token
-	d.pulls(ann, "yes")
-	d.pulls("", "KIND_UNAUTHENTICATED")
-	d.says(at("PUT", "/v2/other/manifests/v1", basic("ann", "ann")), []policy.Access{{Repository: "other", Verb: policy.Push}}, "KIND_UNAVAILABLE")
-	l.doorOf(t, "n2", file(t, entry(t, "ann", "changed"))).pulls(ann, "has changed")
+	d.wantPull(ann, "yes")
+	d.wantPull("", "KIND_UNAUTHENTICATED")
+	d.wantResult(at("PUT", "/v2/other/manifests/v1", basic("ann", "ann")), []policy.Access{{Repository: "other", Verb: policy.Push}}, "KIND_UNAVAILABLE")
+	l.newNodeWithFile(t, "n2", file(t, entry(t, "ann", "changed"))).wantPull(ann, "has changed")
 	newer, _ := policy.NewSecret("robot:ci", [32]byte{})
-	d.pulls(basic("ci", newer), "KIND_UNAVAILABLE")
-	if _, w := d.apply(at("GET", TokenPath+"?scope=repository:team/app:push", basic("ann", "ann"))); w.Code != 503 {
+	d.wantPull(basic("ci", newer), "KIND_UNAVAILABLE")
+	if _, w := d.requestToken(at("GET", TokenPath+"?scope=repository:team/app:push", basic("ann", "ann"))); w.Code != 503 {
 		t.Errorf("a token that would end within its push: %d", w.Code)
 	}
-	l.alone = false
-	d.pulls(ann, "without a quorum", "invalid_token")
+	l.noQuorum = false
+	d.wantPull(ann, "without a quorum", "invalid_token")
 }
 
 func TestARobotsSecretAndItsTokensEndTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, someRules)
-		d, first := l.door(t, "n1"), l.issue("robot:ci", "")
+		d, first := l.newNode(t, "n1"), l.issue("robot:ci", "")
 		token := d.bearer(basic("robot:ci", first+"\r\n"))
-		d.pulls(basic("other", first), "user or password is wrong")
+		d.wantPull(basic("other", first), "user or password is wrong")
 		outside := at("GET", "/v2/", token)
 		outside.RemoteAddr = "198.51.100.1:1"
-		d.says(outside, nil, "KIND_DENIED", "198.51.100.1")
+		d.wantResult(outside, nil, "KIND_DENIED", "198.51.100.1")
 
 		second := l.issue("robot:ci", fmt.Sprint("others_expire: ", time.Now().Add(5*time.Minute).UnixNano()))
-		d.pulls(token, "yes robot:ci", "expires on 2000-01-01T00:05:00Z")
+		d.wantPull(token, "yes robot:ci", "expires on 2000-01-01T00:05:00Z")
 		time.Sleep(5 * time.Minute)
-		d.pulls(basic("ci", first), "expired on 2000-01-01T00:05:00Z")
-		d.pulls(token, "expired on", `error="invalid_token"`)
+		d.wantPull(basic("ci", first), "expired on 2000-01-01T00:05:00Z")
+		d.wantPull(token, "expired on", `error="invalid_token"`)
 
 		token = d.bearer(basic("ci", second))
-		d.pulls(token, "yes")
+		d.wantPull(token, "yes")
 		l.issue("robot:ci", "revoke_others: true")
-		d.pulls(token, "was revoked", `error="invalid_token"`)
+		d.wantPull(token, "was revoked", `error="invalid_token"`)
 		l.do("disable_subject {subject: 'robot:ci' disabled: true}")
 		guess, _ := policy.NewSecret("robot:ci", [32]byte{})
-		d.pulls(basic("ci", guess), "user or password is wrong") // AUTH-2
+		d.wantPull(basic("ci", guess), "user or password is wrong") // AUTH-2
 	})
 }
 
@@ -123,37 +123,37 @@ func TestALineThatChangesOnOneNodeEndsItsTokensOnAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, someRules)
 		ann, ben := entry(t, "ann", "ann"), entry(t, "ben", "ben")
-		issuer, twin, salted := l.doorOf(t, "n1", file(t, ann+ben)), l.doorOf(t, "n2", file(t, ann+ben)).run(), l.door(t, "n3").run()
+		issuer, twin, salted := l.newNodeWithFile(t, "n1", file(t, ann+ben)), l.newNodeWithFile(t, "n2", file(t, ann+ben)).run(), l.newNode(t, "n3").run()
 		hers, his, personal := issuer.bearer(basic("ann", "ann")), issuer.bearer(basic("ben", "ben")), basic("ann", l.issue("user:ann", ""))
-		time.Sleep(2 * tellEvery)
-		salted.pulls(hers, "yes")
+		time.Sleep(2 * flushInterval)
+		salted.wantPull(hers, "yes")
 
 		rewrite(t, twin.cfg.Path, entry(t, "ann", "new")+ben)
-		time.Sleep(2 * tellEvery)
+		time.Sleep(2 * flushInterval)
 		issuer.bearer(basic("ann", "ann")) // its file is the old one still, which brings no token back
-		for _, d := range []*door{issuer, twin, salted} {
-			d.pulls(hers, "invalid_token")
-			d.pulls(his, "yes")
-			d.pulls(personal, "yes")
+		for _, d := range []*testNode{issuer, twin, salted} {
+			d.wantPull(hers, "invalid_token")
+			d.wantPull(his, "yes")
+			d.wantPull(personal, "yes")
 		}
 
-		restarted := l.doorOf(t, "n1", file(t, entry(t, "ben", "new")))
-		restarted.pulls(his, "the password of user:ben has changed")
-		restarted.pulls(personal, "not in the htpasswd file")
+		restarted := l.newNodeWithFile(t, "n1", file(t, entry(t, "ben", "new")))
+		restarted.wantPull(his, "the password of user:ben has changed")
+		restarted.wantPull(personal, "not in the htpasswd file")
 		restarted.run()
-		time.Sleep(2 * tellEvery)
-		salted.pulls(his, "has ended")
+		time.Sleep(2 * flushInterval)
+		salted.wantPull(his, "has ended")
 	})
 }
 
 func TestTheUseOfASecretIsNotedNowAndThen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, someRules)
-		d, secret := l.door(t, "n1").run(), basic("ci", l.issue("robot:ci", ""))
+		d, secret := l.newNode(t, "n1").run(), basic("ci", l.issue("robot:ci", ""))
 		before, _ := l.State().Applied()
 		for range 25 * 60 / 7 {
-			d.pulls(secret, "yes")
-			d.pulls(basic("ann", "ann"), "yes")
+			d.wantPull(secret, "yes")
+			d.wantPull(basic("ann", "ann"), "yes")
 			time.Sleep(7 * time.Second)
 		}
 		v := l.State().View()
@@ -161,7 +161,7 @@ func TestTheUseOfASecretIsNotedNowAndThen(t *testing.T) {
 		for _, subject := range []string{"robot:ci", "user:ann"} {
 			var last time.Time
 			v.Access().EachSecret(subject, func(s meta.SecretItem) bool { last = time.Unix(0, s.GetLastUsed()); return true })
-			if v.Index()-before > 7 || time.Since(last) > useGrain {
+			if v.Index()-before > 7 || time.Since(last) > lastUsedResolution {
 				t.Errorf("%d writes in 25 minutes; the last use is %v ago", v.Index()-before, time.Since(last))
 			}
 		}

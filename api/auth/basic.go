@@ -14,7 +14,8 @@ var (
 	errLongBasic     = errors.New("user is longer than 255 bytes or password than 4096")
 )
 
-// basicCredentials reads the values of Authorization. Its errors are fit for clients: they repeat nothing of what was sent.
+// basicCredentials parses the Authorization header values. Its errors are safe for clients, because they quote none of
+// the input.
 func basicCredentials(values []string) (user, password string, err error) {
 	if len(values) == 0 {
 		return "", "", errNoCredentials

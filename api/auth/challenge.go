@@ -12,62 +12,62 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// ChallengeError is a refusal with what the client needs in order to log in.
+// ChallengeError is an authentication error with the challenge that tells the client how to log in.
 type ChallengeError struct {
-	refusal    *meta.Error
+	err        *meta.Error
 	challenges []string
 }
 
-func (e *ChallengeError) Error() string { return e.refusal.Error() }
+func (e *ChallengeError) Error() string { return e.err.Error() }
 
-// Unwrap answers the *meta.Error of KIND_UNAUTHENTICATED.
-func (e *ChallengeError) Unwrap() error { return e.refusal }
+// Unwrap returns the *meta.Error of KIND_UNAUTHENTICATED.
+func (e *ChallengeError) Unwrap() error { return e.err }
 
-// Challenge answers the values of WWW-Authenticate (RFC 9110, section 11.6.1), one for each header line.
+// Challenge returns the WWW-Authenticate values, one for each header line (RFC 9110, section 11.6.1).
 func (e *ChallengeError) Challenge() []string { return e.challenges }
 
-// required begins each refusal of KIND_UNAUTHENTICATED.
-const required = "authentication required: "
+// unauthenticatedPrefix starts the message of every KIND_UNAUTHENTICATED error.
+const unauthenticatedPrefix = "authentication required: "
 
-// Reason is the text of a refusal for somebody who is logging in already, and needs not be told to.
-func Reason(err error) string { return strings.TrimPrefix(err.Error(), required) }
+// Reason returns the error's text without the prefix "authentication required", for a user who is already logging in.
+func Reason(err error) string { return strings.TrimPrefix(err.Error(), unauthenticatedPrefix) }
 
 func unauthenticated(format string, args ...any) error {
-	return meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, required+format, args...)
+	return meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, unauthenticatedPrefix+format, args...)
 }
 
-// ErrWrongLogin is the refusal of a wrong password or secret, and of a name that does not exist (AUTH-2).
+// ErrWrongLogin is the error for a wrong password or secret. An unknown user gets the same error (AUTH-2).
 var ErrWrongLogin = unauthenticated("user or password is wrong")
 
-// Challenge makes a *ChallengeError of a refusal of KIND_UNAUTHENTICATED, whoever found it, and answers any other error as
-// it is. With rules it offers Bearer alone: beside Basic, most clients would not pull anonymously.
-func (a *Authenticator) Challenge(r *http.Request, err error, asked ...policy.Access) error {
-	var refusal *meta.Error
-	if !errors.As(err, &refusal) || refusal.Kind != metav1.Kind_KIND_UNAUTHENTICATED {
+// Challenge wraps any KIND_UNAUTHENTICATED error in a *ChallengeError, and returns other errors unchanged. If there are
+// access rules, it offers only Bearer, because most clients do not pull anonymously when Basic is also offered.
+func (a *Authenticator) Challenge(r *http.Request, err error, required ...policy.Access) error {
+	var metaErr *meta.Error
+	if !errors.As(err, &metaErr) || metaErr.Kind != metav1.Kind_KIND_UNAUTHENTICATED {
 		return err
 	}
 	realm, audience := a.realm(r), service
 	if server := a.cfg.Elsewhere.TokenServer; server != nil {
 		realm, audience = server.Challenge(r)
 	} else if realm == "" || !a.hasRules() {
-		return &ChallengeError{refusal, []string{a.challenge}}
+		return &ChallengeError{metaErr, []string{a.challenge}}
 	}
 	challenge := "Bearer realm=" + quoted(realm) + ",service=" + quoted(audience)
-	if len(asked) > 0 {
-		challenge += ",scope=" + quoted(formatScopes(a.needed(r, asked)))
+	if len(required) > 0 {
+		challenge += ",scope=" + quoted(formatScopes(a.neededScopes(r, required)))
 	}
-	// Without an error containerd would send the same token again.
-	if _, brought := bearerToken(r.Header); brought && refusal.Noun == metav1.Noun_NOUN_POLICY {
+	// Without an error parameter, containerd would resend the same token.
+	if _, hasToken := bearerToken(r.Header); hasToken && metaErr.Noun == metav1.Noun_NOUN_POLICY {
 		challenge += `,error="insufficient_scope"`
-	} else if brought {
+	} else if hasToken {
 		challenge += `,error="invalid_token"`
 	}
-	return &ChallengeError{refusal, []string{challenge}}
+	return &ChallengeError{metaErr, []string{challenge}}
 }
 
 func (a *Authenticator) hasRules() (has bool) {
 	if a.cfg.Ledger != nil {
-		_ = a.local(func(v *meta.View) error { // without a state Basic is offered, which is always accepted
+		_ = a.viewLocal(func(v *meta.View) error { // on error, offer Basic, which is always accepted
 			has = !v.Access().Rules().OnlyInitial()
 			return nil
 		})
@@ -75,22 +75,23 @@ func (a *Authenticator) hasRules() (has bool) {
 	return has
 }
 
-// needed are the scopes that a client should ask for: a push also looks what is there, and a mount reads its source.
-func (a *Authenticator) needed(r *http.Request, asked []policy.Access) (scopes []policy.Access) {
-	for _, access := range asked {
+// neededScopes returns the scopes that a client should request. A push also checks for existing content, and a mount
+// reads its source.
+func (a *Authenticator) neededScopes(r *http.Request, required []policy.Access) (scopes []policy.Access) {
+	for _, access := range required {
 		if access.Verb == policy.Push {
 			scopes = append(scopes, policy.Access{Repository: access.Repository, Verb: policy.Pull})
 		}
 		scopes = append(scopes, access)
 	}
-	query, anywhere := r.URL.Query(), a.cfg.Elsewhere.TokenServer == nil // no other server knows mountScope
-	if from := query.Get("from"); query.Has("mount") && (from == "" && anywhere || meta.ParseRepository(from) == nil) && from != asked[0].Repository {
+	query, anywhere := r.URL.Query(), a.cfg.Elsewhere.TokenServer == nil // external token servers do not support mountScope
+	if from := query.Get("from"); query.Has("mount") && (from == "" && anywhere || meta.ParseRepository(from) == nil) && from != required[0].Repository {
 		scopes = append(scopes, policy.Access{Repository: from, Verb: policy.Pull})
 	}
 	return scopes
 }
 
-// realm is the absolute URL of the token endpoint; empty where none is known that keeps passwords off the network (AUTH-7).
+// realm returns the token endpoint's absolute URL, or "" if no URL is known that protects passwords in transit (AUTH-7).
 func (a *Authenticator) realm(r *http.Request) string {
 	u := &url.URL{Scheme: "https", Host: r.Host, Path: TokenPath}
 	if host, err := url.Parse(a.cfg.Host); err == nil && host.Host != "" {
@@ -108,15 +109,16 @@ func (a *Authenticator) realm(r *http.Request) string {
 	return u.String()
 }
 
-// Forwarded says whether an HTTP proxy has passed a request on. Its peer and its Host are then not the client's.
+// Forwarded reports whether a request came through an HTTP proxy. If so, its peer address and Host may not be the
+// client's.
 func Forwarded(h http.Header) bool {
 	return h["X-Forwarded-For"] != nil || h["X-Forwarded-Proto"] != nil || h["X-Real-Ip"] != nil || h["Forwarded"] != nil
 }
 
-// basicChallenge is RFC 7617, section 2.
+// basicChallenge formats a Basic challenge (RFC 7617, section 2).
 func basicChallenge(realm string) string { return "Basic realm=" + quoted(realm) }
 
-// quoted makes a quoted-string (RFC 9110, section 5.6.4).
+// quoted formats s as a quoted-string (RFC 9110, section 5.6.4).
 func quoted(s string) string {
 	return `"` + strings.ReplaceAll(strings.ReplaceAll(s, `\`, `\\`), `"`, `\"`) + `"`
 }

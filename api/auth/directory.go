@@ -18,81 +18,83 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxBinds is how many logins ask the directory at once.
+// maxBinds limits concurrent directory logins.
 const maxBinds = 8
 
-// likeToken is what a client may send that holds a token for the wrong registry, a part of one, or one with the quotes of jq.
-// Active Directory would count it as a wrong password, and lock the account (AUTH-12).
-var likeToken = regexp.MustCompile(`\b(pontoon(robot|token)|eyJ[\w-]{16}|(gh[pousr]_|github_pat_|gl(pat|cbt|dt)-|dckr_[po]at_)[\w-]{16})`)
+// tokenPattern matches tokens sent by mistake: for another registry, truncated, or quoted by jq. Active Directory would
+// count them as wrong passwords and lock the account (AUTH-12).
+var tokenPattern = regexp.MustCompile(`\b(pontoon(robot|token)|eyJ[\w-]{16}|(gh[pousr]_|github_pat_|gl(pat|cbt|dt)-|dckr_[po]at_)[\w-]{16})`)
 
-// directory is what the door keeps of Elsewhere.Directory.
+// directory holds the Authenticator's state for Elsewhere.Directory.
 type directory struct {
-	// judge is not that of hashes, which a directory that hangs must not hold up.
-	judge  *judge
+	// queue is separate from the bcrypt queue, so that a hanging directory cannot block htpasswd logins.
+	queue  *verifyQueue
 	flight singleflight.Group
-	// right and wrong are forgotten after Config.Remember however often they are used: nobody tells of a new password.
-	right *memory[Person]
-	wrong *memory[struct{}]
-	doubt atomic.Pointer[error]
-	// accepted maps the credentials that the directory accepted recently to the id of their entry. It logs nobody in.
-	accepted *memory[string]
-	// unshared counts failed binds while the ledger cannot, and absent counts failed logins of names that have no entry.
+	// valid and invalid cache login results. Use does not extend them beyond Config.Remember, because the directory does
+	// not announce password changes.
+	valid      *ttlCache[Person]
+	invalid    *ttlCache[struct{}]
+	recheckErr atomic.Pointer[error]
+	// accepted maps credentials that the directory accepted recently to their entry's ID. It never authenticates a login.
+	accepted *ttlCache[string]
+	// unshared counts failed binds while the metadata is unavailable. absent counts failed logins of names that have no
+	// entry.
 	unshared, absent *localFailures
 }
 
 func (d *directory) open(c Config) {
-	d.judge, d.right, d.wrong = newJudge(2*maxBinds, c.Wait), newMemory[Person](c.Remember, maxRemembered), newMemory[struct{}](c.Remember, maxRemembered)
-	d.accepted, d.unshared, d.absent = newMemory[string](acceptedTTL, maxRemembered), newLocalFailures(), newLocalFailures()
+	d.queue, d.valid, d.invalid = newVerifyQueue(2*maxBinds, c.Wait), newTTLCache[Person](c.Remember, maxCached), newTTLCache[struct{}](c.Remember, maxCached)
+	d.accepted, d.unshared, d.absent = newTTLCache[string](acceptedTTL, maxCached), newLocalFailures(), newLocalFailures()
 }
 
-// folded is the same for the spellings that a directory takes for one name, so that they share its brakes.
-func folded(typed string) string {
+// foldName maps the spellings that a directory treats as one name to one string, so that they share its rate limits.
+func foldName(username string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsLetter(r) || unicode.IsNumber(r) {
 			return unicode.ToLower(r)
 		}
 		return -1
-	}, norm.NFKD.String(typed))
+	}, norm.NFKD.String(username))
 }
 
-func (a *Authenticator) byDirectory(r *http.Request, typed, password string) (*login, error) {
-	p, err := a.prove(r, typed, password)
-	a.counted(resultOf(err))
-	name := cmp.Or(p.Name, typed)
-	return &login{person: p.ID, Identity: policy.Identity{
+func (a *Authenticator) byDirectory(r *http.Request, username, password string) (*login, error) {
+	p, err := a.verifyInDirectory(r, username, password)
+	a.countLogin(resultOf(err))
+	name := cmp.Or(p.Name, username)
+	return &login{personID: p.ID, Identity: policy.Identity{
 		Name: name, Subject: policy.KindUser + name, Method: policy.SourceLDAP, Source: policy.SourceLDAP,
 	}}, err
 }
 
-// prove goes through the same brakes as a password of the file.
-func (a *Authenticator) prove(r *http.Request, typed, password string) (Person, error) {
-	d, c := &a.directory, a.users.credential(typed, password)
-	if password == "" || !validUser(typed) || likeToken.MatchString(password) || d.wrong.has(c) {
+// verifyInDirectory verifies a password against the directory, with the same throttling as for htpasswd.
+func (a *Authenticator) verifyInDirectory(r *http.Request, username, password string) (Person, error) {
+	d, c := &a.directory, a.users.credential(username, password)
+	if password == "" || !validUser(username) || tokenPattern.MatchString(password) || d.invalid.has(c) {
 		return Person{}, ErrWrongLogin
 	}
-	at, remembered := newAttempt(r, a.network(r), folded(typed), c, len(password) >= longPassword), d.right.has(c)
-	in, err := a.users.brakes.enter(at, remembered)
+	at, cached := newAttempt(r, a.network(r), foldName(username), c, len(password) >= longPassword), d.valid.has(c)
+	in, err := a.users.throttle.admit(at, cached)
 	if err != nil {
 		return Person{}, err
 	}
-	p, remembered := d.right.get(c)
-	if !remembered {
-		// The answer is for all who bring the same, so it does not end with the first of them.
+	p, cached := d.valid.get(c)
+	if !cached {
+		// Concurrent logins share the result, so the first one's cancellation must not end the bind.
 		found, err, _ := d.flight.Do(string(c[:]), func() (any, error) {
-			return a.bind(context.WithoutCancel(r.Context()), in, bindRequest{typed, password, a.network(r), c})
+			return a.bind(context.WithoutCancel(r.Context()), in, bindRequest{username, password, a.network(r), c})
 		})
 		if err != nil {
 			return Person{}, err
 		}
 		p = found.(Person)
 	}
-	a.users.brakes.acquit(at)
+	a.users.throttle.refund(at)
 	return p, nil
 }
 
-// bind asks the directory, and tells the ledger what is new.
+// bind authenticates against the directory and records account changes in the metadata.
 func (a *Authenticator) bind(ctx context.Context, in lane, req bindRequest) (p Person, err error) {
-	_, busy := a.directory.judge.run(in, func() bool {
+	_, busy := a.directory.queue.run(in, func() bool {
 		p, err = a.limitedLogin(ctx, req)
 		return err == nil || errors.Is(err, ErrUnavailable)
 	})
@@ -100,27 +102,27 @@ func (a *Authenticator) bind(ctx context.Context, in lane, req bindRequest) (p P
 	case busy != nil:
 		return p, busy
 	case errors.Is(err, ErrUnavailable):
-		return p, refusalOf(err)
+		return p, providerError(err)
 	case errors.As(err, new(*meta.Error)): // the password was not tried
 		return p, err
 	case err != nil:
-		a.directory.wrong.add(req.credential, struct{}{})
+		a.directory.invalid.add(req.credential, struct{}{})
 		return p, ErrWrongLogin
 	}
 	note, known := &metav1.NoteAccount{Subject: policy.KindUser + p.Name, Account: accountOf(policy.SourceLDAP, p)}, false
-	err = cmp.Or(a.acceptable(p.Name, note.GetAccount()), a.local(func(v *meta.View) error {
-		was := v.Access().Account(note.GetSubject())
-		if err := identified(was, p); err != nil {
-			return refusalOf(err)
+	err = cmp.Or(a.checkAccount(p.Name, note.GetAccount()), a.viewLocal(func(v *meta.View) error {
+		previous := v.Access().Account(note.GetSubject())
+		if err := checkStableID(previous, p); err != nil {
+			return providerError(err)
 		}
-		known = meta.SameAccount(was, note.GetAccount())
+		known = meta.SameAccount(previous, note.GetAccount())
 		return nil
 	}))
 	if err == nil && !known {
 		err = a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}})
 	}
-	if p.Groups = nil; err == nil { // the account has them
-		a.directory.right.add(req.credential, p)
+	if p.Groups = nil; err == nil { // groups are read from the account, so they are not cached
+		a.directory.valid.add(req.credential, p)
 	}
 	return p, err
 }

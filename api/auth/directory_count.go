@@ -11,22 +11,22 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// failureCount reads and writes the failed binds of one directory entry during one login. It uses the ledger, and falls back to
-// this node's memory if there is no quorum or the upgrade is not finalized.
+// failureCount reads and writes the failed binds of one directory entry during one login. It uses the replicated
+// metadata, and falls back to this node's memory if there is no quorum or the upgrade is not finalized.
 type failureCount struct {
 	a     *Authenticator
 	entry credential
 	local *localFailures
 	// shared is true until the login falls back to local.
 	shared bool
-	// replicated is the row that was last read from the ledger. The local count starts from it.
+	// replicated is the row that was last read from the metadata. The local count starts from it.
 	replicated *metav1.FailedBinds
 }
 
 // mayHaveFailures is false if this node knows of no recent failed bind. It does not wait for other nodes.
 func (c *failureCount) mayHaveFailures() bool {
 	var row *metav1.FailedBinds
-	_ = c.a.local(func(v *meta.View) (err error) { // without a row in the ledger, the local count decides
+	_ = c.a.viewLocal(func(v *meta.View) (err error) { // without a replicated row, the local count decides
 		row, err = v.Access().FailedBinds(c.entry)
 		return err
 	})
@@ -36,7 +36,7 @@ func (c *failureCount) mayHaveFailures() bool {
 // load returns the current row, which may be nil or expired.
 func (c *failureCount) load(ctx context.Context) *metav1.FailedBinds {
 	if c.shared {
-		ctx, cancel := context.WithTimeout(ctx, proposeTime)
+		ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		defer cancel()
 		stale := false
 		err := c.a.cfg.Ledger.View(ctx, meta.Read{Content: true}, func(v *meta.View) (err error) {
@@ -60,7 +60,7 @@ func (c *failureCount) swap(ctx context.Context, seen, next *metav1.FailedBinds)
 		SwapFailedBinds: &metav1.SwapFailedBinds{Entry: c.entry[:], Seen: seen, Next: next},
 	}})
 	if c.shared = err == nil || meta.KindOf(err) == metav1.Kind_KIND_CONFLICT; err == nil && next == nil {
-		c.local.rows.forget(c.entry)
+		c.local.rows.remove(c.entry)
 	}
 	return err == nil
 }
@@ -68,11 +68,11 @@ func (c *failureCount) swap(ctx context.Context, seen, next *metav1.FailedBinds)
 // localFailures holds counts of failed binds in memory. Safe for concurrent use.
 type localFailures struct {
 	mu   sync.Mutex // makes swap atomic
-	rows *memory[*metav1.FailedBinds]
+	rows *ttlCache[*metav1.FailedBinds]
 }
 
 func newLocalFailures() *localFailures {
-	return &localFailures{rows: newMemory[*metav1.FailedBinds](0, maxMetered)}
+	return &localFailures{rows: newTTLCache[*metav1.FailedBinds](0, maxBuckets)}
 }
 
 // load returns the row of an entry, or initial if there is none.
@@ -90,6 +90,6 @@ func (l *localFailures) swap(entry credential, initial, seen, next *metav1.Faile
 		return false
 	}
 	// A reset is kept as a nil row, which hides the initial row until that expires.
-	l.rows.keep(entry, next, time.Until(time.Unix(0, max(next.GetExpires(), initial.GetExpires()))))
+	l.rows.addWithTTL(entry, next, time.Until(time.Unix(0, max(next.GetExpires(), initial.GetExpires()))))
 	return true
 }

@@ -27,19 +27,19 @@ const (
 
 // bindRequest is one password login at the directory.
 type bindRequest struct {
-	typed, password, network string
-	credential               credential
+	username, password, network string
+	credential                  credential
 }
 
 // limitedLogin is Directory.Login within the limit of failed binds. The error is a *meta.Error if the limit prevented the bind.
 func (a *Authenticator) limitedLogin(ctx context.Context, req bindRequest) (Person, error) {
 	d, server := &a.directory, a.cfg.Elsewhere.Directory
 	if a.cfg.Elsewhere.MaxFailures == 0 {
-		return server.Login(ctx, req.typed, req.password)
+		return server.Login(ctx, req.username, req.password)
 	}
 	id, known := d.accepted.get(req.credential)
 	if !known {
-		found, err := server.Lookup(ctx, req.typed)
+		found, err := server.Lookup(ctx, req.username)
 		if err != nil {
 			return Person{}, a.countAbsent(ctx, req, err)
 		}
@@ -47,10 +47,10 @@ func (a *Authenticator) limitedLogin(ctx context.Context, req bindRequest) (Pers
 	}
 	var p Person
 	login := func() (err error) {
-		if p, err = server.Login(ctx, req.typed, req.password); err == nil {
+		if p, err = server.Login(ctx, req.username, req.password); err == nil {
 			d.accepted.add(req.credential, p.ID)
 		} else if !errors.Is(err, ErrUnavailable) {
-			d.accepted.forget(req.credential)
+			d.accepted.remove(req.credential)
 		}
 		return err
 	}
@@ -73,7 +73,7 @@ func (a *Authenticator) countAbsent(ctx context.Context, req bindRequest, lookup
 	if errors.Is(lookupErr, ErrUnavailable) {
 		return lookupErr
 	}
-	count := &failureCount{a: a, entry: keyOf("", folded(req.typed)), local: a.directory.absent}
+	count := &failureCount{a: a, entry: keyOf("", foldName(req.username)), local: a.directory.absent}
 	return a.countBind(ctx, count, req, false, func() error { return lookupErr })
 }
 
@@ -101,7 +101,7 @@ func (a *Authenticator) reserveBind(ctx context.Context, count *failureCount, bi
 				failed = seen.GetBinds()
 			}
 			if !mayBind(failed, bind, known, a.cfg.Elsewhere.MaxFailures) {
-				return nil, braked(time.Unix(0, seen.GetExpires()).Sub(now), "too many failed logins for this name, and another could lock its directory account")
+				return nil, throttled(time.Unix(0, seen.GetExpires()).Sub(now), "too many failed logins for this name, and another could lock its directory account")
 			}
 			pending := now.Add(pendingTime)
 			next := &metav1.FailedBinds{
@@ -110,12 +110,12 @@ func (a *Authenticator) reserveBind(ctx context.Context, count *failureCount, bi
 			if count.swap(ctx, seen, next) {
 				return next, nil
 			}
-			if count.shared != wasShared { // the ledger has timed out, which must not use up the wait
+			if count.shared != wasShared { // the metadata timed out, which must not use up the wait
 				continue
 			}
 		}
 		if time.Now().After(deadline) {
-			return nil, busy()
+			return nil, busyError()
 		}
 	}
 }

@@ -15,19 +15,19 @@ const failureWindow = 30 * time.Minute
 // countingDirectory counts failed binds as Active Directory does (MS-SAMR 3.1.5.14.6): the count resets after a successful bind,
 // or after a window without a failure.
 type countingDirectory struct {
-	*world
+	*fakeProviders
 	failed, most int
 	last         time.Time
 	// refused is a password that has been changed.
 	refused string
 }
 
-func (c *countingDirectory) Login(ctx context.Context, typed, password string) (Person, error) {
+func (c *countingDirectory) Login(ctx context.Context, username, password string) (Person, error) {
 	time.Sleep(10 * time.Millisecond) // simulated time: lets concurrent logins overlap
 	if password == c.refused {
 		password = ""
 	}
-	p, err := c.world.Login(ctx, typed, password)
+	p, err := c.fakeProviders.Login(ctx, username, password)
 	c.change(func() {
 		if err == nil || time.Since(c.last) >= failureWindow {
 			c.failed = 0
@@ -41,10 +41,10 @@ func (c *countingDirectory) Login(ctx context.Context, typed, password string) (
 }
 
 // limited runs a test with three nodes that allow four failed binds. carla has a second name.
-func limited(t *testing.T, test func([]*door, *ledger, *countingDirectory)) {
-	elsewhere(t, func(first *door, l *ledger, w *world) {
+func limited(t *testing.T, test func([]*testNode, *ledger, *countingDirectory)) {
+	withProviders(t, func(first *testNode, l *ledger, w *fakeProviders) {
 		w.people["c.smith"] = w.people["carla"]
-		nodes, server := []*door{first, l.door(first.t, "n2"), l.door(first.t, "n3")}, &countingDirectory{world: w}
+		nodes, server := []*testNode{first, l.newNode(first.t, "n2"), l.newNode(first.t, "n3")}, &countingDirectory{fakeProviders: w}
 		for _, d := range nodes {
 			d.cfg.Elsewhere = Elsewhere{Directory: server, MaxFailures: 4, FailureWindow: failureWindow}
 		}
@@ -53,15 +53,15 @@ func limited(t *testing.T, test func([]*door, *ledger, *countingDirectory)) {
 }
 
 // logsInFrom checks the result of a login from the address 192.0.2.HOST.
-func (d *door) logsInFrom(host int, user, password string, words ...string) {
+func (d *testNode) logsInFrom(host int, user, password string, words ...string) {
 	d.t.Helper()
 	r := at("GET", "/v2/", as(user, password))
 	r.RemoteAddr = fmt.Sprintf("192.0.2.%d:1", host)
-	d.says(r, nil, words...)
+	d.wantResult(r, nil, words...)
 }
 
 func TestFailedBindsAreLimitedAcrossNodesNamesAndRoutes(t *testing.T) {
-	limited(t, func(nodes []*door, _ *ledger, server *countingDirectory) {
+	limited(t, func(nodes []*testNode, _ *ledger, server *countingDirectory) {
 		names := []string{"carla", "CARLA", " carla", "c.smith"}
 		for round := range 4 { // a steady trickle must not add up either
 			var guesses sync.WaitGroup
@@ -69,7 +69,7 @@ func TestFailedBindsAreLimitedAcrossNodesNamesAndRoutes(t *testing.T) {
 				d, name, guess := nodes[i%3], names[i%4], fmt.Sprint("guess", round, i)
 				guesses.Go(func() { d.logsInFrom(i, name, guess) })
 				guesses.Go(func() {
-					d.apply(post(url.Values{"grant_type": {"password"}, "username": {name}, "password": {guess + "!"}}.Encode()))
+					d.requestToken(post(url.Values{"grant_type": {"password"}, "username": {name}, "password": {guess + "!"}}.Encode()))
 				})
 			}
 			guesses.Wait()
@@ -85,7 +85,7 @@ func TestFailedBindsAreLimitedAcrossNodesNamesAndRoutes(t *testing.T) {
 }
 
 func TestGuessesLeaveAnAttemptForTheAccountsOwner(t *testing.T) {
-	limited(t, func(nodes []*door, _ *ledger, _ *countingDirectory) {
+	limited(t, func(nodes []*testNode, _ *ledger, _ *countingDirectory) {
 		guess := func(host int, name string, results ...string) {
 			t.Helper()
 			for i, result := range results {
@@ -108,7 +108,7 @@ func TestGuessesLeaveAnAttemptForTheAccountsOwner(t *testing.T) {
 }
 
 func TestAnOutdatedPasswordLeavesAttemptsForTheNewOne(t *testing.T) {
-	limited(t, func(nodes []*door, _ *ledger, server *countingDirectory) {
+	limited(t, func(nodes []*testNode, _ *ledger, server *countingDirectory) {
 		for _, d := range nodes {
 			d.logsInFrom(1, "carla", "c", "yes")
 		}
@@ -126,7 +126,7 @@ func TestAnOutdatedPasswordLeavesAttemptsForTheNewOne(t *testing.T) {
 }
 
 func TestConcurrentLoginsWithTheRightPasswordAllSucceed(t *testing.T) {
-	limited(t, func(nodes []*door, _ *ledger, _ *countingDirectory) {
+	limited(t, func(nodes []*testNode, _ *ledger, _ *countingDirectory) {
 		var logins sync.WaitGroup
 		for i := range 9 {
 			logins.Go(func() { nodes[i%3].logsInFrom(1, []string{"carla", "Carla", "c.smith"}[i/3], "c", "yes") })
@@ -136,10 +136,10 @@ func TestConcurrentLoginsWithTheRightPasswordAllSucceed(t *testing.T) {
 }
 
 func TestWithoutAQuorumANodeContinuesTheCountAlone(t *testing.T) {
-	limited(t, func(nodes []*door, l *ledger, server *countingDirectory) {
+	limited(t, func(nodes []*testNode, l *ledger, server *countingDirectory) {
 		nodes[0].logsInFrom(1, "carla", "c", "yes")
 		nodes[0].logsInFrom(2, "carla", "guess", "is wrong")
-		l.alone = true
+		l.noQuorum = true
 		for i := range 6 {
 			nodes[1].logsInFrom(3, "carla", fmt.Sprint("guess", i))
 		}

@@ -1,59 +1,69 @@
-// Package auth finds out who sends a request, gives out registry tokens, and asks the ledger what the sender may do.
+// Package auth authenticates requests, issues registry tokens, and checks permissions against the access rules in the
+// metadata.
 //
-// Each way in has a file: passwords.go for the htpasswd file, secrets.go for robots' secrets and personal tokens, bearer.go
-// for the registry tokens that they are traded for at TokenPath, directory.go for LDAP, workloads.go for ID tokens, session.go
-// for their trade at LoginPath, foreign.go for another token server's, scanners.go for the right to one image.
-// A browser trades its login for a cookie: visitors.go, visitors_issuers.go and cookies.go.
-// Who sends nothing is anonymous. brakes.go limits wrong
-// passwords, judge.go the cores that hashes take, and requests.go the requests of an identity.
+// Each authentication method has its own files:
 //
-// # What it promises
+//   - htpasswd*.go: users of the htpasswd file.
+//   - secrets.go: robot secrets and personal tokens.
+//   - token*.go: registry tokens, which are issued at TokenPath, and the tokens of an external token server.
+//   - directory*.go: LDAP users.
+//   - oidc*.go: ID tokens, and their exchange for a secret at LoginPath.
+//   - scanners.go: scanner tokens, which are valid for one image.
+//   - console*.go: browser sessions and their cookies.
 //
-//	AUTH-1  Who is not known to be somebody is refused as KIND_UNAUTHENTICATED with a challenge, unless a rule names anonymous.
-//	    No refusal depends on whether what is asked for exists.
-//	AUTH-2  A user that does not exist is refused and braked with the same words, after the same time, as one that does. Why a
-//	    login has ended is told only to who brings its secret.
-//	AUTH-3  Passwords are kept nowhere: what is remembered of a login is a keyed hash under a key of this process, and opens
-//	    nothing once the file changes. No refusal or hook repeats a password, a token, or a name that does not exist.
-//	AUTH-4  Logins cannot take the machine: bcrypt has half of the cores at most, and suspect logins yield to others. Those who
-//	    wait are bounded in number and time.
-//	AUTH-5  A line that cannot be used is named with its number and user, and keeps nobody else out. A file without any user
-//	    is refused at start, and never replaces a good one later.
-//	AUTH-6  Our token says who, never what. Its scopes only narrow what rules allow now, and it ends with the secret or the
-//	    htpasswd line that it was given for.
-//	AUTH-7  Clients are never sent to a realm of plain HTTP beyond loopback: they would take their password there.
-//	AUTH-8  Guesses are bounded. A password without a turn is refused as KIND_QUOTA, be it right or wrong. Random secrets and
-//	    registry tokens cannot be guessed, and are never braked.
-//	AUTH-9  No name and no address is ever locked. Wrong passwords use up only the turns of their name at their address, and one
-//	    that is repeated counts once. AUTH-16 is the exception.
-//	AUTH-10 A name has one source. The htpasswd file comes first; else it is the one that the name's account has.
-//	AUTH-11 An ID token that no mapping names is a failed login. One is traded once.
-//	AUTH-12 The directory is asked last, and never with an empty password or what looks like a token. Logins that wait for it keep
-//	    no others waiting, and nothing that it fails to say ends a token.
-//	AUTH-13 A scanner's token is known in every mode. It reads in one repository at /v2/, buys no other token, and ends only by its
-//	    time. api/oci keeps it to its image.
-//	AUTH-14 A session says who, never what, and only to Visitor. It ends by its time, by a logout on every node, and with the line,
-//	    personal token or account that it came from, whose limit it keeps. Its cookie never crosses plain HTTP beyond loopback.
-//	AUTH-15 An issuer's answer counts only in the browser that asked, for that issuer, and for a token with that browser's nonce.
-//	AUTH-16 The cluster limits the failed binds of each directory entry, so that guesses do not lock the account in the directory.
-//	    At the limit, password logins of that entry are rejected as KIND_QUOTA (directory_limit.go). The ledger stores eight
-//	    bits of a keyed hash of each password that was counted.
+// A request without credentials is anonymous. throttle.go limits wrong passwords, verify_queue.go limits the CPU used for
+// hashing, and ratelimit.go limits the requests of each identity.
 //
-// # What it does not
+// # Guarantees
 //
-// Its yes is not the last word: it may rest on this node's own state, and the View that reads or Apply judges again. It does not
-// replicate the htpasswd file: a node follows its own about a second after that changed. It writes no log line for a failed
-// login: Config.OnFailure hears of it.
+//   - AUTH-1: An unauthenticated request is rejected with KIND_UNAUTHENTICATED and a challenge, unless a rule allows
+//     anonymous access. No denial depends on whether the requested resource exists.
+//   - AUTH-2: An unknown user is rejected and throttled with the same message, after the same time, as a known one. Only
+//     a caller who presents a secret learns why it is no longer valid.
+//   - AUTH-3: Passwords are never stored. The login cache holds hashes keyed with a per-process key, and is discarded
+//     when the htpasswd file changes. No error or hook contains a password, a token or an unknown name.
+//   - AUTH-4: Logins cannot exhaust the machine. bcrypt uses at most half of the cores, and suspicious logins yield to
+//     others. The number of waiting logins and their wait are limited.
+//   - AUTH-5: An invalid htpasswd line is reported with its number and user, and affects no other user. A file without a
+//     valid user is rejected at startup, and never replaces a valid file later.
+//   - AUTH-6: A registry token carries an identity, not permissions. Its scopes only narrow what the current rules allow.
+//     It is revoked with the secret or htpasswd line that it was issued for.
+//   - AUTH-7: Clients are never directed to a plain HTTP realm other than loopback, because they would send their
+//     password there.
+//   - AUTH-8: Password guessing is rate limited. A password over the limit is rejected with KIND_QUOTA even if it is
+//     correct. Random secrets and registry tokens cannot be guessed and are never throttled.
+//   - AUTH-9: No name or address is ever locked out, except by AUTH-16. Wrong passwords use up only the attempts of that
+//     name at that address, and a repeated password counts once.
+//   - AUTH-10: A user name belongs to one source. The htpasswd file takes precedence; otherwise it is the source of the
+//     name's account.
+//   - AUTH-11: An ID token that matches no trust mapping is a failed login. An ID token can be exchanged only once.
+//   - AUTH-12: The directory is tried last, and never with an empty password or one that looks like a token. Logins that
+//     wait for it do not block other logins, and a directory failure never revokes a token.
+//   - AUTH-13: A scanner token works in every mode. It can read one repository under /v2/, cannot be exchanged for
+//     another token, and ends only by expiry. Package api/oci restricts it to its image.
+//   - AUTH-14: A console session carries an identity, not permissions, and only Visitor accepts it. It ends on expiry, on
+//     logout (on all nodes), and with the htpasswd line, personal token or account that it came from, whose limit it
+//     inherits. Its cookie never travels over plain HTTP, except on loopback.
+//   - AUTH-15: An issuer's callback is accepted only in the browser that started the login, for that issuer, and with a
+//     token that has that browser's nonce.
+//   - AUTH-16: The cluster limits the failed binds of each directory entry, so that guesses do not lock the account in
+//     the directory. At the limit, password logins of that entry are rejected with KIND_QUOTA. The metadata stores eight
+//     bits of a keyed hash of each counted password.
 //
-// It does not defend against:
+// # Non-guarantees
 //
-//   - A weak password. Brakes slow guessing down. They are each node's own, begin anew with the process, and give every address
-//     its own turns.
-//   - A guesser who has both the name and the address of a client, and opens connection after connection, or one who has
-//     hundreds of addresses. While that lasts, the client's password may find no turn or no core; brakes.go says when.
+// A grant is not final. It may be based on this node's local state, so the View that reads, or Apply, checks it again.
+// The htpasswd file is not replicated: each node reloads its own about a second after it changes. Failed logins are not
+// logged, only passed to Config.OnFailure.
+//
+// The package does not defend against:
+//
+//   - Weak passwords. Throttling only slows guessing. Its limits are per node and per address, and reset on restart.
+//   - An attacker who shares a client's name and address and keeps opening connections, or who has hundreds of addresses.
+//     During such an attack, the client's password may be throttled or may not get a bcrypt slot (see throttle.go).
 //   - A stolen password, secret, token or cookie, until it is revoked or expires. There is no second factor.
-//   - Who reads this process's memory. It has the keys of tokens, and hashes of recent passwords that are fast to guess against.
-//   - Finding names by other clocks than that of the refusal, such as the load that a hash causes, or in a file whose hashes differ
-//     in cost: an unknown name takes as long as the dearest. With a directory, the time of a refusal tells of names too.
-//   - A trusted proxy that lies about addresses, a network without TLS, or a flood of connections.
+//   - An attacker who can read the process's memory. It contains the token keys, and fast hashes of recent passwords.
+//   - User enumeration through other timing channels, such as the CPU load of a hash, or an htpasswd file with mixed
+//     costs, where an unknown name takes as long as the highest cost. With a directory, response times also reveal names.
+//   - A trusted proxy that forges addresses, a network without TLS, or a connection flood.
 package auth

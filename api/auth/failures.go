@@ -12,12 +12,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// claimed is a login of which only the method is known.
-func claimed(method string) *login { return &login{Identity: policy.Identity{Method: method}} }
+// unverifiedLogin returns a login of which only the method is known.
+func unverifiedLogin(method string) *login { return &login{Identity: policy.Identity{Method: method}} }
 
-// failed says whether err refuses the login itself, and not what was asked with it.
+// failed reports whether err rejects the credentials, as opposed to the requested access.
 func (l *login) failed(err error) bool {
-	if err == nil || l == nil || l.Subject == policy.Anonymous || l.renew {
+	if err == nil || l == nil || l.Subject == policy.Anonymous || l.needsNewToken {
 		return false
 	}
 	kind := meta.KindOf(err)
@@ -25,26 +25,26 @@ func (l *login) failed(err error) bool {
 		kind == metav1.Kind_KIND_DENIED && meta.NounOf(err) == metav1.Noun_NOUN_SECRET
 }
 
-// report tells who wants to know of a login that failed, and keeps the streaks.
-func (a *Authenticator) report(r *http.Request, l *login, err error) {
+// reportLogin updates the consecutive failure counts, and calls Config.OnFailure for a failed login.
+func (a *Authenticator) reportLogin(r *http.Request, l *login, err error) {
 	switch {
 	case l.failed(err):
-		id := a.existing(l)
-		a.streaks.lengthen(id.Subject)
+		id := a.loggableIdentity(l)
+		a.streaks.increment(id.Subject)
 		if a.cfg.OnFailure != nil {
 			a.cfg.OnFailure(r.Context(), id)
 		}
 	case err == nil && l.Scopes == nil && l.Method != methodAnonymous:
-		a.streaks.end(l.Subject)
+		a.streaks.reset(l.Subject)
 	}
 }
 
-// existing is a login without what the client may have made up.
-func (a *Authenticator) existing(l *login) policy.Identity {
+// loggableIdentity returns the login's identity without any name or secret ID that does not exist.
+func (a *Authenticator) loggableIdentity(l *login) policy.Identity {
 	name, isUser := strings.CutPrefix(l.Subject, policy.KindUser)
-	exists := l.row != nil || l.Scopes != nil || isUser && a.users.set().lines[name] != ""
+	exists := l.row != nil || l.Scopes != nil || isUser && a.users.snapshot().lines[name] != ""
 	if a.cfg.Ledger != nil {
-		_ = a.local(func(v *meta.View) error { // without a state no robot is named
+		_ = a.viewLocal(func(v *meta.View) error { // on error, no robot is named
 			rules := v.Access().Rules()
 			name, exists = nameOf(l.Subject, rules), exists || rules.Robot(l.Subject) != nil || v.Access().Account(l.Subject) != nil
 			return nil
@@ -60,33 +60,34 @@ func (a *Authenticator) existing(l *login) policy.Identity {
 	return id
 }
 
-// streakTTL is how long after its last failure a streak is forgotten, so that an alert ends.
+// streakTTL is how long a streak is kept after its last failure, so that alerts resolve.
 const streakTTL = 15 * time.Minute
 
-// streaks are the failed logins of each subject since its last good one. All names that do not exist are the empty subject.
+// streaks counts each subject's consecutive failed logins. All unknown names share the empty subject.
 type streaks struct {
-	mu sync.Mutex // guards each change of a count
-	of *memory[int]
+	mu     sync.Mutex // makes updates of a count atomic
+	counts *ttlCache[int]
 }
 
-func (s *streaks) lengthen(subject string) {
+func (s *streaks) increment(subject string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := keyOf("", subject)
-	n, ok := s.of.get(key)
+	n, ok := s.counts.get(key)
 	if !ok {
 		n = 0
 	}
-	s.of.add(key, n+1)
+	s.counts.add(key, n+1)
 }
 
-func (s *streaks) end(subject string) {
-	if key := keyOf("", subject); s.of.has(key) {
+func (s *streaks) reset(subject string) {
+	if key := keyOf("", subject); s.counts.has(key) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.of.forget(key)
+		s.counts.remove(key)
 	}
 }
 
-// FailedInARow answers the longest run of failed logins that one name has now. Names that do not exist count as one.
-func (a *Authenticator) FailedInARow() int { return slices.Max(append(a.streaks.of.values(), 0)) }
+// FailedInARow returns the highest current number of consecutive failed logins for one name. All unknown names count as
+// one name.
+func (a *Authenticator) FailedInARow() int { return slices.Max(append(a.streaks.counts.values(), 0)) }

@@ -10,13 +10,13 @@ import (
 
 func TestFailedLoginsAreToldWithOnlyTheNamesThatExist(t *testing.T) {
 	l := newLedger(t, someRules)
-	d := l.door(t, "n1")
+	d := l.newNode(t, "n1")
 	var heard string
-	var refusal error
+	var metaErr error
 	d.cfg.OnFailure = func(_ context.Context, id policy.Identity) {
 		heard += fmt.Sprintf("%s,%s,%s,%t", id.Method, id.Name, id.Subject, id.Secret != "")
 	}
-	d.cfg.OnRefusal = func(_ context.Context, err error) { refusal = err }
+	d.cfg.OnRefusal = func(_ context.Context, err error) { metaErr = err }
 	secret, token := l.issue("robot:ci", ""), d.bearer(basic("ann", "ann"))
 	wrong, _ := policy.NewSecret("robot:ci", [32]byte{})
 	for name, c := range map[string]struct{ authorization, want string }{
@@ -38,7 +38,7 @@ func TestFailedLoginsAreToldWithOnlyTheNamesThatExist(t *testing.T) {
 		}
 	}
 	heard = ""
-	if d.apply(post("grant_type=password&username=ben&password=x")); heard != "htpasswd,user:ben,user:ben,false" || refusal == nil {
-		t.Errorf("the token endpoint told %q and %v", heard, refusal)
+	if d.requestToken(post("grant_type=password&username=ben&password=x")); heard != "htpasswd,user:ben,user:ben,false" || metaErr == nil {
+		t.Errorf("the token endpoint told %q and %v", heard, metaErr)
 	}
 }

@@ -13,20 +13,20 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Bounds of an htpasswd file.
+// Limits for an htpasswd file.
 const (
 	// maxFile is in bytes.
 	maxFile = 4 << 20
-	// maxCost keeps one login below some 4 s; each step doubles it.
+	// maxCost keeps one login below about 4 seconds. Each step doubles the time.
 	maxCost = 16
-	// maxNamed is how many faults of a file are told at once.
-	maxNamed = 10
+	// maxReportedLines limits the invalid lines that are reported individually.
+	maxReportedLines = 10
 )
 
-// parseHtpasswd reads lines of user:hash. Empty lines and lines that begin with # are skipped, and the last line of a user
-// counts, as people append to the file. It answers every usable user, and what is wrong with the other lines, by their numbers;
-// hashes are never part of that.
-func parseHtpasswd(file []byte) (users map[string][]byte, faults []string) {
+// parseHtpasswd parses user:hash lines, skipping empty lines and those that start with #. A user's last line wins,
+// because people append to the file. It returns the valid users and, by line number, the problems of the other lines. The
+// problems never contain hashes.
+func parseHtpasswd(file []byte) (users map[string][]byte, problems []string) {
 	users = map[string][]byte{}
 	text, _, err := transform.Bytes(utf16.BOMOverride(transform.Nop), file) // PowerShell's > writes UTF-16
 	if err != nil {
@@ -44,19 +44,19 @@ func parseHtpasswd(file []byte) (users map[string][]byte, faults []string) {
 		switch {
 		case err == nil:
 			users[user] = hash
-		case len(faults) < maxNamed:
-			faults = append(faults, fmt.Sprintf("line %d: %v", line, err))
+		case len(problems) < maxReportedLines:
+			problems = append(problems, fmt.Sprintf("line %d: %v", line, err))
 		default:
 			unnamed++
 		}
 	}
 	if unnamed > 0 {
-		faults = append(faults, fmt.Sprintf("%d more lines", unnamed))
+		problems = append(problems, fmt.Sprintf("%d more lines", unnamed))
 	}
-	return users, faults
+	return users, problems
 }
 
-// parseEntry reads one line. The user is answered also where the hash cannot be used.
+// parseEntry parses one line. It returns the user even if the hash is invalid.
 func parseEntry(entry string) (user string, hash []byte, err error) {
 	if strings.IndexByte(entry, 0) >= 0 {
 		return "", nil, errors.New("is UTF-16 without a byte order mark: save the file as UTF-8")
@@ -69,9 +69,9 @@ func parseEntry(entry string) (user string, hash []byte, err error) {
 		return "", nil, fmt.Errorf("expected a user name of 1 to %d bytes of UTF-8 without control characters", maxUser)
 	}
 	if text = strings.TrimSpace(text); strings.HasPrefix(text, "$$2") {
-		text = strings.ReplaceAll(text, "$$", "$") // as Compose files have it; no hash has two
+		text = strings.ReplaceAll(text, "$$", "$") // undo Compose's escaping; no hash contains "$$"
 	}
-	if err := validHash(text); err != nil {
+	if err := validateHash(text); err != nil {
 		return user, nil, fmt.Errorf("user %q: %w", user, err)
 	}
 	return user, []byte(text), nil
@@ -81,8 +81,9 @@ func validUser(name string) bool {
 	return name != "" && len(name) <= maxUser && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
 }
 
-// validHash: only bcrypt. MD5, SHA-1, crypt and plain text are what htpasswd also writes, and all fall to one graphics card.
-func validHash(hash string) error {
+// validateHash accepts only bcrypt. The other formats of htpasswd (MD5, SHA-1, crypt and plain text) can be cracked with
+// one GPU.
+func validateHash(hash string) error {
 	const want = "expected a bcrypt hash ($2y$…, made with `htpasswd -B`)"
 	switch {
 	case !strings.HasPrefix(hash, "$2a$") && !strings.HasPrefix(hash, "$2b$") && !strings.HasPrefix(hash, "$2y$"):
@@ -107,7 +108,7 @@ func notBcrypt64(r rune) bool {
 	return (r < 'A' || r > 'Z') && (r < 'a' || r > 'z') && (r < '.' || r > '9')
 }
 
-// hashKind names what stands there without showing it.
+// hashKind names a hash's format without revealing the hash.
 func hashKind(hash string) string {
 	switch {
 	case strings.HasPrefix(hash, "$apr1$"), strings.HasPrefix(hash, "$1$"):

@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// warnings is a log that tests count in.
+// warnings is a log in which tests count messages.
 type warnings struct {
 	mu  sync.Mutex
 	buf bytes.Buffer

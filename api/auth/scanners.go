@@ -14,16 +14,17 @@ import (
 )
 
 const (
-	// ScannerUser is the name under which a scanner's token is a password.
+	// ScannerUser is the user name with which a scanner token is sent as a password.
 	ScannerUser = "pontoon-scanner"
-	// scannerBasic begins the base64 of ScannerUser, whatever follows: other logins need not be decoded twice.
+	// scannerBasic is the base64 prefix of ScannerUser's Basic credentials. Matching it avoids decoding other logins
+	// twice.
 	scannerBasic = "cG9udG9vbi1zY2FubmVy"
-	// scannerPrefix stands before a scanner's token. It proves nothing.
+	// scannerPrefix starts every scanner token. It only selects the authentication method.
 	scannerPrefix = "pontoon_scan_"
 )
 
-// ScannerToken makes the right to pull one image for so long (AUTH-13). It is a bearer token, and the password of ScannerUser.
-// It needs Config.Ledger.
+// ScannerToken returns a token that can pull one image for the given lifetime (AUTH-13). It works as a bearer token and
+// as the password of ScannerUser. It requires Config.Ledger.
 func (a *Authenticator) ScannerToken(scanner, repository string, image meta.Digest, lifetime time.Duration) (string, error) {
 	cluster, err := a.clusterID()
 	if err != nil {
@@ -43,7 +44,7 @@ func (a *Authenticator) ScannerToken(scanner, repository string, image meta.Dige
 	return scannerPrefix + token, nil
 }
 
-// scannerToken answers what a request brings as a scanner's token; empty if it is anybody else's.
+// scannerToken returns the request's scanner token, or "" if it has none.
 func (a *Authenticator) scannerToken(h http.Header) string {
 	values := h["Authorization"]
 	if len(values) != 1 || a.cfg.Ledger == nil {
@@ -51,7 +52,7 @@ func (a *Authenticator) scannerToken(h http.Header) string {
 	}
 	token, bearer := bearerToken(h)
 	if !bearer && strings.HasPrefix(token, scannerBasic) {
-		user, password, _ := basicCredentials(values) // what cannot be read is refused as any other login
+		user, password, _ := basicCredentials(values) // malformed credentials are rejected by the regular login
 		return scannerPassword(user, password)
 	}
 	if bearer && strings.HasPrefix(token, scannerPrefix) {
@@ -67,8 +68,8 @@ func scannerPassword(user, password string) string {
 	return ""
 }
 
-// proveScanner answers what a scanner's token says, if it holds now. It rests on no row, so it needs no quorum.
-func (a *Authenticator) proveScanner(r *http.Request, token string) (*verified, error) {
+// verifyScanner verifies a scanner token. The token depends on no row, so no quorum is needed.
+func (a *Authenticator) verifyScanner(r *http.Request, token string) (*verifiedToken, error) {
 	v, err := a.tokens.verify(strings.TrimPrefix(token, scannerPrefix))
 	if err == nil && (v.Method != policy.MethodScan || v.Image == "") {
 		err = unauthenticated("the token is not a scanner's")
@@ -90,19 +91,19 @@ func (a *Authenticator) proveScanner(r *http.Request, token string) (*verified, 
 	return v, nil
 }
 
-// authorizeScanner lets a scanner read in the repository of its token, at the registry's own routes. Which of the content is
-// that of Identity.Image is judged by who reads it.
-func (a *Authenticator) authorizeScanner(r *http.Request, token string, asked []policy.Access) (policy.Identity, error) {
-	v, err := a.proveScanner(r, token)
+// authorizeScanner allows a scanner to read its token's repository under /v2/. The handler must restrict reads to
+// Identity.Image.
+func (a *Authenticator) authorizeScanner(r *http.Request, token string, required []policy.Access) (policy.Identity, error) {
+	v, err := a.verifyScanner(r, token)
 	if err != nil {
-		return policy.Identity{}, a.Challenge(r, err, asked...)
+		return policy.Identity{}, a.Challenge(r, err, required...)
 	}
 	id := policy.Identity{Name: v.Subject, Subject: v.Subject, Method: policy.MethodScan, Scopes: v.scopes, Image: v.Image}
 	if a.cfg.OnIdentity != nil {
 		a.cfg.OnIdentity(r.Context(), id)
 	}
 	allowed := strings.HasPrefix(r.URL.Path, "/v2/") || r.URL.Path == "/v2"
-	for _, access := range asked {
+	for _, access := range required {
 		allowed = allowed && access.Verb == policy.Pull && id.InScope(access)
 	}
 	if !allowed {
@@ -111,9 +112,9 @@ func (a *Authenticator) authorizeScanner(r *http.Request, token string, asked []
 	return id, nil
 }
 
-// grantScanner answers a scanner that was sent to the token endpoint with the token that it has, which so gets no longer life.
-func (a *Authenticator) grantScanner(r *http.Request, token string) (*grant, error) {
-	v, err := a.proveScanner(r, token)
+// grantScanner responds to a scanner at the token endpoint with its own token, so its lifetime is not extended.
+func (a *Authenticator) grantScanner(r *http.Request, token string) (*tokenResponse, error) {
+	v, err := a.verifyScanner(r, token)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", ScannerUser, err)
 	}
@@ -121,5 +122,5 @@ func (a *Authenticator) grantScanner(r *http.Request, token string) (*grant, err
 		a.cfg.OnIdentity(r.Context(), policy.Identity{Name: v.Subject, Subject: v.Subject, Method: policy.MethodScan})
 	}
 	left := max(time.Until(v.Expiry.Time()), Leeway)
-	return &grant{token, token, "Bearer", v.Scope, int64(left / time.Second), time.Now().UTC().Format(time.RFC3339)}, nil
+	return &tokenResponse{token, token, "Bearer", v.Scope, int64(left / time.Second), time.Now().UTC().Format(time.RFC3339)}, nil
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-func (d *door) scanner(lifetime time.Duration) (token string) {
+func (d *testNode) scanner(lifetime time.Duration) (token string) {
 	d.t.Helper()
 	image, err := meta.ParseDigest("sha256:" + strings.Repeat("a", 64))
 	if err == nil {
@@ -30,7 +30,7 @@ func asScanner(token string) string {
 }
 
 func TestAScannerReadsInOneRepositoryUnderEveryLogin(t *testing.T) {
-	without := func(mode string) *door {
+	without := func(mode string) *testNode {
 		a, err := New(Config{
 			Mode: mode, Realm: "r", Ledger: newLedger(t), NodeID: "n", Keys: func() []Key { return []Key{oldKey} },
 			ClientAddress: func(*http.Request) netip.Addr { return netip.Addr{} },
@@ -38,16 +38,16 @@ func TestAScannerReadsInOneRepositoryUnderEveryLogin(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return &door{Authenticator: a, t: t}
+		return &testNode{Authenticator: a, t: t}
 	}
-	for _, d := range []*door{newLedger(t).door(t, "n"), newLedger(t, someRules).door(t, "n"), without(ModeNone), without(ModeElsewhere)} {
+	for _, d := range []*testNode{newLedger(t).newNode(t, "n"), newLedger(t, someRules).newNode(t, "n"), without(ModeNone), without(ModeElsewhere)} {
 		token := d.scanner(time.Hour)
 		for _, login := range []string{"Bearer " + token, asScanner(token)} {
-			d.pulls(login, "yes scanner:trivy")
-			d.says(at("GET", "/v2/", login), nil, "yes scanner:trivy")
-			d.says(at("POST", "/pontoon.admin.v1.StatusService/GetStatus", login), nil, "KIND_DENIED")
+			d.wantPull(login, "yes scanner:trivy")
+			d.wantResult(at("GET", "/v2/", login), nil, "yes scanner:trivy")
+			d.wantResult(at("POST", "/pontoon.admin.v1.StatusService/GetStatus", login), nil, "KIND_DENIED")
 			for _, other := range []policy.Access{pushApp, {Repository: "public/app", Verb: policy.Pull}, {Verb: policy.List}} {
-				d.says(at("GET", "/v2/x", login), []policy.Access{other}, "KIND_DENIED", "may pull the image sha256:aaaa")
+				d.wantResult(at("GET", "/v2/x", login), []policy.Access{other}, "KIND_DENIED", "may pull the image sha256:aaaa")
 			}
 			if id, _ := d.Authorize(at("GET", "/v2/", login)); d.Allows(id, pushApp) || id.Image == "" {
 				t.Errorf("%+v may push, or has no image", id)
@@ -58,32 +58,32 @@ func TestAScannerReadsInOneRepositoryUnderEveryLogin(t *testing.T) {
 
 func TestAScannersTokenOutlastsOthersAndBuysNoLongerLife(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newLedger(t, someRules).door(t, "n")
+		d := newLedger(t, someRules).newNode(t, "n")
 		token := d.scanner(2 * time.Hour)
 		d.bearer(asScanner(token))
-		if _, w := d.apply(at("GET", TokenPath, "")); w.Code != http.StatusOK || time.Until(d.SignedUntil()["old"]) != 2*time.Hour {
+		if _, w := d.requestToken(at("GET", TokenPath, "")); w.Code != http.StatusOK || time.Until(d.SignedUntil()["old"]) != 2*time.Hour {
 			t.Errorf("%d: after a shorter token the key is needed until %v", w.Code, d.SignedUntil())
 		}
 		time.Sleep(2 * time.Hour)
 		traded := d.bearer(asScanner(token))
-		if g, _ := d.apply(post("grant_type=password&username=" + ScannerUser + "&password=" + token)); "Bearer "+g.Token != traded {
+		if g, _ := d.requestToken(post("grant_type=password&username=" + ScannerUser + "&password=" + token)); "Bearer "+g.Token != traded {
 			t.Errorf("a form got %q", g.Token)
 		}
-		d.pulls(traded, "yes scanner:trivy")
+		d.wantPull(traded, "yes scanner:trivy")
 		time.Sleep(Leeway + time.Second)
-		d.pulls(traded, "KIND_UNAUTHENTICATED", "expired")
-		if _, w := d.apply(at("GET", TokenPath, asScanner(token))); w.Code != http.StatusUnauthorized {
+		d.wantPull(traded, "KIND_UNAUTHENTICATED", "expired")
+		if _, w := d.requestToken(at("GET", TokenPath, asScanner(token))); w.Code != http.StatusUnauthorized {
 			t.Errorf("the endpoint answers %d", w.Code)
 		}
 	})
 }
 
 func TestOnlyAWholeScannersTokenOfThisClusterIsOne(t *testing.T) {
-	d := newLedger(t, someRules).door(t, "n")
+	d := newLedger(t, someRules).newNode(t, "n")
 	token := d.scanner(time.Hour)
-	d.pulls("Bearer "+strings.TrimPrefix(token, scannerPrefix), "KIND_UNAUTHENTICATED", "send all of it")
-	d.pulls("Bearer "+scannerPrefix+strings.TrimPrefix(d.bearer(""), "Bearer "), "KIND_UNAUTHENTICATED", "not a scanner's")
-	d.pulls("Bearer "+token[:len(token)-4], "KIND_UNAUTHENTICATED")
+	d.wantPull("Bearer "+strings.TrimPrefix(token, scannerPrefix), "KIND_UNAUTHENTICATED", "send all of it")
+	d.wantPull("Bearer "+scannerPrefix+strings.TrimPrefix(d.bearer(""), "Bearer "), "KIND_UNAUTHENTICATED", "not a scanner's")
+	d.wantPull("Bearer "+token[:len(token)-4], "KIND_UNAUTHENTICATED")
 	v, err := d.tokens.verify(strings.TrimPrefix(token, scannerPrefix))
 	if err != nil {
 		t.Fatal(err)
@@ -93,5 +93,5 @@ func TestOnlyAWholeScannersTokenOfThisClusterIsOne(t *testing.T) {
 	if token, err = d.tokens.sign(c); err != nil {
 		t.Fatal(err)
 	}
-	d.pulls("Bearer "+scannerPrefix+token, "KIND_UNAUTHENTICATED", "from another cluster")
+	d.wantPull("Bearer "+scannerPrefix+token, "KIND_UNAUTHENTICATED", "from another cluster")
 }

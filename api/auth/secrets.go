@@ -10,19 +10,20 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// bare is a secret or token without the BOM and the line's end that files, PowerShell and variables of CI bring.
-func bare(s string) string { return strings.TrimSpace(strings.TrimPrefix(s, "\ufeff")) }
+// trimSecret removes the byte order mark and whitespace that files, PowerShell and CI variables add to a secret or token.
+func trimSecret(s string) string { return strings.TrimSpace(strings.TrimPrefix(s, "\ufeff")) }
 
-// bySecret reads a robot's secret or a personal token; nil: the password is neither. The secret says which, so the user is
-// the bare name. One with its kind is understood too, although Basic takes that colon for the end of the name.
+// bySecret parses a robot secret or personal token, and returns nil if the password is neither. The secret encodes the
+// subject's kind, so the user is the bare name. A name with its kind prefix also works, although Basic splits the
+// credentials at that colon.
 func bySecret(user, password string) *login {
-	both := user + ":" + bare(password)
+	both := user + ":" + trimSecret(password)
 	cut := strings.LastIndexByte(both, ':')
 	kind, sum, ok := policy.ParseSecret(both[cut+1:])
 	if !ok {
 		return nil
 	}
-	l := &login{sum: sum[:], Identity: policy.Identity{
+	l := &login{secretHash: sum[:], Identity: policy.Identity{
 		Subject: kind + strings.TrimPrefix(both[:cut], kind), Method: methodPersonal, Secret: meta.SecretID(sum),
 	}}
 	if kind == policy.KindRobot {
@@ -31,10 +32,11 @@ func bySecret(user, password string) *login {
 	return l
 }
 
-// confirmSecret proves a random secret against its row, and puts its expiry into words.
-func (l *login) confirmSecret() error {
-	if l.sum != nil {
-		if subtle.ConstantTimeCompare(l.sum, l.row.GetSha256()) != 1 {
+// checkSecret verifies a secret against its row. It returns an error if the secret has expired, and sets a warning if it
+// expires soon.
+func (l *login) checkSecret() error {
+	if l.secretHash != nil {
+		if subtle.ConstantTimeCompare(l.secretHash, l.row.GetSha256()) != 1 {
 			return ErrWrongLogin
 		}
 		l.Issued = l.row.GetCreated().GetIndex()
@@ -54,7 +56,7 @@ func (l *login) confirmSecret() error {
 	if l.Time >= expires {
 		return unauthenticated("secret %s of %s expired on %s", l.Secret, l.Subject, when)
 	}
-	if !l.row.GetTraded() { // those are short by design
+	if !l.row.GetTraded() { // exchanged secrets are short-lived by design
 		l.Warning = fmt.Sprintf("secret %s of %s expires on %s", l.Secret, l.Subject, when)
 	}
 	return nil

@@ -13,34 +13,36 @@ import (
 )
 
 const (
-	// tellEvery is how often Run looks whether there is something to tell the ledger.
-	tellEvery = 5 * time.Second
-	// proposeTime bounds a proposal: longer than a change of leader takes.
-	proposeTime = 5 * time.Second
-	// useGrain is how old the last use of a secret is before it is noted again; maxUses are noted at once, others at their next use.
-	useGrain = 10 * time.Minute
-	maxUses  = 1000
+	// flushInterval is how often Run checks for changes to record.
+	flushInterval = 5 * time.Second
+	// proposeTimeout limits a proposal. It is longer than a leader election.
+	proposeTimeout = 5 * time.Second
+	// lastUsedResolution is how old a secret's last use must be before it is updated. At most maxUses are pending; others
+	// are recorded at their next use.
+	lastUsedResolution = 10 * time.Minute
+	maxUses            = 1000
 )
 
-// uses are the secrets whose use the ledger has yet to hear of, by subject and id; true for a line without a row.
-type uses struct {
+// pendingUses holds the unrecorded uses of secrets, by subject and ID. The value is true for an htpasswd line that has no
+// row yet.
+type pendingUses struct {
 	mu      sync.Mutex // guards pending
 	pending map[[2]string]bool
 }
 
-func (u *uses) forget(subject, id string) {
+func (u *pendingUses) remove(subject, id string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	delete(u.pending, [2]string{subject, id})
 }
 
-// Run tells the ledger which secrets are in use and which htpasswd lines have ended, until ctx ends. It returns nil: what the
-// ledger does not take is told again.
+// Run records the use of secrets and revokes removed htpasswd lines until ctx is done. It retries failures and always
+// returns nil.
 func (a *Authenticator) Run(ctx context.Context) error {
 	if a.users == nil || a.cfg.Ledger == nil {
 		return nil
 	}
-	tick := time.NewTicker(tellEvery)
+	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -49,14 +51,14 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		case <-tick.C:
 		case <-a.users.changed:
 		}
-		if err := errors.Join(a.revokeLines(ctx), a.noteUses(ctx)); err != nil {
+		if err := errors.Join(a.revokeLines(ctx), a.flushUses(ctx)); err != nil {
 			a.cfg.Log.DebugContext(ctx, "logins could not be recorded", "error", err)
 		}
 	}
 }
 
-func (a *Authenticator) used(l *login) {
-	if l.Time-l.row.GetLastUsed() < int64(useGrain) {
+func (a *Authenticator) queueUse(l *login) {
+	if l.Time-l.row.GetLastUsed() < int64(lastUsedResolution) {
 		return
 	}
 	a.uses.mu.Lock()
@@ -66,7 +68,7 @@ func (a *Authenticator) used(l *login) {
 	}
 }
 
-func (a *Authenticator) noteUses(ctx context.Context) error {
+func (a *Authenticator) flushUses(ctx context.Context) error {
 	note := &metav1.NoteUses{}
 	a.uses.mu.Lock()
 	var lines []*metav1.NotePassword
@@ -84,23 +86,23 @@ func (a *Authenticator) noteUses(ctx context.Context) error {
 		return err
 	}
 	for _, line := range lines {
-		if err := a.noteLine(ctx, line); meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE { // one that is refused stays so
+		if err := a.proposeLine(ctx, line); meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE { // a rejected line is not retried
 			return err
 		}
 	}
 	for _, s := range note.Secrets {
-		a.uses.forget(s.GetSubject(), s.GetId())
+		a.uses.remove(s.GetSubject(), s.GetId())
 	}
 	return nil
 }
 
-// propose commits a command as the node's own act.
+// propose commits a command as the system actor.
 func (a *Authenticator) propose(ctx context.Context, c *metav1.Command) error {
 	return a.proposeAs(ctx, policy.Identity{Name: "system:auth", Method: "system"}, c)
 }
 
 func (a *Authenticator) proposeAs(ctx context.Context, id policy.Identity, c *metav1.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	c.Envelope = &metav1.Envelope{Actor: meta.ActorOf(id), NodeId: a.cfg.NodeID}
 	if id.Address.IsValid() {

@@ -18,7 +18,7 @@ import (
 )
 
 func TestTokensAreGivenOutAsClientsAskForThem(t *testing.T) {
-	d := newLedger(t, someRules).door(t, "n1")
+	d := newLedger(t, someRules).newNode(t, "n1")
 	get := func(query string) *http.Request { return at("GET", TokenPath+"?"+query, basic("ann", "ann")) }
 	const ann, both = "grant_type=password&username=ann&password=ann&", "repository:team/app:pull,push repository:b:pull"
 	for r, scope := range map[*http.Request]string{
@@ -29,13 +29,13 @@ func TestTokensAreGivenOutAsClientsAskForThem(t *testing.T) {
 		post(ann + "access_type=offline&scope=repository:team/app:pull,push+repository:b:pull"):            both,
 		post(ann + "scope=repository:team/app:pull&scope=repository:team/app:pull,push+repository:b:pull"): both,
 	} {
-		g, w := d.apply(r)
+		g, w := d.requestToken(r)
 		_, err := time.Parse(time.RFC3339, g.IssuedAt)
 		if w.Code != 200 || g.Scope != scope || g.Token != g.AccessToken || g.ExpiresIn != 900 || err != nil ||
 			strings.Contains(w.Body.String(), "refresh_token") || w.Header().Get("Cache-Control") != "no-store" {
 			t.Errorf("%v: %d %s", r.Form, w.Code, w.Body)
 		}
-		d.says(at("GET", "/v2/", "Bearer "+g.Token), nil, "yes user:ann")
+		d.wantResult(at("GET", "/v2/", "Bearer "+g.Token), nil, "yes user:ann")
 	}
 	var long strings.Builder
 	for i := range 200 {
@@ -56,7 +56,7 @@ func TestTokensAreGivenOutAsClientsAskForThem(t *testing.T) {
 		refused[get("scope="+scope)] = "400 expected one like"
 	}
 	for r, want := range refused {
-		if g, w := d.apply(r); fmt.Sprint(w.Code) != want[:3] || !strings.Contains(w.Body.String(), want[4:]) || g.Token != "" {
+		if g, w := d.requestToken(r); fmt.Sprint(w.Code) != want[:3] || !strings.Contains(w.Body.String(), want[4:]) || g.Token != "" {
 			t.Errorf("%.100s: got %d %s, expected %s", r.URL, w.Code, w.Body, want)
 		}
 	}
@@ -76,11 +76,11 @@ const (
 )
 
 func TestBadTokensAreRefusedWithTheirCause(t *testing.T) {
-	d := newLedger(t, someRules).door(t, "n1")
+	d := newLedger(t, someRules).newNode(t, "n1")
 	with := func(old, now string) string {
 		return signed(strings.Replace(goodHeader, old, now, 1), strings.Replace(goodClaims, old, now, 1), oldKey)
 	}
-	d.pulls("bearer "+with("", ""), "yes user:ann")
+	d.wantPull("bearer "+with("", ""), "yes user:ann")
 	none := with("HS256", "none")
 	for token, words := range map[string]string{
 		none[:strings.LastIndex(none, ".")+1]:       "signed with HS256",
@@ -99,20 +99,20 @@ func TestBadTokensAreRefusedWithTheirCause(t *testing.T) {
 		with("repository:", ""):                     "malformed",
 	} {
 		for range 2 { // the second time it may be remembered
-			d.pulls("Bearer "+token, "KIND_UNAUTHENTICATED", words, `error="invalid_token"]`)
+			d.wantPull("Bearer "+token, "KIND_UNAUTHENTICATED", words, `error="invalid_token"]`)
 		}
 	}
 }
 
 func TestEveryKeyVerifiesAndTheFirstSigns(t *testing.T) {
-	d := newLedger(t, someRules).door(t, "n1")
+	d := newLedger(t, someRules).newNode(t, "n1")
 	before := d.bearer(basic("ann", "ann"))
 	d.keys = []Key{newKey, oldKey}
 	after := d.bearer(basic("ann", "ann"))
-	d.pulls(before, "yes")
+	d.wantPull(before, "yes")
 	d.keys = d.keys[:1]
-	d.pulls(after, "yes")
-	d.pulls(before, "former cluster secret")
+	d.wantPull(after, "yes")
+	d.wantPull(before, "former cluster secret")
 	if until := d.SignedUntil(); len(until) != 2 || time.Until(until["old"]) < 10*time.Minute {
 		t.Errorf("tokens are out until %v", until)
 	}
@@ -121,7 +121,7 @@ func TestEveryKeyVerifiesAndTheFirstSigns(t *testing.T) {
 func TestAnUploadOutlastsItsTokenAndNothingElseDoes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, someRules)
-		d := l.door(t, "n1")
+		d := l.newNode(t, "n1")
 		begin := func(digit, by string) string {
 			id := strings.Repeat(digit, 32)
 			l.do("envelope {actor {name: '" + by + "'}} open_upload {repository: 'team/app' algorithm: 1 store: 's' id: '" + id + "'}")
@@ -130,17 +130,17 @@ func TestAnUploadOutlastsItsTokenAndNothingElseDoes(t *testing.T) {
 		ann, ben, push := d.bearer(basic("ann", "ann")), d.bearer(basic("ben", "ben")), []policy.Access{pushApp}
 		hers, his := begin("a", "user:ann"), begin("b", "user:ben")
 		time.Sleep(UploadGrace)
-		d.says(at("PATCH", hers, ann), push, "yes")
-		d.says(at("PUT", his, ben), push, "yes")
+		d.wantResult(at("PATCH", hers, ann), push, "yes")
+		d.wantResult(at("PUT", his, ben), push, "yes")
 		for _, path := range []string{his, begin("c", "user:ann"), "/v2/team/app/blobs/uploads/", strings.Replace(hers, "blobs/uploads", "manifests", 1)} {
-			d.says(at("PUT", path, ann), push, "the token expired")
+			d.wantResult(at("PUT", path, ann), push, "the token expired")
 		}
 		l.do("revoke_secret {subject: 'user:ben'}")
-		d.says(at("PUT", his, ben), push, "has ended")
+		d.wantResult(at("PUT", his, ben), push, "has ended")
 		l.do("apply_policy {revision: 1 sections: 'rules'}")
-		d.says(at("PATCH", hers, ann), push, "KIND_DENIED")
+		d.wantResult(at("PATCH", hers, ann), push, "KIND_DENIED")
 		time.Sleep(d.cfg.TokenLifetime)
-		d.says(at("PATCH", hers, ann), push, "the token expired")
+		d.wantResult(at("PATCH", hers, ann), push, "the token expired")
 	})
 }
 
@@ -166,7 +166,7 @@ func FuzzTokens(f *testing.F) {
 	f.Add(goodHeader, goodClaims)
 	f.Add(`{"alg":"none","kid":"old"}`, `null`)
 	f.Add(goodHeader, `{"aud":["pontoon"],"exp":null,"nbf":1e99,"issued":"1"}`)
-	all := &tokens{keys: func() []Key { return []Key{oldKey} }, seen: newMemory[*verified](time.Minute, maxRemembered)}
+	all := &tokens{keys: func() []Key { return []Key{oldKey} }, cache: newTTLCache[*verifiedToken](time.Minute, maxCached)}
 	f.Fuzz(func(t *testing.T, header, claims string) {
 		for _, token := range []string{header, signed(header, claims, newKey)} {
 			if _, err := all.verify(token); meta.KindOf(err) != metav1.Kind_KIND_UNAUTHENTICATED {

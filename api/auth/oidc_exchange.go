@@ -16,19 +16,20 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// LoginPath is where an ID token is traded for a secret.
+// LoginPath is the endpoint at which an ID token is exchanged for a secret.
 //
-//	GET     answers Providers
-//	POST    takes a form with id_token, and optionally username (which robot), expires_in (seconds) and description; answers a Session
-//	DELETE  revokes the secret that it brings by Basic
+//	GET     responds with Providers
+//	POST    takes a form with id_token, and optionally username (the robot), expires_in (seconds) and description;
+//	        responds with a Session
+//	DELETE  revokes the secret that is sent as Basic credentials
 const LoginPath = "/auth/login"
 
-// Providers is the answer to a GET of LoginPath.
+// Providers is the response to a GET of LoginPath.
 type Providers struct {
 	Providers []Provider `json:"providers"`
 }
 
-// Session is a login for docker: a job's secret, or a personal token.
+// Session holds the credentials for docker login that an ID token was exchanged for: a robot secret or a personal token.
 type Session struct {
 	Username  string    `json:"username"`
 	Password  string    `json:"password"`
@@ -36,26 +37,26 @@ type Session struct {
 	ExpiresAt time.Time `json:"expires_at"`
 }
 
-// lastExpiry is in Unix seconds, and leaves room in nanoseconds.
-const lastExpiry = 1 << 33
+// maxExpiry caps an expiry in Unix seconds, so that it fits an int64 in nanoseconds.
+const maxExpiry = 1 << 33
 
-func (a *Authenticator) session(r *http.Request) (any, error) {
+func (a *Authenticator) serveLogin(r *http.Request) (any, error) {
 	switch r.Method {
 	case http.MethodGet:
 		return Providers{append([]Provider{}, a.providers()...)}, nil
 	case http.MethodDelete:
-		return struct{}{}, a.logOut(r)
+		return struct{}{}, a.revokeExchangedSecret(r)
 	case http.MethodPost:
-		return a.logIn(r)
+		return a.handleExchange(r)
 	}
 	return nil, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "method: expected GET, POST or DELETE")
 }
 
-func (a *Authenticator) logIn(r *http.Request) (s *Session, err error) {
+func (a *Authenticator) handleExchange(r *http.Request) (s *Session, err error) {
 	if r.ParseForm() != nil || r.PostForm.Get("id_token") == "" {
 		return nil, badRequest("expected a form of at most %d bytes with id_token, of the type application/x-www-form-urlencoded", maxForm)
 	}
-	token, description := bare(r.PostForm.Get("id_token")), r.PostForm.Get("description")
+	token, description := trimSecret(r.PostForm.Get("id_token")), r.PostForm.Get("description")
 	seconds, err := strconv.ParseUint(cmp.Or(r.PostForm.Get("expires_in"), "0"), 10, 32)
 	if err != nil || policy.CheckDescription(description) != nil {
 		return nil, badRequest("expected seconds as expires_in, and one short line as description")
@@ -63,17 +64,17 @@ func (a *Authenticator) logIn(r *http.Request) (s *Session, err error) {
 	l, err := a.byIDToken(r, r.PostForm.Get("username"), token)
 	if err == nil {
 		lifetime := min(cmp.Or(time.Duration(seconds)*time.Second, l.idToken.Lifetime), l.idToken.Lifetime)
-		s, err = a.trade(r, l, &metav1.TradeToken{
-			TokenSha256: sumOfClaims(token), TokenExpires: min(l.idToken.Expires.Unix(), lastExpiry) * int64(time.Second),
+		s, err = a.exchangeToken(r, l, &metav1.TradeToken{
+			TokenSha256: hashClaims(token), TokenExpires: min(l.idToken.Expires.Unix(), maxExpiry) * int64(time.Second),
 			Secret: &metav1.Secret{Description: description, Expires: time.Now().Add(lifetime).UnixNano()},
 		})
 	}
-	a.report(r, l, err)
+	a.reportLogin(r, l, err)
 	return s, err
 }
 
-// sumOfClaims names a proven token, whose signature and base64 can be spelled in several ways.
-func sumOfClaims(token string) []byte {
+// hashClaims identifies a verified token by its payload, because its signature and base64 encoding are malleable.
+func hashClaims(token string) []byte {
 	_, rest, _ := strings.Cut(token, ".")
 	payload, _, _ := strings.Cut(rest, ".")
 	raw, _ := base64.RawURLEncoding.DecodeString(strings.TrimRight(payload, "="))
@@ -81,25 +82,25 @@ func sumOfClaims(token string) []byte {
 	return sum[:]
 }
 
-// trade finds out whose a proven token is, and has the ledger issue the secret.
-func (a *Authenticator) trade(r *http.Request, l *login, c *metav1.TradeToken) (_ *Session, err error) {
+// exchangeToken resolves the subject of a verified ID token and issues a secret for it.
+func (a *Authenticator) exchangeToken(r *http.Request, l *login, c *metav1.TradeToken) (_ *Session, err error) {
 	token := l.idToken
 	if token.Person != nil {
 		l.Subject, l.Method, c.Account = policy.KindUser+token.Person.Name, policy.MethodOIDC, accountOf(token.Issuer, *token.Person)
-		l.Name, err = l.Subject, cmp.Or(a.acceptable(token.Person.Name, c.GetAccount()), a.follow(c.GetAccount(), token.FormerIDs))
+		l.Name, err = l.Subject, cmp.Or(a.checkAccount(token.Person.Name, c.GetAccount()), a.keepFormerID(c.GetAccount(), token.FormerIDs))
 	} else {
-		err = a.admit(r, l, nil)
+		err = a.authorizeLogin(r, l, nil)
 		c.Secret.Trust, c.Secret.Description = l.Trust, fmt.Sprintf("%.250s", token.Issuer+" "+strconv.QuoteToASCII(token.subject()))
 	}
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never fails
 	secret, sum := policy.NewSecret(l.Subject, random)
 	if c.Subject, c.Secret.Sha256 = l.Subject, sum[:]; err == nil {
-		voucher := policy.Identity{Name: l.Name, Method: l.Method, Address: a.cfg.ClientAddress(r)} // the node's act, under their name
-		err = a.proposeAs(r.Context(), voucher, &metav1.Command{Kind: &metav1.Command_TradeToken{TradeToken: c}})
+		actor := policy.Identity{Name: l.Name, Method: l.Method, Address: a.cfg.ClientAddress(r)} // the node acts, under the user's name
+		err = a.proposeAs(r.Context(), actor, &metav1.Command{Kind: &metav1.Command_TradeToken{TradeToken: c}})
 	}
 	if token.Person != nil {
-		if a.counted(resultOf(err)); err == nil && a.cfg.OnIdentity != nil {
+		if a.countLogin(resultOf(err)); err == nil && a.cfg.OnIdentity != nil {
 			a.cfg.OnIdentity(r.Context(), l.Identity)
 		}
 	}
@@ -110,13 +111,14 @@ func (a *Authenticator) trade(r *http.Request, l *login, c *metav1.TradeToken) (
 	return &Session{name, secret, l.Subject, time.Unix(0, c.GetSecret().GetExpires()).UTC().Truncate(time.Second)}, nil
 }
 
-// logOut ends only what a trade gave: a job that logs out must not end a secret which others share.
-func (a *Authenticator) logOut(r *http.Request) error {
-	user, password, _ := basicCredentials(r.Header.Values("Authorization")) // without any there is no secret
+// revokeExchangedSecret revokes the presented secret, but only if it came from an exchange. A job that logs out must not
+// revoke a secret that others share.
+func (a *Authenticator) revokeExchangedSecret(r *http.Request) error {
+	user, password, _ := basicCredentials(r.Header.Values("Authorization")) // malformed credentials yield no secret
 	l := bySecret(user, password)
 	if l != nil {
-		err := a.admit(r, l, nil)
-		if a.report(r, l, err); err != nil {
+		err := a.authorizeLogin(r, l, nil)
+		if a.reportLogin(r, l, err); err != nil {
 			return err
 		}
 	}

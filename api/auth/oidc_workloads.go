@@ -11,53 +11,54 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-func likeJWT(s string) bool {
-	return (strings.HasPrefix(s, "ey") || strings.HasPrefix(s, "ew")) && strings.Count(s, ".") == 2 && len(s) > bcryptReads
+func looksLikeJWT(s string) bool {
+	return (strings.HasPrefix(s, "ey") || strings.HasPrefix(s, "ew")) && strings.Count(s, ".") == 2 && len(s) > bcryptMaxLen
 }
 
-// byIDToken proves a token. Whose it is, the state says.
+// byIDToken verifies an ID token. Its subject is resolved later, against the metadata.
 func (a *Authenticator) byIDToken(r *http.Request, user, token string) (*login, error) {
 	if a.cfg.Elsewhere.Issuers == nil {
-		return claimed(methodWorkload), unauthenticated("this registry does not accept ID tokens: auth.oidc is not configured")
+		return unverifiedLogin(methodWorkload), unauthenticated("this registry does not accept ID tokens: auth.oidc is not configured")
 	}
-	proven, err := a.cfg.Elsewhere.Issuers.Verify(r.Context(), token)
+	idToken, err := a.cfg.Elsewhere.Issuers.Verify(r.Context(), token)
 	if err != nil {
-		err = refusalOf(err)
-		a.counted(resultOf(err))
-		return claimed(methodWorkload), err
+		err = providerError(err)
+		a.countLogin(resultOf(err))
+		return unverifiedLogin(methodWorkload), err
 	}
-	return &login{idToken: proven, typed: user, Identity: policy.Identity{Method: methodWorkload}}, nil
+	return &login{idToken: idToken, typedName: user, Identity: policy.Identity{Method: methodWorkload}}, nil
 }
 
-// byWorkload takes an ID token as a password.
+// byWorkload authenticates a workload's ID token that was sent as a password.
 func (a *Authenticator) byWorkload(r *http.Request, user, token string) (*login, error) {
 	l, err := a.byIDToken(r, user, token)
 	if err == nil && l.idToken.Person != nil {
-		return claimed(policy.MethodOIDC), unauthenticated("a person's ID token cannot be used as a password: run `pontoon login`")
+		return unverifiedLogin(policy.MethodOIDC), unauthenticated("a person's ID token cannot be used as a password: run `pontoon login`")
 	}
 	return l, err
 }
 
-// mapWorkload finds the robot of an ID token (AUTH-11).
+// mapWorkload finds the robot that trusts an ID token (AUTH-11).
 func (a *Authenticator) mapWorkload(access meta.Access, l *login) error {
 	token := l.idToken
 	if token == nil {
 		return nil
 	}
 	mapped := slices.DeleteFunc(access.Rules().Mapped(token.Issuer, token.Claims), func(t policy.Trusted) bool {
-		return a.CheckTrust(token.Issuer, t.Claims) != nil // the issuer may have been another when it was written
+		return a.CheckTrust(token.Issuer, t.Claims) != nil // the issuer's configuration may have changed since the mapping was written
 	})
 	if len(mapped) == 0 {
-		return unauthenticated("the ID token is valid, but no robot trusts its claims (issuer %s, sub %.200q)%s", token.Issuer, token.subject(), a.nearest(access.Rules(), token))
+		return unauthenticated("the ID token is valid, but no robot trusts its claims (issuer %s, sub %.200q)%s", token.Issuer, token.subject(), a.describeNearMatch(access.Rules(), token))
 	}
-	chosen, err := choose(access.Rules(), mapped, policy.KindRobot+l.typed)
+	chosen, err := chooseRobot(access.Rules(), mapped, policy.KindRobot+l.typedName)
 	l.Subject, l.Trust = chosen.Subject, chosen.ID
 	return err
 }
 
-// choose takes the robot that is named, or else the one that trusted the token first: any admin of a project can write a mapping
-// for another's workload, and must not take its logins away by that. Between robots of one owner it does not guess.
-func choose(rules *policy.Rules, mapped []policy.Trusted, named string) (policy.Trusted, error) {
+// chooseRobot returns the named robot, or else the one with the oldest mapping. Any project administrator can write a
+// mapping for another project's workload, and that must not take over its logins. A tie, or several robots of one owner,
+// is an error.
+func chooseRobot(rules *policy.Rules, mapped []policy.Trusted, named string) (policy.Trusted, error) {
 	if i := slices.IndexFunc(mapped, func(t policy.Trusted) bool { return t.Subject == named }); i >= 0 {
 		return mapped[i], nil
 	}
@@ -70,8 +71,9 @@ func choose(rules *policy.Rules, mapped []policy.Trusted, named string) (policy.
 	return first, nil
 }
 
-// nearest names the claims in which a token differs from a mapping, if the others show that it is no stranger's.
-func (a *Authenticator) nearest(rules *policy.Rules, token *IDToken) string {
+// describeNearMatch lists the claims in which a token differs from a mapping, but only if the matching claims show that
+// the token is not an outsider's.
+func (a *Authenticator) describeNearMatch(rules *policy.Rules, token *IDToken) string {
 	for _, t := range rules.Mappings(token.Issuer) {
 		met, differ := map[string][]string{}, []string{}
 		for name, patterns := range t.Claims {
@@ -90,7 +92,7 @@ func (a *Authenticator) nearest(rules *policy.Rules, token *IDToken) string {
 
 func (t *IDToken) subject() string { return strings.Join(t.Claims["sub"], " ") }
 
-// CheckTrust says why this node would let nobody in by a mapping.
+// CheckTrust returns an error if this node would accept no login through the given trust mapping.
 func (a *Authenticator) CheckTrust(issuer string, claims map[string][]string) error {
 	if a.cfg.Elsewhere.Issuers == nil {
 		return fmt.Errorf("issuer %s: this node has no auth.oidc", issuer)
@@ -98,8 +100,8 @@ func (a *Authenticator) CheckTrust(issuer string, claims map[string][]string) er
 	return a.cfg.Elsewhere.Issuers.CheckTrust(issuer, claims)
 }
 
-// confirmTrust ends what was given for the ID tokens of an issuer that this node no longer believes.
-func (a *Authenticator) confirmTrust(access meta.Access, l *login) error {
+// checkMapping rejects credentials obtained through a trust mapping that this node's configuration no longer allows.
+func (a *Authenticator) checkMapping(access meta.Access, l *login) error {
 	if t := access.Rules().Trust(l.Subject, l.Trust); t != nil && a.CheckTrust(t.GetIssuer(), policy.ClaimsOf(t)) != nil {
 		return unauthenticated("%s logged in by the issuer %s, which this node's configuration no longer allows", l.Subject, t.GetIssuer())
 	}

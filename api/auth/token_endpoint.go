@@ -16,15 +16,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TokenPath is where clients trade their credentials for a token.
+// TokenPath is the endpoint at which clients exchange credentials for a registry token.
 const TokenPath = "/auth/token"
 
-// maxForm bounds the body of a POST, in bytes.
+// maxForm limits the body of a POST, in bytes.
 const maxForm = 64 << 10
 
-// grant is the answer of the token endpoint. It has no refresh token: docker would keep that in place of the password, and a
-// pull secret of Kubernetes made from docker's file would be anonymous.
-type grant struct {
+// tokenResponse is the response of the token endpoint. It has no refresh token: docker would store that instead of the
+// password, and a Kubernetes pull secret made from docker's configuration would then be anonymous.
+type tokenResponse struct {
 	Token       string `json:"token"`
 	AccessToken string `json:"access_token"`
 	TokenType   string `json:"token_type"`
@@ -33,39 +33,40 @@ type grant struct {
 	IssuedAt    string `json:"issued_at"`
 }
 
-// ServeHTTP answers TokenPath (GET with Basic credentials or none, and POST with OAuth's grant "password") and LoginPath.
+// ServeHTTP serves TokenPath and LoginPath. TokenPath accepts GET with Basic credentials or none, and POST with the OAuth
+// password grant.
 func (a *Authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path != TokenPath && r.URL.Path != LoginPath || a.users == nil || a.cfg.Ledger == nil {
 		http.NotFound(w, r)
 		return
 	}
-	answer, allow := a.grant, "GET, OPTIONS, POST"
+	handle, allow := a.issueToken, "GET, OPTIONS, POST"
 	if r.URL.Path == LoginPath {
-		answer, allow = a.session, "DELETE, "+allow
+		handle, allow = a.serveLogin, "DELETE, "+allow
 	}
 	w.Header().Set("Allow", allow)
-	if r.Method == http.MethodOptions { // a browser's preflight
+	if r.Method == http.MethodOptions { // CORS preflight
 		return
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Content-Type", "application/json")
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-	g, err := answer(r)
+	g, err := handle(r)
 	if err != nil {
 		if a.cfg.OnRefusal != nil {
 			a.cfg.OnRefusal(r.Context(), err)
 		}
-		a.writeRefusal(w, r, err)
+		a.writeError(w, r, err)
 		return
 	}
-	_ = json.NewEncoder(w).Encode(g) // the client may have gone
+	_ = json.NewEncoder(w).Encode(g) // the client may have disconnected
 }
 
-func (a *Authenticator) grant(r *http.Request) (any, error) {
+func (a *Authenticator) issueToken(r *http.Request) (any, error) {
 	if r.Method != http.MethodGet && r.Method != http.MethodPost {
 		return nil, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "method: expected GET or POST")
 	}
-	if r.ParseForm() != nil { // its words may quote a password
+	if r.ParseForm() != nil { // the error may quote a password
 		return nil, badRequest("expected a query, or a form of at most %d bytes, in URL encoding", maxForm)
 	}
 	scopes, err := parseScopes(r.Form["scope"])
@@ -75,16 +76,16 @@ func (a *Authenticator) grant(r *http.Request) (any, error) {
 	if token := cmp.Or(a.scannerToken(r.Header), scannerPassword(r.PostForm.Get("username"), r.PostForm.Get("password"))); token != "" {
 		return a.grantScanner(r, token)
 	}
-	l, err := a.applicant(r)
+	l, err := a.identifyTokenClient(r)
 	if err == nil {
-		err = a.admit(r, l, nil)
+		err = a.authorizeLogin(r, l, nil)
 	}
-	a.report(r, l, err)
+	a.reportLogin(r, l, err)
 	if err == nil && l.Subject == policy.Anonymous && !a.Allows(l.Identity, policy.Access{Verb: policy.Pull}) {
-		err = unauthenticated("%v", errNoCredentials) // the token would open nothing, and a browser asks for a password now
+		err = unauthenticated("%v", errNoCredentials) // the token would be useless, and a 401 makes browsers prompt for a password
 	}
 	if err == nil && l.line != "" {
-		err = a.recordLine(r.Context(), l, recordsLines, writes(scopes))
+		err = a.recordLine(r.Context(), l, recordsLines, needsWrite(scopes))
 	}
 	if err != nil {
 		return nil, err
@@ -98,30 +99,31 @@ func (a *Authenticator) grant(r *http.Request) (any, error) {
 		return nil, err
 	}
 	token, err := a.tokens.sign(c)
-	return &grant{token, token, "Bearer", c.Scope, int64(a.cfg.TokenLifetime / time.Second), now.UTC().Format(time.RFC3339)}, err
+	return &tokenResponse{token, token, "Bearer", c.Scope, int64(a.cfg.TokenLifetime / time.Second), now.UTC().Format(time.RFC3339)}, err
 }
 
-// applicant finds out who asks for a token. A token buys none: it would never expire.
-func (a *Authenticator) applicant(r *http.Request) (*login, error) {
+// identifyTokenClient authenticates a token request. It accepts no registry token, because renewing tokens would defeat
+// their expiry.
+func (a *Authenticator) identifyTokenClient(r *http.Request) (*login, error) {
 	if r.Method == http.MethodGet {
 		return a.byBasic(r)
 	}
 	user, password := r.PostForm.Get("username"), r.PostForm.Get("password")
 	switch kind := r.PostForm.Get("grant_type"); {
 	case kind == "refresh_token":
-		return claimed(methodUnknown), unauthenticated("this registry does not issue refresh tokens: log in again with a user and a password or secret")
+		return unverifiedLogin(methodUnknown), unauthenticated("this registry does not issue refresh tokens: log in again with a user and a password or secret")
 	case kind != "password":
 		return nil, badRequest("grant_type: expected password, in a form of the type application/x-www-form-urlencoded")
 	case user == "" && password == "":
 		return a.byBasic(r)
 	case len(user) > maxUser || len(password) > maxPassword:
-		return claimed(methodUnknown), unauthenticated("%v", errLongBasic)
+		return unverifiedLogin(methodUnknown), unauthenticated("%v", errLongBasic)
 	}
 	return a.byCredentials(r, user, password)
 }
 
 func (a *Authenticator) clusterID() (id string, err error) {
-	err = a.local(func(v *meta.View) error {
+	err = a.viewLocal(func(v *meta.View) error {
 		system, err := v.System()
 		if err != nil {
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "%v", err)
@@ -132,8 +134,8 @@ func (a *Authenticator) clusterID() (id string, err error) {
 	return id, err
 }
 
-// writeRefusal answers as the registry does, and with "details", which docker shows of a token server.
-func (a *Authenticator) writeRefusal(w http.ResponseWriter, r *http.Request, err error) {
+// writeError writes an OCI error body, plus the "details" field that docker displays for token server errors.
+func (a *Authenticator) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	status, code, message := http.StatusInternalServerError, "UNKNOWN", suggest.ForHost(redact.Text(err.Error()), r.Host)
 	switch meta.KindOf(err) {
 	case metav1.Kind_KIND_INVALID:
@@ -147,8 +149,8 @@ func (a *Authenticator) writeRefusal(w http.ResponseWriter, r *http.Request, err
 		status, code = http.StatusForbidden, "DENIED"
 	case metav1.Kind_KIND_QUOTA:
 		status, code = http.StatusTooManyRequests, "TOOMANYREQUESTS"
-		if brake := new(brakedError); errors.As(err, &brake) {
-			w.Header().Set("Retry-After", brake.RetryAfter())
+		if limited := new(throttledError); errors.As(err, &limited) {
+			w.Header().Set("Retry-After", limited.RetryAfter())
 		}
 	case metav1.Kind_KIND_UNAVAILABLE:
 		status, code = http.StatusServiceUnavailable, "UNAVAILABLE"
@@ -158,7 +160,7 @@ func (a *Authenticator) writeRefusal(w http.ResponseWriter, r *http.Request, err
 		message = "internal error; the registry log has the cause"
 	}
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(map[string]any{ // the client may have gone
+	_ = json.NewEncoder(w).Encode(map[string]any{ // the client may have disconnected
 		"errors": []map[string]string{{"code": code, "message": message}}, "details": message,
 	})
 }

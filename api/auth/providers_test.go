@@ -27,9 +27,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The packages that speak OIDC and LDAP have tests against real servers. Here one world stands in for all three, so that it can
-// lie and hang on command, in simulated time.
-type world struct {
+// fakeProviders implements all three external providers, so that they can misbehave or hang on demand, in simulated time.
+// Packages oidc and ldap have tests against real servers.
+type fakeProviders struct {
 	mu     sync.Mutex // guards all below
 	people map[string]Person
 	fault  error
@@ -39,13 +39,13 @@ type world struct {
 	unpinned bool
 }
 
-func (w *world) change(fn func()) {
+func (w *fakeProviders) change(fn func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	fn()
 }
 
-func (w *world) Lookup(_ context.Context, name string) (Person, error) {
+func (w *fakeProviders) Lookup(_ context.Context, name string) (Person, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p, found := w.people[strings.ToLower(strings.TrimSpace(name))]
@@ -56,20 +56,20 @@ func (w *world) Lookup(_ context.Context, name string) (Person, error) {
 }
 
 // Login takes the entry's id as its password.
-func (w *world) Login(ctx context.Context, typed, password string) (Person, error) {
+func (w *fakeProviders) Login(ctx context.Context, username, password string) (Person, error) {
 	var hangs bool
 	if w.change(func() { w.binds, hangs = w.binds+1, w.hangs }); hangs {
 		time.Sleep(5 * time.Second)
 		return Person{}, ErrUnavailable
 	}
-	p, err := w.Lookup(ctx, typed)
+	p, err := w.Lookup(ctx, username)
 	if err == nil && password != p.ID {
 		return Person{}, errors.New("wrong")
 	}
 	return p, err
 }
 
-func (w *world) Verify(_ context.Context, token string) (*IDToken, error) {
+func (w *fakeProviders) Verify(_ context.Context, token string) (*IDToken, error) {
 	t, err := unpack[IDToken](token)
 	if err == nil && time.Now().After(t.Expires) {
 		err = errors.New("expired")
@@ -77,14 +77,14 @@ func (w *world) Verify(_ context.Context, token string) (*IDToken, error) {
 	return t, err
 }
 
-func (w *world) CheckTrust(string, map[string][]string) error {
+func (w *fakeProviders) CheckTrust(string, map[string][]string) error {
 	if w.unpinned {
 		return errors.New("unpinned")
 	}
 	return nil
 }
 
-func (*world) Providers() []Provider { return []Provider{{Name: "corp"}} }
+func (*fakeProviders) Providers() []Provider { return []Provider{{Name: "corp"}} }
 
 type foreignServer struct{}
 
@@ -117,15 +117,15 @@ func as(user, password string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))
 }
 
-// elsewhere runs a test at a door where the rule initial still stands.
-func elsewhere(t *testing.T, test func(*door, *ledger, *world)) {
+// withProviders runs a test on a node that has external providers and only the initial rule.
+func withProviders(t *testing.T, test func(*testNode, *ledger, *fakeProviders)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, `apply_policy {sections: ['rules', 'robots'] policy {
 			rules {name: 'team' who: ['group:dev', 'robot:ci'] role: 'developer' repositories: 'team/**'}
 			rules {name: 'base' who: 'everybody' role: 'viewer' repositories: 'base/**'}
 			robots {name: 'ci' trust {issuer: 'ci' claims {name: 'sub' values: 'app:*'}}}
 			robots {name: 'release' trust {issuer: 'ci' claims {name: 'sub' values: 'app:tag'}}}}}`)
-		d, w := l.door(t, "n1"), &world{people: map[string]Person{"eve": {"eve", "e", nil}}}
+		d, w := l.newNode(t, "n1"), &fakeProviders{people: map[string]Person{"eve": {"eve", "e", nil}}}
 		for _, name := range []string{"ann", "carla", "dan", "fay"} {
 			w.people[name] = Person{name, name[:1], []string{"dev"}}
 		}
@@ -135,7 +135,7 @@ func elsewhere(t *testing.T, test func(*door, *ledger, *world)) {
 }
 
 // traded answers the Authorization that a token is traded for, or the refusal.
-func (d *door) traded(token string) string {
+func (d *testNode) traded(token string) string {
 	r, w := post("id_token="+url.QueryEscape(token)), httptest.NewRecorder()
 	r.URL.Path = LoginPath
 	var s Session
@@ -145,52 +145,52 @@ func (d *door) traded(token string) string {
 	return as(s.Username, s.Password)
 }
 
-func (d *door) expect(got any, want string) {
+func (d *testNode) expect(got any, want string) {
 	d.t.Helper()
 	if !strings.Contains(fmt.Sprint(got), want) {
 		d.t.Errorf("got %v, expected %q in it", got, want)
 	}
 }
 
-func (d *door) loggedOut(authorization string) int {
-	_, w := d.apply(at("DELETE", LoginPath, authorization))
+func (d *testNode) loggedOut(authorization string) int {
+	_, w := d.requestToken(at("DELETE", LoginPath, authorization))
 	return w.Code
 }
 
 func TestAnIDTokenIsTheRobotThatTrustsIt(t *testing.T) {
-	elsewhere(t, func(d *door, l *ledger, w *world) {
+	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
 		main := as("ann", idToken("app:main", nil)+"\n")
-		d.pulls(main, "yes robot:ci")
-		d.pulls(as("release", idToken("app:main", nil)), "yes robot:ci")
-		d.pulls(as("any", idToken("app:tag", nil)), "UNAUTHENTICATED", "several robots")
-		d.pulls(as("release", idToken("app:tag", nil)), "DENIED robot:release")
-		d.says(at("GET", "/v2/", as("ci", idToken("fork:main", nil))), nil, "UNAUTHENTICATED", "no robot trusts")
-		d.pulls(as("any", idToken("app:main", &Person{Name: "p", ID: "1"})), "pontoon login")
+		d.wantPull(main, "yes robot:ci")
+		d.wantPull(as("release", idToken("app:main", nil)), "yes robot:ci")
+		d.wantPull(as("any", idToken("app:tag", nil)), "UNAUTHENTICATED", "several robots")
+		d.wantPull(as("release", idToken("app:tag", nil)), "DENIED robot:release")
+		d.wantResult(at("GET", "/v2/", as("ci", idToken("fork:main", nil))), nil, "UNAUTHENTICATED", "no robot trusts")
+		d.wantPull(as("any", idToken("app:main", &Person{Name: "p", ID: "1"})), "pontoon login")
 		bearer, job := d.bearer(main), d.traded(idToken("app:main", nil))
 		w.unpinned = true
 		for _, login := range []string{main, bearer, job} {
-			d.pulls(login, "UNAUTHENTICATED")
+			d.wantPull(login, "UNAUTHENTICATED")
 		}
 		w.unpinned = false
 		time.Sleep(10 * time.Minute)
-		d.pulls(main, "expired")
-		d.pulls(bearer, "yes")
+		d.wantPull(main, "expired")
+		d.wantPull(bearer, "yes")
 		l.do(`apply_policy {revision: 1 sections: 'robots' policy {robots {name: 'ci' trust {issuer: 'ci' claims {name: 'sub' values: 'app:other'}}}}}`)
-		d.pulls(bearer, "has changed or was removed")
-		d.pulls(job, "has changed or was removed")
+		d.wantPull(bearer, "has changed or was removed")
+		d.wantPull(job, "has changed or was removed")
 		l.do(`apply_policy {revision: 2 sections: 'robots' policy {robots {name: 'ci' trust {issuer: 'ci' claims {name: 'sub' values: 'app:*'}}}}}`)
-		d.pulls(job, "has changed or was removed")
+		d.wantPull(job, "has changed or was removed")
 		l.do(`apply_policy {revision: 3 sections: 'robots' policy {robots {name: 'ci' trust {issuer: 'ci' claims {name: 'sub' values: 'app:*'}}}
 			robots {name: 'a-rival' trust {issuer: 'ci' since: 1 claims {name: 'sub' values: 'app:main'}}
 				trust {issuer: 'ci' claims {name: 'sub' values: 'toy'} claims {name: 'ref' values: 'main'}}}}}`)
-		d.pulls(as("any", idToken("app:main", nil)), "yes robot:ci")
-		d.pulls(as("any", idToken("toy", nil)), `robot:a-rival does not take ref ""`)
+		d.wantPull(as("any", idToken("app:main", nil)), "yes robot:ci")
+		d.wantPull(as("any", idToken("toy", nil)), `robot:a-rival does not take ref ""`)
 		d.expect(w.binds, "0")
 	})
 }
 
 func TestAnIDTokenIsTradedOnceForTheTimeOfAJob(t *testing.T) {
-	elsewhere(t, func(d *door, l *ledger, _ *world) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
 		token := idToken("app:main", nil)
 		job, other, shared := d.traded(token), d.traded(idToken("app:main", nil)), as("ci", l.issue("robot:ci", ""))
 		d.expect(d.traded(token), "already exchanged")
@@ -199,54 +199,54 @@ func TestAnIDTokenIsTradedOnceForTheTimeOfAJob(t *testing.T) {
 		time.Sleep(59 * time.Minute)
 		bearer := d.bearer(other)
 		d.expect([]int{d.loggedOut(other), d.loggedOut(other), d.loggedOut(shared), d.loggedOut("")}, "200 401 400 400")
-		d.pulls(bearer, "has ended")
-		d.pulls(job, "yes robot:ci")
+		d.wantPull(bearer, "has ended")
+		d.wantPull(job, "yes robot:ci")
 		time.Sleep(time.Minute)
-		d.pulls(job, "expired on")
+		d.wantPull(job, "expired on")
 	})
 }
 
 func TestTokensAndSecretsCountAsWindowsSavesThem(t *testing.T) {
-	elsewhere(t, func(d *door, l *ledger, _ *world) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
 		saved := func(s string) string { return "\ufeff" + s + "\r\n" }
-		d.pulls(as("any", saved(idToken("app:main", nil))), "yes robot:ci")
-		d.pulls(d.traded(saved(idToken("app:main", nil))), "yes robot:ci")
-		d.pulls(as("ci", saved(l.issue("robot:ci", ""))), "yes robot:ci")
+		d.wantPull(as("any", saved(idToken("app:main", nil))), "yes robot:ci")
+		d.wantPull(d.traded(saved(idToken("app:main", nil))), "yes robot:ci")
+		d.wantPull(as("ci", saved(l.issue("robot:ci", ""))), "yes robot:ci")
 	})
 }
 
 func TestANameHasOneSource(t *testing.T) {
-	elsewhere(t, func(d *door, l *ledger, w *world) {
-		d.pulls(as(" CARLA", "c"), "yes user:carla")
-		d.pulls(as("eve", "e"), "DENIED") // initial is for the file alone
-		d.pulls(d.bearer(as("eve", "e")), "DENIED")
-		d.pulls(as("ann", "a"), "is wrong")
-		d.pulls(as("ANN", "a"), "belongs to a user of the htpasswd file")
+	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
+		d.wantPull(as(" CARLA", "c"), "yes user:carla")
+		d.wantPull(as("eve", "e"), "DENIED") // initial is for the file alone
+		d.wantPull(d.bearer(as("eve", "e")), "DENIED")
+		d.wantPull(as("ann", "a"), "is wrong")
+		d.wantPull(as("ANN", "a"), "belongs to a user of the htpasswd file")
 		d.expect(d.traded(idToken("", &Person{Name: "ben", ID: "1"})), "htpasswd file")
 		d.expect(d.traded(idToken("", &Person{Name: "carla", ID: "c"})), "another user, from ldap")
 		first := d.traded(idToken("", &Person{"gil", "1", []string{"dev", "\xff"}}))
-		d.pulls(first, "yes user:gil")
+		d.wantPull(first, "yes user:gil")
 		d.expect(d.traded(idToken("", &Person{Name: "gil", ID: "2"})), "another user, from corp")
-		d.pulls(d.traded(idToken("", &Person{Name: "gil", ID: "1"})), "DENIED")
-		d.pulls(first, "DENIED") // groups are the account's
-		l.door(d.t, "n2").pulls(first, "not in this node's configuration")
+		d.wantPull(d.traded(idToken("", &Person{Name: "gil", ID: "1"})), "DENIED")
+		d.wantPull(first, "DENIED") // groups are the account's
+		l.newNode(d.t, "n2").wantPull(first, "not in this node's configuration")
 
 		bearer := d.bearer(as("carla", "c"))
 		w.people["carla"] = Person{"carla", "new", []string{"dev"}}
-		d.pulls(as("carla", "new"), "yes")
-		d.pulls(bearer, "no longer exists")
-		d.pulls(as("carla", "c"), "has just ended")
+		d.wantPull(as("carla", "new"), "yes")
+		d.wantPull(bearer, "no longer exists")
+		d.wantPull(as("carla", "c"), "has just ended")
 	})
 }
 
 func TestAPersonHasOneName(t *testing.T) {
-	elsewhere(t, func(d *door, l *ledger, _ *world) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
 		under := func(name string) string { return d.traded(idToken("", &Person{name, "1", []string{"dev"}})) }
 		old := under("old")
 		for range meta.MaxSecrets + 1 {
-			d.pulls(under("new"), "yes user:new")
+			d.wantPull(under("new"), "yes user:new")
 		}
-		d.pulls(old, "UNAUTHENTICATED")
+		d.wantPull(old, "UNAUTHENTICATED")
 		l.do("disable_subject {subject: 'user:new' disabled: true}")
 		d.expect(under("New"), "the same person")
 		d.expect(under("old"), "the same person")
@@ -254,20 +254,20 @@ func TestAPersonHasOneName(t *testing.T) {
 }
 
 func TestWhoIsDisabledBeforeTheirFirstLoginIsSoInAnyCapitals(t *testing.T) {
-	elsewhere(t, func(d *door, l *ledger, _ *world) {
-		d.pulls(as("dan", "d"), "yes")
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		d.wantPull(as("dan", "d"), "yes")
 		for _, name := range []string{"Carla", "gil", "DAN"} {
 			l.do("disable_subject {subject: 'user:" + name + "' disabled: true}")
 		}
-		d.pulls(as("carla", "c"), "user:Carla is disabled")
+		d.wantPull(as("carla", "c"), "user:Carla is disabled")
 		d.expect(d.traded(idToken("", &Person{Name: "Gil", ID: "1"})), "user:gil is disabled")
 		time.Sleep(time.Hour)
-		d.pulls(as("dan", "d"), "yes")
+		d.wantPull(as("dan", "d"), "yes")
 	})
 }
 
 func TestAccountsFollowAnIssuerThatHasMoved(t *testing.T) {
-	elsewhere(t, func(d *door, l *ledger, _ *world) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
 		trade := func(name, id string, former ...string) string {
 			token, _ := unpack[IDToken](idToken("", &Person{name, id, []string{"dev"}}))
 			token.FormerIDs = former
@@ -276,64 +276,64 @@ func TestAccountsFollowAnIssuerThatHasMoved(t *testing.T) {
 		before := trade("gil", "old#1")
 		d.expect(trade("gil", "new#1"), "people.formerissuers")
 		d.expect(trade("gil", "new#2", "old#2"), "another user")
-		d.pulls(trade("gil", "new#1", "older#1", "old#1"), "yes user:gil")
-		d.pulls(before, "yes user:gil")
-		d.pulls(trade("hal", "new#3"), "yes user:hal")
-		d.pulls(trade("hal", "new#3", "old#3"), "yes user:hal")
+		d.wantPull(trade("gil", "new#1", "older#1", "old#1"), "yes user:gil")
+		d.wantPull(before, "yes user:gil")
+		d.wantPull(trade("hal", "new#3"), "yes user:hal")
+		d.wantPull(trade("hal", "new#3", "old#3"), "yes user:hal")
 		l.do("disable_subject {subject: 'user:gil' disabled: true}")
 		d.expect(trade("other", "new#1", "old#1"), "the same person")
 	})
 }
 
 func TestTheDirectoryIsAskedLastAndSeldom(t *testing.T) {
-	elsewhere(t, func(d *door, _ *ledger, w *world) {
-		d.pulls(as("carla", ""), "is wrong")
+	withProviders(t, func(d *testNode, _ *ledger, w *fakeProviders) {
+		d.wantPull(as("carla", ""), "is wrong")
 		for _, token := range []string{"pontoontokenCUT", "ghp_" + rand.Text(), idToken("", nil)[:40]} {
 			for _, form := range []string{"%s", `"%s"`, "\ufeff%s", "Bearer %s", "TOKEN=%s"} {
-				d.pulls(as("carla", fmt.Sprintf(form, token)), "is wrong")
+				d.wantPull(as("carla", fmt.Sprintf(form, token)), "is wrong")
 			}
 		}
 		d.expect(w.binds, "0")
 		for range 7 {
-			d.pulls(as("carla", "c"), "yes")
-			d.pulls(as("carla", "old"), "is wrong")
+			d.wantPull(as("carla", "c"), "yes")
+			d.wantPull(as("carla", "old"), "is wrong")
 			time.Sleep(11 * time.Second)
 		}
 		d.expect(w.binds == 4, "true")
-		d.noteUses(d.t.Context())
-		d.local(func(v *meta.View) error { d.expect(v.Access().Account("user:carla"), "last_used"); return nil })
+		d.flushUses(d.t.Context())
+		d.viewLocal(func(v *meta.View) error { d.expect(v.Access().Account("user:carla"), "last_used"); return nil })
 		for i := range 10 {
-			d.pulls(as("Dan"+strings.Repeat(" ", i), "guess"), "is wrong")
+			d.wantPull(as("Dan"+strings.Repeat(" ", i), "guess"), "is wrong")
 		}
-		d.pulls(as("dan", "guess"), "QUOTA")
+		d.wantPull(as("dan", "guess"), "QUOTA")
 	})
 }
 
 func TestADirectoryThatHangsKeepsNobodyElseOut(t *testing.T) {
-	elsewhere(t, func(d *door, _ *ledger, w *world) {
+	withProviders(t, func(d *testNode, _ *ledger, w *fakeProviders) {
 		bearer := d.bearer(as("carla", "c"))
 		w.hangs = true
 		var waiting sync.WaitGroup
 		for i := range 3 * maxBinds {
-			waiting.Go(func() { d.pulls(as(fmt.Sprint("user", i), "x"), "UNAVAILABLE") })
+			waiting.Go(func() { d.wantPull(as(fmt.Sprint("user", i), "x"), "UNAVAILABLE") })
 		}
 		synctest.Wait()
 		began := time.Now()
 		for _, login := range []string{bearer, as("ann", "ann"), as("any", idToken("app:main", nil))} {
-			d.pulls(login, "yes")
+			d.wantPull(login, "yes")
 		}
 		d.expect(time.Since(began) == 0, "true")
 		waiting.Wait()
-		d.pulls(as("dan", "d"), "UNAVAILABLE")
+		d.wantPull(as("dan", "d"), "UNAVAILABLE")
 		w.hangs = false
-		d.pulls(as("dan", "d"), "yes")
+		d.wantPull(as("dan", "d"), "yes")
 	})
 }
 
 func TestTokensEndForWhoLeftAndForNoOutage(t *testing.T) {
-	elsewhere(t, func(d *door, l *ledger, w *world) {
+	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
 		for _, name := range []string{"carla", "dan", "fay"} {
-			d.pulls(as(name, name[:1]), "yes")
+			d.wantPull(as(name, name[:1]), "yes")
 		}
 		secret, sum := policy.NewSecret("user:dan", [32]byte{1})
 		l.do("issue_secret {subject: 'user:dan' secret {source: 'ldap'}}", func(c *metav1.Command) { c.GetIssueSecret().Secret.Sha256 = sum[:] })
@@ -343,12 +343,12 @@ func TestTokensEndForWhoLeftAndForNoOutage(t *testing.T) {
 			d.t.Helper()
 			w.change(func() { w.people, w.fault = maps.Clone(all), nil; change() })
 			time.Sleep(wait)
-			d.pulls(as("dan", secret), token)
+			d.wantPull(as("dan", secret), token)
 			d.expect(d.Rechecked(d.t.Context()), doubt)
 		}
 		after(time.Hour, "yes", "is unavailable", func() { w.fault = ErrUnavailable })
 		after(time.Hour, "yes", "entryUUID", func() { w.people["dan"] = Person{"dan", ByDN, nil} })
-		d.pulls(as("dan", ByDN), "UNAVAILABLE")
+		d.wantPull(as("dan", ByDN), "UNAVAILABLE")
 		after(time.Hour, "yes", "3 of 3", func() { clear(w.people) })
 		after(time.Hour, "yes", "2 of 3", func() { w.people["dan"], w.people["fay"] = Person{"dan", "d", nil}, Person{"fay", "f", nil} })
 		after(time.Hour, "DENIED", "nil", func() { w.people["dan"] = Person{"dan", "d", nil} })
@@ -361,24 +361,24 @@ func TestTokensEndForWhoLeftAndForNoOutage(t *testing.T) {
 }
 
 func TestAForeignTokensAccessIsItsRight(t *testing.T) {
-	elsewhere(t, func(d *door, _ *ledger, _ *world) {
+	withProviders(t, func(d *testNode, _ *ledger, _ *fakeProviders) {
 		d.cfg.Elsewhere.TokenServer = foreignServer{}
 		token := "Bearer " + pack(ForeignToken{"ann", time.Now(), []Resource{
 			{"repository", "team/app", []string{"pull"}}, {"repository", "base/os", []string{"*"}}, {"repository", "team/**", []string{"*"}}, {"registry", "catalog", nil},
 		}})
 		r := at("GET", "/v2/", token)
-		d.pulls("", `[Bearer realm="https://tokens.test/auth",service="theirs",scope="repository:team/app:pull"]`)
-		d.pulls(token, "yes foreign:ann")
-		d.says(r, []policy.Access{pushApp}, "insufficient_scope")
-		d.says(r, []policy.Access{{Verb: policy.List}}, "insufficient_scope")
-		d.says(r, []policy.Access{{Repository: "base/os", Verb: policy.Pull}}, "DENIED", "auth.token.repositories")
-		d.pulls(d.bearer(as("ann", "ann")), "yes user:ann")
+		d.wantPull("", `[Bearer realm="https://tokens.test/auth",service="theirs",scope="repository:team/app:pull"]`)
+		d.wantPull(token, "yes foreign:ann")
+		d.wantResult(r, []policy.Access{pushApp}, "insufficient_scope")
+		d.wantResult(r, []policy.Access{{Verb: policy.List}}, "insufficient_scope")
+		d.wantResult(r, []policy.Access{{Repository: "base/os", Verb: policy.Pull}}, "DENIED", "auth.token.repositories")
+		d.wantPull(d.bearer(as("ann", "ann")), "yes user:ann")
 		time.Sleep(Leeway + time.Second)
-		d.pulls(token, "invalid_token")
+		d.wantPull(token, "invalid_token")
 	})
 }
 
-// A node of an older release would judge a foreign token's commands by the rules for everybody.
+// A node of an older release would authorize an external token's commands by the rules for everybody.
 func TestNobodyComesFromElsewhereBeforeTheUpgradeIsFinal(t *testing.T) {
 	store, _ := kv.OpenMemory()
 	defer store.Close()
@@ -394,8 +394,8 @@ func TestNobodyComesFromElsewhereBeforeTheUpgradeIsFinal(t *testing.T) {
 	defer v.Close()
 	l, _ := byForeignToken(foreignServer{}, pack(ForeignToken{Expires: time.Now()}))
 	old := newLedger(t)
-	d := old.door(t, "n1")
-	d.expect(d.judge(v, at("GET", "/v2/", ""), l, nil), "the cluster has 6: finalize")
+	d := old.newNode(t, "n1")
+	d.expect(d.evaluate(v, at("GET", "/v2/", ""), l, nil), "the cluster has 6: finalize")
 	old.behind = v
 	d.expect(d.Entrance(at("GET", "/ui/login", "")), "the cluster has 6: finalize") // and no form asks for a password in vain
 }

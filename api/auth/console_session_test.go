@@ -50,11 +50,11 @@ func (b browser) does(path string, act func(http.ResponseWriter, *http.Request) 
 	return "<yes>"
 }
 
-func (b browser) logIn(d *door, user, password string) string {
+func (b browser) logIn(d *testNode, user, password string) string {
 	return b.does("/ui/login", func(w http.ResponseWriter, r *http.Request) error { return d.LogIn(w, r, user, password) })
 }
 
-func (d *door) browser(user, password string) browser {
+func (d *testNode) browser(user, password string) browser {
 	d.t.Helper()
 	b := browser{}
 	d.expect(b.logIn(d, user, password), "<yes>")
@@ -62,7 +62,7 @@ func (d *door) browser(user, password string) browser {
 }
 
 // visitor answers "is SUBJECT", and why a session has ended.
-func (d *door) visitor(b browser) string {
+func (d *testNode) visitor(b browser) string {
 	v, err := d.Visitor(b.at("/ui/"))
 	return fmt.Sprint("is ", v.Subject, " ", errors.Join(v.Ended, err))
 }
@@ -70,7 +70,7 @@ func (d *door) visitor(b browser) string {
 func TestASessionHoldsOnEveryNodeUntilItsLogout(t *testing.T) {
 	for _, rules := range [][]string{nil, {someRules}} {
 		l := newLedger(t, rules...)
-		one, two := l.door(t, "n1"), l.door(t, "n2") // with other salts
+		one, two := l.newNode(t, "n1"), l.newNode(t, "n2") // with other salts
 		before := l.State().View()
 		t.Cleanup(before.Close)
 		ann, other := one.browser("ann", "ann"), one.browser("ann", "ann")
@@ -90,7 +90,7 @@ func TestASessionHoldsOnEveryNodeUntilItsLogout(t *testing.T) {
 }
 
 func TestALoginEndsTheSessionThatItReplaces(t *testing.T) {
-	d := newLedger(t).door(t, "n1")
+	d := newLedger(t).newNode(t, "n1")
 	b := d.browser("ann", "ann")
 	former := browser{secureCookie: b[secureCookie]}
 	d.expect(b.logIn(d, "ben", "wrong"), "is wrong")
@@ -101,14 +101,14 @@ func TestALoginEndsTheSessionThatItReplaces(t *testing.T) {
 }
 
 func TestASessionEndsWithWhatItCameFrom(t *testing.T) {
-	elsewhere(t, func(d *door, l *ledger, _ *world) {
-		other := l.door(t, "n2")
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		other := l.newNode(t, "n2")
 		secret := l.issue("user:ben", "")
 		ann, token, ben := d.run().browser("ann", "ann"), d.browser("ben", secret), d.browser("ben", "ben")
 		carla, dan, fay, eve := d.browser("carla", "c"), d.browser("dan", "d"), d.browser("fay", "f"), d.browser("eve", "e")
 
-		rewrite(t, d.cfg.Path, entry(t, "ann", "new")+strings.TrimSpace("ben:"+string(d.users.set().hashes["ben"]))+"\n")
-		time.Sleep(2 * tellEvery)
+		rewrite(t, d.cfg.Path, entry(t, "ann", "new")+strings.TrimSpace("ben:"+string(d.users.snapshot().hashes["ben"]))+"\n")
+		time.Sleep(2 * flushInterval)
 		synctest.Wait()
 		other.expect(other.visitor(ann), "is anonymous") // whose own file has not changed
 
@@ -136,10 +136,10 @@ func TestASessionEndsWithWhatItCameFrom(t *testing.T) {
 }
 
 func TestASessionEndsWithItsPasswordWhileTheNodeOfItsLoginIsDown(t *testing.T) {
-	elsewhere(t, func(down *door, l *ledger, _ *world) {
-		d := l.door(t, "n2") // with other salts
+	withProviders(t, func(down *testNode, l *ledger, _ *fakeProviders) {
+		d := l.newNode(t, "n2") // with other salts
 		ann, ben := down.browser("ann", "ann"), down.browser("ben", "ben")
-		kept := entry(t, "ann", "new") + "ben:" + string(d.users.set().hashes["ben"]) + "\n"
+		kept := entry(t, "ann", "new") + "ben:" + string(d.users.snapshot().hashes["ben"]) + "\n"
 		for _, content := range []string{kept, kept + entry(t, "carla", "c")} {
 			time.Sleep(time.Minute)
 			rewrite(t, d.cfg.Path, content)
@@ -155,15 +155,15 @@ func TestASessionEndsWithItsPasswordWhileTheNodeOfItsLoginIsDown(t *testing.T) {
 
 func TestACookieOpensTheConsoleAloneAndNothingElseOpensThat(t *testing.T) {
 	l := newLedger(t, someRules)
-	d := l.door(t, "n1")
+	d := l.newNode(t, "n1")
 	b := d.browser("ann", "ann")
 	value := b[secureCookie]
-	d.says(b.at("/v2/team/app/manifests/v1"), []policy.Access{pullApp}, "UNAUTHENTICATED")
-	d.says(b.at("/pontoon.admin.v1.AccessService/ListTokens"), nil, "UNAUTHENTICATED")
-	d.pulls(as("ann", value), "UNAUTHENTICATED")
-	d.pulls("Bearer "+value, "UNAUTHENTICATED")
-	g, _ := d.apply(b.at(TokenPath + "?scope=repository:team/app:pull"))
-	d.pulls("Bearer "+g.Token, "UNAUTHENTICATED", "anonymous")
+	d.wantResult(b.at("/v2/team/app/manifests/v1"), []policy.Access{pullApp}, "UNAUTHENTICATED")
+	d.wantResult(b.at("/pontoon.admin.v1.AccessService/ListTokens"), nil, "UNAUTHENTICATED")
+	d.wantPull(as("ann", value), "UNAUTHENTICATED")
+	d.wantPull("Bearer "+value, "UNAUTHENTICATED")
+	g, _ := d.requestToken(b.at(TokenPath + "?scope=repository:team/app:pull"))
+	d.wantPull("Bearer "+g.Token, "UNAUTHENTICATED", "anonymous")
 
 	if v, err := d.Visitor(at(http.MethodGet, "/ui/", as("ann", "ann"))); err != nil || v.Subject != policy.Anonymous {
 		t.Errorf("Basic, which a browser repeats by itself, is %q: %v", v.Subject, err)
@@ -176,7 +176,7 @@ func TestACookieOpensTheConsoleAloneAndNothingElseOpensThat(t *testing.T) {
 }
 
 func TestTheFormIsBrakedAndHeardAsAnyLogin(t *testing.T) {
-	elsewhere(t, func(d *door, l *ledger, w *world) {
+	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
 		var heard []string
 		d.cfg.OnFailure = func(_ context.Context, id policy.Identity) { heard = append(heard, id.Method+" "+id.Subject) }
 		b := browser{}
@@ -187,7 +187,7 @@ func TestTheFormIsBrakedAndHeardAsAnyLogin(t *testing.T) {
 			d.expect(b.logIn(d, "ann", fmt.Sprint("guess ", i)), "is wrong")
 		}
 		d.expect(b.logIn(d, "ann", "ann"), "QUOTA")
-		d.pulls(as("ann", "another guess"), "QUOTA") // the turns are the same
+		d.wantPull(as("ann", "another guess"), "QUOTA") // the turns are the same
 		d.expect(heard, "[unknown  unknown  unknown  htpasswd user:ann")
 		if len(b) != 0 || w.binds != 0 {
 			t.Errorf("the browser has %v, and the directory was asked %d times", b, w.binds)
@@ -197,7 +197,7 @@ func TestTheFormIsBrakedAndHeardAsAnyLogin(t *testing.T) {
 
 func TestNoPasswordOrCookieCrossesANetworkInTheClear(t *testing.T) {
 	const secure, local, refused = secureCookie + "; Path=/; HttpOnly; Secure; SameSite=Lax", localCookie + "; Path=/ui/; HttpOnly; SameSite=Lax", "KIND_PRECONDITION"
-	d := newLedger(t).door(t, "n1")
+	d := newLedger(t).newNode(t, "n1")
 	for _, c := range []struct{ at, host, header, value, want string }{
 		{at: "https://registry.test", want: secure},
 		{at: "https://registry.test", host: "http://registry.test", want: secure},
@@ -238,42 +238,42 @@ func TestNoPasswordOrCookieCrossesANetworkInTheClear(t *testing.T) {
 
 func TestWithoutAQuorumSessionsGoOnAndNoneBeginsOrEnds(t *testing.T) {
 	l := newLedger(t, someRules)
-	d := l.door(t, "n1")
+	d := l.newNode(t, "n1")
 	ann := d.browser("ann", "ann")
-	l.alone = true
+	l.noQuorum = true
 	d.expect(d.visitor(ann), "is user:ann <nil>")
 	d.expect(browser{}.logIn(d, "ann", "ann"), "UNAVAILABLE")
 	d.expect(ann.does("/ui/logout", d.LogOut), "UNAVAILABLE")
 	d.expect(len(ann), "0")
 }
 
-// Begin and Redeem make the world an issuer whose codes are its ID tokens.
-func (*world) Begin(_ context.Context, t Trip) (string, error) {
+// Begin and Redeem make fakeProviders an issuer whose codes are its ID tokens.
+func (*fakeProviders) Begin(_ context.Context, t Trip) (string, error) {
 	return "https://id.test/?" + url.Values{"state": {t.State}, "nonce": {t.Nonce}, "back": {t.Redirect}}.Encode(), nil
 }
 
-func (w *world) Redeem(_ context.Context, _ Trip, code string) (string, error) {
+func (w *fakeProviders) Redeem(_ context.Context, _ Trip, code string) (string, error) {
 	return code, w.fault
 }
 
 // depart answers the address that the issuer sends the browser back to, with a token of gil that change may spoil.
-func (b browser) depart(d *door, change func(*IDToken)) (back string) {
+func (b browser) depart(d *testNode, change func(*IDToken)) (back string) {
 	d.t.Helper()
 	d.expect(b.does("/ui/login/oidc", func(w http.ResponseWriter, r *http.Request) error {
 		to, err := d.Depart(w, r, "corp", "/ui/image?a=b;c")
-		asked, _ := url.ParseQuery(strings.TrimPrefix(to, "https://id.test/?"))
+		required, _ := url.ParseQuery(strings.TrimPrefix(to, "https://id.test/?"))
 		token := IDToken{
 			Issuer: "corp", Expires: time.Now().Add(time.Minute), Lifetime: time.Hour,
-			Person: &Person{"gil", "1", []string{"dev"}}, Claims: map[string][]string{"nonce": asked["nonce"]},
+			Person: &Person{"gil", "1", []string{"dev"}}, Claims: map[string][]string{"nonce": required["nonce"]},
 		}
 		change(&token)
-		back = strings.TrimPrefix(asked.Get("back"), "https://registry.test") + "?" + url.Values{"state": asked["state"], "code": {pack(token)}}.Encode()
+		back = strings.TrimPrefix(required.Get("back"), "https://registry.test") + "?" + url.Values{"state": required["state"], "code": {pack(token)}}.Encode()
 		return err
 	}), "<yes>")
 	return back
 }
 
-func (b browser) comeBack(d *door, back string) (said string) {
+func (b browser) comeBack(d *testNode, back string) (said string) {
 	var next string
 	said = b.does(back, func(w http.ResponseWriter, r *http.Request) (err error) {
 		next, err = d.Return(w, r, strings.TrimPrefix(r.URL.Path, CallbackPath))
@@ -283,14 +283,14 @@ func (b browser) comeBack(d *door, back string) (said string) {
 }
 
 func TestAnIssuersAnswerCountsOnlyInTheBrowserThatAsked(t *testing.T) {
-	elsewhere(t, func(d *door, l *ledger, w *world) {
-		other := l.door(t, "n2")
+	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
+		other := l.newNode(t, "n2")
 		d.cfg.Elsewhere.CodeFlow = w
 		other.cfg.Elsewhere = d.cfg.Elsewhere
 		gil, stranger, good := browser{}, browser{}, func(*IDToken) {}
 		back := gil.depart(d, good)
 		d.expect(stranger.comeBack(d, back), "started in another browser")
-		d.expect(stranger.comeBack(d, CallbackPath+"corp?code=x&state="+site{}.trip("corp", "").State), "started in another browser")
+		d.expect(stranger.comeBack(d, CallbackPath+"corp?code=x&state="+site{}.newTrip("corp", "").State), "started in another browser")
 		stranger.depart(d, good)
 		d.expect(stranger.comeBack(d, back), "started in another browser")
 		d.expect(gil.comeBack(d, CallbackPath+"corp?state=other&error=access_denied"), "started in another browser")
@@ -314,7 +314,7 @@ func TestAnIssuersAnswerCountsOnlyInTheBrowserThatAsked(t *testing.T) {
 		d.expect(stranger.comeBack(d, stranger.depart(d, good)), "UNAVAILABLE")
 		d.expect(len(stranger), "0")
 
-		d.pulls(d.traded(idToken("", &Person{"gil", "1", []string{"dev"}})), "yes user:gil") // `pontoon login` is the same account
+		d.wantPull(d.traded(idToken("", &Person{"gil", "1", []string{"dev"}})), "yes user:gil") // `pontoon login` is the same account
 		v, err := d.Visitor(gil.at("/ui/"))
 		if err != nil || !v.MakesTokens() || !d.Allows(v.Identity, pushApp) || v.TokensUntil != time.Now().Add(time.Hour).UnixNano() {
 			t.Errorf("got %+v, %v", v, err)

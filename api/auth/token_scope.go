@@ -9,15 +9,16 @@ import (
 
 const (
 	catalogScope = "registry:catalog:*"
-	// mountScope lets a mount take a blob from wherever the caller may pull: a client cannot ask for a source that it does not know.
+	// mountScope allows mounting from any repository that the caller may pull, since a client cannot request a source
+	// that it does not know.
 	mountScope = "registry:mount:*"
-	// maxScopes bounds the scopes of one request. Some clients ask again for every repository that they have met.
+	// maxScopes limits the scopes of one request. Some clients request every repository that they have ever used.
 	maxScopes = 1000
 )
 
-// parseScopes reads values of the parameter scope, each of any number of type:name:actions between blanks. The answer is
-// never nil. What is well formed and means nothing here is left out, since granting less is no error: clients name sources of
-// mounts in other registries' words.
+// parseScopes parses scope parameters, each a space-separated list of type:name:actions. On success the result is not
+// nil. Well-formed but unknown scopes are dropped, since granting less is allowed and clients send other registries'
+// names as mount sources.
 func parseScopes(values []string) ([]policy.Access, error) {
 	scopes, out := strings.Fields(strings.Join(values, " ")), []policy.Access{}
 	if len(scopes) > maxScopes {
@@ -57,8 +58,8 @@ func parseScopes(values []string) ([]policy.Access, error) {
 	return out, nil
 }
 
-// splitScope cuts at the first and the last colon, since a name may hold a host's port. A class, as in repository(plugin),
-// counts for nothing.
+// splitScope splits at the first and last colon, because a name may contain a port. A class, as in repository(plugin), is
+// ignored.
 func splitScope(scope string) (kind, name, actions string, ok bool) {
 	kind, rest, _ := strings.Cut(scope, ":")
 	kind, _, _ = strings.Cut(kind, "(")
@@ -75,7 +76,7 @@ func splitScope(scope string) (kind, name, actions string, ok bool) {
 	return kind, name, actions, true
 }
 
-// formatScopes spells what parseScopes reads.
+// formatScopes is the inverse of parseScopes.
 func formatScopes(accesses []policy.Access) string {
 	var scopes []string
 	for i, a := range accesses {

@@ -9,14 +9,15 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// byForeignToken takes a token's access as its right, within the patterns of its server.
+// byForeignToken authenticates a token from an external token server. Its "access" claim grants permissions, limited to
+// the server's repository patterns.
 func byForeignToken(server TokenServer, token string) (*login, error) {
 	t, err := server.Verify(token)
 	if err != nil {
-		return claimed(methodToken), refusalOf(err)
+		return unverifiedLogin(methodToken), providerError(err)
 	}
 	if policy.CheckDescription(t.Subject) != nil || len(t.Access) > maxScopes {
-		return claimed(methodToken), unauthenticated("expected a token with one short line as its sub, and at most %d entries of access", maxScopes)
+		return unverifiedLogin(methodToken), unauthenticated("expected a token with one short line as its sub, and at most %d entries of access", maxScopes)
 	}
 	l := &login{Identity: policy.Identity{Subject: policy.KindForeign + cmp.Or(t.Subject, policy.Anonymous), Method: methodForeign, Scopes: scopesOf(t.Access)}}
 	for _, scope := range l.Scopes {
@@ -34,7 +35,8 @@ func byForeignToken(server TokenServer, token string) (*login, error) {
 	return l, nil
 }
 
-// scopesOf is never nil. Servers answer a scope that they refuse with no actions, and take any text for a name.
+// scopesOf converts an "access" claim to scopes, and never returns nil. Servers list denied scopes with no actions, and
+// do not validate names.
 func scopesOf(access []Resource) []policy.Access {
 	scopes := []policy.Access{}
 	for _, r := range access {
@@ -54,10 +56,11 @@ func scopesOf(access []Resource) []policy.Access {
 	return scopes
 }
 
-// confirmVersion is for foreign tokens, which alone rest on no row that the version guards.
-func (l *login) confirmVersion(access meta.Access) error {
+// checkClusterVersion rejects external tokens during an upgrade. Other external logins depend on a row, which the cluster
+// version already guards.
+func (l *login) checkClusterVersion(access meta.Access) error {
 	if l.Method != methodForeign {
 		return nil
 	}
-	return upgraded(access)
+	return checkExternalLoginsSupported(access)
 }

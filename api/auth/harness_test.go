@@ -35,15 +35,15 @@ var (
 	newKey  = Key{ID: "new", Key: bytes.Repeat([]byte{2}, 32)}
 )
 
-// ledger is the real rules, as a node has them that may lag behind or lack a quorum.
+// ledger is the real state machine, as seen by a node that may lag or lack a quorum.
 type ledger struct {
 	*meta.Solo
 	t testing.TB
-	// behind is what local reads see; nil: the newest state.
-	behind *meta.View
-	alone  bool
-	fresh  int
-	mu     sync.Mutex // guards fresh
+	// behind is the state that local reads see. If nil, they see the latest state.
+	behind   *meta.View
+	noQuorum bool
+	fresh    int
+	mu       sync.Mutex // guards fresh
 }
 
 func newLedger(t testing.TB, commands ...string) *ledger {
@@ -68,9 +68,9 @@ func (l *ledger) View(ctx context.Context, read meta.Read, fn func(*meta.View) e
 	case read.Local && l.behind != nil:
 		return fn(l.behind)
 	case read.Local:
-	case l.alone && read.Content:
+	case l.noQuorum && read.Content:
 		return l.Solo.View(ctx, read, func(v *meta.View) error { v.MarkStale(); return fn(v) })
-	case l.alone:
+	case l.noQuorum:
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum")
 	default:
 		l.mu.Lock()
@@ -81,13 +81,13 @@ func (l *ledger) View(ctx context.Context, read meta.Read, fn func(*meta.View) e
 }
 
 func (l *ledger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
-	if l.alone {
+	if l.noQuorum {
 		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum")
 	}
 	return l.Solo.Propose(ctx, c)
 }
 
-// do commits a command that is given as text.
+// do commits a command given in protobuf text format.
 func (l *ledger) do(text string, change ...func(*metav1.Command)) {
 	l.t.Helper()
 	c := &metav1.Command{}
@@ -102,7 +102,7 @@ func (l *ledger) do(text string, change ...func(*metav1.Command)) {
 	}
 }
 
-// issue answers a new secret; more are further fields of the command.
+// issue returns a new secret. more holds further fields of the command.
 func (l *ledger) issue(subject, more string) string {
 	var random [32]byte
 	rand.Read(random[:])
@@ -111,19 +111,19 @@ func (l *ledger) issue(subject, more string) string {
 	return secret
 }
 
-// door is one node's Authenticator. Its file has ann and ben, whose passwords are their names.
-type door struct {
+// testNode is one node's Authenticator. Its htpasswd file has the users ann and ben, whose passwords are their names.
+type testNode struct {
 	*Authenticator
 	t    *testing.T
 	keys []Key
 }
 
-func (l *ledger) door(t *testing.T, node string) *door {
-	return l.doorOf(t, node, file(t, entry(t, "ann", "ann")+entry(t, "ben", "ben")))
+func (l *ledger) newNode(t *testing.T, node string) *testNode {
+	return l.newNodeWithFile(t, node, file(t, entry(t, "ann", "ann")+entry(t, "ben", "ben")))
 }
 
-func (l *ledger) doorOf(t *testing.T, node, path string) *door {
-	d := &door{t: t, keys: []Key{oldKey}}
+func (l *ledger) newNodeWithFile(t *testing.T, node, path string) *testNode {
+	d := &testNode{t: t, keys: []Key{oldKey}}
 	d.Authenticator = open(t, path, func(c *Config) {
 		c.Ledger, c.NodeID, c.Keys = l, node, func() []Key { return d.keys }
 		c.ClientAddress = func(r *http.Request) netip.Addr { return netip.MustParseAddrPort(r.RemoteAddr).Addr() }
@@ -131,8 +131,8 @@ func (l *ledger) doorOf(t *testing.T, node, path string) *door {
 	return d
 }
 
-// run lets the door tell the ledger until the test ends.
-func (d *door) run() *door {
+// run runs the Authenticator's background work until the test ends.
+func (d *testNode) run() *testNode {
 	var running sync.WaitGroup
 	running.Go(func() { d.Run(d.t.Context()) })
 	d.t.Cleanup(running.Wait)
@@ -153,7 +153,7 @@ func post(form string) *http.Request {
 	return r
 }
 
-func (d *door) apply(r *http.Request) (g grant, w *httptest.ResponseRecorder) {
+func (d *testNode) requestToken(r *http.Request) (g tokenResponse, w *httptest.ResponseRecorder) {
 	w = httptest.NewRecorder()
 	d.ServeHTTP(w, r)
 	if err := json.Unmarshal(w.Body.Bytes(), &g); err != nil {
@@ -162,20 +162,21 @@ func (d *door) apply(r *http.Request) (g grant, w *httptest.ResponseRecorder) {
 	return g, w
 }
 
-// bearer trades one Authorization for another, good for team/app and public/app.
-func (d *door) bearer(authorization string) string {
+// bearer exchanges an Authorization header for one with a token for team/app and public/app.
+func (d *testNode) bearer(authorization string) string {
 	d.t.Helper()
-	g, w := d.apply(at("GET", TokenPath+"?scope="+url.QueryEscape("repository:team/app:* repository:public/app:pull"), authorization))
+	g, w := d.requestToken(at("GET", TokenPath+"?scope="+url.QueryEscape("repository:team/app:* repository:public/app:pull"), authorization))
 	if w.Code != http.StatusOK {
 		d.t.Fatalf("%d %s", w.Code, w.Body)
 	}
 	return "Bearer " + g.Token
 }
 
-// says checks that the answer has all the words: it is "yes NAME", or the kind, message and challenge of a refusal.
-func (d *door) says(r *http.Request, asked []policy.Access, words ...string) {
+// wantResult checks that the result of Authorize contains all the words. The result is "yes NAME", or an error's kind,
+// message and challenge.
+func (d *testNode) wantResult(r *http.Request, required []policy.Access, words ...string) {
 	d.t.Helper()
-	id, err := d.Authorize(r, asked...)
+	id, err := d.Authorize(r, required...)
 	got := "yes " + id.Name + " " + id.Warning
 	if err != nil {
 		got = meta.KindOf(err).String() + " " + err.Error()
@@ -190,7 +191,7 @@ func (d *door) says(r *http.Request, asked []policy.Access, words ...string) {
 	}
 }
 
-func (d *door) pulls(authorization string, words ...string) {
+func (d *testNode) wantPull(authorization string, words ...string) {
 	d.t.Helper()
-	d.says(at("GET", "/v2/team/app/manifests/v1", authorization), []policy.Access{pullApp}, words...)
+	d.wantResult(at("GET", "/v2/team/app/manifests/v1", authorization), []policy.Access{pullApp}, words...)
 }

@@ -22,32 +22,33 @@ import (
 )
 
 const (
-	// Leeway is how far the clocks of nodes and clients may differ before tokens are refused.
+	// Leeway is the clock skew that is tolerated when token times are checked.
 	Leeway = time.Minute
-	// UploadGrace is for how long after its expiry a token still finishes the uploads that were begun before: clients cannot
-	// send a layer twice.
+	// UploadGrace is how long an expired token can still finish uploads that started before it expired. Clients cannot
+	// resend a layer.
 	UploadGrace = 12 * time.Hour
 
-	// maxToken bounds a token, in bytes: it must fit into a header of 64 KiB. One above maxRememberedToken is verified each time.
-	maxToken           = 48 << 10
-	maxRememberedToken = 2048
-	// service is the audience of all tokens; the issuer tells clusters apart.
+	// maxToken limits a token so that it fits in a 64 KiB header. Tokens longer than maxCachedToken are verified on every
+	// request.
+	maxToken       = 48 << 10
+	maxCachedToken = 2048
+	// service is the audience of all tokens. The issuer claim identifies the cluster.
 	service = "pontoon"
 )
 
-// Key signs and verifies tokens.
+// Key is a key that signs and verifies tokens.
 type Key = struct {
-	// ID stands in tokens, and tells nothing of Key.
+	// ID appears in tokens and reveals nothing about Key.
 	ID  string
 	Key []byte // 32 bytes
 }
 
-// claims are what a token says (AUTH-6).
+// claims is the payload of a registry token. It carries an identity and scopes, but no permissions (AUTH-6).
 type claims struct {
 	jwt.Claims
 	Method string `json:"method"`
-	// Secret and Issued name a row. Line is the fingerprint of an htpasswd line, which has no row if there was no
-	// quorum: nothing could revoke such a token, so it counts only until there is one.
+	// Secret and Issued identify a secret row. Line is the fingerprint of an htpasswd line. A line has no row if the
+	// token was issued without a quorum. Such a token cannot be revoked, so it is valid only until the quorum returns.
 	Secret string `json:"secret,omitempty"`
 	Issued uint64 `json:"issued,omitempty,string"`
 	Line   string `json:"line,omitempty"`
@@ -57,24 +58,24 @@ type claims struct {
 	Image  string `json:"image,omitempty"`
 }
 
-// verified is a token whose signature is right.
-type verified struct {
+// verifiedToken is a token with a valid signature.
+type verifiedToken struct {
 	claims
 	key    string
 	scopes []policy.Access
 }
 
-// tokens signs and verifies. Safe for concurrent use.
+// tokens signs and verifies registry tokens. It is safe for concurrent use.
 type tokens struct {
-	keys func() []Key
-	seen *memory[*verified]
+	keys  func() []Key
+	cache *ttlCache[*verifiedToken]
 
 	mu     sync.Mutex // guards signed
 	signed map[string]time.Time
 }
 
-// SignedUntil answers, by the id of each key that this process has signed with, when the last of those tokens expires. Leeway
-// and UploadGrace come on top.
+// SignedUntil returns, for each key ID that this process has signed with, the latest expiry of those tokens. It does not
+// include Leeway or UploadGrace.
 func (a *Authenticator) SignedUntil() map[string]time.Time {
 	a.tokens.mu.Lock()
 	defer a.tokens.mu.Unlock()
@@ -106,7 +107,7 @@ func (t *tokens) sign(c claims) (string, error) {
 	return token, nil
 }
 
-// key answers the key of an id, if this node has it now.
+// key returns the current key with the given ID.
 func (t *tokens) key(id string) ([]byte, error) {
 	keys := t.keys()
 	i := slices.IndexFunc(keys, func(k Key) bool { return k.ID == id })
@@ -116,21 +117,21 @@ func (t *tokens) key(id string) ([]byte, error) {
 	return keys[i].Key, nil
 }
 
-// ours says whether a token names a key of this node. It proves nothing.
-func (t *tokens) ours(token string) bool {
+// hasOwnKeyID reports whether a token names one of this node's keys. It does not verify the token.
+func (t *tokens) hasOwnKeyID(token string) bool {
 	var header struct{ Kid string }
 	first, _, _ := strings.Cut(token, ".")
 	raw, err := base64.RawURLEncoding.DecodeString(first)
 	return err == nil && json.Unmarshal(raw, &header) == nil && slices.ContainsFunc(t.keys(), func(k Key) bool { return k.ID == header.Kid })
 }
 
-// verify proves a token's signature, once in a while. Its refusals repeat nothing of the token.
-func (t *tokens) verify(token string) (*verified, error) {
+// verify verifies a token's signature and caches the result. Its errors quote nothing from the token.
+func (t *tokens) verify(token string) (*verifiedToken, error) {
 	if len(token) > maxToken {
 		return nil, unauthenticated("the token is longer than %d bytes", maxToken)
 	}
 	sum := credential(sha256.Sum256([]byte(token)))
-	if v, ok := t.seen.get(sum); ok {
+	if v, ok := t.cache.get(sum); ok {
 		_, err := t.key(v.key)
 		return v, err
 	}
@@ -138,7 +139,7 @@ func (t *tokens) verify(token string) (*verified, error) {
 	if err != nil {
 		return nil, unauthenticated("expected a token of %s, signed with HS256; secrets and personal tokens are sent as passwords", TokenPath)
 	}
-	v := &verified{key: parsed.Headers[0].KeyID}
+	v := &verifiedToken{key: parsed.Headers[0].KeyID}
 	key, err := t.key(v.key)
 	if err != nil {
 		return nil, err
@@ -152,13 +153,13 @@ func (t *tokens) verify(token string) (*verified, error) {
 	if err != nil || v.Subject == "" || v.Expiry == nil || v.NotBefore == nil || !v.Audience.Contains(service) {
 		return nil, unauthenticated("the token's claims are missing, repeated or malformed")
 	}
-	if len(token) <= maxRememberedToken {
-		t.seen.add(sum, v)
+	if len(token) <= maxCachedToken {
+		t.cache.add(sum, v)
 	}
 	return v, nil
 }
 
-// bearerToken answers the token of the one Authorization header, if its scheme is Bearer.
+// bearerToken returns the token if there is exactly one Authorization header and its scheme is Bearer.
 func bearerToken(h http.Header) (token string, ok bool) {
 	values := h["Authorization"]
 	if len(values) != 1 {
@@ -174,7 +175,7 @@ func (a *Authenticator) byToken(token string) (*login, error) {
 		err = unauthenticated("the token is an incomplete scanner token: send all of it")
 	}
 	if err != nil {
-		return claimed(methodToken), err
+		return unverifiedLogin(methodToken), err
 	}
 	l := &login{line: v.Line, cluster: v.Issuer, Identity: policy.Identity{
 		Subject: v.Subject, Method: v.Method, Secret: v.Secret, Issued: v.Issued, Scopes: v.scopes, Source: v.Source, Trust: v.Trust,
@@ -189,8 +190,8 @@ func (a *Authenticator) byToken(token string) (*login, error) {
 	return l, nil
 }
 
-// confirmToken refuses a token of another cluster, one that has expired, and what it was not asked for.
-func (l *login) confirmToken(v *meta.View, r *http.Request, asked []policy.Access) error {
+// checkToken rejects a token that is from another cluster, has expired, or lacks a required scope.
+func (l *login) checkToken(v *meta.View, r *http.Request, required []policy.Access) error {
 	if l.Scopes == nil {
 		return nil
 	}
@@ -200,28 +201,28 @@ func (l *login) confirmToken(v *meta.View, r *http.Request, asked []policy.Acces
 	if l.line != "" && l.Secret == "" && !v.Stale() && recordsLines(v) {
 		return unauthenticated("the token was issued without a quorum, and expired when the quorum returned")
 	}
-	if !l.expired.IsZero() && !l.finishes(v, r) {
+	if !l.expired.IsZero() && !l.continuesUpload(v, r) {
 		return unauthenticated("the token expired on %s", l.expired.UTC().Format(time.RFC3339))
 	}
-	for _, access := range asked {
+	for _, access := range required {
 		if l.InScope(access) {
 			continue
 		}
-		why := "was not asked for with"
+		reason := "was not asked for with"
 		if l.Method == methodForeign {
-			why = "of the token server does not grant"
+			reason = "of the token server does not grant"
 		}
 		return meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_POLICY,
-			"authentication required: the token %s the scope %s", why, formatScopes([]policy.Access{access}))
+			"authentication required: the token %s the scope %s", reason, formatScopes([]policy.Access{access}))
 	}
 	return nil
 }
 
-// finishes says whether a request goes on with an upload that the caller began before their token expired.
-func (l *login) finishes(v *meta.View, r *http.Request) bool {
+// continuesUpload reports whether the request continues an upload that the caller started before the token expired.
+func (l *login) continuesUpload(v *meta.View, r *http.Request) bool {
 	id := r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]
 	upload, err := v.Upload(id)
 	return err == nil && r.URL.Path == "/v2/"+upload.GetRepository()+"/blobs/uploads/"+id &&
 		upload.GetOpened().GetActor() == l.Name && time.Since(l.expired) < UploadGrace &&
-		upload.GetOpened().GetWallTime() <= l.expired.Add(2*Leeway).UnixNano() // the token's leeway, and the leader's clock
+		upload.GetOpened().GetWallTime() <= l.expired.Add(2*Leeway).UnixNano() // one Leeway for the token, one for the leader's clock
 }

@@ -13,19 +13,21 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// ConsolePath is where browsers are served. Nothing outside it reads a cookie (AUTH-14).
+// ConsolePath is the path of the web console. Cookies are read only below it (AUTH-14).
 const ConsolePath = "/ui/"
 
-// site is the registry as a browser sees it.
+// site is the registry's origin as a browser sees it.
 type site struct {
 	url.URL
-	// mark tells this cluster's cookies from those of another at the same host: cookies know no ports.
-	mark string
+	// cookieSuffix distinguishes the cookies of clusters on the same host, because cookies are not scoped by port.
+	cookieSuffix string
 }
 
-// Site answers the scheme and host at which the browser of r reaches the registry: Config.Host, or else what r says.
+// Site returns the scheme and host at which the browser reaches the registry: Config.Host if set, and otherwise those of
+// r.
 //
-// Anybody's X-Forwarded-Proto is believed: no browser sends it, and a lie buys a cookie that plain HTTP cannot carry.
+// X-Forwarded-Proto is trusted from any peer. Browsers do not send it, and forging it only yields a cookie that plain
+// HTTP cannot carry.
 func (a *Authenticator) Site(r *http.Request) url.URL {
 	u := url.URL{Scheme: "http", Host: r.Host}
 	if host, err := url.Parse(a.cfg.Host); err == nil && host.Host != "" {
@@ -37,40 +39,40 @@ func (a *Authenticator) Site(r *http.Request) url.URL {
 	return u
 }
 
-// HasHost says that Site is configured, and not what a proxy may have changed.
+// HasHost reports whether Site comes from the configuration and not from headers, which a proxy may have changed.
 func (a *Authenticator) HasHost() bool { return a.cfg.Host != "" }
 
-// siteOf refuses where a password or a cookie would cross a network in the clear (AUTH-7).
-func (a *Authenticator) siteOf(r *http.Request) (site, error) {
+// secureSite returns the request's site, or an error if a password or cookie would cross a network unencrypted (AUTH-7).
+func (a *Authenticator) secureSite(r *http.Request) (site, error) {
 	if a.users == nil || a.cfg.Ledger == nil {
 		return site{}, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "this registry has no authentication")
 	}
 	s := site{URL: a.Site(r)}
-	if exposed(&s.URL) && !Forwarded(r.Header) {
-		s.Host = r.Host // loopback, if the browser comes through a tunnel
+	if isInsecure(&s.URL) && !Forwarded(r.Header) {
+		s.Host = r.Host // loopback if the browser uses a tunnel
 	}
-	from, err := url.Parse(r.Header.Get("Origin")) // a form says where it was shown, whatever is configured
+	from, err := url.Parse(r.Header.Get("Origin")) // a form's Origin is accurate regardless of the configuration
 	if err != nil {
 		from = &url.URL{}
 	}
-	// Host may be a proxy's word for loopback: the cookie would then leave this machine without Secure.
+	// A proxy may have rewritten Host to loopback. The cookie would then leave this machine without Secure.
 	unsure := s.Scheme == "http" && (from.Scheme == "https" || a.cfg.Host == "" && Forwarded(r.Header))
-	if unsure || exposed(&s.URL) || exposed(from) || openedInTheClear(r) {
+	if unsure || isInsecure(&s.URL) || isInsecure(from) || isPlainHTTPNavigation(r) {
 		return s, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_UNSPECIFIED,
 			"a login needs https, or localhost: open the console by https; behind a proxy that ends TLS, set http.host to its https URL")
 	}
-	err = a.local(func(v *meta.View) error {
+	err = a.viewLocal(func(v *meta.View) error {
 		system, err := v.System()
 		sum := sha256.Sum256([]byte(system.GetClusterId()))
-		s.mark = hex.EncodeToString(sum[:4])
+		s.cookieSuffix = hex.EncodeToString(sum[:4])
 		return err
 	})
 	return s, err
 }
 
-// openedInTheClear knows a browser on plain HTTP before it has sent a form, and so its password. Browsers send the first header with
-// each page that they open, and the second only by https or to loopback.
-func openedInTheClear(r *http.Request) bool {
+// isPlainHTTPNavigation detects a browser on plain HTTP before it submits a password. Browsers send
+// Upgrade-Insecure-Requests with every navigation, but Sec-Fetch-Site only over HTTPS or to loopback.
+func isPlainHTTPNavigation(r *http.Request) bool {
 	return r.TLS == nil && !forwardedTLS(r.Header) && r.Header.Get("Upgrade-Insecure-Requests") == "1" && r.Header.Get("Sec-Fetch-Site") == ""
 }
 
@@ -79,16 +81,16 @@ func forwardedTLS(h http.Header) bool {
 	return strings.EqualFold(strings.TrimSpace(first), "https")
 }
 
-// exposed says whether a URL is of plain HTTP beyond loopback.
-func exposed(u *url.URL) bool {
+// isInsecure reports whether u is plain HTTP to a host other than loopback.
+func isInsecure(u *url.URL) bool {
 	address, _ := netip.ParseAddr(u.Hostname())
 	return u.Scheme == "http" && u.Hostname() != "localhost" && !address.IsLoopback()
 }
 
-// cookie has no Secure on loopback, where Safari would drop it. The prefix __Host- keeps other hosts of the domain, and plain
-// HTTP, from planting one; it demands the path /.
+// cookie returns a cookie's name and attributes. It omits Secure on plain loopback, where Safari would drop the cookie.
+// The __Host- prefix, which requires the path /, stops other hosts of the domain and plain HTTP from setting the cookie.
 func (s site) cookie(name string) *http.Cookie {
-	c := &http.Cookie{Name: name + "-" + s.mark, Path: ConsolePath, HttpOnly: true, SameSite: http.SameSiteLaxMode}
+	c := &http.Cookie{Name: name + "-" + s.cookieSuffix, Path: ConsolePath, HttpOnly: true, SameSite: http.SameSiteLaxMode}
 	if s.Scheme == "https" {
 		c.Name, c.Path, c.Secure = "__Host-"+c.Name, "/", true
 	}
@@ -103,7 +105,7 @@ func (s site) read(r *http.Request, name string) string {
 	return c.Value
 }
 
-// set gives the browser a cookie. With a lifetime of 0 it keeps it until it is closed; a negative one removes it.
+// set sets a cookie. A lifetime of 0 keeps it until the browser closes, and a negative lifetime deletes it.
 func (s site) set(w http.ResponseWriter, name, value string, lifetime time.Duration) {
 	c := s.cookie(name)
 	c.Value, c.MaxAge = value, int(lifetime/time.Second)

@@ -20,18 +20,18 @@ const (
 	longEnough  = "twenty bytes or even more"
 )
 
-// siege is a door in simulated time. It knows ann and ben by their names, and build by longEnough.
-type siege struct {
-	*door
+// throttleRig is a node in simulated time. The passwords of ann and ben are their names, and that of build is longEnough.
+type throttleRig struct {
+	*testNode
 	ledger  *ledger
 	counter atomic.Int64
 }
 
-func besieged(t *testing.T, test func(*testing.T, *siege)) {
+func besieged(t *testing.T, test func(*testing.T, *throttleRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, someRules)
 		path := file(t, entry(t, "ann", "ann")+entry(t, "ben", "ben")+entry(t, "build", longEnough))
-		test(t, &siege{door: l.doorOf(t, "n1", path), ledger: l})
+		test(t, &throttleRig{testNode: l.newNodeWithFile(t, "n1", path), ledger: l})
 	})
 }
 
@@ -40,28 +40,28 @@ func from(peer, authorization string) *http.Request {
 }
 
 // connect answers the peer of a new connection.
-func (s *siege) connect(address string) string {
+func (s *throttleRig) connect(address string) string {
 	return fmt.Sprintf("%s:%d", address, 1+s.counter.Add(1)%60000)
 }
 
 // on answers the result of a login on a connection, and the time that it took.
-func (s *siege) on(peer, user, password string) string {
+func (s *throttleRig) on(peer, user, password string) string {
 	began := time.Now()
 	_, err := s.Authorize(from(peer, basic(user, password)))
 	return fmt.Sprint(resultOf(err), " ", time.Since(began))
 }
 
-func (s *siege) expect(want, address, user, password string) {
+func (s *throttleRig) expect(want, address, user, password string) {
 	s.t.Helper()
 	if got := s.on(s.connect(address), user, password); got != want {
 		s.t.Errorf("%s from %s: got %s, expected %s", user, address, got, want)
 	}
 }
 
-func (s *siege) wrong() string { return strconv.FormatInt(s.counter.Add(1), 10) }
+func (s *throttleRig) wrong() string { return strconv.FormatInt(s.counter.Add(1), 10) }
 
 // flood makes n attempts at one instant, calls meanwhile at that instant too, and counts their answers.
-func (s *siege) flood(n int, attempt func(int) string, meanwhile func()) map[string]int {
+func (s *throttleRig) flood(n int, attempt func(int) string, meanwhile func()) map[string]int {
 	answers, counts := make(chan string), map[string]int{}
 	for i := range n {
 		go func() { answers <- attempt(i) }()
@@ -76,7 +76,7 @@ func (s *siege) flood(n int, attempt func(int) string, meanwhile func()) map[str
 
 func TestGuessesSideBySideGetTheSameFewTurnsWhetherTheNameExistsOrNot(t *testing.T) {
 	for _, user := range []string{"ann", "nobody"} {
-		besieged(t, func(t *testing.T, s *siege) {
+		besieged(t, func(t *testing.T, s *throttleRig) {
 			got := s.flood(100, func(i int) string { return s.on(s.connect(fmt.Sprintf("[2001:db8::%x]", i)), user, s.wrong()) }, func() {
 				s.expect("failed 0s", "[2001:db8:0:1::1]", user, "of another /64")
 			})
@@ -88,7 +88,7 @@ func TestGuessesSideBySideGetTheSameFewTurnsWhetherTheNameExistsOrNot(t *testing
 }
 
 func TestAFloodLearnsNothingFromWhatIsRememberedAndKeepsNobodyElseOut(t *testing.T) {
-	besieged(t, func(t *testing.T, s *siege) {
+	besieged(t, func(t *testing.T, s *throttleRig) {
 		personal, token := s.ledger.issue("user:ann", ""), s.bearer(basic("ann", "ann"))
 		wrong, _ := policy.NewSecret("user:ann", [32]byte{})
 		s.flood(50, func(int) string { return s.on(s.connect(here), "ann", s.wrong()) }, func() {
@@ -99,18 +99,18 @@ func TestAFloodLearnsNothingFromWhatIsRememberedAndKeepsNobodyElseOut(t *testing
 				s.expect("failed 0s", here, "ann", wrong)
 			}
 			s.expect("ok 0s", here, "ann", personal)
-			s.pulls(token, "yes")
+			s.wantPull(token, "yes")
 		})
 		s.expect("ok 0s", here, "ann", "ann")
 	})
 }
 
 func TestAGuesserWithTheSameNameAndAddressLocksNobodyOut(t *testing.T) {
-	for name, peer := range map[string]func(*siege) string{
-		"on one connection":      func(*siege) string { return here + ":65000" },
-		"on one after the other": func(s *siege) string { return s.connect(here) },
+	for name, peer := range map[string]func(*throttleRig) string{
+		"on one connection":      func(*throttleRig) string { return here + ":65000" },
+		"on one after the other": func(s *throttleRig) string { return s.connect(here) },
 	} {
-		besieged(t, func(t *testing.T, s *siege) {
+		besieged(t, func(t *testing.T, s *throttleRig) {
 			for range 2 { // never seen, then lapsed
 				for began := time.Now(); time.Since(began) < 70*time.Second; {
 					time.Sleep(100 * time.Millisecond)
@@ -125,25 +125,25 @@ func TestAGuesserWithTheSameNameAndAddressLocksNobodyOut(t *testing.T) {
 }
 
 func TestAConnectionThatHasGuessedWaitsForRetryAfterUnlessItIsAProxys(t *testing.T) {
-	besieged(t, func(t *testing.T, s *siege) {
+	besieged(t, func(t *testing.T, s *throttleRig) {
 		r := at("GET", TokenPath, basic("ann", "ann"))
 		for range 10 {
 			s.expect("ok 0s", here, "ann", "ann") // buys no turn
 			s.on(r.RemoteAddr, "ann", s.wrong())
 		}
-		if _, w := s.apply(r); w.Code != http.StatusTooManyRequests || w.Header().Get("Retry-After") != "20" {
+		if _, w := s.requestToken(r); w.Code != http.StatusTooManyRequests || w.Header().Get("Retry-After") != "20" {
 			t.Errorf("%d %v", w.Code, w.Header())
 		}
 		proxied := r.Clone(t.Context())
 		proxied.Header.Set("X-Forwarded-For", here)
-		s.says(proxied, nil, "yes")
+		s.wantResult(proxied, nil, "yes")
 		time.Sleep(20 * time.Second)
-		s.says(r, nil, "yes")
+		s.wantResult(r, nil, "yes")
 	})
 }
 
 func TestALongPasswordPassesAFloodOnItsNameAndAddressUpToABound(t *testing.T) {
-	besieged(t, func(_ *testing.T, s *siege) {
+	besieged(t, func(_ *testing.T, s *throttleRig) {
 		guess := func(prefix string) func(int) string {
 			return func(int) string { return s.on(s.connect(here), "build", prefix+s.wrong()) }
 		}
@@ -160,7 +160,7 @@ func TestALongPasswordPassesAFloodOnItsNameAndAddressUpToABound(t *testing.T) {
 }
 
 func TestAFarmWithOneOldPasswordBrakesNobody(t *testing.T) {
-	besieged(t, func(t *testing.T, s *siege) {
+	besieged(t, func(t *testing.T, s *throttleRig) {
 		s.occupy(func(release func()) {
 			if got := s.flood(100, func(int) string { return s.on(s.connect(here), "ann", "old") }, release); got["failed 0s"] != 100 {
 				t.Error(got)
@@ -173,9 +173,9 @@ func TestAFarmWithOneOldPasswordBrakesNobody(t *testing.T) {
 	})
 }
 
-// occupy takes all cores of the judge until fn releases them.
-func (s *siege) occupy(fn func(release func())) {
-	cores := s.users.judge.gates[laneCalm]
+// occupy takes all slots of the verifyQueue until fn releases them.
+func (s *throttleRig) occupy(fn func(release func())) {
+	cores := s.users.queue.gates[laneNormal]
 	for range cap(cores) {
 		cores <- struct{}{}
 	}
@@ -188,14 +188,14 @@ func (s *siege) occupy(fn func(release func())) {
 
 func TestNamesAddressesAndTheNodeAreBrakedAndTheRightPasswordComesIn(t *testing.T) {
 	for name, c := range map[string]struct {
-		guess func(s *siege, i int) (address, user string)
+		guess func(s *throttleRig, i int) (address, user string)
 		calm  int
 	}{
-		"address": {func(s *siege, _ int) (string, string) { return here, s.wrong() }, 20},
-		"name":    {func(_ *siege, i int) (string, string) { return fmt.Sprint("198.51.100.", i), "ann" }, 30},
-		"node":    {func(s *siege, i int) (string, string) { return fmt.Sprint("198.51.100.", i), s.wrong() }, 40},
+		"address": {func(s *throttleRig, _ int) (string, string) { return here, s.wrong() }, 20},
+		"name":    {func(_ *throttleRig, i int) (string, string) { return fmt.Sprint("198.51.100.", i), "ann" }, 30},
+		"node":    {func(s *throttleRig, i int) (string, string) { return fmt.Sprint("198.51.100.", i), s.wrong() }, 40},
 	} {
-		besieged(t, func(t *testing.T, s *siege) {
+		besieged(t, func(t *testing.T, s *throttleRig) {
 			got := s.flood(60, func(i int) string {
 				address, user := c.guess(s, i)
 				return s.on(s.connect(address), user, s.wrong())
@@ -208,10 +208,10 @@ func TestNamesAddressesAndTheNodeAreBrakedAndTheRightPasswordComesIn(t *testing.
 }
 
 func TestMadeUpNamesOfABrakedAddressWaitForNoCore(t *testing.T) {
-	besieged(t, func(t *testing.T, s *siege) {
+	besieged(t, func(t *testing.T, s *throttleRig) {
 		s.occupy(func(release func()) {
 			s.flood(100, func(int) string { return s.on(s.connect(here), s.wrong(), "x") }, func() {
-				if n := len(s.users.judge.waiting[laneAddress]); n > 0 {
+				if n := len(s.users.queue.waiting[laneAddress]); n > 0 {
 					t.Errorf("%d wait", n)
 				}
 				release()
@@ -221,11 +221,11 @@ func TestMadeUpNamesOfABrakedAddressWaitForNoCore(t *testing.T) {
 }
 
 func TestSuspectGuessesAtAUserWhoHasLoggedInHardlyEverWaitForACore(t *testing.T) {
-	besieged(t, func(t *testing.T, s *siege) {
+	besieged(t, func(t *testing.T, s *throttleRig) {
 		s.expect("ok 0s", there, "ann", "ann")
 		s.occupy(func(release func()) {
 			s.flood(40, func(int) string { return s.on(s.connect(here), "ann", s.wrong()) }, func() {
-				if n := len(s.users.judge.waiting[laneSpare]); n > 10 {
+				if n := len(s.users.queue.waiting[laneReserve]); n > 10 {
 					t.Errorf("%d of 30 wait", n)
 				}
 				release()
@@ -236,11 +236,11 @@ func TestSuspectGuessesAtAUserWhoHasLoggedInHardlyEverWaitForACore(t *testing.T)
 
 func TestAWrongGuessOnASpareTurnShutsOnlyItsOwnGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j, began := newJudge(2, 3*time.Second), time.Now()
-		go j.run(laneSpare, func() bool { time.Sleep(50 * time.Millisecond); return false })
+		j, began := newVerifyQueue(2, 3*time.Second), time.Now()
+		go j.run(laneReserve, func() bool { time.Sleep(50 * time.Millisecond); return false })
 		synctest.Wait()
 		var got []int64
-		for _, in := range []lane{laneName, laneSpare} {
+		for _, in := range []lane{laneName, laneReserve} {
 			_, _ = j.run(in, func() bool { return true })
 			got = append(got, time.Since(began).Milliseconds())
 		}
@@ -252,14 +252,14 @@ func TestAWrongGuessOnASpareTurnShutsOnlyItsOwnGate(t *testing.T) {
 
 func TestSprayingFlushesNoBrake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, guesser := newMeter(10, time.Minute), keyOf(here, "ann")
-		m.debts.bound = 100
+		m, guesser := newTokenBuckets(10, time.Minute), keyOf(here, "ann")
+		m.debts.limit = 100
 		m.charge(guesser, 10)
 		for i := range 5000 {
-			m.charge(keyOf(here, strconv.Itoa(i)), suspectPrice)
+			m.charge(keyOf(here, strconv.Itoa(i)), suspectCost)
 		}
-		if m.wait(guesser) != time.Minute || len(m.debts.members) != 100 {
-			t.Errorf("the guesser waits %v, among %d", m.wait(guesser), len(m.debts.members))
+		if m.wait(guesser) != time.Minute || len(m.debts.entries) != 100 {
+			t.Errorf("the guesser waits %v, among %d", m.wait(guesser), len(m.debts.entries))
 		}
 	})
 }
@@ -268,13 +268,13 @@ func TestHashesTakeHalfOfTheCoresAndSuspectsYield(t *testing.T) {
 	const cost = 100 * time.Millisecond
 	for _, cores := range []int{1, 2, 8} {
 		synctest.Test(t, func(t *testing.T) {
-			j, began, hash := newJudge(cores, time.Minute), time.Now(), func() bool { time.Sleep(cost); return true }
+			j, began, hash := newVerifyQueue(cores, time.Minute), time.Now(), func() bool { time.Sleep(cost); return true }
 			var suspects sync.WaitGroup
 			for range 39 {
-				suspects.Go(func() { _, _ = j.run(laneSpare, hash) })
+				suspects.Go(func() { _, _ = j.run(laneReserve, hash) })
 			}
 			synctest.Wait()
-			if _, err := j.run(laneCalm, hash); err != nil || time.Since(began) > 4*cost {
+			if _, err := j.run(laneNormal, hash); err != nil || time.Since(began) > 4*cost {
 				t.Errorf("%d cores: a calm login took %v: %v", cores, time.Since(began), err)
 			}
 			suspects.Wait()
@@ -286,7 +286,7 @@ func TestHashesTakeHalfOfTheCoresAndSuspectsYield(t *testing.T) {
 }
 
 func TestALoginThatIsInUseIsNeverComputedAgain(t *testing.T) {
-	besieged(t, func(_ *testing.T, s *siege) {
+	besieged(t, func(_ *testing.T, s *throttleRig) {
 		s.expect("ok 0s", here, "ann", "ann")
 		s.occupy(func(func()) {
 			for range 200 {
@@ -298,7 +298,7 @@ func TestALoginThatIsInUseIsNeverComputedAgain(t *testing.T) {
 }
 
 func TestFailuresInARowEndWithAGoodLoginOfThatNameOrInTime(t *testing.T) {
-	besieged(t, func(t *testing.T, s *siege) {
+	besieged(t, func(t *testing.T, s *throttleRig) {
 		var got []int
 		for _, login := range [][2]string{{"ann", "x"}, {"ann", "x"}, {"ben", "ben"}, {"ben", "x"}, {"ann", "ann"}, {"a", "x"}, {"b", "x"}} {
 			s.on(s.connect(here), login[0], login[1])
@@ -313,7 +313,7 @@ func TestFailuresInARowEndWithAGoodLoginOfThatNameOrInTime(t *testing.T) {
 }
 
 func TestRequestsAreLimitedBySubjectAndWithoutOneByAddress(t *testing.T) {
-	besieged(t, func(t *testing.T, s *siege) {
+	besieged(t, func(t *testing.T, s *throttleRig) {
 		if s.Limiter() != nil {
 			t.Error("there is a limit by default")
 		}

@@ -1,0 +1,113 @@
+package auth
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// forgetAfter is how long the account of an absent user is kept. Its tokens work again if the same entry returns within
+// that time.
+const forgetAfter = 24 * time.Hour
+
+// Recheck periodically looks up all directory accounts until ctx is done. It runs on the leader and always returns nil.
+func (a *Authenticator) Recheck(ctx context.Context) error {
+	defer a.directory.recheckErr.Store(nil)
+	every := cmp.Or(a.cfg.Elsewhere.Recheck, 10*time.Minute)
+	for wait := min(every, 10*time.Second); ; wait = every { // start early, or frequent leader changes would postpone it forever
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(wait):
+		}
+		err := a.recheck(ctx)
+		if a.directory.recheckErr.Store(&err); err != nil && ctx.Err() == nil {
+			a.cfg.Log.Warn("some LDAP accounts could not be rechecked; their tokens stay valid", "error", err)
+		}
+	}
+}
+
+// Rechecked returns the error of Recheck's last round. It returns nil on a node that is not running Recheck.
+func (a *Authenticator) Rechecked(context.Context) error {
+	if err := a.directory.recheckErr.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// recheckRound collects the results of looking up all accounts.
+type recheckRound struct {
+	// losses holds the commands that end an account or remove all its groups. updates holds the other changes.
+	updates, losses []*metav1.Command
+	// present counts the accounts that were not absent before. lost counts those of them that are in losses.
+	present, lost int
+}
+
+// recheck runs one round. If most accounts have a loss, it applies none, because that suggests a wrong filter or an
+// incomplete replica.
+func (a *Authenticator) recheck(ctx context.Context) (err error) {
+	var subjects []string
+	if err := a.viewLocal(func(v *meta.View) error { subjects = v.Access().Accounts(); return nil }); err != nil {
+		return err
+	}
+	var found recheckRound
+	for i := 0; i < len(subjects) && ctx.Err() == nil; i++ {
+		err = cmp.Or(err, a.recheckAccount(ctx, subjects[i], &found))
+	}
+	if found.lost > 1 && 2*found.lost > found.present {
+		found.losses, err = nil, fmt.Errorf("%d of %d accounts are missing from the directory or from all their groups, which suggests a configuration error: "+
+			"check auth.ldap, or run `pontoon user delete` for users who have left", found.lost, found.present)
+	}
+	for _, c := range append(found.losses, found.updates...) {
+		if failed := a.propose(ctx, c); ctx.Err() != nil || meta.KindOf(failed) == metav1.Kind_KIND_UNAVAILABLE {
+			return failed
+		} else if meta.KindOf(failed) != metav1.Kind_KIND_CONFLICT { // a conflict means that the user has logged in since
+			err = cmp.Or(err, failed)
+		}
+	}
+	return err
+}
+
+func (a *Authenticator) recheckAccount(ctx context.Context, subject string, found *recheckRound) error {
+	var previous *metav1.Account
+	err := a.viewLocal(func(v *meta.View) error {
+		if !v.Access().IsDisabled(subject) { // a disabled user's row must stay, to recognize the user after a rename
+			previous = v.Access().Account(subject)
+		}
+		return nil
+	})
+	if err != nil || previous.GetSource() != policy.SourceLDAP {
+		return err
+	}
+	name, seen := strings.TrimPrefix(subject, policy.KindUser), previous.GetChanged()
+	p, err := a.cfg.Elsewhere.Directory.Lookup(ctx, name)
+	if err = cmp.Or(err, checkStableID(previous, p)); err != nil && !errors.Is(err, ErrAbsent) {
+		return fmt.Errorf("look up %s: %w", subject, err)
+	}
+	current := accountOf(policy.SourceLDAP, p)
+	if err != nil || p.Name != name || p.ID != previous.GetId() {
+		current = &metav1.Account{Source: policy.SourceLDAP, Id: previous.GetId(), Absent: true}
+	}
+	if !previous.GetAbsent() {
+		found.present++
+	}
+	c := &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: &metav1.NoteAccount{Subject: subject, Account: current, Seen: seen.GetIndex()}}}
+	switch same := meta.SameAccount(previous, current); {
+	case same && previous.GetAbsent() && time.Since(time.Unix(0, seen.GetWallTime())) > forgetAfter:
+		c.Kind = &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{Subject: subject, Seen: seen.GetIndex()}}
+		found.losses = append(found.losses, c)
+	case same:
+	case !previous.GetAbsent() && len(current.GetGroups()) == 0:
+		found.losses, found.lost = append(found.losses, c), found.lost+1
+	default:
+		found.updates = append(found.updates, c)
+	}
+	return nil
+}

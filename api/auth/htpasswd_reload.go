@@ -1,0 +1,175 @@
+package auth
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math"
+	"net/http"
+	"os"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+)
+
+// reloadInterval is the minimum time between checks of the file. Requests and Run trigger the checks.
+const reloadInterval = time.Second
+
+// mtimeGranularity is the age below which an unchanged modification time proves nothing. File systems keep coarse times,
+// so a second write may leave both time and size unchanged.
+const mtimeGranularity = 2 * time.Second
+
+// htpasswdFile holds the users of an htpasswd file and reloads them when the file changes.
+type htpasswdFile struct {
+	path     string
+	log      *slog.Logger
+	queue    *verifyQueue
+	throttle *throttle
+	key      [32]byte // keys the hashes in the login cache (AUTH-3)
+	ttl      time.Duration
+
+	current atomic.Pointer[userSet]
+	next    atomic.Int64 // time of the next check, in nanoseconds since start
+	start   time.Time
+	// changed is signaled after a reload.
+	changed chan struct{}
+	// rescanLines is set if a removed line may have been recorded since revokeLines last ran.
+	rescanLines atomic.Bool
+
+	mu   sync.Mutex // guards seen and serializes reloads
+	seen fileState
+}
+
+func (a *Authenticator) byPassword(r *http.Request, user, password string) (*login, error) {
+	set := a.users.snapshot()
+	if set.lines[user] == "" && a.cfg.Elsewhere.Directory != nil {
+		return a.byDirectory(r, user, password)
+	}
+	err := a.users.verify(r, a.network(r), set, user, password)
+	a.countLogin(resultOf(err))
+	return &login{line: set.lines[user], Identity: policy.Identity{Name: user, Subject: policy.KindUser + user, Method: ModeHtpasswd}}, err
+}
+
+// fileState describes the file as it was last read.
+type fileState struct {
+	info os.FileInfo
+	sum  [sha256.Size]byte
+	// settled is true if the file was old enough for any later change to alter its modification time.
+	settled bool
+	problem string
+	// skipped describes the invalid lines.
+	skipped []string
+}
+
+func openHtpasswd(c Config) (*htpasswdFile, error) {
+	p := &htpasswdFile{
+		path: c.Path, log: c.Log, queue: newVerifyQueue(runtime.GOMAXPROCS(0), c.Wait), throttle: newThrottle(),
+		ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1),
+	}
+	_, _ = rand.Read(p.key[:]) // crypto/rand never fails
+	if c.Path == "" {
+		p.next.Store(math.MaxInt64)
+		p.install(nil, fileState{})
+		return p, nil
+	}
+	p.next.Store(int64(reloadInterval))
+	users, seen, err := p.read()
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", c.Path, err)
+	}
+	p.install(users, seen)
+	return p, nil
+}
+
+// install activates a file's users and logs its invalid lines.
+func (p *htpasswdFile) install(users map[string][]byte, seen fileState) {
+	p.current.Store(newUserSet(users, p.ttl, p.current.Load()))
+	p.seen = seen
+	for _, problem := range seen.skipped {
+		p.log.Warn("htpasswd: a line is invalid, and its user cannot log in", "path", p.path, "fault", problem)
+	}
+}
+
+// read reads and parses the whole file.
+func (p *htpasswdFile) read() (map[string][]byte, fileState, error) {
+	info, err := os.Stat(p.path) // check before opening: opening a pipe would block requests
+	if err != nil {
+		return nil, fileState{}, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, fileState{info: info}, fmt.Errorf("%s is not a regular file", info.Mode().Type())
+	}
+	f, err := os.Open(p.path)
+	if err != nil {
+		return nil, fileState{}, err
+	}
+	defer f.Close()
+	var s fileState
+	if s.info, err = f.Stat(); err != nil {
+		return nil, fileState{}, err
+	}
+	s.settled = time.Since(s.info.ModTime()) > mtimeGranularity
+	body, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	if err != nil {
+		return nil, s, err
+	}
+	if len(body) > maxFile {
+		return nil, s, fmt.Errorf("the file is longer than %d bytes", maxFile)
+	}
+	s.sum = sha256.Sum256(body)
+	users, problems := parseHtpasswd(body)
+	s.skipped = problems
+	switch {
+	case len(users) > 0:
+		return users, s, nil
+	case len(problems) > 0:
+		return nil, s, errors.New(strings.Join(problems, "; "))
+	}
+	return nil, s, errors.New("no user in the file, so nobody could log in: make one with `htpasswd -B FILE USER`")
+}
+
+// snapshot returns the current users. At most one request per second checks the file, and the others do not wait for it.
+func (p *htpasswdFile) snapshot() *userSet {
+	now := int64(time.Since(p.start))
+	if next := p.next.Load(); now >= next && p.next.CompareAndSwap(next, now+int64(reloadInterval)) {
+		p.reloadIfChanged()
+	}
+	return p.current.Load()
+}
+
+func (p *htpasswdFile) reloadIfChanged() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	info, err := os.Stat(p.path)
+	if err == nil && p.seen.settled && p.seen.info != nil && os.SameFile(info, p.seen.info) &&
+		info.Size() == p.seen.info.Size() && info.ModTime().Equal(p.seen.info.ModTime()) {
+		return
+	}
+	users, seen, err := p.read()
+	if err != nil {
+		seen.problem = err.Error()
+		if seen.problem != p.seen.problem {
+			p.log.Warn("the changed htpasswd file is invalid; the previous users stay in use", "path", p.path, "error", err)
+		}
+		p.seen = seen
+		return
+	}
+	if bytes.Equal(seen.sum[:], p.seen.sum[:]) {
+		p.seen = seen
+		return
+	}
+	p.install(users, seen)
+	p.log.Info("htpasswd file read again", "path", p.path, "users", len(users))
+	select {
+	case p.changed <- struct{}{}:
+	default:
+	}
+}

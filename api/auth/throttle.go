@@ -1,0 +1,169 @@
+package auth
+
+import (
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// This file throttles password logins. A password is compared with a hash, or with the cache, only if the rate limits
+// allow it (AUTH-8). The main limit is per pair of user name and address, so an attacker affects only clients who share
+// both (AUTH-9):
+//
+//	the pair is within its limit ─┬─ name, address and node are too ──▶ laneNormal
+//	   │ no                       └─ one of them has failed often ────▶ laneAddress or laneName, at three times the cost
+//	a long password that succeeded from this address before ──────────▶ laneNormal
+//	   │ no
+//	a connection without a failure, within the reserve limit ─────────▶ laneReserve
+//	   │ no
+//	rejected immediately
+//
+// A client who shares both with an attacker differs only by the password. Always admitting that client would mean
+// comparing every guess, so the second and third paths are generous but limited. Throttling does not depend on whether a
+// name exists (AUTH-2).
+
+// lane is a login's priority class in the verifyQueue. Later lanes are more suspicious and yield to earlier ones.
+type lane int
+
+const (
+	laneNormal lane = iota
+	laneAddress
+	laneName
+	laneReserve
+	numLanes
+)
+
+const (
+	// suspectCost is the number of the pair's attempts that one password costs in laneAddress and laneName.
+	suspectCost = 3
+	// longPassword is the length, in bytes, from which a password is assumed to withstand hundreds of guesses per second.
+	longPassword = 20
+	// provenTTL is how long a correct long password is remembered for an address. It is long enough for a weekly job.
+	provenTTL = 8 * 24 * time.Hour
+
+	tooManyFailures = "too many failed logins for this name or from this address"
+)
+
+// attempt holds the throttling keys of one password login.
+type attempt struct {
+	name, address, pair credential
+	// guess is the password at this address. reserve is the name, kept separately for long passwords, which word lists
+	// rarely contain.
+	guess, reserve credential
+	// connection is the name on this connection. It is ignored if proxied is set, because an HTTP proxy shares
+	// connections among clients.
+	connection    credential
+	long, proxied bool
+}
+
+func newAttempt(r *http.Request, network, user string, c credential, long bool) *attempt {
+	return &attempt{
+		name: keyOf("", user), address: keyOf(network, ""), pair: keyOf(network, user),
+		guess: keyOf(network, string(c[:])), reserve: keyOf(strconv.FormatBool(long), user),
+		connection: keyOf(r.RemoteAddr, user), long: long, proxied: Forwarded(r.Header),
+	}
+}
+
+// throttle limits wrong passwords. It is safe for concurrent use.
+type throttle struct {
+	mu                            sync.Mutex // guards the fields below
+	pairs, names, addresses, node tokenBuckets
+	// reserves and provenChecks apply to pairs over their limit. They limit attempts on new connections, and lookups in
+	// proven.
+	reserves, provenChecks tokenBuckets
+	// charged holds the guesses already charged, with their lane. Repeating a guess reveals nothing, so it is free.
+	charged *ttlCache[lane]
+	// failedConns holds connections that have sent a wrong password. proven holds long passwords that were correct.
+	failedConns, proven *ttlCache[struct{}]
+}
+
+func newThrottle() *throttle {
+	return &throttle{
+		pairs: newTokenBuckets(10, 20*time.Second), names: newTokenBuckets(30, 6*time.Second), addresses: newTokenBuckets(20, 3*time.Second),
+		node: newTokenBuckets(40, time.Second), reserves: newTokenBuckets(30, time.Second), provenChecks: newTokenBuckets(5000, 2*time.Millisecond),
+		charged:     newTTLCache[lane](failedTTL, maxBuckets),
+		failedConns: newTTLCache[struct{}](time.Minute, maxCached), proven: newTTLCache[struct{}](provenTTL, maxBuckets),
+	}
+}
+
+// admit returns the attempt's lane, or rejects it even if the password is cached as correct. It charges before the
+// password is compared, so concurrent guesses get no more attempts than sequential ones.
+func (b *throttle) admit(at *attempt, cached bool) (lane, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	in := b.laneOf(at)
+	switch {
+	case b.charged.has(at.guess):
+		return in, nil
+	case b.isProven(at):
+		return laneNormal, nil
+	case in != laneReserve:
+	case !at.proxied && b.failedConns.has(at.connection):
+		b.failedConns.add(at.connection, struct{}{})
+		return in, throttled(max(time.Second, b.pairs.wait(at.pair)), tooManyFailures)
+	case b.reserves.wait(at.reserve) > 0:
+		return in, throttled(b.reserves.interval, tooManyFailures)
+	}
+	if !cached {
+		b.charge(at, in, 1)
+		b.charged.add(at.guess, in)
+		b.failedConns.add(at.connection, struct{}{})
+	}
+	return in, nil
+}
+
+func (b *throttle) laneOf(at *attempt) lane {
+	switch {
+	case b.pairs.wait(at.pair) > 0:
+		return laneReserve
+	case b.names.wait(at.name) > 0:
+		return laneName
+	case b.addresses.wait(at.address) > 0 || b.node.wait(credential{}) > 0:
+		return laneAddress
+	}
+	return laneNormal
+}
+
+// isProven reports whether this long password has succeeded from this address. A miss is charged to provenChecks.
+func (b *throttle) isProven(at *attempt) bool {
+	if !at.long || b.provenChecks.wait(at.pair) > 0 {
+		return false
+	}
+	if b.proven.has(at.guess) {
+		return true
+	}
+	b.provenChecks.charge(at.pair, 1)
+	return false
+}
+
+// charge charges n attempts in a lane. The node's limit counts only laneNormal, so one attacker cannot make all logins
+// suspicious.
+func (b *throttle) charge(at *attempt, in lane, n int) {
+	switch in {
+	case laneReserve:
+		b.reserves.charge(at.reserve, n)
+		return
+	case laneNormal:
+		b.pairs.charge(at.pair, n)
+		b.node.charge(credential{}, n)
+	default:
+		b.pairs.charge(at.pair, n*suspectCost)
+	}
+	b.names.charge(at.name, n)
+	b.addresses.charge(at.address, n)
+}
+
+// refund returns what a correct password was charged, and no more, so that valid logins do not earn an attacker attempts.
+func (b *throttle) refund(at *attempt) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if in, ok := b.charged.get(at.guess); ok {
+		b.charge(at, in, -1)
+		b.charged.remove(at.guess)
+		b.failedConns.remove(at.connection)
+	}
+	if at.long {
+		b.proven.add(at.guess, struct{}{})
+	}
+}
