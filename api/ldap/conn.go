@@ -15,17 +15,17 @@ import (
 	goldap "github.com/go-ldap/ldap/v3"
 )
 
-// maxAnswer is how many bytes a server may send for one question. 2,000 groups take a tenth of it.
-const maxAnswer = 4 << 20
+// maxResponse limits the bytes that a server may send for one operation. 2,000 groups take a tenth of it.
+const maxResponse = 4 << 20
 
-// conn is used by one call at a time.
+// conn is a connection to one server. It is used by one call at a time.
 type conn struct {
 	*goldap.Conn
 	*server
 	socket *socket
 }
 
-// socket bounds what is read, since the library keeps all of an answer in memory.
+// socket limits the bytes read, because the LDAP library keeps a whole response in memory.
 type socket struct {
 	net.Conn
 	read atomic.Int64
@@ -33,45 +33,46 @@ type socket struct {
 
 func (s *socket) Read(p []byte) (int, error) {
 	n, err := s.Conn.Read(p)
-	if s.read.Add(int64(n)) > maxAnswer {
+	if s.read.Add(int64(n)) > maxResponse {
 		return 0, errors.New("the response is longer than 4MiB")
 	}
 	return n, err
 }
 
-// dial needs a ctx with a deadline.
+// dial connects to the server and sets up TLS. ctx must have a deadline.
 func (s *server) dial(ctx context.Context) (*conn, error) {
-	trust := &tls.Config{ServerName: s.url.Hostname(), RootCAs: s.cfg.roots.Value(), MinVersion: tls.VersionTLS12}
+	tlsConfig := &tls.Config{ServerName: s.url.Hostname(), RootCAs: s.cfg.roots.Value(), MinVersion: tls.VersionTLS12}
 	raw, err := new(net.Dialer).DialContext(ctx, "tcp", s.url.Host)
 	if err != nil {
 		return nil, err
 	}
 	c, secure := &conn{server: s, socket: &socket{Conn: raw}}, s.url.Scheme == "ldaps"
-	var line net.Conn = c.socket
+	var transport net.Conn = c.socket
 	if secure {
-		t := tls.Client(line, trust)
+		t := tls.Client(transport, tlsConfig)
 		if err := t.HandshakeContext(ctx); err != nil {
 			raw.Close()
-			return nil, fmt.Errorf("TLS handshake: %w%s", err, remedy(err, "if this port is for StartTLS, write ldap://"))
+			return nil, fmt.Errorf("TLS handshake: %w%s", err, tlsHint(err, "if this port is for StartTLS, write ldap://"))
 		}
-		line = t
+		transport = t
 	}
-	c.Conn = goldap.NewConn(line, secure)
+	c.Conn = goldap.NewConn(transport, secure)
 	if c.Start(); secure || s.cfg.Plain {
 		return c, nil
 	}
-	// After an answer to some other request the library reads no more, and would not notice that the socket is closed.
+	// After a response with an unexpected message ID, the library stops reading and would not notice that the socket is
+	// closed.
 	end, _ := ctx.Deadline()
 	c.SetTimeout(max(time.Until(end), time.Millisecond))
 	defer c.SetTimeout(0)
-	if err := c.during(ctx, func(c *conn) error { return c.StartTLS(trust) }); err != nil {
-		return nil, fmt.Errorf("start TLS: %w%s", err, remedy(err, "if this port is for LDAPS, write ldaps://"))
+	if err := c.do(ctx, func(c *conn) error { return c.StartTLS(tlsConfig) }); err != nil {
+		return nil, fmt.Errorf("start TLS: %w%s", err, tlsHint(err, "if this port is for LDAPS, write ldaps://"))
 	}
 	return c, nil
 }
 
-// remedy says what may help when TLS does not come about. It goes by words, since the library keeps no more of a cause.
-func remedy(err error, otherScheme string) string {
+// tlsHint suggests a fix for a TLS failure. It matches the error's text, because the library does not wrap the cause.
+func tlsHint(err error, otherScheme string) string {
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(err.Error(), w) })
 	}
@@ -86,19 +87,19 @@ func remedy(err error, otherScheme string) string {
 	return ""
 }
 
-// during cuts fn short when ctx ends. Then, or without a verdict, the connection is ended.
-func (c *conn) during(ctx context.Context, fn func(*conn) error) error {
+// do runs fn and interrupts it when ctx is done. It closes the connection after an interruption or an inconclusive error.
+func (c *conn) do(ctx context.Context, fn func(*conn) error) error {
 	c.socket.read.Store(0)
 	stop := context.AfterFunc(ctx, func() { c.socket.Close() })
 	err := fn(c)
-	if !stop() || !verdict(err) {
-		c.end()
+	if !stop() || !isConclusive(err) {
+		c.abort()
 	}
 	return err
 }
 
-// end closes the socket first, or TLS would wait to say goodbye.
-func (c *conn) end() {
+// abort closes the socket first, because closing TLS could block on its close_notify.
+func (c *conn) abort() {
 	_, _ = c.socket.Close(), c.Close()
 }
 
@@ -111,15 +112,16 @@ func (c *conn) bindService() error {
 	return nil
 }
 
-// tryPassword leaves the connection bound as the service if the password is right: the person may see other groups than Lookup does.
+// tryPassword binds as the user. On success it rebinds as the service account, so that Login and Lookup see the same
+// groups.
 func (c *conn) tryPassword(dn, password string) error {
 	switch err := c.Bind(dn, password); {
 	case err == nil:
 		return c.bindService()
-	case goldap.IsErrorAnyOf(err, goldap.LDAPResultInvalidCredentials, // the others are how servers say locked, or without a password
+	case goldap.IsErrorAnyOf(err, goldap.LDAPResultInvalidCredentials, // servers use the other codes for locked or passwordless accounts
 		goldap.LDAPResultInappropriateAuthentication, goldap.LDAPResultConstraintViolation, goldap.LDAPResultUnwillingToPerform,
 		goldap.LDAPResultInsufficientAccessRights):
-		return errRefused
+		return errWrongPassword
 	default:
 		return fmt.Errorf("bind as %s: %w", dn, err)
 	}

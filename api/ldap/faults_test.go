@@ -95,7 +95,7 @@ func TestAServerThatDiesOrLiesGivesNoVerdictAndTheNextIsAsked(t *testing.T) {
 	t.Parallel()
 	s := slapd.Start(t, company())
 	flood := func(_ byte, c net.Conn) {
-		c.Write(append([]byte{4, 0x84, 0x70, 0, 0, 0}, make([]byte, 2*maxAnswer)...))
+		c.Write(append([]byte{4, 0x84, 0x70, 0, 0, 0}, make([]byte, 2*maxResponse)...))
 	}
 	var emptied bool
 	for cause, f := range map[string]fault{
@@ -113,8 +113,8 @@ func TestAServerThatDiesOrLiesGivesNoVerdictAndTheNextIsAsked(t *testing.T) {
 	} {
 		d := open(t, s, plain, walking, at("ldap://"+newProxy(t, s.Addr, f).addr, "ldap://"+s.Addr))
 		p, err := d.Login(t.Context(), "ann", "ann-password")
-		if why := d.Check(t.Context()); err != nil || len(p.Groups) != 5 || d.Failing() != 1 || !strings.Contains(why.Error(), cause) {
-			t.Errorf("%s: got %v, %v, because of %v", cause, p, err, why)
+		if reason := d.Check(t.Context()); err != nil || len(p.Groups) != 5 || d.Failing() != 1 || !strings.Contains(reason.Error(), cause) {
+			t.Errorf("%s: got %v, %v, because of %v", cause, p, err, reason)
 		}
 	}
 }

@@ -12,25 +12,25 @@ import (
 const (
 	// pageSize is within the default limits of OpenLDAP (500) and Active Directory (1,000).
 	pageSize = 250
-	// maxGroups is what an account holds, maxDepth the longest chain of groups that a walk follows.
+	// maxGroups limits an account's groups. maxDepth limits the nesting levels that are followed.
 	maxGroups, maxDepth = 2000, 16
-	// perFilter is about how many members one search asks.
-	perFilter = 50
+	// membersPerSearch is the approximate number of members in one search filter.
+	membersPerSearch = 50
 	// securityGroup matches the Active Directory groups with the flag GROUP_TYPE_SECURITY_ENABLED (MS-ADTS 2.2.12).
 	securityGroup = "(&(objectClass=group)(groupType:1.2.840.113556.1.4.803:=2147483648))"
 )
 
-// groups answers the sorted names of a person's groups, or errAbsent if the required one is not among them.
+// groups returns the sorted names of a person's groups, or errAbsent if the required group is not among them.
 func (c *conn) groups(dn, name string) (names []string, err error) {
 	g := c.cfg.Groups
 	if g.Base == "" {
 		return nil, nil
 	}
 	found, err := c.groupEntries(dn, name)
-	required := parsed(g.Require)
-	admitted := g.Require == "" || slices.ContainsFunc(found, func(e *goldap.Entry) bool { return required.EqualFold(parsed(e.DN)) })
+	required := parseDNOrEmpty(g.Require)
+	admitted := g.Require == "" || slices.ContainsFunc(found, func(e *goldap.Entry) bool { return required.EqualFold(parseDNOrEmpty(e.DN)) })
 	if err == nil && (len(found) == 0 || !admitted) {
-		err = c.prove()
+		err = c.checkHealth()
 	}
 	if err != nil {
 		return nil, err
@@ -50,9 +50,9 @@ func (c *conn) groups(dn, name string) (names []string, err error) {
 }
 
 func (c *conn) groupEntries(dn, name string) ([]*goldap.Entry, error) {
-	member := c.member(dn)
+	member := c.memberFilters(dn)
 	if c.cfg.Profile != ActiveDirectory {
-		member += equal("memberUid", name)
+		member += equalityFilter("memberUid", name)
 	}
 	direct, err := c.groupsWith(c.cfg.Groups.Entries, member)
 	switch {
@@ -71,7 +71,7 @@ func (c *conn) groupEntries(dn, name string) ([]*goldap.Entry, error) {
 // LDAP_MATCHING_RULE_IN_CHAIN cannot be used, because it follows distribution lists too.
 func (c *conn) throughSecurityGroups(dn string, direct []*goldap.Entry) ([]*goldap.Entry, error) {
 	links := Entries{Base: domainOf(c.cfg.Groups.Base), Filter: securityGroup, Attribute: c.cfg.Groups.Attribute}
-	chain, err := c.groupsWith(links, c.member(dn))
+	chain, err := c.groupsWith(links, c.memberFilters(dn))
 	if err == nil {
 		chain, err = c.walk(links, dn, chain)
 	}
@@ -83,7 +83,7 @@ func (c *conn) throughSecurityGroups(dn string, direct []*goldap.Entry) ([]*gold
 	}
 	var members []string
 	for _, group := range chain {
-		members = append(members, c.member(group.DN))
+		members = append(members, c.memberFilters(group.DN))
 	}
 	nested, err := c.groupsWith(c.cfg.Groups.Entries, members...)
 	seen := map[string]bool{}
@@ -96,7 +96,7 @@ func (c *conn) throughSecurityGroups(dn string, direct []*goldap.Entry) ([]*gold
 
 // checkHasGroupTypes returns an error if the server is not Active Directory, where a search for security groups finds nothing.
 func (c *conn) checkHasGroupTypes() error {
-	found, err := c.first(c.cfg.Groups.request("(groupType=*)", 1))
+	found, err := c.searchLimited(c.cfg.Groups.request("(groupType=*)", 1))
 	if err == nil && len(found) == 0 {
 		return errors.New("the server's groups have no groupType, so it is not Active Directory: set auth.ldap.groups.nested to walk")
 	}
@@ -105,7 +105,7 @@ func (c *conn) checkHasGroupTypes() error {
 
 // domainOf returns the trailing DC components of a DN, or the whole DN if it has none.
 func domainOf(base string) string {
-	rdns := parsed(base).RDNs
+	rdns := parseDNOrEmpty(base).RDNs
 	first := len(rdns)
 	for first > 0 && strings.EqualFold(rdns[first-1].Attributes[0].Type, "dc") {
 		first--
@@ -116,18 +116,19 @@ func domainOf(base string) string {
 	return (&goldap.DN{RDNs: rdns[first:]}).String()
 }
 
-// member is the filters of which a group meets one if it lists dn.
-func (c *conn) member(dn string) string {
+// memberFilters returns filters of which a group matches at least one if it lists dn as a member.
+func (c *conn) memberFilters(dn string) string {
 	if c.cfg.Profile == ActiveDirectory {
-		return equal("member", dn)
+		return equalityFilter("member", dn)
 	}
-	return equal("member", dn) + equal("uniqueMember", dn)
+	return equalityFilter("member", dn) + equalityFilter("uniqueMember", dn)
 }
 
-// groupsWith finds all groups that meet one of some filters (LDAP-3). It reads no list of members, which servers cut short.
+// groupsWith returns all groups that match any of the filters (LDAP-3). It does not read member lists, which servers
+// truncate.
 func (c *conn) groupsWith(in Entries, filters ...string) (all []*goldap.Entry, err error) {
-	for some := range slices.Chunk(filters, perFilter) {
-		found, err := c.SearchWithPaging(in.request("(|"+strings.Join(some, "")+")", 0), pageSize)
+	for batch := range slices.Chunk(filters, membersPerSearch) {
+		found, err := c.SearchWithPaging(in.request("(|"+strings.Join(batch, "")+")", 0), pageSize)
 		if err != nil {
 			return nil, fmt.Errorf("search %s: %w", in.Base, err)
 		}
@@ -136,14 +137,14 @@ func (c *conn) groupsWith(in Entries, filters ...string) (all []*goldap.Entry, e
 	return all, nil
 }
 
-// walk goes upwards from the groups that list dn, level by level. Groups may form loops.
+// walk follows nested groups upwards, level by level, starting with the groups that list dn. It tolerates cycles.
 func (c *conn) walk(in Entries, dn string, level []*goldap.Entry) (all []*goldap.Entry, err error) {
 	seen := map[string]bool{}
 	for depth := 1; len(level) > 0; depth++ {
 		var members []string
 		for _, group := range level {
 			if !seen[group.DN] {
-				seen[group.DN], all, members = true, append(all, group), append(members, c.member(group.DN))
+				seen[group.DN], all, members = true, append(all, group), append(members, c.memberFilters(group.DN))
 			}
 		}
 		if len(all) > maxGroups || depth == maxDepth && len(members) > 0 {

@@ -1,14 +1,22 @@
-// Package ldap is auth.Directory for OpenLDAP, Active Directory and their like: it searches for a person as a service
-// account, proves the password by a bind, and collects the groups.
+// Package ldap implements auth.Directory for OpenLDAP, Active Directory and compatible servers. It searches for a user
+// with a service account, verifies the password with a bind, and collects the user's groups.
 //
-//	LDAP-1  A server is believed only after it has shown, on the same connection, that it has people and groups.
-//	LDAP-2  Only that proof moves a server's breaker. Nothing typed is part of it, so strangers cannot open one.
-//	LDAP-3  An answer is whole or a failure: a server's size limit never gives fewer groups. Beyond our own bounds the
-//	    nearest count, or whoever may make groups could keep their account from being looked up.
-//	LDAP-4  Passwords go to the configured servers only: no referral is followed.
-//	LDAP-5  Errors of Login and Lookup name no cause. That is for the log, Check and Try; what was typed is in none of them.
+// # Guarantees
 //
-// It remembers no answer and slows no guessing: package auth does both. It does not read primary groups.
+//   - LDAP-1: A server's results are trusted only after a health check on the same connection has found users and groups.
+//   - LDAP-2: Only that health check affects a server's circuit breaker. It involves no user input, so clients cannot
+//     trip the breaker.
+//   - LDAP-3: A result is complete or an error: a server's size limit never yields fewer groups. Beyond this package's
+//     own limits the nearest groups are used, because otherwise a user who may create groups could prevent their account
+//     from being rechecked.
+//   - LDAP-4: Passwords are sent only to the configured servers. Referrals are not followed.
+//   - LDAP-5: Errors from Login and Lookup do not reveal the cause, which is reported by the log, Check and Try. User
+//     input appears in none of them.
+//
+// # Non-guarantees
+//
+//   - The package neither caches results nor throttles guessing; package auth does both.
+//   - It does not read primary groups.
 package ldap
 
 import (
@@ -25,31 +33,31 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
-// maxCalls bounds the calls under way. It is above what package auth lets through.
+// maxCalls limits concurrent calls. It is higher than the limit of package auth.
 const maxCalls = 32
 
 var (
-	errUnavailable = fmt.Errorf("the directory %w", auth.ErrUnavailable)
-	errAbsent      = fmt.Errorf("the name %w", auth.ErrAbsent)
-	errAmbiguous   = errors.New("several entries of the directory have the name")
-	errRefused     = errors.New("the directory does not accept the password")
+	errUnavailable   = fmt.Errorf("the directory %w", auth.ErrUnavailable)
+	errAbsent        = fmt.Errorf("the name %w", auth.ErrAbsent)
+	errAmbiguous     = errors.New("several entries of the directory have the name")
+	errWrongPassword = errors.New("the directory does not accept the password")
 )
 
-// Directory is safe for concurrent use.
+// Directory is a client for the replicas of one LDAP directory. It is safe for concurrent use.
 type Directory struct {
 	cfg     Config
 	servers []*server
 	calls   *semaphore.Weighted
 }
 
-// Open tries the files of c, and asks no server. Its errors are like those of Validate.
+// Open validates c and reads its files, but contacts no server. Its errors have the same form as those of Validate.
 func Open(c Config) (*Directory, error) {
 	d := &Directory{cfg: c.withDefaults(), calls: semaphore.NewWeighted(maxCalls)}
 	if err := cmp.Or(c.Validate(), d.cfg.load()); err != nil {
 		return nil, err
 	}
 	for _, s := range c.URLs {
-		u, err := c.parse(s)
+		u, err := c.parseURL(s)
 		if err != nil {
 			return nil, err
 		}
@@ -58,24 +66,25 @@ func Open(c Config) (*Directory, error) {
 	return d, nil
 }
 
-// Unread says which file is not in use as it is now.
+// Unread returns an error if the password or CA file could not be reloaded, so that an earlier version is still in use.
 func (d *Directory) Unread() error { return errors.Join(d.cfg.secret.Problem(), d.cfg.roots.Problem()) }
 
-// Close ends the connections that no call uses.
+// Close closes the idle connections.
 func (d *Directory) Close() {
 	for _, s := range d.servers {
 		s.closeIdle()
 	}
 }
 
-// Login proves a password. An error that does not wrap auth.ErrUnavailable is a refusal.
-func (d *Directory) Login(ctx context.Context, typed, password string) (auth.Person, error) {
-	// A bind without a password may succeed, as anonymous (RFC 4513, 5.1.2), and a server in C may read up to the first NUL.
+// Login verifies a password. An error that does not wrap auth.ErrUnavailable rejects the login.
+func (d *Directory) Login(ctx context.Context, username, password string) (auth.Person, error) {
+	// A bind without a password may succeed as anonymous (RFC 4513, 5.1.2), and a server written in C may stop reading at
+	// a NUL.
 	if password == "" || strings.ContainsRune(password, 0) {
-		return auth.Person{}, errRefused
+		return auth.Person{}, errWrongPassword
 	}
-	return d.ask(ctx, func(c *conn) (auth.Person, error) {
-		entry, err := c.user(typed)
+	return d.query(ctx, func(c *conn) (auth.Person, error) {
+		entry, err := c.user(username)
 		if err == nil {
 			err = c.tryPassword(entry.DN, password)
 		}
@@ -86,9 +95,9 @@ func (d *Directory) Login(ctx context.Context, typed, password string) (auth.Per
 	})
 }
 
-// Lookup finds a person without their password. Only auth.ErrAbsent says that they have left.
+// Lookup finds a user without a password. Only auth.ErrAbsent means that the user no longer exists or may not log in.
 func (d *Directory) Lookup(ctx context.Context, name string) (auth.Person, error) {
-	return d.ask(ctx, func(c *conn) (auth.Person, error) {
+	return d.query(ctx, func(c *conn) (auth.Person, error) {
 		entry, err := c.user(name)
 		if err != nil {
 			return auth.Person{}, err
@@ -97,56 +106,58 @@ func (d *Directory) Lookup(ctx context.Context, name string) (auth.Person, error
 	})
 }
 
-// verdict is true for what a server that works answers.
-func verdict(err error) bool {
-	return err == nil || errors.Is(err, errAbsent) || errors.Is(err, errAmbiguous) || errors.Is(err, errRefused)
+// isConclusive reports whether err is a definite result from a working server.
+func isConclusive(err error) bool {
+	return err == nil || errors.Is(err, errAbsent) || errors.Is(err, errAmbiguous) || errors.Is(err, errWrongPassword)
 }
 
-// ask takes the first verdict. Each server has an equal share of the time that is left, so one that hangs leaves some to the next.
-func (d *Directory) ask(ctx context.Context, question func(*conn) (auth.Person, error)) (p auth.Person, err error) {
+// query tries the servers in order and returns the first conclusive result. Each gets an equal share of the remaining
+// time, so a hanging server leaves time for the next.
+func (d *Directory) query(ctx context.Context, operation func(*conn) (auth.Person, error)) (p auth.Person, err error) {
 	if !d.calls.TryAcquire(1) {
 		return p, errUnavailable
 	}
 	defer d.calls.Release(1)
-	end, servers := time.Now().Add(d.cfg.Timeout), slices.DeleteFunc(slices.Clone(d.servers), (*server).resting)
+	end, servers := time.Now().Add(d.cfg.Timeout), slices.DeleteFunc(slices.Clone(d.servers), (*server).isBreakerOpen)
 	for i, s := range servers {
-		err := s.use(ctx, time.Until(end)/time.Duration(len(servers)-i), func(c *conn) (err error) {
-			p, err = question(c)
+		err := s.withConn(ctx, time.Until(end)/time.Duration(len(servers)-i), func(c *conn) (err error) {
+			p, err = operation(c)
 			return err
 		})
-		if verdict(err) {
+		if isConclusive(err) {
 			return p, err
 		}
 	}
 	return auth.Person{}, errUnavailable
 }
 
-// Try connects to each server, binds as the service and searches for somebody and a group, within Config.Timeout for all.
-// Its error is for operators.
+// Try runs the health check on every server, within Config.Timeout in total: it connects, binds as the service account,
+// and searches for a user and a group. Its error is meant for operators.
 func (d *Directory) Try(ctx context.Context) error {
 	end := time.Now().Add(d.cfg.Timeout)
 	for i, s := range d.servers {
-		_ = s.use(ctx, time.Until(end)/time.Duration(len(d.servers)-i), func(*conn) error { return nil }) // Check has it
+		_ = s.withConn(ctx, time.Until(end)/time.Duration(len(d.servers)-i), func(*conn) error { return nil }) // Check reports the error
 	}
 	return cmp.Or(d.Check(ctx), ctx.Err())
 }
 
-// Run keeps Check current while nobody logs in: it tries the servers each minute, and more often while one fails. It returns nil
-// when ctx ends.
+// Run keeps the result of Check current without logins. It tries the servers every minute, and more often while one is
+// failing. It returns nil when ctx is done.
 func (d *Directory) Run(ctx context.Context) error {
 	for last := (time.Time{}); ; {
 		if d.Failing() > 0 || time.Since(last) >= time.Minute {
-			_, last = d.Try(ctx), time.Now() // logged
+			_, last = d.Try(ctx), time.Now() // the error is already logged
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(d.cfg.rest()):
+		case <-time.After(d.cfg.breakerTimeout()):
 		}
 	}
 }
 
-// Check tells operators which servers failed when they were last asked, and why. It asks nobody.
+// Check returns an error for operators that lists the servers whose last request failed, with the causes. It contacts no
+// server.
 func (d *Directory) Check(context.Context) error {
 	if all := d.failures(); len(all) > 0 {
 		return errors.New(strings.Join(all, "; "))
@@ -154,13 +165,13 @@ func (d *Directory) Check(context.Context) error {
 	return nil
 }
 
-// Failing counts the servers that Check names.
+// Failing returns the number of servers that Check reports.
 func (d *Directory) Failing() int { return len(d.failures()) }
 
 func (d *Directory) failures() (all []string) {
 	for _, s := range d.servers {
-		if why := s.failure.Load(); why != nil {
-			all = append(all, s.url.String()+": "+*why)
+		if reason := s.failure.Load(); reason != nil {
+			all = append(all, s.url.String()+": "+*reason)
 		}
 	}
 	return all

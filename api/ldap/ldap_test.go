@@ -87,15 +87,15 @@ func TestTheNameIsTheEntrys(t *testing.T) {
 	t.Parallel()
 	d := open(t, slapd.Start(t, company()+slapd.Person("zed", "uid: carl")+slapd.Person("mallory", "uid: ben")+
 		slapd.Person("ö(*)")+slapd.Group("odd (*)", "uid=ö(*)")), walking)
-	for typed, want := range map[string]string{"ANN": "ann", " ann ": "ann", "zed": "carl", "ö(*)": "ö(*)"} {
-		if p := finds(t, d, typed, nil); p.Name != want || (p.ID == annsID) != (want == "ann") {
-			t.Errorf("%q is %v", typed, p)
+	for username, want := range map[string]string{"ANN": "ann", " ann ": "ann", "zed": "carl", "ö(*)": "ö(*)"} {
+		if p := finds(t, d, username, nil); p.Name != want || (p.ID == annsID) != (want == "ann") {
+			t.Errorf("%q is %v", username, p)
 		}
 	}
 	finds(t, d, "ben", errAmbiguous)
 	finds(t, d, "mallory", errAmbiguous)
-	for _, typed := range []string{"*", "a*", "ann)(uid=*", `\61nn`, "ann\x00", "\xff", " ", "", "pontoon"} {
-		finds(t, d, typed, auth.ErrAbsent)
+	for _, username := range []string{"*", "a*", "ann)(uid=*", `\61nn`, "ann\x00", "\xff", " ", "", "pontoon"} {
+		finds(t, d, username, auth.ErrAbsent)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestOnlyTheRightPasswordLogsIn(t *testing.T) {
 	must(t, c.UnauthenticatedBind("uid=ann,"+slapd.People)) // the server would take it
 	d := open(t, s)
 	for _, password := range []string{"", " ", "\x00", "ann-password\x00", "ben-password", slapd.ServicePassword, "*"} {
-		if _, err := d.Login(t.Context(), "ann", password); !errors.Is(err, errRefused) {
+		if _, err := d.Login(t.Context(), "ann", password); !errors.Is(err, errWrongPassword) {
 			t.Errorf("%q: got %v", password, err)
 		}
 	}

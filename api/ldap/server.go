@@ -13,25 +13,25 @@ import (
 )
 
 const (
-	// maxIdle is how many connections to one server are kept between calls.
+	// maxIdle limits the idle connections to one server.
 	maxIdle = 4
-	// tripAfter failures in a row let a server rest.
+	// tripAfter is the number of consecutive failures that opens a server's circuit breaker.
 	tripAfter = 3
 )
 
-// errGaveUp is the end of a call whose caller has gone, which says nothing of the server.
-var errGaveUp = errors.New("the caller cancelled the request")
+// errCanceled means that the caller canceled the call. It does not count against the server.
+var errCanceled = errors.New("the caller cancelled the request")
 
-// rest is how long a server is not asked once its breaker has opened.
-func (c *Config) rest() time.Duration { return 2 * c.Timeout }
+// breakerTimeout returns how long a server is skipped after its circuit breaker has opened.
+func (c *Config) breakerTimeout() time.Duration { return 2 * c.Timeout }
 
-// server is one URL with its connections and its breaker.
+// server is one URL with its idle connections and circuit breaker.
 type server struct {
 	cfg     *Config
 	url     *url.URL
 	idle    chan *conn
 	breaker *gobreaker.CircuitBreaker[*conn]
-	// failure is that of the last call; nil if it had a verdict.
+	// failure is the error of the last call, or nil if that call was conclusive.
 	failure atomic.Pointer[string]
 	logs    *rate.Limiter
 }
@@ -40,14 +40,14 @@ func newServer(c *Config, u *url.URL) *server {
 	return &server{
 		cfg: c, url: u, idle: make(chan *conn, maxIdle), logs: rate.NewLimiter(rate.Every(10*time.Second), 10),
 		breaker: gobreaker.NewCircuitBreaker[*conn](gobreaker.Settings{
-			Timeout:     c.rest(),
+			Timeout:     c.breakerTimeout(),
 			ReadyToTrip: func(n gobreaker.Counts) bool { return n.ConsecutiveFailures >= tripAfter },
-			IsExcluded:  func(err error) bool { return errors.Is(err, errGaveUp) },
+			IsExcluded:  func(err error) bool { return errors.Is(err, errCanceled) },
 		}),
 	}
 }
 
-func (s *server) resting() bool { return s.breaker.State() == gobreaker.StateOpen }
+func (s *server) isBreakerOpen() bool { return s.breaker.State() == gobreaker.StateOpen }
 
 func (s *server) warn(message string, args ...any) {
 	if s.logs.Allow() {
@@ -55,53 +55,54 @@ func (s *server) warn(message string, args ...any) {
 	}
 }
 
-// use runs fn on a proven connection (LDAP-1), all within a time.
-func (s *server) use(caller context.Context, within time.Duration, fn func(*conn) error) error {
-	ctx, cancel := context.WithTimeout(caller, within)
+// withConn runs fn on a health-checked connection (LDAP-1). The timeout covers both.
+func (s *server) withConn(caller context.Context, timeout time.Duration, fn func(*conn) error) error {
+	ctx, cancel := context.WithTimeout(caller, timeout)
 	defer cancel()
-	c, err := s.breaker.Execute(func() (*conn, error) { // LDAP-2
-		c, err := s.proven(ctx, within/3)
+	c, err := s.breaker.Execute(func() (*conn, error) { // only the health check counts for the breaker (LDAP-2)
+		c, err := s.healthyConn(ctx, timeout/3)
 		if err != nil && caller.Err() != nil {
-			err = errGaveUp
+			err = errCanceled
 		}
 		return c, err
 	})
 	if err == nil {
-		err = c.during(ctx, fn)
+		err = c.do(ctx, fn)
 		s.release(c)
 	}
 	switch {
-	case verdict(err):
+	case isConclusive(err):
 		if s.failure.Swap(nil) != nil {
 			s.cfg.Log.Info("an LDAP server is responding again", "server", s.url.String())
 		}
 	case caller.Err() == nil && !errors.Is(err, gobreaker.ErrOpenState) && !errors.Is(err, gobreaker.ErrTooManyRequests):
-		why := fmt.Sprintf("%.500s", err)
+		reason := fmt.Sprintf("%.500s", err)
 		if ctx.Err() != nil {
-			why = fmt.Sprintf("no response within %v (%s)", within.Round(10*time.Millisecond), why)
+			reason = fmt.Sprintf("no response within %v (%s)", timeout.Round(10*time.Millisecond), reason)
 		}
-		s.failure.Store(&why)
-		s.warn("an LDAP server gave no usable response", "error", why)
+		s.failure.Store(&reason)
+		s.warn("an LDAP server gave no usable response", "error", reason)
 	}
 	return err
 }
 
-// proven has only some patience with an idle connection: a firewall may have dropped it without a word.
-func (s *server) proven(ctx context.Context, patience time.Duration) (*conn, error) {
+// healthyConn returns a bound, health-checked connection. An idle connection gets only idleTimeout to respond, because a
+// firewall may have dropped it silently.
+func (s *server) healthyConn(ctx context.Context, idleTimeout time.Duration) (*conn, error) {
 	select {
 	case c := <-s.idle:
-		short, cancel := context.WithTimeout(ctx, patience)
+		short, cancel := context.WithTimeout(ctx, idleTimeout)
 		defer cancel()
-		if c.during(short, (*conn).bindService) == nil && !c.IsClosing() {
-			return c, c.during(ctx, (*conn).prove)
+		if c.do(short, (*conn).bindService) == nil && !c.IsClosing() {
+			return c, c.do(ctx, (*conn).checkHealth)
 		}
 		s.closeIdle()
 	default:
 	}
 	c, err := s.dial(ctx)
-	for _, step := range []func(*conn) error{(*conn).bindService, (*conn).prove} {
+	for _, step := range []func(*conn) error{(*conn).bindService, (*conn).checkHealth} {
 		if err == nil {
-			err = c.during(ctx, step)
+			err = c.do(ctx, step)
 		}
 	}
 	return c, err
@@ -114,7 +115,7 @@ func (s *server) release(c *conn) {
 	select {
 	case s.idle <- c:
 	default:
-		c.end()
+		c.abort()
 	}
 }
 
@@ -122,7 +123,7 @@ func (s *server) closeIdle() {
 	for range maxIdle {
 		select {
 		case c := <-s.idle:
-			c.end()
+			c.abort()
 		default:
 		}
 	}

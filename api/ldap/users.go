@@ -11,22 +11,22 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
-// idAttributes stay when an entry is renamed. They are those of Active Directory, RFC 4530 and 389 Directory Server.
+// idAttributes returns the attributes that survive a rename, for Active Directory, RFC 4530 and 389 Directory Server.
 func idAttributes() []string { return []string{"objectGUID", "entryUUID", "nsUniqueId"} }
 
-func equal(attribute, value string) string {
+func equalityFilter(attribute, value string) string {
 	return "(" + attribute + "=" + goldap.EscapeFilter(value) + ")"
 }
 
-// request asks for those that meet a further filter; for all of them if most is 0.
-func (e Entries) request(filter string, most int, attributes ...string) *goldap.SearchRequest {
+// request builds a search for the entries that also match filter. A limit of 0 returns all of them.
+func (e Entries) request(filter string, limit int, attributes ...string) *goldap.SearchRequest {
 	return &goldap.SearchRequest{
-		BaseDN: e.Base, Scope: goldap.ScopeWholeSubtree, DerefAliases: goldap.NeverDerefAliases, SizeLimit: most,
+		BaseDN: e.Base, Scope: goldap.ScopeWholeSubtree, DerefAliases: goldap.NeverDerefAliases, SizeLimit: limit,
 		Filter: "(&" + e.Filter + "(" + e.Attribute + "=*)" + filter + ")", Attributes: append(attributes, e.Attribute),
 	}
 }
 
-// name is the least of several values, since servers keep no order among them.
+// name returns an entry's name. Of several values it takes the smallest, because servers do not order them.
 func (e Entries) name(entry *goldap.Entry) (string, error) {
 	values := entry.GetEqualFoldAttributeValues(e.Attribute)
 	if len(values) == 0 || entry.DN == "" {
@@ -35,8 +35,8 @@ func (e Entries) name(entry *goldap.Entry) (string, error) {
 	return slices.Min(values), nil
 }
 
-// first answers the first entries that a request finds, up to its limit.
-func (c *conn) first(r *goldap.SearchRequest) ([]*goldap.Entry, error) {
+// searchLimited returns the entries that a request finds, up to its size limit.
+func (c *conn) searchLimited(r *goldap.SearchRequest) ([]*goldap.Entry, error) {
 	found, err := c.Search(r)
 	if err == nil || goldap.IsErrorWithCode(err, goldap.LDAPResultSizeLimitExceeded) && len(found.Entries) >= r.SizeLimit {
 		return found.Entries, nil
@@ -44,10 +44,10 @@ func (c *conn) first(r *goldap.SearchRequest) ([]*goldap.Entry, error) {
 	return nil, fmt.Errorf("search %s: %w", r.BaseDN, err)
 }
 
-// findsAny fails unless one of e meets a filter. key is the setting that its base comes from.
-func (c *conn) findsAny(key string, e Entries, filter string) error {
+// checkNonEmpty returns an error unless an entry of e matches filter. key is the setting that supplied the base.
+func (c *conn) checkNonEmpty(key string, e Entries, filter string) error {
 	r := e.request(filter, 1)
-	found, err := c.first(r)
+	found, err := c.searchLimited(r)
 	if goldap.IsErrorWithCode(err, goldap.LDAPResultNoSuchObject) {
 		return fmt.Errorf("the server has no entry %s, or hides it: check auth.ldap.%s, and what auth.ldap.binddn may read", r.BaseDN, key)
 	}
@@ -61,21 +61,22 @@ func (c *conn) findsAny(key string, e Entries, filter string) error {
 	return err
 }
 
-// prove is LDAP-1. It is repeated after a search that found nothing, since the server may have been emptied in between.
-func (c *conn) prove() error {
+// checkHealth verifies that the server has users and groups (LDAP-1). It is repeated after an empty search result,
+// because the server may have been emptied in the meantime.
+func (c *conn) checkHealth() error {
 	key, groups := "groups.base", c.cfg.Groups
-	if err := c.findsAny("users.base", c.cfg.Users, ""); err != nil || groups.Base == "" {
+	if err := c.checkNonEmpty("users.base", c.cfg.Users, ""); err != nil || groups.Base == "" {
 		return err
 	}
 	if groups.Require != "" {
 		key, groups.Base = "groups.require", groups.Require
 	}
-	return c.findsAny(key, groups.Entries, "(|(member=*)(uniqueMember=*)(memberUid=*))")
+	return c.checkNonEmpty(key, groups.Entries, "(|(member=*)(uniqueMember=*)(memberUid=*))")
 }
 
-// user finds the one entry that has a name.
+// user returns the only entry with the given name.
 func (c *conn) user(name string) (*goldap.Entry, error) {
-	found, err := c.first(c.cfg.Users.request(equal(c.cfg.Users.Attribute, name), 2, idAttributes()...))
+	found, err := c.searchLimited(c.cfg.Users.request(equalityFilter(c.cfg.Users.Attribute, name), 2, idAttributes()...))
 	switch {
 	case err != nil:
 		return nil, err
@@ -85,7 +86,7 @@ func (c *conn) user(name string) (*goldap.Entry, error) {
 		c.warn("two entries of the directory have the same name, so neither can log in", "one", found[0].DN, "other", found[1].DN)
 		return nil, errAmbiguous
 	}
-	if err := c.prove(); err != nil {
+	if err := c.checkHealth(); err != nil {
 		return nil, err
 	}
 	return nil, errAbsent
@@ -94,7 +95,7 @@ func (c *conn) user(name string) (*goldap.Entry, error) {
 func (c *conn) person(entry *goldap.Entry) (auth.Person, error) {
 	name, err := c.cfg.Users.name(entry)
 	if err == nil && len(entry.GetEqualFoldAttributeValues(c.cfg.Users.Attribute)) > 1 {
-		_, err = c.user(name) // it may have been found by another value, and this one be somebody else's too
+		_, err = c.user(name) // the search may have matched another value, and this one may be ambiguous
 	}
 	if err != nil {
 		return auth.Person{}, err
