@@ -13,64 +13,64 @@ import (
 )
 
 const (
-	// fetchTime bounds discovery and keys together, and a token's wait for them.
-	fetchTime     = 5 * time.Second
-	pause         = 10 * time.Second // OIDC-2
-	freshFor      = 5 * time.Minute  // OIDC-3
-	stalePatience = time.Second      // OIDC-3
-	keptFor       = 24 * time.Hour   // OIDC-4
-	maxWaiting    = 64               // OIDC-5
+	// fetchTimeout limits discovery and the key fetch together, and a token's wait for them.
+	fetchTimeout  = 5 * time.Second
+	fetchInterval = 10 * time.Second // minimum time between fetches (OIDC-2)
+	refreshAge    = 5 * time.Minute  // age at which keys are refetched (OIDC-3)
+	refreshWait   = time.Second      // wait for a refetch if the key is known (OIDC-3)
+	maxKeyAge     = 24 * time.Hour   // age at which keys expire (OIDC-4)
+	maxWaiting    = 64               // tokens that may wait for the next fetch (OIDC-5)
 )
 
-// cache has the keys of one issuer.
-type cache struct {
+// keyCache caches the signing keys of one issuer.
+type keyCache struct {
 	fetch   func(context.Context) (*keyset.Set, error)
 	log     *slog.Logger
-	wanted  chan struct{} // has room for the one flight
-	waiting chan struct{} // has one for each token that waits for the pause to end
+	wanted  chan struct{} // asks run to fetch; capacity 1
+	waiting chan struct{} // semaphore for tokens that wait for fetchInterval to pass
 
 	mu     sync.Mutex // guards last and flight
-	last   outcome
-	flight chan struct{} // closed when the fetch under way has ended; nil without one
+	last   fetchResult
+	flight chan struct{} // closed when the current fetch ends; nil if there is none
 }
 
-// outcome has the keys of the last fetch that succeeded, and the error of the last that was tried.
-type outcome struct {
+// fetchResult holds the keys of the last successful fetch and the error of the last attempt.
+type fetchResult struct {
 	keys           *keyset.Set
 	fetched, tried time.Time
 	err            error
 }
 
-// signed says whether the issuer has signed a token, and whether a no is sure.
-func (c *cache) signed(ctx context.Context, token *jose.JSONWebSignature) (yes, sure bool) {
-	before := c.now()
-	known, patience := before.keys.Signed(token), fetchTime
-	if known && time.Since(before.fetched) <= freshFor {
+// verify reports whether the issuer signed the token, and whether a negative result is conclusive.
+func (c *keyCache) verify(ctx context.Context, token *jose.JSONWebSignature) (valid, conclusive bool) {
+	before := c.current()
+	known, timeout := before.keys.Signed(token), fetchTimeout
+	if known && time.Since(before.fetched) <= refreshAge {
 		return true, true
 	}
 	if known {
-		patience = stalePatience
-	} else if before.err == nil && !before.keys.Names(token) && !c.sitOut(ctx, time.Until(before.tried.Add(pause))) {
+		timeout = refreshWait
+	} else if before.err == nil && !before.keys.Names(token) && !c.awaitInterval(ctx, time.Until(before.tried.Add(fetchInterval))) {
 		return false, false
 	}
-	if flight := c.want(); flight != nil && (!known || before.err == nil) {
+	if flight := c.requestFetch(); flight != nil && (!known || before.err == nil) {
 		select {
 		case <-flight:
 		case <-ctx.Done():
 			return false, false
-		case <-time.After(patience):
+		case <-time.After(timeout):
 			return known, false
 		}
 	}
-	after := c.now()
+	after := c.current()
 	if after.keys != before.keys {
 		known = after.keys.Signed(token)
 	}
 	return known, after.err == nil
 }
 
-// sitOut waits for the rest of the pause if there is room (OIDC-5). It is false if ctx ends first.
-func (c *cache) sitOut(ctx context.Context, rest time.Duration) bool {
+// awaitInterval waits for d, unless too many tokens are already waiting (OIDC-5). It returns false if ctx is done first.
+func (c *keyCache) awaitInterval(ctx context.Context, d time.Duration) bool {
 	select {
 	case c.waiting <- struct{}{}:
 		defer func() { <-c.waiting }()
@@ -78,48 +78,49 @@ func (c *cache) sitOut(ctx context.Context, rest time.Duration) bool {
 		return true
 	}
 	select {
-	case <-time.After(rest):
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
 
-func (c *cache) now() outcome {
+func (c *keyCache) current() fetchResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Since(c.last.fetched) > keptFor {
+	if time.Since(c.last.fetched) > maxKeyAge {
 		c.last.keys = nil
 	}
 	return c.last
 }
 
-// want answers the flight, which it begins if the pause is over; nil during the pause.
-func (c *cache) want() <-chan struct{} {
+// requestFetch starts a fetch if necessary and returns a channel that is closed when it ends. It returns nil within
+// fetchInterval of the last attempt.
+func (c *keyCache) requestFetch() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.flight == nil && time.Since(c.last.tried) >= pause {
+	if c.flight == nil && time.Since(c.last.tried) >= fetchInterval {
 		c.flight = make(chan struct{})
 		c.wanted <- struct{}{}
 	}
 	return c.flight
 }
 
-func (c *cache) run(ctx context.Context) {
+func (c *keyCache) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.wanted:
-			bounded, cancel := context.WithTimeout(ctx, fetchTime)
-			c.land(c.fetch(bounded))
+			bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
+			c.finishFetch(c.fetch(bounded))
 			cancel()
 		}
 	}
 }
 
-func (c *cache) land(keys *keyset.Set, err error) {
-	if failed := c.now().err != nil; err != nil && !failed {
+func (c *keyCache) finishFetch(keys *keyset.Set, err error) {
+	if failed := c.current().err != nil; err != nil && !failed {
 		c.log.Warn("the keys of an issuer cannot be fetched", "error", err)
 	} else if err == nil && failed {
 		c.log.Info("the keys of an issuer can be fetched again")
@@ -133,14 +134,14 @@ func (c *cache) land(keys *keyset.Set, err error) {
 	c.flight = nil
 }
 
-func (c *cache) problem() error {
-	last := c.now()
+func (c *keyCache) problem() error {
+	last := c.current()
 	if last.err == nil {
 		return nil
 	}
-	c.want()
+	c.requestFetch()
 	if last.keys == nil {
 		return fmt.Errorf("%w (none of its tokens is accepted)", last.err)
 	}
-	return fmt.Errorf("%w (its known keys stay valid until %s)", last.err, last.fetched.Add(keptFor).UTC().Format(time.RFC3339))
+	return fmt.Errorf("%w (its known keys stay valid until %s)", last.err, last.fetched.Add(maxKeyAge).UTC().Format(time.RFC3339))
 }

@@ -74,7 +74,7 @@ func TestKnownKeysOutlastAnOutageForADay(t *testing.T) {
 			began := time.Now()
 			judges(t, s, a.token(nil), "")
 			judges(t, s, b.token(object{"iss": home + "/other"}), "")
-			if waited := time.Since(began); waited > stalePatience {
+			if waited := time.Since(began); waited > refreshWait {
 				t.Errorf("%s: waited %v", outage, waited)
 			}
 			time.Sleep(time.Minute)
@@ -105,7 +105,7 @@ func TestKeysAreFetchedOnlyForTokens(t *testing.T) {
 		idle(0)
 		judges(t, s, a.token(nil), "")
 		issuer.answer.Store(b.jwks())
-		time.Sleep(pause)
+		time.Sleep(fetchInterval)
 		judges(t, s, b.token(nil), "") // a new key counts at once
 		idle(2)
 		issuer.answer.Store(a.jwks())
@@ -130,7 +130,7 @@ func TestSomeTokensWithANewKeyWaitForThePauseToEnd(t *testing.T) { // OIDC-5
 		if judges(t, s, a.token(nil), ""); time.Since(began) != 0 {
 			t.Error("others waited too")
 		}
-		if jobs.Wait(); time.Since(began) != pause || issuer.asked.Load() != 2 {
+		if jobs.Wait(); time.Since(began) != fetchInterval || issuer.asked.Load() != 2 {
 			t.Errorf("%d fetches in %v", issuer.asked.Load(), time.Since(began))
 		}
 	})

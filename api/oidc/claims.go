@@ -13,18 +13,18 @@ import (
 
 var errUnreadable = errors.New("has claims that cannot be read, or one twice")
 
-// claims are as auth.IDToken has them.
+// claims has the form of auth.IDToken.Claims.
 type claims map[string][]string
 
-// one is empty unless the claim has exactly one value.
-func (c claims) one(name string) string {
+// single returns a claim's value, or "" unless it has exactly one.
+func (c claims) single(name string) string {
 	if len(c[name]) != 1 {
 		return ""
 	}
 	return c[name][0]
 }
 
-// flatten gives no two claims the same name. Numbers stay as they are written.
+// flatten converts a JSON payload to claims. It rejects names that could collide, and keeps numbers as they are written.
 func flatten(payload []byte) (claims, error) {
 	var top map[string]any
 	dec := json.NewDecoder(bytes.NewReader(payload))
@@ -47,7 +47,8 @@ func flatten(payload []byte) (claims, error) {
 	return c, nil
 }
 
-// add escapes the names of members as RFC 6901 does. It leaves out objects in lists, whose members would mix.
+// add adds a value, escaping member names as in RFC 6901. It skips objects inside lists, because their members would be
+// mixed.
 func (c claims) add(name string, value any) {
 	switch value := value.(type) {
 	case map[string]any:
@@ -65,15 +66,15 @@ func (c claims) add(name string, value any) {
 	}
 }
 
-// tell says what a token has of the claims that are wanted.
-func (c claims) tell(wanted map[string][]string) string {
-	var words []string
+// describe formats the token's values of the wanted claims for an error message.
+func (c claims) describe(wanted map[string][]string) string {
+	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		if c[name] == nil {
-			words = append(words, "no claim "+name)
+			parts = append(parts, "no claim "+name)
 		} else {
-			words = append(words, fmt.Sprintf("%s %.200q", name, strings.Join(c[name], ", ")))
+			parts = append(parts, fmt.Sprintf("%s %.200q", name, strings.Join(c[name], ", ")))
 		}
 	}
-	return strings.Join(words, " and ")
+	return strings.Join(parts, " and ")
 }

@@ -17,20 +17,20 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
-// maxRedeeming is how many codes are at one issuer at once (OIDC-6).
+// maxRedeeming limits concurrent code exchanges at one issuer (OIDC-6).
 const maxRedeeming = 16
 
-// codeFlow logs browsers in at the issuer of one entry, as the client that `pontoon login` is.
+// codeFlow runs the authorization code flow for one entry. It uses the same client ID as `pontoon login`.
 type codeFlow struct {
 	Entry
 	log       *slog.Logger
 	redeeming chan struct{}
 	flight    singleflight.Group
-	last      atomic.Pointer[discovered]
+	last      atomic.Pointer[cachedEndpoint]
 }
 
-// discovered has the endpoints of the last discovery that succeeded, and until when nobody asks again.
-type discovered struct {
+// cachedEndpoint holds the endpoints of the last successful discovery, and the time of the next attempt.
+type cachedEndpoint struct {
 	endpoint oauth2.Endpoint
 	until    time.Time
 }
@@ -51,10 +51,10 @@ func (s *Issuers) Redeem(ctx context.Context, t auth.Trip, code string) (string,
 		return "", err
 	}
 	granted, err := f.exchange(ctx, client, code, t.Verifier)
-	if no, ok := errors.AsType[*oauth2.RetrieveError](err); ok && no.ErrorCode != "" && no.Response.StatusCode < http.StatusInternalServerError {
-		return "", fmt.Errorf("%s refused the code of this login: %.40q %.300q", f.Name, no.ErrorCode, strings.ReplaceAll(no.ErrorDescription, code, "…"))
+	if rejection, ok := errors.AsType[*oauth2.RetrieveError](err); ok && rejection.ErrorCode != "" && rejection.Response.StatusCode < http.StatusInternalServerError {
+		return "", fmt.Errorf("%s refused the code of this login: %.40q %.300q", f.Name, rejection.ErrorCode, strings.ReplaceAll(rejection.ErrorDescription, code, "…"))
 	} else if ok {
-		err = fmt.Errorf("its token endpoint responds with %d", no.Response.StatusCode) // the body may be anything
+		err = fmt.Errorf("its token endpoint responds with %d", rejection.Response.StatusCode) // the body is untrusted
 	}
 	if err != nil {
 		f.log.WarnContext(ctx, "the code of a login cannot be redeemed", "error", err)
@@ -83,25 +83,25 @@ func (f *codeFlow) unavailable() error {
 	return fmt.Errorf("the issuer %s %w: the node's log shows why", f.Name, auth.ErrUnavailable)
 }
 
-// source has no bearer file: that is for keys alone.
+// source omits the bearer file, which is only for fetching keys.
 func (f *codeFlow) source() source { return source{issuer: f.Issuer, ca: f.CA} }
 
-// endpoint is empty while no discovery has succeeded.
+// endpoint returns the issuer's endpoints. They are empty until a discovery has succeeded.
 func (f *codeFlow) endpoint(ctx context.Context) oauth2.Endpoint {
 	found, _, _ := f.flight.Do("", func() (any, error) {
-		var known discovered
+		var known cachedEndpoint
 		if last := f.last.Load(); last != nil {
 			known = *last
 		}
 		if time.Now().Before(known.until) {
 			return known.endpoint, nil
 		}
-		// The answer is for all who wait, so it does not end with the first of them.
+		// All waiting logins share the result, so the first one's cancellation must not end the request.
 		if fresh, err := f.discover(context.WithoutCancel(ctx)); err != nil {
 			f.log.WarnContext(ctx, "the endpoints of an issuer cannot be fetched", "error", err)
-			known.until = time.Now().Add(pause)
+			known.until = time.Now().Add(fetchInterval)
 		} else {
-			known = discovered{fresh, time.Now().Add(freshFor)}
+			known = cachedEndpoint{fresh, time.Now().Add(refreshAge)}
 		}
 		f.last.Store(&known)
 		return known.endpoint, nil
@@ -110,7 +110,7 @@ func (f *codeFlow) endpoint(ctx context.Context) oauth2.Endpoint {
 }
 
 func (f *codeFlow) discover(ctx context.Context) (oauth2.Endpoint, error) {
-	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	t, err := f.source().transport()
 	if err != nil {
@@ -124,7 +124,7 @@ func (f *codeFlow) discover(ctx context.Context) (oauth2.Endpoint, error) {
 	if !t.allows(doc.Authorize) || !t.allows(doc.Token) {
 		return oauth2.Endpoint{}, fmt.Errorf("got %.200q and %.200q as authorization_endpoint and token_endpoint, expected https URLs", doc.Authorize, doc.Token)
 	}
-	style := oauth2.AuthStyleInParams // left to guess, the library would send a code twice
+	style := oauth2.AuthStyleInParams // with auto-detection, the library could send a code twice
 	if f.People.PublishedSecret != "" && !slices.Contains(doc.Methods, "client_secret_post") {
 		style = oauth2.AuthStyleInHeader
 	}
@@ -132,7 +132,7 @@ func (f *codeFlow) discover(ctx context.Context) (oauth2.Endpoint, error) {
 }
 
 func (f *codeFlow) exchange(ctx context.Context, client *oauth2.Config, code, verifier string) (*oauth2.Token, error) {
-	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	select {
 	case f.redeeming <- struct{}{}:

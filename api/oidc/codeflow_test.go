@@ -67,9 +67,9 @@ func TestABrowserGoesWithAChallengeAndItsCodeWithTheVerifier(t *testing.T) {
 	if got := sure(p.Redeem(t.Context(), someTrip(), "good")); got != want {
 		t.Errorf("the issuer got %s, expected %s", got, want)
 	}
-	for code, words := range map[string]string{"spent": `"invalid_grant" "… was used"`, "bare": "no ID token", "moved": "is unavailable", "down": "is unavailable"} {
+	for code, parts := range map[string]string{"spent": `"invalid_grant" "… was used"`, "bare": "no ID token", "moved": "is unavailable", "down": "is unavailable"} {
 		_, err := p.Redeem(t.Context(), someTrip(), code)
-		if says(t, err, words); errors.Is(err, auth.ErrUnavailable) != (words == "is unavailable") {
+		if says(t, err, parts); errors.Is(err, auth.ErrUnavailable) != (parts == "is unavailable") {
 			t.Errorf("%s: got %v", code, err)
 		}
 	}

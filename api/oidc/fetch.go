@@ -18,7 +18,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/reread"
 )
 
-// source is where and how keys are fetched.
+// source describes where and how keys are fetched.
 type source struct{ issuer, jwks, ca, bearerFile string }
 
 func (s source) fetch(ctx context.Context) (*keyset.Set, error) {
@@ -26,7 +26,7 @@ func (s source) fetch(ctx context.Context) (*keyset.Set, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer t.next.CloseIdleConnections() // and ends a dial that hangs
+	defer t.next.CloseIdleConnections() // also ends a hanging dial
 	at := s.jwks
 	if at == "" {
 		doc, err := s.discover(ctx, t)
@@ -46,8 +46,8 @@ func (s source) fetch(ctx context.Context) (*keyset.Set, error) {
 	return keys, nil
 }
 
-// document is what an issuer says of itself (OpenID Connect Discovery, section 3).
-type document struct {
+// discoveryDocument is an issuer's metadata (OpenID Connect Discovery, section 3).
+type discoveryDocument struct {
 	Issuer    string   `json:"issuer"`
 	Keys      string   `json:"jwks_uri"`
 	Authorize string   `json:"authorization_endpoint"`
@@ -55,7 +55,7 @@ type document struct {
 	Methods   []string `json:"token_endpoint_auth_methods_supported"`
 }
 
-func (s source) discover(ctx context.Context, t *transport) (doc document, _ error) {
+func (s source) discover(ctx context.Context, t *transport) (doc discoveryDocument, _ error) {
 	const maxURL = 2048
 	at := strings.TrimSuffix(s.issuer, "/") + "/.well-known/openid-configuration"
 	switch body, err := t.get(ctx, at); {
@@ -69,30 +69,31 @@ func (s source) discover(ctx context.Context, t *transport) (doc document, _ err
 	return doc, nil
 }
 
-// transport judges each request, so redirects too.
+// transport checks the URL of every request, including redirects.
 type transport struct {
-	// home is the URL that the operator named.
-	home   *url.URL
-	bearer string
-	next   *http.Transport
+	// configured is the URL from the configuration.
+	configured *url.URL
+	bearer     string
+	next       *http.Transport
 }
 
-// transport reads the files anew: Kubernetes replaces them. Its errors begin with their key.
+// transport returns a new transport. It rereads the files, because Kubernetes rotates them. Its errors start with the
+// setting's key.
 func (s source) transport() (*transport, error) {
-	home, err := url.Parse(cmp.Or(s.jwks, s.issuer))
+	configured, err := url.Parse(cmp.Or(s.jwks, s.issuer))
 	if err != nil {
 		return nil, fmt.Errorf("issuer: %w", err)
 	}
-	trust := &tls.Config{MinVersion: tls.VersionTLS12}
-	t := &transport{home: home, next: &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, TLSHandshakeTimeout: fetchTime, MaxResponseHeaderBytes: 64 << 10,
+	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12}
+	t := &transport{configured: configured, next: &http.Transport{
+		Proxy: http.ProxyFromEnvironment, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: fetchTimeout, MaxResponseHeaderBytes: 64 << 10,
 	}}
 	if s.ca != "" {
 		pem, err := reread.Text(s.ca)
 		if err != nil {
 			return nil, fmt.Errorf("ca: %w", err)
 		}
-		if trust.RootCAs, err = reread.Authorities(pem); err != nil {
+		if tlsConfig.RootCAs, err = reread.Authorities(pem); err != nil {
 			return nil, fmt.Errorf("ca: %s %w", s.ca, err)
 		}
 	}
@@ -105,10 +106,11 @@ func (s source) transport() (*transport, error) {
 	return t, nil
 }
 
-// allows takes plain HTTP only on loopback, and only where the operator named that.
+// allows reports whether address may be requested. Plain HTTP is allowed only on loopback, and only if the configured URL
+// uses it.
 func (t *transport) allows(address string) bool {
 	u, err := url.Parse(address)
-	return err == nil && private(address) && (u.Scheme != "http" || t.home.Scheme == "http")
+	return err == nil && isSecureURL(address) && (u.Scheme != "http" || t.configured.Scheme == "http")
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -116,7 +118,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !t.allows(r.URL.String()) {
 		return nil, errors.New("expected https")
 	}
-	if t.bearer != "" && origin(r.URL) == origin(t.home) {
+	if t.bearer != "" && origin(r.URL) == origin(t.configured) {
 		r = r.Clone(r.Context())
 		r.Header.Set("Authorization", "Bearer "+t.bearer)
 	}

@@ -40,16 +40,16 @@ func redirecting(to string) http.HandlerFunc {
 	return http.RedirectHandler(to, http.StatusFound).ServeHTTP
 }
 
-func fetches(t *testing.T, s source, words string) {
+func fetches(t *testing.T, s source, parts string) {
 	t.Helper()
 	_, err := s.fetch(t.Context())
-	says(t, err, words)
+	says(t, err, parts)
 }
 
 func TestAnIssuerThatLiesGivesNoKeys(t *testing.T) {
 	plain := httptest.NewServer(answering(a.jwks()))
 	defer plain.Close()
-	for words, keys := range map[string]http.HandlerFunc{
+	for parts, keys := range map[string]http.HandlerFunc{
 		"":                  answering(strings.Replace(a.jwks(), "[", `[{"kty":"AKP"},null,7,{"kty":"RSA"},`, 1)),
 		"is no key set":     answering("<html>"),
 		"for signatures":    answering(strings.Replace(a.jwks(), "[{", `[{"use":"enc",`, 1)),
@@ -60,7 +60,7 @@ func TestAnIssuerThatLiesGivesNoKeys(t *testing.T) {
 		"10 redirects":      redirecting("/keys"),
 	} {
 		_, s := serve(t, keys)
-		fetches(t, s, words)
+		fetches(t, s, parts)
 	}
 	_, s := serve(t, answering("\ufeff"+a.jwks())) // as a file in a bucket may be
 	fetches(t, s, "")

@@ -1,15 +1,24 @@
-// Package oidc proves the ID tokens of the issuers in auth.oidc, and fetches them for browsers.
+// Package oidc verifies ID tokens from the issuers in auth.oidc, and obtains them for browser logins.
 //
-//	OIDC-1  A token counts for exactly one entry, by its iss and aud. Nothing in it says where keys come from.
-//	OIDC-2  An issuer is not asked for keys before a token needs them, and then by one fetch at a time, with 10 s between two.
-//	OIDC-3  Keys older than 5 minutes are fetched again. A token with such a key waits a second for that, unless the last try failed.
-//	OIDC-4  Keys count for 24 hours after they were fetched. An answer without a usable key does not replace them.
-//	OIDC-5  A token that names an unknown key waits for the next fetch, since the issuer may have just begun to use it. Strangers can
-//	    send such tokens too, so only 64 wait out the 10 s, and the others are judged by the known keys.
-//	OIDC-6  Strangers can begin logins too, so an issuer's endpoints are kept as its keys are, and 16 codes are there at once at most.
-//	    A code goes to the token endpoint alone, never after a redirect.
+// # Guarantees
 //
-// It logs nobody out at an issuer, and does not learn that a token was revoked there.
+//   - OIDC-1: A token matches exactly one entry, by its iss and aud claims. Its content never determines where keys are
+//     fetched from.
+//   - OIDC-2: Keys are not fetched until a token needs them. An issuer gets one fetch at a time, at least 10 seconds
+//     apart.
+//   - OIDC-3: Keys older than 5 minutes are refetched. A token with such a key waits up to a second for that, unless the
+//     last fetch failed.
+//   - OIDC-4: Keys are valid for 24 hours after they were fetched. A response without a usable key does not replace them.
+//   - OIDC-5: A token with an unknown key ID waits for the next fetch, because the issuer may have just rotated its keys.
+//     Anyone can send such tokens, so at most 64 wait out the 10 seconds, and the rest are checked against the known
+//     keys.
+//   - OIDC-6: Anyone can start a login, so an issuer's endpoints are cached like its keys, and at most 16 codes are
+//     exchanged at once. A code is sent only to the token endpoint, and redirects are not followed.
+//
+// # Non-guarantees
+//
+//   - The package does not log users out at the issuer.
+//   - It does not detect that the issuer has revoked a token.
 package oidc
 
 import (
@@ -29,30 +38,31 @@ import (
 	"github.com/pontoon-registry/pontoon/api/reread"
 )
 
-// Issuers is auth.Issuers and auth.CodeFlow. Safe for concurrent use. Keys are fetched only while Run runs.
+// Issuers implements auth.Issuers and auth.CodeFlow. It is safe for concurrent use. Keys are fetched only while Run is
+// running.
 type Issuers struct {
 	entries   []*entry
-	caches    map[source]*cache
+	caches    map[source]*keyCache
 	providers []auth.Provider
 	flows     map[string]*codeFlow
 }
 
-// entry has its keys in a file or in a cache.
+// entry is an Entry with its keys, which come from either file or cache.
 type entry struct {
 	Entry
 	profile profile
 	file    *reread.File[*keyset.Set]
-	cache   *cache
+	cache   *keyCache
 }
 
-// Load checks the config and reads the files that it names. It asks no issuer.
+// Load validates c and reads the files that it names. It contacts no issuer.
 func Load(c Config, log *slog.Logger) (*Issuers, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Issuers{caches: map[source]*cache{}, flows: map[string]*codeFlow{}}
-	for i, said := range c {
-		e := &entry{Entry: said.Settled()}
+	s := &Issuers{caches: map[source]*keyCache{}, flows: map[string]*codeFlow{}}
+	for i, configured := range c {
+		e := &entry{Entry: configured.Settled()}
 		if err := s.findKeys(e, log.With("issuer", e.Name)); err != nil {
 			return nil, fmt.Errorf("auth.oidc.%d.%w", i, err)
 		}
@@ -74,14 +84,14 @@ func (s *Issuers) findKeys(e *entry, log *slog.Logger) (err error) {
 	}
 	from := source{e.Issuer, e.JWKS, e.CA, e.BearerFile}
 	if s.caches[from] == nil {
-		s.caches[from] = &cache{fetch: from.fetch, log: log, wanted: make(chan struct{}, 1), waiting: make(chan struct{}, maxWaiting)}
+		s.caches[from] = &keyCache{fetch: from.fetch, log: log, wanted: make(chan struct{}, 1), waiting: make(chan struct{}, maxWaiting)}
 	}
 	e.cache = s.caches[from]
 	_, err = from.transport()
 	return err
 }
 
-// Run fetches keys when they are wanted, until ctx ends. It has no timer. Its error is nil.
+// Run fetches keys on demand until ctx is done. It does not poll, and always returns nil.
 func (s *Issuers) Run(ctx context.Context) error {
 	var all sync.WaitGroup
 	for _, c := range s.caches {
@@ -93,11 +103,11 @@ func (s *Issuers) Run(ctx context.Context) error {
 
 // Verify implements auth.Issuers.
 func (s *Issuers) Verify(ctx context.Context, token string) (*auth.IDToken, error) {
-	proven, err := s.verify(ctx, token)
+	idToken, err := s.verify(ctx, token)
 	if err != nil {
 		return nil, fmt.Errorf("the ID token %w", err)
 	}
-	return proven, nil
+	return idToken, nil
 }
 
 func (s *Issuers) verify(ctx context.Context, token string) (*auth.IDToken, error) {
@@ -105,38 +115,38 @@ func (s *Issuers) verify(ctx context.Context, token string) (*auth.IDToken, erro
 	if err != nil {
 		return nil, err
 	}
-	var said jwt.Claims
+	var unverified jwt.Claims
 	payload := signed.UnsafePayloadWithoutVerification()
-	if json.Unmarshal(payload, &said) != nil {
+	if json.Unmarshal(payload, &unverified) != nil {
 		return nil, errUnreadable
 	}
-	e, err := s.entryOf(said)
+	e, err := s.entryOf(unverified)
 	if err != nil {
 		return nil, err
 	}
-	if err := checkTimes(said); err != nil {
+	if err := checkTimes(unverified); err != nil {
 		return nil, err
 	}
-	if err := e.prove(ctx, signed); err != nil {
+	if err := e.verifySignature(ctx, signed); err != nil {
 		return nil, err
 	}
-	proven := &auth.IDToken{Issuer: e.Name, Expires: said.Expiry.Time(), Lifetime: e.Lifetime}
-	if proven.Claims, err = flatten(payload); err == nil && e.People != nil {
-		proven.Person, err = e.person(proven.Claims)
+	idToken := &auth.IDToken{Issuer: e.Name, Expires: unverified.Expiry.Time(), Lifetime: e.Lifetime}
+	if idToken.Claims, err = flatten(payload); err == nil && e.People != nil {
+		idToken.Person, err = e.person(idToken.Claims)
 		for _, former := range e.People.FormerIssuers {
-			proven.FormerIDs = append(proven.FormerIDs, claims(proven.Claims).idAt(former))
+			idToken.FormerIDs = append(idToken.FormerIDs, claims(idToken.Claims).idAt(former))
 		}
 	}
-	return proven, err
+	return idToken, err
 }
 
-// entryOf keeps OIDC-1.
-func (s *Issuers) entryOf(said jwt.Claims) (found *entry, _ error) {
+// entryOf returns the only entry that matches the token's issuer and audience (OIDC-1).
+func (s *Issuers) entryOf(unverified jwt.Claims) (found *entry, _ error) {
 	var audiences []string
 	for _, e := range s.entries {
 		switch {
-		case e.Issuer != said.Issuer:
-		case !said.Audience.Contains(e.Audience):
+		case e.Issuer != unverified.Issuer:
+		case !unverified.Audience.Contains(e.Audience):
 			audiences = append(audiences, e.Audience)
 		case found != nil:
 			return nil, fmt.Errorf("has the audiences of both %s and %s: ask for a token with one", found.Name, e.Name)
@@ -148,32 +158,32 @@ func (s *Issuers) entryOf(said jwt.Claims) (found *entry, _ error) {
 	case found != nil:
 		return found, nil
 	case audiences != nil:
-		return nil, fmt.Errorf("has the audience %.100q, expected one of %q", said.Audience[:min(len(said.Audience), 3)], audiences)
+		return nil, fmt.Errorf("has the audience %.100q, expected one of %q", unverified.Audience[:min(len(unverified.Audience), 3)], audiences)
 	}
-	return nil, fmt.Errorf("has the issuer %.200q, which is not in auth.oidc", said.Issuer)
+	return nil, fmt.Errorf("has the issuer %.200q, which is not in auth.oidc", unverified.Issuer)
 }
 
-func checkTimes(said jwt.Claims) error {
+func checkTimes(unverified jwt.Claims) error {
 	switch {
-	case said.Expiry == nil:
+	case unverified.Expiry == nil:
 		return errors.New("has no exp, so it would never expire")
-	case time.Since(said.Expiry.Time()) > auth.Leeway:
-		return fmt.Errorf("expired at %s: `pontoon login` exchanges a fresh token for a longer-lived secret", said.Expiry.Time().UTC().Format(time.RFC3339))
-	case max(time.Until(said.NotBefore.Time()), time.Until(said.IssuedAt.Time())) > auth.Leeway:
+	case time.Since(unverified.Expiry.Time()) > auth.Leeway:
+		return fmt.Errorf("expired at %s: `pontoon login` exchanges a fresh token for a longer-lived secret", unverified.Expiry.Time().UTC().Format(time.RFC3339))
+	case max(time.Until(unverified.NotBefore.Time()), time.Until(unverified.IssuedAt.Time())) > auth.Leeway:
 		return errors.New("is not valid yet: compare the clocks of the registry and the issuer")
 	}
 	return nil
 }
 
-func (e *entry) prove(ctx context.Context, token *jose.JSONWebSignature) error {
-	signed, sure := e.file.Value().Signed(token), true
+func (e *entry) verifySignature(ctx context.Context, token *jose.JSONWebSignature) error {
+	signed, conclusive := e.file.Value().Signed(token), true
 	if e.cache != nil {
-		signed, sure = e.cache.signed(ctx, token)
+		signed, conclusive = e.cache.verify(ctx, token)
 	}
 	switch {
 	case signed:
 		return nil
-	case sure:
+	case conclusive:
 		return fmt.Errorf("is signed by no key of the issuer %s", e.Name)
 	}
 	return fmt.Errorf("needs a key of the issuer %s, which %w: `pontoon status` shows why", e.Name, auth.ErrUnavailable)
@@ -200,10 +210,10 @@ func (s *Issuers) CheckTrust(issuer string, claims map[string][]string) error {
 // Providers implements auth.Issuers.
 func (s *Issuers) Providers() []auth.Provider { return s.providers }
 
-// Try fetches the keys of all entries at once, and joins the failures, each with its entry's name.
-// It is for an operator's question: it knows no pause, keeps no key, and needs no Run.
+// Try fetches the keys of all entries concurrently and returns the joined errors, each with its entry's name. It is a
+// diagnostic for operators: it ignores the fetch interval, caches nothing, and does not need Run.
 func (s *Issuers) Try(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	var all sync.WaitGroup
 	errs := make([]error, len(s.entries))
@@ -220,8 +230,9 @@ func (s *Issuers) Try(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Problems has for each entry why its keys could not be fetched or read the last time, or nil. They are for operators.
-// It waits for no issuer, but has one that failed asked again (OIDC-2), so that an alarm ends without a login.
+// Problems returns, for each entry, the error of the last attempt to fetch or read its keys, or nil. The errors are meant
+// for operators. It does not block, but triggers a new fetch from a failed issuer (OIDC-2), so that an alert resolves
+// without a login.
 func (s *Issuers) Problems() map[string]error {
 	problems := map[string]error{}
 	for _, e := range s.entries {

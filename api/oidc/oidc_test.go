@@ -77,18 +77,18 @@ func running(t *testing.T, c ...Entry) *Issuers {
 }
 
 // says demands an error with these words; without any, none.
-func says(t *testing.T, err error, words string) {
+func says(t *testing.T, err error, parts string) {
 	t.Helper()
-	if (err == nil) != (words == "") || err != nil && !strings.Contains(err.Error(), words) {
-		t.Errorf("got %v, want %q", err, words)
+	if (err == nil) != (parts == "") || err != nil && !strings.Contains(err.Error(), parts) {
+		t.Errorf("got %v, want %q", err, parts)
 	}
 }
 
-func judges(t *testing.T, s *Issuers, token, words string) *auth.IDToken {
+func judges(t *testing.T, s *Issuers, token, parts string) *auth.IDToken {
 	t.Helper()
-	proven, err := s.Verify(t.Context(), token)
-	says(t, err, words)
-	return proven
+	idToken, err := s.Verify(t.Context(), token)
+	says(t, err, parts)
+	return idToken
 }
 
 const a, b key = "a", "b"
@@ -159,10 +159,10 @@ func TestNobodyChoosesAnothersName(t *testing.T) {
 	} {
 		ann := object{"email": "ann@example.com", "email_verified": true, "groups": []string{"staff"}}
 		maps.Copy(ann, c.changes)
-		proven, err := s.Verify(t.Context(), a.token(ann))
+		idToken, err := s.Verify(t.Context(), a.token(ann))
 		got := fmt.Sprint(err)
 		if err == nil {
-			got = fmt.Sprint(proven.Person)
+			got = fmt.Sprint(idToken.Person)
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%v: got %s, want %s", c.changes, got, c.want)

@@ -12,32 +12,35 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// People says who may log in at an issuer, and what they are called.
+// People configures which users may log in through an issuer, and how they are named.
 type People struct {
-	// Allow is what a token must have, as for policy.MatchesClaims. Required.
+	// Allow lists the claims that a token must match, as for policy.MatchesClaims. It is required.
 	Allow map[string][]string
-	// UsernameClaim is by default email, which must be verified. Any other gives the name VALUE@ENTRY.
+	// UsernameClaim is the claim that names the user. The default is email, which must be verified. Any other claim gives
+	// the name VALUE@ENTRY.
 	UsernameClaim string
-	// GroupsClaim is by default groups. GroupPrefix goes before each.
+	// GroupsClaim is the claim that lists groups; the default is groups. GroupPrefix is prepended to each group.
 	GroupsClaim, GroupPrefix string
-	// Scopes are what clients ask for, besides openid. Default: email and profile.
+	// Scopes lists the scopes that clients request besides openid. The default is email and profile.
 	Scopes []string
-	// FormerIssuers are the URLs that this very provider had. The same sub is the same person at all of them; their tokens do not count.
+	// FormerIssuers lists earlier URLs of the same provider. A sub identifies the same person under all of them, but
+	// tokens with those issuers are not accepted.
 	FormerIssuers []string
-	// PublishedSecret is the client's secret. Anybody can read it.
+	// PublishedSecret is the client secret. It is served to unauthenticated clients.
 	PublishedSecret string
 }
 
 const email = "email"
 
 var (
-	// address has a dot in its domain, which the ENTRY of VALUE@ENTRY has not: neither can pass for the other.
-	address  = regexp.MustCompile(`^[^@]+@[^@]+\.[^@]+$`)
-	atDomain = regexp.MustCompile(`@[^*]+$`)
-	inGroup  = regexp.MustCompile(`^[^*/]+(/|$)`)
+	// emailPattern requires a dot in the domain. The ENTRY in VALUE@ENTRY has none, so the two kinds of name cannot
+	// collide.
+	emailPattern = regexp.MustCompile(`^[^@]+@[^@]+\.[^@]+$`)
+	atDomain     = regexp.MustCompile(`@[^*]+$`)
+	inGroup      = regexp.MustCompile(`^[^*/]+(/|$)`)
 )
 
-func (p People) settled() *People {
+func (p People) withDefaults() *People {
 	p.UsernameClaim, p.GroupsClaim = cmp.Or(p.UsernameClaim, email), cmp.Or(p.GroupsClaim, "groups")
 	if len(p.Scopes) == 0 {
 		p.Scopes = []string{email, "profile"}
@@ -49,13 +52,13 @@ func (p People) settled() *People {
 }
 
 func (e Entry) checkPeople() error {
-	ours := pin{"sub": literal, "hd": literal, email: atDomain, "groups": inGroup, "groups_direct": inGroup}
+	ownUsers := claimRequirement{"sub": literal, "hd": literal, email: atDomain, "groups": inGroup, "groups_direct": inGroup}
 	switch p := e.People; {
 	case p == nil:
 		return nil
 	case len(p.Allow) == 0:
 		return errors.New(`people.allow: is missing: say who may log in, such as {groups: [staff]}, or {sub: "*"} for all whom your own issuer knows`)
-	case recognise(e.Issuer) != "" && !ours.met(p.Allow):
+	case detectProfile(e.Issuer) != "" && !ownUsers.isMetBy(p.Allow):
 		return errors.New("people.allow: anybody can have an account at this issuer: expected hd, sub, groups or groups_direct without *, or email with a whole domain")
 	case p.UsernameClaim != email && strings.Contains(e.Name, "."):
 		return fmt.Errorf("name: users would be called VALUE@%s, which looks like somebody's e-mail address: choose a name without a dot", e.Name)
@@ -68,27 +71,27 @@ func (e Entry) checkPeople() error {
 	return nil
 }
 
-// person answers whose a proven token is.
+// person checks a verified token against People and returns its owner.
 func (e Entry) person(c claims) (*auth.Person, error) {
 	p := e.People
 	switch {
-	case (len(c["aud"]) > 1 || c["azp"] != nil) && c.one("azp") != e.Audience: // OpenID Connect Core, section 3.1.3.7
+	case (len(c["aud"]) > 1 || c["azp"] != nil) && c.single("azp") != e.Audience: // OpenID Connect Core, section 3.1.3.7
 		return nil, fmt.Errorf("was issued to another client: expected %q as its azp", e.Audience)
-	case c.one("sub") == "":
+	case c.single("sub") == "":
 		return nil, errors.New("has no sub")
-	case c[p.GroupsClaim] == nil && (c["_claim_names/"+p.GroupsClaim] != nil || p.GroupsClaim == "groups" && c.one("hasgroups") == "true"):
+	case c[p.GroupsClaim] == nil && (c["_claim_names/"+p.GroupsClaim] != nil || p.GroupsClaim == "groups" && c.single("hasgroups") == "true"):
 		return nil, errors.New("has a pointer in place of its groups (Azure's overage, above 200 groups): have the issuer send only those assigned to the application")
-	case p.usesEmail() && (c.one("email_verified") != "true" || !address.MatchString(c.one(email))):
+	case p.usesEmail() && (c.single("email_verified") != "true" || !emailPattern.MatchString(c.single(email))):
 		return nil, errors.New("has no verified e-mail address (email, email_verified): verify it at the issuer, or have people.usernameclaim and people.allow name other claims")
 	case e.Profile == "google" && p.usesEmail() && !googleManagesEmail(c):
 		return nil, fmt.Errorf("is of a personal Google account (it has no hd claim), which does not prove that its owner still has the address %.100q: "+
-			"log in with a Google Workspace account", c.one(email))
+			"log in with a Google Workspace account", c.single(email))
 	case !policy.MatchesClaims(p.Allow, c):
-		return nil, fmt.Errorf("is valid, but people.allow of %s does not admit its owner: %.100q has %s", e.Name, c.one(p.UsernameClaim), c.tell(p.Allow))
-	case c.one(p.UsernameClaim) == "":
+		return nil, fmt.Errorf("is valid, but people.allow of %s does not admit its owner: %.100q has %s", e.Name, c.single(p.UsernameClaim), c.describe(p.Allow))
+	case c.single(p.UsernameClaim) == "":
 		return nil, fmt.Errorf("has no single %s, which people.usernameclaim names: people.scopes may lack its scope", p.UsernameClaim)
 	}
-	person := &auth.Person{Name: c.one(p.UsernameClaim), ID: c.idAt(e.Issuer)}
+	person := &auth.Person{Name: c.single(p.UsernameClaim), ID: c.idAt(e.Issuer)}
 	if p.UsernameClaim != email {
 		person.Name += "@" + e.Name
 	}
@@ -109,9 +112,9 @@ func (p People) usesEmail() bool {
 // an address of any domain, and keeps email_verified after its owner has lost the mailbox. See
 // https://developers.google.com/identity/gsi/web/guides/verify-google-id-token.
 func googleManagesEmail(c claims) bool {
-	_, domain, _ := strings.Cut(strings.ToLower(c.one(email)), "@")
-	return c.one("hd") != "" || domain == "gmail.com" || domain == "googlemail.com"
+	_, domain, _ := strings.Cut(strings.ToLower(c.single(email)), "@")
+	return c.single("hd") != "" || domain == "gmail.com" || domain == "googlemail.com"
 }
 
-// idAt has the issuer in it, since another one may give the same sub to somebody else.
-func (c claims) idAt(issuer string) string { return issuer + "#" + c.one("sub") }
+// idAt returns the person's ID. It includes the issuer, because different issuers may use the same sub.
+func (c claims) idAt(issuer string) string { return issuer + "#" + c.single("sub") }
