@@ -35,7 +35,9 @@ func fits(o *metav1.AcmeOrder, c Config) bool {
 func lifetime(c *x509.Certificate) time.Duration { return c.NotAfter.Sub(c.NotBefore) }
 
 // old says whether a third of the lifetime is left, or less.
-func old(c *x509.Certificate, now time.Time) bool { return c.NotAfter.Sub(now) <= lifetime(c)/3 }
+func old(c *x509.Certificate, now time.Time) bool {
+	return c.NotAfter.Sub(now) <= lifetime(c)/3
+}
 
 func (s standing) possible() bool {
 	return s.system.GetVersion() >= meta.NeededVersion(&metav1.Command{Kind: &metav1.Command_PutAcme{}})

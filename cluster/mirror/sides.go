@@ -47,7 +47,9 @@ type there struct {
 	client *remote.Client
 }
 
-func (t there) catalog(ctx context.Context) iter.Seq2[string, error] { return t.client.Catalog(ctx) }
+func (t there) catalog(ctx context.Context) iter.Seq2[string, error] {
+	return t.client.Catalog(ctx)
+}
 
 func (t there) tags(ctx context.Context, repository string) iter.Seq2[string, error] {
 	return t.client.References(ctx, repository)

@@ -102,7 +102,9 @@ func (c *courier) plan(v *meta.View, e *errand) error {
 		return err
 	}
 	var witness *metav1.Notice
-	c.locked(func() { e.at, e.walk, witness = c.at, proto.CloneOf(c.progress.GetCatchUp()), c.progress.GetAccepted() })
+	c.locked(func() {
+		e.at, e.walk, witness = c.at, proto.CloneOf(c.progress.GetCatchUp()), c.progress.GetAccepted()
+	})
 	if row.GetAgain() > 0 {
 		err = c.planAgain(v, e)
 	}

@@ -49,7 +49,9 @@ type world struct {
 	envelope *metav1.Envelope
 }
 
-func inWorld(t *testing.T, test func(*world)) { inWorldOfVersion(t, meta.NewestVersion, test) }
+func inWorld(t *testing.T, test func(*world)) {
+	inWorldOfVersion(t, meta.NewestVersion, test)
+}
 
 func inWorldOfVersion(t *testing.T, version uint32, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
