@@ -1,13 +1,25 @@
-// Package acme gets the certificate that clients see from an authority (RFC 8555), by the challenge TLS-ALPN-01 (RFC 8737).
-// The leader orders, and every node serves. Keys, certificate and pending challenges are one sealed row of the ledger.
+// Package acme obtains the registry's public TLS certificate from an ACME CA (RFC 8555), using the TLS-ALPN-01 challenge
+// (RFC 8737).
 //
-//	ACME-1  A challenge is in the ledger before the authority is asked to try it, so any node answers it.
-//	ACME-2  An attempt, and the wait after it, are in the ledger before it begins: no restart or election brings the next one forward.
-//	ACME-3  An order and its key are in the ledger before it is finalized: the next leader finishes it and makes no second one.
-//	ACME-4  A node serves what its own state has, without a quorum and without the authority. It syncs that first.
-//	ACME-5  A restored cluster, which may be a drill, asks nothing for an hour unless its operator says so.
+// The leader places the orders, and every node serves the certificate. The keys, the certificate and the pending
+// challenges are stored encrypted in one row of the metadata store.
 //
-// It knows no other challenge, and so no wildcards. It revokes nothing, and does not notice a revocation.
+// # Guarantees
+//
+//   - ACME-1: A challenge is committed before the CA is asked to validate it, so any node can respond to it.
+//   - ACME-2: An attempt and the delay after it are committed before the attempt starts, so no restart or election
+//     shortens the delay.
+//   - ACME-3: An order and its key are committed before the order is finalized, so the next leader completes it and
+//     places no second order.
+//   - ACME-4: A node serves the certificate in its local state without a quorum and without the CA. It first syncs that
+//     state to disk.
+//   - ACME-5: A restored cluster, which may be a recovery test, does not contact the CA for an hour unless the operator
+//     requests a renewal.
+//
+// # Non-guarantees
+//
+//   - Other challenge types, and therefore wildcard certificates, are not supported.
+//   - The package neither revokes certificates nor detects a revocation.
 package acme
 
 import (
@@ -29,25 +41,26 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// lookEvery is how often a node looks at its own state.
-const lookEvery = 5 * time.Second
+// pollInterval is how often a node reads the ACME row from its local state.
+const pollInterval = 5 * time.Second
 
-// Sealer keeps what the ledger holds from whoever lacks the cluster's secret.
+// Sealer encrypts and decrypts stored secrets with the cluster secret.
 type Sealer interface {
 	Seal(purpose string, plain []byte) ([]byte, error)
-	// Unseal says stale when another secret seals by now.
+	// Unseal reports stale if the data was encrypted with a secret other than the current one.
 	Unseal(purpose string, sealed []byte) (plain []byte, stale bool, err error)
 }
 
-// Config says what is ordered, and where. All is required unless it says otherwise.
+// Config specifies the certificate to order and the CA. Fields are required unless noted otherwise.
 type Config struct {
-	// Directory is the authority's URL. Email is the contact of a new account, or empty.
+	// Directory is the CA's directory URL. Email is the optional contact address for a new account.
 	Directory, Email string
-	// Hosts are DNS names in lower case. Without any nothing is ordered, and what was stays sealed with the current secret.
+	// Hosts lists lowercase DNS names. If it is empty, nothing is ordered, but stored keys are still re-encrypted after a
+	// secret rotation.
 	Hosts []string
-	// Roots answers whom the directory's own certificate must be from; nil is the system's.
+	// Roots returns the root certificates that verify the CA's HTTPS server. A nil pool means the system roots.
 	Roots func() *x509.CertPool
-	// KeyID and HMACKey bind a new account to an external one; without KeyID none is bound.
+	// KeyID and HMACKey are the optional external account binding for a new account. It is used only if KeyID is set.
 	KeyID   string
 	HMACKey func() ([]byte, error)
 
@@ -56,44 +69,45 @@ type Config struct {
 	Log    *slog.Logger
 }
 
-// Keeper is one node's part. Safe for concurrent use.
+// Keeper serves the certificate on one node, and orders it while the node is the leader. It is safe for concurrent use.
 type Keeper struct {
 	cfg    Config
 	now    func() time.Time
 	served atomic.Pointer[tls.Certificate]
-	// synced is a revision of the row that a crash does not take from this node.
+	// synced is the newest revision of the row that is known to be durable on this node.
 	synced atomic.Uint64
 
-	mu   sync.Mutex // guards last, and who writes served
-	last standing
+	mu   sync.Mutex // guards last, and serializes writes to served
+	last state
 }
 
-// Open takes the certificate that this node's state has (ACME-4). It asks nobody, and there is nothing to close.
+// Open returns a Keeper with the certificate from the local state (ACME-4). It makes no network calls, and there is
+// nothing to close.
 func Open(ctx context.Context, c Config) *Keeper {
 	k := &Keeper{cfg: c, now: time.Now}
-	_, _ = k.look(ctx, meta.Read{Local: true}) // a new node has no state yet
+	_, _ = k.load(ctx, meta.Read{Local: true}) // a new node has no state yet
 	return k
 }
 
-// On says whether certificates are ordered.
+// On reports whether certificates are ordered.
 func (k *Keeper) On() bool { return len(k.cfg.Hosts) > 0 }
 
-// Run follows the ledger until ctx ends.
+// Run reloads the certificate from the local state periodically, until ctx is done.
 func (k *Keeper) Run(ctx context.Context) error {
-	for k.On() && pace.Wait(ctx, lookEvery) {
-		_, _ = k.look(ctx, meta.Read{Local: true}) // what it has served stays
+	for k.On() && pace.Wait(ctx, pollInterval) {
+		_, _ = k.load(ctx, meta.Read{Local: true}) // after an error, the previous certificate stays in use
 	}
 	return nil
 }
 
-// Certificate answers the one to serve, with its Leaf; nil before the first.
+// Certificate returns the certificate to serve, with Leaf set, or nil if none has been issued yet.
 func (k *Keeper) Certificate() *tls.Certificate { return k.served.Load() }
 
-// Challenge answers the certificate that proves control of a host, while an order waits for that (ACME-1).
+// Challenge returns the TLS-ALPN-01 certificate for host, or an error if no challenge is pending for it (ACME-1).
 func (k *Keeper) Challenge(ctx context.Context, host string) (*tls.Certificate, error) {
 	host = strings.ToLower(host)
-	for _, read := range []meta.Read{{}, {Local: true}} { // without a leader, what this node has is better than nothing
-		s, err := k.look(ctx, read)
+	for _, read := range []meta.Read{{}, {Local: true}} { // without a leader, fall back to the local state
+		s, err := k.load(ctx, read)
 		if token := s.keys.GetPending().GetTokens()[host]; err == nil && token != "" {
 			key, err := parseKey(s.keys.GetAccountKey())
 			if err != nil {
@@ -106,14 +120,14 @@ func (k *Keeper) Challenge(ctx context.Context, host string) (*tls.Certificate, 
 	return nil, errors.New("no ACME challenge is pending for that name")
 }
 
-// Check answers what an operator should know: a certificate is lacking, or its renewal has failed or is late.
+// Check is a health check. It returns an error if the certificate is missing, or its renewal has failed or is overdue.
 func (k *Keeper) Check(ctx context.Context) error {
 	if !k.On() {
 		return nil
 	}
-	s, err := k.look(ctx, meta.Read{Local: true})
+	s, err := k.load(ctx, meta.Read{Local: true})
 	if err != nil {
-		return nil // other checks tell of a node without a state
+		return nil // other health checks report an unreadable state
 	}
 	if err := s.problem(k.cfg, k.now()); err != nil {
 		return fmt.Errorf("http.tls.letsencrypt: %w", err)
@@ -121,13 +135,14 @@ func (k *Keeper) Check(ctx context.Context) error {
 	return nil
 }
 
-// look reads the row, and serves its certificate from now on.
-func (k *Keeper) look(ctx context.Context, read meta.Read) (s standing, err error) {
+// load reads the ACME row and starts serving its certificate.
+func (k *Keeper) load(ctx context.Context, read meta.Read) (s state, err error) {
 	err = k.cfg.Ledger.View(ctx, read, func(v *meta.View) (err error) {
 		if s.system, err = v.System(); err == nil {
 			s.row, err = v.Acme()
 		}
-		// ACME-4. A disk that fails is told of elsewhere, and is no reason not to serve.
+		// Make the certificate durable before serving it (ACME-4). A disk error is reported elsewhere and must not
+		// prevent serving.
 		if revision := s.row.GetRevision(); revision > k.synced.Load() && v.Sync() == nil {
 			k.synced.Store(revision)
 		}
@@ -138,10 +153,10 @@ func (k *Keeper) look(ctx context.Context, read meta.Read) (s standing, err erro
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.last.closed == nil && bytes.Equal(s.row.GetSealed(), k.last.row.GetSealed()) {
-		s.opened = k.last.opened // also if its secret is gone since: the leader seals it anew
+	if k.last.unsealErr == nil && bytes.Equal(s.row.GetSealed(), k.last.row.GetSealed()) {
+		s.secrets = k.last.secrets // even if its secret has been removed since: the leader encrypts it again
 	} else {
-		s.opened = open(k.cfg.Sealer, s.row.GetSealed())
+		s.secrets = unseal(k.cfg.Sealer, s.row.GetSealed())
 	}
 	if s.row.GetRevision() >= k.last.row.GetRevision() {
 		if k.last = s; s.certificate != nil {

@@ -15,11 +15,11 @@ import (
 
 const day = 24 * time.Hour
 
-// TestLeadersFinishOneOrderAndRenewIt is ACME-1 and ACME-3.
+// Covers ACME-1 and ACME-3: a new leader resumes the committed order and its challenges.
 func TestLeadersFinishOneOrderAndRenewIt(t *testing.T) {
-	s := newSite(t)
+	s := newHarness(t)
 	s.pebble()
-	for range 2 { // one ends before its challenges are written, the next before its certificate is
+	for range 2 { // the first leader is deposed before it stores the challenges, the second before it stores the certificate
 		k := s.node()
 		k.cfg.Ledger = &deposed{s.Ledger, 2}
 		if err := k.step(t.Context()); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
@@ -36,11 +36,11 @@ func TestLeadersFinishOneOrderAndRenewIt(t *testing.T) {
 	}
 	s.ahead = 59 * day
 	s.lead("")
-	s.ordered(1)
+	s.wantOrders(1)
 	s.ahead = 61 * day
 	s.lead("")
-	s.lead("") // by this clock the new one is old too
-	s.ordered(2)
+	s.lead("") // by this clock, the new certificate nears expiry too
+	s.wantOrders(2)
 	second := s.node().Certificate().Leaf
 	if bytes.Equal(second.RawSubjectPublicKeyInfo, first.Certificate().Leaf.RawSubjectPublicKeyInfo) {
 		t.Error("the renewal has the old key")
@@ -49,14 +49,14 @@ func TestLeadersFinishOneOrderAndRenewIt(t *testing.T) {
 	s.renew()
 	s.lead("authorization error for wrong.test")
 	s.lead("attempt 2 failed")
-	s.ordered(3)
+	s.wantOrders(3)
 	if !s.node().Certificate().Leaf.Equal(second) {
 		t.Error("a failure took the certificate away")
 	}
 }
 
 func TestTheCertificateOutlivesTheClusterSecret(t *testing.T) {
-	s := newSite(t)
+	s := newHarness(t)
 	s.pebble()
 	s.lead("")
 	off := s.node()
@@ -66,25 +66,25 @@ func TestTheCertificateOutlivesTheClusterSecret(t *testing.T) {
 	s.must(s.trust.Reload([]string{secondSecret}))
 	s.lead("")
 
-	running := s.node() // in one step, as after a theft
+	running := s.node() // the secret is replaced in one step, as after a leak
 	s.must(s.trust.Reload([]string{firstSecret}))
 	s.must(running.step(t.Context()))
 	s.lead("")
-	s.ordered(1)
+	s.wantOrders(1)
 
-	s.must(s.trust.Reload([]string{secondSecret})) // while no node ran
+	s.must(s.trust.Reload([]string{secondSecret})) // while no node was running
 	s.ahead = -time.Hour
 	s.lead("cannot be decrypted")
 	s.renew()
 	s.lead("")
-	s.ordered(2)
+	s.wantOrders(2)
 }
 
-// TestNoNewLeaderShortensTheWait is ACME-2.
+// Covers ACME-2: the retry delay survives a change of leader.
 func TestNoNewLeaderShortensTheWait(t *testing.T) {
-	s := newSite(t)
+	s := newHarness(t)
 	var asked, retry atomic.Int64
-	s.believe(httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	s.trustServer(httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		asked.Add(1)
 		w.Header().Set("Retry-After", fmt.Sprint(retry.Load()))
 		http.Error(w, `{"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too\u001bmany\u009borders"}`, http.StatusTooManyRequests)
@@ -108,13 +108,13 @@ func TestNoNewLeaderShortensTheWait(t *testing.T) {
 	after(day, 13)
 }
 
-// TestARestoredClusterWaits is ACME-5: also with the order and the request of the cluster before.
+// Covers ACME-5: a restored cluster waits, even if the original had a pending order or a renewal request.
 func TestARestoredClusterWaits(t *testing.T) {
 	now, c := time.Now(), Config{Directory: "https://ca.test"}
-	s := standing{
-		system: &metav1.System{ClusterId: "recovery test", Version: meta.NewestVersion, Restored: &metav1.Restored{RestoredWallTime: now.UnixNano()}},
-		row:    &metav1.Acme{RequestedIn: "real"},
-		opened: opened{keys: &metav1.AcmeKeys{Pending: &metav1.AcmeOrder{Directory: c.Directory, ClusterId: "real"}}},
+	s := state{
+		system:  &metav1.System{ClusterId: "recovery test", Version: meta.NewestVersion, Restored: &metav1.Restored{RestoredWallTime: now.UnixNano()}},
+		row:     &metav1.Acme{RequestedIn: "real"},
+		secrets: secrets{keys: &metav1.AcmeKeys{Pending: &metav1.AcmeOrder{Directory: c.Directory, ClusterId: "real"}}},
 	}
 	if s.due(c, now.Add(59*time.Minute)) || !s.due(c, now.Add(61*time.Minute)) || s.resumable(c) {
 		t.Error("it does not wait for an hour, and then order for itself")

@@ -12,51 +12,53 @@ import (
 )
 
 const (
-	// callTime and maxAnswer bound one request to the authority.
-	callTime  = 30 * time.Second
-	maxAnswer = 128 << 10
-	// longestRetry bounds the wait that an authority may ask for: the longest limits of Let's Encrypt count a week.
-	longestRetry = 7 * 24 * time.Hour
+	// requestTimeout and maxResponseBytes limit one request to the CA.
+	requestTimeout   = 30 * time.Second
+	maxResponseBytes = 128 << 10
+	// maxRetryAfter caps the delay that a CA may request. The longest rate limits of Let's Encrypt span a week.
+	maxRetryAfter = 7 * 24 * time.Hour
 )
 
 func (c Config) client(accountKey []byte) (*protocol.Client, error) {
 	if c.Directory == "" {
-		return nil, errors.New("no ACME directory URL is set") // the library would choose one
+		return nil, errors.New("no ACME directory URL is set") // the library would use its default CA
 	}
 	key, err := parseKey(accountKey)
 	if err != nil {
 		return nil, err
 	}
 	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, MaxResponseHeaderBytes: maxAnswer,
+		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, MaxResponseHeaderBytes: maxResponseBytes,
 		TLSClientConfig: &tls.Config{RootCAs: c.Roots(), MinVersion: tls.VersionTLS12},
 	}
 	return &protocol.Client{
-		Key: key, DirectoryURL: c.Directory, UserAgent: "pontoon", RetryBackoff: again,
-		HTTPClient: &http.Client{Transport: bounded{transport}, Timeout: callTime},
+		Key: key, DirectoryURL: c.Directory, UserAgent: "pontoon", RetryBackoff: retryBadNonce,
+		HTTPClient: &http.Client{Transport: limitedTransport{transport}, Timeout: requestTimeout},
 	}, nil
 }
 
-// again repeats only a request whose nonce was refused: all other waits are the ledger's (ACME-2).
-func again(tried int, _ *http.Request, answer *http.Response) time.Duration {
-	if answer.StatusCode == http.StatusBadRequest && tried < 10 {
+// retryBadNonce retries only responses with status 400, which a rejected nonce has. All other delays are stored in the
+// row (ACME-2).
+func retryBadNonce(attempts int, _ *http.Request, resp *http.Response) time.Duration {
+	if resp.StatusCode == http.StatusBadRequest && attempts < 10 {
 		return 50 * time.Millisecond
 	}
 	return 0
 }
 
-type bounded struct{ next http.RoundTripper }
+type limitedTransport struct{ next http.RoundTripper }
 
 // RoundTrip implements http.RoundTripper.
-func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
-	answer, err := b.next.RoundTrip(r)
+func (b limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := b.next.RoundTrip(r)
 	if err == nil {
-		answer.Body = http.MaxBytesReader(nil, answer.Body, maxAnswer)
+		resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
 	}
-	return answer, err
+	return resp, err
 }
 
-// register looks for the account first: an external binding may be good for one use.
+// register finds or creates the account. It looks the account up first, because an external account binding may be valid
+// only once.
 func (c Config) register(ctx context.Context, client *protocol.Client) error {
 	account, err := client.GetReg(ctx, "")
 	if err == nil {
@@ -80,18 +82,18 @@ func (c Config) register(ctx context.Context, client *protocol.Client) error {
 	return err
 }
 
-// final says whether an error ends its order, unlike a timeout or a rate limit.
-func final(err error) bool {
+// isPermanent reports whether an error invalidates the order. Timeouts and rate limits do not.
+func isPermanent(err error) bool {
 	if e, ok := errors.AsType[*protocol.Error](err); ok {
 		return e.StatusCode < http.StatusInternalServerError && e.StatusCode != http.StatusTooManyRequests
 	}
 	return errors.As(err, new(*protocol.AuthorizationError)) || errors.As(err, new(*protocol.OrderError)) || errors.Is(err, errNoChallenge)
 }
 
-// retryAfter is the wait that a rate limit asks for, or zero.
+// retryAfter returns the delay that a rate limit error requests, or zero.
 func retryAfter(err error) (wait time.Duration) {
 	if e, ok := errors.AsType[*protocol.Error](err); ok {
 		wait, _ = protocol.RateLimit(e)
 	}
-	return min(wait, longestRetry)
+	return min(wait, maxRetryAfter)
 }

@@ -14,14 +14,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// attemptTime bounds an attempt. The next goes on with an order that takes longer.
-const attemptTime = 5 * time.Minute
+// attemptTimeout limits an attempt. If the order takes longer, the next attempt resumes it.
+const attemptTimeout = 5 * time.Minute
 
-// obtain takes an order from whichever state it has to its chain (RFC 8555, 7.1.6).
+// obtain advances an order from its current state and returns the certificate chain (RFC 8555, section 7.1.6).
 //
-//	pending ── prove ──▶ ready ── finalize ──▶ processing ──▶ valid ── fetch
+//	pending ── authorize ──▶ ready ── finalize ──▶ processing ──▶ valid ── fetch
 func (a *attempt) obtain(ctx context.Context, mayOrder bool) ([][]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTime)
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	client, err := a.cfg.client(a.keys.GetAccountKey())
 	if err != nil {
@@ -34,23 +34,23 @@ func (a *attempt) obtain(ctx context.Context, mayOrder bool) ([][]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("order: %w", err)
 	}
-	if order.Status == protocol.StatusPending || order.Status == protocol.StatusInvalid { // its authorizations say why
-		if err := a.prove(ctx, client, order); err != nil {
+	if order.Status == protocol.StatusPending || order.Status == protocol.StatusInvalid { // the authorizations of an invalid order hold the reason
+		if err := a.authorize(ctx, client, order); err != nil {
 			return nil, fmt.Errorf("validate the host names (their port 443 must reach the nodes by TCP passthrough): %w", err)
 		}
 	}
-	chain, err := collect(ctx, client, a.keys.GetPending())
+	chain, err := finalizeOrder(ctx, client, a.keys.GetPending())
 	if err != nil {
 		return nil, fmt.Errorf("finalize the order: %w", err)
 	}
 	return chain, nil
 }
 
-// order answers the pending one while that may still succeed, or else a new one (ACME-3).
+// order returns the pending order if it can still succeed or mayOrder is false (ACME-3). Otherwise it places a new order.
 func (a *attempt) order(ctx context.Context, client *protocol.Client, mayOrder bool) (*protocol.Order, error) {
 	if pending := a.keys.GetPending(); pending != nil {
 		order, err := client.GetOrder(ctx, pending.GetUrl())
-		if lost := final(err) || err == nil && order.Status == protocol.StatusInvalid; !lost || !mayOrder {
+		if lost := isPermanent(err) || err == nil && order.Status == protocol.StatusInvalid; !lost || !mayOrder {
 			return order, err
 		}
 	}
@@ -66,15 +66,16 @@ func (a *attempt) order(ctx context.Context, client *protocol.Client, mayOrder b
 	return order, a.save(ctx, "")
 }
 
-func (a *attempt) prove(ctx context.Context, client *protocol.Client, order *protocol.Order) error {
-	challenges, err := a.publish(ctx, client, order)
+func (a *attempt) authorize(ctx context.Context, client *protocol.Client, order *protocol.Order) error {
+	challenges, err := a.publishChallenges(ctx, client, order)
 	if err != nil {
 		return err
 	}
 	for _, c := range challenges {
-		// The last leader may have accepted it a moment ago. If nobody has, the wait below would be in vain.
+		// The previous leader may have just accepted the challenge. If it is still pending, waiting for it would be
+		// pointless.
 		if _, err := client.Accept(ctx, c); err != nil {
-			if now, unknown := client.GetChallenge(ctx, c.URI); unknown != nil || now.Status == protocol.StatusPending {
+			if current, getErr := client.GetChallenge(ctx, c.URI); getErr != nil || current.Status == protocol.StatusPending {
 				return err
 			}
 		}
@@ -87,8 +88,9 @@ func (a *attempt) prove(ctx context.Context, client *protocol.Client, order *pro
 	return nil
 }
 
-// publish puts the challenges into the ledger (ACME-1), and answers those that the authority has not been asked to try.
-func (a *attempt) publish(ctx context.Context, client *protocol.Client, order *protocol.Order) (untried []*protocol.Challenge, _ error) {
+// publishChallenges commits the challenge tokens (ACME-1) and returns the challenges that the CA has not been asked to
+// validate.
+func (a *attempt) publishChallenges(ctx context.Context, client *protocol.Client, order *protocol.Order) (untried []*protocol.Challenge, _ error) {
 	tokens := map[string]string{}
 	for _, url := range order.AuthzURLs {
 		z, err := client.GetAuthorization(ctx, url)
@@ -113,8 +115,8 @@ func (a *attempt) publish(ctx context.Context, client *protocol.Client, order *p
 
 var errNoChallenge = errors.New("the CA does not offer the tls-alpn-01 challenge")
 
-// collect finalizes an order unless that was done, and fetches its chain.
-func collect(ctx context.Context, client *protocol.Client, pending *metav1.AcmeOrder) ([][]byte, error) {
+// finalizeOrder finalizes an order if necessary and fetches its certificate chain.
+func finalizeOrder(ctx context.Context, client *protocol.Client, pending *metav1.AcmeOrder) ([][]byte, error) {
 	order, err := client.WaitOrder(ctx, pending.GetUrl())
 	if err != nil {
 		return nil, err

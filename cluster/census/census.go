@@ -1,8 +1,15 @@
-// Package census counts, for metrics, how the tagged images stand: who vouches for them, what was found in them, and whether they
-// meet the policy.
+// Package census computes compliance statistics for metrics: the signature status of tagged images, their
+// vulnerabilities, and whether they satisfy the policy.
 //
-// It promises that a scrape reads no row, that counting takes about a hundredth of a core, and nothing while there is neither a
-// policy nor a scanner. It writes nothing. Its figures are of no single moment, and as old as its last pass.
+// # Guarantees
+//
+//   - A metrics scrape reads no rows.
+//   - Counting uses about 1% of a core, and is skipped while there is neither a policy nor a scanner.
+//   - The package writes nothing.
+//
+// # Non-guarantees
+//
+//   - The statistics are not a consistent snapshot, and are as old as the last pass.
 package census
 
 import (
@@ -17,40 +24,45 @@ import (
 )
 
 const (
-	// Between two passes lie leastPause, and idleTimes as long as the first took.
-	leastPause, idleTimes = 10 * time.Second, 8
-	// anyway is how often a state that has not changed is counted: signatures, exemptions and days of grace end by themselves.
-	anyway = 10 * time.Minute
-	// page is how many tags one View reads.
-	page = 200
+	// The pause between two passes is pauseFactor times the duration of the first, and at least minPause.
+	minPause, pauseFactor = 10 * time.Second, 8
+	// recountInterval is how often an unchanged state is counted again, because signatures, exemptions and grace periods
+	// expire.
+	recountInterval = 10 * time.Minute
+	// pageSize is the number of tags that one view reads.
+	pageSize = 200
 )
 
-// Figures are those of one pass. An image counts once in each repository that has a tag for it.
+// Figures holds the statistics of one pass. An image counts once in each repository in which it is tagged.
 type Figures = struct {
-	// Signatures counts images by meta.Summary.Signatures, and Findings by the name of their highest severity.
+	// Signatures counts images by meta.Summary.Signatures. Findings counts them by the name of their highest
+	// vulnerability severity.
 	Signatures, Findings map[string]int
-	// Platforms that a scanner is for, by what has come of that.
+	// Scanned, Unscannable and Unscanned count the platforms that a scanner covers, by scan status.
 	Scanned, Unscannable, Unscanned int
-	// Tags that a rule is about; of them those that fail a requirement, and a gate.
+	// Ruled counts the tags to which a policy rule applies. Of these, Unsigned violate a signature policy and Gated a
+	// vulnerability policy.
 	Ruled, Unsigned, Gated int
-	// Unwatched gates have no scanner, and Old scanners have a database beyond their own limit.
+	// Unwatched counts vulnerability policies without a scanner. Old counts scanners whose database is older than their
+	// limit.
 	Unwatched, Old int
 }
 
-// Census needs only its Ledger. It is safe for concurrent use.
+// Census is the leader job that computes the statistics. Only Ledger must be set. It is safe for concurrent use.
 type Census struct {
 	Ledger meta.Ledger
 	last   atomic.Pointer[Figures]
 }
 
-// Figures answers nil unless this node leads and has counted. They must not be changed.
+// Figures returns the latest statistics, or nil unless this node is the leader and has completed a pass. Callers must not
+// modify them.
 func (c *Census) Figures() *Figures { return c.last.Load() }
 
-// Lead counts until ctx ends, or the state cannot be read.
+// Lead recomputes the statistics periodically, until ctx is done or the state cannot be read.
 func (c *Census) Lead(ctx context.Context) error {
 	defer c.last.Store(nil)
-	var counted uint64
-	var at time.Time
+	var countedIndex uint64
+	var countedAt time.Time
 	for {
 		began, index, inUse := time.Now(), uint64(0), false
 		err := c.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
@@ -62,23 +74,23 @@ func (c *Census) Lead(ctx context.Context) error {
 		case err != nil:
 		case !inUse:
 			c.last.Store(nil)
-		case index != counted || time.Since(at) > anyway:
-			counted, at, err = index, began, c.count(ctx)
+		case index != countedIndex || time.Since(countedAt) > recountInterval:
+			countedIndex, countedAt, err = index, began, c.count(ctx)
 		}
 		if err != nil {
 			return err
 		}
-		if !pace.Sleep(ctx, max(leastPause, idleTimes*time.Since(began))) {
+		if !pace.Sleep(ctx, max(minPause, pauseFactor*time.Since(began))) {
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// pass is one count.
+// pass accumulates the statistics of one walk over all tags.
 type pass struct {
 	Figures
 	now int64
-	// seen are the images of repository that were counted.
+	// seen holds the images of the current repository that have been counted.
 	repository string
 	seen       map[meta.Digest]bool
 }
@@ -86,19 +98,19 @@ type pass struct {
 func (c *Census) count(ctx context.Context) (err error) {
 	p := pass{Figures: Figures{Signatures: map[string]int{}, Findings: map[string]int{}}, now: time.Now().UnixNano()}
 	var at meta.TagCursor
-	rest := pace.Rest(ctx)
+	throttle := pace.Rest(ctx)
 	for done := false; !done; {
 		err := c.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
-			done, err = v.WalkTags(&at, "", func(string) bool { return true }, page, func(repository string, tag meta.TagItem) error {
+			done, err = v.WalkTags(&at, "", func(string) bool { return true }, pageSize, func(repository string, tag meta.TagItem) error {
 				d := meta.Digest(tag.GetDigest())
-				return cmp.Or(p.tag(v, repository, tag.Name, d), p.image(v, repository, d), rest())
+				return cmp.Or(p.countTag(v, repository, tag.Name, d), p.countImage(v, repository, d), throttle())
 			})
 			if done && err == nil {
-				err = p.scanners(v)
+				err = p.countScanners(v)
 			}
 			return err
 		})
-		if err := cmp.Or(err, rest()); err != nil {
+		if err := cmp.Or(err, throttle()); err != nil {
 			return err
 		}
 	}
@@ -106,7 +118,7 @@ func (c *Census) count(ctx context.Context) (err error) {
 	return nil
 }
 
-func (p *pass) tag(v *meta.View, repository, tag string, d meta.Digest) error {
+func (p *pass) countTag(v *meta.View, repository, tag string, d meta.Digest) error {
 	rulings, err := v.Rulings(repository, tag, d, p.now)
 	unsigned, gated := 0, 0
 	for _, r := range rulings {
@@ -122,7 +134,7 @@ func (p *pass) tag(v *meta.View, repository, tag string, d meta.Digest) error {
 	return err
 }
 
-func (p *pass) image(v *meta.View, repository string, d meta.Digest) error {
+func (p *pass) countImage(v *meta.View, repository string, d meta.Digest) error {
 	if repository != p.repository {
 		p.repository, p.seen = repository, map[meta.Digest]bool{}
 	}
@@ -142,8 +154,8 @@ func (p *pass) image(v *meta.View, repository string, d meta.Digest) error {
 	return err
 }
 
-func (p *pass) scanners(v *meta.View) error {
-	gates, unread := v.Unwatched(v.VerdictPolicy())
+func (p *pass) countScanners(v *meta.View) error {
+	gates, gatesErr := v.Unwatched(v.VerdictPolicy())
 	scanners, err := v.Scanners()
 	p.Unwatched = len(gates)
 	for _, s := range scanners {
@@ -151,5 +163,5 @@ func (p *pass) scanners(v *meta.View) error {
 			p.Old++
 		}
 	}
-	return cmp.Or(unread, err)
+	return cmp.Or(gatesErr, err)
 }

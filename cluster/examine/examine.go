@@ -1,14 +1,22 @@
-// Package examine keeps the verdicts on signatures up to date. Gates read only those rows, so no request waits for a store or a
-// verification. It promises:
+// Package examine verifies image signatures in the background and stores the results. Policy checks read only the stored
+// results, so no request waits for the blob store or for a verification.
 //
-//	EXAMINE-1  What a move of a tag waits for is examined within a second, beside all other work and all that has failed before.
-//	EXAMINE-2  An image is examined anew when a signature comes, goes or ends, and when the policy has another signer. A new leader, and
-//	    one who has missed events, looks at every manifest, so nothing is lost with a leader or by a restore.
-//	EXAMINE-3  Where the store fails, nothing is written that calls a signature absent or bad, and the image is tried again.
-//	EXAMINE-4  Without signers it follows nothing and writes nothing. An image without signatures gets no row unless a move asks.
-//	EXAMINE-5  All else is done one at a time, and takes a tenth of the time.
+// # Guarantees
 //
-// It does not promise when that is done, and it does not decide what a verdict allows: meta does, with the revocations.
+//   - EXAMINE-1: An image that a tag update is waiting for is picked up within a second, independently of background work
+//     and of images that have failed before.
+//   - EXAMINE-2: An image is verified again when a signature is added, is deleted or expires, and when the policy's
+//     signers change. A new leader, or one that has missed events, checks every manifest, so no work is lost in an
+//     election or a restore.
+//   - EXAMINE-3: If the blob store fails, no signature is recorded as missing or invalid, and the image is retried.
+//   - EXAMINE-4: Without signers, no events are consumed and nothing is written. An unsigned image gets a result only if
+//     a tag update asks for it.
+//   - EXAMINE-5: Background work runs sequentially and is active for a tenth of the time.
+//
+// # Non-guarantees
+//
+//   - Background work has no deadline.
+//   - The package does not decide what a result permits. Package meta does, and also applies revocations.
 package examine
 
 import (
@@ -30,56 +38,58 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// examineTime bounds the examination of one image, and the writing of its verdict. A move waits 30 s.
-const examineTime = 20 * time.Second
+// verifyTimeout limits the verification of one image, including the write of its result. A tag update waits for 30
+// seconds.
+const verifyTimeout = 20 * time.Second
 
-// Config is what an Examiner needs. All fields except FetchLayers are required.
+// Config configures an Examiner. All fields except FetchLayers are required.
 type Config struct {
 	Ledger meta.Ledger
-	// Open reads a blob from the store that has it.
+	// Open opens a blob in the store that holds it.
 	Open func(context.Context, *metav1.Blob) (io.ReadCloser, error)
 	// FetchLayers fetches the missing layers of a manifest in a pull-through cache, and does nothing in other repositories.
 	FetchLayers func(ctx context.Context, repository string, manifest meta.Digest) error
 	Log         *slog.Logger
 }
 
-// Examiner examines images. Safe for concurrent use.
+// Examiner verifies the signatures of images. It is safe for concurrent use.
 type Examiner struct {
 	cfg              Config
 	examined, failed atomic.Uint64
-	// agenda is nil unless this node leads and the policy has signers.
-	agenda atomic.Pointer[agenda]
+	// backlog is nil unless this node is the leader and the policy has signers.
+	backlog atomic.Pointer[backlog]
 
-	// mu guards the signers of the policy that was last seen.
+	// mu guards revision and signers, which cache the parsed signers of the latest policy.
 	mu       sync.Mutex
 	revision uint64
 	signers  []*signature.Signer
 }
 
-// New starts nothing.
+// New returns an Examiner. It starts no goroutines.
 func New(c Config) *Examiner { return &Examiner{cfg: c} }
 
-// Figures say what an Examiner has done.
+// Figures holds the statistics of an Examiner.
 type Figures struct {
-	// Examined and Failed count examinations since the node started.
+	// Examined and Failed count completed and failed verifications since the node started.
 	Examined, Failed uint64
-	// Waiting are the images that are known to need one, and Failing those whose last has failed. Only the leader has any.
+	// Waiting counts the queued images, and Failing the images whose last verification failed. Both are zero except on
+	// the leader.
 	Waiting, Failing int
 }
 
-// Figures costs nothing.
+// Figures returns the current statistics. It does not read the metadata store.
 func (e *Examiner) Figures() Figures {
 	f := Figures{Examined: e.examined.Load(), Failed: e.failed.Load()}
-	if a := e.agenda.Load(); a != nil {
+	if a := e.backlog.Load(); a != nil {
 		f.Waiting, f.Failing = a.count()
 	}
 	return f
 }
 
-// Examine answers what the verdict on an image would be with these signers, and writes nothing. It works on any node, and judges
-// no right. An image that is not there is KIND_UNKNOWN.
+// Examine verifies an image against the given signers and returns the result without storing it. It works on any node and
+// does not authorize the caller. It returns a KIND_UNKNOWN error if the image does not exist.
 func (e *Examiner) Examine(ctx context.Context, repository string, d meta.Digest, signers []*metav1.Signer) (*metav1.Verdict, error) {
-	ctx, cancel := context.WithTimeout(ctx, examineTime)
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
 	var found *signature.Found
 	err := e.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
@@ -89,14 +99,14 @@ func (e *Examiner) Examine(ctx context.Context, repository string, d meta.Digest
 	if err != nil {
 		return nil, err
 	}
-	return e.reader().Judge(ctx, found, prepare(signers))
+	return e.reader().Judge(ctx, found, parseSigners(signers))
 }
 
 func (e *Examiner) reader() signature.Reader {
 	return signature.Reader{Ledger: e.cfg.Ledger, Open: e.cfg.Open}
 }
 
-func prepare(signers []*metav1.Signer) (all []*signature.Signer) {
+func parseSigners(signers []*metav1.Signer) (all []*signature.Signer) {
 	for _, s := range signers {
 		all = append(all, signature.NewSigner(s))
 	}
@@ -107,13 +117,14 @@ func (e *Examiner) signersOf(p *metav1.VerdictPolicy) []*signature.Signer {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.revision != p.GetRevision() {
-		e.revision, e.signers = p.GetRevision(), prepare(p.GetSigners())
+		e.revision, e.signers = p.GetRevision(), parseSigners(p.GetSigners())
 	}
 	return e.signers
 }
 
-// look reads the leader's own state. Should that be old, a verdict is missing and not wrong: it names what it has seen.
-func (e *Examiner) look(ctx context.Context, fn func(*meta.View) error) error {
+// view reads the leader's local state. A stale read can make a result outdated but not wrong, because a result records
+// its inputs.
+func (e *Examiner) view(ctx context.Context, fn func(*meta.View) error) error {
 	return e.cfg.Ledger.View(ctx, meta.Read{Local: true}, fn)
 }
 
@@ -123,28 +134,28 @@ type image struct {
 	digest     meta.Digest
 }
 
-// due says whether an image needs an examination now, and else when its verdict ends; zero: never.
+// due reports whether the image needs verification now, and when its stored result expires. The zero time means never.
 func (i image) due(v *meta.View) (now bool, until time.Time, err error) {
 	if _, err := v.Manifest(i.repository, i.digest); err != nil {
-		return false, until, unlessGone(err)
+		return false, until, ignoreNotFound(err)
 	}
 	examined, err := v.Examined(i.repository, i.digest)
 	if err != nil || !examined {
 		return err == nil, until, err
 	}
 	verdict, err := v.Verdict(i.repository, i.digest)
-	until = endOf(verdict) // by the clock: the time of an idle ledger stands still
+	until = expiryOf(verdict) // compared with the wall clock, because cluster time stands still in an idle cluster
 	return !until.IsZero() && !time.Now().Before(until), until, err
 }
 
-func unlessGone(err error) error {
+func ignoreNotFound(err error) error {
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return nil
 	}
 	return err
 }
 
-func endOf(v *metav1.Verdict) (end time.Time) {
+func expiryOf(v *metav1.Verdict) (end time.Time) {
 	for _, j := range v.GetJudgements() {
 		if until := time.Unix(0, j.GetUntil()); j.GetUntil() != 0 && (end.IsZero() || until.Before(end)) {
 			end = until
@@ -153,12 +164,13 @@ func endOf(v *metav1.Verdict) (end time.Time) {
 	return end
 }
 
-// errPartial is of a verdict that was written though a signature could not be read, since another is valid.
+// errPartial means that the result was stored because one signature is valid, although another could not be read.
 var errPartial = errors.New("one of its signatures cannot be read from the store")
 
-// record examines an image if it needs that or is wanted, writes the verdict, and answers when that ends.
-func (e *Examiner) record(ctx context.Context, i image, wanted bool) (until time.Time, err error) {
-	ctx, cancel := context.WithTimeout(ctx, examineTime)
+// verifyAndStore verifies an image if it is due or wanted, stores the result, and returns the time at which the result
+// expires.
+func (e *Examiner) verifyAndStore(ctx context.Context, i image, wanted bool) (until time.Time, err error) {
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
 	var (
 		found      *signature.Found
@@ -166,7 +178,7 @@ func (e *Examiner) record(ctx context.Context, i image, wanted bool) (until time
 		policy     *metav1.VerdictPolicy
 		old        *metav1.Verdict
 	)
-	err = e.look(ctx, func(v *meta.View) (err error) {
+	err = e.view(ctx, func(v *meta.View) (err error) {
 		due := false
 		if due, until, err = i.due(v); err != nil || !due && !wanted {
 			return err
@@ -178,20 +190,20 @@ func (e *Examiner) record(ctx context.Context, i image, wanted bool) (until time
 		if found, err = signature.Find(v, i.repository, i.digest); err == nil {
 			old, err = v.Verdict(i.repository, i.digest)
 		}
-		return unlessGone(err)
+		return ignoreNotFound(err)
 	})
 	if err != nil || found == nil && !wanted {
 		return until, err
 	}
-	verdict := &metav1.Verdict{} // of what is gone: it ends the wait
+	verdict := &metav1.Verdict{} // for a deleted image, an empty result releases the waiting tag update
 	if found != nil {
-		unfetched := e.fetch(ctx, i.repository, signatures)
+		fetchErr := e.fetchSignatures(ctx, i.repository, signatures)
 		if verdict, err = e.reader().Judge(ctx, found, e.signersOf(policy)); err != nil {
-			return until, errors.Join(err, unfetched)
+			return until, errors.Join(err, fetchErr)
 		}
 	}
-	verdict.Policy, until = policy.GetRevision(), endOf(verdict)
-	if wanted || !same(verdict, old) {
+	verdict.Policy, until = policy.GetRevision(), expiryOf(verdict)
+	if wanted || !sameResult(verdict, old) {
 		_, err = job.Propose(ctx, e.cfg.Ledger, "system:examine", &metav1.Command{
 			Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: i.repository, Digest: i.digest.Bytes(), Verdict: verdict}},
 		})
@@ -206,12 +218,13 @@ func (e *Examiner) record(ctx context.Context, i image, wanted bool) (until time
 	return until, nil
 }
 
-// fetch has a pull-through cache fetch the layers that hold signatures. It leaves half of the time to verify those that have arrived.
-func (e *Examiner) fetch(ctx context.Context, repository string, signatures []meta.Digest) (first error) {
+// fetchSignatures makes a pull-through cache fetch the signature layers. It leaves half of the timeout for verifying
+// those that arrive.
+func (e *Examiner) fetchSignatures(ctx context.Context, repository string, signatures []meta.Digest) (first error) {
 	if e.cfg.FetchLayers == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, examineTime/2)
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout/2)
 	defer cancel()
 	for _, d := range signatures {
 		first = cmp.Or(first, e.cfg.FetchLayers(ctx, repository, d))
@@ -219,14 +232,15 @@ func (e *Examiner) fetch(ctx context.Context, repository string, signatures []me
 	return first
 }
 
-// same keeps a signature that stays unreadable from being a write at each try.
-func same(next, row *metav1.Verdict) bool {
-	said := func(v *metav1.Verdict) *metav1.Verdict { // without what Apply adds
+// sameResult reports whether a result equals the stored one. It avoids a write on every retry of a signature that stays
+// unreadable.
+func sameResult(next, row *metav1.Verdict) bool {
+	essential := func(v *metav1.Verdict) *metav1.Verdict { // omits the fields that the state machine adds
 		v = proto.CloneOf(&metav1.Verdict{Seen: v.GetSeen(), Signers: v.GetSigners(), Judgements: v.GetJudgements()})
 		for _, j := range v.GetJudgements() {
 			j.SignerName = ""
 		}
 		return v
 	}
-	return row != nil && proto.Equal(said(next), said(row))
+	return row != nil && proto.Equal(essential(next), essential(row))
 }

@@ -15,21 +15,21 @@ import (
 )
 
 const (
-	// follower is the name of the cursor.
-	follower  = "examine"
-	lookEvery = time.Second
-	// Of what moves wait for, wantedMost are read at a look and wantedAtOnce examined together. Those that have failed may
-	// hang again, so they have againAtOnce places of their own.
-	wantedMost, wantedAtOnce, againAtOnce = 1000, 4, 2
-	// What nobody waits for is followed by a pause so many times as long.
-	rest = 9
+	// cursorName is the name of the event consumer's cursor.
+	cursorName   = "examine"
+	pollInterval = time.Second
+	// Each poll reads up to maxUrgent images that tag updates are waiting for, and urgentWorkers of them are verified
+	// concurrently. Images that have failed may hang again, so they use retryWorkers separate slots.
+	maxUrgent, urgentWorkers, retryWorkers = 1000, 4, 2
+	// Each background step is followed by a pause that is pauseFactor times as long.
+	pauseFactor = 9
 )
 
-// Lead is the leader's duty. It returns when ctx ends; calls must not overlap.
+// Lead is the leader job that keeps verification results up to date. It returns when ctx is done. Calls must not overlap.
 func (e *Examiner) Lead(ctx context.Context) error {
 	for {
-		t := &term{Examiner: e, todo: newAgenda()}
-		t.feed = follow.New(follow.Config{Name: follower, Ledger: e.cfg.Ledger, Handle: t.handle, Log: e.cfg.Log})
+		t := &term{Examiner: e, todo: newBacklog()}
+		t.consumer = follow.New(follow.Config{Name: cursorName, Ledger: e.cfg.Ledger, Handle: t.handleBatch, Log: e.cfg.Log})
 		if !t.awaitSigners(ctx) {
 			return nil
 		}
@@ -39,70 +39,74 @@ func (e *Examiner) Lead(ctx context.Context) error {
 	}
 }
 
-// term is a time in which this node leads and the policy has signers. What it has still to do dies with it (EXAMINE-2).
+// term is a period in which this node is the leader and the policy has signers. Its backlog is discarded when it ends,
+// because the next term starts with a full sweep (EXAMINE-2).
 type term struct {
 	*Examiner
-	todo *agenda
-	feed *follow.Follower
-	// began is the index at its beginning: the first sweep sees all that happened until then.
-	began uint64
+	todo     *backlog
+	consumer *follow.Follower
+	// startIndex is the log index at which the term started. The first sweep covers all events up to it.
+	startIndex uint64
 }
 
-// awaitSigners is false when ctx ends. Meanwhile it removes the cursor, for which events would be kept.
+// awaitSigners blocks until the policy has signers, and returns false if ctx is done first. Meanwhile it removes the
+// event cursor, which would delay trimming.
 func (t *term) awaitSigners(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		var signers, cursor bool
-		err := t.look(ctx, func(v *meta.View) (err error) {
-			t.began, signers = v.Index(), len(v.VerdictPolicy().GetSigners()) > 0
-			_, cursor, err = v.Followers().Cursor("", follower)
+		err := t.view(ctx, func(v *meta.View) (err error) {
+			t.startIndex, signers = v.Index(), len(v.VerdictPolicy().GetSigners()) > 0
+			_, cursor, err = v.Followers().Cursor("", cursorName)
 			return err
 		})
 		if err == nil && signers {
 			return true
 		}
 		if err == nil && cursor {
-			err = t.feed.Forget(ctx)
+			err = t.consumer.Forget(ctx)
 		}
-		t.trouble(ctx, err)
-		pace.Wait(ctx, lookEvery)
+		t.logError(ctx, err)
+		pace.Wait(ctx, pollInterval)
 	}
 	return false
 }
 
-// trouble tells of a ledger that fails, which others report louder. The next look tries again.
-func (t *term) trouble(ctx context.Context, err error) {
+// logError logs an error of the metadata store at debug level, because other components report it too. The next poll
+// retries.
+func (t *term) logError(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
 		t.cfg.Log.Debug("signature verification cannot access the metadata store; retrying", "error", err)
 	}
 }
 
 func (t *term) run(ctx context.Context) error {
-	t.agenda.Store(t.todo)
-	defer t.agenda.Store(nil)
+	t.backlog.Store(t.todo)
+	defer t.backlog.Store(nil)
 	ctx, stop := context.WithCancel(ctx)
 	var g errgroup.Group
-	g.Go(func() error { return t.feed.Run(ctx) })
-	g.Go(func() error { t.work(ctx); return nil })
-	err := t.serve(ctx)
+	g.Go(func() error { return t.consumer.Run(ctx) })
+	g.Go(func() error { t.runBackground(ctx); return nil })
+	err := t.serveUrgent(ctx)
 	stop()
 	return errors.Join(err, g.Wait())
 }
 
-// serve examines what moves wait for (EXAMINE-1), and watches the policy. It returns when that has no signer.
-func (t *term) serve(ctx context.Context) error {
+// serveUrgent verifies the images that tag updates are waiting for (EXAMINE-1). It returns when the policy no longer has
+// signers.
+func (t *term) serveUrgent(ctx context.Context) error {
 	var serving, retrying errgroup.Group
-	var underWay sync.Map // by image
-	serving.SetLimit(wantedAtOnce)
-	retrying.SetLimit(againAtOnce)
-	for revision := uint64(0); ctx.Err() == nil; pace.Wait(ctx, lookEvery) {
+	var inProgress sync.Map // keyed by image
+	serving.SetLimit(urgentWorkers)
+	retrying.SetLimit(retryWorkers)
+	for revision := uint64(0); ctx.Err() == nil; pace.Wait(ctx, pollInterval) {
 		var policy *metav1.VerdictPolicy
 		var wanted []*metav1.Wanted
-		err := t.look(ctx, func(v *meta.View) (err error) {
+		err := t.view(ctx, func(v *meta.View) (err error) {
 			policy = v.VerdictPolicy()
-			wanted, err = v.Wanted(metav1.Examination_EXAMINATION_SIGNATURES, wantedMost)
+			wanted, err = v.Wanted(metav1.Examination_EXAMINATION_SIGNATURES, maxUrgent)
 			return err
 		})
-		if t.trouble(ctx, err); err != nil {
+		if t.logError(ctx, err); err != nil {
 			continue
 		}
 		if len(policy.GetSigners()) == 0 {
@@ -110,52 +114,53 @@ func (t *term) serve(ctx context.Context) error {
 		}
 		if policy.GetRevision() != revision {
 			revision = policy.GetRevision()
-			t.todo.sweep(everything)
+			t.todo.requestSweep(allRepositories)
 		}
-		t.todo.ripen(time.Now())
-		for _, i := range t.todo.order(wanted) {
-			if _, busy := underWay.LoadOrStore(i.image, true); busy {
+		t.todo.promoteDue(time.Now())
+		for _, i := range t.todo.orderUrgent(wanted) {
+			if _, busy := inProgress.LoadOrStore(i.image, true); busy {
 				continue
 			}
 			examine := func() error {
-				defer underWay.Delete(i.image)
-				t.examine(ctx, i.image, true)
+				defer inProgress.Delete(i.image)
+				t.process(ctx, i.image, true)
 				return nil
 			}
 			if i.failed.IsZero() {
 				serving.Go(examine)
 			} else if !retrying.TryGo(examine) {
-				underWay.Delete(i.image)
+				inProgress.Delete(i.image)
 			}
 		}
 	}
 	return errors.Join(serving.Wait(), retrying.Wait())
 }
 
-// work does all that nobody waits for (EXAMINE-5): images first, and between them a step of a sweep.
-func (t *term) work(ctx context.Context) {
+// runBackground does the work that no request is waiting for (EXAMINE-5). It advances a sweep whenever no image is
+// queued.
+func (t *term) runBackground(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		if i, wait := t.todo.next(); wait == nil {
-			t.examine(ctx, i, false)
-			pace.Sleep(ctx, min(rest*time.Since(began), lookEvery))
-		} else if s := t.todo.sweeping(); s == nil {
+			t.process(ctx, i, false)
+			pace.Sleep(ctx, min(pauseFactor*time.Since(began), pollInterval))
+		} else if s := t.todo.currentSweep(); s == nil {
 			select {
 			case <-wait:
 			case <-ctx.Done():
 			}
-		} else if err := t.look(ctx, func(v *meta.View) error { return t.step(v, s) }); err != nil {
-			t.trouble(ctx, err)
-			pace.Wait(ctx, lookEvery)
+		} else if err := t.view(ctx, func(v *meta.View) error { return t.advanceSweep(v, s) }); err != nil {
+			t.logError(ctx, err)
+			pace.Wait(ctx, pollInterval)
 		} else {
-			pace.Sleep(ctx, min(rest*time.Since(began), lookEvery))
+			pace.Sleep(ctx, min(pauseFactor*time.Since(began), pollInterval))
 		}
 	}
 }
 
-// examine records a verdict, and sees to it that the image is looked at again when that is due.
-func (t *term) examine(ctx context.Context, i image, wanted bool) {
-	until, err := t.record(ctx, i, wanted)
+// process verifies an image, and schedules a retry or the verification at which its result expires.
+func (t *term) process(ctx context.Context, i image, wanted bool) {
+	until, err := t.verifyAndStore(ctx, i, wanted)
 	if err == nil {
 		t.todo.done(i, until)
 	} else if ctx.Err() == nil {
@@ -167,15 +172,15 @@ func (t *term) examine(ctx context.Context, i image, wanted bool) {
 	}
 }
 
-// handle puts on the agenda what events may have changed.
-func (t *term) handle(ctx context.Context, b follow.Batch) error {
-	if b.Missed != nil && b.Missed.Through.Index > t.began {
-		t.todo.sweep(everything)
+// handleBatch queues the images that a batch of events may have affected.
+func (t *term) handleBatch(ctx context.Context, b follow.Batch) error {
+	if b.Missed != nil && b.Missed.Through.Index > t.startIndex {
+		t.todo.requestSweep(allRepositories)
 	}
-	return t.look(ctx, func(v *meta.View) error {
+	return t.view(ctx, func(v *meta.View) error {
 		for _, event := range b.Events {
-			if event.Index > t.began {
-				if err := t.follow(v, event.Event); err != nil {
+			if event.Index > t.startIndex {
+				if err := t.handleEvent(v, event.Event); err != nil {
 					return err
 				}
 			}
@@ -184,31 +189,31 @@ func (t *term) handle(ctx context.Context, b follow.Batch) error {
 	})
 }
 
-func (t *term) follow(v *meta.View, event *metav1.Event) error {
+func (t *term) handleEvent(v *meta.View, event *metav1.Event) error {
 	repository := event.GetRepository()
 	switch event.GetAction() {
 	case metav1.Action_ACTION_PUSH_MANIFEST:
 		d := meta.Digest(event.GetAfter())
 		row, err := v.Manifest(repository, d)
 		if err != nil {
-			return unlessGone(err)
+			return ignoreNotFound(err)
 		}
 		if meta.IsSignatureType(row.GetArtifactType()) && len(row.GetSubject()) > 0 {
 			d = meta.Digest(row.GetSubject())
 		}
-		return t.consider(v, image{repository, d}) // an image may come after its signatures
+		return t.queueIfDue(v, image{repository, d}) // an image may be pushed after its signatures
 	case metav1.Action_ACTION_PUT_TAG, metav1.Action_ACTION_DELETE_TAG:
 		if d := meta.SubjectOfTag(event.GetTag()); d != "" {
-			return t.consider(v, image{repository, d})
+			return t.queueIfDue(v, image{repository, d})
 		}
 	case metav1.Action_ACTION_DELETE_MANIFEST, metav1.Action_ACTION_RESTORE_REPOSITORY:
-		t.todo.sweep(repository) // whose signature it was has gone with its row
+		t.todo.requestSweep(repository) // if the manifest was a signature, its subject is no longer known
 	}
 	return nil
 }
 
-// consider queues an image whose verification is due.
-func (t *term) consider(v *meta.View, i image) error {
+// queueIfDue queues an image whose verification is due, or schedules it for the time at which its result expires.
+func (t *term) queueIfDue(v *meta.View, i image) error {
 	due, until, err := i.due(v)
 	if err != nil || !due && until.IsZero() {
 		return err

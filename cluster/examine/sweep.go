@@ -3,30 +3,30 @@ package examine
 import "github.com/pontoon-registry/pontoon/meta"
 
 const (
-	// A step of a sweep looks at about sweepStep manifests.
+	// sweepStep is the approximate number of manifests that one step of a sweep checks.
 	sweepStep = 200
-	// everything stands for all repositories.
-	everything = ""
+	// allRepositories is the repository name that selects a full sweep.
+	allRepositories = ""
 )
 
-// sweep is a look at each manifest of a repository, or of all. Only the goroutine of term.work changes it.
+// sweep is a walk over the manifests of one repository or of all. Only term.runBackground modifies it.
 type sweep struct {
 	all bool
-	// It goes on above after in repository; in a sweep of all that is empty at first.
+	// repository and after are the position of the walk. A full sweep starts with an empty repository.
 	repository string
 	after      meta.Digest
 }
 
-// step puts on the agenda those of the next manifests that are due.
-func (t *term) step(v *meta.View, s *sweep) error {
+// advanceSweep checks the next manifests of a sweep and queues those that are due.
+func (t *term) advanceSweep(v *meta.View, s *sweep) error {
 	for left := sweepStep; left > 0; left-- {
-		if s.repository != everything {
+		if s.repository != allRepositories {
 			rows, more, err := v.Manifests(s.repository, s.after, left)
-			if err := unlessGone(err); err != nil {
+			if err := ignoreNotFound(err); err != nil {
 				return err
 			}
 			for _, row := range rows {
-				if err := t.consider(v, image{s.repository, row.Digest}); err != nil {
+				if err := t.queueIfDue(v, image{s.repository, row.Digest}); err != nil {
 					return err
 				}
 				s.after = row.Digest
@@ -40,7 +40,7 @@ func (t *term) step(v *meta.View, s *sweep) error {
 			return err
 		}
 		if !s.all || len(names) == 0 {
-			t.todo.swept(s)
+			t.todo.finishSweep(s)
 			return nil
 		}
 		s.repository, s.after = names[0], ""

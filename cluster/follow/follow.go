@@ -1,15 +1,22 @@
-// Package follow runs a function over the events of the ledger, in their order, from a durable cursor.
+// Package follow runs event consumers: it passes the events of the metadata store to a handler, in order, from a durable
+// cursor.
 //
-// A follower is a duty, whose cursor is a row of the ledger, or a loop on every node, which keeps its cursor in what it
-// writes. It promises:
+// A consumer ([Follower]) is either a leader job, whose cursor is kept in the metadata store, or a loop on every node,
+// which stores its cursor together with its own output.
 //
-//	FOLLOW-1  Each event is handed over at least once and in order, or the batch says that it was missed. After an error, a crash
-//	    or a change of leader, a duty gets again what it had not finished.
-//	FOLLOW-2  The ledger knows each cursor, and trimming waits for it: until events are twice too many, or a week too old.
-//	FOLLOW-3  It proposes nothing while nothing happens.
+// # Guarantees
 //
-// It does not keep a deposed leader from finishing a batch that the next one is given too. Before the cluster has command
-// version 5 a duty waits, and a node's loop runs without FOLLOW-2 and is not told what it missed.
+//   - FOLLOW-1: Each event is delivered at least once and in order, or the batch reports it as missed. After an error, a
+//     crash or a change of leader, a leader job receives its unfinished batch again.
+//   - FOLLOW-2: Every cursor is recorded in the metadata store. Trimming keeps unread events until there are twice as
+//     many events as configured, or they are a week older than the configured age.
+//   - FOLLOW-3: A consumer proposes nothing while there are no new events.
+//
+// # Non-guarantees
+//
+//   - A deposed leader may finish a batch that the next leader also receives.
+//   - Before the cluster reaches command version 5, a leader job waits, and a per-node loop runs without FOLLOW-2 and
+//     without reports of missed events.
 package follow
 
 import (
@@ -28,91 +35,95 @@ import (
 
 const (
 	batchSize = 1000
-	// lookEvery is the pause of a follower that has caught up; it doubles up to retryMost while that fails.
-	lookEvery, retryMost = time.Second, 8 * time.Second
-	// A node tells the ledger of its cursor after so many events, or so long after fewer: trimming needs no more.
-	tellAfter, tellEvery = 1000, time.Hour
-	// proposeTime bounds the move of a cursor.
-	proposeTime = 5 * time.Second
+	// pollInterval is the delay between polls once the consumer has caught up. After errors it doubles up to
+	// maxRetryDelay.
+	pollInterval, maxRetryDelay = time.Second, 8 * time.Second
+	// A per-node consumer publishes its cursor after publishAfter events, or after publishInterval if there were fewer.
+	// That is often enough for trimming.
+	publishAfter, publishInterval = 1000, time.Hour
+	// proposeTimeout limits a cursor update.
+	proposeTimeout = 5 * time.Second
 )
 
-// Batch is what follows on a cursor.
+// Batch holds the events that follow a consumer's cursor.
 type Batch struct {
-	// Missed comes before the events; nil: nothing was.
+	// Missed describes trimmed events that precede Events. It is nil if none were missed.
 	Missed *Missed
 	Events []meta.EventItem
 }
 
-// Missed says that the events after one place, up to and with another, were trimmed before the follower saw them.
+// Missed is a range of events that were trimmed before the consumer read them. It starts after After and includes
+// Through.
 type Missed struct {
 	After, Through meta.EventCursor
-	// Until is the time of the last.
+	// Until is the time of the last trimmed event.
 	Until time.Time
 }
 
-// Config describes a follower.
+// Config configures a Follower.
 type Config struct {
-	// Name, Ledger, Handle and Log are required. Calls of Handle never overlap; its error or panic has the batch repeated.
+	// Name, Ledger, Handle and Log are required. Calls to Handle never overlap. If Handle fails or panics, the batch is
+	// repeated.
 	Name   string
 	Ledger meta.Ledger
 	Handle func(context.Context, Batch) error
 	Log    *slog.Logger
-	// Node and Cursor make it a loop on every node, which needs no quorum. Cursor answers the last place that Handle has
-	// made durable, so that it sees each event exactly once.
+	// Setting Node and Cursor makes the consumer a per-node loop, which needs no quorum. Cursor returns the last position
+	// that Handle has stored durably, so that Handle processes each event exactly once.
 	Node   string
 	Cursor func() meta.EventCursor
 }
 
-// Follower follows the events. A new one begins with the oldest. Safe for concurrent use.
+// Follower is an event consumer. A consumer without a cursor starts at the oldest event. It is safe for concurrent use.
 type Follower struct {
 	cfg Config
-	// turn is held while a batch is read and handled.
-	turn chan struct{}
-	// untold counts the events since told, when the ledger last heard of a node's cursor.
-	untold atomic.Int64
-	told   time.Time
+	// batchLock is held while a batch is read and handled.
+	batchLock chan struct{}
+	// unpublished counts the events handled since publishedAt, when the cursor was last written to the metadata store.
+	unpublished atomic.Int64
+	publishedAt time.Time
 }
 
-// New starts nothing.
+// New returns a Follower. It starts no goroutines.
 func New(c Config) *Follower {
-	return &Follower{cfg: c, turn: make(chan struct{}, 1), told: time.Now()}
+	return &Follower{cfg: c, batchLock: make(chan struct{}, 1), publishedAt: time.Now()}
 }
 
-// Run follows until ctx ends. A duty calls it for each term; calls must not overlap.
+// Run consumes events until ctx is done. A leader job calls it once per term. Calls must not overlap.
 func (f *Follower) Run(ctx context.Context) error {
-	for pause := lookEvery; ; {
+	for pause := pollInterval; ; {
 		if err := f.CatchUp(ctx); err != nil && ctx.Err() == nil {
-			if pause == lookEvery {
+			if pause == pollInterval {
 				f.cfg.Log.Warn("an event consumer failed; retrying", "follower", f.cfg.Name, "error", err)
 			}
-			pause = job.Backoff{Initial: lookEvery, Max: retryMost}.Next(pause)
+			pause = job.Backoff{Initial: pollInterval, Max: maxRetryDelay}.Next(pause)
 		} else {
-			pause = lookEvery
+			pause = pollInterval
 		}
-		f.tell(ctx)
+		f.publishCursor(ctx)
 		if !pace.Wait(ctx, pause) {
 			return nil
 		}
 	}
 }
 
-// CatchUp hands over all that this node's state has, and answers the first error.
+// CatchUp handles all unread events in this node's local state. It stops at the first error and returns it.
 func (f *Follower) CatchUp(ctx context.Context) error {
 	select {
-	case f.turn <- struct{}{}:
-		defer func() { <-f.turn }()
+	case f.batchLock <- struct{}{}:
+		defer func() { <-f.batchLock }()
 	case <-ctx.Done():
 	}
 	for ctx.Err() == nil {
-		b, end, err := f.next(ctx)
+		b, end, err := f.readBatch(ctx)
 		if err != nil || b.Missed == nil && len(b.Events) == 0 {
 			return err
 		}
 		if err := f.handle(ctx, b); err != nil {
 			return err
 		}
-		if f.untold.Add(int64(len(b.Events))); f.cfg.Node == "" {
-			err = f.move(ctx, end)
+		if f.unpublished.Add(int64(len(b.Events))); f.cfg.Node == "" {
+			err = f.moveCursor(ctx, end)
 		}
 		if err != nil || len(b.Events) < batchSize {
 			return err
@@ -121,8 +132,9 @@ func (f *Follower) CatchUp(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// next reads a batch and the place of its end. An old state has no event that a newer one would not have had.
-func (f *Follower) next(ctx context.Context) (b Batch, end meta.EventCursor, err error) {
+// readBatch returns the next batch and its end position. A local read is safe, because a stale state has only committed
+// events.
+func (f *Follower) readBatch(ctx context.Context) (b Batch, end meta.EventCursor, err error) {
 	if f.cfg.Node != "" {
 		end = f.cfg.Cursor()
 	}
@@ -161,37 +173,37 @@ func (f *Follower) handle(ctx context.Context, b Batch) (err error) {
 	return nil
 }
 
-// tell makes the cursor's row, also for a follower that fails from the start, and moves that of a node now and then. Where the
-// ledger does not answer, the next look tries again.
-func (f *Follower) tell(ctx context.Context) {
+// publishCursor creates the cursor's row, even for a consumer that has never succeeded, and occasionally updates the row
+// of a per-node consumer. Errors are ignored, because the next poll retries.
+func (f *Follower) publishCursor(ctx context.Context) {
 	var at meta.EventCursor
 	if f.cfg.Node != "" {
 		at = f.cfg.Cursor()
 	}
 	due := false
 	err := f.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-		known, found, err := v.Followers().Cursor(f.cfg.Node, f.cfg.Name)
-		old := f.untold.Load() >= tellAfter || time.Since(f.told) >= tellEvery
-		due = v.Followers().Possible() && (!found || old && at.Compare(known) > 0)
+		stored, found, err := v.Followers().Cursor(f.cfg.Node, f.cfg.Name)
+		overdue := f.unpublished.Load() >= publishAfter || time.Since(f.publishedAt) >= publishInterval
+		due = v.Followers().Possible() && (!found || overdue && at.Compare(stored) > 0)
 		return err
 	})
-	if err == nil && due && f.move(ctx, at) == nil {
-		f.untold.Store(0)
-		f.told = time.Now()
+	if err == nil && due && f.moveCursor(ctx, at) == nil {
+		f.unpublished.Store(0)
+		f.publishedAt = time.Now()
 	}
 }
 
-func (f *Follower) move(ctx context.Context, to meta.EventCursor) error {
+func (f *Follower) moveCursor(ctx context.Context, to meta.EventCursor) error {
 	return f.propose(ctx, &metav1.MoveCursor{Index: to.Index, N: to.N})
 }
 
-// Forget removes the cursor of a follower that has ended for good. Call it after Run has returned.
+// Forget removes the cursor of a consumer that is no longer needed. Call it after Run has returned.
 func (f *Follower) Forget(ctx context.Context) error {
 	return f.propose(ctx, &metav1.MoveCursor{Forget: true})
 }
 
 func (f *Follower) propose(ctx context.Context, c *metav1.MoveCursor) error {
-	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	c.Name, c.NodeId = f.cfg.Name, f.cfg.Node
 	_, err := job.Propose(ctx, f.cfg.Ledger, "system:follow", &metav1.Command{Kind: &metav1.Command_MoveCursor{MoveCursor: c}})

@@ -1,8 +1,18 @@
-// Package lifecycle has three duties of a leader: Tidy ends windows, pins and freezes and keeps the trash within its quotas, Retain runs
-// retention on its schedule, Measure notes once a day what projects store.
+// Package lifecycle provides the leader jobs for the trash, retention and usage history.
 //
-// It promises that a new leader goes on from what the ledger says, and that two at once do no harm: each effect is a command
-// that Apply decides again (CLUSTER-3). It promises no instant: what is due is seen within a minute, and not at all without a leader.
+// [Keeper.Tidy] expires trash entries, pins and freezes, and keeps the trash within its quotas. [Keeper.Retain] runs
+// retention on its schedule. [Keeper.Measure] records each project's storage usage once a day.
+//
+// # Guarantees
+//
+//   - A new leader resumes from the replicated state.
+//   - Two leaders that run at the same time do no harm, because every effect is a command that the state machine
+//     validates again (CLUSTER-3).
+//
+// # Non-guarantees
+//
+//   - Work does not start at an exact time. It is noticed within a minute of becoming due, and not at all without a
+//     leader.
 package lifecycle
 
 import (
@@ -18,25 +28,25 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// lookEvery is how often Tidy and Retain ask this node's own state whether something is due.
-const lookEvery = 5 * time.Second
+// pollInterval is how often Tidy and Retain check the local state for due work.
+const pollInterval = 5 * time.Second
 
-// Keeper has the duties. All fields are required.
+// Keeper implements the leader jobs. All fields are required.
 type Keeper struct {
 	Ledger meta.Ledger
 	Log    *slog.Logger
-	// Now is the clock of the schedule.
+	// Now returns the current time for schedules.
 	Now func() time.Time
 }
 
-// Tidy does the ledger's chores until ctx ends.
-func (k Keeper) Tidy(ctx context.Context) error { return repeat(ctx, k.tidy) }
+// Tidy expires trash entries, pins and freezes, and enforces the trash quotas, until ctx is done.
+func (k Keeper) Tidy(ctx context.Context) error { return poll(ctx, k.tidy) }
 
-// Retain runs retention whenever it is due, until ctx ends.
-func (k Keeper) Retain(ctx context.Context) error { return repeat(ctx, k.retain) }
+// Retain runs retention whenever it is due, until ctx is done.
+func (k Keeper) Retain(ctx context.Context) error { return poll(ctx, k.retain) }
 
-func repeat(ctx context.Context, work func(context.Context) error) error {
-	for pace.Wait(ctx, lookEvery) {
+func poll(ctx context.Context, work func(context.Context) error) error {
+	for pace.Wait(ctx, pollInterval) {
 		if err := work(ctx); err != nil && ctx.Err() == nil {
 			return err
 		}
@@ -44,30 +54,31 @@ func repeat(ctx context.Context, work func(context.Context) error) error {
 	return nil
 }
 
-// tidy returns when no chore is left.
+// tidy proposes cleanup commands until no cleanup is due.
 func (k Keeper) tidy(ctx context.Context) error {
-	for rest, first := pace.Rest(ctx), true; ; first = false {
-		var chores []*metav1.Tidy
+	for throttle, first := pace.Rest(ctx), true; ; first = false {
+		var cleanups []*metav1.Tidy
 		err := k.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
-			if chores, err = v.Chores(); first && len(chores) == 0 && err == nil {
-				chores, err = k.thaw(v)
+			if cleanups, err = v.Chores(); first && len(cleanups) == 0 && err == nil {
+				cleanups, err = k.expireFreezes(v)
 			}
 			return err
 		})
-		if err != nil || len(chores) == 0 {
+		if err != nil || len(cleanups) == 0 {
 			return err
 		}
-		for _, c := range chores {
+		for _, c := range cleanups {
 			_, err := k.propose(ctx, "trash", &metav1.Command{Kind: &metav1.Command_Tidy{Tidy: c}})
-			if err := cmp.Or(err, rest()); err != nil {
+			if err := cmp.Or(err, throttle()); err != nil {
 				return fmt.Errorf("clean up the trash: %w", err)
 			}
 		}
 	}
 }
 
-// thaw answers a chore if a freeze is over. The clock of an idle cluster's views lags, and they would go on showing it.
-func (k Keeper) thaw(v *meta.View) ([]*metav1.Tidy, error) {
+// expireFreezes returns an empty cleanup command if a freeze has expired. Cluster time lags in an idle cluster, so
+// without a new log entry, views would keep showing the freeze.
+func (k Keeper) expireFreezes(v *meta.View) ([]*metav1.Tidy, error) {
 	all, err := v.Freezes()
 	for _, f := range all {
 		if v.WallTimeOf(f.GetUntil()) <= k.Now().UnixNano() {
@@ -77,6 +88,6 @@ func (k Keeper) thaw(v *meta.View) ([]*metav1.Tidy, error) {
 	return nil, err
 }
 
-func (k Keeper) propose(ctx context.Context, duty string, c *metav1.Command) (*metav1.Result, error) {
-	return job.Propose(ctx, k.Ledger, "system:"+duty, c)
+func (k Keeper) propose(ctx context.Context, jobName string, c *metav1.Command) (*metav1.Result, error) {
+	return job.Propose(ctx, k.Ledger, "system:"+jobName, c)
 }

@@ -21,8 +21,8 @@ import (
 
 const day = 24 * time.Hour
 
-// world is a ledger whose wall clock can jump, and whose leader can be lost.
-type world struct {
+// harness is a ledger whose wall clock can jump, and which can simulate the loss of the leader.
+type harness struct {
 	t     *testing.T
 	state *meta.State
 	begun time.Time
@@ -30,17 +30,17 @@ type world struct {
 	mu    sync.Mutex
 	index uint64
 	jump  time.Duration
-	// lose is with which ExpireTags from now on the leader is lost.
-	lose int
+	// loseLeaderAt makes the nth ExpireTags command from now report a lost leader after it was applied.
+	loseLeaderAt int
 }
 
-func (w *world) View(_ context.Context, _ meta.Read, fn func(*meta.View) error) error {
+func (w *harness) View(_ context.Context, _ meta.Read, fn func(*meta.View) error) error {
 	v := w.state.View()
 	defer v.Close()
 	return fn(v)
 }
 
-func (w *world) Propose(_ context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (w *harness) Propose(_ context.Context, c *metav1.Command) (*metav1.Result, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	data, err := proto.Marshal(&metav1.Entry{Format: 1, ClusterTime: int64(time.Since(w.begun)), WallTime: w.now().UnixNano(), Commands: []*metav1.Command{c}})
@@ -49,23 +49,23 @@ func (w *world) Propose(_ context.Context, c *metav1.Command) (*metav1.Result, e
 	results, err := w.state.Apply([]meta.LogEntry{{Index: w.index, Term: 1, Data: data}})
 	w.must(err)
 	if c.GetExpireTags() != nil {
-		if w.lose--; w.lose == 0 {
+		if w.loseLeaderAt--; w.loseLeaderAt == 0 {
 			return nil, errors.New("the leader is lost")
 		}
 	}
 	return results[0][0], meta.FromRefusal(results[0][0].GetRefusal())
 }
 
-func (w *world) now() time.Time { return time.Now().Add(w.jump) }
+func (w *harness) now() time.Time { return time.Now().Add(w.jump) }
 
-func (w *world) must(err error) {
+func (w *harness) must(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *world) do(format string, args ...any) {
+func (w *harness) do(format string, args ...any) {
 	w.t.Helper()
 	c := &metav1.Command{}
 	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
@@ -73,10 +73,10 @@ func (w *world) do(format string, args ...any) {
 	w.must(err)
 }
 
-// inWorld begins at midnight, with a rule that removes old-* each night.
-func inWorld(t *testing.T, test func(*world, Keeper)) {
+// withHarness runs a test that starts at midnight, with a rule that deletes the tags old-* every night.
+func withHarness(t *testing.T, test func(*harness, Keeper)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, begun: time.Now()}
+		w := &harness{t: t, begun: time.Now()}
 		store, err := kv.OpenMemory()
 		w.must(err)
 		w.state, err = meta.Open(store)
@@ -91,20 +91,20 @@ func inWorld(t *testing.T, test func(*world, Keeper)) {
 
 const image = `\x01abcdefghijklmnopqrstuvwxyz012345`
 
-func (w *world) push(repository, prefix string, n int) {
+func (w *harness) push(repository, prefix string, n int) {
 	for i := range n {
 		w.do(`put_manifest {repository: %q digest: "%s" media_type: "m" body: "b" size: 1 tags: "%s-%d"}`, repository, image, prefix, i)
 	}
 }
 
-// night lets a day pass, as the clock of an idle cluster tells it.
-func (w *world) night() {
+// passDay advances the time by a day, and proposes a command so that cluster time follows.
+func (w *harness) passDay() {
 	time.Sleep(day)
 	w.do(`expire_locks {}`)
 }
 
-// want checks what each run removed, newest first, and what waits.
-func (w *world) want(removed, waits string) {
+// want checks how many tags each run deleted, newest first, and what is waiting for approval.
+func (w *harness) want(removed, waits string) {
 	w.t.Helper()
 	v := w.state.View()
 	defer v.Close()
@@ -123,14 +123,14 @@ func (w *world) want(removed, waits string) {
 }
 
 func TestAProjectThatWouldLoseMoreThanATenthWaits(t *testing.T) {
-	inWorld(t, func(w *world, k Keeper) {
+	withHarness(t, func(w *harness, k Keeper) {
 		w.push("a/x", "old", 6)
 		w.push("a/y", "new", 54)
 		w.push("b/x", "old", 6)
 		w.push("b/x", "new", 53)
 		w.must(k.retain(w.t.Context()))
 		w.want("[]", "")
-		w.night()
+		w.passDay()
 		for range 2 {
 			w.must(k.retain(w.t.Context()))
 			w.want("[6]", "more than 10 % of the tags of b, and is paused there until you run `pontoon retention run 'b/**'`")
@@ -140,8 +140,8 @@ func TestAProjectThatWouldLoseMoreThanATenthWaits(t *testing.T) {
 	})
 }
 
-// approval is the command of a plan that is made now.
-func (w *world) approval() *metav1.Command {
+// approval returns the command that approves a plan made now.
+func (w *harness) approval() *metav1.Command {
 	v := w.state.View()
 	defer v.Close()
 	s, err := v.Schedule()
@@ -150,7 +150,7 @@ func (w *world) approval() *metav1.Command {
 }
 
 func TestLookingWhetherARunIsDueReadsNoRule(t *testing.T) {
-	inWorld(t, func(w *world, k Keeper) {
+	withHarness(t, func(w *harness, k Keeper) {
 		var rules strings.Builder
 		for i := range 500 {
 			fmt.Fprintf(&rules, `rules {name: "r%d" repositories: "**" tags: "*" keep_always: true} `, i)
@@ -163,18 +163,18 @@ func TestLookingWhetherARunIsDueReadsNoRule(t *testing.T) {
 }
 
 func TestAfterAJumpOrARecoveryTheScheduleWaitsForApproval(t *testing.T) {
-	for why, happen := range map[string]func(*world){
-		"for 400d":  func(w *world) { w.jump = 400 * day },
-		"for 300d":  func(w *world) { w.jump = -300 * day },
-		"recovered": func(w *world) { w.do(`raise_incarnation {incarnation: 2 node_id: "n"}`) },
+	for why, happen := range map[string]func(*harness){
+		"for 400d":  func(w *harness) { w.jump = 400 * day },
+		"for 300d":  func(w *harness) { w.jump = -300 * day },
+		"recovered": func(w *harness) { w.do(`raise_incarnation {incarnation: 2 node_id: "n"}`) },
 	} {
-		inWorld(t, func(w *world, k Keeper) {
+		withHarness(t, func(w *harness, k Keeper) {
 			w.push("a/x", "old", 1)
 			w.push("a/x", "new", 9)
 			saved := w.approval()
 			happen(w)
-			_ = k.retain(w.t.Context()) // before any entry has the new time, only Apply can refuse
-			w.night()
+			_ = k.retain(w.t.Context()) // no entry has the new time yet, so only the state machine can reject the run
+			w.passDay()
 			if _, err := w.Propose(w.t.Context(), saved); err == nil || !strings.Contains(err.Error(), why+": create a new plan") {
 				w.t.Errorf("a plan from before: %v", err)
 			}
@@ -182,7 +182,7 @@ func TestAfterAJumpOrARecoveryTheScheduleWaitsForApproval(t *testing.T) {
 			w.must(k.retain(w.t.Context()))
 			w.want("[0]", why)
 			w.do("%s", prototext.Format(w.approval()))
-			w.night()
+			w.passDay()
 			w.must(k.retain(w.t.Context()))
 			w.want("[1 0 0]", "")
 		})
@@ -190,11 +190,11 @@ func TestAfterAJumpOrARecoveryTheScheduleWaitsForApproval(t *testing.T) {
 }
 
 func TestTheNextLeaderGoesOnWithTheSameRun(t *testing.T) {
-	inWorld(t, func(w *world, k Keeper) {
+	withHarness(t, func(w *harness, k Keeper) {
 		w.push("a/x", "old", 12)
 		w.push("a/x", "new", 108)
-		w.night()
-		if w.lose = 1; k.retain(w.t.Context()) == nil {
+		w.passDay()
+		if w.loseLeaderAt = 1; k.retain(w.t.Context()) == nil {
 			w.t.Fatal("no leader was lost")
 		}
 		w.want("[10]", "")
@@ -204,13 +204,13 @@ func TestTheNextLeaderGoesOnWithTheSameRun(t *testing.T) {
 }
 
 func TestTheNextRunLeavesWhatWasRestored(t *testing.T) {
-	inWorld(t, func(w *world, k Keeper) {
+	withHarness(t, func(w *harness, k Keeper) {
 		life := w.index + 1
 		w.push("a/x", "new", 9)
 		w.do(`restore_content {repository: "a/x" life: %d tags {tag: "old-0" digest: "%s"}}`, life, image)
-		w.night()
+		w.passDay()
 		for _, runs := range []string{"[0]", "[1 0]"} {
-			w.night()
+			w.passDay()
 			w.must(k.retain(w.t.Context()))
 			w.want(runs, "")
 		}
@@ -218,7 +218,7 @@ func TestTheNextRunLeavesWhatWasRestored(t *testing.T) {
 }
 
 func TestTheDutiesWriteOnlyWhatIsDue(t *testing.T) {
-	inWorld(t, func(w *world, k Keeper) {
+	withHarness(t, func(w *harness, k Keeper) {
 		written := func() uint64 {
 			before := w.index
 			ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
@@ -230,7 +230,7 @@ func TestTheDutiesWriteOnlyWhatIsDue(t *testing.T) {
 		w.do(`delete_manifest {repository: "a/x" digest: "%s"}`, image)
 		time.Sleep(12 * day)
 		for _, want := range []uint64{0, 2, 0} {
-			if w.night(); written() != want {
+			if w.passDay(); written() != want {
 				w.t.Fatalf("after %v: expected %d steps", time.Since(w.begun), want)
 			}
 		}
@@ -238,13 +238,13 @@ func TestTheDutiesWriteOnlyWhatIsDue(t *testing.T) {
 }
 
 func TestRetentionPassesOverAFreezeWhichEndsByItself(t *testing.T) {
-	inWorld(t, func(w *world, k Keeper) {
+	withHarness(t, func(w *harness, k Keeper) {
 		for _, repository := range []string{"a/x", "b/x"} {
 			w.push(repository, "v", 10)
 			w.push(repository, "old", 1)
 		}
 		w.do(`set_freeze {repositories: "a/**" reason: "audit" ttl: %d}`, day+time.Minute)
-		w.night()
+		w.passDay()
 		w.must(k.retain(w.t.Context()))
 		w.want("[1]", "")
 		for _, frozen := range []bool{true, false} {
@@ -254,7 +254,7 @@ func TestRetentionPassesOverAFreezeWhichEndsByItself(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 		}
-		w.night()
+		w.passDay()
 		w.must(k.retain(w.t.Context()))
 		w.want("[1 1]", "")
 	})

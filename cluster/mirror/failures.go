@@ -16,52 +16,54 @@ import (
 )
 
 var (
-	// The whole mirror waits for a remote that is down, and for a target that is full.
-	outageWait = job.Backoff{Initial: time.Second, Max: 30 * time.Second}
-	fullWait   = job.Backoff{Initial: time.Minute, Max: 15 * time.Minute}
-	// One task waits after what may pass by itself, and after what somebody must mend.
-	passingWait = job.Backoff{Initial: 2 * time.Second, Max: 5 * time.Minute}
-	lastingWait = job.Backoff{Initial: time.Minute, Max: time.Hour}
+	// The whole mirror backs off while the remote is down or the target is full.
+	outageBackoff = job.Backoff{Initial: time.Second, Max: 30 * time.Second}
+	fullBackoff   = job.Backoff{Initial: time.Minute, Max: 15 * time.Minute}
+	// A single task backs off after a transient error, or for longer after an error that needs an operator.
+	transientBackoff = job.Backoff{Initial: 2 * time.Second, Max: 5 * time.Minute}
+	permanentBackoff = job.Backoff{Initial: time.Minute, Max: time.Hour}
 )
 
-func waitFor(err error) job.Backoff {
+func backoffFor(err error) job.Backoff {
 	switch kind := meta.KindOf(err); {
 	case transfer.Passing(err), errors.Is(err, errMoved), errors.Is(err, transfer.ErrGone),
 		kind == metav1.Kind_KIND_OUTCOME_UNKNOWN, kind == metav1.Kind_KIND_FROZEN, kind == metav1.Kind_KIND_PENDING:
-		return passingWait
+		return transientBackoff
 	}
-	return lastingWait
+	return permanentBackoff
 }
 
-// noRoom says whether the target is full. A 413 is about one layer, which must not hold up the others (MIRROR-2).
-func noRoom(err error) bool {
+// isTargetFull reports whether err means that the target is out of space. Status 413 concerns one layer, which must not
+// block other tasks (MIRROR-2).
+func isTargetFull(err error) bool {
 	if e, ok := errors.AsType[*remote.Error](err); ok && e.Status == http.StatusRequestEntityTooLarge {
 		return false
 	}
 	return errors.Is(err, remote.ErrNoRoom) || errors.Is(err, blobs.ErrNoRoom) || meta.KindOf(err) == metav1.Kind_KIND_QUOTA
 }
 
-// ofRemote says whether an error may be that of the whole remote, or of its login.
-func ofRemote(err error) bool {
+// isRemoteError reports whether err may be caused by an outage of the remote or by its credentials.
+func isRemoteError(err error) bool {
 	return errors.Is(err, remote.ErrUnavailable) || errors.Is(err, remote.ErrDenied)
 }
 
-// outage answers nil if the error of a task is its own. No status tells: a registry answers 500 when it is down, and also to
-// one manifest that it cannot parse. So the remote is asked something else.
-func (p *pair) outage(ctx context.Context, err error) error {
+// checkOutage returns an error if a task's failure affects the whole mirror, and nil if it is specific to the task. The
+// status alone cannot decide that: a registry responds with 500 both when it is down and when it cannot parse a manifest.
+// checkOutage therefore pings the remote.
+func (p *pair) checkOutage(ctx context.Context, err error) error {
 	p.limited.Store(errors.Is(err, remote.ErrLimited))
 	switch {
 	case errors.Is(err, remote.ErrLimited), meta.NounOf(err) == metav1.Noun_NOUN_MIRROR:
 		return err
-	case ofRemote(err):
-		return p.there.client.Ping(ctx)
+	case isRemoteError(err):
+		return p.remote.client.Ping(ctx)
 	}
 	return nil
 }
 
-// words are an error as a row keeps it.
-func words(err error) string {
-	const most = 600
+// errorText returns the text of an error, truncated for storage.
+func errorText(err error) string {
+	const limit = 600
 	text := err.Error()
-	return strings.ToValidUTF8(text[:min(len(text), most)], "")
+	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
 }

@@ -10,53 +10,53 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// lookEvery is the pace of a leader that has mirrors, idleEvery that of one without.
-const lookEvery, idleEvery = time.Second, 5 * time.Second
+// pollInterval applies on a leader that has mirrors, and idleInterval on one without.
+const pollInterval, idleInterval = time.Second, 5 * time.Second
 
-// shift is a worker under way.
-type shift struct {
+// workerHandle refers to a running worker.
+type workerHandle struct {
 	created uint64
 	stop    context.CancelFunc
-	ended   chan struct{}
+	done    chan struct{}
 }
 
-// Lead copies until ctx ends. It is a duty: calls must not overlap.
+// Lead is the leader job that runs a worker for each active mirror, until ctx is done. Calls must not overlap.
 func (m *Mirrors) Lead(ctx context.Context) error {
 	m.leading.Store(true)
 	defer m.leading.Store(false)
 	var workers sync.WaitGroup
 	defer workers.Wait()
-	shifts := map[string]shift{}
+	handles := map[string]workerHandle{}
 	for warned := false; ; {
 		active, all, err := m.active(ctx)
 		if err != nil && !warned && ctx.Err() == nil {
 			m.cfg.Log.Warn("replication cannot read the cluster's state; retrying", "error", err)
 		}
 		warned = err != nil
-		for name, s := range shifts {
+		for name, s := range handles {
 			if active[name].GetCreated().GetIndex() != s.created {
-				s.stop() // also in the middle of a layer, or of a request that hangs
+				s.stop() // also interrupts a layer transfer or a hanging request
 			}
 			select {
-			case <-s.ended:
-				delete(shifts, name)
+			case <-s.done:
+				delete(handles, name)
 			default:
 			}
 		}
 		for name, row := range active {
-			if _, busy := shifts[name]; !busy { // MIRROR-3
-				working, stop := context.WithCancel(ctx)
-				s := shift{row.GetCreated().GetIndex(), stop, make(chan struct{})}
-				shifts[name] = s
+			if _, busy := handles[name]; !busy { // at most one worker per mirror (MIRROR-3)
+				workerCtx, stop := context.WithCancel(ctx)
+				s := workerHandle{row.GetCreated().GetIndex(), stop, make(chan struct{})}
+				handles[name] = s
 				workers.Go(func() {
-					defer close(s.ended)
-					(&worker{m: m, row: row, held: map[key]*attempt{}, told: time.Now()}).run(working)
+					defer close(s.done)
+					(&worker{m: m, row: row, finished: map[taskKey]*attempt{}, reportedAt: time.Now()}).run(workerCtx)
 				})
 			}
 		}
-		pause := lookEvery
+		pause := pollInterval
 		if all == 0 {
-			pause = idleEvery
+			pause = idleInterval
 		}
 		if !pace.Wait(ctx, pause) {
 			return nil
@@ -64,7 +64,7 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 	}
 }
 
-// active answers the mirrors that may copy, by name, and how many there are in all.
+// active returns the mirrors that may copy, by name, and the total number of mirrors.
 func (m *Mirrors) active(ctx context.Context) (active map[string]*metav1.Mirror, all int, err error) {
 	active = map[string]*metav1.Mirror{}
 	err = m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {

@@ -23,11 +23,11 @@ func (p *pair) isPinnedTask(ctx context.Context, r route, d meta.Digest) (pinned
 	if p.rule.GetPull() {
 		return true, nil
 	}
-	err = p.here.read(ctx, r.here, func(v *meta.View) (err error) {
-		pinned, err = copiesByDigest(v, p.rule, r.here, d)
+	err = p.local.read(ctx, r.local, func(v *meta.View) (err error) {
+		pinned, err = copiesByDigest(v, p.rule, r.local, d)
 		return err
 	})
-	return pinned, unlessAbsent(err)
+	return pinned, ignoreNotFound(err)
 }
 
 // copiesByDigest reports whether an image is pinned, and has no tag or a tag that the rule selects. The second case covers a tag
@@ -36,17 +36,17 @@ func copiesByDigest(v *meta.View, rule *metav1.MirrorRule, repository string, d 
 	if pinned, err := v.HasPin(repository, d); !pinned || !copiesPinned(rule) {
 		return false, err
 	}
-	tags, err := v.TagsOf(repository, d, page)
+	tags, err := v.TagsOf(repository, d, pageSize)
 	return len(tags) == 0 || slices.ContainsFunc(tags, func(tag string) bool { return selects(rule, tag) }), err
 }
 
-// carryDigest copies a pinned image, or the referrers of another manifest.
-func (p *pair) carryDigest(ctx context.Context, r route, d meta.Digest, count *metav1.MirrorCount) error {
+// copyDigest copies a pinned image, or the referrers of another manifest.
+func (p *pair) copyDigest(ctx context.Context, r route, d meta.Digest, count *metav1.MirrorCount) error {
 	switch pinned, err := p.isPinnedTask(ctx, r, d); {
 	case err != nil:
 		return err
 	case !pinned:
-		return p.attach(ctx, r, d, count)
+		return p.copyAttachments(ctx, r, d, count)
 	}
 	switch changed, err := p.copy(ctx, r, d, count); {
 	case errors.Is(err, transfer.ErrGone):
@@ -61,12 +61,12 @@ func (p *pair) carryDigest(ctx context.Context, r route, d meta.Digest, count *m
 }
 
 // comparePinned checks that the target has a pinned image. A difference has the digest in place of a tag.
-func (s *survey) comparePinned(ctx context.Context, r route, pinned meta.Digest) error {
-	has, err := s.target.look(ctx, r.to, pinned.String())
+func (s *verification) comparePinned(ctx context.Context, r route, pinned meta.Digest) error {
+	has, err := s.target.lookup(ctx, r.to, pinned.String())
 	if err != nil {
 		return err
 	}
-	d := &adminv1.MirrorDifference{Repository: r.here, Tag: pinned.String(), Here: pinned.String(), There: has.digest.String()}
+	d := &adminv1.MirrorDifference{Repository: r.local, Tag: pinned.String(), Here: pinned.String(), There: has.digest.String()}
 	if s.rule.GetPull() {
 		d.Here, d.There = d.GetThere(), d.GetHere()
 	}
@@ -75,12 +75,12 @@ func (s *survey) comparePinned(ctx context.Context, r route, pinned meta.Digest)
 		d.Kind, d.Reason = kindMissing, "pinned image without a tag"
 	case !s.tagsOnly:
 		d.Kind = kindIncomplete
-		if d.Reason, err = s.lack(ctx, r, pinned); err != nil {
+		if d.Reason, err = s.describeMissing(ctx, r, pinned); err != nil {
 			return err
 		}
 	}
 	if d.GetReason() == "" {
-		return s.note(nil)
+		return s.record(nil)
 	}
-	return s.note(d)
+	return s.record(d)
 }

@@ -16,107 +16,110 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// storm is from how many failures on, with nothing copied, a round is followed by a pause.
-const storm = 8
+// A round in which at least failureThreshold tasks get errors from the remote, and nothing is copied, is followed by a
+// backoff.
+const failureThreshold = 8
 
-type key struct{ repository, reference string }
+type taskKey struct{ repository, reference string }
 
-func keyOf(t *metav1.MirrorTask) key { return key{t.GetRepository(), t.GetReference()} }
+func keyOf(t *metav1.MirrorTask) taskKey { return taskKey{t.GetRepository(), t.GetReference()} }
 
-// attempt is a task in a round.
+// attempt is one execution of a task in a round.
 type attempt struct {
 	task *metav1.MirrorTask
-	// event is the last that asks for it, if any does.
+	// event is the position of the last event that requested the task, if any.
 	event meta.EventCursor
 	inRun bool
 	count *metav1.MirrorCount
 	err   error
-	// skipped says that it was not tried, because of the error of another; ended that err is nil or its own.
-	skipped, ended bool
+	// skipped means that the task was not tried, because another task failed. finished means that err is nil or specific
+	// to this task.
+	skipped, finished bool
 }
 
-// round is what a worker does between two commands.
+// round is the work that a worker commits with one command.
 type round struct {
 	row      *metav1.Mirror
 	progress *metav1.MirrorProgress
-	feed     feed
-	jobs     []*attempt
-	byKey    map[key]*attempt
-	setbacks map[key]*metav1.Setback
-	// begins says that the run is new, unfinished that it has further setbacks to try.
-	begins, unfinished bool
-	step               step
+	feed     eventFeed
+	attempts []*attempt
+	byKey    map[taskKey]*attempt
+	setbacks map[taskKey]*metav1.Setback
+	// startsRun means that the run is new. moreSetbacks means that the run has further setbacks to retry.
+	startsRun, moreSetbacks bool
+	page                    runPage
 
-	mu sync.Mutex // guards what follows while jobs run
-	// outage is why the remote takes nothing, full why the target has no room.
+	mu sync.Mutex // guards the fields below while tasks execute
+	// outage is the error that stops the whole mirror. full is the error with which the target reported that it is out of
+	// space.
 	outage, full error
 }
 
-// add answers the job of a task. One that the round has already keeps its task.
+// add returns the attempt for a task, and creates it if the round has none for that tag yet.
 func (r *round) add(t *metav1.MirrorTask) *attempt {
 	if r.byKey[keyOf(t)] == nil {
-		if was := r.setbacks[keyOf(t)]; was != nil { // the list of a run may still have a tag whose deletion waits
-			t = was.GetTask()
+		if previous := r.setbacks[keyOf(t)]; previous != nil { // a run's listing may still contain a tag whose deletion is waiting for a retry
+			t = previous.GetTask()
 		}
-		r.jobs = append(r.jobs, &attempt{task: t})
-		r.byKey[keyOf(t)] = r.jobs[len(r.jobs)-1]
+		r.attempts = append(r.attempts, &attempt{task: t})
+		r.byKey[keyOf(t)] = r.attempts[len(r.attempts)-1]
 	}
 	return r.byKey[keyOf(t)]
 }
 
-// play does a round, and records it. The error is the ledger's.
-func (w *worker) play(ctx context.Context, r *round) error {
-	if r.begins { // recorded first: its time decides which setbacks it has tried, and a status is to show it
-		return w.begin(ctx, r)
+// runRound executes a round and stores its result. It returns errors of the metadata store; errors of tasks are stored.
+func (w *worker) runRound(ctx context.Context, r *round) error {
+	if r.startsRun { // store the run first: its start time decides which setbacks it has tried, and the status must show it
+		return w.startRun(ctx, r)
 	}
-	if len(r.jobs) > 0 || r.progress.GetRunning() != nil || r.progress.GetFailing() != 0 {
+	if len(r.attempts) > 0 || r.progress.GetRunning() != nil || r.progress.GetFailing() != 0 {
 		r.outage = w.prepare(ctx, r)
 	}
-	// Images first: an attachment travels only if the target has its image.
-	w.work(ctx, r, func(reference string) bool { return !attaches(reference) })
-	w.work(ctx, r, attaches)
+	// Copy images first, because an attachment is copied only if the target has its image.
+	w.executeTasks(ctx, r, func(reference string) bool { return !isAttachment(reference) })
+	w.executeTasks(ctx, r, isAttachment)
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	if meta.NounOf(r.outage) == metav1.Noun_NOUN_MIRROR { // it is halted, which the status reads from the state
+	if meta.NounOf(r.outage) == metav1.Noun_NOUN_MIRROR { // the mirror is halted, which the status derives from the state
 		return r.outage
 	}
 	c := &metav1.AdvanceMirror{Name: r.row.GetName(), Revision: r.row.GetRevision(), Progress: r.progress}
 	if r.outage != nil {
-		w.hold(r)
+		w.suspendRound(r)
 		if proto.Equal(r.progress, r.row.GetProgress()) {
 			return nil
 		}
 		return w.m.advance(ctx, c)
 	}
-	w.settle(r, c)
-	clear(w.held)
+	w.completeRound(r, c)
+	clear(w.finished)
 	if err := w.m.advance(ctx, c); err != nil {
 		return err
 	}
-	w.at, w.passed, w.told = r.feed.at, 0, time.Now()
+	w.cursor, w.unreported, w.reportedAt = r.feed.cursor, 0, time.Now()
 	return nil
 }
 
-func attaches(reference string) bool {
+func isAttachment(reference string) bool {
 	return strings.Contains(reference, ":") || meta.SubjectOfTag(reference) != ""
 }
 
 func cursorOf(at meta.EventCursor) *metav1.Cursor { return &metav1.Cursor{Index: at.Index, N: at.N} }
 
-// begin records a new run, and moves the cursor past the trimmed events that it stands for (MIRROR-4).
-func (w *worker) begin(ctx context.Context, r *round) error {
+// startRun stores a new run, and moves the cursor past any trimmed events that the run replaces (MIRROR-4).
+func (w *worker) startRun(ctx context.Context, r *round) error {
 	c := &metav1.AdvanceMirror{Name: r.row.GetName(), Revision: r.row.GetRevision(), Progress: r.progress}
 	if r.feed.trimmed {
-		c.Cursor = cursorOf(r.feed.gone)
+		c.Cursor = cursorOf(r.feed.trimmedThrough)
 		w.m.cfg.Log.Warn("events were trimmed before a mirror read them: it compares all tags and deletes none", "mirror", c.GetName())
 	}
-	w.rest = time.Time{}
-	clear(w.held)
+	w.backoffUntil = time.Time{}
+	clear(w.finished)
 	return w.m.advance(ctx, c)
 }
 
-// prepare gets the client, and adds a page of the run. After an outage it asks first whether that is over.
+// prepare obtains the client and adds the next page of the run to the round. After an outage, it first pings the remote.
 func (w *worker) prepare(ctx context.Context, r *round) error {
 	if err := w.m.cfg.ReadOnly; err != nil && r.row.GetRule().GetPull() {
 		return err
@@ -126,147 +129,147 @@ func (w *worker) prepare(ctx context.Context, r *round) error {
 		return err
 	}
 	if w.pair == nil || w.pair.base != client {
-		w.pair = newPair(here{m: w.m, row: w.row}, client)
+		w.pair = newPair(localSide{m: w.m, row: w.row}, client)
 	}
 	if r.progress.GetFailing() != 0 {
-		err = w.pair.there.client.Ping(ctx)
+		err = w.pair.remote.client.Ping(ctx)
 	}
 	if run := r.progress.GetRunning(); run != nil && err == nil {
-		r.step, err = w.walk.next(ctx, w.pair, run)
+		r.page, err = w.listing.next(ctx, w.pair, run)
 	}
-	for _, task := range r.step.tasks {
+	for _, task := range r.page.tasks {
 		r.add(task).inRun = true
 	}
 	return err
 }
 
-// work does some of the jobs, and begins none after the remote has turned out to be down or full.
-func (w *worker) work(ctx context.Context, r *round, chosen func(reference string) bool) {
+// executeTasks executes the selected tasks concurrently. It starts no more once the remote is down or the target is full.
+func (w *worker) executeTasks(ctx context.Context, r *round, selected func(reference string) bool) {
 	var g errgroup.Group
-	g.SetLimit(atOnce)
-	for _, j := range r.jobs {
-		if !chosen(j.task.GetReference()) {
+	g.SetLimit(concurrency)
+	for _, a := range r.attempts {
+		if !selected(a.task.GetReference()) {
 			continue
 		}
-		if was := w.held[keyOf(j.task)]; was != nil && was.event == j.event {
-			j.count, j.err, j.ended = was.count, was.err, true
+		if previous := w.finished[keyOf(a.task)]; previous != nil && previous.event == a.event {
+			a.count, a.err, a.finished = previous.count, previous.err, true
 			continue
 		}
 		g.Go(func() error {
 			r.mu.Lock()
-			j.err = cmp.Or(r.outage, r.full)
+			a.err = cmp.Or(r.outage, r.full)
 			r.mu.Unlock()
-			if j.skipped = j.err != nil; j.skipped {
+			if a.skipped = a.err != nil; a.skipped {
 				return nil
 			}
 			var outage error
-			if j.count, j.err = w.pair.carry(ctx, j.task); j.err != nil {
-				outage = w.pair.outage(ctx, j.err)
+			if a.count, a.err = w.pair.execute(ctx, a.task); a.err != nil {
+				outage = w.pair.checkOutage(ctx, a.err)
 			}
-			// A failure that may pass is more likely a part of the outage than the task's own.
-			j.ended = outage == nil && !ofRemote(j.err)
+			// An error from the remote is more likely caused by the outage than by the task.
+			a.finished = outage == nil && !isRemoteError(a.err)
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			if r.outage = cmp.Or(r.outage, outage); noRoom(j.err) {
-				r.full = j.err
+			if r.outage = cmp.Or(r.outage, outage); isTargetFull(a.err) {
+				r.full = a.err
 			}
 			return nil
 		})
 	}
-	_ = g.Wait() // each job has its error
+	_ = g.Wait() // errors are stored in the attempts
 }
 
-// hold ends a round that an outage has cut. Cursor and run stay (MIRROR-1).
-func (w *worker) hold(r *round) {
-	for _, j := range r.jobs {
-		if j.ended {
-			w.held[keyOf(j.task)] = j
+// suspendRound ends a round that an outage has interrupted. The cursor and the run do not advance (MIRROR-1).
+func (w *worker) suspendRound(r *round) {
+	for _, a := range r.attempts {
+		if a.finished {
+			w.finished[keyOf(a.task)] = a
 		} else {
-			w.count(r, j, &metav1.MirrorCount{Bytes: j.count.GetBytes()})
+			w.addCounts(r, a, &metav1.MirrorCount{Bytes: a.count.GetBytes()})
 		}
 	}
 	w.m.failures.Add(1)
-	w.fail(r, r.outage)
-	w.strike(outageWait)
+	w.recordFailure(r, r.outage)
+	w.backOff(outageBackoff)
 	if errors.Is(r.outage, remote.ErrLimited) {
-		w.rest = time.Now().Add(max(remote.RetryAfter(r.outage), time.Until(w.rest)))
+		w.backoffUntil = time.Now().Add(max(remote.RetryAfter(r.outage), time.Until(w.backoffUntil)))
 	}
 }
 
-func (w *worker) fail(r *round, why error) {
-	if r.progress.Failure = words(why); r.progress.GetFailing() == 0 {
+func (w *worker) recordFailure(r *round, cause error) {
+	if r.progress.Failure = errorText(cause); r.progress.GetFailing() == 0 {
 		r.progress.Failing = time.Now().UnixNano()
-		w.m.cfg.Log.Warn("a mirror failed; retrying", "mirror", r.row.GetName(), "error", why)
+		w.m.cfg.Log.Warn("a mirror failed; retrying", "mirror", r.row.GetName(), "error", cause)
 	}
 }
 
-// settle ends a round in which each job was done or has become a setback (MIRROR-2).
-func (w *worker) settle(r *round, c *metav1.AdvanceMirror) {
+// completeRound fills in the command for a round in which every task has succeeded or becomes a setback (MIRROR-2).
+func (w *worker) completeRound(r *round, c *metav1.AdvanceMirror) {
 	now, p, failed, copied := time.Now(), r.progress, 0, false
-	for _, j := range r.jobs {
-		was := r.setbacks[keyOf(j.task)]
-		j.count = cmp.Or(j.count, &metav1.MirrorCount{})
+	for _, a := range r.attempts {
+		previous := r.setbacks[keyOf(a.task)]
+		a.count = cmp.Or(a.count, &metav1.MirrorCount{})
 		switch {
-		case j.err != nil:
-			j.count.Failed++
-			c.Setbacks = append(c.Setbacks, w.setback(j, was, now))
-			if ofRemote(j.err) {
+		case a.err != nil:
+			a.count.Failed++
+			c.Setbacks = append(c.Setbacks, w.newSetback(a, previous, now))
+			if isRemoteError(a.err) {
 				failed++
 			}
-		case j.task.GetReference() == "": // its tags can be listed again
+		case a.task.GetReference() == "": // the repository's tags can be listed again, so a run is needed
 			p.Owed = now.UnixNano()
 			fallthrough
-		case was != nil:
-			c.Done = append(c.Done, j.task)
+		case previous != nil:
+			c.Done = append(c.Done, a.task)
 		}
-		copied = copied || j.count.GetCopied() > 0
-		w.count(r, j, j.count)
+		copied = copied || a.count.GetCopied() > 0
+		w.addCounts(r, a, a.count)
 	}
-	if copied || failed < storm && r.full == nil && len(r.setbacks) == 0 {
-		w.strikes = 0
+	if copied || failed < failureThreshold && r.full == nil && len(r.setbacks) == 0 {
+		w.backoffs = 0
 	}
 	switch {
 	case r.full != nil:
-		w.fail(r, r.full)
-		w.strike(fullWait)
-	case failed >= storm && !copied:
-		w.strike(outageWait)
+		w.recordFailure(r, r.full)
+		w.backOff(fullBackoff)
+	case failed >= failureThreshold && !copied:
+		w.backOff(outageBackoff)
 		fallthrough
 	default:
 		p.Failure, p.Failing = "", 0
 	}
 	if run := p.GetRunning(); run != nil {
-		if run.Repository, run.Tag = r.step.repository, r.step.tag; r.step.end && !r.unfinished {
+		if run.Repository, run.Tag = r.page.repository, r.page.tag; r.page.end && !r.moreSetbacks {
 			run.Repository, run.Tag, run.Ended = "", "", now.UnixNano()
-			p.Running, p.Last, w.walk = nil, run, walk{}
+			p.Running, p.Last, w.listing = nil, run, runListing{}
 		}
 	}
 	if r.row.GetRule().GetEvents() {
-		c.Cursor = cursorOf(r.feed.at)
+		c.Cursor = cursorOf(r.feed.cursor)
 	}
 }
 
-func (w *worker) setback(j *attempt, was *metav1.Setback, now time.Time) *metav1.Setback {
+func (w *worker) newSetback(a *attempt, previous *metav1.Setback, now time.Time) *metav1.Setback {
 	s := &metav1.Setback{
-		Task: j.task, Reason: words(j.err), Since: cmp.Or(was.GetSince(), now.UnixNano()), Tries: was.GetTries(), Tried: now.UnixNano(), Next: now.UnixNano(),
+		Task: a.task, Reason: errorText(a.err), Since: cmp.Or(previous.GetSince(), now.UnixNano()), Tries: previous.GetTries(), Tried: now.UnixNano(), Next: now.UnixNano(),
 	}
-	if j.skipped { // so it comes before the one that had no room
+	if a.skipped { // due at once, so that it is retried before the task that found no space
 		s.Reason = "not attempted, because the target had no space for another tag"
 		return s
 	}
-	s.Next, s.Tries = now.Add(waitFor(j.err).Delay(int(s.GetTries()))).UnixNano(), s.GetTries()+1
+	s.Next, s.Tries = now.Add(backoffFor(a.err).Delay(int(s.GetTries()))).UnixNano(), s.GetTries()+1
 	w.m.failures.Add(1)
-	if was.GetTries() == 0 {
+	if previous.GetTries() == 0 {
 		w.m.cfg.Log.Warn("a mirror skipped a tag and will retry it later",
-			"mirror", w.row.GetName(), "repository", j.task.GetRepository(), "reference", j.task.GetReference(), "error", j.err)
+			"mirror", w.row.GetName(), "repository", a.task.GetRepository(), "reference", a.task.GetReference(), "error", a.err)
 	}
 	return s
 }
 
-func (w *worker) count(r *round, j *attempt, n *metav1.MirrorCount) {
+func (w *worker) addCounts(r *round, a *attempt, n *metav1.MirrorCount) {
 	p := r.progress
 	p.Count = sum(p.GetCount(), n)
-	if j.inRun {
+	if a.inRun {
 		p.Running.Count = sum(p.GetRunning().GetCount(), n)
 	}
 	if changed := n.GetCopied() + n.GetDeleted(); changed > 0 {

@@ -17,19 +17,19 @@ import (
 )
 
 const (
-	// lagNoted is the lag from which Advice tells, and adviceMost of how many mirrors.
-	lagNoted, adviceMost = 30 * time.Second, 10
+	// Advice reports a lag of at least lagThreshold, and lists up to maxAdvice mirrors individually.
+	lagThreshold, maxAdvice = 30 * time.Second, 10
 
 	stateActive, stateFailing, statePaused, stateStopped = "active", "failing", "paused", "stopped"
 )
 
-// Check refuses, as KIND_INVALID, what Apply cannot judge of a rule.
+// Check validates a rule's schedule, which the state machine cannot do. It returns a KIND_INVALID error.
 func (m *Mirrors) Check(rule *metav1.MirrorRule) error {
 	if rule.GetSchedule() == "" {
 		return nil
 	}
 	if _, err := schedule.Parse(rule.GetSchedule()); err != nil {
-		return refuse(metav1.Kind_KIND_INVALID, "schedule: %v", err)
+		return mirrorError(metav1.Kind_KIND_INVALID, "schedule: %v", err)
 	}
 	return nil
 }
@@ -51,24 +51,25 @@ func describeRun(run *metav1.MirrorRun) *adminv1.MirrorRun {
 	}
 }
 
-// Describe tells how a mirror is. What waits is counted in the events, so it is right whatever the leader is busy with.
+// Describe returns a mirror's status. It counts the backlog in the event log, so the result is accurate even while the
+// leader is busy.
 func (m *Mirrors) Describe(v *meta.View, row *metav1.Mirror) (*adminv1.Mirror, error) {
 	return m.describe(v, row, true)
 }
 
-// describe without all stops at the first event that waits.
-func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, all bool) (out *adminv1.Mirror, err error) {
+// describe returns a mirror's status. Unless countAll is set, it stops counting at the first pending event.
+func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, countAll bool) (out *adminv1.Mirror, err error) {
 	p := row.GetProgress()
 	out = &adminv1.Mirror{
 		Name: row.GetName(), Rule: row.GetRule(), Maker: row.GetMaker().GetSubject(), Created: timeOf(row.GetCreated().GetWallTime()), State: stateActive,
 		Changed: timeOf(p.GetChanged()), NextRun: timeOf(nextRun(row)), Running: describeRun(p.GetRunning()), LastRun: describeRun(p.GetLast()),
 		Count: p.GetCount(), Failed: row.GetSetbacks(), MoreFailed: p.GetOwed() != 0,
 	}
-	switch halt := m.halted(v, row); {
-	case meta.KindOf(halt) == metav1.Kind_KIND_PRECONDITION:
-		out.State, out.Reason = statePaused, halt.Error()
-	case halt != nil:
-		out.State, out.Reason = stateStopped, halt.Error()
+	switch haltErr := m.halted(v, row); {
+	case meta.KindOf(haltErr) == metav1.Kind_KIND_PRECONDITION:
+		out.State, out.Reason = statePaused, haltErr.Error()
+	case haltErr != nil:
+		out.State, out.Reason = stateStopped, haltErr.Error()
 	case p.GetFailing() != 0:
 		out.State, out.Reason = stateFailing, p.GetFailure()
 	}
@@ -78,13 +79,13 @@ func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, all bool) (out *adm
 		since, out.MoreBehind = min(since, p.GetRunning().GetBegun()), reason == metav1.RunReason_RUN_REASON_TRIMMED
 	}
 	if row.GetRule().GetEvents() {
-		var f feed
-		if f.at, err = v.Mirrors().Cursor(row.GetName()); err != nil {
+		var f eventFeed
+		if f.cursor, err = v.Mirrors().Cursor(row.GetName()); err != nil {
 			return nil, err
 		}
 		err = f.each(v, row, func(e meta.EventItem, _ *metav1.MirrorTask) bool {
 			since, out.EventsBehind = min(since, e.GetWallTime()), out.GetEventsBehind()+1
-			return all
+			return countAll
 		})
 		if _, last, _ := v.Followers().Trimmed(); f.trimmed {
 			since = min(since, last)
@@ -95,7 +96,7 @@ func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, all bool) (out *adm
 	return out, err
 }
 
-// Advice has a sentence for each of the first mirrors that an operator should look at.
+// Advice returns a message for each mirror that needs the operator's attention. Beyond ten, it summarizes the rest.
 func (m *Mirrors) Advice(v *meta.View) (out []string, err error) {
 	rows, err := v.Mirrors().All()
 	for _, row := range rows {
@@ -104,7 +105,7 @@ func (m *Mirrors) Advice(v *meta.View) (out []string, err error) {
 			return nil, err
 		}
 		var parts []string
-		if lag := d.GetLag().AsDuration(); lag >= lagNoted {
+		if lag := d.GetLag().AsDuration(); lag >= lagThreshold {
 			parts = append(parts, fmt.Sprintf("is %v behind", lag.Round(time.Second)))
 		}
 		if d.GetRunning().GetReason() == "trimmed" {
@@ -120,29 +121,30 @@ func (m *Mirrors) Advice(v *meta.View) (out []string, err error) {
 			out = append(out, "mirror "+d.GetName()+" "+strings.Join(parts, "; it "))
 		}
 	}
-	if more := len(out) - adviceMost; more > 0 {
-		out = append(out[:adviceMost], fmt.Sprintf("more mirrors need attention (%d): see `pontoon mirror list`", more))
+	if more := len(out) - maxAdvice; more > 0 {
+		out = append(out[:maxAdvice], fmt.Sprintf("more mirrors need attention (%d): see `pontoon mirror list`", more))
 	}
 	return out, err
 }
 
-// Figures are for metrics.
+// Figures holds the statistics that are exported as metrics.
 type Figures = struct {
-	// Lag is the longest of the mirrors that are not halted. Halted counts those that are, but for a pause that somebody asked
-	// for. These and Failed, which counts setbacks, are 0 but on the leader.
+	// Lag is the longest lag among the mirrors that are not halted. Failed counts their setbacks. Halted counts the
+	// halted mirrors, except those that a user has paused. All three are zero except on the leader.
 	Lag            time.Duration
 	Failed, Halted int
-	// What this node did as leader: tags, failures of a tag or of a round, and bytes of layers.
+	// Copied counts the tags that this node has copied or deleted as the leader, Failures its failed tasks and rounds,
+	// and Bytes the layer bytes.
 	Copied, Failures, Bytes uint64
 }
 
-// Figures reads this node's state.
+// Figures returns the current statistics, from the local state.
 func (m *Mirrors) Figures() Figures {
 	f := Figures{Copied: m.copied.Load(), Failures: m.failures.Load(), Bytes: m.bytes.Load()}
 	if !m.leading.Load() {
 		return f
 	}
-	_ = m.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { // the node's checks tell of a state that fails
+	_ = m.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { // health checks report errors
 		rows, err := v.Mirrors().All()
 		for _, row := range rows {
 			switch d, _ := m.describe(v, row, false); {

@@ -21,31 +21,32 @@ import (
 )
 
 const (
-	// A comparison tells how far it is each verifyEvery, and when it has found verifyBatch differences.
-	verifyEvery, verifyBatch = 2 * time.Second, 500
-	// newerTime bounds Newer.
-	newerTime = 20 * time.Second
+	// A verification sends its progress every progressInterval, and whenever it has collected verifyBatch differences.
+	progressInterval, verifyBatch = 2 * time.Second, 500
+	// newerTimeout limits Newer.
+	newerTimeout = 20 * time.Second
 
 	kindMissing, kindDiffers, kindIncomplete, kindExtra, kindUnknown = "missing", "differs", "incomplete", "extra", "unknown"
 	newerHere, newerThere                                            = "here", "there"
 )
 
-// survey is one comparison of the two sides.
-type survey struct {
+// verification is one comparison of the two sides.
+type verification struct {
 	*pair
 	tagsOnly bool
 	send     func(*adminv1.VerifyMirrorResponse) error
 
-	mu sync.Mutex // guards out, and send
-	// out has the sums, and the differences that were not sent yet.
+	mu sync.Mutex // guards out and serializes calls to send
+	// out holds the totals, and the differences that have not been sent yet.
 	out *adminv1.VerifyMirrorResponse
 }
 
-// Verify compares the state of a View with the remote as it is meanwhile, also for a mirror that is halted. It changes nothing.
-// Calls of send do not overlap. The error says that the comparison is not whole.
+// Verify compares the state in v with the current contents of the remote, and streams the results to send. It changes
+// nothing and also works for a halted mirror. Calls to send do not overlap. An error means that the comparison is
+// incomplete.
 func (m *Mirrors) Verify(ctx context.Context, v *meta.View, row *metav1.Mirror, tagsOnly bool, send func(*adminv1.VerifyMirrorResponse) error) error {
 	if _, busy := m.verifying.LoadOrStore(row.GetName(), true); busy {
-		return refuse(metav1.Kind_KIND_CONFLICT, "mirror %s: this node is already verifying it: wait until that finishes", row.GetName())
+		return mirrorError(metav1.Kind_KIND_CONFLICT, "mirror %s: this node is already verifying it: wait until that finishes", row.GetName())
 	}
 	defer m.verifying.Delete(row.GetName())
 	status, err := m.Describe(v, row)
@@ -54,34 +55,34 @@ func (m *Mirrors) Verify(ctx context.Context, v *meta.View, row *metav1.Mirror, 
 	}
 	client, err := m.cfg.Remote(ctx, row.GetRule().GetRemote())
 	if err != nil {
-		return refuse(metav1.Kind_KIND_UNAVAILABLE, "mirror %s: %v", row.GetName(), err)
+		return mirrorError(metav1.Kind_KIND_UNAVAILABLE, "mirror %s: %v", row.GetName(), err)
 	}
-	s := &survey{
-		pair: newPair(here{m, row, &pinned{v: v}}, client), tagsOnly: tagsOnly, send: send,
+	s := &verification{
+		pair: newPair(localSide{m, row, &snapshot{v: v}}, client), tagsOnly: tagsOnly, send: send,
 		out: &adminv1.VerifyMirrorResponse{Index: v.Index(), EventsBehind: status.GetEventsBehind()},
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	telling, ended := context.WithCancel(ctx)
+	progressCtx, stopProgress := context.WithCancel(ctx)
 	g.Go(func() (err error) {
-		for err == nil && pace.Sleep(telling, verifyEvery) {
-			err = s.tell(false)
+		for err == nil && pace.Sleep(progressCtx, progressInterval) {
+			err = s.flush(false)
 		}
 		return err
 	})
 	g.Go(func() error {
-		defer ended()
+		defer stopProgress()
 		return s.compareAll(ctx)
 	})
 	switch err = g.Wait(); {
-	case errors.Is(err, remote.ErrDenied): // to ask again does not help
-		err = refuse(metav1.Kind_KIND_DENIED, "mirror %s: %v", row.GetName(), err)
+	case errors.Is(err, remote.ErrDenied): // retrying would not help
+		err = mirrorError(metav1.Kind_KIND_DENIED, "mirror %s: %v", row.GetName(), err)
 	case err != nil:
-		err = refuse(metav1.Kind_KIND_UNAVAILABLE, "mirror %s: %v", row.GetName(), err)
+		err = mirrorError(metav1.Kind_KIND_UNAVAILABLE, "mirror %s: %v", row.GetName(), err)
 	}
-	return cmp.Or(err, s.tell(err == nil))
+	return cmp.Or(err, s.flush(err == nil))
 }
 
-func (s *survey) tell(done bool) error {
+func (s *verification) flush(done bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := proto.CloneOf(s.out)
@@ -89,8 +90,8 @@ func (s *survey) tell(done bool) error {
 	return s.send(out)
 }
 
-// note counts a tag; nil is one that is the same on both sides.
-func (s *survey) note(d *adminv1.MirrorDifference) error {
+// record counts one tag. d is nil if the tag is equal on both sides.
+func (s *verification) record(d *adminv1.MirrorDifference) error {
 	s.mu.Lock()
 	switch {
 	case d == nil:
@@ -103,33 +104,34 @@ func (s *survey) note(d *adminv1.MirrorDifference) error {
 	full := len(s.out.GetDifferences()) >= verifyBatch
 	s.mu.Unlock()
 	if full {
-		return s.tell(false)
+		return s.flush(false)
 	}
 	return nil
 }
 
-// failed notes what could not be compared, or ends the comparison if nothing can be.
-func (s *survey) failed(ctx context.Context, r route, tag string, err error) error {
-	if err := cmp.Or(context.Cause(ctx), s.outage(ctx, err)); err != nil {
+// recordError records a tag that could not be compared. If the remote is down, it returns the error, which ends the
+// verification.
+func (s *verification) recordError(ctx context.Context, r route, tag string, err error) error {
+	if err := cmp.Or(context.Cause(ctx), s.checkOutage(ctx, err)); err != nil {
 		return err
 	}
-	return s.note(&adminv1.MirrorDifference{Repository: r.here, Tag: tag, Kind: kindUnknown, Reason: words(err)})
+	return s.record(&adminv1.MirrorDifference{Repository: r.local, Tag: tag, Kind: kindUnknown, Reason: errorText(err)})
 }
 
-// unhurried repeats a step while the remote asks for short waits.
-func (s *survey) unhurried(ctx context.Context, step func() error) error {
+// retryRateLimited calls step up to ten times while the remote asks for short waits.
+func (s *verification) retryRateLimited(ctx context.Context, step func() error) error {
 	for tries := 1; ; tries++ {
 		err := step()
 		wait := max(remote.RetryAfter(err), time.Second)
-		if !errors.Is(err, remote.ErrLimited) || wait > patience || tries == 10 || !pace.Sleep(ctx, wait) {
+		if !errors.Is(err, remote.ErrLimited) || wait > maxRateLimitWait || tries == 10 || !pace.Sleep(ctx, wait) {
 			return err
 		}
 		s.limited.Store(true)
 	}
 }
 
-func (s *survey) compareAll(ctx context.Context) error {
-	if err := s.there.client.Ping(ctx); err != nil {
+func (s *verification) compareAll(ctx context.Context) error {
+	if err := s.remote.client.Ping(ctx); err != nil {
 		return err
 	}
 	names, err := s.repositories(ctx)
@@ -139,24 +141,24 @@ func (s *survey) compareAll(ctx context.Context) error {
 	return err
 }
 
-func (s *survey) compareRepository(ctx context.Context, r route) error {
+func (s *verification) compareRepository(ctx context.Context, r route) error {
 	var ours, theirs []string
-	err := s.unhurried(ctx, func() (err error) {
+	err := s.retryRateLimited(ctx, func() (err error) {
 		if ours, err = s.sourceTags(ctx, r); err != nil {
 			return err
 		}
 		theirs, err = s.tags(ctx, s.target, r.to)
-		return unlessAbsent(err)
+		return ignoreNotFound(err)
 	})
 	if err != nil {
-		return s.failed(ctx, r, "", err)
+		return s.recordError(ctx, r, "", err)
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(atOnce)
+	g.SetLimit(concurrency)
 	for i := 0; i < len(ours) && ctx.Err() == nil; i++ {
 		g.Go(func() error {
-			if err := s.unhurried(ctx, func() error { return s.compareTag(ctx, r, ours[i]) }); err != nil {
-				return s.failed(ctx, r, ours[i], err)
+			if err := s.retryRateLimited(ctx, func() error { return s.compareTag(ctx, r, ours[i]) }); err != nil {
+				return s.recordError(ctx, r, ours[i], err)
 			}
 			return nil
 		})
@@ -164,25 +166,25 @@ func (s *survey) compareRepository(ctx context.Context, r route) error {
 	err = context.Cause(ctx)
 	err = cmp.Or(g.Wait(), err)
 	for _, tag := range theirs {
-		if _, both := slices.BinarySearch(ours, tag); err == nil && !both && !attaches(tag) {
-			err = s.note(&adminv1.MirrorDifference{Repository: r.here, Tag: tag, Kind: kindExtra})
+		if _, both := slices.BinarySearch(ours, tag); err == nil && !both && !isAttachment(tag) {
+			err = s.record(&adminv1.MirrorDifference{Repository: r.local, Tag: tag, Kind: kindExtra})
 		}
 	}
 	return err
 }
 
-func (s *survey) compareTag(ctx context.Context, r route, tag string) error {
-	if d, ok := digestIn(tag); ok {
+func (s *verification) compareTag(ctx context.Context, r route, tag string) error {
+	if d, ok := asDigest(tag); ok {
 		return s.comparePinned(ctx, r, d)
 	}
-	if subject, err := s.subjectOf(ctx, r, tag); err != nil || subject != "" { // it is compared with its image
+	if subject, err := s.subjectOf(ctx, r, tag); err != nil || subject != "" { // attachments are compared with their image
 		return err
 	}
-	ours, err := s.here.look(ctx, r.here, tag)
+	ours, err := s.local.lookup(ctx, r.local, tag)
 	if err != nil {
 		return err
 	}
-	theirs, err := s.there.look(ctx, r.there, tag)
+	theirs, err := s.remote.lookup(ctx, r.remote, tag)
 	if err != nil {
 		return err
 	}
@@ -191,54 +193,55 @@ func (s *survey) compareTag(ctx context.Context, r route, tag string) error {
 		from = theirs
 	}
 	if ours.digest != theirs.digest {
-		if echo, err := s.echo(ctx, r, tag, from); echo || err != nil { // it is not meant to travel
+		if echo, err := s.isEcho(ctx, r, tag, from); echo || err != nil { // an echo is not meant to be copied
 			return err
 		}
 	}
-	d := &adminv1.MirrorDifference{Repository: r.here, Tag: tag, Here: ours.digest.String(), There: theirs.digest.String()}
+	d := &adminv1.MirrorDifference{Repository: r.local, Tag: tag, Here: ours.digest.String(), There: theirs.digest.String()}
 	switch {
 	case ours.digest == "" || theirs.digest == "":
 		d.Kind = kindMissing
 	case ours.digest != theirs.digest:
 		d.Kind = kindDiffers
-		d.Newer, err = s.newer(ctx, r, tag, ours, theirs)
+		d.Newer, err = s.newerSide(ctx, r, tag, ours, theirs)
 	case !s.tagsOnly:
 		d.Kind = kindIncomplete
-		d.Reason, err = s.lack(ctx, r, ours.digest)
+		d.Reason, err = s.describeMissing(ctx, r, ours.digest)
 	}
 	switch {
 	case err != nil:
 		return err
 	case ours.digest == theirs.digest && d.GetReason() == "":
-		return s.note(nil)
+		return s.record(nil)
 	}
-	return s.note(d)
+	return s.record(d)
 }
 
-// lack says what a copy would bring.
-func (s *survey) lack(ctx context.Context, r route, d meta.Digest) (string, error) {
-	would, err := s.transfer(ctx, r, d)
-	if would.Changed() {
+// describeMissing describes what a copy of the image would add to the target, or returns "".
+func (s *verification) describeMissing(ctx context.Context, r route, d meta.Digest) (string, error) {
+	dryRun, err := s.transfer(ctx, r, d)
+	if dryRun.Changed() {
 		return fmt.Sprintf("the target lacks layers (%d), platforms or referrers (%d), tags of signatures (%d)",
-			would.Blobs+would.Mounted, would.Manifests, would.Tags), err
+			dryRun.Blobs+dryRun.Mounted, dryRun.Manifests, dryRun.Tags), err
 	}
 	return "", err
 }
 
-// newer goes by the times where the remote tells its own. Else the remote is behind if it has what the tag once named here.
-func (s *survey) newer(ctx context.Context, r route, tag string, ours, theirs value) (side string, err error) {
+// newerSide returns the side with the newer value. It compares write times if the remote reports them. Otherwise the
+// remote is behind if it has a digest that the local tag had earlier.
+func (s *verification) newerSide(ctx context.Context, r route, tag string, ours, theirs tagValue) (side string, err error) {
 	switch {
-	case theirs.written != nil && later(ours, theirs):
+	case theirs.written != nil && isLater(ours, theirs):
 		return newerHere, nil
 	case theirs.written != nil:
 		return newerThere, nil
 	}
-	err = s.here.read(ctx, r.here, func(v *meta.View) error {
-		if had, err := v.Mirrors().OnceNamed(r.here, tag, theirs.digest); had || err != nil {
+	err = s.local.read(ctx, r.local, func(v *meta.View) error {
+		if had, err := v.Mirrors().OnceNamed(r.local, tag, theirs.digest); had || err != nil {
 			side = newerHere
 			return err
 		}
-		if _, err := v.Manifest(r.here, theirs.digest); err != nil { // never seen here, so it came after this state, or from elsewhere
+		if _, err := v.Manifest(r.local, theirs.digest); err != nil { // unknown here, so it was pushed after this state or from another source
 			side = newerThere
 		}
 		return nil
@@ -246,10 +249,10 @@ func (s *survey) newer(ctx context.Context, r route, tag string, ours, theirs va
 	return side, err
 }
 
-// Newer has a sentence for each mirror on which of its sides is newer. It changes nothing, and works while the cluster is paused.
-// It ends after 20 s, with what it has compared by then.
+// Newer returns a line for each mirror that says which side has newer tags. It changes nothing and works while the
+// cluster is paused. After 20 seconds it returns the results so far.
 func (m *Mirrors) Newer(ctx context.Context) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, newerTime)
+	ctx, cancel := context.WithTimeout(ctx, newerTimeout)
 	defer cancel()
 	var rows []*metav1.Mirror
 	if err := m.view(ctx, meta.Read{}, func(v *meta.View) (err error) { rows, err = v.Mirrors().All(); return err }); err != nil {
@@ -257,37 +260,37 @@ func (m *Mirrors) Newer(ctx context.Context) ([]string, error) {
 	}
 	lines := make([]string, len(rows))
 	var g errgroup.Group
-	g.SetLimit(4 * atOnce)
+	g.SetLimit(4 * concurrency)
 	for i, row := range rows {
 		g.Go(func() error {
-			b := balance{pull: row.GetRule().GetPull()}
+			b := sideCounts{pull: row.GetRule().GetPull()}
 			err := m.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error { return m.Verify(ctx, v, row, true, b.add) })
 			if err != nil && ctx.Err() != nil {
 				err = errors.New("timed out")
 			}
-			lines[i] = b.sentence(row, err)
+			lines[i] = b.summary(row, err)
 			return nil
 		})
 	}
 	return lines, g.Wait()
 }
 
-// balance counts the tags of a comparison by the side that is ahead.
-type balance struct {
-	pull                       bool
-	here, there, unknown, same int64
-	example                    string
+// sideCounts counts the tags of a verification by the side that is newer.
+type sideCounts struct {
+	pull                         bool
+	local, remote, unknown, same int64
+	example                      string
 }
 
-func (b *balance) add(r *adminv1.VerifyMirrorResponse) error {
+func (b *sideCounts) add(r *adminv1.VerifyMirrorResponse) error {
 	b.same = r.GetSame()
 	for _, d := range r.GetDifferences() {
 		onlyOne := d.GetKind() == kindMissing || d.GetKind() == kindExtra
 		switch {
 		case d.GetNewer() == newerThere, onlyOne && b.pull == (d.GetKind() == kindMissing):
-			b.there, b.example = b.there+1, cmp.Or(b.example, d.GetRepository()+":"+d.GetTag())
+			b.remote, b.example = b.remote+1, cmp.Or(b.example, d.GetRepository()+":"+d.GetTag())
 		case d.GetNewer() == newerHere, onlyOne:
-			b.here++
+			b.local++
 		default:
 			b.unknown++
 		}
@@ -295,11 +298,11 @@ func (b *balance) add(r *adminv1.VerifyMirrorResponse) error {
 	return nil
 }
 
-func (b *balance) sentence(row *metav1.Mirror, err error) string {
+func (b *sideCounts) summary(row *metav1.Mirror, err error) string {
 	var s strings.Builder
 	fmt.Fprintf(&s, "mirror %s (%s): ", row.GetName(), meta.MirrorRoute(row.GetRule()))
-	fmt.Fprintf(&s, "tags that are newer at the target: %d, newer here: %d, identical: %d, unknown: %d", b.there, b.here, b.same, b.unknown)
-	if b.there > 0 && !b.pull {
+	fmt.Fprintf(&s, "tags that are newer at the target: %d, newer here: %d, identical: %d, unknown: %d", b.remote, b.local, b.same, b.unknown)
+	if b.remote > 0 && !b.pull {
 		fmt.Fprintf(&s, ". THE TARGET IS AHEAD, for example %s; run `pontoon mirror pause %s` to avoid overwriting newer tags", b.example, row.GetName())
 	}
 	if err != nil {

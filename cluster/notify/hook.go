@@ -19,15 +19,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// requestTime bounds a request of a webhook that an admin has made.
-const requestTime = 10 * time.Second
+// requestTimeout limits a request of a webhook that was created through the admin API.
+const requestTimeout = 10 * time.Second
 
 var (
-	errPaused  = errors.New("the cluster was restored: unless this is a recovery test, run `pontoon cluster resume`")
-	errUnnamed = errors.New("this endpoint is missing or disabled in the configuration: its events are kept until it is enabled again, or until `pontoon webhook delete`")
+	errPaused        = errors.New("the cluster was restored: unless this is a recovery test, run `pontoon cluster resume`")
+	errNotConfigured = errors.New("this endpoint is missing or disabled in the configuration: its events are kept until it is enabled again, or until `pontoon webhook delete`")
 )
 
-// hook is a webhook as this node can use it at one index.
+// hook is a webhook with its target and permissions, resolved on this node at one log index.
 type hook struct {
 	Endpoint
 	row    *metav1.Webhook
@@ -35,45 +35,45 @@ type hook struct {
 	rights policy.Rights
 }
 
-// target is what a row keeps sealed, as JSON.
+// target holds the confidential settings of a webhook. It is stored as encrypted JSON.
 type target struct {
 	URL     string      `json:"url"`
 	Secret  string      `json:"secret,omitempty"`
 	Headers http.Header `json:"headers,omitempty"`
 }
 
-func configured(row *metav1.Webhook) bool {
+func isConfigured(row *metav1.Webhook) bool {
 	return strings.HasPrefix(row.GetName(), meta.ConfiguredWebhook)
 }
 
-func purpose(row *metav1.Webhook) string { return "webhook " + row.GetName() }
+func sealPurpose(row *metav1.Webhook) string { return "webhook " + row.GetName() }
 
-// open answers a webhook that may send, or why it may not.
+// open resolves a webhook, or returns the reason why it may not send.
 func (n *Notifier) open(v *meta.View, row *metav1.Webhook) (*hook, error) {
-	h, err := n.locate(row)
+	h, err := n.resolveTarget(row)
 	if err == nil {
 		h.rights, err = n.rights(v, row)
 	}
 	return h, err
 }
 
-// locate finds where a webhook sends to. Its error is this node's own.
-func (n *Notifier) locate(row *metav1.Webhook) (*hook, error) {
+// resolveTarget returns the webhook with its target. An error is specific to this node's configuration or secrets.
+func (n *Notifier) resolveTarget(row *metav1.Webhook) (*hook, error) {
 	if name, ok := strings.CutPrefix(row.GetName(), meta.ConfiguredWebhook); ok {
 		if i := slices.IndexFunc(n.cfg.Endpoints, func(e Endpoint) bool { return e.Name == name }); i >= 0 {
 			return &hook{Endpoint: n.cfg.Endpoints[i], row: row}, nil
 		}
-		return nil, errUnnamed
+		return nil, errNotConfigured
 	}
 	var t target
-	plain, _, err := n.cfg.Keys.Unseal(purpose(row), row.GetSealed())
+	plain, _, err := n.cfg.Keys.Unseal(sealPurpose(row), row.GetSealed())
 	if err := cmp.Or(err, json.Unmarshal(plain, &t)); err != nil {
 		return nil, fmt.Errorf("%w: add that secret back as an additional line, or create the webhook again", err)
 	}
-	return &hook{Endpoint: Endpoint{URL: t.URL, Headers: t.Headers, Timeout: requestTime}, row: row, secret: t.Secret}, nil
+	return &hook{Endpoint: Endpoint{URL: t.URL, Headers: t.Headers, Timeout: requestTimeout}, row: row, secret: t.Secret}, nil
 }
 
-// rights answers those of the maker, or why the webhook is paused or stopped (NOTIFY-4).
+// rights returns the permissions of the webhook's creator, or the reason why the webhook is paused or stopped (NOTIFY-4).
 func (n *Notifier) rights(v *meta.View, row *metav1.Webhook) (policy.Rights, error) {
 	rights, err := v.Webhooks().Rights(row)
 	user, isUser := strings.CutPrefix(row.GetMaker().GetSubject(), policy.KindUser)
@@ -92,9 +92,9 @@ func covers(row *metav1.Webhook, repository string) bool {
 	return policy.Covers([]string{row.GetRepositories()}, repository)
 }
 
-// asks says whether the webhook is for an action on content of a media type.
-func (h *hook) asks(action, mediaType string) bool {
-	if !configured(h.row) {
+// subscribes reports whether the webhook's filters accept an action and a media type.
+func (h *hook) subscribes(action, mediaType string) bool {
+	if !isConfigured(h.row) {
 		return slices.Contains(h.row.GetActions(), action)
 	}
 	verb, mediaType := payload.Terms(action, mediaType)
@@ -102,15 +102,16 @@ func (h *hook) asks(action, mediaType string) bool {
 		!slices.Contains(h.IgnoreActions, verb) && !slices.Contains(h.IgnoreMediaTypes, mediaType)
 }
 
-func (h *hook) wants(action string, e *metav1.Event) bool {
-	return h.asks(action, e.GetMediaType()) && covers(h.row, e.GetRepository()) && h.rights.Allows(policy.Pull, e.GetRepository())
+func (h *hook) shouldDeliver(action string, e *metav1.Event) bool {
+	return h.subscribes(action, e.GetMediaType()) && covers(h.row, e.GetRepository()) && h.rights.Allows(policy.Pull, e.GetRepository())
 }
 
 func testNotice() *metav1.Notice {
 	return &metav1.Notice{Id: "test", Action: payload.Test, Event: &metav1.Event{WallTime: time.Now().UnixNano()}}
 }
 
-// message leaves out what the state no longer has, such as the references of a deleted manifest.
+// message builds the message for a notice. It omits details that are no longer stored, such as the references of a
+// deleted manifest.
 func (n *Notifier) message(v *meta.View, h *hook, notice *metav1.Notice) payload.Message {
 	e := notice.GetEvent()
 	m := payload.Message{
@@ -146,7 +147,8 @@ func (n *Notifier) message(v *meta.View, h *hook, notice *metav1.Notice) payload
 	return m
 }
 
-// findings has the totals of the report as it is now, or none if it has gone with its image.
+// findings returns an event's new vulnerabilities with the totals of the current report. The totals are empty if the
+// image was deleted.
 func findings(v *meta.View, e *metav1.Event) *payload.Findings {
 	out := &payload.Findings{Scanner: e.GetFindings().GetScanner(), Count: e.GetFindings().GetCount(), Totals: map[string]int32{}}
 	for _, f := range e.GetFindings().GetWorst() {

@@ -17,23 +17,26 @@ import (
 )
 
 const (
-	// A cursor that has only passed events is reported after so many, or so long after fewer: trimming needs no more.
-	tellAfter, tellEvery = 5000, time.Hour
-	// stepsAtOnce bounds a proposal, and tailPages the pages of tailPage events that one look reads for all webhooks.
-	stepsAtOnce, tailPages, tailPage = 200, 20, 1000
+	// A cursor that has only skipped events is stored after reportAfter events, or after reportInterval if there were
+	// fewer. That is often enough for trimming.
+	reportAfter, reportInterval = 5000, time.Hour
+	// maxSteps limits the progress updates in one proposal. One poll reads at most tailPages pages of tailPageSize events
+	// for all webhooks.
+	maxSteps, tailPages, tailPageSize = 200, 20, 1000
 )
 
-// term is one leadership. It reads new events once, and wakes only the couriers that they concern.
+// term is the leader job's state during one term. It reads new events once, and starts only the senders that they
+// concern.
 type term struct {
 	*Notifier
-	couriers map[identity]*courier
-	running  sync.WaitGroup
-	// seen is the index of the last look, and looked its time.
-	seen   uint64
-	looked time.Time
+	senders map[identity]*sender
+	running sync.WaitGroup
+	// polledIndex and polledAt are the log index and the time of the last poll.
+	polledIndex uint64
+	polledAt    time.Time
 }
 
-// identity tells a webhook from an earlier one of its name.
+// identity distinguishes a webhook from an earlier webhook with the same name.
 type identity struct {
 	name    string
 	created uint64
@@ -43,16 +46,16 @@ func identityOf(row *metav1.Webhook) identity {
 	return identity{row.GetName(), row.GetCreated().GetIndex()}
 }
 
-// tail is what has happened between two looks.
-type tail struct {
+// eventSummary summarizes the events between two polls.
+type eventSummary struct {
 	from, to     meta.EventCursor
 	events       int
 	repositories map[string]bool
-	// whole is false if not all was read.
-	whole bool
+	// complete is false if some of the events were not read.
+	complete bool
 }
 
-func (t tail) touches(row *metav1.Webhook) bool {
+func (t eventSummary) touches(row *metav1.Webhook) bool {
 	for name := range t.repositories {
 		if covers(row, name) {
 			return true
@@ -61,21 +64,21 @@ func (t tail) touches(row *metav1.Webhook) bool {
 	return false
 }
 
-// Lead delivers changes until ctx ends. It is a duty: calls must not overlap.
+// Lead is the leader job that delivers change events. It runs until ctx is done. Calls must not overlap.
 func (n *Notifier) Lead(ctx context.Context) error {
 	n.leading.Store(true)
 	defer n.leading.Store(false)
 	t := &term{Notifier: n}
 	defer t.running.Wait()
 	for warned := false; ; {
-		err := errors.Join(n.view(ctx, meta.Read{Local: true}, func(v *meta.View) error { return t.look(ctx, v) }), t.report(ctx))
+		err := errors.Join(n.view(ctx, meta.Read{Local: true}, func(v *meta.View) error { return t.poll(ctx, v) }), t.report(ctx))
 		if err != nil && !warned && ctx.Err() == nil {
 			n.cfg.Log.Warn("webhooks cannot access the cluster's state; retrying", "error", err)
 		}
 		warned = err != nil
-		pause := lookEvery
-		if len(t.couriers)+len(n.cfg.Endpoints) == 0 {
-			pause = idleEvery
+		pause := pollInterval
+		if len(t.senders)+len(n.cfg.Endpoints) == 0 {
+			pause = idleInterval
 		}
 		if !pace.Wait(ctx, pause) {
 			return nil
@@ -83,114 +86,115 @@ func (n *Notifier) Lead(ctx context.Context) error {
 	}
 }
 
-func (t *term) look(ctx context.Context, v *meta.View) error {
-	if v.Index() == t.seen && time.Since(t.looked) < idleEvery { // secrets and users change without an entry
+func (t *term) poll(ctx context.Context, v *meta.View) error {
+	if v.Index() == t.polledIndex && time.Since(t.polledAt) < idleInterval { // secrets and users can change without a log entry
 		return nil
 	}
 	rows, err := v.Webhooks().All()
-	news, unread := t.tail(v)
-	if err := cmp.Or(err, unread); err != nil {
+	recent, readErr := t.summarizeEvents(v)
+	if err := cmp.Or(err, readErr); err != nil {
 		return err
 	}
-	next := make(map[identity]*courier, len(rows))
+	next := make(map[identity]*sender, len(rows))
 	for _, row := range rows {
 		id := identityOf(row)
-		if next[id] = t.couriers[id]; next[id] == nil {
-			if next[id], err = newCourier(t.Notifier, v, row); err != nil {
+		if next[id] = t.senders[id]; next[id] == nil {
+			if next[id], err = newSender(t.Notifier, v, row); err != nil {
 				return err
 			}
 		}
 	}
-	t.couriers, t.seen, t.looked = next, v.Index(), time.Now() // the courier of one that is gone finds that out itself
+	t.senders, t.polledIndex, t.polledAt = next, v.Index(), time.Now() // the sender of a deleted webhook stops by itself
 	for _, row := range rows {
 		c := next[identityOf(row)]
-		if err = cmp.Or(err, c.reseal(row)); c.rouse(v, row, news) {
+		if err = cmp.Or(err, c.reseal(row)); c.activate(v, row, recent) {
 			t.running.Go(func() { c.run(ctx) })
 		}
 	}
 	return err
 }
 
-func (t *term) tail(v *meta.View) (tail, error) {
-	news := tail{from: meta.EndOf(t.seen), to: meta.EndOf(v.Index()), repositories: map[string]bool{}}
-	cursor := news.from
-	if gap, err := job.SkipTrimmed(v, &cursor); err != nil || len(t.couriers) == 0 || gap != nil {
-		return news, err
+func (t *term) summarizeEvents(v *meta.View) (eventSummary, error) {
+	recent := eventSummary{from: meta.EndOf(t.polledIndex), to: meta.EndOf(v.Index()), repositories: map[string]bool{}}
+	cursor := recent.from
+	if gap, err := job.SkipTrimmed(v, &cursor); err != nil || len(t.senders) == 0 || gap != nil {
+		return recent, err
 	}
-	more, err := job.ReadEvents(v, &cursor, tailPage, tailPages, func(e meta.EventItem) bool {
-		if news.events++; meta.ContentAction(e.GetAction()) != "" {
-			news.repositories[e.GetRepository()] = true
+	more, err := job.ReadEvents(v, &cursor, tailPageSize, tailPages, func(e meta.EventItem) bool {
+		if recent.events++; meta.ContentAction(e.GetAction()) != "" {
+			recent.repositories[e.GetRepository()] = true
 		}
 		return true
 	})
-	news.whole = err == nil && !more
-	return news, err
+	recent.complete = err == nil && !more
+	return recent, err
 }
 
-// report tells the ledger what the couriers have done (NOTIFY-5).
+// report stores the progress of all senders in the metadata store (NOTIFY-5).
 func (t *term) report(ctx context.Context) error {
 	var steps []*metav1.WebhookStep
-	for _, c := range t.couriers {
-		if s := c.due(); s != nil {
+	for _, c := range t.senders {
+		if s := c.pendingStep(); s != nil {
 			steps = append(steps, s)
 		}
 	}
-	for some := range slices.Chunk(steps, stepsAtOnce) {
-		if err := t.advance(ctx, some...); err != nil {
+	for chunk := range slices.Chunk(steps, maxSteps) {
+		if err := t.advance(ctx, chunk...); err != nil {
 			return err
 		}
-		for _, s := range some {
-			t.couriers[identity{s.GetName(), s.GetCreated()}].reported(s)
+		for _, s := range chunk {
+			t.senders[identity{s.GetName(), s.GetCreated()}].markStored(s)
 		}
 	}
 	return nil
 }
 
-// rouse says whether the courier is to be run. One that rests and has no part in the news is moved past them.
-func (c *courier) rouse(v *meta.View, row *metav1.Webhook, news tail) bool {
-	_, hindrance := c.n.locate(row)
-	_, halt := c.n.rights(v, row)
+// activate reports whether the caller must run the sender. If the sender is idle and none of the new events concern it,
+// activate moves its cursor past them instead.
+func (c *sender) activate(v *meta.View, row *metav1.Webhook, recent eventSummary) bool {
+	_, targetErr := c.n.resolveTarget(row)
+	_, rightsErr := c.n.rights(v, row)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.progress.Hindrance = ""; hindrance != nil { // which events it asks for is not known here, so any of them counts as waiting
-		next, _, _ := v.Events(c.at, 1) // the tail has told of a state that fails
-		if c.progress.Hindrance = hindrance.Error(); c.progress.GetWaiting() == 0 && len(next) > 0 {
+	if c.progress.Hindrance = ""; targetErr != nil { // its filters are unknown on this node, so any event counts as waiting
+		next, _, _ := v.Events(c.cursor, 1) // summarizeEvents has already reported an unreadable state
+		if c.progress.Hindrance = targetErr.Error(); c.progress.GetWaiting() == 0 && len(next) > 0 {
 			c.progress.Waiting = time.Now().UnixNano()
 		}
 	}
 	switch {
-	case c.busy, hindrance != nil, halt != nil:
+	case c.busy, targetErr != nil, rightsErr != nil:
 		return false
-	case row.GetAgain() > 0, !news.whole, c.at.Compare(news.from) < 0, news.touches(row), c.progress.GetWaiting() != 0:
+	case row.GetAgain() > 0, !recent.complete, c.cursor.Compare(recent.from) < 0, recent.touches(row), c.progress.GetWaiting() != 0:
 		c.busy = true
-	case c.at.Compare(news.to) < 0:
-		c.at, c.passed = news.to, c.passed+news.events
+	case c.cursor.Compare(recent.to) < 0:
+		c.cursor, c.unreported = recent.to, c.unreported+recent.events
 	}
 	return c.busy
 }
 
-// reseal keeps a webhook through a rotation of the secret, also one that is stopped.
-func (c *courier) reseal(row *metav1.Webhook) (err error) {
+// reseal re-encrypts a webhook's target after a rotation of the cluster secret, even if the webhook is stopped.
+func (c *sender) reseal(row *metav1.Webhook) (err error) {
 	c.sealed = nil
-	if plain, stale, _ := c.n.cfg.Keys.Unseal(purpose(row), row.GetSealed()); stale { // rouse tells of one that does not open
-		c.sealed, err = c.n.cfg.Keys.Seal(purpose(row), plain)
+	if plain, stale, _ := c.n.cfg.Keys.Unseal(sealPurpose(row), row.GetSealed()); stale { // activate reports decryption errors
+		c.sealed, err = c.n.cfg.Keys.Seal(sealPurpose(row), plain)
 	}
 	return err
 }
 
-// due answers what the ledger should be told; nil if it knows enough.
-func (c *courier) due() *metav1.WebhookStep {
+// pendingStep returns the progress update to store, or nil if the stored progress is recent enough.
+func (c *sender) pendingStep() *metav1.WebhookStep {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.sealed == nil && proto.Equal(c.progress, c.told) && c.passed < tellAfter && (c.passed == 0 || time.Since(c.toldAt) < tellEvery) {
+	if c.sealed == nil && proto.Equal(c.progress, c.stored) && c.unreported < reportAfter && (c.unreported == 0 || time.Since(c.storedAt) < reportInterval) {
 		return nil
 	}
-	return &metav1.WebhookStep{Name: c.name, Created: c.created, Cursor: cursorOf(c.at), Progress: proto.CloneOf(c.progress), Sealed: c.sealed}
+	return &metav1.WebhookStep{Name: c.name, Created: c.created, Cursor: cursorOf(c.cursor), Progress: proto.CloneOf(c.progress), Sealed: c.sealed}
 }
 
-func (c *courier) reported(s *metav1.WebhookStep) {
-	c.told, c.toldAt, c.sealed = s.GetProgress(), time.Now(), nil
-	c.locked(func() { c.passed = 0 })
+func (c *sender) markStored(s *metav1.WebhookStep) {
+	c.stored, c.storedAt, c.sealed = s.GetProgress(), time.Now(), nil
+	c.locked(func() { c.unreported = 0 })
 }
 
 func cursorOf(at meta.EventCursor) *metav1.Cursor { return &metav1.Cursor{Index: at.Index, N: at.N} }

@@ -1,17 +1,28 @@
-// Package notify tells the receivers of webhooks what happens in repositories.
+// Package notify delivers repository events to webhooks.
 //
-// A webhook is a row of the ledger with a cursor over its events. An admin has made it, or a node for an endpoint of its
-// configuration. The leader delivers changes (Lead); each node tells of the pulls that it has answered (Run).
+// A webhook is a row in the metadata store with a cursor into the event log. An admin creates it, or a node registers it
+// for an endpoint in its configuration. The leader delivers changes ([Notifier.Lead]), and each node reports the pulls
+// that it has served ([Notifier.Run]). A notice is an event that is prepared for delivery.
 //
-//	NOTIFY-1  Each change is delivered at least once, in the order of the log and with the same id, or it is set aside.
-//	NOTIFY-2  It is set aside only if the receiver fails on it again and again, and takes another each time in between. Even then it is
-//	    tried until its status blames it, or the receiver takes a new one of its action: an outage costs no event.
-//	NOTIFY-3  For events that were trimmed, the receiver gets what the tags name that they changed.
-//	NOTIFY-4  The rights of the maker are judged at each event.
-//	NOTIFY-5  No receiver waits for another. All cursors move together once a second, and seldom where nothing was sent.
-//	NOTIFY-6  URLs, secrets, headers and the words of a receiver reach no log, error, unsealed row or other origin.
+// # Guarantees
 //
-// A new leader repeats what the last one had not reported. Pulls are tried once, and dropped when their queue is full.
+//   - NOTIFY-1: Each change is delivered at least once, in log order and with a stable ID, or it is dead-lettered (set
+//     aside).
+//   - NOTIFY-2: An event is dead-lettered only if the receiver repeatedly fails on it while accepting another event, the
+//     probe, between the attempts. Even then it is retried until the status code rejects the event itself, or the
+//     receiver accepts a new event with the same action. An outage therefore loses no event.
+//   - NOTIFY-3: If events were trimmed before delivery, the receiver gets the current digest of each tag that they
+//     changed.
+//   - NOTIFY-4: The permissions of the webhook's creator are checked for every event.
+//   - NOTIFY-5: No receiver delays another. All cursors are stored together once a second, and rarely if nothing was
+//     sent.
+//   - NOTIFY-6: URLs, secrets, headers and the receiver's response text never reach a log, an error, an unencrypted row
+//     or another origin.
+//
+// # Non-guarantees
+//
+//   - A new leader repeats the deliveries that its predecessor had not yet recorded.
+//   - Pull events are attempted once, and are dropped when their queue is full.
 package notify
 
 import (
@@ -35,102 +46,106 @@ import (
 )
 
 const (
-	// lookEvery is the pace of a leader that has webhooks, idleEvery that of all else.
-	lookEvery, idleEvery = time.Second, 5 * time.Second
-	// ledgerTime bounds a proposal or a fresh view.
-	ledgerTime = 5 * time.Second
+	// pollInterval applies on a leader that has webhooks, and idleInterval everywhere else.
+	pollInterval, idleInterval = time.Second, 5 * time.Second
+	// ledgerTimeout limits a proposal or a linearizable read.
+	ledgerTimeout = 5 * time.Second
 )
 
-// Endpoint is one of distribution's notifications.endpoints.
+// Endpoint is a webhook from the configuration file: an entry of distribution's notifications.endpoints.
 type Endpoint struct {
 	Name, URL string
 	Headers   map[string][]string
-	// Timeout bounds a request. From Threshold failures in a row on, Backoff passes between two.
+	// Timeout limits a request. After Threshold consecutive failures, Backoff is the delay between attempts.
 	Timeout, Backoff time.Duration
 	Threshold        int64
-	// IgnoreActions and IgnoreMediaTypes are in distribution's terms.
+	// IgnoreActions and IgnoreMediaTypes filter events by distribution's names for actions and media types.
 	IgnoreActions, IgnoreMediaTypes []string
-	// References adds what a manifest names. RelativeURLs leaves the host out of its URL.
+	// References includes the descriptors that a manifest references. RelativeURLs omits the scheme and host from the
+	// target URL.
 	References, RelativeURLs bool
 }
 
-// Keys are those of cluster/trust.
+// Keys encrypts and decrypts stored secrets with the cluster secret. Package cluster/trust implements it.
 type Keys interface {
 	Seal(purpose string, plain []byte) ([]byte, error)
 	Unseal(purpose string, sealed []byte) (plain []byte, stale bool, err error)
 }
 
-// Config describes a Notifier. All fields are required but Endpoints and Host.
+// Config configures a Notifier. All fields except Endpoints and Host are required.
 type Config struct {
 	Ledger meta.Ledger
 	Keys   Keys
 	Log    *slog.Logger
 	NodeID string
-	// Endpoints are the operator's, and are reached without the Dialer.
+	// Endpoints come from the configuration file. They are trusted, and bypass the egress filter of Dialer.
 	Endpoints []Endpoint
 	Dialer    *egress.Dialer
-	// Patience is for how long an event fails before it is suspected.
+	// Patience is how long an event must keep failing before it is considered for dead-lettering.
 	Patience time.Duration
-	// Host is the URL that clients use. Without it the host counts that a client has sent, and last the URL that Own answers.
+	// Host is the registry URL that clients use. If it is empty, messages use the host of the client's request, or else
+	// the URL that Own returns.
 	Host string
 	Own  func() string
-	// HasUser says whether the htpasswd file has a name, which the ledger does not know.
+	// HasUser reports whether the htpasswd file contains a user. The metadata store does not know these users.
 	HasUser func(name string) bool
 }
 
-// Notifier is safe for concurrent use.
+// Notifier delivers webhook events. It is safe for concurrent use.
 type Notifier struct {
-	cfg             Config
-	began           time.Time
-	guarded, direct *http.Client
-	leading         atomic.Bool
-	listeners       atomic.Pointer[[]*listener]
-	// renewed has the Endpoint that Renew was last given, by the name of its row.
+	cfg              Config
+	started          time.Time
+	filtered, direct *http.Client
+	leading          atomic.Bool
+	subscribers      atomic.Pointer[[]*pullSubscriber]
+	// renewed maps a webhook's name to the Endpoint last passed to Renew.
 	renewed sync.Map
-	// testing holds the names of the webhooks whose test is under way.
+	// testing holds the names of the webhooks with a test in progress.
 	testing                    sync.Map
 	delivered, failed, dropped atomic.Uint64
 }
 
-// New starts nothing. An endpoint that the cluster does not know yet gets the events from now on.
+// New returns a Notifier. It starts no goroutines. An endpoint that is not registered yet will receive the events from
+// this moment on.
 func New(c Config) *Notifier {
 	direct := c.Dialer.Transport()
 	direct.DialContext, direct.Proxy = (&net.Dialer{Timeout: 30 * time.Second}).DialContext, http.ProxyFromEnvironment
 	n := &Notifier{
-		cfg: c, began: time.Now(),
-		guarded: &http.Client{Transport: c.Dialer.Transport(), CheckRedirect: redirect},
-		direct:  &http.Client{Transport: direct, CheckRedirect: redirect},
+		cfg: c, started: time.Now(),
+		filtered: &http.Client{Transport: c.Dialer.Transport(), CheckRedirect: checkRedirect},
+		direct:   &http.Client{Transport: direct, CheckRedirect: checkRedirect},
 	}
-	n.listeners.Store(new([]*listener))
+	n.subscribers.Store(new([]*pullSubscriber))
 	return n
 }
 
-// Renew takes the URLs and headers that the endpoints have now. All else about them stays as it was at the start.
+// Renew updates the URLs and headers of the configured endpoints. Their other settings keep the values from startup.
 func (n *Notifier) Renew(endpoints []Endpoint) {
 	for _, e := range endpoints {
 		n.renewed.Store(meta.ConfiguredWebhook+e.Name, e)
 	}
 }
 
-// Run is each node's part, until ctx ends: it makes its endpoints known to the cluster, and tells of its pulls.
+// Run registers this node's configured endpoints with the cluster and delivers its pull events, until ctx is done. Every
+// node calls it.
 func (n *Notifier) Run(ctx context.Context) error {
-	defer n.guarded.CloseIdleConnections()
+	defer n.filtered.CloseIdleConnections()
 	defer n.direct.CloseIdleConnections()
 	var senders sync.WaitGroup
 	defer senders.Wait()
-	for since := n.began; ; {
+	for since := n.started; ; {
 		var rows []*metav1.Webhook
-		looked, pause := time.Now(), idleEvery
+		polled, pause := time.Now(), idleInterval
 		err := n.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) { rows, err = v.Webhooks().All(); return err })
-		missing := n.missing(rows)
-		n.listen(ctx, &senders, append(rows, missing...))
+		missing := n.unregistered(rows)
+		n.updateSubscribers(ctx, &senders, append(rows, missing...))
 		for i := 0; err == nil && i < len(missing); i++ {
 			err = n.register(ctx, missing[i], since)
 		}
 		if err == nil {
-			since = looked
-		} else if len(missing) > 0 { // no quorum or no version yet; Advice tells of it
-			pause = lookEvery
+			since = polled
+		} else if len(missing) > 0 { // no quorum, or the cluster version is too old; Advice reports the latter
+			pause = pollInterval
 		}
 		if !pace.Wait(ctx, pause) {
 			return nil
@@ -138,8 +153,8 @@ func (n *Notifier) Run(ctx context.Context) error {
 	}
 }
 
-// missing answers rows for the endpoints that have none.
-func (n *Notifier) missing(rows []*metav1.Webhook) (out []*metav1.Webhook) {
+// unregistered returns new rows for the configured endpoints that have no row yet.
+func (n *Notifier) unregistered(rows []*metav1.Webhook) (out []*metav1.Webhook) {
 	for _, e := range n.cfg.Endpoints {
 		name := meta.ConfiguredWebhook + e.Name
 		if !slices.ContainsFunc(rows, func(w *metav1.Webhook) bool { return w.GetName() == name }) {
@@ -149,7 +164,8 @@ func (n *Notifier) missing(rows []*metav1.Webhook) (out []*metav1.Webhook) {
 	return out
 }
 
-// register lets an endpoint begin at a time that has passed, since the node takes pushes before it gets here.
+// register creates an endpoint's webhook with its cursor at the time since, because the node accepts pushes before it
+// registers.
 func (n *Notifier) register(ctx context.Context, row *metav1.Webhook, since time.Time) error {
 	c := &metav1.CreateWebhook{Webhook: row}
 	err := n.view(ctx, meta.Read{}, func(v *meta.View) error {
@@ -169,20 +185,20 @@ func (n *Notifier) register(ctx context.Context, row *metav1.Webhook, since time
 	if err == nil {
 		err = n.propose(ctx, &metav1.Command{Kind: &metav1.Command_CreateWebhook{CreateWebhook: c}})
 	}
-	if meta.KindOf(err) == metav1.Kind_KIND_CONFLICT { // another node was first
+	if meta.KindOf(err) == metav1.Kind_KIND_CONFLICT { // another node registered it first
 		return nil
 	}
 	return err
 }
 
 func (n *Notifier) view(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
 	return n.cfg.Ledger.View(ctx, read, fn)
 }
 
 func (n *Notifier) propose(ctx context.Context, c *metav1.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
 	_, err := job.Propose(ctx, n.cfg.Ledger, "system:webhooks", c)
 	return err

@@ -21,16 +21,16 @@ import (
 )
 
 func TestAReceiverGetsEachPushOfItsRepositoriesAsOneEvent(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.push("a/x", "before")
 		w.create("a/r", "", "tag", "manifest")
 		w.create("a/m", "", "manifest")
-		for i, tag := range strings.Fields(numbered("v", 2*findPage)) { // so that a manifest and its tag are at each place of a page
+		for i, tag := range strings.Fields(numbered("v", 2*searchPageSize)) { // puts a manifest and its tag at every position of a page
 			w.push("ab/x", strings.Repeat("other ", i))
 			w.push("a/x", tag)
 		}
-		w.gets("r", numbered("v", 2*findPage))
-		w.gets("m", "manifest.push")
+		w.wantDelivered("r", numbered("v", 2*searchPageSize))
+		w.wantDelivered("m", "manifest.push")
 		for _, want := range []string{"X-Key:[CANARY]", "X-Signature:[sha256=", `"registry":"registry.test"`} {
 			if !strings.Contains(w.last, want) {
 				t.Errorf("no %s in %s", want, w.last)
@@ -38,20 +38,20 @@ func TestAReceiverGetsEachPushOfItsRepositoriesAsOneEvent(t *testing.T) {
 		}
 		w.do(`remove_webhook {name: "a/r"}`)
 		w.push("a/x", "after")
-		w.gets("r", "")
+		w.wantDelivered("r", "")
 	})
 }
 
 func TestAnOutageCostsNoEventAndShowsNoSecret(t *testing.T) {
 	for _, status := range []int{0, 301, 400, 401, 404, 500, 503} {
-		inWorld(t, func(w *world) {
+		withHarness(t, func(w *harness) {
 			w.create("a/r", "")
 			w.push("a/x", "v0")
-			w.gets("r", "v0")
-			w.refuses("", status)
+			w.wantDelivered("r", "v0")
+			w.rejectPrefix("", status)
 			w.push("a/x", "v1 v2")
 			time.Sleep(time.Hour)
-			w.advises("is 1h0m0s behind; it is failing")
+			w.wantAdvice("is 1h0m0s behind; it is failing")
 			if f := w.n.Figures(); f.Lag != time.Hour || f.SetAside != 0 || w.reports.Load() > 5 {
 				t.Errorf("status %d: %+v, %d reports", status, f, w.reports.Load())
 			}
@@ -63,19 +63,19 @@ func TestAnOutageCostsNoEventAndShowsNoSecret(t *testing.T) {
 				}
 				return err
 			}))
-			w.answers(nil)
+			w.respondWith(nil)
 			w.start()
-			w.gets("r", "v1 v2")
-			w.advises("")
+			w.wantDelivered("r", "v1 v2")
+			w.wantAdvice("")
 		})
 	}
 }
 
 func TestAnOutageThatEndsWithTheWitnessSetsNothingAside(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.create("a/r", "")
 		status := 500
-		w.answers(func(_ context.Context, _, what string) int {
+		w.respondWith(func(_ context.Context, _, what string) int {
 			if what == payload.Test {
 				status = 200
 			}
@@ -83,100 +83,100 @@ func TestAnOutageThatEndsWithTheWitnessSetsNothingAside(t *testing.T) {
 		})
 		w.push("a/x", "v1 v2")
 		time.Sleep(5 * time.Hour)
-		w.gets("r", "webhook.test v1 v2")
+		w.wantDelivered("r", "webhook.test v1 v2")
 	})
 }
 
 func TestAReceiverThatTakesOnlyWhatItIgnoresIsDown(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.create("a/r", "", "tag", "blob")
-		w.refuses("v", 500)
+		w.rejectPrefix("v", 500)
 		w.push("a/x", "v1")
 		time.Sleep(3 * time.Hour)
-		w.answers(nil)
-		w.gets("r", "v1")
-		w.refuses("v", 500)
+		w.respondWith(nil)
+		w.wantDelivered("r", "v1")
+		w.rejectPrefix("v", 500)
 		w.blob("a/x")
 		w.push("a/x", "v2")
 		time.Sleep(5 * time.Hour)
-		w.answers(nil)
-		w.gets("r", "blob.push v2")
+		w.respondWith(nil)
+		w.wantDelivered("r", "blob.push v2")
 	})
 }
 
 func TestAPoisonedEventIsSetAsideAndSentAgain(t *testing.T) {
 	for _, status := range []int{0, 500} {
-		inWorld(t, func(w *world) {
+		withHarness(t, func(w *harness) {
 			w.create("a/r", "")
-			w.refuses("bad", status)
+			w.rejectPrefix("bad", status)
 			w.push("a/x", "v1 bad v2")
 			time.Sleep(8 * time.Minute)
-			w.gets("r", "v1")
-			for range 6 { // patience outlasts leaders
+			w.wantDelivered("r", "v1")
+			for range 6 { // the failure time survives changes of leader
 				w.start()
 				time.Sleep(20 * time.Second)
 			}
-			w.gets("r", "v1 v2")
+			w.wantDelivered("r", "v1 v2")
 			w.do(`resend_notices {name: "a/r"}`)
 			w.push("a/x", "v3")
-			w.gets("r", "v3")
-			w.answers(nil)
-			w.gets("r", "")
-			w.advises("dead-lettered events (1)")
+			w.wantDelivered("r", "v3")
+			w.respondWith(nil)
+			w.wantDelivered("r", "")
+			w.wantAdvice("dead-lettered events (1)")
 			w.do(`resend_notices {name: "a/r"}`)
-			w.gets("r", "bad(again)")
-			w.advises("")
+			w.wantDelivered("r", "bad(again)")
+			w.wantAdvice("")
 		})
 	}
 }
 
 func TestAWebhookWaitsWhenNoMoreCanBeSetAside(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.create("a/r", "")
-		w.refuses("bad", 400)
+		w.rejectPrefix("bad", 400)
 		w.push("a/x", "v1 "+numbered("bad", meta.MaxSetAside+1)+" v2")
 		time.Sleep(3 * time.Hour)
-		w.gets("r", "v1")
-		w.advises("no more events can be dead-lettered")
+		w.wantDelivered("r", "v1")
+		w.wantAdvice("no more events can be dead-lettered")
 		w.do(`resend_notices {name: "a/r" drop: true}`)
-		w.gets("r", "v1 v2")
-		w.advises("dead-lettered events (1)")
+		w.wantDelivered("r", "v1 v2")
+		w.wantAdvice("dead-lettered events (1)")
 	})
 }
 
 func TestASlowReceiverDelaysNoOtherAndGetsOnWhileLeadersDie(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.create("a/slow", "")
 		w.create("a/quick", "")
-		w.answers(func(ctx context.Context, host, _ string) int {
+		w.respondWith(func(ctx context.Context, host, _ string) int {
 			if host == "slow" && !pace.Sleep(ctx, 7*time.Second) {
 				return 0
 			}
 			return 200
 		})
 		w.push("a/x", numbered("v", 40))
-		w.gets("quick", numbered("v", 40))
+		w.wantDelivered("quick", numbered("v", 40))
 		for range 20 {
 			w.start()
 			time.Sleep(20 * time.Second)
 		}
-		w.gets("slow", numbered("v", 40))
+		w.wantDelivered("slow", numbered("v", 40))
 	})
 }
 
 func TestALeaderThatIsCutOffSendsNothing(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.create("a/r", "")
-		w.cutOff.Store(true)
+		w.partitioned.Store(true)
 		w.push("a/x", "v1")
-		w.gets("r", "")
-		w.cutOff.Store(false)
-		w.gets("r", "v1")
+		w.wantDelivered("r", "")
+		w.partitioned.Store(false)
+		w.wantDelivered("r", "v1")
 	})
 }
 
 func TestWebhooksThatAreNotConcernedProposeSeldomAndHoldNoEvents(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		for i := range 20 {
 			w.create(fmt.Sprintf("p%d/r", i), "", "tag.delete")
 		}
@@ -185,7 +185,7 @@ func TestWebhooksThatAreNotConcernedProposeSeldomAndHoldNoEvents(t *testing.T) {
 			last = w.push("p1/x", "v")
 			time.Sleep(time.Second)
 		}
-		time.Sleep(tellEvery + time.Minute)
+		time.Sleep(reportInterval + time.Minute)
 		v := w.State().View()
 		defer v.Close()
 		if slowest, _ := v.Followers().Slowest(); slowest.Index < last || w.reports.Load() > 2 {
@@ -195,33 +195,33 @@ func TestWebhooksThatAreNotConcernedProposeSeldomAndHoldNoEvents(t *testing.T) {
 }
 
 func TestTagsStandInForEventsThatWereTrimmed(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.create("b/r", "")
 		w.push("b/x", "told moved")
-		w.gets("r", "told moved")
-		w.refuses("", 503)
+		w.wantDelivered("r", "told moved")
+		w.rejectPrefix("", 503)
 		w.push("b/x", "moved moved later gone")
 		w.do(`delete_tag {repository: "b/x" tag: "gone"}`)
 		w.push("b/y", numbered("v", 40))
 		w.push("a/x", "foreign")
 		w.push("c/x", "foreign")
 		w.do(`trim_events {before: %d limit: 1000}`, w.push("b/x", "later"))
-		w.refuses("v020", 503)
+		w.rejectPrefix("v020", 503)
 		time.Sleep(time.Minute)
-		w.start() // in the middle of the walk
-		w.answers(nil)
-		w.gets("r", strings.ReplaceAll("moved "+numbered("v", 40)+" later", " ", "(now) "))
+		w.start() // in the middle of the catch-up
+		w.respondWith(nil)
+		w.wantDelivered("r", strings.ReplaceAll("moved "+numbered("v", 40)+" later", " ", "(now) "))
 	})
 }
 
 func TestDeletionsThatWereTrimmedAreALineInTheLog(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.create("a/r", "", "tag.delete")
 		w.stop()
 		w.push("a/x", "gone")
 		w.do(`trim_events {before: %d limit: 1000}`, 1+w.do(`delete_tag {repository: "a/x" tag: "gone"}`))
 		w.start()
-		w.gets("r", "")
+		w.wantDelivered("r", "")
 		if w.stop(); strings.Count(w.log.String(), "trimmed") != 1 {
 			t.Errorf("the log has %q", &w.log)
 		}
@@ -235,35 +235,35 @@ const annsRules = `apply_policy {revision: %d end_initial: true sections: "rules
 
 func TestAWebhookEndsWithItsMakersRights(t *testing.T) {
 	const account = `note_account {subject: "user:bob" account {source: "ldap" id: %q groups: %q}}`
-	for words, end := range map[string]func(*world){
-		"user:ann is disabled":    func(w *world) { w.do(`disable_subject {subject: "user:ann" disabled: true}`) },
-		"only the role viewer":    func(w *world) { w.do(annsRules, 1, "viewer") },
-		"file lacks ann":          func(w *world) { w.erased.Store(true) },
-		"user:bob may not":        func(w *world) { w.do(account, "1", "others") },
-		"the account of user:bob": func(w *world) { w.do(account, "namesake", "leads") },
+	for names, end := range map[string]func(*harness){
+		"user:ann is disabled":    func(w *harness) { w.do(`disable_subject {subject: "user:ann" disabled: true}`) },
+		"only the role viewer":    func(w *harness) { w.do(annsRules, 1, "viewer") },
+		"file lacks ann":          func(w *harness) { w.noUsers.Store(true) },
+		"user:bob may not":        func(w *harness) { w.do(account, "1", "others") },
+		"the account of user:bob": func(w *harness) { w.do(account, "namesake", "leads") },
 	} {
-		inWorld(t, func(w *world) {
+		withHarness(t, func(w *harness) {
 			w.do(annsRules, 0, "admin")
 			maker := `subject: "user:ann"`
-			if strings.Contains(words, "bob") {
+			if strings.Contains(names, "bob") {
 				maker = fmt.Sprintf(`subject: "user:bob" source: "ldap" issued: %d`, w.do(account, "1", "leads"))
 			}
 			w.create("a/r", maker, "tag.push", "manifest.pull")
-			w.refuses("v2", 503)
+			w.rejectPrefix("v2", 503)
 			w.push("a/x", "v1 v2")
-			w.gets("r", "v1")
+			w.wantDelivered("r", "v1")
 			end(w)
-			w.answers(nil)
+			w.respondWith(nil)
 			w.n.Pulled("manifest.pull", &metav1.Event{Repository: "a/x"})
-			w.gets("r", "")
-			w.advises("is stopped: its creator no longer has the required permissions")
-			w.advises(words)
+			w.wantDelivered("r", "")
+			w.wantAdvice("is stopped: its creator no longer has the required permissions")
+			w.wantAdvice(names)
 		})
 	}
 }
 
 func TestTheSourceOfAMountIsToldWithinTheLimitOfTheMakersToken(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.do(annsRules, 0, "admin")
 		issued := w.do(`issue_secret {subject: "user:ann" secret {sha256: "%032d" limit {role: "admin" repositories: "a/**"}}}`, 0)
 		w.create("a/limited", fmt.Sprintf(`subject: "user:ann" secret: "3030303030303030" issued: %d`, issued))
@@ -286,37 +286,37 @@ func endpoint(name string) Endpoint {
 }
 
 func TestAnEndpointBeginsWhenItIsFirstSeenAndOutlastsALeaderThatLacksIt(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.push("a/x", numbered("old", 9))
 		time.Sleep(time.Second)
 		w.prepare(endpoint("e"))
 		w.push("a/x", "v1")
 		w.run()
-		w.gets("e", "v1")
+		w.wantDelivered("e", "v1")
 		w.start()
 		w.push("a/x", "v2")
-		w.gets("e", "")
-		w.advises("behind; it is failing: on the leader: this endpoint is missing or disabled")
+		w.wantDelivered("e", "")
+		w.wantAdvice("behind; it is failing: on the leader: this endpoint is missing or disabled")
 		w.start(endpoint("e"))
-		w.gets("e", "v2")
-		w.advises("")
+		w.wantDelivered("e", "v2")
+		w.wantAdvice("")
 	})
 }
 
 func TestAnEndpointMayHaveTheMediaTypeOfDistribution2(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		e := endpoint("e")
 		e.Headers = map[string][]string{"content-type": {"application/vnd.docker.distribution.events.v1+json"}}
 		w.start(e)
 		w.push("a/x", "v1")
-		if w.gets("e", "v1"); !strings.Contains(w.last, "Content-Type:[application/vnd.docker.distribution.events.v1+json]") {
+		if w.wantDelivered("e", "v1"); !strings.Contains(w.last, "Content-Type:[application/vnd.docker.distribution.events.v1+json]") {
 			t.Errorf("got %s", w.last)
 		}
 	})
 }
 
 func TestARestoredClusterSendsNothingUntilItIsResumed(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.create("a/r", "")
 		for _, id := range []string{"second", "third"} {
 			w.stop()
@@ -326,49 +326,49 @@ func TestARestoredClusterSendsNothingUntilItIsResumed(t *testing.T) {
 			w.start(endpoint(id))
 			w.create("a/new"+id, "")
 			w.push("a/x", "v1")
-			w.gets("new"+id, "v1")
+			w.wantDelivered("new"+id, "v1")
 			w.n.Pulled("manifest.pull", &metav1.Event{Repository: "a/x", Tag: "pulled"})
-			w.gets("r", "")
-			w.gets(id, "")
-			w.advises("is paused")
+			w.wantDelivered("r", "")
+			w.wantDelivered(id, "")
+			w.wantAdvice("is paused")
 			w.do(`resume_webhooks {}`)
-			w.gets("r", "v1")
-			w.gets(id, "v1")
+			w.wantDelivered("r", "v1")
+			w.wantDelivered(id, "v1")
 		}
 	})
 }
 
 func TestAWebhookOutlastsARotationOfTheSecret(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.create("a/r", "")
 		next := trust.GenerateSecret()
 		w.keys.Reload([]string{next})
 		w.push("a/x", "v1")
-		w.gets("r", "")
-		w.advises("a cluster secret that this node does not have")
+		w.wantDelivered("r", "")
+		w.wantAdvice("a cluster secret that this node does not have")
 		w.keys.Reload([]string{next, w.secret})
-		w.gets("r", "v1")
+		w.wantDelivered("r", "v1")
 		w.keys.Reload([]string{next})
 		w.push("a/x", "v2")
-		w.gets("r", "v2")
+		w.wantDelivered("r", "v2")
 	})
 }
 
 func TestPullsWaitInABoundedQueue(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.create("a/r", "", "manifest")
 		if time.Sleep(time.Minute); w.n.WantsPulls() {
 			t.Error("nobody has asked for pulls")
 		}
 		w.create("a/pulls", "", "manifest.pull")
 		time.Sleep(time.Minute)
-		w.answers(func(context.Context, string, string) int { time.Sleep(time.Millisecond); return 200 })
+		w.respondWith(func(context.Context, string, string) int { time.Sleep(time.Millisecond); return 200 })
 		for range 1 + maxPulls + 7 {
 			w.n.Pulled("manifest.pull", &metav1.Event{Repository: "a/x", Tag: "v1"})
 			w.n.Pulled("manifest.pull", &metav1.Event{Repository: "b/x", Tag: "foreign"})
 			synctest.Wait()
 		}
-		if w.gets("pulls", "v1"); w.n.Figures().Dropped != 7 {
+		if w.wantDelivered("pulls", "v1"); w.n.Figures().Dropped != 7 {
 			t.Errorf("%+v", w.n.Figures())
 		}
 	})
@@ -376,16 +376,16 @@ func TestPullsWaitInABoundedQueue(t *testing.T) {
 
 func TestARedirectKeepsTheBodyAndTellsAnotherOriginNoSecret(t *testing.T) {
 	for _, host := range []string{"r", "moved", "r:8443", "below.r"} {
-		inWorld(t, func(w *world) {
+		withHarness(t, func(w *harness) {
 			w.location = "https://" + host + "/moved"
 			w.create("a/r", "")
 			next := 307
-			w.answers(func(context.Context, string, string) (status int) { status, next = next, 200; return status })
+			w.respondWith(func(context.Context, string, string) (status int) { status, next = next, 200; return status })
 			w.push("a/x", "v1")
-			w.gets(host, "v1")
-			for word, want := range map[string]bool{"Referer": false, "Content-Type": true, "CANARY": host == "r", "X-Signature": host == "r"} {
-				if strings.Contains(w.last, word) != want {
-					t.Errorf("%s at %s: %s", word, host, w.last)
+			w.wantDelivered(host, "v1")
+			for name, want := range map[string]bool{"Referer": false, "Content-Type": true, "CANARY": host == "r", "X-Signature": host == "r"} {
+				if strings.Contains(w.last, name) != want {
+					t.Errorf("%s at %s: %s", name, host, w.last)
 				}
 			}
 		})
@@ -393,12 +393,12 @@ func TestARedirectKeepsTheBodyAndTellsAnotherOriginNoSecret(t *testing.T) {
 }
 
 func TestAnEndpointMayNameAnotherHost(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		e := endpoint("e")
 		e.Headers = http.Header{"host": {"virtual.test"}}
 		w.start(e)
 		w.push("a/x", "v1")
-		if w.gets("e", "v1"); !strings.HasPrefix(w.last, "virtual.test ") {
+		if w.wantDelivered("e", "v1"); !strings.HasPrefix(w.last, "virtual.test ") {
 			t.Error(w.last)
 		}
 	})
@@ -406,46 +406,46 @@ func TestAnEndpointMayNameAnotherHost(t *testing.T) {
 
 func TestARestoredTagIsToldWhenItCanBePulledOrAfterAMinute(t *testing.T) {
 	for _, ends := range []bool{true, false} {
-		inWorld(t, func(w *world) {
+		withHarness(t, func(w *harness) {
 			w.do(`open_term {term: 2 node_id: "solo" settings {grace: 1 upload_lifetime: 1 trash {keep: %d}}}`, time.Hour)
 			life := w.push("a/x", "v1")
 			w.do(`delete_repository {repository: "a/x" limit: 100}`)
 			w.create("a/r", "")
 			w.do(`restore_repository {repository: "a/x" life: %d}`, life)
 			w.do(`restore_content {repository: "a/x" life: %d manifests: "\x01%32s" tags {tag: "v1" digest: "\x01%32[2]s"}}`, life, "v1")
-			w.answers(func(context.Context, string, string) int { t.Error("told while it is hidden"); return 200 })
+			w.respondWith(func(context.Context, string, string) int { t.Error("told while it is hidden"); return 200 })
 			time.Sleep(time.Minute - time.Second)
-			if w.answers(nil); ends {
+			if w.respondWith(nil); ends {
 				w.do(`restore_repository {repository: "a/x" life: %d done: true}`, life)
 			}
-			w.gets("r", "v1")
+			w.wantDelivered("r", "v1")
 		})
 	}
 }
 
 func TestAReceiverWithoutTLSIsCalledSo(t *testing.T) {
 	for _, err := range []error{http.ErrSchemeMismatch, tls.RecordHeaderError{}} {
-		if got := explain(fmt.Errorf("post: %w", err), 0); !strings.Contains(got, "TLS") {
+		if got := describeError(fmt.Errorf("post: %w", err), 0); !strings.Contains(got, "TLS") {
 			t.Errorf("%T: %s", err, got)
 		}
 	}
 }
 
 func TestOnlyEndpointsGoRoundTheDialer(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.prepare(endpoint("e"))
-		w.n.guarded = New(w.n.cfg).guarded
+		w.n.filtered = New(w.n.cfg).filtered
 		w.run()
 		w.create("a/r", "")
 		w.push("a/x", "v1")
-		w.gets("e", "v1")
-		w.advises("does not resolve")
+		w.wantDelivered("e", "v1")
+		w.wantAdvice("does not resolve")
 	})
 }
 
 func TestWhatCannotBeSentIsRefusedWithoutItsSecrets(t *testing.T) {
-	inWorld(t, func(w *world) {
-		for request, words := range map[string]string{
+	withHarness(t, func(w *harness) {
+		for request, names := range map[string]string{
 			`format: "slack"`:                                    "expected cloudevents",
 			`format: "harbor" actions: "blob"`:                   "the format harbor supports only",
 			`target {url: "r/CANARY"}`:                           "begins with https",
@@ -458,7 +458,7 @@ func TestWhatCannotBeSentIsRefusedWithoutItsSecrets(t *testing.T) {
 		} {
 			req := &adminv1.CreateWebhookRequest{}
 			w.must(prototext.Unmarshal([]byte(request), req))
-			if _, err := w.n.Prepare(w.t.Context(), req); !strings.Contains(fmt.Sprint(err), words) || strings.Contains(err.Error(), "CANARY") {
+			if _, err := w.n.Prepare(w.t.Context(), req); !strings.Contains(fmt.Sprint(err), names) || strings.Contains(err.Error(), "CANARY") {
 				t.Errorf("%s: %v", request, err)
 			}
 		}

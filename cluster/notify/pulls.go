@@ -11,55 +11,57 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxPulls bounds the pulls that wait on a node for one webhook, and maxAllPulls, roughly, those for all.
+// maxPulls limits the pull events that a node queues for one webhook. maxAllPulls is the approximate limit for all
+// webhooks.
 const maxPulls, maxAllPulls = 1000, 20_000
 
-// listener is a webhook that asks for pulls. Immutable.
-type listener struct {
+// pullSubscriber is a webhook that subscribes to pull events. It is immutable.
+type pullSubscriber struct {
 	*hook
 	queue chan *metav1.Notice
 	stop  context.CancelFunc
 }
 
-// listen gives a listener to each row that asks for pulls, and ends the others.
-func (n *Notifier) listen(ctx context.Context, senders *sync.WaitGroup, rows []*metav1.Webhook) {
-	var next []*listener
-	old := map[string]*listener{}
-	for _, l := range *n.listeners.Load() {
+// updateSubscribers starts a pullSubscriber for each webhook that subscribes to pulls, and stops all others.
+func (n *Notifier) updateSubscribers(ctx context.Context, senders *sync.WaitGroup, rows []*metav1.Webhook) {
+	var next []*pullSubscriber
+	old := map[string]*pullSubscriber{}
+	for _, l := range *n.subscribers.Load() {
 		old[l.row.GetName()] = l
 	}
 	for _, row := range rows {
-		if l := old[row.GetName()]; l != nil && (configured(row) || identityOf(l.row) == identityOf(row)) {
+		if l := old[row.GetName()]; l != nil && (isConfigured(row) || identityOf(l.row) == identityOf(row)) {
 			next = append(next, l)
 			delete(old, row.GetName())
-		} else if h, err := n.locate(row); err == nil && (h.asks("manifest.pull", "") || h.asks("blob.pull", "")) {
-			own, stop := context.WithCancel(ctx)
-			l := &listener{h, make(chan *metav1.Notice, maxPulls), stop}
+		} else if h, err := n.resolveTarget(row); err == nil && (h.subscribes("manifest.pull", "") || h.subscribes("blob.pull", "")) {
+			subscriberCtx, stop := context.WithCancel(ctx)
+			l := &pullSubscriber{h, make(chan *metav1.Notice, maxPulls), stop}
 			next = append(next, l)
-			senders.Go(func() { n.tellPulls(own, l) })
+			senders.Go(func() { n.deliverPulls(subscriberCtx, l) })
 		}
 	}
-	n.listeners.Store(&next)
+	n.subscribers.Store(&next)
 	for _, l := range old {
 		l.stop()
 	}
 }
 
-// WantsPulls says whether any webhook asks for pulls.
-func (n *Notifier) WantsPulls() bool { return len(*n.listeners.Load()) > 0 }
+// WantsPulls reports whether any webhook subscribes to pull events.
+func (n *Notifier) WantsPulls() bool { return len(*n.subscribers.Load()) > 0 }
 
-// Pulled takes manifest.pull, manifest.head, blob.pull or blob.head, which this node has answered. It keeps e, and never waits.
+// Pulled queues an event for a request that this node has served. action is manifest.pull, manifest.head, blob.pull or
+// blob.head. Pulled takes ownership of e and never blocks.
 func (n *Notifier) Pulled(action string, e *metav1.Event) {
 	e.NodeId = n.cfg.NodeID
-	notice, all := &metav1.Notice{Id: "pull-" + rand.Text(), Action: action, Event: e}, *n.listeners.Load()
+	notice, all := &metav1.Notice{Id: "pull-" + rand.Text(), Action: action, Event: e}, *n.subscribers.Load()
 	for _, l := range all {
-		if l.asks(action, e.GetMediaType()) && covers(l.row, e.GetRepository()) && !l.offer(notice, maxAllPulls/len(all)) {
+		if l.subscribes(action, e.GetMediaType()) && covers(l.row, e.GetRepository()) && !l.enqueue(notice, maxAllPulls/len(all)) {
 			n.dropped.Add(1)
 		}
 	}
 }
 
-func (l *listener) offer(notice *metav1.Notice, share int) bool {
+func (l *pullSubscriber) enqueue(notice *metav1.Notice, share int) bool {
 	if len(l.queue) < share {
 		select {
 		case l.queue <- notice:
@@ -70,36 +72,37 @@ func (l *listener) offer(notice *metav1.Notice, share int) bool {
 	return false
 }
 
-func (n *Notifier) tellPulls(ctx context.Context, l *listener) {
+func (n *Notifier) deliverPulls(ctx context.Context, l *pullSubscriber) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case notice := <-l.queue:
-			if h, m := n.judgePull(ctx, l, notice); h == nil {
+			if h, m := n.preparePull(ctx, l, notice); h == nil {
 				n.dropped.Add(1)
 			} else if !n.send(ctx, h, m).accepted {
 				n.dropped.Add(1)
-				pace.Sleep(ctx, retryLeast)
+				pace.Sleep(ctx, minRetryDelay)
 			}
 		}
 	}
 }
 
-// judgePull answers no hook if the webhook is gone, or may not send.
-func (n *Notifier) judgePull(ctx context.Context, l *listener, notice *metav1.Notice) (to *hook, m payload.Message) {
-	_ = n.view(ctx, meta.Read{Local: true}, func(v *meta.View) error { // what fails is counted as dropped
+// preparePull returns the webhook and the message for a pull event. The hook is nil if the webhook was deleted or may not
+// send it.
+func (n *Notifier) preparePull(ctx context.Context, l *pullSubscriber, notice *metav1.Notice) (to *hook, m payload.Message) {
+	_ = n.view(ctx, meta.Read{Local: true}, func(v *meta.View) error { // a failure counts as a dropped event
 		row, err := v.Webhooks().Named(l.row.GetName())
-		if configured(l.row) {
-			row = l.row // the ledger may not have it yet
+		if isConfigured(l.row) {
+			row = l.row // the endpoint may not be registered yet
 		}
 		if err != nil || identityOf(row) != identityOf(l.row) {
 			return err
 		}
 		h, err := n.open(v, row)
-		if e := notice.GetEvent(); err == nil && h.wants(notice.GetAction(), e) {
+		if e := notice.GetEvent(); err == nil && h.shouldDeliver(notice.GetAction(), e) {
 			to, m = h, n.message(v, h, notice)
-			if blob, err := v.BlobLocation(meta.Digest(e.GetAfter())); err == nil { // a range or a redirect has not said it
+			if blob, err := v.BlobLocation(meta.Digest(e.GetAfter())); err == nil { // the event of a range request or redirect lacks the size
 				m.Size = blob.GetSize()
 			}
 		}

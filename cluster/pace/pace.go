@@ -1,8 +1,13 @@
-// Package pace has all that a node looks at now and then looked at together.
+// Package pace aligns periodic timers and throttles background work.
 //
-// An idle node costs its machine what it takes to wake up, many times what it then looks at. So looks are due at multiples of their
-// interval by the clock, on all nodes alike: a node wakes once for all of them, and calls between nodes come together. The package
-// promises no instant: a look may be half an interval early or late, and nothing may rely on two nodes having looked at once.
+// Waking up costs an idle node far more CPU than the checks that it then runs. Ticks therefore fall on wall-clock
+// multiples of their interval, on every node. A node wakes once for all of its periodic checks, and calls between nodes
+// arrive together.
+//
+// # Non-guarantees
+//
+//   - A tick may be up to half an interval early or late.
+//   - Two nodes may tick at different times, so correctness must not depend on the alignment.
 package pace
 
 import (
@@ -10,7 +15,7 @@ import (
 	"time"
 )
 
-// Next is how long it is until the next of the looks that are due every d: half of d at least, and one and a half at most.
+// Next returns the time until the next aligned tick of interval d. The result is between 0.5 and 1.5 times d.
 func Next(d time.Duration) time.Duration {
 	now := time.Now()
 	next := now.Truncate(d).Add(d).Sub(now)
@@ -20,10 +25,10 @@ func Next(d time.Duration) time.Duration {
 	return next
 }
 
-// Wait waits for the next of the looks that are due every d; false when ctx ends first.
+// Wait blocks until the next aligned tick of interval d. It returns false if ctx is done first.
 func Wait(ctx context.Context, d time.Duration) bool { return Sleep(ctx, Next(d)) }
 
-// Sleep waits for d; false when ctx ends first.
+// Sleep blocks for d. It returns false if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -20,7 +20,7 @@ func TestLooksOfOneNodeAreDueTogether(t *testing.T) {
 				if now := time.Now(); !now.Equal(now.Truncate(every)) || now.Sub(before) < every/2 || now.Sub(before) > every*3/2 {
 					t.Errorf("a look that is due every %v came %v after the one before, at %v", every, now.Sub(before), now)
 				}
-				time.Sleep(10 * time.Millisecond) // what looking takes
+				time.Sleep(10 * time.Millisecond) // simulates the work of a tick
 			}
 			if took := time.Since(began); took > 4*every {
 				t.Errorf("three looks, one every %v, took %v", every, took)

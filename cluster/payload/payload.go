@@ -1,6 +1,12 @@
-// Package payload writes what a webhook's receiver gets, in the formats that receivers know.
+// Package payload encodes webhook requests in the CloudEvents, distribution and Harbor formats.
 //
-// The same Message gives the same bytes. The package sends nothing, and does not judge who may know what.
+// # Guarantees
+//
+//   - The same Message always encodes to the same bytes.
+//
+// # Non-guarantees
+//
+//   - The package sends nothing and does not check whether the receiver may see the event.
 package payload
 
 import (
@@ -19,23 +25,24 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// The formats.
+// The supported payload formats.
 const (
 	Distribution = "distribution"
 	Harbor       = "harbor"
 	CloudEvents  = "cloudevents"
 )
 
-// Test is the action of a message that names no image.
+// Test is the action of a test message, which refers to no image.
 const Test = "webhook.test"
 
-// Message is one event, for any format. Its JSON is the data of a CloudEvent.
+// Message is a format-independent event. Its JSON encoding is the data field of a CloudEvent.
 type Message struct {
-	// Event is its id in the change feed, and Action as that has it; also manifest.pull, blob.pull, and the same with head.
+	// Event and Action are the event's ID and action in the change feed. Action may also be manifest.pull, manifest.head,
+	// blob.pull or blob.head.
 	Event  string    `json:"event"`
 	Action string    `json:"action"`
 	Time   time.Time `json:"-"`
-	// Scheme and Registry are where clients reach the registry.
+	// Scheme and Registry form the URL at which clients reach the registry.
 	Scheme     string `json:"-"`
 	Registry   string `json:"registry"`
 	Repository string `json:"repository,omitempty"`
@@ -48,35 +55,37 @@ type Message struct {
 	User       string `json:"user,omitempty"`
 	UserAgent  string `json:"userAgent,omitempty"`
 	RequestID  string `json:"requestId,omitempty"`
-	// Findings is nil but for NewFindings.
+	// Findings is nil unless Action is NewFindings.
 	Findings *Findings `json:"findings,omitempty"`
 	Marks
-	// Address is the client's. It, Node and References are for distribution's format.
+	// Address is the client's address. Only the distribution format uses Address, Node and References.
 	Address, Node string          `json:"-"`
 	References    []v1.Descriptor `json:"-"`
-	// RelativeURL leaves scheme and host out of its target.url.
+	// RelativeURL omits the scheme and host from target.url in the distribution format.
 	RelativeURL bool `json:"-"`
-	// Created, in Unix seconds, and Public are the repository's, for Harbor's format.
+	// Created (in Unix seconds) and Public describe the repository. Only the Harbor format uses them.
 	Created int64 `json:"-"`
 	Public  bool  `json:"-"`
 }
 
-// Marks say why a message is not in the order of events.
+// Marks flags a message that is delivered outside the normal event order.
 type Marks struct {
-	// CatchUp: it tells what a tag names now, in the place of events that are no longer kept, or after an older one was resent.
+	// CatchUp is set if the message reports a tag's current digest, either in place of trimmed events or after an older
+	// event was resent.
 	CatchUp bool `json:"catchUp,omitempty"`
-	// Resent: it was set aside, and later ones may have gone before it.
+	// Resent is set if the event was dead-lettered, so that later events may have been delivered before it.
 	Resent bool `json:"resent,omitempty"`
 }
 
-// ID is a UUID of version 8 (RFC 9562) that is the same at each retry. The time keeps those of two clusters apart.
+// ID returns a version 8 UUID (RFC 9562) that is stable across retries. It includes the time so that IDs differ between
+// clusters.
 func (m Message) ID() string {
 	b := sha256.Sum256(fmt.Appendf(nil, "%s %d", m.Event, m.Time.UnixNano()))
 	b[6], b[8] = b[6]&0x0f|0x80, b[8]&0x3f|0x80
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:16])
 }
 
-func (m Message) image() string {
+func (m Message) imageReference() string {
 	switch {
 	case m.Tag != "":
 		return m.Repository + ":" + m.Tag
@@ -86,24 +95,25 @@ func (m Message) image() string {
 	return m.Repository
 }
 
-// Tells says whether a format has words for an action.
+// Tells reports whether a format can express an action.
 func Tells(format, action string) bool {
 	noun, verb, _ := strings.Cut(action, ".")
 	switch format {
 	case Distribution:
 		return action != NewFindings && (noun != "repository" || verb == "delete")
-	case Harbor: // its DELETE_ARTIFACT says that the image is gone, which it is not with a tag
+	case Harbor: // DELETE_ARTIFACT means that the image is gone, so it cannot report a deleted tag
 		return noun == "manifest" || action == "tag.push" || action == NewFindings
 	}
 	return format == CloudEvents
 }
 
-// Write answers the headers and the body of a request. With a secret, the body is signed as Flux's generic-hmac expects.
+// Write returns the headers and body of a webhook request. If secret is set, it signs the body as Flux's generic-hmac
+// receiver expects.
 func Write(format, secret string, m Message) (http.Header, []byte, error) {
 	mediaType, value := "application/cloudevents+json", cloudEvent
 	switch format {
 	case Distribution:
-		mediaType, value = "application/vnd.docker.distribution.events.v2+json", envelope
+		mediaType, value = "application/vnd.docker.distribution.events.v2+json", distributionEnvelope
 	case Harbor:
 		mediaType, value = "application/json", harborEvent
 	}
@@ -117,44 +127,45 @@ func Write(format, secret string, m Message) (http.Header, []byte, error) {
 	return header, body, err
 }
 
-// object is one of JSON.
+// object is a JSON object.
 type object map[string]any
 
-// filled leaves out what is empty.
-func (o object) filled() object {
+// omitEmpty deletes the members with zero values and returns o.
+func (o object) omitEmpty() object {
 	maps.DeleteFunc(o, func(_ string, v any) bool { return reflect.ValueOf(v).IsZero() })
 	return o
 }
 
-// cloudEvent is one of CloudEvents 1.0 in structured mode. Argo CD Image Updater takes each whose type has "image" for a new tag.
+// cloudEvent returns a CloudEvents 1.0 event in structured mode. Argo CD Image Updater treats every event whose type
+// contains "image" as a new tag, so only tag pushes have such a type.
 func cloudEvent(m Message) any {
 	kind := "pontoon." + m.Action
 	if m.Action == "tag.push" {
 		kind = "pontoon.image.push"
 	}
 	return object{
-		"specversion": "1.0", "id": m.ID(), "type": kind, "source": m.Scheme + "://" + m.Registry, "subject": m.image(),
+		"specversion": "1.0", "id": m.ID(), "type": kind, "source": m.Scheme + "://" + m.Registry, "subject": m.imageReference(),
 		"time": m.Time.UTC(), "datacontenttype": "application/json", "data": m,
-	}.filled()
+	}.omitEmpty()
 }
 
-// harborEvent has the digest as its tag where there is no other, as Harbor's has.
+// harborEvent returns an event in Harbor's format. Like Harbor, it uses the digest as the tag if there is no tag.
 func harborEvent(m Message) any {
 	if m.Action == Test {
 		return object{"type": "TEST", "occur_at": m.Time.Unix()}
 	}
 	_, verb, _ := strings.Cut(m.Action, ".")
-	project, name, below := strings.Cut(m.Repository, "/")
-	if !below {
+	project, name, hasProject := strings.Cut(m.Repository, "/")
+	if !hasProject {
 		project, name = "", project
 	}
 	kind := "private"
 	if m.Public {
 		kind = "public"
 	}
-	event, resource := strings.ToUpper(verb)+"_ARTIFACT", object{"digest": m.Digest, "tag": cmp.Or(m.Tag, m.Digest), "resource_url": m.Registry + "/" + m.image()}
+	event, resource := strings.ToUpper(verb)+"_ARTIFACT", object{"digest": m.Digest, "tag": cmp.Or(m.Tag, m.Digest), "resource_url": m.Registry + "/" + m.imageReference()}
 	if m.Findings != nil {
-		event, resource["scan_overview"], resource["new_findings"] = "SCANNING_COMPLETED", overview(m), m.Findings
+		event, resource["scan_overview"], resource["new_findings"] = "SCANNING_COMPLETED", harborScanOverview(m), m.Findings
 	}
 	return object{
 		"type": event, "occur_at": m.Time.Unix(), "operator": cmp.Or(m.User, "anonymous"),
@@ -163,10 +174,10 @@ func harborEvent(m Message) any {
 			"repository": object{"date_created": m.Created, "name": name, "namespace": project, "repo_full_name": m.Repository, "repo_type": kind},
 		},
 		"id": m.ID(), "pontoon": m.Marks,
-	}.filled()
+	}.omitEmpty()
 }
 
-// Terms are the action and the media type that distribution has for an event, and that its filters go by.
+// Terms translates an action and a media type to those that distribution uses in its events and endpoint filters.
 func Terms(action, mediaType string) (string, string) {
 	noun, verb, _ := strings.Cut(action, ".")
 	if verb == "head" {
@@ -178,8 +189,8 @@ func Terms(action, mediaType string) (string, string) {
 	return verb, mediaType
 }
 
-// envelope is distribution's. Keel takes the name of an image from request.host.
-func envelope(m Message) any {
+// distributionEnvelope returns an event envelope in distribution's format. Keel derives the image name from request.host.
+func distributionEnvelope(m Message) any {
 	if m.Action == Test {
 		return object{"events": []object{}}
 	}
@@ -196,16 +207,16 @@ func envelope(m Message) any {
 		"mediaType": mediaType, "digest": m.Digest, "size": m.Size, "length": m.Size, "repository": m.Repository, "fromRepository": m.From,
 		"url": fmt.Sprintf("%s/v2/%s/%s/%s", base, m.Repository, route, m.Digest), "tag": m.Tag, "references": m.References,
 	}
-	if m.Action == "tag.delete" { // a digest would say that the manifest is gone
+	if m.Action == "tag.delete" { // a digest would mean that the manifest was deleted
 		target = object{"repository": m.Repository, "tag": m.Tag}
 	} else if verb == "delete" {
 		target = object{"repository": m.Repository, "digest": m.Digest}
 	}
 	method := map[string]string{"push": "PUT", "mount": "POST", "pull": "GET", "head": "HEAD", "delete": "DELETE"}[verb]
-	request := object{"addr": m.Address, "host": m.Registry, "method": method}.filled()
+	request := object{"addr": m.Address, "host": m.Registry, "method": method}.omitEmpty()
 	request["id"], request["useragent"] = m.RequestID, m.UserAgent
 	return object{"events": []object{object{
-		"id": m.ID(), "timestamp": m.Time.UTC(), "action": action, "target": target.filled(), "request": request,
-		"actor": object{"name": m.User}.filled(), "source": object{"addr": m.Registry, "instanceID": m.Node}.filled(), "pontoon": m.Marks,
-	}.filled()}}
+		"id": m.ID(), "timestamp": m.Time.UTC(), "action": action, "target": target.omitEmpty(), "request": request,
+		"actor": object{"name": m.User}.omitEmpty(), "source": object{"addr": m.Registry, "instanceID": m.Node}.omitEmpty(), "pontoon": m.Marks,
+	}.omitEmpty()}}
 }

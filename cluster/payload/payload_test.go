@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// The fields are those that Keel and Argo CD Image Updater read. chaos compares the whole envelope with distribution's own.
+// These are the fields that Keel and Argo CD Image Updater read. An end-to-end test compares the whole envelope with
+// distribution's.
 func TestEachFormatHasWhatItsReceiversRead(t *testing.T) {
 	m := Message{Event: "7.1", Action: "tag.push", Time: time.Unix(9, 0), Scheme: "https", Registry: "r.test:5000", Repository: "a/b/c", Tag: "v1", Digest: "sha256:ab"}
 	for format, want := range map[string]string{

@@ -11,11 +11,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// resealEvery is how often the leader looks at its own state for passwords under a secret that no longer signs.
-const resealEvery = 15 * time.Second
+// resealInterval is how often the leader checks its local state for passwords that are encrypted with an old cluster
+// secret.
+const resealInterval = 15 * time.Second
 
-// purpose binds a password to where it goes (REMOTES-2).
-func purpose(row *metav1.Remote) string {
+// sealPurpose binds an encrypted password to the remote's name, URL and user (REMOTES-2).
+func sealPurpose(row *metav1.Remote) string {
 	return fmt.Sprintf("remote %q %q %q", row.GetName(), row.GetUrl(), row.GetUser())
 }
 
@@ -23,7 +24,7 @@ func (r *Remotes) password(row *metav1.Remote) (string, error) {
 	if len(row.GetSealed()) == 0 {
 		return "", nil
 	}
-	plain, _, err := r.cfg.Keys.Unseal(purpose(row), row.GetSealed())
+	plain, _, err := r.cfg.Keys.Unseal(sealPurpose(row), row.GetSealed())
 	if err != nil {
 		return "", fmt.Errorf("the password of remote %s is encrypted with another cluster secret: set it again with `pontoon remote update %[1]s "+
 			"--password-file FILE`, or add that secret as a line of cluster.secretfile", row.GetName())
@@ -31,9 +32,9 @@ func (r *Remotes) password(row *metav1.Remote) (string, error) {
 	return string(plain), nil
 }
 
-// Lead seals passwords anew through a rotation of the secret, until ctx ends. It is a duty.
+// Lead is the leader job that re-encrypts passwords after a rotation of the cluster secret. It runs until ctx is done.
 func (r *Remotes) Lead(ctx context.Context) error {
-	for warned := false; pace.Wait(ctx, resealEvery); {
+	for warned := false; pace.Wait(ctx, resealInterval); {
 		err := r.reseal(ctx)
 		if err != nil && !warned && ctx.Err() == nil {
 			r.cfg.Log.Warn("failed to re-encrypt the passwords of remotes; retrying", "error", err)
@@ -49,11 +50,11 @@ func (r *Remotes) reseal(ctx context.Context) error {
 		return err
 	}
 	for _, row := range rows {
-		plain, stale, _ := r.cfg.Keys.Unseal(purpose(row), row.GetSealed()) // Advice tells of one that does not open
+		plain, stale, _ := r.cfg.Keys.Unseal(sealPurpose(row), row.GetSealed()) // Advice reports a password that cannot be decrypted
 		if !stale {
 			continue
 		}
-		sealed, err := r.cfg.Keys.Seal(purpose(row), plain)
+		sealed, err := r.cfg.Keys.Seal(sealPurpose(row), plain)
 		if err == nil {
 			err = r.propose(ctx, &metav1.ResealRemote{Name: row.GetName(), Revision: row.GetChanged().GetIndex(), Sealed: sealed})
 		}
@@ -65,7 +66,7 @@ func (r *Remotes) reseal(ctx context.Context) error {
 }
 
 func (r *Remotes) propose(ctx context.Context, c *metav1.ResealRemote) error {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
 	_, err := job.Propose(ctx, r.cfg.Ledger, "system:remotes", &metav1.Command{Kind: &metav1.Command_ResealRemote{ResealRemote: c}})
 	return err

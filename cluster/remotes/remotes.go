@@ -1,15 +1,23 @@
-// Package remotes gives proxies, mirrors and imports their clients of other registries.
+// Package remotes provides the clients with which pull-through caches, replication and imports access other registries.
 //
-// A remote is a row of the ledger that an admin has made, or the operator's settings.
+// A remote is either a stored remote, which an admin has created in the metadata store, or comes from the configuration
+// file ([Settings]).
 //
-//	REMOTES-1  The client of a row connects by the Dialer alone: to the registry, to its token server, and after redirects. Only a
-//	    remote of the cluster goes through an HTTP proxy.
-//	REMOTES-2  A password is in the ledger only sealed, and opens only with the name, URL and user that it was given with.
-//	REMOTES-3  All nodes share one login and one budget for each remote. The leader has them in memory; the ledger never does.
-//	REMOTES-4  A node that cannot ask the leader goes on by itself within a second.
+// # Guarantees
 //
-// While nodes are by themselves, each logs in and each has the whole of the limits. A new leader knows the tokens and the
-// budget that it has used itself. The package judges no caller: meta says who may use which remote.
+//   - REMOTES-1: The client of a stored remote makes every connection through the egress filter: to the registry, to its
+//     token server and after redirects. Only cluster-wide remotes use an HTTP proxy; a project's remotes do not.
+//   - REMOTES-2: A password is stored only in encrypted form, and can be decrypted only for the name, URL and user with
+//     which it was set.
+//   - REMOTES-3: All nodes share one login and one rate limit budget per remote. The leader keeps them in memory; they
+//     are never persisted.
+//   - REMOTES-4: A node that cannot reach the leader continues on its own within a second.
+//
+// # Non-guarantees
+//
+//   - While nodes are on their own, each logs in separately and may use the whole rate limit.
+//   - A new leader knows only the tokens and the budget that it has used itself.
+//   - The package does not authorize callers. Package meta controls access to remotes.
 package remotes
 
 import (
@@ -36,51 +44,52 @@ import (
 )
 
 const (
-	// ledgerTime bounds a proposal or a fresh view.
-	ledgerTime = 5 * time.Second
-	// idlePerHost is how many connections are kept for the next layers.
+	// ledgerTimeout limits a proposal or a linearizable read.
+	ledgerTimeout = 5 * time.Second
+	// idlePerHost is the number of idle connections that are kept for further layers.
 	idlePerHost = 16
 )
 
-// Keys are those of cluster/trust.
+// Keys encrypts and decrypts stored secrets with the cluster secret. Package cluster/trust implements it.
 type Keys interface {
 	Seal(purpose string, plain []byte) ([]byte, error)
 	Unseal(purpose string, sealed []byte) (plain []byte, stale bool, err error)
 }
 
-// Config describes Remotes. Ledger, Keys, Log and Dialer are required.
+// Config configures Remotes. Ledger, Keys, Log and Dialer are required.
 type Config struct {
 	Ledger meta.Ledger
 	Keys   Keys
 	Log    *slog.Logger
 	Dialer *egress.Dialer
-	// Direct connects for Settings, which are the operator's. It is the system's by default.
+	// Direct dials remotes from the configuration file, which are trusted and bypass the egress filter. The default is a
+	// net.Dialer.
 	Direct func(ctx context.Context, network, address string) (net.Conn, error)
-	// Proxy is http.Transport's. By default there is none.
+	// Proxy selects the HTTP proxy, as in http.Transport. The default is no proxy.
 	Proxy func(*http.Request) (*url.URL, error)
-	// Leader answers the connection to the node that leads; nil if that is this one, or none is known.
+	// Leader returns the connection to the leader, or nil if this node is the leader or no leader is known.
 	Leader    func() grpc.ClientConnInterface
 	UserAgent string
 }
 
-// Remotes is safe for concurrent use.
+// Remotes creates and caches registry clients. It is safe for concurrent use.
 type Remotes struct {
 	cfg      Config
 	accounts *accounts
 
-	mu sync.Mutex // guards all below
-	// clients has the last one of each row, and direct the transports of settings.
-	clients map[string]*made
+	mu sync.Mutex // guards the fields below
+	// clients holds the latest client of each stored remote. direct holds the transports that FromSettings has created.
+	clients map[string]*cachedClient
 	direct  []*http.Transport
 }
 
-type made struct {
+type cachedClient struct {
 	*remote.Client
 	revision  uint64
 	transport *http.Transport
 }
 
-// New starts nothing.
+// New returns a Remotes. It starts no goroutines.
 func New(c Config) *Remotes {
 	if c.Direct == nil {
 		c.Direct = (&net.Dialer{Timeout: 30 * time.Second}).DialContext
@@ -88,10 +97,10 @@ func New(c Config) *Remotes {
 	if c.Leader == nil {
 		c.Leader = func() grpc.ClientConnInterface { return nil }
 	}
-	return &Remotes{cfg: c, accounts: &accounts{leader: c.Leader, all: map[string]*account{}}, clients: map[string]*made{}}
+	return &Remotes{cfg: c, accounts: &accounts{leader: c.Leader, all: map[string]*account{}}, clients: map[string]*cachedClient{}}
 }
 
-// Close ends the connections that are idle.
+// Close closes idle connections.
 func (r *Remotes) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -103,13 +112,13 @@ func (r *Remotes) Close() {
 	}
 }
 
-// Client answers that of a remote as this node's state has it now. It is cheap: ask for each job, so that changes count.
-// The error is the ledger's, or remote.ErrDenied if the password cannot be opened.
+// Client returns the client for a stored remote, according to the local state. It is cheap, so call it for each job to
+// pick up changes. It returns an error of the metadata store, or remote.ErrDenied if the password cannot be decrypted.
 func (r *Remotes) Client(ctx context.Context, name string) (*remote.Client, error) {
 	var row *metav1.Remote
 	find := func(v *meta.View) (err error) { row, err = v.Remote(name); return err }
 	err := r.view(ctx, meta.Read{Local: true}, find)
-	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN { // it may have been added a moment ago
+	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN { // the remote may have just been added
 		err = r.view(ctx, meta.Read{}, find)
 	}
 	if err != nil {
@@ -119,7 +128,7 @@ func (r *Remotes) Client(ctx context.Context, name string) (*remote.Client, erro
 }
 
 func (r *Remotes) view(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
 	return r.cfg.Ledger.View(ctx, read, fn)
 }
@@ -130,26 +139,27 @@ func (r *Remotes) clientOf(ctx context.Context, row *metav1.Remote) (*remote.Cli
 	if m := r.clients[row.GetName()]; m != nil && m.revision == row.GetChanged().GetIndex() {
 		return m.Client, nil
 	}
-	m, err := r.build(row, r.accountOf(row))
+	m, err := r.newClient(row, r.accountOf(row))
 	if err != nil {
 		return nil, err
 	}
-	r.forgetOutdated(ctx)
+	r.evictOutdated(ctx)
 	r.clients[row.GetName()] = m
 	return m.Client, nil
 }
 
-// accountOf has the revision in its name, so that no token outlasts the URL or the password that it was given for.
-func (r *Remotes) accountOf(row *metav1.Remote) shared {
-	return shared{r.accounts, fmt.Sprintf("%s@%d", row.GetName(), row.GetChanged().GetIndex())}
+// accountOf returns the remote's shared account. Its name includes the revision, so that no token is reused after a
+// change of URL or password.
+func (r *Remotes) accountOf(row *metav1.Remote) sharedAccount {
+	return sharedAccount{r.accounts, fmt.Sprintf("%s@%d", row.GetName(), row.GetChanged().GetIndex())}
 }
 
-func (r *Remotes) build(row *metav1.Remote, account remote.Shared) (*made, error) {
+func (r *Remotes) newClient(row *metav1.Remote, account remote.Shared) (*cachedClient, error) {
 	password, err := r.password(row)
 	if err != nil {
 		return nil, &remote.Error{Kind: remote.ErrDenied, Message: err.Error()}
 	}
-	m := &made{revision: row.GetChanged().GetIndex(), transport: r.guarded(row)}
+	m := &cachedClient{revision: row.GetChanged().GetIndex(), transport: r.newTransport(row)}
 	m.Client, err = remote.New(remote.Config{
 		URL: row.GetUrl(), Transport: m.transport, Login: remote.Password(row.GetUser(), password), Limits: limitsOf(row),
 		Shared: account, UserAgent: r.cfg.UserAgent,
@@ -160,9 +170,9 @@ func (r *Remotes) build(row *metav1.Remote, account remote.Shared) (*made, error
 	return m, nil
 }
 
-// forgetOutdated lets go of the clients whose rows have changed or are gone. Jobs that have one end with it.
-func (r *Remotes) forgetOutdated(ctx context.Context) {
-	_ = r.view(ctx, meta.Read{Local: true}, func(v *meta.View) error { // the next new client tries again
+// evictOutdated drops the cached clients of remotes that were changed or deleted. Running jobs keep using their client.
+func (r *Remotes) evictOutdated(ctx context.Context) {
+	_ = r.view(ctx, meta.Read{Local: true}, func(v *meta.View) error { // errors are ignored: the next new client retries
 		for name, m := range r.clients {
 			if row, _ := v.Remote(name); row.GetChanged().GetIndex() != m.revision {
 				m.transport.CloseIdleConnections()
@@ -177,37 +187,38 @@ func limitsOf(row *metav1.Remote) remote.Limits {
 	return remote.Limits{RequestsPerSecond: row.GetRequestsPerSecond(), BytesPerSecond: row.GetBytesPerSecond()}
 }
 
-// guarded makes the transport of a row (REMOTES-1).
-func (r *Remotes) guarded(row *metav1.Remote) *http.Transport {
+// newTransport returns the transport for a stored remote, which connects through the egress filter (REMOTES-1).
+func (r *Remotes) newTransport(row *metav1.Remote) *http.Transport {
 	t := r.cfg.Dialer.Transport()
 	t.MaxIdleConnsPerHost = idlePerHost
 	if row.GetCa() != "" {
 		roots, err := x509.SystemCertPool()
-		if err != nil { // a system without any
+		if err != nil { // the system has no root certificates
 			roots = x509.NewCertPool()
 		}
 		_ = pemfile.AddTo(roots, []byte(row.GetCa())) // validated when the remote was stored
 		t.TLSClientConfig = &tls.Config{RootCAs: roots}
 	}
 	if r.cfg.Proxy != nil && !strings.Contains(row.GetName(), "/") {
-		t.Proxy = r.throughProxy
+		t.Proxy = r.checkedProxy
 	}
 	return t
 }
 
-// throughProxy judges a host as far as this node can resolve it. The proxy resolves it again, unjudged, which is why a
-// project's remote does not go that way.
-func (r *Remotes) throughProxy(req *http.Request) (*url.URL, error) {
+// checkedProxy returns the HTTP proxy for a request, after checking the host as far as this node can resolve it. The
+// proxy resolves the host again without that check, which is why a project's remote never uses the proxy.
+func (r *Remotes) checkedProxy(req *http.Request) (*url.URL, error) {
 	proxy, err := r.cfg.Proxy(req)
 	if proxy == nil || err != nil {
 		return nil, err
 	}
-	return proxy, r.forbidden(req.Context(), req.URL.Hostname())
+	return proxy, r.checkEgress(req.Context(), req.URL.Hostname())
 }
 
-// forbidden answers egress.ErrForbidden or nil: a name that does not resolve now may do so later, or elsewhere.
-func (r *Remotes) forbidden(ctx context.Context, host string) error {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+// checkEgress returns egress.ErrForbidden or nil. It ignores DNS errors, because the name may resolve later or on another
+// machine.
+func (r *Remotes) checkEgress(ctx context.Context, host string) error {
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
 	if _, err := r.cfg.Dialer.Addresses(ctx, host); errors.Is(err, egress.ErrForbidden) {
 		return err

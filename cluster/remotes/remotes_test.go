@@ -23,52 +23,52 @@ import (
 )
 
 func TestTheClusterLogsInOnceAndWritesNothing(t *testing.T) {
-	inWorld(t, remotetest.Options{Tokens: true}, func(w *world) {
+	withHarness(t, remotetest.Options{Tokens: true}, func(w *harness) {
 		w.must(w.set("hub", hub))
 		before, _ := w.State().Applied()
 		w.up.Fail("GET", "/token", 0, remotetest.Slow(3*time.Second))
 		w.burst(nil)
-		w.logins(1, "at first")
+		w.wantLogins(1, "at first")
 		w.up.ExpireTokens()
 		w.burst(nil)
-		w.logins(2, "after a revocation")
+		w.wantLogins(2, "after a revocation")
 		w.leader.Store(2)
 		w.burst(nil)
-		w.logins(2, "under a new leader")
+		w.wantLogins(2, "under a new leader")
 		w.up.SetPassword("another")
 		w.burst(remote.ErrDenied)
-		w.logins(3, "with a wrong password")
+		w.wantLogins(3, "with a wrong password")
 		if after, _ := w.State().Applied(); after != before {
 			t.Errorf("%d entries were written", after-before)
 		}
 		w.must(w.set("hub", `password: "another"`))
 		w.burst(nil)
-		w.logins(4, "at once with the right one")
+		w.wantLogins(4, "at once with the right one")
 	})
 }
 
 func TestNodesGoOnWithoutTheLeader(t *testing.T) {
-	inWorld(t, remotetest.Options{Tokens: true}, func(w *world) {
+	withHarness(t, remotetest.Options{Tokens: true}, func(w *harness) {
 		w.must(w.set("hub", hub))
 		w.wires[0].silent.Store(true)
-		if took := w.burst(nil); took > askTime {
+		if took := w.burst(nil); took > leaderTimeout {
 			t.Errorf("took %v", took)
 		}
-		w.logins(3, "each by itself")
+		w.wantLogins(3, "each by itself")
 		w.wires[0].silent.Store(false)
 		time.Sleep(5 * time.Minute)
 		w.burst(nil)
-		w.logins(4, "together again")
+		w.wantLogins(4, "together again")
 	})
 }
 
 func TestTheClusterHasOneBudget(t *testing.T) {
-	inWorld(t, remotetest.Options{PullLimit: 1}, func(w *world) {
+	withHarness(t, remotetest.Options{PullLimit: 1}, func(w *harness) {
 		w.must(w.set("hub", hub+" requests_per_second: 1"))
 		if took := w.burst(nil); took != 17*time.Second {
 			t.Errorf("15 requests and one of each node for /v2/ took %v", took)
 		}
-		for node, want := range []error{nil, remote.ErrLimited} { // the two that do not lead
+		for node, want := range []error{nil, remote.ErrLimited} { // the two non-leaders
 			c, err := w.nodes[node+1].Client(w.t.Context(), "hub")
 			w.must(err)
 			if _, err := c.GetManifest(w.t.Context(), "a/b", "1"); !errors.Is(err, want) || w.up.Count("GET", "/manifests/") != 1 {
@@ -76,7 +76,7 @@ func TestTheClusterHasOneBudget(t *testing.T) {
 			}
 		}
 		w.up.Fail("HEAD", "", 1, remotetest.Limit(time.Minute))
-		w.look(1, "hub")
+		w.lookup(1, "hub")
 		w.burst(remote.ErrLimited)
 		w.leader.Store(2)
 		w.burst(remote.ErrLimited)
@@ -86,7 +86,7 @@ func TestTheClusterHasOneBudget(t *testing.T) {
 }
 
 func TestNoWayLeadsToAClosedAddress(t *testing.T) {
-	inWorld(t, remotetest.Options{}, func(w *world) {
+	withHarness(t, remotetest.Options{}, func(w *harness) {
 		for _, to := range []string{"http://inner.test", "127.0.0.1:5000", "http://[fe80::1]"} {
 			if err := w.set("a/r", fmt.Sprintf("url: %q", to)); !strings.Contains(fmt.Sprint(err), "egress.allow") {
 				t.Errorf("%s: %v", to, err)
@@ -94,7 +94,7 @@ func TestNoWayLeadsToAClosedAddress(t *testing.T) {
 		}
 		w.must(w.set("a/r", hub))
 		closed := func(how string) {
-			if err := w.look(0, "a/r"); !errors.Is(err, egress.ErrForbidden) || !slices.Equal(w.dialed, []string{"192.0.2.1:80"}) {
+			if err := w.lookup(0, "a/r"); !errors.Is(err, egress.ErrForbidden) || !slices.Equal(w.dialed, []string{"192.0.2.1:80"}) {
 				t.Errorf("%s: %v, after connections to %v", how, err, w.dialed)
 			}
 		}
@@ -115,24 +115,24 @@ func TestNoWayLeadsToAClosedAddress(t *testing.T) {
 }
 
 func TestOnlyTheClustersRemotesGoThroughAProxy(t *testing.T) {
-	inWorld(t, remotetest.Options{}, func(w *world) {
+	withHarness(t, remotetest.Options{}, func(w *harness) {
 		w.nodes[0].cfg.Proxy = http.ProxyURL(&url.URL{Scheme: "http", Host: "proxy.test:3128"})
 		for name, want := range map[string]string{"hub": "192.0.2.3:3128", "a/r": "192.0.2.1:80"} {
 			w.dialed = nil
 			w.must(w.set(name, hub))
-			if err := w.look(0, name); err != nil || !slices.Equal(w.dialed, []string{want}) {
+			if err := w.lookup(0, name); err != nil || !slices.Equal(w.dialed, []string{want}) {
 				t.Errorf("%s: %v, by %v", name, err, w.dialed)
 			}
 		}
 		w.names["up.test"] = "127.0.0.1"
-		if err := w.look(0, "hub"); !errors.Is(err, egress.ErrForbidden) {
+		if err := w.lookup(0, "hub"); !errors.Is(err, egress.ErrForbidden) {
 			t.Errorf("a closed address behind the proxy: %v", err)
 		}
 	})
 }
 
 func TestAPasswordStaysWithItsURLAndUser(t *testing.T) {
-	inWorld(t, remotetest.Options{}, func(w *world) {
+	withHarness(t, remotetest.Options{}, func(w *harness) {
 		w.must(w.set("hub", hub))
 		for settings, want := range map[string]string{
 			`url: "http://other.test"`: "is not reused", `url: "http://up.test/v2/x"`: "is not reused", `user: "bob"`: "is not reused",
@@ -146,20 +146,20 @@ func TestAPasswordStaysWithItsURLAndUser(t *testing.T) {
 			}
 		}
 		w.must(w.set("hub", `url: "http://UP.test/v2/" shared: true`))
-		w.must(w.look(1, "hub"))
+		w.must(w.lookup(1, "hub"))
 		row := w.row("hub")
 		if row.Url = "http://other.test"; bytes.Contains(row.GetSealed(), []byte(password)) || w.nodes[0].Problem(row) == "" {
 			t.Error("the password can be had without its URL")
 		}
 		w.must(w.set("hub", `url: "http://other.test" user: "" password: ""`))
-		if err := w.look(1, "hub"); !errors.Is(err, remote.ErrDenied) {
+		if err := w.lookup(1, "hub"); !errors.Is(err, remote.ErrDenied) {
 			t.Errorf("without a login: %v", err)
 		}
 	})
 }
 
 func TestAPasswordOutlastsARotationAndIsAskedForAfterASkippedOne(t *testing.T) {
-	inWorld(t, remotetest.Options{}, func(w *world) {
+	withHarness(t, remotetest.Options{}, func(w *harness) {
 		w.must(w.set("hub", hub))
 		before, _ := w.State().Applied()
 		next := trust.GenerateSecret()
@@ -171,30 +171,30 @@ func TestAPasswordOutlastsARotationAndIsAskedForAfterASkippedOne(t *testing.T) {
 			t.Errorf("%d entries were written", after-before)
 		}
 		w.keys.Reload([]string{next})
-		w.must(w.look(1, "hub"))
+		w.must(w.lookup(1, "hub"))
 
 		w.keys.Reload([]string{trust.GenerateSecret()})
 		const command = "pontoon remote update hub --password-file FILE"
-		asked, v := len(w.up.Requests()), w.State().View()
+		requested, v := len(w.up.Requests()), w.State().View()
 		defer v.Close()
-		err, advice := w.look(2, "hub"), w.nodes[2].Advice(v)
-		if !errors.Is(err, remote.ErrDenied) || strings.Count(fmt.Sprint(err, advice), command) != 2 || w.nodes[2].Figures().Locked != 1 || len(w.up.Requests()) != asked {
+		err, advice := w.lookup(2, "hub"), w.nodes[2].Advice(v)
+		if !errors.Is(err, remote.ErrDenied) || strings.Count(fmt.Sprint(err, advice), command) != 2 || w.nodes[2].Figures().Locked != 1 || len(w.up.Requests()) != requested {
 			t.Errorf("got %v, and the advice %q", err, advice)
 		}
 		w.must(w.set("hub", `password: "`+password+`"`))
-		w.must(w.look(2, "hub"))
+		w.must(w.lookup(2, "hub"))
 	})
 }
 
 func TestACheckTriesThePasswordAndCostsNoPull(t *testing.T) {
-	inWorld(t, remotetest.Options{Tokens: true, PullLimit: 100}, func(w *world) {
+	withHarness(t, remotetest.Options{Tokens: true, PullLimit: 100}, func(w *harness) {
 		w.must(w.set("hub", hub))
 		for i := range 2 {
 			got := w.nodes[1].Check(w.t.Context(), w.row("hub"), "a/b:1")
 			if got.GetProblem() != "" || got.GetDigest() != w.up.Tag("a/b", "1").String() || got.GetPullsRemaining() != 100 {
 				t.Errorf("got %v", got)
 			}
-			w.logins(i+1, "for each check")
+			w.wantLogins(i+1, "for each check")
 		}
 		w.up.SetPassword("another")
 		if got := w.nodes[1].Check(w.t.Context(), w.row("hub"), ""); !strings.Contains(got.GetProblem(), "--password-file") {
@@ -204,13 +204,13 @@ func TestACheckTriesThePasswordAndCostsNoPull(t *testing.T) {
 }
 
 func TestTheOperatorsRemoteIsSharedAndNotGuarded(t *testing.T) {
-	inWorld(t, remotetest.Options{Tokens: true}, func(w *world) {
+	withHarness(t, remotetest.Options{Tokens: true}, func(w *harness) {
 		for _, n := range w.nodes {
 			c, err := n.FromSettings(Settings{URL: "http://inner.test", User: "ada", Password: password})
 			w.must(err)
 			w.must(c.Ping(w.t.Context()))
 		}
-		w.logins(1, "three nodes")
+		w.wantLogins(1, "three nodes")
 	})
 }
 
@@ -233,16 +233,16 @@ func TestACommandGivesThePasswordForItsLifetime(t *testing.T) {
 		"once": {answer, -1, 1, ""}, "always": {answer, 0, 3, ""}, "hourly": {answer, time.Hour, 2, ""},
 		"fails": {"echo " + password + "; exit 3", -1, 2, "exit status 3"}, "babbles": {"echo " + password, -1, 2, "expected JSON"},
 	} {
-		h := &helper{Settings: Settings{Command: command(name, c.body), Lifetime: c.lifetime}, host: "up.test", turn: make(chan struct{}, 1)}
+		h := &credentialHelper{Settings: Settings{Command: command(name, c.body), Lifetime: c.lifetime}, host: "up.test", lock: make(chan struct{}, 1)}
 		for i := range 3 {
 			l, err := h.login(t.Context())
 			if got := fmt.Sprint(err); c.problem == "" && l.Password != password || !strings.Contains(got, c.problem) || strings.Contains(got, password) {
 				t.Errorf("%s: %v", name, err)
 			}
 			if i == 0 { // two hours pass
-				h.ran = h.ran.Add(-2 * time.Hour)
-			} else if err != nil { // and then less than failedRest, however slow the machine
-				h.ran = h.ran.Add(time.Hour)
+				h.lastRun = h.lastRun.Add(-2 * time.Hour)
+			} else if err != nil { // and then less than failureTTL, however slow the machine is
+				h.lastRun = h.lastRun.Add(time.Hour)
 			}
 		}
 		if runs, _ := os.ReadFile(h.Command + ".runs"); len(runs) != c.runs {

@@ -15,20 +15,22 @@ import (
 )
 
 const (
-	// commandTime bounds a run of the command for passwords, and maxOutput what it prints. After a failure it rests for failedRest.
-	commandTime, maxOutput, failedRest = 20 * time.Second, 64 << 10, 5 * time.Second
+	// commandTimeout limits a run of the credential helper, and maxOutput its output in bytes. A failure is cached for
+	// failureTTL.
+	commandTimeout, maxOutput, failureTTL = 20 * time.Second, 64 << 10, 5 * time.Second
 )
 
-// Settings describe the operator's remote, as distribution's setting proxy does.
+// Settings describes a remote in the configuration file. It corresponds to distribution's proxy section.
 type Settings struct {
 	URL, User, Password string
-	// Command is one of Docker's credential helpers, and takes the place of User and Password. What it answers is used for
-	// Lifetime: with 0 it runs for each login, and with a negative one once.
+	// Command is a Docker credential helper that replaces User and Password. Its result is cached for Lifetime. If
+	// Lifetime is zero, the helper runs for every login; if it is negative, the helper runs once.
 	Command  string
 	Lifetime time.Duration
 }
 
-// FromSettings makes a client that egress does not guard. Nodes with equal settings share its login and its budget. Call it once.
+// FromSettings returns a client that bypasses the egress filter. Nodes with equal settings share a login and a rate limit
+// budget. Call it only once for each remote.
 func (r *Remotes) FromSettings(s Settings) (*remote.Client, error) {
 	u, err := remote.ParseURL(s.URL)
 	if err != nil {
@@ -36,80 +38,81 @@ func (r *Remotes) FromSettings(s Settings) (*remote.Client, error) {
 	}
 	login := remote.Password(s.User, s.Password)
 	if s.Command != "" {
-		login = (&helper{Settings: s, host: u.Host, turn: make(chan struct{}, 1)}).login
+		login = (&credentialHelper{Settings: s, host: u.Host, lock: make(chan struct{}, 1)}).login
 	}
 	t := r.cfg.Dialer.Transport()
 	t.DialContext, t.Proxy, t.MaxIdleConnsPerHost = r.cfg.Direct, r.cfg.Proxy, idlePerHost
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.direct = append(r.direct, t)
-	// With the password in the name, a node that still has the old one does not make the logins of the others fail.
+	// The account name depends on the password, so that a node with an outdated password cannot break the logins of other
+	// nodes.
 	name := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", u, s.User, s.Password, s.Command))
 	return remote.New(remote.Config{
-		URL: s.URL, Transport: t, Login: login, Shared: shared{r.accounts, fmt.Sprintf("%x", name)}, UserAgent: r.cfg.UserAgent,
+		URL: s.URL, Transport: t, Login: login, Shared: sharedAccount{r.accounts, fmt.Sprintf("%x", name)}, UserAgent: r.cfg.UserAgent,
 	})
 }
 
-// helper runs a command by the protocol of github.com/docker/docker-credential-helpers, whose own client cannot be ended, and
-// repeats in its errors what the command has printed.
-type helper struct {
+// credentialHelper runs a command that implements the protocol of github.com/docker/docker-credential-helpers. That
+// project's client is not used because it cannot be canceled and includes the command's output in errors.
+type credentialHelper struct {
 	Settings
 	host string
 
-	turn chan struct{} // held while all below is used
-	ran  time.Time
-	last remote.Login
-	err  error
+	lock    chan struct{} // guards the fields below
+	lastRun time.Time
+	last    remote.Login
+	err     error
 }
 
-func (h *helper) login(ctx context.Context) (remote.Login, error) {
-	asked := time.Now()
+func (h *credentialHelper) login(ctx context.Context) (remote.Login, error) {
+	requested := time.Now()
 	select {
-	case h.turn <- struct{}{}:
-		defer func() { <-h.turn }()
+	case h.lock <- struct{}{}:
+		defer func() { <-h.lock }()
 	case <-ctx.Done():
 		return remote.Login{}, ctx.Err()
 	}
 	life := h.Lifetime
 	if h.err != nil {
-		life = failedRest
+		life = failureTTL
 	}
-	if h.ran.IsZero() || life >= 0 && asked.Sub(h.ran) >= life { // who has waited for a run takes what came of it
+	if h.lastRun.IsZero() || life >= 0 && requested.Sub(h.lastRun) >= life { // callers that waited for a run share its result
 		l, err := h.run(ctx)
 		if ctx.Err() != nil {
 			return remote.Login{}, ctx.Err()
 		}
-		h.ran, h.last, h.err = time.Now(), l, err
+		h.lastRun, h.last, h.err = time.Now(), l, err
 	}
 	return h.last, h.err
 }
 
-func (h *helper) run(ctx context.Context) (remote.Login, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandTime)
+func (h *credentialHelper) run(ctx context.Context) (remote.Login, error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	var out bounded
+	var out limitedBuffer
 	cmd := exec.CommandContext(ctx, h.Command, "get")
 	cmd.Stdin, cmd.Stdout, cmd.WaitDelay = strings.NewReader(h.host), &out, time.Second
 	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		if ctx.Err() != nil {
-			err = fmt.Errorf("no response within %v", commandTime)
+			err = fmt.Errorf("no response within %v", commandTimeout)
 		}
 		return remote.Login{}, fmt.Errorf("echo %s | %s get: %w", h.host, h.Command, err)
 	}
-	var said struct{ Username, Secret string }
-	if json.Unmarshal(out, &said) != nil || said.Secret == "" {
+	var creds struct{ Username, Secret string }
+	if json.Unmarshal(out, &creds) != nil || creds.Secret == "" {
 		return remote.Login{}, fmt.Errorf("echo %s | %s get: expected JSON with Username and Secret", h.host, h.Command)
 	}
-	if said.Username == "<token>" {
-		return remote.Login{IdentityToken: said.Secret}, nil
+	if creds.Username == "<token>" {
+		return remote.Login{IdentityToken: creds.Secret}, nil
 	}
-	return remote.Login{User: said.Username, Password: said.Secret}, nil
+	return remote.Login{User: creds.Username, Password: creds.Secret}, nil
 }
 
-// bounded takes up to maxOutput bytes.
-type bounded []byte
+// limitedBuffer is a writer that accepts up to maxOutput bytes.
+type limitedBuffer []byte
 
-func (b *bounded) Write(p []byte) (int, error) {
+func (b *limitedBuffer) Write(p []byte) (int, error) {
 	if len(*b)+len(p) > maxOutput {
 		return 0, io.ErrShortWrite
 	}

@@ -37,24 +37,27 @@ const (
 )
 
 const (
-	// callTime bounds one request to an adapter, and metadataTime the one that tells whether it is up. None waits for a scan.
-	callTime, metadataTime = time.Minute, 5 * time.Second
-	// A report is asked for after firstAsk, then ever later up to lastAsk, or when the adapter says, but never later: a move may wait.
-	firstAsk, lastAsk = 250 * time.Millisecond, 5 * time.Second
-	// maxLapses is how many requests in a row may fail while the scan goes on.
-	maxLapses = 3
+	// requestTimeout limits a request to an adapter, and metadataTimeout the health check. No request blocks until a scan
+	// has finished.
+	requestTimeout, metadataTimeout = time.Minute, 5 * time.Second
+	// The delay between polls for a report grows from minReportPoll to maxReportPoll. An adapter may choose the delay,
+	// but only up to maxReportPoll, because a tag update may be waiting.
+	minReportPoll, maxReportPoll = 250 * time.Millisecond, 5 * time.Second
+	// maxRetries is the number of consecutive transient request failures that a scan tolerates.
+	maxRetries = 3
 )
 
-// adapter is a scanner that speaks Harbor's adapter API, 1.0 to 1.2.
+// adapter is the driver for scanners that implement Harbor's adapter API, versions 1.0 to 1.2.
 type adapter struct {
 	Scanner
 	transport *http.Transport
-	// bearer says that the registry sends a password to another token server, which would not know it.
+	// bearer forces bearer tokens, because the registry would send a password to an external token server that does not
+	// know it.
 	bearer bool
 }
 
-// trust makes the adapter's own authority the only one, if it has one.
-func (a *adapter) trust() error {
+// loadCA makes CAFile, if set, the only trusted root for the adapter.
+func (a *adapter) loadCA() error {
 	if a.CAFile == "" {
 		return nil
 	}
@@ -69,7 +72,7 @@ func (a *adapter) trust() error {
 	return nil
 }
 
-func (a *adapter) about(ctx context.Context) (about, error) {
+func (a *adapter) info(ctx context.Context) (scannerInfo, error) {
 	var metadata struct {
 		Scanner      product
 		Capabilities []struct {
@@ -79,18 +82,18 @@ func (a *adapter) about(ctx context.Context) (about, error) {
 		}
 		Properties map[string]string
 	}
-	ctx, cancel := context.WithTimeout(ctx, metadataTime)
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	r, err := a.call(ctx, "/metadata", typeMetadata, nil, maxMetadata)
 	if err == nil {
-		err = r.into(&metadata, http.StatusOK)
+		err = r.decodeInto(&metadata, http.StatusOK)
 	}
 	if err != nil {
-		return about{}, fmt.Errorf("get scanner metadata: %w", err)
+		return scannerInfo{}, fmt.Errorf("get scanner metadata: %w", err)
 	}
-	// As in Harbor, an adapter that does not say what it wants gets a password.
-	out := about{product: metadata.Scanner.String(), bearer: a.bearer || strings.EqualFold(metadata.Properties[propertyAuthorization], "Bearer")}
-	out.database, _ = time.Parse(time.RFC3339, metadata.Properties[propertyDatabase]) // it need not say
+	// As in Harbor, an adapter that specifies no authorization type gets Basic authentication.
+	out := scannerInfo{product: metadata.Scanner.String(), bearer: a.bearer || strings.EqualFold(metadata.Properties[propertyAuthorization], "Bearer")}
+	out.database, _ = time.Parse(time.RFC3339, metadata.Properties[propertyDatabase]) // the property is optional
 	if !out.database.IsZero() {
 		out.updateDue = out.database.Add(day)
 	}
@@ -107,7 +110,7 @@ func (a *adapter) about(ctx context.Context) (about, error) {
 			return out, nil
 		}
 	}
-	return about{}, fmt.Errorf("the scanner offers no vulnerability report: expected a capability that produces %q or %q", typeReport, typeOldReport)
+	return scannerInfo{}, fmt.Errorf("the scanner offers no vulnerability report: expected a capability that produces %q or %q", typeReport, typeOldReport)
 }
 
 func sameType(a, b string) bool {
@@ -115,22 +118,22 @@ func sameType(a, b string) bool {
 	return err == nil && mime.FormatMediaType(kind, parameters) == b
 }
 
-func (a *adapter) scan(ctx context.Context, is about, t target) (result, error) {
+func (a *adapter) scan(ctx context.Context, info scannerInfo, t target) (result, error) {
 	request, err := json.Marshal(map[string]any{
-		"registry":             map[string]string{"url": t.registry.String(), "authorization": t.authorization(is.bearer)},
+		"registry":             map[string]string{"url": t.registry.String(), "authorization": t.authorization(info.bearer)},
 		"artifact":             map[string]string{"repository": t.repository, "digest": t.digest.String(), "mime_type": t.mediaType},
-		"enabled_capabilities": []map[string]any{{"type": "vulnerability", "produces_mime_types": []string{is.produces}}},
+		"enabled_capabilities": []map[string]any{{"type": "vulnerability", "produces_mime_types": []string{info.produces}}},
 	})
 	if err != nil {
 		return result{}, err
 	}
 	var accepted struct{ ID string }
 	r, err := a.call(ctx, "/scan", typeResponse, request, maxMetadata)
-	for lapses := 0; lapses < maxLapses && r.lapsed() && pace.Sleep(ctx, time.Second<<lapses); lapses++ {
+	for retries := 0; retries < maxRetries && r.isTransient() && pace.Sleep(ctx, time.Second<<retries); retries++ {
 		r, err = a.call(ctx, "/scan", typeResponse, request, maxMetadata)
 	}
 	if err == nil {
-		err = r.into(&accepted, http.StatusAccepted)
+		err = r.decodeInto(&accepted, http.StatusAccepted)
 	}
 	if err == nil && (strings.Trim(accepted.ID, ".") == "" || len(accepted.ID) > 4096) {
 		err = errors.New("the response has no scan id")
@@ -139,8 +142,8 @@ func (a *adapter) scan(ctx context.Context, is about, t target) (result, error) 
 		return result{}, fmt.Errorf("request a scan: %w", err)
 	}
 	var report harborReport
-	if r, err = a.await(ctx, "/scan/"+url.PathEscape(accepted.ID)+"/report", is.produces); err == nil {
-		err = r.into(&report, http.StatusOK)
+	if r, err = a.pollReport(ctx, "/scan/"+url.PathEscape(accepted.ID)+"/report", info.produces); err == nil {
+		err = r.decodeInto(&report, http.StatusOK)
 	}
 	if err != nil {
 		return result{}, fmt.Errorf("get the report: %w", err)
@@ -148,46 +151,47 @@ func (a *adapter) scan(ctx context.Context, is about, t target) (result, error) 
 	return report.result(t)
 }
 
-// await asks until the answer is another than 302, which means "not yet" in this API and leads nowhere.
-func (a *adapter) await(ctx context.Context, path, accept string) (reply, error) {
-	for pause, next, lapses := firstAsk, firstAsk, 0; pace.Sleep(ctx, next); {
+// pollReport polls until the status is not 302. In this API, 302 means "not ready yet" and is not a redirect.
+func (a *adapter) pollReport(ctx context.Context, path, accept string) (response, error) {
+	for pause, next, retries := minReportPoll, minReportPoll, 0; pace.Sleep(ctx, next); {
 		r, err := a.call(ctx, path, accept, nil, maxReport)
-		pause = min(pause+pause/2, lastAsk)
+		pause = min(pause+pause/2, maxReportPoll)
 		switch next = pause; {
 		case r.status == http.StatusFound:
 			if seconds, err := strconv.Atoi(r.refreshAfter); err == nil && seconds > 0 {
-				next = time.Duration(min(seconds, int(lastAsk/time.Second))) * time.Second
+				next = time.Duration(min(seconds, int(maxReportPoll/time.Second))) * time.Second
 			}
-			lapses = 0
-		case lapses < maxLapses && r.lapsed():
-			lapses++
+			retries = 0
+		case retries < maxRetries && r.isTransient():
+			retries++
 		default:
 			return r, err
 		}
 	}
-	return reply{}, context.Cause(ctx)
+	return response{}, context.Cause(ctx)
 }
 
-// reply is an adapter's answer. Its status is 0 if none came.
-type reply struct {
+// response is a scanner's HTTP response. status is 0 if none was received.
+type response struct {
 	status       int
 	refreshAfter string
 	body         []byte
 }
 
-// lapsed says that the same request may succeed in a moment.
-func (r reply) lapsed() bool {
+// isTransient reports whether the request may succeed if it is retried.
+func (r response) isTransient() bool {
 	return r.status == 0 || r.status > http.StatusNotImplemented || r.status == http.StatusTooManyRequests
 }
 
-// call posts the request, or without one gets. It follows no redirect, and reads at most limit bytes.
-func (a *adapter) call(ctx context.Context, path, accept string, request []byte, limit int) (reply, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+// call sends a POST with the request body, or a GET if the body is nil. It follows no redirects and reads at most limit
+// bytes.
+func (a *adapter) call(ctx context.Context, path, accept string, request []byte, limit int) (response, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	base := strings.TrimSuffix(strings.TrimRight(a.URL, "/"), "/api/v1")
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/api/v1"+path, bytes.NewReader(request))
 	if err != nil {
-		return reply{}, err
+		return response{}, err
 	}
 	for name, values := range a.Headers {
 		req.Header[http.CanonicalHeaderKey(name)] = values
@@ -200,28 +204,28 @@ func (a *adapter) call(ctx context.Context, path, accept string, request []byte,
 	return roundTrip(a.transport, req, limit)
 }
 
-func roundTrip(transport *http.Transport, req *http.Request, limit int) (reply, error) {
+func roundTrip(transport *http.Transport, req *http.Request, limit int) (response, error) {
 	res, err := transport.RoundTrip(req)
 	if err != nil {
-		return reply{}, err
+		return response{}, err
 	}
 	defer res.Body.Close()
-	out := &capped{limit: limit}
+	out := &limitedBuffer{limit: limit}
 	_, err = io.Copy(out, res.Body)
-	return reply{res.StatusCode, res.Header.Get("Refresh-After"), out.bytes}, err
+	return response{res.StatusCode, res.Header.Get("Refresh-After"), out.bytes}, err
 }
 
-// into decodes an answer of the expected status, and makes an error of any other.
-func (r reply) into(value any, status int) error {
+// decodeInto decodes the body if the response has the expected status, and returns an error otherwise.
+func (r response) decodeInto(value any, status int) error {
 	if r.status == status {
 		return decode(r.body, value)
 	}
-	var refusal struct {
+	var errorBody struct {
 		Error   struct{ Message string }
-		Message string // Anchore's
+		Message string // used by Anchore
 	}
-	if json.Unmarshal(r.body, &refusal) == nil && refusal.Error.Message+refusal.Message != "" {
-		return fmt.Errorf("the scanner responded with %d %s: %s", r.status, http.StatusText(r.status), cmp.Or(refusal.Error.Message, refusal.Message))
+	if json.Unmarshal(r.body, &errorBody) == nil && errorBody.Error.Message+errorBody.Message != "" {
+		return fmt.Errorf("the scanner responded with %d %s: %s", r.status, http.StatusText(r.status), cmp.Or(errorBody.Error.Message, errorBody.Message))
 	}
 	return fmt.Errorf("the scanner responded with %d %s, expected %d", r.status, http.StatusText(r.status), status)
 }

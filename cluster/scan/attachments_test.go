@@ -20,19 +20,19 @@ const (
 	copied         = "not_affected (not trusted: a mirror, an import or a proxy copied it)"
 )
 
-// trusting has a policy for the tag prod in all repositories, and trusts the VEX statements in some.
-func (w *world) trusting(repositories ...string) {
+// trustVEX sets a policy for the tag prod in all repositories, and trusts the VEX statements in the given ones.
+func (w *harness) trustVEX(repositories ...string) {
 	w.do(`set_verdict_policy {policy {gates {name: "g" repositories: "**" tags: "prod" severity: SEVERITY_HIGH}}}`)
 	w.cfg.HonourVEX = repositories
 	w.start()
 }
 
-// passes checks a repository's report on an image, and whether the tag prod may move to it there.
-func (w *world) passes(repository string, d meta.Digest, want bool, report string) {
+// wantPolicyResult checks a repository's report on an image, and whether the tag prod may be set to the image there.
+func (w *harness) wantPolicyResult(repository string, d meta.Digest, want bool, report string) {
 	w.t.Helper()
 	w.wait(soon)
-	w.reportsIn(repository, d, strings.TrimSpace("DONE CVE-1 "+report))
-	w.look(func(v *meta.View) error {
+	w.wantReportIn(repository, d, strings.TrimSpace("DONE CVE-1 "+report))
+	w.view(func(v *meta.View) error {
 		if err := v.MayMove(repository, "prod", d, time.Now().UnixNano()); (err == nil) != want {
 			w.t.Errorf("%s with %q: the policy returns %v", repository, report, err)
 		}
@@ -44,9 +44,9 @@ func (w *world) passes(repository string, d meta.Digest, want bool, report strin
 	})
 }
 
-func (w *world) promote(from string, d meta.Digest, to, tag string) error {
+func (w *harness) promote(from string, d meta.Digest, to, tag string) error {
 	var plan meta.Promoted
-	w.look(func(v *meta.View) (err error) {
+	w.view(func(v *meta.View) (err error) {
 		plan, err = meta.Promotion{From: from, Digest: d, Repository: to, Tag: tag}.Plan(v)
 		return err
 	})
@@ -58,9 +58,9 @@ func (w *world) promote(from string, d meta.Digest, to, tag string) error {
 	return nil
 }
 
-// announced counts the events about new vulnerabilities in a repository.
-func (w *world) announced(repository string) (n int) {
-	w.look(func(v *meta.View) error {
+// countEvents counts the events about new vulnerabilities in a repository.
+func (w *harness) countEvents(repository string) (n int) {
+	w.view(func(v *meta.View) error {
 		events, _, err := v.Events(meta.EventCursor{}, 1000)
 		for _, e := range events {
 			if e.GetAction() == metav1.Action_ACTION_NEW_FINDINGS && e.GetRepository() == repository {
@@ -73,82 +73,82 @@ func (w *world) announced(repository string) (n int) {
 }
 
 func TestAVEXStatementOpensNoGateUnlessTheOperatorSaysSo(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.trusting()
+	withHarness(t, func(w *harness) {
+		w.trustVEX()
 		d := w.image("a/x", "v")
 		own := w.attach("a/x", d, typeVEX, vexOf("not_affected", "2020"))
-		w.passes("a/x", d, false, "not_affected"+oneVEX)
+		w.wantPolicyResult("a/x", d, false, "not_affected"+oneVEX)
 		w.cfg.HonourVEX = []string{"a/x"}
 		w.start()
-		w.passes("a/x", d, true, trusted+oneVEX)
+		w.wantPolicyResult("a/x", d, true, trusted+oneVEX)
 		later := w.attach("a/x", d, typeVEX, vexOf("affected", "2021"))
-		w.passes("a/x", d, false, twoVEX[1:])
-		w.do(`delete_manifest {repository: "a/x" digest: %s}`, text(later))
-		w.passes("a/x", d, true, trusted+oneVEX)
+		w.wantPolicyResult("a/x", d, false, twoVEX[1:])
+		w.do(`delete_manifest {repository: "a/x" digest: %s}`, digestText(later))
+		w.wantPolicyResult("a/x", d, true, trusted+oneVEX)
 		w.cfg.HonourVEX, w.cfg.InUse = nil, time.Second
 		w.start()
-		w.passes("a/x", d, false, "not_affected"+oneVEX)
+		w.wantPolicyResult("a/x", d, false, "not_affected"+oneVEX)
 		w.cfg.HonourVEX, w.cfg.InUse = []string{"a/x"}, time.Hour
 		w.start()
-		w.passes("a/x", d, true, trusted+oneVEX)
-		w.do(`delete_manifest {repository: "a/x" digest: %s}`, text(own))
-		w.passes("a/x", d, false, "")
-		w.scans(soon, "v")
-		if n := w.announced("a/x"); n != 4 {
+		w.wantPolicyResult("a/x", d, true, trusted+oneVEX)
+		w.do(`delete_manifest {repository: "a/x" digest: %s}`, digestText(own))
+		w.wantPolicyResult("a/x", d, false, "")
+		w.wantScans(soon, "v")
+		if n := w.countEvents("a/x"); n != 4 {
 			t.Errorf("the vulnerability was announced %d times, want once and after each of three withdrawals", n)
 		}
 	})
 }
 
 func TestAttachmentsChangeNothingInAnotherProject(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.trusting("released/**")
+	withHarness(t, func(w *harness) {
+		w.trustVEX("released/**")
 		d := w.image("a/x", "v")
-		w.passes("a/x", d, false, "")
-		before := w.reports(d, "DONE CVE-1")
+		w.wantPolicyResult("a/x", d, false, "")
+		before := w.wantReport(d, "DONE CVE-1")
 		for _, repository := range []string{"b/x", "released/x"} {
 			w.attach(repository, w.image(repository, "v"), typeVEX, vexOf("not_affected", "2020"))
 			w.attach(repository, d, "application/spdx+json", "sbom")
 		}
-		w.passes("released/x", d, true, trusted+oneVEX+" sbom/spdx/referrer")
-		w.passes("b/x", d, false, "not_affected"+oneVEX+" sbom/spdx/referrer")
-		w.passes("a/x", d, false, "")
-		if after := w.reports(d, "DONE CVE-1"); after.String() != before.String() {
+		w.wantPolicyResult("released/x", d, true, trusted+oneVEX+" sbom/spdx/referrer")
+		w.wantPolicyResult("b/x", d, false, "not_affected"+oneVEX+" sbom/spdx/referrer")
+		w.wantPolicyResult("a/x", d, false, "")
+		if after := w.wantReport(d, "DONE CVE-1"); after.String() != before.String() {
 			t.Errorf("the report was %v, and is %v", before, after)
 		}
 
 		w.do(`delete_repository {repository: "released/x" limit: 1000}`)
-		w.stop() // the statement must go with its repository, without the scanner's help
+		w.stop() // the statement must be deleted with its repository, without a scan
 		w.image("released/x", "v")
-		w.passes("released/x", d, false, "")
+		w.wantPolicyResult("released/x", d, false, "")
 	})
 }
 
 func TestAPromotionDoesNotMakeAStatementTrusted(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.trusting("released/**")
+	withHarness(t, func(w *harness) {
+		w.trustVEX("released/**")
 		d := w.image("dev/x", "v")
 		w.attach("dev/x", d, typeVEX, vexOf("not_affected", "2020"))
 		w.must(w.promote("dev/x", d, "released/x", "rc"))
-		w.passes("released/x", d, false, promoted+oneVEX)
+		w.wantPolicyResult("released/x", d, false, promoted+oneVEX)
 		w.must(w.promote("released/x", d, "released/y", "rc"))
-		w.passes("released/y", d, false, promoted+oneVEX)
+		w.wantPolicyResult("released/y", d, false, promoted+oneVEX)
 
 		w.attach("released/x", d, typeVEX, vexOf("not_affected", "2020")) // the same manifest
-		w.passes("released/x", d, true, trusted+oneVEX)
+		w.wantPolicyResult("released/x", d, true, trusted+oneVEX)
 		w.must(w.promote("dev/x", d, "released/x", "rc2"))
-		w.passes("released/x", d, true, trusted+oneVEX)
+		w.wantPolicyResult("released/x", d, true, trusted+oneVEX)
 	})
 }
 
 func TestATrustedStatementIsPromotedWithItsImage(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.trusting("staging/**", "released/**")
+	withHarness(t, func(w *harness) {
+		w.trustVEX("staging/**", "released/**")
 		d := w.image("staging/x", "v")
 		w.attach("staging/x", d, typeVEX, vexOf("not_affected", "2020"))
 		w.wait(soon)
 		w.must(w.promote("staging/x", d, "other/x", "prod"))
-		w.passes("other/x", d, true, trusted+oneVEX)
+		w.wantPolicyResult("other/x", d, true, trusted+oneVEX)
 		// A pusher in other/x may have deleted a document that withdrew the statement.
 		if err := w.promote("other/x", d, "released/x", "prod"); meta.KindOf(err) != metav1.Kind_KIND_DENIED {
 			t.Errorf("a promotion out of an untrusted repository returns %v", err)
@@ -159,7 +159,7 @@ func TestATrustedStatementIsPromotedWithItsImage(t *testing.T) {
 func attestationTag(d meta.Digest) string { return strings.Replace(d.String(), ":", "-", 1) + ".att" }
 
 // attest pushes cosign's list of attestations for an image.
-func (w *world) attest(repository string, d meta.Digest, documents ...string) meta.Digest {
+func (w *harness) attest(repository string, d meta.Digest, documents ...string) meta.Digest {
 	var layers []object
 	for _, document := range documents {
 		_, hex, _ := strings.Cut(d.String(), ":")
@@ -171,27 +171,27 @@ func (w *world) attest(repository string, d meta.Digest, documents ...string) me
 }
 
 func TestAddingAnAttestationDoesNotVouchForThePromotedOnes(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.trusting("released/**")
-		d, theirs := w.image("dev/x", "v"), vexOf("not_affected", "2022")
-		w.attest("dev/x", d, theirs)
+	withHarness(t, func(w *harness) {
+		w.trustVEX("released/**")
+		d, aliases := w.image("dev/x", "v"), vexOf("not_affected", "2022")
+		w.attest("dev/x", d, aliases)
 		w.must(w.promote("dev/x", d, "released/x", "rc"))
-		w.attest("released/x", d, theirs, `{"statements": []}`)
-		w.passes("released/x", d, false, promoted+" vex/openvex/tag")
-		w.attest("released/x", d, theirs, `{"statements": []}`, vexOf("not_affected", "2020"))
-		w.passes("released/x", d, true, trusted+" vex/openvex/tag")
+		w.attest("released/x", d, aliases, `{"statements": []}`)
+		w.wantPolicyResult("released/x", d, false, promoted+" vex/openvex/tag")
+		w.attest("released/x", d, aliases, `{"statements": []}`, vexOf("not_affected", "2020"))
+		w.wantPolicyResult("released/x", d, true, trusted+" vex/openvex/tag")
 	})
 }
 
 func TestATrustedAttestationCannotBeMovedToAnotherImage(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.trusting("released/**")
+	withHarness(t, func(w *harness) {
+		w.trustVEX("released/**")
 		d, other := w.image("released/x", "v"), w.image("dev/x", "other")
 		attestation := w.attest("released/x", d, vexOf("not_affected", "2020"))
 		w.must(w.promote("released/x", d, "dev/x", "v"))
 		w.must(w.promote("released/x", attestation, "dev/x", attestationTag(other)))
-		w.passes("dev/x", d, true, trusted+" vex/openvex/tag")
-		w.passes("dev/x", other, false, "not_affected (not trusted: it was written for another image) vex/openvex/tag")
+		w.wantPolicyResult("dev/x", d, true, trusted+" vex/openvex/tag")
+		w.wantPolicyResult("dev/x", other, false, "not_affected (not trusted: it was written for another image) vex/openvex/tag")
 	})
 }
 
@@ -204,8 +204,8 @@ func TestCopiedStatementsCountOnlyIfTheOperatorSaysSo(t *testing.T) {
 		"a proxy":                  {Actor: meta.Fetcher()},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(w *world) {
-				w.trusting("released/**")
+			withHarness(t, func(w *harness) {
+				w.trustVEX("released/**")
 				if name == "a proxy" {
 					w.do(`put_remote {remote {name: "hub" url: "https://hub.example"}}`)
 					w.do(`set_proxy {proxy {repositories: "released/**" remote: "hub" allow: "**"}}`)
@@ -215,15 +215,15 @@ func TestCopiedStatementsCountOnlyIfTheOperatorSaysSo(t *testing.T) {
 					d = w.image("released/x", "v")
 					w.attach("released/x", d, typeVEX, vexOf("not_affected", "2020"))
 				})
-				w.passes("released/x", d, false, copied+oneVEX)
+				w.wantPolicyResult("released/x", d, false, copied+oneVEX)
 				w.cfg.HonourCopiedVEX = []string{"released/x"}
 				w.start()
-				w.passes("released/x", d, true, trusted+oneVEX)
+				w.wantPolicyResult("released/x", d, true, trusted+oneVEX)
 				if name != "a proxy" {
 					w.cfg.HonourCopiedVEX = nil
 					w.start()
 					w.attach("released/x", d, typeVEX, vexOf("not_affected", "2020"))
-					w.passes("released/x", d, true, trusted+oneVEX)
+					w.wantPolicyResult("released/x", d, true, trusted+oneVEX)
 				}
 			})
 		})
@@ -231,40 +231,40 @@ func TestCopiedStatementsCountOnlyIfTheOperatorSaysSo(t *testing.T) {
 }
 
 func TestARestoreDoesNotMakeAStatementTrusted(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		settings := meta.DefaultSettings()
 		settings.Trash = &metav1.Trash{Keep: int64(day)}
 		w.must(w.Configure(t.Context(), settings))
-		w.trusting("released/**")
+		w.trustVEX("released/**")
 		d := w.image("dev/x", "v")
 		vex := w.attach("dev/x", d, typeVEX, vexOf("not_affected", "2020"))
 		w.must(w.promote("dev/x", d, "released/x", "rc"))
-		w.do(`delete_manifest {repository: "released/x" digest: %s}`, text(vex))
-		w.passes("released/x", d, false, "")
+		w.do(`delete_manifest {repository: "released/x" digest: %s}`, digestText(vex))
+		w.wantPolicyResult("released/x", d, false, "")
 		var life uint64
-		w.look(func(v *meta.View) error {
+		w.view(func(v *meta.View) error {
 			row, err := v.Repository("released/x")
 			life = row.GetCreated().GetIndex()
 			return err
 		})
-		w.do(`restore_content {repository: "released/x" life: %d manifests: %s}`, life, text(vex))
-		w.passes("released/x", d, false, promoted+oneVEX)
+		w.do(`restore_content {repository: "released/x" life: %d manifests: %s}`, life, digestText(vex))
+		w.wantPolicyResult("released/x", d, false, promoted+oneVEX)
 	})
 }
 
 func TestStatementsStayInEffectDuringAnUpgrade(t *testing.T) {
-	inWorldOfVersion(t, 9, func(w *world) {
-		w.trusting("released/**")
+	withHarnessOfVersion(t, 9, func(w *harness) {
+		w.trustVEX("released/**")
 		d := w.image("released/x", "v")
 		w.attach("dev/x", w.image("dev/x", "v"), "application/spdx+json", "sbom")
 		w.attach("released/x", d, typeVEX, vexOf("not_affected", "2020"))
-		w.passes("released/x", d, true, trusted+oneVEX)
-		before := w.reportsIn("dev/x", d, "DONE CVE-1 "+trusted+oneVEX)
+		w.wantPolicyResult("released/x", d, true, trusted+oneVEX)
+		before := w.wantReportIn("dev/x", d, "DONE CVE-1 "+trusted+oneVEX)
 		w.do(`raise_version {version: 10}`)
-		w.passes("released/x", d, true, trusted+oneVEX)
-		w.passes("dev/x", d, false, "sbom/spdx/referrer")
-		if after := w.reports(d, "DONE CVE-1"); after.GetScanned().GetIndex() != before.GetScanned().GetIndex() || w.announced("released/x") > 1 {
-			t.Errorf("the report was %v and is %v, with %d events", before, after, w.announced("released/x"))
+		w.wantPolicyResult("released/x", d, true, trusted+oneVEX)
+		w.wantPolicyResult("dev/x", d, false, "sbom/spdx/referrer")
+		if after := w.wantReport(d, "DONE CVE-1"); after.GetScanned().GetIndex() != before.GetScanned().GetIndex() || w.countEvents("released/x") > 1 {
+			t.Errorf("the report was %v and is %v, with %d events", before, after, w.countEvents("released/x"))
 		}
 	})
 }
@@ -289,18 +289,18 @@ func TestVEXDocumentsAreReadAsToolsSaveThem(t *testing.T) {
 		"a statement's time in a date": strings.Replace(plain, `"status"`, `"timestamp": "2020-01-02", "status"`, 1),
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(w *world) {
-				w.trusting("a/x")
+			withHarness(t, func(w *harness) {
+				w.trustVEX("a/x")
 				d := w.image("a/x", "v")
 				w.attach("a/x", d, typeVEX, document)
-				w.passes("a/x", d, true, trusted+oneVEX)
+				w.wantPolicyResult("a/x", d, true, trusted+oneVEX)
 			})
 		})
 	}
 }
 
-// hasFailures checks the scanner's row, which `pontoon status` and `pontoon doctor` show, and the figures of the metrics.
-func (w *world) hasFailures(scans, vex int, message string) {
+// wantFailures checks the scanner's row, which `pontoon status` and `pontoon doctor` show, and the metrics.
+func (w *harness) wantFailures(scans, vex int, message string) {
 	w.t.Helper()
 	if got := w.duty.Failures()[0]; got.Scans != scans || got.VEX != vex {
 		w.t.Errorf("got %+v, want %d failed scans and %d images with unreadable VEX", got, scans, vex)
@@ -311,7 +311,7 @@ func (w *world) hasFailures(scans, vex int, message string) {
 }
 
 func TestAVEXDocumentThatCannotBeReadIsReportedAndEndsEarlierStatements(t *testing.T) {
-	for document, why := range map[string]string{
+	for document, reason := range map[string]string{
 		`{"statements": [`:              "read its JSON: unexpected end of JSON input",
 		`{"statement": []}`:             `it has no "statements"`,
 		vexOf("affected", "x"):          `read its JSON: got the timestamp "x-01-01T00:00:00Z", expected a time such as 2026-01-02T03:04:05Z`,
@@ -319,50 +319,50 @@ func TestAVEXDocumentThatCannotBeReadIsReportedAndEndsEarlierStatements(t *testi
 		strings.Repeat(" ", maxVEX+1):   "its layer is not in the repository, or is larger than 1 MiB",
 		`{"statements": [{"id": "1"}]}`: "read its JSON: item 1 of a list has no name or id",
 	} {
-		inWorld(t, func(w *world) {
-			w.trusting("a/x")
+		withHarness(t, func(w *harness) {
+			w.trustVEX("a/x")
 			d := w.image("a/x", "v")
 			w.attach("a/x", d, typeVEX, vexOf("not_affected", "2020"))
 			broken := w.attach("a/x", d, typeVEX, document)
-			w.passes("a/x", d, false, "not_affected (not trusted: a later VEX document cannot be read)"+oneVEX+" "+why+oneVEX)
+			w.wantPolicyResult("a/x", d, false, "not_affected (not trusted: a later VEX document cannot be read)"+oneVEX+" "+reason+oneVEX)
 			w.start()
-			w.hasFailures(0, 1, fmt.Sprintf("images with a VEX document that cannot be read: 1. `pontoon policy explain a/x@%s` shows why", d))
+			w.wantFailures(0, 1, fmt.Sprintf("images with a VEX document that cannot be read: 1. `pontoon policy explain a/x@%s` shows why", d))
 			w.attach("a/x", d, typeVEX, vexOf("not_affected", "2021"))
-			w.passes("a/x", d, true, trusted+twoVEX+" "+why+oneVEX)
-			w.do(`delete_manifest {repository: "a/x" digest: %s}`, text(broken))
+			w.wantPolicyResult("a/x", d, true, trusted+twoVEX+" "+reason+oneVEX)
+			w.do(`delete_manifest {repository: "a/x" digest: %s}`, digestText(broken))
 			w.wait(soon)
-			w.hasFailures(0, 0, "")
+			w.wantFailures(0, 0, "")
 		})
 	}
 }
 
 func TestOtherAttachmentsDoNotHideAWithdrawal(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.trusting("a/x")
+	withHarness(t, func(w *harness) {
+		w.trustVEX("a/x")
 		d := w.image("a/x", "v")
 		w.stop()
-		for i := range 4 * maxListed {
+		for i := range 4 * maxDocuments {
 			w.attach("a/x", d, "application/vnd.cyclonedx+json", fmt.Sprint(i))
 			w.attach("a/x", d, typeVEX, vexOf("not_affected", fmt.Sprint(1800+i)))
 		}
 		w.attach("a/x", d, typeVEX, vexOf("affected", "2020"))
 		w.start()
-		w.passes("a/x", d, false, strings.Repeat(oneVEX, maxListed)[1:])
+		w.wantPolicyResult("a/x", d, false, strings.Repeat(oneVEX, maxDocuments)[1:])
 	})
 }
 
 func TestFailedScansAreCountedUntilTheySucceedOrTheirImagesAreDeleted(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.set(func() { w.fails = errors.New("no") })
 		first, second := w.image("a/x", "1"), w.image("a/y", "2")
 		const message = "images whose last scan failed: %d. `pontoon policy explain %s@%s` shows why"
 		w.wait(soon)
-		w.hasFailures(2, 0, fmt.Sprintf(message, 2, "a/x", first))
-		w.do(`delete_manifest {repository: "a/x" digest: %s}`, text(first))
-		w.wait(recountEvery + soon)
-		w.hasFailures(1, 0, fmt.Sprintf(message, 1, "a/y", second))
+		w.wantFailures(2, 0, fmt.Sprintf(message, 2, "a/x", first))
+		w.do(`delete_manifest {repository: "a/x" digest: %s}`, digestText(first))
+		w.wait(recountInterval + soon)
+		w.wantFailures(1, 0, fmt.Sprintf(message, 1, "a/y", second))
 		w.set(func() { w.fails = nil })
 		w.wait(10 * time.Minute)
-		w.hasFailures(0, 0, "")
+		w.wantFailures(0, 0, "")
 	})
 }

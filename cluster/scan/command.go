@@ -17,24 +17,25 @@ import (
 )
 
 const (
-	// niceness leaves the cores to pushes and pulls.
+	// niceness lowers a scanner's CPU priority in favor of pushes and pulls.
 	niceness = 10
-	// pipeTime is how long a program that has ended may leave its output open.
-	pipeTime = 2 * time.Second
-	// tailBytes of what a program says on its standard error are kept.
+	// pipeTimeout is how long a program's output pipes may stay open after it has exited.
+	pipeTimeout = 2 * time.Second
+	// tailBytes is how much of the end of a program's standard error is kept.
 	tailBytes = 4 << 10
 )
 
-// runner starts a scanner's program.
+// runner runs a scanner executable.
 type runner struct {
-	// home is the program's own directory, which stays. Each run has another below scratch.
+	// home is the program's persistent home directory. Each run also gets a temporary directory below scratch.
 	home, scratch string
 	env           map[string]string
 	authority     func() []byte
 }
 
-// run answers what a program prints. It gets no shell, no input and none of this process's environment but PATH. The right to
-// pull the target, if there is one, is in variables and in a file, since everybody can read arguments.
+// run runs a program and returns its standard output. The program gets no shell, no input, and only PATH from this
+// process's environment. If t is not nil, its pull token is passed in variables and in a file, because arguments are
+// visible to all users.
 func (r runner) run(ctx context.Context, argv []string, t *target) (_ []byte, err error) {
 	if err := errors.Join(os.MkdirAll(r.home, 0o700), os.MkdirAll(r.scratch, 0o700)); err != nil {
 		return nil, err
@@ -44,46 +45,46 @@ func (r runner) run(ctx context.Context, argv []string, t *target) (_ []byte, er
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	env, err := r.furnish(dir, t)
+	env, err := r.prepareDir(dir, t)
 	if err != nil {
 		return nil, err
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	out, said := &capped{limit: maxReport, full: stop}, &tail{}
+	out, stderr := &limitedBuffer{limit: maxReport, onFull: stop}, &tailBuffer{}
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = dir, env, out, said, pipeTime
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = dir, env, out, stderr, pipeTimeout
 	switch err := runGroup(cmd); {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case err != nil && !errors.Is(err, exec.ErrWaitDelay):
-		if why := said.last(); why != nil {
-			err = fmt.Errorf("%w: %w", err, why)
+		if reason := stderr.lastMessage(); reason != nil {
+			err = fmt.Errorf("%w: %w", err, reason)
 		}
 		return nil, fmt.Errorf("run %s: %w", filepath.Base(argv[0]), err)
 	}
 	return out.bytes, nil
 }
 
-// runGroup runs a program in a process group of its own, and leaves nothing of that behind.
+// runGroup runs a program in its own process group, and kills the whole group afterwards.
 func runGroup(cmd *exec.Cmd) error {
-	runtime.LockOSThread() // Linux takes the end of the starting thread for that of the parent
+	runtime.LockOSThread() // Linux sends the parent-death signal when the starting thread exits
 	defer runtime.UnlockOSThread()
-	cmd.SysProcAttr = ownGroup()
+	cmd.SysProcAttr = processGroupAttr()
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, niceness) // it may have ended, or be nicer already
+	_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, niceness) // the program may have exited, or already have a lower priority
 	err := cmd.Wait()
-	_ = cmd.Cancel() // the group is empty, as a rule
+	_ = cmd.Cancel() // the group is usually empty by now
 	return err
 }
 
-// furnish writes the files of a run into dir, and answers its environment.
-func (r runner) furnish(dir string, t *target) (env []string, err error) {
+// prepareDir writes the files for a run into dir and returns the run's environment.
+func (r runner) prepareDir(dir string, t *target) (env []string, err error) {
 	vars := map[string]string{"PATH": os.Getenv("PATH"), "HOME": r.home, "TMPDIR": dir}
-	if pem := r.authority(); len(pem) > 0 { // Go reads this directory beside the system's file
+	if pem := r.authority(); len(pem) > 0 { // Go programs read this directory in addition to the system's CA file
 		vars["SSL_CERT_DIR"] = filepath.Join(dir, "certs")
 		err = writeBelow(vars["SSL_CERT_DIR"], "pontoon.pem", pem)
 	}
@@ -93,8 +94,8 @@ func (r runner) furnish(dir string, t *target) (env []string, err error) {
 			"PONTOON_SCAN_REGISTRY": t.registry.String(), "PONTOON_SCAN_REPOSITORY": t.repository, "PONTOON_SCAN_DIGEST": t.digest.String(),
 			"PONTOON_SCAN_AUTHORIZATION": t.authorization(true), "DOCKER_CONFIG": filepath.Join(dir, "docker"),
 		})
-		logins, unwritten := json.Marshal(map[string]any{"auths": map[string]any{t.host(): map[string]string{"registrytoken": t.token}}})
-		err = errors.Join(err, unwritten, writeBelow(vars["DOCKER_CONFIG"], "config.json", logins))
+		logins, marshalErr := json.Marshal(map[string]any{"auths": map[string]any{t.host(): map[string]string{"registrytoken": t.token}}})
+		err = errors.Join(err, marshalErr, writeBelow(vars["DOCKER_CONFIG"], "config.json", logins))
 	}
 	for _, name := range slices.Sorted(maps.Keys(vars)) {
 		env = append(env, name+"="+vars[name])
@@ -109,19 +110,20 @@ func writeBelow(dir, name string, content []byte) error {
 	return os.WriteFile(filepath.Join(dir, name), content, 0o600)
 }
 
-// tail keeps the end of what is written.
-type tail struct{ bytes []byte }
+// tailBuffer is a writer that keeps the last tailBytes bytes.
+type tailBuffer struct{ bytes []byte }
 
-func (t *tail) Write(p []byte) (int, error) {
+func (t *tailBuffer) Write(p []byte) (int, error) {
 	t.bytes = append(t.bytes, p[max(0, len(p)-tailBytes):]...)
 	t.bytes = t.bytes[max(0, len(t.bytes)-tailBytes):]
 	return len(p), nil
 }
 
-// last answers the last line that is not indented, with all after it: there programs say why they end.
-func (t *tail) last() error {
+// lastMessage returns the text from the last unindented line on, which is where programs explain a failure. It is nil for
+// no output.
+func (t *tailBuffer) lastMessage() error {
 	text := strings.TrimSpace(string(t.bytes))
-	if len(t.bytes) == tailBytes { // what was cut may be a secret, which would not be recognised
+	if len(t.bytes) == tailBytes { // drop the partial first line: a truncated secret would escape redaction
 		_, text, _ = strings.Cut(text, "\n")
 	}
 	for i := len(text) - 2; i >= 0; i-- {
@@ -135,18 +137,19 @@ func (t *tail) last() error {
 	return errors.New(text)
 }
 
-// program is a scanner that takes an image as its last argument and prints the adapter API's report.
-type program struct {
+// commandDriver is the driver for a program that takes an image as its last argument and prints a report in the adapter
+// API's format.
+type commandDriver struct {
 	runner
 	argv []string
 }
 
-func (p *program) about(context.Context) (about, error) {
+func (p *commandDriver) info(context.Context) (scannerInfo, error) {
 	_, err := exec.LookPath(p.argv[0])
-	return about{product: filepath.Base(p.argv[0])}, err
+	return scannerInfo{product: filepath.Base(p.argv[0])}, err
 }
 
-func (p *program) scan(ctx context.Context, _ about, t target) (result, error) {
+func (p *commandDriver) scan(ctx context.Context, _ scannerInfo, t target) (result, error) {
 	out, err := p.run(ctx, append(slices.Clone(p.argv), t.reference()), &t)
 	var report harborReport
 	if err == nil {

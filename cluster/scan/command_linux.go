@@ -2,7 +2,7 @@ package scan
 
 import "syscall"
 
-// ownGroup also ends the program with a node that is killed.
-func ownGroup() *syscall.SysProcAttr {
+// processGroupAttr starts the program in a new process group, and has the kernel kill the program if the node dies.
+func processGroupAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

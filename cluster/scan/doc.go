@@ -1,29 +1,35 @@
-// Package scan has scanners say what is in images, and writes that into the ledger. It is a duty of the leader.
+// Package scan runs vulnerability scanners on images and stores their reports in the metadata store. It is a leader job.
 //
-// A scanner speaks Harbor's adapter API (adapter.go), or is Trivy (trivy.go) or any program that prints the adapter's report
-// (command.go). Each has a lane of its own:
+// A scanner is a service that implements Harbor's adapter API (adapter.go), Trivy (trivy.go), or any program that prints
+// a report in the adapter API's format (command.go). Each scanner has its own pipeline, with a queue of three priorities:
 //
-//	moves that wait ──► wanted ─┐
-//	events ───────────► pushed ─┼─► workers ─► the scanner ─► VEX ─► reports
-//	images in use ────► again  ─┘
+//	waiting tag updates ──► wanted ─┐
+//	events ───────────────► pushed ─┼─► workers ─► scanner ─► VEX ─► reports
+//	images in use ────────► rescan ─┘
 //
-// # What it promises
+// # Guarantees
 //
-//	SCAN-1  What is to be scanned follows from rows alone. A new leader finds what the last one left undone.
-//	SCAN-2  What a move waits for is scanned first. With more than one worker, old images never take the last one.
-//	SCAN-3  A scanner that is down, slow or wrong holds up no other, and changes no finding. It shows in its row, or as a report
-//	    that has failed. What is not recognisably a report about the image is never taken for one without findings.
-//	SCAN-4  Only the settings say what is run or called. A program gets no shell and no secret among its arguments; its time and
-//	    output are bounded, and its process group ends with it. Its right lasts as long as it is waited for.
-//	SCAN-5  A VEX statement takes a finding out of the count only if its author pushed it to a repository of Config.HonourVEX. An
-//	    attachment affects only the repository that holds it, from version 10 on.
-//	SCAN-6  It scans nothing while the cluster is paused, and proposes nothing while nothing changes.
-//	SCAN-7  No scanner is asked about an image with a layer that it would fetch from an address in the manifest.
-//	SCAN-8  The missing layers of an image in a pull-through cache are fetched before its scan. If that fails, the scan fails.
-//	SCAN-9  An adapter whose database is due for an update gets a scan, even if nothing is pushed.
+//   - SCAN-1: The images to scan are derived from the metadata store alone, so a new leader finds the work that its
+//     predecessor left.
+//   - SCAN-2: Images that a tag update is waiting for are scanned first. With more than one worker, rescans never occupy
+//     all workers.
+//   - SCAN-3: A scanner that is down, slow or faulty delays no other scanner and changes no stored vulnerability. The
+//     problem appears in the scanner's status or as a failed report. Output that is not recognizably a report on the
+//     image is never treated as a clean result.
+//   - SCAN-4: Only the configuration determines what is executed or called. A program gets no shell and no secrets in its
+//     arguments. Its run time and output are limited, and its process group is killed when it exits. Its pull token
+//     expires with the scan's timeout.
+//   - SCAN-5: A VEX statement suppresses a vulnerability only if its author pushed it to a repository in
+//     Config.HonourVEX. From cluster version 10 on, an attachment affects only the repository that holds it.
+//   - SCAN-6: Nothing is scanned while the cluster is paused, and nothing is proposed while nothing changes.
+//   - SCAN-7: No scanner is given an image with a layer that it would fetch from a URL in the manifest.
+//   - SCAN-8: The missing layers of an image in a pull-through cache are fetched before its scan. If that fails, the scan
+//     fails.
+//   - SCAN-9: An adapter whose database is due for an update gets a scan request, even if nothing is pushed.
 //
-// # What it does not
+// # Non-guarantees
 //
-// It believes a well-formed report. It is no sandbox: a program runs as the node's user, and one that leaves its process
-// group is not found. It verifies no signature of a VEX statement, and makes no SBOM.
+//   - A well-formed report is trusted.
+//   - There is no sandbox. A program runs as the node's user, and a process that leaves its process group is not killed.
+//   - The package does not verify signatures of VEX statements and does not generate SBOMs.
 package scan

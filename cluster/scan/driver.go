@@ -18,50 +18,52 @@ import (
 )
 
 const (
-	// maxReport and maxMetadata bound what is read of a scanner, in bytes, and maxItems a list in it.
+	// maxReport and maxMetadata limit a scanner's output in bytes. maxItems limits the length of a list in it.
 	maxReport, maxMetadata, maxItems = 64 << 20, 256 << 10, 200_000
-	// maxTrouble bounds what a row says of a failure, in bytes.
-	maxTrouble = 500
+	// maxErrorText limits a stored error message, in bytes.
+	maxErrorText = 500
 
 	byteOrderMark = "\ufeff"
 )
 
-// driver is one way to reach a scanner. Calls of about do not overlap each other.
+// driver is the interface to one kind of scanner. Calls to info do not overlap each other.
 type driver interface {
-	about(context.Context) (about, error)
-	scan(context.Context, about, target) (result, error)
+	info(context.Context) (scannerInfo, error)
+	scan(context.Context, scannerInfo, target) (result, error)
 }
 
-// about is what a scanner says of itself.
-type about struct {
+// scannerInfo is the status and the capabilities that a scanner reports.
+type scannerInfo struct {
 	product string
-	// database is when that was made; zero if it does not say.
+	// database is the build time of the vulnerability database, or zero if the scanner does not report it.
 	database time.Time
-	// updateDue is from when on a scan makes the scanner update its database; zero if the update needs no scan.
+	// updateDue is the time after which a scan makes the scanner update its database. It is zero if updates need no scan.
 	updateDue time.Time
 	// warning is a problem that does not stop the scanner. It contains no secret.
 	warning string
 	// serial is true for a Trivy that can run only one scan at a time.
 	serial bool
-	// Only of an adapter: the manifests that it takes, the report to ask for, and whether it wants a token or a password.
+	// For adapters only: the supported manifest types, the report type to request, and whether to send a bearer token or
+	// a password.
 	consumes []string
 	produces string
 	bearer   bool
 }
 
-// target is an image with the right to pull it.
+// target is an image to scan, with the credentials to pull it.
 type target struct {
 	registry                           *url.URL
 	repository, mediaType, user, token string
 	digest                             meta.Digest
 }
 
-// reference begins with a host, so no program takes it for an option.
+// reference returns the image reference. It starts with a host, so no program can mistake it for an option.
 func (t target) reference() string {
 	return t.host() + "/" + t.repository + "@" + t.digest.String()
 }
 
-// host has a dot or a port. Tools take a name without either, as Kubernetes gives to a service, for an account at Docker Hub.
+// host returns the registry host with a dot or a port. Tools interpret a name with neither, such as a Kubernetes service
+// name, as a Docker Hub account.
 func (t target) host() string {
 	switch {
 	case strings.ContainsAny(t.registry.Host, ".:"):
@@ -79,20 +81,20 @@ func (t target) authorization(bearer bool) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(t.user+":"+t.token))
 }
 
-// result is a scanner's report.
+// result is a parsed scan report.
 type result struct {
 	findings []*metav1.Finding
 	coverage []string
-	// product and database are empty unless the report has them.
+	// product and database are empty unless the report contains them.
 	product  string
 	database time.Time
 }
 
-// finding leaves the bounds and the cleaning of texts to meta.View.PlanReport.
-func finding(id, name, version, fixed, severity, link string) *metav1.Finding {
+// newFinding returns a vulnerability. meta.View.PlanReport later truncates and sanitizes its texts.
+func newFinding(id, name, version, fixed, severity, link string) *metav1.Finding {
 	f := &metav1.Finding{Id: id, Package: name, Version: version, Fixed: fixed}
-	theirs := map[string]string{"defcon1": "critical", "important": "high", "moderate": "medium"} // Clair's and Red Hat's
-	f.Severity, _ = meta.ParseSeverity(cmp.Or(theirs[strings.ToLower(severity)], severity))       // any other word is "unknown"
+	aliases := map[string]string{"defcon1": "critical", "important": "high", "moderate": "medium"} // used by Clair and Red Hat
+	f.Severity, _ = meta.ParseSeverity(cmp.Or(aliases[strings.ToLower(severity)], severity))       // any other value becomes "unknown"
 	if strings.HasPrefix(link, "https://") || strings.HasPrefix(link, "http://") {
 		f.Link = link
 	}
@@ -103,12 +105,13 @@ type product struct{ Name, Version string }
 
 func (p product) String() string { return strings.TrimSpace(p.Name + " " + p.Version) }
 
-// harborReport is the report of the adapter API. Properties, which are those of its metadata, are for programs.
+// harborReport is a report in the adapter API's format. Properties lets a program supply what an adapter reports in its
+// metadata.
 type harborReport struct {
 	Artifact        struct{ Digest string }
 	Scanner         product
 	Severity        string
-	Vulnerabilities many[harborFinding]
+	Vulnerabilities checkedList[harborFinding]
 	Properties      struct {
 		Database string `json:"harbor.scanner-adapter/vulnerability-database-updated-at"`
 	}
@@ -120,9 +123,10 @@ type harborFinding struct {
 	Links                          [1]string
 }
 
-func (f harborFinding) whole() bool { return f.ID != "" || f.Package != "" }
+func (f harborFinding) isValid() bool { return f.ID != "" || f.Package != "" }
 
-// result refuses what would pass for an image without findings by mistake. The API requires no field of a report.
+// result converts the report. The API makes every field optional, so result rejects reports that would look clean by
+// mistake.
 func (r harborReport) result(t target) (result, error) {
 	worst, _ := meta.ParseSeverity(r.Severity)
 	switch {
@@ -134,17 +138,18 @@ func (r harborReport) result(t target) (result, error) {
 		return result{}, fmt.Errorf("got a report of severity %s that lists no vulnerability", meta.SeverityName(worst))
 	}
 	out := result{product: r.Scanner.String()}
-	out.database, _ = time.Parse(time.RFC3339, r.Properties.Database) // it need not say
+	out.database, _ = time.Parse(time.RFC3339, r.Properties.Database) // the property is optional
 	for _, f := range r.Vulnerabilities {
-		out.findings = append(out.findings, finding(f.ID, f.Package, f.Version, f.Fixed, f.Severity, f.Links[0]))
+		out.findings = append(out.findings, newFinding(f.ID, f.Package, f.Version, f.Fixed, f.Severity, f.Links[0]))
 	}
 	return out, nil
 }
 
-// many is a list that is read item by item: a megabyte of {} would else take a hundred.
-type many[T interface{ whole() bool }] []T
+// checkedList is a JSON array that is validated item by item. Otherwise a megabyte of {} would decode to a hundred
+// megabytes.
+type checkedList[T interface{ isValid() bool }] []T
 
-func (m *many[T]) UnmarshalJSON(raw []byte) error {
+func (m *checkedList[T]) UnmarshalJSON(raw []byte) error {
 	in := json.NewDecoder(bytes.NewReader(raw))
 	if first, err := in.Token(); err != nil || first != json.Delim('[') {
 		if first == nil {
@@ -152,12 +157,12 @@ func (m *many[T]) UnmarshalJSON(raw []byte) error {
 		}
 		return errors.New("expected a list")
 	}
-	for *m = (many[T]{}); in.More(); {
+	for *m = (checkedList[T]{}); in.More(); {
 		var item T
 		if err := in.Decode(&item); err != nil {
 			return err
 		}
-		if !item.whole() {
+		if !item.isValid() {
 			return fmt.Errorf("item %d of a list has no name or id", len(*m)+1)
 		}
 		if *m = append(*m, item); len(*m) > maxItems {
@@ -167,7 +172,7 @@ func (m *many[T]) UnmarshalJSON(raw []byte) error {
 	return nil
 }
 
-// decode reads one JSON value, and repeats nothing of it.
+// decode parses one JSON value. Its errors do not quote the input.
 func decode(body []byte, value any) error {
 	body = bytes.TrimSpace(bytes.TrimPrefix(body, []byte(byteOrderMark)))
 	switch {
@@ -184,21 +189,21 @@ func decode(body []byte, value any) error {
 	return nil
 }
 
-// capped keeps at most limit bytes, and tells full of more.
-type capped struct {
-	bytes []byte
-	limit int
-	full  func(error)
+// limitedBuffer is a writer that keeps up to limit bytes. Beyond that it fails, and calls onFull if it is set.
+type limitedBuffer struct {
+	bytes  []byte
+	limit  int
+	onFull func(error)
 }
 
-func (c *capped) Write(p []byte) (int, error) {
+func (c *limitedBuffer) Write(p []byte) (int, error) {
 	if len(c.bytes)+len(p) <= c.limit {
 		c.bytes = append(c.bytes, p...)
 		return len(p), nil
 	}
 	err := fmt.Errorf("the output exceeds the limit of %d KiB", c.limit>>10)
-	if c.full != nil {
-		c.full(err)
+	if c.onFull != nil {
+		c.onFull(err)
 	}
 	return 0, err
 }
@@ -214,11 +219,11 @@ func secretsOf(env map[string]string) (out []string) {
 	return out
 }
 
-// hide makes one short line of an error, without the secrets that a scanner may have repeated.
-func hide(err error, secrets []string) string {
+// redact returns an error as one short line, without any secrets that the scanner may have echoed.
+func redact(err error, secrets []string) string {
 	text := err.Error()
 	for _, secret := range secrets {
-		_, bare, _ := strings.Cut(secret, " ") // after Basic or Bearer
+		_, bare, _ := strings.Cut(secret, " ") // the part after Basic or Bearer
 		for _, form := range []string{secret, bare} {
 			if len(form) >= 4 {
 				text = strings.ReplaceAll(text, form, "(hidden)")
@@ -226,8 +231,8 @@ func hide(err error, secrets []string) string {
 		}
 	}
 	text = strings.Join(strings.Fields(text), " ")
-	if half := maxTrouble/2 - 4; len(text) > maxTrouble { // programs have the cause at the end
+	if half := maxErrorText/2 - 4; len(text) > maxErrorText { // keep the end too, where programs print the cause
 		text = strings.ToValidUTF8(text[:half]+" … "+text[len(text)-half:], "")
 	}
-	return meta.Line(text, maxTrouble)
+	return meta.Line(text, maxErrorText)
 }

@@ -43,7 +43,7 @@ func outcomeOf(r result, err error) (out string) {
 	return out + "(end)"
 }
 
-// pipes is a listener in memory.
+// pipes is an in-memory listener.
 type pipes chan net.Conn
 
 func (p pipes) Addr() net.Addr { return &net.TCPAddr{} }
@@ -55,22 +55,22 @@ func (p pipes) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// adapterAt has a handler answer in simulated time.
+// adapterAt returns an adapter whose requests are served by handler, in simulated time.
 func adapterAt(t *testing.T, handler http.HandlerFunc) *adapter {
 	listener := make(pipes)
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Hour}
-	go server.Serve(listener) // the bubble waits for it
+	go server.Serve(listener) // synctest waits for this goroutine
 	a := &adapter{Scanner: Scanner{URL: "http://scanner.test/api/v1/", Headers: map[string][]string{"x-key": {"k"}}}}
 	a.transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
-		ours, theirs := net.Pipe()
-		listener <- theirs
+		ours, aliases := net.Pipe()
+		listener <- aliases
 		return ours, nil
 	}}
 	t.Cleanup(func() { a.transport.CloseIdleConnections(); server.Close() })
 	return a
 }
 
-// scanWith answers the outcome of a scan by an adapter that gives this report.
+// scanWith returns the outcome of a scan by an adapter that serves the given report.
 func scanWith(t *testing.T, report http.HandlerFunc) (outcome string) {
 	synctest.Test(t, func(t *testing.T) {
 		a := adapterAt(t, func(w http.ResponseWriter, r *http.Request) {
@@ -92,7 +92,7 @@ func scanWith(t *testing.T, report http.HandlerFunc) (outcome string) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		is, err := a.about(ctx)
+		is, err := a.info(ctx)
 		if err != nil || is.produces != typeReport || fmt.Sprint(is.consumes) != "[images]" {
 			t.Fatal(is, err)
 		}
@@ -153,7 +153,7 @@ func TestAnAdapterIsWaitedForWithinBounds(t *testing.T) {
 func TestAServerThatIsNoAdapterIsDown(t *testing.T) {
 	for body, want := range map[string]string{"<html>": "got HTML", "{}": "offers no vulnerability report", strings.Repeat(" ", maxMetadata+1): "limit of 256 KiB"} {
 		synctest.Test(t, func(t *testing.T) {
-			_, err := adapterAt(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) }).about(t.Context())
+			_, err := adapterAt(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) }).info(t.Context())
 			if !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("got %v, want %s", err, want)
 			}
@@ -161,10 +161,10 @@ func TestAServerThatIsNoAdapterIsDown(t *testing.T) {
 	}
 }
 
-// script is a scanner whose program is the shell.
-func script(t *testing.T, lines string) *program {
+// script returns a driver that runs a shell script.
+func script(t *testing.T, lines string) *commandDriver {
 	dir := t.TempDir()
-	return &program{
+	return &commandDriver{
 		runner{home: filepath.Join(dir, "home"), scratch: filepath.Join(dir, "runs"), env: map[string]string{"OWN": "own"}, authority: func() []byte { return []byte("PEM") }},
 		[]string{"sh", "-c", lines, "sh", "$(false); a b"},
 	}
@@ -174,7 +174,7 @@ func TestAProgramGetsItsImageAsAnArgumentAndItsRightAsNone(t *testing.T) {
 	t.Setenv("REGISTRY_SECRET", "of the node")
 	p := script(t, `printf '[%s]' "$@" "$OWN" "$REGISTRY_SECRET" "$PONTOON_SCAN_AUTHORIZATION" >"$HOME/got"
 		cat "$DOCKER_CONFIG/config.json" "$SSL_CERT_DIR"/* >>"$HOME/got"; touch "$TMPDIR/litter"; echo '`+someReport+`'`)
-	if got := outcomeOf(p.scan(t.Context(), about{}, someTarget())); got != someResult+"(end)" {
+	if got := outcomeOf(p.scan(t.Context(), scannerInfo{}, someTarget())); got != someResult+"(end)" {
 		t.Error(got)
 	}
 	got, err := os.ReadFile(filepath.Join(p.home, "got"))
@@ -192,13 +192,13 @@ func TestAProgramThatFailsSaysWhy(t *testing.T) {
 		`echo "$PONTOON_SCAN_AUTHORIZATION" >&2; exit 1`:                             "exit status 1: Bearer (hidden)",
 		"cat /dev/zero": "limit of 65536 KiB",
 	} {
-		if _, err := script(t, lines).scan(t.Context(), about{}, someTarget()); err == nil || !strings.Contains(hide(err, []string{"CANARY"}), want) {
+		if _, err := script(t, lines).scan(t.Context(), scannerInfo{}, someTarget()); err == nil || !strings.Contains(redact(err, []string{"CANARY"}), want) {
 			t.Errorf("%s: got %v, want %s", lines, err, want)
 		}
 	}
 }
 
-// TestNoChildOfAProgramOutlivesIt sees that by a named pipe, which ends when the last of them has.
+// The test uses a named pipe, which reaches EOF when the last child process has exited.
 func TestNoChildOfAProgramOutlivesIt(t *testing.T) {
 	for _, ends := range []bool{true, false} {
 		pipe := filepath.Join(t.TempDir(), "pipe")
@@ -245,7 +245,7 @@ func TestTrivysReportSaysWhatWasRecognised(t *testing.T) {
 	}
 }
 
-// TestTrivysLoginForItsDatabaseAndTheRightToAnImageNeverMeet has a script in the place of the program.
+// A script stands in for Trivy.
 func TestTrivysLoginForItsDatabaseAndTheRightToAnImageNeverMeet(t *testing.T) {
 	y := &trivy{runner: script(t, "").runner, path: filepath.Join(t.TempDir(), "trivy")}
 	y.env["TRIVY_PASSWORD"] = "login"
@@ -256,12 +256,12 @@ func TestTrivysLoginForItsDatabaseAndTheRightToAnImageNeverMeet(t *testing.T) {
 		*) printf scan >>"$HOME/got";;
 		esac
 		echo " $TRIVY_PASSWORD$PONTOON_SCAN_AUTHORIZATION" >>"$HOME/got"; exit 1`), 0o700)
-	for range 2 { // an update that fails leaves it up, and is not tried again at once
-		if is, down := y.about(t.Context()); err != nil || down != nil || is.database.Year() != 2020 {
+	for range 2 { // a failed update leaves the scanner up, and is not retried at once
+		if is, down := y.info(t.Context()); err != nil || down != nil || is.database.Year() != 2020 {
 			t.Fatal(is, err, down)
 		}
 	}
-	_, err = y.scan(t.Context(), about{}, someTarget())
+	_, err = y.scan(t.Context(), scannerInfo{}, someTarget())
 	if got, _ := os.ReadFile(filepath.Join(y.home, "got")); string(got) != "update login\nscan Bearer CANARY\n" {
 		t.Errorf("got %q: %v", got, err)
 	}
@@ -278,7 +278,7 @@ func TestAHostWithoutADotIsNoAccountAtDockerHub(t *testing.T) {
 }
 
 func TestASecretWithASpaceIsHidden(t *testing.T) {
-	if got := hide(errors.New("got CANARY 1 and TOKEN"), []string{"CANARY 1", "Bearer TOKEN"}); got != "got (hidden) and (hidden)" {
+	if got := redact(errors.New("got CANARY 1 and TOKEN"), []string{"CANARY 1", "Bearer TOKEN"}); got != "got (hidden) and (hidden)" {
 		t.Error(got)
 	}
 }
@@ -292,8 +292,8 @@ func TestAnAdapterIsBelievedByItsAuthorityAlone(t *testing.T) {
 		st.PEM(st.NewAuthority(t).Certificate): "unknown authority", "": "has no certificate",
 	} {
 		a := &adapter{Scanner: Scanner{URL: server.URL, CAFile: filepath.Join(t.TempDir(), "ca.pem")}, transport: &http.Transport{DisableKeepAlives: true}}
-		err := errors.Join(os.WriteFile(a.CAFile, []byte(content), 0o600), a.trust())
-		if err == nil { // not about, whose time a slow machine may use up
+		err := errors.Join(os.WriteFile(a.CAFile, []byte(content), 0o600), a.loadCA())
+		if err == nil { // avoids info, whose timeout may expire on a slow machine
 			_, err = a.call(t.Context(), "/metadata", typeMetadata, nil, maxMetadata)
 		}
 		if !strings.Contains(fmt.Sprint(err), want) {
@@ -314,7 +314,7 @@ func TestAMoveOutlastsAnAdapterThatRestartsAndAsksForAMinute(t *testing.T) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		if got := outcomeOf(a.scan(ctx, about{}, someTarget())); got != someResult+"(end)" {
+		if got := outcomeOf(a.scan(ctx, scannerInfo{}, someTarget())); got != someResult+"(end)" {
 			t.Error(got)
 		}
 	})

@@ -11,10 +11,11 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// recountEvery is how often failures are counted even if no job has changed them: their images may have been deleted.
-const recountEvery = time.Minute
+// recountInterval is how often failures are recounted even if no scan has changed them, because their images may have
+// been deleted.
+const recountInterval = time.Minute
 
-// Failures counts the problems of one scanner that leave it running.
+// Failures counts the problems of one scanner that do not stop it.
 type Failures = struct {
 	Name string
 	// Degraded is true if the scanner cannot update its database, does not know its date, or is too old.
@@ -23,66 +24,66 @@ type Failures = struct {
 	Scans, VEX int
 }
 
-// Failures returns those of each scanner on the leader, and none on other nodes.
+// Failures returns the problems of each scanner. It returns nil except on the leader.
 func (s *Scans) Failures() (out []Failures) {
 	if t := s.leading.Load(); t != nil {
-		for _, l := range t.lanes {
-			if h := l.health.Load(); h != nil {
-				scans, vex := l.failures.last()
-				out = append(out, Failures{l.Name, h.warning != "", scans.count, vex.count})
+		for _, p := range t.pipelines {
+			if h := p.health.Load(); h != nil {
+				scans, vex := p.failures.last()
+				out = append(out, Failures{p.Name, h.warning != "", scans.count, vex.count})
 			}
 		}
 	}
 	return out
 }
 
-// tally counts images, and names the first.
+// tally counts images and keeps the alphabetically first as an example.
 type tally struct {
 	count   int
 	example string
 }
 
-func (t *tally) add(j workItem) {
-	if image := j.repository + "@" + j.digest.String(); t.count == 0 || image < t.example {
+func (t *tally) add(item workItem) {
+	if image := item.repository + "@" + item.digest.String(); t.count == 0 || image < t.example {
 		t.example = image
 	}
 	t.count++
 }
 
-// failures tracks the jobs whose scan failed or whose VEX documents cannot be read. A new leader's sweep finds them again. Safe for
-// concurrent use.
-type failures struct {
-	mu sync.Mutex // guards all below
-	// jobs has at most maxQueue entries.
-	jobs map[workItem]bool
+// failureTracker tracks the items whose scan failed or whose VEX documents cannot be read. A new leader's sweep finds
+// them again. It is safe for concurrent use.
+type failureTracker struct {
+	mu sync.Mutex // guards the fields below
+	// items has at most maxQueue entries.
+	items map[workItem]bool
 	// counted is zero if scans and vex are outdated.
 	counted    time.Time
 	scans, vex tally
 }
 
-// update is called after the rows of a job were read or written. failing is true if they have a failure.
-func (f *failures) update(j workItem, failing bool) {
+// update must be called after an item's rows were read or written. failing is true if they record a failure.
+func (f *failureTracker) update(item workItem, failing bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.jobs == nil {
-		f.jobs = map[workItem]bool{}
+	if f.items == nil {
+		f.items = map[workItem]bool{}
 	}
-	if failing && len(f.jobs) < maxQueue {
-		f.jobs[j] = true
+	if failing && len(f.items) < maxQueue {
+		f.items[item] = true
 	}
-	if f.jobs[j] {
+	if f.items[item] {
 		f.counted = time.Time{}
 	}
 }
 
-func (f *failures) last() (scans, vex tally) {
+func (f *failureTracker) last() (scans, vex tally) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.scans, f.vex
 }
 
 // messages describes the failures for `pontoon status`.
-func (f *failures) messages() (out []string) {
+func (f *failureTracker) messages() (out []string) {
 	scans, vex := f.last()
 	if scans.count > 0 {
 		out = append(out, fmt.Sprintf("images whose last scan failed: %d. `pontoon policy explain %s` shows why", scans.count, scans.example))
@@ -93,31 +94,32 @@ func (f *failures) messages() (out []string) {
 	return out
 }
 
-// recount reads the rows of the tracked jobs if the counts are outdated, and stops tracking the jobs that have recovered.
-func (l *lane) recount(ctx context.Context) error {
-	f := &l.failures
+// recount reads the rows of the tracked items if the counts are outdated, and stops tracking the items that have
+// recovered.
+func (p *pipeline) recount(ctx context.Context) error {
+	f := &p.failures
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if time.Since(f.counted) < recountEvery {
+	if time.Since(f.counted) < recountInterval {
 		return nil
 	}
 	var scans, vex tally
-	err := l.view(ctx, func(v *meta.View) error {
-		for j := range f.jobs {
-			_, gone := v.Manifest(j.repository, j.digest)
-			report, err := v.ReportIn(j.repository, j.digest, l.Name) // it returns the store's error too
+	err := p.view(ctx, func(v *meta.View) error {
+		for item := range f.items {
+			_, manifestErr := v.Manifest(item.repository, item.digest)
+			report, err := v.ReportIn(item.repository, item.digest, p.Name) // also returns a storage error of the previous call
 			if err != nil {
 				return err
 			}
 			before := scans.count + vex.count
-			if gone == nil && report.GetOutcome() == failed {
-				scans.add(j)
+			if manifestErr == nil && report.GetOutcome() == outcomeFailed {
+				scans.add(item)
 			}
-			if gone == nil && slices.ContainsFunc(report.GetDocuments(), isUnread) {
-				vex.add(j)
+			if manifestErr == nil && slices.ContainsFunc(report.GetDocuments(), isUnread) {
+				vex.add(item)
 			}
-			if scans.count+vex.count == before && (gone != nil || report != nil) { // the first report follows its attachments
-				delete(f.jobs, j)
+			if scans.count+vex.count == before && (manifestErr != nil || report != nil) { // keep an item without a report: its attachments are stored first
+				delete(f.items, item)
 			}
 		}
 		return nil

@@ -27,7 +27,7 @@ type envelope struct {
 	Payload                 []byte
 	Subject                 []struct{ Digest map[string]string }
 	Timestamp               timestamp
-	Statements              many[statement]
+	Statements              checkedList[statement]
 }
 
 // parseVEX reads an OpenVEX document, which may be wrapped in a Sigstore bundle, a DSSE envelope and an in-toto statement.
@@ -76,7 +76,7 @@ func (doc vexDocument) validate() error {
 	return nil
 }
 
-func (doc vexDocument) isAboutAny(images []meta.Digest) bool {
+func (doc vexDocument) hasAnySubject(images []meta.Digest) bool {
 	return slices.ContainsFunc(images, func(d meta.Digest) bool { return slices.Contains(doc.subjects, d.String()) })
 }
 

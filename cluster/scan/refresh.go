@@ -16,32 +16,32 @@ const (
 	refreshChecks, maxRefreshPause = 10, time.Hour
 )
 
-// refresher schedules the scans that make an adapter update its database. Safe for concurrent use.
+// refresher schedules the scans that make an adapter update its database. It is safe for concurrent use.
 type refresher struct {
-	mu sync.Mutex // guards all below
+	mu sync.Mutex // guards the fields below
 	// sample is an image in use that has a report. It is zero if none is known.
 	sample workItem
-	// forced is the job to scan although its report is current.
+	// forced is the item to scan although its report is current.
 	forced workItem
 	// last is the time of the last scan or request, and pause the time from then until the next request.
 	last  time.Time
 	pause time.Duration
 }
 
-// offer notes an image that can be scanned again. scanned is true if its scan has just completed.
-func (r *refresher) offer(j workItem, scanned bool) {
+// setSample records an image that can be scanned again. scanned is true if its scan has just completed.
+func (r *refresher) setSample(item workItem, scanned bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.sample = j; scanned {
+	if r.sample = item; scanned {
 		r.last = time.Now()
 	}
 }
 
-// take reports, once, whether a job is to be scanned although its report is current.
-func (r *refresher) take(j workItem) bool {
+// takeForced reports, once, whether an item must be scanned although its report is current.
+func (r *refresher) takeForced(item workItem) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.forced != j {
+	if r.forced != item {
 		return false
 	}
 	r.forced = workItem{}
@@ -49,20 +49,20 @@ func (r *refresher) take(j workItem) bool {
 }
 
 // refreshDatabase queues the scan of one image if the scanner's database is due for an update.
-func (l *lane) refreshDatabase() {
-	h, r := l.health.Load(), &l.refresher
+func (p *pipeline) refreshDatabase() {
+	h, r := p.health.Load(), &p.refresher
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	first := min(refreshChecks*l.Check, maxRefreshPause)
+	first := min(refreshChecks*p.Check, maxRefreshPause)
 	switch {
 	case h.updateDue.IsZero() || time.Now().Before(h.updateDue):
 		r.pause = 0
 	case time.Since(r.last) < max(r.pause, first):
 	case r.sample != workItem{}:
 		r.forced, r.sample, r.last, r.pause = r.sample, workItem{}, time.Now(), job.Backoff{Initial: first, Max: maxRefreshPause}.Next(r.pause)
-		l.queue.Add(r.forced, again) // without room, other scans update the database
+		p.queue.Add(r.forced, priorityRescan) // if the queue is full, other scans update the database
 	case r.pause > 0: // the last sample was deleted or has failed, so a sweep looks for another
 		r.pause = 0
-		signal(l.unswept)
+		signal(p.sweepNow)
 	}
 }

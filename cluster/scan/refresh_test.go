@@ -9,19 +9,19 @@ import (
 )
 
 func TestOneImageIsScannedAgainWhenAnAdaptersDatabaseIsDue(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.cfg.InUse = 30 * day
 		w.start()
 		w.set(func() { w.updateDue = time.Now().Add(time.Hour) })
 		w.image("a/x", "1")
 		last := w.image("a/y", "2")
-		w.scans(59*time.Minute, "1 2")
-		w.scans(5*time.Minute, "2")
-		w.scans(time.Hour, "2 2") // after 10 and 20 minutes
-		w.do(`delete_manifest {repository: "a/y" digest: %s}`, text(last))
-		w.scans(70*time.Minute, "1")
+		w.wantScans(59*time.Minute, "1 2")
+		w.wantScans(5*time.Minute, "2")
+		w.wantScans(time.Hour, "2 2") // after 10 and 20 minutes
+		w.do(`delete_manifest {repository: "a/y" digest: %s}`, digestText(last))
+		w.wantScans(70*time.Minute, "1")
 		w.set(func() { w.database, w.updateDue = time.Now(), time.Now().Add(day) })
-		w.scans(5*time.Hour, "1") // with the new database
+		w.wantScans(5*time.Hour, "1") // with the new database
 	})
 }
 
@@ -35,7 +35,7 @@ func TestAnAdaptersDatabaseIsDueAtItsNextUpdateOrAfterADay(t *testing.T) {
 			is, err := adapterAt(t, func(w http.ResponseWriter, _ *http.Request) {
 				fmt.Fprintf(w, `{"capabilities": [{"consumes_mime_types": ["images"], "produces_mime_types": [%q]}], "properties": {%q: %q, %q: %q}}`,
 					typeReport, propertyDatabase, updated, propertyNextUpdate, next)
-			}).about(t.Context())
+			}).info(t.Context())
 			if got := is.updateDue.Format(time.RFC3339); err != nil || got != want {
 				t.Errorf("next update %q: got %s and %v, want %s", next, got, err, want)
 			}
@@ -44,7 +44,7 @@ func TestAnAdaptersDatabaseIsDueAtItsNextUpdateOrAfterADay(t *testing.T) {
 }
 
 func TestAScannersWarningIsPublishedWhileItLasts(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		for _, warning := range []string{"too old", ""} {
 			w.set(func() { w.warning = warning })
 			w.wait(2 * time.Minute)

@@ -19,67 +19,71 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// MaxScanners is how many the ledger takes.
+// MaxScanners is the maximum number of scanners that the metadata store accepts.
 const MaxScanners = 8
 
 const (
-	// lookEvery is the pause between two looks at the ledger.
-	lookEvery = time.Second
-	// ledgerTime bounds a read or a proposal.
-	ledgerTime = 30 * time.Second
+	// pollInterval is the delay between polls of the metadata store.
+	pollInterval = time.Second
+	// ledgerTimeout limits a proposal.
+	ledgerTimeout = 30 * time.Second
 )
 
-// Scanner is one that the settings name. Exactly one of URL, Trivy and Command is set, and all durations and counts are positive.
+// Scanner configures one scanner. Exactly one of URL, Trivy and Command must be set, and all durations and counts must be
+// positive.
 type Scanner struct {
-	// Name is that of its reports. It is safe as the name of a directory.
+	// Name identifies the scanner in reports. It must be safe to use as a directory name.
 	Name string
-	// URL is where an adapter is, with or without /api/v1. Headers go with each request; CAFile has its authority, if that
-	// is not among the system's.
+	// URL is the address of an adapter, with or without /api/v1. Headers are sent with every request. CAFile, if set,
+	// holds the adapter's CA, which replaces the system roots.
 	URL, CAFile string
 	Headers     map[string][]string
-	// Trivy is the path or name of that program. Command is another one with its arguments. Env is added to what either gets.
+	// Trivy is the path or name of the Trivy executable. Command is another program and its arguments. Env holds
+	// additional environment variables for either.
 	Trivy   string
 	Command []string
 	Env     map[string]string
-	// Repositories are patterns of what it scans. Empty: all.
+	// Repositories holds the patterns of the repositories to scan. If it is empty, all are scanned.
 	Repositories []string
-	// Concurrency is how many scans it has at once.
+	// Concurrency is the number of concurrent scans.
 	Concurrency int64
-	// Timeout bounds a scan with its time in the scanner's queue. Check is the pause between two questions how it is.
-	// DatabaseAge is how old its database may be without an alarm.
+	// Timeout limits a scan, including its time in the scanner's own queue. Check is the interval between health checks.
+	// DatabaseAge is the age above which the scanner's database is reported as outdated.
 	Timeout, Check, DatabaseAge time.Duration
 }
 
-// Config describes the duty. All fields but Scanners, HonourVEX, HonourCopiedVEX, Bearer and Cache are required.
+// Config configures Scans. All fields except Scanners, HonourVEX, HonourCopiedVEX, Bearer and Cache are required.
 type Config struct {
 	Scanners []Scanner
-	// InUse is for how long after its last push or pull an image is scanned again.
+	// InUse is how long after its last push or pull an image keeps being rescanned.
 	InUse time.Duration
-	// HonourVEX are patterns of repositories. Danger: who may push to one of them can open every gate for an image that they have.
+	// HonourVEX holds the patterns of the repositories whose VEX statements are trusted. Anyone who can push to such a
+	// repository can exempt the images in it from every vulnerability policy.
 	HonourVEX []string
-	// HonourCopiedVEX are patterns of repositories. Where HonourVEX matches too, the statements that a mirror, an import or a proxy
-	// copied there count as well.
+	// HonourCopiedVEX holds the patterns of the repositories in which statements copied by a mirror, an import or a proxy
+	// are trusted too, provided that HonourVEX also matches.
 	HonourCopiedVEX []string
 
 	Ledger meta.Ledger
 	Log    *slog.Logger
-	// Directory is for the files of programs. It is made when one runs.
+	// Directory holds the files of scanner programs. It is created when one runs.
 	Directory string
-	// Registry answers the URL at which scanners pull; empty until there is one. Authority answers the PEM that programs need
-	// to believe it, or nil.
+	// Registry returns the URL from which scanners pull, or "" if it is not known yet. Authority returns the PEM
+	// certificates that programs need to trust that URL, or nil.
 	Registry  func() string
 	Authority func() []byte
-	// Token makes the right to pull one image. It is a bearer token and the password of User; with Bearer only the first.
+	// Token issues a token that can pull one image. It works as a bearer token and, unless Bearer is set, as the password
+	// of User.
 	Token  func(scanner, repository string, image meta.Digest, lifetime time.Duration) (string, error)
 	User   string
 	Bearer bool
-	// Transport makes one for an adapter or a Trivy server.
+	// Transport returns a new transport for an adapter or a Trivy server.
 	Transport func() *http.Transport
-	// Open reads a blob from an offset.
+	// Open reads a blob, starting at offset.
 	Open func(ctx context.Context, blob *metav1.Blob, offset int64) (io.ReadCloser, error)
-	// Cache completes the images of pull-through caches.
+	// Cache fetches the missing content of images in pull-through caches.
 	Cache Cache
-	// Scanned hears of each scan that has ended: done, failed or unscannable. It must not block.
+	// Scanned is called after each scan, with the outcome "done", "failed" or "unscannable". It must not block.
 	Scanned func(scanner, outcome string, took time.Duration)
 }
 
@@ -91,28 +95,28 @@ type Cache interface {
 	FetchAttestations(ctx context.Context, repository string, image meta.Digest) error
 }
 
-// Scans is the duty. Safe for concurrent use.
+// Scans is the leader job that scans images. It is safe for concurrent use.
 type Scans struct {
 	cfg     Config
 	drivers []driver
-	// leading is the term; nil on a follower.
+	// leading is the current term, or nil if this node is not the leader.
 	leading atomic.Pointer[term]
 }
 
-// Open reads the adapters' authorities, and starts nothing.
+// Open creates the scanner drivers and reads the adapters' CA files. It starts no goroutines.
 func Open(c Config) (*Scans, error) {
 	s := &Scans{cfg: c}
-	for _, one := range c.Scanners {
-		r := runner{home: filepath.Join(c.Directory, one.Name), scratch: s.scratch(), env: one.Env, authority: c.Authority}
+	for _, scanner := range c.Scanners {
+		r := runner{home: filepath.Join(c.Directory, scanner.Name), scratch: s.scratch(), env: scanner.Env, authority: c.Authority}
 		switch {
-		case one.Trivy != "":
-			s.drivers = append(s.drivers, &trivy{runner: r, path: one.Trivy, transport: c.Transport})
-		case len(one.Command) > 0:
-			s.drivers = append(s.drivers, &program{r, one.Command})
+		case scanner.Trivy != "":
+			s.drivers = append(s.drivers, &trivy{runner: r, path: scanner.Trivy, transport: c.Transport})
+		case len(scanner.Command) > 0:
+			s.drivers = append(s.drivers, &commandDriver{r, scanner.Command})
 		default:
-			a := &adapter{one, c.Transport(), c.Bearer}
-			if err := a.trust(); err != nil {
-				return nil, fmt.Errorf("read the CA file of scanner %s: %w", one.Name, err)
+			a := &adapter{scanner, c.Transport(), c.Bearer}
+			if err := a.loadCA(); err != nil {
+				return nil, fmt.Errorf("read the CA file of scanner %s: %w", scanner.Name, err)
 			}
 			s.drivers = append(s.drivers, a)
 		}
@@ -120,7 +124,7 @@ func Open(c Config) (*Scans, error) {
 	return s, nil
 }
 
-// Close ends the idle connections. Call it after Lead has returned.
+// Close closes idle connections. Call it after Lead has returned.
 func (s *Scans) Close() {
 	for _, d := range s.drivers {
 		if a, ok := d.(*adapter); ok {
@@ -129,99 +133,101 @@ func (s *Scans) Close() {
 	}
 }
 
-// scratch has a name that no scanner can have.
+// scratch returns the parent of the temporary run directories. Its name is not a valid scanner name.
 func (s *Scans) scratch() string { return filepath.Join(s.cfg.Directory, ".runs") }
 
-// term is the duty under one leadership.
+// term is the leader job's state during one term.
 type term struct {
 	*Config
-	lanes []*lane
-	// cursor is the last event that was dealt with. Its zero is before the first look.
+	pipelines []*pipeline
+	// cursor is the position of the last processed event.
 	cursor meta.EventCursor
-	// isolated is true once the cluster has version 10.
+	// isolated is true once the cluster has version 10, which stores attachments per repository.
 	isolated bool
 }
 
-// Lead does the duty until ctx ends. Calls must not overlap. Without scanners it removes the rows of former ones, and rests.
+// Lead scans images until ctx is done. Calls must not overlap. Without scanners, it removes the rows of former scanners
+// and then idles.
 func (s *Scans) Lead(ctx context.Context) error {
 	t := &term{Config: &s.cfg}
 	for !t.begin(ctx) {
-		if !pace.Wait(ctx, lookEvery) {
+		if !pace.Wait(ctx, pollInterval) {
 			return nil
 		}
 	}
-	if err := os.RemoveAll(s.scratch()); err != nil { // of a node that was killed
+	if err := os.RemoveAll(s.scratch()); err != nil { // left behind if the node was killed
 		t.Log.Warn("failed to remove temporary scanner files", "error", err)
 	}
 	var all sync.WaitGroup
 	defer all.Wait()
-	for i, one := range t.Scanners {
-		l := newLane(t.Config, one, s.drivers[i])
-		t.lanes = append(t.lanes, l)
-		all.Go(func() { l.run(ctx) })
+	for i, scanner := range t.Scanners {
+		p := newPipeline(t.Config, scanner, s.drivers[i])
+		t.pipelines = append(t.pipelines, p)
+		all.Go(func() { p.run(ctx) })
 	}
 	s.leading.Store(t)
 	defer s.leading.Store(nil)
 	for failing := false; ; {
-		err := t.look(ctx)
+		err := t.poll(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
 			t.Log.Warn("scanning cannot read changes from the metadata store; retrying", "error", err)
 		}
-		if failing = err != nil; !failing && len(t.lanes) == 0 {
+		if failing = err != nil; !failing && len(t.pipelines) == 0 {
 			<-ctx.Done()
 		}
-		if !pace.Wait(ctx, lookEvery) {
+		if !pace.Wait(ctx, pollInterval) {
 			return nil
 		}
 	}
 }
 
-// begin says whether scans may run. A pause begins only with a restore, so none comes within a term.
-func (t *term) begin(ctx context.Context) (may bool) {
+// begin initializes the term and reports whether scans may run. Only a restore pauses a cluster, so a pause cannot start
+// within a term.
+func (t *term) begin(ctx context.Context) (allowed bool) {
 	err := t.view(ctx, func(v *meta.View) error {
 		paused, err := v.Paused()
 		t.isolated = v.IsolatesAttachments()
-		may, t.cursor = !paused && v.Proxies().Possible() == nil && t.Registry() != "", meta.EventCursor{Index: v.Index(), N: 1<<32 - 1}
+		allowed, t.cursor = !paused && v.Proxies().Possible() == nil && t.Registry() != "", meta.EventCursor{Index: v.Index(), N: 1<<32 - 1}
 		return err
 	})
-	return may && err == nil
+	return allowed && err == nil
 }
 
-// view reads the leader's own state, which has all that it has proposed.
+// view reads the leader's local state, which includes all of its own writes.
 func (c *Config) view(ctx context.Context, fn func(*meta.View) error) error {
 	return c.Ledger.View(ctx, meta.Read{Local: true}, fn)
 }
 
 func (c *Config) propose(ctx context.Context, command *metav1.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
 	_, err := job.Propose(ctx, c.Ledger, "system:scan", command)
 	return err
 }
 
-// Figure is how one scanner stands.
+// Figure holds the statistics of one scanner that are exported as metrics.
 type Figure = struct {
 	Name string
 	Up   bool
-	// Database is when that was made; zero if the scanner does not say.
+	// Database is the build time of the vulnerability database, or zero if the scanner does not report it.
 	Database time.Time
-	// Waiting counts the images in its queue.
+	// Waiting counts the queued images.
 	Waiting int
 }
 
-// Figures are those of the scanners that the leader has asked; on other nodes there are none.
+// Figures returns the statistics of each scanner that has had a health check. It returns nil except on the leader.
 func (s *Scans) Figures() (out []Figure) {
 	if t := s.leading.Load(); t != nil {
-		for _, l := range t.lanes {
-			if h := l.health.Load(); h != nil {
-				out = append(out, Figure{l.Name, h.trouble == "", l.database(h), l.queue.Len()})
+		for _, p := range t.pipelines {
+			if h := p.health.Load(); h != nil {
+				out = append(out, Figure{p.Name, h.downReason == "", p.database(h), p.queue.Len()})
 			}
 		}
 	}
 	return out
 }
 
-// secrets are the values among a scanner's settings that may be some.
+// secrets returns the values in a scanner's settings that may be secret.
 func (s Scanner) secrets() (out []string) {
 	for _, values := range s.Headers {
 		out = slices.Concat(out, values)

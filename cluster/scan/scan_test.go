@@ -14,72 +14,72 @@ import (
 const soon = 10 * time.Second
 
 func TestPlatformsAreScannedOnceAndNothingElse(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.cfg.Scanners[0].Repositories = []string{"a/**"}
 		w.start()
-		w.set(func() { w.takes = 2 * time.Second })
+		w.set(func() { w.scanTime = 2 * time.Second })
 		amd, arm := w.image("a/x", "amd"), w.image("a/x", "arm")
 		provenance := w.put("a/x", "", object{"layers": []object{w.layer("a/x", "application/vnd.in-toto+json", "{ }")}})
 		w.put("a/x", "all", object{"manifests": []object{describe(meta.MediaTypeImage, amd), describe(meta.MediaTypeImage, arm), describe(meta.MediaTypeImage, provenance)}})
 		w.put("a/x", "chart", object{"config": w.layer("a/x", "application/vnd.cncf.helm.config.v1+json", "{}"), "layers": []object{}})
 		w.image("a/copy", "amd")
 		w.image("b/x", "uncovered")
-		w.scans(soon, "amd arm")
-		r := w.reports(amd, "DONE CVE-1")
+		w.wantScans(soon, "amd arm")
+		r := w.wantReport(amd, "DONE CVE-1")
 		if r.GetDuration() != int64(2*time.Second) || r.GetDatabaseTime() != w.database.UnixNano() || r.GetProgram() != "Test 1" || len(r.GetCovered()) != 1 {
 			t.Errorf("%v", r)
 		}
 		before := w.index()
 		w.start()
-		if w.scans(10*time.Minute, ""); w.index() != before {
+		if w.wantScans(10*time.Minute, ""); w.index() != before {
 			t.Errorf("%d commands while nothing happened", w.index()-before)
 		}
 	})
 }
 
 func TestWhatAMoveWaitsForComesFirstAndANewLeaderGoesOn(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.set(func() { w.takes = time.Minute })
+	withHarness(t, func(w *harness) {
+		w.set(func() { w.scanTime = time.Minute })
 		first := w.image("a/x", "1")
 		w.image("a/x", "2")
 		third := w.image("a/x", "3")
-		w.scans(soon, "1")
-		w.do(`want_examinations {wanted {examination: EXAMINATION_SCAN repository: "a/x" digest: %s}}`, text(third))
-		w.scans(2*time.Minute, "3 2")
+		w.wantScans(soon, "1")
+		w.do(`want_examinations {wanted {examination: EXAMINATION_SCAN repository: "a/x" digest: %s}}`, digestText(third))
+		w.wantScans(2*time.Minute, "3 2")
 		w.start()
-		w.scans(5*time.Minute, "2")
-		w.reports(first, "DONE CVE-1")
+		w.wantScans(5*time.Minute, "2")
+		w.wantReport(first, "DONE CVE-1")
 	})
 }
 
 func TestOldImagesLeaveAWorkerToNewOnes(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.stop()
 		w.image("a/x", "old")
 		w.image("a/y", "older")
-		w.set(func() { w.takes = time.Minute })
+		w.set(func() { w.scanTime = time.Minute })
 		w.cfg.Scanners[0].Concurrency = 2
 		w.start()
-		w.scans(soon, "old")
+		w.wantScans(soon, "old")
 		w.image("a/x", "new")
 		w.image("a/x", "newer")
-		w.scans(soon, "new")
+		w.wantScans(soon, "new")
 	})
 }
 
 func TestANewDatabaseHasWhatIsInUseScannedAgain(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.image("a/forgotten", "forgotten")
 		w.image("a/gated", "gated")
 		pinned, pulled := w.image("a/pinned", "pinned"), w.image("a/pulled", "pulled")
-		w.do(`set_pin {repository: "a/pinned" digest: %s name: "runs" ttl: %d}`, text(pinned), day)
+		w.do(`set_pin {repository: "a/pinned" digest: %s name: "runs" ttl: %d}`, digestText(pinned), day)
 		w.do(`set_verdict_policy {policy {gates {name: "g" repositories: "a/gated" severity: SEVERITY_CRITICAL}}}`)
-		w.scans(w.cfg.InUse+time.Minute, "forgotten gated pinned pulled")
-		w.do(`add_pulls {pulls {repository: "a/pulled" digest: %s count: 1}}`, text(pulled))
+		w.wantScans(w.cfg.InUse+time.Minute, "forgotten gated pinned pulled")
+		w.do(`add_pulls {pulls {repository: "a/pulled" digest: %s count: 1}}`, digestText(pulled))
 		w.image("a/pushed", "pushed")
-		w.scans(2*time.Minute, "pushed")
+		w.wantScans(2*time.Minute, "pushed")
 		w.set(func() { w.database = time.Now() })
-		w.scans(2*time.Minute, "gated pinned pulled pushed")
+		w.wantScans(2*time.Minute, "gated pinned pulled pushed")
 		if s := w.scanners()[0]; s.GetDatabaseTime() != w.database.UnixNano() || s.GetDatabaseAge() != int64(day) {
 			t.Errorf("%v", s)
 		}
@@ -87,37 +87,37 @@ func TestANewDatabaseHasWhatIsInUseScannedAgain(t *testing.T) {
 }
 
 func TestADatabaseOfTheFutureIsNotBelievedAndAReportWithoutOneLastsADay(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.set(func() { w.database = time.Now().AddDate(1, 0, 0) })
 		w.cfg.InUse = 30 * day
 		w.start()
 		d := w.image("a/x", "v")
-		w.scans(soon, "v")
-		if r := w.reports(d, "DONE CVE-1"); r.GetDatabaseTime() != 0 {
+		w.wantScans(soon, "v")
+		if r := w.wantReport(d, "DONE CVE-1"); r.GetDatabaseTime() != 0 {
 			t.Errorf("%v", r)
 		}
 		w.stop()
 		w.wait(day)
 		w.start()
-		w.scans(soon, "v")
+		w.wantScans(soon, "v")
 	})
 }
 
 func TestAScannerThatIsDownShowsAndLosesNothing(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.set(func() { w.down = errors.New("refused") })
 		w.wait(2 * time.Minute)
 		d := w.image("a/x", "v")
 		before := w.index()
 		w.set(func() { w.down = errors.New("refused in other words") })
-		if w.scans(5*time.Minute, ""); w.scanners()[0].GetTrouble() != "refused" || w.index() != before {
+		if w.wantScans(5*time.Minute, ""); w.scanners()[0].GetTrouble() != "refused" || w.index() != before {
 			t.Errorf("%v, after %d commands", w.scanners(), w.index()-before)
 		}
 		w.set(func() { w.down = nil })
-		if w.scans(2*time.Minute, "v"); w.scanners()[0].GetTrouble() != "" {
+		if w.wantScans(2*time.Minute, "v"); w.scanners()[0].GetTrouble() != "" {
 			t.Errorf("%v", w.scanners())
 		}
-		w.reports(d, "DONE CVE-1")
+		w.wantReport(d, "DONE CVE-1")
 		w.cfg.Scanners = nil
 		if w.start(); len(w.scanners()) != 0 {
 			t.Errorf("without scanners in the settings: %v", w.scanners())
@@ -126,49 +126,49 @@ func TestAScannerThatIsDownShowsAndLosesNothing(t *testing.T) {
 }
 
 func TestAScanThatFailsKeepsTheFindingsAndIsTriedEverLater(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		d := w.image("a/x", "v")
-		w.scans(soon, "v")
+		w.wantScans(soon, "v")
 		w.set(func() { w.database, w.fails = time.Now(), errors.New("no\x1b[2J") })
-		w.scans(10*time.Minute, "v v v")
-		w.reports(d, "FAILED no [2J, with (hidden) CVE-1")
-		w.set(func() { w.fails, w.takes = nil, time.Hour })
-		w.scans(25*time.Minute, "v")
-		w.reports(d, "FAILED no report within 10m0s, which is the scanner's timeout CVE-1")
+		w.wantScans(10*time.Minute, "v v v")
+		w.wantReport(d, "FAILED no [2J, with (hidden) CVE-1")
+		w.set(func() { w.fails, w.scanTime = nil, time.Hour })
+		w.wantScans(25*time.Minute, "v")
+		w.wantReport(d, "FAILED no report within 10m0s, which is the scanner's timeout CVE-1")
 	})
 }
 
 func TestAnImageIsScannedWhenItsLayersAreHere(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		settings := meta.DefaultSettings()
 		settings.SparseImages = true
 		w.must(w.Configure(t.Context(), settings))
 		d := w.named("v", w.put("a/x", "v", object{"layers": []object{describe(typeLayer, digestOf("late"))}}))
-		w.scans(2*time.Minute, "")
-		w.reports(d, "UNSPECIFIED")
+		w.wantScans(2*time.Minute, "")
+		w.wantReport(d, "UNSPECIFIED")
 		w.layer("a/x", typeLayer, "late")
-		w.scans(2*time.Minute, "v")
+		w.wantScans(2*time.Minute, "v")
 	})
 }
 
 func TestARestoredClusterScansNothingUntilItIsResumed(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.stop()
 		w.image("a/x", "v")
 		w.must(w.Close())
 		w.must(meta.Restore(w.store, meta.Restoration{ClusterID: "2", Epoch: "2", Life: "2", NodeID: "2", Configuration: []byte("2")}))
 		w.openLedger()
 		w.start()
-		w.scans(time.Minute, "")
+		w.wantScans(time.Minute, "")
 		w.do(`resume_webhooks {}`)
-		w.scans(soon, "v")
+		w.wantScans(soon, "v")
 	})
 }
 
 func TestSBOMsAndVEXAreFoundWhereverToolsPutThem(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		d, other := w.image("a/x", "v"), w.image("a/x", "other")
-		w.scans(soon, "v other")
+		w.wantScans(soon, "v other")
 		annotated := func(m object, key, value string) object { m["annotations"] = object{key: value}; return m }
 		attestation := w.put("a/x", "", object{"layers": []object{
 			annotated(w.layer("a/x", "application/vnd.in-toto+json", "1"), "in-toto.io/predicate-type", "https://spdx.dev/Document"),
@@ -185,9 +185,9 @@ func TestSBOMsAndVEXAreFoundWhereverToolsPutThem(t *testing.T) {
 		w.put("a/x", "", annotated(object{
 			"subject": describe(meta.MediaTypeIndex, index), "layers": []object{w.layer("a/x", "application/vnd.dev.sigstore.bundle.v0.3+json", `{"statements": []}`)},
 		}, "dev.sigstore.bundle.predicateType", "https://openvex.dev/ns"))
-		w.scans(soon, "")
-		w.reportsIn("a/x", d, "DONE CVE-1 vex/openvex/referrer vex/cyclonedx/tag sbom/cyclonedx/referrer sbom/spdx/index")
-		w.reportsIn("a/x", other, "DONE CVE-1")
+		w.wantScans(soon, "")
+		w.wantReportIn("a/x", d, "DONE CVE-1 vex/openvex/referrer vex/cyclonedx/tag sbom/cyclonedx/referrer sbom/spdx/index")
+		w.wantReportIn("a/x", other, "DONE CVE-1")
 	})
 }
 
@@ -205,7 +205,7 @@ func statementsIn(body []byte) []statement {
 func TestAStatementIsAboutItsProductsOnly(t *testing.T) {
 	image := digestOf("image")
 	here := strings.Replace(image.String(), ":", "%3A", 1)
-	f := finding("CVE-1", "drip", "1:1.0", "", "High", "")
+	f := newFinding("CVE-1", "drip", "1:1.0", "", "High", "")
 	for products, want := range map[string]bool{
 		`"pkg:oci/app"`: true, `{"@id": "pkg:oci/app@` + here + `"}`: true, `{"identifiers": {"purl": "pkg:deb/debian/drip@1%3A1.0?arch=amd64"}}`: true,
 		`{"@id": "pkg:oci/app", "subcomponents": [{"@id": "pkg:deb/debian/drip"}]}`:  true,
@@ -217,34 +217,34 @@ func TestAStatementIsAboutItsProductsOnly(t *testing.T) {
 		if len(all) != 1 {
 			t.Fatalf("%s: %v", products, all)
 		}
-		if all[0].from = (&document{subjects: []meta.Digest{image}}); all[0].isAbout(f) != want {
+		if all[0].from = (&document{subjects: []meta.Digest{image}}); all[0].appliesTo(f) != want {
 			t.Errorf("%s: want %t", products, want)
 		}
 	}
 	// The payload is {"predicate":{"statements":[{"vulnerability":{"name":"B","aliases":["A"]}}]}}.
 	all := statementsIn([]byte(`{"dsseEnvelope": {"payload": "eyJwcmVkaWNhdGUiOnsic3RhdGVtZW50cyI6W3sidnVsbmVyYWJpbGl0eSI6eyJuYW1lIjoiQiIsImFsaWFzZXMiOlsiQSJdfX1dfX0="}}`))
-	if len(all) != 1 || !slices.Equal(all[0].Vulnerability, names{"A", "B"}) {
+	if len(all) != 1 || !slices.Equal(all[0].Vulnerability, vulnerabilityNames{"A", "B"}) {
 		t.Errorf("a bundle has %v", all)
 	}
 }
 
 func TestAScannerThatSaysNothingIsDownUntilItDoes(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.do(`set_verdict_policy {policy {gates {name: "g" repositories: "a/x" tags: "prod" severity: SEVERITY_CRITICAL}}}`)
-		w.set(func() { w.ponders = 5 * time.Minute })
+		w.set(func() { w.checkTime = 5 * time.Minute })
 		w.start()
 		d := w.image("a/x", "v")
-		w.scans(askPatience+soon, "")
-		w.look(func(v *meta.View) error { return v.MayMove("a/x", "prod", d, time.Now().UnixNano()) })
-		w.set(func() { w.ponders = 0 })
-		if w.scans(5*time.Minute, "v"); w.scanners()[0].GetTrouble() != "" {
+		w.wantScans(checkStallTime+soon, "")
+		w.view(func(v *meta.View) error { return v.MayMove("a/x", "prod", d, time.Now().UnixNano()) })
+		w.set(func() { w.checkTime = 0 })
+		if w.wantScans(5*time.Minute, "v"); w.scanners()[0].GetTrouble() != "" {
 			t.Errorf("%v", w.scanners())
 		}
 	})
 }
 
 func TestNoScannerIsSentToAnAddressInAManifest(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		const foreign = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip"
 		away := func(layer object) []object {
 			layer["urls"] = []string{"http://elsewhere.test/"}
@@ -256,9 +256,9 @@ func TestNoScannerIsSentToAnAddressInAManifest(t *testing.T) {
 			refused = append(refused, w.named("refused", w.put("a/x", "", m)))
 		}
 		w.named("here", w.put("a/x", "", object{"layers": away(w.layer("a/x", foreign, "here")), "annotations": padding}))
-		w.scans(soon, "here")
+		w.wantScans(soon, "here")
 		for _, d := range refused {
-			w.reports(d, "FAILED layer "+digestOf("absent").String()+" is stored outside the registry, and scanners are not sent to external URLs: push the layer too")
+			w.wantReport(d, "FAILED layer "+digestOf("absent").String()+" is stored outside the registry, and scanners are not sent to external URLs: push the layer too")
 		}
 	})
 }
@@ -268,9 +268,9 @@ func TestADocumentThatWouldTakeTooLongCountsForNothing(t *testing.T) {
 	for findings, want := range map[int]int{10: 10, 1000: 0} {
 		byID, latest := map[string][]*metav1.Finding{}, map[*metav1.Finding]statement{}
 		for range findings {
-			byID["CVE-1"] = append(byID["CVE-1"], finding("CVE-1", "drip", "1.0", "", "High", ""))
+			byID["CVE-1"] = append(byID["CVE-1"], newFinding("CVE-1", "drip", "1.0", "", "High", ""))
 		}
-		if err := (&document{}).weigh(all, byID, latest); len(latest) != want || (err == nil) != (want > 0) {
+		if err := (&document{}).mergeStatements(all, byID, latest); len(latest) != want || (err == nil) != (want > 0) {
 			t.Errorf("it is about %d of %d findings, want %d", len(latest), findings, want)
 		}
 	}

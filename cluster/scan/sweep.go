@@ -12,46 +12,48 @@ import (
 )
 
 const (
-	// sweepEvery is the longest pause between two sweeps: old images come into use again, and some scanners name no database.
-	sweepEvery = 6 * time.Hour
-	// A sweep rests sweepRest times as long as a page took, and while sweepAhead jobs wait.
-	sweepRest, sweepAhead = 9, 1000
+	// sweepInterval is the longest time between sweeps. Old images come into use again, and some scanners report no
+	// database date.
+	sweepInterval = 6 * time.Hour
+	// After each page, a sweep pauses sweepPauseFactor times as long as the page took, and for as long as sweepBacklog
+	// items are queued.
+	sweepPauseFactor, sweepBacklog = 9, 1000
 )
 
-// sweeps sweeps when it is asked to, and now and then.
-func (l *lane) sweeps(ctx context.Context) {
-	for next := sweepEvery; ; {
+// runSweeps sweeps on request and periodically, until ctx is done.
+func (p *pipeline) runSweeps(ctx context.Context) {
+	for next := sweepInterval; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.unswept:
+		case <-p.sweepNow:
 		case <-time.After(next):
 		}
-		next = sweepEvery
-		if err := l.sweep(ctx); err != nil && ctx.Err() == nil {
-			l.Log.Warn("failed to list the images in use; retrying", "scanner", l.Name, "error", err)
-			next = firstRetry
+		next = sweepInterval
+		if err := p.sweep(ctx); err != nil && ctx.Err() == nil {
+			p.Log.Warn("failed to list the images in use; retrying", "scanner", p.Name, "error", err)
+			next = retryDelay
 		}
 	}
 }
 
-// sweep queues what is in use and has no report of today's database.
-func (l *lane) sweep(ctx context.Context) error {
-	for after, more := "", l.health.Load() != nil; more; {
+// sweep queues the images that are in use and have no report from the current database.
+func (p *pipeline) sweep(ctx context.Context) error {
+	for after, more := "", p.health.Load() != nil; more; {
 		var names []string
-		err := l.view(ctx, func(v *meta.View) (err error) {
-			names, more, err = v.Repositories(after, page)
+		err := p.view(ctx, func(v *meta.View) (err error) {
+			names, more, err = v.Repositories(after, pageSize)
 			return err
 		})
 		if err != nil {
 			return err
 		}
 		for _, after = range names {
-			if !l.covers(after) {
+			if !p.covers(after) {
 				continue
 			}
-			for _, images := range []lister{l.recent(after), l.tagged(after), pinned(after)} {
-				if err := l.sweepBy(ctx, after, images); unlessGone(err) != nil {
+			for _, images := range []lister{p.recentImages(after), p.taggedImages(after), pinnedImages(after)} {
+				if err := p.sweepImages(ctx, after, images); ignoreNotFound(err) != nil {
 					return err
 				}
 			}
@@ -60,18 +62,18 @@ func (l *lane) sweep(ctx context.Context) error {
 	return nil
 }
 
-// lister answers the next page of images.
+// lister returns the next page of images.
 type lister func(*meta.View) (images []meta.Digest, more bool, err error)
 
-func (l *lane) sweepBy(ctx context.Context, repository string, next lister) error {
+func (p *pipeline) sweepImages(ctx context.Context, repository string, next lister) error {
 	for more := true; more; {
 		began := time.Now()
-		err := l.view(ctx, func(v *meta.View) (err error) {
+		err := p.view(ctx, func(v *meta.View) (err error) {
 			v.SkipHotRows()
 			var images []meta.Digest
 			images, more, err = next(v)
 			for _, image := range images {
-				if err := l.consider(v, repository, image); unlessGone(err) != nil {
+				if err := p.queueIfOutdated(v, repository, image); ignoreNotFound(err) != nil {
 					return err
 				}
 			}
@@ -80,8 +82,8 @@ func (l *lane) sweepBy(ctx context.Context, repository string, next lister) erro
 		if err != nil {
 			return err
 		}
-		for rest := sweepRest * time.Since(began); pace.Sleep(ctx, rest) && l.queue.Len() >= sweepAhead; {
-			rest = lookEvery
+		for rest := sweepPauseFactor * time.Since(began); pace.Sleep(ctx, rest) && p.queue.Len() >= sweepBacklog; {
+			rest = pollInterval
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -90,51 +92,53 @@ func (l *lane) sweepBy(ctx context.Context, repository string, next lister) erro
 	return nil
 }
 
-// consider queues those platforms of an image whose report is not what it would be now. VEX statements are always read again.
-func (l *lane) consider(v *meta.View, repository string, image meta.Digest) error {
+// queueIfOutdated queues the platforms of an image whose report or attachments may be outdated. VEX documents are always
+// read again.
+func (p *pipeline) queueIfOutdated(v *meta.View, repository string, image meta.Digest) error {
 	platforms, err := v.Platforms(repository, image)
 	for _, d := range platforms {
-		j := workItem{repository, d}
-		report, err := v.Report(d, l.Name)
+		item := workItem{repository, d}
+		report, err := v.Report(d, p.Name)
 		if err != nil {
 			return err
 		}
-		if report.GetOutcome() == done {
-			l.refresher.offer(j, false)
+		if report.GetOutcome() == outcomeDone {
+			p.refresher.setSample(item, false)
 		}
-		if l.dueAt(report, l.health.Load()).After(time.Now()) && report.GetOutcome() != failed && len(report.GetDocuments()) == 0 {
-			own, unread := v.Attachments(repository, d, l.Name)
-			found, err := l.documents(v, []string{repository}, d)
-			if err := cmp.Or(unread, err); err != nil {
+		if p.dueAt(report, p.health.Load()).After(time.Now()) && report.GetOutcome() != outcomeFailed && len(report.GetDocuments()) == 0 {
+			own, readErr := v.Attachments(repository, d, p.Name)
+			found, err := p.documents(v, []string{repository}, d)
+			if err := cmp.Or(readErr, err); err != nil {
 				return err
 			}
-			if !slices.ContainsFunc(own.GetDocuments(), isVEX) && sameDocuments(rowsOf(found), own.GetDocuments()) && !policy.Covers(l.HonourCopiedVEX, repository) {
+			if !slices.ContainsFunc(own.GetDocuments(), isVEX) && sameDocuments(rowsOf(found), own.GetDocuments()) && !policy.Covers(p.HonourCopiedVEX, repository) {
 				continue
 			}
 		}
-		l.queue.Add(j, again) // without room, the next sweep adds it
+		p.queue.Add(item, priorityRescan) // if the queue is full, the next sweep adds it
 	}
 	return err
 }
 
-func (l *lane) lately(wallTime int64) bool { return time.Since(time.Unix(0, wallTime)) < l.InUse }
+func (p *pipeline) isRecent(wallTime int64) bool { return time.Since(time.Unix(0, wallTime)) < p.InUse }
 
-// recent lists what was pushed or pulled lately, and what a VEX statement vouches for: that must not outlast the settings.
-func (l *lane) recent(repository string) lister {
+// recentImages lists the images that were pushed or pulled recently. It also lists those with suppressed vulnerabilities,
+// because a suppression must end when the trust settings change.
+func (p *pipeline) recentImages(repository string) lister {
 	var after meta.Digest
 	return func(v *meta.View) (images []meta.Digest, more bool, err error) {
-		rows, more, err := v.Manifests(repository, after, page)
+		rows, more, err := v.Manifests(repository, after, pageSize)
 		for _, row := range rows {
 			after = row.Digest
 			pulls, err := v.Pulls(repository, after)
 			if err != nil {
 				return nil, false, err
 			}
-			report, err := v.ReportIn(repository, after, l.Name)
+			report, err := v.ReportIn(repository, after, p.Name)
 			if err != nil {
 				return nil, false, err
 			}
-			if l.lately(row.GetPushed().GetWallTime()) || l.lately(pulls.GetLastWallTime()) || report.GetSuppressed() > 0 {
+			if p.isRecent(row.GetPushed().GetWallTime()) || p.isRecent(pulls.GetLastWallTime()) || report.GetSuppressed() > 0 {
 				images = append(images, after)
 			}
 		}
@@ -142,13 +146,14 @@ func (l *lane) recent(repository string) lister {
 	}
 }
 
-// tagged lists what is under a gate, or got its tag lately. What runs may not have been pulled for months.
-func (l *lane) tagged(repository string) lister {
+// taggedImages lists the images that were tagged recently or that a vulnerability policy covers. A running image may not
+// have been pulled for months.
+func (p *pipeline) taggedImages(repository string) lister {
 	after := ""
 	return func(v *meta.View) (images []meta.Digest, more bool, err error) {
-		rows, more, err := v.Tags(repository, after, page)
+		rows, more, err := v.Tags(repository, after, pageSize)
 		for _, row := range rows {
-			if after = row.Name; l.lately(row.GetPushed().GetWallTime()) || v.Gated(repository, after) {
+			if after = row.Name; p.isRecent(row.GetPushed().GetWallTime()) || v.Gated(repository, after) {
 				images = append(images, meta.Digest(row.GetDigest()))
 			}
 		}
@@ -156,12 +161,12 @@ func (l *lane) tagged(repository string) lister {
 	}
 }
 
-func pinned(repository string) lister {
+func pinnedImages(repository string) lister {
 	var after []byte
 	return func(v *meta.View) (images []meta.Digest, more bool, err error) {
-		rows, more, err := v.Pins(repository, after, page)
+		rows, more, err := v.Pins(repository, after, pageSize)
 		for _, row := range rows {
-			if after = row.Key; row.Repository != repository { // those of longer names come after its own
+			if after = row.Key; row.Repository != repository { // the pins of repositories with longer names follow
 				return images, false, err
 			}
 			images = append(images, row.Digest)

@@ -12,25 +12,26 @@ import (
 )
 
 const (
-	// updateEvery is how often Trivy may look for a new database. It would not look more often by itself. Once that is overdue,
-	// scans wait for it. A failed update is retried after updateRetry.
-	updateEvery, overdue, updateRetry = time.Hour, 6 * time.Hour, 5 * time.Minute
+	// updateInterval is how often Trivy checks for a new database; it would not check more often by itself. After
+	// updateOverdue, scans wait for the update. A failed update is retried after updateRetry.
+	updateInterval, updateOverdue, updateRetry = time.Hour, 6 * time.Hour, 5 * time.Minute
 	// Before 0.63, Trivy lacks flags that every run uses. Before 0.68, a scan locks the database, and a concurrent scan may fail
 	// (https://github.com/aquasecurity/trivy/pull/9750).
 	usableMinor, supportedMinor = 63, 68
 )
 
-// trivy is the program of that name. Its database is fetched by runs of their own, so that the login for that and the right
-// to an image never meet, and a scan does not wait for a download that fails.
+// trivy is the driver for the Trivy executable. It downloads the database in separate runs, so that no run has both the
+// database credentials and an image's pull token, and no scan waits for a failing download.
 type trivy struct {
 	runner
 	path      string
 	transport func() *http.Transport
-	// database is held for writing while its files are replaced.
+	// database is write-locked while the database files are replaced.
 	database sync.RWMutex
-	// updated is the time from which the next update is scheduled, and stale the error of the last; about alone uses them.
-	updated time.Time
-	stale   error
+	// updated is the time from which the next update is scheduled, and updateErr the error of the last update. Only info
+	// uses them.
+	updated   time.Time
+	updateErr error
 }
 
 // trivyVersion is what `trivy version --format json` prints, and what a Trivy server returns at /version.
@@ -46,12 +47,12 @@ func (v trivyVersion) before(minor int) bool {
 	return err == nil && own < minor
 }
 
-func (y *trivy) about(ctx context.Context) (about, error) {
+func (y *trivy) info(ctx context.Context) (scannerInfo, error) {
 	server := y.env["TRIVY_SERVER"]
 	if (server == "" || y.env["TRIVY_JAVA_DB_REPOSITORY"] != "") && y.lockForUpdate() {
-		y.stale, y.updated = y.update(ctx), time.Now()
-		if y.database.Unlock(); y.stale != nil {
-			y.updated = y.updated.Add(updateRetry - updateEvery)
+		y.updateErr, y.updated = y.update(ctx), time.Now()
+		if y.database.Unlock(); y.updateErr != nil {
+			y.updated = y.updated.Add(updateRetry - updateInterval)
 		}
 	}
 	var version trivyVersion
@@ -61,32 +62,32 @@ func (y *trivy) about(ctx context.Context) (about, error) {
 	}
 	if err != nil {
 		y.updated = time.Time{}
-		return about{}, err
+		return scannerInfo{}, err
 	}
-	is := about{product: "Trivy " + version.Version, database: version.VulnerabilityDB.UpdatedAt, serial: version.before(supportedMinor)}
-	var old, undated error
-	if is.serial {
-		old = fmt.Errorf("version %s is too old: install Trivy 0.%d or later", version.Version, supportedMinor)
+	info := scannerInfo{product: "Trivy " + version.Version, database: version.VulnerabilityDB.UpdatedAt, serial: version.before(supportedMinor)}
+	var versionErr, dateErr error
+	if info.serial {
+		versionErr = fmt.Errorf("version %s is too old: install Trivy 0.%d or later", version.Version, supportedMinor)
 	}
 	switch {
 	case version.before(usableMinor):
 		y.updated = time.Time{}
-		return about{}, old
+		return scannerInfo{}, versionErr
 	case server != "":
-		is.database, undated = y.serverDatabase(ctx, server)
-	case is.database.IsZero():
+		info.database, dateErr = y.serverDatabase(ctx, server)
+	case info.database.IsZero():
 		y.updated = time.Time{}
-		return about{}, errors.Join(errors.New("it has no database"), old, y.stale)
+		return scannerInfo{}, errors.Join(errors.New("it has no database"), versionErr, y.updateErr)
 	}
-	if err := errors.Join(old, y.stale, undated); err != nil {
-		is.warning = hide(errors.New(strings.ReplaceAll(err.Error(), "\n", "; ")), secretsOf(y.env))
+	if err := errors.Join(versionErr, y.updateErr, dateErr); err != nil {
+		info.warning = redact(errors.New(strings.ReplaceAll(err.Error(), "\n", "; ")), secretsOf(y.env))
 	}
-	return is, nil
+	return info, nil
 }
 
 // serverDatabase returns the date of a Trivy server's database, which the client does not print.
 func (y *trivy) serverDatabase(ctx context.Context, server string) (time.Time, error) {
-	ctx, cancel := context.WithTimeout(ctx, metadataTime)
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	transport := y.transport()
 	defer transport.CloseIdleConnections()
@@ -97,7 +98,7 @@ func (y *trivy) serverDatabase(ctx context.Context, server string) (time.Time, e
 	}
 	r, err := roundTrip(transport, req, maxMetadata)
 	if err == nil {
-		err = r.into(&version, http.StatusOK)
+		err = r.decodeInto(&version, http.StatusOK)
 	}
 	if err == nil && version.VulnerabilityDB.UpdatedAt.IsZero() {
 		err = errors.New("the response has no date")
@@ -108,12 +109,12 @@ func (y *trivy) serverDatabase(ctx context.Context, server string) (time.Time, e
 	return version.VulnerabilityDB.UpdatedAt, nil
 }
 
-// lockForUpdate takes the database if an update is due. It looks for a moment without scans for a while: who waits for the lock
-// holds up each new scan until the longest running one has ended.
+// lockForUpdate write-locks the database and returns true if an update is due. Until the update is overdue, it only tries
+// the lock, because a waiting writer would block new scans until the longest running scan has finished.
 func (y *trivy) lockForUpdate() bool {
 	since := time.Since(y.updated)
-	if since < overdue {
-		return since >= updateEvery && y.database.TryLock()
+	if since < updateOverdue {
+		return since >= updateInterval && y.database.TryLock()
 	}
 	y.database.Lock()
 	return true
@@ -122,7 +123,7 @@ func (y *trivy) lockForUpdate() bool {
 // update downloads the databases that this node needs. A server has the vulnerability database, but clients identify Java archives.
 func (y *trivy) update(ctx context.Context) (err error) {
 	download := func(name, flag string) {
-		if _, failed := y.run(ctx, y.image(flag), nil); failed != nil {
+		if _, failed := y.run(ctx, y.imageCommand(flag), nil); failed != nil {
 			err = errors.Join(err, fmt.Errorf("update the %s database: %w", name, failed))
 		}
 	}
@@ -135,13 +136,13 @@ func (y *trivy) update(ctx context.Context) (err error) {
 	return err
 }
 
-func (y *trivy) image(args ...string) []string {
+func (y *trivy) imageCommand(args ...string) []string {
 	return append([]string{y.path, "image", "--quiet", "--skip-version-check", "--disable-telemetry"}, args...)
 }
 
-func (y *trivy) scan(ctx context.Context, is about, t target) (result, error) {
-	// The cache on disk takes one process at a time.
-	argv := y.image("--format", "json", "--scanners", "vuln", "--image-src", "remote", "--cache-backend", "memory", "--skip-db-update",
+func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, error) {
+	// Use the memory cache, because only one process at a time can use the disk cache.
+	argv := y.imageCommand("--format", "json", "--scanners", "vuln", "--image-src", "remote", "--cache-backend", "memory", "--skip-db-update",
 		"--offline-scan", "--list-all-pkgs=false", "--exit-code", "0", "--timeout", "24h")
 	if y.env["TRIVY_JAVA_DB_REPOSITORY"] != "" {
 		argv = append(argv, "--skip-java-db-update")
@@ -155,7 +156,7 @@ func (y *trivy) scan(ctx context.Context, is about, t target) (result, error) {
 		delete(r.env, login)
 	}
 	lock := y.database.RLocker()
-	if is.serial {
+	if info.serial {
 		lock = &y.database
 	}
 	lock.Lock()
@@ -175,32 +176,32 @@ func (y *trivy) scan(ctx context.Context, is about, t target) (result, error) {
 type trivyReport struct {
 	SchemaVersion int
 	ArtifactName  string
-	Results       many[trivyResult]
+	Results       checkedList[trivyResult]
 }
 
 type trivyResult struct {
 	Target, Class, Type string
-	Vulnerabilities     many[trivyFinding]
+	Vulnerabilities     checkedList[trivyFinding]
 }
 
 type trivyFinding struct{ VulnerabilityID, PkgName, InstalledVersion, FixedVersion, Severity, PrimaryURL string }
 
-func (r trivyResult) whole() bool  { return r.Class != "" }
-func (f trivyFinding) whole() bool { return f.VulnerabilityID != "" }
+func (r trivyResult) isValid() bool  { return r.Class != "" }
+func (f trivyFinding) isValid() bool { return f.VulnerabilityID != "" }
 
 func (r trivyReport) result(t target) (out result, err error) {
 	if r.SchemaVersion != 2 || r.ArtifactName != t.reference() {
 		return out, fmt.Errorf("got a report of schema %d about %q, expected schema 2 and %s", r.SchemaVersion, r.ArtifactName, t.reference())
 	}
 	for _, part := range r.Results {
-		// The target of a system's packages is "IMAGE (debian 12.1)".
-		if system, is := strings.CutPrefix(part.Target, t.reference()+" ("); is {
+		// The target of operating system packages has the form "IMAGE (debian 12.1)".
+		if system, ok := strings.CutPrefix(part.Target, t.reference()+" ("); ok {
 			out.coverage = append(out.coverage, strings.TrimSuffix(system, ")"))
 		} else {
 			out.coverage = append(out.coverage, part.Type+" "+part.Target)
 		}
 		for _, f := range part.Vulnerabilities {
-			out.findings = append(out.findings, finding(f.VulnerabilityID, f.PkgName, f.InstalledVersion, f.FixedVersion, f.Severity, f.PrimaryURL))
+			out.findings = append(out.findings, newFinding(f.VulnerabilityID, f.PkgName, f.InstalledVersion, f.FixedVersion, f.Severity, f.PrimaryURL))
 		}
 	}
 	return out, nil

@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-// someTrivy is a program that prints its version as aquasecurity/trivy does (pkg/version/version.go): without a database if it has
-// a server. It logs its downloads, and runs lines for everything else.
-func someTrivy(t *testing.T, version, lines string) *trivy {
+// fakeTrivy is a program that prints its version as aquasecurity/trivy does (pkg/version/version.go), which is without a
+// database in client mode. It logs its downloads, and runs lines for all other commands.
+func fakeTrivy(t *testing.T, version, lines string) *trivy {
 	y := &trivy{runner: script(t, "").runner, path: filepath.Join(t.TempDir(), "trivy"), transport: func() *http.Transport { return &http.Transport{} }}
 	err := os.WriteFile(y.path, []byte(`#!/bin/sh
 		[ -n "$TRIVY_SERVER" ] || database=', "VulnerabilityDB": {"UpdatedAt": "2020-01-01T00:00:00Z"}'
@@ -36,24 +36,24 @@ func TestTrivyWithAServerFetchesTheJavaDatabaseAndKnowsTheServersDate(t *testing
 		}
 	}))
 	defer server.Close()
-	y := someTrivy(t, "0.70.0", "")
+	y := fakeTrivy(t, "0.70.0", "")
 	y.env["TRIVY_SERVER"], y.env["TRIVY_JAVA_DB_REPOSITORY"] = server.URL+"/", "registry.test/java-db:1"
-	is, err := y.about(t.Context())
+	is, err := y.info(t.Context())
 	if downloads, _ := os.ReadFile(filepath.Join(y.home, "downloads")); err != nil || is.warning != "" || is.database.Year() != 2021 || string(downloads) != "--download-java-db-only\n" {
 		t.Errorf("got %+v and %v after the downloads %q", is, err, downloads)
 	}
 	server.Close()
-	if is, err := y.about(t.Context()); err != nil || !strings.Contains(is.warning, "the age of the server's database is unknown") {
+	if is, err := y.info(t.Context()); err != nil || !strings.Contains(is.warning, "the age of the server's database is unknown") {
 		t.Errorf("without the date: got %+v and %v", is, err)
 	}
 }
 
 func TestAFailedUpdateOfTrivysDatabasesIsAWarning(t *testing.T) {
-	y := someTrivy(t, "0.68.0", "echo denied >&2; exit 1")
+	y := fakeTrivy(t, "0.68.0", "echo denied >&2; exit 1")
 	y.env["TRIVY_JAVA_DB_REPOSITORY"] = "registry.test/java-db:1"
 	const want = "update the vulnerability database: run trivy: exit status 1: denied; update the Java database: run trivy: exit status 1: denied"
 	for range 2 {
-		if is, err := y.about(t.Context()); err != nil || is.warning != want {
+		if is, err := y.info(t.Context()); err != nil || is.warning != want {
 			t.Errorf("got %q and %v", is.warning, err)
 		}
 	}
@@ -61,7 +61,7 @@ func TestAFailedUpdateOfTrivysDatabasesIsAWarning(t *testing.T) {
 
 func TestAnOldTrivyIsReported(t *testing.T) {
 	for version, want := range map[string]string{"0.62.1": "down", "0.63.0": "warning", "v0.67.2": "warning", "0.68.0": "", "0.100.0": "", "1.2.0": "", "dev": ""} {
-		is, err := someTrivy(t, version, "").about(t.Context())
+		is, err := fakeTrivy(t, version, "").info(t.Context())
 		got, text := "", is.warning
 		if err != nil {
 			got, text = "down", err.Error()
@@ -76,11 +76,11 @@ func TestAnOldTrivyIsReported(t *testing.T) {
 
 // Before 0.68, a scan fails while another has locked the database (aquasecurity/trivy#9750).
 func TestAnOldTrivyRunsOneScanAtATime(t *testing.T) {
-	y := someTrivy(t, "0.67.0", `case "$*" in *download*) exit;; esac
+	y := fakeTrivy(t, "0.67.0", `case "$*" in *download*) exit;; esac
 		mkdir "$HOME/lock" || exit 1
 		i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done; rmdir "$HOME/lock"
 		for last; do :; done; echo "{\"SchemaVersion\": 2, \"ArtifactName\": \"$last\"}"`)
-	is, err := y.about(t.Context())
+	is, err := y.info(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

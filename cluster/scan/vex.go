@@ -18,21 +18,22 @@ import (
 )
 
 const (
-	// maxVEX bounds a document that is read, in bytes, and maxEffort what it may take to hold it against the findings, in bytes
-	// that are compared. Beyond either it is reported as not read.
-	maxVEX, maxEffort = 1 << 20, 64 << 20
-	// digestEffort is that of looking for one digest in a name.
-	digestEffort = 128
+	// maxVEX limits the size of a VEX document in bytes. maxMatchCost limits the bytes compared when matching it against
+	// the vulnerabilities. A document that exceeds either is reported as unreadable.
+	maxVEX, maxMatchCost = 1 << 20, 64 << 20
+	// digestCost is the cost of searching for one digest in a name.
+	digestCost = 128
 )
 
-// weigh puts a document's statements into latest, where they outweigh what is there: a trusted one outweighs others, and then the
-// latest. The pusher of an image chooses both its findings and its statements, so the product of the two is bounded first.
-func (d *document) weigh(all []statement, byID map[string][]*metav1.Finding, latest map[*metav1.Finding]statement) error {
-	var effort int64
+// mergeStatements records in latest the statement that applies to each vulnerability. Trusted statements take precedence,
+// and then the newest. An image's pusher controls both its vulnerabilities and its statements, so the cost of matching
+// them is checked first.
+func (d *document) mergeStatements(all []statement, byID map[string][]*metav1.Finding, latest map[*metav1.Finding]statement) error {
+	var cost int64
 	for _, s := range all {
-		each := int64(digestEffort + effortOf(s.Products, len(d.subjects)) + effortOf(s.Subcomponents, len(d.subjects)))
+		each := int64(digestCost + matchCost(s.Products, len(d.subjects)) + matchCost(s.Subcomponents, len(d.subjects)))
 		for _, id := range s.Vulnerability {
-			if effort += each * int64(len(byID[strings.ToUpper(id)])); effort > maxEffort {
+			if cost += each * int64(len(byID[strings.ToUpper(id)])); cost > maxMatchCost {
 				return errors.New("it has too many statements and products for the vulnerabilities of this image")
 			}
 		}
@@ -41,7 +42,7 @@ func (d *document) weigh(all []statement, byID map[string][]*metav1.Finding, lat
 		s.from = d
 		for _, id := range s.Vulnerability {
 			for _, f := range byID[strings.ToUpper(id)] {
-				if last, is := latest[f]; s.isAbout(f) && (!is || s.outweighs(last)) {
+				if last, ok := latest[f]; s.appliesTo(f) && (!ok || s.overrides(last)) {
 					latest[f] = statement{Status: s.Status, Justification: s.Justification, Timestamp: s.Timestamp, from: d}
 				}
 			}
@@ -53,22 +54,23 @@ func (d *document) weigh(all []statement, byID map[string][]*metav1.Finding, lat
 	return nil
 }
 
-func (s statement) outweighs(other statement) bool {
-	if s.from.honoured != other.from.honoured {
-		return s.from.honoured
+func (s statement) overrides(other statement) bool {
+	if s.from.trusted != other.from.trusted {
+		return s.from.trusted
 	}
 	return !s.Timestamp.Before(other.Timestamp.Time)
 }
 
-func effortOf(all []component, subjects int) (effort int) {
+func matchCost(all []component, subjects int) (cost int) {
 	for _, c := range all {
-		effort += (len(c.id)+digestEffort)*max(subjects, 1) + effortOf(c.parts, 1)
+		cost += (len(c.id)+digestCost)*max(subjects, 1) + matchCost(c.parts, 1)
 	}
-	return effort
+	return cost
 }
 
-// body reads a VEX document. The error is fit for a report. A failure that may pass has the job retried.
-func (l *lane) body(ctx context.Context, j workItem, d *document) ([]byte, error) {
+// readDocument returns the content of a VEX document. The error is safe to show in a report. A transient failure
+// schedules a retry.
+func (p *pipeline) readDocument(ctx context.Context, item workItem, d *document) ([]byte, error) {
 	digest, err := meta.ParseDigest(d.layer.Digest.String())
 	switch {
 	case err != nil:
@@ -76,18 +78,18 @@ func (l *lane) body(ctx context.Context, j workItem, d *document) ([]byte, error
 	case d.layer.Size > maxVEX:
 		return nil, fmt.Errorf("it is larger than %d MiB", maxVEX>>20)
 	}
-	body, err := l.blob(ctx, d.repository, digest, maxVEX)
-	if err == nil && body == nil && l.Cache != nil {
-		fetching, cancel := context.WithTimeout(ctx, callTime)
+	body, err := p.readBlob(ctx, d.repository, digest, maxVEX)
+	if err == nil && body == nil && p.Cache != nil {
+		fetching, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		if err = l.Cache.FetchLayers(fetching, d.repository, meta.Digest(d.GetManifest())); err == nil {
-			body, err = l.blob(ctx, d.repository, digest, maxVEX)
+		if err = p.Cache.FetchLayers(fetching, d.repository, meta.Digest(d.GetManifest())); err == nil {
+			body, err = p.readBlob(ctx, d.repository, digest, maxVEX)
 		}
 	}
 	switch {
-	case err != nil: // it may name the store, which is not for all who read reports
-		l.Log.Warn("failed to read the layer of a VEX document; retrying", "repository", d.repository, "digest", digest.String(), "error", err)
-		l.queue.Schedule(j, time.Now().Add(firstRetry))
+	case err != nil: // the error may name the store, which readers of reports must not see
+		p.Log.Warn("failed to read the layer of a VEX document; retrying", "repository", d.repository, "digest", digest.String(), "error", err)
+		p.queue.Schedule(item, time.Now().Add(retryDelay))
 		return nil, errors.New("the registry could not read its layer")
 	case body == nil:
 		return nil, fmt.Errorf("its layer is not in the repository, or is larger than %d MiB", maxVEX>>20)
@@ -95,19 +97,19 @@ func (l *lane) body(ctx context.Context, j workItem, d *document) ([]byte, error
 	return body, nil
 }
 
-// blob answers nil for one that is absent or has more than limit bytes.
-func (l *lane) blob(ctx context.Context, repository string, digest meta.Digest, limit int64) (body []byte, err error) {
+// readBlob returns a blob's content, or nil if the blob is missing or larger than limit bytes.
+func (p *pipeline) readBlob(ctx context.Context, repository string, digest meta.Digest, limit int64) (body []byte, err error) {
 	var blob *metav1.Blob
-	err = l.view(ctx, func(v *meta.View) (err error) {
+	err = p.view(ctx, func(v *meta.View) (err error) {
 		blob, err = v.Blob(repository, digest)
 		return err
 	})
 	if err != nil || blob.GetSize() > limit {
-		return nil, unlessGone(err)
+		return nil, ignoreNotFound(err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	in, err := l.Open(ctx, blob, 0)
+	in, err := p.Open(ctx, blob, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -121,9 +123,9 @@ func (l *lane) blob(ctx context.Context, repository string, digest meta.Digest, 
 	return body, nil
 }
 
-// statement is one of https://github.com/openvex/spec, version 0.0.1 or 0.2.0.
+// statement is an OpenVEX statement (https://github.com/openvex/spec), version 0.0.1 or 0.2.0.
 type statement struct {
-	Vulnerability         names
+	Vulnerability         vulnerabilityNames
 	Products              []component
 	Subcomponents         []component // before 0.2.0
 	Status, Justification string
@@ -131,12 +133,12 @@ type statement struct {
 	from                  *document
 }
 
-func (s statement) whole() bool { return len(s.Vulnerability) > 0 }
+func (s statement) isValid() bool { return len(s.Vulnerability) > 0 }
 
-// names are a vulnerability's own and its aliases.
-type names []string
+// vulnerabilityNames holds a vulnerability's name and its aliases.
+type vulnerabilityNames []string
 
-func (n *names) UnmarshalJSON(raw []byte) error {
+func (n *vulnerabilityNames) UnmarshalJSON(raw []byte) error {
 	var v struct {
 		Name    string
 		Aliases []string
@@ -152,7 +154,7 @@ func (n *names) UnmarshalJSON(raw []byte) error {
 	return nil
 }
 
-// component is a product or a part of one.
+// component is an OpenVEX product or subcomponent.
 type component struct {
 	id    string
 	parts []component
@@ -184,8 +186,9 @@ func (c *component) UnmarshalJSON(raw []byte) error {
 	return err
 }
 
-// says is empty for a statement that takes nothing back. It has only the specification's words.
-func (s statement) says() string {
+// suppression returns the status and justification of a statement that suppresses a vulnerability, and "" for other
+// statements. The result contains only values that the specification defines.
+func (s statement) suppression() string {
 	known := []string{
 		"component_not_present", "vulnerable_code_not_present", "vulnerable_code_not_in_execute_path",
 		"vulnerable_code_cannot_be_controlled_by_adversary", "inline_mitigations_already_exist",
@@ -199,9 +202,9 @@ func (s statement) says() string {
 	return ""
 }
 
-// isAbout says whether a statement means the package of a finding in the image that it is attached to. One without products
-// means that image.
-func (s statement) isAbout(f *metav1.Finding) bool {
+// appliesTo reports whether a statement covers the vulnerable package in the image that it is attached to. A statement
+// without products refers to that image.
+func (s statement) appliesTo(f *metav1.Finding) bool {
 	among := func(parts []component) bool {
 		return len(parts) == 0 || slices.ContainsFunc(parts, func(c component) bool { return c.isPackage(f) })
 	}
@@ -210,17 +213,18 @@ func (s statement) isAbout(f *metav1.Finding) bool {
 	}))
 }
 
-// isImage is true of a name of an image without a digest, and of any name with one of these.
+// isImage reports whether the component is an image name without a digest, or any name that contains one of the subjects.
 func (c component) isImage(subjects []meta.Digest) bool {
-	id, _ := url.PathUnescape(c.id) // what cannot be read names nothing
+	id, _ := url.PathUnescape(c.id) // a malformed name matches nothing
 	if strings.Contains(id, "sha256:") || strings.Contains(id, "sha512:") {
 		return slices.ContainsFunc(subjects, func(d meta.Digest) bool { return strings.Contains(id, d.String()) })
 	}
 	return strings.HasPrefix(id, "pkg:oci/") || strings.HasPrefix(id, "pkg:docker/")
 }
 
-// isPackage reads a package URL: pkg:TYPE/NAMESPACE/NAME@VERSION?QUALIFIERS#PATH. Scanners leave out the namespace of a
-// system's packages, and join that of Maven's with a colon.
+// isPackage reports whether the component is the vulnerable package. It parses a package URL:
+// pkg:TYPE/NAMESPACE/NAME@VERSION?QUALIFIERS#PATH. Scanners omit the namespace of operating system packages, and join a
+// Maven namespace with a colon.
 func (c component) isPackage(f *metav1.Finding) bool {
 	rest, ok := strings.CutPrefix(c.id, "pkg:")
 	rest, _, _ = strings.Cut(strings.ReplaceAll(rest, "#", "?"), "?")
@@ -232,33 +236,33 @@ func (c component) isPackage(f *metav1.Finding) bool {
 	if slices.Contains([]string{"deb", "rpm", "apk", "alpm"}, kind) {
 		path = path[strings.LastIndexByte(path, '/')+1:]
 	}
-	path, _ = url.PathUnescape(path) // as above
-	installed, unreadable := url.PathUnescape(version)
-	return ok && unreadable == nil && path != "" && strings.EqualFold(path, strings.ReplaceAll(f.GetPackage(), ":", "/")) &&
+	path, _ = url.PathUnescape(path) // a malformed name matches nothing
+	installed, versionErr := url.PathUnescape(version)
+	return ok && versionErr == nil && path != "" && strings.EqualFold(path, strings.ReplaceAll(f.GetPackage(), ":", "/")) &&
 		(version == "" || strings.TrimPrefix(installed, "v") == strings.TrimPrefix(f.GetVersion(), "v"))
 }
 
-// vouched has jobs by the manifests of their VEX documents. Beyond its bound a deletion is noticed by the next sweep. Safe for
-// concurrent use.
-type vouched struct {
-	mu   sync.Mutex // guards jobs
-	jobs map[meta.Digest][]workItem
+// vexIndex maps the manifest of a VEX document to the items that it applies to. If the index is full, the next sweep
+// notices a deletion instead. It is safe for concurrent use.
+type vexIndex struct {
+	mu    sync.Mutex // guards items
+	items map[meta.Digest][]workItem
 }
 
-func (v *vouched) add(manifest meta.Digest, j workItem) {
+func (v *vexIndex) add(manifest meta.Digest, item workItem) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.jobs == nil {
-		v.jobs = map[meta.Digest][]workItem{}
+	if v.items == nil {
+		v.items = map[meta.Digest][]workItem{}
 	}
-	if jobs := v.jobs[manifest]; len(v.jobs) < maxQueue && len(jobs) < maxAround && !slices.Contains(jobs, j) {
-		v.jobs[manifest] = append(jobs, j)
+	if items := v.items[manifest]; len(v.items) < maxQueue && len(items) < maxRepositories && !slices.Contains(items, item) {
+		v.items[manifest] = append(items, item)
 	}
 }
 
-func (v *vouched) take(manifest meta.Digest) []workItem {
+func (v *vexIndex) take(manifest meta.Digest) []workItem {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	defer delete(v.jobs, manifest)
-	return v.jobs[manifest]
+	defer delete(v.items, manifest)
+	return v.items[manifest]
 }

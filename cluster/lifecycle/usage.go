@@ -1,0 +1,39 @@
+package lifecycle
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// measureInterval is how often Measure checks whether a day has ended.
+const measureInterval = time.Minute
+
+// Measure records each project's storage usage at the end of every UTC day, until ctx is done.
+func (k Keeper) Measure(ctx context.Context) error {
+	for pace.Wait(ctx, measureInterval) {
+		if err := k.measure(ctx, meta.DayOf(k.Now().UnixNano())-1); err != nil && ctx.Err() == nil {
+			return fmt.Errorf("record the storage usage of projects: %w", err)
+		}
+	}
+	return nil
+}
+
+func (k Keeper) measure(ctx context.Context, day int64) error {
+	var due bool
+	err := k.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+		due, err = v.Days().Due(day)
+		return err
+	})
+	for throttle := pace.Rest(ctx); due && err == nil; {
+		var result *metav1.Result
+		result, err = k.propose(ctx, "usage", &metav1.Command{Kind: &metav1.Command_MeasureDay{MeasureDay: &metav1.MeasureDay{Number: day}}})
+		due, err = result.GetCount().GetMore(), cmp.Or(err, throttle())
+	}
+	return err
+}

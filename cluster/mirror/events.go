@@ -1,0 +1,65 @@
+package mirror
+
+import (
+	"cmp"
+
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// feedPages limits the pages of events that one view reads for a mirror.
+const feedPages = 10
+
+// eventFeed reads the events of one mirror.
+type eventFeed struct {
+	// cursor is the start position, and afterwards the position of the last event read.
+	cursor meta.EventCursor
+	// read counts all events read, relevant or not. more reports that further events follow.
+	read int
+	more bool
+	// trimmed reports that unread events up to trimmedThrough were trimmed. Reading continues after them.
+	trimmed        bool
+	trimmedThrough meta.EventCursor
+}
+
+// each calls fn with each event that concerns the mirror and its task, until fn returns false.
+func (f *eventFeed) each(v *meta.View, row *metav1.Mirror, fn func(meta.EventItem, *metav1.MirrorTask) bool) error {
+	gap, err := job.SkipTrimmed(v, &f.cursor)
+	if err != nil {
+		return err
+	}
+	if f.trimmed = gap != nil; f.trimmed {
+		f.trimmedThrough = gap.Through
+	}
+	f.more, err = job.ReadEvents(v, &f.cursor, pageSize, feedPages, func(e meta.EventItem) bool {
+		if task := taskOf(v, row, e.Event); task != nil && !fn(e, task) {
+			return false
+		}
+		f.read++
+		return true
+	})
+	return err
+}
+
+// taskOf returns the task for an event, or nil if the event does not concern the mirror.
+func taskOf(v *meta.View, row *metav1.Mirror, e *metav1.Event) *metav1.MirrorTask {
+	rule, task := row.GetRule(), &metav1.MirrorTask{Repository: e.GetRepository(), Reference: e.GetTag()}
+	switch action := e.GetAction(); {
+	case action != metav1.Action_ACTION_PIN && meta.ContentAction(action) == "" || !v.Mirrors().Takes(row, e.GetRepository()):
+	case action == metav1.Action_ACTION_PIN && copiesPinned(rule):
+		task.Reference = meta.Digest(e.GetAfter()).String()
+		return task
+	case action == metav1.Action_ACTION_PUT_TAG && concerns(rule, e.GetTag()):
+		return task
+	case action == metav1.Action_ACTION_PUSH_MANIFEST:
+		m, _ := v.Manifest(e.GetRepository(), meta.Digest(e.GetAfter())) // a deleted manifest is not copied
+		if task.Reference = meta.Digest(m.GetSubject()).String(); task.GetReference() != "" {
+			return task
+		}
+	case rule.GetDeletes() && meta.AskedFor(e) && selects(rule, e.GetTag()) && meta.SubjectOfTag(e.GetTag()) == "":
+		task.Deletion, task.Deleted = cmp.Or(e.GetProvenance(), &metav1.Provenance{Time: e.GetWallTime()}), e.GetBefore()
+		return task
+	}
+	return nil
+}

@@ -1,0 +1,151 @@
+package mirror
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/cluster/transfer"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// copyTarget adapts the target side for transfer.Copier. The copier writes only cosign's tags, and copyTarget applies the
+// rule's overwrite policy to them.
+type copyTarget struct {
+	side
+	p *pair
+}
+
+// routeTo returns the route of a repository, given its name at the target.
+func (t copyTarget) routeTo(repository string) route {
+	if !t.p.rule.GetPull() {
+		repository, _ = renameOf(t.p.rule).Reverse().Apply(repository)
+	}
+	return t.p.route(repository)
+}
+
+// deniedMeansAbsent reports whether a denied lookup at the remote should be treated as "not found", so that the following
+// write decides. Artifactory responds with 403 for missing content, and Quay with 401 until the first upload has created
+// the repository.
+func (p *pair) deniedMeansAbsent(err error) bool {
+	return errors.Is(err, remote.ErrDenied) && !p.rule.GetPull() && p.local.snapshot == nil
+}
+
+// lookup looks up a reference that will be written if it is absent. A rule that never overwrites cannot assume that a tag
+// is absent.
+func (t copyTarget) lookup(ctx context.Context, repository, reference string) (tagValue, error) {
+	v, err := t.side.lookup(ctx, repository, reference)
+	if _, byDigest := asDigest(reference); t.p.deniedMeansAbsent(err) && (byDigest || t.p.rule.GetOverwrite() != metav1.Overwrite_OVERWRITE_NEVER) {
+		return tagValue{}, nil
+	}
+	return v, err
+}
+
+// HasBlob implements transfer.Target.
+func (t copyTarget) HasBlob(ctx context.Context, repository string, d meta.Digest) (bool, error) {
+	has, err := t.side.HasBlob(ctx, repository, d)
+	if t.p.deniedMeansAbsent(err) {
+		return false, nil
+	}
+	return has, err
+}
+
+// Manifest implements transfer.Target. It only checks that a remote has the manifest and reads the content locally,
+// because Docker Hub counts every manifest download.
+func (t copyTarget) Manifest(ctx context.Context, repository string, d meta.Digest) (transfer.Manifest, error) {
+	if t.p.rule.GetPull() {
+		return t.side.Manifest(ctx, repository, d)
+	}
+	m, err := t.p.local.Manifest(ctx, t.routeTo(repository).local, d)
+	if err != nil {
+		return m, err
+	}
+	has, err := t.lookup(ctx, repository, d.String())
+	listed := has.digest != ""
+	// If the remote lists referrers in a fallback tag, a copy may have been interrupted between the manifest and the tag.
+	if subject := outlineOf(m).subject(); listed && subject != "" {
+		var referrers []meta.Digest
+		referrers, err = t.Referrers(ctx, repository, subject)
+		listed = slices.Contains(referrers, d)
+	}
+	if err == nil && !listed {
+		err = remote.ErrNotFound
+	}
+	return m, err
+}
+
+// Resolve implements transfer.Target. It returns transfer.ErrDiffers for a tag that must not be overwritten.
+func (t copyTarget) Resolve(ctx context.Context, repository, tag string) (meta.Digest, error) {
+	r := t.routeTo(repository)
+	to, err := t.lookup(ctx, r.to, tag)
+	if to.digest == "" {
+		return "", err
+	}
+	from, err := t.p.source.lookup(ctx, r.from, tag)
+	if err != nil || from.digest == to.digest {
+		return to.digest, err
+	}
+	ours, err := t.p.source.Manifest(ctx, r.from, from.digest)
+	if err != nil {
+		return "", err
+	}
+	theirs, err := t.side.Manifest(ctx, r.to, to.digest)
+	if err != nil {
+		return "", err
+	}
+	// Cosign rewrites the whole list for each signature. A superset overwrites nothing, and a subset is merely outdated.
+	adds, lacks := outlineOf(ours).contains(outlineOf(theirs)), outlineOf(theirs).contains(outlineOf(ours))
+	if adds && !lacks || adds == lacks && t.p.replaces(r, from, to) {
+		return to.digest, nil
+	}
+	return "", fmt.Errorf("%w, and the rule does not overwrite it", transfer.ErrDiffers)
+}
+
+// PutManifest implements transfer.Target.
+func (t copyTarget) PutManifest(ctx context.Context, repository string, m transfer.Manifest, tag transfer.Tag) error {
+	if tag.Name == "" {
+		return t.side.PutManifest(ctx, repository, m, tag)
+	}
+	r := t.routeTo(repository)
+	from, err := t.p.source.lookup(ctx, r.from, tag.Name)
+	if err != nil {
+		return err
+	}
+	to, err := t.lookup(ctx, r.to, tag.Name)
+	switch {
+	case err != nil, to.digest == m.Digest:
+		return err
+	case to.digest != tag.Was:
+		return errMoved
+	}
+	return t.setTag(ctx, r.to, tag.Name, m, to, t.p.targetProvenance(r, from), from.pushed)
+}
+
+// outline holds the fields of a manifest that this package reads.
+type outline struct {
+	Subject struct{ Digest string }
+	Layers  []any
+}
+
+func outlineOf(m transfer.Manifest) (o outline) {
+	_ = json.Unmarshal(m.Body, &o) // the copier validates manifests
+	return o
+}
+
+func (o outline) subject() meta.Digest {
+	d, _ := asDigest(o.Subject.Digest)
+	return d
+}
+
+// contains reports whether o has every layer of part, including the annotations, in which cosign stores the signature.
+func (o outline) contains(part outline) bool {
+	has := make(map[string]bool, len(o.Layers))
+	for _, layer := range o.Layers {
+		has[fmt.Sprintf("%#v", layer)] = true // fmt sorts map keys
+	}
+	return !slices.ContainsFunc(part.Layers, func(layer any) bool { return !has[fmt.Sprintf("%#v", layer)] })
+}

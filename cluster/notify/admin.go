@@ -1,0 +1,216 @@
+package notify
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/cluster/egress"
+	"github.com/pontoon-registry/pontoon/cluster/payload"
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// Advice reports a lag of at least lagThreshold, and lists up to maxAdvice webhooks individually.
+	lagThreshold, maxAdvice = 30 * time.Second, 10
+	stateActive             = "active"
+)
+
+func webhookError(kind metav1.Kind, format string, args ...any) error {
+	return meta.Refuse(kind, metav1.Noun_NOUN_WEBHOOK, format, args...)
+}
+
+// Prepare validates a request and returns the webhook's row with the target encrypted, or a KIND_INVALID error. The name
+// and the repository pattern are validated later, by the state machine.
+func (n *Notifier) Prepare(ctx context.Context, req *adminv1.CreateWebhookRequest) (row *metav1.Webhook, err error) {
+	row = &metav1.Webhook{Name: req.GetName(), Repositories: req.GetRepositories(), Format: cmp.Or(req.GetFormat(), payload.CloudEvents)}
+	if row.Actions, err = expandActions(row.GetFormat(), req.GetActions()); err != nil {
+		return nil, err
+	}
+	t, err := n.parseTarget(ctx, req.GetTarget())
+	if err != nil {
+		return nil, webhookError(metav1.Kind_KIND_INVALID, "receiver: %v", err)
+	}
+	plain, err := json.Marshal(t)
+	if err == nil {
+		row.Sealed, err = n.cfg.Keys.Seal(sealPurpose(row), plain)
+	}
+	return row, err
+}
+
+func (n *Notifier) parseTarget(ctx context.Context, given *adminv1.WebhookTarget) (target, error) {
+	t := target{URL: given.GetUrl(), Secret: given.GetSecret(), Headers: http.Header{}}
+	for _, line := range given.GetHeaders() {
+		name, value, _ := strings.Cut(line, ":")
+		if value = strings.TrimSpace(value); value == "" {
+			return t, errHeader
+		}
+		// net/http would drop these headers. Host is not supported, because it would expose other sites behind an address
+		// that the egress filter allows.
+		if canonical := http.CanonicalHeaderKey(name); slices.Contains([]string{"Host", "Content-Length", "Transfer-Encoding", "Trailer"}, canonical) {
+			return t, fmt.Errorf("the header %s is set automatically: remove it", canonical)
+		}
+		t.Headers.Add(name, value)
+	}
+	u, err := url.Parse(t.URL)
+	if err := cmp.Or(CheckTarget(t.URL, t.Headers), err); err != nil {
+		return t, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
+	defer cancel()
+	if _, err := n.cfg.Dialer.Addresses(ctx, u.Hostname()); errors.Is(err, egress.ErrForbidden) { // other errors are ignored: the name may resolve later
+		return t, err
+	}
+	return t, nil
+}
+
+// expandActions validates action names and expands a noun such as "tag" to its changes. Pulls are frequent and must be
+// listed explicitly.
+func expandActions(format string, names []string) (actions []string, err error) {
+	if !payload.Tells(format, "tag.push") {
+		return nil, webhookError(metav1.Kind_KIND_INVALID, "format: got %.80q, expected cloudevents, distribution or harbor", format)
+	}
+	if len(names) == 0 {
+		return []string{"tag.push"}, nil
+	}
+	known := slices.DeleteFunc(append(meta.ContentActions(), "blob.pull", "manifest.pull"), func(a string) bool { return !payload.Tells(format, a) })
+	for _, name := range names {
+		before := len(actions)
+		for _, a := range known {
+			if a == name || strings.HasPrefix(a, name+".") && a != name+".pull" {
+				actions = append(actions, a)
+			}
+		}
+		if len(actions) == before {
+			return nil, webhookError(metav1.Kind_KIND_INVALID, "action: got %.80q, but the format %s supports only %s", name, format, strings.Join(known, ", "))
+		}
+	}
+	slices.Sort(actions)
+	return slices.Compact(actions), nil
+}
+
+// Test sends a test message, which refers to no image. It fails if the webhook may not send or another test of it is in
+// progress.
+func (n *Notifier) Test(ctx context.Context, row *metav1.Webhook) (*adminv1.TestWebhookResponse, error) {
+	if _, busy := n.testing.LoadOrStore(row.GetName(), true); busy {
+		return nil, webhookError(metav1.Kind_KIND_CONFLICT, "webhook %s: another test is in progress: wait until it finishes", row.GetName())
+	}
+	defer n.testing.Delete(row.GetName())
+	var h *hook
+	var m payload.Message
+	err := n.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+		if h, err = n.open(v, row); err != nil {
+			return webhookError(metav1.Kind_KIND_PRECONDITION, "webhook %s: %v", row.GetName(), err)
+		}
+		m = n.message(v, h, testNotice())
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	o := n.send(ctx, h, m)
+	return &adminv1.TestWebhookResponse{Accepted: o.accepted, Outcome: o.summary}, nil
+}
+
+// Describe returns a webhook's status, based on the progress that the leader last stored.
+func (n *Notifier) Describe(v *meta.View, row *metav1.Webhook) *adminv1.Webhook {
+	p := row.GetProgress()
+	w := &adminv1.Webhook{
+		Name: row.GetName(), Repositories: row.GetRepositories(), Actions: row.GetActions(), Format: row.GetFormat(), State: stateActive,
+		Maker: row.GetMaker().GetSubject(), Created: timestamppb.New(time.Unix(0, row.GetCreated().GetWallTime())), SetAside: row.GetSetAside(),
+	}
+	if h, err := n.resolveTarget(row); err == nil {
+		if u, err := url.Parse(h.URL); err == nil {
+			w.Receiver = u.Scheme + "://" + u.Host
+		}
+	}
+	_, rightsErr := n.rights(v, row)
+	switch {
+	case errors.Is(rightsErr, errPaused):
+		w.State, w.Reason = "paused", rightsErr.Error()
+	case rightsErr != nil:
+		w.State, w.Reason = "stopped", rightsErr.Error()
+	case p.GetHindrance() != "":
+		w.State, w.Reason = "failing", "on the leader: "+p.GetHindrance()
+	case p.GetFailure() != "":
+		if w.State, w.Reason = "failing", p.GetFailure(); row.GetSetAside() >= meta.MaxSetAside {
+			w.Reason += ", and no more events can be dead-lettered"
+		}
+	}
+	if rightsErr == nil && p.GetWaiting() != 0 {
+		w.Lag = durationpb.New(max(time.Since(time.Unix(0, p.GetWaiting())), 0))
+	}
+	if p.GetDelivered() != 0 {
+		w.Delivered = timestamppb.New(time.Unix(0, p.GetDelivered()))
+	}
+	return w
+}
+
+// Advice returns a message for each webhook that needs the operator's attention. Beyond ten, it summarizes the rest.
+func (n *Notifier) Advice(v *meta.View) (out []string, err error) {
+	if err := v.Webhooks().Possible(); err != nil && len(n.cfg.Endpoints) > 0 {
+		return []string{"notifications are not sent yet: " + err.Error()}, nil
+	}
+	rows, err := v.Webhooks().All()
+	for _, row := range rows {
+		var parts []string
+		w := n.Describe(v, row)
+		if lag := w.GetLag().AsDuration(); lag >= lagThreshold {
+			parts = append(parts, fmt.Sprintf("is %v behind", lag.Round(time.Second)))
+		}
+		if w.GetSetAside() > 0 {
+			parts = append(parts, fmt.Sprintf("has dead-lettered events (%d): see `pontoon webhook show %s`", w.GetSetAside(), w.GetName()))
+		}
+		if w.GetState() != stateActive {
+			parts = append(parts, "is "+w.GetState()+": "+w.GetReason())
+		}
+		if len(parts) > 0 {
+			out = append(out, "webhook "+w.GetName()+" "+strings.Join(parts, "; it "))
+		}
+	}
+	if more := len(out) - maxAdvice; more > 0 {
+		out = append(out[:maxAdvice], fmt.Sprintf("more webhooks need attention (%d): see `pontoon webhook list`", more))
+	}
+	return out, err
+}
+
+// Figures holds the statistics that are exported as metrics.
+type Figures = struct {
+	// Lag is the longest delivery lag. SetAside counts dead-lettered events, and Halted stopped or paused webhooks. All
+	// three are zero except on the leader.
+	Lag              time.Duration
+	SetAside, Halted int
+	// Delivered and Failed count this node's requests. Dropped counts the pull events that it did not deliver.
+	Delivered, Failed, Dropped uint64
+}
+
+// Figures returns the current statistics, from the local state.
+func (n *Notifier) Figures() Figures {
+	f := Figures{Delivered: n.delivered.Load(), Failed: n.failed.Load(), Dropped: n.dropped.Load()}
+	if !n.leading.Load() {
+		return f
+	}
+	_ = n.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { // health checks report errors
+		rows, err := v.Webhooks().All()
+		for _, row := range rows {
+			w := n.Describe(v, row)
+			if f.Lag, f.SetAside = max(f.Lag, w.GetLag().AsDuration()), f.SetAside+int(w.GetSetAside()); w.GetState() == "stopped" || w.GetState() == "paused" {
+				f.Halted++
+			}
+		}
+		return err
+	})
+	return f
+}

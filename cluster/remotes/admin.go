@@ -1,0 +1,207 @@
+package remotes
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// checkTimeout limits Check. It is shorter than the timeout of the CLI.
+	checkTimeout = 20 * time.Second
+	// maxAdvice is the number of remotes that Advice lists individually.
+	maxAdvice = 10
+	maxUser   = 255
+)
+
+// Prepare returns a copy of current with the settings applied and the password encrypted, or a KIND_INVALID error. The
+// name is validated later, by the state machine.
+func (r *Remotes) Prepare(ctx context.Context, current *metav1.Remote, s *adminv1.RemoteSettings) (*metav1.Remote, error) {
+	row := proto.CloneOf(current)
+	if s == nil {
+		s = &adminv1.RemoteSettings{}
+	}
+	setIfGiven(&row.Url, s.Url)
+	setIfGiven(&row.User, s.User)
+	setIfGiven(&row.Ca, s.Ca)
+	setIfGiven(&row.RequestsPerSecond, s.RequestsPerSecond)
+	setIfGiven(&row.BytesPerSecond, s.BytesPerSecond)
+	setIfGiven(&row.Shared, s.Shared)
+	err := r.normalize(ctx, row)
+	switch {
+	case err != nil:
+	case s.Password == nil && len(current.GetSealed()) > 0 && sealPurpose(row) != sealPurpose(current):
+		err = errors.New("the stored password is not reused for a different URL or user: give one with --password-file, or use --anonymous")
+	case s.GetPassword() != "":
+		row.Sealed, err = r.cfg.Keys.Seal(sealPurpose(row), []byte(s.GetPassword()))
+	case s.Password != nil:
+		row.Sealed = nil
+	}
+	if err == nil && (row.GetUser() == "") != (len(row.GetSealed()) == 0) {
+		err = errors.New("credentials require both --user and --password-file")
+	}
+	if err != nil {
+		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_REMOTE, "remote %s: %v", current.GetName(), err)
+	}
+	return row, nil
+}
+
+func setIfGiven[T any](into, given *T) {
+	if given != nil {
+		*into = *given
+	}
+}
+
+// normalize validates and normalizes the settings of a remote, except its password.
+func (r *Remotes) normalize(ctx context.Context, row *metav1.Remote) error {
+	u, err := remote.ParseURL(row.GetUrl())
+	if err := cmp.Or(err, limitsOf(row).Validate()); err != nil {
+		return err
+	}
+	row.Url = u.String()
+	if strings.HasPrefix(row.GetUser(), "robot:") || strings.HasPrefix(row.GetUser(), "user:") {
+		return errors.New("user: robots and users log in to Pontoon by name alone: remove the prefix and the colon")
+	}
+	if len(row.GetUser()) > maxUser || strings.ContainsFunc(row.GetUser(), func(c rune) bool { return c == ':' || !unicode.IsPrint(c) }) {
+		return fmt.Errorf("user: expected up to %d bytes without a colon or a control character; give the password with --password-file", maxUser)
+	}
+	if row.Ca, err = extractCertificates(row.GetCa()); err != nil {
+		return err
+	}
+	return r.checkEgress(ctx, u.Hostname())
+}
+
+// extractCertificates returns only the certificates of a PEM file, so that a private key is never stored by accident.
+func extractCertificates(text string) (string, error) {
+	all, damaged := pemfile.Certificates([]byte(text))
+	if damaged > 0 {
+		return "", fmt.Errorf("CA file: %d of %d certificates are truncated or damaged: copy the file again", damaged, damaged+len(all))
+	}
+	var kept []byte
+	for _, c := range all {
+		kept = append(kept, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
+	}
+	if text != "" && kept == nil {
+		return "", errors.New("the CA file has no -----BEGIN CERTIFICATE-----: expected PEM certificates")
+	}
+	return string(kept), nil
+}
+
+// Check tests a remote by logging in. If image (REPOSITORY[:TAG]) is not empty, it also looks up that image.
+func (r *Remotes) Check(ctx context.Context, row *metav1.Remote, image string) *adminv1.CheckRemoteResponse {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	c, err := r.newClient(row, uncachedTokens{r.accountOf(row)})
+	if err != nil {
+		return &adminv1.CheckRemoteResponse{Problem: err.Error()}
+	}
+	defer c.transport.CloseIdleConnections()
+	out := &adminv1.CheckRemoteResponse{}
+	if out.Digest, err = probe(ctx, c.Client, image); err != nil {
+		out.Problem = explain(row, err)
+	}
+	if b := c.Budget(); b.Limit > 0 {
+		out.PullLimit, out.PullsRemaining, out.PullWindow = b.Limit, b.Remaining, durationpb.New(b.Window)
+	}
+	return out
+}
+
+// uncachedTokens uses an account's rate limit budget but bypasses its token cache, because a cached token would hide a
+// wrong password.
+type uncachedTokens struct{ remote.Shared }
+
+func (uncachedTokens) Token(context.Context, string, string) (remote.Token, error) {
+	return remote.Token{}, nil
+}
+func (uncachedTokens) Offer(context.Context, string, remote.Token) {}
+
+func probe(ctx context.Context, c *remote.Client, image string) (digest string, err error) {
+	if image == "" {
+		return "", c.Ping(ctx)
+	}
+	repository, ref, byDigest := strings.Cut(image, "@")
+	if !byDigest {
+		repository, ref, _ = strings.Cut(image, ":")
+	}
+	d, err := c.HeadManifest(ctx, repository, cmp.Or(ref, "latest"))
+	return d.Digest.String(), err
+}
+
+// explain returns the error text with a suggested fix.
+func explain(row *metav1.Remote, err error) string {
+	_, unknownCA := errors.AsType[x509.UnknownAuthorityError](err)
+	record, notTLS := errors.AsType[tls.RecordHeaderError](err)
+	switch {
+	case notTLS && string(record.RecordHeader[:]) == "HTTP/":
+		return fmt.Sprintf("the registry uses plain HTTP: if that is intended, run `pontoon remote update %s --url http://%s`",
+			row.GetName(), strings.TrimPrefix(row.GetUrl(), "https://"))
+	case errors.Is(err, context.DeadlineExceeded):
+		return fmt.Sprintf("no response within %v", checkTimeout)
+	case unknownCA:
+		return fmt.Sprintf("%v; set its CA with `pontoon remote update %s --ca-file FILE`", err, row.GetName())
+	case errors.Is(err, remote.ErrDenied) && row.GetUser() != "":
+		return fmt.Sprintf("%v; the credentials of %s are wrong or lack permission: change the password with `pontoon remote update %s --password-file FILE`", err, row.GetUser(), row.GetName())
+	case errors.Is(err, remote.ErrDenied):
+		return fmt.Sprintf("%v; set credentials with `pontoon remote update %s --user USER --password-file FILE`", err, row.GetName())
+	}
+	return err.Error()
+}
+
+// Problem returns the reason why this node cannot use a remote, or "" if it can.
+func (r *Remotes) Problem(row *metav1.Remote) string {
+	if _, err := r.password(row); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+func (r *Remotes) problems(v *meta.View) (out []string) {
+	rows, _ := v.Remotes() // the node's health checks report an unreadable state
+	for _, row := range rows {
+		if problem := r.Problem(row); problem != "" {
+			out = append(out, problem)
+		}
+	}
+	return out
+}
+
+// Advice returns a message for each remote that needs the operator's attention. Beyond ten, it summarizes the rest.
+func (r *Remotes) Advice(v *meta.View) []string {
+	out := r.problems(v)
+	if more := len(out) - maxAdvice; more > 0 {
+		out = append(out[:maxAdvice], fmt.Sprintf("more remotes need their passwords (%d): see `pontoon remote list`", more))
+	}
+	return out
+}
+
+// Figures holds the statistics that are exported as metrics.
+type Figures = struct {
+	// Locked counts the remotes whose password this node cannot decrypt.
+	Locked int
+	// Logins counts this node's logins that got a response, and Refused its requests that the rate limit budget denied,
+	// since it started.
+	Logins, Refused uint64
+}
+
+// Figures returns the current statistics, from the local state.
+func (r *Remotes) Figures() Figures {
+	f := Figures{Logins: r.accounts.logins.Load(), Refused: r.accounts.refused.Load()}
+	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { f.Locked = len(r.problems(v)); return nil }) // health checks report errors
+	return f
+}
