@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -12,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/transfer"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -63,7 +63,5 @@ func (p *pair) checkOutage(ctx context.Context, err error) error {
 
 // errorText returns the text of an error, truncated for storage.
 func errorText(err error) string {
-	const limit = 600
-	text := err.Error()
-	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
+	return units.Truncate(err.Error(), 600)
 }

@@ -23,7 +23,6 @@ package remotes
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -192,10 +191,7 @@ func (r *Remotes) newTransport(row *metav1.Remote) *http.Transport {
 	t := r.cfg.Dialer.Transport()
 	t.MaxIdleConnsPerHost = idlePerHost
 	if row.GetCa() != "" {
-		roots, err := x509.SystemCertPool()
-		if err != nil { // the system has no root certificates
-			roots = x509.NewCertPool()
-		}
+		roots := pemfile.SystemPool()
 		_ = pemfile.AddTo(roots, []byte(row.GetCa())) // validated when the remote was stored
 		t.TLSClientConfig = &tls.Config{RootCAs: roots}
 	}
