@@ -48,7 +48,9 @@ func plainAnswer(c TLSConfig) []byte {
 
 // tellPlain answers plain HTTP on the connections of l, which are for TLS. It reads no earlier than the handshake does, so Accept
 // waits for nobody, and within the handshake's deadlines.
-func tellPlain(l net.Listener, c TLSConfig) net.Listener { return &plainListener{l, plainAnswer(c)} }
+func tellPlain(l net.Listener, c TLSConfig) net.Listener {
+	return &plainListener{l, plainAnswer(c)}
+}
 
 type plainListener struct {
 	net.Listener
