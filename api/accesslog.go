@@ -11,59 +11,60 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// maxLogged bounds what a client can put into one field of a log line, in bytes.
-const maxLogged = 1024
+// maxLoggedBytes is the maximum length of a client-supplied value in a log line.
+const maxLoggedBytes = 1024
 
-// logRequest writes the access line, under distribution's field names, and the slow line. Health checks are logged at
-// debug level only: balancers ask every second.
+// logRequest writes the access log line, with distribution's field names, and a warning if the request was slow. Health
+// checks are logged at debug level because load balancers send them every second.
 func (s *Server) logRequest(r *http.Request, res *response, total time.Duration) {
-	x, ctx := res.x, r.Context()
+	state, ctx := res.state, r.Context()
 	level := slog.LevelInfo
-	if x.route.handler == metrics.HandlerHealth {
+	if state.route.handler == metrics.HandlerHealth {
 		level = slog.LevelDebug
 	}
 	if !s.cfg.AccessLogOff && s.cfg.Log.Enabled(ctx, level) {
-		line := slog.NewRecord(time.Now(), level, "response completed", 0) // Logger.Log would look up who calls, which no line shows
-		line.AddAttrs(append(requestAttrs(make([]slog.Attr, 0, 12), r, x),
+		line := slog.NewRecord(time.Now(), level, "response completed", 0) // Logger.Log would look up the caller, which is not logged
+		line.AddAttrs(append(requestAttrs(make([]slog.Attr, 0, 12), r, state),
 			slog.Int("http.response.status", res.code()),
 			slog.String("http.response.duration", total.String()),
 			slog.Int64("http.response.written", res.written))...)
-		_ = s.cfg.Log.Handler().Handle(ctx, line) // nowhere to say it
+		_ = s.cfg.Log.Handler().Handle(ctx, line) // a logging error cannot be logged
 	}
-	own := x.own(total)
-	if s.cfg.SlowRequest > 0 && own >= s.cfg.SlowRequest {
-		s.cfg.Metrics.HTTP.SlowRequest(x.route.handler)
-		attrs := append(requestAttrs(nil, r, x),
-			slog.Int("http.response.status", res.code()), slog.String("duration", total.String()), slog.String("own", own.String()))
-		for _, p := range x.timing.snapshot() {
+	serverTime := state.serverTime(total)
+	if s.cfg.SlowRequest > 0 && serverTime >= s.cfg.SlowRequest {
+		s.cfg.Metrics.HTTP.SlowRequest(state.route.handler)
+		attrs := append(requestAttrs(nil, r, state),
+			slog.Int("http.response.status", res.code()), slog.String("duration", total.String()), slog.String("own", serverTime.String()))
+		for _, p := range state.timing.snapshot() {
 			attrs = append(attrs, slog.String("phase."+p.name, p.total.String()))
 		}
 		s.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "slow request", attrs...)
 	}
 }
 
-// requestAttrs appends what every line about a request has.
-func requestAttrs(attrs []slog.Attr, r *http.Request, x *exchange) []slog.Attr {
+// requestAttrs appends the attributes that all log lines about a request share.
+func requestAttrs(attrs []slog.Attr, r *http.Request, state *requestState) []slog.Attr {
 	attrs = append(attrs,
-		slog.String("http.request.id", x.id),
-		slog.String("http.request.method", bounded(r.Method)),
-		slog.String("http.request.uri", bounded(loggedURI(r))),
+		slog.String("http.request.id", state.id),
+		slog.String("http.request.method", truncateForLog(r.Method)),
+		slog.String("http.request.uri", truncateForLog(loggedURI(r))),
 		slog.String("http.request.remoteaddr", r.RemoteAddr),
-		slog.String("http.request.useragent", bounded(r.UserAgent())),
-		slog.String("http.request.host", bounded(r.Host)))
-	if x.route.name != "" {
-		attrs = append(attrs, slog.String("vars.name", bounded(x.route.name)))
+		slog.String("http.request.useragent", truncateForLog(r.UserAgent())),
+		slog.String("http.request.host", truncateForLog(r.Host)))
+	if state.route.name != "" {
+		attrs = append(attrs, slog.String("vars.name", truncateForLog(state.route.name)))
 	}
-	if x.route.reference != "" {
-		attrs = append(attrs, slog.String("vars.reference", bounded(x.route.reference)))
+	if state.route.reference != "" {
+		attrs = append(attrs, slog.String("vars.reference", truncateForLog(state.route.reference)))
 	}
-	if user := x.userName(); user != "" {
+	if user := state.userName(); user != "" {
 		attrs = append(attrs, slog.String("auth.user.name", user))
 	}
 	return attrs
 }
 
-// loggedURI is path and query only: an absolute request URI could carry a password before its host.
+// loggedURI returns the path and the redacted query. It omits the rest because an absolute request URI may contain a
+// password.
 func loggedURI(r *http.Request) string {
 	uri := r.URL.EscapedPath()
 	if q := redact.Query(r.URL.RawQuery); q != "" {
@@ -72,18 +73,19 @@ func loggedURI(r *http.Request) string {
 	return uri
 }
 
-func bounded(s string) string { return units.Shorten(s, maxLogged) }
+func truncateForLog(s string) string { return units.Shorten(s, maxLoggedBytes) }
 
-// connLog takes net/http's own complaints. Handshakes that fail are what scanners and half-open health checks cause.
-type connLog struct{ log *slog.Logger }
+// serverErrorLog forwards net/http's error log to the node's logger. It logs failed handshakes at debug level, because
+// port scanners and TCP health checks cause them all the time.
+type serverErrorLog struct{ log *slog.Logger }
 
-func (c connLog) Write(line []byte) (int, error) {
+func (c serverErrorLog) Write(line []byte) (int, error) {
 	text := strings.TrimSpace(string(line))
 	switch {
 	case strings.Contains(text, "TLS handshake error"), strings.Contains(text, "URL query contains semicolon"):
-		c.log.Debug("connection refused", "cause", bounded(text))
+		c.log.Debug("connection refused", "cause", truncateForLog(text))
 	default:
-		c.log.Warn("http server", "cause", bounded(text))
+		c.log.Warn("http server", "cause", truncateForLog(text))
 	}
 	return len(line), nil
 }

@@ -15,71 +15,74 @@ import (
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
-// caller is who sends a request, or claimed to.
+// caller is the identity of a request's sender. After a failed login, it is the identity that the sender claimed.
 type caller struct {
 	name, method, credential, rule string
 	failed, inSession              bool
 }
 
-// NoteIdentity tells the access log and the audit trail who asks. Like the next two, it does nothing outside a request.
+// NoteIdentity records the authenticated identity of a request for the access log and the audit log. It does nothing if
+// ctx does not belong to a request.
 func NoteIdentity(ctx context.Context, id policy.Identity) {
 	NoteUser(ctx, id.Name)
 	noteCaller(ctx, id, false)
 }
 
-// NoteFailedLogin tells the audit trail as whom somebody tried to log in.
+// NoteFailedLogin records for the audit log which identity a failed login claimed. It does nothing outside a request.
 func NoteFailedLogin(ctx context.Context, id policy.Identity) { noteCaller(ctx, id, true) }
 
-// NoteError tells the audit trail why the request is not served. Only a refusal's words are kept, which the client gets too.
+// NoteError records for the audit log why a request failed. It keeps only a *meta.Error, whose message the client also
+// receives. It does nothing outside a request.
 func NoteError(ctx context.Context, err error) {
-	var refusal *meta.Error
-	if x := exchangeOf(ctx); x != nil && errors.As(err, &refusal) {
-		x.refusal.Store(refusal)
+	var failure *meta.Error
+	if state := requestStateOf(ctx); state != nil && errors.As(err, &failure) {
+		state.failure.Store(failure)
 	}
 }
 
 func noteCaller(ctx context.Context, id policy.Identity, failed bool) {
-	if x := exchangeOf(ctx); x != nil {
-		x.caller.Store(&caller{id.Name, id.Method, cmp.Or(id.Secret, id.Trust), id.Rule, failed, id.Session != ""})
+	if state := requestStateOf(ctx); state != nil {
+		state.caller.Store(&caller{id.Name, id.Method, cmp.Or(id.Secret, id.Trust), id.Rule, failed, id.Session != ""})
 	}
 }
 
-// statusClientClosed is what api/oci answers to a client that has gone.
+// statusClientClosed is the status that api/oci sets if the client has disconnected.
 const statusClientClosed = 499
 
-// audit records a request that has been answered, unless it was a change that was accepted: the ledger has those.
+// audit writes the audit records for a finished request. It skips successful changes, because the metadata store records
+// them.
 func (s *Server) audit(r *http.Request, res *response) {
-	x, status := res.x, res.code()
-	who, refusal := x.caller.Load(), x.refusal.Load()
-	if s.cfg.Audit == nil || who == nil && refusal == nil {
+	state, status := res.state, res.code()
+	sender, failure := state.caller.Load(), state.failure.Load()
+	if s.cfg.Audit == nil || sender == nil && failure == nil {
 		return
 	}
-	if who == nil {
-		who = &caller{}
+	if sender == nil {
+		sender = &caller{}
 	}
-	rule, byRules, reason := who.rule, false, ""
-	if refusal != nil {
-		rule, byRules = meta.RuleOf(refusal)
-		reason = refusal.Message
+	rule, deniedByRule, reason := sender.rule, false, ""
+	if failure != nil {
+		rule, deniedByRule = meta.RuleOf(failure)
+		reason = failure.Message
 	}
-	if byRules && who.method == "" { // all others are known when rules are asked
-		who = &caller{method: policy.Anonymous}
+	if deniedByRule && sender.method == "" { // access rules are evaluated after authentication, so the caller is anonymous
+		sender = &caller{method: policy.Anonymous}
 	}
-	about := func(action, outcome string) *auditv1.Record {
+	newRecord := func(action, outcome string) *auditv1.Record {
 		return &auditv1.Record{
-			Action: action, Outcome: outcome, User: who.name, Method: who.method, Credential: who.credential,
-			Ip: r.RemoteAddr, UserAgent: r.UserAgent(), RequestId: x.id,
+			Action: action, Outcome: outcome, User: sender.name, Method: sender.method, Credential: sender.credential,
+			Ip: r.RemoteAddr, UserAgent: r.UserAgent(), RequestId: state.id,
 		}
 	}
-	// A password can be tried at any route. Tokens and sessions were recorded when they were given out.
-	if scheme, _, _ := strings.Cut(r.Header.Get("Authorization"), " "); who.name != "" && !who.failed && !who.inSession &&
-		(x.route.handler == metrics.HandlerToken || x.route.handler == metrics.HandlerConsole || strings.EqualFold(scheme, "Basic")) {
-		s.cfg.Audit(about("login", "accepted"))
+	// A password can be presented on any route. The login behind a token or session was recorded when that was issued.
+	if scheme, _, _ := strings.Cut(r.Header.Get("Authorization"), " "); sender.name != "" && !sender.failed && !sender.inSession &&
+		(state.route.handler == metrics.HandlerToken || state.route.handler == metrics.HandlerConsole || strings.EqualFold(scheme, "Basic")) {
+		s.cfg.Audit(newRecord("login", "accepted"))
 	}
-	action, outcome := x.route.action(r.Method), "refused"
-	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	action, outcome := state.route.auditAction(r.Method), "refused"
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
 	switch {
-	case who.failed:
+	case sender.failed:
 		action = "login"
 	case action == "", status == statusClientClosed:
 		return
@@ -87,26 +90,27 @@ func (s *Server) audit(r *http.Request, res *response) {
 		if outcome = "accepted"; !strings.HasSuffix(action, ".pull") && action != "manifest.head" {
 			return
 		}
-	case status == http.StatusUnauthorized && !byRules:
-		return // a challenge, with which each client begins
+	case status == http.StatusUnauthorized && !deniedByRule:
+		return // an authentication challenge, which every client receives first
 	case status >= http.StatusInternalServerError:
 		outcome = "failed"
-	case reads && !byRules && status != http.StatusForbidden && status != http.StatusTooManyRequests:
-		return // what is not there
+	case isRead && !deniedByRule && status != http.StatusForbidden && status != http.StatusTooManyRequests:
+		return // a read of something that does not exist
 	}
-	record := about(action, outcome)
+	record := newRecord(action, outcome)
 	record.Status, record.Rule, record.Reason = uint64(status), rule, reason
-	if !who.failed {
-		x.route.describe(record, r, res.Header())
+	if !sender.failed {
+		state.route.fillAuditRecord(record, r, res.Header())
 	}
-	if byRules && record.Tags == nil && refusal.Names[1] != "" { // the tag that kept a digest from being deleted
-		record.Tags = []string{refusal.Names[1]}
+	if deniedByRule && record.Tags == nil && failure.Names[1] != "" { // the tag that prevented the deletion of a digest
+		record.Tags = []string{failure.Names[1]}
 	}
 	s.cfg.Audit(record)
 }
 
-// action is the audit trail's name for a request; empty for one that it does not know, or that api/admin records.
-func (rt route) action(method string) string {
+// auditAction returns the audit action of a request. It returns "" if the request has no action, or if api/admin records
+// it.
+func (rt route) auditAction(method string) string {
 	switch rt.handler {
 	case metrics.HandlerBase, metrics.HandlerToken:
 		return "login"
@@ -147,16 +151,16 @@ func (rt route) byTag() bool {
 	return rt.handler == metrics.HandlerHistory || rt.handler == metrics.HandlerManifest && !strings.Contains(rt.reference, ":")
 }
 
-// describe fills in what a request was about.
-func (rt route) describe(record *auditv1.Record, r *http.Request, answer http.Header) {
+// fillAuditRecord sets the repository, revision, tags and digest that the request refers to.
+func (rt route) fillAuditRecord(record *auditv1.Record, r *http.Request, responseHeader http.Header) {
 	record.Repository = rt.name
-	if revision := answer.Get("Pontoon-Revision"); revision != "" {
+	if revision := responseHeader.Get("Pontoon-Revision"); revision != "" {
 		record.Revision, _ = strconv.ParseUint(revision, 10, 64)
 	}
 	switch {
 	case rt.byTag():
 		if record.Tags = []string{rt.reference}; record.GetOutcome() == "accepted" {
-			record.Digest = answer.Get("Docker-Content-Digest")
+			record.Digest = responseHeader.Get("Docker-Content-Digest")
 		}
 	case rt.handler != metrics.HandlerChunk:
 		record.Digest = rt.reference

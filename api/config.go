@@ -20,126 +20,138 @@ import (
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
-// Config says how a Server listens and what it serves. The zero value of a
-// field means its default.
+// Config configures a Server. The zero value of a field selects its default. Names in parentheses are keys in the
+// configuration file.
 type Config struct {
-	// Addr is host:port of the registry listener. Default 127.0.0.1:5000. Beyond loopback see Exposure.
+	// Addr is the host:port of the registry listener. The default is 127.0.0.1:5000. See [Exposure] for other addresses
+	// than loopback.
 	Addr string
-	// Network is the network of Addr: tcp, tcp4 or tcp6. Default tcp.
+	// Network is the network of Addr: tcp, tcp4 or tcp6. The default is tcp.
 	Network string
-	// Listener replaces Addr when set; Run closes it.
+	// Listener, if set, is used instead of Addr. Run closes it.
 	Listener net.Listener
-	// DebugAddr is host:port of the debug listener (health in detail, metrics, state). Default 127.0.0.1:5001; "none"
-	// switches it off. It has no login: whoever reaches it reads project names and sizes.
+	// DebugAddr is the host:port of the debug listener, which serves detailed health, metrics and state. The default is
+	// 127.0.0.1:5001, and "none" disables the listener. It has no authentication, and it reveals project names and sizes.
 	DebugAddr string
-	// MetricsPath is where the debug listener has metrics besides /metrics (http.debug.prometheus.path); "none": nowhere.
+	// MetricsPath is a second path, besides /metrics, at which the debug listener serves metrics
+	// (http.debug.prometheus.path). The value "none" disables both paths.
 	MetricsPath string
-	// DebugListener replaces DebugAddr when set; Run closes it.
+	// DebugListener, if set, is used instead of DebugAddr. Run closes it.
 	DebugListener net.Listener
-	// OnListen, when set, is called once by Run with the addresses of both listeners (the second nil without
-	// one), before the first request is served.
+	// OnListen, if set, is called once by Run before the first request is served. It receives the addresses of both
+	// listeners. The debug address is nil if that listener is disabled.
 	OnListen func(registry, debug net.Addr)
 
-	// Handler serves /v2 and below. Required.
+	// Handler serves /v2 and the paths below it. It is required.
 	Handler http.Handler
-	// Mounts are further handlers of the registry listener by path prefix, such as "/pontoon.admin.v1.". The longest
-	// prefix wins. Restrict them with AllowFrom: there is no login before them.
+	// Mounts maps path prefixes, such as "/pontoon.admin.v1.", to additional handlers of the registry listener. The
+	// longest prefix wins. The server does not authenticate these requests; [AllowFrom] restricts them by address.
 	Mounts map[string]http.Handler
 
-	// Health answers the health endpoints. Required; NewHealth makes it.
+	// Health provides the results for the health endpoints. It is required; see [NewHealth].
 	Health *Health
-	// Metrics counts. Required; metrics.New makes it.
+	// Metrics records the server's metrics and is served by the debug listener. It is required.
 	Metrics *metrics.Registry
-	// Log takes access lines, slow requests, panics and reloads. Default: discarded.
+	// Log receives the access log and messages about slow requests, panics and TLS reloads. By default they are
+	// discarded.
 	Log *slog.Logger
-	// AccessLogOff silences the line for each request (log.accesslog.disabled).
+	// AccessLogOff disables the log line for each request (log.accesslog.disabled).
 	AccessLogOff bool
-	// Audit takes the records of pulls, logins and refusals. May be nil; must not block.
+	// Audit, if set, receives the audit records of pulls, logins and rejected requests. It must not block.
 	Audit func(*auditv1.Record)
-	// Pulls may be nil.
+	// Pulls, if set, is notified of each successful pull.
 	Pulls Pulls
-	// SlowRequest is the time a request may spend in the node, waiting for the client not counted, before
-	// it is logged with its phases. Default 2 s; negative: never.
+	// SlowRequest is the threshold above which a request is logged as slow, with its phases. Time spent waiting for the
+	// client does not count. The default is 2s. A negative value disables this log.
 	SlowRequest time.Duration
 
-	// TLS makes the registry listener speak TLS; nil is plain HTTP (see Exposure).
+	// TLS enables TLS on the registry listener. If it is nil, the listener serves plain HTTP; see [Exposure].
 	TLS *TLSConfig
-	// H2C makes a listener without TLS also take HTTP/2, from clients that begin with it (http.h2c.enabled).
+	// H2C makes a listener without TLS also accept HTTP/2 with prior knowledge (http.h2c.enabled).
 	H2C bool
-	// Headers are set on every answer of the registry listener (http.headers), before the handler runs.
+	// Headers are set on every response of the registry listener before the handler runs (http.headers).
 	Headers http.Header
-	// Host is the URL that clients use, such as https://registry.example.com (http.host). Default empty: answers carry
-	// relative locations.
+	// Host is the registry's external URL, such as https://registry.example.com (http.host). If it is empty, Location
+	// headers are relative.
 	Host string
-	// RelativeURLs keeps locations relative although Host is set (http.relativeurls).
+	// RelativeURLs keeps Location headers relative even if Host is set (http.relativeurls).
 	RelativeURLs bool
-	// Prefix is http.prefix; anything but "" and "/" is refused.
+	// Prefix is the value of http.prefix. Path prefixes are not supported, so it must be "" or "/".
 	Prefix string
-	// ProxyTrusted are the addresses that may say by a PROXY protocol header, version 1 or 2, whom they speak for. The header
-	// is optional there, and not understood from anywhere else. Danger: whoever is in a range can claim any address, and so can
-	// the clients of a balancer there that sends no header.
+	// ProxyTrusted lists the address ranges that may identify the client with a PROXY protocol header, version 1 or 2.
+	// The header is optional from these ranges and is not parsed from other addresses. Any host in these ranges can claim
+	// any address. So can the clients of a load balancer in these ranges that does not send the header itself.
 	ProxyTrusted []netip.Prefix
-	// ForwardedTrusted are the HTTP proxies whose X-Forwarded-For counts. An address in ProxyTrusted is none: a TCP balancer passes
-	// its clients' headers on. Danger: whoever is in a range can claim any address.
+	// ForwardedTrusted lists the address ranges of HTTP proxies whose X-Forwarded-For header is trusted. Addresses that
+	// are also in ProxyTrusted are excluded, because a TCP load balancer passes its clients' headers through. Any host in
+	// these ranges can claim any address.
 	ForwardedTrusted []netip.Prefix
 
-	// HeaderTimeout bounds the PROXY header, the TLS handshake and a request's header, each. Default 10 s; 1 s to 5 min.
+	// HeaderTimeout limits the PROXY header, the TLS handshake and the request header separately. The default is 10s, and
+	// the range is 1s to 5m.
 	HeaderTimeout time.Duration
-	// IdleTimeout is how long a connection may wait for its next request. Default 2 min; 1 s to 1 h.
+	// IdleTimeout is how long a connection may wait for its next request. The default is 2m, and the range is 1s to 1h.
 	IdleTimeout time.Duration
-	// IdleBody is how long a client may send nothing of a layer it owes, or take nothing of one or of a list of tags. Default
-	// oci.Silence; 1 s to 1 h. Too short cuts pushes over bad links, and builders that begin several at once. One in sixteen
-	// connections, at most 512, may be silent for more than a minute: beyond that the longest silent is cut.
+	// IdleBody is how long a layer upload, a layer download or a tag list may make no progress. The default is
+	// oci.Silence, and the range is 1s to 1h. A short value aborts pushes over bad links, and from builders that start
+	// several uploads at once.
+	//
+	// At most MaxConnections/16 transfers, between 8 and 512, may be stalled for more than a minute. Beyond that limit,
+	// the transfer that has been stalled longest is aborted.
 	IdleBody time.Duration
-	// RequestTimeout bounds a request that carries no layer and lists no tags (manifests, referrers), body included. Default
-	// 60 s; 1 s to 1 h. A manifest of 4 MiB must fit through the slowest link in it.
+	// RequestTimeout limits a request that neither transfers a layer nor lists tags, such as a manifest or referrers
+	// request. It includes the body, so it must allow a 4 MiB manifest to cross the slowest link. The default is 60s, and
+	// the range is 1s to 1h.
 	RequestTimeout time.Duration
-	// MaxHeaderBytes bounds a request's header. Default 64 KiB; 4 KiB to 1 MiB.
+	// MaxHeaderBytes is the maximum size of a request header. The default is 64 KiB, and the range is 4 KiB to 1 MiB.
 	MaxHeaderBytes int
-	// MaxConnections bounds the registry listener's connections; further ones wait in the kernel's queue. Default
-	// 8192; 16 to 1,000,000. Each takes a file descriptor and some 20 KiB.
+	// MaxConnections limits the open connections of the registry listener. Additional connections wait in the kernel's
+	// accept queue. Each connection uses a file descriptor and about 20 KiB. The default is 8192, and the range is 16 to
+	// 1,000,000.
 	MaxConnections int
 
-	// HTTP2Memory bounds what clients may have sent over HTTP/2 and TLS ahead of who reads it, in bytes: so many connections speak it
-	// as have room for 8 MiB each, and further ones HTTP/1.1. Default 128 MiB; at most 1 TiB.
+	// HTTP2Memory limits the memory, in bytes, for unread request bodies on HTTP/2 connections with TLS. Each such
+	// connection reserves 8 MiB. Once all of it is reserved, new connections use HTTP/1.1. The default is 128 MiB, and
+	// the maximum is 1 TiB.
 	HTTP2Memory int64
-	// DrainDelay is how long the server goes on accepting after its context ended, so that balancers see it
-	// unready first. Default 5 s; negative is none; at most 5 min. Too short: a balancer deals requests to a closed port.
+	// DrainDelay is how long the server keeps accepting connections after its context is done, so that load balancers
+	// first notice that it is not ready. If the delay is too short, they send requests to a closed port. The default is
+	// 5s, and the maximum is 5m. A negative value means no delay.
 	DrainDelay time.Duration
-	// DrainTimeout is how long requests in flight are awaited after that (http.draintimeout). Default
-	// 60 s; at most 24 h. Longer requests are cut.
+	// DrainTimeout is how long the server waits for in-flight requests after DrainDelay before it aborts them
+	// (http.draintimeout). The default is 60s, and the maximum is 24h.
 	DrainTimeout time.Duration
 }
 
 const (
 	kib = 1 << 10
 	mib = 1 << 20
-	// debugOff is the DebugAddr that means no debug listener, and the MetricsPath that means no metrics.
-	debugOff = "none"
-	// metricsPath is where Prometheus looks unless told otherwise.
+	// disabled is the value of DebugAddr or MetricsPath that turns the feature off.
+	disabled = "none"
+	// metricsPath is the default scrape path of Prometheus.
 	metricsPath = "/metrics"
 )
 
-// withDefaults answers c with every zero field at its default.
+// withDefaults returns c with each zero field set to its default.
 func (c Config) withDefaults() Config {
-	c.Addr = or(c.Addr, "127.0.0.1:5000")
-	c.Network = or(c.Network, "tcp")
-	c.DebugAddr = or(c.DebugAddr, "127.0.0.1:5001")
-	c.SlowRequest = or(c.SlowRequest, 2*time.Second)
-	c.HeaderTimeout = or(c.HeaderTimeout, 10*time.Second)
-	c.IdleTimeout = or(c.IdleTimeout, 2*time.Minute)
-	c.IdleBody = or(c.IdleBody, oci.Silence)
-	c.RequestTimeout = or(c.RequestTimeout, time.Minute)
-	c.MaxHeaderBytes = or(c.MaxHeaderBytes, 64*kib)
-	c.MaxConnections = or(c.MaxConnections, 8192)
-	c.HTTP2Memory = or(c.HTTP2Memory, 128*mib)
-	c.DrainDelay = max(or(c.DrainDelay, 5*time.Second), 0)
-	c.DrainTimeout = or(c.DrainTimeout, time.Minute)
-	c.Log = or(c.Log, slog.New(slog.DiscardHandler))
+	c.Addr = orDefault(c.Addr, "127.0.0.1:5000")
+	c.Network = orDefault(c.Network, "tcp")
+	c.DebugAddr = orDefault(c.DebugAddr, "127.0.0.1:5001")
+	c.SlowRequest = orDefault(c.SlowRequest, 2*time.Second)
+	c.HeaderTimeout = orDefault(c.HeaderTimeout, 10*time.Second)
+	c.IdleTimeout = orDefault(c.IdleTimeout, 2*time.Minute)
+	c.IdleBody = orDefault(c.IdleBody, oci.Silence)
+	c.RequestTimeout = orDefault(c.RequestTimeout, time.Minute)
+	c.MaxHeaderBytes = orDefault(c.MaxHeaderBytes, 64*kib)
+	c.MaxConnections = orDefault(c.MaxConnections, 8192)
+	c.HTTP2Memory = orDefault(c.HTTP2Memory, 128*mib)
+	c.DrainDelay = max(orDefault(c.DrainDelay, 5*time.Second), 0)
+	c.DrainTimeout = orDefault(c.DrainTimeout, time.Minute)
+	c.Log = orDefault(c.Log, slog.New(slog.DiscardHandler))
 	return c
 }
 
-func or[T comparable](v, def T) T {
+func orDefault[T comparable](v, def T) T {
 	var zero T
 	if v == zero {
 		return def
@@ -147,7 +159,7 @@ func or[T comparable](v, def T) T {
 	return v
 }
 
-// Base answers what locations begin with: empty for relative ones.
+// Base returns the URL prefix for Location headers, or "" if they are relative.
 func (c Config) Base() string {
 	if c.RelativeURLs {
 		return ""
@@ -155,27 +167,26 @@ func (c Config) Base() string {
 	return strings.TrimSuffix(c.Host, "/")
 }
 
-// Validate names every field that is out of its bounds, by its key in the
-// configuration file where it has one.
+// Validate returns an error that lists each invalid field, by its key in the configuration file if it has one.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	errs := []error{
-		required("Handler", c.Handler != nil),
-		required("Health", c.Health != nil),
-		required("Metrics", c.Metrics != nil),
+		checkRequired("Handler", c.Handler != nil),
+		checkRequired("Health", c.Health != nil),
+		checkRequired("Metrics", c.Metrics != nil),
 		c.validateAddrs(),
 		c.validateMetricsPath(),
 		c.validateHost(),
 		c.validateHeaders(),
-		between("http.headertimeout", c.HeaderTimeout, time.Second, 5*time.Minute),
-		between("http.idletimeout", c.IdleTimeout, time.Second, time.Hour),
-		between("http.idlebody", c.IdleBody, time.Second, time.Hour),
-		between("http.requesttimeout", c.RequestTimeout, time.Second, time.Hour),
-		between("http.maxheaderbytes", c.MaxHeaderBytes, 4*kib, mib),
-		between("http.maxconnections", c.MaxConnections, 16, 1_000_000),
-		between("HTTP2Memory", c.HTTP2Memory, 0, 1<<40),
-		between("http.draindelay", c.DrainDelay, 0, 5*time.Minute),
-		between("http.draintimeout", c.DrainTimeout, 0, 24*time.Hour),
+		checkRange("http.headertimeout", c.HeaderTimeout, time.Second, 5*time.Minute),
+		checkRange("http.idletimeout", c.IdleTimeout, time.Second, time.Hour),
+		checkRange("http.idlebody", c.IdleBody, time.Second, time.Hour),
+		checkRange("http.requesttimeout", c.RequestTimeout, time.Second, time.Hour),
+		checkRange("http.maxheaderbytes", c.MaxHeaderBytes, 4*kib, mib),
+		checkRange("http.maxconnections", c.MaxConnections, 16, 1_000_000),
+		checkRange("HTTP2Memory", c.HTTP2Memory, 0, 1<<40),
+		checkRange("http.draindelay", c.DrainDelay, 0, 5*time.Minute),
+		checkRange("http.draintimeout", c.DrainTimeout, 0, 24*time.Hour),
 	}
 	for prefix, h := range c.Mounts {
 		if !strings.HasPrefix(prefix, "/") || strings.HasPrefix(prefix, "/v2") || prefix == "/" || h == nil {
@@ -204,7 +215,7 @@ func (c Config) validateAddrs() error {
 			return fmt.Errorf("http.addr %q: expected host:port: %w", c.Addr, err)
 		}
 	}
-	if c.DebugListener == nil && c.DebugAddr != debugOff {
+	if c.DebugListener == nil && c.DebugAddr != disabled {
 		if _, _, err := net.SplitHostPort(c.DebugAddr); err != nil {
 			return fmt.Errorf("http.debug.addr %q: expected host:port or none: %w", c.DebugAddr, err)
 		}
@@ -212,13 +223,13 @@ func (c Config) validateAddrs() error {
 	return nil
 }
 
-// validateMetricsPath keeps metrics off the paths where the debug listener has something else.
+// validateMetricsPath rejects a malformed path, and a path that the debug listener already uses.
 func (c Config) validateMetricsPath() error {
 	p := c.MetricsPath
-	if p == "" || p == debugOff || p == metricsPath {
+	if p == "" || p == disabled || p == metricsPath {
 		return nil
 	}
-	if !strings.HasPrefix(p, "/") || path.Clean(p) != p || strings.ContainsAny(p, "{}%? ") || ownPath(p) {
+	if !strings.HasPrefix(p, "/") || path.Clean(p) != p || strings.ContainsAny(p, "{}%? ") || isReservedDebugPath(p) {
 		return fmt.Errorf("http.debug.prometheus.path %q: expected an unused path such as %s", p, metricsPath)
 	}
 	return nil
@@ -239,9 +250,9 @@ func (c Config) validateHost() error {
 	return nil
 }
 
-// ownHeader names what the server sets itself; a configured value would break the
-// framing of answers or contradict them.
-func ownHeader(name string) bool {
+// isReservedHeader reports whether the server sets the header itself. A configured value would break the framing of
+// responses or contradict them.
+func isReservedHeader(name string) bool {
 	switch http.CanonicalHeaderKey(name) {
 	case "Connection", "Content-Length", "Transfer-Encoding", "Trailer", "Upgrade", "Keep-Alive", "Te", "Date",
 		"Content-Type", "Content-Range", "Content-Encoding", "Location", "Etag", "Www-Authenticate",
@@ -256,7 +267,7 @@ func (c Config) validateHeaders() error {
 		if !httpguts.ValidHeaderFieldName(name) {
 			return fmt.Errorf("http.headers: %q is not a header name", name)
 		}
-		if ownHeader(name) {
+		if isReservedHeader(name) {
 			return fmt.Errorf("http.headers: %s is set by the registry itself", name)
 		}
 		for _, v := range values {
@@ -268,14 +279,14 @@ func (c Config) validateHeaders() error {
 	return nil
 }
 
-func required(field string, there bool) error {
-	if there {
+func checkRequired(field string, isSet bool) error {
+	if isSet {
 		return nil
 	}
 	return fmt.Errorf("api config: %s is required", field)
 }
 
-func between[T int | int64 | time.Duration](field string, v, lo, hi T) error {
+func checkRange[T int | int64 | time.Duration](field string, v, lo, hi T) error {
 	if v >= lo && v <= hi {
 		return nil
 	}

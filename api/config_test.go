@@ -11,7 +11,7 @@ import (
 
 func valid(t *testing.T) Config {
 	t.Helper()
-	health, err := NewHealth(HealthConfig{Node: &node{}})
+	health, err := NewHealth(HealthConfig{Node: &fakeNode{}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ func TestABrowserIsLedToTheConsoleAndAHealthCheckIsNot(t *testing.T) {
 	with := start(t, ok, func(c *Config) { c.Mounts = map[string]http.Handler{"/ui": http.HandlerFunc(ok)} })
 	without := start(t, ok, nil)
 	for _, c := range []struct {
-		server              *running
+		server              *testServer
 		path, header, value string
 		status              int
 		says                string

@@ -1,32 +1,33 @@
-// Package api is the door of a node: two listeners, what every request passes
-// on its way to a handler, and what operators see of it (health, metrics, logs).
+// Package api implements a node's HTTP server: the registry listener with TLS and the middleware that all requests pass
+// through, and the debug listener with health checks, metrics and profiles. The request handlers are in the subpackages.
 //
-// # What it promises
+// # Guarantees
 //
-//	API-1  A slow push or pull that still moves is never cut: there is no timeout over a whole
-//	    request, only one over silence (Config.IdleBody; of an answer, 128 KiB must go in that time). A list of
-//	    tags is treated as a layer. Other requests have a deadline.
-//	API-2  A client that hangs is cut: while it sends its header (HeaderTimeout), while it owes a
-//	    body or does not take an answer (IdleBody), between requests (IdleTimeout). So many may hang for
-//	    more than a minute as silentPlaces says; for others the longest silent is cut sooner.
-//	API-3  A panic in a handler becomes a 500 with an OCI error body, a log line with its stack and a
-//	    metric; when the answer has begun, the connection is cut so that the client notices. The node lives on.
-//	API-4  Draining loses no request that ends within the drain timeout: readiness fails first, then answers tell
-//	    clients to go elsewhere, then the listener closes, then requests in flight are awaited, then cut.
-//	API-5  Secrets are not logged: no Authorization header, no login in a query or a panic, nothing that package redact finds.
-//	API-6  A certificate that cannot be loaded never replaces one that works.
-//	API-7  The client address is the connection's, or what a PROXY header from a trusted range says. If that is a
-//	    trusted HTTP proxy, it is the rightmost address of X-Forwarded-For that is none. No other header is believed.
-//	API-10 What was pushed or pulled through is no page and no script of this origin, which the console shares: browsers are told
-//	    not to guess its type, and to sandbox it.
+//   - API-1: A slow push or pull that makes progress is never aborted. Layer transfers and tag lists have only an idle
+//     timeout (Config.IdleBody), within which a response must advance by 128 KiB. Other registry requests have a
+//     deadline.
+//   - API-2: A stalled client is disconnected: after HeaderTimeout while it sends the header, after IdleBody while it
+//     sends a body or receives a response, and after IdleTimeout between requests. Only a limited number of transfers may
+//     stall for more than a minute. Beyond that limit, the transfer that has been stalled longest is aborted early.
+//   - API-3: A panic in a handler does not crash the node. It results in a 500 response with an OCI error body, a log
+//     line with the stack, and a metric. If the response has already begun, the connection is closed so that the client
+//     notices.
+//   - API-4: A graceful shutdown (drain) loses no request that finishes within the drain timeout. First the readiness
+//     check fails and responses ask clients to reconnect. Then the listener closes. Finally the server waits for
+//     in-flight requests, and aborts the remaining ones at the timeout.
+//   - API-5: Secrets are not logged. This covers the Authorization header, credentials in a query or a panic message, and
+//     everything that package redact recognizes.
+//   - API-6: A certificate that fails to load never replaces a working certificate.
+//   - API-7: The client address is the address of the connection, or the source in a PROXY header from a trusted range.
+//     If that address is a trusted HTTP proxy, the client address is the rightmost entry of X-Forwarded-For that is not a
+//     trusted proxy. No other header is trusted.
+//   - API-10: Pushed or proxied content cannot run as a page or script in the registry's origin, which the console
+//     shares. Response headers disable content type sniffing and sandbox the content.
 //
-// # What it does not
+// # Non-guarantees
 //
-// It knows no route below /v2/, decides nobody's rights and limits no rate. It speaks HTTP/2 without TLS only if told to
-// (Config.H2C). It serves no path prefix (http.prefix). Requests longer than the drain timeout are cut.
-//
-// # The life of a server
-//
-//	New ── Run(ctx) ── serving ── ctx ends ── draining: unready, "Connection: close" ── (DrainDelay)
-//	    ── not listening, idle connections closed ── (all requests ended, or DrainTimeout) ── cut ── Run returns
+//   - The package does not implement the routes below /v2/, authorization or rate limiting.
+//   - HTTP/2 without TLS is available only with Config.H2C.
+//   - A path prefix (http.prefix) is not supported.
+//   - Requests that outlast the drain timeout are aborted.
 package api

@@ -8,31 +8,32 @@ import (
 	"time"
 )
 
-// cutGrace is how long handlers may take to end after their connections were cut; debugGrace how long a
-// scrape may take to end when the server does.
+// abortGrace is how long handlers may take to return after their requests were aborted. debugGrace is how long requests
+// on the debug listener may take to finish at shutdown.
 const (
-	cutGrace   = 10 * time.Second
+	abortGrace = 10 * time.Second
 	debugGrace = time.Second
 )
 
-// DrainBound is how long Run takes at most once its context has ended, where no disk hangs and no log.
+// DrainBound returns the longest time that Run takes to return after its context is done, unless a disk or the log output
+// hangs.
 func (s *Server) DrainBound() time.Duration {
-	return s.cfg.DrainDelay + s.cfg.DrainTimeout + cutGrace + debugGrace
+	return s.cfg.DrainDelay + s.cfg.DrainTimeout + abortGrace + debugGrace
 }
 
-// drain ends the registry listener without losing what can still end by itself (API-4).
-//
-//	unready, answers say "go elsewhere" ── DrainDelay ── listener closed ── no request left, or DrainTimeout ── cut
-func (s *Server) drain(base context.Context, front *http.Server, door *arrivals, cut context.CancelCauseFunc) error {
+// drain shuts down the registry listener without losing requests that can still finish (API-4). It reports the node as
+// not ready, keeps accepting for DrainDelay, closes the listener, waits for requests for up to DrainTimeout, and aborts
+// the rest.
+func (s *Server) drain(base context.Context, registryServer *http.Server, listener *drainListener, abort context.CancelCauseFunc) error {
 	begin := time.Now()
 	s.cfg.Health.Drain()
 	s.draining.Store(true)
 	s.cfg.Log.Info("draining", "delay", s.cfg.DrainDelay, "timeout", s.cfg.DrainTimeout, "requests", s.requests.count())
 
-	pause(base, s.cfg.DrainDelay)
+	sleep(base, s.cfg.DrainDelay)
 	ctx, cancel := context.WithTimeout(base, s.cfg.DrainTimeout)
-	door.end(ctx)
-	err := front.Shutdown(ctx)
+	listener.closeAndWait(ctx)
+	err := registryServer.Shutdown(ctx)
 	cancel()
 	if err == nil {
 		s.cfg.Log.Info("drained", "took", time.Since(begin).String())
@@ -44,22 +45,22 @@ func (s *Server) drain(base context.Context, front *http.Server, door *arrivals,
 		s.cfg.Log.Warn("requests were cancelled at the end of http.draintimeout", "requests", s.requests.count())
 		err = nil
 	}
-	cut(ErrDraining)
-	_ = front.Close() // ends reads and writes that stand still
-	ctx, cancel = context.WithTimeout(context.WithoutCancel(base), cutGrace)
+	abort(ErrDraining)
+	_ = registryServer.Close() // interrupts blocked reads and writes
+	ctx, cancel = context.WithTimeout(context.WithoutCancel(base), abortGrace)
 	defer cancel()
 	if !s.requests.wait(ctx) {
-		err = errors.Join(err, fmt.Errorf("%d requests did not end within %v of being cancelled", s.requests.count(), cutGrace))
+		err = errors.Join(err, fmt.Errorf("%d requests did not end within %v of being cancelled", s.requests.count(), abortGrace))
 	}
 	return err
 }
 
-// endDebug closes the debug listener last, so that the drain could be watched.
-func (s *Server) endDebug(base context.Context, back *http.Server) error {
+// shutdownDebug closes the debug listener. It runs after the drain, so that operators can observe the drain.
+func (s *Server) shutdownDebug(base context.Context, debugServer *http.Server) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(base), debugGrace)
 	defer cancel()
-	if back.Shutdown(ctx) != nil {
-		_ = back.Close()
+	if debugServer.Shutdown(ctx) != nil {
+		_ = debugServer.Close()
 	}
 	if stuck := s.cfg.Health.wait(ctx); len(stuck) > 0 {
 		return fmt.Errorf("health checks that did not return: %v", stuck)
@@ -67,7 +68,7 @@ func (s *Server) endDebug(base context.Context, back *http.Server) error {
 	return nil
 }
 
-func pause(ctx context.Context, d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) {
 	if d <= 0 {
 		return
 	}

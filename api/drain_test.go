@@ -17,8 +17,8 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
-// ask sends one GET on c and answers the response, its body read.
-func ask(t *testing.T, c net.Conn, path string) (reply, string) {
+// getOn sends one GET on c and returns the response and its body.
+func getOn(t *testing.T, c net.Conn, path string) (reply, string) {
 	t.Helper()
 	_, _ = fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: r\r\n\r\n", path)
 	res, err := http.ReadResponse(bufio.NewReader(c), nil)
@@ -41,23 +41,23 @@ func TestDrainLosesNoRequest(t *testing.T) {
 			_, _ = io.WriteString(w, "done")
 		}, func(c *Config) { c.DrainDelay = 5 * time.Second })
 
-		if res, _ := ask(t, dial(t, p), "/readyz"); res.StatusCode != http.StatusOK {
+		if res, _ := getOn(t, dial(t, p), "/readyz"); res.StatusCode != http.StatusOK {
 			t.Fatalf("not ready before: %d", res.StatusCode)
 		}
 		kept := dial(t, p)
-		ask(t, kept, "/v2/")
+		getOn(t, kept, "/v2/")
 		slow := make(chan string, 1)
-		go func() { _, body := ask(t, dial(t, p), "/v2/a/blobs/slow"); slow <- body }()
+		go func() { _, body := getOn(t, dial(t, p), "/v2/a/blobs/slow"); slow <- body }()
 		synctest.Wait()
 
 		r.stop()
 		synctest.Wait()
-		if res, _ := ask(t, dial(t, p), "/readyz"); res.StatusCode != http.StatusServiceUnavailable {
+		if res, _ := getOn(t, dial(t, p), "/readyz"); res.StatusCode != http.StatusServiceUnavailable {
 			t.Errorf("ready while draining: %d", res.StatusCode)
 		}
 		time.Sleep(4 * time.Second) // within the delay: new and kept connections are served and told to close
 		for name, c := range map[string]net.Conn{"new": dial(t, p), "kept": kept} {
-			if res, body := ask(t, c, "/v2/"); body != "done" || !res.Close {
+			if res, body := getOn(t, c, "/v2/"); body != "done" || !res.Close {
 				t.Errorf("%s connection: %q, close %v", name, body, res.Close)
 			}
 		}
@@ -67,7 +67,7 @@ func TestDrainLosesNoRequest(t *testing.T) {
 		if _, err := p.dial(); err == nil {
 			t.Error("still accepting after the delay")
 		}
-		if res, body := ask(t, last, "/v2/"); body != "done" || !res.Close {
+		if res, body := getOn(t, last, "/v2/"); body != "done" || !res.Close {
 			t.Errorf("who came before the listener closed and asked after it: %q, close %v", body, res.Close)
 		}
 		time.Sleep(50 * time.Second)
@@ -115,7 +115,7 @@ func TestRequestsBeyondTheDrainTimeoutAreCutAndAwaited(t *testing.T) {
 }
 
 func TestHTTP2ClientsAreSentAway(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	certPEM, keyPEM := ca.issue(t, "r")
 	pair, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err != nil {
@@ -161,7 +161,7 @@ func TestHTTP2ClientsAreSentAway(t *testing.T) {
 }
 
 func TestADrainWaitsForTheFirstRequestAfterThePrefaceOfHTTP2(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	pair, err := tls.X509KeyPair(ca.issue(t, "r"))
 	if err != nil {
 		t.Fatal(err)
@@ -187,7 +187,7 @@ func TestADrainWaitsForTheFirstRequestAfterThePrefaceOfHTTP2(t *testing.T) {
 				defer c.Close()
 				synctest.Wait()
 				r.stop()
-				time.Sleep(arrivalGrace / 2)
+				time.Sleep(firstRequestGrace / 2)
 				if _, body := get(t, &http.Client{Transport: c}, scheme+"://registry.test:5000/v2/"); body != "HTTP/2.0" {
 					t.Errorf("the first request got %q", body)
 				}
@@ -209,7 +209,7 @@ func TestListenerThatFailsEndsTheServer(t *testing.T) {
 
 func TestAddressInUseIsNamed(t *testing.T) {
 	r := start(t, ok, nil)
-	health, _ := NewHealth(HealthConfig{Node: &node{}})
+	health, _ := NewHealth(HealthConfig{Node: &fakeNode{}})
 	for field, cfg := range map[string]Config{
 		"http.addr":       {Addr: r.registry.String(), DebugAddr: "none"},
 		"http.debug.addr": {Addr: "127.0.0.1:0", DebugAddr: r.debug.String()},

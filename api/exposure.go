@@ -7,18 +7,18 @@ import (
 	"net/netip"
 )
 
-// Exposure is what decides whether a registry may listen where it is told to:
-// beyond loopback it needs TLS and a login, unless their absence is said aloud.
+// Exposure holds the settings that determine whether the registry may listen on an address. An address other than
+// loopback requires TLS and authentication, unless the operator has disabled them explicitly.
 type Exposure struct {
-	// Addr is host:port of the registry listener.
+	// Addr is the host:port of the registry listener.
 	Addr string
-	// TLS: the listener speaks TLS. TLSNone: the operator said `http.tls: none`.
+	// TLS is true if the listener uses TLS. TLSNone is true if the configuration contains `http.tls: none`.
 	TLS, TLSNone bool
-	// Login: requests must log in. LoginNone: the operator said `auth: none`.
+	// Login is true if requests must authenticate. LoginNone is true if the configuration contains `auth: none`.
 	Login, LoginNone bool
 }
 
-// Check answers nil, or what the operator has to decide, one sentence for each decision. It is a pure function.
+// Check returns an error with one sentence for each decision that the operator has yet to make. It has no side effects.
 func (e Exposure) Check() error {
 	if Loopback(e.Addr) {
 		return nil
@@ -36,8 +36,8 @@ func (e Exposure) Check() error {
 	return errors.Join(errs...)
 }
 
-// Loopback says whether a listener at addr (host:port) is reached from this machine only.
-// A host name other than localhost, and no host at all, count as reachable.
+// Loopback reports whether a listener at addr (host:port) is reachable only from this machine. It returns false for an
+// empty host and for host names other than localhost.
 func Loopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

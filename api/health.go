@@ -12,40 +12,42 @@ import (
 	"github.com/pontoon-registry/pontoon/api/logging"
 )
 
-// Node is what health and debug endpoints ask of the node behind the server.
+// Node is the view of the node that the health and debug endpoints need.
 type Node interface {
-	// Ready answers nil when the node can serve every request, else why not. It should return soon after ctx ends.
+	// Ready returns nil if the node can serve all requests, and otherwise the reason. It should return soon after ctx is
+	// done.
 	Ready(ctx context.Context) error
-	// Started says whether the node has ever been ready since its process began.
+	// Started reports whether the node has been ready at least once since the process started.
 	Started() bool
-	// DebugState answers what /debug/state shows, encodable as JSON: applied index, term, state hash.
+	// DebugState returns the value that /debug/state encodes as JSON, such as the applied index, the term and the state
+	// hash.
 	DebugState() any
 }
 
-// Check is one further thing to know of the node: a condition of readiness unless it is advisory.
+// Check is an additional health check. Unless it is advisory, it must pass for the node to be ready.
 type Check struct {
-	// Name stands in answers and metrics: lower-case letters, digits, - and _.
+	// Name identifies the check in reports. It consists of lower-case letters, digits, '-' and '_'.
 	Name string
-	// Advisory: a failure is shown and does not make the node unready, since it serves all the same.
+	// Advisory means that a failure is reported but does not affect readiness, because the node can still serve requests.
 	Advisory bool
-	// Timeout bounds one run. Default 2 s; at most 30 s.
+	// Timeout limits one run. The default is 2s, and the maximum is 30s.
 	Timeout time.Duration
-	// Run answers nil or what is wrong. It should return soon after ctx ends; one that does not is reported
-	// as failing and not begun again before it returned.
+	// Run performs the check. It should return soon after ctx is done. Otherwise the check is reported as failing, and is
+	// not started again until the call has returned.
 	Run func(ctx context.Context) error
 }
 
-// HealthConfig says what health is made of.
+// HealthConfig configures a Health.
 type HealthConfig struct {
-	// Node is required.
+	// Node is the node whose readiness is reported. It is required.
 	Node Node
-	// Checks are run beside Node.Ready. At most 32.
+	// Checks run concurrently with Node.Ready. There may be at most 32.
 	Checks []Check
-	// Fresh is how long one result serves all who ask, so that a storm of health checks costs nothing. Default 1 s.
+	// Fresh is how long a report is cached, so that frequent probes cause no extra work. The default is 1s.
 	Fresh time.Duration
 }
 
-// Validate names the field that is out of its bounds.
+// Validate returns an error for the first invalid field.
 func (c HealthConfig) Validate() error {
 	if c.Node == nil {
 		return errors.New("health config: Node is required")
@@ -82,7 +84,7 @@ const nodeCheck = "node"
 type Result struct {
 	Name string `json:"name"`
 	OK   bool   `json:"ok"`
-	// Advisory results do not decide whether the node is ready.
+	// Advisory is true if the result does not affect readiness.
 	Advisory bool    `json:"advisory,omitempty"`
 	Error    string  `json:"error,omitempty"`
 	Millis   float64 `json:"milliseconds"`
@@ -96,42 +98,42 @@ type Report struct {
 	Checks  []Result  `json:"checks"`
 }
 
-// Health judges whether the node is ready. Safe for concurrent use. It runs nothing unasked.
+// Health determines whether the node is ready. It runs checks only on demand, and it is safe for concurrent use.
 type Health struct {
 	cfg      HealthConfig
-	checks   []*check
+	checks   []*checkRunner
 	draining atomic.Bool
 	started  atomic.Bool
 
-	mu     sync.Mutex // guards last and flight
-	last   *Report
-	flight chan struct{} // closed when the run under way has ended; nil without one
+	mu      sync.Mutex // guards last and running
+	last    *Report
+	running chan struct{} // closed when the current run ends; nil if there is none
 }
 
-// NewHealth checks the config and answers a Health that has asked nothing yet.
+// NewHealth validates c and returns a Health. It does not run any check.
 func NewHealth(c HealthConfig) (*Health, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	c.Fresh = or(c.Fresh, time.Second)
+	c.Fresh = orDefault(c.Fresh, time.Second)
 	h := &Health{cfg: c}
 	for _, ch := range append([]Check{{Name: nodeCheck, Run: c.Node.Ready}}, c.Checks...) {
-		ch.Timeout = or(ch.Timeout, 2*time.Second)
-		h.checks = append(h.checks, &check{Check: ch})
+		ch.Timeout = orDefault(ch.Timeout, 2*time.Second)
+		h.checks = append(h.checks, &checkRunner{Check: ch})
 	}
 	return h, nil
 }
 
-// Drain makes the node unready from now on, at once.
+// Drain makes the node report itself as not ready, immediately and permanently.
 func (h *Health) Drain() { h.draining.Store(true) }
 
-// Startup says whether the node has been ready once, and asks it when it was not yet: an orchestrator that waits
-// for this sends no readiness probe before.
+// Startup reports whether the node has been ready at least once. Until then it runs the checks, because an orchestrator
+// sends no readiness probes before the startup probe succeeds.
 func (h *Health) Startup(ctx context.Context) bool {
 	return h.Started() || h.Report(ctx).Started
 }
 
-// Started says whether the node has been ready once, as far as anybody asked.
+// Started reports whether the node is known to have been ready at least once. It does not run the checks.
 func (h *Health) Started() bool {
 	if !h.started.Load() && h.cfg.Node.Started() {
 		h.started.Store(true)
@@ -139,8 +141,8 @@ func (h *Health) Started() bool {
 	return h.started.Load()
 }
 
-// Report answers the last result when it is fresh, else runs the checks, once for all who ask
-// meanwhile. When ctx ends first it answers an unready report that says so.
+// Report returns the cached report if it is fresh, and otherwise runs the checks. Concurrent callers share one run. If
+// ctx is done while the caller waits for another caller's run, Report returns a not-ready report that says so.
 func (h *Health) Report(ctx context.Context) Report {
 	if h.draining.Load() {
 		return Report{Started: h.Started(), At: time.Now(), Checks: []Result{{Name: "drain", Error: "the node is shutting down"}}}
@@ -152,29 +154,29 @@ func (h *Health) Report(ctx context.Context) Report {
 			h.mu.Unlock()
 			return r
 		}
-		flight := h.flight
-		if flight == nil {
-			flight = make(chan struct{})
-			h.flight = flight
+		running := h.running
+		if running == nil {
+			running = make(chan struct{})
+			h.running = running
 			h.mu.Unlock()
-			return h.run(ctx, flight)
+			return h.run(ctx, running)
 		}
 		h.mu.Unlock()
 		select {
-		case <-flight:
+		case <-running:
 		case <-ctx.Done():
 			return Report{Started: h.Started(), At: time.Now(), Checks: []Result{{Name: nodeCheck, Error: "the request ended before the checks did"}}}
 		}
 	}
 }
 
-// run runs all checks. The asker's own end must not fail the result that others share.
-func (h *Health) run(ctx context.Context, flight chan struct{}) Report {
+// run runs all checks. It ignores the cancellation of ctx, because other callers share the result.
+func (h *Health) run(ctx context.Context, running chan struct{}) Report {
 	ctx = context.WithoutCancel(ctx)
 	r := Report{Ready: true, Checks: make([]Result, len(h.checks))}
 	var wg sync.WaitGroup
 	for i, c := range h.checks {
-		wg.Go(func() { r.Checks[i] = c.do(ctx) })
+		wg.Go(func() { r.Checks[i] = c.result(ctx) })
 	}
 	wg.Wait()
 	for _, c := range r.Checks {
@@ -185,20 +187,20 @@ func (h *Health) run(ctx context.Context, flight chan struct{}) Report {
 	}
 	r.Started, r.At = h.Started(), time.Now()
 	h.mu.Lock()
-	h.last, h.flight = &r, nil
+	h.last, h.running = &r, nil
 	h.mu.Unlock()
-	close(flight)
+	close(running)
 	return r
 }
 
-// check is a Check and its run under way.
-type check struct {
+// checkRunner runs a Check, at most one call at a time.
+type checkRunner struct {
 	Check
 	mu      sync.Mutex    // guards running
-	running chan struct{} // closed when the run under way has returned; nil without one
+	running chan struct{} // closed when the current call returns; nil if there is none
 }
 
-func (c *check) do(ctx context.Context) Result {
+func (c *checkRunner) result(ctx context.Context) Result {
 	begin := time.Now()
 	err := c.call(ctx)
 	res := Result{Name: c.Name, OK: err == nil, Advisory: c.Advisory, Millis: float64(time.Since(begin).Microseconds()) / 1000}
@@ -208,34 +210,34 @@ func (c *check) do(ctx context.Context) Result {
 	return res
 }
 
-// call waits for the check, but not for one that ignores its context (a hung disk does not return): at most one
-// goroutine for each check is left behind, and Health.wait waits for it.
-func (c *check) call(ctx context.Context) error {
+// call runs the check, and stops waiting at the timeout even if the check ignores its context, for example because a disk
+// hangs. At most one goroutine per check is left behind, and Health.wait waits for it.
+func (c *checkRunner) call(ctx context.Context) error {
 	running := c.begin()
 	if running == nil {
 		return errors.New("the previous run has not returned")
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-	answer := make(chan error, 1)
+	result := make(chan error, 1)
 	go func() {
 		defer c.end(running)
 		defer cancel()
-		answer <- c.guarded(ctx)
+		result <- c.runRecovering(ctx)
 	}()
 	select {
-	case err := <-answer:
+	case err := <-result:
 		return err
 	case <-ctx.Done():
 	}
 	select {
-	case err := <-answer: // both at once: the check's own words say more
+	case err := <-result: // prefer the check's own error, which is more specific
 		return err
-	case <-time.After(10 * time.Millisecond): // it may be about to say them
+	case <-time.After(10 * time.Millisecond): // give the check a moment to return its error
 		return fmt.Errorf("no response within %v", c.Timeout)
 	}
 }
 
-func (c *check) begin() chan struct{} {
+func (c *checkRunner) begin() chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.running != nil {
@@ -245,14 +247,14 @@ func (c *check) begin() chan struct{} {
 	return c.running
 }
 
-func (c *check) end(running chan struct{}) {
+func (c *checkRunner) end(running chan struct{}) {
 	c.mu.Lock()
 	c.running = nil
 	c.mu.Unlock()
 	close(running)
 }
 
-func (c *check) guarded(ctx context.Context) (err error) {
+func (c *checkRunner) runRecovering(ctx context.Context) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("check panicked: %v", p)
@@ -261,7 +263,7 @@ func (c *check) guarded(ctx context.Context) (err error) {
 	return c.Run(ctx)
 }
 
-// wait waits for the runs that were left behind, and answers the names of those that ctx did not see return.
+// wait waits for checks that are still running. It returns the names of those that have not returned when ctx is done.
 func (h *Health) wait(ctx context.Context) (stuck []string) {
 	for _, c := range h.checks {
 		c.mu.Lock()

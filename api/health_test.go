@@ -14,7 +14,7 @@ import (
 )
 
 func TestHealthTellsAWordInPublicAndTheReasonToOperators(t *testing.T) {
-	health, err := NewHealth(HealthConfig{Node: &node{}, Checks: []Check{{Name: "disk", Run: func(context.Context) error { return errors.New("disk is full") }}}})
+	health, err := NewHealth(HealthConfig{Node: &fakeNode{}, Checks: []Check{{Name: "disk", Run: func(context.Context) error { return errors.New("disk is full") }}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func TestHealthTellsAWordInPublicAndTheReasonToOperators(t *testing.T) {
 }
 
 func TestStartupIsNotUndone(t *testing.T) {
-	n := &node{}
+	n := &fakeNode{}
 	h, _ := NewHealth(HealthConfig{Node: n})
 	if h.Started() {
 		t.Error("started at birth")
@@ -66,14 +66,14 @@ func TestStartupIsNotUndone(t *testing.T) {
 	}
 }
 
-// forgetful is a node that leaves remembering to others.
-type forgetful struct{ node }
+// neverStartedNode never reports that it has started, so Health has to remember that.
+type neverStartedNode struct{ fakeNode }
 
-func (*forgetful) Started() bool { return false }
+func (*neverStartedNode) Started() bool { return false }
 
 // Kubernetes sends no readiness probe before the startup probe has succeeded.
 func TestStartupAsksTheNodeItself(t *testing.T) {
-	n := &forgetful{}
+	n := &neverStartedNode{}
 	why := "no leader"
 	n.unready.Store(&why)
 	h, err := NewHealth(HealthConfig{Node: n, Fresh: time.Nanosecond})
@@ -101,7 +101,7 @@ func TestStartupAsksTheNodeItself(t *testing.T) {
 
 func TestHealthStormRunsChecksOnceASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &node{}
+		n := &fakeNode{}
 		var runs atomic.Int64
 		h, _ := NewHealth(HealthConfig{Node: n, Checks: []Check{{Name: "slow", Run: func(context.Context) error {
 			runs.Add(1)
@@ -121,13 +121,13 @@ func TestHealthStormRunsChecksOnceASecond(t *testing.T) {
 		}
 		storm()
 		storm()
-		if n.asked.Load() != 1 || runs.Load() != 1 {
-			t.Errorf("asked %d times, ran %d times", n.asked.Load(), runs.Load())
+		if n.readyCalls.Load() != 1 || runs.Load() != 1 {
+			t.Errorf("asked %d times, ran %d times", n.readyCalls.Load(), runs.Load())
 		}
 		time.Sleep(time.Second)
 		storm()
-		if n.asked.Load() != 2 || runs.Load() != 2 {
-			t.Errorf("after a second: asked %d times, ran %d times", n.asked.Load(), runs.Load())
+		if n.readyCalls.Load() != 2 || runs.Load() != 2 {
+			t.Errorf("after a second: asked %d times, ran %d times", n.readyCalls.Load(), runs.Load())
 		}
 	})
 }
@@ -136,7 +136,7 @@ func TestCheckThatHangsIsReportedAndNotBegunAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		var runs atomic.Int64
-		h, _ := NewHealth(HealthConfig{Node: &node{}, Checks: []Check{{Name: "mount", Timeout: time.Second, Run: func(context.Context) error {
+		h, _ := NewHealth(HealthConfig{Node: &fakeNode{}, Checks: []Check{{Name: "mount", Timeout: time.Second, Run: func(context.Context) error {
 			runs.Add(1)
 			<-release // as a dead network mount: no context ends it
 			return nil
@@ -164,7 +164,7 @@ func TestCheckThatHangsIsReportedAndNotBegunAgain(t *testing.T) {
 }
 
 func TestCheckThatPanicsFails(t *testing.T) {
-	h, _ := NewHealth(HealthConfig{Node: &node{}, Checks: []Check{{Name: "bad", Run: func(context.Context) error { panic("oops") }}}})
+	h, _ := NewHealth(HealthConfig{Node: &fakeNode{}, Checks: []Check{{Name: "bad", Run: func(context.Context) error { panic("oops") }}}})
 	if rep := h.Report(t.Context()); rep.Ready || !strings.Contains(rep.Checks[1].Error, "oops") {
 		t.Errorf("%+v", rep)
 	}
@@ -172,7 +172,7 @@ func TestCheckThatPanicsFails(t *testing.T) {
 
 func TestAskerThatLeavesDoesNotFailTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, _ := NewHealth(HealthConfig{Node: &node{}, Checks: []Check{{Name: "slow", Run: func(ctx context.Context) error {
+		h, _ := NewHealth(HealthConfig{Node: &fakeNode{}, Checks: []Check{{Name: "slow", Run: func(ctx context.Context) error {
 			select {
 			case <-time.After(time.Second):
 				return nil
@@ -196,11 +196,11 @@ func TestHealthConfigNamesTheCheck(t *testing.T) {
 	run := func(context.Context) error { return nil }
 	for want, c := range map[string]HealthConfig{
 		"Node is required":             {},
-		`"Disk"`:                       {Node: &node{}, Checks: []Check{{Name: "Disk", Run: run}}},
-		`"node"`:                       {Node: &node{}, Checks: []Check{{Name: "node", Run: run}}},
-		"timeout 1m0s is not between":  {Node: &node{}, Checks: []Check{{Name: "a", Timeout: time.Minute, Run: run}}},
-		"33 checks, at most 32":        {Node: &node{}, Checks: make([]Check, 33)},
-		`health check "b": expected a`: {Node: &node{}, Checks: []Check{{Name: "b"}}},
+		`"Disk"`:                       {Node: &fakeNode{}, Checks: []Check{{Name: "Disk", Run: run}}},
+		`"node"`:                       {Node: &fakeNode{}, Checks: []Check{{Name: "node", Run: run}}},
+		"timeout 1m0s is not between":  {Node: &fakeNode{}, Checks: []Check{{Name: "a", Timeout: time.Minute, Run: run}}},
+		"33 checks, at most 32":        {Node: &fakeNode{}, Checks: make([]Check, 33)},
+		`health check "b": expected a`: {Node: &fakeNode{}, Checks: []Check{{Name: "b"}}},
 	} {
 		if _, err := NewHealth(c); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
@@ -220,7 +220,7 @@ func TestDebugListenerCanBeOff(t *testing.T) {
 
 // A node whose store is down serves all that needs none: the check is shown, and the node stays ready.
 func TestAnAdvisoryCheckIsShownAndDecidesNothing(t *testing.T) {
-	n := &node{}
+	n := &fakeNode{}
 	h, err := NewHealth(HealthConfig{Node: n, Checks: []Check{{Name: "store", Advisory: true, Run: func(context.Context) error { return errors.New("store is down") }}}})
 	if err != nil {
 		t.Fatal(err)

@@ -10,52 +10,55 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Over HTTP/2 a client sends no more of its bodies ahead of who reads them than the server's window. With net/http's 1 MiB that is a
-// fifth of what TCP carries at a round trip of 80 ms. What is ahead is in our memory, up to a window for each connection: so
-// only so many connections speak HTTP/2, idle or not. Further ones are offered HTTP/1.1, which is as fast and keeps such
-// bytes in the kernel.
+// The HTTP/2 flow control window limits how much body data a client can send before the server reads it. With net/http's
+// default of 1 MiB, an upload reaches a fifth of TCP's throughput at a round-trip time of 80 ms, so the server uses a
+// larger window. Unread data is buffered in this process, up to one window per connection. The number of HTTP/2
+// connections, idle or not, is therefore limited. Additional connections are offered HTTP/1.1, which is as fast and
+// leaves unread data in the kernel.
 const (
-	// http2Window is the window of a connection, and of each of its requests, in bytes.
+	// http2Window is the flow control window of a connection and of each stream, in bytes.
 	http2Window = 8 * mib
-	// http2Frame bounds a frame that clients send, in bytes. Each connection keeps a buffer of its largest one.
-	http2Frame = 64 * kib
+	// http2MaxFrame is the maximum size of a received frame in bytes. Each connection keeps a buffer for its largest
+	// frame.
+	http2MaxFrame = 64 * kib
 )
 
-// http2Config leaves the window as it is without TLS: who speaks HTTP/2 then is a balancer nearby.
+// http2Config returns the HTTP/2 settings. Without TLS it keeps the default window, because the peer is then a nearby
+// load balancer.
 func (s *Server) http2Config() *http.HTTP2Config {
 	c := &http.HTTP2Config{
 		MaxConcurrentStreams: 100,
-		MaxReadFrameSize:     http2Frame,
-		SendPingTimeout:      s.cfg.IdleBody, // a peer that is gone holds no streams
+		MaxReadFrameSize:     http2MaxFrame,
+		SendPingTimeout:      s.cfg.IdleBody, // frees the streams of a dead peer
 		WriteByteTimeout:     s.cfg.IdleBody,
-		// Which suites are good enough is decided by http.tls.ciphersuites.
+		// The setting http.tls.ciphersuites decides which cipher suites are acceptable.
 		PermitProhibitedCipherSuites: true,
 	}
-	if s.keys != nil {
+	if s.tls != nil {
 		c.MaxReceiveBufferPerConnection, c.MaxReceiveBufferPerStream = http2Window, http2Window
 	}
 	return c
 }
 
-// http2Places are the connections that may speak HTTP/2. Safe for concurrent use.
-type http2Places struct {
-	most  int64
+// http2Slots limits the number of connections that use HTTP/2. It is safe for concurrent use.
+type http2Slots struct {
+	limit int64
 	taken atomic.Int64
-	// open shows taken.
+	// open exports the value of taken as a metric.
 	open prometheus.Gauge
 }
 
-// listen answers l with connections that give their place back.
-func (p *http2Places) listen(l net.Listener) net.Listener { return &http2Listener{l, p} }
+// wrap returns a listener whose connections release their slot when they are closed.
+func (p *http2Slots) wrap(l net.Listener) net.Listener { return &http2Listener{l, p} }
 
-// offer answers conf for a client that may speak HTTP/2, else the same without it. Who speaks nothing else is served all the same:
-// such clients are balancers, which have few connections.
-func (p *http2Places) offer(hello *tls.ClientHelloInfo, conf *tls.Config) *tls.Config {
-	c, ours := hello.Conn.(*http2Conn)
-	if !ours || !slices.Contains(hello.SupportedProtos, "h2") || !slices.Contains(conf.NextProtos, "h2") {
+// configForClient returns conf if the connection gets a slot, and otherwise a copy that offers only HTTP/1.1. A client
+// that supports only HTTP/2 is served without a slot, because such clients are load balancers with few connections.
+func (p *http2Slots) configForClient(hello *tls.ClientHelloInfo, conf *tls.Config) *tls.Config {
+	c, ok := hello.Conn.(*http2Conn)
+	if !ok || !slices.Contains(hello.SupportedProtos, "h2") || !slices.Contains(conf.NextProtos, "h2") {
 		return conf
 	}
-	if c.enter() || !slices.Contains(hello.SupportedProtos, "http/1.1") {
+	if c.acquireSlot() || !slices.Contains(hello.SupportedProtos, "http/1.1") {
 		return conf
 	}
 	conf = conf.Clone()
@@ -65,7 +68,7 @@ func (p *http2Places) offer(hello *tls.ClientHelloInfo, conf *tls.Config) *tls.C
 
 type http2Listener struct {
 	net.Listener
-	places *http2Places
+	slots *http2Slots
 }
 
 func (l *http2Listener) Accept() (net.Conn, error) {
@@ -73,33 +76,33 @@ func (l *http2Listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &http2Conn{Conn: c, places: l.places}, nil
+	return &http2Conn{Conn: c, slots: l.slots}, nil
 }
 
-// http2Conn may hold a place until it is closed.
+// http2Conn is a connection that may hold an HTTP/2 slot until it is closed.
 type http2Conn struct {
 	net.Conn
-	places *http2Places
-	holds  atomic.Bool
+	slots   *http2Slots
+	hasSlot atomic.Bool
 }
 
-func (c *http2Conn) enter() bool {
-	if c.places.taken.Add(1) > c.places.most {
-		c.places.taken.Add(-1)
+func (c *http2Conn) acquireSlot() bool {
+	if c.slots.taken.Add(1) > c.slots.limit {
+		c.slots.taken.Add(-1)
 		return false
 	}
-	c.holds.Store(true)
-	c.places.open.Inc()
+	c.hasSlot.Store(true)
+	c.slots.open.Inc()
 	return true
 }
 
 func (c *http2Conn) Close() error {
-	if c.holds.Swap(false) {
-		c.places.open.Dec()
-		c.places.taken.Add(-1)
+	if c.hasSlot.Swap(false) {
+		c.slots.open.Dec()
+		c.slots.taken.Add(-1)
 	}
 	return c.Conn.Close()
 }
 
-// NetConn answers the connection below, as tls.Conn does.
+// NetConn returns the underlying connection, like tls.Conn.NetConn.
 func (c *http2Conn) NetConn() net.Conn { return c.Conn }

@@ -16,17 +16,17 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// takes answers how much came, and over what.
-func takes(w http.ResponseWriter, r *http.Request) {
+// reportUpload responds with the size of the request body and the protocol.
+func reportUpload(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	_, _ = io.WriteString(w, r.Proto)
 }
 
 // TestHTTP2HasABoundOnMemory: so many connections speak it as have room for their windows, idle ones too. Further ones speak HTTP/1.1.
 func TestHTTP2HasABoundOnMemory(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	_, withCert := withTLS(t, ca, nil)
-	r := start(t, takes, func(c *Config) { withCert(c); c.HTTP2Memory = 2 * http2Window })
+	r := start(t, reportUpload, func(c *Config) { withCert(c); c.HTTP2Memory = 2 * http2Window })
 	speaks := func(protocols ...string) (string, *http.Client) {
 		c := client(t, &tls.Config{RootCAs: ca.pool(), NextProtos: protocols})
 		_, body := get(t, c, "https://"+r.registry.String()+"/v2/")
@@ -61,9 +61,9 @@ func TestHTTP2HasABoundOnMemory(t *testing.T) {
 
 // TestTheWindowIsAnnounced: net/http documents less than 4 MiB as valid, and takes more.
 func TestTheWindowIsAnnounced(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	_, withCert := withTLS(t, ca, nil)
-	r := start(t, takes, withCert)
+	r := start(t, reportUpload, withCert)
 	d := tls.Dialer{Config: &tls.Config{RootCAs: ca.pool(), NextProtos: []string{"h2"}}}
 	c, err := d.DialContext(t.Context(), "tcp", r.registry.String())
 	if err != nil {
@@ -98,9 +98,9 @@ func TestTheWindowIsAnnounced(t *testing.T) {
 // TestIdleHTTP2ConnectionsHoldNoMemory of what was sent over them.
 func TestIdleHTTP2ConnectionsHoldNoMemory(t *testing.T) {
 	const connections = 16
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	_, withCert := withTLS(t, ca, nil)
-	r := start(t, takes, withCert)
+	r := start(t, reportUpload, withCert)
 	heap := func() int64 {
 		runtime.GC()
 		runtime.GC() // what pools kept
@@ -120,7 +120,7 @@ func TestIdleHTTP2ConnectionsHoldNoMemory(t *testing.T) {
 	}
 }
 
-// upload answers the protocol that was spoken.
+// upload sends a layer and returns the protocol that was used.
 func upload(t testing.TB, c *http.Client, url string, layer []byte) string {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, url+"/v2/a/blobs/uploads/u", bytes.NewReader(layer))
@@ -147,9 +147,9 @@ const (
 
 // BenchmarkUploadFromAfar pushes a layer over each protocol by a way that takes 40 ms in each direction.
 func BenchmarkUploadFromAfar(b *testing.B) {
-	ca := newAuthority(b)
+	ca := newTestCA(b)
 	_, withCert := withTLS(b, ca, nil)
-	r := start(b, takes, withCert)
+	r := start(b, reportUpload, withCert)
 	addr := relay(b, r.registry.String())
 	layer := make([]byte, 256*mib)
 	for _, protocol := range []struct{ offered, spoken string }{{"http/1.1", "HTTP/1.1"}, {"h2", "HTTP/2.0"}} {
@@ -166,7 +166,7 @@ func BenchmarkUploadFromAfar(b *testing.B) {
 	}
 }
 
-// relay answers an address from which everything reaches to, and its answers come back, late.
+// relay returns the address of a TCP proxy for the address to. The proxy adds latency in both directions.
 func relay(t testing.TB, to string) string {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -185,15 +185,15 @@ func relay(t testing.TB, to string) string {
 			if err != nil {
 				return err
 			}
-			ways.Go(func() error { return late(far, near) })
-			ways.Go(func() error { return late(near, far) })
+			ways.Go(func() error { return copyDelayed(far, near) })
+			ways.Go(func() error { return copyDelayed(near, far) })
 		}
 	})
 	return l.Addr().String()
 }
 
-// late copies from src to dst what was read farAway ago, and closes both at the end.
-func late(dst, src net.Conn) error {
+// copyDelayed copies from src to dst with a delay of farAway, and then closes both.
+func copyDelayed(dst, src net.Conn) error {
 	type sent struct {
 		at    time.Time
 		bytes []byte

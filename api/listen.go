@@ -15,16 +15,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// debugConnections bounds the debug listener's connections. With few for the registry it has fewer.
-const debugConnections = 256
+// maxDebugConns is the upper bound for the connection limit of the debug listener.
+const maxDebugConns = 256
 
-// debugPlaces is the bound beside a registry of so many connections.
-func debugPlaces(registry int) int { return min(max(registry/4, 8), debugConnections) }
+// debugConnLimit returns the connection limit of the debug listener, given that of the registry listener.
+func debugConnLimit(registry int) int { return min(max(registry/4, 8), maxDebugConns) }
 
-// listen answers the configured listener, or opens one at addr.
-func listen(ctx context.Context, given net.Listener, network, addr, field string) (net.Listener, error) {
-	if given != nil {
-		return given, nil
+// listen returns the configured listener, or opens one at addr if there is none.
+func listen(ctx context.Context, configured net.Listener, network, addr, field string) (net.Listener, error) {
+	if configured != nil {
+		return configured, nil
 	}
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, network, addr)
@@ -34,130 +34,133 @@ func listen(ctx context.Context, given net.Listener, network, addr, field string
 	return l, nil
 }
 
-// Bound answers l with at most n connections open at once, for server to serve. While all places are taken and somebody
-// idles, who has waited longest for its next request is closed: clients keep connections for minutes, and those that want
-// something wait in the kernel's queue. open counts them; nil: nobody does. Call it before the server serves.
+// Bound wraps l so that at most n connections are open at a time. It installs hooks in server, so it must be called
+// before the server starts. open counts the connections and may be nil.
+//
+// While the limit is reached, the connection that has been idle longest is closed. Clients keep idle connections for
+// minutes, during which new clients would otherwise wait in the kernel's accept queue.
 func Bound(server *http.Server, l net.Listener, n int, open prometheus.Gauge) net.Listener {
-	b := limit(l, n, open)
-	b.idle = newIdlers()
-	server.ConnState = b.idle.note
-	if whose := server.ConnContext; whose != nil { // it knows the connections of l, not ours
+	b := newLimitListener(l, n, open)
+	b.idle = newIdleConns()
+	server.ConnState = b.idle.track
+	if connContext := server.ConnContext; connContext != nil { // the existing hook expects the connection types of l
 		server.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
-			if p, ok := c.(*placed); ok {
+			if p, ok := c.(*limitedConn); ok {
 				c = p.Conn
 			}
-			return whose(ctx, c)
+			return connContext(ctx, c)
 		}
 	}
 	return b
 }
 
-// limited bounds how many connections of a listener are open at once. Accept waits for a place.
-// golang.org/x/net/netutil has the like, but its connections hide ReadFrom and so lose sendfile.
-type limited struct {
+// limitListener limits the number of open connections. The equivalent in golang.org/x/net/netutil is not used, because
+// its connections hide ReadFrom and thus prevent sendfile.
+type limitListener struct {
 	net.Listener
-	places chan struct{}
-	open   prometheus.Gauge
-	// idle are those that may go; nil: none may.
-	idle   *idlers
+	slots chan struct{}
+	open  prometheus.Gauge
+	// idle tracks the connections that may be closed to free a slot. If it is nil, none is closed.
+	idle   *idleConns
 	closed chan struct{}
 	once   sync.Once
 }
 
-func limit(l net.Listener, n int, open prometheus.Gauge) *limited {
+func newLimitListener(l net.Listener, n int, open prometheus.Gauge) *limitListener {
 	if open == nil {
 		open = prometheus.NewGauge(prometheus.GaugeOpts{})
 	}
-	return &limited{Listener: l, places: make(chan struct{}, n), open: open, closed: make(chan struct{})}
+	return &limitListener{Listener: l, slots: make(chan struct{}, n), open: open, closed: make(chan struct{})}
 }
 
-// Accept waits for a place, then for a connection.
-func (l *limited) Accept() (net.Conn, error) {
-	if !l.enter() {
+// Accept waits for a free slot and then for a connection.
+func (l *limitListener) Accept() (net.Conn, error) {
+	if !l.acquire() {
 		return nil, net.ErrClosed
 	}
 	c, err := l.Listener.Accept()
 	if err != nil {
-		<-l.places
-		if passing(err) {
-			return nil, passes{err}
+		<-l.slots
+		if isTransientAcceptError(err) {
+			return nil, temporaryError{err}
 		}
 		return nil, err
 	}
 	l.open.Inc()
-	return &placed{Conn: c, leave: sync.OnceFunc(func() {
+	return &limitedConn{Conn: c, release: sync.OnceFunc(func() {
 		l.open.Dec()
-		<-l.places
+		<-l.slots
 	})}, nil
 }
 
-// enter waits for a place; false: the listener was closed.
-func (l *limited) enter() bool {
+// acquire waits for a free slot. It returns false if the listener is closed first.
+func (l *limitListener) acquire() bool {
 	select {
-	case l.places <- struct{}{}:
+	case l.slots <- struct{}{}:
 		return true
 	default:
 	}
 	if l.idle == nil {
 		select {
-		case l.places <- struct{}{}:
+		case l.slots <- struct{}{}:
 			return true
 		case <-l.closed:
 			return false
 		}
 	}
-	look := time.NewTimer(0)
-	defer look.Stop()
+	retry := time.NewTimer(0)
+	defer retry.Stop()
 	for {
 		select {
-		case l.places <- struct{}{}:
+		case l.slots <- struct{}{}:
 			return true
 		case <-l.closed:
 			return false
-		case <-l.idle.came:
-		case <-look.C:
+		case <-l.idle.nonEmpty:
+		case <-retry.C:
 		}
-		if again := l.idle.dismiss(); again > 0 {
-			look.Reset(again)
+		if delay := l.idle.closeOldest(); delay > 0 {
+			retry.Reset(delay)
 		}
 	}
 }
 
-// passing are the errors of accept that say nothing of the listener: no memory for one connection, or its network was gone
-// (accept(2) hands such errors on). Want of file descriptors says by itself that it passes.
-func passing(err error) bool {
+// isTransientAcceptError reports whether an accept error affects only one connection, such as a lack of memory or a
+// pending network error (see accept(2)). Running out of file descriptors is not listed, because that error is already
+// marked as temporary.
+func isTransientAcceptError(err error) bool {
 	return slices.ContainsFunc([]error{
 		syscall.ENOBUFS, syscall.ENOMEM, syscall.EPERM, syscall.EPROTO, syscall.ENOPROTOOPT, syscall.EOPNOTSUPP,
 		syscall.ENETDOWN, syscall.ENETUNREACH, syscall.EHOSTDOWN, syscall.EHOSTUNREACH,
-	}, func(one error) bool { return errors.Is(err, one) })
+	}, func(target error) bool { return errors.Is(err, target) })
 }
 
-// passes is an error that net/http waits a moment for, and then goes on.
-type passes struct{ error }
+// temporaryError marks an error after which net/http waits briefly and accepts again.
+type temporaryError struct{ error }
 
-func (passes) Temporary() bool { return true }
-func (passes) Timeout() bool   { return false }
-func (e passes) Unwrap() error { return e.error }
+func (temporaryError) Temporary() bool { return true }
+func (temporaryError) Timeout() bool   { return false }
+func (e temporaryError) Unwrap() error { return e.error }
 
-// Close also ends an Accept that waits for a place.
-func (l *limited) Close() error {
+// Close closes the listener and unblocks an Accept that waits for a slot.
+func (l *limitListener) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return l.Listener.Close()
 }
 
-// placed is a connection that holds a place until it is closed.
-type placed struct {
+// limitedConn is a connection that holds a slot until it is closed.
+type limitedConn struct {
 	net.Conn
-	leave func()
+	release func()
 }
 
-func (c *placed) Close() error {
-	defer c.leave()
+func (c *limitedConn) Close() error {
+	defer c.release()
 	return c.Conn.Close()
 }
 
-// ReadFrom lets net/http reach sendfile.
-func (c *placed) ReadFrom(r io.Reader) (int64, error) {
+// ReadFrom lets net/http use sendfile.
+func (c *limitedConn) ReadFrom(r io.Reader) (int64, error) {
 	return copyTo(c.Conn, r)
 }
 
@@ -168,8 +171,8 @@ func copyTo(c net.Conn, r io.Reader) (int64, error) {
 	return io.Copy(struct{ io.Writer }{c}, r)
 }
 
-// CloseWrite lets net/http end an answer before the client has sent its whole body.
-func (c *placed) CloseWrite() error {
+// CloseWrite lets net/http finish a response before the client has sent its whole body.
+func (c *limitedConn) CloseWrite() error {
 	conn := c.Conn
 	if p, ok := conn.(interface{ Raw() net.Conn }); ok {
 		conn = p.Raw()
@@ -180,5 +183,5 @@ func (c *placed) CloseWrite() error {
 	return nil
 }
 
-// NetConn answers the connection below, as tls.Conn does.
-func (c *placed) NetConn() net.Conn { return c.Conn }
+// NetConn returns the underlying connection, like tls.Conn.NetConn.
+func (c *limitedConn) NetConn() net.Conn { return c.Conn }

@@ -30,8 +30,8 @@ func proxyV2(client string) []byte {
 	return binary.BigEndian.AppendUint16(h, 5000)
 }
 
-// talk sends prefix in the clear, then request over TLS or plain, and answers the first response.
-func talk(t *testing.T, addr string, conf *tls.Config, prefix []byte, request string) (reply, string, error) {
+// rawRequest sends prefix unencrypted, then request with or without TLS, and returns the first response.
+func rawRequest(t *testing.T, addr string, conf *tls.Config, prefix []byte, request string) (reply, string, error) {
 	t.Helper()
 	var d net.Dialer
 	c, err := d.DialContext(t.Context(), "tcp", addr)
@@ -59,18 +59,18 @@ func talk(t *testing.T, addr string, conf *tls.Config, prefix []byte, request st
 
 const who = "GET /v2/ HTTP/1.1\r\nHost: r\r\nConnection: close\r\n\r\n"
 
-func remote(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.RemoteAddr) }
+func echoRemoteAddr(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.RemoteAddr) }
 
 // HAProxy: option httpchk GET /readyz, server … check check-ssl verify none check-send-proxy.
 func TestHAProxyHealthCheckWorks(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	_, withCert := withTLS(t, ca, nil)
 	r := start(t, ok, func(c *Config) {
 		withCert(c)
 		c.ProxyTrusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
 	})
 	check := func() int {
-		res, body, err := talk(t, r.registry.String(), &tls.Config{InsecureSkipVerify: true}, proxyV2(""), "GET /readyz HTTP/1.0\r\n\r\n")
+		res, body, err := rawRequest(t, r.registry.String(), &tls.Config{InsecureSkipVerify: true}, proxyV2(""), "GET /readyz HTTP/1.0\r\n\r\n")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -88,8 +88,8 @@ func TestHAProxyHealthCheckWorks(t *testing.T) {
 	}
 }
 
-// counting counts what reaches ReadFrom of a connection.
-type counting struct {
+// countingListener counts what reaches the ReadFrom method of its connections.
+type countingListener struct {
 	net.Listener
 	files *atomic.Int64
 }
@@ -99,7 +99,7 @@ type countingConn struct {
 	files *atomic.Int64
 }
 
-func (l counting) Accept() (net.Conn, error) {
+func (l countingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func TestFilesReachSendfile(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	}, func(c *Config) { c.Listener = counting{l, &files} })
+	}, func(c *Config) { c.Listener = countingListener{l, &files} })
 	for _, path := range []string{"/v2/a/blobs/x", "/v2/a/blobs/x?part"} {
 		files.Store(0)
 		_, body := get(t, client(t, nil), "http://"+r.registry.String()+path)
@@ -191,7 +191,7 @@ func TestConnectionsBeyondTheBoundWait(t *testing.T) {
 
 func TestHeadersBeyondTheBoundAreRefused(t *testing.T) {
 	r := start(t, ok, func(c *Config) { c.MaxHeaderBytes = 4 * kib })
-	res, _, err := talk(t, r.registry.String(), nil, nil, "GET /v2/ HTTP/1.1\r\nHost: r\r\nX: "+strings.Repeat("x", 16*kib)+"\r\n\r\n")
+	res, _, err := rawRequest(t, r.registry.String(), nil, nil, "GET /v2/ HTTP/1.1\r\nHost: r\r\nX: "+strings.Repeat("x", 16*kib)+"\r\n\r\n")
 	if err != nil || res.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
 		t.Errorf("got %v, %v", res, err)
 	}

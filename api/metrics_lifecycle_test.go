@@ -18,16 +18,16 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// metered is a whole registry with a trash, whose clock stands at second 1000.
-type metered struct {
-	*running
+// meteredRegistry is a complete registry with the trash enabled and a clock that is fixed at second 1000.
+type meteredRegistry struct {
+	*testServer
 	t       *testing.T
 	ledger  *meta.Solo
 	audited atomic.Pointer[auditv1.Record]
 }
 
-func startMetered(t *testing.T) *metered {
-	m := &metered{t: t}
+func startMetered(t *testing.T) *meteredRegistry {
+	m := &meteredRegistry{t: t}
 	store, err := kv.OpenMemory()
 	m.must(err)
 	m.ledger, err = meta.NewSolo(store, func() int64 { return int64(1000 * time.Second) })
@@ -40,32 +40,33 @@ func startMetered(t *testing.T) *metered {
 	m.must(err)
 	h, err := oci.New(oci.Config{Ledger: m.ledger, Store: mem.New(0), StoreName: "mem", Access: access, Delete: true, OnError: NoteError})
 	m.must(err)
-	m.running = start(t, h.ServeHTTP, func(c *Config) {
+	m.testServer = start(t, h.ServeHTTP, func(c *Config) {
 		c.Audit = m.audited.Store
 		m.must(c.Metrics.WatchLifecycle(m.ledger))
 	})
 	return m
 }
 
-func (m *metered) must(err error) {
+func (m *meteredRegistry) must(err error) {
 	m.t.Helper()
 	if err != nil {
 		m.t.Fatal(err)
 	}
 }
 
-func (m *metered) propose(c *metav1.Command) uint64 {
+func (m *meteredRegistry) propose(c *metav1.Command) uint64 {
 	res, err := m.ledger.Propose(m.t.Context(), c)
 	m.must(err)
 	return res.GetIndex()
 }
 
-func (m *metered) limit(project string, bytes int64) {
+func (m *meteredRegistry) setQuota(project string, bytes int64) {
 	m.propose(&metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: &metav1.SetQuota{Project: project, Quota: &metav1.Quota{Bytes: bytes}}}})
 }
 
-// send puts the digest of the body for DIGEST in the path, and answers it.
-func (m *metered) send(method, path, body string, status int) string {
+// send sends a request and expects the given status. It replaces DIGEST in the path with the digest of the body, and
+// returns that digest.
+func (m *meteredRegistry) send(method, path, body string, status int) string {
 	m.t.Helper()
 	digest := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(body)))
 	req, err := http.NewRequest(method, "http://"+m.registry.String()+"/v2/"+strings.Replace(path, "DIGEST", digest, 1), strings.NewReader(body))
@@ -78,13 +79,13 @@ func (m *metered) send(method, path, body string, status int) string {
 	return digest
 }
 
-func (m *metered) push(repository, config string) string {
+func (m *meteredRegistry) push(repository, config string) string {
 	d := m.send("POST", repository+"/blobs/uploads/?digest=DIGEST", config, 201)
 	return m.send("PUT", repository+"/manifests/v", fmt.Sprintf(`{"schemaVersion":2,"config":{"mediaType":"a/b","digest":%q,"size":%d},"layers":[]}`, d, len(config)), 201)
 }
 
-// shows wants so many lines of a scrape to begin with each text.
-func (m *metered) shows(n int, texts ...string) {
+// expectLines checks that a scrape has n lines that start with each of the texts.
+func (m *meteredRegistry) expectLines(n int, texts ...string) {
 	m.t.Helper()
 	_, scrape := get(m.t, client(m.t, nil), "http://"+m.debug.String()+"/metrics")
 	for _, text := range texts {
@@ -97,38 +98,38 @@ func (m *metered) shows(n int, texts ...string) {
 func TestAScrapeShowsTheFullestProjectsAndAllThatIsHeld(t *testing.T) {
 	const maxProjects = 500
 	m := startMetered(t)
-	m.limit("team", 100)
+	m.setQuota("team", 100)
 	m.send("DELETE", "team/a/manifests/"+m.push("team/a", "123"), "", 202)
 	m.send("DELETE", "free/a/manifests/"+m.push("free/a", "1234"), "", 202)
 	m.push("team/a", "12345")
-	m.shows(3, "pontoon_quota_usage")
-	m.limit(meta.EachProject, 100)
+	m.expectLines(3, "pontoon_quota_usage")
+	m.setQuota(meta.EachProject, 100)
 	for i := range maxProjects + 10 {
-		m.limit(fmt.Sprint("p", i), 100)
+		m.setQuota(fmt.Sprint("p", i), 100)
 	}
-	m.shows(maxProjects, "pontoon_quota_limit")
-	m.shows(0, `pontoon_quota_limit{project="*"`)
+	m.expectLines(maxProjects, "pontoon_quota_limit")
+	m.expectLines(0, `pontoon_quota_limit{project="*"`)
 	const team = `{project="team",resource=`
-	m.shows(1, "pontoon_trash_held_bytes 7\n", "pontoon_quota_limit"+team+`"used_bytes"} 100`,
+	m.expectLines(1, "pontoon_trash_held_bytes 7\n", "pontoon_quota_limit"+team+`"used_bytes"} 100`,
 		"pontoon_quota_usage"+team+`"used_bytes"} 5`, "pontoon_quota_usage"+team+`"held_bytes"} 3`, "pontoon_quota_usage"+team+`"tags"} 1`)
 }
 
 func TestAScrapeShowsThatRetentionWaits(t *testing.T) {
 	m := startMetered(t)
-	m.shows(0, "pontoon_retention_waiting 1", "pontoon_retention_last_run")
+	m.expectLines(0, "pontoon_retention_waiting 1", "pontoon_retention_last_run")
 	m.propose(&metav1.Command{Kind: &metav1.Command_SetRetention{SetRetention: &metav1.SetRetention{Policy: &metav1.RetentionPolicy{Schedule: "@daily"}}}})
 	run := m.propose(&metav1.Command{Kind: &metav1.Command_BeginRun{BeginRun: &metav1.BeginRun{Repositories: "**", Scheduled: true}}})
 	m.propose(&metav1.Command{Kind: &metav1.Command_EndRun{EndRun: &metav1.EndRun{Run: run, Waiting: []string{"team"}}}})
-	m.shows(1, "pontoon_retention_waiting 1", "pontoon_retention_last_run_timestamp_seconds 1000\n")
+	m.expectLines(1, "pontoon_retention_waiting 1", "pontoon_retention_last_run_timestamp_seconds 1000\n")
 }
 
 func TestARefusalByAQuotaIsAuditedAndCounted(t *testing.T) {
 	m := startMetered(t)
-	m.limit("team", 1)
+	m.setQuota("team", 1)
 	m.send("GET", "team/a/manifests/v", "", 404)
 	m.send("POST", "team/a/blobs/uploads/?digest=DIGEST", "12", 403)
 	if r := m.audited.Load(); r.GetAction() != "blob.push" || r.GetOutcome() != "refused" || r.GetStatus() != 403 || !strings.HasPrefix(r.GetReason(), "quota of project team") {
 		t.Errorf("audited: %v", r)
 	}
-	m.shows(1, "pontoon_quota_refusals_total 1\n")
+	m.expectLines(1, "pontoon_quota_refusals_total 1\n")
 }

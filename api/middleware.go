@@ -13,81 +13,82 @@ import (
 	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
-// ErrDeadline is the cause when a request that carries no layer and lists no tags took longer than Config.RequestTimeout.
+// ErrDeadline is the cancellation cause of a request that exceeds Config.RequestTimeout.
 var ErrDeadline = errors.New("request took longer than http.requesttimeout")
 
-// ErrDraining is the cause when a request is cut because the server ends.
+// ErrDraining is the cancellation cause of a request that is aborted because the server shuts down.
 var ErrDraining = errors.New("server is shutting down")
 
-// ServeHTTP is what every request of the registry listener passes.
+// ServeHTTP handles a request of the registry listener. It applies timeouts, calls the handler for the path, recovers
+// from panics, and then records metrics, logs, audit records and pull events.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	s.requests.enter()
-	defer s.requests.leave()
-	x := newExchange(r)
-	res := &response{inner: w, ctl: http.NewResponseController(w), x: x, idle: s.cfg.IdleBody, closing: &s.draining}
-	ctx := &requestContext{Context: r.Context(), x: x}
-	defer ctx.end()
-	if x.route.mayLast() {
-		res.silence = silence{of: s.silent, cut: func() { _ = res.ctl.SetWriteDeadline(past()) }}
+	s.requests.add()
+	defer s.requests.done()
+	state := newRequestState(r)
+	res := &response{inner: w, ctl: http.NewResponseController(w), state: state, idleTimeout: s.cfg.IdleBody, draining: &s.draining}
+	ctx := &requestContext{Context: r.Context(), state: state}
+	defer ctx.finish()
+	if state.route.isLongRunning() {
+		res.wait = clientWait{tracker: s.stalls, abort: func() { _ = res.ctl.SetWriteDeadline(expiredDeadline()) }}
 	} else {
-		res.idle, ctx.until = min(s.cfg.IdleBody, s.cfg.RequestTimeout), x.begin.Add(s.cfg.RequestTimeout)
+		res.idleTimeout, ctx.deadline = min(s.cfg.IdleBody, s.cfg.RequestTimeout), state.begin.Add(s.cfg.RequestTimeout)
 	}
-	r = s.fromClient(r.WithContext(ctx))
-	s.boundBody(res, r)
-	counted := s.cfg.Metrics.HTTP.Begin(x.route.handler, r.Method)
-	s.setHeaders(w.Header(), x)
+	r = s.withForwardedClient(r.WithContext(ctx))
+	s.wrapBody(res, r)
+	routeMetrics := s.cfg.Metrics.HTTP.Begin(state.route.handler, r.Method)
+	s.setHeaders(w.Header(), state)
 
 	defer func() {
 		if p := recover(); p != nil {
-			s.recovered(res, r, p)
+			s.handlePanic(res, r, p)
 		}
 		res.finish()
-		total := time.Since(x.begin)
-		counted.End(metrics.Result{Status: res.code(), Latency: res.waited, Duration: total, Received: res.read(), Sent: res.written})
-		s.cfg.Metrics.CountQuotaDenial(x.refusal.Load())
+		total := time.Since(state.begin)
+		routeMetrics.End(metrics.Result{Status: res.code(), Latency: res.latency, Duration: total, Received: res.bytesRead(), Sent: res.written})
+		s.cfg.Metrics.CountQuotaDenial(state.failure.Load())
 		s.logRequest(r, res, total)
 		s.audit(r, res)
-		s.tellPull(r, res)
-		if res.cut {
-			panic(http.ErrAbortHandler) // net/http cuts the connection without a word
+		s.notifyPull(r, res)
+		if res.abort {
+			panic(http.ErrAbortHandler) // makes net/http abort the response without logging
 		}
 	}()
-	s.route(x.route, r).ServeHTTP(res, r)
+	s.handlerFor(state.route, r).ServeHTTP(res, r)
 }
 
-func (s *Server) boundBody(res *response, r *http.Request) {
+func (s *Server) wrapBody(res *response, r *http.Request) {
 	if r.Body == nil || r.Body == http.NoBody {
 		return
 	}
-	res.body = &body{ReadCloser: r.Body, ctl: res.ctl, x: res.x, idle: res.idle}
-	if res.x.route.mayLast() {
-		res.body.silence = silence{of: s.silent, cut: func() { _ = res.ctl.SetReadDeadline(past()) }}
+	res.body = &requestBody{ReadCloser: r.Body, ctl: res.ctl, state: res.state, idleTimeout: res.idleTimeout}
+	if res.state.route.isLongRunning() {
+		res.body.wait = clientWait{tracker: s.stalls, abort: func() { _ = res.ctl.SetReadDeadline(expiredDeadline()) }}
 	} else {
-		res.body.until = res.x.begin.Add(s.cfg.RequestTimeout)
+		res.body.deadline = res.state.begin.Add(s.cfg.RequestTimeout)
 	}
 	r.Body = res.body
 }
 
-func (w *response) read() int64 {
+func (w *response) bytesRead() int64 {
 	if w.body == nil {
 		return 0
 	}
-	return w.body.read.Load()
+	return w.body.bytesRead.Load()
 }
 
-func (s *Server) setHeaders(h http.Header, x *exchange) {
+func (s *Server) setHeaders(h http.Header, state *requestState) {
 	for name, values := range s.headers {
 		h[name] = values
 	}
-	h[requestIDHeader] = []string{x.id}
+	h[requestIDHeader] = []string{state.id}
 }
 
-// route answers the handler of a path. http.ServeMux is not used because it
-// answers "//" and ".." with redirects, where a registry must answer with an error.
-func (s *Server) route(rt route, r *http.Request) http.Handler {
+// handlerFor returns the handler for a request. It does not use http.ServeMux, which redirects paths that contain "//" or
+// "..", where a registry must respond with an error.
+func (s *Server) handlerFor(rt route, r *http.Request) http.Handler {
 	path := r.URL.Path
 	switch {
-	case path == "/" && s.cfg.Mounts[consoleMount] != nil && typedByPerson(r):
+	case path == "/" && s.cfg.Mounts[consoleMount] != nil && isBrowserNavigation(r):
 		return http.RedirectHandler(consoleMount+"/", http.StatusFound)
 	case rt.handler == metrics.HandlerHealth:
 		return s.health
@@ -104,46 +105,48 @@ func (s *Server) route(rt route, r *http.Request) http.Handler {
 		return s.cfg.Mounts[best]
 	}
 	if rt.handler == metrics.HandlerConsole {
-		return http.HandlerFunc(noConsole)
+		return http.HandlerFunc(serveConsoleDisabled)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "nothing here; the registry is at /v2/", http.StatusNotFound)
 	})
 }
 
-// recovered answers for a handler that panicked (API-3).
-func (s *Server) recovered(res *response, r *http.Request, p any) {
+// handlePanic responds with 500 after a handler has panicked, or aborts the response if it has already begun (API-3).
+func (s *Server) handlePanic(res *response, r *http.Request, p any) {
 	//nolint:errorlint // net/http compares the panic value itself
 	if p == http.ErrAbortHandler {
-		res.cut = true
+		res.abort = true
 		return
 	}
-	s.panicked(r, res.x, p)
+	s.logPanic(r, res.state, p)
 	if res.status != 0 {
-		res.cut = true
+		res.abort = true
 		return
 	}
 	h := res.Header()
 	clear(h)
-	s.setHeaders(h, res.x)
+	s.setHeaders(h, res.state)
 	h.Set("Content-Type", "application/json")
 	h.Set("Docker-Distribution-Api-Version", "registry/2.0")
 	h.Set("X-Content-Type-Options", "nosniff")
 	res.WriteHeader(http.StatusInternalServerError)
-	_, _ = fmt.Fprintf(res, `{"errors":[{"code":"UNKNOWN","message":"internal error; the registry log has the cause","detail":{"request":%q}}]}`+"\n", res.x.id)
+	_, _ = fmt.Fprintf(res, `{"errors":[{"code":"UNKNOWN","message":"internal error; the registry log has the cause","detail":{"request":%q}}]}`+"\n", res.state.id)
 }
 
-// Panicked logs and counts a panic that a mount has recovered itself, in a request of this server. Call it from the deferred function.
-func (s *Server) Panicked(r *http.Request, p any) { s.panicked(r, exchangeOf(r.Context()), p) }
+// Panicked logs and counts a panic that a mounted handler has recovered itself. r must be a request of this server. Call
+// Panicked from the deferred function, so that the logged stack includes the origin of the panic.
+func (s *Server) Panicked(r *http.Request, p any) { s.logPanic(r, requestStateOf(r.Context()), p) }
 
-func (s *Server) panicked(r *http.Request, x *exchange, p any) {
+func (s *Server) logPanic(r *http.Request, state *requestState, p any) {
 	s.cfg.Metrics.HTTP.Panics.Inc()
-	s.cfg.Log.LogAttrs(r.Context(), slog.LevelError, "request panicked", append(requestAttrs(nil, r, x),
-		slog.String("panic", withoutLogin(fmt.Sprint(p), r)), slog.String("stack", string(debug.Stack())))...)
+	s.cfg.Log.LogAttrs(r.Context(), slog.LevelError, "request panicked", append(requestAttrs(nil, r, state),
+		slog.String("panic", redactCredentials(fmt.Sprint(p), r)), slog.String("stack", string(debug.Stack())))...)
 }
 
-// withoutLogin takes the request's own credentials out of what a panic says: a password has no shape that the logger would know.
-func withoutLogin(text string, r *http.Request) string {
+// redactCredentials removes the request's credentials from a panic message. The logger cannot do that, because a password
+// has no recognizable format.
+func redactCredentials(text string, r *http.Request) string {
 	_, encoded, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	_, password, _ := r.BasicAuth()
 	for _, secret := range []string{encoded, password, r.PostForm.Get("password")} {

@@ -113,14 +113,14 @@ func TestServerTimingShowsPhasesAndSlowRequestsAreLogged(t *testing.T) {
 			}
 			_, _ = io.WriteString(w, "ok")
 		}, nil)
-		res, _ := ask(t, dial(t, p), "/v2/a/blobs/fast")
+		res, _ := getOn(t, dial(t, p), "/v2/a/blobs/fast")
 		if got := res.Header.Get("Server-Timing"); got != "ledger;dur=25.00, total;dur=20.00" {
 			t.Errorf("Server-Timing %q", got)
 		}
 		if strings.Contains(r.log.String(), "slow request") {
 			t.Error("a fast request was logged as slow")
 		}
-		ask(t, dial(t, p), "/v2/a/blobs/slow")
+		getOn(t, dial(t, p), "/v2/a/blobs/slow")
 		synctest.Wait()
 		if log := r.log.String(); !strings.Contains(log, `"msg":"slow request"`) || !strings.Contains(log, `"phase.store":"3s"`) {
 			t.Errorf("log: %s", log)
@@ -132,7 +132,7 @@ func TestServerTimingShowsPhasesAndSlowRequestsAreLogged(t *testing.T) {
 func TestWaitingForTheClientIsNotSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 1)
-		r, p := startPipes(t, swallow(errs), nil)
+		r, p := startPipes(t, discardBody(errs), nil)
 		if status, err := push(t, p, "PATCH", "/v2/a/blobs/uploads/u", 10, 30*time.Second); status != http.StatusCreated {
 			t.Fatalf("%d, %v", status, err)
 		}
@@ -201,7 +201,7 @@ func TestAccessLogCanBeOff(t *testing.T) {
 func TestPathsAreNotRedirected(t *testing.T) {
 	r := start(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.URL.Path) }, nil)
 	for _, path := range []string{"/v2", "/v2/", "/v2//a/../blobs/uploads/"} {
-		res, body, err := talk(t, r.registry.String(), nil, nil, "POST "+path+" HTTP/1.1\r\nHost: r\r\nConnection: close\r\n\r\n")
+		res, body, err := rawRequest(t, r.registry.String(), nil, nil, "POST "+path+" HTTP/1.1\r\nHost: r\r\nConnection: close\r\n\r\n")
 		if err != nil || res.StatusCode != 200 || body != path {
 			t.Errorf("%s: %v %q %v", path, res, body, err)
 		}
@@ -281,7 +281,7 @@ func TestAccessorsOutsideARequestDoNothing(t *testing.T) {
 }
 
 func TestRecorderWorksAsConnection(t *testing.T) {
-	health, _ := NewHealth(HealthConfig{Node: &node{}})
+	health, _ := NewHealth(HealthConfig{Node: &fakeNode{}})
 	s, err := New(Config{Handler: http.HandlerFunc(ok), Health: health, Metrics: metrics.New()})
 	if err != nil {
 		t.Fatal(err)

@@ -28,14 +28,14 @@ var headersOfBalancers = map[string]struct {
 }
 
 func TestTrustedBalancersSayWhomTheySpeakFor(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	for name, c := range headersOfBalancers {
 		t.Run(name, func(t *testing.T) {
 			_, withCert := withTLS(t, ca, nil)
 			trust := func(c *Config) { c.ProxyTrusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")} }
-			plain, secure := start(t, remote, trust), start(t, remote, func(c *Config) { trust(c); withCert(c) })
+			plain, secure := start(t, echoRemoteAddr, trust), start(t, echoRemoteAddr, func(c *Config) { trust(c); withCert(c) })
 			for range 3 {
-				res, body, err := talk(t, plain.registry.String(), nil, []byte(c.header), who)
+				res, body, err := rawRequest(t, plain.registry.String(), nil, []byte(c.header), who)
 				if c.client == "" && err == nil {
 					t.Errorf("answered %d %q", res.StatusCode, body)
 				}
@@ -43,11 +43,11 @@ func TestTrustedBalancersSayWhomTheySpeakFor(t *testing.T) {
 					t.Errorf("%d %q, %v", res.StatusCode, body, err)
 				}
 			}
-			_, body, err := talk(t, secure.registry.String(), &tls.Config{RootCAs: ca.pool(), ServerName: "registry.test"}, []byte(c.header), who)
+			_, body, err := rawRequest(t, secure.registry.String(), &tls.Config{RootCAs: ca.pool(), ServerName: "registry.test"}, []byte(c.header), who)
 			if (err == nil) != (c.client != "") || !strings.HasPrefix(body, c.client) {
 				t.Errorf("over TLS: %q, %v", body, err)
 			}
-			for _, r := range []*running{plain, secure} {
+			for _, r := range []*testServer{plain, secure} {
 				r.toldOnce(t, c.told)
 			}
 		})
@@ -58,9 +58,9 @@ func TestStrangersCannotClaimAnAddress(t *testing.T) {
 	for name, trusted := range map[string][]netip.Prefix{"nobody is trusted": nil, "another is": {netip.MustParsePrefix("10.0.0.0/8")}} {
 		t.Run(name, func(t *testing.T) {
 			for what, c := range headersOfBalancers {
-				r := start(t, remote, func(c *Config) { c.ProxyTrusted = trusted })
+				r := start(t, echoRemoteAddr, func(c *Config) { c.ProxyTrusted = trusted })
 				for range 3 {
-					res, body, err := talk(t, r.registry.String(), nil, []byte(c.header), who)
+					res, body, err := rawRequest(t, r.registry.String(), nil, []byte(c.header), who)
 					if answered := err == nil && res.StatusCode == http.StatusOK; answered != (c.header == "") || answered && !strings.HasPrefix(body, "127.0.0.1:") {
 						t.Errorf("%s: %d %q, %v", what, res.StatusCode, body, err)
 					}
@@ -76,7 +76,7 @@ func TestStrangersCannotClaimAnAddress(t *testing.T) {
 }
 
 // toldOnce looks for one line about the PROXY protocol that has text and the peer; of an empty text there is none.
-func (r *running) toldOnce(t *testing.T, text string) {
+func (r *testServer) toldOnce(t *testing.T, text string) {
 	t.Helper()
 	r.stop()
 	if err := r.wait(); err != nil {
@@ -98,7 +98,7 @@ func (r *running) toldOnce(t *testing.T, text string) {
 
 // TestACheckOfThePortIsNoMistake: it connects, says nothing, and goes.
 func TestACheckOfThePortIsNoMistake(t *testing.T) {
-	r := start(t, remote, func(c *Config) { c.ProxyTrusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")} })
+	r := start(t, echoRemoteAddr, func(c *Config) { c.ProxyTrusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")} })
 	for range 3 {
 		c, err := new(net.Dialer).DialContext(t.Context(), "tcp", r.registry.String())
 		if err != nil {
@@ -113,20 +113,20 @@ func TestACheckOfThePortIsNoMistake(t *testing.T) {
 
 func TestNoticesAreFewWhoeverConnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNotices(nil, 0, "")
+		n := newPeerLog(nil, 0, "")
 		count := func() (told int) {
 			for i := range 100_000 {
-				if n.due(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}).String()) {
+				if n.allow(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}).String()) {
 					told++
 				}
 			}
 			return told
 		}
-		if first, again := count(), count(); first != noticeMost || again != 0 {
+		if first, again := count(), count(); first != maxLoggedPeers || again != 0 {
 			t.Errorf("%d, then %d", first, again)
 		}
-		time.Sleep(noticeAgain)
-		if later := count(); later != noticeMost {
+		time.Sleep(peerLogInterval)
+		if later := count(); later != maxLoggedPeers {
 			t.Errorf("an hour later %d", later)
 		}
 	})

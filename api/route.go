@@ -8,14 +8,15 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
-// route is what metrics, logs and deadlines need to know of a path: nothing is
-// judged here, api/oci does that. Handler names are distribution's.
+// route is the classification of a request path for metrics, logs and timeouts. Its fields are not validated; api/oci
+// does that. The handler is one of the metrics.Handler constants.
 type route struct {
 	handler         string
 	name, reference string
 }
 
-// classify reads a path from its end, since a repository may be called "blobs" or "manifests/tags".
+// classify returns the route of a path. It parses from the end, because a repository may be named "blobs" or
+// "manifests/tags".
 func classify(path string) route {
 	rest, ok := strings.CutPrefix(path, "/v2")
 	switch {
@@ -57,7 +58,7 @@ func classify(path string) route {
 	return uploadRoute(rest)
 }
 
-// uploadRoute finds <name>/blobs/uploads/<id and state>; the state in the path may have more elements.
+// uploadRoute matches <name>/blobs/uploads/<ID and state>. The state may contain slashes.
 func uploadRoute(rest string) route {
 	i := strings.LastIndex(rest, "/blobs/uploads/")
 	if i <= 0 {
@@ -74,9 +75,9 @@ func cutLast(path string) (head, last string) {
 	return path[:i], path[i+1:]
 }
 
-// mayLast says whether a request may move a layer's bytes, or wait for work on them, or take a list of all tags, which is as
-// long as it is, or follow an operator's long work: such requests have no deadline over the whole (API-1).
-func (r route) mayLast() bool {
+// isLongRunning reports whether a request is exempt from the overall deadline (API-1). Such a request may transfer a
+// layer, wait for work on a layer, return a tag list of any length, or follow a long admin operation.
+func (r route) isLongRunning() bool {
 	switch r.handler {
 	case metrics.HandlerBlob, metrics.HandlerUpload, metrics.HandlerChunk, metrics.HandlerMount, metrics.HandlerTags:
 		return true

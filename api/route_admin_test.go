@@ -22,7 +22,7 @@ func TestAnOperatorsStreamOutlastsTheDeadlineOfRequests(t *testing.T) {
 		})
 		c := dial(t, p)
 		_, _ = io.WriteString(c, "POST /pontoon.admin.v1.CollectionService/RunCycle HTTP/1.1\r\nHost: r\r\nContent-Length: 2\r\n\r\n{}")
-		if !whole(c, 3) {
+		if !receivedWhole(c, 3) {
 			t.Error("the stream was cut")
 		}
 	})

@@ -7,25 +7,25 @@ import (
 	"time"
 )
 
-// The phases of a request that Server-Timing and the slow log show.
+// These phases of a request appear in the Server-Timing header and in the log of slow requests.
 const (
-	// PhaseAuth is deciding who asks.
+	// PhaseAuth is the time spent on authentication.
 	PhaseAuth = "auth"
-	// PhaseLedger is waiting for the cluster: proposals and linearizable views.
+	// PhaseLedger is the time spent waiting for the metadata store: proposals and linearizable reads.
 	PhaseLedger = "ledger"
-	// PhaseStore is waiting for the store of layers.
+	// PhaseStore is the time spent waiting for layer storage.
 	PhaseStore = "store"
 )
 
-// maxPhases bounds what one request may record.
+// maxPhases is the maximum number of distinct phases in one request.
 const maxPhases = 8
 
-// timing adds up the phases of one request. Safe for concurrent use.
+// timing accumulates the duration of each phase of one request. It is safe for concurrent use.
 type timing struct {
 	mu     sync.Mutex // guards phases
 	phases []phase
-	// first is where the phases of a pull fit.
-	first [2]phase
+	// inline is the initial storage for phases. It is large enough that a pull does not allocate.
+	inline [2]phase
 }
 
 type phase struct {
@@ -43,7 +43,7 @@ func (t *timing) add(name string, d time.Duration) {
 		}
 	}
 	if t.phases == nil {
-		t.phases = t.first[:0]
+		t.phases = t.inline[:0]
 	}
 	if len(t.phases) < maxPhases && validPhase(name) {
 		t.phases = append(t.phases, phase{name, d})
@@ -56,7 +56,7 @@ func (t *timing) snapshot() []phase {
 	return append([]phase(nil), t.phases...)
 }
 
-// header answers the value of Server-Timing (W3C Server Timing, section 3): durations in milliseconds.
+// header returns the value of the Server-Timing header (W3C Server Timing, section 3), with durations in milliseconds.
 func (t *timing) header(total time.Duration) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,7 +74,7 @@ func appendMetric(b []byte, name string, d time.Duration) []byte {
 	return append(b, '.', byte('0'+n/10%10), byte('0'+n%10))
 }
 
-// validPhase: lower-case letters, so that the name is a token of the header.
+// validPhase reports whether name consists of 1 to 16 lower-case letters, which makes it a valid token in the header.
 func validPhase(name string) bool {
 	for i := range len(name) {
 		if name[i] < 'a' || name[i] > 'z' {
@@ -84,20 +84,20 @@ func validPhase(name string) bool {
 	return name != "" && len(name) <= 16
 }
 
-// Phase begins a phase of the request that ctx belongs to, and answers the function that ends
-// it. Phases of one name add up. Outside a request it does nothing.
+// Phase starts a phase of the request that ctx belongs to, and returns the function that ends it. The durations of phases
+// with the same name are summed. Phase does nothing outside a request.
 func Phase(ctx context.Context, name string) (end func()) {
-	x := exchangeOf(ctx)
-	if x == nil {
+	state := requestStateOf(ctx)
+	if state == nil {
 		return func() {}
 	}
 	begin := time.Now()
-	return func() { x.timing.add(name, time.Since(begin)) }
+	return func() { state.timing.add(name, time.Since(begin)) }
 }
 
 // Spent adds d to a phase of the request that ctx belongs to.
 func Spent(ctx context.Context, name string, d time.Duration) {
-	if x := exchangeOf(ctx); x != nil {
-		x.timing.add(name, d)
+	if state := requestStateOf(ctx); state != nil {
+		state.timing.add(name, d)
 	}
 }

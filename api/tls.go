@@ -13,27 +13,32 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
-// TLSConfig is the registry listener's TLS. Keys of the configuration file are distribution's, below http.tls.
+// TLSConfig configures TLS for the registry listener. Names in parentheses are keys in the configuration file, below
+// http.tls unless they are given in full. They are the same as in distribution.
 type TLSConfig struct {
-	// CertFile and KeyFile are PEM files (certificate, key): the leaf first, then intermediates. They are read
-	// again when they change and on Reload. Both or neither.
+	// CertFile and KeyFile are the paths of PEM files (certificate, key), and must be set together. CertFile contains the
+	// leaf followed by the intermediates. The files are read again when they change, and on Reload.
 	CertFile, KeyFile string
-	// GetCertificate answers certificates that the cluster issued. It is used when there are no files.
+	// GetCertificate returns a certificate that the cluster has issued. It is used if no files are configured.
 	GetCertificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
-	// Ordered goes before GetCertificate for its names. Default: none.
+	// Ordered, if set, provides an ACME certificate. For the names that it covers, it takes precedence over
+	// GetCertificate.
 	Ordered Ordered
-	// ClientCAs are PEM files; with one or more, clients need a certificate of one of them (clientcas).
+	// ClientCAs lists PEM files of CAs that issue client certificates (clientcas). If it is not empty, clients are
+	// verified as ClientAuth specifies.
 	ClientCAs []string
-	// ClientAuth is require-and-verify-client-cert, the default with ClientCAs, or verify-client-cert-if-given.
+	// ClientAuth is require-and-verify-client-cert or verify-client-cert-if-given. The former is the default if ClientCAs
+	// is set.
 	ClientAuth string
-	// MinVersion is tls1.2, the default, or tls1.3 (minimumtls).
+	// MinVersion is tls1.2 or tls1.3 (minimumtls). The default is tls1.2.
 	MinVersion string
-	// CipherSuites are Go's names of suites (ciphersuites); those known to be insecure are refused. They bind TLS 1.2: of
-	// the suites of TLS 1.3 all are sound and Go chooses. Default: Go's own.
+	// CipherSuites lists cipher suites by their Go names (ciphersuites). Suites that are known to be insecure are
+	// rejected. The list applies only to TLS 1.2, because all TLS 1.3 suites are secure and Go does not make them
+	// configurable. The default is Go's list.
 	CipherSuites []string
-	// HTTP1Only offers clients no HTTP/2 (http.http2.disabled).
+	// HTTP1Only disables HTTP/2 (http.http2.disabled).
 	HTTP1Only bool
-	// ReloadInterval is how often the files are looked at. Default 10 s; 1 s to 1 h.
+	// ReloadInterval is how often the files are checked for changes. The default is 10s, and the range is 1s to 1h.
 	ReloadInterval time.Duration
 }
 
@@ -42,7 +47,7 @@ const (
 	clientIfGiven  = "verify-client-cert-if-given"
 )
 
-// Validate names every field that is out of its bounds. It opens no file.
+// Validate returns an error that lists each invalid field. It does not open any file.
 func (c TLSConfig) Validate() error {
 	var errs []error
 	switch files := c.CertFile != "" && c.KeyFile != ""; {
@@ -66,11 +71,11 @@ func (c TLSConfig) Validate() error {
 	if _, err := c.suites(); err != nil {
 		errs = append(errs, err)
 	}
-	errs = append(errs, between("http.tls.reloadinterval", or(c.ReloadInterval, defaultReload), time.Second, time.Hour))
+	errs = append(errs, checkRange("http.tls.reloadinterval", orDefault(c.ReloadInterval, defaultReloadInterval), time.Second, time.Hour))
 	return errors.Join(errs...)
 }
 
-const defaultReload = 10 * time.Second
+const defaultReloadInterval = 10 * time.Second
 
 func (c TLSConfig) minVersion() (uint16, error) {
 	switch c.MinVersion {
@@ -110,7 +115,7 @@ func (c TLSConfig) clientAuth() tls.ClientAuthType {
 	return tls.RequireAndVerifyClientCert
 }
 
-// protocols are what clients are offered, the best first.
+// protocols returns the ALPN protocols in order of preference.
 func (c TLSConfig) protocols() []string {
 	if c.HTTP1Only {
 		return []string{"http/1.1"}
@@ -118,7 +123,7 @@ func (c TLSConfig) protocols() []string {
 	return []string{"h2", "http/1.1"}
 }
 
-// load reads all files and answers what new connections use.
+// load reads all files and returns the configuration for new connections.
 func (c TLSConfig) load() (*tls.Config, error) {
 	minimum, err := c.minVersion()
 	if err != nil {
@@ -134,7 +139,7 @@ func (c TLSConfig) load() (*tls.Config, error) {
 		NextProtos:     c.protocols(),
 		GetCertificate: c.certificate,
 		ClientAuth:     c.clientAuth(),
-		// A resumed session would not be judged by the client CAs of now.
+		// A resumed session would not be verified against the current client CAs.
 		SessionTicketsDisabled: len(c.ClientCAs) > 0,
 	}
 	if c.CertFile != "" {

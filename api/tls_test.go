@@ -15,7 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
-func withTLS(t testing.TB, ca *authority, change func(*TLSConfig)) (certFiles, func(*Config)) {
+func withTLS(t testing.TB, ca *testCA, change func(*TLSConfig)) (certFiles, func(*Config)) {
 	t.Helper()
 	certPEM, keyPEM := ca.issue(t, "first")
 	f := writeCert(t, t.TempDir(), certPEM, keyPEM)
@@ -26,8 +26,8 @@ func withTLS(t testing.TB, ca *authority, change func(*TLSConfig)) (certFiles, f
 	return f, func(c *Config) { c.TLS = conf }
 }
 
-// handshake answers what a TLS client with conf gets.
-func handshake(t *testing.T, r *running, conf *tls.Config) (tls.ConnectionState, error) {
+// handshake connects with conf and returns the state of the TLS connection.
+func handshake(t *testing.T, r *testServer, conf *tls.Config) (tls.ConnectionState, error) {
 	t.Helper()
 	d := tls.Dialer{Config: conf}
 	c, err := d.DialContext(t.Context(), "tcp", r.registry.String())
@@ -38,7 +38,7 @@ func handshake(t *testing.T, r *running, conf *tls.Config) (tls.ConnectionState,
 	return c.(*tls.Conn).ConnectionState(), nil
 }
 
-func commonName(t *testing.T, r *running, ca *authority) string {
+func commonName(t *testing.T, r *testServer, ca *testCA) string {
 	t.Helper()
 	state, err := handshake(t, r, &tls.Config{RootCAs: ca.pool()})
 	if err != nil {
@@ -48,7 +48,7 @@ func commonName(t *testing.T, r *running, ca *authority) string {
 }
 
 func TestOldTLSIsRefused(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	_, change := withTLS(t, ca, nil)
 	r := start(t, ok, change)
 	for _, version := range []uint16{tls.VersionTLS10, tls.VersionTLS11} {
@@ -64,7 +64,7 @@ func TestOldTLSIsRefused(t *testing.T) {
 }
 
 func TestMinimumTLS13RefusesTLS12(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	_, change := withTLS(t, ca, func(c *TLSConfig) { c.MinVersion = "tls1.3" })
 	r := start(t, ok, change)
 	if _, err := handshake(t, r, &tls.Config{RootCAs: ca.pool(), MaxVersion: tls.VersionTLS12}); err == nil {
@@ -73,7 +73,7 @@ func TestMinimumTLS13RefusesTLS12(t *testing.T) {
 }
 
 func TestOnlyTheChosenCipherSuitesAreSpoken(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	_, change := withTLS(t, ca, func(c *TLSConfig) { c.CipherSuites = []string{"TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"} })
 	r := start(t, ok, change)
 	conf := &tls.Config{RootCAs: ca.pool(), MaxVersion: tls.VersionTLS12}
@@ -88,7 +88,7 @@ func TestOnlyTheChosenCipherSuitesAreSpoken(t *testing.T) {
 }
 
 func TestHTTP2IsNegotiatedAndHeadersAreAdded(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	_, change := withTLS(t, ca, nil)
 	r := start(t, func(w http.ResponseWriter, req *http.Request) { _, _ = w.Write([]byte(req.Proto)) }, func(c *Config) {
 		change(c)
@@ -107,7 +107,7 @@ func TestHTTP2IsNegotiatedAndHeadersAreAdded(t *testing.T) {
 }
 
 func TestHTTP2IsNotOfferedWhenItIsOff(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	_, change := withTLS(t, ca, func(c *TLSConfig) { c.HTTP1Only = true })
 	r := start(t, func(w http.ResponseWriter, req *http.Request) { _, _ = w.Write([]byte(req.Proto)) }, change)
 	if _, body := get(t, client(t, &tls.Config{RootCAs: ca.pool()}), "https://"+r.registry.String()+"/v2/"); body != "HTTP/1.1" {
@@ -143,13 +143,13 @@ func TestPlainHTTPHasHTTP2OnlyIfToldTo(t *testing.T) {
 }
 
 func TestClientCertificatesAreDemandedByClientCAs(t *testing.T) {
-	ca, clients, stranger := newAuthority(t), newAuthority(t), newAuthority(t)
+	ca, clients, stranger := newTestCA(t), newTestCA(t), newTestCA(t)
 	file := filepath.Join(t.TempDir(), "clients.pem")
-	write(t, file, slices.Concat([]byte("\ufeff"), clients.pem, newAuthority(t).pem)) // a byte order mark must not hide the first CA
+	write(t, file, slices.Concat([]byte("\ufeff"), clients.pem, newTestCA(t).pem)) // a byte order mark must not hide the first CA
 	_, change := withTLS(t, ca, func(c *TLSConfig) { c.ClientCAs = []string{file} })
 	r := start(t, ok, change)
 	sessions := tls.NewLRUClientSessionCache(8) // a client that would rather resume than be judged again
-	try := func(a *authority) error {
+	try := func(a *testCA) error {
 		conf := &tls.Config{RootCAs: ca.pool()}
 		if a == clients {
 			conf.ClientSessionCache = sessions
@@ -193,7 +193,7 @@ func TestClientCertificatesAreDemandedByClientCAs(t *testing.T) {
 }
 
 func TestBrokenCertificateKeepsTheOldOne(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	f, change := withTLS(t, ca, nil)
 	r := start(t, ok, change)
 	if got := commonName(t, r, ca); got != "first" {
@@ -220,14 +220,14 @@ func TestBrokenCertificateKeepsTheOldOne(t *testing.T) {
 }
 
 func TestChangedFilesAreNoticedWithoutASignal(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	dir := t.TempDir()
 	certPEM, keyPEM := ca.issue(t, "first")
 	f := writeCert(t, dir, certPEM, keyPEM)
 	synctest.Test(t, func(t *testing.T) {
-		log := &lines{}
+		log := &logBuffer{}
 		logger, _ := logging.New(log, logging.Config{})
-		k := newKeyring(TLSConfig{CertFile: f.cert, KeyFile: f.key}, logger, metrics.New())
+		k := newTLSReloader(TLSConfig{CertFile: f.cert, KeyFile: f.key}, logger, metrics.New())
 		if err := k.reload(); err != nil {
 			t.Fatal(err)
 		}
@@ -272,7 +272,7 @@ func TestChangedFilesAreNoticedWithoutASignal(t *testing.T) {
 }
 
 func TestCertificatesOfTheClusterAreServed(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	certPEM, keyPEM := ca.issue(t, "issued")
 	pair, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err != nil {
@@ -314,7 +314,7 @@ func TestTLSConfigNamesFieldAndBound(t *testing.T) {
 }
 
 func TestMissingCertificateStopsTheStart(t *testing.T) {
-	health, _ := NewHealth(HealthConfig{Node: &node{}})
+	health, _ := NewHealth(HealthConfig{Node: &fakeNode{}})
 	s, err := New(Config{Addr: "127.0.0.1:0", DebugAddr: "none", Handler: http.HandlerFunc(ok), Health: health, Metrics: metrics.New(),
 		TLS: &TLSConfig{CertFile: "/nonexistent/tls.crt", KeyFile: "/nonexistent/tls.key"}})
 	if err != nil {

@@ -14,39 +14,40 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Pulls hears of each GET and HEAD of a manifest or blob that was served. Neither method may block.
+// Pulls is notified of each successful GET or HEAD of a manifest or blob, if WantsPulls returns true. Neither method may
+// block.
 type Pulls interface {
 	WantsPulls() bool
-	// Pulled gets the audit trail's name of the action, and may keep e.
+	// Pulled receives the audit action and the event of a pull. It may retain e.
 	Pulled(action string, e *metav1.Event)
 }
 
-func (s *Server) tellPull(r *http.Request, res *response) {
-	x, status := res.x, res.code()
+func (s *Server) notifyPull(r *http.Request, res *response) {
+	state, status := res.state, res.code()
 	switch {
 	case s.cfg.Pulls == nil || !s.cfg.Pulls.WantsPulls(),
 		r.Method != http.MethodGet && r.Method != http.MethodHead,
-		x.route.handler != metrics.HandlerManifest && x.route.handler != metrics.HandlerBlob,
+		state.route.handler != metrics.HandlerManifest && state.route.handler != metrics.HandlerBlob,
 		status != http.StatusOK && status != http.StatusPartialContent && status != http.StatusTemporaryRedirect:
 		return
 	}
-	if who := x.caller.Load(); who != nil && who.method == policy.MethodScan { // a scan is no use of the image
+	if sender := state.caller.Load(); sender != nil && sender.method == policy.MethodScan { // a vulnerability scan does not count as a pull
 		return
 	}
-	d, err := meta.ParseDigest(cmp.Or(res.Header().Get("Docker-Content-Digest"), x.route.reference))
+	d, err := meta.ParseDigest(cmp.Or(res.Header().Get("Docker-Content-Digest"), state.route.reference))
 	if err != nil {
 		return
 	}
-	e := &metav1.Event{ // with copies, so that a queue does not hold on to long requests
-		WallTime: time.Now().UnixNano(), Actor: x.userName(), ClientAddress: r.RemoteAddr, RequestId: x.id, Repository: strings.Clone(x.route.name), After: d.Bytes(),
+	e := &metav1.Event{ // strings are cloned so that a queued event does not retain a large request
+		WallTime: time.Now().UnixNano(), Actor: state.userName(), ClientAddress: r.RemoteAddr, RequestId: state.id, Repository: strings.Clone(state.route.name), After: d.Bytes(),
 		Host: strings.Clone(meta.ClientText(r.Host)), UserAgent: strings.Clone(meta.ClientText(redact.Text(r.UserAgent()))),
 	}
-	if x.route.byTag() {
-		e.Tag = strings.Clone(x.route.reference)
+	if state.route.byTag() {
+		e.Tag = strings.Clone(state.route.reference)
 	}
-	if x.route.handler == metrics.HandlerManifest {
+	if state.route.handler == metrics.HandlerManifest {
 		e.MediaType = res.Header().Get("Content-Type")
 		e.Size, _ = strconv.ParseInt(res.Header().Get("Content-Length"), 10, 64)
 	}
-	s.cfg.Pulls.Pulled(x.route.action(r.Method), e)
+	s.cfg.Pulls.Pulled(state.route.auditAction(r.Method), e)
 }

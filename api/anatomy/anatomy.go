@@ -1,10 +1,17 @@
-// Package anatomy tells what an image is made of: its kind, size and platforms, its layers and what shares them, its
-// configuration, and what is attached to it.
+// Package anatomy inspects images for the admin API. It reports an image's kind, size and platforms, its layers and the
+// other images that share them, its configuration, and its referrers.
 //
-// It promises that the work and the answer for one image are bounded, whatever was pushed; that it reads only manifests and blobs
-// which that repository has, and names no other repository that the caller may not pull from; and that a store which fails costs
-// only the part that lies there. It does not judge the right to the image's own repository, verifies no signature, and believes
-// the sizes that descriptors state.
+// # Guarantees
+//
+//   - The work and the response size for one image are bounded, regardless of what was pushed.
+//   - Only manifests and blobs that belong to the image's repository are read.
+//   - Another repository is named only if the caller may pull from it.
+//   - If the object store fails, only the information that comes from the store is missing.
+//
+// # Non-guarantees
+//
+//   - The package does not authorize access to the image's own repository.
+//   - Signatures are not verified, and the sizes in descriptors are trusted.
 package anatomy
 
 import (
@@ -25,117 +32,123 @@ import (
 )
 
 const (
-	// maxStored is the longest configuration or manifest that is read from the store, in bytes.
-	maxStored = 1 << 20
-	// enough is the cost at which a Reader is spent. Having read twice as many bytes, it reads no manifest any more.
-	enough = 4 << 20
-	// storeTime bounds all that a Reader asks of the store: a list must not wait for one that hangs.
-	storeTime = 2 * time.Second
-	// listTime ends a list whose cost lies where bytes do not measure it: in pins, signatures and protections.
-	listTime = 5 * time.Second
-	// maxValues bounds the JSON that is decoded, by its commas: a value of two bytes takes thirty times that in memory.
+	// maxBlobBytes is the size of the largest configuration or manifest that is read from the object store.
+	maxBlobBytes = 1 << 20
+	// costBudget is the cost at which Spent returns true. After reading twice as many bytes, a Reader reads no more
+	// manifests.
+	costBudget = 4 << 20
+	// storeTimeout limits the total time that a Reader waits for the object store, so that a hanging store does not block
+	// a listing.
+	storeTimeout = 2 * time.Second
+	// listTimeout ends a listing whose cost is not measured in bytes, such as lookups of pins, signatures and tag
+	// protections.
+	listTimeout = 5 * time.Second
+	// maxValues limits the number of JSON values in a document, estimated from its commas. A two-byte value takes thirty
+	// times as much memory once it is decoded.
 	maxValues = 1 << 16
-	// maxRemembered bounds the platforms that a node remembers.
-	maxRemembered = 1 << 14
+	// maxCachedPlatforms limits the size of the platform cache.
+	maxCachedPlatforms = 1 << 14
 )
 
-// Open opens a blob, in whichever store it is.
+// Open opens a blob in the store that holds it.
 type Open func(context.Context, *metav1.Blob) (io.ReadCloser, error)
 
-// Source makes Readers. It is safe for concurrent use.
+// Source creates Readers and holds the cache that they share. It is safe for concurrent use.
 type Source struct {
 	open Open
 
-	// mu guards platforms, which has what configurations say, by their digests.
+	// mu guards platforms, which caches the platform of image configurations by their digest.
 	mu        sync.Mutex
 	platforms map[meta.Digest]platform
 }
 
-// NewSource takes a nil open for a store that gives nothing.
+// NewSource returns a Source that reads blobs with open. If open is nil, every read from the store fails.
 func NewSource(open Open) *Source {
 	return &Source{open: open, platforms: map[meta.Digest]platform{}}
 }
 
-func (s *Source) recall(config meta.Digest) (platform, bool) {
+func (s *Source) cachedPlatform(config meta.Digest) (platform, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p, ok := s.platforms[config]
 	return p, ok
 }
 
-func (s *Source) remember(config meta.Digest, p platform) {
+func (s *Source) cachePlatform(config meta.Digest, p platform) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.platforms) >= maxRemembered {
+	if len(s.platforms) >= maxCachedPlatforms {
 		clear(s.platforms)
 	}
-	s.platforms[config] = p.short()
+	s.platforms[config] = p.truncated()
 }
 
-// Reader reads the images of one repository for one call. It is for one goroutine, and valid as long as its View.
+// Reader inspects the images of one repository for one API call. It is valid only as long as its View, and it is not safe
+// for concurrent use.
 type Reader struct {
 	source     *Source
-	v          *meta.View
+	view       *meta.View
 	repository string
 	began      time.Time
-	// patience is what is left of storeTime.
-	patience time.Duration
-	// read is how many bytes of manifests were read, and cost what all outlines have cost, in such bytes.
-	read, cost int64
-	seen       map[meta.Digest]*manifest
-	// unplaced are the images whose platform is still to be read, by their configurations.
-	unplaced map[meta.Digest][]*adminv1.Platform
-	// err is the first failure of the View.
+	// storeTimeLeft is the unused part of storeTimeout.
+	storeTimeLeft time.Duration
+	// bytesRead counts the bytes of the manifests that were read. cost is the estimated cost of all outlines, also in
+	// bytes.
+	bytesRead, cost int64
+	manifests       map[meta.Digest]*manifest
+	// unresolved holds the platforms that Place has yet to fill in, by the digest of the image configuration.
+	unresolved map[meta.Digest][]*adminv1.Platform
+	// err is the first error from the View, other than "not found".
 	err error
 }
 
-// Reader begins a call.
+// Reader returns a Reader for the images of repository in v.
 func (s *Source) Reader(v *meta.View, repository string) *Reader {
 	return &Reader{
-		source: s, v: v, repository: repository, began: time.Now(), patience: storeTime,
-		seen: map[meta.Digest]*manifest{}, unplaced: map[meta.Digest][]*adminv1.Platform{},
+		source: s, view: v, repository: repository, began: time.Now(), storeTimeLeft: storeTimeout,
+		manifests: map[meta.Digest]*manifest{}, unresolved: map[meta.Digest][]*adminv1.Platform{},
 	}
 }
 
-// Spent says that a list has cost enough, and should end.
-func (r *Reader) Spent() bool { return r.cost >= enough || time.Since(r.began) >= listTime }
+// Spent reports whether the Reader has used up its budget of work or time. A listing should then end its page.
+func (r *Reader) Spent() bool { return r.cost >= costBudget || time.Since(r.began) >= listTimeout }
 
-// ok says whether a lookup has found its row, and keeps a failure.
-func (r *Reader) ok(err error) bool {
+// found reports whether a lookup succeeded. It records the first error other than "not found" in r.err.
+func (r *Reader) found(err error) bool {
 	if err != nil && r.err == nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 		r.err = err
 	}
 	return err == nil
 }
 
-// patiently gives fn the time that is left for the store.
-func (r *Reader) patiently(ctx context.Context, fn func(context.Context)) {
+// withStoreTimeout calls fn with the remaining time for the store as its timeout, and deducts the time that fn takes.
+func (r *Reader) withStoreTimeout(ctx context.Context, fn func(context.Context)) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, r.patience)
+	ctx, cancel := context.WithTimeout(ctx, r.storeTimeLeft)
 	defer cancel()
 	fn(ctx)
-	r.patience -= time.Since(began)
+	r.storeTimeLeft -= time.Since(began)
 }
 
-// stored decodes a blob of the repository. Its error ends a sentence for the caller.
-func (r *Reader) stored(ctx context.Context, d meta.Digest, into any) error {
-	blob, err := r.v.Blob(r.repository, d)
-	if !r.ok(err) {
+// readBlob decodes a JSON blob of the repository. Its error message is shown to the user as the end of a sentence.
+func (r *Reader) readBlob(ctx context.Context, d meta.Digest, dst any) error {
+	blob, err := r.view.Blob(r.repository, d)
+	if !r.found(err) {
 		return errors.New("the repository does not have it")
 	}
-	r.patiently(ctx, func(ctx context.Context) { err = r.source.fetch(ctx, d, blob, into) })
+	r.withStoreTimeout(ctx, func(ctx context.Context) { err = r.source.fetch(ctx, d, blob, dst) })
 	return err
 }
 
 var (
-	// errStore stands for all that a store says, which may name its buckets and paths.
+	// errStore replaces all errors from the store, because they may reveal bucket names and paths.
 	errStore     = errors.New("the object store did not return it: try again, or ask the registry's operator")
 	errMalformed = errors.New("it is not valid JSON for its media type")
 )
 
-func (s *Source) fetch(ctx context.Context, d meta.Digest, blob *metav1.Blob, into any) error {
-	if blob.GetSize() > maxStored {
-		return fmt.Errorf("it has %d bytes, and at most %d are read", blob.GetSize(), maxStored)
+func (s *Source) fetch(ctx context.Context, d meta.Digest, blob *metav1.Blob, dst any) error {
+	if blob.GetSize() > maxBlobBytes {
+		return fmt.Errorf("it has %d bytes, and at most %d are read", blob.GetSize(), maxBlobBytes)
 	}
 	if s.open == nil || ctx.Err() != nil {
 		return errStore
@@ -144,7 +157,7 @@ func (s *Source) fetch(ctx context.Context, d meta.Digest, blob *metav1.Blob, in
 	if err != nil {
 		return errStore
 	}
-	defer func() { _ = in.Close() }() // all is read, and checked below
+	defer func() { _ = in.Close() }() // the digest is verified below, so a close error does not matter
 	body := make([]byte, blob.GetSize())
 	if _, err := io.ReadFull(in, body); err != nil {
 		return errStore
@@ -152,15 +165,15 @@ func (s *Source) fetch(ctx context.Context, d meta.Digest, blob *metav1.Blob, in
 	if want := godigest.Digest(d.String()); want.Algorithm().FromBytes(body) != want {
 		return errors.New("the object store returned content with another digest: the operator should run `pontoon gc verify`")
 	}
-	return decode(body, into)
+	return decode(body, dst)
 }
 
-// decode passes over fields of another type than was expected: the rest is still worth showing.
-func decode(body []byte, into any) error {
+// decode unmarshals JSON. It ignores fields with an unexpected type, because the other fields are still worth showing.
+func decode(body []byte, dst any) error {
 	if bytes.Count(body, []byte(",")) > maxValues {
 		return fmt.Errorf("it has more than %d values, and no more are read", maxValues)
 	}
-	err := json.Unmarshal(body, into)
+	err := json.Unmarshal(body, dst)
 	if mistyped, ok := errors.AsType[*json.UnmarshalTypeError](err); err == nil || ok && mistyped.Field != "" {
 		return nil
 	}

@@ -23,7 +23,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// registry takes pushes by the real rules, sparse ones too. Its store is a map.
+// registry applies pushes, including sparse ones, to a real state machine. It stores blobs in a map.
 type registry struct {
 	testing.TB
 	ledger *meta.Solo
@@ -64,41 +64,41 @@ func (r *registry) do(c *metav1.Command) {
 	r.must(err)
 }
 
-// thing is a blob or a manifest. As a text it is its descriptor.
-type thing struct{ mediaType, body, more string }
+// object is a blob or a manifest. Its String method returns its descriptor.
+type object struct{ mediaType, body, more string }
 
-func (t thing) digest() meta.Digest {
+func (t object) digest() meta.Digest {
 	d, _ := meta.ParseDigest(godigest.FromString(t.body).String())
 	return d
 }
 
-func (t thing) String() string {
+func (t object) String() string {
 	return fmt.Sprintf(`{"mediaType":%q,"digest":%q,"size":%d%s}`, t.mediaType, t.digest(), len(t.body), t.more)
 }
 
-func (t thing) with(format string, args ...any) thing {
+func (t object) with(format string, args ...any) object {
 	t.more = "," + fmt.Sprintf(format, args...)
 	return t
 }
 
-func (t thing) on(architecture string) thing {
+func (t object) on(architecture string) object {
 	return t.with(`"platform":{"os":"linux","architecture":%q}`, architecture)
 }
 
-func (t thing) tag(suffix string) string {
+func (t object) tag(suffix string) string {
 	return strings.Replace(t.digest().String(), ":", "-", 1) + suffix
 }
 
-func list(things []thing) string { return strings.ReplaceAll(fmt.Sprint(things), "} {", "},{") }
+func list(things []object) string { return strings.ReplaceAll(fmt.Sprint(things), "} {", "},{") }
 
-func sum(things ...thing) (n int64) {
+func sum(things ...object) (n int64) {
 	for _, t := range things {
 		n += int64(len(t.body))
 	}
 	return n
 }
 
-func (r *registry) upload(t thing) *metav1.CommitUpload {
+func (r *registry) upload(t object) *metav1.CommitUpload {
 	id := fmt.Sprintf("%032x", len(r.bodies))
 	r.do(&metav1.Command{Kind: &metav1.Command_OpenUpload{OpenUpload: &metav1.OpenUpload{Repository: r.in, Id: id, Algorithm: uint32(meta.SHA256), Store: "s"}}})
 	c := &metav1.CommitUpload{Id: id, Repository: r.in, Digest: t.digest().Bytes(), Size: sum(t), Key: "solo/" + id + "/a"}
@@ -111,16 +111,16 @@ func (r *registry) upload(t thing) *metav1.CommitUpload {
 	return c
 }
 
-func (r *registry) blob(mediaType, body string) thing {
-	t := thing{mediaType: mediaType, body: body}
+func (r *registry) blob(mediaType, body string) object {
+	t := object{mediaType: mediaType, body: body}
 	r.do(&metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: r.upload(t)}})
 	return t
 }
 
-func (r *registry) layer(body string) thing  { return r.blob(ocispec.MediaTypeImageLayerGzip, body) }
-func (r *registry) config(body string) thing { return r.blob(ocispec.MediaTypeImageConfig, body) }
+func (r *registry) layer(body string) object  { return r.blob(ocispec.MediaTypeImageLayerGzip, body) }
+func (r *registry) config(body string) object { return r.blob(ocispec.MediaTypeImageConfig, body) }
 
-func (r *registry) push(t thing, tags ...string) thing {
+func (r *registry) push(t object, tags ...string) object {
 	r.Helper()
 	facts, err := meta.ParseManifest(t.mediaType, []byte(t.body))
 	r.must(err)
@@ -141,22 +141,22 @@ func (r *registry) push(t thing, tags ...string) thing {
 	return t
 }
 
-func image(config thing, layers ...thing) thing {
-	return thing{mediaType: meta.MediaTypeImage, body: fmt.Sprintf(`{"schemaVersion":2,"config":%s,"layers":%s}`, config, list(layers))}
+func image(config object, layers ...object) object {
+	return object{mediaType: meta.MediaTypeImage, body: fmt.Sprintf(`{"schemaVersion":2,"config":%s,"layers":%s}`, config, list(layers))}
 }
 
-func index(entries ...thing) thing {
-	return thing{mediaType: meta.MediaTypeIndex, body: fmt.Sprintf(`{"schemaVersion":2,"manifests":%s}`, list(entries))}
+func index(entries ...object) object {
+	return object{mediaType: meta.MediaTypeIndex, body: fmt.Sprintf(`{"schemaVersion":2,"manifests":%s}`, list(entries))}
 }
 
 // saying gives a manifest more fields.
-func (t thing) saying(format string, args ...any) thing {
+func (t object) saying(format string, args ...any) object {
 	t.body = "{" + fmt.Sprintf(format, args...) + "," + t.body[1:]
 	return t
 }
 
-func (r *registry) attach(to thing, artifactType, annotations string) thing {
-	empty := thing{mediaType: ocispec.MediaTypeEmptyJSON, body: "{}"}
+func (r *registry) attach(to object, artifactType, annotations string) object {
+	empty := object{mediaType: ocispec.MediaTypeEmptyJSON, body: "{}"}
 	return r.push(image(empty).saying(`"artifactType":%q,"subject":%s,"annotations":{%s}`, artifactType, to, annotations))
 }
 
@@ -171,7 +171,7 @@ func (r *registry) read(fn func(*Reader, meta.Browser) error) {
 	}))
 }
 
-func (r *registry) describe(t thing) (out *adminv1.DescribeImageResponse) {
+func (r *registry) describe(t object) (out *adminv1.DescribeImageResponse) {
 	r.Helper()
 	r.read(func(reader *Reader, b meta.Browser) (err error) {
 		out, err = reader.Describe(r.Context(), b, t.digest())
@@ -183,7 +183,7 @@ func (r *registry) describe(t thing) (out *adminv1.DescribeImageResponse) {
 }
 
 // outlines are those of one list.
-func (r *registry) outlines(things ...thing) (out []*adminv1.Outline) {
+func (r *registry) outlines(things ...object) (out []*adminv1.Outline) {
 	r.Helper()
 	r.read(func(reader *Reader, _ meta.Browser) error {
 		for _, t := range things {
@@ -259,7 +259,7 @@ func TestAnImageHasItsStepsAndSharersWithinRights(t *testing.T) {
 	m := r.push(image(r.config(`{"os":"linux","architecture":"amd64","created":"yesterday","author":7,
 		"config":{"Cmd":["a b"],"Env":["A=1"],"ExposedPorts":{"80/tcp":{}},"Labels":{"l":"\"><script>"}},
 		"history":[{"created_by":"ADD base"},{"created_by":"ENV A=1","empty_layer":true},{"created_by":"RUN make"},{"created_by":"COPY"}]}`),
-		r.layer("base"), r.layer("own"), thing{mediaType: "x/y", body: "absent"}))
+		r.layer("base"), r.layer("own"), object{mediaType: "x/y", body: "absent"}))
 
 	got := r.describe(m)
 	c, layers := got.GetConfiguration(), got.GetLayers()
@@ -286,11 +286,11 @@ func TestNamingAnotherRepositorysContentShowsNothingOfIt(t *testing.T) {
 	theirs := r.push(image(config, r.layer("layer")).saying(`"annotations":{"secret":"x"}`))
 	r.is("its owner sees", line(r.outlines(theirs)[0]), "IMAGE linux/secret")
 	r.in = "team/app"
-	sparse, above := r.push(image(config)), r.push(index(theirs))
-	if got := fmt.Sprint(r.describe(sparse), r.describe(above), r.outlines(sparse, above)); strings.Contains(got, "secret") {
+	sparse, parents := r.push(image(config)), r.push(index(theirs))
+	if got := fmt.Sprint(r.describe(sparse), r.describe(parents), r.outlines(sparse, parents)); strings.Contains(got, "secret") {
 		t.Error(got)
 	}
-	r.is("size", r.outlines(above)[0].GetSize(), sum(above))
+	r.is("size", r.outlines(parents)[0].GetSize(), sum(parents))
 }
 
 func drawn(all []*adminv1.Referrer) string {
@@ -331,11 +331,11 @@ func TestReferrersAreATreeHoweverTheyAreAttached(t *testing.T) {
 func TestWhatIsPushedDoesNotDecideHowMuchIsAnswered(t *testing.T) {
 	r := newRegistry(t)
 	config, layer := r.config(fmt.Sprintf(`{"author":"x%s"}`, strings.Repeat("ä", maxText))), r.layer("l")
-	long := r.push(image(config, slices.Repeat([]thing{layer}, 1000)...)) // lies in the store
+	long := r.push(image(config, slices.Repeat([]object{layer}, 1000)...)) // lies in the store
 	got := r.describe(long)
 	r.is("layers", []any{len(got.GetLayers()), got.GetUnlistedLayers(), len(got.GetConfiguration().GetAuthor()) < maxText+4, got.GetGaps()}, "[256 744 true []]")
 
-	wide := r.push(index(slices.Repeat([]thing{long.on("arm")}, maxItems+1)...))
+	wide := r.push(index(slices.Repeat([]object{long.on("arm")}, maxItems+1)...))
 	o := r.outlines(wide)[0]
 	r.is("platforms", []any{len(o.GetPlatforms()), o.GetPartial()}, "[256 true]")
 	r.read(func(reader *Reader, _ meta.Browser) (err error) {
@@ -348,7 +348,7 @@ func TestWhatIsPushedDoesNotDecideHowMuchIsAnswered(t *testing.T) {
 	})
 
 	r.opened.Store(0)
-	gaps := r.describe(r.push(image(r.config(strings.Repeat(" ", maxStored) + "{}")))).GetGaps()
+	gaps := r.describe(r.push(image(r.config(strings.Repeat(" ", maxBlobBytes) + "{}")))).GetGaps()
 	r.is("a long configuration", []any{gaps, r.opened.Load()}, "[[the configuration is not shown: it has 1048578 bytes, and at most 1048576 are read] 0]")
 
 	signed := r.push(image(config))
@@ -377,8 +377,8 @@ func TestAStoreThatFailsCostsOnlyWhatLiesThere(t *testing.T) {
 		},
 	} {
 		r := newRegistry(t)
-		var all []thing
-		for i := range 3 * fetches {
+		var all []object
+		for i := range 3 * maxConcurrentFetches {
 			all = append(all, r.push(image(r.config(arm+fmt.Sprintf("%3s", strings.Repeat("\n", i%4))+strings.Repeat(" ", i/4)), r.layer("l"))))
 		}
 		r.source = NewSource(open)
@@ -386,7 +386,7 @@ func TestAStoreThatFailsCostsOnlyWhatLiesThere(t *testing.T) {
 			r.TB = t
 			began := time.Now()
 			r.is(want, line(r.outlines(all...)[0]), "IMAGE")
-			if took := time.Since(began); took > storeTime {
+			if took := time.Since(began); took > storeTimeout {
 				t.Errorf("%s: the list waited for %v", want, took)
 			}
 			got := r.describe(all[0])
@@ -401,15 +401,15 @@ func TestAStoreThatFailsCostsOnlyWhatLiesThere(t *testing.T) {
 // BenchmarkOutlines is a page of 50 indexes, each with 4 platforms of 12 layers.
 func BenchmarkOutlines(b *testing.B) {
 	r := newRegistry(b)
-	var page []thing
+	var page []object
 	for i := range 50 {
-		var platforms []thing
+		var platforms []object
 		for p := range 4 {
-			var layers []thing
+			var layers []object
 			for l := range 12 {
-				layers = append(layers, thing{mediaType: ocispec.MediaTypeImageLayerGzip, body: fmt.Sprint(i, p, l)})
+				layers = append(layers, object{mediaType: ocispec.MediaTypeImageLayerGzip, body: fmt.Sprint(i, p, l)})
 			}
-			platforms = append(platforms, r.push(image(thing{mediaType: dockerConfig, body: fmt.Sprint(i, p)}, layers...)).on("arm"))
+			platforms = append(platforms, r.push(image(object{mediaType: dockerConfig, body: fmt.Sprint(i, p)}, layers...)).on("arm"))
 		}
 		page = append(page, r.push(index(platforms...)))
 	}

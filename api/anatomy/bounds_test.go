@@ -15,7 +15,7 @@ func TestAManifestThatClientsReadInTwoWaysIsNotShown(t *testing.T) {
 	r := newRegistry(t)
 	config, layer := r.config(arm), r.layer("checked")
 	other := r.push(image(config, r.layer("other")))
-	for key, m := range map[string]thing{"Layers": image(config, layer), "MANIFESTS": image(config, layer), "Config": index(other), "layerſ": index(other)} {
+	for key, m := range map[string]object{"Layers": image(config, layer), "MANIFESTS": image(config, layer), "Config": index(other), "layerſ": index(other)} {
 		m.body = fmt.Sprintf("%s,%q:[%s]}", strings.TrimSuffix(m.body, "}"), key, other)
 		got := r.describe(r.push(m))
 		r.is(key, []any{len(got.GetLayers()), got.GetOutline().GetSize(), got.GetOutline().GetPartial(), strings.Contains(fmt.Sprint(got.GetGaps()), key)},
@@ -43,7 +43,7 @@ func TestAPlatformThatIsNamedOftenHasItsReferrersReadOnce(t *testing.T) {
 		r.attach(one, "a/b", fmt.Sprintf(`"n":"%d"`, i))
 	}
 	cost := func(times int) float64 {
-		all := r.push(index(slices.Repeat([]thing{one}, times)...))
+		all := r.push(index(slices.Repeat([]object{one}, times)...))
 		return testing.AllocsPerRun(1, func() { r.describe(all) })
 	}
 	if once, often := cost(1), cost(maxItems); often > 4*once {
@@ -57,7 +57,7 @@ func TestAListEndsWhenItsTimeIsOver(t *testing.T) {
 		r.TB = t
 		r.read(func(reader *Reader, _ meta.Browser) error {
 			r.is("at first", reader.Spent(), false)
-			time.Sleep(listTime)
+			time.Sleep(listTimeout)
 			r.is("then", reader.Spent(), true)
 			return nil
 		})
@@ -67,13 +67,13 @@ func TestAListEndsWhenItsTimeIsOver(t *testing.T) {
 
 func TestAManifestInTheStoreIsNoPartOfItself(t *testing.T) {
 	r := newRegistry(t)
-	long := r.push(image(r.config(arm), slices.Repeat([]thing{r.layer("l")}, 1000)...))
-	above := r.push(index(long), "v1")
+	long := r.push(image(r.config(arm), slices.Repeat([]object{r.layer("l")}, 1000)...))
+	parents := r.push(index(long), "v1")
 	r.read(func(reader *Reader, _ meta.Browser) error {
 		got, err := reader.Indexes(long.digest())
-		r.is("indexes", got, []meta.Digest{above.digest()})
+		r.is("indexes", got, []meta.Digest{parents.digest()})
 		r.is("its tag", reader.tagOf(r.in, long.digest()), "v1")
 		return err
 	})
-	r.is("a platform that the index does not state", []string{line(r.outlines(above)[0]), line(r.describe(above).GetOutline())}, "[INDEX linux/arm/v7 INDEX linux/arm/v7]")
+	r.is("a platform that the index does not state", []string{line(r.outlines(parents)[0]), line(r.describe(parents).GetOutline())}, "[INDEX linux/arm/v7 INDEX linux/arm/v7]")
 }

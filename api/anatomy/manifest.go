@@ -25,18 +25,18 @@ const (
 	chartConfig  = "application/vnd.cncf.helm.config.v1+json"
 )
 
-// manifest is one that the repository has, of any kind.
+// manifest is a parsed manifest or index of the repository.
 type manifest struct {
 	digest meta.Digest
 	row    *metav1.Manifest
-	// size is that of a platform, once it was asked for.
+	// size caches the total size of the image if it is a platform of an index.
 	size int64
-	// unread says why body is empty.
-	unread error
-	body   struct {
+	// readErr is the reason why body is empty.
+	readErr error
+	body    struct {
 		Config                   descriptor
 		Layers, Blobs, Manifests []descriptor
-		// Annotations are decoded where they are needed: a call keeps hundreds of manifests.
+		// Annotations are decoded on demand, because one call may hold hundreds of manifests.
 		Annotations json.RawMessage
 	}
 }
@@ -44,32 +44,33 @@ type manifest struct {
 type descriptor struct {
 	MediaType, Digest string
 	Size              int64
-	Annotations       notes
+	Annotations       knownAnnotations
 	Platform          *platform
 }
 
-// notes are the annotations that mean something here.
-type notes struct {
+// knownAnnotations holds the annotations that this package interprets.
+type knownAnnotations struct {
 	Title     string `json:"org.opencontainers.image.title"`
 	Reference string `json:"vnd.docker.reference.type"`
 	Referred  string `json:"vnd.docker.reference.digest"`
-	// These say what an attestation holds: BuildKit's, cosign 2's and cosign 3's.
+	// These hold the predicate type of an attestation, as written by BuildKit, cosign 2 and cosign 3.
 	Built    string `json:"in-toto.io/predicate-type"`
 	Attested string `json:"predicateType"`
 	Bundled  string `json:"dev.sigstore.bundle.predicateType"`
 }
 
-// digest is empty for what is none.
+// digest returns the parsed digest, or "" if it is invalid.
 func (d descriptor) digest() meta.Digest {
-	parsed, _ := meta.ParseDigest(d.Digest) // no row has the empty one
+	parsed, _ := meta.ParseDigest(d.Digest) // a lookup of the empty digest finds nothing
 	return parsed
 }
 
-// size is bounded, so that no sum overflows.
+// size returns the declared size, clamped so that sums cannot overflow.
 func (d descriptor) size() int64 { return min(max(d.Size, 0), 1<<40) }
 
-// attests answers the platform that an entry of an index is BuildKit's attestation of; else it is empty.
-func (d descriptor) attests() string {
+// attestedDigest returns the digest of the platform for which this index entry is a BuildKit attestation, or "" if the
+// entry is not one.
+func (d descriptor) attestedDigest() string {
 	if d.Annotations.Reference != "attestation-manifest" {
 		return ""
 	}
@@ -81,48 +82,49 @@ type platform struct {
 	OSVersion                 string `json:"os.version"`
 }
 
-func (p platform) short() platform {
-	const most = 64
-	return platform{units.Shorten(p.OS, most), units.Shorten(p.Architecture, most), units.Shorten(p.Variant, most), units.Shorten(p.OSVersion, most)}
+func (p platform) truncated() platform {
+	const limit = 64
+	return platform{units.Shorten(p.OS, limit), units.Shorten(p.Architecture, limit), units.Shorten(p.Variant, limit), units.Shorten(p.OSVersion, limit)}
 }
 
-func (p *platform) describe(into *adminv1.Platform) {
+func (p *platform) describe(dst *adminv1.Platform) {
 	if p != nil && p.OS != "" && p.OS != "unknown" {
-		p := p.short()
-		into.Name, into.OsVersion = strings.TrimRight(p.OS+"/"+p.Architecture+"/"+p.Variant, "/"), p.OSVersion
+		p := p.truncated()
+		dst.Name, dst.OsVersion = strings.TrimRight(p.OS+"/"+p.Architecture+"/"+p.Variant, "/"), p.OSVersion
 	}
 }
 
-// manifest is nil for one that the repository does not have.
+// manifest reads and caches a manifest. It returns nil if the repository does not have it.
 func (r *Reader) manifest(ctx context.Context, d meta.Digest) *manifest {
-	if m := r.seen[d]; m != nil || d == "" {
+	if m := r.manifests[d]; m != nil || d == "" {
 		return m
 	}
-	row, err := r.v.Manifest(r.repository, d)
-	if !r.ok(err) {
+	row, err := r.view.Manifest(r.repository, d)
+	if !r.found(err) {
 		return nil
 	}
 	m := &manifest{digest: d, row: row}
 	var body json.RawMessage
 	switch {
-	case r.read >= 2*enough:
-		m.unread = errors.New("the limit of manifests for one call is reached")
+	case r.bytesRead >= 2*costBudget:
+		m.readErr = errors.New("the limit of manifests for one call is reached")
 	case row.GetLarge():
-		m.unread = r.stored(ctx, d, &body)
+		m.readErr = r.readBlob(ctx, d, &body)
 	default:
-		body, err = r.v.ManifestBody(d)
-		r.ok(err)
+		body, err = r.view.ManifestBody(d)
+		r.found(err)
 	}
-	if m.unread == nil {
-		m.unread = m.parse(body)
+	if m.readErr == nil {
+		m.readErr = m.parse(body)
 	}
-	r.read += min(row.GetSize(), maxStored)
-	r.seen[d] = m
+	r.bytesRead += min(row.GetSize(), maxBlobBytes)
+	r.manifests[d] = m
 	return m
 }
 
-// parse refuses a key with other capitals. A push checks "layers" and passes over "Layers", which clients in Go take for the same:
-// either list would be wrong for somebody, and the second may hold anything.
+// parse decodes the manifest and rejects keys that differ from a known key only in case. A push validates "layers" and
+// ignores "Layers", but Go clients treat both as the same key. Either list would be wrong for some clients, and the
+// unvalidated one could reference anything.
 func (m *manifest) parse(body []byte) error {
 	var keys map[string]json.RawMessage
 	if err := decode(body, &keys); err != nil {
@@ -138,9 +140,9 @@ func (m *manifest) parse(body []byte) error {
 	return decode(body, &m.body)
 }
 
-// annotations decodes those of a manifest.
+// annotations decodes the annotations of a manifest into a T.
 func annotations[T any](m *manifest) (all T) {
-	_ = decode(m.body.Annotations, &all) // it may have none
+	_ = decode(m.body.Annotations, &all) // annotations are optional
 	return all
 }
 
@@ -148,7 +150,7 @@ func (m *manifest) isIndex() bool {
 	return m.row.GetMediaType() == meta.MediaTypeIndex || m.row.GetMediaType() == meta.MediaTypeDockerList
 }
 
-// layers are in their order.
+// layers returns the layers in manifest order.
 func (m *manifest) layers() []descriptor {
 	if m.row.GetMediaType() == meta.MediaTypeArtifact {
 		return m.body.Blobs
@@ -156,52 +158,53 @@ func (m *manifest) layers() []descriptor {
 	return m.body.Layers
 }
 
-// kind is that of a manifest that is no index. Signatures and attestations have an image's configuration, and JSON for layers.
+// kind classifies a manifest that is not an index. Signatures and attestations also have an image configuration, but all
+// their layers are JSON.
 func (m *manifest) kind() adminv1.ImageKind {
 	layers := m.layers()
-	statement := len(layers) > 0 && !slices.ContainsFunc(layers, func(l descriptor) bool { return !strings.HasSuffix(l.MediaType, "+json") })
+	allJSON := len(layers) > 0 && !slices.ContainsFunc(layers, func(l descriptor) bool { return !strings.HasSuffix(l.MediaType, "+json") })
 	switch config := cmp.Or(m.body.Config.MediaType, m.row.GetArtifactType()); {
 	case config == chartConfig:
 		return adminv1.ImageKind_IMAGE_KIND_CHART
-	case (config == ocispec.MediaTypeImageConfig || config == dockerConfig) && !statement:
+	case (config == ocispec.MediaTypeImageConfig || config == dockerConfig) && !allJSON:
 		return adminv1.ImageKind_IMAGE_KIND_IMAGE
 	}
 	return adminv1.ImageKind_IMAGE_KIND_OTHER
 }
 
-// artifactType is what says most about a manifest that is no image.
+// artifactType returns the most specific type of a manifest that is not an image.
 func (m *manifest) artifactType() string {
 	t := m.row.GetArtifactType()
 	if layers := m.layers(); len(layers) > 0 && (t == ocispec.MediaTypeImageConfig || t == dockerConfig || t == ocispec.MediaTypeEmptyJSON) {
-		return text(layers[0].MediaType)
+		return limitText(layers[0].MediaType)
 	}
 	return t
 }
 
 const (
-	// maxText bounds a text of an answer, in bytes, and maxItems a list.
+	// maxText is the maximum length of a string in a response, in bytes. maxItems is the maximum length of a list.
 	maxText  = 4096
 	maxItems = 256
 )
 
-func text(s string) string { return units.Shorten(s, maxText) }
+func limitText(s string) string { return units.Shorten(s, maxText) }
 
-func texts(all []string) (out []string) {
+func limitList(all []string) (out []string) {
 	for _, s := range all[:min(len(all), maxItems)] {
-		out = append(out, text(s))
+		out = append(out, limitText(s))
 	}
 	return out
 }
 
-func pairs(all map[string]string) map[string]string {
+func limitMap(all map[string]string) map[string]string {
 	out := map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(all))[:min(len(all), maxItems)] {
-		out[text(key)] = text(all[key])
+		out[limitText(key)] = limitText(all[key])
 	}
 	return out
 }
 
-func when(wall int64) *timestamppb.Timestamp {
+func timestamp(wall int64) *timestamppb.Timestamp {
 	if wall == 0 {
 		return nil
 	}

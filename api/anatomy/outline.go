@@ -11,58 +11,59 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// fetches is how many configurations one call asks the store for at a time.
-const fetches = 8
+// maxConcurrentFetches is the number of configurations that one call reads from the store at a time.
+const maxConcurrentFetches = 8
 
-// Outline answers all of one but its verdict, from the ledger alone unless a manifest is too long for that. The platform of an
-// image that is no index is in its configuration: Place fills it in.
+// Outline returns the summary of an image, without scan and signature results. It reads only the metadata store, unless a
+// manifest is too large to be kept there. The platform of a single image is in its configuration, so it remains empty
+// until Place is called.
 func (r *Reader) Outline(ctx context.Context, d meta.Digest) (*adminv1.Outline, error) {
 	m := r.manifest(ctx, d)
 	if m == nil {
-		_, err := r.v.Manifest(r.repository, d)
+		_, err := r.view.Manifest(r.repository, d)
 		return nil, cmp.Or(r.err, err)
 	}
 	out := &adminv1.Outline{MediaType: m.row.GetMediaType(), Kind: m.kind()}
 	out.Files = slices.ContainsFunc(m.layers(), func(l descriptor) bool { return l.Annotations.Title != "" })
-	all := r.below(ctx, m)
-	r.cost += all.cost()
-	out.Size, out.Partial = all.size(), all.partial
+	subtree := r.readTree(ctx, m)
+	r.cost += subtree.cost()
+	out.Size, out.Partial = subtree.size(), subtree.partial
 	switch {
 	case m.isIndex():
-		r.platforms(all, out)
+		r.addPlatforms(subtree, out)
 	case out.Kind == adminv1.ImageKind_IMAGE_KIND_IMAGE:
 		out.Platforms = []*adminv1.Platform{{Digest: d.String(), Size: out.Size}}
-		r.toPlace(m, out.Platforms[0])
+		r.deferPlatform(m, out.Platforms[0])
 	}
 	if out.Kind != adminv1.ImageKind_IMAGE_KIND_IMAGE && out.Kind != adminv1.ImageKind_IMAGE_KIND_INDEX {
 		out.ArtifactType = m.artifactType()
 	}
 	var last int64
-	for _, part := range all.manifests {
-		pulls, err := r.v.Pulls(r.repository, part.digest)
-		if last = max(last, pulls.GetLastWallTime()); r.ok(err) && part == m {
+	for _, part := range subtree.manifests {
+		pulls, err := r.view.Pulls(r.repository, part.digest)
+		if last = max(last, pulls.GetLastWallTime()); r.found(err) && part == m {
 			out.Pulls = pulls.GetCount()
 		}
 	}
-	pinned, err := r.v.Pinned(r.repository, d)
-	out.LastPulled, out.Pinned = when(last), pinned
+	pinned, err := r.view.Pinned(r.repository, d)
+	out.LastPulled, out.Pinned = timestamp(last), pinned
 	return out, cmp.Or(r.err, err)
 }
 
-// tree is a manifest, first, and what the repository has below it, each once.
+// tree holds a manifest, followed by those of its descendants that the repository has, without duplicates.
 type tree struct {
 	manifests []*manifest
-	// entries are those of its indexes, here or not.
+	// entries holds the entries of all indexes in the tree, including those that the repository does not have.
 	entries []descriptor
 	partial bool
 }
 
-// below follows at most maxItems entries of indexes.
-func (r *Reader) below(ctx context.Context, top *manifest) tree {
+// readTree reads top and its descendants. It follows at most maxItems index entries.
+func (r *Reader) readTree(ctx context.Context, top *manifest) tree {
 	t := tree{manifests: []*manifest{top}}
 	for i := 0; i < len(t.manifests); i++ {
 		m := t.manifests[i]
-		t.partial = t.partial || m.unread != nil
+		t.partial = t.partial || m.readErr != nil
 		for _, entry := range m.body.Manifests {
 			if len(t.entries) == maxItems {
 				t.partial = true
@@ -77,11 +78,12 @@ func (r *Reader) below(ctx context.Context, top *manifest) tree {
 	return t
 }
 
-// cost counts manifests that were read for another tag too: whoever adds a verdict reads them again.
+// cost includes manifests that were already read for another tag, because the caller reads them again to add scan and
+// signature results.
 func (t tree) cost() (cost int64) {
 	const perLookup = 256
 	for _, m := range t.manifests {
-		cost += min(m.row.GetSize(), maxStored)
+		cost += min(m.row.GetSize(), maxBlobBytes)
 	}
 	return cost + perLookup*int64(len(t.entries))
 }
@@ -104,35 +106,35 @@ func (t tree) size() (size int64) {
 	return size
 }
 
-// isBlob says whether an entry of an index is no manifest, as in BuildKit's cache.
+// isBlob reports whether an index entry refers to a blob instead of a manifest, as in BuildKit's cache.
 func isBlob(d descriptor) bool {
 	return !slices.Contains([]string{"", meta.MediaTypeImage, meta.MediaTypeIndex, meta.MediaTypeArtifact, meta.MediaTypeDockerManifest, meta.MediaTypeDockerList}, d.MediaType)
 }
 
-// platforms lists those of an index, and settles its kind by theirs.
-func (r *Reader) platforms(t tree, out *adminv1.Outline) {
+// addPlatforms lists the platforms of an index in out, and derives the kind of the index from their kinds.
+func (r *Reader) addPlatforms(t tree, out *adminv1.Outline) {
 	images, charts := 0, 0
 	for _, entry := range t.entries {
-		child := r.seen[entry.digest()]
-		if entry.digest() == "" || isBlob(entry) || entry.attests() != "" || child != nil && child.isIndex() {
+		child := r.manifests[entry.digest()]
+		if entry.digest() == "" || isBlob(entry) || entry.attestedDigest() != "" || child != nil && child.isIndex() {
 			continue
 		}
 		p := &adminv1.Platform{Digest: entry.Digest, Absent: child == nil}
 		entry.Platform.describe(p)
 		out.Platforms = append(out.Platforms, p)
-		if child == nil { // as a proxy has it, until somebody pulls that platform
+		if child == nil { // a pull-through cache lacks a platform until a client pulls it
 			if p.Name != "" {
 				images++
 			}
 			continue
 		}
-		if child.size == 0 { // an index may name it 256 times
+		if child.size == 0 { // cached because an index may list the same manifest 256 times
 			child.size = tree{manifests: []*manifest{child}}.size()
 		}
 		switch p.Size = child.size; child.kind() {
 		case adminv1.ImageKind_IMAGE_KIND_IMAGE:
-			if images++; entry.Platform == nil { // an index need not say it
-				r.toPlace(child, p)
+			if images++; entry.Platform == nil { // the platform is optional in an index entry
+				r.deferPlatform(child, p)
 			}
 		case adminv1.ImageKind_IMAGE_KIND_CHART:
 			charts++
@@ -148,26 +150,26 @@ func (r *Reader) platforms(t tree, out *adminv1.Outline) {
 	}
 }
 
-func (r *Reader) toPlace(image *manifest, p *adminv1.Platform) {
+func (r *Reader) deferPlatform(image *manifest, p *adminv1.Platform) {
 	config := image.body.Config.digest()
-	r.unplaced[config] = append(r.unplaced[config], p)
+	r.unresolved[config] = append(r.unresolved[config], p)
 }
 
-// Place names the platforms of the images that were outlined. It asks the store for the configurations that this node does not
-// remember; what that does not give in time stays without a name.
+// Place fills in the platform names in the outlines that were returned so far. It reads uncached image configurations
+// from the store. A platform remains unnamed if its configuration cannot be read in time.
 func (r *Reader) Place(ctx context.Context) error {
-	r.patiently(ctx, func(ctx context.Context) {
+	r.withStoreTimeout(ctx, func(ctx context.Context) {
 		var g errgroup.Group
-		g.SetLimit(fetches)
-		for config, images := range r.unplaced {
-			blob, err := r.v.Blob(r.repository, config) // before the memory: a sparse image may name another repository's
-			if !r.ok(err) {
+		g.SetLimit(maxConcurrentFetches)
+		for config, images := range r.unresolved {
+			blob, err := r.view.Blob(r.repository, config) // before the cache lookup: a sparse image may reference another repository's blob
+			if !r.found(err) {
 				continue
 			}
 			g.Go(func() error {
-				p, known := r.source.recall(config)
+				p, known := r.source.cachedPlatform(config)
 				if !known && r.source.fetch(ctx, config, blob, &p) == nil {
-					r.source.remember(config, p)
+					r.source.cachePlatform(config, p)
 				}
 				for _, image := range images {
 					p.describe(image)
@@ -175,8 +177,8 @@ func (r *Reader) Place(ctx context.Context) error {
 				return nil
 			})
 		}
-		_ = g.Wait() // none fails
+		_ = g.Wait() // the goroutines return no errors
 	})
-	clear(r.unplaced)
+	clear(r.unresolved)
 	return r.err
 }

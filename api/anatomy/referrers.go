@@ -10,30 +10,30 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// The tree of referrers has so many nodes and levels at most.
+// These limit the number of nodes and levels in the tree of referrers.
 const maxReferrers, maxDepth = 200, 4
 
-// subject is a manifest whose referrers are still to be listed, and where they go.
+// subject is a manifest whose referrers have yet to be listed. They are appended to dst.
 type subject struct {
 	digest meta.Digest
-	// platform is set for one of the index that is described.
+	// platform is set if the subject is a platform of the index that is being described.
 	platform string
 	depth    int
-	into     *[]*adminv1.Referrer
+	dst      *[]*adminv1.Referrer
 }
 
-// attachment is a referrer, and the tag that makes it one, if any.
+// attachment is a referrer. tag is set if it is attached through one of cosign's tags.
 type attachment struct {
 	digest meta.Digest
 	tag    string
 }
 
-// referrers goes level by level, so that what is left out is the farthest from the image.
+// referrers builds the tree of referrers breadth first, so that truncation omits those farthest from the image.
 func (r *Reader) referrers(ctx context.Context, top *manifest, outline *adminv1.Outline) (out []*adminv1.Referrer, more bool) {
-	queue, listed := []subject{{digest: top.digest, into: &out}}, map[meta.Digest]bool{top.digest: true}
+	queue, listed := []subject{{digest: top.digest, dst: &out}}, map[meta.Digest]bool{top.digest: true}
 	for _, p := range outline.GetPlatforms() {
 		if d, err := meta.ParseDigest(p.GetDigest()); err == nil && !slices.ContainsFunc(queue, func(s subject) bool { return s.digest == d }) {
-			queue = append(queue, subject{digest: d, platform: cmp.Or(p.GetName(), p.GetDigest()), into: &out})
+			queue = append(queue, subject{digest: d, platform: cmp.Or(p.GetName(), p.GetDigest()), dst: &out})
 		}
 	}
 	attestations := r.attestations(ctx, top)
@@ -49,61 +49,63 @@ func (r *Reader) referrers(ctx context.Context, top *manifest, outline *adminv1.
 			}
 			pushed := m.row.GetPushed()
 			node := &adminv1.Referrer{
-				Digest: a.digest.String(), Kind: m.purpose(a.tag), ArtifactType: m.artifactType(), Size: tree{manifests: []*manifest{m}}.size(),
-				Pushed: when(pushed.GetWallTime()), PushedBy: pushed.GetActor(), Tag: a.tag, Platform: s.platform,
+				Digest: a.digest.String(), Kind: m.referrerKind(a.tag), ArtifactType: m.artifactType(), Size: tree{manifests: []*manifest{m}}.size(),
+				Pushed: timestamp(pushed.GetWallTime()), PushedBy: pushed.GetActor(), Tag: a.tag, Platform: s.platform,
 			}
-			listed[a.digest], *s.into = true, append(*s.into, node)
-			queue = append(queue, subject{digest: a.digest, depth: s.depth + 1, into: &node.Referrers})
+			listed[a.digest], *s.dst = true, append(*s.dst, node)
+			queue = append(queue, subject{digest: a.digest, depth: s.depth + 1, dst: &node.Referrers})
 		}
 	}
 	return out, false
 }
 
-// attachments has cosign's tags first and signatures next, so that a daily attestation does not push them out. One may stand twice.
-func (r *Reader) attachments(of meta.Digest) (out []attachment) {
+// attachments returns the referrers of a manifest, possibly with duplicates. cosign's tags come first and signatures
+// next, so that daily attestations cannot push them out of a truncated list.
+func (r *Reader) attachments(manifestDigest meta.Digest) (out []attachment) {
 	for _, suffix := range []string{".sig", ".sbom", ".att"} {
-		tag := strings.Replace(of.String(), ":", "-", 1) + suffix
-		if row, err := r.v.Tag(r.repository, tag); r.ok(err) {
+		tag := strings.Replace(manifestDigest.String(), ":", "-", 1) + suffix
+		if row, err := r.view.Tag(r.repository, tag); r.found(err) {
 			out = append(out, attachment{meta.Digest(row.GetDigest()), tag})
 		}
 	}
-	signatures, err := r.v.Signatures(r.repository, of)
-	r.ok(err)
+	signatures, err := r.view.Signatures(r.repository, manifestDigest)
+	r.found(err)
 	for _, d := range signatures {
 		out = append(out, attachment{digest: d})
 	}
-	rows, _, err := r.v.Referrers(r.repository, of, "", meta.ReferrerCursor{}, maxReferrers+1)
-	r.ok(err)
+	rows, _, err := r.view.Referrers(r.repository, manifestDigest, "", meta.ReferrerCursor{}, maxReferrers+1)
+	r.found(err)
 	for _, row := range rows {
 		out = append(out, attachment{digest: row.Digest})
 	}
 	return out
 }
 
-// attestations are BuildKit's in a manifest or in the indexes above it, by the digests of their platforms.
+// attestations returns the BuildKit attestations in top and its parent indexes, by the digest of the attested platform.
 func (r *Reader) attestations(ctx context.Context, top *manifest) map[string][]attachment {
-	above, err := r.Indexes(top.digest)
-	r.ok(err)
+	parents, err := r.Indexes(top.digest)
+	r.found(err)
 	out := map[string][]attachment{}
-	for _, d := range append(above, top.digest) {
+	for _, d := range append(parents, top.digest) {
 		if index := r.manifest(ctx, d); index != nil {
 			for _, entry := range index.body.Manifests[:min(len(index.body.Manifests), maxItems)] {
-				out[entry.attests()] = append(out[entry.attests()], attachment{digest: entry.digest()})
+				out[entry.attestedDigest()] = append(out[entry.attestedDigest()], attachment{digest: entry.digest()})
 			}
 		}
 	}
 	return out
 }
 
-// purpose goes by types, and by the annotations that say what an attestation holds.
-func (m *manifest) purpose(tag string) string {
+// referrerKind classifies a referrer as "signature", "sbom", "attestation" or "other", based on its tag, media types and
+// predicate types.
+func (m *manifest) referrerKind(tag string) string {
 	const signing = "https://sigstore.dev/cosign/sign/v1"
-	predicate := annotations[notes](m).Bundled
+	predicate := annotations[knownAnnotations](m).Bundled
 	types := []string{m.row.GetArtifactType(), predicate}
 	for _, layer := range m.layers() {
 		types = append(types, layer.MediaType, layer.Annotations.Built, layer.Annotations.Attested)
 	}
-	names := func(words ...string) bool {
+	typeContains := func(words ...string) bool {
 		return slices.ContainsFunc(types, func(t string) bool {
 			return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(strings.ToLower(t), word) })
 		})
@@ -111,9 +113,9 @@ func (m *manifest) purpose(tag string) string {
 	switch {
 	case strings.HasSuffix(tag, ".sig"), meta.IsSignatureType(m.row.GetArtifactType()) && (predicate == "" || predicate == signing):
 		return "signature"
-	case strings.HasSuffix(tag, ".sbom"), names("spdx", "cyclonedx", "syft", "sbom") && !names("vex"):
+	case strings.HasSuffix(tag, ".sbom"), typeContains("spdx", "cyclonedx", "syft", "sbom") && !typeContains("vex"):
 		return "sbom"
-	case strings.HasSuffix(tag, ".att"), predicate != "", names("in-toto", "dsse", "vex"):
+	case strings.HasSuffix(tag, ".att"), predicate != "", typeContains("in-toto", "dsse", "vex"):
 		return "attestation"
 	}
 	return "other"

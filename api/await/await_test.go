@@ -18,8 +18,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// rig has an image that a gate waits for. As a ledger it fills in origins, counts proposals, and can lose its leader.
-type rig struct {
+// fixture has an image that a policy is waiting for. It implements a ledger that fills in origins, counts proposals, and can
+// simulate the loss of the leader.
+type fixture struct {
 	*testing.T
 	*meta.Solo
 	door       meta.Ledger
@@ -32,10 +33,10 @@ type rig struct {
 
 const body = `{"config":{"mediaType":"application/vnd.oci.image.config.v1+json"}}`
 
-func inRig(t *testing.T, test func(*rig)) {
+func withFixture(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		sum := sha256.Sum256([]byte(body))
-		r := &rig{T: t, digest: append([]byte{1}, sum[:]...)}
+		r := &fixture{T: t, digest: append([]byte{1}, sum[:]...)}
 		store, err := kv.OpenMemory()
 		r.must(err)
 		r.Solo, err = meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
@@ -50,14 +51,14 @@ func inRig(t *testing.T, test func(*rig)) {
 	})
 }
 
-func (r *rig) must(err error) {
+func (r *fixture) must(err error) {
 	r.Helper()
 	if err != nil {
 		r.Fatal(err)
 	}
 }
 
-func (r *rig) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (r *fixture) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	if r.leaderless.Load() {
 		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no leader")
 	}
@@ -72,7 +73,7 @@ func (r *rig) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, e
 	return result, err
 }
 
-func (r *rig) do(text string) {
+func (r *fixture) do(text string) {
 	c := &metav1.Command{}
 	r.must(prototext.Unmarshal([]byte(text), c))
 	if report := c.GetPutReport(); report != nil {
@@ -82,25 +83,25 @@ func (r *rig) do(text string) {
 	r.must(err)
 }
 
-func (r *rig) scan(findings string) {
+func (r *fixture) scan(findings string) {
 	r.do(fmt.Sprintf(`put_report {repository: "a" scanner: "s" %s report {outcome: SCAN_OUTCOME_DONE}}`, findings))
 }
 
-func (r *rig) move(ctx context.Context, tag string) error {
+func (r *fixture) move(ctx context.Context, tag string) error {
 	_, err := r.door.Propose(ctx, &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
 		Repository: "a", Digest: r.digest, MediaType: meta.MediaTypeImage, Body: []byte(body), Size: int64(len(body)), Tags: []string{tag},
 	}}})
 	return err
 }
 
-func (r *rig) begin() <-chan error {
+func (r *fixture) begin() <-chan error {
 	done := make(chan error, 1)
 	go func() { done <- r.move(r.Context(), "prod") }()
 	synctest.Wait()
 	return done
 }
 
-func (r *rig) wanted() int {
+func (r *fixture) wanted() int {
 	v := r.State().View()
 	defer v.Close()
 	all, err := v.Wanted(metav1.Examination_EXAMINATION_SCAN, 9)
@@ -108,7 +109,7 @@ func (r *rig) wanted() int {
 	return len(all)
 }
 
-func (r *rig) ends(err error, kind metav1.Kind, since time.Time, least, most time.Duration, proposals int64) {
+func (r *fixture) ends(err error, kind metav1.Kind, since time.Time, least, most time.Duration, proposals int64) {
 	r.Helper()
 	if took := time.Since(since); meta.KindOf(err) != kind || (err == nil) != (kind == 0) || took < least || took > most || r.proposals.Load() != proposals {
 		r.Errorf("got %v after %v and %d proposals, expected %v after %v to %v and %d", err, took, r.proposals.Load(), kind, least, most, proposals)
@@ -121,7 +122,7 @@ func TestAMoveAsksAtOnceAndGoesOnWithTheAnswer(t *testing.T) {
 		kind      metav1.Kind
 		proposals int64
 	}{{"", 0, 3}, {`add {id: "CVE-1" severity: SEVERITY_HIGH}`, metav1.Kind_KIND_DENIED, 2}} {
-		inRig(t, func(r *rig) {
+		withFixture(t, func(r *fixture) {
 			done := r.begin()
 			if r.wanted() != 1 {
 				t.Error("nothing was asked for")
@@ -129,14 +130,14 @@ func TestAMoveAsksAtOnceAndGoesOnWithTheAnswer(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			r.scan(c.findings)
 			since := time.Now()
-			r.ends(<-done, c.kind, since, 0, lastLook, c.proposals)
+			r.ends(<-done, c.kind, since, 0, maxPoll, c.proposals)
 		})
 	}
 }
 
 func TestAWaitEndsInTimeAndWritesNothing(t *testing.T) {
 	for deadline, took := range map[time.Duration]time.Duration{time.Minute: Longest, 30 * time.Second: 25 * time.Second, 2 * time.Second: time.Second} {
-		inRig(t, func(r *rig) {
+		withFixture(t, func(r *fixture) {
 			ctx, cancel := context.WithTimeout(r.Context(), deadline)
 			defer cancel()
 			since := time.Now()
@@ -146,22 +147,22 @@ func TestAWaitEndsInTimeAndWritesNothing(t *testing.T) {
 }
 
 func TestAWaitOutlivesItsLeader(t *testing.T) {
-	inRig(t, func(r *rig) {
+	withFixture(t, func(r *fixture) {
 		r.dies = true
 		done := r.begin()
 		time.Sleep(5 * time.Second)
 		r.leaderless.Store(false)
-		if time.Sleep(askAgain + lastLook); r.wanted() != 1 {
+		if time.Sleep(requestInterval + maxPoll); r.wanted() != 1 {
 			t.Error("the new leader was not asked")
 		}
 		r.scan("")
 		since := time.Now()
-		r.ends(<-done, 0, since, 0, lastLook, 3)
+		r.ends(<-done, 0, since, 0, maxPoll, 3)
 	})
 }
 
 func TestWhoFindsNoPlaceIsToldAtOnce(t *testing.T) {
-	inRig(t, func(r *rig) {
+	withFixture(t, func(r *fixture) {
 		var waiters sync.WaitGroup
 		for range Places {
 			done := r.begin()
@@ -172,7 +173,7 @@ func TestWhoFindsNoPlaceIsToldAtOnce(t *testing.T) {
 		r.must(r.move(r.Context(), "dev"))
 		r.scan("")
 		waiters.Wait()
-		if n := r.door.(*patient).room.taken.Load(); n != 0 {
+		if n := r.door.(*waitingLedger).room.waiters.Load(); n != 0 {
 			t.Errorf("%d places are still taken", n)
 		}
 	})

@@ -1,5 +1,12 @@
-// Package keyset holds the public keys with which others sign tokens, and proves signatures by them. It takes no shared
-// secret, so no public key can be mistaken for one. It does not judge claims, and asks no server.
+// Package keyset holds the public keys of external token issuers and verifies JWT signatures with them.
+//
+// # Guarantees
+//
+//   - Only asymmetric keys and algorithms are accepted, so a public key can never be used as an HMAC secret.
+//
+// # Non-guarantees
+//
+//   - The package does not validate claims and does not fetch keys from a server.
 package keyset
 
 import (
@@ -21,42 +28,43 @@ import (
 )
 
 const (
-	// MaxBytes bounds a document of keys.
+	// MaxBytes is the size limit that callers apply to a key set document.
 	MaxBytes = 1 << 20
-	// maxToken is in bytes.
-	maxToken = 48 << 10
-	// maxTries bounds the keys that are tried on a token, and the certificates that it brings.
+	// maxTokenBytes is the maximum size of a token.
+	maxTokenBytes = 48 << 10
+	// maxTries limits both the number of keys that are tried for a token and the length of its certificate chain.
 	maxTries = 8
 )
 
-// Algorithms are all that are accepted.
+// Algorithms returns all accepted signature algorithms.
 func Algorithms() []jose.SignatureAlgorithm {
 	return []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
 }
 
-// ParseToken reads a JWT, and proves nothing. Its errors go on a sentence that begins "the token".
+// ParseToken parses a JWT without verifying it. Its error messages complete a sentence that starts with "the token".
 func ParseToken(token string, algorithms []jose.SignatureAlgorithm) (*jose.JSONWebSignature, error) {
-	if len(token) > maxToken {
-		return nil, fmt.Errorf("is longer than %d bytes", maxToken)
+	if len(token) > maxTokenBytes {
+		return nil, fmt.Errorf("is longer than %d bytes", maxTokenBytes)
 	}
 	signed, err := jose.ParseSignedCompact(token, algorithms)
-	if other, ok := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); ok {
-		return nil, fmt.Errorf("is signed with %.12q, expected a key pair and one of %v", other.Got, algorithms)
+	if algErr, ok := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); ok {
+		return nil, fmt.Errorf("is signed with %.12q, expected a key pair and one of %v", algErr.Got, algorithms)
 	}
 	if err != nil {
-		return nil, errors.New("is not a signed JWT") // the cause may repeat a part of it
+		return nil, errors.New("is not a signed JWT") // the underlying error may quote the token
 	}
 	return signed, nil
 }
 
-// Set is some keys. It never changes. Nil has none.
+// Set is an immutable set of public keys. A nil *Set is empty.
 type Set struct {
-	// byID has each key under all its names, and under none.
+	// byID indexes each key by its kid, its thumbprint and its libtrust ID. The entry for "" lists all keys.
 	byID  map[string][]jose.JSONWebKey
 	roots *x509.CertPool
 }
 
-// ParseJWKS reads a key set. It passes over keys that it cannot use (RFC 7517, section 5), and refuses a set of only such.
+// ParseJWKS parses a JSON Web Key Set. It skips keys that it cannot use (RFC 7517, section 5), and returns an error if
+// none remains.
 func ParseJWKS(body []byte) (*Set, error) {
 	var doc struct{ Keys []json.RawMessage }
 	if json.Unmarshal(body, &doc) != nil {
@@ -75,14 +83,15 @@ func ParseJWKS(body []byte) (*Set, error) {
 	return s, nil
 }
 
-// ParseBundle reads certificates in PEM. Each is a key, whatever its dates, and an authority for Certified.
+// ParseBundle parses PEM certificates. Each certificate contributes its public key, regardless of its validity period,
+// and is a trusted root for Certified.
 func ParseBundle(body []byte) (*Set, error) {
-	all, damaged := pemfile.Certificates(body)
+	certs, damaged := pemfile.Certificates(body)
 	if damaged > 0 {
-		return nil, fmt.Errorf("has certificates that are cut short or damaged: %d of %d", damaged, damaged+len(all))
+		return nil, fmt.Errorf("has certificates that are cut short or damaged: %d of %d", damaged, damaged+len(certs))
 	}
 	s := &Set{byID: map[string][]jose.JSONWebKey{}, roots: x509.NewCertPool()}
-	for _, cert := range all {
+	for _, cert := range certs {
 		s.roots.AddCert(cert)
 		s.add(jose.JSONWebKey{Key: cert.PublicKey})
 	}
@@ -102,25 +111,26 @@ func (s *Set) add(key jose.JSONWebKey) {
 	}
 }
 
-// thumbprint is the kid of distribution 3 (RFC 7638).
+// thumbprint returns the RFC 7638 thumbprint, which distribution 3 uses as the kid.
 func thumbprint(key *jose.JSONWebKey) string {
-	sum, _ := key.Thumbprint(crypto.SHA256) // a key without one has no such name
+	sum, _ := key.Thumbprint(crypto.SHA256) // on error, the thumbprint is empty
 	return base64.RawURLEncoding.EncodeToString(sum)
 }
 
-// libtrustID is the kid of distribution 2, which GitLab, Harbor and docker_auth send.
+// libtrustID returns the kid in the format of distribution 2, which GitLab, Harbor and docker_auth send.
 func libtrustID(der []byte) string {
 	sum := sha256.Sum256(der)
 	return string(bytes.Join(slices.Collect(slices.Chunk(base32.StdEncoding.AppendEncode(nil, sum[:30]), 4)), []byte(":")))
 }
 
-// Names says whether the kid of a token is that of a key of the set.
+// Names reports whether the token's kid identifies a key in the set.
 func (s *Set) Names(token *jose.JSONWebSignature) bool {
 	id := token.Signatures[0].Header.KeyID
 	return s != nil && id != "" && s.byID[id] != nil
 }
 
-// Signed says whether a key of the set has signed the token. A key in the token's header only names one of the set.
+// Signed reports whether a key in the set has signed the token. A key that is embedded in the token's header is not
+// trusted; it only selects a key from the set.
 func (s *Set) Signed(token *jose.JSONWebSignature) bool {
 	if s == nil {
 		return false
@@ -135,11 +145,12 @@ func (s *Set) Signed(token *jose.JSONWebSignature) bool {
 	})
 }
 
-// Certified says whether the token is signed by a certificate that it brings (x5c), and that a bundle vouches for now.
-// The chain is followed from its end, so that nothing is computed with a key of a stranger, who would choose a huge one.
+// Certified reports whether the token is signed by a certificate that it includes (x5c), and that certificate currently
+// chains to a root in the bundle. The chain is verified starting at the root. This avoids any computation with an
+// untrusted key, which an attacker could make huge to waste CPU time.
 func (s *Set) Certified(token *jose.JSONWebSignature) bool {
-	chain := chainOf(token)
-	if s == nil || s.roots == nil || len(chain) == 0 || len(chain) > maxTries { // no roots would mean the system's
+	chain := certificateChain(token)
+	if s == nil || s.roots == nil || len(chain) == 0 || len(chain) > maxTries { // nil roots would select the system's roots
 		return false
 	}
 	options := x509.VerifyOptions{Roots: s.roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
@@ -152,13 +163,14 @@ func (s *Set) Certified(token *jose.JSONWebSignature) bool {
 	return err == nil && signedBy(token, chain[0].PublicKey)
 }
 
-// chainOf answers the certificates of a token's header, or else those of the key in it. The library hides the former.
-func chainOf(token *jose.JSONWebSignature) []*x509.Certificate {
+// certificateChain returns the x5c certificates of the token's header, or else those of the embedded key. It parses the
+// header itself, because go-jose does not expose the unverified chain.
+func certificateChain(token *jose.JSONWebSignature) []*x509.Certificate {
 	var header struct{ X5c [][]byte }
-	text, _ := token.DetachedCompactSerialize() // it was read from that form
+	text, _ := token.DetachedCompactSerialize() // cannot fail: the token was parsed from the compact form
 	first, _, _ := strings.Cut(text, ".")
 	raw, _ := base64.RawURLEncoding.DecodeString(first)
-	_ = json.Unmarshal(raw, &header) // what cannot be read is no certificate
+	_ = json.Unmarshal(raw, &header) // a malformed header yields no certificates
 	if key := token.Signatures[0].Header.JSONWebKey; key != nil && len(header.X5c) == 0 {
 		return key.Certificates
 	}

@@ -6,81 +6,82 @@ import (
 	"log/slog"
 )
 
-// queueHandler hands each record to the handler of its rank, whose lines the queue knows as such.
+// queueHandler is a slog.Handler that writes to a Queue. It has one inner handler per priority, so that the queue knows
+// the priority of each line.
 type queueHandler struct {
-	queue *Queue
-	ranks [logRanks]slog.Handler
-	// plain is nil where every line needs care.
-	plain *plainLines
+	queue    *Queue
+	handlers [numPriorities]slog.Handler
+	// plain is nil if no record of this handler can use the fast path.
+	plain *plainFormatter
 }
 
-// rankedLines are the lines of one rank.
-type rankedLines struct {
-	queue *Queue
-	rank  int
+// priorityWriter adds lines to a queue with a fixed priority.
+type priorityWriter struct {
+	queue    *Queue
+	priority int
 }
 
-func (l rankedLines) Write(line []byte) (int, error) { return l.queue.add(l.rank, line) }
+func (l priorityWriter) Write(line []byte) (int, error) { return l.queue.add(l.priority, line) }
 
-func rankOf(level slog.Level) int {
+func priorityOf(level slog.Level) int {
 	switch {
 	case level < slog.LevelInfo:
-		return rankDebug
+		return priorityDebug
 	case level < slog.LevelWarn:
-		return rankInfo
+		return priorityInfo
 	case level < slog.LevelError:
-		return rankWarn
+		return priorityWarn
 	}
-	return rankError
+	return priorityError
 }
 
-// logger makes a logger over the queue, in which the queue says when lines are missing.
-func (q *Queue) logger(write func(io.Writer) slog.Handler, plain *plainLines, attrs []slog.Attr) *slog.Logger {
+// newLogger returns a logger that writes to the queue. The queue also uses this logger to report dropped lines.
+func (q *Queue) newLogger(newHandler func(io.Writer) slog.Handler, plain *plainFormatter, attrs []slog.Attr) *slog.Logger {
 	h := &queueHandler{queue: q, plain: plain.with(attrs)}
-	for rank := range h.ranks {
-		h.ranks[rank] = write(rankedLines{q, rank}).WithAttrs(attrs)
+	for priority := range h.handlers {
+		h.handlers[priority] = newHandler(priorityWriter{q, priority}).WithAttrs(attrs)
 	}
 	log := slog.New(h)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.tell = func(lines, errs uint64) {
+	q.reportDropped = func(lines, errs uint64) {
 		log.Warn("log lines were dropped: the output was not read in time", "lines", lines, "errors", errs)
 	}
 	return log
 }
 
-// Enabled is slog.Handler's.
+// Enabled implements slog.Handler.
 func (h *queueHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	return h.ranks[rankOf(level)].Enabled(ctx, level)
+	return h.handlers[priorityOf(level)].Enabled(ctx, level)
 }
 
-// Handle is slog.Handler's.
+// Handle implements slog.Handler.
 func (h *queueHandler) Handle(ctx context.Context, r slog.Record) error {
 	if line, ok := h.plain.appendLine(make([]byte, 0, 1024), &r); ok {
-		_, err := h.queue.add(rankOf(r.Level), line)
+		_, err := h.queue.add(priorityOf(r.Level), line)
 		return err
 	}
-	return h.ranks[rankOf(r.Level)].Handle(ctx, r)
+	return h.handlers[priorityOf(r.Level)].Handle(ctx, r)
 }
 
-// WithAttrs is slog.Handler's.
+// WithAttrs implements slog.Handler.
 func (h *queueHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	changed := h.each(func(one slog.Handler) slog.Handler { return one.WithAttrs(attrs) })
-	changed.plain = h.plain.with(attrs)
-	return changed
+	derived := h.derive(func(inner slog.Handler) slog.Handler { return inner.WithAttrs(attrs) })
+	derived.plain = h.plain.with(attrs)
+	return derived
 }
 
-// WithGroup is slog.Handler's.
+// WithGroup implements slog.Handler.
 func (h *queueHandler) WithGroup(name string) slog.Handler {
-	return h.each(func(one slog.Handler) slog.Handler { return one.WithGroup(name) })
+	return h.derive(func(inner slog.Handler) slog.Handler { return inner.WithGroup(name) })
 }
 
-func (h *queueHandler) each(change func(slog.Handler) slog.Handler) *queueHandler {
-	changed := &queueHandler{queue: h.queue}
-	for rank, one := range h.ranks {
-		changed.ranks[rank] = change(one)
+func (h *queueHandler) derive(transform func(slog.Handler) slog.Handler) *queueHandler {
+	derived := &queueHandler{queue: h.queue}
+	for priority, inner := range h.handlers {
+		derived.handlers[priority] = transform(inner)
 	}
-	return changed
+	return derived
 }
 
 // QueueOf returns the queue that log writes to, or nil if it does not write to a queue.

@@ -11,21 +11,21 @@ import (
 	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
-// Config says how a node logs; keys are distribution's (log.level, log.formatter, log.fields).
+// Config configures a logger. The fields correspond to distribution's settings log.level, log.formatter and log.fields.
 type Config struct {
-	// Level is error, warn, info or debug. Default info.
+	// Level is error, warn, info or debug. The default is info.
 	Level string
-	// Formatter is text, json or logstash, which is json here. Default text.
+	// Formatter is text, json or logstash, which is a synonym for json. The default is text.
 	Formatter string
-	// Fields stand on every line. At most 32.
+	// Fields are added to every line. There may be at most 32.
 	Fields map[string]string
 }
 
-// New makes the node's logger. Values of attributes whose key is that of a secret, and secrets that have a shape,
-// are not written (API-5), whoever logs them. It is safe for concurrent use if w takes whole lines (files do). A Queue
-// is told the level of each line.
+// New returns a logger that writes to w. The logger redacts attributes whose key names a secret, and secrets with a
+// recognizable format (API-5). If w is a [Queue], the logger passes it the level of each line. The logger is safe for
+// concurrent use if w writes each line atomically, as files do.
 func New(w io.Writer, c Config) (*slog.Logger, error) {
-	level, err := logLevel(c.Level)
+	level, err := parseLevel(c.Level)
 	if err != nil {
 		return nil, err
 	}
@@ -33,14 +33,14 @@ func New(w io.Writer, c Config) (*slog.Logger, error) {
 		return nil, fmt.Errorf("log.fields: %d fields, at most 32", len(c.Fields))
 	}
 	opts := &slog.HandlerOptions{Level: level, ReplaceAttr: redactAttr}
-	var write func(io.Writer) slog.Handler
-	var plain plainLines
+	var newHandler func(io.Writer) slog.Handler
+	var plain plainFormatter
 	switch c.Formatter {
 	case "", "text":
-		write = func(w io.Writer) slog.Handler { return slog.NewTextHandler(w, opts) }
+		newHandler = func(w io.Writer) slog.Handler { return slog.NewTextHandler(w, opts) }
 	case "json", "logstash":
 		plain.json = true
-		write = func(w io.Writer) slog.Handler { return slog.NewJSONHandler(w, opts) }
+		newHandler = func(w io.Writer) slog.Handler { return slog.NewJSONHandler(w, opts) }
 	default:
 		return nil, fmt.Errorf("log.formatter %q: expected text, json or logstash", c.Formatter)
 	}
@@ -49,12 +49,12 @@ func New(w io.Writer, c Config) (*slog.Logger, error) {
 		attrs = append(attrs, slog.String(k, c.Fields[k]))
 	}
 	if q, ok := w.(*Queue); ok {
-		return q.logger(write, &plain, attrs), nil
+		return q.newLogger(newHandler, &plain, attrs), nil
 	}
-	return slog.New(write(w).WithAttrs(attrs)), nil
+	return slog.New(newHandler(w).WithAttrs(attrs)), nil
 }
 
-func logLevel(name string) (slog.Level, error) {
+func parseLevel(name string) (slog.Level, error) {
 	switch strings.ToLower(name) {
 	case "debug":
 		return slog.LevelDebug, nil
@@ -68,7 +68,7 @@ func logLevel(name string) (slog.Level, error) {
 	return 0, fmt.Errorf("log.level %q: expected error, warn, info or debug", name)
 }
 
-// redactAttr sees the message and every attribute of every line.
+// redactAttr is the ReplaceAttr function. slog calls it for the message and for every attribute.
 func redactAttr(_ []string, a slog.Attr) slog.Attr {
 	if redact.Name(a.Key) {
 		return slog.String(a.Key, redact.Mark)

@@ -9,16 +9,18 @@ import (
 	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
-// plainLines writes the lines that need no care, which are nearly all of a busy node: numbers, and texts with nothing to escape
-// and no secret. They come out byte for byte as from slog's handlers, which take four times as long and get all others.
-type plainLines struct {
+// plainFormatter is the fast path for records that contain only integers and strings that need no escaping or redaction.
+// Nearly all records of a busy node qualify. The output is identical to that of slog's handlers, which take four times as
+// long and format all other records.
+type plainFormatter struct {
 	json bool
-	// fields stand on every line, written already.
+	// fields holds the formatted attributes that are added to every line.
 	fields []byte
 }
 
-// with answers lines that have further fields; nil if one of them needs care.
-func (p *plainLines) with(attrs []slog.Attr) *plainLines {
+// with returns a formatter that adds attrs to every line. It returns nil if an attribute does not qualify for the fast
+// path.
+func (p *plainFormatter) with(attrs []slog.Attr) *plainFormatter {
 	if p == nil {
 		return nil
 	}
@@ -29,11 +31,11 @@ func (p *plainLines) with(attrs []slog.Attr) *plainLines {
 			return nil
 		}
 	}
-	return &plainLines{p.json, fields}
+	return &plainFormatter{p.json, fields}
 }
 
-// appendLine answers false for a record that needs care.
-func (p *plainLines) appendLine(b []byte, r *slog.Record) (_ []byte, ok bool) {
+// appendLine appends the formatted record to b. It returns false if the record does not qualify for the fast path.
+func (p *plainFormatter) appendLine(b []byte, r *slog.Record) (_ []byte, ok bool) {
 	if p == nil || r.Time.IsZero() {
 		return b, false
 	}
@@ -58,7 +60,7 @@ func (p *plainLines) appendLine(b []byte, r *slog.Record) (_ []byte, ok bool) {
 	return append(b, '\n'), ok
 }
 
-func (p *plainLines) appendAttr(b []byte, a slog.Attr) (_ []byte, ok bool) {
+func (p *plainFormatter) appendAttr(b []byte, a slog.Attr) (_ []byte, ok bool) {
 	before, between := byte(' '), byte('=')
 	if p.json {
 		before, between = ',', ':'
@@ -78,14 +80,14 @@ func (p *plainLines) appendAttr(b []byte, a slog.Attr) (_ []byte, ok bool) {
 	return b, false
 }
 
-func (p *plainLines) appendText(b []byte, text string) (_ []byte, ok bool) {
+func (p *plainFormatter) appendText(b []byte, text string) (_ []byte, ok bool) {
 	quoted := p.json || text == ""
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c > '=' && c <= '~' && c != '\\', c > '"' && c < '=', c == '!':
 		case c == ' ' || c == '=':
 			quoted = true
-		case strings.HasPrefix(text[i:], "µ"): // of a duration
+		case strings.HasPrefix(text[i:], "µ"): // occurs in durations
 			i++
 		default:
 			return b, false

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// FuzzALineIsTheSameThroughTheQueue as from slog's own handlers, be it plain or not.
+// FuzzALineIsTheSameThroughTheQueue compares the output with that of slog's own handlers, on and off the fast path.
 func FuzzALineIsTheSameThroughTheQueue(f *testing.F) {
 	for _, text := range []string{"", "a", "a b", "a=b", "850µs", "1 µs", "\xc2", "é", "<&>", "\x7f", "\u2028", "Secret", "pontoonrobotABCDEFGHIJ"} {
 		f.Add("key", text, 200)
@@ -22,7 +22,7 @@ func FuzzALineIsTheSameThroughTheQueue(f *testing.F) {
 		at := time.Date(2026, 1, 2, 3, 4, 5, n%1e9, time.FixedZone("", n%2*3600))
 		for _, c := range []Config{{}, {Formatter: "json"}, {Fields: map[string]string{key: value}}, {Formatter: "json", Fields: map[string]string{"a": "b"}}} {
 			var got, want bytes.Buffer
-			q, through := queued(t, &got, c)
+			q, through := newQueuedLogger(t, &got, c)
 			direct, _ := New(&want, c)
 			for _, log := range []*slog.Logger{through, direct} {
 				for _, log := range []*slog.Logger{log, log.With("with", n), log.WithGroup("group")} {
@@ -59,7 +59,7 @@ func TestLinesThatFollowEachOtherShareAWriteAndALoneOneWaitsForNone(t *testing.T
 				t.Fatalf("%d writes at once", to.writes.Load())
 			}
 		}
-		time.Sleep(gatherTime)
+		time.Sleep(batchDelay)
 		if synctest.Wait(); to.writes.Load() != 2 || to.bytes.Load() != 50 {
 			t.Errorf("ten lines came as %d writes of %d bytes", to.writes.Load(), to.bytes.Load())
 		}

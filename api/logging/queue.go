@@ -11,83 +11,85 @@ import (
 	"time"
 )
 
-// Queue stands between those who log and whoever takes the log. A write to a pipe that nobody reads, or to a disk that
-// hangs, does not return, and who logs holds what others wait for: a request, or the leadership of the cluster. So lines
-// wait here, and one goroutine writes them, in their order and each whole.
+// Queue buffers log lines so that logging never blocks. A write to a pipe that is not read, or to a disk that hangs, does
+// not return, and the goroutine that logs may be serving a request or leading the cluster. The queue therefore holds up
+// to 4 MiB of lines, and a separate goroutine writes them whole and in order.
 //
-//	any goroutine ─► lines by level, at most queueBytes ─► one goroutine ─► pipe, file, terminal
-//
-// When it is full lines are dropped and counted: those of debug first, errors last, and of one level the newest, so that the
-// log has its gap where it says that it has one. What cannot be written for another reason, such as a full disk or a reader
-// that has gone, is tried again and waits like the rest. Lines of the last moment before a kill or a crash are lost.
+// A full queue drops lines and counts them. It drops debug lines first and errors last. Within a level it drops the
+// newest lines, so that the gap in the log is next to the warning that reports it. A write that fails, for example
+// because the disk is full or the reader has exited, is retried while new lines accumulate.
 type Queue struct {
-	to    io.Writer
-	wake  chan struct{} // has one when idle was taken back
-	ended chan struct{} // closed when the goroutine has returned
+	out  io.Writer
+	wake chan struct{} // signalled when idle changes to false
+	done chan struct{} // closed when the writer goroutine has returned
 
-	mu    sync.Mutex // guards what follows
-	lines [logRanks]logLines
-	count uint64 // of all lines that ever came: their order
-	// held are the bytes of lines, and of what is being written.
-	held    int
-	idle    bool // the goroutine waits for a line
+	mu      sync.Mutex // guards the fields below
+	lines   [numPriorities]lineList
+	lastSeq uint64 // sequence number of the last queued line
+	// size is the total size in bytes of the queued lines and of the write in progress.
+	size    int
+	idle    bool // the writer goroutine is waiting for a line
 	closing bool
-	// since is when the write in progress began, zero without one; failed how it went last.
-	since  time.Time
-	failed error
-	// dropped counts lines by level; told are those of them that the log has, told at toldAt by tell.
-	dropped, told [logRanks]uint64
-	toldAt        time.Time
-	tell          func(lines, errs uint64)
+	// writeStarted is the start time of the write in progress, or zero. writeErr is the result of the last attempt.
+	writeStarted time.Time
+	writeErr     error
+	// dropped counts dropped lines by priority. reported is the value of dropped at reportedAt, when reportDropped was
+	// last called.
+	dropped, reported [numPriorities]uint64
+	reportedAt        time.Time
+	reportDropped     func(lines, errs uint64)
 }
 
 const (
-	// queueBytes bounds what waits: seconds of a busy node's requests, and the stacks of all goroutines (lastresort.go of cmd).
+	// queueBytes is the capacity of the queue. It holds several seconds of a busy node's log, or a dump of all goroutine
+	// stacks.
 	queueBytes = 4 << 20
-	// lineCost is what a line takes beside its text.
-	lineCost = 64
-	// writeBytes is how much is written at once: so much (PIPE_BUF) is never mixed with what another process writes to the same
-	// pipe. With more than backlogBytes waiting, as much as that is written at once, or a busy node's log would fall behind.
+	// lineOverhead is the memory that a line uses in addition to its text.
+	lineOverhead = 64
+	// writeBytes is the normal size limit of one write. A write of up to this size (PIPE_BUF) is never interleaved with
+	// another process's output to the same pipe. If more than backlogBytes are queued, the limit is backlogBytes instead,
+	// because a busy node's log would otherwise fall behind.
 	writeBytes, backlogBytes = 4 << 10, 64 << 10
-	// gatherTime is how long after a write the next waits for lines to fill it: else a busy node makes one for each request.
-	gatherTime = 2 * time.Millisecond
-	// retryEvery is the pause after a write that failed.
-	retryEvery = 50 * time.Millisecond
-	// stuckAfter is how long a write may take before operators are told, and how long Close waits for a reader that takes nothing.
+	// batchDelay is how long after a write the next write waits for more lines. Without it, a busy node would write once
+	// per request.
+	batchDelay = 2 * time.Millisecond
+	// retryInterval is the delay after a failed write.
+	retryInterval = 50 * time.Millisecond
+	// stuckAfter is how long a write may block before Check reports it and Close stops waiting for it.
 	stuckAfter = time.Second
-	// closeTime bounds Close.
-	closeTime = 5 * time.Second
-	// tellEvery is how often the log says of itself that lines are missing while it never catches up.
-	tellEvery = 10 * time.Second
+	// closeTimeout is the longest time that Close waits.
+	closeTimeout = 5 * time.Second
+	// reportInterval is the time between warnings about dropped lines while the queue stays more than half full.
+	reportInterval = 10 * time.Second
 )
 
-// The ranks of lines: what is lower is dropped first. Text without a level counts as an error.
+// Lines with a lower priority are dropped first. Text without a level has the priority of an error.
 const (
-	rankDebug = iota
-	rankInfo
-	rankWarn
-	rankError
-	logRanks
+	priorityDebug = iota
+	priorityInfo
+	priorityWarn
+	priorityError
+	numPriorities
 )
 
-// OpenQueue starts the goroutine that writes to w. It pairs with Close.
+// OpenQueue returns a queue and starts the goroutine that writes to w. The caller must call Close.
 func OpenQueue(w io.Writer) *Queue {
-	q := &Queue{to: w, wake: make(chan struct{}, 1), ended: make(chan struct{})}
+	q := &Queue{out: w, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	go q.run()
 	return q
 }
 
-// Write queues whole lines that have no level. It never waits and never fails.
-func (q *Queue) Write(text []byte) (int, error) { return q.add(rankError, text) }
+// Write queues whole lines with the priority of errors. It never blocks and never returns an error.
+func (q *Queue) Write(text []byte) (int, error) { return q.add(priorityError, text) }
 
-// Send is Write for who keeps the line, and can offer it again: it waits a second at most until half of the queue is free
-// and its reader is well.
+// Send is like Write, for callers that keep the line and can retry. It waits until the queue is less than half full and
+// the output is healthy. It returns an error if that takes more than a second, or if ctx is done.
 func (q *Queue) Send(ctx context.Context, line []byte) error {
-	for began := time.Now(); ctx.Err() == nil && time.Since(began) < stuckAfter; time.Sleep(retryEvery) {
+	for began := time.Now(); ctx.Err() == nil && time.Since(began) < stuckAfter; time.Sleep(retryInterval) {
 		q.mu.Lock()
-		room := q.held < queueBytes/2
+		hasRoom := q.size < queueBytes/2
 		q.mu.Unlock()
-		if room && q.Check() == nil {
+		if hasRoom && q.Check() == nil {
 			_, err := q.Write(line)
 			return err
 		}
@@ -95,24 +97,24 @@ func (q *Queue) Send(ctx context.Context, line []byte) error {
 	return errors.New("the output is not being read")
 }
 
-func (q *Queue) add(rank int, text []byte) (int, error) {
-	size := len(text) + lineCost
-	kept := append(make([]byte, 0, len(text)), text...)
+func (q *Queue) add(priority int, text []byte) (int, error) {
+	size := len(text) + lineOverhead
+	copied := append(make([]byte, 0, len(text)), text...)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for lower := 0; lower < rank && size <= queueBytes; lower++ {
-		for q.held+size > queueBytes && q.lines[lower].len() > 0 {
-			q.held -= len(q.lines[lower].popLast().text) + lineCost
+	for lower := 0; lower < priority && size <= queueBytes; lower++ {
+		for q.size+size > queueBytes && q.lines[lower].len() > 0 {
+			q.size -= len(q.lines[lower].popLast().text) + lineOverhead
 			q.dropped[lower]++
 		}
 	}
-	if q.held+size > queueBytes {
-		q.dropped[rank]++
+	if q.size+size > queueBytes {
+		q.dropped[priority]++
 		return len(text), nil
 	}
-	q.count++
-	q.held += size
-	q.lines[rank].push(logLine{q.count, kept})
+	q.lastSeq++
+	q.size += size
+	q.lines[priority].push(queuedLine{q.lastSeq, copied})
 	if q.idle {
 		q.idle = false
 		q.wake <- struct{}{}
@@ -120,8 +122,8 @@ func (q *Queue) add(rank int, text []byte) (int, error) {
 	return len(text), nil
 }
 
-// Close lets what is queued be written for as long as somebody takes it, at most closeTime. A reader that stands still keeps
-// the goroutine and nobody else. What is logged afterwards may be lost.
+// Close waits for up to five seconds until the queued lines are written. It returns earlier if the output is blocked or
+// failing. A blocked write leaves the writer goroutine behind. Lines that are logged after Close may be lost.
 func (q *Queue) Close() {
 	q.mu.Lock()
 	q.closing = true
@@ -132,9 +134,9 @@ func (q *Queue) Close() {
 	q.mu.Unlock()
 	tick := time.NewTicker(stuckAfter)
 	defer tick.Stop()
-	for end := time.Now().Add(closeTime); ; {
+	for end := time.Now().Add(closeTimeout); ; {
 		select {
-		case <-q.ended:
+		case <-q.done:
 			return
 		case now := <-tick.C:
 			if q.Check() != nil || !now.Before(end) {
@@ -144,16 +146,16 @@ func (q *Queue) Close() {
 	}
 }
 
-// Check answers what is wrong with the log: nobody takes it, or it cannot be written.
+// Check returns an error if the output is not being read or cannot be written.
 func (q *Queue) Check() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	lost, _ := q.untold()
-	switch stuck := time.Since(q.since); {
-	case q.since.IsZero():
+	lost, _ := q.unreportedDrops()
+	switch stuck := time.Since(q.writeStarted); {
+	case q.writeStarted.IsZero():
 		return nil
-	case q.failed != nil:
-		return fmt.Errorf("the log cannot be written; lines that were dropped: %d: %w", lost, q.failed)
+	case q.writeErr != nil:
+		return fmt.Errorf("the log cannot be written; lines that were dropped: %d: %w", lost, q.writeErr)
 	case stuck >= stuckAfter:
 		return fmt.Errorf("the log has not been read for %v; lines that were dropped: %d", stuck.Round(time.Second), lost)
 	}
@@ -165,58 +167,60 @@ func (q *Queue) Dropped() map[slog.Level]uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return map[slog.Level]uint64{
-		slog.LevelDebug: q.dropped[rankDebug], slog.LevelInfo: q.dropped[rankInfo],
-		slog.LevelWarn: q.dropped[rankWarn], slog.LevelError: q.dropped[rankError],
+		slog.LevelDebug: q.dropped[priorityDebug], slog.LevelInfo: q.dropped[priorityInfo],
+		slog.LevelWarn: q.dropped[priorityWarn], slog.LevelError: q.dropped[priorityError],
 	}
 }
 
-// untold counts the lines that are missing in the log without a word; with mu.
-func (q *Queue) untold() (lines, errs uint64) {
-	for rank := range logRanks {
-		lines += q.dropped[rank] - q.told[rank]
+// unreportedDrops returns the number of dropped lines that the log has not reported yet, and the number of errors among
+// them. The caller must hold mu.
+func (q *Queue) unreportedDrops() (lines, errs uint64) {
+	for priority := range numPriorities {
+		lines += q.dropped[priority] - q.reported[priority]
 	}
-	return lines, q.dropped[rankError] - q.told[rankError]
+	return lines, q.dropped[priorityError] - q.reported[priorityError]
 }
 
-// run writes until the queue is closed and empty.
+// run writes lines until the queue is closed and empty.
 func (q *Queue) run() {
-	defer close(q.ended)
-	buf := make([]byte, 0, backlogBytes) // a longer line has one of its own
-	for wrote := (time.Time{}); ; wrote = time.Now() {
-		text, size := q.take(buf, wrote.Add(gatherTime))
+	defer close(q.done)
+	buf := make([]byte, 0, backlogBytes) // a longer line causes a separate allocation
+	for lastWrite := (time.Time{}); ; lastWrite = time.Now() {
+		text, size := q.nextBatch(buf, lastWrite.Add(batchDelay))
 		if size == 0 || !q.write(text) {
 			return
 		}
-		q.wrote(size)
+		q.finishBatch(size)
 	}
 }
 
-// take waits for lines and answers the oldest, as many as are written at once, and what they hold; 0 is the end. Few lines wait
-// for more until gathered.
-func (q *Queue) take(buf []byte, gathered time.Time) (text []byte, size int) {
+// nextBatch waits for lines and removes the oldest, as many as fit in one write. It returns their text and their
+// accounted size, which is 0 once the queue is closed and empty. If few lines are queued, it waits for more until
+// batchEnd.
+func (q *Queue) nextBatch(buf []byte, batchEnd time.Time) (text []byte, size int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for {
-		if left := time.Until(gathered); left > 0 && q.held > 0 && q.held < writeBytes && !q.closing {
+		if left := time.Until(batchEnd); left > 0 && q.size > 0 && q.size < writeBytes && !q.closing {
 			q.mu.Unlock()
 			time.Sleep(left)
 			q.mu.Lock()
 		}
-		most := writeBytes
-		if q.held > backlogBytes {
-			most = backlogBytes
+		limit := writeBytes
+		if q.size > backlogBytes {
+			limit = backlogBytes
 		}
-		for first := q.first(); first != nil; first = q.first() {
-			next := first.peek().text
-			if size > 0 && len(buf)+len(next) > most {
+		for list := q.oldest(); list != nil; list = q.oldest() {
+			next := list.peek().text
+			if size > 0 && len(buf)+len(next) > limit {
 				break
 			}
-			first.pop()
-			size += len(next) + lineCost
+			list.pop()
+			size += len(next) + lineOverhead
 			buf = append(buf, next...)
 		}
 		if size > 0 {
-			q.since = time.Now()
+			q.writeStarted = time.Now()
 			return buf, size
 		}
 		if q.closing {
@@ -229,86 +233,87 @@ func (q *Queue) take(buf []byte, gathered time.Time) (text []byte, size int) {
 	}
 }
 
-// first is the level that has the oldest line, nil without one; with mu.
-func (q *Queue) first() (first *logLines) {
-	for rank := range q.lines {
-		if l := &q.lines[rank]; l.len() > 0 && (first == nil || l.peek().number < first.peek().number) {
-			first = l
+// oldest returns the list that contains the oldest line, or nil if the queue is empty. The caller must hold mu.
+func (q *Queue) oldest() (oldest *lineList) {
+	for priority := range q.lines {
+		if l := &q.lines[priority]; l.len() > 0 && (oldest == nil || l.peek().seq < oldest.peek().seq) {
+			oldest = l
 		}
 	}
-	return first
+	return oldest
 }
 
-// write writes all of the text, however long that takes. It gives up only where the log is closed and cannot be written.
+// write writes all of text and retries after errors. It returns false if a write fails after the queue was closed.
 func (q *Queue) write(text []byte) bool {
 	for {
-		n, err := q.to.Write(text)
+		n, err := q.out.Write(text)
 		text = text[min(n, len(text)):]
 		q.mu.Lock()
-		q.failed = err
-		if errors.Is(err, syscall.EAGAIN) { // somebody has made a pipe that we share non-blocking: it is full
-			q.failed = nil
+		q.writeErr = err
+		if errors.Is(err, syscall.EAGAIN) { // the pipe is full, and a process that shares it has made it non-blocking
+			q.writeErr = nil
 		}
-		over := q.closing && q.failed != nil
+		giveUp := q.closing && q.writeErr != nil
 		q.mu.Unlock()
-		if len(text) == 0 || over {
-			return !over
+		if len(text) == 0 || giveUp {
+			return !giveUp
 		}
 		if err != nil {
-			time.Sleep(retryEvery)
+			time.Sleep(retryInterval)
 		}
 	}
 }
 
-// wrote lets go of what was written, and says in the log how many lines it lacks once there is room for that.
-func (q *Queue) wrote(size int) {
+// finishBatch releases the space of a written batch. It logs the number of dropped lines once the queue has room for the
+// warning.
+func (q *Queue) finishBatch(size int) {
 	q.mu.Lock()
-	q.held -= size
-	q.since = time.Time{}
-	lines, errs := q.untold()
-	tell := q.tell
-	if lines == 0 || tell == nil || q.held > queueBytes/2 && time.Since(q.toldAt) < tellEvery {
+	q.size -= size
+	q.writeStarted = time.Time{}
+	lines, errs := q.unreportedDrops()
+	report := q.reportDropped
+	if lines == 0 || report == nil || q.size > queueBytes/2 && time.Since(q.reportedAt) < reportInterval {
 		q.mu.Unlock()
 		return
 	}
-	q.told, q.toldAt = q.dropped, time.Now()
+	q.reported, q.reportedAt = q.dropped, time.Now()
 	q.mu.Unlock()
-	tell(lines, errs)
+	report(lines, errs)
 }
 
-// logLine is text that came as the number-th.
-type logLine struct {
-	number uint64
-	text   []byte
+// queuedLine is a line with its sequence number, which orders lines across priorities.
+type queuedLine struct {
+	seq  uint64
+	text []byte
 }
 
-// logLines are those of one level, the oldest first.
-type logLines struct {
-	all  []logLine
-	gone int // of all, from the beginning
+// lineList holds the lines of one priority, oldest first.
+type lineList struct {
+	items []queuedLine
+	head  int // index of the oldest line in items
 }
 
-func (l *logLines) len() int       { return len(l.all) - l.gone }
-func (l *logLines) peek() *logLine { return &l.all[l.gone] }
+func (l *lineList) len() int          { return len(l.items) - l.head }
+func (l *lineList) peek() *queuedLine { return &l.items[l.head] }
 
-func (l *logLines) push(line logLine) {
-	if len(l.all) == cap(l.all) && l.gone >= l.len() { // room is behind us
-		kept := copy(l.all, l.all[l.gone:])
-		clear(l.all[kept:])
-		l.all, l.gone = l.all[:kept], 0
+func (l *lineList) push(line queuedLine) {
+	if len(l.items) == cap(l.items) && l.head >= l.len() { // reuse the space of popped lines
+		kept := copy(l.items, l.items[l.head:])
+		clear(l.items[kept:])
+		l.items, l.head = l.items[:kept], 0
 	}
-	l.all = append(l.all, line)
+	l.items = append(l.items, line)
 }
 
-func (l *logLines) pop() {
-	l.all[l.gone] = logLine{} // its text is free
-	l.gone++
+func (l *lineList) pop() {
+	l.items[l.head] = queuedLine{} // release the text
+	l.head++
 }
 
-func (l *logLines) popLast() logLine {
-	last := len(l.all) - 1
-	line := l.all[last]
-	l.all[last] = logLine{}
-	l.all = l.all[:last]
+func (l *lineList) popLast() queuedLine {
+	last := len(l.items) - 1
+	line := l.items[last]
+	l.items[last] = queuedLine{}
+	l.items = l.items[:last]
 	return line
 }

@@ -15,18 +15,18 @@ import (
 	"time"
 )
 
-// reader is whoever takes a log: it stands still until it is told to read.
-type reader struct {
-	lines
-	read chan struct{}
+// blockedWriter blocks all writes until unblock is closed.
+type blockedWriter struct {
+	logBuffer
+	unblock chan struct{}
 }
 
-func (r *reader) Write(p []byte) (int, error) {
-	<-r.read
-	return r.lines.Write(p)
+func (r *blockedWriter) Write(p []byte) (int, error) {
+	<-r.unblock
+	return r.logBuffer.Write(p)
 }
 
-func queued(t *testing.T, w io.Writer, c Config) (*Queue, *slog.Logger) {
+func newQueuedLogger(t *testing.T, w io.Writer, c Config) (*Queue, *slog.Logger) {
 	t.Helper()
 	q := OpenQueue(w)
 	log, err := New(q, c)
@@ -36,10 +36,10 @@ func queued(t *testing.T, w io.Writer, c Config) (*Queue, *slog.Logger) {
 	return q, log
 }
 
-// A log that nobody reads costs lines and nothing else: those of low level first. When it is read again it says what it lacks.
+// A blocked output only drops lines, starting with the lowest level. Once it is unblocked, the log reports the loss.
 func TestNobodyWaitsForAReaderOfTheLog(t *testing.T) {
-	r := &reader{read: make(chan struct{})}
-	q, log := queued(t, r, Config{Level: "debug", Fields: map[string]string{"site": "lab"}})
+	r := &blockedWriter{unblock: make(chan struct{})}
+	q, log := newQueuedLogger(t, r, Config{Level: "debug", Fields: map[string]string{"site": "lab"}})
 	const each = 3000 // of every level: together several times what fits, each alone not
 	fill := strings.Repeat("x", 1000)
 	for i := range each {
@@ -50,8 +50,8 @@ func TestNobodyWaitsForAReaderOfTheLog(t *testing.T) {
 			log.Error("e", "i", i, "fill", fill)
 		}
 	}
-	if q.held > queueBytes {
-		t.Errorf("%d bytes are held, at most %d may be", q.held, queueBytes)
+	if q.size > queueBytes {
+		t.Errorf("%d bytes are held, at most %d may be", q.size, queueBytes)
 	}
 	dropped := q.Dropped()
 	if got := [3]uint64{dropped[slog.LevelDebug], dropped[slog.LevelInfo], dropped[slog.LevelError]}; got[0] < each-500 || got[1] < each-500 || got[2] != 0 {
@@ -59,7 +59,7 @@ func TestNobodyWaitsForAReaderOfTheLog(t *testing.T) {
 	}
 	lost := dropped[slog.LevelDebug] + dropped[slog.LevelInfo] + dropped[slog.LevelWarn]
 
-	close(r.read)
+	close(r.unblock)
 	q.Close()
 	out := r.String()
 	if n := strings.Count(out, "level=ERROR msg=e site=lab"); n != each/10 {
@@ -81,11 +81,11 @@ func TestNobodyWaitsForAReaderOfTheLog(t *testing.T) {
 	}
 }
 
-// Whatever came is written once, whole and in order, by whatever way a reader takes it.
+// Each line is written once, whole and in order, despite partial writes and errors.
 func TestAHealthyLogLosesNothing(t *testing.T) {
 	const workers, each = 8, 2000
-	w := &moody{}
-	q, log := queued(t, w, Config{Formatter: "json"})
+	w := &flakyWriter{}
+	q, log := newQueuedLogger(t, w, Config{Formatter: "json"})
 	var all sync.WaitGroup
 	for id := range workers {
 		all.Go(func() {
@@ -99,7 +99,7 @@ func TestAHealthyLogLosesNothing(t *testing.T) {
 	log.Info(long)
 	for waits := true; waits; time.Sleep(time.Millisecond) { // what cannot be written at the end is given up
 		q.mu.Lock()
-		waits = q.held > 0
+		waits = q.size > 0
 		q.mu.Unlock()
 	}
 	q.Close()
@@ -128,29 +128,29 @@ func TestAHealthyLogLosesNothing(t *testing.T) {
 	}
 }
 
-// moody takes a part of what it is given now and then, and says why not the rest: the pipe is full, the disk is.
-type moody struct {
-	lines
+// flakyWriter occasionally writes only a part of its input and returns an error, such as a full pipe or disk.
+type flakyWriter struct {
+	logBuffer
 	calls int
 }
 
-func (m *moody) Write(p []byte) (int, error) {
+func (m *flakyWriter) Write(p []byte) (int, error) {
 	m.calls++
 	why := map[int]error{20: syscall.EAGAIN, 40: syscall.ENOSPC, 60: syscall.EIO}[m.calls]
 	if why != nil {
 		p = p[:len(p)/3]
 	}
-	n, _ := m.lines.Write(p)
+	n, _ := m.logBuffer.Write(p)
 	return n, why
 }
 
-// broken answers every write after a time with an error.
-type broken struct {
+// slowWriter delays each write and then returns err, which may be nil.
+type slowWriter struct {
 	after time.Duration
 	err   error
 }
 
-func (b broken) Write(p []byte) (int, error) {
+func (b slowWriter) Write(p []byte) (int, error) {
 	time.Sleep(b.after)
 	if b.err != nil {
 		return 0, b.err
@@ -158,24 +158,24 @@ func (b broken) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// The end of a process waits for its log while somebody takes it, and not for long.
+// Close waits while the output makes progress, but only for a limited time.
 func TestTheEndWaitsForTheLogWithinBounds(t *testing.T) {
 	for name, c := range map[string]struct {
-		w        broken
+		w        slowWriter
 		at       time.Duration // of Close, after the first line
 		least    time.Duration
 		most     time.Duration
 		complain string // of Check, at that time
 	}{
 		"read":                      {most: 0},
-		"read slowly":               {w: broken{after: 100 * time.Millisecond}, least: closeTime, most: closeTime},
-		"stands still":              {w: broken{after: time.Hour}, at: time.Minute, least: stuckAfter, most: stuckAfter, complain: "the log has not been read for 1m0s"},
-		"stands still from then on": {w: broken{after: time.Hour}, least: stuckAfter, most: 2 * stuckAfter},
-		"gone":                      {w: broken{err: syscall.EPIPE}, at: time.Minute, most: retryEvery, complain: "cannot be written"},
+		"read slowly":               {w: slowWriter{after: 100 * time.Millisecond}, least: closeTimeout, most: closeTimeout},
+		"stands still":              {w: slowWriter{after: time.Hour}, at: time.Minute, least: stuckAfter, most: stuckAfter, complain: "the log has not been read for 1m0s"},
+		"stands still from then on": {w: slowWriter{after: time.Hour}, least: stuckAfter, most: 2 * stuckAfter},
+		"gone":                      {w: slowWriter{err: syscall.EPIPE}, at: time.Minute, most: retryInterval, complain: "cannot be written"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				q, log := queued(t, c.w, Config{})
+				q, log := newQueuedLogger(t, c.w, Config{})
 				for range 1000 {
 					log.Info(strings.Repeat("x", writeBytes))
 				}
@@ -197,15 +197,15 @@ func TestTheEndWaitsForTheLogWithinBounds(t *testing.T) {
 				if took := time.Since(begin); took > 0 {
 					t.Errorf("a line after the end took %v", took)
 				}
-				<-q.ended // or the bubble would not end; a real process leaves it behind
+				<-q.done // or the bubble would not end; a real process leaves it behind
 			})
 		})
 	}
 }
 
 func TestATextLongerThanTheQueueIsDroppedAlone(t *testing.T) {
-	var out lines
-	q, log := queued(t, &out, Config{})
+	var out logBuffer
+	q, log := newQueuedLogger(t, &out, Config{})
 	log.Info("before")
 	_, _ = q.Write(bytes.Repeat([]byte("x"), queueBytes))
 	log.Info("after")

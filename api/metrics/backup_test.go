@@ -8,8 +8,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// backupFigures are the series of backups in a scrape.
-func backupFigures(t *testing.T, m *Registry) map[string]float64 {
+// backupValues returns the values of the backup series in a scrape.
+func backupValues(t *testing.T, m *Registry) map[string]float64 {
 	t.Helper()
 	families, err := m.registry.Gather()
 	if err != nil {
@@ -29,13 +29,13 @@ func backupFigures(t *testing.T, m *Registry) map[string]float64 {
 	return out
 }
 
-// TestOnlyTheLeaderShowsHowBackupsFare: figures of a node that led once would be believed.
+// A former leader must not report backup metrics, because its stale values would look current.
 func TestOnlyTheLeaderShowsHowBackupsFare(t *testing.T) {
 	const age, lag, wait = "pontoon_backup_verified_age_seconds", "pontoon_backup_log_lag_entries", "pontoon_backup_log_lag_seconds"
 	m := New()
 	absent := func(when string) {
 		t.Helper()
-		f := backupFigures(t, m)
+		f := backupValues(t, m)
 		for _, name := range []string{age, lag, wait} {
 			if v, there := f[name]; there {
 				t.Errorf("%s: %s is %v", when, name, v)
@@ -44,14 +44,14 @@ func TestOnlyTheLeaderShowsHowBackupsFare(t *testing.T) {
 	}
 	absent("at first")
 	m.BackupVerified(time.Time{})
-	if f := backupFigures(t, m); !math.IsInf(f[age], 1) {
+	if f := backupValues(t, m); !math.IsInf(f[age], 1) {
 		t.Errorf("without a backup: %v", f[age])
 	}
 	m.BackupVerified(time.Now().Add(-time.Hour))
 	m.BackupLag(7, 90*time.Second)
 	m.BackupFailed("full")
 	m.BackupFailed("what nobody counts")
-	f := backupFigures(t, m)
+	f := backupValues(t, m)
 	if f[age] < 3600 || f[age] > 3700 || f[lag] != 7 || f[wait] != 90 {
 		t.Errorf("on the leader: %v %v %v", f[age], f[lag], f[wait])
 	}

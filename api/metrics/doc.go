@@ -9,14 +9,15 @@
 // [Registry.Registerer]. [NewCollector] builds a collector from a stats value. Packages below cluster may not import this
 // package, so they return the stats value, and the code that wires the feature into the node calls NewCollector.
 //
-// Guarantees:
+// # Guarantees
+//
 //   - API-8: The number of series is bounded. Label values come from fixed lists or from the configuration, and a value that
 //     is not in a fixed list is counted as "other". At most 500 projects have their own series. Repository names and user names
 //     are never label values.
-//   - A metric whose value is unknown is absent from the scrape. It is not reported as zero.
 //   - All methods are safe for concurrent use.
 //
-// Non-guarantees:
+// # Non-guarantees
+//
 //   - Metrics describe one node. They are not aggregated across the cluster, and counters restart at zero with the process.
 //   - Metrics that are read from the metadata use the node's local state, which may lag behind the leader.
 package metrics

@@ -7,7 +7,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// value is that of the one series of a metric with the label's value, if one is named; -1 when there is none.
+// value returns the value of a metric's series with the given label value, or of its first series if label is empty.
+// It returns -1 if there is no such series.
 func value(t *testing.T, m *Registry, name, label string) float64 {
 	t.Helper()
 	for _, s := range series(t, m, name) {
@@ -45,7 +46,7 @@ func TestACycleIsCountedWithAllThatItDid(t *testing.T) {
 	}
 }
 
-// What is not known is not shown: a zero would say that nothing is held, or that the last cycle has just ended.
+// Unknown values are omitted. A zero would claim that nothing is kept, or that the last cycle has just ended.
 func TestAScrapeShowsOfTheStoreWhatIsKnown(t *testing.T) {
 	m := New()
 	var f GCStats

@@ -2,8 +2,8 @@ package redact
 
 import "strings"
 
-// Name says whether a header or an attribute of the log of this name holds a secret. Case
-// and the separators - and _ do not matter.
+// Name reports whether a header or log attribute with this name holds a secret. It ignores case and the separators '-'
+// and '_'.
 func Name(name string) bool {
 	var buf [24]byte // longer than every name below
 	n := 0
@@ -18,28 +18,29 @@ func Name(name string) bool {
 		buf[n] = c
 		n++
 	}
-	switch short := string(buf[:n]); short {
+	switch normalized := string(buf[:n]); normalized {
 	case "authorization", "proxyauthorization", "cookie", "setcookie", "account", "password", "passwd", "secret",
 		"token", "accesstoken", "refreshtoken", "idtoken", "clientsecret", "apikey", "signature", "sig",
 		"accesskey", "secretkey", "sessiontoken", "xapikey":
 		return true
 	default:
-		return strings.HasPrefix(short, "xamz")
+		return strings.HasPrefix(normalized, "xamz")
 	}
 }
 
-// Query answers a raw query with only those values that the registry's protocol has and that hold no login. Names and order stay.
+// Query redacts a raw URL query. It keeps only the values of parameters that belong to the registry protocol and contain
+// no credentials. Parameter names and their order are preserved.
 func Query(raw string) string {
 	var out strings.Builder
 	for part := range strings.SplitAfterSeq(raw, "&") {
 		for part != "" {
-			name, value, valued := strings.Cut(part, "=")
-			if valued && !public(name) {
+			name, value, hasValue := strings.Cut(part, "=")
+			if hasValue && !isSafeParameter(name) {
 				out.WriteString(name + "=" + Mark + value[len(strings.TrimSuffix(value, "&")):])
 				break
 			}
 			end := len(part)
-			if i := strings.IndexAny(part, "?;"); i >= 0 { // some clients append with these
+			if i := strings.IndexAny(part, "?;"); i >= 0 { // some clients use these as parameter separators
 				end = i + 1
 			}
 			out.WriteString(part[:end])
@@ -49,7 +50,7 @@ func Query(raw string) string {
 	return out.String()
 }
 
-func public(parameter string) bool {
+func isSafeParameter(parameter string) bool {
 	switch parameter {
 	case "n", "last", "next", "ns", "tag", "digest", "digest-algorithm", "mount", "from", "artifactType",
 		"scope", "service", "client_id", "offline_token", "grant_type":

@@ -1,10 +1,16 @@
-// Package redact takes secrets out of text that others have chosen: what a client sent, an operator typed or a library said.
+// Package redact removes secrets from text that Pontoon does not control, such as client requests, operator input and the
+// errors of libraries.
 //
-// It promises to find the secrets that have a shape: robots' secrets, personal tokens, registry tokens, bcrypt hashes, private
-// keys in PEM, credentials in URLs and Authorization headers, and the signatures and session tokens of S3.
+// # Guarantees
 //
-// It does not find a password, a cluster secret or an S3 key that stands alone, since these look like any text. Code that
-// holds one must not print it. Redact before cutting a text short, or the shape may be lost.
+//   - Secrets with a recognizable format are found: robot secrets, personal tokens, registry tokens, bcrypt hashes, PEM
+//     private keys, credentials in URLs and Authorization headers, and S3 signatures and session tokens.
+//
+// # Non-guarantees
+//
+//   - A bare password, cluster secret or S3 key is not found, because it looks like any other text. Code that holds such
+//     a secret must not print it.
+//   - A truncated secret may no longer be recognizable. Redact a text before shortening it.
 package redact
 
 import (
@@ -12,12 +18,12 @@ import (
 	"strings"
 )
 
-// Mark stands where a secret stood.
+// Mark is the text that replaces a secret.
 const Mark = "[redacted]"
 
-// shapes are what secrets look like. A pattern runs only on text with its hint, since every field of the access log comes by.
-// Its groups stay, before and after the mark.
-var shapes = []struct {
+// secretPatterns lists the formats of secrets. Every access log field is checked, so a pattern runs only if the text
+// contains its hint. The first and second capture groups are kept before and after Mark.
+var secretPatterns = []struct {
 	hint    string
 	pattern *regexp.Regexp
 }{
@@ -25,28 +31,29 @@ var shapes = []struct {
 	{"pontoon", regexp.MustCompile(`(pontoon(?:robot|token))[A-Z2-7]{8,}`)},
 	{"eyJ", regexp.MustCompile(`eyJ[\w-]{8,}\.eyJ[\w.-]*`)},
 	{"$2", regexp.MustCompile(`\$+2[a-z]?\$+\d\d\$+[./A-Za-z0-9]{8,}`)},
-	// S3's keys have slashes, which nobody escapes. Digits before a slash are a port.
+	// A password in a URL may be an S3 key with unescaped slashes. Digits followed by a slash are a port, not a password.
 	{"@", regexp.MustCompile(`(://)(?:[^\s/:"\[]*:(?:/|\d*[^\d\s/"])[^\s"]*|[^\s/"]+)(@)`)},
 	{"uthorization", regexp.MustCompile(`(uthorization\W{1,4}(?:\[\]string\W{1,4})?(?i:basic|bearer) +)[\w.+/=~-]+`)},
 	{"Signature=", regexp.MustCompile(`(Signature=)[0-9a-f]{16,}`)},
 	{"X-Amz-", regexp.MustCompile(`(X-Amz-(?:Security-Token|Credential)(?:=|:[ \[]?))[\w%.+/=~-]+`)},
 }
 
-// Text answers s with Mark in place of each secret that has a shape.
+// Text returns s with each recognizable secret replaced by Mark.
 func Text(s string) string {
-	if !hinted(s) {
+	if !mayContainHint(s) {
 		return s
 	}
-	for _, shape := range shapes {
-		if strings.Contains(s, shape.hint) {
-			s = shape.pattern.ReplaceAllString(s, "${1}"+Mark+"${2}")
+	for _, secret := range secretPatterns {
+		if strings.Contains(s, secret.hint) {
+			s = secret.pattern.ReplaceAllString(s, "${1}"+Mark+"${2}")
 		}
 	}
 	return s
 }
 
-// hinted is false for most texts that have no hint, by two letters of each.
-func hinted(s string) bool {
+// mayContainHint is a fast filter. It looks for '@' and for two characters from each of the other hints in
+// secretPatterns.
+func mayContainHint(s string) bool {
 	for i := range len(s) {
 		if s[i] == '@' {
 			return true
@@ -62,5 +69,5 @@ func hinted(s string) bool {
 	return false
 }
 
-// Finds says whether Text would change s.
+// Finds reports whether Text would change s.
 func Finds(s string) bool { return Text(s) != s }

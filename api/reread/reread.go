@@ -1,8 +1,14 @@
-// Package reread follows files of secrets and certificates that others replace while a node runs.
+// Package reread reloads files, such as secrets and certificates, that other programs replace while a node is running.
 //
-// It goes by what a path yields, never by size, time or inode. So it sees a write in place, a rename (Vault Agent), a swap of
-// the link ..data (the kubelet, the CSI driver), and a mode or ACL that was mended. It starts no goroutine and asks the kernel
-// for no notifications: it looks when it is asked.
+// # Guarantees
+//
+//   - Changes are detected by content, never by size, modification time or inode. This covers a write in place, a rename
+//     (Vault Agent), a swap of the ..data symlink (the kubelet and CSI drivers), and a corrected file mode or ACL.
+//   - If a [File] becomes unreadable or invalid, its previous value stays in use.
+//
+// # Non-guarantees
+//
+//   - The package starts no goroutine and uses no file system notifications. It notices a change only when it is called.
 package reread
 
 import (
@@ -19,10 +25,11 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
-// maxBytes bounds a file.
+// maxBytes is the maximum size of a file.
 const maxBytes = 16 << 20
 
-// Text answers a regular file as UTF-8, also if Windows has saved it. It opens no pipe, which would wait for its writer.
+// Text returns the content of a regular file. It removes a byte order mark and converts UTF-16, as Windows writes it, to
+// UTF-8. It rejects other file types, because opening a named pipe would block until there is a writer.
 func Text(path string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && (!info.Mode().IsRegular() || info.Size() > maxBytes) {
 		return nil, fmt.Errorf("%s is reloaded periodically: expected a regular file of at most 16MiB", path)
@@ -34,11 +41,11 @@ func Text(path string) ([]byte, error) {
 	return body, err
 }
 
-// Sum stands for what several files hold, or why they cannot be read.
+// Sum is a checksum over the contents of several files, including any errors from reading them.
 type Sum [sha256.Size]byte
 
-// Changed takes the sum anew, and says whether it is another. Call it before the files are used: a change in between is then
-// seen the next time.
+// Changed recomputes the checksum and reports whether it differs from the previous one. Call it before loading the files,
+// so that the next call detects a change that happens in between.
 func (s *Sum) Changed(paths []string) bool {
 	before, h := *s, sha256.New()
 	for _, path := range paths {
@@ -49,7 +56,7 @@ func (s *Sum) Changed(paths []string) bool {
 	return *s != before
 }
 
-// Secret parses a file that holds one, without the end of its line.
+// Secret parses a file that contains one secret, and removes trailing line breaks.
 func Secret(body []byte) (string, error) {
 	switch strings.TrimSpace(string(body)) {
 	case "":
@@ -60,7 +67,7 @@ func Secret(body []byte) (string, error) {
 	return strings.TrimRight(string(body), "\r\n"), nil
 }
 
-// Authorities parses a file of certificates.
+// Authorities parses a PEM file of CA certificates.
 func Authorities(body []byte) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	if err := pemfile.AddTo(pool, body); err != nil {

@@ -14,44 +14,46 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// Config is section auth.token.
+// Config holds the settings of the auth.token section.
 type Config struct {
-	// Realm is the URL at which clients fetch tokens. Required without AutoRedirect.
+	// Realm is the URL from which clients fetch tokens. It is required unless AutoRedirect is set.
 	Realm string
-	// Service and Issuer are the aud and iss of tokens. Required.
+	// Service and Issuer are the expected aud and iss claims. Both are required.
 	Service, Issuer string
-	// RootCertBundle and JWKS are files of keys; one is required. Whoever has a certificate from the bundle can sign tokens.
+	// RootCertBundle and JWKS are the paths of key files. At least one is required. Any holder of a certificate that a CA
+	// in the bundle has issued can sign tokens.
 	RootCertBundle, JWKS string
-	// SigningAlgorithms are some of keyset.Algorithms. Default: all.
+	// SigningAlgorithms is a subset of keyset.Algorithms. The default is all of them.
 	SigningAlgorithms []string
-	// AutoRedirect makes the realm of Host (http.host; default: the request's, by https) and AutoRedirectPath (default /auth/token).
+	// AutoRedirect builds the realm from Host and AutoRedirectPath. Host is the value of http.host, and defaults to the
+	// request's host with https. AutoRedirectPath defaults to /auth/token.
 	AutoRedirect           bool
 	Host, AutoRedirectPath string
-	// Repositories are the patterns within which tokens count. Required.
+	// Repositories lists the patterns of the repositories to which tokens can grant access. It is required.
 	Repositories []string
 }
 
-// Validate joins all that is wrong, each beginning with its key. It opens no file.
+// Validate returns an error that lists each invalid setting by its key. It does not open any file.
 func (c Config) Validate() error {
 	var errs []error
-	demand := func(ok bool, format string, args ...any) {
+	require := func(ok bool, format string, args ...any) {
 		if !ok {
 			errs = append(errs, fmt.Errorf("auth.token."+format, args...))
 		}
 	}
 	u, err := url.Parse(c.Realm)
-	demand(c.AutoRedirect || err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http"),
+	require(c.AutoRedirect || err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http"),
 		"realm: expected the URL at which clients fetch tokens, such as https://gitlab.example.com/jwt/auth")
-	demand(c.Service != "" && !strings.ContainsFunc(c.Service, unicode.IsControl), "service: expected the token server's name for this registry, the aud of its tokens")
-	demand(c.Issuer != "", "issuer: is missing: name the iss of the server's tokens")
-	demand(c.RootCertBundle != "" || c.JWKS != "", "rootcertbundle: is missing: name the certificate with which tokens are signed, or set auth.token.jwks")
+	require(c.Service != "" && !strings.ContainsFunc(c.Service, unicode.IsControl), "service: expected the token server's name for this registry, the aud of its tokens")
+	require(c.Issuer != "", "issuer: is missing: name the iss of the server's tokens")
+	require(c.RootCertBundle != "" || c.JWKS != "", "rootcertbundle: is missing: name the certificate with which tokens are signed, or set auth.token.jwks")
 	for _, name := range c.algorithms() {
-		demand(slices.Contains(keyset.Algorithms(), name), "signingalgorithms: got %.12q, expected those of key pairs: %v", name, keyset.Algorithms())
+		require(slices.Contains(keyset.Algorithms(), name), "signingalgorithms: got %.12q, expected those of key pairs: %v", name, keyset.Algorithms())
 	}
-	demand(len(c.Repositories) > 0, "repositories: is empty, so no token would be accepted: write ** for all")
+	require(len(c.Repositories) > 0, "repositories: is empty, so no token would be accepted: write ** for all")
 	for _, pattern := range c.Repositories {
 		err := policy.CheckPattern(pattern)
-		demand(err == nil, "repositories: %v", err)
+		require(err == nil, "repositories: %v", err)
 	}
 	return errors.Join(errs...)
 }

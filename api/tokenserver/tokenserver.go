@@ -1,6 +1,14 @@
-// Package tokenserver believes the registry tokens of another server, such as GitLab, Harbor or docker_auth, as
-// distribution's auth.token does. It never asks that server, and runs nothing by itself. Package auth judges what a token
-// allows, and whether it has expired.
+// Package tokenserver verifies registry tokens that an external token server has issued, such as GitLab, Harbor or
+// docker_auth. It is compatible with distribution's auth.token.
+//
+// # Guarantees
+//
+//   - The package never contacts the token server and starts no goroutine. Key files are read again when they change.
+//
+// # Non-guarantees
+//
+//   - The package does not check whether a token has expired or what it allows. Package auth does that.
+//   - A successful verification is cached for up to a minute, even if the signing certificate expires in that time.
 package tokenserver
 
 import (
@@ -24,38 +32,38 @@ import (
 )
 
 const (
-	// memoryBytes bounds the tokens that are remembered, by their lengths.
-	memoryBytes = 4 << 20
-	// memoryTime is how long they are: a certificate may end meanwhile.
-	memoryTime = time.Minute
+	// cacheBytes limits the total length of the tokens in the verification cache.
+	cacheBytes = 4 << 20
+	// cacheTTL limits how long a verification is cached, because a certificate may expire in the meantime.
+	cacheTTL = time.Minute
 )
 
-// Server is an auth.TokenServer. Safe for concurrent use.
+// Server implements auth.TokenServer. It is safe for concurrent use.
 type Server struct {
 	cfg          Config
 	algorithms   []jose.SignatureAlgorithm
 	bundle, jwks *reread.File[*keyset.Set]
 
-	mu    sync.RWMutex // guards seen and bytes
-	seen  map[[sha256.Size]byte]proof
-	bytes int
+	mu          sync.RWMutex // guards cache and cachedBytes
+	cache       map[[sha256.Size]byte]cacheEntry
+	cachedBytes int
 }
 
-// keys are those of one moment.
-type keys struct{ bundle, jwks *keyset.Set }
+// keySets is a snapshot of the configured keys. A cache entry is valid only for the snapshot that verified it.
+type keySets struct{ bundle, jwks *keyset.Set }
 
-type proof struct {
-	token *auth.ForeignToken
-	by    keys
-	at    time.Time
+type cacheEntry struct {
+	token      *auth.ForeignToken
+	keys       keySets
+	verifiedAt time.Time
 }
 
-// Load checks the config and reads the keys.
+// Load validates c, reads the key files and returns a Server.
 func Load(c Config, log *slog.Logger) (_ *Server, err error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: c, algorithms: c.algorithms(), seen: map[[sha256.Size]byte]proof{}}
+	s := &Server{cfg: c, algorithms: c.algorithms(), cache: map[[sha256.Size]byte]cacheEntry{}}
 	if s.bundle, err = reread.Load(c.RootCertBundle, keyset.ParseBundle, time.Second, log); err != nil {
 		return nil, fmt.Errorf("auth.token.rootcertbundle: %w", err)
 	}
@@ -67,28 +75,28 @@ func Load(c Config, log *slog.Logger) (_ *Server, err error) {
 
 // Verify implements auth.TokenServer.
 func (s *Server) Verify(token string) (*auth.ForeignToken, error) {
-	sum, now := sha256.Sum256([]byte(token)), keys{s.bundle.Value(), s.jwks.Value()}
+	sum, current := sha256.Sum256([]byte(token)), keySets{s.bundle.Value(), s.jwks.Value()}
 	s.mu.RLock()
-	p := s.seen[sum]
+	entry := s.cache[sum]
 	s.mu.RUnlock()
-	if p.by == now && time.Since(p.at) < memoryTime {
-		return p.token, nil
+	if entry.keys == current && time.Since(entry.verifiedAt) < cacheTTL {
+		return entry.token, nil
 	}
-	proven, err := s.prove(token, now)
+	verified, err := s.verify(token, current)
 	if err != nil {
 		return nil, fmt.Errorf("the token %w", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.bytes += len(token); s.bytes > memoryBytes {
-		clear(s.seen)
-		s.bytes = len(token)
+	if s.cachedBytes += len(token); s.cachedBytes > cacheBytes {
+		clear(s.cache)
+		s.cachedBytes = len(token)
 	}
-	s.seen[sum] = proof{proven, now, time.Now()}
-	return proven, nil
+	s.cache[sum] = cacheEntry{verified, current, time.Now()}
+	return verified, nil
 }
 
-func (s *Server) prove(token string, k keys) (*auth.ForeignToken, error) {
+func (s *Server) verify(token string, k keySets) (*auth.ForeignToken, error) {
 	signed, err := keyset.ParseToken(token, s.algorithms)
 	if err != nil {
 		return nil, err
@@ -116,7 +124,8 @@ func (s *Server) prove(token string, k keys) (*auth.ForeignToken, error) {
 	return &auth.ForeignToken{Subject: c.Subject, Expires: c.Expiry.Time(), Access: c.Access}, nil
 }
 
-// Challenge implements auth.TokenServer. Clients send their passwords to the realm, so no header can make it plain HTTP.
+// Challenge implements auth.TokenServer. Clients send their passwords to the realm, so no request header can downgrade it
+// to plain HTTP.
 func (s *Server) Challenge(r *http.Request) (realm, service string) {
 	if !s.cfg.AutoRedirect {
 		return s.cfg.Realm, s.cfg.Service
@@ -131,5 +140,6 @@ func (s *Server) Challenge(r *http.Request) (realm, service string) {
 // Repositories implements auth.TokenServer.
 func (s *Server) Repositories() []string { return s.cfg.Repositories }
 
-// Problem says why a file of keys is not in use as it is now. It is for operators.
+// Problem returns the reason why the current content of a key file is not in use, or nil. The error is meant for
+// operators.
 func (s *Server) Problem() error { return cmp.Or(s.bundle.Problem(), s.jwks.Problem()) }

@@ -35,7 +35,7 @@ type (
 	header = map[jose.HeaderKey]any
 )
 
-func sure[T any](v T, err error) T {
+func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
 	}
@@ -47,15 +47,15 @@ type signer struct {
 	cert *x509.Certificate
 }
 
-func newKey() *ecdsa.PrivateKey { return sure(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
+func newKey() *ecdsa.PrivateKey { return must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
 
-// certify gives a key a certificate for an hour; without a parent, its own.
+// certify issues a certificate for key that is valid for an hour. Without a parent, it is self-signed.
 func certify(key *ecdsa.PrivateKey, parent *signer) *signer {
 	cert := &x509.Certificate{Subject: pkix.Name{CommonName: rand.Text()}, NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true}
 	if parent == nil {
 		parent = &signer{key, cert}
 	}
-	return &signer{key, sure(x509.ParseCertificate(sure(x509.CreateCertificate(rand.Reader, cert, parent.cert, key.Public(), parent.key))))}
+	return &signer{key, must(x509.ParseCertificate(must(x509.CreateCertificate(rand.Reader, cert, parent.cert, key.Public(), parent.key))))}
 }
 
 func (s *signer) pem() string {
@@ -71,19 +71,19 @@ func (s *signer) token(h header, changes object) string { return sign(jose.ES256
 func sign(alg jose.SignatureAlgorithm, key any, h header, changes object) string {
 	c := object{"iss": "server", "aud": "registry", "sub": "ann", "exp": time.Now().Unix() + 900}
 	maps.Copy(c, changes)
-	with := sure(jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: key}, &jose.SignerOptions{ExtraHeaders: h}))
-	return sure(sure(with.Sign(sure(json.Marshal(c)))).CompactSerialize())
+	with := must(jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: key}, &jose.SignerOptions{ExtraHeaders: h}))
+	return must(must(with.Sign(must(json.Marshal(c)))).CompactSerialize())
 }
 
-func save(path, text string) string { return sure(path, os.WriteFile(path, []byte(text), 0o600)) }
+func save(path, text string) string { return must(path, os.WriteFile(path, []byte(text), 0o600)) }
 
 func load(t *testing.T, c Config, bundle string) *Server {
 	c.Realm, c.Issuer, c.Service, c.Repositories = "https://server.test/auth", "server", "registry", []string{"**"}
 	c.RootCertBundle = save(filepath.Join(t.TempDir(), "bundle"), bundle)
-	return sure(Load(c, slog.New(slog.DiscardHandler)))
+	return must(Load(c, slog.New(slog.DiscardHandler)))
 }
 
-func judges(t *testing.T, s *Server, token, words string) {
+func expectResult(t *testing.T, s *Server, token, words string) {
 	t.Helper()
 	if _, err := s.Verify(token); (err == nil) != (words == "") || err != nil && !strings.Contains(err.Error(), words) {
 		t.Errorf("got %v, want %q", err, words)
@@ -94,9 +94,9 @@ func TestKeysAreFoundAsDistributionFindsThemAndNoOthers(t *testing.T) {
 	root, listed, stranger := certify(newKey(), nil), certify(newKey(), nil), certify(newKey(), nil)
 	middle := certify(newKey(), root)
 	leaf := certify(newKey(), middle)
-	jwks := save(filepath.Join(t.TempDir(), "jwks"), string(sure(json.Marshal(object{"keys": []any{listed.jwk("one")}}))))
+	jwks := save(filepath.Join(t.TempDir(), "jwks"), string(must(json.Marshal(object{"keys": []any{listed.jwk("one")}}))))
 	s := load(t, Config{JWKS: jwks}, root.pem())
-	kid := base64.RawURLEncoding.EncodeToString(sure(root.jwk("").Thumbprint(crypto.SHA256)))
+	kid := base64.RawURLEncoding.EncodeToString(must(root.jwk("").Thumbprint(crypto.SHA256)))
 	for _, c := range []struct {
 		by *signer
 		h  header
@@ -107,19 +107,19 @@ func TestKeysAreFoundAsDistributionFindsThemAndNoOthers(t *testing.T) {
 		{leaf, header{"x5c": [][]byte{leaf.cert.Raw, middle.cert.Raw}}},
 		{leaf, header{"jwk": leaf.jwk("", leaf.cert, middle.cert)}},
 	} {
-		judges(t, s, c.by.token(c.h, nil), "")
-		judges(t, s, stranger.token(c.h, nil), "no key")
+		expectResult(t, s, c.by.token(c.h, nil), "")
+		expectResult(t, s, stranger.token(c.h, nil), "no key")
 	}
 	for _, h := range []header{nil, {"jwk": stranger.jwk(kid, stranger.cert)}, {"x5c": [][]byte{stranger.cert.Raw, root.cert.Raw}}, {"x5c": []string{}}} {
-		judges(t, s, stranger.token(h, nil), "no key")
+		expectResult(t, s, stranger.token(h, nil), "no key")
 	}
-	judges(t, s, sign(jose.HS256, []byte(root.pem()), header{"kid": kid}, nil), `"HS256"`)
-	judges(t, load(t, Config{SigningAlgorithms: []string{"RS256"}}, root.pem()), root.token(nil, nil), `"ES256"`)
+	expectResult(t, s, sign(jose.HS256, []byte(root.pem()), header{"kid": kid}, nil), `"HS256"`)
+	expectResult(t, load(t, Config{SigningAlgorithms: []string{"RS256"}}, root.pem()), root.token(nil, nil), `"ES256"`)
 	for words, changes := range map[string]object{
 		"auth.token.issuer": {"iss": "Server"}, "another service": {"aud": "other"}, "no exp": {"exp": nil},
 		"not valid yet": {"nbf": time.Now().Unix() + 600}, "cannot be read": {"access": "all"},
 	} {
-		judges(t, s, root.token(nil, changes), words)
+		expectResult(t, s, root.token(nil, changes), words)
 	}
 }
 
@@ -129,18 +129,18 @@ func TestNothingIsComputedWithAStrangersKey(t *testing.T) {
 	huge := bytes.Repeat([]byte{0xff}, 12<<10)
 	key := &rsa.PublicKey{N: new(big.Int).SetBytes(huge), E: 1<<31 - 1}
 	name := &x509.Certificate{Subject: pkix.Name{CommonName: "huge"}, NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true}
-	authority := sure(x509.ParseCertificate(sure(x509.CreateCertificate(rand.Reader, name, name, key, stranger.key))))
+	authority := must(x509.ParseCertificate(must(x509.CreateCertificate(rand.Reader, name, name, key, stranger.key))))
 	var leaf struct {
 		Content, Algorithm asn1.RawValue
 		Signature          asn1.BitString
 	}
-	sure(asn1.Unmarshal(sure(x509.CreateCertificate(rand.Reader, &x509.Certificate{NotAfter: name.NotAfter}, name, stranger.key.Public(), sure(rsa.GenerateKey(rand.Reader, 1024)))), &leaf))
+	must(asn1.Unmarshal(must(x509.CreateCertificate(rand.Reader, &x509.Certificate{NotAfter: name.NotAfter}, name, stranger.key.Public(), must(rsa.GenerateKey(rand.Reader, 1024)))), &leaf))
 	leaf.Signature = asn1.BitString{Bytes: append([]byte{1}, huge[1:]...), BitLength: 8 * len(huge)}
-	token := stranger.token(header{"jwk": stranger.jwk("", sure(x509.ParseCertificate(sure(asn1.Marshal(leaf)))), authority)}, nil)
+	token := stranger.token(header{"jwk": stranger.jwk("", must(x509.ParseCertificate(must(asn1.Marshal(leaf)))), authority)}, nil)
 	least := time.Hour
 	for i := 0; i < 10 && least > 100*time.Millisecond; i++ {
 		began := time.Now()
-		judges(t, s, token, "no key")
+		expectResult(t, s, token, "no key")
 		least = min(least, time.Since(began))
 	}
 	if least > 100*time.Millisecond {
@@ -152,8 +152,8 @@ func TestEachCertificateOfABundleCountsOrTheFileIsRefused(t *testing.T) {
 	first, second := certify(newKey(), nil), certify(newKey(), nil)
 	for _, between := range []string{"", "\n\ufeff", "\r\nsubject=CN = second\r\n"} { // as cat joins files
 		s := load(t, Config{}, strings.TrimSpace(first.pem())+between+second.pem())
-		judges(t, s, first.token(nil, nil), "")
-		judges(t, s, second.token(nil, nil), "")
+		expectResult(t, s, first.token(nil, nil), "")
+		expectResult(t, s, second.token(nil, nil), "")
 	}
 	c := load(t, Config{}, first.pem()).cfg
 	for _, text := range []string{first.pem() + second.pem()[:200], first.pem()[:200] + second.pem(), first.pem() + strings.Replace(second.pem(), "MI", "M?", 1)} {
@@ -167,16 +167,16 @@ func TestEachCertificateOfABundleCountsOrTheFileIsRefused(t *testing.T) {
 func TestBothFormatsOfKidAreKnown(t *testing.T) {
 	// The key and its kid are the example in distribution's "Token Authentication Implementation".
 	raw := base64.RawURLEncoding
-	old := certify(sure(ecdsa.ParseRawPrivateKey(elliptic.P256(), sure(raw.DecodeString("R7OnbfMaD5J2jl7GeE8ESo7CnHSBm_1N2k9IXYFrKJA")))), nil)
-	judges(t, load(t, Config{}, old.pem()), old.token(header{"kid": "PYYO:TEWU:V7JH:26JV:AQTZ:LJC3:SXVJ:XGHA:34F2:2LAQ:ZRMK:Z7Q6"}, nil), "")
+	old := certify(must(ecdsa.ParseRawPrivateKey(elliptic.P256(), must(raw.DecodeString("R7OnbfMaD5J2jl7GeE8ESo7CnHSBm_1N2k9IXYFrKJA")))), nil)
+	expectResult(t, load(t, Config{}, old.pem()), old.token(header{"kid": "PYYO:TEWU:V7JH:26JV:AQTZ:LJC3:SXVJ:XGHA:34F2:2LAQ:ZRMK:Z7Q6"}, nil), "")
 
 	key := newKey()
-	for sure(key.PublicKey.Bytes())[1] != 0 { // distribution 3.1 drops such a zero
+	for must(key.PublicKey.Bytes())[1] != 0 { // distribution 3.1 drops such a zero
 		key = newKey()
 	}
-	point, zero := sure(key.PublicKey.Bytes()), certify(key, nil)
+	point, zero := must(key.PublicKey.Bytes()), certify(key, nil)
 	sum := sha256.Sum256(fmt.Appendf(nil, `{"crv":"P-256","kty":"EC","x":%q,"y":%q}`, raw.EncodeToString(point[1:33]), raw.EncodeToString(point[33:])))
-	judges(t, load(t, Config{}, zero.pem()), zero.token(header{"kid": raw.EncodeToString(sum[:])}, nil), "")
+	expectResult(t, load(t, Config{}, zero.pem()), zero.token(header{"kid": raw.EncodeToString(sum[:])}, nil), "")
 }
 
 func TestTheClaimsOfKnownServersAreRead(t *testing.T) {
@@ -190,7 +190,7 @@ func TestTheClaimsOfKnownServersAreRead(t *testing.T) {
 		"docker_auth":       {`{"jti":"5577006791947779410","access":null}`, "ann[]"},
 	} {
 		var changes object
-		sure(0, json.Unmarshal([]byte(c[0]), &changes))
+		must(0, json.Unmarshal([]byte(c[0]), &changes))
 		if got, err := s.Verify(root.token(nil, changes)); err != nil || fmt.Sprint(got.Subject, got.Access) != c[1] {
 			t.Errorf("%s: got %v, %v", server, got, err)
 		}
@@ -201,7 +201,7 @@ func TestARememberedTokenEndsWithItsKeyOrCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := certify(newKey(), nil), certify(newKey(), nil)
 		s, token := load(t, Config{}, old.pem()), old.token(nil, nil)
-		first := sure(s.Verify(token))
+		first := must(s.Verify(token))
 		for _, text := range []string{"", next.pem()[:200], old.pem()} {
 			save(s.cfg.RootCertBundle, text)
 			time.Sleep(time.Second)
@@ -209,15 +209,15 @@ func TestARememberedTokenEndsWithItsKeyOrCertificate(t *testing.T) {
 				t.Errorf("%q: got %v and %v", text, err, s.Problem())
 			}
 		}
-		save(s.cfg.RootCertBundle, sure(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(strings.ReplaceAll(next.pem(), "\n", "\r\n"))))
+		save(s.cfg.RootCertBundle, must(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(strings.ReplaceAll(next.pem(), "\n", "\r\n"))))
 		time.Sleep(time.Second)
-		judges(t, s, token, "no key")
+		expectResult(t, s, token, "no key")
 		leaf := certify(newKey(), next)
 		token = leaf.token(header{"x5c": [][]byte{leaf.cert.Raw}}, nil)
-		judges(t, s, token, "")
+		expectResult(t, s, token, "")
 		time.Sleep(2 * time.Hour)
-		judges(t, s, token, "no key")
-		judges(t, s, next.token(nil, nil), "")
+		expectResult(t, s, token, "no key")
+		expectResult(t, s, next.token(nil, nil), "")
 	})
 }
 
@@ -225,11 +225,11 @@ func TestTheMemoryOfTokensIsBounded(t *testing.T) {
 	const size = 32 << 10
 	root := certify(newKey(), nil)
 	s := load(t, Config{}, root.pem())
-	for range memoryBytes / size {
-		judges(t, s, root.token(nil, object{"jti": strings.Repeat("x", size)}), "")
+	for range cacheBytes / size {
+		expectResult(t, s, root.token(nil, object{"jti": strings.Repeat("x", size)}), "")
 	}
-	if len(s.seen) >= memoryBytes/size {
-		t.Errorf("%d are remembered", len(s.seen))
+	if len(s.cache) >= cacheBytes/size {
+		t.Errorf("%d are remembered", len(s.cache))
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Collection is what is said of garbage collection, and of whose the store is.
-func Collection(s *adminv1.GetCollectionResponse, when When) (out Lines) {
+// Collection describes the state of garbage collection and the ownership of the store.
+func Collection(s *adminv1.GetCollectionResponse, formatTime When) (out Lines) {
 	switch {
 	case !s.GetEnabled():
 		out.add("collection", "OFF on this node (gc.enabled: false)")
@@ -25,13 +25,13 @@ func Collection(s *adminv1.GetCollectionResponse, when When) (out Lines) {
 		out.add("linking", "%s; cycles begin once that is done", Linking(s.GetLinking()))
 	}
 	if s.GetRequested() != nil {
-		out.add("asked for", "since %s", when(s.GetRequested()))
+		out.add("asked for", "since %s", formatTime(s.GetRequested()))
 	}
 	if c := s.GetRunning(); c != nil {
-		out.add("running", "cycle %d since %s: %s, %s", c.GetId(), when(c.GetBegun()), Phase(c.GetPhase()), Count(c.GetCount()))
+		out.add("running", "cycle %d since %s: %s, %s", c.GetId(), formatTime(c.GetBegun()), Phase(c.GetPhase()), Count(c.GetCount()))
 	}
 	if c := s.GetLast(); c != nil {
-		out.add("last", "cycle %d, %s at %s after %s: %s", c.GetId(), Outcome(c.GetOutcome()), when(c.GetEnded()), Took(c), Count(c.GetCount()))
+		out.add("last", "cycle %d, %s at %s after %s: %s", c.GetId(), Outcome(c.GetOutcome()), formatTime(c.GetEnded()), Took(c), Count(c.GetCount()))
 		out.add("waiting", "%s", Kept(c.GetKept()))
 		if c.GetTrouble() != "" {
 			out.add("trouble", "%s", c.GetTrouble())
@@ -39,7 +39,7 @@ func Collection(s *adminv1.GetCollectionResponse, when When) (out Lines) {
 	} else {
 		out.add("last", "none yet")
 	}
-	for _, text := range Holds(s, when) {
+	for _, text := range Holds(s, formatTime) {
 		out.add("kept", "%s", text)
 	}
 	if m := s.GetMark(); m.GetHeld() {
@@ -48,16 +48,16 @@ func Collection(s *adminv1.GetCollectionResponse, when When) (out Lines) {
 		out.add("store", "NOTHING IS DELETED: %s", m.GetProblem())
 	}
 	if o := s.GetOldest(); o != nil {
-		out.add("restorable", "back to %s", Restorable(o, when))
+		out.add("restorable", "back to %s", Restorable(o, formatTime))
 	} else {
 		out.add("restorable", "nothing: there is no backup, so layers marked for deletion are deleted after gc.delay")
 	}
 	return append(out, Findings(s.GetFindings())...)
 }
 
-// Findings are the settings of the bucket that stand against the registry.
-func Findings(all []*adminv1.Finding) (out Lines) {
-	for _, f := range all {
+// Findings describes the bucket settings that conflict with the registry.
+func Findings(findings []*adminv1.Finding) (out Lines) {
+	for _, f := range findings {
 		if f.GetGrave() {
 			out.add("bucket", "DANGER: %s", f.GetText())
 		} else {
@@ -67,7 +67,7 @@ func Findings(all []*adminv1.Finding) (out Lines) {
 	return out
 }
 
-// Took is how long a cycle ran.
+// Took formats the duration of a garbage collection cycle, or returns "-" if the cycle has not ended.
 func Took(c *adminv1.Cycle) string {
 	if c.GetEnded() == nil {
 		return "-"
@@ -75,17 +75,17 @@ func Took(c *adminv1.Cycle) string {
 	return max(0, c.GetEnded().AsTime().Sub(c.GetBegun().AsTime())).Round(10 * time.Millisecond).String()
 }
 
-// Phase names what a cycle does.
+// Phase returns the name of a garbage collection phase.
 func Phase(p metav1.CyclePhase) string {
 	return strings.ToLower(strings.TrimPrefix(p.String(), "CYCLE_PHASE_"))
 }
 
-// Outcome names how a cycle ended.
+// Outcome returns the name of a garbage collection cycle's outcome.
 func Outcome(o metav1.CycleOutcome) string {
 	return strings.ToLower(strings.TrimPrefix(o.String(), "CYCLE_OUTCOME_"))
 }
 
-// Count says what a cycle did; what it did not, it does not say.
+// Count summarizes the work of a garbage collection cycle. It omits counts of zero, except for the blobs checked.
 func Count(n *metav1.CycleCount) string {
 	parts := []string{fmt.Sprintf("%d blobs checked", n.GetMarked())}
 	add := func(count int64, format string, args ...any) {
@@ -102,15 +102,15 @@ func Count(n *metav1.CycleCount) string {
 	return strings.Join(parts, ", ")
 }
 
-// Kept says what is condemned and why it waits.
+// Kept describes the keys that are marked for deletion, and why they are not deleted yet.
 func Kept(k *metav1.CycleKept) string {
 	if k.GetKeys() == 0 {
 		return "nothing"
 	}
 	parts := []string{}
-	add := func(n int64, why string) {
+	add := func(n int64, reason string) {
 		if n > 0 {
-			parts = append(parts, fmt.Sprintf("%d %s", n, why))
+			parts = append(parts, fmt.Sprintf("%d %s", n, reason))
 		}
 	}
 	add(k.GetForDelay(), "until gc.delay is over")
@@ -124,24 +124,25 @@ func Kept(k *metav1.CycleKept) string {
 	return text
 }
 
-// Linking says how far the walk is that comes before all cycles.
+// Linking describes the progress of the migration that links old manifests to their layers. It must finish before any
+// cycle runs.
 func Linking(l *adminv1.LinkWalk) string {
 	return fmt.Sprintf("reading the manifests of releases before command version 4, to link them to their layers: %d read, %d %%", l.GetVisited(), l.GetPercent())
 }
 
-// held are the words for what a hold counts; see gc.Holder.
-var held = map[string]string{
+// holdDescriptions maps the kind of a hold (see gc.Holder) to a description of the objects that it counts.
+var holdDescriptions = map[string]string{
 	"untagged": "manifests without a tag", "grace": "layers that no manifest needs", "upload": "open uploads", "delay": "deleted layers within gc.delay",
 	"backup": "deleted layers that a backup may need", "epoch": "deleted layers that another cluster wrote", "snapshot": "backups",
 	"trash": "layers of images in the trash",
 }
 
-// Holds say what keeps space that no tag needs, and what frees it.
-func Holds(s *adminv1.GetCollectionResponse, when When) (texts []string) {
+// Holds describes each reason why space that no tag needs is still in use, and how to free that space.
+func Holds(s *adminv1.GetCollectionResponse, formatTime When) (texts []string) {
 	for _, h := range s.GetHolds() {
-		text := fmt.Sprintf("%s by %s (%d)", units.Bytes(h.GetBytes()), cmp.Or(held[h.GetBy()], h.GetBy()), h.GetCount())
+		text := fmt.Sprintf("%s by %s (%d)", units.Bytes(h.GetBytes()), cmp.Or(holdDescriptions[h.GetBy()], h.GetBy()), h.GetCount())
 		if h.GetUntil() != nil {
-			text += ", until " + when(h.GetUntil())
+			text += ", until " + formatTime(h.GetUntil())
 		}
 		if h.GetWay() != "" {
 			text += ": " + h.GetWay()
@@ -154,15 +155,15 @@ func Holds(s *adminv1.GetCollectionResponse, when When) (texts []string) {
 	return texts
 }
 
-// Restorable describes a backup that a restore may go back to.
-func Restorable(b *adminv1.Restorable, when When) string {
+// Restorable describes a backup that can be restored.
+func Restorable(b *adminv1.Restorable, formatTime When) string {
 	if !b.GetComplete() {
-		return fmt.Sprintf("backup %s in %s, begun %s and not complete", b.GetBackup(), b.GetPlace(), when(b.GetTime()))
+		return fmt.Sprintf("backup %s in %s, begun %s and not complete", b.GetBackup(), b.GetPlace(), formatTime(b.GetTime()))
 	}
-	return fmt.Sprintf("backup %s in %s, state of %s, index %d, %s", b.GetBackup(), b.GetPlace(), when(b.GetTime()), b.GetIndex(), units.Bytes(b.GetSize()))
+	return fmt.Sprintf("backup %s in %s, state of %s, index %d, %s", b.GetBackup(), b.GetPlace(), formatTime(b.GetTime()), b.GetIndex(), units.Bytes(b.GetSize()))
 }
 
-// BackupState names how far a backup is.
+// BackupState returns the name of a backup's state.
 func BackupState(s metav1.BackupState) string {
 	return strings.ToLower(strings.TrimPrefix(s.String(), "BACKUP_STATE_"))
 }

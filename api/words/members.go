@@ -9,7 +9,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// Tolerance says how many more nodes may fail.
+// Tolerance describes how many more voters may fail without loss of quorum.
 func Tolerance(c *adminv1.ClusterStatus) string {
 	if c.GetVoters() == 0 {
 		return "none yet: this node is in no cluster"
@@ -20,7 +20,7 @@ func Tolerance(c *adminv1.ClusterStatus) string {
 	return fmt.Sprintf("%d voters, %d more may fail", c.GetVoters(), c.GetFailureTolerance())
 }
 
-// Role is leader, voter or non-voter.
+// Role returns "leader", "voter" or "non-voter".
 func Role(m *adminv1.Member) string {
 	switch {
 	case m.GetLeader():
@@ -31,7 +31,7 @@ func Role(m *adminv1.Member) string {
 	return "non-voter"
 }
 
-// Reach says whether the member answers, and how quickly.
+// Reach describes whether the member responds, and its response time.
 func Reach(m *adminv1.Member) string {
 	switch {
 	case !m.GetReachable():
@@ -42,12 +42,13 @@ func Reach(m *adminv1.Member) string {
 	return "in " + m.GetContact().AsDuration().Round(10*time.Microsecond).String()
 }
 
-// Silence says why a member does not answer, as far as the node knows that was asked: one of an earlier release does not.
+// Silence describes why a member does not respond. It falls back to a generic text, because nodes of earlier releases do
+// not report a reason.
 func Silence(m *adminv1.Member) string {
 	return cmp.Or(m.GetProblem(), "no response from "+cmp.Or(m.GetAddress(), "it, and its address is not known"))
 }
 
-// LastHeard is how long ago the member heard from a leader.
+// LastHeard describes the time since the member's last contact with a leader.
 func LastHeard(m *adminv1.Member) string {
 	switch {
 	case m.GetLastContact() == nil:
@@ -58,7 +59,7 @@ func LastHeard(m *adminv1.Member) string {
 	return m.GetLastContact().AsDuration().Round(time.Millisecond).String() + " ago"
 }
 
-// Commands are the command versions that the member's release understands (META-7).
+// Commands formats the range of Raft command versions that the member's release supports (META-7).
 func Commands(m *adminv1.Member) string {
 	if m.GetMaxVersion() == 0 {
 		return "-"
@@ -66,7 +67,7 @@ func Commands(m *adminv1.Member) string {
 	return fmt.Sprintf("%d-%d", m.GetMinVersion(), m.GetMaxVersion())
 }
 
-// Disk says how much room the member has for its data directory.
+// Disk describes the free space in the member's data directory.
 func Disk(m *adminv1.Member) string {
 	d := m.GetDisk()
 	if d == nil {

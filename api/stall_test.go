@@ -17,7 +17,7 @@ import (
 func TestAPushMayPauseForMinutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 1)
-		_, p := startPipes(t, swallow(errs), nil)
+		_, p := startPipes(t, discardBody(errs), nil)
 		if status, err := push(t, p, "PUT", "/v2/a/blobs/uploads/u", 3, 14*time.Minute); err != nil || status != http.StatusCreated {
 			t.Errorf("status %d, %v, %v", status, err, <-errs)
 		}
@@ -32,7 +32,7 @@ func TestOnlySoManyClientsAreSilentForLong(t *testing.T) {
 	} {
 		t.Run(method, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				layer := strings.Repeat("x", 2*chunk)
+				layer := strings.Repeat("x", 2*chunkSize)
 				r, p := startPipes(t, func(w http.ResponseWriter, r *http.Request) {
 					if _, err := io.Copy(io.Discard, r.Body); err != nil {
 						w.WriteHeader(http.StatusRequestTimeout)
@@ -42,7 +42,7 @@ func TestOnlySoManyClientsAreSilentForLong(t *testing.T) {
 					_, _ = io.WriteString(w, layer)
 				}, func(c *Config) { c.MaxConnections = 32 })
 				var clients []net.Conn
-				for range silentPlaces(32) {
+				for range maxStalled(32) {
 					c := dial(t, p)
 					_, _ = io.WriteString(c, first)
 					clients = append(clients, c)
@@ -51,7 +51,7 @@ func TestOnlySoManyClientsAreSilentForLong(t *testing.T) {
 				time.Sleep(10 * time.Minute)
 				further := dial(t, p)
 				_, _ = io.WriteString(further, first)
-				time.Sleep(silentEnough)
+				time.Sleep(stallThreshold)
 				synctest.Wait()
 				if n := series(t, r.cfg.Metrics, "pontoon_http_silent_cut_total")[0].GetCounter().GetValue(); n != 1 {
 					t.Errorf("%v clients were cut", n)
@@ -60,7 +60,7 @@ func TestOnlySoManyClientsAreSilentForLong(t *testing.T) {
 					if method == "PUT" {
 						_, _ = io.WriteString(c, "yz")
 					}
-					if got := whole(c, len(layer)); got != (i > 0) {
+					if got := receivedWhole(c, len(layer)); got != (i > 0) {
 						t.Errorf("client %d was served: %v", i, got)
 					}
 				}
@@ -80,15 +80,15 @@ func TestTheSilentDoNotKeepAllConnections(t *testing.T) {
 		for range 32 {
 			_, _ = io.WriteString(dial(t, p), "PUT /v2/a/blobs/uploads/u HTTP/1.1\r\nHost: r\r\nContent-Length: 3\r\n\r\nx")
 		}
-		time.Sleep(2 * silentEnough)
+		time.Sleep(2 * stallThreshold)
 		if n := series(t, r.cfg.Metrics, "pontoon_http_silent_cut_total")[0].GetCounter().GetValue(); n != 24 {
-			t.Errorf("%v of 32 clients were cut, expected all but %d", n, silentPlaces(32))
+			t.Errorf("%v of 32 clients were cut, expected all but %d", n, maxStalled(32))
 		}
 	})
 }
 
-// whole says whether an answer of 200 and so many bytes came.
-func whole(c net.Conn, size int) bool {
+// receivedWhole reports whether c delivers a 200 response with a body of size bytes.
+func receivedWhole(c net.Conn, size int) bool {
 	res, err := http.ReadResponse(bufio.NewReader(c), nil)
 	if err != nil {
 		return false
@@ -102,14 +102,14 @@ func whole(c net.Conn, size int) bool {
 func TestOnlyTheLongSilentAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 32)
-		r, p := startPipes(t, swallow(errs), func(c *Config) { c.MaxConnections = 32 })
+		r, p := startPipes(t, discardBody(errs), func(c *Config) { c.MaxConnections = 32 })
 		paused := make(chan int, 1)
 		go func() {
 			status, _ := push(t, p, "PUT", "/v2/a/blobs/uploads/u", 3, 10*time.Minute)
 			paused <- status
 		}()
 		var busy sync.WaitGroup
-		for range 2 * silentPlaces(32) {
+		for range 2 * maxStalled(32) {
 			busy.Go(func() { _, _ = push(t, p, "PUT", "/v2/a/blobs/uploads/u", 120, 20*time.Second) })
 		}
 		busy.Wait()
@@ -125,20 +125,20 @@ func TestOnlyTheLongSilentAreCounted(t *testing.T) {
 // TestAPanicLeavesNoSilentClient behind: its place is free for others.
 func TestAPanicLeavesNoSilentClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, p := startPipes(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.Copy(w, panics{}) }, func(c *Config) { c.MaxConnections = 32 })
-		for range silentPlaces(32) + 1 {
+		r, p := startPipes(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.Copy(w, panickingReader{}) }, func(c *Config) { c.MaxConnections = 32 })
+		for range maxStalled(32) + 1 {
 			c := dial(t, p)
 			_, _ = io.WriteString(c, "GET /v2/a/blobs/b HTTP/1.1\r\nHost: r\r\n\r\n")
 			_, _ = io.Copy(io.Discard, c)
 		}
-		time.Sleep(2 * silentEnough)
+		time.Sleep(2 * stallThreshold)
 		if n := series(t, r.cfg.Metrics, "pontoon_http_silent_cut_total")[0].GetCounter().GetValue(); n != 0 {
 			t.Errorf("%v clients were cut after they had gone", n)
 		}
 	})
 }
 
-// panics is a layer whose store fails badly.
-type panics struct{}
+// panickingReader simulates a store that panics while a layer is read.
+type panickingReader struct{}
 
-func (panics) Read([]byte) (int, error) { panic("lost") }
+func (panickingReader) Read([]byte) (int, error) { panic("lost") }

@@ -17,11 +17,11 @@ import (
 // TestIdleClientsMakeRoom: all connections are taken by clients that keep them and want nothing, over every protocol, and one
 // that is at work. Others are served all the same, within the bound, and the one at work is not disturbed.
 func TestIdleClientsMakeRoom(t *testing.T) {
-	const places = 16
+	const slots = 16
 	for name, protocol := range map[string]string{"HTTP/1.1": "", "HTTP/1.1 over TLS": "http/1.1", "HTTP/2": "h2"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ca := newAuthority(t)
+			ca := newTestCA(t)
 			working, finish := make(chan struct{}), make(chan struct{})
 			r := start(t, func(w http.ResponseWriter, r *http.Request) {
 				if r.URL.Path == "/v2/work" {
@@ -30,7 +30,7 @@ func TestIdleClientsMakeRoom(t *testing.T) {
 				}
 				_, _ = io.WriteString(w, "ok")
 			}, func(c *Config) {
-				c.MaxConnections = places
+				c.MaxConnections = slots
 				if protocol != "" {
 					_, with := withTLS(t, ca, nil)
 					with(c)
@@ -53,13 +53,13 @@ func TestIdleClientsMakeRoom(t *testing.T) {
 				worked <- string(body)
 			}()
 			<-working
-			for i := range places + 4 { // each keeps its connection
+			for i := range slots + 4 { // each keeps its connection
 				if _, body := get(t, client(t, conf), url); body != "ok" {
 					t.Fatalf("client %d: got %q", i, body)
 				}
 				var open dto.Metric
-				if err := r.cfg.Metrics.HTTP.Connections.Write(&open); err != nil || open.GetGauge().GetValue() > places {
-					t.Fatalf("%v connections are open, the bound is %d; %v", open.GetGauge().GetValue(), places, err)
+				if err := r.cfg.Metrics.HTTP.Connections.Write(&open); err != nil || open.GetGauge().GetValue() > slots {
+					t.Fatalf("%v connections are open, the bound is %d; %v", open.GetGauge().GetValue(), slots, err)
 				}
 			}
 			close(finish)
@@ -70,13 +70,13 @@ func TestIdleClientsMakeRoom(t *testing.T) {
 	}
 }
 
-// failing is a listener whose first connections cannot be accepted.
-type failing struct {
+// failingListener is a listener whose first Accept calls fail.
+type failingListener struct {
 	net.Listener
 	errs chan error
 }
 
-func (l failing) Accept() (net.Conn, error) {
+func (l failingListener) Accept() (net.Conn, error) {
 	select {
 	case err := <-l.errs:
 		return nil, &net.OpError{Op: "accept", Net: "tcp", Err: os.NewSyscallError("accept4", err)}
@@ -96,7 +96,7 @@ func TestAServerOutlivesConnectionsThatCannotBeAccepted(t *testing.T) {
 		for _, err := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EHOSTUNREACH} {
 			errs <- err
 		}
-		c.Listener = failing{inner, errs}
+		c.Listener = failingListener{inner, errs}
 	})
 	if _, body := get(t, client(t, nil), "http://"+r.registry.String()+"/v2/"); body != "ok" {
 		t.Errorf("got %q", body)
@@ -110,7 +110,7 @@ func TestAServerOutlivesConnectionsThatCannotBeAccepted(t *testing.T) {
 	}
 	errs <- syscall.EBADF
 	s := &http.Server{ReadHeaderTimeout: time.Second}
-	if err := s.Serve(limit(failing{gone, errs}, 1, nil)); !errors.Is(err, syscall.EBADF) {
+	if err := s.Serve(newLimitListener(failingListener{gone, errs}, 1, nil)); !errors.Is(err, syscall.EBADF) {
 		t.Errorf("a listener that is gone: %v", err)
 	}
 }

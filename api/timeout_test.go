@@ -18,7 +18,7 @@ import (
 
 // The tests below run in a bubble with a clock of its own: an hour passes at once.
 
-func dial(t *testing.T, p *pipes) net.Conn {
+func dial(t *testing.T, p *pipeListener) net.Conn {
 	t.Helper()
 	c, err := p.dial()
 	if err != nil {
@@ -66,8 +66,8 @@ func TestIdleConnectionIsClosed(t *testing.T) {
 	})
 }
 
-// push sends a request of size bytes, one each gap, and answers the status.
-func push(t *testing.T, p *pipes, method, path string, size int, gap time.Duration) (int, error) {
+// push sends a body of size bytes, one byte per gap, and returns the response status.
+func push(t *testing.T, p *pipeListener, method, path string, size int, gap time.Duration) (int, error) {
 	t.Helper()
 	c := dial(t, p)
 	res := make(chan int, 1)
@@ -92,7 +92,7 @@ func push(t *testing.T, p *pipes, method, path string, size int, gap time.Durati
 	return <-res, nil
 }
 
-func swallow(errs chan error) http.HandlerFunc {
+func discardBody(errs chan error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, err := io.Copy(io.Discard, r.Body)
 		errs <- err
@@ -107,7 +107,7 @@ func swallow(errs chan error) http.HandlerFunc {
 func TestSlowButLivingPushIsNeverCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 1)
-		_, p := startPipes(t, swallow(errs), nil)
+		_, p := startPipes(t, discardBody(errs), nil)
 		begin := time.Now()
 		status, err := push(t, p, "PATCH", "/v2/a/blobs/uploads/u", 1000, 50*time.Second)
 		if err != nil || status != http.StatusCreated {
@@ -122,7 +122,7 @@ func TestSlowButLivingPushIsNeverCut(t *testing.T) {
 func TestPushThatStandsStillIsCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 1)
-		_, p := startPipes(t, swallow(errs), nil)
+		_, p := startPipes(t, discardBody(errs), nil)
 		begin := time.Now()
 		status, _ := push(t, p, "PATCH", "/v2/a/blobs/uploads/u", 3, 20*time.Minute)
 		if err := <-errs; err == nil || status == http.StatusCreated {
@@ -137,7 +137,7 @@ func TestPushThatStandsStillIsCut(t *testing.T) {
 func TestManifestPushHasADeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 1)
-		_, p := startPipes(t, swallow(errs), nil)
+		_, p := startPipes(t, discardBody(errs), nil)
 		// A byte every 5 s is alive, but no manifest needs an hour.
 		status, _ := push(t, p, "PUT", "/v2/a/manifests/latest", 1000, 5*time.Second)
 		if err := <-errs; err == nil || status == http.StatusCreated {
@@ -213,8 +213,8 @@ func TestWorkAfterTheBodyIsNotCut(t *testing.T) {
 	})
 }
 
-// pull reads an answer byte by byte, one each gap, and answers how much came.
-func pull(t *testing.T, p *pipes, gap time.Duration, limit int) int {
+// pull reads a response at one byte per gap, and returns the number of bytes received.
+func pull(t *testing.T, p *pipeListener, gap time.Duration, limit int) int {
 	t.Helper()
 	c := dial(t, p)
 	_, _ = io.WriteString(c, "GET /v2/a/blobs/x HTTP/1.1\r\nHost: r\r\nConnection: close\r\n\r\n")
@@ -278,7 +278,7 @@ func TestAListOfAllTagsIsCutOnlyWhenItsClientIsSilent(t *testing.T) {
 				if err = context.Cause(r.Context()); err != nil {
 					break
 				}
-				if _, err = io.WriteString(w, strings.Repeat("x", chunk)); err != nil {
+				if _, err = io.WriteString(w, strings.Repeat("x", chunkSize)); err != nil {
 					break
 				}
 			}
@@ -288,7 +288,7 @@ func TestAListOfAllTagsIsCutOnlyWhenItsClientIsSilent(t *testing.T) {
 		reads := dial(t, p)
 		_, _ = io.WriteString(reads, request)
 		for err := error(nil); err == nil; time.Sleep(10 * time.Second) {
-			_, err = io.CopyN(io.Discard, reads, chunk)
+			_, err = io.CopyN(io.Discard, reads, chunkSize)
 		}
 		if err := <-ended; err != nil {
 			t.Errorf("a client that goes on reading was cut: %v", err)

@@ -31,40 +31,40 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// node is a Node that tests steer.
-type node struct {
-	unready atomic.Pointer[string]
-	asked   atomic.Int64
-	started atomic.Bool
+// fakeNode is a Node whose readiness the test controls.
+type fakeNode struct {
+	unready    atomic.Pointer[string]
+	readyCalls atomic.Int64
+	started    atomic.Bool
 }
 
-func (n *node) Ready(context.Context) error {
-	n.asked.Add(1)
-	if why := n.unready.Load(); why != nil {
-		return errors.New(*why)
+func (n *fakeNode) Ready(context.Context) error {
+	n.readyCalls.Add(1)
+	if reason := n.unready.Load(); reason != nil {
+		return errors.New(*reason)
 	}
 	n.started.Store(true)
 	return nil
 }
-func (n *node) Started() bool   { return n.started.Load() }
-func (n *node) DebugState() any { return map[string]any{"applied": 42, "hash": "c0ffee"} }
+func (n *fakeNode) Started() bool   { return n.started.Load() }
+func (n *fakeNode) DebugState() any { return map[string]any{"applied": 42, "hash": "c0ffee"} }
 
-// running is a server under test.
-type running struct {
+// testServer is a running server under test.
+type testServer struct {
 	*Server
-	node     *node
-	log      *lines
+	node     *fakeNode
+	log      *logBuffer
 	registry net.Addr
 	debug    net.Addr
-	// stop begins the drain; wait answers what Run did.
+	// stop starts the drain. wait returns the result of Run.
 	stop func()
 	wait func() error
 }
 
-// start runs a server on free loopback ports until the test ends; change steers its config.
-func start(t testing.TB, handler http.HandlerFunc, change func(*Config)) *running {
+// start runs a server on free loopback ports until the test ends. change, if not nil, modifies the configuration.
+func start(t testing.TB, handler http.HandlerFunc, change func(*Config)) *testServer {
 	t.Helper()
-	r := &running{node: &node{}, log: &lines{}}
+	r := &testServer{node: &fakeNode{}, log: &logBuffer{}}
 	log, err := logging.New(r.log, logging.Config{Formatter: "json", Level: "debug"})
 	if err != nil {
 		t.Fatal(err)
@@ -104,15 +104,16 @@ func start(t testing.TB, handler http.HandlerFunc, change func(*Config)) *runnin
 	return r
 }
 
-// client answers an HTTP client that leaves nothing behind. Over TLS it speaks HTTP/2 if it may, and HTTP/1.1 if conf names only that.
+// client returns an HTTP client whose connections are closed when the test ends. With TLS it prefers HTTP/2, unless conf
+// offers only HTTP/1.1.
 func client(t testing.TB, conf *tls.Config) *http.Client {
-	old := conf != nil && slices.Equal(conf.NextProtos, []string{"http/1.1"})
-	tr := &http.Transport{TLSClientConfig: conf, ForceAttemptHTTP2: !old}
+	http1Only := conf != nil && slices.Equal(conf.NextProtos, []string{"http/1.1"})
+	tr := &http.Transport{TLSClientConfig: conf, ForceAttemptHTTP2: !http1Only}
 	t.Cleanup(tr.CloseIdleConnections)
 	return &http.Client{Transport: tr}
 }
 
-// reply is an answer that was read to its end.
+// reply is the status and header of a response whose body has been read.
 type reply struct {
 	StatusCode int
 	Header     http.Header
@@ -144,32 +145,32 @@ func do(t *testing.T, c *http.Client, req *http.Request) (reply, string) {
 
 func ok(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") }
 
-// lines is a log that tests read.
-type lines struct {
+// logBuffer collects log output. It is safe for concurrent use.
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.Write(p)
 }
 
-func (l *lines) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.String()
 }
 
-// authority is a CA of a test.
-type authority struct {
+// testCA is a certificate authority for tests.
+type testCA struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 	pem  []byte
 }
 
-func newAuthority(t testing.TB) *authority {
+func newTestCA(t testing.TB) *testCA {
 	t.Helper()
 	key := newKey(t)
 	tmpl := &x509.Certificate{SerialNumber: serial(t), Subject: pkix.Name{CommonName: "test CA"}, NotBefore: time.Unix(0, 0),
@@ -182,11 +183,11 @@ func newAuthority(t testing.TB) *authority {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &authority{cert, key, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})}
+	return &testCA{cert, key, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})}
 }
 
-// issue answers a certificate and key for 127.0.0.1 in PEM; name is its common name.
-func (a *authority) issue(t testing.TB, name string) (certPEM, keyPEM []byte) {
+// issue returns a PEM certificate and key for 127.0.0.1 with the given common name.
+func (a *testCA) issue(t testing.TB, name string) (certPEM, keyPEM []byte) {
 	t.Helper()
 	key := newKey(t)
 	tmpl := &x509.Certificate{SerialNumber: serial(t), Subject: pkix.Name{CommonName: name}, NotBefore: time.Unix(0, 0),
@@ -204,7 +205,7 @@ func (a *authority) issue(t testing.TB, name string) (certPEM, keyPEM []byte) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})
 }
 
-func (a *authority) pool() *x509.CertPool {
+func (a *testCA) pool() *x509.CertPool {
 	p := x509.NewCertPool()
 	p.AddCert(a.cert)
 	return p
@@ -228,7 +229,7 @@ func serial(t testing.TB) *big.Int {
 	return n
 }
 
-// certFiles are a certificate and key in a directory of the test.
+// certFiles holds the paths of a certificate and its key.
 type certFiles struct{ cert, key string }
 
 func writeCert(t testing.TB, dir string, certPEM, keyPEM []byte) certFiles {
@@ -246,18 +247,18 @@ func write(t testing.TB, name string, body []byte) {
 	}
 }
 
-// pipes is a listener without a network, for tests with a clock of their own (testing/synctest).
-type pipes struct {
+// pipeListener is an in-memory listener for tests that use testing/synctest.
+type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
 }
 
-func newPipes() *pipes {
-	return &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
+func newPipeListener() *pipeListener {
+	return &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-func (p *pipes) Accept() (net.Conn, error) {
+func (p *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.conns:
 		return c, nil
@@ -266,10 +267,10 @@ func (p *pipes) Accept() (net.Conn, error) {
 	}
 }
 
-func (p *pipes) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
-func (p *pipes) Addr() net.Addr { return &net.UnixAddr{Name: "pipe", Net: "pipe"} }
+func (p *pipeListener) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
+func (p *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe", Net: "pipe"} }
 
-func (p *pipes) dial() (net.Conn, error) {
+func (p *pipeListener) dial() (net.Conn, error) {
 	here, there := net.Pipe()
 	select {
 	case p.conns <- there:
@@ -279,10 +280,10 @@ func (p *pipes) dial() (net.Conn, error) {
 	}
 }
 
-// startPipes runs a server that is reached through the listener it answers.
-func startPipes(t *testing.T, handler http.HandlerFunc, change func(*Config)) (*running, *pipes) {
+// startPipes is like start, but the server accepts connections from the returned in-memory listener.
+func startPipes(t *testing.T, handler http.HandlerFunc, change func(*Config)) (*testServer, *pipeListener) {
 	t.Helper()
-	p := newPipes()
+	p := newPipeListener()
 	r := start(t, handler, func(c *Config) {
 		c.Listener, c.DebugAddr = p, "none"
 		if change != nil {
@@ -292,12 +293,13 @@ func startPipes(t *testing.T, handler http.HandlerFunc, change func(*Config)) (*
 	return r, p
 }
 
-// contextUntil answers a context that ends when stop is closed.
+// contextUntil returns a context that is canceled when stop is closed.
 func contextUntil(stop <-chan struct{}) context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { <-stop; cancel() }()
 	return ctx
 }
 
-// waitIdle waits until no request is in flight: a client has its answer before the server has counted it.
-func (r *running) waitIdle() { r.requests.wait(context.Background()) }
+// waitIdle waits until no request is in flight. A client receives its response before the server has recorded the
+// request.
+func (r *testServer) waitIdle() { r.requests.wait(context.Background()) }

@@ -16,8 +16,8 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
-// tlsPort is a server of TLS that the registry's listeners stand before, in the order of Server; it trusts loopback's PROXY headers.
-func tlsPort(t *testing.T, ca *authority, issued bool) string {
+// tlsPort starts a TLS server behind the same listeners as Server and returns its address. PROXY headers are trusted.
+func tlsPort(t *testing.T, ca *testCA, issued bool) string {
 	t.Helper()
 	files, _ := withTLS(t, ca, nil)
 	pair, err := tls.LoadX509KeyPair(files.cert, files.key)
@@ -33,14 +33,14 @@ func tlsPort(t *testing.T, ca *authority, issued bool) string {
 		said = TLSConfig{}
 	}
 	server := &http.Server{
-		Handler: http.HandlerFunc(remote), ReadHeaderTimeout: 10 * time.Second,
+		Handler: http.HandlerFunc(echoRemoteAddr), ReadHeaderTimeout: 10 * time.Second,
 		TLSConfig: &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12},
 		ErrorLog:  nil,
 	}
 	done := make(chan error, 1)
 	trusted := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
-	below := limit(trustProxies(l, trusted, time.Second, slog.New(slog.DiscardHandler)), 16, metrics.New().HTTP.Connections)
-	go func() { done <- server.ServeTLS(tellPlain(below, said), "", "") }()
+	below := newLimitListener(newProxyListener(l, trusted, time.Second, slog.New(slog.DiscardHandler)), 16, metrics.New().HTTP.Connections)
+	go func() { done <- server.ServeTLS(rejectPlainHTTP(below, said), "", "") }()
 	t.Cleanup(func() {
 		_ = server.Close()
 		if err := <-done; !errors.Is(err, http.ErrServerClosed) {
@@ -52,7 +52,7 @@ func tlsPort(t *testing.T, ca *authority, issued bool) string {
 
 // TestPlainHTTPOnAPortOfTLSIsAnsweredInOneSentence: however the request comes, and in the shape that clients of registries show.
 func TestPlainHTTPOnAPortOfTLSIsAnsweredInOneSentence(t *testing.T) {
-	addr := tlsPort(t, newAuthority(t), true)
+	addr := tlsPort(t, newTestCA(t), true)
 	long := "Cookie: " + strings.Repeat("c", 20*kib) + "\r\n"
 	for name, request := range map[string]string{
 		"docker":               "GET /v2/ HTTP/1.1\r\nHost: r\r\nConnection: close\r\n\r\n",
@@ -66,7 +66,7 @@ func TestPlainHTTPOnAPortOfTLSIsAnsweredInOneSentence(t *testing.T) {
 		"no HTTP after all":    "GET nonsense\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			res, body, err := talk(t, addr, nil, nil, request)
+			res, body, err := rawRequest(t, addr, nil, nil, request)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -84,15 +84,15 @@ func TestPlainHTTPOnAPortOfTLSIsAnsweredInOneSentence(t *testing.T) {
 }
 
 func TestPlainHTTPIsNotToldToSwitchOffTLSThatWasChosen(t *testing.T) {
-	addr := tlsPort(t, newAuthority(t), false)
-	_, body, err := talk(t, addr, nil, nil, who)
+	addr := tlsPort(t, newTestCA(t), false)
+	_, body, err := rawRequest(t, addr, nil, nil, who)
 	if err != nil || !strings.Contains(body, "use https://") || strings.Contains(body, "http.tls") {
 		t.Errorf("got %q, %v", body, err)
 	}
 }
 
 func TestAPlainHEADHasNoBody(t *testing.T) {
-	c := dialed(t, tlsPort(t, newAuthority(t), true))
+	c := dialed(t, tlsPort(t, newTestCA(t), true))
 	if _, err := io.WriteString(c, "HEAD /v2/ HTTP/1.1\r\nHost: r\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestARequestThatComesByteByByteIsAnswered(t *testing.T) {
 	client, server := net.Pipe()
 	read := make(chan error, 1)
 	go func() {
-		_, err := (&plainConn{Conn: server, answer: plainAnswer(TLSConfig{})}).Read(make([]byte, 512))
+		_, err := (&sniffConn{Conn: server, errorBody: plainHTTPErrorBody(TLSConfig{})}).Read(make([]byte, 512))
 		read <- errors.Join(err, server.Close())
 	}()
 	for i := range len(who) {
@@ -119,14 +119,14 @@ func TestARequestThatComesByteByByteIsAnswered(t *testing.T) {
 	if err != nil || !strings.Contains(string(answer), "http.tls: none") {
 		t.Errorf("got %q, %v", answer, err)
 	}
-	if err := <-read; !errors.Is(err, errPlain) {
+	if err := <-read; !errors.Is(err, errPlainHTTP) {
 		t.Errorf("the handshake gets %v", err)
 	}
 }
 
 // TestWhatIsNeitherTLSNorHTTPIsNotAnswered: a balancer would hand the answer to its client.
 func TestWhatIsNeitherTLSNorHTTPIsNotAnswered(t *testing.T) {
-	addr := tlsPort(t, newAuthority(t), true)
+	addr := tlsPort(t, newTestCA(t), true)
 	for _, sent := range []string{"POXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n", "GETTING\r\n", "SSH-2.0-x\r\n", "\x00\x01\x02\x03\x04\x05\x06"} {
 		c := dialed(t, addr)
 		if _, err := io.WriteString(c, sent); err != nil {
@@ -139,10 +139,10 @@ func TestWhatIsNeitherTLSNorHTTPIsNotAnswered(t *testing.T) {
 }
 
 func TestTLSGoesOnBehindTheLookAtItsFirstBytes(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	addr := tlsPort(t, ca, true)
 	conf := &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1", MinVersion: tls.VersionTLS12}
-	res, body, err := talk(t, addr, conf, proxyV2("192.0.2.7:1234"), who)
+	res, body, err := rawRequest(t, addr, conf, proxyV2("192.0.2.7:1234"), who)
 	if err != nil || res.StatusCode != http.StatusOK || body != "192.0.2.7:1234" {
 		t.Errorf("got %d %q, %v", res.StatusCode, body, err)
 	}

@@ -10,14 +10,14 @@ import (
 )
 
 func TestABalancersOwnAddressIsNoClients(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	_, withCert := withTLS(t, ca, nil)
 	tell := func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, ClientAddress(r)) }
 	trust := func(c *Config) { c.ProxyTrusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")} }
 	direct, plain, secure := start(t, tell, nil), start(t, tell, trust), start(t, tell, func(c *Config) { trust(c); withCert(c) })
-	check := func(r *running, conf *tls.Config, header, request, want string) {
+	check := func(r *testServer, conf *tls.Config, header, request, want string) {
 		t.Helper()
-		if _, got, err := talk(t, r.registry.String(), conf, []byte(header), request); err != nil || got != want {
+		if _, got, err := rawRequest(t, r.registry.String(), conf, []byte(header), request); err != nil || got != want {
 			t.Errorf("%q %q: got %q, %v, expected %q", header, request, got, err, want)
 		}
 	}

@@ -23,7 +23,7 @@ func TestACertificateThatEndsSoonIsToldInTime(t *testing.T) {
 		{"of a day, not renewed", day, 3 * time.Hour, "expires in 3h0m0s"},
 		{"over", 90 * day, -time.Second, "expired at 2026-05-31T23:59:59Z"},
 	} {
-		err := expiring(&x509.Certificate{NotBefore: now.Add(c.left - c.life), NotAfter: now.Add(c.left)}, now)
+		err := checkExpiry(&x509.Certificate{NotBefore: now.Add(c.left - c.life), NotAfter: now.Add(c.left)}, now)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, expected %q", c.name, err, c.want)
 		}
@@ -31,7 +31,7 @@ func TestACertificateThatEndsSoonIsToldInTime(t *testing.T) {
 }
 
 func TestTheCertificateInUseIsLookedAt(t *testing.T) {
-	_, change := withTLS(t, newAuthority(t), nil)
+	_, change := withTLS(t, newTestCA(t), nil)
 	r := start(t, ok, change)
 	if err := r.Expiring(); err != nil {
 		t.Errorf("it ends in 2099: %v", err)

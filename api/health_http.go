@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// publicHealth serves "/", /livez, /readyz and /startupz on the registry listener: a status word only, since
-// anybody may ask. OPTIONS is answered like GET, since HAProxy's checks ask by it unless told otherwise.
+// publicHealth serves "/", /livez, /readyz and /startupz on the registry listener. The endpoints are unauthenticated, so
+// they reveal only the status. OPTIONS is handled like GET, because HAProxy's health checks use it by default.
 func publicHealth(h *Health) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodOptions {
@@ -18,18 +18,18 @@ func publicHealth(h *Health) http.Handler {
 		case !known:
 			http.NotFound(w, r)
 		case ok:
-			word(w, http.StatusOK, "ok\n")
+			writeText(w, http.StatusOK, "ok\n")
 		default:
-			word(w, http.StatusServiceUnavailable, "unavailable\n")
+			writeText(w, http.StatusServiceUnavailable, "unavailable\n")
 		}
 	})
 }
 
-// probe answers the health question that r asks.
+// probe evaluates the health endpoint that r requests. known is false for any other path.
 func (h *Health) probe(r *http.Request) (ok, known bool) {
 	switch r.URL.Path {
 	case "/", "/livez":
-		return true, true // that this is answered is the answer
+		return true, true // any response proves liveness
 	case "/readyz", "/healthz", "/debug/health":
 		return h.Report(r.Context()).Ready, true
 	case "/startupz":
@@ -38,15 +38,15 @@ func (h *Health) probe(r *http.Request) (ok, known bool) {
 	return false, false
 }
 
-func word(w http.ResponseWriter, status int, text string) {
+func writeText(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
 	_, _ = w.Write([]byte(text))
 }
 
-// DebugHandler serves health with what fails, metrics and state. It has no login: mount it only
-// where operators are, as the debug listener and the operators' socket.
+// DebugHandler returns the handler for detailed health reports, metrics, node state and profiles. It has no
+// authentication, so it must be served only to operators: on the debug listener or the admin socket.
 func (s *Server) DebugHandler() http.Handler {
 	h, mux := s.cfg.Health, http.NewServeMux()
 	detailed := func(w http.ResponseWriter, r *http.Request) {
@@ -75,17 +75,17 @@ func (s *Server) DebugHandler() http.Handler {
 	for _, path := range s.cfg.metricsPaths() {
 		mux.Handle("GET "+path, s.cfg.Metrics.Handler())
 	}
-	// Profiles, where distribution's operators look for them.
+	// Profiles are served at the same paths as in distribution.
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	return mux
 }
 
-// metricsPaths are where metrics are: always also where Prometheus looks by itself, unless there are none.
+// metricsPaths returns the paths at which metrics are served. They include the default path unless metrics are disabled.
 func (c Config) metricsPaths() []string {
 	switch c.MetricsPath {
-	case debugOff:
+	case disabled:
 		return nil
 	case "", metricsPath:
 		return []string{metricsPath}
@@ -93,8 +93,8 @@ func (c Config) metricsPaths() []string {
 	return []string{metricsPath, c.MetricsPath}
 }
 
-// ownPath says whether the debug listener has something else at a path.
-func ownPath(path string) bool {
+// isReservedDebugPath reports whether the debug listener reserves path for something other than metrics.
+func isReservedDebugPath(path string) bool {
 	switch path {
 	case "/", "/livez", "/readyz", "/healthz", "/startupz", "/debug/health", "/debug/state", "/debug/vars":
 		return true

@@ -7,18 +7,20 @@ import (
 	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
-// maxRequestID bounds a request id in bytes: it goes into every log line and command envelope.
+// maxRequestID is the maximum length of a request ID in bytes. The ID is copied into every log line and Raft command
+// envelope.
 const maxRequestID = 128
 
-// requestIDHeader carries the id in both directions.
+// requestIDHeader carries the ID in requests and responses.
 const requestIDHeader = "X-Request-Id"
 
-// requestID answers the id that the client chose, if it is fit for logs and headers, else a new one.
+// requestID returns the client's request ID if it is safe for logs and headers, and otherwise generates one.
 func requestID(h http.Header) string {
 	if id := h.Get(requestIDHeader); validRequestID(id) && !redact.Finds(id) {
 		return id
 	}
-	// As crypto/rand.Text, but without asking the kernel: an id must be unique, and is no secret.
+	// The format is that of crypto/rand.Text. The ID must be unique but is not secret, so a cheaper generator is
+	// sufficient.
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"
 	var id [26]byte
 	var bits uint64
@@ -31,8 +33,8 @@ func requestID(h http.Header) string {
 	return string(id[:])
 }
 
-// validRequestID: 1 to 128 letters, digits and - _ . : / + = @, which covers UUIDs, ULIDs, W3C trace
-// ids and what the large balancers send, and nothing that a log or a header would have to escape.
+// validRequestID reports whether id consists of 1 to 128 letters, digits and characters from "-_.:/+=@". That covers
+// UUIDs, ULIDs, W3C trace IDs and the IDs of common load balancers, and needs no escaping in a log or a header.
 func validRequestID(id string) bool {
 	if id == "" || len(id) > maxRequestID {
 		return false

@@ -9,17 +9,17 @@ import (
 	"testing"
 )
 
-type ordering struct {
+type fakeACME struct {
 	served atomic.Pointer[tls.Certificate]
 	proof  *tls.Certificate
 }
 
-func (o *ordering) Certificate() *tls.Certificate { return o.served.Load() }
+func (o *fakeACME) Certificate() *tls.Certificate { return o.served.Load() }
 
-func (o *ordering) Challenge(context.Context, string) (*tls.Certificate, error) { return o.proof, nil }
+func (o *fakeACME) Challenge(context.Context, string) (*tls.Certificate, error) { return o.proof, nil }
 
 func TestAChallengeNeedsNoClientCertificateAndServesNothing(t *testing.T) {
-	ca, clients := newAuthority(t), filepath.Join(t.TempDir(), "clients.pem")
+	ca, clients := newTestCA(t), filepath.Join(t.TempDir(), "clients.pem")
 	write(t, clients, ca.pem)
 	pair := func(name string) *tls.Certificate {
 		c, err := tls.X509KeyPair(ca.issue(t, name))
@@ -29,7 +29,7 @@ func TestAChallengeNeedsNoClientCertificateAndServesNothing(t *testing.T) {
 		c.Leaf.DNSNames = []string{"a.test"}
 		return &c
 	}
-	o, issued := &ordering{proof: pair("proof")}, pair("issued")
+	o, issued := &fakeACME{proof: pair("proof")}, pair("issued")
 	r := start(t, ok, func(c *Config) {
 		c.TLS = &TLSConfig{Ordered: o, ClientCAs: []string{clients}, GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return issued, nil }}
 	})

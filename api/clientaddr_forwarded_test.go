@@ -9,9 +9,9 @@ import (
 )
 
 func TestXForwardedForCountsFromTrustedProxiesOnly(t *testing.T) {
-	node := func(proxies, balancers string) *running {
+	node := func(proxies, balancers string) *testServer {
 		tell := func(w http.ResponseWriter, r *http.Request) {
-			fmt.Fprint(w, ClientAddress(r), " ", parseHop(r.RemoteAddr))
+			fmt.Fprint(w, ClientAddress(r), " ", parseAddr(r.RemoteAddr))
 		}
 		return start(t, tell, func(c *Config) {
 			c.ForwardedTrusted = []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24"), netip.MustParsePrefix(proxies)}
@@ -22,7 +22,7 @@ func TestXForwardedForCountsFromTrustedProxiesOnly(t *testing.T) {
 	proxied, direct, balanced, both := node(here, elsewhere), node(elsewhere, elsewhere), node(elsewhere, here), node(here, here)
 	for _, c := range []struct {
 		name        string
-		node        *running
+		node        *testServer
 		peer, lines string // of the PROXY header, and of X-Forwarded-For
 		want        string // for lists, then for logs and events
 	}{
@@ -53,7 +53,7 @@ func TestXForwardedForCountsFromTrustedProxiesOnly(t *testing.T) {
 		for line := range strings.Lines(c.lines) {
 			lines += "X-Forwarded-For: " + strings.TrimSpace(line) + "\r\n"
 		}
-		if _, got, err := talk(t, c.node.registry.String(), nil, header, strings.Replace(who, "\r\n", lines, 1)); err != nil || got != c.want {
+		if _, got, err := rawRequest(t, c.node.registry.String(), nil, header, strings.Replace(who, "\r\n", lines, 1)); err != nil || got != c.want {
 			t.Errorf("%s: got %q, %v, expected %q", c.name, got, err, c.want)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/logging"
 )
 
-// BenchmarkRequestLine is what a request pays for its line in the log, which goes to a pipe that is read: written by itself, or
+// BenchmarkRequestLine measures the cost of one access log line that goes to a pipe with a reader, written directly or
 // through the queue.
 func BenchmarkRequestLine(b *testing.B) {
 	for name, over := range map[string]func(w io.Writer) (io.Writer, func()){
@@ -44,7 +44,7 @@ func BenchmarkRequestLine(b *testing.B) {
 			b.RunParallel(func(pb *testing.PB) {
 				req := httptest.NewRequest(http.MethodGet, "/v2/library/alpine/manifests/latest", nil)
 				req.Header.Set("User-Agent", "docker/29.1.3 go/go1.25.5 git-commit/f52814d kernel/6.12 os/linux arch/amd64")
-				res := &response{x: newExchange(req)}
+				res := &response{state: newRequestState(req)}
 				for pb.Next() {
 					s.logRequest(req, res, 3*time.Millisecond)
 				}
@@ -61,7 +61,7 @@ func BenchmarkRequestLine(b *testing.B) {
 	}
 }
 
-// processorTime is what this process has used, which a busy machine changes less than the time that passes.
+// processorTime returns the CPU time of this process, which depends less on the machine's load than wall time does.
 func processorTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // of ourselves it cannot fail

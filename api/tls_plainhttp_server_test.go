@@ -7,9 +7,9 @@ import (
 )
 
 func TestTheRegistrysPortTellsWhoSpeaksPlainHTTP(t *testing.T) {
-	_, secure := withTLS(t, newAuthority(t), nil)
+	_, secure := withTLS(t, newTestCA(t), nil)
 	r := start(t, ok, secure)
-	res, body, err := talk(t, r.registry.String(), nil, nil, who)
+	res, body, err := rawRequest(t, r.registry.String(), nil, nil, who)
 	if err != nil || res.StatusCode != http.StatusBadRequest || !strings.Contains(body, `"message":"Client sent an HTTP request to an HTTPS server: use https://"`) {
 		t.Errorf("got %d %q, %v", res.StatusCode, body, err)
 	}

@@ -14,13 +14,13 @@ func TestARequestsContextEndsWheneverItIsFirstAsked(t *testing.T) {
 	for want, end := range map[error]func(*requestContext, context.CancelCauseFunc){
 		ErrDeadline:      func(*requestContext, context.CancelCauseFunc) { time.Sleep(time.Minute) },
 		gone:             func(_ *requestContext, leave context.CancelCauseFunc) { leave(gone) },
-		context.Canceled: func(c *requestContext, _ context.CancelCauseFunc) { c.end() },
+		context.Canceled: func(c *requestContext, _ context.CancelCauseFunc) { c.finish() },
 	} {
 		for _, early := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				client, leave := context.WithCancelCause(context.Background())
 				defer leave(nil)
-				c := &requestContext{Context: client, x: &exchange{id: "id"}, until: time.Now().Add(time.Minute)}
+				c := &requestContext{Context: client, state: &requestState{id: "id"}, deadline: time.Now().Add(time.Minute)}
 				var asked context.Context = c
 				if early {
 					var cancel context.CancelFunc
