@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/chaos/check"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
 var (
@@ -43,7 +44,7 @@ const (
 // registry promises. See doc.go for what it does and how to repeat a run.
 func TestChaos(t *testing.T) {
 	t.Parallel()
-	r := newChaos(t)
+	r := newChaosRun(t)
 	defer r.leave()
 	r.begin()
 	// A quick run goes on until it shows something: on a slow machine that takes longer.
@@ -53,19 +54,19 @@ func TestChaos(t *testing.T) {
 		r.calm()
 	}
 	r.end()
-	r.finale()
+	r.finalChecks()
 }
 
-// chaos is one run.
-type chaos struct {
+// chaosRun is one run.
+type chaosRun struct {
 	t       testing.TB
-	a       *arena
-	c       *guests
+	a       *testbed
+	c       *workload
 	nemesis *nemesis
 	watcher *watcher
 	gc      *collector
-	seasons *seasons
-	shelf   *shelf
+	seasons *epochRunner
+	shelf   *imagePool
 	ctx     context.Context // of the guests
 	stop    context.CancelFunc
 	giveUp  context.CancelFunc // of who deletes what the guests wrote
@@ -82,9 +83,9 @@ type chaos struct {
 	trimmed bool           // their oldest
 }
 
-func newChaos(t *testing.T) *chaos {
+func newChaosRun(t *testing.T) *chaosRun {
 	t.Helper()
-	r := &chaos{t: t, during: *chaosDuration, quick: *chaosDuration == 0}
+	r := &chaosRun{t: t, during: *chaosDuration, quick: *chaosDuration == 0}
 	names, given := *chaosFaults, *chaosSeed
 	if r.quick {
 		r.during = quickTime
@@ -97,7 +98,7 @@ func newChaos(t *testing.T) *chaos {
 	}
 	named := *chaosDir
 	if r.quick && named == "" {
-		named = scratch(t) // kept only where the test fails
+		named = harness.LogDir(t) // kept only where the test fails
 	}
 	verdict.ran, verdict.Verdict = true, check.Verdict{Seed: given, Void: []string{"it did not end"}}
 	dir := runFolder(t, named, given)
@@ -109,15 +110,15 @@ func newChaos(t *testing.T) *chaos {
 	for i := range kinds {
 		kinds[i].alone = kinds[i].alone || *chaosBalanced
 	}
-	r.a = newArena(t, dir, given)
+	r.a = newTestbed(t, dir, given)
 	if r.history, err = os.Create(filepath.Join(dir, "history.jsonl")); err != nil {
 		t.Fatal(err)
 	}
 	h := check.NewHistory(r.history, given, mostOperations)
-	r.c = &guests{a: r.a, history: h, judgement: check.NewJudgement()}
+	r.c = &workload{a: r.a, history: h, judgement: check.NewJudgement()}
 	r.nemesis = &nemesis{a: r.a, plan: newPlan(given, kinds), history: h, missed: map[string]int{}, kinds: map[string]int{}}
-	r.shelf = newShelf()
-	r.gc = &collector{c: r.c, binary: pontoon(t), failed: map[string]int{}}
+	r.shelf = newImagePool()
+	r.gc = &collector{c: r.c, binary: harness.Binary(t), failed: map[string]int{}}
 	t.Cleanup(r.close) // before the processes end
 	return r
 }
@@ -141,39 +142,39 @@ func chosen(all []fault, names string) ([]fault, error) {
 }
 
 // begin lets the guests in.
-func (r *chaos) begin() {
+func (r *chaosRun) begin() {
 	r.t.Helper()
 	r.ctx, r.stop = context.WithCancel(context.Background())
-	janitor := r.c.guest(0)
+	janitor := r.c.newClient(0)
 	fixed := small("fixed", 0)
-	if !r.within(settling, func(ctx context.Context) bool {
-		_, err := exchange(ctx, janitor.client, r.a.d.url(), request{method: http.MethodPut, path: "/v2/fixed/manifests/" + digestOf(fixed), header: typed(mediaManifest), body: fixed})
-		return err == nil && janitor.pushBlob(ctx, "fixed", emptyConfig) && janitor.put(ctx, "fixed", fixed)
+	if !r.within(harness.SettleTimeout, func(ctx context.Context) bool {
+		_, err := exchange(ctx, janitor.client, r.a.d.URL(), request{method: http.MethodPut, path: "/v2/fixed/manifests/" + harness.DigestOf(fixed), header: typed(harness.MediaManifest), body: fixed})
+		return err == nil && janitor.pushBlob(ctx, "fixed", harness.EmptyConfig) && janitor.put(ctx, "fixed", fixed)
 	}) {
 		r.t.Fatal("the first push does not succeed")
 	}
-	r.watcher = newWatcher(r.c, "/v2/fixed/manifests/"+digestOf(fixed))
-	first := newSeason(1)
-	if !r.within(settling, func(ctx context.Context) bool { return first.open(ctx, janitor) }) {
+	r.watcher = newWatcher(r.c, "/v2/fixed/manifests/"+harness.DigestOf(fixed))
+	first := newEpoch(1)
+	if !r.within(harness.SettleTimeout, func(ctx context.Context) bool { return first.open(ctx, janitor) }) {
 		r.t.Fatal("the first season does not open")
 	}
-	r.seasons = &seasons{c: r.c, over: make(chan *season, seasonsUnjudged), judged: make(chan *season, seasonsUnjudged), janitor: janitor, now: first}
+	r.seasons = &epochRunner{c: r.c, over: make(chan *epoch, maxUncheckedEpochs), judged: make(chan *epoch, maxUncheckedEpochs), janitor: janitor, now: first}
 	r.began = time.Now()
 	id := 0
-	come := func(count int, what func(v *guest, i int)) {
+	come := func(count int, what func(v *workloadClient, i int)) {
 		for i := range count {
 			id++
-			v := r.c.guest(id)
+			v := r.c.newClient(id)
 			r.group.Go(func() { defer v.leave(); what(v, i) })
 		}
 	}
-	come(tagWorkers, func(v *guest, _ int) { r.seasons.work(r.ctx, v, tagPause, (*guest).tags) })
-	come(setWorkers, func(v *guest, _ int) { r.seasons.work(r.ctx, v, tagPause, (*guest).sets) })
-	come(lockWorkers, func(v *guest, _ int) { r.seasons.work(r.ctx, v, 4*tagPause, (*guest).locks) })
-	come(imageWorkers, func(v *guest, i int) { v.owner(r.ctx, r.shelf, i) })
-	come(imagePullers, func(v *guest, _ int) { v.puller(r.ctx, r.shelf) })
-	come(2, func(v *guest, _ int) { v.lister(r.ctx, r.shelf) })
-	come(1, func(v *guest, _ int) { v.referrer(r.ctx) })
+	come(tagWorkers, func(v *workloadClient, _ int) { r.seasons.work(r.ctx, v, tagPause, (*workloadClient).tags) })
+	come(setWorkers, func(v *workloadClient, _ int) { r.seasons.work(r.ctx, v, tagPause, (*workloadClient).sets) })
+	come(lockWorkers, func(v *workloadClient, _ int) { r.seasons.work(r.ctx, v, 4*tagPause, (*workloadClient).locks) })
+	come(imageWorkers, func(v *workloadClient, i int) { v.owner(r.ctx, r.shelf, i) })
+	come(imagePullers, func(v *workloadClient, _ int) { v.puller(r.ctx, r.shelf) })
+	come(2, func(v *workloadClient, _ int) { v.lister(r.ctx, r.shelf) })
+	come(1, func(v *workloadClient, _ int) { v.referrer(r.ctx) })
 	r.group.Go(func() { r.watcher.run(r.ctx) })
 	r.group.Go(func() { r.gc.run(r.ctx) })
 	r.group.Go(func() { r.seasons.turn(r.ctx) })
@@ -185,11 +186,11 @@ func (r *chaos) begin() {
 		defer giveUp()
 		r.seasons.sweep(ctx)
 	})
-	pause(r.ctx, calmTime)
+	harness.Sleep(r.ctx, calmTime)
 }
 
 // shown says whether some of each load, and some fault, has come by: without it a run shows nothing.
-func (r *chaos) shown() bool {
+func (r *chaosRun) shown() bool {
 	if r.watcher == nil {
 		return false
 	}
@@ -206,60 +207,60 @@ func (r *chaos) shown() bool {
 }
 
 // put pushes a manifest by its digest.
-func (v *guest) put(ctx context.Context, repo string, body []byte) bool {
-	_, o := v.do(ctx, check.Operation{Class: check.PutManifest, Kind: "put", Repo: "anchors", Key: repo, Input: digestOf(body)},
-		request{method: http.MethodPut, path: "/v2/" + repo + "/manifests/" + digestOf(body), header: typed(mediaManifest), body: body})
+func (v *workloadClient) put(ctx context.Context, repo string, body []byte) bool {
+	_, o := v.do(ctx, check.Operation{Class: check.PutManifest, Kind: "put", Repo: "anchors", Key: repo, Input: harness.DigestOf(body)},
+		request{method: http.MethodPut, path: "/v2/" + repo + "/manifests/" + harness.DigestOf(body), header: typed(harness.MediaManifest), body: body})
 	return o.Status == http.StatusCreated
 }
 
 // within repeats until it holds, for a time.
-func (r *chaos) within(during time.Duration, holds func(context.Context) bool) bool {
+func (r *chaosRun) within(during time.Duration, holds func(context.Context) bool) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), during)
 	defer cancel()
 	for ctx.Err() == nil {
 		if holds(ctx) {
 			return true
 		}
-		pause(ctx, 50*time.Millisecond)
+		harness.Sleep(ctx, 50*time.Millisecond)
 	}
 	return false
 }
 
 // calm demands that everything works again soon, with all faults healed, and leaves it alone for a moment (I11).
-func (r *chaos) calm() {
+func (r *chaosRun) calm() {
 	r.t.Helper()
 	began, bound := time.Now(), time.Duration(float64(healthy)*(*chaosScale))
 	var err error
 	well := false
-	for left := bound; !well && left > 0; left = bound - machine.took(began) {
+	for left := bound; !well && left > 0; left = bound - harness.Stalls.Elapsed(began) {
 		well = r.within(left, func(context.Context) bool { err = r.sound(); return err == nil })
 	}
 	if !well {
 		r.c.violated("I11", "%v after the last fault was healed: %v", bound, err)
-		if !r.within(settling, func(context.Context) bool { err = r.sound(); return err == nil }) {
+		if !r.within(harness.SettleTimeout, func(context.Context) bool { err = r.sound(); return err == nil }) {
 			r.t.Fatalf("the cluster does not heal: %v", err)
 		}
 	}
-	healed := machine.took(began)
+	healed := harness.Stalls.Elapsed(began)
 	r.healed = append(r.healed, healed)
-	for _, n := range r.a.d.nodes {
-		r.watcher.recovered(check.Recovery{Node: n.name, Healthy: healed})
+	for _, n := range r.a.d.Nodes {
+		r.watcher.recovered(check.Recovery{Node: n.Name, Healthy: healed})
 	}
-	if !r.within(settling, func(context.Context) bool { err = r.spare(); return err == nil }) {
-		r.c.violated("I11", "%v after it was healthy: %v", settling, err)
+	if !r.within(harness.SettleTimeout, func(context.Context) bool { err = r.spare(); return err == nil }) {
+		r.c.violated("I11", "%v after it was healthy: %v", harness.SettleTimeout, err)
 	}
 	r.a.route()
-	pause(r.ctx, calmTime)
+	harness.Sleep(r.ctx, calmTime)
 }
 
 // sound says what does not work: every node is ready, has applied what the others had, and takes a write.
-func (r *chaos) sound() error {
+func (r *chaosRun) sound() error {
 	highest := uint64(0)
-	for _, n := range r.a.d.nodes {
-		if _, err := get("http://"+n.debug+"/readyz", time.Second); err != nil {
-			return fmt.Errorf("%s is not ready: %w", n.name, err)
+	for _, n := range r.a.d.Nodes {
+		if _, err := harness.HTTPGet("http://"+n.DebugAddr+"/readyz", time.Second); err != nil {
+			return fmt.Errorf("%s is not ready: %w", n.Name, err)
 		}
-		s, err := n.state()
+		s, err := n.State()
 		if err != nil {
 			return err
 		}
@@ -268,56 +269,56 @@ func (r *chaos) sound() error {
 	if _, err := r.a.leads(0); err != nil {
 		return err
 	}
-	for i, n := range r.a.d.nodes {
+	for i, n := range r.a.d.Nodes {
 		v := r.seasons.janitor
-		body := small("calm "+n.name, int(time.Now().UnixNano()))
+		body := small("calm "+n.Name, int(time.Now().UnixNano()))
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		err := wanted(http.StatusCreated)(exchange(ctx, v.client, n.url(), request{method: http.MethodPut,
-			path: fmt.Sprintf("/v2/fixed/manifests/calm%d", i), header: typed(mediaManifest), body: body}))
+		err := wanted(http.StatusCreated)(exchange(ctx, v.client, n.URL(), request{method: http.MethodPut,
+			path: fmt.Sprintf("/v2/fixed/manifests/calm%d", i), header: typed(harness.MediaManifest), body: body}))
 		if err == nil {
-			err = wanted(http.StatusAccepted)(exchange(ctx, v.client, n.url(), request{method: http.MethodDelete, path: "/v2/fixed/manifests/" + digestOf(body)}))
+			err = wanted(http.StatusAccepted)(exchange(ctx, v.client, n.URL(), request{method: http.MethodDelete, path: "/v2/fixed/manifests/" + harness.DigestOf(body)}))
 		}
 		cancel()
 		if err != nil {
-			return fmt.Errorf("write through %s: %w", n.name, err)
+			return fmt.Errorf("write through %s: %w", n.Name, err)
 		}
-		s, err := n.state()
+		s, err := n.State()
 		if err != nil {
 			return err
 		}
 		if s.Applied < highest {
-			return fmt.Errorf("%s has applied %d, another %d before", n.name, s.Applied, highest)
+			return fmt.Errorf("%s has applied %d, another %d before", n.Name, s.Applied, highest)
 		}
 	}
 	return nil
 }
 
 // wanted makes an error of any other status.
-func wanted(status int) func(answer, error) error {
-	return func(a answer, err error) error {
-		if err == nil && a.status != status {
-			err = fmt.Errorf("answered %d, want %d: %.200s", a.status, status, a.body)
+func wanted(status int) func(harness.Response, error) error {
+	return func(a harness.Response, err error) error {
+		if err == nil && a.Status != status {
+			err = fmt.Errorf("answered %d, want %d: %.200s", a.Status, status, a.Body)
 		}
 		return err
 	}
 }
 
 // spare says why no node may fail.
-func (r *chaos) spare() error {
-	for _, n := range r.a.d.nodes {
-		tolerance, err := n.metric("pontoon_failure_tolerance")
+func (r *chaosRun) spare() error {
+	for _, n := range r.a.d.Nodes {
+		tolerance, err := n.Metric("pontoon_failure_tolerance")
 		if err != nil {
 			return err
 		}
 		if tolerance < 1 {
-			return fmt.Errorf("%s says that no node may fail", n.name)
+			return fmt.Errorf("%s says that no node may fail", n.Name)
 		}
 	}
 	return nil
 }
 
 // end sends the guests away.
-func (r *chaos) end() {
+func (r *chaosRun) end() {
 	r.t.Helper()
 	if r.stop == nil {
 		return
@@ -331,7 +332,7 @@ func (r *chaos) end() {
 }
 
 // leave sends them away where the run failed on its way: before the processes end, which is none of the product's doing.
-func (r *chaos) leave() {
+func (r *chaosRun) leave() {
 	if !r.ended && r.giveUp != nil {
 		r.giveUp()
 	}

@@ -1,71 +1,48 @@
-// Package chaos runs the built binary as its users do and tries to lose their data: real processes, a real S3 server,
-// HAProxy, real clients, and faults.
+// Package chaos holds the randomized fault test, TestChaos. The directories below it hold all other tests that run the built
+// binary as its users do, with real processes, a real S3 server, HAProxy and real clients.
 //
-// What it promises:
-//
-//  1. It touches only the binary, HTTP and storage, and imports nothing of the product: what passes here passes for a stranger.
-//  2. What a test calls lost was acknowledged by an answer that the test itself received.
-//  3. Everything it starts, it ends, also when a test fails; logs of a failed test are kept and named.
-//  4. Everything listens on loopback, on ports that were free a moment before, or in network namespaces that a test made.
-//
-// What it does not: it runs on Linux (it stops processes by signal and reads /proc), it needs versitygw, haproxy, rsyslogd, skopeo and
-// crane on PATH and fails without them (for make soak also podman and mmdebstrap; with -long docker, containerd, buildah,
-// regctl, oras, helm and cosign, and root), and its figures hold for one machine that runs the servers and their clients alike.
-//
-// Besides the binary that users get it runs one with the tag faults, which does harm to itself when points (points_test.go)
-// tell it to: it holds a request between two calls of the store, ends between a write of the log and the answer, tells another
-// time. cmd/faults/doc.go says what there is; TestAReleaseHasNoFaults looks that none of it is in the binary under test.
-// Its log goes through a pipe (taker_test.go), whose reader the fault log-reader-stops lets stand still.
-//
-// # The runbook
-//
-// Each page of deploy/docs/runbooks and each symptom of deploy/docs/admin/troubleshooting.md has a scenario
-// (runbook_test.go), which types the page's
-// commands on hosts in namespaces (site_test.go). systemctl, journalctl and ssh are stand-ins there; all else is real.
-// make runbook runs them all, and needs Debian's docker-registry.
+//	directory     content                                              make targets
+//	.             the randomized fault run                             test, chaos
+//	e2e           short end-to-end tests                               test, e2e
+//	docs          tests of the README and the documentation            test, runbook
+//	browser       the web console in Chromium                          check, browser
+//	soak/...      tests that take minutes                              soak, e2e, churn, drill, runbook, installs
+//	perf/...      benchmarks                                           bench, bench-million, bench-nodes
+//	conformance   the OCI conformance suite                            conformance
+//	internal/...  the shared harness; start with internal/harness
 //
 // # TestChaos
 //
-// TestChaos (make chaos) runs three voters and a node without a vote behind HAProxy, over one S3 server. Lines of package
-// proxy lie between every two nodes and before the store, and the binary is built with the tag faults. A plan, a function of
-// -chaos.seed alone, draws storms of one fault or of two that overlap; each is healed, then everything must work again soon
-// (I11), and is left alone for a moment. The same seed gives the same kinds, targets, pauses and order; what the cluster does
-// meanwhile is its own.
+// TestChaos runs three voters and one non-voter behind HAProxy, on one S3 server. The nodes are built with the tag faults,
+// and proxies of package proxy sit between every two nodes and in front of the store. A plan, which depends only on
+// -chaos.seed, draws storms of one fault or two overlapping faults. After each storm the faults are healed, the cluster must
+// recover within a time limit (invariant I11), and it is left undisturbed briefly. The same seed gives the same faults,
+// targets, pauses and order, but the cluster's own timing is not reproducible.
 //
-//	plan ─► nemesis ─► nodes, lines, store          faults(): what there is, each with what it does and what undoes it
-//	guests ─► HAProxy or any node ─► history        no client is sticky; each request is recorded, done, refused or unknown
-//	watcher ─► every node                           states, terms, panics, an answer by digest twice a second
-//	seasons ─► chaos/check                          tags, sets and locks live for 12 s, are judged, and their garbage collected
-//	all who write ─► asks ─► chaos/check            each request for a change, held against the audit files at the end (I14)
+//	plan ─► nemesis ─► nodes, proxies, store    injects and heals the faults of fault_*_test.go
+//	workload ─► HAProxy or any node ─► history  records each request as done, rejected or unknown; no client is sticky
+//	watcher ─► every node                       samples states, terms, panics and a read by digest twice a second
+//	epochs ─► chaos/check                       tags, sets and locks are used for 12 s, checked, and then deleted
+//	all writers ─► recorder ─► chaos/check      every write request is compared with the audit log at the end (I14)
 //
-// Meanwhile garbage is collected with seconds of trash and of grace, and backups are taken. At the end all nodes hold the same, the ledger's
-// events tell one effect of each request (I9), every image that was acknowledged and not deleted comes byte for byte from each
-// of them and from a restored backup, and the bucket comes to hold what those need and nothing else. The last line of the
-// binary is the verdict: PASS, FAIL, or VOID where too little was tried to say either, or the harness gave up. A node that ends
-// by itself, by a panic, otherwise than it should, or not at all, is a violation; one that is not ready again within a minute of
-// its start or never agrees with the others is a failed harness, so read why a run is void. The line names as unobserved the rules of which
-// nothing was seen, such as I10 where no node was removed while it ran, as the fault remove does. What a run leaves is in one
-// folder, which the first line names: history.jsonl, report.html, the logs and disks of the nodes. RECORD.md tells which faults,
-// rules and clients there are, and when all was last run.
+// Meanwhile, garbage collection runs with trash and grace periods of seconds, and backups are taken. At the end:
 //
-// # TestFiguresBesidePeers
+//   - All nodes have the same state, and the event log shows that no request took effect twice (I9).
+//   - Every image that was acknowledged and not deleted can be pulled byte for byte from each node and from a restored
+//     backup.
+//   - The bucket converges to exactly the blobs that those images need.
 //
-// TestFiguresBesidePeers (make bench) puts the loads of package bench on three nodes, and on those of distribution, zot and nginx
-// whose programs are given. bench_test.go lists the loads. -figures.scale=0.02 tries them all in a tiny form.
+// The last line of the test binary's output is the result: PASS, FAIL, or VOID if too little was exercised or the harness
+// gave up. It is a violation if a node exits unexpectedly, panics, exits in the wrong way, or fails to exit. A node that is
+// not ready within a minute of its start, or never converges with the others, counts as a failure of the harness, so read
+// the reason of every VOID run. The line also lists the invariants that the run could not observe, such as I10 if no running
+// node was removed.
 //
-// # TestTheConsoleInABrowser
+// The first line of the output names a directory with history.jsonl, report.html, and the logs and disks of the nodes.
+// RECORD.md lists the faults, invariants and clients, and when they were last run.
 //
-// TestTheConsoleInABrowser (make browser) plays scenes in one Chromium (chromium_test.go) on one filled cluster
-// (console_content_test.go). Any complaint of the browser fails a scene. A page of the console that another links to is judged
-// without being named here; one that only a form leads to needs a scene. It needs chromedriver, and axe-core from .ci/axe.
+// # Limitations
 //
-// # Other long tests
-//
-// Some tests are too long for every change: make soak runs those that the Makefile names in SOAK. Others run shorter there, or are
-// asked for by flags of the test binary, which the Makefile sets: -long (make e2e, make drill), -cycles and -seed (make churn),
-// -conformance, -restarting and -rules (make conformance), -figures (make bench), -million (make bench-million), -chaos.duration,
-// -chaos.seed, -chaos.faults, -chaos.balanced and -chaos.dir (make chaos).
-// -chaos.first and -chaos.previous name the binaries of the oldest and the latest release, for the tests of upgrades and rollbacks.
-// TestChaos does not use them, because they cannot inject faults and have an older command version. Power cuts
-// and full disks need root and loop devices; where they are not, that is said and the rest is run.
+//   - TestChaos does not use the binaries of earlier releases, which cannot inject faults and have an older command version.
+//   - Power cuts and full disks require root and loop devices. Without them, the test logs that and runs the other faults.
 package chaos

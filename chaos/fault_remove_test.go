@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/chaos/check"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
@@ -28,7 +29,7 @@ const (
 // remove takes a node out of the cluster while it runs, reaches no other, and clients go on asking it (I10). It cannot know
 // until it is healed. Then it may hand on what it was asked meanwhile, until it has asked and been told; none of that may it
 // answer as done. It ends, and comes back as a new node under its old name and addresses.
-func remove(_ context.Context, a *arena, chance *rand.Rand) (func(context.Context) error, string, error) {
+func remove(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
 	n, err := a.take(chance)
 	if err != nil {
 		return nil, "", err
@@ -43,46 +44,46 @@ func remove(_ context.Context, a *arena, chance *rand.Rand) (func(context.Contex
 		err = removeFrom(by, n)
 	}
 	if err != nil {
-		n.proc.mayEnd() // it may have been removed all the same
-		return healing(join), n.name, err
+		n.Proc.AllowExit() // it may have been removed all the same
+		return healing(join), n.Name, err
 	}
-	back := a.absences.begin(n.name)
+	back := a.absences.begin(n.Name)
 	heal := func(context.Context) error {
-		n.proc.mayEnd() // not before: who reaches nobody has nobody to learn it from
+		n.Proc.AllowExit() // not before: who reaches nobody has nobody to learn it from
 		join()
-		err := n.departed()
-		a.d.forget(n)
+		err := checkRemovedNodeExit(n)
+		a.d.Wipe(n)
 		back()
-		a.d.comeBack(n)
+		a.d.Restart(n)
 		return errors.Join(err, a.settled())
 	}
-	return heal, n.name, nil
+	return heal, n.Name, nil
 }
 
 // removeFrom removes a node as an operator does: again, while nobody knows whether it was.
-func removeFrom(by, n *node) (err error) {
+func removeFrom(by, n *harness.Node) (err error) {
 	for tries := range 5 {
 		var exit *exec.ExitError
-		if _, err = by.cli("cluster", "remove", n.name, "--yes", "--force"); err == nil || tries > 0 && errors.As(err, &exit) && exit.ExitCode() == exitNotFound {
+		if _, err = by.CLI("cluster", "remove", n.Name, "--yes", "--force"); err == nil || tries > 0 && errors.As(err, &exit) && exit.ExitCode() == exitNotFound {
 			return nil
 		}
-		pause(context.Background(), time.Second)
+		harness.Sleep(context.Background(), time.Second)
 	}
 	return err
 }
 
-// departed waits until a removed node has ended, and says what is wrong with how it did. It runs no more then.
-func (n *node) departed() error {
-	err := n.proc.ended(departs)
-	if !n.proc.over() {
-		n.proc.kill()
+// checkRemovedNodeExit waits until a removed node has ended, and says what is wrong with how it did. It runs no more then.
+func checkRemovedNodeExit(n *harness.Node) error {
+	err := n.Proc.WaitExit(departs)
+	if !n.Proc.Exited() {
+		n.Proc.Kill()
 		return fmt.Errorf("it was removed: %w", err)
 	}
-	if code := n.proc.cmd.ProcessState.ExitCode(); code != exitDeparted {
-		return n.proc.accuse("was removed and ended with exit code %d, want %d", code, exitDeparted)
+	if code := n.Proc.Cmd.ProcessState.ExitCode(); code != exitDeparted {
+		return n.Proc.RecordBadExit("was removed and ended with exit code %d, want %d", code, exitDeparted)
 	}
-	if log := tail(filepath.Join(n.logs, n.name+".log"), 10); !strings.Contains(log, "was removed from the cluster") {
-		return n.proc.accuse("was removed and does not say so: %s", log)
+	if log := harness.Tail(filepath.Join(n.LogDir, n.Name+".log"), 10); !strings.Contains(log, "was removed from the cluster") {
+		return n.Proc.RecordBadExit("was removed and does not say so: %s", log)
 	}
 	return nil
 }

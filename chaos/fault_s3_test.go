@@ -10,9 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
-// This file spoils what nodes and store say to each other. All are confined: manifests and tags need no store.
-
-// storeFaults let the store fail in the ways in which stores do.
+// storeFaults returns the faults of the S3 server. All are confined, because manifests and tags do not need the store.
 func storeFaults() []fault {
 	reads := []proxy.Operation{proxy.GetObject, proxy.HeadObject}
 	return []fault{
@@ -50,11 +48,11 @@ func within(do proxy.Deed, least, most time.Duration) effect {
 
 // disturb meets some of the requests of one node or of all: a chance between a tenth and nine of them.
 func disturb(operations []proxy.Operation, what effect) injection {
-	return func(_ context.Context, a *arena, chance *rand.Rand) (func(context.Context) error, string, error) {
+	return func(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
 		e, often := what(chance), 0.1+0.8*chance.Float64()
 		node, who := "", "all nodes"
-		if n := a.d.nodes[chance.IntN(len(a.d.nodes))]; chance.IntN(2) == 0 {
-			node, who = n.name, n.name
+		if n := a.d.Nodes[chance.IntN(len(a.d.Nodes))]; chance.IntN(2) == 0 {
+			node, who = n.Name, n.Name
 		}
 		detail := fmt.Sprintf("%s: %.0f %% of requests", who, 100*often)
 		if e.For > 0 {
@@ -65,18 +63,18 @@ func disturb(operations []proxy.Operation, what effect) injection {
 }
 
 // rules arms rules until they are healed. What is late stays on its way.
-func (a *arena) rules(detail string, rules ...proxy.Rule) (func(context.Context) error, string, error) {
+func (a *testbed) rules(detail string, rules ...proxy.Rule) (func(context.Context) error, string, error) {
 	lift, err := a.s3.Arm(rules...)
 	return healing(lift), detail, err
 }
 
 // stale lets every list say what was, to all nodes: garbage collection looks for what nobody knows by lists.
-func stale(_ context.Context, a *arena, _ *rand.Rand) (func(context.Context) error, string, error) {
+func stale(_ context.Context, a *testbed, _ *rand.Rand) (func(context.Context) error, string, error) {
 	return a.rules("lists", proxy.Rule{Name: string(proxy.Stale), Operations: proxy.Lists(), Effect: proxy.Effect{Do: proxy.Stale}})
 }
 
 // outageOfStore takes the store from all nodes: it hangs, or it refuses.
-func outageOfStore(_ context.Context, a *arena, chance *rand.Rand) (func(context.Context) error, string, error) {
+func outageOfStore(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
 	if chance.IntN(2) == 0 {
 		return a.rules("hangs", proxy.Rule{Name: "outage", Effect: proxy.Effect{Do: proxy.Hang}})
 	}

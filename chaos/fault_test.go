@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
 // fault is one kind of harm that the nemesis of TestChaos does. Both functions run on the goroutine of the test, so they may
@@ -23,7 +25,7 @@ type fault struct {
 	ways bool
 	// inject does the harm and returns soon, with what undoes it and whom it hit. It draws from chance the same however the
 	// cluster happens to be, so that a seed gives the same sequence. A node that it harms it takes or claims, first. errNobody says that there is nothing to harm just now.
-	inject func(ctx context.Context, a *arena, chance *rand.Rand) (heal func(ctx context.Context) error, detail string, err error)
+	inject func(ctx context.Context, a *testbed, chance *rand.Rand) (heal func(ctx context.Context) error, detail string, err error)
 }
 
 // errNobody is the answer of a fault that finds nothing to harm: no leader, or all nodes are under another fault.
@@ -50,40 +52,40 @@ func confinedFaults() []string {
 // killFaults end or stop one process.
 func killFaults() []fault {
 	return []fault{
-		{name: "kill-leader", weight: 4, confined: true, inject: killOf((*arena).takeLeader)},
-		{name: "kill-node", weight: 3, confined: true, inject: killOf((*arena).take)},
-		{name: "pause-leader", weight: 3, confined: true, hold: [2]time.Duration{200 * time.Millisecond, 15 * time.Second}, inject: pauseOf((*arena).takeLeader)},
-		{name: "pause-node", weight: 1, confined: true, hold: [2]time.Duration{200 * time.Millisecond, 15 * time.Second}, inject: pauseOf((*arena).take)},
+		{name: "kill-leader", weight: 4, confined: true, inject: killOf((*testbed).takeLeader)},
+		{name: "kill-node", weight: 3, confined: true, inject: killOf((*testbed).take)},
+		{name: "pause-leader", weight: 3, confined: true, hold: [2]time.Duration{200 * time.Millisecond, 15 * time.Second}, inject: pauseOf((*testbed).takeLeader)},
+		{name: "pause-node", weight: 1, confined: true, hold: [2]time.Duration{200 * time.Millisecond, 15 * time.Second}, inject: pauseOf((*testbed).take)},
 	}
 }
 
 // killOf kills a node with SIGKILL and starts it again to heal.
-func killOf(whom func(*arena, *rand.Rand) (*node, error)) func(context.Context, *arena, *rand.Rand) (func(context.Context) error, string, error) {
-	return func(_ context.Context, a *arena, chance *rand.Rand) (func(context.Context) error, string, error) {
+func killOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) func(context.Context, *testbed, *rand.Rand) (func(context.Context) error, string, error) {
+	return func(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
 		n, err := whom(a, chance)
 		if err != nil {
 			return nil, "", err
 		}
-		n.proc.kill()
-		return func(context.Context) error { n.start(); return nil }, n.name, nil
+		n.Proc.Kill()
+		return func(context.Context) error { n.Start(); return nil }, n.Name, nil
 	}
 }
 
 // pauseOf stops a node in the middle of whatever it does, and lets it go on to heal.
-func pauseOf(whom func(*arena, *rand.Rand) (*node, error)) func(context.Context, *arena, *rand.Rand) (func(context.Context) error, string, error) {
-	return func(_ context.Context, a *arena, chance *rand.Rand) (func(context.Context) error, string, error) {
+func pauseOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) func(context.Context, *testbed, *rand.Rand) (func(context.Context) error, string, error) {
+	return func(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
 		n, err := whom(a, chance)
 		if err != nil {
 			return nil, "", err
 		}
-		n.proc.pause()
-		return func(context.Context) error { n.proc.wake(); return nil }, n.name, nil
+		n.Proc.Pause()
+		return func(context.Context) error { n.Proc.Resume(); return nil }, n.Name, nil
 	}
 }
 
 // take chooses a node that is under no fault. The schedule gives it back once the fault is healed.
-func (a *arena) take(chance *rand.Rand) (*node, error) {
-	nodes := a.d.nodes
+func (a *testbed) take(chance *rand.Rand) (*harness.Node, error) {
+	nodes := a.d.Nodes
 	from := chance.IntN(len(nodes))
 	for i := range nodes {
 		if n := nodes[(from+i)%len(nodes)]; a.free(n) {
@@ -95,7 +97,7 @@ func (a *arena) take(chance *rand.Rand) (*node, error) {
 }
 
 // takeLeader chooses the leader, unless it is under a fault or there is none.
-func (a *arena) takeLeader(*rand.Rand) (*node, error) {
+func (a *testbed) takeLeader(*rand.Rand) (*harness.Node, error) {
 	n, err := a.leads(3 * time.Second)
 	if err != nil || !a.free(n) {
 		return nil, errNobody
@@ -105,24 +107,24 @@ func (a *arena) takeLeader(*rand.Rand) (*node, error) {
 }
 
 // free says whether a node is under no fault.
-func (a *arena) free(n *node) bool { return !slices.Contains(a.taken, n) }
+func (a *testbed) free(n *harness.Node) bool { return !slices.Contains(a.taken, n) }
 
 // claim takes a node for the fault that is being injected, and lets all who watch it know before any harm is done.
-func (a *arena) claim(n *node) {
+func (a *testbed) claim(n *harness.Node) {
 	defer a.publish()
-	n.claims++
+	n.FaultCount++
 	a.taken = append(a.taken, n)
 	a.claimed = append(a.claimed, n)
 }
 
 // leads asks the nodes that are under no fault who leads.
-func (a *arena) leads(within time.Duration) (*node, error) {
+func (a *testbed) leads(within time.Duration) (*harness.Node, error) {
 	for deadline := time.Now().Add(within); ; time.Sleep(20 * time.Millisecond) {
-		for _, n := range a.d.nodes {
+		for _, n := range a.d.Nodes {
 			if !a.free(n) {
 				continue
 			}
-			if leads, err := n.metric("pontoon_raft_leader"); err == nil && leads == 1 {
+			if leads, err := n.Metric("pontoon_raft_leader"); err == nil && leads == 1 {
 				return n, nil
 			}
 		}

@@ -1,5 +1,5 @@
 // Package bench compares servers under the same load: the clients, the rounds, the statistics, the report, and the
-// configurations of other registries. It starts no process; TestFiguresBesidePeers of package chaos does (make bench).
+// configurations of other registries. It starts no process; the benchmarks in chaos/perf do (make bench).
 //
 // A Load has sides, of which the first is Pontoon. In each round every side has one turn, alone, and the side that begins
 // changes. A Figure is read from each turn.

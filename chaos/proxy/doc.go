@@ -16,5 +16,5 @@
 //
 // What it does not: it is no packet filter. The kernel acknowledges what a line has taken and not carried, so a sender
 // notices a black hole later than a real one, by at most the bytes that fit in a line's queue. UDP does not pass through it.
-// Real loss is for network namespaces (see TestTheNetworkItself in package chaos).
+// Real loss is for network namespaces (see TestTheNetworkItself in chaos/e2e).
 package proxy

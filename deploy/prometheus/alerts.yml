@@ -1,5 +1,5 @@
 # Alerts for Prometheus; docs/admin/monitoring.md says how to load them. Each cluster is one job whose name begins with "pontoon".
-# A new alert needs a case in alerts_test.yml and a cause in chaos/alerts_test.go. Then run `make reference`.
+# A new alert needs a case in alerts_test.yml and a cause in chaos/soak/alerts_test.go. Then run `make reference`.
 groups:
   - name: pontoon-nodes
     rules:

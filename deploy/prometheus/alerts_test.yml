@@ -1,5 +1,5 @@
 # For `promtool test rules`: thresholds from both sides, waits, and what must stay quiet. Each job is a case of its own, and
-# each test lists all that fires. That the metrics behave so is shown on real nodes, by chaos/alerts_test.go.
+# each test lists all that fires. That the metrics behave so is shown on real nodes, by chaos/soak/alerts_test.go.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:

@@ -1,0 +1,177 @@
+package conformance
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/clienttools"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/internal/ocisuite"
+)
+
+var (
+	conformance = flag.String("conformance", "", "path of the built OCI conformance suite; required")
+	times       = flag.Int("times", 20, "how often the suite runs on each kind of store")
+	restarting  = flag.Bool("restarting", false, "restart the nodes one at a time while the suite runs")
+	withRules   = flag.Bool("rules", false, "run the suite as a robot, on a cluster with access rules")
+)
+
+// everySwitch turns on all that the suite can ask for: what is optional in 1.1, and what the main branch has added. The
+// run is judged by its results, and these must repeat every switch as true.
+var everySwitch = []string{
+	"OCI_API_PING", "OCI_API_PULL", "OCI_API_PUSH",
+	"OCI_API_BLOBS_ATOMIC", "OCI_API_BLOBS_DELETE", "OCI_API_BLOBS_DIGEST_HEADER", "OCI_API_BLOBS_MOUNT_ANONYMOUS",
+	"OCI_API_BLOBS_UPLOAD_CANCEL",
+	"OCI_API_MANIFESTS_ATOMIC", "OCI_API_MANIFESTS_DELETE", "OCI_API_MANIFESTS_DIGEST_HEADER", "OCI_API_MANIFESTS_TAG_PARAM",
+	"OCI_API_TAGS_ATOMIC", "OCI_API_TAGS_DELETE", "OCI_API_TAGS_LIST", "OCI_API_REFERRER",
+	"OCI_DATA_IMAGE", "OCI_DATA_INDEX", "OCI_DATA_INDEX_LIST", "OCI_DATA_SPARSE", "OCI_DATA_ARTIFACT", "OCI_DATA_SUBJECT",
+	"OCI_DATA_SUBJECT_MISSING", "OCI_DATA_ARTIFACT_LIST", "OCI_DATA_SUBJECT_LIST", "OCI_DATA_DATA_FIELD",
+	"OCI_DATA_NONDISTRIBUTABLE", "OCI_DATA_CUSTOM_FIELDS", "OCI_DATA_NO_LAYERS", "OCI_DATA_EMPTY_BLOB", "OCI_DATA_SHA512",
+}
+
+// sparse allows manifests and indexes that name what was never pushed.
+const sparse = `validation:
+  manifests:
+    indexes:
+      platforms: none
+    sparse:
+      images: true
+      indexes: true
+`
+
+// TestConformance runs the official suite against three nodes behind HAProxy, on S3 and on a directory. Every second run
+// goes through a proxy that opens a connection for each request, so that the balancer deals every request to the next
+// node. With -restarting the nodes are restarted all the while, one after the other, as an upgrade does; the suite repeats
+// nothing. With -rules it logs in as a robot.
+func TestConformance(t *testing.T) {
+	if *conformance == "" {
+		t.Fatal("-conformance must name the built suite; see make conformance")
+	}
+	for _, name := range []string{"s3", "directory"} {
+		t.Run(name, func(t *testing.T) {
+			var over harness.Store = harness.NewDirectory(t)
+			if name == "s3" {
+				over = harness.NewBucket(t)
+			}
+			d, who := conformant(t, over)
+			dealt := dealer(t, d.URL())
+			restarts := 0
+			working, stop := context.WithCancel(t.Context())
+			defer stop()
+			var restarter sync.WaitGroup
+			if *restarting {
+				restarter.Go(func() { restarts = restartInTurn(working, d) })
+			}
+			var sum ocisuite.Counts
+			for i := range *times {
+				addr, how := d.BalancerAddr, "connections kept"
+				if i%2 == 1 {
+					addr, how = dealt, "a connection per request"
+				}
+				began := time.Now()
+				c, err := runSuite(t, *conformance, addr, who)
+				if err != nil {
+					t.Errorf("run %d (%s): %v", i+1, how, err)
+				}
+				t.Logf("run %2d on %s, %s, %v: %v", i+1, name, how, time.Since(began).Round(time.Millisecond), c)
+				sum.Add(c)
+			}
+			stop()
+			restarter.Wait()
+			t.Logf("%d runs on %s: %v; %d restarts meanwhile", *times, name, sum, restarts)
+			if *restarting && restarts < *times {
+				t.Errorf("nodes were restarted only %d times in %d runs: the test shows little", restarts, *times)
+			}
+			d.WaitConverged()
+		})
+	}
+}
+
+// conformanceRules protect tags that the suite does not use, so that each of its changes passes the guards.
+const conformanceRules = `
+rules:
+  - {name: suite, who: ["robot:suite"], role: maintainer, repositories: [conformance/**]}
+protect:
+  - {name: releases, repositories: ["**"], tags: [release-*], move: nobody, delete: nobody}
+`
+
+// conformant starts the cluster that the suite asks, and says as whom.
+func conformant(t *testing.T, over harness.Store) (*harness.Cluster, harness.Account) {
+	t.Helper()
+	o := harness.Options{ExtraYAML: sparse, DrainDelay: "2s"}
+	if !*withRules {
+		return harness.NewCluster(t, over, o), harness.Account{}
+	}
+	g := harness.NewAuthCluster(t, over, o, "ann")
+	g.MustApplyRules(conformanceRules)
+	harness.Must(t, g.CheckAllNodes("", http.StatusUnauthorized, "/v2/conformance/repo1/tags/list", "Bearer realm="))
+	return g.Cluster, g.Nodes[0].RotateRobot("suite")
+}
+
+// dealer is a proxy that opens a connection for each request. It returns its address.
+func dealer(t testing.TB, target string) string {
+	t.Helper()
+	to, err := url.Parse(target)
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := httptest.NewServer(&httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.SetURL(to)
+			r.Out.Host = r.In.Host
+		},
+		Transport: &http.Transport{DisableKeepAlives: true, DisableCompression: true},
+	})
+	t.Cleanup(proxy.Close)
+	return strings.TrimPrefix(proxy.URL, "http://")
+}
+
+// runSuite runs the suite once and judges it by its results files; an exit code other than 0 fails it too.
+func runSuite(t testing.TB, suite, registry string, who harness.Account) (ocisuite.Counts, error) {
+	t.Helper()
+	results := filepath.Join(t.TempDir(), "results")
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, suite)
+	cmd.Dir = t.TempDir()
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "OCI_USERNAME=" + who.Name, "OCI_PASSWORD=" + who.Password,
+		"OCI_REGISTRY=" + registry, "OCI_TLS=disabled", "OCI_VERSION=dev", "OCI_LOG=warn", "OCI_RESULTS_DIR=" + results}
+	for _, s := range everySwitch {
+		cmd.Env = append(cmd.Env, s+"=true")
+	}
+	out, exit := cmd.CombinedOutput()
+	c, err := ocisuite.CheckResults(results)
+	if err = errors.Join(err, exit); err != nil {
+		return c, fmt.Errorf("%w\n%s", err, clienttools.LastLines(out, 40))
+	}
+	return c, nil
+}
+
+// restartNode stops one node as an upgrade does and starts it again, when the balancer has noticed that all are there.
+func restartNode(ctx context.Context, d *harness.Cluster, n *harness.Node) {
+	harness.Sleep(ctx, 2*time.Second)
+	d.Stop(n)
+	n.Start()
+	n.WaitReady()
+}
+
+// restartInTurn restarts one node after the other until the context ends, leaves all running, and returns how often.
+func restartInTurn(ctx context.Context, d *harness.Cluster) (restarts int) {
+	for ; ctx.Err() == nil; restarts++ {
+		restartNode(ctx, d, d.Nodes[restarts%len(d.Nodes)])
+	}
+	return restarts
+}

@@ -1,0 +1,158 @@
+package docs
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+// makeStandIn is the make of these blocks. They run inside make check already, so it looks whether the target exists
+// and builds nothing; bin/pontoon is there. The demo it runs, but does not go on when the story has been told.
+const makeStandIn = `#!/bin/sh
+[ "$1" != demo ] || exec bin/pontoon demo --once --addr 127.0.0.1:0
+exec grep -q "^$1:" "%s/Makefile"
+`
+
+// TestTheBlocksOfTheReadmeRun pastes every shell block of the README and of the first tutorial, in order, into one
+// shell that stops at the first failure. The folder holds what a clone holds of what they name, and port 5000 is replaced by
+// one that is free.
+func TestTheBlocksOfTheReadmeRun(t *testing.T) {
+	t.Parallel()
+	addr := harness.FreeAddr(t)
+	script := ""
+	for _, page := range []string{harness.RepoPath("README.md"), harness.RepoPath("deploy/docs/tutorials/first-image.md")} {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		script += shellScript(string(text), addr)
+	}
+	if strings.Count(script, "\n") < 10 {
+		t.Fatalf("the pages have hardly any shell block:\n%s", script)
+	}
+
+	dir := t.TempDir()
+	root := harness.RepoPath(".")
+	for _, name := range []string{"README.md", "deploy"} {
+		if err := os.Symlink(filepath.Join(root, name), filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	tools := filepath.Join(dir, "tools")
+	for _, folder := range []string{"bin", "tools"} {
+		if err := os.Mkdir(filepath.Join(dir, folder), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.Symlink(harness.Binary(t), filepath.Join(dir, "bin", "pontoon")); err != nil {
+		t.Fatal(err)
+	}
+	makeProgram := fmt.Sprintf(makeStandIn, root)
+	if err := os.WriteFile(filepath.Join(tools, "make"), []byte(makeProgram), 0o755); err != nil {
+		t.Fatal(err)
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-euxo", "pipefail", "-c", script)
+	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), "PATH="+tools+":"+filepath.Dir(harness.RequireProgram(t, "crane"))+":"+os.Getenv("PATH"))
+	// A group of its own: what the blocks leave running ends with the test.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
+	cmd.WaitDelay = 10 * time.Second
+	out, err := cmd.CombinedOutput()
+	t.Cleanup(func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }) // nothing is left when all went well
+	t.Logf("%s", out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(string(out), `"tags":["v1"]`) {
+		t.Error("the first push is not listed")
+	}
+}
+
+// shellScript joins the shell blocks of a page, with another address for that of the registry.
+func shellScript(text, addr string) string {
+	var script strings.Builder
+	for _, block := range docpage.ShellBlock.FindAllStringSubmatch(text, -1) {
+		script.WriteString(block[1])
+	}
+	return strings.ReplaceAll(script.String(), "127.0.0.1:5000", addr)
+}
+
+// TestTheShippedConfigIsAccepted checks deploy/config.yml as it is shipped.
+func TestTheShippedConfigIsAccepted(t *testing.T) {
+	acceptConfig(t, harness.RepoPath("deploy/config.yml"))
+}
+
+// TestTheConfigsOnThePagesAreAccepted checks every yaml block, as a whole file: of rules if it has one of their sections.
+func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
+	t.Parallel()
+	found := 0
+	for page, text := range pages(t) {
+		if isLoginPage(page) {
+			continue // their blocks are parts of files, and readManual sees that each is used
+		}
+		for _, block := range docpage.YAMLBlock.FindAllStringSubmatch(text, -1) {
+			found++
+			path := filepath.Join(t.TempDir(), "config.yml")
+			if err := os.WriteFile(path, []byte(block[1]), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			switch {
+			case strings.HasPrefix(block[1], "schedule:"), strings.Contains(block[1], "delete_replaced:"):
+				acceptRules(t, path, "retention", "set")
+			case strings.HasPrefix(block[1], "signers:"):
+				// It names a key: TestAPlantedDefectGoesFromPushToExemption applies it.
+			case strings.HasPrefix(block[1], "gates:"):
+				acceptRules(t, path, "policy", "apply")
+			case accessSection.MatchString(block[1]):
+				acceptRules(t, path, "access", "apply")
+			case strings.HasPrefix(block[1], "rule_files:"), strings.HasPrefix(block[1], " "):
+				// Prometheus's file, or a part of a section: the test of that page puts it in its place.
+			default:
+				if !strings.Contains(block[1], "version:") {
+					harness.ReplaceFile(t, path, "version: 0.1\n"+block[1])
+				}
+				acceptConfig(t, path)
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("no page has a yaml block")
+	}
+}
+
+var accessSection = regexp.MustCompile(`(?m)^(groups|rules|protect|robots):`)
+
+// acceptRules checks a file of rules: the command looks for its node only once the file is good.
+func acceptRules(t *testing.T, path, noun, verb string) {
+	t.Helper()
+	out, _ := exec.CommandContext(t.Context(), harness.Binary(t), noun, verb, path, "--dry-run", "--socket", path+".sock").CombinedOutput()
+	if !strings.Contains(string(out), path+".sock: ") {
+		t.Errorf("%s is refused:\n%s", path, out)
+	}
+}
+
+// acceptConfig checks a file without what it names, and wants no notice.
+func acceptConfig(t *testing.T, path string) {
+	t.Helper()
+	binary := harness.Binary(t) // building it takes its own time
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, binary, "config", "check", "--syntax-only", path).CombinedOutput()
+	if err != nil || strings.Contains(string(out), "notice") {
+		t.Errorf("%s is refused, or accepted with notices: %v\n%s", path, err, out)
+	}
+}

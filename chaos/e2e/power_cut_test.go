@@ -1,0 +1,50 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+// TestAPowerCutTakesWhatWasNotSynced shows that the cut is one: it would prove nothing if it kept what it must not.
+func TestAPowerCutTakesWhatWasNotSynced(t *testing.T) {
+	if err := harness.CheckVolumeSupport(t); err != nil {
+		t.Log("NOT RUN, and no power cut of a node is: ", err)
+		return
+	}
+	v, err := harness.NewVolume(t, filepath.Join(t.TempDir(), "disk"), 32)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"synced", "not synced"} {
+		f, err := os.Create(filepath.Join(v.Path, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := f.Write(harness.RandomBytes(name, 100_000)); err != nil {
+			t.Fatal(err)
+		}
+		if name == "synced" {
+			if err := f.Sync(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := f.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := v.Snapshot(v.File + ".cut"); err != nil {
+		t.Fatal(err)
+	}
+	if err := v.RestoreFrom(v.File + ".cut"); err != nil {
+		t.Fatal(err)
+	}
+	if content, err := os.ReadFile(filepath.Join(v.Path, "synced")); err != nil || harness.DigestOf(content) != harness.DigestOf(harness.RandomBytes("synced", 100_000)) {
+		t.Errorf("what was synced came back as %d bytes, %v", len(content), err)
+	}
+	if content, err := os.ReadFile(filepath.Join(v.Path, "not synced")); err == nil && len(content) > 0 {
+		t.Errorf("what was not synced came back: %d bytes", len(content))
+	}
+}

@@ -1,0 +1,192 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/oauth2-proxy/mockoidc"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+// cookieClient is a browser without eyes. Cookies know no ports, so it brings its own to every node.
+type cookieClient struct {
+	t *testing.T
+	*http.Client
+}
+
+func newCookieClient(t *testing.T, cookies ...*http.Cookie) cookieClient {
+	jar, err := cookiejar.New(nil)
+	harness.Must(t, err)
+	jar.SetCookies(&url.URL{Scheme: "http", Host: "127.0.0.1", Path: "/ui/"}, cookies)
+	return cookieClient{t, &http.Client{Jar: jar, Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}}
+}
+
+func (c cookieClient) session() *http.Cookie {
+	c.t.Helper()
+	for _, cookie := range c.Jar.Cookies(&url.URL{Scheme: "http", Host: "127.0.0.1", Path: "/ui/"}) {
+		if strings.HasPrefix(cookie.Name, "pontoon-session-") {
+			return cookie
+		}
+	}
+	c.t.Fatal("the browser has no session")
+	return nil
+}
+
+// shows asks for a page, or sends a form, and wants a text on the page at which that ends.
+func (c cookieClient) shows(address string, form url.Values, text string) error {
+	method := http.MethodGet
+	if form != nil {
+		method = http.MethodPost
+	}
+	req, err := http.NewRequestWithContext(c.t.Context(), method, address, strings.NewReader(form.Encode()))
+	harness.Must(c.t, err)
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	res, err := c.Do(req)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	if err == nil && !bytes.Contains(body, []byte(text)) {
+		return fmt.Errorf("%s answers %d without %q: %.4000s", res.Request.URL.Path, res.StatusCode, text, body)
+	}
+	return err
+}
+
+// sees waits out an election.
+func (c cookieClient) sees(address string, form url.Values, text string) {
+	c.t.Helper()
+	harness.Eventually(c.t, time.Minute, text, func() error { return c.shows(address, form, text) })
+}
+
+func loginForm(who harness.Account) url.Values {
+	return url.Values{"user": {who.Name}, "password": {who.Password}}
+}
+
+// TestSessionsHoldAndEndOnEveryNode has nodes whose htpasswd files differ in their salts, and loses the leader half way.
+func TestSessionsHoldAndEndOnEveryNode(t *testing.T) {
+	t.Parallel()
+	provider, err := mockoidc.Run()
+	harness.Must(t, err)
+	t.Cleanup(func() { provider.Shutdown() })
+	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, ExtraYAML: fmt.Sprintf(`console: {enabled: true}
+auth:
+  oidc:
+    - {name: corp, issuer: %q, audience: %q, people: {allow: {groups: [staff]}, scopes: [email, groups], publishedsecret: %q}}
+`, provider.Issuer(), provider.ClientID, provider.ClientSecret)}, "ann", "ben")
+	first, second := g.Nodes[0], g.Nodes[1]
+	s := harness.NewClient(first.URL()).WithAuth(harness.User("ann").BasicAuth()).PushTiny(t, harness.TeamRepo, "v1")
+	page, tagged, ended := "/ui/repositories/"+harness.TeamRepo, "v1</", "Your session has ended"
+
+	ann, ben, gil := newCookieClient(t), newCookieClient(t), newCookieClient(t)
+	harness.Must(t, ann.shows(first.URL()+"/ui/login", url.Values{"user": {"ann"}, "password": {"a guess"}}, "Login failed"))
+	ann.sees(first.URL()+"/ui/login", loginForm(harness.User("ann")), "Log out")
+	ben.sees(second.URL()+"/ui/login", loginForm(harness.User("ben")), "Log out")
+	for _, n := range g.Nodes {
+		ann.sees(n.URL()+page, nil, tagged)
+	}
+	g.MustApplyRules(`rules: [{name: team, who: ["user:ann", "user:ben", "group:staff"], role: viewer, repositories: [team/**]}]` + "\n")
+
+	// The issuer sends the browser back to another node than the one that it left.
+	provider.QueueUser(&mockoidc.MockUser{Subject: "1", Email: "gil@example.com", EmailVerified: true, Groups: []string{"staff"}})
+	var code, callback string
+	gil.CheckRedirect = func(r *http.Request, _ []*http.Request) error {
+		if r.URL.Query().Has("code") {
+			code, callback = r.URL.Query().Get("code"), r.URL.Path
+			r.Host, r.URL.Host = r.URL.Host, second.Addr
+		}
+		return nil
+	}
+	harness.Must(t, gil.shows(first.URL()+"/ui/login/oidc?provider=corp&next="+page, nil, tagged))
+	secrets := []string{code, ann.session().Value, ben.session().Value, gil.session().Value}
+
+	m, stranger := docpage.ReadGuide(t, "admin/auth/sessions"), newCookieClient(t)
+	if !strings.Contains(m.Text, "https://registry.example.com"+callback+"\n") {
+		t.Errorf("the page does not name the redirect URI %s", callback)
+	}
+	robot := first.IssueCredential("ci", "robot", "create", "ci", "--role", "viewer", "--repositories", "team/**")
+	m.ExpectSymptom(stranger.shows(first.URL()+"/ui/login", loginForm(robot), "Log out"), "the console is for people")
+	m.ExpectSymptom(stranger.shows(first.URL()+callback+"?state=a&code=b", nil, "Log out"), "was started in another browser")
+
+	cookie := http.Header{"Cookie": {ann.session().String()}}
+	_, err = harness.NewClient(first.URL()).Expect(t.Context(), http.StatusUnauthorized, http.MethodGet, s.TagPath(), cookie, nil)
+	harness.Must(t, err)
+	blob, err := harness.NewClient(first.URL()).WithAuth(harness.User("ann").BasicAuth()).Expect(t.Context(), http.StatusOK, http.MethodGet, s.BlobPath(), nil, nil)
+	if h := blob.Header; err != nil || h.Get("X-Content-Type-Options") != "nosniff" || !strings.HasPrefix(h.Get("Content-Security-Policy"), "sandbox") {
+		t.Errorf("a layer comes with %v: %v", h, err)
+	}
+	for search, who := range map[string]string{
+		"--action session.open": "gil@example.com", "--action login --outcome accepted": "ben", "--action login --outcome refused": "ann",
+	} {
+		harness.Eventually(t, time.Minute, search+" to find "+who, func() error {
+			out, err := first.Audit(strings.Fields(search)...)
+			if err == nil && !bytes.Contains(out, []byte(who)) {
+				return fmt.Errorf("it has %s", out)
+			}
+			return err
+		})
+	}
+
+	leader := g.Leader(time.Minute)
+	leader.Proc.Kill()
+	rest := g.Others(leader)
+	for _, c := range []cookieClient{ann, ben, gil} {
+		c.sees(rest[0].URL()+page, nil, tagged)
+		c.sees(rest[1].URL()+page, nil, tagged)
+	}
+	copied := newCookieClient(t, gil.session())
+	harness.Must(t, gil.shows(rest[0].URL()+"/ui/logout", url.Values{}, "You are logged out"))
+	harness.Must(t, copied.shows(rest[1].URL()+page, nil, ended))
+
+	leader.Start()
+	for _, n := range g.Nodes {
+		harness.ReplaceFile(t, g.HtpasswdFile(n), harness.Htpasswd(t, harness.Account{Name: "ann", Password: "another"})+htpasswdLine(t, g.HtpasswdFile(n), "ben"))
+	}
+	for _, n := range g.Nodes {
+		ben.sees(n.URL()+page, nil, tagged)
+		ann.sees(n.URL()+page, nil, ended)
+	}
+	first.MustCLI("user", "disable", "ben")
+	first.MustCLI("user", "enable", "ben")
+	ben.sees(second.URL()+page, nil, ended)
+	for _, dir := range []string{g.LogDir, g.DataDir} {
+		named := false
+		harness.Must(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, _ error) error {
+			if entry == nil || !entry.Type().IsRegular() {
+				return nil
+			}
+			content, _ := os.ReadFile(path) // a node may have removed it since
+			named = named || bytes.Contains(content, []byte("gil@example.com"))
+			for _, secret := range secrets {
+				if bytes.Contains(content, []byte(secret[strings.IndexByte(secret, '.')+1:])) {
+					t.Errorf("%s has a cookie or a code", path)
+				}
+			}
+			return nil
+		}))
+		if !named {
+			t.Errorf("the search of %q finds not even a user's name", dir)
+		}
+	}
+}
+
+// htpasswdLine is a user's line of an htpasswd file.
+func htpasswdLine(t *testing.T, file, user string) string {
+	content, err := os.ReadFile(file)
+	harness.Must(t, err)
+	_, rest, _ := strings.Cut(string(content), user+":$")
+	hash, _, _ := strings.Cut(rest, "\n")
+	return user + ":$" + hash + "\n"
+}

@@ -1,0 +1,82 @@
+package e2e
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+// uncoveredRanges are the key ranges in which the filled cluster needs no rows, each with the reason. The released logs in
+// meta/testdata write all of them but the first three.
+var uncoveredRanges = map[string]string{
+	"rangeWitness":    "is local to a node, and not part of a snapshot",
+	"rangeDefect":     "is written only if a command panics",
+	"rangeRestoring":  "exists only during an offline restore",
+	"rangeChainNote":  "needs 1,000 log entries",
+	"rangeTrimmed":    "needs events that are old enough to be trimmed",
+	"rangeDoomed":     "is a queue that the leader empties",
+	"rangeWanted":     "is a queue that the leader empties",
+	"rangeUnverified": "is a queue that the leader empties",
+	"rangeAcme":       "needs an ACME server and DNS in network namespaces",
+}
+
+// coversEveryRange fails if a key range of the latest release has no rows. After a release that adds a range, the test must
+// therefore store such state.
+func (c *filledCluster) coversEveryRange() {
+	ranges := releasedRanges(c.t)
+	harness.Eventually(c.t, 20*time.Second, "rows in every key range", func() error {
+		c.run(c.Nodes[0], "snapshot save")
+		var snapshot struct{ Rows map[string]int64 }
+		harness.Must(c.t, json.Unmarshal([]byte(c.run(c.Nodes[0], "snapshot inspect latest -o json")), &snapshot))
+		var empty []string
+		for constant, name := range ranges {
+			if snapshot.Rows[name] == 0 && uncoveredRanges[constant] == "" {
+				empty = append(empty, constant)
+			}
+		}
+		if len(empty) > 0 {
+			slices.Sort(empty)
+			return fmt.Errorf("no rows in %v: store such state in upgrade_state_kinds_test.go", empty)
+		}
+		return nil
+	})
+}
+
+// releasedRanges reads the source of the latest release. It maps the constant of each key range to the range's name in a snapshot.
+func releasedRanges(t *testing.T) map[string]string {
+	out, err := exec.CommandContext(t.Context(), harness.RepoPath(".ci/releases")).CombinedOutput()
+	if err != nil {
+		t.Fatalf("list the releases: %v\n%s", err, out)
+	}
+	releases := strings.Split(strings.TrimSpace(string(out)), "\n")
+	_, tree, _ := strings.Cut(releases[len(releases)-1], " ")
+	files, err := filepath.Glob(filepath.Join(tree, "meta", "*.go"))
+	harness.Must(t, err)
+	var source strings.Builder
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		harness.Must(t, err)
+		source.Write(text)
+	}
+	names, ranges := map[string]string{}, map[string]string{}
+	for _, m := range regexp.MustCompile(`\b(range[A-Z]\w*): +"([^"]+)"`).FindAllStringSubmatch(source.String(), -1) {
+		names[m[1]] = m[2]
+	}
+	for _, m := range regexp.MustCompile(`\b(range[A-Z]\w*) +(?:byte +)?= (0x\w+)`).FindAllStringSubmatch(source.String(), -1) {
+		ranges[m[1]] = cmp.Or(names[m[1]], "range "+m[2])
+	}
+	if len(ranges) == 0 {
+		t.Fatalf("found no key ranges in %s", tree)
+	}
+	return ranges
+}

@@ -1,0 +1,3 @@
+// Package audittrail records the write requests of a test and reads the nodes' audit logs, so that package check can compare
+// the two.
+package audittrail

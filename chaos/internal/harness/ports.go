@@ -1,0 +1,74 @@
+package harness
+
+import (
+	"math/rand/v2"
+	"net"
+	"strconv"
+	"sync"
+	"testing"
+)
+
+// Ports are given out below the range that the kernel gives to outgoing connections, so that nothing takes one between
+// the look and the use except another program that listens.
+const (
+	// LowestPort is the first port that FreeAddr returns. All ports are below the kernel's ephemeral range, so only another
+	// listener can take one between the check and its use.
+	LowestPort = 20000
+	portBlocks = 24
+	blockSize  = 500
+)
+
+// ports is the set of ports that this process has reserved. A process reserves a block by listening on its first port, so
+// concurrent test binaries never share a port, even while a node is down.
+var ports struct {
+	mu       sync.Mutex
+	reserved []net.Listener // as long as the process lives
+	free     []int          // of the blocks that are held; each port is given out once
+}
+
+// FreeAddr returns a loopback address that is free for TCP and UDP. No other call on this machine returns the same address
+// while the test binary runs.
+func FreeAddr(t testing.TB) string {
+	t.Helper()
+	ports.mu.Lock()
+	defer ports.mu.Unlock()
+	for {
+		for len(ports.free) > 0 {
+			addr := loopback(ports.free[0])
+			ports.free = ports.free[1:]
+			tcp, err := net.Listen("tcp", addr)
+			if err != nil {
+				continue
+			}
+			udp, err := net.ListenPacket("udp", addr)
+			tcp.Close()
+			if err != nil {
+				continue
+			}
+			udp.Close()
+			return addr
+		}
+		if !reservePorts() {
+			t.Fatalf("all ports from %d on have been given out, here or in other runs", LowestPort)
+		}
+	}
+}
+
+// reservePorts reserves a free block of ports. The caller holds ports.mu.
+func reservePorts() bool {
+	for _, block := range rand.Perm(portBlocks) {
+		first := LowestPort + block*blockSize
+		l, err := net.Listen("tcp", loopback(first))
+		if err != nil {
+			continue
+		}
+		ports.reserved = append(ports.reserved, l)
+		for _, i := range rand.Perm(blockSize - 1) {
+			ports.free = append(ports.free, first+1+i)
+		}
+		return true
+	}
+	return false
+}
+
+func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }

@@ -1,0 +1,237 @@
+package harness
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// Process is a program that a test started. It is killed when the test ends or the test binary dies.
+type Process struct {
+	t    testing.TB
+	Name string
+	Cmd  *exec.Cmd
+	Log  *os.File
+	// taker reads what the process writes, where that goes through a pipe; nil: the process has the file itself.
+	LogPipe *LogPipe
+	Done    chan struct{} // closed once the process has been waited for
+	err     error         // how it ended; read after done
+
+	Mu       sync.Mutex       // guards what follows
+	MayExit  bool             // its end was asked for
+	mayPanic bool             // it may end by a panic
+	sent     []syscall.Signal // to end it
+	badExit  []string         // how it ended, where it should not have ended so
+}
+
+// StartProcess runs a program and appends its output to dir/name.log. An unexpected exit fails the test.
+func StartProcess(t testing.TB, dir, name string, env []string, program string, args ...string) *Process {
+	t.Helper()
+	return Launch(t, false, dir, name, env, program, args...)
+}
+
+// Launch is StartProcess for a process that may be allowed to exit by itself.
+func Launch(t testing.TB, frail bool, dir, name string, env []string, program string, args ...string) *Process {
+	t.Helper()
+	log, err := os.OpenFile(filepath.Join(dir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &Process{t: t, Name: name, Log: log, Done: make(chan struct{}), MayExit: frail}
+	p.Cmd = exec.Command(program, args...)
+	p.Cmd.Dir = dir
+	p.Cmd.Env = append(os.Environ(), env...)
+	p.Cmd.Stdout, p.Cmd.Stderr = log, log
+	p.Cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	ready := func() {}
+	if slices.ContainsFunc(env, enablesFaults) {
+		p.LogPipe, ready = attachLogPipe(t, p.Cmd, log)
+	}
+	if err := p.Cmd.Start(); err != nil {
+		t.Fatalf("start %s: %v", name, err)
+	}
+	ready()
+	go p.wait()
+	t.Cleanup(func() { p.Kill() })
+	return p
+}
+
+func (p *Process) wait() {
+	p.err = p.Cmd.Wait()
+	if p.LogPipe != nil {
+		p.LogPipe.drain()
+	}
+	p.Log.Close()
+	p.Mu.Lock() // with done, so that who takes mayEnd back knows whether it was in time
+	var wrong error
+	switch {
+	case !p.MayExit:
+		wrong = p.recordBadExitLocked("ended by itself: %v", p.err)
+	case p.crashed():
+		wrong = p.recordBadExitLocked("ended with %v", p.err)
+	}
+	close(p.Done)
+	p.Mu.Unlock()
+	if wrong != nil {
+		p.t.Errorf("%v; the end of its log:\n%s", wrong, Tail(p.Log.Name(), 25))
+	}
+}
+
+// exitPanic is the exit code of the Go runtime after a panic or a fatal error.
+const exitPanic = 2
+
+// crashed reports whether the exited process panicked or was killed by a signal that the test did not send.
+func (p *Process) crashed() bool {
+	status, _ := p.Cmd.ProcessState.Sys().(syscall.WaitStatus)
+	return status.Exited() && status.ExitStatus() == exitPanic && !p.mayPanic || status.Signaled() && !slices.Contains(p.sent, status.Signal())
+}
+
+// AllowExit allows the process to exit by itself.
+func (p *Process) AllowExit() {
+	p.Mu.Lock()
+	defer p.Mu.Unlock()
+	p.MayExit = true
+}
+
+// AllowPanic allows the process to exit by itself, also with a panic or after SIGQUIT.
+func (p *Process) AllowPanic() {
+	p.Mu.Lock()
+	defer p.Mu.Unlock()
+	p.MayExit, p.mayPanic = true, true
+}
+
+// forbidExit reverts AllowExit. It returns false if the process has already exited.
+func (p *Process) forbidExit() bool {
+	p.Mu.Lock()
+	defer p.Mu.Unlock()
+	if p.Exited() {
+		return false
+	}
+	p.MayExit = false
+	return true
+}
+
+// recordBadExitLocked records an unacceptable exit and returns it as an error. The caller holds p.mu.
+func (p *Process) recordBadExitLocked(format string, args ...any) error {
+	text := fmt.Sprintf(format, args...)
+	p.badExit = append(p.badExit, text)
+	return errors.New(p.Name + " " + text)
+}
+
+// RecordBadExit records that the process exited, or failed to exit, in an unacceptable way, and returns that as an error.
+func (p *Process) RecordBadExit(format string, args ...any) error {
+	p.Mu.Lock()
+	defer p.Mu.Unlock()
+	return p.recordBadExitLocked(format, args...)
+}
+
+// BadExit describes what was unacceptable about the exit of the process, or returns "".
+func (p *Process) BadExit() string {
+	p.Mu.Lock()
+	defer p.Mu.Unlock()
+	if len(p.badExit) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s %s; see %s", p.Name, strings.Join(p.badExit, ", "), p.Log.Name())
+}
+
+// Exited reports whether the process has exited.
+func (p *Process) Exited() bool {
+	select {
+	case <-p.Done:
+		return true
+	default:
+		return false
+	}
+}
+
+// ExitsWithin reports whether the process has exited or exits within d.
+func (p *Process) ExitsWithin(d time.Duration) bool {
+	select {
+	case <-p.Done:
+		return true
+	case <-time.After(d):
+		return false
+	}
+}
+
+// WaitExit waits for the process to exit by itself and returns its exit error. A timeout is recorded as a bad exit.
+func (p *Process) WaitExit(within time.Duration) error {
+	select {
+	case <-p.Done:
+		return p.err
+	case <-time.After(within):
+		return p.RecordBadExit("is still running after %v", within)
+	}
+}
+
+// Signal sends a signal. It does nothing if the process has exited.
+func (p *Process) Signal(s syscall.Signal) {
+	if err := p.Cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		p.t.Errorf("signal %s: %v", p.Name, err)
+	}
+}
+
+// Kill sends SIGKILL and waits for the process to exit.
+func (p *Process) Kill() {
+	p.SignalAndWait(syscall.SIGKILL, time.Minute) // a disk that is busy may keep it
+}
+
+// Terminate sends SIGTERM, waits for the process to exit, and returns its exit error. A timeout fails the test.
+func (p *Process) Terminate(within time.Duration) error {
+	p.SignalAndWait(syscall.SIGTERM, within)
+	return p.err
+}
+
+// SignalAndWait sends a signal and waits for the process to exit. On a timeout it fails the test and kills the process.
+func (p *Process) SignalAndWait(s syscall.Signal, within time.Duration) {
+	p.Mu.Lock()
+	p.MayExit = true
+	p.sent = append(p.sent, s)
+	p.Mu.Unlock()
+	p.Signal(s)
+	select {
+	case <-p.Done:
+		return
+	case <-time.After(within):
+	}
+	late := fmt.Errorf("%s did not end within %v of %v", p.Name, within, s)
+	if s != syscall.SIGKILL { // that is the kernel's matter
+		late = p.RecordBadExit("did not end within %v of %v", within, s)
+	}
+	p.t.Error(late)
+	p.Mu.Lock()
+	p.sent = append(p.sent, syscall.SIGKILL)
+	p.Mu.Unlock()
+	p.Signal(syscall.SIGKILL)
+	<-p.Done
+}
+
+// Pause stops the process with SIGSTOP.
+func (p *Process) Pause() {
+	p.Signal(syscall.SIGSTOP)
+	// One thread stops the others once it gets a core. Until then they serve on.
+	for until := time.Now().Add(5 * time.Second); !p.isStopping() && time.Now().Before(until); {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// Resume continues a paused process.
+func (p *Process) Resume() { p.Signal(syscall.SIGCONT) }
+
+// isStopping reports whether any thread has stopped or the process is gone.
+func (p *Process) isStopping() bool {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.Cmd.Process.Pid))
+	return len(threads) == 0 || slices.ContainsFunc(threads, func(path string) bool {
+		stat, _ := os.ReadFile(path)
+		return strings.Contains(string(stat), ") T ")
+	})
+}

@@ -1,0 +1,252 @@
+package harness
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+)
+
+// Store is the layer storage of a cluster.
+type Store interface {
+	// yaml is the block under storage: in a node's config, indented by two spaces.
+	YAML() string
+	String() string
+}
+
+// Directory is a Store in a directory that all nodes share.
+type Directory struct{ Root string }
+
+// NewDirectory returns a Directory in a temporary directory.
+func NewDirectory(t testing.TB) *Directory { return &Directory{Root: t.TempDir()} }
+
+func (d *Directory) String() string { return "directory" }
+
+// YAML implements Store.
+func (d *Directory) YAML() string {
+	return fmt.Sprintf("  filesystem:\n    rootdirectory: %s\n    shared: true\n", d.Root)
+}
+
+// Contains reports whether any file has the content.
+func (d *Directory) Contains(t testing.TB, content []byte) (found bool) {
+	t.Helper()
+	Must(t, filepath.WalkDir(d.Root, func(path string, _ os.DirEntry, _ error) error {
+		got, _ := os.ReadFile(path) // a folder, or a file that has gone since
+		found = found || bytes.Equal(got, content)
+		return nil
+	}))
+	return found
+}
+
+// Bucket is a Store on an S3 server that the test started.
+type Bucket struct {
+	Endpoint string
+	Name     string
+	Root     string // the folder of the server
+	Server   *Process
+	Client   *s3.Client
+}
+
+const (
+	// AccessKey is the access key of every test S3 server.
+	AccessKey = "chaos"
+	// SecretKey is the secret key of every test S3 server.
+	SecretKey = "chaos-secret"
+)
+
+// NewBucket starts versitygw on a temporary directory and creates a bucket.
+func NewBucket(t testing.TB, env ...string) *Bucket {
+	t.Helper()
+	return NewBucketOn(t, RequireProgram(t, "versitygw"), env...)
+}
+
+// NewBucketOn is NewBucket with the given versitygw binary.
+func NewBucketOn(t testing.TB, program string, env ...string) *Bucket {
+	t.Helper()
+	root, logs, addr := t.TempDir(), LogDir(t), FreeAddr(t)
+	b := &Bucket{Endpoint: "http://" + addr, Name: "layers", Root: root}
+	if err := os.Mkdir(filepath.Join(root, b.Name), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	b.Server = StartProcess(t, logs, "versitygw", env, program,
+		"--port", addr, "--access", AccessKey, "--secret", SecretKey, "--quiet", "--keep-alive", "posix", root)
+	b.Client = s3.New(s3.Options{
+		Region:       "us-east-1",
+		BaseEndpoint: aws.String(b.Endpoint),
+		UsePathStyle: true,
+		Credentials:  credentials.NewStaticCredentialsProvider(AccessKey, SecretKey, ""),
+		HTTPClient:   &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
+	})
+	Eventually(t, 30*time.Second, "versitygw to answer", func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_, err := b.Client.HeadBucket(ctx, &s3.HeadBucketInput{Bucket: &b.Name})
+		return err
+	})
+	return b
+}
+
+func (b *Bucket) String() string { return "s3" }
+
+// YAML implements Store.
+func (b *Bucket) YAML() string {
+	return strings.Join([]string{
+		"  s3:",
+		"    region: us-east-1",
+		"    regionendpoint: " + b.Endpoint,
+		"    bucket: " + b.Name,
+		"    accesskey: " + AccessKey,
+		"    secretkey: " + SecretKey,
+		"    forcepathstyle: true",
+		"    secure: false",
+		"",
+	}, "\n")
+}
+
+// Restart starts a killed server again, with the same directory and port.
+func (b *Bucket) Restart() {
+	b.Server = StartProcess(b.Server.t, filepath.Dir(b.Server.Log.Name()), "versitygw", nil, b.Server.Cmd.Path, b.Server.Cmd.Args[1:]...)
+}
+
+// files returns the paths of all files in the bucket's directory.
+func (b *Bucket) files(t *testing.T) (files []string) {
+	t.Helper()
+	root := b.Server.Cmd.Args[len(b.Server.Cmd.Args)-1]
+	err := filepath.WalkDir(filepath.Join(root, b.Name), func(path string, e os.DirEntry, err error) error {
+		if err == nil && e.Type().IsRegular() {
+			files = append(files, path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+// FileOfSize returns the path of a file in the bucket that has the given size.
+func (b *Bucket) FileOfSize(t *testing.T, size int) string {
+	t.Helper()
+	for _, f := range b.files(t) {
+		if info, err := os.Stat(f); err == nil && info.Size() == int64(size) {
+			return f
+		}
+	}
+	t.Fatalf("no object of %d bytes in the bucket", size)
+	return ""
+}
+
+// What the bucket holds beside layers.
+const (
+	objectsPrefix = "_objects/"
+	backupPrefix  = "pontoon-backup/"
+	AuditPrefix   = "pontoon-audit/"
+	probePrefix   = "pontoon-probe/"
+)
+
+// LayerKeys returns the size of each key in the bucket, except for keys that do not hold layers.
+func (b *Bucket) LayerKeys(ctx context.Context) (map[string]int64, error) {
+	keys := map[string]int64{}
+	pages := s3.NewListObjectsV2Paginator(b.Client, &s3.ListObjectsV2Input{Bucket: &b.Name})
+	for pages.HasMorePages() {
+		page, err := pages.NextPage(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("list the bucket: %w", err)
+		}
+		for _, o := range page.Contents {
+			switch folder, _, _ := strings.Cut(*o.Key, "/"); folder + "/" {
+			case objectsPrefix, backupPrefix, AuditPrefix, probePrefix:
+			default:
+				keys[*o.Key] = *o.Size
+			}
+		}
+	}
+	return keys, nil
+}
+
+// openMultiparts returns the number of incomplete multipart uploads.
+func (b *Bucket) openMultiparts(ctx context.Context) (open int, err error) {
+	pages := s3.NewListMultipartUploadsPaginator(b.Client, &s3.ListMultipartUploadsInput{Bucket: &b.Name})
+	for pages.HasMorePages() {
+		page, err := pages.NextPage(ctx)
+		if err != nil {
+			return 0, fmt.Errorf("list multipart uploads: %w", err)
+		}
+		open += len(page.Uploads)
+	}
+	return open, nil
+}
+
+// Digests reads all layers and returns the number of keys that hold each digest. Key names do not reveal the content.
+func (b *Bucket) Digests(ctx context.Context) (map[string]int, error) {
+	keys, err := b.LayerKeys(ctx)
+	if err != nil {
+		return nil, err
+	}
+	held := map[string]int{}
+	for key := range keys {
+		content, err := b.read(ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		held[DigestOf(content)]++
+	}
+	return held, nil
+}
+
+// CheckContents returns an error unless the bucket holds each needed blob exactly once, no other blob, and no incomplete
+// upload.
+func (b *Bucket) CheckContents(ctx context.Context, needed map[string]int64) error {
+	held, err := b.Digests(ctx)
+	if err != nil {
+		return err
+	}
+	open, err := b.openMultiparts(ctx)
+	if err != nil {
+		return err
+	}
+	var missing, spare []string
+	for digest := range needed {
+		if held[digest] == 0 {
+			missing = append(missing, digest)
+		}
+	}
+	for digest, keys := range held {
+		if _, wanted := needed[digest]; !wanted || keys > 1 {
+			spare = append(spare, fmt.Sprintf("%s (%d keys)", digest, keys))
+		}
+	}
+	var errs []error
+	if len(missing) > 0 {
+		errs = append(errs, fmt.Errorf("lost: %d of %d needed blobs are not in the bucket: %v", len(missing), len(needed), missing))
+	}
+	if len(spare) > 0 || open > 0 {
+		errs = append(errs, fmt.Errorf("left over: %d blobs of %d, such as %v, and %d multipart uploads", len(spare), len(held), FirstN(spare, 3), open))
+	}
+	return errors.Join(errs...)
+}
+
+// read returns the content of a key.
+func (b *Bucket) read(ctx context.Context, key string) ([]byte, error) {
+	object, err := b.Client.GetObject(ctx, &s3.GetObjectInput{Bucket: &b.Name, Key: &key})
+	if err != nil {
+		return nil, fmt.Errorf("get %s: %w", key, err)
+	}
+	defer object.Body.Close()
+	content, err := io.ReadAll(object.Body)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", key, err)
+	}
+	return content, nil
+}

@@ -1,0 +1,66 @@
+package loadgen
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+// ToleranceWatch polls the failure tolerance of the nodes and records when it drops below the expected value. On a busy
+// machine one late heartbeat can lower it briefly, so a drop counts only if a node reports it twice in a row.
+type ToleranceWatch struct {
+	Mu        sync.Mutex      // guards what follows
+	nodes     []*harness.Node // that run and are left in peace
+	minimum   int
+	operation string // is being done
+	Lowest    int    // since the last change
+	Polls     int
+	lastLow   map[string]int // name → the last answer, if it was too low
+	Drops     []string
+}
+
+// Expect sets the current operation, the minimum tolerance, and the nodes to poll.
+func (w *ToleranceWatch) Expect(what string, floor int, nodes []*harness.Node) {
+	w.Mu.Lock()
+	defer w.Mu.Unlock()
+	w.operation, w.minimum, w.nodes, w.Lowest, w.lastLow = what, floor, nodes, 1<<30, map[string]int{}
+}
+
+// Run polls until ctx is done.
+func (w *ToleranceWatch) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		w.Mu.Lock()
+		nodes, what := w.nodes, w.operation
+		w.Mu.Unlock()
+		for _, n := range nodes {
+			tolerance, err := n.Metric("pontoon_failure_tolerance")
+			if err == nil {
+				w.record(n, what, int(tolerance))
+			}
+		}
+		harness.Sleep(ctx, 250*time.Millisecond)
+	}
+}
+
+func (w *ToleranceWatch) record(n *harness.Node, what string, tolerance int) {
+	w.Mu.Lock()
+	defer w.Mu.Unlock()
+	if what != w.operation {
+		return // asked before the change
+	}
+	w.Polls++
+	w.Lowest = min(w.Lowest, tolerance)
+	before, low := w.lastLow[n.Name]
+	delete(w.lastLow, n.Name)
+	if tolerance >= w.minimum {
+		return
+	}
+	w.lastLow[n.Name] = tolerance
+	if low {
+		w.Drops = append(w.Drops, fmt.Sprintf("%s: %s says that %d more may fail, before that %d; expected at least %d",
+			what, n.Name, tolerance, before, w.minimum))
+	}
+}

@@ -1,0 +1,26 @@
+package loadgen
+
+import (
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+func TestADropIsNotedWhenANodeSaysItTwice(t *testing.T) {
+	w, n, other := &ToleranceWatch{}, &harness.Node{Name: "node1"}, &harness.Node{Name: "node2"}
+	w.Expect("calm", 1, nil)
+	for _, said := range []struct {
+		by        *harness.Node
+		tolerance int
+	}{{n, 0}, {other, 0}, {n, 1}, {n, 0}} {
+		w.record(said.by, "calm", said.tolerance)
+	}
+	if len(w.Drops) != 0 {
+		t.Fatalf("noted without a second answer: %v", w.Drops)
+	}
+	w.record(n, "calm", 0)
+	w.record(n, "before", -1) // asked before the change
+	if len(w.Drops) != 1 || w.Lowest != 0 {
+		t.Fatalf("noted %v, least %d", w.Drops, w.Lowest)
+	}
+}

@@ -1,0 +1,215 @@
+package perf
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/bench"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/proxy"
+)
+
+const (
+	smallLayer = 4 << 10
+	layersRepo = "bench/layers"
+	// distance is half of a round trip. A line holds 1 MiB of a connection at most, as a window of TCP would.
+	distance = 25 * time.Millisecond
+)
+
+// layer is one of this size that no server has seen.
+func (h *comparison) layer(size int64) *bench.Layer {
+	if h.layers[size] == nil {
+		l, err := bench.NewLayer(size)
+		harness.Must(h.t, err)
+		h.layers[size] = l
+	}
+	l, err := h.layers[size].Another()
+	harness.Must(h.t, err)
+	return l
+}
+
+func layerSize(full int64) int64 { return scaled(full, harness.MiB) }
+
+func inMiB(size int64) string { return fmt.Sprintf("%d MiB", size/harness.MiB) }
+
+// withS3 adds a plain client of the S3 server, where that is reached as the registries are.
+func (h *comparison) withS3(sides []bench.Side, side func(*contender) bench.Side) []bench.Side {
+	if h.s3 && !h.tls {
+		return append(sides, side(h.s3Alone))
+	}
+	return sides
+}
+
+// push gives an entrant a new layer.
+func (h *comparison) push(ctx context.Context, e *contender, l *bench.Layer) bench.Work {
+	do := e.client.Push(layersRepo, l)
+	if e == h.s3Alone {
+		do = bench.PlainS3{Client: h.store.Client, Bucket: e.bucket}.Push(l)
+	}
+	w := bench.Once(ctx, 1, do)
+	if w.Err == nil {
+		e.layers[l.Size] = l
+	}
+	return w
+}
+
+// pushing is a side that pushes one new layer in each turn.
+func (h *comparison) pushing(size int64) func(*contender) bench.Side {
+	return func(e *contender) bench.Side {
+		var l *bench.Layer
+		return h.side(e, func(context.Context) error { l = h.layer(size); return nil }, func(ctx context.Context) bench.Work { return h.push(ctx, e, l) })
+	}
+}
+
+// pulling is a side that reads a layer in each turn: a new one, or the one of that size which it has.
+func (h *comparison) pulling(size int64, anew bool, turn func(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work) func(*contender) bench.Side {
+	return func(e *contender) bench.Side {
+		var path string
+		prepare := func(ctx context.Context) (err error) {
+			if path != "" && !anew {
+				return nil
+			}
+			if anew || e.layers[size] == nil {
+				if w := h.push(ctx, e, h.layer(size)); w.Err != nil {
+					return w.Err
+				}
+			}
+			if path = bench.BlobPath(layersRepo, e.layers[size]); e == h.s3Alone {
+				path, err = bench.PlainS3{Client: h.store.Client, Bucket: e.bucket}.Path(ctx, e.layers[size])
+			}
+			if err != nil || anew {
+				return err
+			}
+			return bench.Once(ctx, 1, e.client.Pull(path, e.layers[size])).Err // brings it into the page cache
+		}
+		return h.side(e, prepare, func(ctx context.Context) bench.Work {
+			if h.distant { // only now, or the peers' pushes would take long
+				h.line.Set(proxy.Slow(distance, 0))
+				defer h.line.Set(proxy.Mode{})
+			}
+			return turn(ctx, e, path, e.layers[size])
+		})
+	}
+}
+
+func (h *comparison) layerPushes(size int64) func() bench.Load {
+	return func() bench.Load {
+		size := layerSize(size)
+		return bench.Load{Title: "push a layer of " + inMiB(size), Figures: []bench.Figure{bench.Throughput()}, Sides: h.each(h.pushing(size))}
+	}
+}
+
+// largePushes leaves the peers out, which would take two minutes to tell what layerPushes has.
+func (h *comparison) largePushes(size, small int64) func() bench.Load {
+	return func() bench.Load {
+		size, small, ours, last := layerSize(size), layerSize(small), h.registries[0], bench.Median("final PUT, ms")
+		beside := h.pushing(small)(ours)
+		beside.Name, beside.Only = "Pontoon with "+inMiB(small), last.Name
+		return bench.Load{Title: "push a layer of " + inMiB(size), Figures: []bench.Figure{bench.Throughput(), last},
+			Sides: append(h.withS3([]bench.Side{h.pushing(size)(ours)}, h.pushing(size)), beside)}
+	}
+}
+
+// pullForASecond is one client's.
+func pullForASecond(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work {
+	return bench.For(ctx, 1, turnOf(time.Second), e.client.Pull(path, l))
+}
+
+func (h *comparison) layerPulls(size int64) func() bench.Load {
+	return func() bench.Load {
+		side := h.pulling(layerSize(size), false, pullForASecond)
+		return bench.Load{Title: "pull a layer of " + inMiB(layerSize(size)), Figures: []bench.Figure{bench.Throughput()}, Sides: h.withS3(h.each(side), side)}
+	}
+}
+
+// pullOnce has so many clients pull at the same moment.
+func pullOnce(clients int) func(context.Context, *contender, string, *bench.Layer) bench.Work {
+	return func(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work {
+		defer e.client.Close()
+		return bench.Once(ctx, clients, e.client.Pull(path, l))
+	}
+}
+
+func (h *comparison) crowd(clients int, size int64) func() bench.Load {
+	return func() bench.Load {
+		return bench.Load{Title: fmt.Sprintf("%d clients pull one cold layer of %s", clients, inMiB(layerSize(size))),
+			Figures: []bench.Figure{bench.Throughput(), bench.StoreReads(), bench.StoreBytes()},
+			Sides:   h.each(h.pulling(layerSize(size), true, pullOnce(clients)))}
+	}
+}
+
+// firstPulls are those that fill the cache.
+func (h *comparison) firstPulls(size int64) func() bench.Load {
+	return func() bench.Load {
+		return bench.Load{Title: "pull a cold layer of " + inMiB(layerSize(size)), Figures: []bench.Figure{bench.Throughput()}, Sides: []bench.Side{
+			h.pulling(layerSize(size), true, pullOnce(1))(h.registries[0]), h.pulling(layerSize(size), false, pullOnce(1))(h.s3Alone)}}
+	}
+}
+
+// hotPulls compares one node that has the layer in its cache with nginx, which has it as a file.
+func (h *comparison) hotPulls(size int64) func() bench.Load {
+	return func() bench.Load {
+		l, ours := h.layer(layerSize(size)), h.registries[0]
+		one, path := h.enter(ours.name, h.trust, h.follower().Addr), bench.BlobPath(layersRepo, l)
+		nginx := h.startPeer("nginx", peerNginx, "/ready", func(p bench.Peer) ([]string, error) {
+			args, err := p.Nginx()
+			return args, errors.Join(err, os.WriteFile(filepath.Join(p.Root, "ready"), nil, 0o644))
+		})
+		fill := func(ctx context.Context) error {
+			if w := h.push(ctx, ours, l); w.Err != nil {
+				return w.Err
+			}
+			return bench.Once(ctx, 1, one.client.Pull(path, l)).Err
+		}
+		return bench.Load{Title: "pull a hot layer of " + inMiB(l.Size), Figures: []bench.Figure{bench.Throughput()}, Sides: []bench.Side{
+			h.side(ours, once(fill), func(ctx context.Context) bench.Work { return pullForASecond(ctx, one, path, l) }),
+			h.side(nginx, once(func(context.Context) error { return writeLayer(filepath.Join(nginx.root, path), l) }),
+				func(ctx context.Context) bench.Work { return pullForASecond(ctx, nginx, path, l) }),
+		}}
+	}
+}
+
+func writeLayer(path string, l *bench.Layer) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	file, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	// Large writes leave large pages in the kernel's cache, which are sent faster.
+	_, err = io.CopyBuffer(struct{ io.Writer }{file}, l.Reader(), make([]byte, harness.MiB))
+	return errors.Join(err, file.Close())
+}
+
+// ranged has 16 clients read ranges of a layer from each registry, by the way that is given.
+func (h *comparison) ranged(title string, way func(*contender) *bench.Client) bench.Load {
+	const clients, length = 16, 256 << 10
+	ways := map[*contender]*bench.Client{}
+	for _, e := range h.registries {
+		ways[e] = way(e)
+	}
+	return bench.Load{Title: "pull ranges of 256 KiB, 16 at once" + title, Figures: []bench.Figure{bench.Rate()},
+		Sides: h.each(h.pulling(layerSize(32*harness.MiB), false, func(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work {
+			return bench.For(ctx, clients, turnOf(time.Second), ways[e].Ranges(path, l, length))
+		}))}
+}
+
+func (h *comparison) ranges() bench.Load {
+	return h.ranged("", func(e *contender) *bench.Client { return e.client })
+}
+
+func (h *comparison) distantClients() bench.Load {
+	return h.ranged(", clients 50 ms away", func(e *contender) *bench.Client {
+		var addrs []string
+		for _, addr := range e.addrs {
+			addrs = append(addrs, harness.NewLine(h.t, addr, proxy.Slow(distance, 0)).Addr())
+		}
+		return h.enter(e.name, h.trust, addrs...).client
+	})
+}

@@ -1,0 +1,303 @@
+package perf
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"math/big"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"github.com/pontoon-registry/pontoon/chaos/bench"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/proxy"
+)
+
+// comparisonSetup is how all servers of a heat are set up.
+type comparisonSetup struct {
+	what       string // for the titles of loads
+	s3         bool   // else each has a directory
+	cache, tls bool
+	inMemory   bool // the peers' directories, where there is room: a disk may take minutes to remove so many files
+	distant    bool // a line lies before the S3 server
+}
+
+// comparison is servers that are compared. They start with the first load that is chosen.
+type comparison struct {
+	comparisonSetup
+	t    *testing.T
+	name string
+	only *regexp.Regexp
+
+	logs        string
+	certificate string          // the path of both files without .crt and .key; empty: no TLS
+	trust       *tls.Config     // nil: no TLS
+	store       *harness.Bucket // the S3 server; nil: none
+	accessLog   string          // of that
+	line        *proxy.Line     // before that; nil: none
+	d           *harness.Cluster
+	registries  []*contender // Pontoon, distribution, zot
+	s3Alone     *contender   // nil: no S3
+	layers      map[int64]*bench.Layer
+}
+
+// contender is one server of a heat, or the three nodes.
+type contender struct {
+	name, absent string
+	addrs        []string
+	client       *bench.Client
+	root         string // the folder of its files, or of its bucket
+	bucket       string
+	processes    func() []*harness.Process // that it is, and was
+	restart      func()
+	balancer     string                 // its HAProxy, once a load has needed one
+	layers       map[int64]*bench.Layer // the last of each size that it was given
+}
+
+// compare runs a load if it is chosen, and reports it at once.
+func (h *comparison) compare(name string, load func() bench.Load) {
+	if name = "compare/" + h.name + "/" + name; !h.only.MatchString(name) {
+		return
+	}
+	if h.d == nil {
+		h.start()
+	}
+	l := load()
+	l.Name, l.Title = name, l.Title+", "+h.what
+	result := l.Run(h.t.Context(), *benchRounds)
+	h.t.Log(result)
+	if ours := result.Sides[0]; ours.Failure != "" {
+		h.t.Errorf("%s: %s", name, ours.Failure)
+	}
+	compared.Results = append(compared.Results, result)
+	if *benchJSON != "" {
+		harness.Must(h.t, compared.Save(*benchJSON))
+	}
+}
+
+func (h *comparison) start() {
+	t := h.t
+	h.logs, h.layers = harness.LogDir(t), map[int64]*bench.Layer{}
+	if h.tls {
+		ca := harness.NewCA(t)
+		ca.Sign("door", &x509.Certificate{SerialNumber: big.NewInt(2), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+			KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+		h.certificate, h.trust = filepath.Join(ca.Dir, "door"), &tls.Config{RootCAs: x509.NewCertPool()}
+		h.trust.RootCAs.AddCert(ca.Cert)
+	}
+	if h.s3 {
+		h.startS3()
+	}
+	h.registries = []*contender{h.startNodes(),
+		h.startPeer(bench.Distribution, harness.PeerDistribution, "/v2/", bench.Peer.Distribution),
+		h.startPeer(bench.Zot, harness.PeerZot, "/v2/", bench.Peer.Zot)}
+	for _, e := range h.registries {
+		// The first requests of a process make its connections and its directories.
+		for i := 0; i < 6 && e.absent == ""; i++ {
+			if w := bench.Once(t.Context(), 1, e.client.SmallPushes(h.layer(smallLayer))); w.Err != nil {
+				t.Fatalf("a first push to %s: %v", e.name, w.Err)
+			}
+		}
+	}
+}
+
+func (h *comparison) enter(name string, trust *tls.Config, addrs ...string) *contender {
+	e := &contender{name: name, addrs: addrs, client: bench.NewClient(trust, addrs...), layers: map[int64]*bench.Layer{}}
+	h.t.Cleanup(e.client.Close)
+	return e
+}
+
+// place gives an entrant a folder, or a bucket.
+func (h *comparison) place(e *contender, bucket string) {
+	const memory = "/dev/shm"
+	var room syscall.Statfs_t
+	switch {
+	case h.s3:
+		e.bucket, e.root = bucket, filepath.Join(h.store.Root, bucket)
+		harness.Must(h.t, os.MkdirAll(e.root, 0o755))
+	case h.inMemory && syscall.Statfs(memory, &room) == nil && int64(room.Bavail)*int64(room.Bsize) > gib:
+		root, err := os.MkdirTemp(memory, "pontoon-chaos-")
+		harness.Must(h.t, err)
+		h.t.Cleanup(func() { os.RemoveAll(root) })
+		e.root = root
+	default:
+		e.root = h.t.TempDir()
+	}
+}
+
+func (h *comparison) startS3() {
+	h.accessLog = filepath.Join(h.logs, "s3-access.log")
+	h.store = harness.NewBucketOn(h.t, s3Program(h.t), "VGW_ACCESS_LOG="+h.accessLog)
+	addr := strings.TrimPrefix(h.store.Endpoint, "http://")
+	if h.distant {
+		h.line = harness.NewLine(h.t, addr, proxy.Mode{})
+		addr = h.line.Addr()
+		h.store.Endpoint = "http://" + addr
+		h.store.Client = s3.New(h.store.Client.Options(), func(o *s3.Options) { o.BaseEndpoint = &h.store.Endpoint })
+	}
+	h.s3Alone = h.enter("S3 alone", nil, addr)
+	h.s3Alone.processes = func() []*harness.Process { return nil }
+	h.place(h.s3Alone, "plain")
+}
+
+func (h *comparison) startNodes() *contender {
+	// HAProxy needs 1.25 s to notice that a node drains.
+	o, over := harness.Options{NoAccessLog: true, DrainDelay: "2s", TLS: h.tls, Certificate: h.certificate}, harness.Store(h.store)
+	if !h.s3 {
+		over = harness.NewDirectory(h.t)
+	}
+	if h.cache {
+		o.ExtraYAML = "cache: {size: 8GiB}\n"
+	}
+	h.d = harness.NewCluster(h.t, over, o)
+	e := h.enter(bench.Pontoon, h.trust, h.d.Addrs()...)
+	if h.s3 {
+		e.bucket = h.store.Name
+	}
+	e.balancer, e.restart = h.d.BalancerAddr, func() { h.d.RollingRestart(h.d.WaitBalanced) }
+	e.processes = func() (all []*harness.Process) {
+		for _, n := range h.d.Nodes {
+			all = append(append(all, n.EarlierProcs...), n.Proc)
+		}
+		return all
+	}
+	return e
+}
+
+// startPeer starts a program, where that is given, and waits until it answers a path.
+func (h *comparison) startPeer(name, program, path string, configure func(bench.Peer) ([]string, error)) *contender {
+	if program == "" {
+		return &contender{name: name, absent: "missing"}
+	}
+	e := h.enter(name, h.trust, harness.FreeAddr(h.t))
+	h.place(e, name)
+	p := bench.Peer{Addr: e.addrs[0], Dir: h.t.TempDir(), Root: e.root, Certificate: h.certificate}
+	if h.s3 {
+		p.Bucket = &bench.Bucket{Endpoint: h.store.Endpoint, Name: e.bucket, AccessKey: harness.AccessKey, SecretKey: harness.SecretKey}
+	}
+	args, err := configure(p)
+	harness.Must(h.t, err)
+	h.run(e, path, func() *harness.Process {
+		return harness.StartProcess(h.t, h.logs, name, bench.Environment(), program, args...)
+	})
+	return e
+}
+
+// fileServerEnv is the environment variable that turns the test binary into a plain file server on the given address.
+const fileServerEnv = "PONTOON_CHAOS_FILESERVER"
+
+// startFileServer serves a file by net/http's FileServer, in a process of its own like a node.
+func (h *comparison) startFileServer(name string, content []byte) *contender {
+	e, dir := h.enter("Go file server", nil, harness.FreeAddr(h.t)), h.t.TempDir()
+	harness.Must(h.t, os.WriteFile(filepath.Join(dir, name), content, 0o644))
+	self, err := os.Executable()
+	harness.Must(h.t, err)
+	h.run(e, "/"+name, func() *harness.Process {
+		return harness.StartProcess(h.t, dir, "fileserver", []string{fileServerEnv + "=" + e.addrs[0]}, self)
+	})
+	return e
+}
+
+// run makes an entrant of one process.
+func (h *comparison) run(e *contender, path string, launch func() *harness.Process) {
+	var all []*harness.Process
+	up := func() {
+		all = append(all, launch())
+		harness.Eventually(h.t, 30*time.Second, e.name+" to answer", func() error {
+			ctx, cancel := context.WithTimeout(h.t.Context(), 2*time.Second)
+			defer cancel()
+			return e.client.Answers(ctx, path)
+		})
+	}
+	up()
+	e.processes = func() []*harness.Process { return all }
+	e.restart = func() {
+		e.client.Close()
+		_ = all[len(all)-1].Terminate(time.Minute) // with whichever status it likes
+		up()
+	}
+}
+
+// side is an entrant under a load.
+func (h *comparison) side(e *contender, prepare func(context.Context) error, turn func(context.Context) bench.Work) bench.Side {
+	return bench.Side{Name: e.name, Absent: e.absent, Prepare: prepare, Turn: turn, Meter: func() func() bench.Cost { return h.meter(e) }}
+}
+
+// meter begins to count what an entrant and the S3 server spend.
+func (h *comparison) meter(e *contender) func() bench.Cost {
+	syscall.Sync() // or this turn would write what the one before has left in memory
+	for _, p := range e.processes() {
+		if !isOver(p) {
+			p.ResetPeakMemory()
+		}
+	}
+	before, logged, starts := h.spentSoFar(e), int64(0), len(e.processes())
+	if h.s3 {
+		info, err := os.Stat(h.accessLog)
+		harness.Must(h.t, err)
+		logged = info.Size()
+	}
+	return func() bench.Cost {
+		now := h.spentSoFar(e)
+		c := bench.Cost{CPU: now.CPU - before.CPU, Memory: now.Memory, S3CPU: now.S3CPU - before.S3CPU}
+		if len(e.processes()) == starts { // else some counts have begun anew
+			c.Proposals = now.Proposals - before.Proposals
+		}
+		if h.s3 {
+			info, err := os.Stat(h.accessLog)
+			harness.Must(h.t, err)
+			c.S3Bytes = max(0, now.S3Bytes-before.S3Bytes-(info.Size()-logged))
+			c.S3, err = bench.CountRequests(h.accessLog, logged, e.bucket)
+			harness.Must(h.t, err)
+		}
+		return c
+	}
+}
+
+// spentSoFar is since the processes began; memory is since forgetPeak.
+func (h *comparison) spentSoFar(e *contender) (c bench.Cost) {
+	for _, p := range e.processes() {
+		if isOver(p) {
+			c.CPU += (p.Cmd.ProcessState.UserTime() + p.Cmd.ProcessState.SystemTime()).Seconds()
+			continue
+		}
+		ran, _, err := p.Usage()
+		harness.Must(h.t, err)
+		c.CPU, c.Memory = c.CPU+ran.Seconds(), c.Memory+p.PeakMemory()
+	}
+	if e == h.registries[0] {
+		for _, n := range h.d.Nodes {
+			count, _ := n.Metric("pontoon_proposals_total") // a node that has proposed nothing has no such series
+			c.Proposals += int(count)
+		}
+	}
+	if h.s3 {
+		ran, _, err := h.store.Server.Usage()
+		harness.Must(h.t, err)
+		counts, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", h.store.Server.Cmd.Process.Pid))
+		harness.Must(h.t, err)
+		_, rest, _ := strings.Cut(string(counts), "wchar:")
+		_, err = fmt.Sscan(rest, &c.S3Bytes)
+		harness.Must(h.t, err)
+		c.S3CPU = ran.Seconds()
+	}
+	return c
+}
+
+func isOver(p *harness.Process) bool {
+	select {
+	case <-p.Done:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,148 @@
+package perf
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pontoon-registry/pontoon/chaos/bench"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+var (
+	benchOnly   = flag.String("perf.only", "", "regular expression that selects the loads of TestCompareWithOtherRegistries and, by name, the other tests; empty: all")
+	benchRounds = flag.Int("perf.rounds", 3, "how many turns each side has under each load")
+	benchScale  = flag.Float64("perf.scale", 1, "a factor for the sizes, counts and times of the loads")
+	benchJSON   = flag.String("perf.json", "", "the file that gets every turn, after each load; empty: none")
+	peerNginx   = harness.PeerProgram("PEER_NGINX")
+	peerS3      = harness.PeerProgram("PEER_S3")
+)
+
+// compared is printed when all tests have ended.
+var compared bench.Report
+
+// TestCompareWithOtherRegistries puts the same loads on three nodes and on other servers, in turn. Each subtest has servers of its own.
+// It judges no figure, but fails when a request to a node does. Times and sizes are such that three rounds take ten minutes.
+func TestCompareWithOtherRegistries(t *testing.T) {
+	only, err := regexp.Compile(*benchOnly)
+	harness.Must(t, err)
+	if *benchRounds < 1 || *benchScale <= 0 {
+		t.Fatal("rounds and scale must be above 0")
+	}
+	compared = conditions(t)
+	for _, line := range compared.Missing {
+		t.Log("NOT RUN: ", line)
+	}
+	on := func(name string, kind comparisonSetup, loads func(*comparison)) {
+		t.Run(name, func(t *testing.T) { loads(&comparison{t: t, name: name, comparisonSetup: kind, only: only}) })
+	}
+	both := func(h *comparison) {
+		for _, clients := range []int{1, 16, 64} {
+			h.compare(fmt.Sprint("push/small/", clients), h.smallPushes(clients))
+		}
+		h.compare("manifest/all", h.manifests)
+		h.compare("push/256MiB", h.layerPushes(256*harness.MiB))
+		h.compare("pull/256MiB", h.layerPulls(256*harness.MiB))
+		h.compare("push/1GiB", h.largePushes(gib, 10*harness.MiB))
+	}
+	on("s3", comparisonSetup{what: "S3", s3: true}, func(h *comparison) {
+		h.compare("manifest/leader", h.manifestsOfOne("the leader", h.leader))
+		h.compare("manifest/follower", h.manifestsOfOne("a follower", h.follower))
+		both(h)
+		h.compare("pull/1GiB", h.layerPulls(gib))
+		h.compare("ranges", h.distantClients)
+		h.compare("mix/calm", h.mix)
+		h.compare("mix/restart", h.mixWithRestarts)
+	})
+	on("directory", comparisonSetup{what: "directory"}, both)
+	on("lists", comparisonSetup{what: "directory", inMemory: true}, func(h *comparison) {
+		h.compare("referrers", h.lists("list %d referrers", 1000, bench.Referrers))
+		h.compare("tags", h.lists("list %d tags", 100_000, bench.Tags))
+		h.compare("catalog", h.lists("list %d repositories", 10_000, bench.Catalog))
+	})
+	on("cache", comparisonSetup{what: "S3, cache on", s3: true, cache: true}, func(h *comparison) {
+		h.compare("crowd", h.crowd(200, 8*harness.MiB))
+		h.compare("cold", h.firstPulls(256*harness.MiB))
+		h.compare("hot", h.hotPulls(gib))
+	})
+	on("distant", comparisonSetup{what: "S3 50 ms away", s3: true, distant: true}, func(h *comparison) {
+		h.compare("ranges", h.ranges)
+		h.compare("pull", h.layerPulls(32*harness.MiB))
+	})
+	on("tls", comparisonSetup{what: "S3, TLS", s3: true, tls: true}, func(h *comparison) {
+		h.compare("push/small/16", h.smallPushes(16))
+		h.compare("manifest/all", h.manifests)
+		h.compare("push/64MiB", h.layerPushes(64*harness.MiB))
+		h.compare("pull/64MiB", h.layerPulls(64*harness.MiB))
+	})
+	on("tls-cache", comparisonSetup{what: "S3, cache on, TLS", s3: true, cache: true, tls: true}, func(h *comparison) {
+		h.compare("hot", h.hotPulls(256*harness.MiB))
+	})
+}
+
+// conditions is a report without results. A program that is given and not there ends the test.
+func conditions(t *testing.T) bench.Report {
+	r := bench.Report{Rounds: *benchRounds}
+	versions := []string{versionOf(t, "Pontoon", harness.Binary(t), "--version"), versionOf(t, "versitygw", s3Program(t), "--version")}
+	for _, p := range []struct{ name, program, flag string }{
+		{bench.Distribution, harness.PeerDistribution, "--version"}, {bench.Zot, harness.PeerZot, "--version"}, {"nginx", peerNginx, "-v"},
+	} {
+		if p.program == "" {
+			r.Missing = append(r.Missing, fmt.Sprintf("%s is missing; PEER_%s names its program.", p.name, strings.ToUpper(p.name)))
+			continue
+		}
+		versions = append(versions, versionOf(t, p.name, p.program, p.flag))
+	}
+	var scratch syscall.Statfs_t
+	harness.Must(t, syscall.Statfs(os.TempDir(), &scratch))
+	files := "Files are on a disk. All registries sync what they write to a directory; the S3 server syncs nothing."
+	if scratch.Type == unix.TMPFS_MAGIC {
+		files = "FILES ARE IN MEMORY, so syncs cost nothing."
+	}
+	r.Conditions = []string{
+		fmt.Sprintf("One machine of %d cores runs all servers and clients: %s.", runtime.NumCPU(), strings.Join(versions, ", ")),
+		files + " Reads come from the page cache. For the lists the peers' directories are written for them, in memory where there is room.",
+		"Pontoon is three nodes without an access log, and without a cache unless the load says so. " + bench.Settings,
+		"One client speaks HTTP/1.1 to all, without a login. It goes straight to each server, and to the nodes in turn; " +
+			"only the mix passes HAProxy. S3 requests are counted in the S3 server's access log, with those that a registry sends in the background.",
+	}
+	if *benchScale != 1 {
+		r.Conditions = append(r.Conditions, fmt.Sprintf("Sizes, counts and times are at a scale of %v.", *benchScale))
+	}
+	return r
+}
+
+func s3Program(t *testing.T) string {
+	if peerS3 == "" {
+		return harness.RequireProgram(t, "versitygw")
+	}
+	return peerS3
+}
+
+var versionNumber = regexp.MustCompile(`(?i)(?:\bv|version[ :]+|nginx/)(\d+\.\d+\.\d+[\w.+-]*)|^pontoon (\S+)`)
+
+// versionOf is the name, and the version where the program tells one.
+func versionOf(t *testing.T, name, program, flag string) string {
+	out, err := exec.CommandContext(t.Context(), program, flag).CombinedOutput()
+	if err != nil {
+		t.Fatalf("ask %s for its version: %v: %s", name, err, out)
+	}
+	if found := versionNumber.FindSubmatch(out); found != nil {
+		return fmt.Sprintf("%s %s%s", name, found[1], found[2])
+	}
+	return name
+}
+
+// scaled is a size, a count or a time at the scale of this run.
+func scaled[T int | int64 | time.Duration](full, least T) T {
+	return max(T(float64(full)**benchScale), least)
+}

@@ -1,0 +1,194 @@
+package million
+
+import (
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
+)
+
+// TestMeasureGCAndBackups measures what garbage collection and backups cost with so many manifests in the
+// state as -million says: cycles, the pushes meanwhile, a snapshot, a restore until the first pull, and the memory of each. It judges
+// nothing but that nothing is lost.
+func TestMeasureGCAndBackups(t *testing.T) {
+	d := filled(t, harness.Options{})
+	n := d.Nodes[0]
+	f := &gcMeasurement{d: d, node: n}
+	harness.Must(t, harness.PushSmall(t.Context(), harness.NewClient(n.URL()), loadgen.ProbeRepo, "pulled"))
+	t.Run("garbage", func(t *testing.T) {
+		f.T = t
+		f.during("a cycle that condemns and deletes one blob in a hundred", 1, f.cycle)
+		f.during("cycles that find nothing", harness.FullOrBrief(6, 4), f.cycle)
+	})
+	t.Run("backup", func(t *testing.T) {
+		f.T = t
+		backups := t.TempDir()
+		d.Options.ExtraYAML += "backup:\n  enabled: true\n  schedule: \"@yearly\"\n  directory: " + backups + "\n"
+		d.Stop(n)
+		d.Restart(n)
+		f.during("a snapshot that is written and verified", 1, f.firstSnapshot)
+		rowsOf(t, backups)
+		harness.Eventually(t, time.Minute, "the log to be archived", f.archived)
+		n.Proc.Kill()
+		measureRestore(t, d.Sibling("restored", d.Options.ExtraYAML))
+	})
+}
+
+// gcMeasurement measures what a node does, and the pushes and the memory meanwhile.
+type gcMeasurement struct {
+	*testing.T
+	d    *harness.Cluster
+	node *harness.Node
+	// probes counts them: each has tags of its own.
+	probes int
+}
+
+// interval is a stretch of time.
+type interval struct{ from, until time.Time }
+
+// during does one thing some times while a probe pushes without a break. Each time is followed by a quiet spell of its length, since what
+// a disk takes drifts by the minute. The two halves of the quiet spells are compared too: they show what chance alone does to a ratio.
+func (f *gcMeasurement) during(what string, count int, do func() interval) {
+	f.Helper()
+	var busy, quiet, early, late []time.Duration
+	var rounds []string
+	memory := loadgen.WatchMemory(f.T, f.node.Proc)
+	f.probes++
+	loadgen.WithProbe(f.T, f.node, fmt.Sprint("probe", f.probes), func(p *loadgen.Probe) {
+		for range count {
+			work := do()
+			began := time.Now()
+			harness.Sleep(f.Context(), max(work.until.Sub(work.from), time.Second))
+			ended := time.Now()
+			half := began.Add(ended.Sub(began) / 2)
+			meanwhile, after := p.LatenciesDuring(work.from, work.until), p.LatenciesDuring(began, ended)
+			busy, quiet = append(busy, meanwhile...), append(quiet, after...)
+			early, late = append(early, p.LatenciesDuring(began, half)...), append(late, p.LatenciesDuring(half, ended)...)
+			rounds = append(rounds, fmt.Sprintf("%.2f", timesAsLong(meanwhile, after, 99)))
+		}
+	})
+	f.Logf("%s: the pushes' p99 is %.2f times that of quiet spells (%v of %d, %v of %d), p50 %.2f times; single rounds %v; quiet against quiet %.2f; %v",
+		what, timesAsLong(busy, quiet, 99), harness.Percentile(busy, 99), len(busy), harness.Percentile(quiet, 99), len(quiet), timesAsLong(busy, quiet, 50),
+		rounds, timesAsLong(early, late, 99), memory.TakePeaks())
+}
+
+// timesAsLong divides a percentile of some latencies by that of others.
+func timesAsLong(these, those []time.Duration, p int) float64 {
+	return float64(harness.Percentile(these, p)) / float64(harness.Percentile(those, p))
+}
+
+// cycle runs one, as the schedule would. Its spell is the one that the node tells, without the start of the program that asks for it.
+func (f *gcMeasurement) cycle() interval {
+	f.Helper()
+	const ended = "garbage collection: cycle finished"
+	seen := len(logLines(f, f.node, ended))
+	ran := f.node.CPUTime()
+	_, err := f.node.CLI("gc", "run")
+	harness.Must(f, err)
+	var c struct {
+		Time               time.Time
+		Condemned, Deleted int
+		Mark               time.Duration `json:"mark_took"`
+		Sweep              time.Duration `json:"sweep_took"`
+	}
+	f.await(ended, seen, &c)
+	f.Logf("mark %v, sweep %v; %d condemned, %d deleted; the node computed for %v, pushes included",
+		c.Mark.Round(time.Millisecond), c.Sweep.Round(time.Millisecond), c.Condemned, c.Deleted, f.node.CPUTime()-ran)
+	return interval{c.Time.Add(-c.Mark - c.Sweep), c.Time}
+}
+
+// firstSnapshot waits for the one that a cluster without any takes by itself.
+func (f *gcMeasurement) firstSnapshot() interval {
+	f.Helper()
+	var due, complete struct{ Time time.Time }
+	f.await("a backup is due", 0, &due)
+	f.await("backup complete and verified", 0, &complete)
+	s := interval{due.Time, complete.Time}
+	f.Logf("a snapshot was written and verified in %v", s.until.Sub(s.from).Round(time.Millisecond))
+	return s
+}
+
+// await decodes the line with a message that follows so many others. It looks seldom, to leave the machine to the pushes.
+func (f *gcMeasurement) await(message string, seen int, into any) {
+	f.Helper()
+	harness.Eventually(f, time.Hour, "the log to say: "+message, func() error {
+		lines := logLines(f, f.node, message)
+		if len(lines) <= seen {
+			harness.Sleep(f.Context(), time.Second/4)
+			return fmt.Errorf("%s has said it %d times", f.node.Name, len(lines))
+		}
+		return json.Unmarshal([]byte(lines[seen]), into)
+	})
+}
+
+// rowsOf tells what the snapshots in a folder hold.
+func rowsOf(t *testing.T, backups string) {
+	t.Helper()
+	harness.Must(t, filepath.WalkDir(backups, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.Name() != "manifest.json" {
+			return nil // segments of the log come and go
+		}
+		content, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		var m struct {
+			Rows   map[string]int64
+			Chunks []struct{ Size int64 }
+		}
+		err = json.Unmarshal(content, &m)
+		var rows, stored int64
+		for _, n := range m.Rows {
+			rows += n
+		}
+		for _, c := range m.Chunks {
+			stored += c.Size
+		}
+		t.Logf("the snapshot takes %d MiB and has %d rows: %v", stored/harness.MiB, rows, m.Rows)
+		return err
+	}))
+}
+
+// archived wants the archive of the log to be as far as the log.
+func (f *gcMeasurement) archived() error {
+	lag, err := f.node.Metric("pontoon_backup_log_lag_entries")
+	if err == nil && lag > 0 {
+		err = fmt.Errorf("%v entries are not archived", lag)
+	}
+	return err
+}
+
+// measureRestore restores the last snapshot into an empty node, and pulls from it.
+func measureRestore(t *testing.T, o *harness.Cluster) {
+	t.Helper()
+	began := time.Now()
+	out, peak, err := o.Nodes[0].MeasureCLI("snapshot", "restore", "latest")
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	t.Logf("restored in %v, peak memory %d MiB", time.Since(began).Round(time.Millisecond), peak/harness.MiB)
+	o.Nodes[0].Start()
+	memory := loadgen.WatchMemory(t, o.Nodes[0].Proc)
+	harness.Eventually(t, 5*time.Minute, "the first pull", func() error {
+		_, err := harness.NewClient(o.Nodes[0].URL()).PullImage(t.Context(), loadgen.ProbeRepo, "pulled")
+		return err
+	})
+	t.Logf("the first pull %v after the begin of the restore", time.Since(began).Round(time.Millisecond))
+	logSizes(o, "restored")
+	t.Logf("restored: %v", memory.TakePeaks())
+	for _, i := range []int{0, *million / 2, *million - 1} {
+		path := filledPath(i)
+		a, err := harness.NewClient(o.Nodes[0].URL()).Expect(t.Context(), http.StatusOK, http.MethodGet, path, http.Header{"Accept": {harness.MediaManifest}}, nil)
+		if err != nil || harness.DigestOf(a.Body) != a.Header.Get("Docker-Content-Digest") || !strings.Contains(string(a.Body), fmt.Sprintf(`"number":"%09d"`, i)) {
+			t.Errorf("manifest %d: %v: %.300s", i, err, a.Body)
+		}
+	}
+}

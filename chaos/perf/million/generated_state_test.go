@@ -1,0 +1,120 @@
+package million
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
+)
+
+// filled starts one node whose state has so many manifests as -million says, each with a tag and a blob of its own, and a hundredth
+// as many blobs that nothing needs. The state is filled without requests, by a test of cmd/internal/cli, and no file of those layers exists.
+func filled(t *testing.T, o harness.Options) *harness.Cluster {
+	t.Helper()
+	over := harness.NewDirectory(t)
+	// With short times, so that there is something to sweep; the schedule stays out of the way.
+	o.ExtraYAML = "gc:\n  schedule: never\n  unsafeshort: true\n  grace: 10s\n  uploads: 10s\n  delay: 1s\n"
+	o.DrainDelay, o.InitialNodes, o.NoAccessLog, o.BeforeStart = "0s", 1, true, func(d *harness.Cluster) { prefilled(d, over) }
+	d := harness.NewCluster(t, over, o)
+	n := d.Nodes[0]
+	harness.Eventually(t, 10*time.Minute, "the compactions that the filling has left to end", func() error {
+		before := n.CPUTime()
+		harness.Sleep(t.Context(), time.Second)
+		if ran := n.CPUTime() - before; ran > 50*time.Millisecond {
+			return fmt.Errorf("it computed for %v of a second", ran)
+		}
+		return nil
+	})
+	// A manifest keeps the config that probes and fill name, however short the grace is.
+	harness.Must(t, harness.NewClient(n.URL()).PushBlob(t.Context(), loadgen.ProbeRepo, []byte("{}")))
+	harness.Must(t, harness.NewClient(n.URL()).PutManifest(t.Context(), loadgen.ProbeRepo, "first", harness.MediaManifest, loadgen.NumberedManifest(-1)))
+	return d
+}
+
+// filledPath is that of a manifest of the filled state, by its tag.
+func filledPath(i int) string { return fmt.Sprintf("/v2/bench/app-%03d/manifests/n%09d", i%1000, i) }
+
+// prefilled gives the first node the data directory that the test of cmd/internal/cli fills, or a copy of the one that an earlier
+// run left in -prepared, and the store its owner mark.
+func prefilled(d *harness.Cluster, over *harness.Directory) {
+	d.T.Helper()
+	n := d.Nodes[0]
+	ofSize := filepath.Join(*prepared, fmt.Sprint(*million))
+	kept := []string{filepath.Join(ofSize, "data"), filepath.Join(ofSize, "layers")}
+	used := []string{filepath.Join(d.DataDir, n.Name), over.Root}
+	if _, err := os.Stat(kept[0]); *prepared != "" && err == nil {
+		copyAll(d.T, kept, used)
+		return
+	}
+	filler := filepath.Join(d.T.TempDir(), "filler")
+	build := exec.Command("go", "test", "-c", "-o", filler, "./cmd/internal/cli")
+	build.Dir, build.Env = harness.RepoPath("."), append(os.Environ(), "CGO_ENABLED=0")
+	fill := exec.Command(filler, "-test.run", "^TestADataDirectoryIsFilledWithoutRequests$", "-test.timeout", "2h",
+		"-fill.config", n.ConfigFile, "-fill.count", fmt.Sprint(*million))
+	for _, cmd := range []*exec.Cmd{build, fill} {
+		if out, err := cmd.CombinedOutput(); err != nil {
+			d.T.Fatalf("%v: %v\n%s", cmd.Args, err, out)
+		}
+	}
+	if *prepared != "" {
+		copyAll(d.T, used, kept)
+	}
+}
+
+// copyAll copies folders into ones that need not exist. It syncs them, or the first pushes would wait for that.
+func copyAll(t testing.TB, from, to []string) {
+	t.Helper()
+	for i := range from {
+		if err := os.MkdirAll(to[i], 0o700); err != nil {
+			t.Fatal(err)
+		}
+		for _, cmd := range []*exec.Cmd{exec.Command("cp", "-a", from[i]+"/.", to[i]), exec.Command("sync", "-f", to[i])} {
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
+			}
+		}
+	}
+}
+
+// serving measures reads and pushes of a filled node. The kernel has the state's files in memory.
+func serving(t *testing.T, n *harness.Node) {
+	t.Helper()
+	const during = 3 * time.Second
+	anyOf := func(count int) func() string { return func() string { return filledPath(rand.IntN(count)) } }
+	for _, way := range []struct {
+		what string
+		path func() string
+	}{{"a hundred tags", anyOf(100)}, {"any tag", anyOf(*million)}} {
+		loadgen.MeasureCost(t, n, "reads of "+way.what, 16, during, func() func() error { return loadgen.ManifestReader(t, n.Addr, way.path) })
+	}
+	for _, clients := range []int{1, 16} {
+		loadgen.MeasureCost(t, n, "pushes of small images", clients, during, func() func() error { return loadgen.SmallPusher(t, n) })
+	}
+}
+
+// idleMemory tells what a node keeps once its load has ended. Go collects the garbage of an idle process every two minutes, and then
+// gives memory back. That is asked for here, instead of waiting.
+func idleMemory(t *testing.T, n *harness.Node) {
+	t.Helper()
+	tell := func(when string) {
+		own, err := harness.MemoryStat(n.Proc, "RssAnon:")
+		all, allErr := harness.MemoryStat(n.Proc, "VmRSS:")
+		harness.Must(t, errors.Join(err, allErr))
+		t.Logf("idle, %s: %d MiB resident, %d MiB without the mapped program", when, all/harness.MiB, own/harness.MiB)
+	}
+	tell("right after the load")
+	for range 3 {
+		harness.Sleep(t.Context(), 2*time.Second)
+		_, err := harness.HTTPGet("http://"+n.DebugAddr+"/debug/pprof/heap?gc=1", 10*time.Second)
+		harness.Must(t, err)
+	}
+	harness.Sleep(t.Context(), 4*time.Second)
+	tell("after three collections")
+}

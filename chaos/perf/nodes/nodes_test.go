@@ -1,0 +1,66 @@
+package nodes
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
+)
+
+// TestMeasureManyNodes grows a cluster from 3 to 50 nodes, of which five vote. It measures how long a node takes to join, what idle
+// nodes cost, and pushes and reads of one client. All nodes share this machine: each push is applied and synced by all of them here.
+func TestMeasureManyNodes(t *testing.T) {
+	// Each node lists all others, which would else be how many found the cluster.
+	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{DrainDelay: "0s", NoAccessLog: true, ClusterYAML: []string{"expect: 3"}})
+	harness.Must(t, harness.PushSmall(t.Context(), harness.NewClient(d.Nodes[0].URL()), loadgen.ProbeRepo, "pulled"))
+	for _, size := range []int{3, 5, 10, 25, 50} {
+		var joins []time.Duration
+		for len(d.Nodes) < size {
+			began := time.Now()
+			d.Join()
+			joins = append(joins, time.Since(began))
+		}
+		harness.Eventually(t, 2*time.Minute, "all votes to be given", func() error {
+			m, err := d.Nodes[0].Members()
+			if err == nil && (len(m.Members) != size || m.Cluster.Voters != d.ExpectedVoters(size)) {
+				harness.Sleep(t.Context(), time.Second)
+				err = fmt.Errorf("%d members, %d of them vote", len(m.Members), m.Cluster.Voters)
+			}
+			return err
+		})
+		t.Logf("%d nodes; the new ones were ready %v (p50) and at most %v after their start", size, harness.Percentile(joins, 50), harness.Percentile(joins, 100))
+		leader, last := d.Leader(20*time.Second), d.Nodes[size-1]
+		if last == leader {
+			last = d.Nodes[0]
+		}
+		idleCost(t, d, leader)
+		loadgen.MeasureCost(t, leader, "pushes of small images to the leader", 1, 3*time.Second, func() func() error { return loadgen.SmallPusher(t, leader) })
+		loadgen.MeasureCost(t, last, "reads from "+last.Name, 1, time.Second, func() func() error {
+			return loadgen.ManifestReader(t, last.Addr, func() string { return "/v2/" + loadgen.ProbeRepo + "/manifests/pulled" })
+		})
+		if now := d.Leader(20 * time.Second); now != leader {
+			t.Logf("the leader has changed from %s to %s", leader.Name, now.Name)
+		}
+	}
+	d.WaitConverged()
+}
+
+// idleCost tells what the leader takes while nobody asks for anything, and what the others take on average.
+func idleCost(t *testing.T, d *harness.Cluster, leader *harness.Node) {
+	t.Helper()
+	others := func() (sum time.Duration) {
+		for _, n := range d.Others(leader) {
+			sum += n.CPUTime()
+		}
+		return sum / time.Duration(len(d.Nodes)-1)
+	}
+	harness.Sleep(t.Context(), 3*time.Second) // what a start leaves to do
+	led, followed, began := leader.CPUTime(), others(), time.Now()
+	harness.Sleep(t.Context(), 10*time.Second)
+	percent := func(ran time.Duration) float64 { return 100 * ran.Seconds() / time.Since(began).Seconds() }
+	memory, err := harness.MemoryStat(leader.Proc, "VmRSS:")
+	harness.Must(t, err)
+	t.Logf("idle: the leader takes %.1f %% of a core and %d MiB, another node %.1f %%", percent(leader.CPUTime()-led), memory/harness.MiB, percent(others()-followed))
+}

@@ -1,0 +1,150 @@
+package perf
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/xml"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+// s3Sink is a stand-in for an S3 server, and no S3 server: it hashes the parts of multipart uploads, compares that with the checksum
+// that came with them, and discards them. So it takes more than any disk here holds. Of such an object it knows only the length.
+// Plain objects it keeps in memory, since a node reads those again. It looks at no signature, and lists nothing.
+type s3Sink struct {
+	endpoint string
+
+	mu      sync.Mutex // guards what follows
+	objects map[string]sinkObject
+	// uploads has the sizes of the parts of each open upload, by their ETags.
+	uploads map[string]map[string]int64
+	// tags counts what was named. discarded are the bytes of all parts, kept those of all plain objects.
+	tags            int
+	discarded, kept int64
+}
+
+// sinkObject is an object. One of parts has no content.
+type sinkObject struct {
+	size      int64
+	content   []byte
+	etag, sum string
+}
+
+const sinkSum = "X-Amz-Meta-Pontoon-Crc32c"
+
+func newS3Sink(t testing.TB) *s3Sink {
+	s := &s3Sink{objects: map[string]sinkObject{}, uploads: map[string]map[string]int64{}}
+	server := httptest.NewServer(s)
+	t.Cleanup(server.Close)
+	s.endpoint = server.URL
+	return s
+}
+
+func (s *s3Sink) String() string { return "a stand-in for S3 that hashes and discards" }
+
+func (s *s3Sink) YAML() string { return (&harness.Bucket{Endpoint: s.endpoint, Name: "layers"}).YAML() }
+
+func (s *s3Sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	key, query := strings.TrimPrefix(strings.TrimPrefix(r.URL.Path, "/layers"), "/"), r.URL.Query()
+	var body bytes.Buffer
+	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	into := io.Writer(sum)
+	if !query.Has("partNumber") {
+		body.Grow(int(max(r.ContentLength, 0)))
+		into = io.MultiWriter(sum, &body)
+	}
+	size, err := io.CopyBuffer(into, r.Body, make([]byte, 128<<10))
+	said := r.Header.Get("X-Amz-Checksum-Crc32c")
+	if err != nil || r.Method == http.MethodPut && said != base64.StdEncoding.EncodeToString(sum.Sum(nil)) {
+		sinkRefuses(w, http.StatusBadRequest, "BadDigest")
+		return
+	}
+	if key != "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+		s.send(w, r, key)
+		return
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tags++
+	etag := fmt.Sprintf(`"%d"`, s.tags)
+	parts, open := s.uploads[query.Get("uploadId")]
+	var named struct {
+		Keys  []string `xml:"Object>Key"`
+		ETags []string `xml:"Part>ETag"`
+	}
+	if r.Method == http.MethodPost {
+		_ = xml.Unmarshal(body.Bytes(), &named) // what begins an upload has no body
+	}
+	switch old, there := s.objects[key]; {
+	case query.Has("delete"):
+		for _, key := range named.Keys {
+			delete(s.objects, key)
+		}
+		fmt.Fprint(w, "<DeleteResult/>")
+	case key == "" && (query.Has("list-type") || query.Has("uploads") || r.Method == http.MethodHead):
+		fmt.Fprint(w, "<Result><IsTruncated>false</IsTruncated></Result>")
+	case key == "":
+		sinkRefuses(w, http.StatusNotImplemented, "NotImplemented")
+	case query.Has("uploads"):
+		s.uploads[strconv.Itoa(s.tags)] = map[string]int64{}
+		fmt.Fprintf(w, "<InitiateMultipartUploadResult><UploadId>%d</UploadId></InitiateMultipartUploadResult>", s.tags)
+	case query.Has("uploadId") && !open:
+		sinkRefuses(w, http.StatusNotFound, "NoSuchUpload")
+	case open && r.Method == http.MethodPut:
+		parts[etag], s.discarded = size, s.discarded+size
+		w.Header().Set("ETag", etag)
+	case open && r.Method == http.MethodPost:
+		whole := sinkObject{etag: etag}
+		for _, part := range named.ETags {
+			whole.size += parts[part]
+		}
+		s.objects[key] = whole
+		delete(s.uploads, query.Get("uploadId"))
+		fmt.Fprint(w, "<CompleteMultipartUploadResult/>")
+	case open:
+		delete(s.uploads, query.Get("uploadId"))
+	case r.Method == http.MethodDelete:
+		delete(s.objects, key)
+	case r.Header.Get("If-Match") != "" && !there:
+		sinkRefuses(w, http.StatusNotFound, "NoSuchKey")
+	case r.Header.Get("If-None-Match") != "" && there, r.Header.Get("If-Match") != "" && r.Header.Get("If-Match") != old.etag:
+		sinkRefuses(w, http.StatusPreconditionFailed, "PreconditionFailed")
+	default:
+		s.objects[key], s.kept = sinkObject{size, body.Bytes(), etag, r.Header.Get(sinkSum)}, s.kept+size
+		w.Header().Set("ETag", etag)
+	}
+}
+
+func (s *s3Sink) send(w http.ResponseWriter, r *http.Request, key string) {
+	s.mu.Lock()
+	object, there := s.objects[key]
+	s.mu.Unlock()
+	switch {
+	case !there:
+		sinkRefuses(w, http.StatusNotFound, "NoSuchKey")
+	case r.Method == http.MethodHead:
+		w.Header().Set("Content-Length", strconv.FormatInt(object.size, 10))
+	case object.size != int64(len(object.content)):
+		sinkRefuses(w, http.StatusNotImplemented, "NotImplemented")
+	default:
+		w.Header().Set("ETag", object.etag)
+		w.Header().Set(sinkSum, object.sum)
+		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(object.content))
+	}
+}
+
+func sinkRefuses(w http.ResponseWriter, status int, code string) {
+	w.WriteHeader(status)
+	fmt.Fprintf(w, "<Error><Code>%s</Code><Message>says a stand-in for S3</Message></Error>", code)
+}

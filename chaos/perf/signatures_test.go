@@ -1,0 +1,112 @@
+package perf
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
+)
+
+var examinedImages = flag.Int("perf.images", 1500, "how many signed images TestMeasureSignatureVerification has examined anew in each round")
+
+// examinedRounds are many and short, for the reason of plannedRounds.
+const examinedRounds, examinedRound = 16, 2 * time.Second
+
+// TestMeasureSignatureVerification measures pushes and pulls of manifests at the leader. Before each busy round a signer gets another
+// key, so that all signatures are read and verified again. In the quiet rounds between them there is no policy. So the figure has
+// the price of the rules at each push and pull too. A scanner's own work is not in it: that belongs on another machine.
+func TestMeasureSignatureVerification(t *testing.T) {
+	if !selected(t) {
+		return
+	}
+	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{DrainDelay: "0s", NoAccessLog: true})
+	n, q := d.Leader(time.Minute), harness.NewSigner(t)
+	fillSigned(t, n, q, *examinedImages)
+	harness.Must(t, harness.NewClient(n.URL()).PushBlob(t.Context(), loadgen.ProbeRepo, []byte("{}")))
+	d.WaitConverged()
+	examined := func() float64 {
+		count, err := n.Metric("pontoon_examinations_total")
+		harness.Must(t, err)
+		return count
+	}
+	// Both are by busy, quiet and the other quiet rounds.
+	var pushes, pulls [3]loadgen.Probe
+	round := func(name string, kind int) {
+		ctx, stop := context.WithCancel(t.Context())
+		var pullers sync.WaitGroup
+		for c := range 4 {
+			pullers.Go(func() { pulls[kind].Pull(ctx, n, c, *examinedImages) })
+		}
+		pushes[kind].Merge(loadgen.WithProbe(t, n, name, func(*loadgen.Probe) { harness.Sleep(ctx, examinedRound) }))
+		stop()
+		pullers.Wait()
+		harness.Must(t, pulls[kind].Err)
+	}
+	loadgen.WithProbe(t, n, "warm", func(*loadgen.Probe) { harness.Sleep(t.Context(), 5*time.Second) })
+	var counts []float64
+	for i := range examinedRounds {
+		// The rule is about one tag, since the preview examines those that it is about.
+		signers := fmt.Sprintf("signers: [{name: release, key: [%q, %q]}]\n", q.PublicKeyFile, harness.NewSigner(t).PublicKeyFile)
+		n.ApplyPolicy(signers + fmt.Sprintf("require: [{name: signed, repositories: [%s, %s], tags: prod-0, signed_by: release}]\n", loadgen.SignedRepo, loadgen.ProbeRepo))
+		before := examined()
+		harness.Eventually(t, time.Minute, "examinations to begin", func() error {
+			if harness.Sleep(t.Context(), 50*time.Millisecond); examined() == before {
+				return fmt.Errorf("none since %v", before)
+			}
+			return nil
+		})
+		round(fmt.Sprint("busy", i), 0)
+		counts = append(counts, examined()-before)
+		n.ApplyPolicy("require: []\n")
+		harness.Eventually(t, time.Minute, "examinations to end", func() error {
+			before := examined()
+			if harness.Sleep(t.Context(), 500*time.Millisecond); examined() > before {
+				return fmt.Errorf("more than %v", before)
+			}
+			return nil
+		})
+		round(fmt.Sprint("quiet", i), 1+i%2)
+	}
+	if slices.Sort(counts); counts[0] < 2 || counts[len(counts)-1] >= float64(*examinedImages) {
+		t.Errorf("examinations did not run all through the busy rounds: %v of %d images", counts, *examinedImages)
+	}
+	t.Logf("%d rounds of %v, with %v to %v examinations in each, median %v", examinedRounds, examinedRound, counts[0], counts[len(counts)-1], counts[len(counts)/2])
+	for name, by := range map[string]*[3]loadgen.Probe{"pushes": &pushes, "pulls": &pulls} {
+		at := func(p int, kinds ...int) float64 {
+			var took []time.Duration
+			for _, kind := range kinds {
+				took = append(took, by[kind].LatenciesDuring(time.Time{}, time.Now())...)
+			}
+			return harness.Percentile(took, p).Seconds() * 1000
+		}
+		t.Logf("%d %s during examinations: p50 %.2f ms, p99 %.2f ms; in between: p50 %.2f ms, p99 %.2f ms", len(by[0].Done), name, at(50, 0), at(99, 0), at(50, 1, 2), at(99, 1, 2))
+		t.Logf("%s: p99 %.2f times that in between; the goal is 1.1, and the noise between quiet rounds %.2f", name, at(99, 0)/at(99, 1, 2), at(99, 1)/at(99, 2))
+	}
+}
+
+func fillSigned(t *testing.T, n *harness.Node, q harness.Signer, count int) {
+	const repo = loadgen.SignedRepo
+	r := harness.NewClient(n.URL())
+	defer r.HTTP.CloseIdleConnections()
+	harness.Must(t, r.PushBlob(t.Context(), repo, []byte("{}")))
+	group, ctx := errgroup.WithContext(t.Context())
+	group.SetLimit(32)
+	for i := range count {
+		image := loadgen.NumberedManifest(i)
+		tag, body, blobs := q.Signature(t, harness.DigestOf(image))
+		group.Go(func() error {
+			return cmp.Or(r.PutManifest(ctx, repo, fmt.Sprint("prod-", i), harness.MediaManifest, image), r.PushBlob(ctx, repo, blobs[1]),
+				r.PutManifest(ctx, repo, tag, harness.MediaManifest, body.Encode()))
+		})
+	}
+	harness.Must(t, group.Wait())
+}

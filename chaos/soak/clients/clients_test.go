@@ -1,0 +1,161 @@
+package clients
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/clienttools"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+// TestClientsPushAndPullWhileTheLeaderDies lets real clients push and pull real images through the balancer while the
+// leader is killed and restarted over and over: skopeo, crane and podman, and with LONG=1 regctl, ctr, docker, buildah, helm
+// and cosign as well. Every digest is compared. A push may fail and must succeed when repeated; a pull may fail only
+// because its own connection was cut, and must succeed when repeated.
+func TestClientsPushAndPullWhileTheLeaderDies(t *testing.T) {
+	t.Parallel()
+	p := newTestImages(t)
+	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{})
+
+	during, whole := 45*time.Second, 4*time.Second
+	if harness.Long {
+		// A layer over 1 GiB takes longer than a few seconds: between two kills there is time to push it again.
+		during, whole = 10*time.Minute, 45*time.Second
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), during+20*time.Minute)
+	defer cancel()
+	c := &clientGroup{t: t, ctx: ctx, d: d, pictures: p, until: time.Now().Add(during), tallies: map[string]*clienttools.Tally{}}
+	c.everyDay()
+	if harness.Long {
+		c.heavy()
+	}
+	killing, stop := context.WithCancel(ctx)
+	defer stop()
+	var killer sync.WaitGroup
+	killed := 0
+	killer.Go(func() { killed = killLeaders(killing, d, whole) })
+	c.group.Wait()
+	stop()
+	killer.Wait()
+
+	for _, n := range d.Nodes {
+		n.WaitReady()
+	}
+	expectArtifactsListed(ctx, c.tallies["artifacts"], d, c.tallies["artifacts"].Rounds)
+	d.WaitConverged()
+	t.Logf("leader killed %d times", killed)
+	for name, y := range c.tallies {
+		t.Logf("%-9s %3d rounds: %d pushes and %d pulls; cut and repeated: %d pushes, %d pulls",
+			name, y.Rounds, y.Pushes, y.Pulls, y.PushFailures, y.PullFailures)
+	}
+	if killed < 2 {
+		t.Errorf("the leader was killed only %d times: the test shows little", killed)
+	}
+}
+
+// clientGroup are clients that work at the same time, each in rounds, one after the other, in repositories of their own, so that
+// nothing is there already.
+type clientGroup struct {
+	t        testing.TB
+	ctx      context.Context
+	d        *harness.Cluster
+	pictures testImages
+	until    time.Time
+	tallies  map[string]*clienttools.Tally
+	group    sync.WaitGroup
+}
+
+// again runs rounds until the time is over, at least one.
+func (c *clientGroup) again(name string, round func(y *clienttools.Tally, i int)) {
+	y := &clienttools.Tally{T: c.t}
+	c.tallies[name] = y
+	c.group.Go(func() {
+		for i := 0; (i == 0 || time.Now().Before(c.until)) && !c.t.Failed(); i++ {
+			round(y, i)
+			y.Rounds++
+		}
+	})
+}
+
+// layouts runs a client that moves layouts. A client that can mount what another has pushed uploads only what is fresh.
+func (c *clientGroup) layouts(name string, moves clienttools.Copier) {
+	c.again(name, func(y *clienttools.Tally, i int) {
+		fresh := clienttools.RandomImage(c.t, fmt.Sprint(name, i), 4, 4<<20+123)
+		y.RoundTrip(c.ctx, moves, fresh, fmt.Sprintf("%s/fresh%d:v1", name, i))
+		fresh.Remove()
+		y.RoundTrip(c.ctx, moves, c.pictures.debian, fmt.Sprintf("%s/debian%d:v1", name, i))
+		y.RoundTrip(c.ctx, moves, c.pictures.multi, fmt.Sprintf("%s/multi%d:v1", name, i))
+		if c.pictures.giant != nil && i%10 == 0 {
+			y.RoundTrip(c.ctx, moves, c.pictures.giant, fmt.Sprintf("%s/giant%d:v1", name, i))
+		}
+	})
+}
+
+// everyDay starts the clients that make check runs as well.
+func (c *clientGroup) everyDay() {
+	c.layouts("skopeo", clienttools.NewSkopeo(c.t, c.d.BalancerAddr))
+	c.layouts("crane", clienttools.NewCrane(c.t, c.d.BalancerAddr))
+	m := newPodman(c.t, c.d.BalancerAddr)
+	c.again("podman", func(y *clienttools.Tally, i int) {
+		m.roundTrip(c.ctx, y, c.pictures.debian, fmt.Sprintf("podman/debian%d:v1", i))
+	})
+	c.again("artifacts", func(y *clienttools.Tally, i int) {
+		pushArtifact(c.ctx, y, c.d, i)
+		harness.Sleep(c.ctx, 200*time.Millisecond)
+	})
+}
+
+// heavy starts the clients that take long to install.
+func (c *clientGroup) heavy() {
+	c.layouts("regctl", clienttools.NewRegctl(c.t, c.d.BalancerAddr))
+	s := clienttools.StartDaemons(c.t)
+	c.layouts("ctr", clienttools.NewCtr(c.t, s, c.d.BalancerAddr))
+	k := clienttools.NewDocker(c.t, s, c.d.BalancerAddr)
+	c.again("docker", func(y *clienttools.Tally, i int) {
+		image := clienttools.RandomImage(c.t, fmt.Sprint("docker", i), 6, 4<<20)
+		k.RoundTrip(c.ctx, y, image, fmt.Sprintf("docker/fresh%d:v1", i))
+		image.Remove()
+		k.RoundTrip(c.ctx, y, c.pictures.debian, fmt.Sprintf("docker/debian%d:v1", i)) // from the second on it mounts
+	})
+	b := newBuildah(c.t, c.d.BalancerAddr)
+	base := clienttools.NewSkopeo(c.t, c.d.BalancerAddr)
+	c.again("buildah", func(y *clienttools.Tally, i int) {
+		if i == 0 {
+			y.Push("buildah/base:v1", func() error { return base.Push(c.ctx, c.pictures.debian, "buildah/base:v1") })
+		}
+		b.roundTrip(c.ctx, y, "buildah/base:v1", fmt.Sprintf("buildah/built%d:v1", i))
+	})
+	h := newHelm(c.t, c.d.BalancerAddr)
+	c.again("helm", func(y *clienttools.Tally, i int) {
+		h.roundTrip(c.ctx, y, i)
+		harness.Sleep(c.ctx, 500*time.Millisecond)
+	})
+	signer := clienttools.NewCosign(c.t, c.d.BalancerAddr)
+	c.again("cosign", func(y *clienttools.Tally, i int) {
+		signAndVerify(c.ctx, signer, y, i)
+		if i == 0 {
+			checkForeignKeyFails(c.ctx, signer, y, i)
+		}
+		harness.Sleep(c.ctx, 500*time.Millisecond)
+	})
+}
+
+// killLeaders kills the leader, brings it back, lets the cluster be whole for a time, and begins again until the context
+// ends. It leaves all nodes running and returns how many it killed.
+func killLeaders(ctx context.Context, d *harness.Cluster, whole time.Duration) (killed int) {
+	for {
+		harness.Sleep(ctx, whole)
+		if ctx.Err() != nil {
+			return killed
+		}
+		victim := d.Leader(30 * time.Second)
+		victim.Proc.Kill()
+		killed++
+		harness.Sleep(ctx, 500*time.Millisecond)
+		victim.Start()
+		victim.WaitReady()
+	}
+}

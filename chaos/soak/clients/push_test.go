@@ -1,0 +1,239 @@
+package clients
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+// chunking is one way to cut a blob into PATCH requests.
+type chunking struct {
+	name  string
+	size  int // of the blob
+	chunk int
+}
+
+// TestPushSpreadOverTheNodes pushes blobs whose requests all go to different nodes: undisturbed, with the node that was
+// writing paused in the middle of a chunk and woken after the end, and with the node that answered last killed.
+func TestPushSpreadOverTheNodes(t *testing.T) {
+	t.Parallel()
+	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{})
+	cuts := []chunking{
+		{"1 byte", 2 << 10, 1},
+		{"1 MiB", 5<<20 + 17, 1 << 20},
+		{"7 MiB", 22<<20 + 5, 7 << 20},
+	}
+	if !harness.Long {
+		cuts[0].size = 512 // a byte costs about two proposals
+	}
+	for i, cut := range cuts {
+		t.Run("every request to the next node/"+cut.name, func(t *testing.T) {
+			p := newSpread(t, d, fmt.Sprintf("spread/plain%d", i), cut, "plain")
+			for p.offset < cut.size {
+				p.next()
+			}
+			p.finish()
+		})
+	}
+	for i, cut := range cuts {
+		if cut.chunk == 1 && !harness.Long {
+			cut.size = 64
+		}
+		t.Run("the writer is paused and woken later/"+cut.name, func(t *testing.T) {
+			p := newSpread(t, d, fmt.Sprintf("spread/paused%d", i), cut, "paused")
+			p.next()
+			p.next()
+			// In turn the leader and a follower.
+			victim := d.Leader(20 * time.Second)
+			if i%2 == 1 {
+				victim = d.Others(victim)[0]
+			}
+			p.throughSleeping(victim)
+			p.finish()
+		})
+		t.Run("the last writer is killed/"+cut.name, func(t *testing.T) {
+			p := newSpread(t, d, fmt.Sprintf("spread/killed%d", i), cut, "killed")
+			p.next()
+			victim := p.next()
+			answered := p.offset
+			victim.Proc.Kill()
+			p.without(victim)
+			p.resume()
+			if p.offset < answered {
+				t.Errorf("%d bytes were answered, %d are left after the kill of %s", answered, p.offset, victim.Name)
+			}
+			for p.offset < cut.size {
+				p.next()
+			}
+			p.finish()
+			victim.Start()
+			victim.WaitReady()
+			p.readFrom(d.Nodes)
+		})
+	}
+	d.WaitConverged()
+}
+
+// spread is one upload that goes from node to node.
+type spread struct {
+	t        *testing.T
+	ctx      context.Context
+	d        *harness.Cluster
+	repo     string
+	content  []byte
+	chunk    int
+	nodes    []*harness.Node // that take part
+	turn     int
+	location string
+	offset   int // acknowledged
+}
+
+func newSpread(t *testing.T, d *harness.Cluster, repo string, cut chunking, seed string) *spread {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	t.Cleanup(cancel)
+	p := &spread{t: t, ctx: ctx, d: d, repo: repo, content: harness.RandomBytes(seed+cut.name, int64(cut.size)), chunk: cut.chunk, nodes: d.Nodes}
+	location, err := harness.NewClient(p.node().URL()).OpenUpload(ctx, repo)
+	if err != nil {
+		t.Fatalf("open upload: %v", err)
+	}
+	p.location = location
+	return p
+}
+
+// node gives the next node its turn.
+func (p *spread) node() *harness.Node {
+	p.turn++
+	return p.nodes[p.turn%len(p.nodes)]
+}
+
+func (p *spread) piece() []byte {
+	return p.content[p.offset:min(p.offset+p.chunk, len(p.content))]
+}
+
+// next sends one chunk to the next node and returns that node.
+func (p *spread) next() *harness.Node {
+	p.t.Helper()
+	n := p.node()
+	client := harness.NewClient(n.URL())
+	defer client.HTTP.CloseIdleConnections()
+	piece := p.piece()
+	location, err := client.Patch(p.ctx, p.location, p.offset, piece)
+	if err != nil {
+		p.t.Fatalf("PATCH of %d bytes at %d on %s: %v", len(piece), p.offset, n.Name, err)
+	}
+	p.location, p.offset = location, p.offset+len(piece)
+	return n
+}
+
+// without leaves a node out of the turns.
+func (p *spread) without(n *harness.Node) { p.nodes = p.d.Others(n) }
+
+// resume asks the nodes that are left how much is saved and goes on from there. While a leader is being elected they may
+// say that they cannot tell, for a bounded time.
+func (p *spread) resume() {
+	p.t.Helper()
+	harness.Eventually(p.t, 20*time.Second, "the upload's status from another node", func() error {
+		n := p.node()
+		offset, err := harness.NewClient(n.URL()).UploadOffset(p.ctx, p.location)
+		if err != nil {
+			return err
+		}
+		p.offset = offset
+		return nil
+	})
+}
+
+// throughSleeping begins a chunk on the victim, pauses the victim in the middle of it, finishes the upload through the
+// others, commits it, wakes the victim and lets it have the rest of its chunk.
+func (p *spread) throughSleeping(victim *harness.Node) {
+	p.t.Helper()
+	piece, answered, location := p.piece(), p.offset, p.location
+	body, feed := io.Pipe()
+	late := make(chan error, 1)
+	client := harness.NewClient(victim.URL())
+	go func() {
+		header := http.Header{
+			"Content-Type":  {"application/octet-stream"},
+			"Content-Range": {fmt.Sprintf("%d-%d", answered, answered+len(piece)-1)},
+		}
+		a, err := client.Do(p.ctx, http.MethodPatch, location, header, body)
+		if err == nil && a.Status == http.StatusAccepted {
+			err = errors.New("the late writer was told that its chunk is saved")
+		} else {
+			err = nil
+		}
+		body.CloseWithError(io.ErrClosedPipe)
+		late <- err
+	}()
+	half := len(piece) / 2
+	if _, err := io.Copy(feed, bytes.NewReader(piece[:half])); err != nil {
+		p.t.Fatalf("send half a chunk to %s: %v", victim.Name, err)
+	}
+	time.Sleep(100 * time.Millisecond) // let the victim read what it can, so that it sleeps in the middle
+	victim.Proc.Pause()
+	awake := false
+	defer func() {
+		if !awake {
+			victim.Proc.Resume()
+		}
+	}()
+	p.without(victim)
+	paused := time.Now()
+	p.resume()
+	p.t.Logf("%s paused at %d; after %v the others have %d", victim.Name, answered, time.Since(paused).Round(time.Millisecond), p.offset)
+	if p.offset < answered || p.offset > answered+half {
+		p.t.Errorf("saved are %d bytes; %d were answered and %d more sent", p.offset, answered, half)
+	}
+	for p.offset < len(p.content) {
+		p.next()
+	}
+	p.finish()
+
+	p.t.Logf("committed through the others after %v", time.Since(paused).Round(time.Millisecond))
+	awake = true
+	victim.Proc.Resume()
+	_, _ = feed.Write(piece[half:]) // the victim may have closed the connection already
+	feed.Close()
+	select {
+	case err := <-late:
+		if err != nil {
+			p.t.Error(err)
+		}
+	case <-time.After(time.Minute):
+		p.t.Errorf("%s did not answer its late chunk within a minute", victim.Name)
+	}
+	p.t.Logf("the late writer was refused after %v", time.Since(paused).Round(time.Millisecond))
+	victim.WaitReady()
+	p.readFrom(p.d.Nodes)
+	p.nodes = p.d.Nodes
+}
+
+// finish commits, unless that is done, and reads the blob from every node that takes part.
+func (p *spread) finish() {
+	p.t.Helper()
+	if p.location != "" {
+		n := p.node()
+		if err := harness.NewClient(n.URL()).CommitUpload(p.ctx, p.location, harness.DigestOf(p.content)); err != nil {
+			p.t.Fatalf("PUT on %s: %v", n.Name, err)
+		}
+		p.location = ""
+	}
+	p.readFrom(p.nodes)
+}
+
+func (p *spread) readFrom(nodes []*harness.Node) {
+	p.t.Helper()
+	for _, n := range nodes {
+		if err := harness.NewClient(n.URL()).PullBlob(p.ctx, p.repo, harness.DigestOf(p.content)); err != nil {
+			p.t.Errorf("read from %s: %v", n.Name, err)
+		}
+	}
+}

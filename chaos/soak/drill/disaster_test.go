@@ -1,0 +1,348 @@
+package drill
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
+)
+
+const (
+	// rpo is how much of what was acknowledged may be gone: the log is shipped every two seconds, and that takes a moment.
+	rpo = 4 * time.Second
+	// rto is how long a restored cluster may take to its first pull.
+	rto = time.Minute
+)
+
+// archived is a cluster that takes backups all the time, and collects garbage as fast as it may.
+const archived = "gc:\n  unsafeshort: true\n  grace: 5s\n  delay: 3s\n  orphans: 5s\ntrash:\n  keep: 0\nbackup:\n  enabled: true\n  schedule: \"@every 10s\"\n"
+
+// TestALostClusterIsRestoredFromItsBucket pushes for a while, destroys the disks of all three nodes, and restores the cluster:
+// as it was at a moment before, for a look, and then as it was last.
+func TestALostClusterIsRestoredFromItsBucket(t *testing.T) {
+	t.Parallel()
+	during := 8 * time.Second // before the moment to go back to, and as long after it
+	if harness.Long {
+		during = 5 * time.Minute
+	}
+	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{ExtraYAML: archived, DrainDelay: "1s"})
+	l := &loss{t: t, d: d, traffic: &loadgen.Traffic{URL: d.URL(), PushInterval: 50 * time.Millisecond}}
+	deleted, point := l.load(during)
+
+	// Before anything is restored for good: how it was at the moment before.
+	alone := d.Sibling("past", harness.NoBackupsConfig)
+	alone.Restore("latest", "--to", point.Format(time.RFC3339Nano))
+	alone.StartFirst()
+	l.as(alone.Nodes[0], point)
+	if _, err := harness.NewClient(alone.Nodes[0].URL()).PullImage(t.Context(), deleted.Repo, deleted.Tag); err != nil {
+		t.Errorf("what was deleted after the moment to go back to: %v", err)
+	}
+	alone.Nodes[0].Proc.Kill()
+
+	if out, err := d.Nodes[0].CLI("snapshot", "verify", "latest", "--deep"); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+	began := time.Now()
+	d.Restore("latest")
+	restored := time.Since(began)
+	n := d.Nodes[0]
+	n.Start()
+	first := l.images[0]
+	harness.Eventually(t, rto, "the first pull", func() error {
+		_, err := harness.NewClient(n.URL()).PullImage(t.Context(), first.Repo, first.Tag)
+		return err
+	})
+	t.Logf("restored in %v, the first pull %v after the begin", restored.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
+	for _, n := range d.Nodes[1:] { // their disks are empty
+		n.Start()
+	}
+	for _, n := range d.Nodes {
+		n.WaitReady()
+	}
+	d.WaitVoters()
+	t.Logf("three nodes again %v after the begin", time.Since(began).Round(time.Millisecond))
+	for _, n := range d.Nodes {
+		l.as(n, l.end)
+	}
+	if _, err := harness.NewClient(n.URL()).Expect(t.Context(), http.StatusNotFound, http.MethodHead, "/v2/"+deleted.Repo+"/manifests/"+deleted.Tag, nil, nil); err != nil {
+		t.Errorf("what was deleted before the loss: %v", err)
+	}
+	l.goesOn()
+	d.WaitConverged()
+}
+
+// loss is what was pushed to a cluster until it was lost.
+type loss struct {
+	t       *testing.T
+	d       *harness.Cluster
+	traffic *loadgen.Traffic
+	images  []loadgen.PushedImage // by the order of their acknowledgements
+	acks    []time.Time
+	end     time.Time     // when the last disk was destroyed, or just before
+	stood   time.Duration // for how long the machine stood still before that
+}
+
+// load pushes images, deletes one of them after half of the time, and destroys all disks.
+func (l *loss) load(during time.Duration) (deleted loadgen.PushedImage, point time.Time) {
+	const pushers = 6
+	l.t.Helper()
+	working, stop := context.WithCancel(l.t.Context())
+	defer stop()
+	var group sync.WaitGroup
+	for i := range pushers {
+		group.Go(func() { l.traffic.RunPusher(working, i) })
+	}
+	harness.Sleep(l.t.Context(), during)
+	l.traffic.Mu.Lock()
+	deleted = l.traffic.Images[0]
+	l.traffic.Mu.Unlock()
+	point = time.Now()
+	harness.Sleep(l.t.Context(), time.Second) // the clocks of a command and of its answer are not the same
+	if _, err := harness.NewClient(l.d.URL()).Expect(l.t.Context(), http.StatusAccepted, http.MethodDelete, "/v2/"+deleted.Repo+"/manifests/"+deleted.Digest, nil, nil); err != nil {
+		l.t.Fatal(err)
+	}
+	harness.Sleep(l.t.Context(), during)
+
+	stop()
+	l.end = time.Now()
+	l.stood = harness.Stalls.Since(l.end.Add(-10 * time.Second))
+	var kills sync.WaitGroup
+	for _, n := range l.d.Nodes {
+		kills.Go(n.Proc.Kill)
+	}
+	kills.Wait()
+	for _, n := range l.d.Nodes {
+		l.d.Wipe(n)
+	}
+	group.Wait()
+	l.traffic.Mu.Lock()
+	defer l.traffic.Mu.Unlock()
+	for i, image := range l.traffic.Images {
+		if image != deleted {
+			l.images, l.acks = append(l.images, image), append(l.acks, l.traffic.Acks[i])
+		}
+	}
+	l.t.Logf("%d images were acknowledged until the disks were destroyed, the last %v before", len(l.images),
+		l.end.Sub(l.acks[len(l.acks)-1]).Round(time.Millisecond))
+	return deleted, point
+}
+
+// as checks that a node holds what was acknowledged until a moment, and nothing that was pushed well after it. Of the
+// moment of the loss, it may lack what the RPO allows to lose.
+func (l *loss) as(n *harness.Node, moment time.Time) {
+	l.t.Helper()
+	r := harness.NewClient(n.URL())
+	defer r.HTTP.CloseIdleConnections()
+	pulled, lost, worst := 0, 0, time.Duration(0)
+	allowed := time.Duration(0) // what was shipped long before the loss is there to the last entry
+	if moment.Equal(l.end) {
+		allowed = rpo + l.stood // nothing is shipped meanwhile
+	}
+	for i, image := range l.images {
+		header := http.Header{"Accept": {harness.MediaManifest}}
+		a, err := r.Do(l.t.Context(), http.MethodHead, "/v2/"+image.Repo+"/manifests/"+image.Tag, header, nil)
+		switch {
+		case err != nil:
+			l.t.Fatal(err)
+		case a.Status == http.StatusNotFound && l.acks[i].After(moment.Add(-allowed)):
+			if l.acks[i].Before(moment) {
+				lost, worst = lost+1, max(worst, moment.Sub(l.acks[i]))
+			}
+			continue
+		case a.Status == http.StatusNotFound:
+			l.t.Errorf("%s:%s was acknowledged %v before the moment and is not on %s", image.Repo, image.Tag, moment.Sub(l.acks[i]), n.Name)
+			continue
+		case allowed == 0 && l.acks[i].After(moment.Add(rpo)):
+			l.t.Errorf("%s:%s was acknowledged %v after the moment and is on %s", image.Repo, image.Tag, l.acks[i].Sub(moment), n.Name)
+		}
+		if digest, err := r.PullImage(l.t.Context(), image.Repo, image.Tag); err != nil || digest != image.Digest {
+			l.t.Errorf("%s:%s on %s is %q, pushed was %s: %v", image.Repo, image.Tag, n.Name, digest, image.Digest, err)
+			continue
+		}
+		pulled++
+	}
+	if pulled == 0 {
+		l.t.Errorf("nothing could be pulled from %s: the test shows nothing", n.Name)
+	}
+	l.t.Logf("%s: %d images pulled byte for byte; %d lost, the oldest acknowledged %v before", n.Name, pulled, lost, worst.Round(time.Millisecond))
+}
+
+// goesOn pushes to the restored cluster, lets it collect before and after it owns the bucket, and pulls everything again.
+func (l *loss) goesOn() {
+	l.t.Helper()
+	n, r := l.d.Nodes[0], harness.NewClient(l.d.URL())
+	if _, err := loadgen.PushImage(l.t.Context(), r, "restored/app", "v1"); err != nil {
+		l.t.Error(err)
+	}
+	out, err := n.CLI("gc", "run", "--wait")
+	l.t.Logf("a cycle before adoption: %v\n%s", err, out)
+	if _, err := n.TakeOwnership(); err != nil {
+		l.t.Fatal(err)
+	}
+	if _, err := n.CLI("gc", "run", "--wait"); err != nil {
+		l.t.Errorf("a cycle after adoption: %v", err)
+	}
+	for _, n := range l.d.Nodes {
+		l.as(n, l.end)
+		if _, err := harness.NewClient(n.URL()).PullImage(l.t.Context(), "restored/app", "v1"); err != nil {
+			l.t.Error(err)
+		}
+	}
+	if out, err := n.CLI("gc", "verify"); err != nil {
+		l.t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// TestADrillBesideTheClusterCostsItNothing restores a backup beside the cluster that took it, over the same bucket, while
+// that goes on under load and collects. The drill is pushed to, emptied and collected. Last it takes the bucket over, as only
+// who thinks the cluster gone would, and deletes all that it holds: from then on the cluster deletes nothing, and keeps everything.
+func TestADrillBesideTheClusterCostsItNothing(t *testing.T) {
+	t.Parallel()
+	b := harness.NewBucket(t)
+	d := harness.NewCluster(t, b, harness.Options{ExtraYAML: archived + "  keep: 1\n  keepfor: 2s\n", DrainDelay: "1s"})
+	m := newGCLoad(d.URL(), "mill", drillGrace, drillImages)
+	c, halt := startGCLoad(d, m)
+	harness.Sleep(t.Context(), 6*time.Second)
+	if _, err := d.Nodes[1].CLI("snapshot", "save"); err != nil {
+		t.Fatal(err)
+	}
+
+	drill := d.Sibling("drill", harness.NoBackupsConfig)
+	drill.Restore("latest")
+	drill.StartFirst()
+	held := deleteAllImages(drill, m)
+	t.Logf("the drill held %d images of the cluster, and deleted them", held)
+	if held == 0 {
+		t.Error("the drill held nothing: the test shows nothing")
+	}
+	for i := range 4 {
+		if _, err := loadgen.PushImage(t.Context(), harness.NewClient(drill.Nodes[0].URL()), "drill/app", fmt.Sprint("t1", i)); err != nil {
+			t.Error(err)
+		}
+	}
+	for round := 0; round < 3 || round < 12 && c.deleted() < 20; round++ {
+		runGCCycle(drill, "which does not own the bucket")
+		harness.Sleep(t.Context(), drillGrace)
+	}
+	halt()
+	if c.deleted() < 20 {
+		t.Errorf("the cluster deleted only %d keys beside the drill: the test shows nothing", c.deleted())
+	}
+	for _, n := range d.Nodes {
+		if err := m.pullAll(n); err != nil {
+			t.Errorf("beside the drill: %v", err)
+		}
+	}
+	expectNeededBlobs(t, b, m)
+
+	// Now all is pushed that the drill knows nothing of.
+	late := newGCLoad(d.URL(), "late", drillGrace, drillImages)
+	_, halt = startGCLoad(d, late)
+	harness.Sleep(t.Context(), 4*time.Second)
+	victim, err := loadgen.PushImage(t.Context(), harness.NewClient(d.URL()), "late/deleted", "t1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := drill.Nodes[0].TakeOwnership()
+	if err != nil {
+		t.Fatalf("the drill takes the bucket: %v", err)
+	}
+	t.Logf("the drill took the bucket: %s", out)
+	if _, err := harness.NewClient(d.URL()).Expect(t.Context(), http.StatusAccepted, http.MethodDelete, "/v2/late/deleted/manifests/"+victim, nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	for range 4 { // longer than grace and delay
+		runGCCycle(drill, "which owns the bucket now")
+		out, err := d.Nodes[0].CLI("gc", "run", "--wait")
+		t.Logf("the cluster that owned it collects: %v\n%s", err, out)
+		harness.Sleep(t.Context(), drillGrace)
+	}
+	halt()
+	for _, n := range d.Nodes {
+		for _, images := range []*gcLoad{m, late} {
+			if err := images.pullAll(n); err != nil {
+				t.Errorf("beside an adopter: %v", err)
+			}
+		}
+	}
+	expectNeededBlobs(t, b, m)
+	expectNeededBlobs(t, b, late)
+	if held, err := b.Digests(t.Context()); err != nil || held[harness.DigestOf(harness.RandomBytes("late/deletedt1", 32<<10))] == 0 {
+		t.Errorf("a cluster that had lost the bucket deleted from it, or: %v", err)
+	}
+}
+
+const (
+	drillGrace  = 5 * time.Second
+	drillImages = 120
+)
+
+// startGCLoad lets workers and pullers run on a cluster, which collects meanwhile, until halt, which tells what they did.
+func startGCLoad(d *harness.Cluster, m *gcLoad) (c *collecting, halt func()) {
+	const workers, pullers = 4, 2
+	c = &collecting{t: d.T, d: d, down: map[*harness.Node]int{}}
+	working, stop := context.WithCancel(d.T.Context())
+	var group sync.WaitGroup
+	for i := range workers {
+		group.Go(func() { m.worker(working, i, workers) })
+	}
+	for i := range pullers {
+		group.Go(func() { m.puller(working, i) })
+	}
+	group.Go(func() { c.requests(working) })
+	halt = sync.OnceFunc(func() {
+		stop()
+		group.Wait()
+		d.T.Logf("the load on %s: %v; %d cycles, %d keys deleted; %d cycles left something undone", m.name, m.count, c.cycles, c.keys, len(c.failed))
+		for _, problem := range harness.FirstN(m.violations, 20) {
+			d.T.Error(problem)
+		}
+	})
+	d.T.Cleanup(halt)
+	return c, halt
+}
+
+// deleteAllImages deletes all that a drill has of the mill's images, and answers how many those were.
+func deleteAllImages(d *harness.Cluster, m *gcLoad) (held int) {
+	d.T.Helper()
+	r := harness.NewClient(d.Nodes[0].URL())
+	defer r.HTTP.CloseIdleConnections()
+	for _, image := range m.images {
+		a, err := r.Do(d.T.Context(), http.MethodDelete, "/v2/"+image.repo+"/manifests/"+image.digest, nil, nil)
+		switch {
+		case err != nil:
+			d.T.Error(err)
+		case a.Status == http.StatusAccepted:
+			held++
+		case a.Status != http.StatusNotFound:
+			d.T.Errorf("deletion in the drill answered %d: %s", a.Status, a.Body)
+		}
+	}
+	return held
+}
+
+// runGCCycle runs a cycle and shows what came of it.
+func runGCCycle(d *harness.Cluster, who string) {
+	d.T.Helper()
+	out, err := d.Nodes[0].CLI("gc", "run", "--wait")
+	d.T.Logf("%s, %s, collects: %v\n%s", d.Nodes[0].Name, who, err, out)
+}
+
+// expectNeededBlobs fails the test unless all that the mill's images need is in the bucket.
+func expectNeededBlobs(t *testing.T, b *harness.Bucket, m *gcLoad) {
+	t.Helper()
+	held, err := b.Digests(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for digest := range m.needed() {
+		if held[digest] == 0 {
+			t.Errorf("%s is needed and not in the bucket", digest)
+		}
+	}
+}

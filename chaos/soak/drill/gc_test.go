@@ -1,0 +1,179 @@
+package drill
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+// TestGarbageIsCollectedUnderLoad keeps a load of pushes, pushes of just-deleted content, mounts, deletions and pulls on three
+// nodes, requests one cycle of garbage collection after the other, and kills the leader again and again. No push fails
+// because of it, what was acknowledged and not deleted is whole on every node, and in the end the bucket holds exactly that.
+func TestGarbageIsCollectedUnderLoad(t *testing.T) {
+	t.Parallel() // like the other tests of what is forgotten and remembered: they wait much of the time
+	collectUnderLoad(t, harness.GCConfig{Duration: 45 * time.Second, Grace: 5 * time.Second, Delay: 3 * time.Second, TrashKeep: 2 * time.Second,
+		BackupYAML: []string{"  enabled: false"}})
+}
+
+// TestGarbageIsCollectedUnderLoadBesideBackups does the same while backups are taken and retired: what a backup may need
+// stays until it is retired, and no longer. It has no trash, like an upgraded cluster.
+func TestGarbageIsCollectedUnderLoadBesideBackups(t *testing.T) {
+	t.Parallel()
+	collectUnderLoad(t, harness.GCConfig{Duration: 30 * time.Second, Grace: 5 * time.Second, Delay: 3 * time.Second,
+		BackupYAML: []string{"  enabled: true", `  schedule: "@every 10s"`, "  keep: 1", "  keepfor: 20s"}})
+}
+
+// killEvery is how long a leader lives.
+const killEvery = 20 * time.Second
+
+func collectUnderLoad(t *testing.T, g harness.GCConfig) {
+	const workers, pullers, images = 6, 4, 240
+	if harness.Long {
+		g.Duration = 10 * time.Minute
+	}
+	b := harness.NewBucket(t)
+	d := harness.NewCluster(t, b, harness.Options{ExtraYAML: g.YAML(), DrainDelay: "1s"})
+	m := newGCLoad(d.URL(), "mill", g.Grace, images)
+	c := &collecting{t: t, d: d}
+
+	working, stop := context.WithTimeout(t.Context(), g.Duration)
+	defer stop()
+	var group sync.WaitGroup
+	for i := range workers {
+		group.Go(func() { m.worker(working, i, workers) })
+	}
+	for i := range pullers {
+		group.Go(func() { m.puller(working, i) })
+	}
+	group.Go(func() { c.requests(working) })
+	c.kills(working)
+	stop()
+	group.Wait()
+
+	for _, n := range d.Nodes {
+		n.WaitReady()
+	}
+	d.WaitVoters()
+	t.Logf("%v with grace %v and delay %v: %v", g.Duration, g.Grace, g.Delay, m.count)
+	t.Logf("%d leaders killed, %d cycles awaited meanwhile, which deleted %d keys and %d MiB; %d requests cut with their node",
+		len(c.killed), c.cycles, c.keys, c.bytes/harness.MiB, len(c.cut))
+	for _, line := range slices.Concat(harness.FirstN(m.repeated, 5), harness.FirstN(m.late, 5), harness.FirstN(c.cut, 3)) {
+		t.Logf("repeated: %.400s", line)
+	}
+	for _, problem := range slices.Concat(harness.FirstN(m.violations, 20), harness.FirstN(c.failed, 10)) {
+		t.Error(problem)
+	}
+	if m.count.again == 0 || m.count.mounted == 0 || m.count.deletes == 0 || m.count.pulls == 0 || m.count.known == 0 || c.keys == 0 {
+		t.Error("some of the load was not there: the test shows nothing")
+	}
+	for _, n := range d.Nodes {
+		if err := m.pullAll(n); err != nil {
+			t.Error(err)
+		}
+	}
+	c.cleanUp(b, m)
+	d.WaitConverged()
+}
+
+// deleted is how many keys the cycles deleted so far.
+func (c *collecting) deleted() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.keys
+}
+
+// collecting requests cycles and kills leaders.
+type collecting struct {
+	t      testing.TB
+	d      *harness.Cluster
+	killed []time.Time
+
+	mu     sync.Mutex            // guards what follows
+	down   map[*harness.Node]int // how often it was killed
+	cycles int
+	keys   int64 // deleted by those cycles
+	bytes  int64
+	cut    []string // requests whose own node was killed
+	failed []string
+}
+
+// requests asks one node after the other for a cycle, and waits for its end.
+func (c *collecting) requests(ctx context.Context) {
+	for i := 0; ctx.Err() == nil; i++ {
+		n := c.d.Nodes[i%len(c.d.Nodes)]
+		c.mu.Lock()
+		before := c.down[n]
+		c.mu.Unlock()
+		began := time.Now()
+		out, err := n.CLI("gc", "run", "--wait", "--output", "json")
+		c.mu.Lock()
+		switch {
+		case err == nil:
+			c.cycles++
+			c.keys += harness.SumMatches(harness.DeletedKeysPattern, out)
+			c.bytes += harness.SumMatches(deletedBytes, out)
+		case c.down[n] != before || before%2 == 1:
+			c.cut = append(c.cut, err.Error())
+		case harness.Stalls.ExcusesElection(c.t, began, err):
+		default:
+			c.failed = append(c.failed, fmt.Sprintf("%s a cycle was requested on %s, which lived: %v", time.Now().Format("15:04:05.000"), n.Name, err))
+		}
+		c.mu.Unlock()
+		harness.Sleep(ctx, 200*time.Millisecond)
+	}
+}
+
+// What the end of a cycle says in JSON, where 64-bit numbers are strings.
+var deletedBytes = regexp.MustCompile(`"(?:deletedBytes|orphanBytes)":\s*"?(\d+)`)
+
+// kills kills the leader every killEvery and starts it again a moment later.
+func (c *collecting) kills(ctx context.Context) {
+	c.down = map[*harness.Node]int{}
+	for harness.Sleep(ctx, killEvery/2); ctx.Err() == nil; harness.Sleep(ctx, killEvery) {
+		victim := c.d.Leader(30 * time.Second)
+		c.killed = append(c.killed, time.Now())
+		c.note(victim)
+		victim.Proc.Kill()
+		harness.Sleep(ctx, time.Duration(500+rand.IntN(2000))*time.Millisecond)
+		victim.Start()
+		victim.WaitReady()
+		c.note(victim)
+	}
+}
+
+func (c *collecting) note(n *harness.Node) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.down[n]++
+}
+
+// cleanUp collects until the bucket holds nothing but what the images need, and lets the registry check itself.
+func (c *collecting) cleanUp(b *harness.Bucket, m *gcLoad) {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	defer cancel()
+	began, rounds, n := time.Now(), 0, c.d.Nodes[0]
+	harness.Eventually(c.t, 2*time.Minute, "the bucket to hold only what is needed", func() error {
+		rounds++
+		_, err := n.CLI("gc", "run", "--wait")
+		return errors.Join(err, b.CheckContents(ctx, m.needed()))
+	})
+	c.t.Logf("%d live images need %d blobs, and the bucket holds just these %v after the load, %d cycles later",
+		len(m.live()), len(m.needed()), time.Since(began).Round(100*time.Millisecond), rounds)
+	if out, err := n.CLI("gc", "verify"); err != nil {
+		c.t.Errorf("%v\n%s", err, out)
+	}
+	for _, n := range c.d.Nodes {
+		if err := m.pullAll(n); err != nil {
+			c.t.Errorf("after all was collected: %v", err)
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package install
+
+import (
+	"debug/buildinfo"
+	"flag"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/internal/releasecheck"
+)
+
+var releaseCold = flag.Bool("release.cold", true, "build the second release with an empty build cache")
+
+// cloned is a repository whose branch main is the commit that is checked out here.
+func cloned(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	releasecheck.Bash(t, harness.RepoPath("."), nil, `git -c safe.directory='*' clone -q . "$1"; git -C "$1" checkout -q -B main`, dir)
+	return dir
+}
+
+// TestInstallsOfAWholeRelease runs make release in two clones, which differ in path, modes, time zone and settings of Go.
+func TestInstallsOfAWholeRelease(t *testing.T) {
+	one, other := cloned(t), cloned(t)
+	releasecheck.Bash(t, one, nil, "make release")
+	env := []string{"TZ=Asia/Tokyo"}
+	if *releaseCold {
+		env = append(env, "GOCACHE="+t.TempDir(), "GOAMD64=v2")
+	}
+	releasecheck.Bash(t, other, env, `chmod -R go= .; umask 077; make release; diff -r dist "$1/dist"`, one)
+	dist := filepath.Join(one, "dist")
+	t.Log("both clones give\n" + releasecheck.Bash(t, dist, nil, "cat SHA256SUMS; ls -l"))
+
+	for _, system := range []string{"linux_amd64", "linux_arm64", "darwin_amd64", "darwin_arm64"} {
+		dir := t.TempDir()
+		goos, arch, _ := strings.Cut(system, "_")
+		releasecheck.Bash(t, dist, nil, `tar -xzf *_$1.tar.gz --strip-components=1 -C "$2"`, system, dir)
+		releasecheck.CheckSBOMAndLicenses(t, dir)
+		info, err := buildinfo.ReadFile(filepath.Join(dir, "pontoon"))
+		if err != nil || !strings.Contains(info.String(), "GOOS="+goos) || !strings.Contains(info.String(), "GOARCH="+arch) {
+			t.Errorf("the archive for %s has %v, %v", system, info, err)
+		}
+		if goos == "linux" { // package and image have the same program
+			releasecheck.Bash(t, dir, nil, `dpkg-deb --extract "$1"/*_$2.deb deb; cmp pontoon deb/usr/bin/pontoon
+				skopeo --insecure-policy --override-arch $2 copy "oci-archive:$(ls "$1"/*_image.tar)" dir:image
+				tar -xzOf image/$(skopeo inspect --format '{{index .Layers 0}}' dir:image | cut -d: -f2) usr/bin/pontoon | cmp - pontoon`, dist, arch)
+		}
+		if goos == runtime.GOOS && arch == runtime.GOARCH { // and it knows the version that the files are named by
+			releasecheck.Bash(t, dir, nil, `v=$(./pontoon version | cut -d' ' -f2); ls "$1/pontoon_${v#v}_image.tar"`, dist)
+		}
+	}
+	releasecheck.CheckDist(t, dist)
+}
+
+// TestInstallsWithGoFromAGitURL takes Pontoon from a clone, and all other modules from the cache of this machine.
+func TestInstallsWithGoFromAGitURL(t *testing.T) {
+	repository, home := cloned(t), t.TempDir()
+	modules := releasecheck.Bash(t, repository, nil, "go mod download; go env GOMODCACHE")
+	releasecheck.Bash(t, home, []string{
+		"GOBIN=" + home, "GOMODCACHE=" + home + "/modules", "GOFLAGS=-modcacherw -trimpath", // which shares the build cache with releases
+		"GOPROXY=file://" + modules + "/cache/download", "GOSUMDB=off", "GOPRIVATE=github.com/pontoon-registry",
+		"GIT_CONFIG_GLOBAL=" + home + "/gitconfig", "GIT_ALLOW_PROTOCOL=file",
+	}, `git config --global "url.file://$1.insteadOf" https://github.com/pontoon-registry/pontoon; `+docpage.BlockUnder(t, releasecheck.InstallPage, "With Go"), repository)
+	version := releasecheck.Bash(t, home, nil, "./pontoon version")
+	if want := releasecheck.Bash(t, repository, nil, "git describe --tags --exact-match --match 'v*' || git rev-parse --short=12 HEAD"); !strings.Contains(version, want) {
+		t.Errorf("it says %q, want %s", version, want)
+	}
+	releasecheck.ExpectPushAndPull(t, filepath.Join(home, "pontoon"))
+}

@@ -1,0 +1,140 @@
+package replication
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/clienttools"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
+)
+
+// proxyCluster is a cluster whose proxy hub/** has a real registry as its upstream.
+type proxyCluster struct {
+	*harness.Cluster
+	up *peerregistry.Registry
+}
+
+// halfway is a pull of a new layer on its way, whose download stands still.
+type halfway struct {
+	*proxyCluster
+	content []byte
+	digest  string
+	release func()
+}
+
+const halfwaySize, halfwayAt = 24 << 20, 4 << 20
+
+func (c *proxyCluster) halfway(name string) *halfway {
+	h := &halfway{proxyCluster: c, content: harness.RandomBytes(name, halfwaySize)}
+	h.digest = harness.DigestOf(h.content)
+	harness.Must(c.T, c.up.DirectClient().PushBlob(c.T.Context(), "team/app", h.content))
+	_, h.release = c.up.StallAt(h.digest, halfwayAt)
+	c.T.Cleanup(h.release)
+	return h
+}
+
+// follow reads on a node all that has left the upstream. end reads the rest.
+func (h *halfway) follow(n *harness.Node) (end func() error) {
+	res, err := http.Get(n.URL() + "/v2/hub/team/app/blobs/" + h.digest)
+	harness.Must(h.T, err)
+	h.T.Cleanup(func() { res.Body.Close() })
+	got := make([]byte, halfwaySize)
+	_, err = io.ReadFull(res.Body, got[:halfwayAt])
+	harness.Must(h.T, err)
+	return func() error {
+		if _, err := io.ReadFull(res.Body, got[halfwayAt:]); err != nil {
+			return err
+		}
+		if !bytes.Equal(got, h.content) {
+			h.T.Errorf("%s has sent other bytes", n.Name)
+		}
+		return nil
+	}
+}
+
+func (h *halfway) fetchedOnce(what string, on *harness.Node) {
+	harness.WaitCached(h.T, on, "hub/team/app", h.digest)
+	if sent := h.up.BytesSent(h.digest); sent != halfwaySize {
+		h.T.Errorf("%s: the upstream has sent %d bytes of a layer of %d", what, sent, halfwaySize)
+	}
+}
+
+// TestAProxyFetchesOnce while nodes, the leader and the upstream die, and loses nothing.
+func TestAProxyFetchesOnce(t *testing.T) {
+	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
+		c, ctx := &proxyCluster{harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, DrainDelay: "0s", ExtraYAML: harness.LoopbackProxyConfig}), peerregistry.Start(t, kind, peerregistry.Options{})}, t.Context()
+		c.Nodes[0].MustCLI("remote", "add", "up", c.up.URL())
+		c.Nodes[1].MustCLI("proxy", "add", "hub", "--remote", "up", "--allow", "team/*", "--fresh", "0")
+		image, _ := clienttools.TwoPlatformImage(t, "image", 2, 1<<20)
+		harness.Must(t, clienttools.NewCrane(t, c.up.DirectAddr).Push(ctx, image, "team/app:v1"))
+		var pulls sync.WaitGroup
+		for _, n := range c.Nodes {
+			for _, one := range []clienttools.Copier{clienttools.NewCrane(t, n.Addr), clienttools.NewSkopeo(t, n.Addr)} {
+				pulls.Go(func() { clienttools.ExpectPull(t, one, "hub/team/app:v1", image) })
+			}
+		}
+		pulls.Wait()
+		contents, err := image.Contents()
+		harness.Must(t, err)
+		for digest := range contents {
+			if n := c.up.Requests(http.MethodGet, digest); n != 1 {
+				t.Errorf("six clients on three nodes: %s was fetched %d times", digest, n)
+			}
+		}
+
+		leader := c.Leader(time.Minute)
+		others, first := c.Others(leader), c.halfway("first")
+		first.follow(leader)
+		ends := []func() error{first.follow(others[0]), first.follow(others[1])}
+		leader.Proc.Kill()
+		for _, end := range ends {
+			harness.Must(t, end())
+		}
+		first.fetchedOnce("the leader died while it fetched", others[0])
+		leader.Start()
+		leader.WaitReady()
+
+		leader = c.Leader(time.Minute)
+		second, fetcher := c.halfway("second"), c.Others(leader)[0]
+		end := second.follow(fetcher)
+		leader.Proc.Kill()
+		second.release()
+		harness.Must(t, end())
+		second.fetchedOnce("the leader died while another node fetched", fetcher)
+		leader.Start()
+		leader.WaitReady()
+
+		third := c.halfway("third")
+		end = third.follow(fetcher)
+		c.up.Kill()
+		c.up.Start()
+		third.release()
+		harness.Must(t, end())
+		third.fetchedOnce("the upstream died", fetcher)
+
+		c.up.Kill()
+		for _, n := range c.Nodes {
+			n.Proc.Kill()
+		}
+		c.Start()
+		for _, n := range c.Nodes {
+			door := harness.NewClient(n.URL())
+			clienttools.ExpectPull(t, clienttools.NewCrane(t, n.Addr), "hub/team/app:v1", image)
+			for _, h := range []*halfway{first, second, third} {
+				harness.Must(t, door.PullBlob(ctx, "hub/team/app", h.digest))
+			}
+			harness.Must(t, door.Check(ctx, http.StatusServiceUnavailable, http.MethodGet, "/v2/hub/team/app/manifests/v2"))
+		}
+		if list := c.Nodes[0].MustCLI("proxy", "list"); !strings.Contains(list, "hub/**: its upstream has failed") {
+			t.Errorf("the list does not say what is wrong:\n%s", list)
+		}
+		c.Nodes[0].MustCLI("gc", "verify")
+		c.WaitConverged()
+	}, peerregistry.Distribution3, peerregistry.Zot2)
+}

@@ -1,0 +1,84 @@
+package upgrade
+
+import (
+	"flag"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
+)
+
+// TestHostsAreRebuiltWithThisRelease is the same where an earlier release founded the cluster and leads it at first.
+func TestHostsAreRebuiltWithThisRelease(t *testing.T) { eachRelease(t, loadgen.ReplaceDisksUnderLoad) }
+
+var upgradeSeed = flag.Uint64("seed", 0, "seed of the order of upgrades and kills; 0: a random seed, which is printed")
+
+// eachRelease runs a subtest for the oldest and for the latest release.
+func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
+	for name, release := range map[string]string{"first": harness.FirstRelease, "previous": harness.PreviousRelease} {
+		if release == "" {
+			t.Logf("NOT RUN: it needs pontoon-%s in PONTOON_TEST_BIN, which make previous builds", name)
+			continue
+		}
+		t.Run(name, func(t *testing.T) { test(t, release) })
+	}
+}
+
+// TestNodesAreUpgradedAndRollBack takes a cluster that a release founded through every mixture of both releases,
+// one node at a time, with kills, while clients write and read. Until the command version is finalized every node may go
+// back; after that the previous release refuses to start, and says why.
+func TestNodesAreUpgradedAndRollBack(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, upgradeUnderLoad)
+}
+
+func upgradeUnderLoad(t *testing.T, release string) {
+	t.Parallel()
+	seed := *upgradeSeed
+	if seed == 0 {
+		seed = rand.Uint64N(1 << 32)
+	}
+	t.Logf("-seed=%d does the same in the same order", seed)
+	chance := rand.New(rand.NewPCG(seed, 0))
+	u := &harness.Upgrade{T: t, Release: release, IsOld: map[*harness.Node]bool{}}
+	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{DrainDelay: "1s", BeforeStart: func(d *harness.Cluster) {
+		u.Cluster = d
+		for _, n := range d.Nodes {
+			u.Install(n, true)
+		}
+	}})
+	l := loadgen.StartTagLoad(t, d)
+	steps := 6
+	if harness.Long {
+		steps = 24
+	}
+	for range steps { // any mixture, in any order
+		u.SwitchRelease(d.Nodes[chance.IntN(len(d.Nodes))], chance.IntN(2) == 0)
+		expectProgress(u, l)
+	}
+	for _, toOld := range []bool{false, true, false} { // all the way there, all the way back, and there for good
+		for _, n := range slices.Clone(d.Nodes) {
+			if u.IsOld[n] != toOld {
+				u.SwitchRelease(n, chance.IntN(3) == 0)
+				expectProgress(u, l)
+			}
+		}
+	}
+	harness.FinalizeUpgrade(t, d.Nodes[0])
+	expectProgress(u, l)
+	u.ExpectRollbackRejected(d.Nodes[chance.IntN(len(d.Nodes))])
+	expectProgress(u, l)
+	l.Stop()
+	d.WaitConverged()
+	l.Verify(d)
+}
+
+func expectProgress(u *harness.Upgrade, l *loadgen.TagLoad) {
+	u.T.Helper()
+	if err := l.WaitForProgress(30 * time.Second); err != nil {
+		u.T.Fatal(err)
+	}
+}
