@@ -65,7 +65,7 @@ func ReadStream(dir, stream string) (lines []Line, err error) {
 		if err = errors.Join(unpackErr, err); err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
-		if lines = append(lines, some...); bytes.HasPrefix(content, open) { // it was sealed since it was read
+		if lines = append(lines, some...); bytes.HasPrefix(content, open) { // the open file was sealed after it was read
 			open = nil
 		}
 	}

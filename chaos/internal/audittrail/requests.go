@@ -21,7 +21,7 @@ type Recorder struct {
 	began time.Time
 	sent  atomic.Uint64
 
-	mu       sync.Mutex // guards noted
+	mu       sync.Mutex // guards recorded
 	recorded []check.Ask
 }
 
@@ -65,6 +65,7 @@ type RecordingTransport struct {
 	Recorder *Recorder
 }
 
+// RoundTrip implements http.RoundTripper.
 func (n RecordingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ask, err := describeRequest(r)
 	if err != nil {
@@ -80,7 +81,7 @@ func (n RecordingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch ask.Return = time.Since(n.Recorder.began); {
 	case err != nil:
 		ask.Outcome = check.Unknown
-	case ask.Action == "blob.mount" && response.StatusCode == http.StatusAccepted: // an upload in its place
+	case ask.Action == "blob.mount" && response.StatusCode == http.StatusAccepted: // the node started an upload instead of mounting
 		ask.Outcome = check.Refused
 	default:
 		ask.Outcome = check.Judge(check.Kind(ask.Action), response.StatusCode, nil)

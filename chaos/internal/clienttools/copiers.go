@@ -11,7 +11,7 @@ import (
 
 // Copier is a program that copies whole images between a layout and a registry.
 type Copier interface {
-	// push and pull run the program once. reference is repository:tag.
+	// Push and Pull run the program once. The reference has the form repository:tag.
 	Push(ctx context.Context, from *Layout, reference string) error
 	Pull(ctx context.Context, reference string, to *Layout) error
 }

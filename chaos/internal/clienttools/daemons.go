@@ -22,7 +22,7 @@ import (
 type Daemons struct {
 	home                           string
 	containerd, dockerd            *harness.Process
-	containerdSocket, dockerSocket string // sockets
+	containerdSocket, dockerSocket string
 }
 
 // StartDaemons starts containerd, and dockerd on top of it. They have no container networking, because tests only move
@@ -32,7 +32,7 @@ func StartDaemons(t testing.TB) *Daemons {
 	if os.Geteuid() != 0 {
 		t.Fatal("containerd and dockerd need root: run make e2e as root")
 	}
-	home, err := os.MkdirTemp("", "chaos-") // short: sockets have short names
+	home, err := os.MkdirTemp("", "chaos-") // short, because socket paths are limited in length
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func StartDaemons(t testing.TB) *Daemons {
 func (s *Daemons) stop() {
 	for _, p := range []*harness.Process{s.dockerd, s.containerd} {
 		if p != nil {
-			_ = p.Terminate(30 * time.Second) // how it ends is not our matter, that it does is
+			_ = p.Terminate(30 * time.Second) // any exit status is acceptable
 		}
 	}
 	mounts, _ := os.ReadFile("/proc/self/mounts")
@@ -77,7 +77,7 @@ type Ctr struct {
 	Program
 	Daemons  *Daemons
 	Registry string
-	Flags    []string // of each push and pull
+	Flags    []string // added to each push and pull
 }
 
 // NewCtr returns a Copier that runs ctr.
@@ -146,7 +146,7 @@ func tarDir(ctx context.Context, dir, archive string) error {
 // downloads three.
 type Docker struct {
 	Program
-	Skopeo   Program // skopeo, which makes the archives that docker loads
+	Skopeo   Program // builds the archives that docker loads
 	Daemons  *Daemons
 	registry string
 }

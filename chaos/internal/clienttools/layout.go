@@ -26,7 +26,7 @@ type Layout struct {
 // NewLayout returns an empty layout that is removed when the test ends.
 func NewLayout(t testing.TB) *Layout {
 	t.Helper()
-	// Not t.TempDir: podman makes an image name of the folder, and such names have no capitals.
+	// t.TempDir is unsuitable: podman derives an image name from the directory, and image names must be lowercase.
 	dir, err := os.MkdirTemp("", "pontoon-layout-")
 	if err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ type Program struct {
 // NewProgram returns the named program with an empty home directory and no logins.
 func NewProgram(t testing.TB, name string) Program {
 	t.Helper()
-	home, err := os.MkdirTemp("", "chaos-") // short: podman bounds the length of its runroot
+	home, err := os.MkdirTemp("", "chaos-") // short, because podman limits the length of its runroot
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func NewProgram(t testing.TB, name string) Program {
 // Run runs the program and returns its trimmed standard output. An error includes the end of its standard error.
 func (p Program) Run(ctx context.Context, args ...string) (string, error) {
 	within := 3 * time.Minute
-	if harness.Long { // 1 GiB beside eight other clients
+	if harness.Long { // a 1 GiB layer, concurrently with eight other clients
 		within = 10 * time.Minute
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)

@@ -17,7 +17,7 @@ type SignedImage struct {
 	Repo, Tag string
 	Index     harness.Descriptor
 	Parts     []ImagePart
-	referrer  string // its digest
+	referrer  string // digest
 	signer    *Cosign
 }
 
@@ -47,7 +47,7 @@ func PushSigned(t *testing.T, n *harness.Node, repo, tag string) *SignedImage {
 	signature := ":" + strings.Replace(platforms[1].Digest, ":", "-", 1) + ".sig"
 	s.Parts = []ImagePart{{":" + tag, l}, {"@" + s.referrer, attached}, {signature, RandomImage(t, signature, 1, 500)}}
 
-	// On a busy machine a grace of seconds can end within a push.
+	// On a busy machine, a GC grace period of seconds can expire during a push.
 	pusher := NewCrane(t, n.Addr)
 	for _, p := range s.Parts {
 		harness.Eventually(t, time.Minute, "a push", func() error { return pusher.Push(t.Context(), p.Layout, repo+p.Reference) })

@@ -19,7 +19,7 @@ const GuideDir = "deploy/docs/"
 type Guide struct {
 	*Page
 	Shell        clienttools.Program
-	Values       []string // what the test has in place of the page's examples: word, value, word, value
+	Values       []string // pairs of an example text in the page and its replacement
 	UnusedBlocks []string
 }
 

@@ -29,8 +29,8 @@ var SecretsPage = harness.RepoPath("deploy/docs/admin/tls-and-secrets.md")
 type Page struct {
 	T        *testing.T
 	Text     string
-	Commands []string       // the lines of its sh blocks
-	Unused   map[int]string // those that no scenario has asked for, by their number
+	Commands []string       // the lines of the page's sh blocks
+	Unused   map[int]string // the commands that the test has not requested, by number
 }
 
 // Read reads the page, or any other text file, at the path.

@@ -40,8 +40,8 @@ type Issuers struct {
 	*http.ServeMux
 	T       testing.TB
 	key     *rsa.PrivateKey
-	Fetches atomic.Int64  // of keys
-	Hanging chan struct{} // has a value once a request hangs
+	Fetches atomic.Int64  // number of requests for the key set
+	Hanging chan struct{} // receives a value when a request hangs
 }
 
 // NewIssuers starts an Issuers server with a new signing key.
@@ -87,7 +87,7 @@ func (s *Issuers) discovery(w http.ResponseWriter, r *http.Request) {
 // Audience is the audience that the documentation uses.
 const Audience = "registry.example.com"
 
-// Token returns a new ID token with the issuer's JobClaims. The changes are pairs of a claim and its new value.
+// Token returns a new ID token with the issuer's usual claims. The changes are pairs of a claim and its new value.
 func (s *Issuers) Token(issuer string, changes ...any) string {
 	s.T.Helper()
 	now := time.Now().Unix()

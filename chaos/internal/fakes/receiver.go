@@ -17,7 +17,7 @@ import (
 // Receiver is a webhook receiver that records its requests.
 type Receiver struct {
 	*httptest.Server
-	mu         sync.Mutex // guards letters
+	mu         sync.Mutex // guards deliveries
 	deliveries []Delivery
 }
 

@@ -35,14 +35,14 @@ type Scanner struct {
 	T           testing.TB
 	govulncheck clienttools.Program
 
-	Mu              sync.Mutex // guards all below
+	Mu              sync.Mutex // guards the fields below
 	vulnerabilities []Vulnerability
-	// folder has the database of updated.
+	// dbDir holds the database as of the time in updated.
 	dbDir   string
 	Updated time.Time
 	Scans   []*Scan
 	down    bool
-	// held is closed while scans may begin.
+	// released is closed while scans may start.
 	released chan struct{}
 }
 
@@ -53,7 +53,7 @@ type Scan struct {
 		Repository string `json:"repository"`
 		Digest     string `json:"digest"`
 	}
-	// done is closed when found and err are set.
+	// Done is closed when the result of the scan is set.
 	Done  chan struct{}
 	Found []map[string]any
 	err   error

@@ -26,7 +26,7 @@ const ListedIP, UnlistedIP = "127.0.0.2", "127.0.0.3"
 // Account is a name with a password, robot secret or personal token. The zero Account is anonymous.
 type Account struct {
 	Name, Password string
-	ID             string // by which a secret is revoked
+	ID             string // identifies the secret for revocation
 }
 
 // User returns the account of an htpasswd user.
@@ -55,7 +55,7 @@ func Htpasswd(t testing.TB, users ...Account) (lines string) {
 // generated it on each host. Only 127.0.0.1 is trusted as a proxy, so other loopback addresses count as clients.
 type AuthCluster struct {
 	*Cluster
-	htpasswdDir string // folder of the htpasswd files
+	htpasswdDir string
 }
 
 // NewAuthCluster starts an AuthCluster with the named users.

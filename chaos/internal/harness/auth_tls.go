@@ -20,7 +20,7 @@ import (
 type TLSCluster struct {
 	*AuthCluster
 	SplitterAddr string   // address of the second HAProxy
-	ClientEnv    []string // of clients
+	ClientEnv    []string // environment with which external clients trust the CA
 	Client       *Client
 }
 
@@ -64,12 +64,12 @@ func NewTLSClusterWith(t *testing.T, extra, rules string, people ...string) *TLS
 	ca.Sign("venue", &x509.Certificate{SerialNumber: big.NewInt(2), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
 	files := filepath.Join(ca.Dir, "venue")
-	Must(t, os.Link(files+".key", files+".crt.key")) // where HAProxy looks
+	Must(t, os.Link(files+".key", files+".crt.key")) // the name under which HAProxy looks for the key
 	s := &TLSCluster{AuthCluster: NewAuthCluster(t, NewBucket(t), Options{TLS: true, Certificate: files, ExtraYAML: extra}, people...), SplitterAddr: FreeAddr(t)}
 	s.MustApplyRules(rules)
 	startHAProxy(t, LogDir(t), fmt.Sprintf(splitterConfig, s.SplitterAddr, files+".crt", s.Nodes[0].Addr, s.Nodes[1].Addr, s.Nodes[2].Addr), s.SplitterAddr)
 
-	beyond := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // no proxy is asked for loopback
+	beyond := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // clients bypass this proxy for loopback
 		t.Errorf("a client tried to leave this machine: %s %s", r.Method, r.Host)
 		w.WriteHeader(http.StatusForbidden)
 	}))

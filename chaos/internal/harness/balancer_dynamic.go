@@ -18,7 +18,7 @@ import (
 // time as an operator's tooling would.
 type DynamicBalancer struct {
 	t      testing.TB
-	addr   string // that clients use
+	addr   string // the address for clients
 	socket string
 }
 
@@ -30,7 +30,7 @@ func newDynamicBalancer(t testing.TB, logs string, count int) *DynamicBalancer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, err := os.MkdirTemp("", "chaos-") // short: sockets have short names
+	dir, err := os.MkdirTemp("", "chaos-") // short, because socket paths are limited in length
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -139,7 +139,7 @@ func (r *Client) UploadOffset(ctx context.Context, location string) (int, error)
 		return 0, fmt.Errorf("status of upload: range %q: %w", a.Header.Get("Range"), err)
 	}
 	if last == 0 {
-		return 0, nil // "0-0" says one byte or none; no test here saves exactly one byte and asks
+		return 0, nil // "0-0" means one byte or none; no test stores exactly one byte
 	}
 	return last + 1, nil
 }

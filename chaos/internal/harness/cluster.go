@@ -21,35 +21,35 @@ type Cluster struct {
 	store           Store
 	Options         Options
 	Nodes           []*Node
-	AllNodes        *[]*Node           // that there ever were, here and beside
-	BalancerAddr    string             // address of HAProxy, host:port
-	DynamicBalancer *DynamicBalancer   // HAProxy's, where nodes come and go
-	volumes         map[string]*Volume // by the name of their node, also of those that are gone
+	AllNodes        *[]*Node           // every node that was ever created, including those of siblings
+	BalancerAddr    string             // host:port of HAProxy
+	DynamicBalancer *DynamicBalancer   // nil unless Options.MaxNodes is set
+	volumes         map[string]*Volume // by node name, including former nodes
 }
 
 // Options configures a Cluster. The zero value gives three nodes behind HAProxy.
 type Options struct {
-	ExtraYAML    string // further YAML at the top level of every node's config
+	ExtraYAML    string // appended to the top level of every node's configuration
 	DrainDelay   string // http.drain.delay; empty: the default
 	DrainTimeout string // http.draintimeout; empty: the default
 	IdleBody     string // http.idlebody; empty: the default
-	TLS          bool   // the registry speaks TLS with a certificate that the cluster issues
-	NoAccessLog  bool   // no line in the log for each request
-	NoBalancer   bool   // no balancer stands before the nodes
-	InitialNodes int    // so many nodes found the cluster; 0: three
-	VolumeMiB    int    // MiB of a volume of its own under each node's data, where this machine has volumes; 0: a folder
-	MaxNodes     int    // so many nodes at most, which come and go; 0: the three that start stay
+	TLS          bool   // serve TLS, with a certificate from the cluster's CA
+	NoAccessLog  bool   // disable the access log
+	NoBalancer   bool   // do not start HAProxy
+	InitialNodes int    // number of founding nodes; 0: three
+	VolumeMiB    int    // size of a loop volume for each node's data, if the machine supports that; 0: a directory
+	MaxNodes     int    // number of balancer slots for changing membership; 0: the membership is fixed
 
-	Certificate string // with tls, in place of the issued one: the path of both files without .crt and .key
+	Certificate string // with TLS: path of a certificate and key without .crt and .key; empty: issued by the cluster
 
-	LogDir, DataDir string   // folders that stay; empty: the test's own, which go
-	Env             []string // of every node; NODE stands for its name
-	// storage is the block under storage: in the config of a node, where that is not the store's for all; nil: it is.
+	LogDir, DataDir string   // directories that outlive the test; empty: temporary ones
+	Env             []string // environment of every node; NODE is replaced by the node's name
+	// Storage, if set, returns a node's block under "storage:" in place of the Store's.
 	Storage         func(*Node) string
-	BeforeNodeStart func(*Node) // is called before each start of a node; nil: nothing
+	BeforeNodeStart func(*Node) // if set, called before each start of a node
 
-	ClusterYAML []string // further lines in the cluster section of every node's config; NODE stands for its name
-	// before is called when the configs are written and no node runs; nil: nothing.
+	ClusterYAML []string // lines added to the section "cluster:"; NODE is replaced by the node's name
+	// BeforeStart, if set, is called after the configuration files are written and before any node runs.
 	BeforeStart func(*Cluster)
 }
 
@@ -100,7 +100,7 @@ func (d *Cluster) newNode(slot int) *Node {
 	return n
 }
 
-// NewNodeWithoutVolume is NewNode for a node with the given name and no volume of its own.
+// NewNodeWithoutVolume returns a node that has no addresses or volume and does not run.
 func (d *Cluster) NewNodeWithoutVolume(name string, slot int) *Node {
 	n := &Node{T: d.T, Name: name, Slot: slot, LogDir: d.LogDir, ConfigFile: filepath.Join(d.LogDir, name+".yml"), beforeStart: d.Options.BeforeNodeStart}
 	for _, line := range d.Options.Env {
@@ -115,7 +115,7 @@ func (d *Cluster) WriteConfig(n *Node) {
 	d.T.Helper()
 	var join []string
 	for _, other := range d.Nodes {
-		if len(d.Nodes) > 1 { // a node that founds a cluster alone names nobody
+		if len(d.Nodes) > 1 { // a node that bootstraps a cluster alone has an empty join list
 			join = append(join, other.GossipAddr)
 		}
 	}
@@ -295,7 +295,7 @@ func (d *Cluster) WaitConverged() {
 func (d *Cluster) Sibling(name, extra string) *Cluster {
 	d.T.Helper()
 	o := &Cluster{T: d.T, LogDir: d.LogDir, DataDir: filepath.Join(d.DataDir, name), SecretFile: d.SecretFile, store: d.store, Options: d.Options, AllNodes: d.AllNodes, volumes: map[string]*Volume{}}
-	o.Options.VolumeMiB, o.Options.Storage, o.Options.BeforeNodeStart = 0, nil, nil // nothing spoils what is looked at
+	o.Options.VolumeMiB, o.Options.Storage, o.Options.BeforeNodeStart = 0, nil, nil // the sibling is not subject to faults
 	o.Options.ExtraYAML = extra
 	if err := os.Mkdir(o.DataDir, 0o700); err != nil {
 		d.T.Fatal(err)

@@ -106,13 +106,13 @@ func (d *Cluster) checkHealthy() error {
 	return nil
 }
 
-// WaitHealthy waits until CheckHealthy succeeds.
+// WaitHealthy waits until every node lists exactly the running nodes as reachable members, with the expected voters.
 func (d *Cluster) WaitHealthy(within time.Duration) {
 	d.T.Helper()
 	Eventually(d.T, within, "the cluster to be whole", func() error {
 		err := d.checkHealthy()
 		if err != nil {
-			time.Sleep(100 * time.Millisecond) // each look starts a program per node
+			time.Sleep(100 * time.Millisecond) // each check starts a process per node
 		}
 		return err
 	})

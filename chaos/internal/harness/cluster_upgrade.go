@@ -11,8 +11,8 @@ type Upgrade struct {
 	T         testing.TB
 	Cluster   *Cluster
 	IsOld     map[*Node]bool
-	Release   string // the binary of the nodes that are old
-	NewerYAML string // YAML at the top level that only this release knows
+	Release   string // path of the earlier release's binary
+	NewerYAML string // top-level YAML that only the binary under test accepts
 }
 
 // Install configures a stopped node to run the earlier release, if old is true, or the binary under test.
@@ -41,7 +41,7 @@ func (u *Upgrade) SwitchRelease(n *Node, hard bool) {
 	u.Install(n, !u.IsOld[n])
 	n.Start()
 	n.WaitReady()
-	u.Cluster.WaitVoters() // on the word of every node, of either release
+	u.Cluster.WaitVoters() // asks every node, of either release
 	u.T.Logf("%s: previous release %v, killed %v, whole after %v", n.Name, u.IsOld[n], hard, time.Since(began).Round(time.Millisecond))
 }
 

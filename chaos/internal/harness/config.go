@@ -29,7 +29,7 @@ const DeleteDevTagsRules = "rules:\n  - {name: builds, repositories: team/**, ta
 type GCConfig struct {
 	Duration, Grace, Delay time.Duration
 	TrashKeep              time.Duration // trash.keep
-	BackupYAML             []string      // lines of the section backup
+	BackupYAML             []string      // lines of the section "backup:"
 }
 
 // YAML returns the gc, trash and backup sections of a node's configuration.

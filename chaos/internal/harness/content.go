@@ -13,6 +13,7 @@ import (
 	"testing"
 )
 
+// Media types of manifests and blobs.
 const (
 	MediaManifest = "application/vnd.oci.image.manifest.v1+json"
 	MediaIndex    = "application/vnd.oci.image.index.v1+json"

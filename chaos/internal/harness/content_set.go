@@ -23,9 +23,9 @@ const ImageSetLayerSize = 256 << 10
 // ImageSet pushes images with retries and records them, so that a test can look for them in another registry.
 type ImageSet struct {
 	T *testing.T
-	// digests are by repository:tag, referrers by repository@subject.
+	// Digests is keyed by repository:tag, and Referrers by repository@subject.
 	Digests, Referrers map[string]string
-	// layers have each been pushed for a tag that still names them.
+	// Layers are the digests of the layers that tags still reference.
 	Layers []string
 }
 
@@ -63,7 +63,7 @@ func (m *ImageSet) PushImage(r *Client, repo, tag, name string) Descriptor {
 // refuses to sign.
 type Signer struct {
 	Key crypto.Signer
-	// public is the file of its key. certificate is PEM, or empty.
+	// Certificate, if not empty, is a PEM certificate that is attached to signatures.
 	PublicKeyFile, Certificate string
 }
 

@@ -59,7 +59,7 @@ func FillDisk(folder string, leave int64) error {
 		return err
 	}
 	if more := int64(s.Bavail)*s.Bsize - leave; more > 0 {
-		// To the last block a file system needs a few for itself: it is full all the same.
+		// A file system needs a few blocks for itself, so ENOSPC is expected when filling it completely.
 		if err := syscall.Fallocate(int(f.Fd()), 0, info.Size(), more); err != nil && (leave != 0 || !errors.Is(err, syscall.ENOSPC)) {
 			return fmt.Errorf("fill %s: %w", folder, err)
 		}

@@ -32,7 +32,7 @@ type FaultRule struct {
 	Action string `json:"action"` // pause, sleep, fail, panic or exit
 	For    string `json:"for,omitempty"`
 	Error  string `json:"error,omitempty"`
-	Value  string `json:"value,omitempty"` // of a panic
+	Value  string `json:"value,omitempty"` // the value to panic with
 	Skip   int    `json:"skip,omitempty"`
 	Times  int    `json:"times,omitempty"`
 }
@@ -44,7 +44,7 @@ type FaultRuleStatus struct {
 	Hits  int    `json:"hits"`
 	Acted int    `json:"acted"`
 	Held  int    `json:"held"`
-	At    string `json:"at"` // the detail of the last hit that was acted on
+	At    string `json:"at"` // detail of the last hit on which the rule acted
 }
 
 // DiskFault is the effect of a faulty disk on each write.

@@ -41,7 +41,7 @@ func Eventually(t testing.TB, within time.Duration, what string, holds func() er
 		if time.Now().After(deadline) {
 			t.Fatalf("waited %v for %s: %v", within, what, err)
 		}
-		time.Sleep(FullOrBrief(20*time.Millisecond, 60*time.Millisecond)) // many a look starts a process
+		time.Sleep(FullOrBrief(20*time.Millisecond, 60*time.Millisecond)) // many conditions start a process
 	}
 }
 
@@ -76,7 +76,7 @@ func RunCommand(program string, args ...string) error {
 	defer cancel()
 	path, err := exec.LookPath(program)
 	if err != nil {
-		path = "/usr/sbin/" + program // not on everybody's PATH
+		path = "/usr/sbin/" + program // not on every user's PATH
 	}
 	if out, err := exec.CommandContext(ctx, path, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, out)
@@ -179,7 +179,7 @@ func Percentile(all []time.Duration, p int) time.Duration {
 // SumMatches returns the sum of the numbers that the first group of the pattern captures in a text.
 func SumMatches(what *regexp.Regexp, in string) (sum int64) {
 	for _, found := range what.FindAllStringSubmatch(in, -1) {
-		n, _ := strconv.ParseInt(found[1], 10, 64) // digits
+		n, _ := strconv.ParseInt(found[1], 10, 64) // the group matches only digits
 		sum += n
 	}
 	return sum

@@ -16,11 +16,11 @@ import (
 // be stalled. Only processes with fault injection have one; the others write to the file directly.
 type LogPipe struct {
 	pipe *os.File
-	done chan struct{} // closed when all was taken
+	done chan struct{} // closed when all output has been copied
 
-	changed *sync.Cond // its lock guards what follows
-	stalled bool       // it is to stand still
-	blocked bool       // it does so, with what it read last, and reads no more
+	changed *sync.Cond // its lock guards the fields below
+	stalled bool       // a stall was requested
+	blocked bool       // the copier is stalled and no longer reads
 }
 
 // enablesFaults reports whether an environment entry enables fault injection.
@@ -36,7 +36,7 @@ func attachLogPipe(t testing.TB, cmd *exec.Cmd, log *os.File) (k *LogPipe, start
 	cmd.Stdout, cmd.Stderr = w, w
 	k = &LogPipe{pipe: r, done: make(chan struct{}), changed: sync.NewCond(new(sync.Mutex))}
 	return k, func() {
-		w.Close() // the process has its own
+		w.Close() // the process has its own descriptor
 		go func() {
 			defer close(k.done)
 			if _, err := io.Copy(k.writerTo(log), r); err != nil {
@@ -81,13 +81,13 @@ func (k *LogPipe) Stall() (goOn func(), err error) {
 			goOn()
 		}
 	}()
-	// The pipe as a file of our own: that it does not block is nobody else's matter.
+	// Open the pipe again, so that O_NONBLOCK does not affect the process's descriptor.
 	own, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", k.pipe.Fd()), os.O_WRONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer own.Close()
-	// Something to read, or it would not notice; a full pipe has that.
+	// The copier notices the stall only after a read, so give it data. A full pipe already has some.
 	if _, err := syscall.Write(int(own.Fd()), []byte("nobody reads this log for a while\n")); err != nil && !errors.Is(err, syscall.EAGAIN) {
 		return nil, fmt.Errorf("write to the pipe: %w", err)
 	}

@@ -19,18 +19,18 @@ import (
 type Node struct {
 	T                                     testing.TB
 	Name                                  string
-	Slot                                  int // of the balancer
+	Slot                                  int // index of the balancer's server slot
 	LogDir                                string
-	ConfigFile                            string // file
+	ConfigFile                            string
 	Addr, DebugAddr, PeerAddr, GossipAddr string
 	Proc                                  *Process
-	EarlierProcs                          []*Process // that it was before
-	Env                                   []string   // of its process, beside the test's
-	Binary                                string     // its program; empty: the one under test
-	Faults                                *FaultAPI  // what it breaks in itself on command; nil: it has no such thing
+	EarlierProcs                          []*Process // the node's previous processes
+	Env                                   []string   // added to the test's environment
+	Binary                                string     // empty: the binary under test
+	Faults                                *FaultAPI  // nil unless fault injection is enabled
 	beforeStart                           func(*Node)
-	FaultCount                            int     // how often a fault took it
-	Volume                                *Volume // under its data; nil: a folder
+	FaultCount                            int     // how often a fault has targeted the node
+	Volume                                *Volume // holds the data directory; nil: a plain directory
 }
 
 // Start starts the node without waiting for it to become ready.
@@ -180,7 +180,7 @@ func (n *Node) LogFile() string { return filepath.Join(n.LogDir, n.Name+".log") 
 func (n *Node) LogSize() int64 {
 	info, err := os.Stat(n.LogFile())
 	if err != nil {
-		return 0 // nothing yet
+		return 0 // the log does not exist yet
 	}
 	return info.Size()
 }

@@ -157,7 +157,7 @@ func (n *Node) TakeOwnership() (string, error) {
 	if status.Mark.Held || status.Mark.Cluster == "" {
 		return "", fmt.Errorf("%s should not own the bucket yet: %s", n.Name, out)
 	}
-	for range 10 { // an owner that sweeps may write the mark in between, and then adopt refuses
+	for range 10 { // a sweep by the current owner may rewrite the marker in between, which fails the command
 		if out, err = n.CLI("gc", "adopt", "--from", status.Mark.Cluster, "--yes"); err == nil || !strings.Contains(err.Error(), "changed in the meantime") {
 			break
 		}

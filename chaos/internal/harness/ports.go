@@ -8,11 +8,10 @@ import (
 	"testing"
 )
 
-// Ports are given out below the range that the kernel gives to outgoing connections, so that nothing takes one between
-// the look and the use except another program that listens.
+// The ports of FreeAddr are below the kernel's ephemeral range, so only another listener can take one between the check and
+// its use.
 const (
-	// LowestPort is the first port that FreeAddr returns. All ports are below the kernel's ephemeral range, so only another
-	// listener can take one between the check and its use.
+	// LowestPort is the first port of the range.
 	LowestPort = 20000
 	portBlocks = 24
 	blockSize  = 500
@@ -22,8 +21,8 @@ const (
 // concurrent test binaries never share a port, even while a node is down.
 var ports struct {
 	mu       sync.Mutex
-	reserved []net.Listener // as long as the process lives
-	free     []int          // of the blocks that are held; each port is given out once
+	reserved []net.Listener // held until the process exits
+	free     []int          // unused ports of the reserved blocks
 }
 
 // FreeAddr returns a loopback address that is free for TCP and UDP. No other call on this machine returns the same address

@@ -20,16 +20,16 @@ type Process struct {
 	Name string
 	Cmd  *exec.Cmd
 	Log  *os.File
-	// taker reads what the process writes, where that goes through a pipe; nil: the process has the file itself.
+	// LogPipe copies the output to the log. It is nil if the process writes to the file directly.
 	LogPipe *LogPipe
-	Done    chan struct{} // closed once the process has been waited for
-	err     error         // how it ended; read after done
+	Done    chan struct{} // closed when the process has exited
+	err     error         // the exit error; read only after Done is closed
 
-	Mu       sync.Mutex       // guards what follows
-	MayExit  bool             // its end was asked for
-	mayPanic bool             // it may end by a panic
-	sent     []syscall.Signal // to end it
-	badExit  []string         // how it ended, where it should not have ended so
+	Mu       sync.Mutex       // guards the fields below
+	MayExit  bool             // an exit does not fail the test
+	mayPanic bool             // a panic does not fail the test
+	sent     []syscall.Signal // signals that the test sent to end the process
+	badExit  []string         // what was unacceptable about the exit
 }
 
 // StartProcess runs a program and appends its output to dir/name.log. An unexpected exit fails the test.
@@ -70,7 +70,7 @@ func (p *Process) wait() {
 		p.LogPipe.drain()
 	}
 	p.Log.Close()
-	p.Mu.Lock() // with done, so that who takes mayEnd back knows whether it was in time
+	p.Mu.Lock() // held while closing Done, so that forbidExit knows whether it came in time
 	var wrong error
 	switch {
 	case !p.MayExit:
@@ -182,7 +182,7 @@ func (p *Process) Signal(s syscall.Signal) {
 
 // Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() {
-	p.SignalAndWait(syscall.SIGKILL, time.Minute) // a disk that is busy may keep it
+	p.SignalAndWait(syscall.SIGKILL, time.Minute) // a busy disk may delay the exit
 }
 
 // Terminate sends SIGTERM, waits for the process to exit, and returns its exit error. A timeout fails the test.
@@ -204,7 +204,7 @@ func (p *Process) SignalAndWait(s syscall.Signal, within time.Duration) {
 	case <-time.After(within):
 	}
 	late := fmt.Errorf("%s did not end within %v of %v", p.Name, within, s)
-	if s != syscall.SIGKILL { // that is the kernel's matter
+	if s != syscall.SIGKILL { // a slow SIGKILL is not the process's fault
 		late = p.RecordBadExit("did not end within %v of %v", within, s)
 	}
 	p.t.Error(late)
@@ -218,7 +218,7 @@ func (p *Process) SignalAndWait(s syscall.Signal, within time.Duration) {
 // Pause stops the process with SIGSTOP.
 func (p *Process) Pause() {
 	p.Signal(syscall.SIGSTOP)
-	// One thread stops the others once it gets a core. Until then they serve on.
+	// The threads keep serving until one of them is scheduled and stops the others.
 	for until := time.Now().Add(5 * time.Second); !p.isStopping() && time.Now().Before(until); {
 		time.Sleep(time.Millisecond)
 	}

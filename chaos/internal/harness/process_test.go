@@ -20,7 +20,7 @@ func (silentTB) Errorf(string, ...any) {}
 
 // TestHowAProcessEndsIsJudged checks which exits count as bad, also for a process that may exit by itself.
 func TestHowAProcessEndsIsJudged(t *testing.T) {
-	const up = "echo up; while :; do sleep 0.02; done" // traps hold from then on
+	const up = "echo up; while :; do sleep 0.02; done" // the output shows that the traps are set
 	asked := func(p *Process) { _ = p.Terminate(time.Minute) }
 	for name, c := range map[string]struct {
 		script string
@@ -64,7 +64,7 @@ func TestHowAProcessEndsIsJudged(t *testing.T) {
 func TestAFrailNodeMayEndUntilItHasRecovered(t *testing.T) {
 	dir := t.TempDir()
 	program, end := filepath.Join(dir, "frail"), filepath.Join(dir, "end")
-	// It is called as "frail serve", and ends with an error once there is the file that is called its configuration.
+	// The script is run as "frail serve CONFIG", and exits with an error once the file CONFIG exists.
 	if err := os.WriteFile(program, []byte("#!/bin/sh\nwhile [ ! -e \"$2\" ]; do sleep 0.02; done\nexit 1\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}

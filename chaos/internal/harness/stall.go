@@ -15,10 +15,10 @@ import (
 // StallMonitor records the periods in which this machine ran no process, for example because it is a paused or overloaded
 // VM. Tests subtract that time from the time limits that they impose on nodes.
 type StallMonitor struct {
-	mu        sync.Mutex // guards what follows
-	lastCheck time.Time  // when somebody last looked; zero: nobody has
-	all       []stall    // those of the last hour
-	// total is how long all of them were, excused how many judgements were left out because of them.
+	mu        sync.Mutex // guards the fields below
+	lastCheck time.Time  // zero before the first observation
+	all       []stall    // the stalls of the last hour
+	// total is the sum of all stalls, and excused is the number of failures that they excused.
 	total   time.Duration
 	excused int
 }
@@ -91,7 +91,7 @@ func (s *StallMonitor) ExcusesError(t testing.TB, began time.Time, err error) bo
 	var answered *StatusError
 	switch {
 	case errors.As(err, &answered) && (answered.Status == http.StatusServiceUnavailable || answered.Status == http.StatusTooManyRequests):
-	case errors.As(err, &network), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF): // it got no answer, or not all of it
+	case errors.As(err, &network), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF): // no response, or an incomplete one
 	default:
 		return false
 	}

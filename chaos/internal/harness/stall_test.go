@@ -14,7 +14,7 @@ func TestTimeInWhichNobodyRanIsTakenOff(t *testing.T) {
 	began := time.Now()
 	at := func(ms int) time.Time { return began.Add(time.Duration(ms) * time.Millisecond) }
 	var s StallMonitor
-	for _, ms := range []int{0, 10, 25, 100, 110, 5110, 5120, 5130} { // 75 ms late is busy, 4990 is a stall
+	for _, ms := range []int{0, 10, 25, 100, 110, 5110, 5120, 5130} { // a delay of 75 ms is load; 4990 ms is a stall
 		s.observe(at(ms))
 	}
 	for _, c := range []struct{ from, now, want int }{{0, 5130, 4990}, {4110, 5130, 1000}, {5115, 5130, 0}, {5130, 7140, 2000}, {0, 7140, 6990}} {

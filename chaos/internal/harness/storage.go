@@ -20,7 +20,7 @@ import (
 
 // Store is the layer storage of a cluster.
 type Store interface {
-	// yaml is the block under storage: in a node's config, indented by two spaces.
+	// YAML returns the block under "storage:" in a node's configuration, indented by two spaces.
 	YAML() string
 	String() string
 }
@@ -42,7 +42,7 @@ func (d *Directory) YAML() string {
 func (d *Directory) Contains(t testing.TB, content []byte) (found bool) {
 	t.Helper()
 	Must(t, filepath.WalkDir(d.Root, func(path string, _ os.DirEntry, _ error) error {
-		got, _ := os.ReadFile(path) // a folder, or a file that has gone since
+		got, _ := os.ReadFile(path) // fails for a directory, or a file that was just deleted
 		found = found || bytes.Equal(got, content)
 		return nil
 	}))
@@ -53,7 +53,7 @@ func (d *Directory) Contains(t testing.TB, content []byte) (found bool) {
 type Bucket struct {
 	Endpoint string
 	Name     string
-	Root     string // the folder of the server
+	Root     string // the S3 server's directory
 	Server   *Process
 	Client   *s3.Client
 }
@@ -147,7 +147,8 @@ func (b *Bucket) FileOfSize(t *testing.T, size int) string {
 	return ""
 }
 
-// What the bucket holds beside layers.
+// Prefixes of the keys that do not hold layers. A leader that is killed while it probes the backup location leaves a few
+// bytes under the last one.
 const (
 	objectsPrefix = "_objects/"
 	backupPrefix  = "pontoon-backup/"

@@ -14,8 +14,8 @@ import (
 // Volume is an ext4 file system on a loop device that holds one node's data. Tests can cut its power, fill it, and replace
 // it with an empty one.
 type Volume struct {
-	Path      string // where it is mounted
-	File      string // the image
+	Path      string // mount point
+	File      string // image file
 	mebibytes int
 }
 
@@ -64,7 +64,7 @@ func (v *Volume) format() error {
 	if err := errors.Join(f.Truncate(int64(v.mebibytes)*MiB), f.Close()); err != nil {
 		return err
 	}
-	// Not lazily: what the kernel still writes for itself would be taken for the node's.
+	// Lazy initialization is off, because the kernel's background writes would be mistaken for the node's.
 	if err := RunCommand("mkfs.ext4", "-q", "-F", "-m", "0", "-N", "4096", "-E", "lazy_itable_init=0,lazy_journal_init=0", v.File); err != nil {
 		return err
 	}
@@ -133,13 +133,13 @@ func (v *Volume) writeStats() (writeStats, error) {
 	for _, device := range devices {
 		backing, err := os.ReadFile(device)
 		if err != nil || strings.TrimSpace(string(backing)) != v.File {
-			continue // unmounted meanwhile, or another
+			continue // another device, or one that was just unmounted
 		}
 		stat, err := os.ReadFile(filepath.Join(filepath.Dir(filepath.Dir(device)), "stat"))
 		if err != nil {
 			return writeStats{}, err
 		}
-		// Documentation/block/stat.rst: the fifth counts writes that have ended, the ninth requests that have not.
+		// See Documentation/block/stat.rst: field 5 counts completed writes, and field 9 requests in flight.
 		if fields := strings.Fields(string(stat)); len(fields) > 8 {
 			return writeStats{fields[4], fields[8]}, nil
 		}

@@ -20,7 +20,7 @@ import (
 // per request.
 func MeasureCost(t *testing.T, n *harness.Node, what string, clients int, during time.Duration, client func() func() error) {
 	t.Helper()
-	var mu sync.Mutex // guards the next two
+	var mu sync.Mutex // guards took and failed
 	var took []time.Duration
 	var failed error
 	var group sync.WaitGroup
@@ -82,7 +82,7 @@ func SmallPusher(t *testing.T, n *harness.Node) func() error {
 // MemoryWatch records the peak anonymous and file-backed memory of a process separately, because the kernel can reclaim
 // the latter.
 type MemoryWatch struct {
-	Mu              sync.Mutex // guards what follows
+	Mu              sync.Mutex // guards the fields below
 	Anonymous, file int64
 }
 
@@ -112,7 +112,7 @@ func (w *MemoryWatch) sample(p *harness.Process) {
 	file, ferr := harness.MemoryStat(p, "RssFile:")
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
-	if err == nil && ferr == nil { // else it ends just now
+	if err == nil && ferr == nil { // otherwise the process is exiting
 		w.Anonymous, w.file = max(w.Anonymous, own), max(w.file, file)
 	}
 }

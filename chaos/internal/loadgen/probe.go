@@ -28,7 +28,7 @@ func NumberedManifest(i int) []byte {
 
 // Probe sends requests at a moderate rate and records every latency.
 type Probe struct {
-	mu   sync.Mutex // guards what follows
+	mu   sync.Mutex // guards the fields below
 	Done []Ack
 	Err  error
 }

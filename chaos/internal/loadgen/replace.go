@@ -28,13 +28,13 @@ func ReplaceDisksUnderLoad(t *testing.T, program string) {
 		group.Go(func() { traffic.RunPusher(working, i) })
 	}
 	finish := sync.OnceFunc(func() { stop(); group.Wait() })
-	defer finish() // also where a node does not come back
+	defer finish() // also if a node does not come back
 	if err := traffic.WaitForProgress(harness.SettleTimeout, 8); err != nil {
 		t.Fatal(err)
 	}
 	leader := d.Leader(30 * time.Second)
 	order := append([]*harness.Node{leader}, d.Others(leader)...)
-	if program != "" { // so that the first new disk meets a leader of the earlier release
+	if program != "" { // so that the first replaced node joins a leader of the earlier release
 		order = append(d.Others(leader), leader)
 	}
 	for _, n := range order {

@@ -21,7 +21,7 @@ type TagLoad struct {
 	cancel  context.CancelFunc
 	clients sync.WaitGroup
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the fields below
 	acks       []Ack
 	wrongReads []string
 }

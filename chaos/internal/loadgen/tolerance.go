@@ -12,13 +12,13 @@ import (
 // ToleranceWatch polls the failure tolerance of the nodes and records when it drops below the expected value. On a busy
 // machine one late heartbeat can lower it briefly, so a drop counts only if a node reports it twice in a row.
 type ToleranceWatch struct {
-	Mu        sync.Mutex      // guards what follows
-	nodes     []*harness.Node // that run and are left in peace
+	Mu        sync.Mutex      // guards the fields below
+	nodes     []*harness.Node // running nodes that the operation does not affect
 	minimum   int
-	operation string // is being done
-	Lowest    int    // since the last change
+	operation string // the current membership change
+	Lowest    int    // lowest tolerance during the operation
 	Polls     int
-	lastLow   map[string]int // name → the last answer, if it was too low
+	lastLow   map[string]int // by node name: the previous value, if it was too low
 	Drops     []string
 }
 
@@ -49,7 +49,7 @@ func (w *ToleranceWatch) record(n *harness.Node, what string, tolerance int) {
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
 	if what != w.operation {
-		return // asked before the change
+		return // the poll started before the operation changed
 	}
 	w.Polls++
 	w.Lowest = min(w.Lowest, tolerance)

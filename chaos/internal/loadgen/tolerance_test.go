@@ -19,7 +19,7 @@ func TestADropIsNotedWhenANodeSaysItTwice(t *testing.T) {
 		t.Fatalf("noted without a second answer: %v", w.Drops)
 	}
 	w.record(n, "calm", 0)
-	w.record(n, "before", -1) // asked before the change
+	w.record(n, "before", -1) // polled before the operation changed
 	if len(w.Drops) != 1 || w.Lowest != 0 {
 		t.Fatalf("noted %v, least %d", w.Drops, w.Lowest)
 	}

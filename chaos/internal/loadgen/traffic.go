@@ -16,15 +16,15 @@ import (
 // Traffic pushes and pulls whole images, and records the results.
 type Traffic struct {
 	URL string
-	// paces of one client: the pause between two images.
+	// PushInterval and PullInterval are the pauses of one client between two images.
 	PushInterval, PullInterval time.Duration
 
-	Mu           sync.Mutex // guards what follows
+	Mu           sync.Mutex // guards the fields below
 	Images       []PushedImage
 	Acks         []time.Time
 	Pulls        int
 	LongestPush  time.Duration
-	Retries      []int // of the pushes that needed some
+	Retries      []int // number of retries of each push that needed any
 	CutPulls     int
 	PushFailures []string
 	Violations   []string

@@ -16,7 +16,7 @@ import (
 type Ack struct {
 	tag, digest string
 	at          time.Time
-	Took        time.Duration // from its first attempt to its answer
+	Took        time.Duration // from the first attempt to the response
 }
 
 // Writer pushes manifests under new tags, retries each until it succeeds, and records the acknowledgments.
@@ -25,7 +25,7 @@ type Writer struct {
 	Repo   string
 	Config harness.Descriptor
 	Client *harness.Client
-	Acks   []Ack // read by others only after run
+	Acks   []Ack // read only after Run has returned
 	Failed int
 	count  atomic.Int64
 }

@@ -18,7 +18,7 @@ func TestGapsAreMeasuredFromTheKillToTheNext(t *testing.T) {
 	if !slices.Equal(gaps, want) {
 		t.Fatalf("gaps are %v, want %v", gaps, want)
 	}
-	if got := harness.Percentile([]time.Duration{4, 1, 3, 2}, 50); got != 0 { // nanoseconds round to nothing
+	if got := harness.Percentile([]time.Duration{4, 1, 3, 2}, 50); got != 0 { // nanoseconds round to zero
 		t.Fatalf("p50 is %v", got)
 	}
 	if got := harness.Percentile([]time.Duration{time.Second, time.Minute, time.Hour}, 99); got != time.Hour {

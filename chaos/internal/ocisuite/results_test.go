@@ -16,7 +16,7 @@ func TestConformanceIsJudgedByItsResults(t *testing.T) {
 		failed, errors, skipped int
 		on                      bool
 		status                  string
-		want                    string // in the error; empty: passes
+		want                    string // part of the error; empty: no error
 	}{
 		{name: "all pass", on: true, status: "Pass"},
 		{name: "one failure", failed: 1, on: true, status: "Pass", want: "not all passed"},

@@ -83,7 +83,7 @@ type Source struct {
 	T      testing.TB
 	client *harness.Client
 	images [][3]string       // repository, tag or digest, digest
-	Blobs  map[string]string // by digest, what it is called in messages
+	Blobs  map[string]string // description of each blob for messages, by digest
 	Bytes  int64
 }
 

@@ -20,9 +20,10 @@ import (
 // Kind identifies a third-party registry.
 type Kind string
 
+// The supported kinds of registry.
 const (
 	Distribution3 Kind = "distribution3"
-	Distribution2 Kind = "distribution2" // Debian's
+	Distribution2 Kind = "distribution2" // Debian's docker-registry
 	Zot2          Kind = "zot"
 )
 
@@ -56,10 +57,10 @@ func ForEachKind(t *testing.T, test func(*testing.T, Kind), kinds ...Kind) {
 
 // Options configures a Registry.
 type Options struct {
-	Root   string        // its directory; with a bucket, the S3 server's folder of that. Empty: a new one
-	Bucket *bench.Bucket // nil: a directory
+	Root   string        // storage directory; with a bucket, its directory on the S3 server; empty: a new one
+	Bucket *bench.Bucket // nil: store in a directory
 	Env    []string
-	Edit   func(config string) string // nil: none
+	Edit   func(config string) string // if set, modifies the configuration
 }
 
 // Registry is a third-party registry process behind a proxy that counts its traffic. It accepts deletions and Docker media
@@ -67,14 +68,14 @@ type Options struct {
 type Registry struct {
 	t            testing.TB
 	kind         Kind
-	Addr         string // of the front, which drops connections while the process is down
-	DirectAddr   string // of the process
+	Addr         string // address of the proxy, which drops connections while the process is down
+	DirectAddr   string // address of the process
 	Root, Config string
 	proc         *harness.Process
 	logDir       string
 	args, env    []string
 
-	mu          sync.Mutex // guards what follows, and the counts of each passage
+	mu          sync.Mutex // guards the fields below and the counts of each exchange
 	exchanges   []*exchange
 	interceptor func(http.ResponseWriter, *http.Request) bool
 	stalls      []*Stall
@@ -144,7 +145,7 @@ func (o *Registry) Kill() { o.proc.Kill() }
 func (o *Registry) startProxy() {
 	transport := &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}
 	pass := &httputil.ReverseProxy{
-		Rewrite:      func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", o.DirectAddr }, // Host stays, so Locations lead here
+		Rewrite:      func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", o.DirectAddr }, // keeps Host, so that Location headers point to the proxy
 		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 		Transport:    transport, FlushInterval: -1, ErrorLog: log.New(io.Discard, "", 0),
 	}
@@ -245,7 +246,7 @@ func (o *Registry) traffic(method, part string) (requests int, sum exchange) {
 	return requests, sum
 }
 
-// Requests returns the number of requests, selected as in Traffic.
+// Requests returns the number of requests that have the method (any, if empty) and whose URI contains part.
 func (o *Registry) Requests(method, part string) int {
 	n, _ := o.traffic(method, part)
 	return n

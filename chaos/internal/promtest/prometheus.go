@@ -25,7 +25,7 @@ var (
 	monitoringPage = harness.RepoPath("deploy/docs/admin/monitoring.md")
 )
 
-// MaxPending is the longest "for" duration of the shortened rules, and AlertTimeout limits how long an alert may take to
+// MaxPending is the longest "for" duration of the shortened rules, and alertTimeout limits how long an alert may take to
 // fire or clear.
 const MaxPending, alertTimeout = 16 * time.Second, 2 * time.Minute
 
@@ -77,7 +77,7 @@ type Prometheus struct {
 	T     *testing.T
 	addr  string
 	Began time.Time
-	// expected are the alerts whose cause was made and that have yet to fire; fired are those that did so.
+	// expected holds the alerts that were caused and have not fired yet, and Fired those that have.
 	expected, Fired map[string]bool
 }
 

@@ -66,7 +66,7 @@ func (p unpackedImage) command(t *testing.T, s *testnet.Network, env []string, a
 	for volume := range p.Config.Volumes {
 		mounts += `mount --bind "$0` + volume + `" "$0` + volume + `"; `
 	}
-	// The first process stays root, since a change of user would clear the signal that ends it with its parent.
+	// The outer process stays root, because a change of user would clear its parent-death signal.
 	return slices.Concat([]string{
 		harness.RequireProgram(t, "ip"), "netns", "exec", s.Prefix + "box", "unshare", "--pid", "--kill-child", "unshare", "--mount", "--pid", "--fork",
 		"sh", "-ec", mounts + `mount -o remount,bind,ro "$0"; exec env -i "$@"`, p.root,

@@ -78,7 +78,7 @@ func startSingleNode(t *testing.T, binary string) string {
 	t.Helper()
 	dir, addr := harness.LogDir(t), harness.FreeAddr(t)
 	env := []string{
-		"REGISTRY_CONFIGURATION_PATH=config.yml", // not that of this machine
+		"REGISTRY_CONFIGURATION_PATH=config.yml", // ignore this machine's configuration
 		"REGISTRY_CLUSTER_DATADIR=" + dir + "/data", "REGISTRY_HTTP_ADDR=" + addr, "REGISTRY_HTTP_DEBUG_ADDR=none",
 	}
 	Bash(t, dir, nil, "echo 'version: 0.1' > config.yml")

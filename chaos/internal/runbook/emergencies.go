@@ -53,7 +53,7 @@ func restoreAfterADisaster(s *Site, p *docpage.Page) {
 	first := s.Hosts[0]
 	var old struct{ Cluster struct{ ID string } }
 	s.Must(json.Unmarshal([]byte(first.MustRun("pontoon status --wait 2m -o json")), &old))
-	first.WaitForOutput("pontoon snapshot inspect latest --tags", s.images["v0"]) // the cluster saves it by itself
+	first.WaitForOutput("pontoon snapshot inspect latest --tags", s.images["v0"]) // the cluster takes the backup automatically
 	for _, h := range s.Hosts {
 		h.Crash()
 	}

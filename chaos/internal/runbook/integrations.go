@@ -22,7 +22,7 @@ func followEvents(s *Site, p *docpage.Page) {
 	h.MustRun("systemctl start follower")
 	heard := func(tag string) {
 		s.Eventually("the follower to hear of "+tag, func() error {
-			s.Push(harness.TeamRepo, tag) // again, since the follower may not have begun
+			s.Push(harness.TeamRepo, tag) // repeated, because the consumer may not have started yet
 			_, err := h.run("journalctl -u follower -n 100 | grep " + harness.TeamRepo + ":" + tag)
 			return err
 		})

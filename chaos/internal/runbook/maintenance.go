@@ -30,7 +30,7 @@ func rotateTheSecret(s *Site, p *docpage.Page) {
 		}
 		s.ExpectServing(3, s.Hosts...)
 	}
-	first.WaitForOutput("pontoon webhook list", receiver) // the new secret opens it
+	first.WaitForOutput("pontoon webhook list", receiver) // the webhook can be decrypted with the new secret
 	stale := s.addHost(14)
 	stale.copyConfig()
 	stale.MustRun("cat " + first.Dir + "/home/old > /etc/pontoon/secret && systemctl start pontoon")
@@ -58,7 +58,7 @@ const listLayersCommand = "find s3/my-layers -type f -size 4096c -not -path '*/p
 
 func freeSpace(s *Site, p *docpage.Page) {
 	s.Configure("")
-	for _, h := range s.Hosts { // seconds in the place of a day
+	for _, h := range s.Hosts { // a grace period of seconds instead of a day
 		h.AddUnit("pontoon", testnet.ServiceScript(s.Unit, append(s.Env, "REGISTRY_GC_UNSAFESHORT=true", "REGISTRY_GC_GRACE=5s", "REGISTRY_GC_DELAY=1s")))
 	}
 	s.Start()
@@ -110,7 +110,7 @@ func moveFromDistribution(s *Site, p *docpage.Page) {
 	s.Must(harness.PushSmall(s.T.Context(), from, "app", "all"))
 	untagged := strings.TrimSpace(h.MustRun("crane digest " + old + "/app:all"))
 	h.MustRun(strings.ReplaceAll("crane index append -m OLD/app:v1 -m OLD/app:v2 -t OLD/app:all; crane tag OLD/app:v1 moved", "OLD", old))
-	newer := s.Push("app", "moved") // by a client that uses Pontoon already
+	newer := s.Push("app", "moved") // a client that has already switched to Pontoon
 
 	node, values := s.Hosts[0], []string{"OLD", "http://" + h.Addr + ":5002", "NAME", "app", "DIGEST", untagged}
 	node.WaitForOutput(p.Command(1, values...)+" 2>&1; test $? = 4", p.Code("left unchanged"))
@@ -136,7 +136,7 @@ func moveToNginx(s *Site, p *docpage.Page) {
 		h.MustRun(p.Command(1))
 	}
 	b.MustRun(p.Command(2))
-	s.ExpectServing(3, s.Hosts...) // still through the old one
+	s.ExpectServing(3, s.Hosts...) // still through the old balancer
 	s.Front.MustRun("systemctl stop haproxy")
 	s.Balancer = b.Addr + ":5000"
 	s.ExpectServing(3, s.Hosts...)

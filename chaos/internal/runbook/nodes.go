@@ -16,7 +16,7 @@ func bootstrapACluster(s *Site, p *docpage.Page) {
 	s.Hosts[0].MustRun("systemctl start pontoon")
 	s.Hosts[0].MustRun(p.Command(1))
 	s.Eventually("the doctor to find no problem", func() error {
-		_, err := s.Hosts[0].run(p.Command(2) + " || [ $? = 6 ]") // warnings only, such as of a busy disk
+		_, err := s.Hosts[0].run(p.Command(2) + " || [ $? = 6 ]") // 6 means only warnings, for example about a busy disk
 		return err
 	})
 	s.ExpectServing(3, s.Hosts...)
@@ -55,7 +55,7 @@ func upgradeAndRollBack(s *Site, p *docpage.Page) {
 	}
 	s.Configure("")
 	s.RunOnAll("umount /usr/local/bin/pontoon && install " + harness.FirstRelease + " /usr/local/bin/pontoon")
-	for _, h := range s.Hosts { // the first release does not find these by itself
+	for _, h := range s.Hosts { // the first release does not detect these settings
 		h.EditFile(ConfigPath, "\ncluster:\n", "\ncluster:\n  advertise: "+h.Addr+":7947\n  gossip:\n    advertise: "+h.Addr+":7946\n")
 		h.EditFile(ConfigPath, "  s3:\n", "  s3:\n    forcepathstyle: true\n")
 	}

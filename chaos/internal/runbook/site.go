@@ -29,7 +29,7 @@ const (
 	// ConfigPath is the path of the configuration file on each host.
 	ConfigPath = "/etc/pontoon/config.yml"
 	// registryName is the address under which clients know the registry.
-	registryName = testnet.Subnet + ".10:5000" // what clients call the registry
+	registryName = testnet.Subnet + ".10:5000"
 	// Password is the password of the user ann.
 	Password = "the password of ann"
 	// Repo is the repository that ExpectServing pushes to.
@@ -42,14 +42,14 @@ type Site struct {
 	T         *testing.T
 	net       *testnet.Network
 	LogDir    string
-	sshDir    string   // has the way into each host under its address, for ssh
-	Env       []string // of every node
+	sshDir    string   // holds each host's entry script under its address, for ssh
+	Env       []string // environment of every node
 	Unit      testnet.Unit
 	Front     *Host
 	Hosts     []*Host
-	Balancer  string            // where clients connect
-	trustedCA string            // whom they trust, as PEM
-	images    map[string]string // tag in siteRepo → digest
+	Balancer  string            // the address that clients connect to
+	trustedCA string            // the PEM certificate that clients trust
+	images    map[string]string // digests of the pushed images, by tag
 }
 
 // RunAtSite runs a parallel subtest at a new site, whose nodes are neither configured nor started.
@@ -144,7 +144,7 @@ func (s *Site) bootstrap() {
 	s.Start()
 }
 
-// ownCertificateFlags are the flags of "pontoon setup" for the files that issueCertificate writes.
+// ownCertificateFlags are the flags of "pontoon setup" for the files that IssueCertificate writes.
 const ownCertificateFlags = "--certificate tls.crt --key tls.key"
 
 // IssueCertificate writes tls.crt and tls.key to the home directory of each host. They come from a new CA, which becomes

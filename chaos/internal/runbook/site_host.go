@@ -53,7 +53,7 @@ func (s *Site) addHost(last int) *Host {
 		power, err = os.OpenFile(filepath.Join(h.Dir, "power"), os.O_WRONLY|syscall.O_NONBLOCK, 0)
 		return err
 	})
-	s.T.Cleanup(func() { // unlike a kill, this returns when no process of the host writes any more
+	s.T.Cleanup(func() { // unlike a kill, this returns only when no process of the host can write any more
 		h.init.AllowExit()
 		s.Must(errors.Join(power.Close(), h.init.WaitExit(timeout)))
 	})
@@ -109,7 +109,7 @@ func (h *Host) WaitForOutput(command, text string) {
 
 // Prints runs a command once, and returns its output and whether that contains the text.
 func (h *Host) Prints(command, text string) (string, bool) {
-	out, _ := h.run(command) // a command that finds a problem fails
+	out, _ := h.run(command) // a diagnostic command fails when it finds a problem
 	return out, strings.Contains(strings.Join(strings.Fields(out), " "), text)
 }
 

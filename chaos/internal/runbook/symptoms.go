@@ -11,8 +11,8 @@ import (
 // Symptom is the scenario for one row of the troubleshooting table.
 type Symptom struct {
 	Setup                func(*Site)
-	Cause                func(*Site, *Host) // gets the first host; the command runs on the one that is first afterwards
-	MayOccurWithoutCause bool               // the words may come without the cause, as on a busy machine
+	Cause                func(*Site, *Host) // receives the first host; the page's command then runs on Hosts[0]
+	MayOccurWithoutCause bool               // a busy machine may produce the same output
 }
 
 // Symptoms returns the scenarios by the text of their symptom.

@@ -48,7 +48,7 @@ func NewHost(t testing.TB, s *Network, logs, name string, hidden ...string) *Hos
 	s.Run("cp", "-a", "/etc", m.Dir)
 	m.WriteFile("local/bin/pontoon", "", 0o755)
 	enter := []string{
-		"#!/bin/sh", "set -e", // in a namespace of mounts too, which ip netns exec makes
+		"#!/bin/sh", "set -e", // runs in the mount namespace that "ip netns exec" creates
 		"mount --bind " + m.Dir + "/etc /etc",
 		"mount --bind " + m.Dir + "/lib /var/lib",
 		"mount --bind " + m.Dir + "/local /usr/local",

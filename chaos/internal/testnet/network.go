@@ -34,11 +34,11 @@ const (
 //	node3  namespace              10.x.y.13 ──┘
 type Network struct {
 	t      testing.TB
-	Prefix string // begins the name of all
-	Subnet string // 10.x.y
+	Prefix string // prefix of the names of all namespaces
+	Subnet string // first three octets, such as 10.200.3
 	dir    string
-	link   string            // to the test; empty: none, so that the network may have addresses that this machine's has too
-	Addrs  map[string]string // namespace → address
+	link   string            // interface of the test process; empty: none, so the subnet may overlap the machine's
+	Addrs  map[string]string // by namespace
 }
 
 // Supported reports whether this machine allows network namespaces with iptables rules in them. A container may forbid
@@ -49,7 +49,7 @@ func Supported(t testing.TB) bool {
 		return false
 	}
 	cmd := exec.Command(harness.RequireProgram(t, "iptables"), "-w", "-A", "INPUT", "-p", "udp", "-m", "statistic", "--mode", "random", "--probability", "0.5", "-j", "DROP")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS} // its own: nothing of ours is dropped
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS} // a new namespace, so that the rule affects nothing else
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Logf("a namespace in which packets are dropped: %v: %s", err, out)
@@ -61,7 +61,7 @@ func Supported(t testing.TB) bool {
 func NewIsolated(t testing.TB, subnet string) *Network {
 	t.Helper()
 	s := &Network{t: t, Prefix: uniqueName(t), dir: t.TempDir(), Subnet: subnet, Addrs: map[string]string{}}
-	t.Cleanup(func() { // registered first: the processes in them have ended
+	t.Cleanup(func() { // registered first, so it runs after the processes have exited
 		for name := range s.Addrs {
 			s.ip("netns", "del", s.Prefix+name)
 		}

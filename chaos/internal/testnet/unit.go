@@ -19,8 +19,8 @@ var ShippedUnit = harness.RepoPath("deploy/pontoon.service")
 // Unit holds the settings of a systemd unit that tests can emulate.
 type Unit struct {
 	command, environment                       []string
-	User, stateDir, stateDirMode, maxOpenFiles string // openMax is empty where this machine allows less
-	protectSystem                              bool   // the system is read only to it
+	User, stateDir, stateDirMode, maxOpenFiles string // maxOpenFiles is empty if this machine's limit is lower
+	protectSystem                              bool   // ProtectSystem=strict
 }
 
 // ReadUnit parses the shipped unit. It fails the test if one of the emulated settings is missing.
