@@ -159,9 +159,7 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 	d.WaitConverged()
 
 	// All at once, with writes under way: the node may end by itself, and is started by its supervisor, here us.
-	victim.Proc.Mu.Lock()
-	victim.Proc.MayExit = true
-	victim.Proc.Mu.Unlock()
+	victim.Proc.AllowExit()
 	harness.MustFillDisk(t, small, 0)
 	stop = startPushers((&harness.Cluster{T: t, Nodes: d.Nodes[1:], BalancerAddr: d.Nodes[1].Addr}), "chaos/disk", 2)
 	harness.Sleep(t.Context(), 4*time.Second)

@@ -25,8 +25,8 @@ type Process struct {
 	Done    chan struct{} // closed when the process has exited
 	err     error         // the exit error; read only after Done is closed
 
-	Mu       sync.Mutex       // guards the fields below
-	MayExit  bool             // an exit does not fail the test
+	mu       sync.Mutex       // guards the fields below
+	mayExit  bool             // an exit does not fail the test
 	mayPanic bool             // a panic does not fail the test
 	sent     []syscall.Signal // signals that the test sent to end the process
 	badExit  []string         // what was unacceptable about the exit
@@ -45,7 +45,7 @@ func Launch(t testing.TB, frail bool, dir, name string, env []string, program st
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Process{t: t, Name: name, Log: log, Done: make(chan struct{}), MayExit: frail}
+	p := &Process{t: t, Name: name, Log: log, Done: make(chan struct{}), mayExit: frail}
 	p.Cmd = exec.Command(program, args...)
 	p.Cmd.Dir = dir
 	p.Cmd.Env = append(os.Environ(), env...)
@@ -70,16 +70,16 @@ func (p *Process) wait() {
 		p.LogPipe.drain()
 	}
 	p.Log.Close()
-	p.Mu.Lock() // held while closing Done, so that forbidExit knows whether it came in time
+	p.mu.Lock() // held while closing Done, so that forbidExit knows whether it came in time
 	var wrong error
 	switch {
-	case !p.MayExit:
+	case !p.mayExit:
 		wrong = p.recordBadExitLocked("ended by itself: %v", p.err)
 	case p.crashed():
 		wrong = p.recordBadExitLocked("ended with %v", p.err)
 	}
 	close(p.Done)
-	p.Mu.Unlock()
+	p.mu.Unlock()
 	if wrong != nil {
 		p.t.Errorf("%v; the end of its log:\n%s", wrong, Tail(p.Log.Name(), 25))
 	}
@@ -96,26 +96,26 @@ func (p *Process) crashed() bool {
 
 // AllowExit allows the process to exit by itself.
 func (p *Process) AllowExit() {
-	p.Mu.Lock()
-	defer p.Mu.Unlock()
-	p.MayExit = true
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mayExit = true
 }
 
 // AllowPanic allows the process to exit by itself, also with a panic or after SIGQUIT.
 func (p *Process) AllowPanic() {
-	p.Mu.Lock()
-	defer p.Mu.Unlock()
-	p.MayExit, p.mayPanic = true, true
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mayExit, p.mayPanic = true, true
 }
 
 // forbidExit reverts AllowExit. It returns false if the process has already exited.
 func (p *Process) forbidExit() bool {
-	p.Mu.Lock()
-	defer p.Mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if p.Exited() {
 		return false
 	}
-	p.MayExit = false
+	p.mayExit = false
 	return true
 }
 
@@ -128,15 +128,15 @@ func (p *Process) recordBadExitLocked(format string, args ...any) error {
 
 // RecordBadExit records that the process exited, or failed to exit, in an unacceptable way, and returns that as an error.
 func (p *Process) RecordBadExit(format string, args ...any) error {
-	p.Mu.Lock()
-	defer p.Mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	return p.recordBadExitLocked(format, args...)
 }
 
 // BadExit describes what was unacceptable about the exit of the process, or returns "".
 func (p *Process) BadExit() string {
-	p.Mu.Lock()
-	defer p.Mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if len(p.badExit) == 0 {
 		return ""
 	}
@@ -193,10 +193,10 @@ func (p *Process) Terminate(within time.Duration) error {
 
 // SignalAndWait sends a signal and waits for the process to exit. On a timeout it fails the test and kills the process.
 func (p *Process) SignalAndWait(s syscall.Signal, within time.Duration) {
-	p.Mu.Lock()
-	p.MayExit = true
+	p.mu.Lock()
+	p.mayExit = true
 	p.sent = append(p.sent, s)
-	p.Mu.Unlock()
+	p.mu.Unlock()
 	p.Signal(s)
 	select {
 	case <-p.Done:
@@ -208,9 +208,9 @@ func (p *Process) SignalAndWait(s syscall.Signal, within time.Duration) {
 		late = p.RecordBadExit("did not end within %v of %v", within, s)
 	}
 	p.t.Error(late)
-	p.Mu.Lock()
+	p.mu.Lock()
 	p.sent = append(p.sent, syscall.SIGKILL)
-	p.Mu.Unlock()
+	p.mu.Unlock()
 	p.Signal(syscall.SIGKILL)
 	<-p.Done
 }

@@ -90,9 +90,9 @@ func TestAFrailNodeMayEndUntilItHasRecovered(t *testing.T) {
 	if err := n.SuperviseUntilReady(t.Context(), time.Minute); err != nil {
 		t.Fatal(err)
 	}
-	n.Proc.Mu.Lock()
-	defer n.Proc.Mu.Unlock()
-	if n.Proc.Exited() || n.Proc.MayExit {
+	n.Proc.mu.Lock()
+	defer n.Proc.mu.Unlock()
+	if n.Proc.Exited() || n.Proc.mayExit {
 		t.Error("it has ended, or may end although it is ready")
 	}
 }
