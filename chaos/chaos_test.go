@@ -42,6 +42,8 @@ const (
 
 // TestChaos does harm to a cluster while clients use it in all ways that there are, and holds what they saw against what the
 // registry promises. See doc.go for what it does and how to repeat a run.
+//
+//test:chaos
 func TestChaos(t *testing.T) {
 	t.Parallel()
 	r := newChaosRun(t)

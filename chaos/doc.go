@@ -1,14 +1,18 @@
 // Package chaos holds the randomized fault test, TestChaos. The directories below it hold all other tests that run the built
 // binary as its users do, with real processes, a real S3 server, HAProxy and real clients.
 //
-//	directory     content                                              make targets
-//	.             the randomized fault run                             test, chaos
-//	e2e           short end-to-end tests                               test, e2e
-//	docs          tests of the README and the documentation            test, runbook
-//	browser       the web console in Chromium                          check, browser
-//	soak/...      tests that take minutes                              soak, e2e, churn, drill, runbook, installs
-//	perf/...      benchmarks                                           bench, bench-million, bench-nodes
-//	conformance   the OCI conformance suite                            conformance
+//	directory     content                                        make targets
+//	.             the randomized fault run                       check, chaos
+//	e2e           short end-to-end tests                         test, e2e
+//	docs          tests of the README and the documentation      test, runbook
+//	upgrade       upgrades from releases, and rollbacks          check
+//	release       the archive, Debian package and image          check
+//	browser       the web console in Chromium                    check, browser
+//	soak/...      tests that take minutes                        soak, e2e, churn, drill, runbook
+//	containerd    tests that require containerd                  e2e
+//	install       whole releases, installed on systemd hosts     installs
+//	perf/...      benchmarks                                     bench, bench-million, bench-nodes
+//	conformance   the OCI conformance suite                      conformance
 //	internal/...  the shared harness; start with internal/harness
 //
 // # TestChaos

@@ -270,7 +270,7 @@ func (v visit) challenge(repo string, r route) string {
 	challenge := `Bearer realm="` + v.r.BaseURL + harness.TokenPath + `",service="pontoon"`
 	switch r.verb {
 	case "token":
-		return basicChallenge
+		return harness.BasicChallenge
 	case "list":
 		challenge += `,scope="registry:catalog:*"`
 	case "push":
@@ -286,8 +286,6 @@ func (v visit) challenge(repo string, r route) string {
 	}
 	return challenge
 }
-
-const basicChallenge = `Basic realm="chaos"`
 
 // createPersonalToken makes a personal token.
 func createPersonalToken(n *harness.Node, user, role, repositories string) harness.Account {

@@ -18,14 +18,14 @@ func TestTheConsoleFollowsAClusterDownAndUp(t *testing.T) {
 	_, err := harness.NewClient(other.URL()).WithAuth(harness.User("ann").BasicAuth()).Expect(t.Context(), http.StatusOK, http.MethodGet, "/v2/"+harness.TeamRepo+"/manifests/v1", nil, nil)
 	harness.Must(t, err)
 	g.MustApplyRules(`rules: [{name: root, who: ["user:ann"], role: admin, repositories: ["**"]}]` + "\n")
-	ann, page := newCookieClient(t), seen.URL()+"/ui/cluster"
+	ann, page := harness.NewConsoleClient(t), seen.URL()+"/ui/cluster"
 	sees := func(texts ...string) {
 		t.Helper()
 		for _, text := range texts {
-			ann.sees(page, nil, text)
+			ann.WaitForPage(page, nil, text)
 		}
 	}
-	ann.sees(seen.URL()+"/ui/login", loginForm(harness.User("ann")), "Log out")
+	ann.WaitForPage(seen.URL()+"/ui/login", harness.LoginForm(harness.User("ann")), "Log out")
 	sees("Voters</dt><dd>3<", "1 more node can fail", " free</span>", "Owned by this cluster", "Storage as a table", "Pulls as a table", "There are no mirrors", "There are no webhooks")
 
 	leader.Proc.Kill()

@@ -13,8 +13,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -25,29 +23,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
-
-// expectDiagnosis waits until doctor says a line for each pattern, and none besides. A pattern that begins with ? need not be found.
-// How fast this machine's disk is, and how many files it allows, is not the test's to choose.
-func expectDiagnosis(n *harness.Node, patterns ...string) {
-	n.T.Helper()
-	harness.Eventually(n.T, time.Minute, "doctor on "+n.Name, func() error {
-		lines := n.Doctor()
-		rest := slices.Clone(lines)
-		for _, p := range append([]string{`?\w+ fsync \S+ median`, `?warning limits`}, patterns...) {
-			p, optional := strings.CutPrefix(p, "?")
-			matches := regexp.MustCompile("^" + p).MatchString
-			if !optional && !slices.ContainsFunc(lines, matches) {
-				return fmt.Errorf("no line is %q:\n%s", p, strings.Join(lines, "\n"))
-			}
-			rest = slices.DeleteFunc(rest, matches)
-		}
-		if len(rest) > 0 {
-			return fmt.Errorf("it also says:\n%s", strings.Join(rest, "\n"))
-		}
-		n.T.Logf("doctor on %s:\n%s", n.Name, strings.Join(lines, "\n"))
-		return nil
-	})
-}
 
 // doctorCluster is a cluster in which each thing can be made ill: nodes with clocks, disks and certificates of their own, and a bucket that
 // judges them by a policy. versitygw has no lifecycle rules, so a proxy before it answers that one call.

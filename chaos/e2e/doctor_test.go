@@ -18,7 +18,7 @@ import (
 func TestDoctorFindsEachAilmentAndNothingElse(t *testing.T) {
 	t.Parallel()
 	w := newDoctorCluster(t)
-	expectDiagnosis(w.Nodes[0])
+	w.Nodes[0].ExpectDiagnosis()
 	w.skew()
 	w.badBucket()
 	w.expiringCertificate()
@@ -35,18 +35,18 @@ func (w *doctorCluster) skew() {
 		harness.Eventually(w.T, time.Minute, "the clock to be set", func() error { return w.Nodes[1].Faults.SetClockOffset(w.T.Context(), offset) })
 	}
 	set(-20 * time.Second)
-	expectDiagnosis(w.Nodes[0], "warning clock node2 is 20s behind the clock of node", "warning clock node2 is .* behind the clock of the store")
+	w.Nodes[0].ExpectDiagnosis("warning clock node2 is 20s behind the clock of node", "warning clock node2 is .* behind the clock of the store")
 	set(5 * time.Minute) // asked itself, it is still the one that is named
-	expectDiagnosis(w.Nodes[1], "problem clock node2 is 5m0s ahead of the clock of node", "problem clock node2 is .* ahead of the clock of the store")
+	w.Nodes[1].ExpectDiagnosis("problem clock node2 is 5m0s ahead of the clock of node", "problem clock node2 is .* ahead of the clock of the store")
 	set(0)
 }
 
 func (w *doctorCluster) badBucket() {
 	w.allowAllBut("s3:AbortMultipartUpload")
-	expectDiagnosis(w.Nodes[0], "problem store node1,node2,node3 .*allow s3:AbortMultipartUpload")
+	w.Nodes[0].ExpectDiagnosis("problem store node1,node2,node3 .*allow s3:AbortMultipartUpload")
 	w.allowAllBut("")
 	w.expires.Store(true)
-	expectDiagnosis(w.Nodes[0], `problem bucket node1,node2,node3 lifecycle rule "thrift".* LOST`)
+	w.Nodes[0].ExpectDiagnosis(`problem bucket node1,node2,node3 lifecycle rule "thrift".* LOST`)
 	w.expires.Store(false)
 }
 
@@ -54,7 +54,7 @@ func (w *doctorCluster) expiringCertificate() {
 	n := w.Nodes[2]
 	w.certify(n, 48*time.Hour)
 	n.Proc.Signal(syscall.SIGHUP)
-	expectDiagnosis(w.Nodes[0], "problem certificate node3 .*expires in 48h.*renew it")
+	w.Nodes[0].ExpectDiagnosis("problem certificate node3 .*expires in 48h.*renew it")
 	w.certify(n, 80*24*time.Hour)
 	n.Proc.Signal(syscall.SIGHUP)
 }
@@ -62,13 +62,13 @@ func (w *doctorCluster) expiringCertificate() {
 func (w *doctorCluster) changedConfiguration() {
 	n := w.Nodes[2]
 	n.EditConfig("cluster:\n", "gc: {untaged: true}\ncluster:\n")
-	expectDiagnosis(w.Nodes[0], "problem config node3 the node would fail to start: .*gc.untaged")
+	w.Nodes[0].ExpectDiagnosis("problem config node3 the node would fail to start: .*gc.untaged")
 	n.EditConfig("untaged", "untagged")
-	expectDiagnosis(w.Nodes[0], "warning config node3 changed since the node started.*gc.untagged")
+	w.Nodes[0].ExpectDiagnosis("warning config node3 changed since the node started.*gc.untagged")
 	n.Proc.Kill()
 	n.Start()
 	n.WaitReady()
-	expectDiagnosis(w.Nodes[0], `warning config  gc.untagged is "false" on node1,node2, "true" on node3`)
+	w.Nodes[0].ExpectDiagnosis(`warning config  gc.untagged is "false" on node1,node2, "true" on node3`)
 	n.EditConfig("gc: {untagged: true}\n", "")
 }
 
@@ -80,12 +80,12 @@ func (w *doctorCluster) fullDisk() {
 	n := w.Nodes[2]
 	n.Proc.AllowExit()
 	harness.MustFillDisk(w.T, w.dataOf(n), 10<<20)
-	expectDiagnosis(w.Nodes[0], "problem disk node3 disk full", "problem node node3 not ready: disk full", "?warning config .*gc.untagged")
+	w.Nodes[0].ExpectDiagnosis("problem disk node3 disk full", "problem node node3 not ready: disk full", "?warning config .*gc.untagged")
 	n.Proc.Kill()
 	harness.MustFillDisk(w.T, w.dataOf(n), 1<<20)
 	n.Start()
 	waitNotReady(n, time.Minute, "disk full")
-	expectDiagnosis(n, "problem disk node3 disk full", "warning node node3 cannot run checks now")
+	n.ExpectDiagnosis("problem disk node3 disk full", "warning node node3 cannot run checks now")
 	n.Proc.Kill()
 	harness.MustUnfillDisk(w.T, w.dataOf(n))
 }
@@ -94,39 +94,39 @@ func (w *doctorCluster) stoppedNodes() {
 	const stopped = "problem node node3 .*no node runs here"
 	n := w.Nodes[2]
 	n.Proc.Kill()
-	expectDiagnosis(w.Nodes[0], "problem node node3 does not respond.*cluster remove", "warning quorum  3 voters, only 0 more may fail")
-	expectDiagnosis(n, stopped)
+	w.Nodes[0].ExpectDiagnosis("problem node node3 does not respond.*cluster remove", "warning quorum  3 voters, only 0 more may fail")
+	n.ExpectDiagnosis(stopped)
 
 	squatter, err := net.Listen("tcp", n.PeerAddr)
 	if err != nil {
 		w.T.Fatal(err)
 	}
 	w.certify(n, 48*time.Hour)
-	expectDiagnosis(n, stopped, `problem network node3 .*\(cluster.addr\) is in use`, "problem certificate node3 .*expires in 48h")
+	n.ExpectDiagnosis(stopped, `problem network node3 .*\(cluster.addr\) is in use`, "problem certificate node3 .*expires in 48h")
 	w.certify(n, 80*24*time.Hour)
 	squatter.Close()
 
 	if os.Chown(w.dataOf(n), 65532, 65532) == nil { // the test's folders and files are closed to that user
-		expectDiagnosis(n, stopped, "warning config node3 .*is not readable by", "problem fsync node3 .*permission denied")
+		n.ExpectDiagnosis(stopped, "warning config node3 .*is not readable by", "problem fsync node3 .*permission denied")
 		if err := os.Chown(w.dataOf(n), 0, 0); err != nil {
 			w.T.Fatal(err)
 		}
 	}
 
 	w.Nodes[1].Proc.Kill()
-	expectDiagnosis(w.Nodes[0], "problem node node2 does not respond", "problem node node3 does not respond", "problem quorum  node1 cannot reach a majority",
+	w.Nodes[0].ExpectDiagnosis("problem node node2 does not respond", "problem node node3 does not respond", "problem quorum  node1 cannot reach a majority",
 		"?problem node node1 not ready")
 
 	if err := harness.RunCommand("find", w.dataOf(n), "-mindepth", "1", "-delete"); err != nil {
 		w.T.Fatal(err)
 	}
 	const lost = "problem data node3 .*the data directory was lost"
-	expectDiagnosis(n, stopped, lost, "problem network node3 TCP "+w.Nodes[1].GossipAddr+" refuses")
+	n.ExpectDiagnosis(stopped, lost, "problem network node3 TCP "+w.Nodes[1].GossipAddr+" refuses")
 	if made, err := os.ReadDir(w.dataOf(n)); err != nil || len(made) > 0 {
 		w.T.Errorf("doctor has made %v in the data directory: %v", made, err)
 	}
 	n.Start() // it finds no majority to join
-	expectDiagnosis(n, lost, "problem node node3 not ready")
+	n.ExpectDiagnosis(lost, "problem node node3 not ready")
 }
 
 // TestDoctorBlamesNoPortForEmptiedNodes, whose old ids gossip still lists at their addresses.
@@ -144,13 +144,13 @@ func TestDoctorBlamesNoPortForEmptiedNodes(t *testing.T) {
 		n.Start()
 	}
 	for range 3 {
-		expectDiagnosis(emptied[0], "problem node node2 not ready", `?\w+ (data|network)`)
+		emptied[0].ExpectDiagnosis("problem node node2 not ready", `?\w+ (data|network)`)
 		if said := strings.Join(emptied[0].Doctor(), "\n"); strings.Contains(said, "to node2") {
 			t.Fatalf("no port is closed, but doctor says:\n%s", said)
 		}
 	}
 	const silent = " does not respond.*new, empty node.*on its host$"
-	expectDiagnosis(left, "problem node node2"+silent, "problem node node3"+silent, "problem quorum", "?problem node node1 not ready")
+	left.ExpectDiagnosis("problem node node2"+silent, "problem node node3"+silent, "problem quorum", "?problem node node1 not ready")
 	out, _ := exec.CommandContext(t.Context(), harness.Binary(t), "cluster", "recover", "--config", left.ConfigFile).CombinedOutput()
 	if !strings.Contains(string(out), "stop the node first") {
 		t.Errorf("recover on a node that runs: %s", out)
@@ -167,36 +167,11 @@ func TestDoctorFindsAClosedPort(t *testing.T) {
 	w := newNetwork(t)
 	w.pledges.end()
 	one, three := w.d.Nodes[0], w.d.Nodes[2]
-	expectDiagnosis(one)
+	one.ExpectDiagnosis()
 	port := func(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
 	w.s.DropIncoming("node3", "-s", w.s.Addrs["node2"], "-p", "tcp", "--syn", "--dport", port(three.PeerAddr))
 	w.s.DropIncoming("node1", "-s", w.s.Addrs["node2"], "-p", "tcp", "--syn", "--dport", port(one.GossipAddr))
 	w.s.DropIncoming("node3", "-s", w.s.Addrs["node1"], "-p", "udp")
-	expectDiagnosis(one, "problem network node2 to node3: TCP "+three.PeerAddr, "problem network node2 to node1: TCP "+one.GossipAddr,
+	one.ExpectDiagnosis("problem network node2 to node3: TCP "+three.PeerAddr, "problem network node2 to node1: TCP "+one.GossipAddr,
 		"problem network node1 to node3: UDP "+three.GossipAddr, "problem network node3 to node1: UDP "+one.GossipAddr, "?warning quorum")
-}
-
-func TestDoctorCopesWithTheReleaseBefore(t *testing.T) {
-	t.Parallel()
-	if harness.FirstRelease == "" {
-		t.Log("NOT RUN: it needs pontoon-first in PONTOON_TEST_BIN")
-		return
-	}
-	layers := harness.NewDirectory(t)
-	d := harness.NewCluster(t, layers, harness.Options{BeforeStart: func(d *harness.Cluster) {
-		for _, n := range d.Nodes {
-			n.Binary = harness.FirstRelease
-		}
-	}})
-	d.Nodes[2].Proc.Kill()
-	d.Nodes[2].Binary = ""
-	d.Nodes[2].Start()
-	d.Nodes[2].WaitReady()
-	expectDiagnosis(d.Nodes[2], "warning node node1,node2 release .* cannot run these checks")
-	d.Nodes[1].Proc.Kill()
-	expectDiagnosis(d.Nodes[0], "warning node node1 release .* cannot run these checks", "problem node node2 does not respond", "warning quorum",
-		"problem network node1 TCP ("+d.Nodes[1].PeerAddr+"|"+d.Nodes[1].GossipAddr+") refuses")
-	if left, _ := filepath.Glob(filepath.Join(layers.Root, ".probe*")); len(left) > 0 {
-		t.Errorf("doctor has left %q", left)
-	}
 }

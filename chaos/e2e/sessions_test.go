@@ -3,10 +3,8 @@ package e2e
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"io/fs"
 	"net/http"
-	"net/http/cookiejar"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -19,61 +17,6 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
-
-// cookieClient is a browser without eyes. Cookies know no ports, so it brings its own to every node.
-type cookieClient struct {
-	t *testing.T
-	*http.Client
-}
-
-func newCookieClient(t *testing.T, cookies ...*http.Cookie) cookieClient {
-	jar, err := cookiejar.New(nil)
-	harness.Must(t, err)
-	jar.SetCookies(&url.URL{Scheme: "http", Host: "127.0.0.1", Path: "/ui/"}, cookies)
-	return cookieClient{t, &http.Client{Jar: jar, Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}}
-}
-
-func (c cookieClient) session() *http.Cookie {
-	c.t.Helper()
-	for _, cookie := range c.Jar.Cookies(&url.URL{Scheme: "http", Host: "127.0.0.1", Path: "/ui/"}) {
-		if strings.HasPrefix(cookie.Name, "pontoon-session-") {
-			return cookie
-		}
-	}
-	c.t.Fatal("the browser has no session")
-	return nil
-}
-
-// shows asks for a page, or sends a form, and wants a text on the page at which that ends.
-func (c cookieClient) shows(address string, form url.Values, text string) error {
-	method := http.MethodGet
-	if form != nil {
-		method = http.MethodPost
-	}
-	req, err := http.NewRequestWithContext(c.t.Context(), method, address, strings.NewReader(form.Encode()))
-	harness.Must(c.t, err)
-	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	res, err := c.Do(req)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	if err == nil && !bytes.Contains(body, []byte(text)) {
-		return fmt.Errorf("%s answers %d without %q: %.4000s", res.Request.URL.Path, res.StatusCode, text, body)
-	}
-	return err
-}
-
-// sees waits out an election.
-func (c cookieClient) sees(address string, form url.Values, text string) {
-	c.t.Helper()
-	harness.Eventually(c.t, time.Minute, text, func() error { return c.shows(address, form, text) })
-}
-
-func loginForm(who harness.Account) url.Values {
-	return url.Values{"user": {who.Name}, "password": {who.Password}}
-}
 
 // TestSessionsHoldAndEndOnEveryNode has nodes whose htpasswd files differ in their salts, and loses the leader half way.
 func TestSessionsHoldAndEndOnEveryNode(t *testing.T) {
@@ -90,12 +33,12 @@ auth:
 	s := harness.NewClient(first.URL()).WithAuth(harness.User("ann").BasicAuth()).PushTiny(t, harness.TeamRepo, "v1")
 	page, tagged, ended := "/ui/repositories/"+harness.TeamRepo, "v1</", "Your session has ended"
 
-	ann, ben, gil := newCookieClient(t), newCookieClient(t), newCookieClient(t)
-	harness.Must(t, ann.shows(first.URL()+"/ui/login", url.Values{"user": {"ann"}, "password": {"a guess"}}, "Login failed"))
-	ann.sees(first.URL()+"/ui/login", loginForm(harness.User("ann")), "Log out")
-	ben.sees(second.URL()+"/ui/login", loginForm(harness.User("ben")), "Log out")
+	ann, ben, gil := harness.NewConsoleClient(t), harness.NewConsoleClient(t), harness.NewConsoleClient(t)
+	harness.Must(t, ann.CheckPage(first.URL()+"/ui/login", url.Values{"user": {"ann"}, "password": {"a guess"}}, "Login failed"))
+	ann.WaitForPage(first.URL()+"/ui/login", harness.LoginForm(harness.User("ann")), "Log out")
+	ben.WaitForPage(second.URL()+"/ui/login", harness.LoginForm(harness.User("ben")), "Log out")
 	for _, n := range g.Nodes {
-		ann.sees(n.URL()+page, nil, tagged)
+		ann.WaitForPage(n.URL()+page, nil, tagged)
 	}
 	g.MustApplyRules(`rules: [{name: team, who: ["user:ann", "user:ben", "group:staff"], role: viewer, repositories: [team/**]}]` + "\n")
 
@@ -109,18 +52,18 @@ auth:
 		}
 		return nil
 	}
-	harness.Must(t, gil.shows(first.URL()+"/ui/login/oidc?provider=corp&next="+page, nil, tagged))
-	secrets := []string{code, ann.session().Value, ben.session().Value, gil.session().Value}
+	harness.Must(t, gil.CheckPage(first.URL()+"/ui/login/oidc?provider=corp&next="+page, nil, tagged))
+	secrets := []string{code, ann.Session().Value, ben.Session().Value, gil.Session().Value}
 
-	m, stranger := docpage.ReadGuide(t, "admin/auth/sessions"), newCookieClient(t)
+	m, stranger := docpage.ReadGuide(t, "admin/auth/sessions"), harness.NewConsoleClient(t)
 	if !strings.Contains(m.Text, "https://registry.example.com"+callback+"\n") {
 		t.Errorf("the page does not name the redirect URI %s", callback)
 	}
 	robot := first.IssueCredential("ci", "robot", "create", "ci", "--role", "viewer", "--repositories", "team/**")
-	m.ExpectSymptom(stranger.shows(first.URL()+"/ui/login", loginForm(robot), "Log out"), "the console is for people")
-	m.ExpectSymptom(stranger.shows(first.URL()+callback+"?state=a&code=b", nil, "Log out"), "was started in another browser")
+	m.ExpectSymptom(stranger.CheckPage(first.URL()+"/ui/login", harness.LoginForm(robot), "Log out"), "the console is for people")
+	m.ExpectSymptom(stranger.CheckPage(first.URL()+callback+"?state=a&code=b", nil, "Log out"), "was started in another browser")
 
-	cookie := http.Header{"Cookie": {ann.session().String()}}
+	cookie := http.Header{"Cookie": {ann.Session().String()}}
 	_, err = harness.NewClient(first.URL()).Expect(t.Context(), http.StatusUnauthorized, http.MethodGet, s.TagPath(), cookie, nil)
 	harness.Must(t, err)
 	blob, err := harness.NewClient(first.URL()).WithAuth(harness.User("ann").BasicAuth()).Expect(t.Context(), http.StatusOK, http.MethodGet, s.BlobPath(), nil, nil)
@@ -142,25 +85,25 @@ auth:
 	leader := g.Leader(time.Minute)
 	leader.Proc.Kill()
 	rest := g.Others(leader)
-	for _, c := range []cookieClient{ann, ben, gil} {
-		c.sees(rest[0].URL()+page, nil, tagged)
-		c.sees(rest[1].URL()+page, nil, tagged)
+	for _, c := range []harness.ConsoleClient{ann, ben, gil} {
+		c.WaitForPage(rest[0].URL()+page, nil, tagged)
+		c.WaitForPage(rest[1].URL()+page, nil, tagged)
 	}
-	copied := newCookieClient(t, gil.session())
-	harness.Must(t, gil.shows(rest[0].URL()+"/ui/logout", url.Values{}, "You are logged out"))
-	harness.Must(t, copied.shows(rest[1].URL()+page, nil, ended))
+	copied := harness.NewConsoleClient(t, gil.Session())
+	harness.Must(t, gil.CheckPage(rest[0].URL()+"/ui/logout", url.Values{}, "You are logged out"))
+	harness.Must(t, copied.CheckPage(rest[1].URL()+page, nil, ended))
 
 	leader.Start()
 	for _, n := range g.Nodes {
 		harness.ReplaceFile(t, g.HtpasswdFile(n), harness.Htpasswd(t, harness.Account{Name: "ann", Password: "another"})+htpasswdLine(t, g.HtpasswdFile(n), "ben"))
 	}
 	for _, n := range g.Nodes {
-		ben.sees(n.URL()+page, nil, tagged)
-		ann.sees(n.URL()+page, nil, ended)
+		ben.WaitForPage(n.URL()+page, nil, tagged)
+		ann.WaitForPage(n.URL()+page, nil, ended)
 	}
 	first.MustCLI("user", "disable", "ben")
 	first.MustCLI("user", "enable", "ben")
-	ben.sees(second.URL()+page, nil, ended)
+	ben.WaitForPage(second.URL()+page, nil, ended)
 	for _, dir := range []string{g.LogDir, g.DataDir} {
 		named := false
 		harness.Must(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, _ error) error {

@@ -23,6 +23,9 @@ const InvalidTokenChallenge = `error="invalid_token"`
 // it does not.
 const ListedIP, UnlistedIP = "127.0.0.2", "127.0.0.3"
 
+// BasicChallenge is the WWW-Authenticate header with which an AuthCluster asks for a password.
+const BasicChallenge = `Basic realm="chaos"`
+
 // Account is a name with a password, robot secret or personal token. The zero Account is anonymous.
 type Account struct {
 	Name, Password string

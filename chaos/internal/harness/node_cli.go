@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -237,4 +238,27 @@ func ParseEvents(text string) (all []Event) {
 		}
 	}
 	return all
+}
+
+// ExpectDiagnosis waits until Doctor returns a line for each pattern and no other lines. A pattern that starts with ? is
+// optional. Lines about the speed of the disk and the limit of open files are ignored, because they depend on the machine.
+func (n *Node) ExpectDiagnosis(patterns ...string) {
+	n.T.Helper()
+	Eventually(n.T, time.Minute, "doctor on "+n.Name, func() error {
+		lines := n.Doctor()
+		rest := slices.Clone(lines)
+		for _, p := range append([]string{`?\w+ fsync \S+ median`, `?warning limits`}, patterns...) {
+			p, optional := strings.CutPrefix(p, "?")
+			matches := regexp.MustCompile("^" + p).MatchString
+			if !optional && !slices.ContainsFunc(lines, matches) {
+				return fmt.Errorf("no line is %q:\n%s", p, strings.Join(lines, "\n"))
+			}
+			rest = slices.DeleteFunc(rest, matches)
+		}
+		if len(rest) > 0 {
+			return fmt.Errorf("it also says:\n%s", strings.Join(rest, "\n"))
+		}
+		n.T.Logf("doctor on %s:\n%s", n.Name, strings.Join(lines, "\n"))
+		return nil
+	})
 }

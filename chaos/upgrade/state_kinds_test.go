@@ -1,4 +1,4 @@
-package e2e
+package upgrade
 
 import (
 	"encoding/json"
@@ -41,8 +41,8 @@ protect:
 	revoked := c.secret(n, "ben", "token create --user ben")
 	c.run(n, "token revoke "+revoked.ID)
 	c.run(n, "user disable eve")
-	browser := newCookieClient(t)
-	browser.sees(n.URL()+"/ui/login", loginForm(harness.User("ben")), "Log out")
+	browser := harness.NewConsoleClient(t)
+	browser.WaitForPage(n.URL()+"/ui/login", harness.LoginForm(harness.User("ben")), "Log out")
 	return func(n *harness.Node) {
 		for _, who := range []harness.Account{harness.User("ben"), robot, token, c.secret(n, "ben", "token create --user ben")} {
 			harness.Must(t, c.client(n, who).Check(t.Context(), http.StatusOK, http.MethodGet, image.TagPath()))
@@ -53,7 +53,7 @@ protect:
 		}
 		c.denied(c.ann(n).PutManifest(t.Context(), harness.TeamRepo, "v1", harness.MediaManifest, deleted.Manifest), "releases")
 		c.denied(c.ann(n).PutManifest(t.Context(), harness.TeamRepo, "v0", harness.MediaManifest, image.Manifest), "releases")
-		browser.sees(n.URL()+"/ui/repositories/"+harness.TeamRepo, nil, "v1</")
+		browser.WaitForPage(n.URL()+"/ui/repositories/"+harness.TeamRepo, nil, "v1</")
 	}
 }
 
@@ -71,15 +71,15 @@ func (c *filledCluster) externalIdentities(n *harness.Node) func(*harness.Node) 
 	job, err := trade(n, c.issuers.Token("github"))
 	harness.Must(t, err)
 	c.people.QueueUser(&mockoidc.MockUser{Subject: "1", Email: "gil@example.com", EmailVerified: true, Groups: []string{"staff"}})
-	browser := newCookieClient(t)
-	harness.Must(t, browser.shows(n.URL()+"/ui/login/oidc?provider=corp", nil, "Log out"))
+	browser := harness.NewConsoleClient(t)
+	harness.Must(t, browser.CheckPage(n.URL()+"/ui/login/oidc?provider=corp", nil, "Log out"))
 	return func(n *harness.Node) {
 		next, err := trade(n, c.issuers.Token("github"))
 		harness.Must(t, err)
 		for _, who := range []harness.Account{job, next} {
 			harness.Must(t, c.client(n, who).Check(t.Context(), http.StatusOK, http.MethodGet, "/v2/"+harness.TeamRepo+"/manifests/v1"))
 		}
-		browser.sees(n.URL()+"/ui/repositories/"+harness.TeamRepo, nil, "v1</")
+		browser.WaitForPage(n.URL()+"/ui/repositories/"+harness.TeamRepo, nil, "v1</")
 	}
 }
 

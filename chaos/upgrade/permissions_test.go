@@ -1,4 +1,4 @@
-package e2e
+package upgrade
 
 import (
 	"fmt"
@@ -61,13 +61,13 @@ func expectOldPermissions(g *harness.AuthCluster, old harness.TinyImage) {
 	t, user := g.T, harness.User("stranger").BasicAuth()
 	for _, path := range []string{"/v2/", "/v2/_catalog", old.TagPath(), old.BlobPath()} {
 		harness.Must(t, g.CheckAllNodes(user, http.StatusOK, path))
-		harness.Must(t, g.CheckAllNodes("", http.StatusUnauthorized, path, basicChallenge))
-		harness.Must(t, g.CheckAllNodes(harness.Account{Name: "ann", Password: "guess"}.BasicAuth(), http.StatusUnauthorized, path, basicChallenge))
+		harness.Must(t, g.CheckAllNodes("", http.StatusUnauthorized, path, harness.BasicChallenge))
+		harness.Must(t, g.CheckAllNodes(harness.Account{Name: "ann", Password: "guess"}.BasicAuth(), http.StatusUnauthorized, path, harness.BasicChallenge))
 	}
 	for _, n := range g.Nodes {
 		r := harness.NewClient(n.URL())
 		s := r.WithAuth(user).PushTiny(t, harness.OtherRepo, n.Name)
-		harness.Must(t, r.Check(t.Context(), http.StatusUnauthorized, http.MethodPost, s.UploadsPath(), basicChallenge))
+		harness.Must(t, r.Check(t.Context(), http.StatusUnauthorized, http.MethodPost, s.UploadsPath(), harness.BasicChallenge))
 		for _, path := range []string{s.TagPath(), s.DigestPath(), s.BlobPath()} {
 			harness.Must(t, r.WithAuth(user).Check(t.Context(), http.StatusAccepted, http.MethodDelete, path))
 		}

@@ -1,4 +1,4 @@
-package e2e
+package upgrade
 
 import (
 	"cmp"
@@ -46,7 +46,7 @@ func (c *filledCluster) coversEveryRange() {
 		}
 		if len(empty) > 0 {
 			slices.Sort(empty)
-			return fmt.Errorf("no rows in %v: store such state in upgrade_state_kinds_test.go", empty)
+			return fmt.Errorf("no rows in %v: store such state in state_kinds_test.go", empty)
 		}
 		return nil
 	})
